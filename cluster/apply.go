@@ -45,7 +45,7 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 	for _, c := range changes {
 		switch e := c.Entity().(type) {
 		case *meta.Queue:
-			if was, ok := c.Before.(*meta.Queue); ok && !c.Deleted() && was.Leader != e.Leader {
+			if was, ok := c.Before.(*meta.Queue); ok && !c.Deleted() && (was.Leader != e.Leader || was.Generation != e.Generation) {
 				b.leaders.Change(was, e, new.Index())
 			} else {
 				b.applyQueue(e, c.Deleted())
@@ -130,7 +130,8 @@ func (b *Broker) replace(s *meta.State) (ending []victims) {
 	b.types.policiesChanged()
 	for q := range s.AllQueues() {
 		was := before.QueueByID(q.ID)
-		if was != nil && (was.Leader != q.Leader || was.Group != 0 && (was.Group != q.Group || was.Returns() != q.Returns())) { // it may have been away and back
+		// It may have been away, and be back.
+		if was != nil && (was.Leader != q.Leader || was.Group != 0 && (was.Generation != q.Generation || was.Returns() != q.Returns())) {
 			b.leaders.Change(was, q, s.Index())
 		} else {
 			b.applyQueue(q, false)

@@ -13,7 +13,7 @@ import (
 type MembersChange struct {
 	Node   string // id
 	Remove bool
-	// Wanted says for which queues. Others that share a group with one of them change along.
+	// Wanted says for which queues.
 	Wanted func(*meta.Queue) bool
 	Even   bool // only those that have an even number of members
 	DryRun bool // only say what would change
@@ -21,7 +21,7 @@ type MembersChange struct {
 
 // ChangedMembers are queues that share their members.
 type ChangedMembers struct {
-	Queues, Along []*meta.Queue // those wanted, and the others
+	Queues, Along []*meta.Queue // those wanted, and others of their group, which change along while a node of an earlier release is there
 	Members       []string      // node ids; those that they have still if Err is set
 	Err           error
 }
@@ -50,16 +50,36 @@ func (b *Broker) ChangeMembers(ctx context.Context, c MembersChange) (list []Cha
 		if g == nil || len(g.Queues) == 0 || slices.Contains(def.Members, c.Node) != c.Remove || c.Even && len(def.Members)%2 != 0 {
 			continue
 		}
-		if g.Members, g.Err = b.changeMembers(ctx, def, &c); g.Err != nil {
-			g.Members = def.Members
-		}
-		list = append(list, *g)
+		list = append(list, b.changeMembers(ctx, def, *g, &c)...)
 	}
 	return list
 }
 
-// changeMembers changes those of a group, and returns them.
-func (b *Broker) changeMembers(ctx context.Context, def *meta.ReplicaGroup, c *MembersChange) ([]string, error) {
+// changeMembers changes those of the wanted queues of a group.
+func (b *Broker) changeMembers(ctx context.Context, def *meta.ReplicaGroup, g ChangedMembers, c *MembersChange) []ChangedMembers {
+	members, err := b.changedMembers(def, c)
+	if err != nil {
+		return []ChangedMembers{{Queues: g.Queues, Members: def.Members, Err: err}}
+	}
+	next := groups.WithMembers(def, members)
+	leave := leavesGroup(b.State(), def, next, len(g.Queues))
+	if g.Members = members; leave {
+		g.Along = nil
+	}
+	switch {
+	case c.DryRun:
+	case leave:
+		return b.regroup(ctx, g.Queues, def, next)
+	default:
+		if g.Err = b.leaders.Replicas().ChangeMembers(ctx, def, next); g.Err != nil {
+			g.Members = def.Members
+		}
+	}
+	return []ChangedMembers{g}
+}
+
+// changedMembers returns those that a group has after a change, or why it cannot have them.
+func (b *Broker) changedMembers(def *meta.ReplicaGroup, c *MembersChange) ([]string, error) {
 	members := slices.Clone(def.Members)
 	switch {
 	case !c.Remove && len(members) >= MaxGroupSize:
@@ -72,10 +92,51 @@ func (b *Broker) changeMembers(ctx context.Context, def *meta.ReplicaGroup, c *M
 	default:
 		members = slices.DeleteFunc(members, func(m string) bool { return m == c.Node })
 	}
-	if c.DryRun {
-		return members, b.leaders.Replicas().CheckMembers(def, members)
+	return members, b.leaders.Replicas().CheckMembers(def, members)
+}
+
+// leavesGroup says whether n queues of the group def go to another one to be as next says. Otherwise their group changes, which copies nothing that its members
+// have. The last queue of a group follows those that have left before it, so that there are no more groups in the end than there were.
+func leavesGroup(s *meta.State, def, next *meta.ReplicaGroup, n int) bool {
+	switch {
+	case !s.KnowsRegrouping():
+		return false
+	case n < s.QueuesInGroup(def.ID):
+		return true
 	}
-	return members, b.leaders.Replicas().ChangeMembers(ctx, def, members)
+	for g := range s.ReplicaGroups() {
+		if g.Preferred == next.Preferred && g.Size == next.Size && slices.Equal(g.Members, next.Members) {
+			return n == 1
+		}
+	}
+	return false
+}
+
+// regroup has queues of the group def go to one like next, one after the other.
+func (b *Broker) regroup(ctx context.Context, queues []*meta.Queue, def, next *meta.ReplicaGroup) (list []ChangedMembers) {
+	for _, q := range queues {
+		one := ChangedMembers{Queues: []*meta.Queue{q}, Members: next.Members}
+		if one.Err = b.leaders.Regroup(ctx, groups.ErrCannotChange, q, next); one.Err != nil {
+			one.Members = def.Members
+		}
+		list = append(list, one)
+	}
+	return list
+}
+
+// PreferLeader has a quorum queue go to a group that a member is to lead, unless its own group is the one to get that leader. It says whether the queue has gone.
+func (b *Broker) PreferLeader(ctx context.Context, q *meta.Queue, def *meta.ReplicaGroup, node string) (gone bool, err error) {
+	next := &meta.ReplicaGroup{Members: def.Members, Size: def.Size, Preferred: node}
+	if def.Preferred == node || !leavesGroup(b.State(), def, next, 1) {
+		return false, nil
+	}
+	if err := b.leaders.Replicas().CheckLeader(def, node); err != nil {
+		return false, err
+	}
+	if err := b.leaders.Replicas().CheckMembers(def, def.Members); err != nil {
+		return false, groups.Refuse(groups.ErrCannotHandOver, err)
+	}
+	return true, b.leaders.Regroup(ctx, groups.ErrCannotHandOver, q, next)
 }
 
 // WithoutMajority counts the quorum queues for which this node cannot reach a majority of their members.

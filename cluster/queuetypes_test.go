@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/brokerd/brokerd/cluster/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/testwait"
 )
@@ -69,7 +70,7 @@ func TestSealedQueueOpensAgain(t *testing.T) {
 	publish(t, h, 3)
 	q := n.queue("q")
 	testwait.Until(t, "the group to be led", func() bool { return n.leaders.Replicas().Reign(q.Group) != nil })
-	must(t, n.leaders.Replicas().Seal(n.leaders.Replicas().Reign(q.Group), q.ID))
+	must(t, groups.Seal(n.leaders.Replicas().Reign(q.Group), q.ID))
 	n.restart()
 	testwait.Until(t, "the queue to be open", func() bool {
 		info, err := n.connect().DeclareQueue(quorumSpec("q"))

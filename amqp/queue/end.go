@@ -154,37 +154,50 @@ func (q *Queue) Stop() {
 	if q.opts.Delays || q.forwarder != nil {
 		q.letters.drain()
 	}
-	q.call(func() {
-		if q.over() {
-			return
-		}
-		for q.state == statePrepared || q.state == stateIncoming { // what is parked may prepare once more
-			q.state = stateOpen
-			q.unpark()
-		}
-		q.failGets()
-		if q.opts.Durable {
-			q.log.flushAcked()
-			q.log.deleteAgain()
-			q.log.flushDeletes()
-			if op := q.mark.last(); op != nil {
-				q.opts.Log.Submit(op)
-			}
-		}
-		q.state = stateStopped
-		if q.opts.Replicated {
-			q.state = stateDeposed // what waits goes to the next engine
-		}
-		q.pager.ending.Store(true)
-		for _, c := range q.consumers.list {
-			c.attached = false
-		}
-		q.consumers.clear()
-		q.forgetMessages()
-		q.transfer.end()
-		q.unpark() // of a queue that is about to move, perhaps: it is refused, for it may belong to the new leader
-	})
+	q.call(func() { q.stop(false) })
 	q.pager.loads.Wait()
+}
+
+// Retire is Stop for the engine of a replicated queue that goes on elsewhere while this node does not stop. Consumers are told as by Depose.
+func (q *Queue) Retire() {
+	q.call(func() { q.stop(true) })
+	q.pager.loads.Wait()
+}
+
+func (q *Queue) stop(retire bool) {
+	if q.over() {
+		return
+	}
+	for q.state == statePrepared || q.state == stateIncoming { // what is parked may prepare once more
+		q.state = stateOpen
+		q.unpark()
+	}
+	q.failGets()
+	if q.opts.Durable {
+		q.log.flushAcked()
+		q.log.deleteAgain()
+		q.log.flushDeletes()
+		if op := q.mark.last(); op != nil {
+			q.opts.Log.Submit(op)
+		}
+	}
+	if retire {
+		q.log.deleteSpilled(q.pager.spilled())
+	}
+	q.state = stateStopped
+	if q.opts.Replicated {
+		q.state = stateDeposed // what waits goes to the next engine
+	}
+	q.pager.ending.Store(true)
+	for _, c := range q.consumers.list {
+		if c.attached = false; retire {
+			c.Receiver.Cancelled(c)
+		}
+	}
+	q.consumers.clear()
+	q.forgetMessages()
+	q.transfer.end()
+	q.unpark() // of a queue that is about to move, perhaps: it is refused, for it may belong to the new leader
 }
 
 // FlushGone hands to the log what it was not told yet of messages that are gone, for which it otherwise waits until there is more.

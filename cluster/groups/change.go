@@ -23,7 +23,7 @@ func cannotChange(format string, args ...any) error {
 	return &Refusal{What: ErrCannotChange, Reason: fmt.Sprintf(format, args...)}
 }
 
-func noMajority(format string, args ...any) error {
+func tryLater(format string, args ...any) error {
 	return &Refusal{What: ErrCannotChange, Reason: fmt.Sprintf(format, args...), Later: true}
 }
 
@@ -34,12 +34,12 @@ func cannotHandOver(later bool, format string, args ...any) error {
 // CheckMembers returns an error unless a group has a majority of its members, and has one with others as well.
 func (g *Groups) CheckMembers(def *meta.ReplicaGroup, members []string) error {
 	if online, ok := g.Online(def); !ok {
-		return noMajority("%d of %d members can be reached, which is no majority; %s cannot", len(online), len(def.Members), g.missing(def))
+		return tryLater("%d of %d members can be reached, which is no majority; %s cannot", len(online), len(def.Members), g.missing(def))
 	}
 	next := *def
 	next.Members = members
 	if online, ok := g.Online(&next); !ok {
-		return noMajority("%d of %d members could be reached then, which is no majority; %s cannot: start it first",
+		return tryLater("%d of %d members could be reached then, which is no majority; %s cannot: start it first",
 			len(online), len(members), g.missing(&next))
 	}
 	return nil
@@ -56,18 +56,33 @@ func (g *Groups) missing(def *meta.ReplicaGroup) string {
 	return strings.Join(names, ", ")
 }
 
-// ChangeMembers gives a group other members, and as many from then on; one that was to have more, once there are nodes, still is unless members are
-// taken away. The group follows within seconds.
-func (g *Groups) ChangeMembers(ctx context.Context, def *meta.ReplicaGroup, members []string) error {
-	if err := g.CheckMembers(def, members); err != nil {
-		return err
-	}
-	size := len(members)
+// WithMembers returns what a group is to be that gets other members, which are sorted: it has as many from then on. One that was to have more, once there are
+// nodes, still is unless members are taken away.
+func WithMembers(def *meta.ReplicaGroup, members []string) *meta.ReplicaGroup {
+	next := &meta.ReplicaGroup{Members: members, Size: len(members), Preferred: meta.PreferredOf(members, def.Preferred)}
 	if !slices.ContainsFunc(def.Members, func(m string) bool { return !slices.Contains(members, m) }) {
-		size = max(size, def.Size)
+		next.Size = max(next.Size, def.Size)
 	}
-	_, err := g.opts.Cluster.Propose(ctx, meta.ChangeReplicaGroup{ID: def.ID, From: def.Members, Members: members, Size: size})
+	return next
+}
+
+// ChangeMembers gives a group the members and the size of next. The group follows within seconds.
+func (g *Groups) ChangeMembers(ctx context.Context, def, next *meta.ReplicaGroup) error {
+	_, err := g.opts.Cluster.Propose(ctx, meta.ChangeReplicaGroup{ID: def.ID, From: def.Members, Members: next.Members, Size: next.Size})
 	return Refuse(ErrCannotChange, err)
+}
+
+// CheckLeader returns an error unless a node is a member that may lead, as far as that does not depend on what it has.
+func (g *Groups) CheckLeader(def *meta.ReplicaGroup, node string) error {
+	switch name := g.opts.Cluster.NodeName(node); {
+	case !slices.Contains(def.Members, node):
+		return cannotHandOver(false, "%s has no copy", name)
+	case !g.opts.Cluster.Reachable(node):
+		return cannotHandOver(true, "%s cannot be reached", name)
+	case g.opts.Cluster.Draining(node):
+		return cannotHandOver(false, "%s is being drained", name)
+	}
+	return nil
 }
 
 const (
@@ -84,16 +99,13 @@ func (g *Groups) HandOver(ctx context.Context, id uint64, to string) error {
 	g.mu.Unlock()
 	def := g.opts.Cluster.State().ReplicaGroup(id)
 	name := g.opts.Cluster.NodeName(to)
-	switch {
-	case !leads || def == nil:
+	if !leads || def == nil {
 		return cannotHandOver(true, "the leader has just changed")
-	case !slices.Contains(def.Members, to):
-		return cannotHandOver(false, "%s has no copy", name)
-	case !g.opts.Cluster.Reachable(to):
-		return cannotHandOver(true, "%s cannot be reached", name)
-	case g.opts.Cluster.Draining(to):
-		return cannotHandOver(false, "%s is being drained", name)
-	case !slices.ContainsFunc(g.Members(id), func(m Member) bool { return m.Member == replica.Member{Node: to, Voter: true} && m.Lag.Level() }):
+	}
+	if err := g.CheckLeader(def, to); err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(g.Members(id), func(m Member) bool { return m.Member == replica.Member{Node: to, Voter: true} && m.Lag.Level() }) {
 		return cannotHandOver(true, "%s is behind", name)
 	}
 	if def.Preferred != to {

@@ -10,6 +10,11 @@
 //
 // An engine lives for one reign. It is started when somebody needs it, or a moment later.
 //
+// # A queue leaves its group
+//
+// All queues of a group have the same members and the same leader. One that is to have others goes to another group (regroup.go), and one that is to be a
+// classic queue to the log of its node. Either way it is sealed in the log of its group before the metadata agree (seal.go).
+//
 // # Concurrency
 //
 // Groups are safe for concurrent use. What is called while a state of the metadata takes effect does not wait: [Groups.Follow], [Groups.Use],

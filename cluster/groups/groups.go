@@ -37,10 +37,11 @@ type Options struct {
 	// before anybody has asked for that stays as the crash has left it.
 	Store  block.Log
 	Stored func() map[uint64]*block.Recovered
-	// Start makes the engine of a queue that this node leads in this reign, and End forgets it. They may wait for a state to take effect.
-	Start func(id uint64, r *replica.Reign) *queue.Queue
+	// Start makes the engine of a queue that this node leads in this reign, on that log; nil if the group does not have the queue. End forgets it. They may wait
+	// for a state to take effect.
+	Start func(id, group uint64, r *replica.Reign, log block.Log) *queue.Queue
 	End   func(id uint64, q *queue.Queue)
-	// Back returns, for a queue that has just become a replicated one, what waits until its clients have come back to it; else nil.
+	// Back returns, for a queue that has just come to its group, what waits until its clients have come back to it; else nil.
 	Back func(id uint64) func()
 	// Sessions are the options of the node's sessions.
 	Sessions *session.Options
@@ -79,6 +80,7 @@ type Groups struct {
 type used struct {
 	queue *session.Queue
 	group *group
+	def   *meta.Queue
 }
 
 // New returns Groups without any.
@@ -307,7 +309,7 @@ func (g *Groups) Use(q *meta.Queue, s *session.Queue, attached func()) {
 	defer g.turns.Unlock()
 	g.mu.Lock()
 	p := g.of(q.Group)
-	g.queues[q.ID] = used{s, p}
+	g.queues[q.ID] = used{s, p, q}
 	h, closed := g.leaderOf(p, q.ID), g.closed
 	g.mu.Unlock()
 	switch {
@@ -331,13 +333,19 @@ func (g *Groups) Forget(id uint64) {
 	delete(g.queues, id)
 }
 
-// leaderOf returns the handle of a queue at the leader of its group, nil if there is none or it cannot be reached. mu is held.
+// generationShift is where the generation begins in the number of an engine's reign.
+const generationShift = 44
+
+// ReignOf returns the number that names the engine of q in a reign of its group. Reigns of different groups may have the same number; those of a queue do not.
+func ReignOf(q *meta.Queue, reign uint64) uint64 { return q.Generation<<generationShift + reign }
+
+// leaderOf returns the handle of a queue with a session at the leader of its group, nil if there is none or it cannot be reached. mu is held.
 func (g *Groups) leaderOf(p *group, id uint64) session.Leader {
 	switch {
 	case p.leader == g.node && p.tenure != nil:
 		return p.tenure.handle(id)
 	case p.leader != "" && p.leader != g.node && p.reached && g.opts.Links != nil:
-		return g.opts.Links.Replicated(p.leader, id, p.reign)
+		return g.opts.Links.Replicated(p.leader, id, ReignOf(g.queues[id].def, p.reign))
 	}
 	return nil
 }
@@ -352,14 +360,19 @@ func (g *Groups) Leader(id uint64) string {
 	return ""
 }
 
-// Reign returns the present reign of a group, nil if this node does not lead it, or has not started the engines of its queues yet.
-func (g *Groups) Reign(id uint64) *replica.Reign {
+// tenureOf returns the tenure of a group, nil if this node does not lead it.
+func (g *Groups) tenureOf(id uint64) *tenure {
 	g.mu.Lock()
-	var t *tenure
+	defer g.mu.Unlock()
 	if p := g.groups[id]; p != nil {
-		t = p.tenure
+		return p.tenure
 	}
-	g.mu.Unlock()
+	return nil
+}
+
+// settledTenure is tenureOf for a group whose queues have got their engines, and whose log has been brought in line with the metadata.
+func (g *Groups) settledTenure(id uint64) *tenure {
+	t := g.tenureOf(id)
 	if t == nil {
 		return nil
 	}
@@ -368,18 +381,20 @@ func (g *Groups) Reign(id uint64) *replica.Reign {
 	if !t.started || t.over {
 		return nil
 	}
-	return t.reign
+	return t
+}
+
+// Reign returns the present reign of a group, nil if this node does not lead it, or has not started the engines of its queues yet.
+func (g *Groups) Reign(id uint64) *replica.Reign {
+	if t := g.settledTenure(id); t != nil {
+		return t.reign
+	}
+	return nil
 }
 
 // Led returns the engine of a queue for other nodes, nil if this node does not lead its group.
 func (g *Groups) Led(q *meta.Queue) queue.Handle {
-	g.mu.Lock()
-	p := g.groups[q.Group]
-	var t *tenure
-	if p != nil {
-		t = p.tenure
-	}
-	g.mu.Unlock()
+	t := g.tenureOf(q.Group)
 	if t == nil {
 		return nil
 	}
@@ -393,12 +408,8 @@ func (g *Groups) Led(q *meta.Queue) queue.Handle {
 func (g *Groups) Drop(q *meta.Queue) {
 	g.mu.Lock()
 	delete(g.queues, q.ID)
-	var t *tenure
-	if p := g.groups[q.Group]; p != nil {
-		t = p.tenure
-	}
 	g.mu.Unlock()
-	if t != nil {
+	if t := g.tenureOf(q.Group); t != nil {
 		g.opts.Tasks.Spawn(func() { t.drop(q.ID) })
 	}
 }

@@ -18,15 +18,11 @@ func parts(id uint64) (group, queue uint64, ok bool) {
 	return id &^ replicatedLog >> groupShift, id & queueMask, id&replicatedLog != 0
 }
 
-// Known says whether the node's store has something under id that belongs to a replicated queue of the state, or to one that is being converted;
-// ok is false for other ids.
+// Known says whether the node's store has something under id that belongs to a queue of the state; ok is false for ids of no group. The queue may be on
+// its way to that group, whose log says what of it counts.
 func Known(s *meta.State, id uint64) (known, ok bool) {
-	group, queue, ok := parts(id)
-	if !ok {
-		return false, false
-	}
-	q := s.QueueByID(queue)
-	return q != nil && (q.Group == group || q.Group == 0), true
+	_, queue, ok := parts(id)
+	return ok && s.QueueByID(queue) != nil, ok
 }
 
 // nodeStore is the node's store as a group uses it.

@@ -22,11 +22,15 @@ type tenure struct {
 	awaited map[string]bool
 	all     chan struct{}
 
-	mu      sync.Mutex // held while an engine is started
-	engines map[uint64]*queue.Queue
-	begun   bool // all nodes have attached, or their time is over
-	started bool // the engines of all queues were started
-	over    bool
+	releasing sync.Mutex // see release
+
+	mu       sync.Mutex // held while an engine is started
+	engines  map[uint64]*engine
+	arriving map[uint64]bool // see admit
+	begun    bool            // all nodes have attached, or their time is over
+	current  bool            // the metadata of this node have been up to date since the reign began
+	started  bool            // the engines of all queues were started
+	over     bool
 }
 
 const (
@@ -38,7 +42,8 @@ const (
 
 // lead has this node lead a group as long as the reign lasts.
 func (g *Groups) lead(p *group, r *replica.Reign) {
-	t := &tenure{groups: g, group: p, reign: r, awaited: map[string]bool{g.node: true}, all: make(chan struct{}), engines: map[uint64]*queue.Queue{}}
+	t := &tenure{groups: g, group: p, reign: r, awaited: map[string]bool{g.node: true}, all: make(chan struct{}),
+		engines: map[uint64]*engine{}, arriving: map[uint64]bool{}}
 	for _, node := range g.opts.Cluster.Reached() {
 		t.awaited[node] = true
 	}
@@ -62,15 +67,6 @@ func (g *Groups) lead(p *group, r *replica.Reign) {
 	t.end()
 }
 
-// settling is the owner of a barrier.
-type settling struct{ done chan struct{} }
-
-// Claim implements block.OpOwner.
-func (s *settling) Claim(*block.Op) bool { return true }
-
-// Done implements block.OpOwner.
-func (s *settling) Done(*block.Op, error) { close(s.done) }
-
 // retire has another member lead when everything that clients of this node have settled is stored.
 func (t *tenure) retire() {
 	t.mu.Lock()
@@ -90,10 +86,8 @@ func (t *tenure) retire() {
 
 // awaitStored returns when everything that the engines have handed to the log is stored, or that takes too long.
 func (t *tenure) awaitStored() {
-	stored := &settling{done: make(chan struct{})}
-	t.reign.Submit(&block.Op{Kind: block.OpBarrier, Owner: stored})
 	select {
-	case <-stored.done:
+	case <-submit(t.reign, &block.Op{Kind: block.OpBarrier}):
 	case <-time.After(attachTime):
 	}
 }
@@ -192,7 +186,7 @@ func (t *tenure) begin() {
 	defer t.mu.Unlock()
 	t.begun = true
 	for id, e := range t.engines {
-		t.groups.begin(id, e)
+		t.groups.begin(id, e.Queue)
 	}
 }
 
@@ -208,18 +202,21 @@ func (g *Groups) begin(id uint64, e *queue.Queue) {
 func (t *tenure) engine(id uint64) *queue.Queue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if e := t.engines[id]; e != nil || t.over || t.sealed(id) {
-		return e
+	if e := t.engines[id]; e != nil {
+		return e.Queue
 	}
-	e := t.groups.opts.Start(id, t.reign)
-	if e == nil {
+	if t.over || t.sealed(id) || !t.current && t.outdated() {
+		return nil
+	}
+	e := &engine{log: engineLog{Reign: t.reign}}
+	if e.Queue = t.groups.opts.Start(id, t.group.id, t.reign, &e.log); e.Queue == nil {
 		return nil
 	}
 	t.engines[id] = e
 	if t.begun {
-		t.groups.begin(id, e)
+		t.groups.begin(id, e.Queue)
 	}
-	return e
+	return e.Queue
 }
 
 // startAll starts the engines of all queues, whose messages may expire, and forgets queues that were deleted while nobody led the group. A group may have a
@@ -245,14 +242,19 @@ func (t *tenure) startAll() {
 		case <-time.After(pause): // the metadata has no leader
 		}
 	}
+	t.mu.Lock()
+	t.current = true
+	t.mu.Unlock()
 	s := g.opts.Cluster.State()
 	for _, id := range known {
-		q := s.QueueByID(id)
-		switch sealed := t.sealed(id); {
-		case q == nil || q.Group != t.group.id && sealed: // otherwise it may have been on its way here
+		switch q := s.QueueByID(id); {
+		case id == departures:
+		case q == nil:
 			t.reign.DropQueue(id)
-		case sealed:
-			g.opts.Tasks.Spawn(func() { t.reopen(id) })
+		case t.sealed(id):
+			g.opts.Tasks.Spawn(func() { t.resolve(id) })
+		case q.Group != 0 && q.Group != t.group.id: // it was on its way here
+			g.opts.Tasks.Spawn(func() { t.discardLeftover(id) })
 		}
 	}
 	t.startKnown(ctx)
@@ -280,7 +282,7 @@ func (t *tenure) drop(id uint64) {
 	case over: // the next leader sees to it
 	case e != nil:
 		e.Drop()
-		t.groups.opts.End(id, e)
+		t.groups.opts.End(id, e.Queue)
 	default:
 		t.reign.DropQueue(id)
 	}
@@ -310,7 +312,7 @@ func (t *tenure) end() {
 	t.engines = nil
 	t.mu.Unlock()
 	for id, e := range engines {
-		g.opts.End(id, e)
+		g.opts.End(id, e.Queue)
 		e.Depose()
 	}
 }

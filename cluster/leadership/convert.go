@@ -19,15 +19,20 @@ import (
 // convertPause is the time between two looks for the leader of a group.
 const convertPause = 50 * time.Millisecond
 
+var errGroupGone = lostNode("the group that it was to go to has lost its last queue meanwhile")
+
 // Convert makes a classic queue a replicated one of the group, while clients go on using it. It returns when that is so. Errors are those of
 // MoveQueue, with ErrCannotConvert for ErrCannotMove.
 func (l *Leaders) Convert(ctx context.Context, vhost, name string, group uint64) error {
 	if err := l.upToDate(ctx); err != nil {
 		return groups.Refuse(ErrCannotConvert, err)
 	}
-	return l.asLeader(ctx, vhost, name, func(q *meta.Queue) error {
+	return l.asLeader(ctx, ErrCannotConvert, vhost, name, func(q *meta.Queue) error {
 		if q.Group != 0 {
 			return nil
+		}
+		if l.cluster.State().ReplicaGroup(group) == nil {
+			return errGroupGone
 		}
 		leader := l.replicas.Leader(group)
 		if leader != "" && q.Leader != leader {
@@ -45,34 +50,41 @@ func (l *Leaders) Convert(ctx context.Context, vhost, name string, group uint64)
 	})
 }
 
-// asLeader calls do, which converts a queue, until that has found the leader of its group.
-func (l *Leaders) asLeader(ctx context.Context, vhost, name string, do func(q *meta.Queue) error) error {
+// asLeader calls do, which takes a queue into a group or out of it, until that has found the leader of the group. what is that of its refusals.
+func (l *Leaders) asLeader(ctx context.Context, what error, vhost, name string, do func(q *meta.Queue) error) error {
 	for {
 		q := l.cluster.State().Queue(vhost, name)
 		if q == nil {
 			return &meta.NameError{Err: meta.ErrNoQueue, VHost: vhost, Name: name}
 		}
 		if err := do(q); !errors.Is(err, errNotLed) {
-			return groups.Refuse(ErrCannotConvert, err)
+			return groups.Refuse(what, err)
 		}
 		select {
 		case <-time.After(convertPause):
 		case <-ctx.Done():
-			return &groups.Refusal{What: ErrCannotConvert, Reason: "its group has no leader", Later: true}
+			return &groups.Refusal{What: what, Reason: "its group has no leader", Later: true}
 		}
 	}
 }
 
 // convertHere converts a queue that this node leads into one of a group that it leads.
 func (l *Leaders) convertHere(ctx context.Context, id, group uint64) error {
-	e, q, r := l.queues.get(id), l.cluster.State().QueueByID(id), l.replicas.Reign(group)
-	if e == nil || q == nil || q.Leader != l.cluster.NodeID() || r == nil || l.replicas.Sealed(r, id) { // what the group has of it is being deleted
+	e, q := l.queues.get(id), l.cluster.State().QueueByID(id)
+	if e == nil || q == nil || q.Leader != l.cluster.NodeID() {
 		return errNotLed
 	}
 	if q.Exclusive || !q.Durable || q.AutoDelete {
 		return errCannotMove("only a durable queue that is neither exclusive nor deleted by itself can be a quorum queue")
 	}
-	return l.away(ctx, e, func(work context.Context) error { return l.runConversion(work, e, q, r, group) })
+	return l.away(ctx, e, func(work context.Context) error {
+		r, done := l.replicas.Admit(group, id)
+		if r == nil {
+			return errNotLed
+		}
+		defer done()
+		return l.runConversion(work, e, q, r, group)
+	})
 }
 
 func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue, r *replica.Reign, group uint64) error {

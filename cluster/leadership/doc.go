@@ -6,7 +6,7 @@
 // the one that leads it now, and on those whose clients use it.
 //
 // Quorum queues have no leader in the metadata but a group, whose leader is theirs: see cluster/groups. [Leaders.Convert] makes one of a classic queue
-// (convert.go), and [Leaders.Return] the other way round (return.go).
+// (convert.go), and [Leaders.Return] the other way round (return.go). [Leaders.Regroup] has one go to another group (regroup.go).
 //
 // Package cluster calls it. What a queue does with its messages is not decided here: the caller makes each engine, by [Options].NewEngine, from
 // options that say where its messages come from. Bindings, permissions and clients are not known here either.

@@ -80,7 +80,7 @@ type Leaders struct {
 	arrivals arrivals
 	replicas *groups.Groups // replicated queues
 	endings  endings
-	// converted has the index of the metadata at which a queue became a replicated one, until its engine has begun.
+	// converted has the index of the metadata at which a replicated queue came to its group, until its engine has begun.
 	converted sync.Map
 
 	// recovered is closed once this node has the queues that it led when it was stopped.

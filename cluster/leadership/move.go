@@ -151,6 +151,14 @@ func (m *moveService) Move(ctx context.Context, r *peerv1.MoveRequest) (*peerv1.
 	switch {
 	case r.GetClassic():
 		err = m.leaders.returnHere(ctx, r.GetQueue())
+	case r.GetSeal() != 0:
+		var caller string
+		if caller, err = callerOf(ctx); err != nil {
+			return nil, err
+		}
+		err = m.leaders.sealHere(ctx, r.GetQueue(), r.GetSeal(), caller)
+	case r.GetRegroup():
+		err = m.leaders.regroupHere(ctx, r.GetQueue(), r.GetGroup())
 	case r.GetGroup() != 0:
 		err = m.leaders.convertHere(ctx, r.GetQueue(), r.GetGroup())
 	default:
@@ -233,17 +241,29 @@ func (l *Leaders) away(ctx context.Context, e *ledQueue, run func(work context.C
 	if !e.moving.TryLock() {
 		return errCannotMove("it is being moved already")
 	}
+	err := l.inTask(ctx, func(work context.Context) error {
+		defer e.moving.Unlock()
+		return run(work)
+	})
+	if errors.Is(err, errGoingDown) {
+		e.moving.Unlock()
+	}
+	return err
+}
+
+var errGoingDown = lostNode("its node is going down")
+
+// inTask calls run in a task that goes on when ctx ends, with a context that ends then, too. The error is errGoingDown if run is not called.
+func (l *Leaders) inTask(ctx context.Context, run func(work context.Context) error) error {
 	done := make(chan error, 1)
 	if !l.tasks.Spawn(func() {
-		defer e.moving.Unlock()
 		work, cancel := context.WithCancelCause(l.tasks.Staying())
 		defer cancel(nil)
 		stop := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })
 		defer stop()
 		done <- run(work)
 	}) {
-		e.moving.Unlock()
-		return lostNode("its node is going down")
+		return errGoingDown
 	}
 	select {
 	case err := <-done:

@@ -1,6 +1,7 @@
 package leadership
 
 import (
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -18,17 +19,18 @@ func (l *Leaders) newReplicas() *groups.Groups {
 }
 
 // startReplicated implements groups.Options.Start.
-func (l *Leaders) startReplicated(id uint64, r *replica.Reign) *queue.Queue {
+func (l *Leaders) startReplicated(id, group uint64, r *replica.Reign, log block.Log) *queue.Queue {
 	l.opts.Effect.RLock()
 	defer l.opts.Effect.RUnlock()
 	q := l.cluster.State().QueueByID(id)
-	if q == nil || q.Group == 0 {
+	if q == nil || q.Group != group {
 		return nil
 	}
-	e := l.opts.NewEngine(q, queue.Options{Log: r, Recovered: r.Recovered(id), Replicated: true, Reign: r.ID()})
+	reign := groups.ReignOf(q, r.ID())
+	e := l.opts.NewEngine(q, queue.Options{Log: log, Recovered: r.Recovered(id), Replicated: true, Reign: reign})
 	l.queues.mu.Lock()
 	defer l.queues.mu.Unlock()
-	if there := l.queues.led[id]; there == nil || there.queue.Reign() < r.ID() { // an earlier reign may end while its engines start
+	if there := l.queues.led[id]; there == nil || there.queue.Reign() < reign { // an earlier reign may end while its engines start
 		l.queues.led[id] = &ledQueue{def: q, engine: e, queue: e.Queue(), left: make(chan struct{})}
 	}
 	return e.Queue()
@@ -41,6 +43,19 @@ func (l *Leaders) endReplicated(id uint64, q *queue.Queue) {
 	if e := l.queues.led[id]; e != nil && e.queue == q {
 		delete(l.queues.led, id)
 	}
+}
+
+// ledInGroup returns a quorum queue that this node leads, its engine, and the reign of its group; nil if it is none.
+func (l *Leaders) ledInGroup(id uint64) (*meta.Queue, *ledQueue, *replica.Reign) {
+	q, e := l.cluster.State().QueueByID(id), l.queues.get(id)
+	if q == nil || q.Group == 0 || e == nil {
+		return nil, nil, nil
+	}
+	r := l.replicas.Reign(q.Group)
+	if r == nil || e.queue.Reign() != groups.ReignOf(q, r.ID()) {
+		return nil, nil, nil
+	}
+	return q, e, r
 }
 
 // noticed takes what other nodes say.

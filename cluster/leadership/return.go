@@ -13,7 +13,7 @@ import (
 
 // A quorum queue becomes a classic one on the node that leads its group, which has all messages: that writes them to its own log, under an id that was never
 // used before, while the queue goes on, and holds it still for the last of them. Before the metadata agree the queue is sealed in the log of its
-// group (groups/returned.go).
+// group (groups/seal.go).
 
 // Return makes a quorum queue a classic one, while clients go on using it. It returns when that is so. Errors are those of Convert.
 func (l *Leaders) Return(ctx context.Context, vhost, name string) error {
@@ -23,7 +23,7 @@ func (l *Leaders) Return(ctx context.Context, vhost, name string) error {
 	if err := l.cluster.State().CheckReturns(); err != nil { // the leader of the group may not know what it is asked for
 		return err
 	}
-	return l.asLeader(ctx, vhost, name, func(q *meta.Queue) error {
+	return l.asLeader(ctx, ErrCannotConvert, vhost, name, func(q *meta.Queue) error {
 		if q.Group == 0 {
 			return nil
 		}
@@ -40,12 +40,8 @@ func (l *Leaders) Return(ctx context.Context, vhost, name string) error {
 
 // returnHere makes a queue of a group that this node leads a classic one.
 func (l *Leaders) returnHere(ctx context.Context, id uint64) error {
-	q, e := l.cluster.State().QueueByID(id), l.queues.get(id)
-	if q == nil || q.Group == 0 || e == nil {
-		return errNotLed
-	}
-	r := l.replicas.Reign(q.Group)
-	if r == nil || e.queue.Reign() != r.ID() {
+	q, e, r := l.ledInGroup(id)
+	if q == nil {
 		return errNotLed
 	}
 	if n := l.cluster.State().Node(l.cluster.NodeID()); n == nil || n.Draining {
@@ -65,7 +61,7 @@ func (l *Leaders) runReturn(ctx context.Context, e *ledQueue, q *meta.Queue, r *
 	a, d, sealed := l.arrivals.own(q), e.queue.StartHandoff(), false
 	index, err := copyInto(ctx, d, a.IncomingQueue, func() {}, func() (uint64, error) {
 		sealed = true
-		if err := l.replicas.Seal(r, q.ID); err != nil {
+		if err := groups.Seal(r, q.ID); err != nil {
 			return 0, err
 		}
 		l.arrivals.offer(a)
@@ -78,7 +74,7 @@ func (l *Leaders) runReturn(ctx context.Context, e *ledQueue, q *meta.Queue, r *
 		return err
 	default:
 		if sealed {
-			l.replicas.Unseal(r, q.ID)
+			groups.Unseal(r, q.ID)
 		}
 		d.Abort()
 		l.arrivals.withdraw(q.ID, a)

@@ -7,11 +7,12 @@ import (
 )
 
 // DeclareReplicaGroup makes a replica group unless there is one with the same Preferred and Size; then the result is that one, whatever its
-// members. Errors: ErrNoNode, ErrInvalidArgument when Preferred is no member, or a member is named twice.
+// members unless Exact is set. Errors: ErrNoNode, ErrInvalidArgument when Preferred is no member, or a member is named twice.
 type DeclareReplicaGroup struct {
 	Members   []string
 	Preferred string
 	Size      int
+	Exact     bool
 }
 
 // ChangeReplicaGroup gives a replica group other members if it has those of From still, in any order. Errors: ErrNoReplicaGroup,
@@ -45,6 +46,14 @@ type ReturnQueue struct {
 	ToRun              uint64
 }
 
+// RegroupQueue has a quorum queue of the group From and of this Generation belong to the group To, which has its messages, unless somebody has begun another
+// attempt since (see ReturnQueue). From goes with its last queue. If To is From the queue stays, and whatever attempt there is ends. Either way it is of the
+// next generation then. Errors: ErrNoQueue, ErrQueueMoved, ErrNoReplicaGroup.
+type RegroupQueue struct {
+	ID, From, To        uint64
+	Generation, Attempt uint64
+}
+
 func needReplicaGroup(t *txn, id uint64) (*ReplicaGroup, error) {
 	g, ok := t.replicaGroups.Get(idKey(nil, id))
 	if !ok {
@@ -76,7 +85,7 @@ func (c DeclareReplicaGroup) apply(t *txn) (Result, error) {
 		return Result{}, fmt.Errorf("%w: a replica group of size %d led by %q, with the members %q", ErrInvalidArgument, c.Size, c.Preferred, members)
 	}
 	for _, g := range under(t.replicaGroups, nil) {
-		if g.Preferred == c.Preferred && g.Size == c.Size {
+		if g.Preferred == c.Preferred && g.Size == c.Size && (!c.Exact || slices.Equal(g.Members, members)) {
 			return Result{Group: g}, nil
 		}
 	}
@@ -157,9 +166,29 @@ func (c ReturnQueue) apply(t *txn) (Result, error) {
 	return Result{Queue: &q}, nil
 }
 
+func (c RegroupQueue) apply(t *txn) (Result, error) {
+	old, ok := t.queuesByID.Get(idKey(nil, c.ID))
+	if !ok {
+		return Result{}, &NameError{Err: ErrNoQueue, Name: fmt.Sprintf("id %d", c.ID)}
+	}
+	if old.Group != c.From || old.Group == 0 || old.Generation != c.Generation || c.To != c.From && old.Attempt != c.Attempt {
+		return Result{}, &NameError{Err: ErrQueueMoved, VHost: old.VHost, Name: old.Name}
+	}
+	if _, err := needReplicaGroup(t, c.To); err != nil {
+		return Result{}, err
+	}
+	q := *old
+	q.Group, q.Generation, q.Attempt = c.To, old.Generation+1, old.Attempt+1
+	t.replaceQueue(old, &q)
+	if _, used := t.grouped.Get(idKey(nil, c.From)); !used {
+		remove(t, t.replicaGroups, idKey(nil, c.From))
+	}
+	return Result{}, nil
+}
+
 func (t *txn) putReplicaGroup(g *ReplicaGroup) { put(t, t.replicaGroups, idKey(nil, g.ID), g) }
 
-// changeReplicaGroup gives a group other members, which are sorted. If the preferred one is not among them, the next one is preferred.
+// changeReplicaGroup gives a group other members, which are sorted.
 func (t *txn) changeReplicaGroup(old *ReplicaGroup, members []string) *ReplicaGroup {
 	if slices.Equal(old.Members, members) {
 		return old
@@ -169,11 +198,15 @@ func (t *txn) changeReplicaGroup(old *ReplicaGroup, members []string) *ReplicaGr
 	if slices.ContainsFunc(g.Founders, func(f string) bool { return !slices.Contains(members, f) }) {
 		g.Founders = nil // one that comes back must not begin the log anew
 	}
-	if i, still := slices.BinarySearch(members, g.Preferred); !still {
-		g.Preferred = members[i%len(members)]
-	}
+	g.Preferred = PreferredOf(members, g.Preferred)
 	t.putReplicaGroup(&g)
 	return &g
+}
+
+// PreferredOf returns which of members, which are sorted, is to lead in the place of former: that itself, or else the next one.
+func PreferredOf(members []string, former string) string {
+	i, _ := slices.BinarySearch(members, former)
+	return members[i%len(members)]
 }
 
 // onlyCopy says whether the queue is a quorum queue that no other node has.

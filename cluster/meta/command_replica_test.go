@@ -163,3 +163,46 @@ func TestReturnQueue(t *testing.T) {
 		t.Fatalf("restored %v, %v", restored, err)
 	}
 }
+
+// TestRegroupQueue has a queue go to another group and back, but not by an attempt that is over, nor by a command that comes twice.
+func TestRegroupQueue(t *testing.T) {
+	t.Parallel()
+	m := newReplicas(t)
+	m.ok(DeclareReplicaGroup{Members: []string{"n1", "n2", "n3"}, Preferred: "n1", Size: 3}, quorumQueue("q", 1), quorumQueue("stays", 1))
+	other := DeclareReplicaGroup{Members: []string{"n4", "n1", "n2"}, Preferred: "n1", Size: 3}
+	if g := m.ok(other).Group; g.ID != 1 {
+		t.Errorf("whatever the members: group %d, want 1", g.ID)
+	}
+	other.Exact = true
+	if first, again := m.ok(other).Group, m.ok(other).Group; first.ID != 2 || again.ID != 2 {
+		t.Errorf("with these members: groups %d and %d, want 2", first.ID, again.ID)
+	}
+	refused := func(why string, c RegroupQueue, want error) {
+		t.Helper()
+		if _, err := m.do(c); !errors.Is(err, want) {
+			t.Errorf("%s: %v, want %v", why, err, want)
+		}
+	}
+	begin := func(group uint64) uint64 { return m.ok(ReturnQueue{ID: 1, Group: group}).Queue.Attempt }
+	away := RegroupQueue{ID: 1, From: 1, To: 2, Attempt: begin(1)}
+	stay := RegroupQueue{ID: 1, From: 1, To: 1}
+	m.ok(stay)
+	refused("staying twice", stay, ErrQueueMoved)
+	away.Generation = 1
+	refused("by an attempt that staying has ended", away, ErrQueueMoved)
+	away.Attempt = begin(1)
+	refused("to no group", RegroupQueue{ID: 1, From: 1, To: 3, Generation: 1, Attempt: away.Attempt}, ErrNoReplicaGroup)
+	m.ok(away)
+	if s := m.state(); s.QueueByID(1).Group != 2 || s.QueuesInGroup(1) != 1 || s.QueuesInGroup(2) != 1 {
+		t.Errorf("queue %+v, %d and %d queues in the groups", s.QueueByID(1), s.QueuesInGroup(1), s.QueuesInGroup(2))
+	}
+	m.ok(RegroupQueue{ID: 1, From: 2, To: 1, Generation: 2, Attempt: begin(2)})
+	refused("again, when the queue is back", away, ErrQueueMoved)
+	s := m.state()
+	if q := decodeQueue(s.QueueByID(1).encode()); q.Group != 1 || q.Generation != 3 || q.Returns() != 0 || s.ReplicaGroup(2) != nil {
+		t.Errorf("queue %+v, and the group that it has left is %v", q, s.ReplicaGroup(2))
+	}
+	if versionOf(away) != 10 || versionOf(other) != 10 {
+		t.Errorf("versions %d and %d, want 10", versionOf(away), versionOf(other))
+	}
+}

@@ -134,6 +134,11 @@ func (c KeepExchanges) encode() *metav1.Command {
 	return &metav1.Command{Kind: &metav1.Command_KeepExchanges{KeepExchanges: &metav1.KeepExchanges{Node: c.Node}}}
 }
 
+func (c RegroupQueue) encode() *metav1.Command {
+	return &metav1.Command{Kind: &metav1.Command_RegroupQueue{RegroupQueue: &metav1.RegroupQueue{Id: c.ID, From: c.From, To: c.To,
+		Generation: c.Generation, Attempt: c.Attempt}}}
+}
+
 func (c ReturnQueue) encode() *metav1.Command {
 	return &metav1.Command{Kind: &metav1.Command_ReturnQueue{ReturnQueue: &metav1.ReturnQueue{Id: c.ID, Group: c.Group, Attempt: c.Attempt,
 		To: c.To, ToRun: c.ToRun}}}
@@ -150,6 +155,9 @@ func (c SettlePolicies) encode() *metav1.Command {
 
 func (c DeclareReplicaGroup) encode() *metav1.Command {
 	g := ReplicaGroup{Members: c.Members, Preferred: c.Preferred, Size: c.Size}
+	if c.Exact {
+		return &metav1.Command{Kind: &metav1.Command_DeclareExactReplicaGroup{DeclareExactReplicaGroup: g.encode()}}
+	}
 	return &metav1.Command{Kind: &metav1.Command_DeclareReplicaGroup{DeclareReplicaGroup: g.encode()}}
 }
 
@@ -239,6 +247,12 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 	case *metav1.Command_DeclareReplicaGroup:
 		g := decodeReplicaGroup(k.DeclareReplicaGroup)
 		return DeclareReplicaGroup{Members: g.Members, Preferred: g.Preferred, Size: g.Size}, nil
+	case *metav1.Command_DeclareExactReplicaGroup:
+		g := decodeReplicaGroup(k.DeclareExactReplicaGroup)
+		return DeclareReplicaGroup{Members: g.Members, Preferred: g.Preferred, Size: g.Size, Exact: true}, nil
+	case *metav1.Command_RegroupQueue:
+		c := k.RegroupQueue
+		return RegroupQueue{ID: c.GetId(), From: c.GetFrom(), To: c.GetTo(), Generation: c.GetGeneration(), Attempt: c.GetAttempt()}, nil
 	case *metav1.Command_ChangeReplicaGroup:
 		c := k.ChangeReplicaGroup
 		return ChangeReplicaGroup{ID: c.GetId(), From: c.GetFrom(), Members: c.GetMembers(), Size: int(c.GetSize()), Preferred: c.GetPreferred()}, nil

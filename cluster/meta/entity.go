@@ -115,7 +115,8 @@ type Queue struct {
 	Arguments   []byte
 	Leader      string // node id; "" if Group says who leads
 	Group       uint64 // id of the ReplicaGroup of a quorum queue, otherwise 0
-	Attempt     uint64 // goes up with each attempt to make a quorum queue a classic one, see ReturnQueue and Returns
+	Attempt     uint64 // goes up with each attempt to take a quorum queue out of its group, see ReturnQueue and Returns
+	Generation  uint64 // goes up with each RegroupQueue
 	// Owner is set for queues that go when a node's incarnation ends (not durable, or exclusive).
 	Owner Owner
 	// Connection identifies the owning connection of an exclusive queue within Owner, 0 for none.

@@ -368,12 +368,13 @@ func (g *Group) Shutdown(ctx context.Context) error {
 		within(ctx, answerTimeout, &g.background)
 		g.futures.close()
 		within(ctx, answerTimeout, &g.futures.open)
-		err := g.raft.Shutdown().Error()
+		ended := g.raft.Shutdown()
+		err := errors.Join(g.commits.Close(), ended.Error()) // in this order: Raft's senders may wait for the answer of a member that hangs
 		close(g.gone)
 		<-g.collected
 		<-g.compacted
 		g.background.Wait()
-		g.closed = errors.Join(late, err, g.commits.Close(), g.db.Close())
+		g.closed = errors.Join(late, err, g.db.Close())
 	})
 	return g.closed
 }

@@ -24,7 +24,8 @@ import (
 //	7  ReturnQueue, ConvertQueue with an Attempt
 //	8  KeepExchanges
 //	9  ConvertQueue with Noted
-const CommandVersion = 9
+//	10 RegroupQueue, DeclareReplicaGroup with Exact
+const CommandVersion = 10
 
 // versionOfChoice is the version since which vhosts choose how policies apply.
 const versionOfChoice = 4
@@ -41,11 +42,19 @@ const versionOfKeeping = 8
 // versionOfNotes is the version since which the log of a group may say which messages of a queue consumers may have had.
 const versionOfNotes = 9
 
+// versionOfRegrouping is the version since which a quorum queue can go to another group.
+const versionOfRegrouping = 10
+
 // versionOf returns the least version that can apply c.
 func versionOf(c Command) uint32 {
 	switch c := c.(type) {
 	case DeclareReplicaGroup:
+		if c.Exact {
+			return versionOfRegrouping
+		}
 		return versionOfReplicas
+	case RegroupQueue:
+		return versionOfRegrouping
 	case ConvertQueue:
 		switch {
 		case c.Noted:
@@ -120,6 +129,9 @@ func (s *State) CheckReturns() error { return s.checkVersion(versionOfReturns) }
 
 // KnowsNotes says whether all nodes know ConvertQueue.Noted.
 func (s *State) KnowsNotes() bool { return s.checkVersion(versionOfNotes) == nil }
+
+// KnowsRegrouping says whether all nodes know RegroupQueue.
+func (s *State) KnowsRegrouping() bool { return s.checkVersion(versionOfRegrouping) == nil }
 
 // checkVersion returns ErrTooNew, with the node that stands in the way, for a command that some registered node could not apply.
 func (s *State) checkVersion(version uint32) error {

@@ -38,6 +38,7 @@ func (n *Network) GroupTransport(group uint64) raft.Transport {
 		return m.transport
 	}
 	s := &raftStream{network: n, group: group, in: newConnQueue(), conns: map[*conn]struct{}{}}
+	s.life, s.end = context.WithCancel(n.life)
 	m := &raftMember{stream: s, transport: raftTransport{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:  s,
 		MaxPool: raftPool,
@@ -68,6 +69,8 @@ type raftStream struct {
 	network *Network
 	group   uint64
 	in      *connQueue
+	life    context.Context // ends when the stream is closed, and so does whatever dials
+	end     context.CancelFunc
 
 	mu     sync.Mutex
 	closed bool
@@ -97,7 +100,7 @@ func (s *raftStream) Accept() (net.Conn, error) {
 
 // Dial implements raft.StreamLayer; the address is a node id.
 func (s *raftStream) Dial(node raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(s.network.life, timeout)
+	ctx, cancel := context.WithTimeout(s.life, timeout)
 	defer cancel()
 	if s.group == 0 {
 		c, err := s.network.dialNode(ctx, string(node), kindRaft)
@@ -155,6 +158,7 @@ func (s *raftStream) Close() error {
 	s.conns = map[*conn]struct{}{}
 	s.mu.Unlock()
 
+	s.end()
 	n := s.network
 	n.mu.Lock()
 	if m := n.members[s.group]; m != nil && m.stream == s {

@@ -19,6 +19,8 @@
 //
 // Engines merge small blocks. An entry says so in some bytes, without the records.
 //
+// A [Mirror] has another group get what this member has of a queue.
+//
 // # What is still plain
 //
 //   - Raft stores an entry before it sends it, and followers answer one request after the other.

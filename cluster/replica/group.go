@@ -251,6 +251,16 @@ func (g *Group) Queues() (list []uint64) {
 	return list
 }
 
+// State returns the state of that name that this member has of a queue, "" if there is none.
+func (g *Group) State(queue, name uint64) string {
+	g.member.mu.RLock()
+	defer g.member.mu.RUnlock()
+	if q := g.member.state.queues[queue]; q != nil {
+		return q.states[name]
+	}
+	return ""
+}
+
 // Close ends the member. The journal stays open. A leader that reaches no majority takes as long as it needs to notice that.
 func (g *Group) Close() error {
 	g.close.Do(func() {
@@ -268,7 +278,9 @@ func (g *Group) Close() error {
 		}
 		// Raft forgets what it has just given to the state machine when it is shut down, and never answers. So everything is answered before.
 		g.background.Wait()
-		g.closed = errors.Join(err, g.raft.Shutdown().Error()) // closes the transport, too
+		ended := g.raft.Shutdown()
+		// Raft would close the transport when its senders have ended, which may wait for the answer of a member that hangs.
+		g.closed = errors.Join(err, g.transport.Close(), ended.Error())
 	})
 	return g.closed
 }
@@ -435,6 +447,6 @@ func (g *Group) stir() {
 	r := g.reign
 	g.mu.Unlock()
 	if r != nil {
-		r.DropQueue(0) // there is none
+		r.Stir()
 	}
 }

@@ -136,17 +136,6 @@ func (m *member) recovered(queue uint64) *block.Recovered {
 	return m.state.recovered(queue)
 }
 
-func (m *member) hasState(queue, name uint64) bool {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	q := m.state.queues[queue]
-	if q == nil {
-		return false
-	}
-	_, ok := q.states[name]
-	return ok
-}
-
 // find returns the pieces of a block, nil if there is no such block.
 func (m *member) find(queue uint64, d block.Desc) []piece {
 	m.mu.RLock()

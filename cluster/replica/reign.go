@@ -50,8 +50,11 @@ func (r *Reign) Recovered(queue uint64) *block.Recovered { return r.g.member.rec
 // Queues returns the queues that the group has.
 func (r *Reign) Queues() []uint64 { return r.g.Queues() }
 
-// HasState says whether what was committed has a state of that name for a queue.
-func (r *Reign) HasState(queue, name uint64) bool { return r.g.member.hasState(queue, name) }
+// State returns the state of that name that was committed for a queue, "" if there is none.
+func (r *Reign) State(queue, name uint64) string { return r.g.State(queue, name) }
+
+// Stir adds an entry that changes nothing. With it the other members learn that those before are committed.
+func (r *Reign) Stir() { r.DropQueue(0) } // there is none
 
 // Submit implements block.Log. What is written only to free memory goes to this node's store.
 func (r *Reign) Submit(op *block.Op) {

@@ -73,8 +73,8 @@ func (a *app) queuesMembers() *cobra.Command {
 }
 
 // sharing is what the help of commands says that change the members of one queue.
-const sharing = "Quorum queues that are led by the same node and have as many copies share their members and\n" +
-	"their leader, so those change along. The answer says how many do."
+const sharing = "Other queues stay as they are. If the queue has shared a log with some, its\n" +
+	"messages are copied to another one while clients use it, and the command takes as long as that."
 
 // queueAndNode makes a command about a queue and a node.
 func (a *app) queueAndNode(v verb, flags func(*pflag.FlagSet), run func(c *call, queue, node string) error) *cobra.Command {
@@ -120,7 +120,7 @@ func (a *app) queuesRemoveMember() *cobra.Command {
 // changeMembers changes those of one queue, and says which others change along.
 func (c *call) changeMembers(r *adminv1.ChangeMembersRequest) error {
 	r.Vhost, r.DryRun = c.vhost, c.bool("dry-run")
-	answer, err := c.memberService().ChangeMembers(c.ctx, r)
+	answer, err := c.memberService().ChangeMembers(c.long(), r)
 	if err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ func (a *app) queuesTransferLeadership() *cobra.Command {
 }
 
 func (c *call) transferLeadership(queue, node string) error {
-	r, err := c.memberService().TransferLeadership(c.ctx, &adminv1.TransferLeadershipRequest{Vhost: c.vhost, Name: queue, Node: node})
+	r, err := c.memberService().TransferLeadership(c.long(), &adminv1.TransferLeadershipRequest{Vhost: c.vhost, Name: queue, Node: node})
 	if err != nil {
 		return err
 	}
@@ -230,7 +230,7 @@ func (a *app) queuesGrow() *cobra.Command {
 		use: "grow NODE", short: "Give all quorum queues a copy on a node",
 		columns: changedColumns.Names(),
 		long: "grow gives quorum queues that have no copy on a node one there, and prints a line for each. Only the queues of --vhost get one if that\n" +
-			"is given, and those that share their members with them. The exit code is 75 if a queue could not get one.",
+			"is given. The exit code is 75 if a queue could not get one.",
 		example: "brokerctl queues grow node3 --even",
 		args:    atMost(1, "one node"), complete: completeNodes,
 		flags: func(fs *pflag.FlagSet) {
@@ -248,8 +248,8 @@ func (a *app) queuesShrink() *cobra.Command {
 		use: "shrink NODE", short: "Take the copies of all quorum queues on a node away",
 		columns: changedColumns.Names(),
 		long: "shrink takes the copies of quorum queues on a node away, and prints a line for each. No other node takes its place: a node that is to\n" +
-			"go for good hands its copies to others by brokerctl cluster leave. Only the queues of --vhost lose theirs if that is given, and those\n" +
-			"that share their members with them. The exit code is 75 if a queue has its copy still.",
+			"go for good hands its copies to others by brokerctl cluster leave. Only the queues of --vhost lose theirs if that is given.\n" +
+			"The exit code is 75 if a queue has its copy still.",
 		example: "brokerctl queues shrink node3 --yes",
 		args:    atMost(1, "one node"), complete: completeNodes, flags: manyFlags,
 		run: func(c *call) error {

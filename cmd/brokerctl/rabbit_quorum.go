@@ -52,7 +52,7 @@ func (a *app) rabbitQuorum() []*cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = c.memberService().ChangeMembers(c.ctx, &adminv1.ChangeMembersRequest{Change: kind, Vhost: c.vhost, Name: args[0], Node: node})
+			_, err = c.memberService().ChangeMembers(c.long(), &adminv1.ChangeMembersRequest{Change: kind, Vhost: c.vhost, Name: args[0], Node: node})
 			return err
 		}
 	}
@@ -92,7 +92,7 @@ func (a *app) rabbitQuorum() []*cobra.Command {
 				if err != nil {
 					return err
 				}
-				_, err = c.memberService().TransferLeadership(c.ctx, &adminv1.TransferLeadershipRequest{Vhost: c.vhost, Name: args[0], Node: node})
+				_, err = c.memberService().TransferLeadership(c.long(), &adminv1.TransferLeadershipRequest{Vhost: c.vhost, Name: args[0], Node: node})
 				return err
 			}),
 	}

@@ -190,18 +190,29 @@ func (a *api) TransferLeadership(ctx context.Context, r *adminv1.TransferLeaders
 	if err != nil {
 		return nil, toStatus(err)
 	}
+	gone, err := a.Broker.PreferLeader(a.actor(ctx), q, g, n.Name)
+	if err != nil {
+		return nil, toStatus(err)
+	}
+	if q, g, err = a.findQuorumQueue(r.GetVhost(), r.GetName()); err != nil {
+		return nil, err
+	}
+	out := &adminv1.TransferLeadershipResponse{Leader: a.nodeName(n.Name), Queues: 1}
+	if !gone && a.replicas().Leader(g.ID) != n.Name { // others come along, or back to where they belong
+		out.Queues = uint64(a.Broker.State().QueuesInGroup(g.ID))
+	}
 	conn, err := a.awaitLeader(ctx, q)
 	if err != nil {
 		return nil, leaderLost(err)
 	}
 	if conn != nil && !a.trusted {
-		answer, err := adminv1.NewMemberServiceClient(conn).TransferLeadership(a.forPeer(ctx), r)
-		return answer, leaderLost(err)
+		_, err = adminv1.NewMemberServiceClient(conn).TransferLeadership(a.forPeer(ctx), r)
+		return out, leaderLost(err)
 	}
 	if err := a.replicas().HandOver(a.actor(ctx), g.ID, n.Name); err != nil {
 		return nil, toStatus(err)
 	}
-	return &adminv1.TransferLeadershipResponse{Leader: a.nodeName(n.Name), Queues: uint64(a.Broker.State().QueuesInGroup(g.ID))}, nil
+	return out, nil
 }
 
 // leaderLost returns what a call to the leader says that was to give the lead to another member. The leader may be lost.

@@ -89,20 +89,24 @@ func (q *quorum) change(by, i int, remove bool) []cluster.ChangedMembers {
 			id = node.Name
 		}
 	}
+	defer func() { q.group = q.state().Queue("/", "q").Group }()
 	return q.nodes[by].Broker().ChangeMembers(q.t.Context(), cluster.MembersChange{Node: id, Remove: remove, Wanted: func(m *meta.Queue) bool { return m.Name == "q" }})
 }
 
-// TestChangeMembers takes a copy away and gives it back, while the queue has messages and shares its members with another one.
+// TestChangeMembers takes a copy away and gives it back, while the queue has messages. Another one that has shared its members keeps them.
 func TestChangeMembers(t *testing.T) {
 	t.Parallel()
 	q := newQuorum(t)
 	ch := q.channel(t, 1)
-	ch.declare("along", nil)
 	q.channel(t, 0).declare("shares", amqp.Table{"x-queue-type": "quorum"})
 	ch.send("", "q", nil, "a", "b")
+	shared := q.def()
 	changed := q.change(1, 2, true)
-	if len(changed) != 1 || changed[0].Err != nil || len(changed[0].Queues) != 1 || len(changed[0].Along) != 1 || changed[0].Along[0].Name != "shares" {
+	if len(changed) != 1 || changed[0].Err != nil || len(changed[0].Queues) != 1 || len(changed[0].Along) != 0 {
 		t.Fatalf("changed: %+v", changed)
+	}
+	if s := q.state(); s.ReplicaGroup(s.Queue("/", "shares").Group) == nil || fmt.Sprint(s.ReplicaGroup(s.Queue("/", "shares").Group)) != fmt.Sprint(shared) {
+		t.Errorf("the other queue is in group %d, want it still in %v", s.Queue("/", "shares").Group, shared)
 	}
 	q.wait("node 2 has no copy", 0, "0 1")
 	if def := q.def(); def.Size != 2 || len(def.Members) != 2 {
@@ -114,6 +118,9 @@ func TestChangeMembers(t *testing.T) {
 	ch.send("", "q", nil, "c")
 	if changed = q.change(0, 2, false); len(changed) != 1 || changed[0].Err != nil || len(changed[0].Members) != 3 {
 		t.Fatalf("given back: %+v", changed)
+	}
+	if all := slices.Collect(q.state().ReplicaGroups()); len(all) != 1 || q.group != shared.ID {
+		t.Errorf("%d groups, and the queue is in %d: want it back in %d, the only one", len(all), q.group, shared.ID)
 	}
 	q.wait("node 2 has a copy again", 0, "0 1 2")
 	q.stop(0)

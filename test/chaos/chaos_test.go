@@ -10,13 +10,16 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
 
 var (
-	duration = flag.Duration("duration", time.Minute, "how long rounds of faults go on")
+	duration = flag.Duration("duration", time.Minute, "how long rounds of faults go on, all together")
 	length   = flag.Duration("round", time.Minute, "longest round; each has its own cluster and seed")
+	clusters = flag.Int("clusters", 1, "how many rounds of TestChaos go on at a time; with more than one only their ends are told")
 	seed     = flag.Uint64("seed", 0, "seed of the first round, 0 for a new one; the others count up from it")
 	only     = flag.String("faults", "", "kinds of faults for TestChaos, separated by commas; default: all")
 	quorum   = flag.Bool("quorum", false, "TestChaos uses quorum queues alone for messages")
@@ -73,19 +76,19 @@ func chosenFaults(t *testing.T) (kinds []FaultKind) {
 	return kinds
 }
 
-// runRound does a round; the test ends when that is not possible.
-func runRound(t *testing.T, o Options) *Report {
-	t.Helper()
+// runRound does a round, and tells what goes on in it if that is wanted. The error says that it was not possible.
+func runRound(t *testing.T, o Options, tell bool) (*Report, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), o.Length+roundSlack)
 	defer cancel()
-	begin := time.Now()
-	o.Log = func(line string) { fmt.Printf("    [%6.2fs] %s\n", time.Since(begin).Seconds(), line) }
-	fmt.Printf("%s", NewPlan(o.Seed, Nodes, o.Length, o.Faults))
+	if begin := time.Now(); tell {
+		o.Log = func(line string) { fmt.Printf("    [%6.2fs] %s\n", time.Since(begin).Seconds(), line) }
+		fmt.Printf("%s", NewPlan(o.Seed, Nodes, o.Length, o.Faults))
+	}
 	report, err := Run(ctx, o)
 	if err != nil {
-		t.Fatalf("seed %d: round not done: %v; see %s", o.Seed, err, o.Dir)
+		return nil, fmt.Errorf("seed %d: round not done: %w; see %s", o.Seed, err, o.Dir)
 	}
-	return report
+	return report, nil
 }
 
 // TestChaos runs rounds of faults for a while and checks each.
@@ -96,7 +99,13 @@ func TestChaos(t *testing.T) {
 	}
 	programs := map[string]string{} // by build tag
 	kinds, left := chosenFaults(t), *duration
-	for s := firstSeed(); left >= 5*time.Second && !t.Failed(); s++ {
+	var running sync.WaitGroup
+	var clean atomic.Int64
+	rounds, slots := 0, make(chan struct{}, max(*clusters, 1))
+	for s := firstSeed(); left >= 5*time.Second; s++ {
+		if slots <- struct{}{}; t.Failed() && *clusters <= 1 {
+			break
+		}
 		tag := ""
 		if s%2 == 1 && *program == "" {
 			tag = "compact_often"
@@ -107,7 +116,8 @@ func TestChaos(t *testing.T) {
 		if programs[tag] == "" {
 			var err error
 			if programs[tag], err = Build(t.Context(), dir, tag, *race); err != nil {
-				t.Fatal(err)
+				t.Error(err)
+				break
 			}
 		}
 		o := Options{
@@ -115,15 +125,38 @@ func TestChaos(t *testing.T) {
 			QuorumOnly: *quorum,
 		}
 		left -= o.Length
-		report := runRound(t, o)
-		fmt.Printf("\n%s\n", report)
-		if n := len(report.Verdict.Violations); n > 0 {
-			t.Errorf("%d violations with seed %d: replay with -seed %d -duration %s -faults %q; history, report and logs are in %s",
-				n, s, s, o.Length, *only, o.Dir)
-		} else if *keep == "" {
-			_ = os.RemoveAll(o.Dir) // hours of rounds would fill the disk
-		}
+		rounds++
+		running.Go(func() {
+			defer func() { <-slots }()
+			if checkRound(t, o) {
+				clean.Add(1)
+			}
+		})
 	}
+	running.Wait()
+	fmt.Printf("%d of %d rounds were clean\n", clean.Load(), rounds)
+}
+
+// checkRound does a round of TestChaos, and says whether it was clean.
+func checkRound(t *testing.T, o Options) bool {
+	report, err := runRound(t, o, *clusters <= 1)
+	if err != nil {
+		t.Error(err)
+		return false
+	}
+	n := len(report.Verdict.Violations)
+	if *clusters <= 1 || n > 0 {
+		fmt.Printf("\n%s\n", report)
+	} else {
+		fmt.Printf("seed %d: clean, %d messages confirmed\n", o.Seed, report.Verdict.Confirmed)
+	}
+	if n > 0 {
+		t.Errorf("%d violations with seed %d: replay with -seed %d -duration %s -faults %q; history, report and logs are in %s",
+			n, o.Seed, o.Seed, o.Length, *only, o.Dir)
+	} else if *keep == "" {
+		_ = os.RemoveAll(o.Dir) // hours of rounds would fill the disk
+	}
+	return n == 0
 }
 
 // TestFindsPlanted requires that bugs are found that are in the broker on purpose.
@@ -150,8 +183,11 @@ func TestFindsPlanted(t *testing.T) {
 			}
 			first := firstSeed()
 			for s := first; s < first+plantedRounds; s++ { // the faults of a round may spare the node with the bug
-				report := runRound(t, Options{Program: program, Dir: filepath.Join(dir, fmt.Sprint("round-", s)), Seed: s, Length: *planted,
-					Faults: bug.faults, QuorumOnly: bug.quorum})
+				report, err := runRound(t, Options{Program: program, Dir: filepath.Join(dir, fmt.Sprint("round-", s)), Seed: s, Length: *planted,
+					Faults: bug.faults, QuorumOnly: bug.quorum}, true)
+				if err != nil {
+					t.Fatal(err)
+				}
 				if slices.ContainsFunc(report.Verdict.Violations, func(v Violation) bool { return slices.Contains(bug.rules, v.Rule) }) {
 					t.Logf("seed %d: %d violations, the first is %s", s, len(report.Verdict.Violations), report.Verdict.Violations[0])
 					return

@@ -5,6 +5,8 @@
 //	make chaos                                     a round of 50 s and the planted bugs, in some two minutes
 //	make chaos CHAOS='-duration 20m'               rounds with successive seeds until the time is over
 //	go test -timeout 0 -tags chaos -run TestChaos ./test/chaos -duration 8h -round 10m
+//	go test -v -timeout 0 -tags chaos -run TestChaos ./test/chaos -duration 200m -clusters 4
+//	                                               200 rounds, four at a time
 //	go test -tags chaos -run TestChaos ./test/chaos -seed 7 -duration 50s
 //	                                               the schedule of a run before
 //	go test -tags chaos -run TestChaos ./test/chaos -faults move,kill

@@ -30,6 +30,7 @@ const (
 	Interrupt       Kind = "interrupt" // the broker cancels a consumer, or closes the channel of a client for a queue's sake
 	Leave           Kind = "leave"     // the end of the connection that an exclusive queue belongs to
 	MoveQueue       Kind = "move-queue"
+	TransferQueue   Kind = "transfer-queue" // a quorum queue gets another leader
 	ConvertQueue    Kind = "convert-queue"
 	FaultDone       Kind = "fault"
 	Exit            Kind = "exit" // of a process, when the test did not ask for it

@@ -86,7 +86,14 @@ func (n *nemesis) move(ctx context.Context, rng *rand.Rand) bool {
 		ctx = short
 	}
 	op := Op{Client: "operator", Node: asked.index, Kind: MoveQueue, Name: queue, To: to.name(), Start: n.history.Now(), Outcome: OK}
+	if strings.Contains(queue, quorumMark) {
+		op.Kind = TransferQueue
+	}
 	err := asked.ask(func(conn *grpc.ClientConn) error {
+		if op.Kind == TransferQueue { // it goes to the group of that node, for it shares its own with others
+			_, err := adminv1.NewMemberServiceClient(conn).TransferLeadership(ctx, &adminv1.TransferLeadershipRequest{Vhost: "/", Name: queue, Node: op.To})
+			return err
+		}
 		_, err := adminv1.NewQueueServiceClient(conn).MoveQueue(ctx, &adminv1.MoveQueueRequest{Vhost: "/", Name: queue, Node: op.To})
 		return err
 	})

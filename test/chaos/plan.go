@@ -27,7 +27,7 @@ const (
 	Narrow  FaultKind = "narrow"   // the link between two nodes carries little
 
 	// What an operator does while all that goes on.
-	Move      FaultKind = "move"      // queues move to other nodes, one after the other
+	Move      FaultKind = "move"      // queues move to other nodes, quorum queues to other groups, one after the other
 	Drain     FaultKind = "drain"     // a node is drained, and resumed after a while
 	Rebalance FaultKind = "rebalance" // the queues are spread over the nodes
 	Convert   FaultKind = "convert"   // classic queues become quorum queues, and classic ones again

@@ -747,7 +747,7 @@ type TransferLeadershipResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the node that leads now.
 	Leader string `protobuf:"bytes,1,opt,name=leader,proto3" json:"leader,omitempty"`
-	// Queues that it leads with that, the one asked for included.
+	// Queues that have got it as their leader, the one asked for included.
 	Queues        uint64 `protobuf:"varint,2,opt,name=queues,proto3" json:"queues,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -30,13 +30,13 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // MemberService is about the members of quorum queues: the nodes that have a copy of them. Quorum queues that are led by the same node
-// and have as many copies share a group, and so their members and their leader. What is changed for one of them is changed for all.
-// Changes need the tag administrator.
+// and have the same members share a group. One that is to differ from the others is copied to another group, while clients use it. As long as
+// a node of an earlier release is in the cluster the others change along instead. Changes need the tag administrator.
 type MemberServiceClient interface {
 	// ListMembers lists the members of a quorum queue, and how far each of them is.
 	ListMembers(ctx context.Context, in *ListMembersRequest, opts ...grpc.CallOption) (*ListMembersResponse, error)
-	// ChangeMembers gives quorum queues a copy on another node, or takes one away. It returns when that is decided. A new member
-	// then gets the messages, and counts for the majority once it is level.
+	// ChangeMembers gives quorum queues a copy on another node, or takes one away. It returns when that is decided, or the
+	// queues have been copied to another group. A new member counts for the majority once it is level.
 	ChangeMembers(ctx context.Context, in *ChangeMembersRequest, opts ...grpc.CallOption) (*ChangeMembersResponse, error)
 	// TransferLeadership has another member lead a quorum queue, now and whenever it can.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
@@ -98,13 +98,13 @@ func (c *memberServiceClient) RecoverQueues(ctx context.Context, in *RecoverQueu
 // for forward compatibility.
 //
 // MemberService is about the members of quorum queues: the nodes that have a copy of them. Quorum queues that are led by the same node
-// and have as many copies share a group, and so their members and their leader. What is changed for one of them is changed for all.
-// Changes need the tag administrator.
+// and have the same members share a group. One that is to differ from the others is copied to another group, while clients use it. As long as
+// a node of an earlier release is in the cluster the others change along instead. Changes need the tag administrator.
 type MemberServiceServer interface {
 	// ListMembers lists the members of a quorum queue, and how far each of them is.
 	ListMembers(context.Context, *ListMembersRequest) (*ListMembersResponse, error)
-	// ChangeMembers gives quorum queues a copy on another node, or takes one away. It returns when that is decided. A new member
-	// then gets the messages, and counts for the majority once it is level.
+	// ChangeMembers gives quorum queues a copy on another node, or takes one away. It returns when that is decided, or the
+	// queues have been copied to another group. A new member counts for the majority once it is level.
 	ChangeMembers(context.Context, *ChangeMembersRequest) (*ChangeMembersResponse, error)
 	// TransferLeadership has another member lead a quorum queue, now and whenever it can.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)

@@ -111,6 +111,8 @@ type Command struct {
 	//	*Command_ConvertQueue
 	//	*Command_ReturnQueue
 	//	*Command_KeepExchanges
+	//	*Command_RegroupQueue
+	//	*Command_DeclareExactReplicaGroup
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// Actor is the user for whom the command was proposed, for events. It has no effect on the state, so a node that does not know it may
 	// ignore it.
@@ -444,6 +446,24 @@ func (x *Command) GetKeepExchanges() *KeepExchanges {
 	return nil
 }
 
+func (x *Command) GetRegroupQueue() *RegroupQueue {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RegroupQueue); ok {
+			return x.RegroupQueue
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeclareExactReplicaGroup() *ReplicaGroup {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_DeclareExactReplicaGroup); ok {
+			return x.DeclareExactReplicaGroup
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetActor() []byte {
 	if x != nil {
 		return x.Actor
@@ -588,6 +608,15 @@ type Command_KeepExchanges struct {
 	KeepExchanges *KeepExchanges `protobuf:"bytes,32,opt,name=keep_exchanges,json=keepExchanges,proto3,oneof"`
 }
 
+type Command_RegroupQueue struct {
+	// Since version 10.
+	RegroupQueue *RegroupQueue `protobuf:"bytes,33,opt,name=regroup_queue,json=regroupQueue,proto3,oneof"`
+}
+
+type Command_DeclareExactReplicaGroup struct {
+	DeclareExactReplicaGroup *ReplicaGroup `protobuf:"bytes,34,opt,name=declare_exact_replica_group,json=declareExactReplicaGroup,proto3,oneof"` // one that is there counts only if it has the same members
+}
+
 func (*Command_Initialize) isCommand_Kind() {}
 
 func (*Command_PutVhost) isCommand_Kind() {}
@@ -651,6 +680,10 @@ func (*Command_ConvertQueue) isCommand_Kind() {}
 func (*Command_ReturnQueue) isCommand_Kind() {}
 
 func (*Command_KeepExchanges) isCommand_Kind() {}
+
+func (*Command_RegroupQueue) isCommand_Kind() {}
+
+func (*Command_DeclareExactReplicaGroup) isCommand_Kind() {}
 
 // Initialize fills an empty state; it does nothing to one that was initialized before.
 type Initialize struct {
@@ -1615,6 +1648,83 @@ func (x *ReturnQueue) GetToRun() uint64 {
 	return 0
 }
 
+// RegroupQueue has a quorum queue belong to another replica group, or begin anew in its own. Since version 10.
+type RegroupQueue struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // id of a group
+	To            uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
+	Generation    uint64                 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"` // as in Queue
+	Attempt       uint64                 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"`       // as in Queue; does not count if the queue stays
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegroupQueue) Reset() {
+	*x = RegroupQueue{}
+	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegroupQueue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegroupQueue) ProtoMessage() {}
+
+func (x *RegroupQueue) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegroupQueue.ProtoReflect.Descriptor instead.
+func (*RegroupQueue) Descriptor() ([]byte, []int) {
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *RegroupQueue) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *RegroupQueue) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *RegroupQueue) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *RegroupQueue) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *RegroupQueue) GetAttempt() uint64 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
 // KeepExchanges has another node own the exchanges that would go with a node. Since version 8.
 type KeepExchanges struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1625,7 +1735,7 @@ type KeepExchanges struct {
 
 func (x *KeepExchanges) Reset() {
 	*x = KeepExchanges{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1637,7 +1747,7 @@ func (x *KeepExchanges) String() string {
 func (*KeepExchanges) ProtoMessage() {}
 
 func (x *KeepExchanges) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1650,7 +1760,7 @@ func (x *KeepExchanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepExchanges.ProtoReflect.Descriptor instead.
 func (*KeepExchanges) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *KeepExchanges) GetNode() string {
@@ -1670,7 +1780,7 @@ type SettlePolicies struct {
 
 func (x *SettlePolicies) Reset() {
 	*x = SettlePolicies{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1682,7 +1792,7 @@ func (x *SettlePolicies) String() string {
 func (*SettlePolicies) ProtoMessage() {}
 
 func (x *SettlePolicies) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1695,7 +1805,7 @@ func (x *SettlePolicies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettlePolicies.ProtoReflect.Descriptor instead.
 func (*SettlePolicies) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SettlePolicies) GetVhost() []byte {
@@ -1725,7 +1835,7 @@ type ChangeReplicaGroup struct {
 
 func (x *ChangeReplicaGroup) Reset() {
 	*x = ChangeReplicaGroup{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1847,7 @@ func (x *ChangeReplicaGroup) String() string {
 func (*ChangeReplicaGroup) ProtoMessage() {}
 
 func (x *ChangeReplicaGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1860,7 @@ func (x *ChangeReplicaGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicaGroup.ProtoReflect.Descriptor instead.
 func (*ChangeReplicaGroup) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ChangeReplicaGroup) GetId() uint64 {
@@ -1797,7 +1907,7 @@ type EnsureClusterID struct {
 
 func (x *EnsureClusterID) Reset() {
 	*x = EnsureClusterID{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1809,7 +1919,7 @@ func (x *EnsureClusterID) String() string {
 func (*EnsureClusterID) ProtoMessage() {}
 
 func (x *EnsureClusterID) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1822,7 +1932,7 @@ func (x *EnsureClusterID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureClusterID.ProtoReflect.Descriptor instead.
 func (*EnsureClusterID) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *EnsureClusterID) GetId() string {
@@ -1839,7 +1949,7 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x1bproto/meta/v1/command.proto\x12\x0fbrokerd.meta.v1\x1a\x1aproto/meta/v1/entity.proto\"W\n" +
 	"\x05Batch\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x124\n" +
-	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\xb1\x11\n" +
+	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\xd7\x12\n" +
 	"\aCommand\x12=\n" +
 	"\n" +
 	"initialize\x18\x01 \x01(\v2\x1b.brokerd.meta.v1.InitializeH\x00R\n" +
@@ -1880,7 +1990,9 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x14change_replica_group\x18\x1d \x01(\v2#.brokerd.meta.v1.ChangeReplicaGroupH\x00R\x12changeReplicaGroup\x12D\n" +
 	"\rconvert_queue\x18\x1e \x01(\v2\x1d.brokerd.meta.v1.ConvertQueueH\x00R\fconvertQueue\x12A\n" +
 	"\freturn_queue\x18\x1f \x01(\v2\x1c.brokerd.meta.v1.ReturnQueueH\x00R\vreturnQueue\x12G\n" +
-	"\x0ekeep_exchanges\x18  \x01(\v2\x1e.brokerd.meta.v1.KeepExchangesH\x00R\rkeepExchanges\x12\x14\n" +
+	"\x0ekeep_exchanges\x18  \x01(\v2\x1e.brokerd.meta.v1.KeepExchangesH\x00R\rkeepExchanges\x12D\n" +
+	"\rregroup_queue\x18! \x01(\v2\x1d.brokerd.meta.v1.RegroupQueueH\x00R\fregroupQueue\x12^\n" +
+	"\x1bdeclare_exact_replica_group\x18\" \x01(\v2\x1d.brokerd.meta.v1.ReplicaGroupH\x00R\x18declareExactReplicaGroup\x12\x14\n" +
 	"\x05actor\x18d \x01(\fR\x05actorB\x06\n" +
 	"\x04kind\"\xc1\x01\n" +
 	"\n" +
@@ -1954,7 +2066,15 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x05group\x18\x02 \x01(\x04R\x05group\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\x04R\aattempt\x12\x0e\n" +
 	"\x02to\x18\x04 \x01(\tR\x02to\x12\x15\n" +
-	"\x06to_run\x18\x05 \x01(\x04R\x05toRun\"#\n" +
+	"\x06to_run\x18\x05 \x01(\x04R\x05toRun\"|\n" +
+	"\fRegroupQueue\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\x03 \x01(\x04R\x02to\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x04 \x01(\x04R\n" +
+	"generation\x12\x18\n" +
+	"\aattempt\x18\x05 \x01(\x04R\aattempt\"#\n" +
 	"\rKeepExchanges\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"B\n" +
 	"\x0eSettlePolicies\x12\x14\n" +
@@ -1981,7 +2101,7 @@ func file_proto_meta_v1_command_proto_rawDescGZIP() []byte {
 	return file_proto_meta_v1_command_proto_rawDescData
 }
 
-var file_proto_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_proto_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_proto_meta_v1_command_proto_goTypes = []any{
 	(*Batch)(nil),                // 0: brokerd.meta.v1.Batch
 	(*Command)(nil),              // 1: brokerd.meta.v1.Command
@@ -2001,66 +2121,69 @@ var file_proto_meta_v1_command_proto_goTypes = []any{
 	(*MoveQueue)(nil),            // 15: brokerd.meta.v1.MoveQueue
 	(*ConvertQueue)(nil),         // 16: brokerd.meta.v1.ConvertQueue
 	(*ReturnQueue)(nil),          // 17: brokerd.meta.v1.ReturnQueue
-	(*KeepExchanges)(nil),        // 18: brokerd.meta.v1.KeepExchanges
-	(*SettlePolicies)(nil),       // 19: brokerd.meta.v1.SettlePolicies
-	(*ChangeReplicaGroup)(nil),   // 20: brokerd.meta.v1.ChangeReplicaGroup
-	(*EnsureClusterID)(nil),      // 21: brokerd.meta.v1.EnsureClusterID
-	(*VHost)(nil),                // 22: brokerd.meta.v1.VHost
-	(*User)(nil),                 // 23: brokerd.meta.v1.User
-	(*Permission)(nil),           // 24: brokerd.meta.v1.Permission
-	(*TopicPermission)(nil),      // 25: brokerd.meta.v1.TopicPermission
-	(*Exchange)(nil),             // 26: brokerd.meta.v1.Exchange
-	(*Queue)(nil),                // 27: brokerd.meta.v1.Queue
-	(*Binding)(nil),              // 28: brokerd.meta.v1.Binding
-	(*Policy)(nil),               // 29: brokerd.meta.v1.Policy
-	(*Parameter)(nil),            // 30: brokerd.meta.v1.Parameter
-	(*Node)(nil),                 // 31: brokerd.meta.v1.Node
-	(*ReplicaGroup)(nil),         // 32: brokerd.meta.v1.ReplicaGroup
-	(*Owner)(nil),                // 33: brokerd.meta.v1.Owner
+	(*RegroupQueue)(nil),         // 18: brokerd.meta.v1.RegroupQueue
+	(*KeepExchanges)(nil),        // 19: brokerd.meta.v1.KeepExchanges
+	(*SettlePolicies)(nil),       // 20: brokerd.meta.v1.SettlePolicies
+	(*ChangeReplicaGroup)(nil),   // 21: brokerd.meta.v1.ChangeReplicaGroup
+	(*EnsureClusterID)(nil),      // 22: brokerd.meta.v1.EnsureClusterID
+	(*VHost)(nil),                // 23: brokerd.meta.v1.VHost
+	(*User)(nil),                 // 24: brokerd.meta.v1.User
+	(*Permission)(nil),           // 25: brokerd.meta.v1.Permission
+	(*TopicPermission)(nil),      // 26: brokerd.meta.v1.TopicPermission
+	(*Exchange)(nil),             // 27: brokerd.meta.v1.Exchange
+	(*Queue)(nil),                // 28: brokerd.meta.v1.Queue
+	(*Binding)(nil),              // 29: brokerd.meta.v1.Binding
+	(*Policy)(nil),               // 30: brokerd.meta.v1.Policy
+	(*Parameter)(nil),            // 31: brokerd.meta.v1.Parameter
+	(*Node)(nil),                 // 32: brokerd.meta.v1.Node
+	(*ReplicaGroup)(nil),         // 33: brokerd.meta.v1.ReplicaGroup
+	(*Owner)(nil),                // 34: brokerd.meta.v1.Owner
 }
 var file_proto_meta_v1_command_proto_depIdxs = []int32{
 	1,  // 0: brokerd.meta.v1.Batch.commands:type_name -> brokerd.meta.v1.Command
 	2,  // 1: brokerd.meta.v1.Command.initialize:type_name -> brokerd.meta.v1.Initialize
-	22, // 2: brokerd.meta.v1.Command.put_vhost:type_name -> brokerd.meta.v1.VHost
+	23, // 2: brokerd.meta.v1.Command.put_vhost:type_name -> brokerd.meta.v1.VHost
 	3,  // 3: brokerd.meta.v1.Command.delete_vhost:type_name -> brokerd.meta.v1.DeleteVHost
-	23, // 4: brokerd.meta.v1.Command.put_user:type_name -> brokerd.meta.v1.User
+	24, // 4: brokerd.meta.v1.Command.put_user:type_name -> brokerd.meta.v1.User
 	4,  // 5: brokerd.meta.v1.Command.delete_user:type_name -> brokerd.meta.v1.DeleteUser
-	24, // 6: brokerd.meta.v1.Command.set_permission:type_name -> brokerd.meta.v1.Permission
+	25, // 6: brokerd.meta.v1.Command.set_permission:type_name -> brokerd.meta.v1.Permission
 	5,  // 7: brokerd.meta.v1.Command.clear_permission:type_name -> brokerd.meta.v1.ClearPermission
-	25, // 8: brokerd.meta.v1.Command.set_topic_permission:type_name -> brokerd.meta.v1.TopicPermission
+	26, // 8: brokerd.meta.v1.Command.set_topic_permission:type_name -> brokerd.meta.v1.TopicPermission
 	6,  // 9: brokerd.meta.v1.Command.clear_topic_permission:type_name -> brokerd.meta.v1.ClearTopicPermission
-	26, // 10: brokerd.meta.v1.Command.declare_exchange:type_name -> brokerd.meta.v1.Exchange
+	27, // 10: brokerd.meta.v1.Command.declare_exchange:type_name -> brokerd.meta.v1.Exchange
 	7,  // 11: brokerd.meta.v1.Command.delete_exchange:type_name -> brokerd.meta.v1.DeleteExchange
-	27, // 12: brokerd.meta.v1.Command.declare_queue:type_name -> brokerd.meta.v1.Queue
+	28, // 12: brokerd.meta.v1.Command.declare_queue:type_name -> brokerd.meta.v1.Queue
 	8,  // 13: brokerd.meta.v1.Command.delete_queue:type_name -> brokerd.meta.v1.DeleteQueue
-	28, // 14: brokerd.meta.v1.Command.bind:type_name -> brokerd.meta.v1.Binding
-	28, // 15: brokerd.meta.v1.Command.unbind:type_name -> brokerd.meta.v1.Binding
-	29, // 16: brokerd.meta.v1.Command.put_policy:type_name -> brokerd.meta.v1.Policy
+	29, // 14: brokerd.meta.v1.Command.bind:type_name -> brokerd.meta.v1.Binding
+	29, // 15: brokerd.meta.v1.Command.unbind:type_name -> brokerd.meta.v1.Binding
+	30, // 16: brokerd.meta.v1.Command.put_policy:type_name -> brokerd.meta.v1.Policy
 	9,  // 17: brokerd.meta.v1.Command.delete_policy:type_name -> brokerd.meta.v1.DeletePolicy
-	30, // 18: brokerd.meta.v1.Command.put_parameter:type_name -> brokerd.meta.v1.Parameter
+	31, // 18: brokerd.meta.v1.Command.put_parameter:type_name -> brokerd.meta.v1.Parameter
 	10, // 19: brokerd.meta.v1.Command.delete_parameter:type_name -> brokerd.meta.v1.DeleteParameter
 	11, // 20: brokerd.meta.v1.Command.start_node:type_name -> brokerd.meta.v1.StartNode
 	12, // 21: brokerd.meta.v1.Command.end_owner:type_name -> brokerd.meta.v1.EndOwner
-	31, // 22: brokerd.meta.v1.Command.put_node:type_name -> brokerd.meta.v1.Node
+	32, // 22: brokerd.meta.v1.Command.put_node:type_name -> brokerd.meta.v1.Node
 	13, // 23: brokerd.meta.v1.Command.set_draining:type_name -> brokerd.meta.v1.SetDraining
 	14, // 24: brokerd.meta.v1.Command.remove_node:type_name -> brokerd.meta.v1.RemoveNode
 	15, // 25: brokerd.meta.v1.Command.move_queue:type_name -> brokerd.meta.v1.MoveQueue
-	21, // 26: brokerd.meta.v1.Command.ensure_cluster_id:type_name -> brokerd.meta.v1.EnsureClusterID
-	19, // 27: brokerd.meta.v1.Command.settle_policies:type_name -> brokerd.meta.v1.SettlePolicies
-	32, // 28: brokerd.meta.v1.Command.declare_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
-	20, // 29: brokerd.meta.v1.Command.change_replica_group:type_name -> brokerd.meta.v1.ChangeReplicaGroup
+	22, // 26: brokerd.meta.v1.Command.ensure_cluster_id:type_name -> brokerd.meta.v1.EnsureClusterID
+	20, // 27: brokerd.meta.v1.Command.settle_policies:type_name -> brokerd.meta.v1.SettlePolicies
+	33, // 28: brokerd.meta.v1.Command.declare_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
+	21, // 29: brokerd.meta.v1.Command.change_replica_group:type_name -> brokerd.meta.v1.ChangeReplicaGroup
 	16, // 30: brokerd.meta.v1.Command.convert_queue:type_name -> brokerd.meta.v1.ConvertQueue
 	17, // 31: brokerd.meta.v1.Command.return_queue:type_name -> brokerd.meta.v1.ReturnQueue
-	18, // 32: brokerd.meta.v1.Command.keep_exchanges:type_name -> brokerd.meta.v1.KeepExchanges
-	22, // 33: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
-	23, // 34: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
-	24, // 35: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
-	33, // 36: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
-	37, // [37:37] is the sub-list for method output_type
-	37, // [37:37] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	19, // 32: brokerd.meta.v1.Command.keep_exchanges:type_name -> brokerd.meta.v1.KeepExchanges
+	18, // 33: brokerd.meta.v1.Command.regroup_queue:type_name -> brokerd.meta.v1.RegroupQueue
+	33, // 34: brokerd.meta.v1.Command.declare_exact_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
+	23, // 35: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
+	24, // 36: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
+	25, // 37: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
+	34, // 38: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
+	39, // [39:39] is the sub-list for method output_type
+	39, // [39:39] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_command_proto_init() }
@@ -2102,6 +2225,8 @@ func file_proto_meta_v1_command_proto_init() {
 		(*Command_ConvertQueue)(nil),
 		(*Command_ReturnQueue)(nil),
 		(*Command_KeepExchanges)(nil),
+		(*Command_RegroupQueue)(nil),
+		(*Command_DeclareExactReplicaGroup)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2109,7 +2234,7 @@ func file_proto_meta_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_meta_v1_command_proto_rawDesc), len(file_proto_meta_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -564,8 +564,9 @@ type Queue struct {
 	Leader        string                 `protobuf:"bytes,9,opt,name=leader,proto3" json:"leader,omitempty"`
 	Owner         *Owner                 `protobuf:"bytes,10,opt,name=owner,proto3" json:"owner,omitempty"` // absent: none
 	Connection    uint64                 `protobuf:"varint,11,opt,name=connection,proto3" json:"connection,omitempty"`
-	Group         uint64                 `protobuf:"varint,12,opt,name=group,proto3" json:"group,omitempty"`     // id of the replica group that carries it, which says who leads; 0: it has one leader and one copy. Since version 5
-	Attempt       uint64                 `protobuf:"varint,13,opt,name=attempt,proto3" json:"attempt,omitempty"` // goes up with each attempt to make a quorum queue a classic one. Since version 7
+	Group         uint64                 `protobuf:"varint,12,opt,name=group,proto3" json:"group,omitempty"`           // id of the replica group that carries it, which says who leads; 0: it has one leader and one copy. Since version 5
+	Attempt       uint64                 `protobuf:"varint,13,opt,name=attempt,proto3" json:"attempt,omitempty"`       // goes up with each attempt to take a quorum queue out of its group. Since version 7
+	Generation    uint64                 `protobuf:"varint,14,opt,name=generation,proto3" json:"generation,omitempty"` // goes up with each RegroupQueue. Since version 10
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -687,6 +688,13 @@ func (x *Queue) GetGroup() uint64 {
 func (x *Queue) GetAttempt() uint64 {
 	if x != nil {
 		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Queue) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
 	}
 	return 0
 }
@@ -1191,7 +1199,7 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x05owner\x18\b \x01(\v2\x16.brokerd.meta.v1.OwnerR\x05owner\x12\x16\n" +
 	"\x06leader\x18\t \x01(\tR\x06leader\x12\x14\n" +
 	"\x05guard\x18\n" +
-	" \x01(\tR\x05guard\"\xe2\x02\n" +
+	" \x01(\tR\x05guard\"\x82\x03\n" +
 	"\x05Queue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\fR\x05vhost\x12\x12\n" +
@@ -1209,7 +1217,10 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"connection\x18\v \x01(\x04R\n" +
 	"connection\x12\x14\n" +
 	"\x05group\x18\f \x01(\x04R\x05group\x12\x18\n" +
-	"\aattempt\x18\r \x01(\x04R\aattempt\"\x86\x01\n" +
+	"\aattempt\x18\r \x01(\x04R\aattempt\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x0e \x01(\x04R\n" +
+	"generation\"\x86\x01\n" +
 	"\fReplicaGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x1c\n" +

@@ -30,7 +30,12 @@ type MoveRequest struct {
 	// Group is that of replicated queues, which the called node leads, that the queue is to belong to from now on; 0 for a move.
 	Group uint64 `protobuf:"varint,3,opt,name=group,proto3" json:"group,omitempty"`
 	// Classic has a queue of a group that the called node leads become a classic one there. To and group are empty then.
-	Classic       bool `protobuf:"varint,4,opt,name=classic,proto3" json:"classic,omitempty"`
+	Classic bool `protobuf:"varint,4,opt,name=classic,proto3" json:"classic,omitempty"`
+	// Regroup says that the queue is one of another group until now. Nodes know it since metadata commands of version 10.
+	Regroup bool `protobuf:"varint,5,opt,name=regroup,proto3" json:"regroup,omitempty"`
+	// Seal has the called node, which leads the group of the queue, close that for this attempt of the calling node to take it into another group. All but
+	// queue is empty then.
+	Seal          uint64 `protobuf:"varint,6,opt,name=seal,proto3" json:"seal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -91,6 +96,20 @@ func (x *MoveRequest) GetClassic() bool {
 		return x.Classic
 	}
 	return false
+}
+
+func (x *MoveRequest) GetRegroup() bool {
+	if x != nil {
+		return x.Regroup
+	}
+	return false
+}
+
+func (x *MoveRequest) GetSeal() uint64 {
+	if x != nil {
+		return x.Seal
+	}
+	return 0
 }
 
 type MoveResponse struct {
@@ -914,12 +933,14 @@ var File_proto_peer_v1_move_proto protoreflect.FileDescriptor
 
 const file_proto_peer_v1_move_proto_rawDesc = "" +
 	"\n" +
-	"\x18proto/peer/v1/move.proto\x12\x0fbrokerd.peer.v1\"c\n" +
+	"\x18proto/peer/v1/move.proto\x12\x0fbrokerd.peer.v1\"\x91\x01\n" +
 	"\vMoveRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\x04R\x05queue\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\x04R\x05group\x12\x18\n" +
-	"\aclassic\x18\x04 \x01(\bR\aclassic\"\x0e\n" +
+	"\aclassic\x18\x04 \x01(\bR\aclassic\x12\x18\n" +
+	"\aregroup\x18\x05 \x01(\bR\aregroup\x12\x12\n" +
+	"\x04seal\x18\x06 \x01(\x04R\x04seal\"\x0e\n" +
 	"\fMoveResponse\"\xe7\x01\n" +
 	"\x0eReceiveRequest\x12,\n" +
 	"\x05begin\x18\x01 \x01(\v2\x16.brokerd.peer.v1.BeginR\x05begin\x12,\n" +

@@ -1,0 +1,225 @@
+package groups
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/replica"
+)
+
+// A queue goes to another group like this. The leader of that is a member of the former one as well, and does the work (Take):
+//
+//  1. It begins an attempt in the metadata, by which all before are void.
+//  2. It copies what its own member has of the queue into the log of the new group, then what has changed meanwhile, until that is little. The queue goes on.
+//  3. The leader of the former group ends the engine and seals the queue (Surrender).
+//  4. When its own member has that seal, it copies the rest, and proposes meta.RegroupQueue.
+//
+// For clients that is a change of the leader, and so it is if the queue stays after step 3. The messages are on a majority of one of the groups at all times.
+
+const (
+	// maxUpdates bounds how often a queue is copied while it goes on.
+	maxUpdates = 20
+	// smallUpdate is so few bytes that the queue is sealed for what has changed while they were copied, and largeUpdate so many that it is not.
+	smallUpdate, largeUpdate = 1 << 20, 64 << 20
+	// sealedTime bounds how long a queue waits for the other group, and sealTime how long that waits for the seal to reach its member.
+	sealedTime, sealTime = 15 * time.Second, 5 * time.Second
+	// sealPoll is the time between two looks for a seal, or for what has come of it.
+	sealPoll = 2 * time.Millisecond
+)
+
+// ErrNotLed says that this node does not lead a group, any more or yet, or that the group is busy with the queue for a moment.
+var ErrNotLed = errors.New("the group is led by another node")
+
+// Admit returns the reign of a group that this node leads, for the caller alone to write a queue into it that belongs elsewhere, until it calls done. It is
+// nil if that cannot be at the moment.
+func (g *Groups) Admit(group, id uint64) (r *replica.Reign, done func()) {
+	t := g.settledTenure(group)
+	if t == nil || !t.admit(id) {
+		return nil, nil
+	}
+	return t.reign, func() { t.dismiss(id) }
+}
+
+// admit says whether the caller may write or delete what the group has of a queue that belongs elsewhere. Nobody else may until dismiss.
+func (t *tenure) admit(id uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.arriving[id] || t.sealed(id) { // what is left of its last stay is being deleted
+		return false
+	}
+	t.arriving[id] = true
+	return true
+}
+
+func (t *tenure) dismiss(id uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.arriving, id)
+}
+
+// Take has q belong to a group that this node leads, while clients go on using it. surrender has the leader of its present group call Surrender. ctx ends it as
+// long as nothing is proposed. Errors: ErrNotLed, refusals with ErrCannotChange, those of surrender and of the metadata.
+func (g *Groups) Take(ctx context.Context, q *meta.Queue, group uint64, surrender func(attempt uint64) error) error {
+	t := g.settledTenure(group)
+	if t == nil || !t.admit(q.ID) {
+		return ErrNotLed
+	}
+	defer t.dismiss(q.ID)
+	from, err := t.memberToCopy(q)
+	if err != nil {
+		return err
+	}
+	proposing, cancel := context.WithTimeout(ctx, g.opts.Sessions.CallTimeout)
+	begun, err := g.opts.Cluster.Meta().Propose(proposing, meta.ReturnQueue{ID: q.ID, Group: q.Group})
+	cancel()
+	switch {
+	case errors.Is(err, meta.ErrQueueMoved), err == nil && begun.Queue.Group != q.Group:
+		return ErrNotLed
+	case err != nil:
+		return err
+	}
+	q = begun.Queue
+	if err = t.fetch(ctx, q, from, surrender); err == nil {
+		if !t.decide(meta.RegroupQueue{ID: q.ID, From: q.Group, To: group, Generation: q.Generation, Attempt: q.Attempt}) {
+			return ErrNotLed // the next leader knows
+		}
+		if t.has(q.ID) {
+			return nil
+		}
+		err = tryLater("something else was done to the queue meanwhile, or it took too long")
+	}
+	t.discard(q.ID)
+	if errors.Is(err, replica.ErrDeposed) {
+		return ErrNotLed
+	}
+	return err
+}
+
+// memberToCopy returns this node's member of the group of q. If it has none, a node that has one is to lead in its place.
+func (t *tenure) memberToCopy(q *meta.Queue) (*replica.Group, error) {
+	g := t.groups
+	s := g.opts.Cluster.State()
+	from, to := s.ReplicaGroup(q.Group), s.ReplicaGroup(t.group.id)
+	if from == nil || to == nil {
+		return nil, ErrNotLed
+	}
+	if slices.Contains(from.Members, g.node) {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if member := g.of(q.Group).member; member != nil {
+			return member, nil
+		}
+		return nil, tryLater("%s has not opened its copy", g.opts.Cluster.NodeName(g.node))
+	}
+	for _, node := range slices.Concat([]string{to.Preferred}, to.Members) {
+		if slices.Contains(from.Members, node) && g.opts.Cluster.Reachable(node) && g.transfer(t.group, node) == nil {
+			return nil, ErrNotLed
+		}
+	}
+	return nil, tryLater("none of the nodes that are to keep their copies can lead the queue")
+}
+
+// fetch returns when the group has all of q, which is sealed in its own.
+func (t *tenure) fetch(ctx context.Context, q *meta.Queue, from *replica.Group, surrender func(attempt uint64) error) error {
+	mirror := replica.NewMirror(from, t.reign, q.ID, queue.ReservedState)
+	var last int64
+	for updates, before := 0, int64(0); updates < maxUpdates; updates, before = updates+1, last {
+		var err error
+		if last, err = mirror.Update(ctx, false); err != nil {
+			return err
+		}
+		if last <= smallUpdate || updates > 0 && last >= before {
+			break
+		}
+	}
+	if last > largeUpdate {
+		return tryLater("its publishers are faster than its messages can be copied")
+	}
+	if err := surrender(q.Attempt); err != nil {
+		return err
+	}
+	for began := time.Now(); from.State(q.ID, queue.ReservedState) != regroupSeal(q.Generation, q.Attempt); {
+		if time.Since(began) > sealTime {
+			return tryLater("%s is behind", t.groups.opts.Cluster.NodeName(t.groups.node))
+		}
+		if !t.pause(sealPoll) {
+			return ErrNotLed
+		}
+	}
+	// Should the queue be opened again from here on, the attempt is void.
+	_, err := mirror.Update(ctx, true)
+	return err
+}
+
+// discard deletes what the group has of a quorum queue that was on its way here, once no attempt can bring it here any more. The caller was admitted.
+func (t *tenure) discard(id uint64) {
+	g := t.groups
+	if q := g.opts.Cluster.State().QueueByID(id); q != nil {
+		if q.Group == 0 || q.Group == t.group.id || t.sealed(id) {
+			return // it is here, or has been; what a classic queue has left is deleted when it is converted
+		}
+		ctx, cancel := context.WithTimeout(g.opts.Tasks.Staying(), g.opts.Sessions.CallTimeout)
+		defer cancel()
+		if _, err := g.opts.Cluster.Meta().Propose(ctx, meta.ReturnQueue{ID: id, Group: q.Group}); err != nil {
+			return // or the next leader does
+		}
+	}
+	t.reign.DropQueue(id)
+}
+
+// discardLeftover is discard for what an earlier leader has begun.
+func (t *tenure) discardLeftover(id uint64) {
+	if t.admit(id) {
+		defer t.dismiss(id)
+		t.discard(id)
+	}
+}
+
+// CheckSurrender says why the leader of a queue's group does not surrender it to a member: clients would wait until that has caught up.
+func (g *Groups) CheckSurrender(q *meta.Queue, to string) error {
+	if !slices.ContainsFunc(g.Members(q.Group), func(m Member) bool { return m.Node == to && m.Lag.Level() }) {
+		return tryLater("%s is behind", g.opts.Cluster.NodeName(to))
+	}
+	return nil
+}
+
+// Surrender ends the engine of q, which this node leads in this reign, and seals the queue for the attempt of the node to, which Takes it. If that does not
+// succeed soon the queue goes on here. The caller sees to it that nobody else seals the queue by the same engine. Errors: ErrNotLed.
+func (g *Groups) Surrender(r *replica.Reign, q *meta.Queue, to string) error {
+	t := g.tenureOf(q.Group)
+	if t == nil || t.reign != r {
+		return ErrNotLed
+	}
+	t.mu.Lock()
+	e := t.engines[q.ID] // which stays there until the seal keeps another one from starting
+	t.mu.Unlock()
+	if e == nil {
+		return ErrNotLed
+	}
+	e.Retire()
+	e.log.close()
+	if <-setState(r, q.ID, queue.ReservedState, regroupSeal(q.Generation, q.Attempt)) != nil {
+		return ErrNotLed
+	}
+	r.Stir()
+	t.forget(q.ID)
+	g.opts.Tasks.Spawn(func() {
+		for began := time.Now(); t.attempted(q) && g.opts.Cluster.Reachable(to) && time.Since(began) < sealedTime; {
+			if !t.pause(sealPoll) {
+				return
+			}
+		}
+		t.resolve(q.ID)
+	})
+	return nil
+}
+
+// attempted says whether the attempt that q names is still the last one.
+func (t *tenure) attempted(q *meta.Queue) bool {
+	now := t.groups.opts.Cluster.State().QueueByID(q.ID)
+	return now != nil && now.Attempt == q.Attempt
+}

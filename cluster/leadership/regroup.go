@@ -1,0 +1,111 @@
+package leadership
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/brokerd/brokerd/cluster/groups"
+	"github.com/brokerd/brokerd/cluster/meta"
+	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
+)
+
+// leaderTime bounds how long a queue that is to go to another group waits for the leader of its own.
+const leaderTime = 10 * time.Second
+
+// Regroup has a quorum queue belong to a group with the members, the size and the preferred leader of want, while clients go on using it. It makes the group if
+// there is none, and returns when the queue is there. cluster/groups says how. Errors: ErrNoQueue of meta, and refusals with what.
+func (l *Leaders) Regroup(ctx context.Context, what error, q *meta.Queue, want *meta.ReplicaGroup) error {
+	proposing, cancel := context.WithTimeout(ctx, l.opts.CommitTimeout)
+	r, err := l.cluster.Meta().Propose(proposing, meta.DeclareReplicaGroup{Members: want.Members, Preferred: want.Preferred, Size: want.Size, Exact: true})
+	cancel()
+	if err != nil {
+		return groups.Refuse(what, err)
+	}
+	group, id, led := r.Group.ID, q.ID, time.Now()
+	return l.asLeader(ctx, what, q.VHost, q.Name, func(q *meta.Queue) error {
+		leader := l.replicas.Leader(group)
+		switch {
+		case q.Group == group:
+			return nil
+		case q.ID != id || q.Group == 0:
+			return errCannotMove("the queue was deleted or converted meanwhile")
+		case l.cluster.State().ReplicaGroup(group) == nil:
+			return errGroupGone
+		case leader == "" && time.Since(led) > leaderTime:
+			return lostNode("those that are to be its members have no leader")
+		case leader == "":
+			return errNotLed
+		}
+		defer func() { led = time.Now() }()
+		if leader == l.cluster.NodeID() {
+			return l.regroupHere(ctx, id, group)
+		}
+		return l.askToMove(ctx, leader, &peerv1.MoveRequest{Queue: id, Group: group, Regroup: true})
+	})
+}
+
+// regroupHere takes a quorum queue into a group that this node leads.
+func (l *Leaders) regroupHere(ctx context.Context, id, group uint64) error {
+	q := l.cluster.State().QueueByID(id)
+	if q == nil || q.Group == 0 || q.Group == group {
+		return errNotLed // who asks, or this node, is about to learn what has become of it
+	}
+	return l.inTask(ctx, func(work context.Context) error {
+		began := time.Now()
+		var held time.Time
+		err := l.replicas.Take(work, q, group, func(attempt uint64) error {
+			held = time.Now()
+			return l.askToSeal(work, q, attempt)
+		})
+		switch {
+		case errors.Is(err, groups.ErrNotLed):
+			return errNotLed
+		case err != nil:
+			l.log.Warn("queue did not go to another group", "vhost", q.VHost, "queue", q.Name, "group", group, "error", err)
+			return stays(q, err)
+		}
+		l.log.Info("queue is in another group now", "vhost", q.VHost, "queue", q.Name, "group", group, "took", time.Since(began), "held", time.Since(held))
+		l.cluster.WaitApplied(l.tasks.Context(), l.cluster.State().Index())
+		return nil
+	})
+}
+
+// askToSeal has the leader of a queue's group seal it for this attempt.
+func (l *Leaders) askToSeal(ctx context.Context, q *meta.Queue, attempt uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, leaderTime)
+	defer cancel()
+	return l.asLeader(ctx, ErrCannotMove, q.VHost, q.Name, func(now *meta.Queue) error {
+		switch leader := l.replicas.Leader(q.Group); {
+		case now.ID != q.ID || now.Attempt != attempt:
+			return lostNode("something else is being done to the queue")
+		case leader == "":
+			return errNotLed
+		case leader == l.cluster.NodeID():
+			return l.sealHere(ctx, q.ID, attempt, leader)
+		default:
+			return l.askToMove(ctx, leader, &peerv1.MoveRequest{Queue: q.ID, Seal: attempt})
+		}
+	})
+}
+
+// sealHere ends the engine of a quorum queue that this node leads, for this attempt of the node to.
+func (l *Leaders) sealHere(ctx context.Context, id, attempt uint64, to string) error {
+	if err := l.upToDate(ctx); err != nil {
+		return groups.Refuse(ErrCannotMove, err)
+	}
+	q, e, r := l.ledInGroup(id)
+	if q == nil || q.Attempt != attempt {
+		return errNotLed
+	}
+	if err := l.replicas.CheckSurrender(q, to); err != nil {
+		return err
+	}
+	if !e.moving.TryLock() { // for good: this is the end of the engine
+		return lostNode("it is being converted")
+	}
+	if l.replicas.Surrender(r, q, to) != nil {
+		return errNotLed
+	}
+	return nil
+}

@@ -1,0 +1,109 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/brokerd/brokerd/amqp/block"
+)
+
+// Mirror brings what a group that this node leads has of a queue in line with what this node's member of another group has, again and again. Offsets, marks and
+// states stay what they are, so the next engine cannot tell this from a change of the leader. It is for one goroutine.
+type Mirror struct {
+	from  *Group
+	to    *Reign
+	queue uint64
+	skip  uint64 // the name of a state
+
+	// What to has.
+	blocks map[uint64]mirrored // by Base
+	states map[uint64]string
+}
+
+// mirrored is a block that was copied.
+type mirrored struct {
+	desc block.Desc
+	gone []uint64
+}
+
+// NewMirror deletes what to has of the queue. The state of the name skip is never copied.
+func NewMirror(from *Group, to *Reign, queue, skip uint64) *Mirror {
+	to.DropQueue(queue)
+	return &Mirror{from: from, to: to, queue: queue, skip: skip, blocks: map[uint64]mirrored{}, states: map[uint64]string{}}
+}
+
+// Update copies what has changed since the last time, and returns when that is committed, with the bytes of its records. still says that the queue does not change
+// any more: otherwise blocks are left out that are gone when their turn comes. After an error the mirror is of no use. Errors: ErrDeposed, that of ctx, and
+// those of reading a block.
+func (m *Mirror) Update(ctx context.Context, still bool) (bytes int64, err error) {
+	now := m.from.member.recovered(m.queue)
+	w := newStoreWriter(m.to)
+	m.deleteOthers(w, now.Blocks) // first: blocks that were merged overlap with what has become of them
+	for _, d := range now.Blocks {
+		have, ok := m.blocks[d.Base]
+		if !ok {
+			records, err := m.load(ctx, d)
+			if errors.Is(err, block.ErrCorrupt) && !still && m.from.member.find(m.queue, d) == nil {
+				continue
+			}
+			if err != nil {
+				return 0, err
+			}
+			w.submit(&block.Op{Kind: block.OpPut, Queue: m.queue, Desc: d, Records: records})
+			bytes += int64(len(records))
+		}
+		gone := now.Gone[d.Base]
+		if !slices.Equal(gone, have.gone) {
+			w.submit(&block.Op{Kind: block.OpGone, Queue: m.queue, Desc: d, Gone: gone})
+		}
+		m.blocks[d.Base] = mirrored{d, gone}
+	}
+	m.updateStates(w, now.States)
+	w.submit(&block.Op{Kind: block.OpMark, Queue: m.queue, Mark: now.Mark})
+	return bytes, w.sync()
+}
+
+// load reads a block, unless that is of no use any more.
+func (m *Mirror) load(ctx context.Context, d block.Desc) ([]byte, error) {
+	select {
+	case <-m.to.Over():
+		return nil, ErrDeposed
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	default:
+		return m.from.member.load(m.queue, d)
+	}
+}
+
+// deleteOthers deletes the copied blocks that are not among list.
+func (m *Mirror) deleteOthers(w *storeWriter, list []block.Desc) {
+	kept := make(map[uint64]mirrored, len(list))
+	for _, d := range list {
+		if have, ok := m.blocks[d.Base]; ok && have.desc == d {
+			kept[d.Base] = have
+			delete(m.blocks, d.Base)
+		}
+	}
+	for _, b := range m.blocks {
+		w.submit(&block.Op{Kind: block.OpDelete, Queue: m.queue, Remove: []block.Desc{b.desc}})
+	}
+	m.blocks = kept
+}
+
+func (m *Mirror) updateStates(w *storeWriter, list []block.State) {
+	next := make(map[uint64]string, len(list))
+	for _, s := range list {
+		if s.Desc.Base == m.skip {
+			continue
+		}
+		if next[s.Desc.Base] = string(s.Value); m.states[s.Desc.Base] != string(s.Value) {
+			w.submit(&block.Op{Kind: block.OpState, Queue: m.queue, Desc: s.Desc, Records: s.Value})
+		}
+		delete(m.states, s.Desc.Base)
+	}
+	for name, value := range m.states {
+		w.submit(&block.Op{Kind: block.OpState, Queue: m.queue, Remove: []block.Desc{{Base: name, Size: uint32(len(value))}}})
+	}
+	m.states = next
+}

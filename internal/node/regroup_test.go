@@ -1,0 +1,186 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/groups"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/testwait"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// newShared is newQuorum with another queue in the group of q.
+func newShared(t *testing.T) *quorum {
+	q := newQuorum(t)
+	q.channel(t, 0).declare("shares", amqp.Table{"x-queue-type": "quorum"})
+	return q
+}
+
+// transfer asks node by to have node to lead a queue, again if it says that it may work later.
+func (q *quorum) transfer(by int, queue string, to int) (r *adminv1.TransferLeadershipResponse) {
+	q.t.Helper()
+	client := adminv1.NewMemberServiceClient(q.nodes[by].admin.As(&cluster.User{Name: "guest", Tags: []string{"administrator"}}, "test"))
+	testwait.Until(q.t, fmt.Sprintf("node %d to lead %s", to, queue), func() bool {
+		var err error
+		if r, err = client.TransferLeadership(q.t.Context(), &adminv1.TransferLeadershipRequest{Vhost: "/", Name: queue, Node: q.id(to)}); err != nil {
+			q.t.Log(err)
+		}
+		return err == nil
+	})
+	return r
+}
+
+// preferred returns the id of the node that is to lead a queue.
+func (q *quorum) preferred(queue string) string {
+	s := q.state()
+	return s.ReplicaGroup(s.Queue("/", queue).Group).Preferred
+}
+
+// TestTransferOneQueue gives a queue to one node after the other, while clients of all nodes publish and one consumes. Each message comes once and in order,
+// and the queue that has shared its group stays.
+func TestTransferOneQueue(t *testing.T) {
+	t.Parallel()
+	q := newShared(t)
+	consumer := q.channel(t, 1)
+	consumer.must(consumer.Qos(50, 0, false))
+	deliveries, err := consumer.Consume("q", "c", false, false, false, false, nil)
+	consumer.must(err)
+	working, stop := context.WithCancel(t.Context())
+	var publishers sync.WaitGroup
+	defer publishers.Wait()
+	defer stop()
+	var sent, next [3]int
+	for i := range sent {
+		ch := q.channel(t, i)
+		publishers.Go(func() {
+			for ; working.Err() == nil; sent[i]++ {
+				d, err := ch.PublishWithDeferredConfirm("", "q", false, false, amqp.Publishing{Body: fmt.Append(nil, i, sent[i])})
+				if err != nil || !d.Wait() {
+					t.Errorf("message %d of node %d was not confirmed: %v", sent[i], i, err)
+					return
+				}
+			}
+		})
+	}
+	receive := func(list []amqp.Delivery) {
+		for _, d := range list {
+			i := int(d.Body[0] - '0')
+			if want := fmt.Sprint(i, next[i]); string(d.Body) != want {
+				t.Fatalf("got %q (redelivered: %v), want %q", d.Body, d.Redelivered, want)
+			}
+			next[i]++
+			consumer.must(d.Ack(false))
+		}
+	}
+	for turn := 1; turn <= 6; turn++ {
+		held := take(t, deliveries, 40) // which are acknowledged in the next group
+		if r := q.transfer(turn/2%3, "q", turn%3); r.GetQueues() != 1 || q.preferred("q") != q.id(turn%3) || q.preferred("shares") != q.id(0) {
+			t.Fatalf("turn %d: %v; %s is to lead the queue, and %s the other one", turn, r, q.preferred("q"), q.preferred("shares"))
+		}
+		receive(held)
+	}
+	stop()
+	publishers.Wait()
+	for next != sent {
+		receive(take(t, deliveries, 1))
+	}
+	if n := len(slices.Collect(q.state().ReplicaGroups())); n > 3 {
+		t.Errorf("%d groups, want one for each node at most", n)
+	}
+}
+
+// TestRegroupKeepsEverything takes a queue to another group whose leader is lost then. Priorities, failed deliveries and what was acknowledged are as before.
+func TestRegroupKeepsEverything(t *testing.T) {
+	t.Parallel()
+	q := newShared(t)
+	ch := q.channel(t, 0)
+	ch.declare("ranked", amqp.Table{"x-queue-type": "quorum", "x-max-priority": 2})
+	ch.send("", "ranked", nil, "acknowledged", "failed", "low")
+	get := func() amqp.Delivery {
+		d, ok, err := ch.Get("ranked", false)
+		if ch.must(err); !ok {
+			t.Fatal("the queue is empty")
+		}
+		return d
+	}
+	ch.must(get().Ack(false))
+	ch.must(get().Reject(true))
+	high, err := ch.PublishWithDeferredConfirm("", "ranked", false, false, amqp.Publishing{Priority: 2, Body: []byte("high")})
+	if ch.must(err); !high.Wait() {
+		t.Fatal("not confirmed")
+	}
+	q.transfer(0, "ranked", 1)
+	q.stop(1)
+	got := take(t, ch.consume("ranked", "c"), 3)
+	if text := fmt.Sprint(bodies(got), got[1].Redelivered, got[1].Headers["x-delivery-count"]); text != "[high failed low] true 1" {
+		t.Errorf("got %s", text)
+	}
+}
+
+// TestRegroupIsCutOff has something happen when a queue is sealed in its group. It goes on in one of the two, and clients settle what they had.
+func TestRegroupIsCutOff(t *testing.T) {
+	t.Parallel()
+	errGivenUp := errors.New("given up")
+	for name, c := range map[string]struct {
+		meanwhile func(q *quorum) error
+		stays     bool
+	}{
+		"the other leader gives up": {func(*quorum) error { return errGivenUp }, true},
+		"the other leader is lost":  {func(q *quorum) error { q.stop(1); return errGivenUp }, true},
+		"its own leader is lost":    {func(q *quorum) error { q.stop(0); return nil }, false},
+		"another attempt begins": {func(q *quorum) error {
+			_, err := q.nodes[2].Broker().Cluster().Meta().Propose(q.t.Context(), meta.ReturnQueue{ID: q.state().Queue("/", "q").ID, Group: q.group})
+			return err
+		}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			q := newShared(t)
+			q.channel(t, 1).declare("there", amqp.Table{"x-queue-type": "quorum"})
+			ch := q.channel(t, 2)
+			ch.must(ch.Qos(1, 0, false))
+			ch.send("", "q", nil, "held", "waits")
+			deliveries, err := ch.Consume("q", "c", false, false, false, false, nil)
+			ch.must(err)
+			held := take(t, deliveries, 1)[0]
+			other := &quorum{q.three, q.state().Queue("/", "there").Group}
+			sealed := false
+			testwait.Until(t, "the queue to be sealed", func() bool {
+				q.lead(0)
+				other.lead(1)
+				from, to := q.nodes[0].Broker().Leaders().Replicas(), q.nodes[1].Broker().Leaders().Replicas()
+				err = to.Take(t.Context(), q.state().Queue("/", "q"), other.group, func(uint64) error {
+					r := from.Reign(q.group)
+					if r == nil {
+						return groups.ErrNotLed
+					}
+					if err := from.Surrender(r, q.state().Queue("/", "q"), q.id(1)); err != nil {
+						return err
+					}
+					sealed = true
+					return c.meanwhile(q)
+				})
+				return sealed
+			})
+			ch.send("", "q", nil, "later")
+			if stayed := q.state().Queue("/", "q").Group == q.group; stayed == (err == nil) || c.stays && !stayed {
+				t.Errorf("stayed: %v, after %v", stayed, err)
+			}
+			ch.must(held.Ack(false))
+			for _, want := range []string{"waits", "later"} {
+				d := take(t, deliveries, 1)[0]
+				if ch.must(d.Ack(false)); string(d.Body) != want {
+					t.Fatalf("got %q, want %q", d.Body, want)
+				}
+			}
+		})
+	}
+}
