@@ -6,15 +6,19 @@ import (
 	"github.com/brokerd/brokerd/internal/loopback"
 )
 
-// nearBuffer is the size in bytes of the buffers for clients on this machine: larger ones only push each other out of the processor's cache.
-const nearBuffer = 256 << 10
+// Sizes in bytes of the buffers for clients on this machine. What is received waits in a small one: larger ones only push each other out of the processor's
+// cache. What is sent needs room for whole bodies, or the writer falls behind the reader, and bodies have left the cache before their turn comes.
+const (
+	nearReceiveBuffer = 256 << 10
+	nearSendBuffer    = 2 << 20
+)
 
 // buffers returns the sizes for clients that connect to address, 0 if the system is to adapt them.
 func (o *TCPOptions) buffers(address string) (receive, send int) {
 	receive, send = o.ReceiveBuffer, o.SendBuffer
 	if loopback.Names(address) {
-		setDefault(&receive, nearBuffer)
-		setDefault(&send, nearBuffer)
+		setDefault(&receive, nearReceiveBuffer)
+		setDefault(&send, nearSendBuffer)
 	}
 	return receive, send
 }
