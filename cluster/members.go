@@ -116,7 +116,7 @@ func leavesGroup(s *meta.State, def, next *meta.ReplicaGroup, n int) bool {
 func (b *Broker) regroup(ctx context.Context, queues []*meta.Queue, def, next *meta.ReplicaGroup) (list []ChangedMembers) {
 	for _, q := range queues {
 		one := ChangedMembers{Queues: []*meta.Queue{q}, Members: next.Members}
-		if one.Err = b.leaders.Regroup(ctx, groups.ErrCannotChange, q, next); one.Err != nil {
+		if one.Err = b.leaders.Regroup(ctx, groups.ErrCannotChange, q, def, next); one.Err != nil {
 			one.Members = def.Members
 		}
 		list = append(list, one)
@@ -136,7 +136,7 @@ func (b *Broker) PreferLeader(ctx context.Context, q *meta.Queue, def *meta.Repl
 	if err := b.leaders.Replicas().CheckMembers(def, def.Members); err != nil {
 		return false, groups.Refuse(groups.ErrCannotHandOver, err)
 	}
-	return true, b.leaders.Regroup(ctx, groups.ErrCannotHandOver, q, next)
+	return true, b.leaders.Regroup(ctx, groups.ErrCannotHandOver, q, def, next)
 }
 
 // WithoutMajority counts the quorum queues for which this node cannot reach a majority of their members.

@@ -39,7 +39,7 @@ func (g *Groups) findFormer() bool {
 		return false // whoever opens a group says so
 	}
 	s := g.opts.Cluster.State()
-	g.deleteLeft(s)
+	defer g.deleteLeft(s) // also of those that are forgotten here
 	for _, id := range g.journal.Groups() {
 		def := s.ReplicaGroup(id)
 		if def != nil && slices.Contains(def.Members, g.node) {

@@ -92,7 +92,12 @@ func (g *Groups) Take(ctx context.Context, q *meta.Queue, group uint64, surrende
 		}
 		err = tryLater("something else was done to the queue meanwhile, or it took too long")
 	}
-	t.discard(q.ID)
+	if !t.sealed(q.ID) { // else it has been here, and is on its way out
+		t.reign.DropQueue(q.ID) // this attempt will not bring it here, and no other one was admitted since
+	}
+	if t.attempted(q) {
+		t.endAttempt(q) // a queue that is sealed goes on by that, or else a little later
+	}
 	if errors.Is(err, replica.ErrDeposed) {
 		return ErrNotLed
 	}
@@ -155,27 +160,23 @@ func (t *tenure) fetch(ctx context.Context, q *meta.Queue, from *replica.Group, 
 	return err
 }
 
-// discard deletes what the group has of a quorum queue that was on its way here, once no attempt can bring it here any more. The caller was admitted.
-func (t *tenure) discard(id uint64) {
+// endAttempt makes all attempts void to take q out of its group. It says whether that is certain.
+func (t *tenure) endAttempt(q *meta.Queue) bool {
 	g := t.groups
-	if q := g.opts.Cluster.State().QueueByID(id); q != nil {
-		if q.Group == 0 || q.Group == t.group.id || t.sealed(id) {
-			return // it is here, or has been; what a classic queue has left is deleted when it is converted
-		}
-		ctx, cancel := context.WithTimeout(g.opts.Tasks.Staying(), g.opts.Sessions.CallTimeout)
-		defer cancel()
-		if _, err := g.opts.Cluster.Meta().Propose(ctx, meta.ReturnQueue{ID: id, Group: q.Group}); err != nil {
-			return // or the next leader does
-		}
-	}
-	t.reign.DropQueue(id)
+	ctx, cancel := context.WithTimeout(g.opts.Tasks.Staying(), g.opts.Sessions.CallTimeout)
+	defer cancel()
+	_, err := g.opts.Cluster.Meta().Propose(ctx, meta.ReturnQueue{ID: q.ID, Group: q.Group})
+	return err == nil
 }
 
-// discardLeftover is discard for what an earlier leader has begun.
-func (t *tenure) discardLeftover(id uint64) {
-	if t.admit(id) {
-		defer t.dismiss(id)
-		t.discard(id)
+// discard deletes what an earlier leader has copied here of a queue of another group, once its attempt cannot succeed any more.
+func (t *tenure) discard(q *meta.Queue) {
+	if !t.admit(q.ID) {
+		return // who was admitted deletes it
+	}
+	defer t.dismiss(q.ID)
+	if t.endAttempt(q) {
+		t.reign.DropQueue(q.ID)
 	}
 }
 

@@ -67,7 +67,10 @@ func (t *tenure) resolve(id uint64) {
 	}
 	if !t.has(id) {
 		t.release(id)
-	} else if <-setState(t.reign, id, queue.ReservedState, "") == nil {
+		return
+	}
+	t.noteDeparture() // of the former generation
+	if <-setState(t.reign, id, queue.ReservedState, "") == nil {
 		t.engine(id)
 	}
 }
@@ -132,8 +135,15 @@ func (t *tenure) forget(id uint64) *engine {
 	return e
 }
 
-// departures is an id that no queue gets. Its state says at which index of the metadata the last queue had left the group.
+// departures is an id that no queue gets. Its state says at which index of the metadata the last seal was resolved.
 const departures = queueMask
+
+// noteDeparture comes before a seal goes, see outdated.
+func (t *tenure) noteDeparture() {
+	t.noting.Lock() // the greatest index is the last one
+	defer t.noting.Unlock()
+	setState(t.reign, departures, 0, string(binary.BigEndian.AppendUint64(nil, t.groups.opts.Cluster.State().Index())))
+}
 
 // release deletes what the group has of a sealed queue that has left it, the seal included. It returns when the queue may come back. One at a time: a second
 // one must not delete what has come back.
@@ -143,13 +153,13 @@ func (t *tenure) release(id uint64) {
 	if !t.sealed(id) || t.has(id) {
 		return
 	}
-	setState(t.reign, departures, 0, string(binary.BigEndian.AppendUint64(nil, t.groups.opts.Cluster.State().Index())))
+	t.noteDeparture()
 	t.reign.DropQueue(id)
 	<-submit(t.reign, &block.Op{Kind: block.OpBarrier})
 }
 
-// outdated says whether the metadata of this node may have a queue in the group that has left it. Without its seal nothing else would keep that from getting an
-// engine, which would confirm messages that nobody ever gets.
+// outdated says whether the metadata of this node may have a queue in the group that has left it, or is of a later generation. Without its seal
+// nothing else would keep that from getting an engine, which would confirm messages that nobody ever gets, or which no other node could use.
 func (t *tenure) outdated() bool {
 	left := t.reign.State(departures, 0)
 	return len(left) == 8 && t.groups.opts.Cluster.State().Index() < binary.BigEndian.Uint64([]byte(left))

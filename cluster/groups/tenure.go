@@ -23,6 +23,7 @@ type tenure struct {
 	all     chan struct{}
 
 	releasing sync.Mutex // see release
+	noting    sync.Mutex // see noteDeparture
 
 	mu       sync.Mutex // held while an engine is started
 	engines  map[uint64]*engine
@@ -254,7 +255,7 @@ func (t *tenure) startAll() {
 		case t.sealed(id):
 			g.opts.Tasks.Spawn(func() { t.resolve(id) })
 		case q.Group != 0 && q.Group != t.group.id: // it was on its way here
-			g.opts.Tasks.Spawn(func() { t.discardLeftover(id) })
+			g.opts.Tasks.Spawn(func() { t.discard(q) })
 		}
 	}
 	t.startKnown(ctx)

@@ -3,6 +3,7 @@ package leadership
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/groups"
@@ -13,9 +14,9 @@ import (
 // leaderTime bounds how long a queue that is to go to another group waits for the leader of its own.
 const leaderTime = 10 * time.Second
 
-// Regroup has a quorum queue belong to a group with the members, the size and the preferred leader of want, while clients go on using it. It makes the group if
+// Regroup has a quorum queue of the group from belong to a group with the members, the size and the preferred leader of want, while clients go on using it. It makes the group if
 // there is none, and returns when the queue is there. cluster/groups says how. Errors: ErrNoQueue of meta, and refusals with what.
-func (l *Leaders) Regroup(ctx context.Context, what error, q *meta.Queue, want *meta.ReplicaGroup) error {
+func (l *Leaders) Regroup(ctx context.Context, what error, q *meta.Queue, from, want *meta.ReplicaGroup) error {
 	proposing, cancel := context.WithTimeout(ctx, l.opts.CommitTimeout)
 	r, err := l.cluster.Meta().Propose(proposing, meta.DeclareReplicaGroup{Members: want.Members, Preferred: want.Preferred, Size: want.Size, Exact: true})
 	cancel()
@@ -28,8 +29,8 @@ func (l *Leaders) Regroup(ctx context.Context, what error, q *meta.Queue, want *
 		switch {
 		case q.Group == group:
 			return nil
-		case q.ID != id || q.Group == 0:
-			return errCannotMove("the queue was deleted or converted meanwhile")
+		case q.ID != id || !sameMembers(l.cluster.State().ReplicaGroup(q.Group), from): // that must not be undone
+			return lostNode("the queue has got other members meanwhile")
 		case l.cluster.State().ReplicaGroup(group) == nil:
 			return errGroupGone
 		case leader == "" && time.Since(led) > leaderTime:
@@ -43,6 +44,11 @@ func (l *Leaders) Regroup(ctx context.Context, what error, q *meta.Queue, want *
 		}
 		return l.askToMove(ctx, leader, &peerv1.MoveRequest{Queue: id, Group: group, Regroup: true})
 	})
+}
+
+// sameMembers says whether now is the group was, with the members that it had.
+func sameMembers(now, was *meta.ReplicaGroup) bool {
+	return now != nil && now.ID == was.ID && slices.Equal(now.Members, was.Members)
 }
 
 // regroupHere takes a quorum queue into a group that this node leads.

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -26,7 +27,9 @@ func (a *api) findQuorumQueue(vhost, name string) (*meta.Queue, *meta.ReplicaGro
 	if err != nil {
 		return nil, nil, err
 	}
-	g := a.Broker.State().ReplicaGroup(q.Group)
+	s := a.Broker.State()
+	q = cmp.Or(s.QueueByID(q.ID), q) // its group may have gone since, when it left that
+	g := s.ReplicaGroup(q.Group)
 	if g == nil {
 		return nil, nil, status.Errorf(codes.FailedPrecondition, "queue '%s' in vhost '%s' is a %s queue, which has one copy: only quorum queues have members",
 			q.Name, q.VHost, q.Type)

@@ -101,7 +101,7 @@ func (c *call) criticalQueues() (n int) {
 		}
 		if want := need[q.Group]; want > 0 {
 			delete(need, q.Group)
-			if c.otherMembers(q) < want {
+			if others, known := c.otherMembers(q); known && others < want {
 				n += s.QueuesInGroup(q.Group)
 			}
 		}
@@ -110,10 +110,11 @@ func (c *call) criticalQueues() (n int) {
 }
 
 // otherMembers counts the members of a quorum queue beside this node that can go on at once without it: those that are there, and are not known to be behind.
-func (c *call) otherMembers(q *meta.Queue) (n int) {
+// known is false for a queue that is none any more.
+func (c *call) otherMembers(q *meta.Queue) (n int, known bool) {
 	r, err := adminv1.NewMemberServiceClient(c.api.observer).ListMembers(c.ctx(), &adminv1.ListMembersRequest{Vhost: q.VHost, Name: q.Name})
-	if err != nil { // it may be deleted by now
-		return len(c.state().ReplicaGroup(q.Group).Members)
+	if err != nil {
+		return 0, false
 	}
 	own := c.api.Broker.Cluster().NodeName(c.api.Broker.NodeID())
 	for _, m := range r.GetMembers() {
@@ -121,7 +122,7 @@ func (c *call) otherMembers(q *meta.Queue) (n int) {
 			n++
 		}
 	}
-	return n
+	return n, true
 }
 
 // checkQuorum fails if the metadata or a quorum queue would have no majority without this node.
