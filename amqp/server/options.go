@@ -81,7 +81,7 @@ type TCPOptions struct {
 	// Delay leaves Nagle's algorithm on; the default is TCP_NODELAY.
 	Delay bool
 	// ReceiveBuffer and SendBuffer are SO_RCVBUF and SO_SNDBUF in bytes. Default: the system adapts them to the distance of each client, which it
-	// does only as long as nobody sets them. On loopback addresses they are 256 KiB and 2 MiB.
+	// does only as long as nobody sets them. On loopback addresses the receive buffer has 256 KiB.
 	ReceiveBuffer, SendBuffer int
 	// KeepAlive is the idle time before the first keepalive probe and between probes; negative turns them off. Default: 30 s.
 	KeepAlive time.Duration

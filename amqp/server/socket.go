@@ -6,19 +6,15 @@ import (
 	"github.com/brokerd/brokerd/internal/loopback"
 )
 
-// Sizes in bytes of the buffers for clients on this machine. What is received waits in a small one: larger ones only push each other out of the processor's
-// cache. What is sent needs room for whole bodies, or the writer falls behind the reader, and bodies have left the cache before their turn comes.
-const (
-	nearReceiveBuffer = 256 << 10
-	nearSendBuffer    = 2 << 20
-)
+// nearBuffer is the size in bytes of the receive buffers for clients on this machine: larger ones only push each other out of the processor's cache. Their send
+// buffers are the system's choice like all others. With small ones the writer falls behind the reader, and bodies have left the cache before their turn comes.
+const nearBuffer = 256 << 10
 
 // buffers returns the sizes for clients that connect to address, 0 if the system is to adapt them.
 func (o *TCPOptions) buffers(address string) (receive, send int) {
 	receive, send = o.ReceiveBuffer, o.SendBuffer
 	if loopback.Names(address) {
-		setDefault(&receive, nearReceiveBuffer)
-		setDefault(&send, nearSendBuffer)
+		setDefault(&receive, nearBuffer)
 	}
 	return receive, send
 }

@@ -106,7 +106,7 @@ var keys = []Key{
 		kind: size(func(c *Config) *int { return &c.AMQP.TCP.RcvBuf }, 4*kib, 64*mib, "the system's choice for each client, and 256KiB on loopback addresses"),
 		Help: "SO_RCVBUF of client sockets. A fixed size bounds what a distant client can send: at 100 ms there and back, `256KiB` is some 3 MB/s."},
 	{Name: "amqp.tcp.sndbuf", Default: "0",
-		kind: size(func(c *Config) *int { return &c.AMQP.TCP.SndBuf }, 4*kib, 64*mib, "the system's choice for each client, and 2MiB on loopback addresses"),
+		kind: size(func(c *Config) *int { return &c.AMQP.TCP.SndBuf }, 4*kib, 64*mib, "the system's choice for each client"),
 		Help: "SO_SNDBUF of client sockets. A fixed size bounds what a distant client can receive."},
 	{Name: "amqp.tcp.keepalive", Default: "30s",
 		kind: duration(func(c *Config) *time.Duration { return &c.AMQP.TCP.KeepAlive }, time.Second, time.Second, 2*time.Hour, "off"),
