@@ -86,6 +86,19 @@ func TestSystemAdaptsBuffers(t *testing.T) {
 	})
 }
 
+// TestLocalSendBuffer leaves the send buffer of a client on this machine to the system, which makes it large enough for whole bodies.
+func TestLocalSendBuffer(t *testing.T) {
+	s := startServer(t, Options{})
+	s.open()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.conns {
+		if got := option(c.nc, syscall.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT); got != maxUnsent {
+			t.Errorf("TCP_NOTSENT_LOWAT = %d, want %d as for all buffers without a fixed size", got, maxUnsent)
+		}
+	}
+}
+
 func TestSocketOptionsOff(t *testing.T) {
 	s := startServer(t, Options{TCP: TCPOptions{Delay: true, KeepAlive: -1}})
 	s.open()

@@ -125,6 +125,62 @@ func TestRegroupKeepsEverything(t *testing.T) {
 	}
 }
 
+// TestRegroupToNewcomer gives a queue a copy on the very node that leads the group which it is to go to. That has nothing to copy from, and hands over.
+func TestRegroupToNewcomer(t *testing.T) {
+	t.Parallel()
+	q := newShared(t)
+	shared := &quorum{q.three, q.group}
+	ch := q.channel(t, 1)
+	ch.send("", "q", nil, "a", "b")
+	if changed := q.change(0, 2, true); len(changed) != 1 || changed[0].Err != nil {
+		t.Fatalf("taken away: %+v", changed)
+	}
+	shared.wait("the newcomer leads", 2, "0 1 2")
+	members := shared.def().Members
+	_, err := q.nodes[0].Broker().Cluster().Meta().Propose(t.Context(), meta.ChangeReplicaGroup{ID: shared.group, From: members, Members: members,
+		Preferred: q.id(0)}) // which gets the lead back after half a minute
+	ch.must(err)
+	if changed := q.change(0, 2, false); len(changed) != 1 || changed[0].Err != nil || q.group != shared.group {
+		t.Fatalf("given back: %+v; in group %d, want %d", changed, q.group, shared.group)
+	}
+	if got := fmt.Sprint(bodies(take(t, ch.consume("q", "c"), 2))); got != "[a b]" {
+		t.Errorf("messages %s", got)
+	}
+}
+
+// TestChangeIsNotUndone refuses a change of members that was worked out before another one.
+func TestChangeIsNotUndone(t *testing.T) {
+	t.Parallel()
+	q := newShared(t)
+	was, def := q.state().Queue("/", "q"), q.def()
+	if changed := q.change(0, 2, true); len(changed) != 1 || changed[0].Err != nil {
+		t.Fatalf("taken away: %+v", changed)
+	}
+	want := &meta.ReplicaGroup{Members: def.Members, Size: def.Size, Preferred: q.id(1)}
+	err := q.nodes[0].Broker().Leaders().Regroup(t.Context(), groups.ErrCannotHandOver, was, def, want)
+	if !errors.Is(err, groups.ErrCannotHandOver) || !errors.Is(err, groups.ErrTryLater) || q.state().Queue("/", "q").Group != q.group {
+		t.Errorf("%v; the queue is in group %d, want %d", err, q.state().Queue("/", "q").Group, q.group)
+	}
+}
+
+// TestOthersChangeAlong changes the members of a queue while a node does not know that queues can leave their groups.
+func TestOthersChangeAlong(t *testing.T) {
+	t.Parallel()
+	q := newShared(t)
+	old := *q.state().Node(q.id(1))
+	old.CommandVersion = 9
+	if _, err := q.nodes[0].Broker().Cluster().Meta().Propose(t.Context(), meta.PutNode{Node: old}); err != nil {
+		t.Fatal(err)
+	}
+	changed := q.change(0, 2, true)
+	if len(changed) != 1 || changed[0].Err != nil || len(changed[0].Along) != 1 || changed[0].Along[0].Name != "shares" {
+		t.Fatalf("changed: %+v", changed)
+	}
+	if shares := q.state().Queue("/", "shares"); shares.Group != q.group || len(q.def().Members) != 2 {
+		t.Errorf("the other queue is in group %d, this one in %+v", shares.Group, q.def())
+	}
+}
+
 // TestRegroupIsCutOff has something happen when a queue is sealed in its group. It goes on in one of the two, and clients settle what they had.
 func TestRegroupIsCutOff(t *testing.T) {
 	t.Parallel()
