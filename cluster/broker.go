@@ -194,7 +194,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	if err := b.open(ctx); err != nil {
 		b.tasks.Cancel()
 		ctx := context.WithoutCancel(ctx)
-		return nil, errors.Join(err, b.cluster.Close(ctx))
+		return nil, errors.Join(err, b.cluster.Close(ctx, ctx))
 	}
 	return b, nil
 }
@@ -264,14 +264,25 @@ func (b *Broker) Close(ctx context.Context) error {
 	if !b.tasks.Refuse() {
 		return nil // it was called before
 	}
-	calm := b.finishTasks(ctx)
+	others, cancel := forOthers(ctx)
+	defer cancel()
+	calm := b.finishTasks(others)
 	// Other nodes need not wait for the next start of this one to see its queues go. If it fails, that start does it.
-	b.cluster.EndRun(ctx, calm)
+	b.cluster.EndRun(others, calm)
 	b.mu.Lock()
 	b.running = false
 	b.mu.Unlock()
 	b.leaders.Stop()
-	return b.cluster.Close(ctx)
+	return b.cluster.Close(ctx, others)
+}
+
+// forOthers returns the part of ctx in which a node that stops may wait for other nodes. Those may hang, one step after the other, and the last third is
+// for closing its own files in order.
+func forOthers(ctx context.Context) (context.Context, context.CancelFunc) {
+	if deadline, ok := ctx.Deadline(); ok {
+		return context.WithDeadline(ctx, deadline.Add(-time.Until(deadline)/3))
+	}
+	return context.WithCancel(ctx)
 }
 
 // finishTasks waits for the tasks under way, such as the deletion of queues that lost their consumers when the server closed

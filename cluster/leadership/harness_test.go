@@ -220,7 +220,7 @@ func (n *testNode) stop() {
 	n.running = false
 	n.mu.Unlock()
 	n.Stop()
-	_ = n.cluster.Close(ctx)
+	_ = n.cluster.Close(ctx, ctx)
 }
 
 func must(t testing.TB, err error) {

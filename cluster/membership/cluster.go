@@ -120,12 +120,15 @@ func (c *Cluster) Watch() {
 	}
 }
 
-// Close ends the metadata group, the links and the listener. The node must have closed everything that uses them. ctx bounds how long the
-// metadata may take.
-func (c *Cluster) Close(ctx context.Context) error {
+// Close ends the metadata group, the links and the listener. The node must have closed everything that uses them. ctx bounds how long that
+// may take, and others how long the metadata wait for other nodes: what is cut off then is no error.
+func (c *Cluster) Close(ctx, others context.Context) error {
 	var err error
 	if c.meta != nil {
-		err = c.meta.Shutdown(ctx)
+		if err = c.meta.Shutdown(others); errors.Is(err, meta.ErrTimeout) && ctx.Err() == nil {
+			c.log.Warn("the metadata were closed without waiting for the other nodes", "error", err)
+			err = nil
+		}
 	}
 	if c.network == nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -99,6 +100,8 @@ func TestChaos(t *testing.T) {
 	}
 	programs := map[string]string{} // by build tag
 	kinds, left := chosenFaults(t), *duration
+	// The links of all clusters go through this process, which must get as much of the machine as one for each would.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(max(*clusters, 1) * runtime.GOMAXPROCS(0)))
 	var running sync.WaitGroup
 	var clean atomic.Int64
 	rounds, slots := 0, make(chan struct{}, max(*clusters, 1))

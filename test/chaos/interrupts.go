@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"time"
 )
@@ -49,7 +50,7 @@ func (c *checker) divided(op *Op) bool {
 	away := map[int]bool{}
 	for i := range c.ops {
 		f := &c.ops[i]
-		if f.Kind != FaultDone || f.Fault.Kind.track() == upkeep || f.Start > op.End || f.End+int64(callTime) < op.End {
+		if f.Kind != FaultDone || f.Fault.Kind.track() == upkeep || f.Start > op.End || c.backAt(f)+int64(callTime) < op.End {
 			continue
 		}
 		if f.Fault.Kind.track() == links || f.Fault.Kind == KillAll {
@@ -58,4 +59,19 @@ func (c *checker) divided(op *Op) bool {
 		away[f.Fault.Node] = true
 	}
 	return len(away) > 1
+}
+
+// backAt returns when a fault was over. A node that has lost its disk has no copy of anything before it serves clients again, for which it needs a majority
+// of the others.
+func (c *checker) backAt(f *Op) int64 {
+	if f.Fault.Kind != Wipe {
+		return f.End
+	}
+	back := int64(math.MaxInt64 / 2)
+	for i := range c.ops {
+		if op := &c.ops[i]; op.Node == f.Fault.Node && op.Kind != FaultDone && op.Outcome == OK && op.Start > f.End {
+			back = min(back, op.End)
+		}
+	}
+	return back
 }
