@@ -12,16 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rs/zerolog"
 	"go.uber.org/goleak"
 )
 
-// A proxy that is changed while a connection through it ends may leave goroutines behind, and writes traces of no use.
-func TestMain(m *testing.M) {
-	zerolog.SetGlobalLevel(zerolog.Disabled)
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/toxics.(*ToxicStub).Run"),
-		goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2.(*ToxicLink).read"))
-}
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // script makes a history from lines like
 //
@@ -144,6 +138,17 @@ func TestCheck(t *testing.T) {
 			a 0 declare-queue q 0 1 ok quorum
 			n 1 kill 0 3 4 ok
 			c 0 interrupt q 5 5 fail no-leader`, []string{"interrupted"}},
+		{"a node is lost before one that has lost its disk is back", `
+			a 0 declare-queue q 0 1 ok quorum
+			n 1 wipe 0 3 4 ok
+			n 2 kill 0 20000 21000 ok
+			c 0 interrupt q 20500 20500 fail no-leader`, nil},
+		{"a node is lost when one that had lost its disk is back", `
+			a 0 declare-queue q 0 1 ok quorum
+			n 1 wipe 0 3 4 ok
+			a 1 look-queue q 5 6 ok
+			n 2 kill 0 20000 21000 ok
+			c 0 interrupt q 20500 20500 fail no-leader`, []string{"interrupted"}},
 		{"node of a client cut off from a quorum queue", `
 			a 0 declare-queue q 0 1 ok quorum
 			n 0 cut 1 3 6 ok

@@ -71,14 +71,13 @@ func (n *nemesis) note(f Fault, err error) {
 	}
 }
 
-// others calls f for each node but one.
-func (n *nemesis) others(node int, f func(other int) error) (err error) {
+// withOthers calls f for a node and each other one.
+func (n *nemesis) withOthers(node int, f func(node, other int)) {
 	for i := range n.nodes {
 		if i != node {
-			err = errors.Join(err, f(i))
+			f(node, i)
 		}
 	}
-	return err
 }
 
 func (n *nemesis) begin(f Fault) error {
@@ -100,17 +99,17 @@ func (n *nemesis) begin(f Fault) error {
 	case Pause:
 		n.nodes[f.Node].Signal(syscall.SIGSTOP)
 	case Isolate:
-		return n.others(f.Node, func(other int) error { return n.wires.Cut(f.Node, other) })
+		n.withOthers(f.Node, n.wires.Cut)
 	case Strand:
-		return n.others(f.Node, func(other int) error { return n.wires.Hang(f.Node, other) })
+		n.withOthers(f.Node, n.wires.Hang)
 	case Cut:
-		return n.wires.Cut(f.Node, f.Other)
+		n.wires.Cut(f.Node, f.Other)
 	case Hang:
-		return n.wires.Hang(f.Node, f.Other)
+		n.wires.Hang(f.Node, f.Other)
 	case Slow:
-		return n.wires.Slow(f.Node, f.Other, f.Delay)
+		n.wires.Slow(f.Node, f.Other, f.Delay)
 	case Narrow:
-		return n.wires.Narrow(f.Node, f.Other, f.Rate)
+		n.wires.Narrow(f.Node, f.Other, f.Rate)
 	case Move, Drain, Rebalance, Convert: // operate does it
 	default:
 		return errors.New("unknown kind")
@@ -140,9 +139,9 @@ func (n *nemesis) end(f Fault) error {
 	case Pause:
 		n.nodes[f.Node].Signal(syscall.SIGCONT)
 	case Isolate, Strand:
-		return n.others(f.Node, func(other int) error { return n.wires.Mend(f.Node, other) })
+		n.withOthers(f.Node, n.wires.Mend)
 	case Cut, Hang, Slow, Narrow:
-		return n.wires.Mend(f.Node, f.Other)
+		n.wires.Mend(f.Node, f.Other)
 	case Drain:
 		n.resume(n.nodes[f.Node])
 	}
