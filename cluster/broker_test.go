@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 
@@ -206,4 +207,16 @@ func (r *receiver) Cancelled(*queue.Consumer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.cancelled = true
+}
+
+// TestTimeForOthers keeps the last third of a node's time to stop from those who wait for other nodes.
+func TestTimeForOthers(t *testing.T) {
+	end := time.Now().Add(3 * time.Hour)
+	ctx, cancel := context.WithDeadline(t.Context(), end)
+	defer cancel()
+	others, stop := forOthers(ctx)
+	defer stop()
+	if deadline, _ := others.Deadline(); end.Sub(deadline).Round(10*time.Minute) != time.Hour {
+		t.Errorf("%v of three hours are kept, want one", end.Sub(deadline))
+	}
 }

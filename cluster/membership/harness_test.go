@@ -99,7 +99,7 @@ func (n *testNode) stop() {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	n.EndRun(ctx, n.tasks.Close(ctx, n.tasks.Cancel))
-	_ = n.Close(ctx)
+	_ = n.Close(ctx, ctx)
 }
 
 func must(t testing.TB, err error) {
