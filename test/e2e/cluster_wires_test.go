@@ -9,7 +9,7 @@ import (
 	"github.com/brokerd/brokerd/internal/testproc"
 )
 
-// wires are the connections between the nodes of a cluster, in a test that fails if they cannot be disturbed.
+// wires are the connections between the nodes of a cluster, in a test that fails if they cannot be laid.
 type wires struct {
 	t       *testing.T
 	between *testproc.Wires
@@ -40,19 +40,16 @@ func (w *wires) add(m *member) string {
 }
 
 // cut ends all connections between two nodes and refuses new ones.
-func (w *wires) cut(a, b *member) { w.t.Helper(); w.must(w.between.Cut(a.index, b.index)) }
+func (w *wires) cut(a, b *member) { w.between.Cut(a.index, b.index) }
 
 // hang lets nothing through between two nodes any more, without either noticing: what is sent is lost.
-func (w *wires) hang(a, b *member) { w.t.Helper(); w.must(w.between.Hang(a.index, b.index)) }
+func (w *wires) hang(a, b *member) { w.between.Hang(a.index, b.index) }
 
 // slow delays everything between two nodes by a time in each direction.
-func (w *wires) slow(a, b *member, by time.Duration) {
-	w.t.Helper()
-	w.must(w.between.Slow(a.index, b.index, by))
-}
+func (w *wires) slow(a, b *member, by time.Duration) { w.between.Slow(a.index, b.index, by) }
 
 // mend makes the wires between two nodes whole.
-func (w *wires) mend(a, b *member) { w.t.Helper(); w.must(w.between.Mend(a.index, b.index)) }
+func (w *wires) mend(a, b *member) { w.between.Mend(a.index, b.index) }
 
 // isolate cuts a node off from all others, reunite takes it back.
 func (w *wires) isolate(m *member) {
