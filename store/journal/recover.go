@@ -297,11 +297,20 @@ func (s *scanner) next() (r record, ok bool) {
 	return r, true
 }
 
+// blank is what a file has where nothing was written yet, which is most of a new one. No record begins in its first blankLen bytes: none has the length 0.
+var blank [blankLen + recordHead]byte
+
+const blankLen = 4 << 10
+
 // rest looks at what is behind the last record. If something belongs to a write that began later, what is at pos was durable, and is
 // damaged. highest becomes the number of the last write that has left anything.
 func (s *scanner) rest(highest *uint64) error {
 	*highest = max(*highest, s.last.write)
 	for pos := s.pos; pos+recordHead <= s.f.size; pos += 8 {
+		if (pos-s.pos)%blankLen == 0 && bytes.Equal(s.peek(pos, len(blank)), blank[:]) {
+			pos += blankLen - 8
+			continue
+		}
 		head := s.peek(pos, recordHead)
 		if s.err != nil {
 			return s.err
