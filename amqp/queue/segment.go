@@ -137,11 +137,13 @@ func (s *segment) Done(op *block.Op, err error) {
 	if err != nil && s.q.opts.Replicated && !s.desc.Spill {
 		err = ErrUnavailable // the log may have them all the same, and another leader knows
 	}
-	for i := range s.waiters {
-		s.waiters[i].done(err)
-	}
 	s.err = err
-	s.q.post(&item{seg: s})
+	waiters := s.waiters
+	s.q.in.push(&item{seg: s}) // ahead of whatever a publisher does once it is answered: a replicated queue delivers only what it knows to be committed
+	for i := range waiters {
+		waiters[i].done(err)
+	}
+	s.q.stir()
 }
 
 // extend adds the records of p that were appended to blk since the segment was made. It returns false if the segment can grow no
