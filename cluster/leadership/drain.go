@@ -7,11 +7,15 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
+
+	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
+	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
 // maintenance is the text with which clients of a node that is drained are closed; RabbitMQ's.
@@ -54,8 +58,43 @@ func (l *Leaders) drain(ctx context.Context, evacuate bool) error {
 		if err := l.evacuate(ctx); err != nil {
 			failed = append(failed, err)
 		}
+		l.awaitSuccessors(ctx)
 	}
 	return errors.Join(failed...)
+}
+
+// awaitSuccessors returns when the queues that have moved to other nodes go on there. If this node stopped before, their engines could not tell which
+// messages were only on their way to consumers, and would mark those as redelivered (see begin). That is all the harm, so errors are left at that.
+func (l *Leaders) awaitSuccessors(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, successorTime)
+	defer cancel()
+	var all sync.WaitGroup
+	for _, node := range l.successors() {
+		all.Go(func() {
+			if conn, err := l.network.Conn(node); err == nil {
+				_, _ = peerv1.NewMoveServiceClient(conn).AwaitBegun(ctx, &peerv1.AwaitBegunRequest{})
+			}
+		})
+	}
+	all.Wait()
+}
+
+// successorTime bounds awaitSuccessors: a node that hangs holds up a drain no longer.
+const successorTime = 5 * time.Second
+
+// AwaitBegun implements peerv1.MoveServiceServer.
+func (m *moveService) AwaitBegun(ctx context.Context, _ *peerv1.AwaitBegunRequest) (*peerv1.AwaitBegunResponse, error) {
+	if err := m.open(); err != nil {
+		return nil, err
+	}
+	for _, e := range m.leaders.queues.all() {
+		select {
+		case <-e.begun:
+		case <-ctx.Done():
+			return nil, status.FromContextError(ctx.Err()).Err()
+		}
+	}
+	return &peerv1.AwaitBegunResponse{}, nil
 }
 
 // drainPatience is how long a drain goes on trying while no queue can be moved.

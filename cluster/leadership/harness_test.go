@@ -30,8 +30,8 @@ type testNode struct {
 	logs    *logBuffer
 	disk    *disk
 
-	mu      sync.Mutex // held while a state takes effect
-	running bool       // states take effect on queues
+	mu      sync.RWMutex // held while a state takes effect
+	running bool         // states take effect on queues
 	// holding is locked while nothing takes effect any more, but for one last change.
 	holding sync.Mutex
 }
@@ -122,6 +122,7 @@ func makeNode(t *testing.T, name string, join ...string) *testNode {
 	})
 	n.Leaders = New(Options{
 		Cluster: cluster, Tasks: tasks, Store: n.disk, CommitTimeout: 500 * time.Millisecond, Logger: log,
+		Effect: &n.mu, ReplicaDir: t.TempDir(), ReplicaMark: filepath.Join(t.TempDir(), "mark"), PublishTimeout: testwait.Patience,
 		NewEngine: func(q *meta.Queue, o queue.Options) Engine {
 			o.ID, o.Name, o.Durable, o.Logger = q.ID, q.Name, q.Durable, log
 			return testEngine{queue.New(o)}
@@ -152,7 +153,7 @@ func (n *testNode) apply(_, s *meta.State, changes []meta.Change) {
 		n.cluster.Follow(s)
 		for _, c := range changes {
 			if q, ok := c.Entity().(*meta.Queue); ok {
-				if was, ok := c.Before.(*meta.Queue); ok && !c.Deleted() && was.Leader != q.Leader {
+				if was, ok := c.Before.(*meta.Queue); ok && !c.Deleted() && (was.Leader != q.Leader || was.Generation != q.Generation) {
 					n.Change(was, q, s.Index())
 				} else if c.Deleted() {
 					n.Drop(q)
@@ -164,6 +165,9 @@ func (n *testNode) apply(_, s *meta.State, changes []meta.Change) {
 		n.Review(s)
 	}
 	n.cluster.SetState(s)
+	if n.running {
+		n.FollowGroups(s)
+	}
 	n.mu.Unlock()
 	n.holding.Lock()
 	defer n.holding.Unlock()
@@ -183,6 +187,17 @@ func startPair(t *testing.T) (a, b *testNode, q *meta.Queue) {
 		must(t, err)
 	}
 	return a, b, a.cluster.State().Queue("v", "q")
+}
+
+// startThree is startPair with a third node.
+func startThree(t *testing.T) (a, b, c *testNode, q *meta.Queue) {
+	t.Helper()
+	a, b, q = startPair(t)
+	c = startNode(t, "c", a.address)
+	testwait.Until(t, "links", func() bool {
+		return len(a.cluster.Reached()) == 2 && len(b.cluster.Reached()) == 2 && len(c.cluster.Reached()) == 2
+	})
+	return a, b, c, q
 }
 
 // hold locks holding, and has a change made after which nothing takes effect at n.

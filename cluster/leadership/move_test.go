@@ -2,7 +2,9 @@ package leadership
 
 import (
 	"context"
+	"sync"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/testwait"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -54,4 +57,29 @@ func TestMoveKnowsLetters(t *testing.T) {
 	if s, err := now.Status(); err != nil || s.Ready != 1 {
 		t.Errorf("%+v, %v; want one message", s, err)
 	}
+}
+
+// TestDrainAwaitsSuccessor drains a node while a third one is slow to bring its clients to the queue. The drain is not over before the queue goes on.
+func TestDrainAwaitsSuccessor(t *testing.T) {
+	a, b, c, q := startThree(t)
+	testwait.Until(t, "b to lead", func() bool { return a.MoveQueue(t.Context(), "v", "q", "b") == nil })
+	testwait.Closed(t, "the queue to go on at b", b.queues.get(q.ID).begun)
+	c.hold(t, a)
+	release := sync.OnceFunc(c.holding.Unlock)
+	defer release()
+	began, drained := time.Now(), make(chan struct{})
+	go func() {
+		defer close(drained)
+		_ = b.Drain(t.Context()) // on a busy machine a step may fail, and the next one is taken
+	}()
+	testwait.Until(t, "a to lead", func() bool { return a.queues.get(q.ID) != nil })
+	select {
+	case <-drained:
+		if time.Since(began) < successorTime {
+			t.Error("the drain is over while the queue waits for its clients")
+		}
+	case <-time.After(time.Second):
+	}
+	release()
+	testwait.Closed(t, "the drain", drained)
 }

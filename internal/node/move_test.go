@@ -393,6 +393,9 @@ func TestFormerLeaderStops(t *testing.T) {
 		list[1].client(i%2, 10+100*i)
 	}
 	for range rounds(4) {
+		for _, n := range c.nodes { // a queue that moves just after a node has come cannot know what that one's clients had
+			testwait.Until(t, "all nodes to be there for a while", func() bool { return n.Broker().Cluster().Steady(time.Second) })
+		}
 		for _, x := range list {
 			x.progress(300)
 			for _, to := range []int{rand.IntN(2), 2} {

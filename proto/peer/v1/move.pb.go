@@ -775,6 +775,78 @@ func (*ForgetResponse) Descriptor() ([]byte, []int) {
 	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{10}
 }
 
+type AwaitBegunRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitBegunRequest) Reset() {
+	*x = AwaitBegunRequest{}
+	mi := &file_proto_peer_v1_move_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitBegunRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitBegunRequest) ProtoMessage() {}
+
+func (x *AwaitBegunRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_move_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitBegunRequest.ProtoReflect.Descriptor instead.
+func (*AwaitBegunRequest) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{11}
+}
+
+type AwaitBegunResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitBegunResponse) Reset() {
+	*x = AwaitBegunResponse{}
+	mi := &file_proto_peer_v1_move_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitBegunResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitBegunResponse) ProtoMessage() {}
+
+func (x *AwaitBegunResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_move_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitBegunResponse.ProtoReflect.Descriptor instead.
+func (*AwaitBegunResponse) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{12}
+}
+
 type RebalanceRequest struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	VhostPattern string                 `protobuf:"bytes,1,opt,name=vhost_pattern,json=vhostPattern,proto3" json:"vhost_pattern,omitempty"` // regular expression, empty for all
@@ -787,7 +859,7 @@ type RebalanceRequest struct {
 
 func (x *RebalanceRequest) Reset() {
 	*x = RebalanceRequest{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[11]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -799,7 +871,7 @@ func (x *RebalanceRequest) String() string {
 func (*RebalanceRequest) ProtoMessage() {}
 
 func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[11]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -812,7 +884,7 @@ func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceRequest.ProtoReflect.Descriptor instead.
 func (*RebalanceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{11}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RebalanceRequest) GetVhostPattern() string {
@@ -852,7 +924,7 @@ type RebalanceProgress struct {
 
 func (x *RebalanceProgress) Reset() {
 	*x = RebalanceProgress{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[12]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -864,7 +936,7 @@ func (x *RebalanceProgress) String() string {
 func (*RebalanceProgress) ProtoMessage() {}
 
 func (x *RebalanceProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[12]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -877,7 +949,7 @@ func (x *RebalanceProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceProgress.ProtoReflect.Descriptor instead.
 func (*RebalanceProgress) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{12}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RebalanceProgress) GetVhost() []byte {
@@ -987,7 +1059,9 @@ const file_proto_peer_v1_move_proto_rawDesc = "" +
 	"\rForgetRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\x04R\x05queue\x12\x18\n" +
 	"\aarrival\x18\x02 \x01(\x04R\aarrival\"\x10\n" +
-	"\x0eForgetResponse\"u\n" +
+	"\x0eForgetResponse\"\x13\n" +
+	"\x11AwaitBegunRequest\"\x14\n" +
+	"\x12AwaitBegunResponse\"u\n" +
 	"\x10RebalanceRequest\x12#\n" +
 	"\rvhost_pattern\x18\x01 \x01(\tR\fvhostPattern\x12#\n" +
 	"\rqueue_pattern\x18\x02 \x01(\tR\fqueuePattern\x12\x17\n" +
@@ -999,11 +1073,13 @@ const file_proto_peer_v1_move_proto_rawDesc = "" +
 	"\x02to\x18\x04 \x01(\tR\x02to\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x12\n" +
 	"\x04done\x18\x06 \x01(\rR\x04done\x12\x18\n" +
-	"\aplanned\x18\a \x01(\rR\aplanned2\xc3\x02\n" +
+	"\aplanned\x18\a \x01(\rR\aplanned2\x9a\x03\n" +
 	"\vMoveService\x12C\n" +
 	"\x04Move\x12\x1c.brokerd.peer.v1.MoveRequest\x1a\x1d.brokerd.peer.v1.MoveResponse\x12N\n" +
 	"\aReceive\x12\x1f.brokerd.peer.v1.ReceiveRequest\x1a .brokerd.peer.v1.ReceiveResponse(\x01\x12I\n" +
-	"\x06Forget\x12\x1e.brokerd.peer.v1.ForgetRequest\x1a\x1f.brokerd.peer.v1.ForgetResponse\x12T\n" +
+	"\x06Forget\x12\x1e.brokerd.peer.v1.ForgetRequest\x1a\x1f.brokerd.peer.v1.ForgetResponse\x12U\n" +
+	"\n" +
+	"AwaitBegun\x12\".brokerd.peer.v1.AwaitBegunRequest\x1a#.brokerd.peer.v1.AwaitBegunResponse\x12T\n" +
 	"\tRebalance\x12!.brokerd.peer.v1.RebalanceRequest\x1a\".brokerd.peer.v1.RebalanceProgress0\x01B1Z/github.com/brokerd/brokerd/proto/peer/v1;peerv1b\x06proto3"
 
 var (
@@ -1018,21 +1094,23 @@ func file_proto_peer_v1_move_proto_rawDescGZIP() []byte {
 	return file_proto_peer_v1_move_proto_rawDescData
 }
 
-var file_proto_peer_v1_move_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_proto_peer_v1_move_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_proto_peer_v1_move_proto_goTypes = []any{
-	(*MoveRequest)(nil),       // 0: brokerd.peer.v1.MoveRequest
-	(*MoveResponse)(nil),      // 1: brokerd.peer.v1.MoveResponse
-	(*ReceiveRequest)(nil),    // 2: brokerd.peer.v1.ReceiveRequest
-	(*Begin)(nil),             // 3: brokerd.peer.v1.Begin
-	(*Block)(nil),             // 4: brokerd.peer.v1.Block
-	(*Lane)(nil),              // 5: brokerd.peer.v1.Lane
-	(*End)(nil),               // 6: brokerd.peer.v1.End
-	(*Refused)(nil),           // 7: brokerd.peer.v1.Refused
-	(*ReceiveResponse)(nil),   // 8: brokerd.peer.v1.ReceiveResponse
-	(*ForgetRequest)(nil),     // 9: brokerd.peer.v1.ForgetRequest
-	(*ForgetResponse)(nil),    // 10: brokerd.peer.v1.ForgetResponse
-	(*RebalanceRequest)(nil),  // 11: brokerd.peer.v1.RebalanceRequest
-	(*RebalanceProgress)(nil), // 12: brokerd.peer.v1.RebalanceProgress
+	(*MoveRequest)(nil),        // 0: brokerd.peer.v1.MoveRequest
+	(*MoveResponse)(nil),       // 1: brokerd.peer.v1.MoveResponse
+	(*ReceiveRequest)(nil),     // 2: brokerd.peer.v1.ReceiveRequest
+	(*Begin)(nil),              // 3: brokerd.peer.v1.Begin
+	(*Block)(nil),              // 4: brokerd.peer.v1.Block
+	(*Lane)(nil),               // 5: brokerd.peer.v1.Lane
+	(*End)(nil),                // 6: brokerd.peer.v1.End
+	(*Refused)(nil),            // 7: brokerd.peer.v1.Refused
+	(*ReceiveResponse)(nil),    // 8: brokerd.peer.v1.ReceiveResponse
+	(*ForgetRequest)(nil),      // 9: brokerd.peer.v1.ForgetRequest
+	(*ForgetResponse)(nil),     // 10: brokerd.peer.v1.ForgetResponse
+	(*AwaitBegunRequest)(nil),  // 11: brokerd.peer.v1.AwaitBegunRequest
+	(*AwaitBegunResponse)(nil), // 12: brokerd.peer.v1.AwaitBegunResponse
+	(*RebalanceRequest)(nil),   // 13: brokerd.peer.v1.RebalanceRequest
+	(*RebalanceProgress)(nil),  // 14: brokerd.peer.v1.RebalanceProgress
 }
 var file_proto_peer_v1_move_proto_depIdxs = []int32{
 	3,  // 0: brokerd.peer.v1.ReceiveRequest.begin:type_name -> brokerd.peer.v1.Begin
@@ -1043,13 +1121,15 @@ var file_proto_peer_v1_move_proto_depIdxs = []int32{
 	0,  // 5: brokerd.peer.v1.MoveService.Move:input_type -> brokerd.peer.v1.MoveRequest
 	2,  // 6: brokerd.peer.v1.MoveService.Receive:input_type -> brokerd.peer.v1.ReceiveRequest
 	9,  // 7: brokerd.peer.v1.MoveService.Forget:input_type -> brokerd.peer.v1.ForgetRequest
-	11, // 8: brokerd.peer.v1.MoveService.Rebalance:input_type -> brokerd.peer.v1.RebalanceRequest
-	1,  // 9: brokerd.peer.v1.MoveService.Move:output_type -> brokerd.peer.v1.MoveResponse
-	8,  // 10: brokerd.peer.v1.MoveService.Receive:output_type -> brokerd.peer.v1.ReceiveResponse
-	10, // 11: brokerd.peer.v1.MoveService.Forget:output_type -> brokerd.peer.v1.ForgetResponse
-	12, // 12: brokerd.peer.v1.MoveService.Rebalance:output_type -> brokerd.peer.v1.RebalanceProgress
-	9,  // [9:13] is the sub-list for method output_type
-	5,  // [5:9] is the sub-list for method input_type
+	11, // 8: brokerd.peer.v1.MoveService.AwaitBegun:input_type -> brokerd.peer.v1.AwaitBegunRequest
+	13, // 9: brokerd.peer.v1.MoveService.Rebalance:input_type -> brokerd.peer.v1.RebalanceRequest
+	1,  // 10: brokerd.peer.v1.MoveService.Move:output_type -> brokerd.peer.v1.MoveResponse
+	8,  // 11: brokerd.peer.v1.MoveService.Receive:output_type -> brokerd.peer.v1.ReceiveResponse
+	10, // 12: brokerd.peer.v1.MoveService.Forget:output_type -> brokerd.peer.v1.ForgetResponse
+	12, // 13: brokerd.peer.v1.MoveService.AwaitBegun:output_type -> brokerd.peer.v1.AwaitBegunResponse
+	14, // 14: brokerd.peer.v1.MoveService.Rebalance:output_type -> brokerd.peer.v1.RebalanceProgress
+	10, // [10:15] is the sub-list for method output_type
+	5,  // [5:10] is the sub-list for method input_type
 	5,  // [5:5] is the sub-list for extension type_name
 	5,  // [5:5] is the sub-list for extension extendee
 	0,  // [0:5] is the sub-list for field type_name
@@ -1066,7 +1146,7 @@ func file_proto_peer_v1_move_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_peer_v1_move_proto_rawDesc), len(file_proto_peer_v1_move_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

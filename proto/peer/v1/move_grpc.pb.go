@@ -21,10 +21,11 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	MoveService_Move_FullMethodName      = "/brokerd.peer.v1.MoveService/Move"
-	MoveService_Receive_FullMethodName   = "/brokerd.peer.v1.MoveService/Receive"
-	MoveService_Forget_FullMethodName    = "/brokerd.peer.v1.MoveService/Forget"
-	MoveService_Rebalance_FullMethodName = "/brokerd.peer.v1.MoveService/Rebalance"
+	MoveService_Move_FullMethodName       = "/brokerd.peer.v1.MoveService/Move"
+	MoveService_Receive_FullMethodName    = "/brokerd.peer.v1.MoveService/Receive"
+	MoveService_Forget_FullMethodName     = "/brokerd.peer.v1.MoveService/Forget"
+	MoveService_AwaitBegun_FullMethodName = "/brokerd.peer.v1.MoveService/AwaitBegun"
+	MoveService_Rebalance_FullMethodName  = "/brokerd.peer.v1.MoveService/Rebalance"
 )
 
 // MoveServiceClient is the client API for MoveService service.
@@ -41,6 +42,8 @@ type MoveServiceClient interface {
 	Receive(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[ReceiveRequest, ReceiveResponse], error)
 	// Forget says that a queue does not move to the called node after all.
 	Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*ForgetResponse, error)
+	// AwaitBegun answers when the queues that have moved to the called node do not wait for their clients any more. Older nodes do not have it.
+	AwaitBegun(ctx context.Context, in *AwaitBegunRequest, opts ...grpc.CallOption) (*AwaitBegunResponse, error)
 	// Rebalance has the called node, which leads the metadata, spread the leaders of queues. It ends with the stream.
 	Rebalance(ctx context.Context, in *RebalanceRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RebalanceProgress], error)
 }
@@ -86,6 +89,16 @@ func (c *moveServiceClient) Forget(ctx context.Context, in *ForgetRequest, opts 
 	return out, nil
 }
 
+func (c *moveServiceClient) AwaitBegun(ctx context.Context, in *AwaitBegunRequest, opts ...grpc.CallOption) (*AwaitBegunResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AwaitBegunResponse)
+	err := c.cc.Invoke(ctx, MoveService_AwaitBegun_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *moveServiceClient) Rebalance(ctx context.Context, in *RebalanceRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RebalanceProgress], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &MoveService_ServiceDesc.Streams[1], MoveService_Rebalance_FullMethodName, cOpts...)
@@ -119,6 +132,8 @@ type MoveServiceServer interface {
 	Receive(grpc.ClientStreamingServer[ReceiveRequest, ReceiveResponse]) error
 	// Forget says that a queue does not move to the called node after all.
 	Forget(context.Context, *ForgetRequest) (*ForgetResponse, error)
+	// AwaitBegun answers when the queues that have moved to the called node do not wait for their clients any more. Older nodes do not have it.
+	AwaitBegun(context.Context, *AwaitBegunRequest) (*AwaitBegunResponse, error)
 	// Rebalance has the called node, which leads the metadata, spread the leaders of queues. It ends with the stream.
 	Rebalance(*RebalanceRequest, grpc.ServerStreamingServer[RebalanceProgress]) error
 	mustEmbedUnimplementedMoveServiceServer()
@@ -139,6 +154,9 @@ func (UnimplementedMoveServiceServer) Receive(grpc.ClientStreamingServer[Receive
 }
 func (UnimplementedMoveServiceServer) Forget(context.Context, *ForgetRequest) (*ForgetResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Forget not implemented")
+}
+func (UnimplementedMoveServiceServer) AwaitBegun(context.Context, *AwaitBegunRequest) (*AwaitBegunResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AwaitBegun not implemented")
 }
 func (UnimplementedMoveServiceServer) Rebalance(*RebalanceRequest, grpc.ServerStreamingServer[RebalanceProgress]) error {
 	return status.Error(codes.Unimplemented, "method Rebalance not implemented")
@@ -207,6 +225,24 @@ func _MoveService_Forget_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _MoveService_AwaitBegun_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AwaitBegunRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MoveServiceServer).AwaitBegun(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MoveService_AwaitBegun_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MoveServiceServer).AwaitBegun(ctx, req.(*AwaitBegunRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _MoveService_Rebalance_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(RebalanceRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -232,6 +268,10 @@ var MoveService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Forget",
 			Handler:    _MoveService_Forget_Handler,
+		},
+		{
+			MethodName: "AwaitBegun",
+			Handler:    _MoveService_AwaitBegun_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{
