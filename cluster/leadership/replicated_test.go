@@ -1,6 +1,15 @@
 package leadership
 
-import "testing"
+import (
+	"slices"
+	"sync"
+	"testing"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/groups"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/testwait"
+)
 
 // A store that nobody has asked for what it had stays as a crash has left it. So a node that stops before its start is complete must not have asked.
 func TestStoreNotAskedBeforeRecover(t *testing.T) {
@@ -8,5 +17,51 @@ func TestStoreNotAskedBeforeRecover(t *testing.T) {
 	must(t, n.cluster.Open(t.Context(), n.Links()))
 	if n.disk.asked {
 		t.Error("the store was asked for what it had before Recover")
+	}
+}
+
+// TestLeaderWithOldMetadata gives a group to a node that has not heard that a queue has left it. An engine of that queue would confirm what nobody gets.
+func TestLeaderWithOldMetadata(t *testing.T) {
+	a, b, c, _ := startThree(t)
+	r, err := a.cluster.Propose(t.Context(), meta.DeclareReplicaGroup{Members: []string{"a", "b", "c"}, Preferred: "a", Size: 3})
+	must(t, err)
+	group := r.Group
+	for _, name := range []string{"leaves", "stays"} {
+		_, err := a.cluster.Propose(t.Context(), meta.DeclareQueue{Queue: meta.Queue{VHost: "v", Name: name, Type: meta.TypeQuorum, Durable: true, Group: group.ID}})
+		must(t, err)
+	}
+	lead := func(to *testNode) bool { // on a busy machine any may be elected
+		for _, n := range []*testNode{a, b, c} {
+			if n != to && n.replicas.Reign(group.ID) != nil {
+				_ = n.replicas.HandOver(t.Context(), group.ID, to.cluster.NodeID()) // it is asked again
+			}
+		}
+		return to.replicas.Leader(group.ID) == to.cluster.NodeID()
+	}
+	testwait.Until(t, "a to lead, and the others to be level", func() bool {
+		members := a.replicas.Members(group.ID)
+		return lead(a) && len(members) == 3 && !slices.ContainsFunc(members, func(m groups.Member) bool { return !m.Known })
+	})
+	c.hold(t, a)
+	release := sync.OnceFunc(c.holding.Unlock)
+	defer release()
+	leaves, stays := c.cluster.State().Queue("v", "leaves"), c.cluster.State().Queue("v", "stays")
+
+	want := &meta.ReplicaGroup{Members: []string{"a", "b"}, Preferred: "a", Size: 2}
+	testwait.Until(t, "the queue to leave", func() bool { return a.Regroup(t.Context(), groups.ErrCannotChange, leaves, group, want) == nil })
+	testwait.Until(t, "its seal to be deleted", func() bool {
+		lead(a)
+		r := a.replicas.Reign(group.ID)
+		return r != nil && r.State(leaves.ID, queue.ReservedState) == ""
+	})
+	testwait.Until(t, "c to lead", func() bool { return lead(c) })
+	if c.replicas.Led(leaves) != nil {
+		t.Error("the queue has an engine in the group that it has left")
+	}
+
+	release()
+	testwait.Until(t, "the other queue to go on", func() bool { return lead(c) && c.replicas.Led(stays) != nil })
+	if c.replicas.Led(leaves) != nil {
+		t.Error("the queue has an engine in the group that it has left, once that is known")
 	}
 }

@@ -3,6 +3,9 @@ package node
 import (
 	"errors"
 	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/config"
 	"github.com/brokerd/brokerd/internal/testwait"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -23,8 +27,8 @@ type quorum struct {
 }
 
 // newQuorum declares q by way of node 0, which is to lead it.
-func newQuorum(t *testing.T) *quorum {
-	c := newThree(t)
+func newQuorum(t *testing.T, edit ...func(*config.Config)) *quorum {
+	c := newThree(t, edit...)
 	c.channel(t, 0).declare("q", amqp.Table{"x-queue-type": "quorum"})
 	q := &quorum{c, c.state().Queue("/", "q").Group}
 	q.wait("all are level", 0, "0 1 2")
@@ -161,6 +165,32 @@ func TestMajorityIsKept(t *testing.T) {
 	if changed = q.change(0, 2, true); len(changed) != 1 || !errors.Is(changed[0].Err, groups.ErrCannotChange) {
 		t.Errorf("without a majority: %+v", changed)
 	}
+}
+
+// TestCriticalBesideMemberBehind has a node run that takes no part in the queue. The cluster can do without that one, and without none of the others.
+func TestCriticalBesideMemberBehind(t *testing.T) {
+	t.Parallel()
+	q := newQuorum(t, func(c *config.Config) { c.HTTP.Listen = "127.0.0.1:0" })
+	answers := func(want [3]int) bool {
+		for i, n := range q.nodes {
+			code, text := get(t, n, "/api/health/checks/node-is-quorum-critical", "guest", "guest")
+			if code != want[i] || code != http.StatusOK && !strings.Contains(text, "1 quorum queues would have no majority") {
+				return false
+			}
+		}
+		return true
+	}
+	testwait.Until(t, "no node to be critical", func() bool { return answers([3]int{http.StatusOK, http.StatusOK, http.StatusOK}) })
+	q.stop(2)
+	if err := os.RemoveAll(filepath.Join(q.cfgs[2].DataDir, "replicas")); err != nil {
+		t.Fatal(err)
+	}
+	q.start(2)
+	q.linked()
+	q.channel(t, 0).send("", "q", nil, "m")
+	testwait.Until(t, "the other two to be critical", func() bool {
+		return answers([3]int{http.StatusServiceUnavailable, http.StatusServiceUnavailable, http.StatusOK})
+	})
 }
 
 // TestHandOver has another member lead, which the leader from before does not undo.

@@ -192,6 +192,10 @@ func TestRegroupIsCutOff(t *testing.T) {
 		"the other leader gives up": {func(*quorum) error { return errGivenUp }, true},
 		"the other leader is lost":  {func(q *quorum) error { q.stop(1); return errGivenUp }, true},
 		"its own leader is lost":    {func(q *quorum) error { q.stop(0); return nil }, false},
+		"the other leader hangs": {func(q *quorum) error {
+			testwait.Until(q.t, "the queue to go on by itself", func() bool { return q.state().Queue("/", "q").Generation > 0 })
+			return nil
+		}, true},
 		"another attempt begins": {func(q *quorum) error {
 			_, err := q.nodes[2].Broker().Cluster().Meta().Propose(q.t.Context(), meta.ReturnQueue{ID: q.state().Queue("/", "q").ID, Group: q.group})
 			return err
