@@ -248,6 +248,46 @@ func TestSettlementWaitsNotForEver(t *testing.T) {
 	})
 }
 
+// deposed is a link to a node that does not lead a replicated queue any more, and has not said so.
+type deposed struct{ ledger }
+
+func (l *deposed) Greet() (uint64, error) { return 0, nil }
+
+func (l *deposed) Settle(v *queue.Settlement) {
+	v.Failed(queue.ErrUnavailable)
+	v.Done()
+}
+
+// TestSettlementOutlastsLeader has the leader lose its majority when somebody wants to know whether an acknowledgement is durable. That waits for the next
+// one as long as a publication does.
+func TestSettlementOutlastsLeader(t *testing.T) {
+	for _, followed := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			o := &Options{Run: 1}
+			o.SetDefaults()
+			q, first := New(theQueue, o), &deposed{}
+			q.Lead(first, func() {})
+			c := &queue.Consumer{Receiver: &told{}}
+			if err := q.Consume(c); err != nil {
+				t.Fatal(err)
+			}
+			first.attached[0].Receiver.Deliver(first.attached[0], []queue.Piece{{First: 5, Count: 1}})
+			began, took, failed := time.Now(), make(chan time.Duration, 1), error(nil)
+			q.Settle(&queue.Settlement{Consumer: c, Outcome: queue.Ack, Ranges: []queue.Range{{First: 5, Last: 5}}, Failed: func(err error) { failed = err },
+				Done: func() { took <- time.Since(began) }})
+			want := o.PublishTimeout
+			if followed {
+				want -= time.Second
+				time.Sleep(want)
+				q.Lead(&ledger{}, func() {})
+			}
+			if got := <-took; got != want || (failed == nil) != followed {
+				t.Errorf("followed by another leader: %t; answered after %v with %v, want after %v", followed, got, failed, want)
+			}
+		})
+	}
+}
+
 // TestActivityOfLeaders has a consumer be the active one under one leader. That stands until the next leader has attached it, which may be of a release that
 // does not say who is active.
 func TestActivityOfLeaders(t *testing.T) {

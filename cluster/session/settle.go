@@ -336,7 +336,10 @@ func fail(v *queue.Settlement, err error) {
 func (q *Queue) askDurable(out *queue.Settlement, number uint64) {
 	s := &q.settled
 	s.asked, s.at = number, time.Now()
-	turn, here := q.turn, q.here.Load() != nil
+	turn, here, patience := q.turn, q.here.Load() != nil, q.opts.CallTimeout
+	if q.lineage == 0 { // as long as if this node knew that the queue has no leader, see refuseLate
+		patience = q.opts.PublishTimeout
+	}
 	var failed error
 	s.onWay++
 	out.Failed = func(err error) { failed = err }
@@ -347,7 +350,7 @@ func (q *Queue) askDurable(out *queue.Settlement, number uint64) {
 			return
 		}
 		// A leader that fails is followed by another one, which is told again. That may take a while when a node is being stopped.
-		time.AfterFunc(q.opts.CallTimeout, func() { q.durable(turn, number, queue.ErrUnavailable) })
+		time.AfterFunc(patience, func() { q.durable(turn, number, queue.ErrUnavailable) })
 	}
 }
 
