@@ -257,6 +257,21 @@ func (q *Queue) awaitCommit(g *getCall) {
 	q.log.after(current)
 }
 
+// doubt has a replicated queue deliver nothing until its log has committed another entry. A node that cannot be reached may have another leader by now,
+// and its clients may have acknowledged there what they had from this one.
+func (q *Queue) doubt() {
+	if q.opts.Stir == nil {
+		return
+	}
+	q.doubts++
+	q.opts.Stir()
+	q.log.after(func(err error) {
+		if err == nil { // else the reign is over
+			q.post(&item{fn: func() { q.doubts-- }})
+		}
+	})
+}
+
 // keepAll has the log keep all records of b, whatever their delivery mode.
 func keepAll(b *block.Block) {
 	for pos := 0; pos < len(b.Records); pos += block.RecordLen(b.Records[pos:]) {

@@ -82,6 +82,36 @@ func TestReplicatedQueueKeepsAllMessages(t *testing.T) {
 	q.Drop()
 }
 
+// TestLostConsumerMayHaveAnotherLeader takes messages back from a node that cannot be reached. Its consumer may have acknowledged them to another leader by
+// now, so nobody gets them before the log has shown that there is none.
+func TestLostConsumerMayHaveAnotherLeader(t *testing.T) {
+	for _, leads := range []bool{true, false} {
+		l, stirred := newReignLog(), 0
+		q := leading(l, func(o *Options) { o.Stir = func() { stirred++ } })
+		q.Begin()
+		lost, stays := newSink(), newSink()
+		c := consume(t, q, lost)
+		publish(q, 1, 4, 16, true)
+		l.flush(q)
+		consume(t, q, stays)
+		q.Cancel(c)
+		q.Settle(&Settlement{Consumer: c, Outcome: Cut, Ranges: []Range{{lost.offsets[0], lost.offsets[2]}}})
+		settled(q)
+		if got := stays.taken(); len(got) > 0 || stirred != 1 {
+			t.Fatalf("%v delivered before the log has answered; it got %d entries", got, stirred)
+		}
+		if leads {
+			l.flush(q)
+			equal(t, "messages of the lost consumer", stays.taken(), span(1, 4))
+		} else {
+			l.end(0)
+			settled(q)
+			equal(t, "messages of a former leader", stays.taken(), nil)
+		}
+		q.Depose()
+	}
+}
+
 func TestGetWaitsForWhatWasPublishedBefore(t *testing.T) {
 	l := newReignLog()
 	q := leading(l, nil)

@@ -40,6 +40,8 @@ func (q *Queue) settle(s *Settlement) {
 		q.totals[Acknowledged] += uint64(n)
 	case Return:
 		q.takeBack(s.Ranges)
+	case Cut:
+		q.doubt()
 	}
 	q.backlog.unackedN -= n
 	if c := s.Consumer; c != nil {
