@@ -88,6 +88,9 @@ func (m *moveService) AwaitBegun(ctx context.Context, _ *peerv1.AwaitBegunReques
 		return nil, err
 	}
 	for _, e := range m.leaders.queues.all() {
+		if e.def.Group != 0 { // it has no begun: its group waits for the clients
+			continue
+		}
 		select {
 		case <-e.begun:
 		case <-ctx.Done():

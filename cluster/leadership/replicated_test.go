@@ -1,6 +1,7 @@
 package leadership
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"testing"
@@ -63,5 +64,10 @@ func TestLeaderWithOldMetadata(t *testing.T) {
 	testwait.Until(t, "the other queue to go on", func() bool { return lead(c) && c.replicas.Led(stays) != nil })
 	if c.replicas.Led(leaves) != nil {
 		t.Error("the queue has an engine in the group that it has left, once that is known")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), testwait.Patience)
+	defer cancel()
+	if _, err := (&moveService{leaders: c.Leaders}).AwaitBegun(ctx, nil); err != nil {
+		t.Errorf("a drain waits for a node that leads a quorum queue: %v", err)
 	}
 }
