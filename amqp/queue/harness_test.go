@@ -251,6 +251,9 @@ func settled(q *Queue) {
 				}
 			}
 		})
+		for q.running.Load() != 0 && time.Now().Before(deadline) { // it may give itself more to do, any number of times
+			runtime.Gosched()
+		}
 		if n >= 0 && n == last {
 			return
 		}
