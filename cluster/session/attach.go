@@ -27,6 +27,8 @@ type transition struct {
 	// adopted are consumers that the leader before has this one adopt, see Bequeather; behind are those that need no acknowledgement: what that has given
 	// them has left the queue.
 	adopted, behind []*attachment
+	// lingering are closed when other consumers have all that a classic leader before has sent them.
+	lingering []<-chan struct{}
 	// attached is called when the leader has everything.
 	attached func()
 	// void is what of claims cannot be settled any more, taken what of that others have.
@@ -69,8 +71,25 @@ func (t *transition) run() {
 		a.to.Cancel(&a.Consumer) // which returns when everything is here
 		close(a.arrived)
 	})
+	t.awaitLingering()
 	for !t.attach() {
 		time.Sleep(attachPause) // until it answers, or Lead or Lose say otherwise
+	}
+}
+
+// awaitLingering waits for the deliveries that are on their way from the leader before.
+func (t *transition) awaitLingering() {
+	if len(t.lingering) == 0 {
+		return
+	}
+	limit := time.NewTimer(lingerTime)
+	defer limit.Stop()
+	for _, last := range t.lingering {
+		select {
+		case <-last:
+		case <-limit.C:
+			return
+		}
 	}
 }
 
@@ -102,24 +121,27 @@ func (q *Queue) lose() {
 const (
 	// attachPause is the time between attempts to attach to the same leader.
 	attachPause = 50 * time.Millisecond
+	// lingerTime is how long deliveries from the leader before are waited for. That may hang.
+	lingerTime = 2 * time.Second
 	// together is how many consumers are attached at a time.
 	together = 32
 )
 
 // begin makes h the leader, if the turn is still this one; 0 stands for any. It returns nil if there is nothing to be given to it. From here on consumers
-// get nothing from a former leader.
+// get nothing from a former leader but what is on its way from a classic one.
 func (q *Queue) begin(h Leader, turn uint64) *transition {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.ended != nil || q.turning || turn != 0 && q.turn != turn {
 		return nil
 	}
+	before := q.leader // nil if it was lost
 	q.lose()
 	q.leader, q.away = h, false
 	t := &transition{q: q, to: h, turn: q.turn, answers: q.lineage != 0}
 	for _, c := range q.consumers {
 		c.mu.Lock()
-		switch a := c.current.Swap(nil); {
+		switch a := c.current.Load(); {
 		case a == nil:
 		case c.client.NoAck:
 			a.arrived = make(chan struct{})
@@ -127,7 +149,12 @@ func (q *Queue) begin(h Leader, turn uint64) *transition {
 			t.behind = append(t.behind, a)
 		case a.to != h && bequeaths(a.to) && bequeaths(h):
 			t.adopted = append(t.adopted, a)
+		case a.to != h && a.to == before && t.answers && !bequeaths(a.to):
+			if last := a.linger(); last != nil {
+				t.lingering = append(t.lingering, last)
+			}
 		}
+		c.current.Store(nil) // after linger: Reserve takes no lock
 		c.mu.Unlock()
 	}
 	if len(q.consumers) > 0 || q.loose.Len() > 0 || len(q.settled.list) > 0 || q.stream.off < len(q.stream.open) {
@@ -155,6 +182,7 @@ func (t *transition) gather() {
 	var held offsets.Set
 	for client, c := range q.consumers {
 		c.mu.Lock()
+		c.former.Store(nil)
 		if c.cancelled {
 			for _, r := range c.held.Take() {
 				q.loose.Add(r)
@@ -324,6 +352,9 @@ func (c *consumer) attach(t *transition) bool {
 		close(attaching)
 	}()
 	err := t.to.Consume(&a.Consumer)
+	if err != nil {
+		a.end()
+	}
 	switch {
 	case err == nil:
 		c.mu.Lock()

@@ -15,6 +15,8 @@ type consumer struct {
 	client *queue.Consumer
 	// current is how it is attached; nil if it is not. It changes with mu held.
 	current atomic.Pointer[attachment]
+	// former is how it was attached to a classic leader from which deliveries may be on their way, see linger; nil if there is none. It changes with mu held.
+	former atomic.Pointer[attachment]
 
 	mu        sync.Mutex
 	served    bool        // it has got something
@@ -37,6 +39,9 @@ type attachment struct {
 	to Leader
 	// arrived is consumer.before, when the next leader has come.
 	arrived chan struct{}
+	// ended says that the leader has said its last word, and last is closed then if it is not nil. Both are guarded by consumer.mu.
+	ended bool
+	last  chan struct{}
 }
 
 func (c *consumer) attachment(to Leader) *attachment {
@@ -48,9 +53,34 @@ func (c *consumer) attachment(to Leader) *attachment {
 
 func (a *attachment) present() bool { return a.of.current.Load() == a }
 
+// heard says that the client gets what comes by a.
+func (a *attachment) heard() bool { return a.present() || a.of.former.Load() == a }
+
+// linger has the client get what the leader before has sent it, and returns a channel that is closed when all of that is here; nil if nothing can be on its
+// way. The next leader would have to mark it as redelivered if other consumers have got later messages. mu of the consumer is held.
+func (a *attachment) linger() <-chan struct{} {
+	c := a.of
+	if _, far := a.to.(Greeter); !far || a.ended || c.cancelled || c.attaching != nil {
+		return nil
+	}
+	a.last = make(chan struct{})
+	c.former.Store(a)
+	return a.last
+}
+
+// end notes that nothing more comes by a.
+func (a *attachment) end() {
+	a.of.mu.Lock()
+	defer a.of.mu.Unlock()
+	if !a.ended && a.last != nil {
+		close(a.last)
+	}
+	a.ended = true
+}
+
 // Reserve implements queue.Receiver.
 func (a *attachment) Reserve(_ *queue.Consumer, n int) int {
-	if !a.present() {
+	if !a.heard() {
 		return 0
 	}
 	return a.of.client.Receiver.Reserve(a.of.client, n)
@@ -61,7 +91,7 @@ func (a *attachment) Unreserve(_ *queue.Consumer, n int) {
 	a.of.client.Receiver.Unreserve(a.of.client, n)
 }
 
-// Deliver implements queue.Receiver. What comes from a former leader the present one delivers, unless it needs no acknowledgement: then it has
+// Deliver implements queue.Receiver. What comes too late from a former leader the present one delivers, unless it needs no acknowledgement: then it has
 // left the queue.
 func (a *attachment) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	c := a.of
@@ -72,7 +102,7 @@ func (a *attachment) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 		c.client.Receiver.Deliver(c.client, pieces)
 		return
 	}
-	if !a.present() || c.gone {
+	if !a.heard() || c.gone {
 		c.mu.Unlock() // giving back wakes other consumers, which takes Queue.mu
 		if !c.client.NoAck {
 			a.giveBack(pieces)
@@ -118,6 +148,7 @@ func (a *attachment) Cancelled(*queue.Consumer) {
 	if _, greets := a.to.(Greeter); !greets {
 		return
 	}
+	a.end()
 	time.AfterFunc(renewPause, func() {
 		q := a.of.q
 		q.mu.Lock()
@@ -153,6 +184,7 @@ func (q *Queue) Consume(client *queue.Consumer) error {
 		if err == nil {
 			return nil
 		}
+		a.end()
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		if q.turn == turn { // nobody else has attached it

@@ -408,6 +408,7 @@ func tellCancelled(consumers map[*queue.Consumer]*consumer) {
 	for _, c := range consumers {
 		c.mu.Lock()
 		c.current.Store(nil)
+		c.former.Store(nil)
 		tell := !c.cancelled
 		c.mu.Unlock()
 		if tell {

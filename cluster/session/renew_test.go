@@ -109,6 +109,41 @@ func TestMoveWithoutAcks(t *testing.T) {
 	}
 }
 
+// TestMoveWithDeliveryOnWay has a node hear of the next leader before all is there that the former one has sent. The consumer gets it, and the next leader is
+// told so: it would deliver it as redelivered. A former leader that hangs is not waited for long.
+func TestMoveWithDeliveryOnWay(t *testing.T) {
+	for _, hangs := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			o := &Options{Run: 1}
+			o.SetDefaults()
+			q := New(theQueue, o)
+			defer q.Close()
+			first, second := &countingLink{}, &countingLink{}
+			q.Lead(first, func() {})
+			got := &counter{}
+			if err := q.Consume(&queue.Consumer{Receiver: got}); err != nil {
+				t.Fatal(err)
+			}
+			q.Lead(second, func() {})
+			time.Sleep(lingerTime / 2)
+			a := first.attached[0]
+			a.Receiver.Deliver(a, []queue.Piece{{First: 5, Count: 2}})
+			if hangs {
+				time.Sleep(lingerTime)
+			} else {
+				a.Receiver.Cancelled(a)
+			}
+			synctest.Wait()
+			if n := got.n.Load(); n != 2 || second.count() != 1 || !slices.Equal(second.attached[0].Held, []queue.Range{{First: 5, Last: 6}}) {
+				t.Errorf("hangs %v: %d messages have come, and the next leader has %+v; want 2, and a consumer that holds them", hangs, n, second.attached)
+			}
+			if n := a.Receiver.Reserve(a, 1); n != 0 {
+				t.Error("the former leader may deliver beside the next one")
+			}
+		})
+	}
+}
+
 // counter counts messages.
 type counter struct {
 	queue.Receiver

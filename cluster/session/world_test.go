@@ -436,7 +436,12 @@ func (l *link) Consume(c *queue.Consumer) error {
 func (s *subscription) Reserve(_ *queue.Consumer, n int) int { return n }
 func (s *subscription) Unreserve(*queue.Consumer, int)       {}
 func (s *subscription) Flush(*queue.Consumer, bool)          {}
-func (s *subscription) Cancelled(*queue.Consumer)            {}
+
+func (s *subscription) Cancelled(*queue.Consumer) {
+	if answer, ok := s.l.begin(func() {}); ok {
+		answer(func() { s.client.Receiver.Cancelled(s.client) })
+	}
+}
 
 func (s *subscription) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	pieces = slices.Clone(pieces)
