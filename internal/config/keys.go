@@ -196,7 +196,7 @@ var keys = []Key{
 		Help: "Number of nodes that have a copy of a new quorum queue that does not say it by `x-quorum-initial-group-size`. If there are fewer nodes, all have one."},
 	{Name: "quorum.publish_timeout", Default: "30s",
 		kind: duration(func(c *Config) *time.Duration { return &c.Quorum.PublishTimeout }, 0, 100*time.Millisecond, time.Hour, ""),
-		Help: "How long a message for a quorum queue waits while no majority of its nodes can be reached, until its publisher gets a nack."},
+		Help: "How long a message for a quorum queue waits while no majority of its nodes can be reached, until its publisher gets a nack. The commit of a transaction waits as long, and fails then."},
 	{Name: "quorum.replace_after", Default: "10m",
 		kind: duration(func(c *Config) *time.Duration { return &c.Quorum.ReplaceAfter }, time.Second, time.Second, 30*24*time.Hour, "off"),
 		Help: "How long a node with copies of quorum queues cannot be reached until another one gets them, if there is one."},
