@@ -27,6 +27,9 @@ func newLineage() uint64 { return rand.Uint64() | 1 }
 // holdForReturn holds a queue still until Begin. What was found in the log is ready, at its old place. What lies below the delivered mark may be with
 // clients.
 func (q *Queue) holdForReturn() {
+	if q.opts.Lead != nil {
+		q.pauses = q.opts.Lead.Pauses()
+	}
 	for _, l := range q.backlog.subqueues {
 		l.committed = l.next
 	}
@@ -257,14 +260,30 @@ func (q *Queue) awaitCommit(g *getCall) {
 	q.log.after(current)
 }
 
+// Lead is a node's time as the leader of replicated queues. Its methods do not wait.
+type Lead interface {
+	// Stir has the log get an entry that changes nothing, which only a leader can commit.
+	Stir()
+	// Pauses returns a number that grows whenever the process has stood still for so long that there may be another leader.
+	Pauses() uint32
+}
+
+// doubtAfterPause is doubt if the process has stood still: what waits here may have been delivered and acknowledged elsewhere meanwhile.
+func (q *Queue) doubtAfterPause() {
+	if n := q.opts.Lead.Pauses(); n != q.pauses {
+		q.pauses = n
+		q.doubt()
+	}
+}
+
 // doubt has a replicated queue deliver nothing until its log has committed another entry. A node that cannot be reached may have another leader by now,
 // and its clients may have acknowledged there what they had from this one.
 func (q *Queue) doubt() {
-	if q.opts.Stir == nil {
+	if q.opts.Lead == nil {
 		return
 	}
 	q.doubts++
-	q.opts.Stir()
+	q.opts.Lead.Stir()
 	q.log.after(func(err error) {
 		if err == nil { // else the reign is over
 			q.post(&item{fn: func() { q.doubts-- }})

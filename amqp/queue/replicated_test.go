@@ -82,12 +82,48 @@ func TestReplicatedQueueKeepsAllMessages(t *testing.T) {
 	q.Drop()
 }
 
+// testLead is the runner's.
+type testLead struct {
+	stirred int
+	pauses  uint32
+}
+
+func (l *testLead) Stir()          { l.stirred++ }
+func (l *testLead) Pauses() uint32 { return l.pauses }
+
+// TestPausedLeaderMayHaveSuccessor has the process stand still while messages wait. Another leader may have had them acknowledged by now.
+func TestPausedLeaderMayHaveSuccessor(t *testing.T) {
+	for _, leads := range []bool{true, false} {
+		l, lead := newReignLog(), &testLead{pauses: 7}
+		q := leading(l, func(o *Options) { o.Lead = lead })
+		q.Begin()
+		publish(q, 1, 4, 16, true)
+		l.flush(q)
+		q.call(func() { lead.pauses++ })
+		s := newSink()
+		consume(t, q, s)
+		settled(q)
+		if got := s.taken(); len(got) > 0 || lead.stirred != 1 {
+			t.Fatalf("%v delivered before the log has answered; it got %d entries", got, lead.stirred)
+		}
+		if leads {
+			l.flush(q)
+			equal(t, "messages after a pause", s.taken(), span(1, 4))
+		} else {
+			l.end(0)
+			settled(q)
+			equal(t, "messages of a former leader", s.taken(), nil)
+		}
+		q.Depose()
+	}
+}
+
 // TestLostConsumerMayHaveAnotherLeader takes messages back from a node that cannot be reached. Its consumer may have acknowledged them to another leader by
 // now, so nobody gets them before the log has shown that there is none.
 func TestLostConsumerMayHaveAnotherLeader(t *testing.T) {
 	for _, leads := range []bool{true, false} {
-		l, stirred := newReignLog(), 0
-		q := leading(l, func(o *Options) { o.Stir = func() { stirred++ } })
+		l, lead := newReignLog(), &testLead{}
+		q := leading(l, func(o *Options) { o.Lead = lead })
 		q.Begin()
 		lost, stays := newSink(), newSink()
 		c := consume(t, q, lost)
@@ -97,8 +133,8 @@ func TestLostConsumerMayHaveAnotherLeader(t *testing.T) {
 		q.Cancel(c)
 		q.Settle(&Settlement{Consumer: c, Outcome: Cut, Ranges: []Range{{lost.offsets[0], lost.offsets[2]}}})
 		settled(q)
-		if got := stays.taken(); len(got) > 0 || stirred != 1 {
-			t.Fatalf("%v delivered before the log has answered; it got %d entries", got, stirred)
+		if got := stays.taken(); len(got) > 0 || lead.stirred != 1 {
+			t.Fatalf("%v delivered before the log has answered; it got %d entries", got, lead.stirred)
 		}
 		if leads {
 			l.flush(q)

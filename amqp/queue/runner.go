@@ -9,11 +9,11 @@ import (
 
 func (q *Queue) post(it *item) {
 	q.in.push(it)
-	q.stir()
+	q.ensureRunner()
 }
 
-// stir sees to it that there is a runner for what has been pushed.
-func (q *Queue) stir() {
+// ensureRunner sees to it that there is a runner for what has been pushed.
+func (q *Queue) ensureRunner() {
 	if q.running.CompareAndSwap(0, 1) {
 		q.start()
 	}

@@ -143,7 +143,7 @@ func (s *segment) Done(op *block.Op, err error) {
 	for i := range waiters {
 		waiters[i].done(err)
 	}
-	s.q.stir()
+	s.q.ensureRunner()
 }
 
 // extend adds the records of p that were appended to blk since the segment was made. It returns false if the segment can grow no

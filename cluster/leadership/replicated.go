@@ -27,7 +27,7 @@ func (l *Leaders) startReplicated(id, group uint64, r *replica.Reign, log block.
 		return nil
 	}
 	reign := groups.ReignOf(q, r.ID())
-	e := l.opts.NewEngine(q, queue.Options{Log: log, Recovered: r.Recovered(id), Replicated: true, Stir: r.Stir, Reign: reign})
+	e := l.opts.NewEngine(q, queue.Options{Log: log, Recovered: r.Recovered(id), Replicated: true, Lead: r, Reign: reign})
 	l.queues.mu.Lock()
 	defer l.queues.mu.Unlock()
 	if there := l.queues.led[id]; there == nil || there.queue.Reign() < reign { // an earlier reign may end while its engines start

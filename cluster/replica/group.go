@@ -106,6 +106,7 @@ type Group struct {
 	closed     error
 	yielding   atomic.Bool
 	damaged    atomic.Bool
+	pauses     pauses
 
 	mu      sync.Mutex
 	closing bool
@@ -117,7 +118,8 @@ type Group struct {
 func Open(o Options) (*Group, error) {
 	o.setDefaults()
 	g := &Group{opts: o, log: o.Journal.Log(o.ID), leads: make(chan bool, 16), full: make(chan struct{}, 1), ended: make(chan struct{}, 1),
-		stop: make(chan struct{}), changed: make(chan struct{})}
+		stop: make(chan struct{}), changed: make(chan struct{}), pauses: pauses{long: o.Timeout / 2}}
+	g.pauses.running()
 	if err := g.open(); err != nil {
 		if c, ok := o.Transport.(raft.WithClose); ok {
 			err = errors.Join(err, c.Close())
@@ -403,6 +405,7 @@ func (g *Group) compact() {
 	for {
 		select {
 		case <-tick.C:
+			g.pauses.running() // a long snapshot counts as a pause, which costs an entry
 		case <-g.stop:
 			return
 		}

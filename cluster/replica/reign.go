@@ -56,6 +56,9 @@ func (r *Reign) State(queue, name uint64) string { return r.g.State(queue, name)
 // Stir adds an entry that changes nothing. With it the other members learn that those before are committed.
 func (r *Reign) Stir() { r.DropQueue(0) } // there is none
 
+// Pauses returns a number that grows whenever this process has stood still for so long that there may be another leader. It does not wait.
+func (r *Reign) Pauses() uint32 { return r.g.pauses.count() }
+
 // Submit implements block.Log. What is written only to free memory goes to this node's store.
 func (r *Reign) Submit(op *block.Op) {
 	switch op.Kind {

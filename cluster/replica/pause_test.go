@@ -1,0 +1,37 @@
+package replica
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// TestPauses counts a pause once, whether the timer or an engine is the first to run after it.
+func TestPauses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &pauses{long: time.Second}
+		p.running()
+		begin := p.count()
+		for i, step := range []struct {
+			after time.Duration
+			timer bool
+			want  uint32
+		}{
+			{time.Second / 2, true, 0},
+			{time.Second, true, 0},
+			{time.Second, false, 0},
+			{time.Second, false, 1},
+			{0, true, 1},
+			{3 * time.Second, true, 2},
+			{time.Second / 2, false, 2},
+		} {
+			time.Sleep(step.after)
+			if step.timer {
+				p.running()
+			}
+			if got := p.count() - begin; got != step.want {
+				t.Fatalf("step %d: %d pauses, want %d", i, got, step.want)
+			}
+		}
+	})
+}
