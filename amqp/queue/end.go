@@ -172,7 +172,6 @@ func (q *Queue) stop(retire bool) {
 		q.state = stateOpen
 		q.unpark()
 	}
-	q.failGets()
 	if q.opts.Durable {
 		q.log.flushAcked()
 		q.log.deleteAgain()
@@ -188,6 +187,7 @@ func (q *Queue) stop(retire bool) {
 	if q.opts.Replicated {
 		q.state = stateDeposed // what waits goes to the next engine
 	}
+	q.failGets() // with the error of that state
 	q.pager.ending.Store(true)
 	for _, c := range q.consumers.list {
 		if c.attached = false; retire {

@@ -181,6 +181,25 @@ func TestGetWaitsForWhatWasPublishedBefore(t *testing.T) {
 	q.Drop()
 }
 
+// TestWaitingGetGoesToNextEngine ends an engine while a basic.get waits for the log. The queue is still there, so the caller must not hear that it is gone.
+func TestWaitingGetGoesToNextEngine(t *testing.T) {
+	for name, end := range map[string]func(*Queue){"Depose": (*Queue).Depose, "Retire": (*Queue).Retire, "Stop": (*Queue).Stop} {
+		q := leading(newReignLog(), nil)
+		q.Begin()
+		publish(q, 1, 2, 16, true)
+		got := make(chan error, 1)
+		go func() { _, _, _, err := q.Get(false); got <- err }()
+		testwait.Until(t, "the call", func() (waits bool) {
+			q.call(func() { waits = len(q.gets) > 0 })
+			return waits
+		})
+		end(q)
+		if err := <-got; !errors.Is(err, ErrUnavailable) {
+			t.Errorf("%s: %v, want %v", name, err, ErrUnavailable)
+		}
+	}
+}
+
 // TestReturningClients has a consumer and a client of basic.get come back with what they hold, while a new consumer waits.
 func TestReturningClients(t *testing.T) {
 	l := newReignLog()
