@@ -16,13 +16,14 @@ import (
 var (
 	givenMu sync.Mutex
 	given   = make(map[string]time.Time)
+	claims  []net.PacketConn // see claim
 )
 
 // reserved is for how long nobody else gets an address: longer than a test takes, and short enough for tests that go on for days.
 const reserved = time.Hour
 
-// FreeAddress returns a loopback address, host:port, that nobody listens at, and not the same one again within an hour. The port is below those that
-// the system gives to outgoing connections, so that it is still free when its user comes back after a pause.
+// FreeAddress returns a loopback address, host:port, that nobody listens at, not the same one again within an hour, and none that another test
+// process has. The port is below those that the system gives to outgoing connections, so that it is still free when its user comes back after a pause.
 func FreeAddress(t testing.TB) string {
 	t.Helper()
 	list, err := FreeAddresses(1)
@@ -34,27 +35,48 @@ func FreeAddress(t testing.TB) string {
 
 // FreeAddresses is FreeAddress for n of them, outside of a test.
 func FreeAddresses(n int) (list []string, err error) {
-	for range 100 * n {
-		address := fmt.Sprintf("127.0.0.1:%d", 12000+rand.IntN(18000))
-		if reserve(address) && free(address) {
-			if list = append(list, address); len(list) == n {
-				return list, nil
+	givenMu.Lock()
+	defer givenMu.Unlock()
+	for len(list) < n {
+		address := pick()
+		if address != "" {
+			given[address] = time.Now()
+			list = append(list, address)
+		} else if !claim() {
+			return nil, errors.New("no free port found")
+		}
+	}
+	return list, nil
+}
+
+// Ports are given from blocks, each of which belongs to one process: tests of several packages run at the same time.
+const firstPort, blockSize, blocks = 12000, 200, 90
+
+// pick returns a free address in the blocks of this process that nobody was given lately, "" if there is none. givenMu is held.
+func pick() string {
+	for _, c := range claims {
+		for _, i := range rand.Perm(blockSize) {
+			address := loopback(c.LocalAddr().(*net.UDPAddr).Port + i)
+			if time.Since(given[address]) >= reserved && free(address) {
+				return address
 			}
 		}
 	}
-	return nil, errors.New("no free port found")
+	return ""
 }
 
-// reserve reports whether nobody was given the address lately, and gives it.
-func reserve(address string) bool {
-	givenMu.Lock()
-	defer givenMu.Unlock()
-	if time.Since(given[address]) < reserved {
-		return false
+// claim makes another block this process's until it ends, by taking the UDP port with which the block begins. It reports whether there was one. givenMu is held.
+func claim() bool {
+	for _, i := range rand.Perm(blocks) {
+		if c, err := net.ListenPacket("udp", loopback(firstPort+i*blockSize)); err == nil {
+			claims = append(claims, c)
+			return true
+		}
 	}
-	given[address] = time.Now()
-	return true
+	return false
 }
+
+func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 
 // free reports whether one can listen at address. A process that is being started has all files of this one for a moment: without the
 // lock it might keep the listener open after Close.
