@@ -72,6 +72,15 @@ uri() { echo "amqp://guest:guest@127.0.0.1:$1/"; }
 # perf PORT FLAG...: a run of the load generator.
 perf() { "$work/brokerctl" perf --no-progress --uri "$(uri "$1")" "${@:2}" 2>>"$work/perf.err"; }
 
+# disk BYTES WINDOW: bodies a second that are appended to a file, with a sync for each window of them. It writes 256 MiB or 1,000 windows.
+disk() {
+	local windows=$(((256 << 20) / ($1 * $2)))
+	((windows <= 1000)) || windows=1000
+	LC_ALL=C dd if=/dev/zero of="$work/disk" bs=$(($1 * $2)) count=$windows oflag=dsync 2>&1 |
+		awk -v n=$((windows * $2)) '/copied/ {print int(n / $(NF-3))}'
+	rm "$work/disk"
+}
+
 # family PID: the process and all that descend from it.
 family() {
 	local p

@@ -33,18 +33,10 @@ wait_for "${ports[@]}"
 # relay KIB: bodies a second by way of two copies.
 relay() { "$work/perf.test" -test.run - -test.bench "Relay/^$1KiB" -test.benchtime "${seconds}s" | awk '$NF == "msg/s" {print $(NF-1)}'; }
 
-# disk KIB: bodies a second that are appended to a file, with a sync for each window of them.
-disk() {
-	local windows=$((256 * 1024 / ($1 * window)))
-	LC_ALL=C dd if=/dev/zero of="$work/disk" bs=$(($1 * window))K count=$windows oflag=dsync 2>&1 |
-		awk -v n=$((windows * window)) '/copied/ {print int(n / $(NF-3))}'
-	rm "$work/disk"
-}
-
 for _ in $(seq "$runs"); do
 	for size in "${sizes[@]}"; do
 		relay "$size" >>"$work/transient.$size.limit"
-		disk "$size" >>"$work/persistent.$size.limit"
+		disk $((size * 1024)) $window >>"$work/persistent.$size.limit"
 		for broker in "${brokers[@]}"; do
 			load=(-s $((size * 1024)) --duration "${seconds}s")
 			perf "${ports[$broker]}" "${load[@]}" --auto-ack | rate >>"$work/transient.$size.$broker"

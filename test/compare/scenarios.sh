@@ -99,7 +99,8 @@ table() {
 	for name in "${names[@]}"; do
 		for broker in "${brokers[@]}"; do
 			measured "$name" "$broker" && figures "$name" "$broker" | awk -v n="$name" -v b="$broker" \
-				'{printf "| %s | %s | %d | %d to %d | %s | %.2f | %d |\n", n, b, $1, $2, $3, $4 ? sprintf("%.1f", $4 / 1000) : "", $5, $6}'
+				'!$1 {printf "| %s | %s | broke off | | | | |\n", n, b; next}
+				{printf "| %s | %s | %d | %d to %d | %s | %.2f | %d |\n", n, b, $1, $2, $3, $4 ? sprintf("%.1f", $4 / 1000) : "", $5, $6}'
 		done
 	done
 }
@@ -122,7 +123,7 @@ plot() {
 				y += name[i] == name[i - 1] ? 16 : 24
 				if (name[i] != name[i - 1]) printf "<text x=\"10\" y=\"%d\">%s</text>\n", y, name[i]
 				printf "<rect x=\"100\" y=\"%d\" width=\"%.1f\" height=\"14\" fill=\"%s\"/>\n", y - 12, length_, fill[broker[i]]
-				printf "<text x=\"%.1f\" y=\"%d\">%s %d/s</text>\n", 106 + length_, y, broker[i], rate[i]
+				printf "<text x=\"%.1f\" y=\"%d\">%s %s</text>\n", 106 + length_, y, broker[i], rate[i] ? sprintf("%d/s", rate[i]) : "broke off"
 			}
 			print "</svg>"
 		}'
