@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -181,6 +182,9 @@ func TestConnFollowsTheNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	shut(t, b)
+	if !c.WaitForStateChange(timeout(t), connectivity.Ready) { // a call that goes out before fails, whether it waits or not
+		t.Fatal("the connection has outlived the node")
+	}
 	b = serveTest(t, Options{Node: "b"})
 	if _, err := b.Probe(timeout(t), a.Addr().String()); err != nil {
 		t.Fatal(err)
