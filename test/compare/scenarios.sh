@@ -2,8 +2,9 @@
 # The scenarios of "brokerctl perf scenario" on brokerd and RabbitMQ in turn, so that a noisy machine treats both alike, and what comes nearest to them on
 # nats-server. Writes a table with medians and spread into docs/performance.md and a plot beside it, docs/performance.svg; -n only prints the table.
 #
-#   test/compare/scenarios.sh [-n] [RUNS [SECONDS [NAME...]]]     default: 3 runs of 5 seconds of those that end by themselves
+#   test/compare/scenarios.sh [-n] [RUNS [SECONDS [NAME...]]]     default: 3 runs of 5 seconds of all
 #
+# A run that is not over after LIMIT seconds (60), with declaring and deleting, breaks off: its broker starts anew, and goes on with the next scenario.
 # Needs rabbitmq-server (Debian's package) and /proc; nats-server comes as a Go module.
 . "$(dirname "$0")/common.sh"
 write=yes
@@ -14,7 +15,8 @@ fi
 runs=${1:-3} seconds=${2:-5}
 shift $(($# < 2 ? $# : 2))
 names=("$@")
-((${#names[@]})) || names=(publish mixed large persistent wan prefetch rate fanout)
+((${#names[@]})) || names=(publish mixed large persistent wan prefetch rate fanout topic headers consumers connections backlog replicated)
+limit=${LIMIT:-60}
 brokerd_port=${BROKERD_PORT:-15701} rabbit_port=${RABBIT_PORT:-15702} nats_port=${NATS_PORT:-15709}
 brokers=(brokerd RabbitMQ nats-server)
 # What nats-server has no counterpart for is left out. Its streams confirm before they sync.
@@ -25,52 +27,88 @@ declare -A nats=(
 	[persistent]="-kind file"
 	[rate]="-kind core -producers 100 -consumers 100 -rate 1000"
 	[fanout]="-kind core -consumers 100 -fanout"
+	[connections]="-kind core -producers 5000 -consumers 5000 -rate 1"
+	[backlog]="-kind memory -consumers 0"
+	[replicated]="-kind file"
 )
 need_rabbit
+ulimit -n "$(ulimit -Hn)" # for 10,000 connections
 
 build
 build_nats
-start_node "$work" node "$brokerd_port"
-declare -A port=([brokerd]=$brokerd_port [RabbitMQ]=$rabbit_port) root=([brokerd]=${pids[-1]})
-start_rabbit compare "$rabbit_port"
-root[RabbitMQ]=${pids[-1]}
+declare -A port=([brokerd]=$brokerd_port [RabbitMQ]=$rabbit_port [nats-server]=$nats_port) root=()
 printf '%s\n' "max_pending: 1GB" 'write_deadline: "60s"' >"$work/nats.conf" # it would cut off consumers that are slower than publishers
-"$work/nats-server" --config "$work/nats.conf" --addr 127.0.0.1 --port "$nats_port" --jetstream --store_dir "$work/nats.data" >"$work/nats.log" 2>&1 &
-pids+=($!)
-root[nats-server]=${pids[-1]}
-wait_for "$brokerd_port" "$rabbit_port" "$nats_port"
-sleep 2
+
+# start BROKER: an empty one, in the place of the one before.
+start() {
+	if [[ -n ${root[$1]:-} ]]; then
+		# shellcheck disable=SC2046 # a list
+		kill -9 $(family "${root[$1]}") 2>/dev/null || true
+		wait "${root[$1]}" 2>/dev/null || true
+		sleep 1
+	fi
+	case $1 in
+	brokerd)
+		rm -rf "$work/node"
+		start_node "$work" node "$brokerd_port"
+		;;
+	RabbitMQ)
+		rm -rf "$work/compare.mnesia"
+		start_rabbit compare "$rabbit_port"
+		;;
+	nats-server)
+		rm -rf "$work/nats.data"
+		"$work/nats-server" --config "$work/nats.conf" --addr 127.0.0.1 --port "$nats_port" --jetstream --store_dir "$work/nats.data" >"$work/nats.log" 2>&1 &
+		pids+=($!)
+		;;
+	esac
+	root[$1]=${pids[-1]}
+	wait_for "${port[$1]}"
+	sleep 1
+}
+for broker in "${brokers[@]}"; do start "$broker"; done
+
+# broke_off SCENARIO BROKER LOG: the broker has not borne a run.
+broke_off() {
+	echo "$1: $2 broke off: $(tail -n 1 "$3")" >&2
+	touch "$work/$1.$2.broken"
+	start "$2"
+}
 
 # value OBJECT FIELD: a number out of the report of a run.
 value() { awk -v object="\"$1\": {" -v field="\"$2\":" 'index($0, object) {inside = 1} inside && $1 == field {sub(",", "", $2); print $2; exit}'; }
 
+# cores BROKER TICKS TIME: how many it has kept busy since then.
+cores() { awk -v t=$(($(ticks "${root[$1]}") - $2)) -v from="${3/,/.}" -v to="${EPOCHREALTIME/,/.}" 'BEGIN {print t / 100 / (to - from)}'; }
+
 # measure SCENARIO BROKER: adds the results of a run to files in $work, unless the broker does not bear it.
 measure() {
-	local out=$work/$1.$2 before after flow=received
+	local out=$work/$1.$2 before began=$EPOCHREALTIME flow=received seconds=$seconds
+	[[ ! -e $out.broken ]] || return 0
+	[[ $1 != backlog ]] || seconds=$((4 * seconds)) # or until all is published
 	before=$(ticks "${root[$2]}")
 	if [[ $2 == nats-server ]]; then
 		[[ -n ${nats[$1]:-} ]] || return 0
 		# shellcheck disable=SC2086 # a list
-		if ! "$work/nats" -url "nats://127.0.0.1:$nats_port" -replicas 1 -duration "${seconds}s" ${nats[$1]} >"$work/report" 2>>"$work/nats.err"; then
-			echo "$1: nats-server broke off: $(tail -n 1 "$work/nats.err")" >&2
+		if ! timeout --foreground -v -s KILL "$limit" "$work/nats" -url "nats://127.0.0.1:$nats_port" -replicas 1 -duration "${seconds}s" ${nats[$1]} >"$work/report" 2>>"$work/nats.err"; then
+			broke_off "$1" "$2" "$work/nats.err"
 			return
 		fi
-		after=$(ticks "${root[$2]}")
+		cores "$2" "$before" "$began" >>"$out.cores"
 		awk '/on average/ {sub("/s", "", $2); print $2}' "$work/report" >>"$out.rate"
 		awk '/p99/ {print $3}' "$work/report" >>"$out.p99"
-		awk -v t=$((after - before)) -v s="$seconds" 'BEGIN {print t / 100 / s}' >>"$out.cores"
 		resident "${root[$2]}" >>"$out.memory"
 		return
 	fi
-	if ! perf "${port[$2]}" scenario "$1" --duration "${seconds}s" --output json >"$work/report"; then
-		echo "$1: $2 broke off: $(tail -n 1 "$work/perf.err")" >&2
+	if ! timeout --foreground -v -s KILL "$limit" "$work/brokerctl" perf scenario "$1" --no-progress --uri "$(uri "${port[$2]}")" --duration "${seconds}s" --output json \
+		>"$work/report" 2>>"$work/perf.err"; then
+		broke_off "$1" "$2" "$work/perf.err"
 		return
 	fi
-	after=$(ticks "${root[$2]}")
+	cores "$2" "$before" "$began" >>"$out.cores"
 	[[ $(value received total <"$work/report") == 0 ]] && flow=published
 	value "$flow" rate_avg <"$work/report" >>"$out.rate"
 	value latency p99_us <"$work/report" >>"$out.p99"
-	awk -v t=$((after - before)) -v s="$(awk '$1 == "\"elapsed_s\":" {print $2 + 0; exit}' "$work/report")" 'BEGIN {print t / 100 / s}' >>"$out.cores"
 	resident "${root[$2]}" >>"$out.memory"
 }
 
@@ -82,7 +120,7 @@ done
 
 measured() { [[ $2 != nats-server || -n ${nats[$1]:-} ]]; }
 
-# figures SCENARIO BROKER: median, lowest and highest rate, p99 in ms, cores, MiB; all 0 if each run broke off.
+# figures SCENARIO BROKER: median, lowest and highest rate, p99 in ms, cores, MiB; all 0 if the first run broke off.
 figures() {
 	local f=$work/$1.$2
 	touch "$f".{rate,p99,cores,memory}
@@ -91,7 +129,7 @@ figures() {
 
 table() {
 	echo "RabbitMQ $(dpkg-query -W -f '${Version}' rabbitmq-server 2>/dev/null || echo '?'), $(nproc) cores with the load generator on them, $runs runs of $seconds s. Rates are of received messages, or of"
-	echo "published ones where nobody consumes; CPU and memory are the broker's."
+	echo "published ones where nobody consumes; CPU and memory are the broker's, with declaring and deleting. A run breaks off after $limit s."
 	echo
 	echo "| scenario | broker | messages/s | lowest to highest | p99 ms | cores | MiB |"
 	echo "| --- | --- | --- | --- | --- | --- | --- |"
