@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestPauses counts a pause once, whether the timer or an engine is the first to run after it.
+// TestPauses counts a pause once, whether the timer or an engine is the first to run after it. The sleeps are on synctest's clock and take no time.
 func TestPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pauses{long: time.Second}
