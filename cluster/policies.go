@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -13,6 +14,7 @@ import (
 type policies struct {
 	byVHost map[string]*policy.Live
 	log     *slog.Logger
+	last    atomic.Pointer[policy.Settings] // see shared
 }
 
 // in returns the policies of a vhost, nil if it never had any.
@@ -161,7 +163,16 @@ func (p *policies) settingsOf(q *meta.Queue) (*policy.Settings, *[2]string) {
 	}
 	set, _ := policy.QueueSettings(args, effective)
 	if effective.Policy == "" && effective.OperatorPolicy == "" {
-		return &set, nil // as most queues, which then need no memory for it
+		return p.shared(set), nil // as most queues, which then need no memory for it
 	}
-	return &set, &[2]string{effective.Policy, effective.OperatorPolicy}
+	return p.shared(set), &[2]string{effective.Policy, effective.OperatorPolicy}
+}
+
+// shared returns set, in the memory of the last queue's settings if they are the same: queues come in series. Nobody changes the result.
+func (p *policies) shared(set policy.Settings) *policy.Settings {
+	if last := p.last.Load(); last != nil && last.Equal(set) {
+		return last
+	}
+	p.last.Store(&set)
+	return &set
 }

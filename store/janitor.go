@@ -3,7 +3,8 @@ package store
 import (
 	"errors"
 	"sync"
-	"time"
+
+	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // janitor works in the background on one goroutine: it deletes dropped queues, and keeps the disk bounded (reclaim.go).
@@ -54,7 +55,7 @@ func (j *janitor) add(t task) {
 }
 
 func (j *janitor) run(s *Store) {
-	tick := time.NewTicker(s.opt.look)
+	tick := clock.NewTicker(s.opt.look)
 	defer tick.Stop()
 	r := reclaim{s: s}
 	for {

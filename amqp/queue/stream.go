@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/few"
 )
 
 // streams is what a replicated queue has had of those who number what they send to it: nodes, with what their clients publish, and queues, with
@@ -15,7 +16,7 @@ import (
 // has a state of its own for each sender: of a publication of which the log has only a part, the rest is taken when it comes again.
 type streams struct {
 	q     *Queue
-	known map[streamID]*stream
+	known few.Map[streamID, *stream]
 	used  uint64 // counts publications
 }
 
@@ -93,9 +94,9 @@ func (st *streams) takeIn(p *Publication) bool {
 func (st *streams) of(from *Origin) *stream {
 	st.used++
 	id := streamID{from.Publisher, from.Queue & senderMask}
-	s := st.known[id]
+	s := st.known.Get(id)
 	if s == nil {
-		if len(st.known) >= maxOrigins {
+		if st.known.Len() >= maxOrigins {
 			st.forget()
 		}
 		s = st.add(id)
@@ -121,7 +122,7 @@ func (st *streams) of(from *Origin) *stream {
 // senders says for a queue that is not to be replicated any more what it has had. That knows no refused numbers: from the first of them on it takes what
 // comes again.
 func (st *streams) senders() (list []MovedSender) {
-	for id, s := range st.known {
+	for id, s := range st.known.All() {
 		run, taken := s.run, s.came
 		if g := s.had(0); g != nil && len(st.q.backlog.subqueues) == 1 && (run == 0 || run == g.run) { // an earlier leader may have had more
 			run, taken = g.run, max(taken, g.taken)
@@ -141,11 +142,8 @@ func (st *streams) senders() (list []MovedSender) {
 }
 
 func (st *streams) add(id streamID) *stream {
-	if st.known == nil {
-		st.known = make(map[streamID]*stream)
-	}
 	s := &stream{id: id}
-	st.known[id] = s
+	st.known.Set(id, s)
 	return s
 }
 
@@ -177,12 +175,12 @@ func (s *stream) crowded() bool {
 // forget forgets the sender that was heard of least recently.
 func (st *streams) forget() {
 	var oldest *stream
-	for _, s := range st.known {
+	for _, s := range st.known.All() {
 		if oldest == nil || s.used < oldest.used {
 			oldest = s
 		}
 	}
-	delete(st.known, oldest.id)
+	st.known.Delete(oldest.id)
 	var remove []block.Desc
 	for sub, g := range oldest.subs {
 		if g != nil {
@@ -394,7 +392,7 @@ func (st *streams) recover(states []block.State) {
 			continue
 		}
 		id := streamID{v.Desc.Base&publisherState != 0, v.Desc.Base & senderMask}
-		s := st.known[id]
+		s := st.known.Get(id)
 		if s == nil {
 			s = st.add(id)
 		}

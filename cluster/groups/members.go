@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/internal/clock"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -19,7 +20,7 @@ const (
 
 // watch brings the members of groups in line with the metadata, and those with the nodes that there are.
 func (g *Groups) watch() {
-	tick := time.NewTicker(watchEvery)
+	tick := clock.NewTicker(watchEvery)
 	defer tick.Stop()
 	for {
 		select {

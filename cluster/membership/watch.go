@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // watcher looks after the other nodes on behalf of this one, and of the cluster while this node leads the metadata.
@@ -17,7 +18,7 @@ type watcher struct{ cluster *Cluster }
 // removals, forgets nodes that never came, and makes way for a node that reaches more others. It returns when the node closes.
 func (w *watcher) watch() {
 	c, n := w.cluster, w.cluster.nodes
-	tick := time.NewTicker(min(max(c.opts.NodeTimeout/10, 50*time.Millisecond), leadsStill))
+	tick := clock.NewTicker(min(max(c.opts.NodeTimeout/10, 50*time.Millisecond), leadsStill))
 	defer tick.Stop()
 	var leading time.Time // since when
 	var orphaned, surpassed, abandoned, gone debounce

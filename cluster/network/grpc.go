@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // Blocks have some 64 KiB: a stream may have 16 of them under way, a connection four times as many.
@@ -214,7 +216,7 @@ func (l *grpcLink) close() error {
 // looks every so often.
 func (l *grpcLink) watch(ctx context.Context, every time.Duration) {
 	defer close(l.done)
-	tick := time.NewTicker(every)
+	tick := clock.NewTicker(every)
 	defer tick.Stop()
 	var last *conn
 	var read uint64 // bytes that last had at the previous beat

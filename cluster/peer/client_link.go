@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/clock"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -95,7 +96,7 @@ func (s *clientLink) serve(ctx context.Context) error {
 // node every two looks at least.
 func watch(ctx context.Context, timeout time.Duration, failed <-chan error, heard, spoke *atomic.Bool, poke func()) error {
 	const looks = 10 // in timeout
-	ticker := time.NewTicker(timeout / looks)
+	ticker := clock.NewTicker(timeout / looks)
 	defer ticker.Stop()
 	for silent := 0; ; {
 		select {

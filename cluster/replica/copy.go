@@ -28,7 +28,7 @@ func (m *member) copyOld(s *state, before uint64) error {
 	w := newStoreWriter(m.store)
 	var done []copied
 	for id, q := range s.queues {
-		for _, b := range q.blocks {
+		for _, b := range q.blocks.All() {
 			if m.closing.Load() {
 				return errors.Join(errClosing, w.undo())
 			}
@@ -95,7 +95,7 @@ func (m *member) replace(done []copied) (rest []remains) {
 	defer m.mu.Unlock()
 	for id, places := range moved {
 		if q := m.state.queues[id]; q != nil {
-			for _, b := range q.blocks {
+			for _, b := range q.blocks.All() {
 				var pieces []piece
 				for i := 0; i < len(b.pieces); i++ {
 					p := b.pieces[i]
@@ -138,7 +138,7 @@ func (m *member) sweep(stored map[uint64]*block.Recovered) error {
 	}
 	for id, q := range m.state.queues {
 		known := map[uint64]uint32{}
-		for _, b := range q.blocks {
+		for _, b := range q.blocks.All() {
 			for _, d := range b.inStore(nil) {
 				known[d.Base] = d.Count
 			}

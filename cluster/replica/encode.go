@@ -26,7 +26,7 @@ func encodeState(s *state) []byte {
 		e.number(id)
 		e.number(q.mark)
 		e.pieces(q.parts)
-		e.number(uint64(len(q.blocks)))
+		e.number(uint64(q.blocks.Len()))
 		for _, b := range q.sorted() {
 			e.desc(b.desc)
 			e.pieces(b.pieces)
@@ -35,11 +35,12 @@ func encodeState(s *state) []byte {
 				e.buf = binary.LittleEndian.AppendUint64(e.buf, w)
 			}
 		}
-		e.number(uint64(len(q.states)))
-		for _, base := range slices.Sorted(maps.Keys(q.states)) {
+		e.number(uint64(q.states.Len()))
+		states := maps.Collect(q.states.All())
+		for _, base := range slices.Sorted(maps.Keys(states)) {
 			e.number(base)
-			e.number(uint64(len(q.states[base])))
-			e.buf = append(e.buf, q.states[base]...)
+			e.number(uint64(len(states[base])))
+			e.buf = append(e.buf, states[base]...)
 		}
 	}
 	return binary.LittleEndian.AppendUint32(e.buf, crc32.Checksum(e.buf, castagnoli))
@@ -80,11 +81,11 @@ func decodeState(b []byte) (*state, error) {
 			for n := d.count(); n > 0 && d.err == nil; n-- {
 				b.gone = append(b.gone, d.fixed64())
 			}
-			q.blocks[b.desc.Base] = b
+			q.blocks.Set(b.desc.Base, b)
 		}
 		for n := d.count(); n > 0 && d.err == nil; n-- {
 			base := d.number()
-			q.setState(base, d.take(d.count()))
+			q.states.Set(base, string(d.take(d.count())))
 		}
 	}
 	return s, d.err

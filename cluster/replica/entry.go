@@ -203,11 +203,11 @@ func (d *decoder) data() (s span) {
 	return s
 }
 
-// decodeEntry reads a whole entry. The ops point into b.
-func decodeEntry(b []byte) (h header, ops []op, err error) {
+// decodeEntry reads a whole entry, and appends its ops to ops. They point into b.
+func decodeEntry(b []byte, ops []op) (h header, _ []op, err error) {
 	d := decoder{buf: b}
 	if v := d.take(1); v == nil || v[0] != version {
-		return h, nil, errEntry
+		return h, ops, errEntry
 	}
 	h = header{term: d.fixed64(), reign: d.fixed64(), number: d.fixed64(), time: int64(d.fixed64())}
 	for d.pos < len(b) {

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/store/journal"
 )
 
@@ -258,7 +259,7 @@ func (g *Group) State(queue, name uint64) string {
 	g.member.mu.RLock()
 	defer g.member.mu.RUnlock()
 	if q := g.member.state.queues[queue]; q != nil {
-		return q.states[name]
+		return q.states.Get(name)
 	}
 	return ""
 }
@@ -400,7 +401,7 @@ const keepSpan = 2
 
 // compact takes a snapshot when the log, or the journal since its first entry, has twice the length that stays. Raft then deletes its beginning.
 func (g *Group) compact() {
-	tick := time.NewTicker(min(compactEvery, g.opts.Timeout/4))
+	tick := clock.NewTicker(min(compactEvery, g.opts.Timeout/4))
 	defer tick.Stop()
 	for {
 		select {

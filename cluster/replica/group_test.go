@@ -269,7 +269,7 @@ func normal(n *node) []byte {
 	s := n.group.member.state.clone()
 	n.group.member.mu.RUnlock()
 	for _, q := range s.queues {
-		for _, b := range q.blocks {
+		for _, b := range q.blocks.All() {
 			b.pieces = nil
 		}
 		for i := range q.parts {

@@ -141,7 +141,7 @@ func (m *member) find(queue uint64, d block.Desc) []piece {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	if q := m.state.queues[queue]; q != nil {
-		if b := q.blocks[d.Base]; b != nil && b.desc.Count == d.Count && b.desc.Size == d.Size {
+		if b := q.blocks.Get(d.Base); b != nil && b.desc.Count == d.Count && b.desc.Size == d.Size {
 			return b.pieces
 		}
 	}
@@ -153,7 +153,7 @@ func (m *member) alive(queue, offset uint64) bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	if q := m.state.queues[queue]; q != nil {
-		for base, b := range q.blocks {
+		for base, b := range q.blocks.All() {
 			if base <= offset && offset-base < uint64(b.desc.Count) {
 				return true
 			}

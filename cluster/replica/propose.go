@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -25,6 +26,7 @@ type proposer struct {
 	r       *Reign
 	entry   encoder
 	number  uint64      // of the entry at hand
+	length  int         // of the one before, in bytes
 	ops     []*block.Op // that end in it
 	pending []*block.Op // submitted, not looked at
 	urgent  bool        // one of them does not wait for company
@@ -120,6 +122,7 @@ func claim(ops []*block.Op) (claimed []*block.Op) {
 func (p *proposer) build() {
 	p.slots <- struct{}{} // first: meanwhile blocks grow
 	p.collect()
+	p.entry.buf = slices.Grow(p.entry.buf, p.expected())
 	for len(p.pending) > 0 && len(p.entry.buf) < maxEntry {
 		op := p.pending[0]
 		if len(p.ops) > 0 && len(p.entry.buf)+int(op.Desc.Size) > maxEntry {
@@ -135,6 +138,19 @@ func (p *proposer) build() {
 		p.pending = nil
 	}
 	p.send()
+}
+
+// opOverhead is about how many bytes an operation takes in an entry beside its records, with the state that goes with it.
+const opOverhead = 64
+
+// expected returns about how long the next entry will be. Blocks may have grown since they were submitted, so it is no less than the last one.
+func (p *proposer) expected() (n int) {
+	for _, op := range p.pending {
+		if n += opOverhead + int(op.Desc.Size); n >= maxEntry {
+			break
+		}
+	}
+	return min(max(n, p.length), maxEntry) + 1<<10
 }
 
 func (p *proposer) add(op *block.Op) {
@@ -169,7 +185,8 @@ func (p *proposer) next() {
 
 func (p *proposer) begin() {
 	p.number++
-	p.entry = encoder{buf: make([]byte, 0, len(p.entry.buf)+1<<10)} // Raft keeps the last one; the next is often as long
+	p.length = len(p.entry.buf)
+	p.entry = encoder{buf: make([]byte, 0, headerLen)} // Raft keeps the last one
 	p.entry.begin(header{term: p.r.term, reign: p.r.id, number: p.number, time: p.r.g.opts.Now()})
 }
 

@@ -2,12 +2,13 @@ package replica
 
 import (
 	"cmp"
-	"maps"
 	"slices"
+	"sync"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/few"
 )
 
 // state is what the entries up to index have made of the queues of a group. It is the same on all members, but for where the bytes of the
@@ -26,10 +27,10 @@ type state struct {
 
 // queueState is a queue of the group.
 type queueState struct {
-	blocks map[uint64]*storedBlock // by Base; they do not overlap
+	blocks few.Map[uint64, *storedBlock] // by Base; they do not overlap
 	mark   uint64
-	states map[uint64]string // values by Base; nil if there are none
-	parts  []piece           // of a block that is still to come
+	states few.Map[uint64, string] // values by Base
+	parts  []piece                 // of a block that is still to come
 }
 
 // storedBlock is a block that exists for all members. Its pieces are replaced, never changed, so that they can be read without a lock.
@@ -58,7 +59,7 @@ func newState() *state { return &state{queues: map[uint64]*queueState{}} }
 func (s *state) queue(id uint64) *queueState {
 	q := s.queues[id]
 	if q == nil {
-		q = &queueState{blocks: map[uint64]*storedBlock{}, mark: firstMark}
+		q = &queueState{mark: firstMark}
 		s.queues[id] = q
 	}
 	return q
@@ -87,10 +88,19 @@ func (s *state) accepts(h header, term uint64) bool {
 	return h.reign == 0 || h.reign == s.reign && h.number == s.number+1
 }
 
+// opLists has room for the ops of entries, of which there are thousands in one when many queues are in use.
+var opLists = sync.Pool{New: func() any { return new([]op) }}
+
 // apply takes in an entry, or ignores it. It returns what can be deleted from the node's store.
 func (s *state) apply(index, term uint64, data []byte) (ok bool, rest []remains, err error) {
 	s.index, s.term = index, term
-	h, ops, err := decodeEntry(data)
+	room := opLists.Get().(*[]op)
+	h, ops, err := decodeEntry(data, *room)
+	defer func() {
+		clear(ops)
+		*room = ops[:0]
+		opLists.Put(room)
+	}()
 	if err != nil || !s.accepts(h, term) {
 		return false, nil, err
 	}
@@ -123,7 +133,7 @@ func (s *state) applyOp(index uint64, o *op, rest []remains) []remains {
 	case opPart:
 		q.parts = append(q.parts, at(o.data, 0))
 	case opPut:
-		q.blocks[o.desc.Base] = &storedBlock{desc: o.desc, pieces: append(q.parts, at(o.data, o.desc.Count))}
+		q.blocks.Set(o.desc.Base, &storedBlock{desc: o.desc, pieces: append(q.parts, at(o.data, o.desc.Count))})
 		q.parts = nil
 	case opJoin:
 		if !q.has(o.joined) {
@@ -134,48 +144,41 @@ func (s *state) applyOp(index uint64, o *op, rest []remains) []remains {
 			if j.data.size > 0 {
 				b.pieces = append(b.pieces, at(j.data, j.count))
 			} else {
-				b.pieces = append(b.pieces, q.blocks[j.base].pieces...)
-				delete(q.blocks, j.base)
+				b.pieces = append(b.pieces, q.blocks.Get(j.base).pieces...)
+				q.blocks.Delete(j.base)
 			}
 		}
-		q.blocks[o.desc.Base] = b
+		q.blocks.Set(o.desc.Base, b)
 	case opDelete:
 		var gone []block.Desc
 		for _, d := range o.remove {
-			if b := q.blocks[d.Base]; b != nil && b.desc.Count == d.Count {
-				delete(q.blocks, d.Base)
+			if b := q.blocks.Get(d.Base); b != nil && b.desc.Count == d.Count {
+				q.blocks.Delete(d.Base)
 				gone = b.inStore(gone)
 			}
 		}
 		rest = appendRemains(rest, o.queue, gone)
 	case opGone:
-		if b := q.blocks[o.desc.Base]; b != nil {
+		if b := q.blocks.Get(o.desc.Base); b != nil {
 			b.gone = o.gone
 		}
 	case opMark:
 		q.mark = max(o.mark, firstMark)
 	case opState:
 		for _, d := range o.remove {
-			delete(q.states, d.Base)
+			q.states.Delete(d.Base)
 		}
 		if o.data.size > 0 {
-			q.setState(o.desc.Base, o.data.bytes)
+			q.states.Set(o.desc.Base, string(o.data.bytes))
 		}
 	}
 	return rest
 }
 
-func (q *queueState) setState(base uint64, value []byte) {
-	if q.states == nil {
-		q.states = map[uint64]string{}
-	}
-	q.states[base] = string(value)
-}
-
 // has says whether all blocks that are to be joined exist.
 func (q *queueState) has(list []joined) bool {
 	for _, j := range list {
-		if b := q.blocks[j.base]; j.data.size == 0 && (b == nil || b.desc.Count != j.count) {
+		if b := q.blocks.Get(j.base); j.data.size == 0 && (b == nil || b.desc.Count != j.count) {
 			return false
 		}
 	}
@@ -201,7 +204,7 @@ func (b *storedBlock) inStore(list []block.Desc) []block.Desc {
 
 // inStore returns what the node's store has of q.
 func (q *queueState) inStore() (list []block.Desc) {
-	for _, b := range q.blocks {
+	for _, b := range q.blocks.All() {
 		list = b.inStore(list)
 	}
 	return list
@@ -222,7 +225,7 @@ func (s *state) recovered(queue uint64) *block.Recovered {
 			r.Gone[b.desc.Base] = b.gone
 		}
 	}
-	for base, v := range q.states {
+	for base, v := range q.states.All() {
 		r.States = append(r.States, block.State{Desc: block.Desc{Base: base, Size: uint32(len(v))}, Value: []byte(v)})
 	}
 	slices.SortFunc(r.States, func(a, b block.State) int { return cmp.Compare(a.Desc.Base, b.Desc.Base) })
@@ -231,8 +234,8 @@ func (s *state) recovered(queue uint64) *block.Recovered {
 
 // sorted returns the blocks by offset.
 func (q *queueState) sorted() []*storedBlock {
-	list := make([]*storedBlock, 0, len(q.blocks))
-	for _, b := range q.blocks {
+	list := make([]*storedBlock, 0, q.blocks.Len())
+	for _, b := range q.blocks.All() {
 		list = append(list, b)
 	}
 	slices.SortFunc(list, func(a, b *storedBlock) int { return cmp.Compare(a.desc.Base, b.desc.Base) })
@@ -244,10 +247,10 @@ func (s *state) clone() *state {
 	c := *s
 	c.queues = make(map[uint64]*queueState, len(s.queues))
 	for id, q := range s.queues {
-		n := &queueState{blocks: make(map[uint64]*storedBlock, len(q.blocks)), mark: q.mark, parts: slices.Clone(q.parts), states: maps.Clone(q.states)}
-		for base, b := range q.blocks {
+		n := &queueState{mark: q.mark, parts: slices.Clone(q.parts), states: q.states.Clone()}
+		for base, b := range q.blocks.All() {
 			copied := *b
-			n.blocks[base] = &copied
+			n.blocks.Set(base, &copied)
 		}
 		c.queues[id] = n
 	}

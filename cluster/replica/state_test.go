@@ -130,7 +130,7 @@ func TestState(t *testing.T) {
 			for i, base := range order {
 				want := blocks[base]
 				var records []byte
-				for _, p := range s.queues[queueID].blocks[base].pieces {
+				for _, p := range s.queues[queueID].blocks.Get(base).pieces {
 					records = append(records, entries[p.index][p.pos:][:p.size]...)
 				}
 				if rec.Blocks[i] != want.desc || !bytes.Equal(records, want.records) || !slices.Equal(rec.Gone[base], want.gone) {

@@ -28,7 +28,7 @@ type owned struct {
 // all returns the blocks of all queues in the order of a transfer.
 func (s *state) all() (list []owned) {
 	for id, q := range s.queues {
-		for _, b := range q.blocks {
+		for _, b := range q.blocks.All() {
 			list = append(list, owned{id, b})
 		}
 	}

@@ -7,13 +7,15 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // Alarms (docs/behaviour.md 13): while memory or disk are short, connections that publish are blocked.
 
 const (
 	// watchInterval is how often memory and disk are looked at.
-	watchInterval = 200 * time.Millisecond
+	watchInterval = 250 * time.Millisecond
 	// An alarm ends when the figure is this far, in percent, on the good side of its limit, so that it does not flap.
 	hysteresis = 5
 )
@@ -33,7 +35,7 @@ func (n *Node) diskLimit() int64 {
 
 // watchResources raises and ends the alarms until the node stops.
 func (n *Node) watchResources() {
-	tick := time.NewTicker(watchInterval)
+	tick := clock.NewTicker(watchInterval)
 	defer tick.Stop()
 	var memory, disk bool
 	var tidy tidier
