@@ -116,6 +116,7 @@ type Broker struct {
 	topicPermissions atomic.Int64
 	admin            nameLocks
 	figures          figures
+	turns            queue.Turns
 
 	// mu is held while a new state takes effect, and read-locked by whoever needs the state and the engines to fit.
 	mu      sync.RWMutex

@@ -61,7 +61,7 @@ func (q *Queue) ask(waits bool, fn func()) {
 // runnerLabels tells the time of runners from others' in CPU profiles.
 var runnerLabels = pprof.WithLabels(context.Background(), pprof.Labels("subsystem", "queue"))
 
-// runners is how many runners there are that are goroutines of their own.
+// runners is how many runners there are that are goroutines of their own, or wait for their turn.
 var runners atomic.Int32
 
 // crowd is how many of them surely keep all processors busy. Consumers of one connection may then get something from many queues in a moment, and that is sent
@@ -72,8 +72,14 @@ func crowded() bool { return runners.Load() > crowd }
 
 // start starts a runner.
 func (q *Queue) start() {
-	runners.Add(1)
-	go q.run()
+	if runners.Add(1) > crowd && q.opts.Turns != nil {
+		q.opts.Turns.add(q)
+		return
+	}
+	go func() {
+		prepareRunner()
+		q.run()
+	}()
 }
 
 // runnerStack is about how many bytes of stack a runner needs that delivers something.
@@ -93,11 +99,15 @@ func growStack(needed bool) byte {
 //go:noinline
 func first(b [runnerStack]byte) byte { return b[0] }
 
+// prepareRunner is the first thing that a goroutine does which is to run queues.
+func prepareRunner() {
+	growStack(false)
+	pprof.SetGoroutineLabels(runnerLabels)
+}
+
 // run is the runner.
 func (q *Queue) run() {
 	defer runners.Add(-1)
-	growStack(false)
-	pprof.SetGoroutineLabels(runnerLabels)
 	for {
 		for patient := true; q.round(); {
 			if patient && q.in.empty() && !crowded() {

@@ -30,7 +30,7 @@ func (b *pendingBlock) note(seq uint64) {
 }
 
 // firstSeqs is the least room for sequence numbers when a run ends: where one ends, more will.
-const firstSeqs = 64
+const firstSeqs = 16
 
 // list writes the sequence numbers of a run out, with room for others up to n in all.
 func (b *pendingBlock) list(n int) {

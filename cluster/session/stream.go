@@ -38,10 +38,11 @@ type publication struct {
 
 // attempt is a publication as one leader gets it.
 type attempt struct {
-	of    *publication
-	batch queue.Batch
-	pub   queue.Publication
-	back  int // what the leader has given back of the budget; guarded by Queue.mu
+	of     *publication
+	batch  queue.Batch
+	pub    queue.Publication
+	origin queue.Origin // of pub
+	back   int          // what the leader has given back of the budget; guarded by Queue.mu
 	// before is publication.lineage without this attempt.
 	before uint64
 }
@@ -169,8 +170,8 @@ func (p *publication) attempt(b block.Block, missing uint64) *attempt {
 	a.batch.Complete = a.complete
 	a.batch.Add()
 	o := &p.q.stream
-	a.pub = queue.Publication{Block: b, Batch: &a.batch, Origin: &queue.Origin{Publisher: true, Queue: p.q.opts.Node, Run: p.q.run, First: p.first,
-		Open: o.open[o.off].first, Missing: missing}}
+	a.origin = queue.Origin{Publisher: true, Queue: p.q.opts.Node, Run: p.q.run, First: p.first, Open: o.open[o.off].first, Missing: missing}
+	a.pub = queue.Publication{Block: b, Batch: &a.batch, Origin: &a.origin}
 	if p.client.Flow != nil {
 		a.pub.Flow = a
 	}

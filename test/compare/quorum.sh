@@ -102,9 +102,10 @@ failover() {
 	kill_leaders load-0 " under load"
 }
 
-# heap NODE: bytes of the live objects.
+# heap NODE: bytes of the live objects. Pools let go of their buffers at the second collection.
 heap() {
-	curl -s -u guest:guest "http://127.0.0.1:$((port + 20 + $1))/debug/pprof/heap?gc=1&debug=1" | awk '$2 == "HeapAlloc" {print $4}'
+	local url="http://127.0.0.1:$((port + 20 + $1))/debug/pprof/heap?gc=1&debug=1"
+	curl -s -u guest:guest "$url" "$url" | awk '$2 == "HeapAlloc" {n = $4} END {print n}'
 }
 
 # queues_json PATTERN N: definitions of so many quorum queues.
@@ -143,23 +144,28 @@ idle() {
 	report "the same once each has had a message and a consumer" "$all B" "5 KB"
 }
 
+# many compares ten queues, each with a publisher and a consumer, with 1,000 that are used in the same way, and with 1,000 that the same ten clients share.
 many() {
-	local n size
+	local size how queues clients bytes=350000000 # of a run, at 100 more for each message
 	fresh
 	queues_json many-%.0f 1000 >"$work/queues.json"
 	ctl 0 definitions import "$work/queues.json" --yes >/dev/null
 	for size in 1024 16; do
 		rm -f "$work"/rate*
 		for _ in 1 2 3; do
-			for n in 10 1000; do
-				perf "$port" -p -u many-%d --queues "$n" -x 10 -y 10 --size "$size" --persistent -c 1000 -q 1000 --multi-ack 100 --warmup 1s \
-					--duration 4s | rate >>"$work/rate$n"
+			for how in 10-10 1000-1000 1000-10; do
+				queues=${how%-*} clients=${how#*-}
+				perf "$port" -p -u many-%d --queues "$queues" -x "$clients" -y "$clients" --size "$size" --persistent -c 1000 -q 1000 --multi-ack 100 \
+					--count $((bytes / (size + 100) / clients)) | rate >>"$work/rate$how"
 			done
 		done
-		report "1,000 queues in use, $size B: part of the rate of 10 queues, which is $(median <"$work/rate10")/s" \
-			"$(awk -v a="$(median <"$work/rate1000")" -v b="$(median <"$work/rate10")" 'BEGIN {printf "%.0f %%", 100 * a / b}')" "70 %"
+		report "10 queues in use, $size B" "$(median <"$work/rate10-10")/s" ""
+		report "part of that with 1,000 queues, each with a publisher and a consumer" "$(part_of rate1000-1000 rate10-10)" "70 %"
+		report "the same with 10 publishers and 10 consuming connections for all" "$(part_of rate1000-10 rate10-10)" "70 %"
 	done
 }
+
+part_of() { awk -v a="$(median <"$work/$1")" -v b="$(median <"$work/$2")" 'BEGIN {printf "%.0f %%", 100 * a / b}'; } # FILE FILE
 
 return_() {
 	local loading since clients=(-r 1000 --uri "$(uri "$port")" --uri "$(uri $((port + 1)))")
