@@ -64,7 +64,7 @@ func (j *janitor) run(s *Store) {
 			return
 		case <-j.wake:
 			s.suffer(j.work())
-		case <-tick.C:
+		case <-tick.C():
 			err := errors.Join(j.work(), r.step())
 			s.suffer(err)
 			if err == nil {

@@ -24,7 +24,7 @@ func (g *Groups) watch() {
 	defer tick.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-tick.C():
 		case <-g.opts.Tasks.Leaving():
 			return
 		}

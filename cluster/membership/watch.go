@@ -28,7 +28,7 @@ func (w *watcher) watch() {
 		select {
 		case <-c.tasks.Leaving():
 			return
-		case <-tick.C:
+		case <-tick.C():
 		}
 		if !slices.Equal(n.bidirectionalPeers(), told) { // links to this node come and go without a word
 			told = n.sendReach()

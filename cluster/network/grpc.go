@@ -226,7 +226,7 @@ func (l *grpcLink) watch(ctx context.Context, every time.Duration) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-tick.C():
 		}
 		switch l.client.GetState() {
 		case connectivity.Idle:

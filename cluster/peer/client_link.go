@@ -98,13 +98,13 @@ func watch(ctx context.Context, timeout time.Duration, failed <-chan error, hear
 	const looks = 10 // in timeout
 	ticker := clock.NewTicker(timeout / looks)
 	defer ticker.Stop()
-	for silent := 0; ; {
+	for silent := -1; ; { // the first look may come at once
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case err := <-failed:
 			return err
-		case <-ticker.C:
+		case <-ticker.C():
 		}
 		if silent++; heard.Swap(false) {
 			silent = 0

@@ -405,7 +405,7 @@ func (g *Group) compact() {
 	defer tick.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-tick.C():
 			g.pauses.running() // a long snapshot counts as a pause, which costs an entry
 		case <-g.stop:
 			return

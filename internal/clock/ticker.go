@@ -1,40 +1,30 @@
 package clock
 
-import (
-	"sync"
-	"time"
-)
+import "time"
 
-// Ticker is a time.Ticker that falls into step with the others of its kind: it ticks when the machine's clock shows a multiple of its period. An idle node
-// then wakes up once for all that it looks after, and waking up costs more than the looks.
+// Ticker is a time.Ticker that is in step with the others of its kind: it ticks when the machine's clock shows a multiple of its period. An idle node
+// then wakes up once for all that it looks after, and waking up costs more than the looks. It is for one goroutine.
 type Ticker struct {
-	C <-chan time.Time
-
-	mu      sync.Mutex
-	ticker  *time.Ticker
-	align   *time.Timer
-	stopped bool
+	ticker *time.Ticker
+	period time.Duration
+	first  time.Time // of the ticks; zero when that is past
 }
 
-// NewTicker returns a Ticker. Its first tick comes after one to two periods.
+// NewTicker returns a Ticker. Its first tick comes within a period.
 func NewTicker(period time.Duration) *Ticker {
-	t := &Ticker{ticker: time.NewTicker(2 * period)}
-	t.C = t.ticker.C
-	t.align = time.AfterFunc(period-time.Duration(time.Now().UnixNano())%period, func() {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		if !t.stopped {
-			t.ticker.Reset(period)
-		}
-	})
-	return t
+	now := time.Now()
+	wait := period - time.Duration(now.UnixNano())%period
+	return &Ticker{ticker: time.NewTicker(wait), period: period, first: now.Add(wait)}
 }
 
-// Stop ends the ticks.
-func (t *Ticker) Stop() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.stopped = true
-	t.align.Stop()
-	t.ticker.Stop()
+// C returns the channel of the ticks. It must be called anew for each one.
+func (t *Ticker) C() <-chan time.Time {
+	if !t.first.IsZero() && !time.Now().Before(t.first) {
+		t.first = time.Time{}
+		t.ticker.Reset(t.period)
+	}
+	return t.ticker.C
 }
+
+// Stop ends the ticks. C must not be called afterwards.
+func (t *Ticker) Stop() { t.ticker.Stop() }

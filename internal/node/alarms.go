@@ -44,7 +44,7 @@ func (n *Node) watchResources() {
 		select {
 		case <-n.stopWatch:
 			return
-		case <-tick.C:
+		case <-tick.C():
 		}
 		n.memory.Trim()
 		n.shortages.Store(&shortages{memory, disk})

@@ -191,7 +191,12 @@ return_() {
 }
 
 backlog() {
-	local type classic
+	local type classic before
+	fresh
+	declare_quorum 0 small
+	before=$(most 0)
+	perf "$port" -p -u small -x 4 -y 0 -C 250000 --persistent -c 1000 >/dev/null
+	report "1,000,000 messages of 16 B wait: most memory resident on the leader, above idle" "$(($(most 0) - before)) MiB" "100 MB"
 	for type in classic quorum; do
 		fresh
 		ctl 0 queues declare backlog --type $type --leader node0 >/dev/null
