@@ -131,18 +131,8 @@ func (t *tenure) memberToCopy(q *meta.Queue) (*replica.Group, error) {
 // fetch returns when the group has all of q, which is sealed in its own.
 func (t *tenure) fetch(ctx context.Context, q *meta.Queue, from *replica.Group, surrender func(attempt uint64) error) error {
 	mirror := replica.NewMirror(from, t.reign, q.ID, queue.ReservedState)
-	var last int64
-	for updates, before := 0, int64(0); updates < maxUpdates; updates, before = updates+1, last {
-		var err error
-		if last, err = mirror.Update(ctx, false); err != nil {
-			return err
-		}
-		if last <= smallUpdate || updates > 0 && last >= before {
-			break
-		}
-	}
-	if last > largeUpdate {
-		return tryLater("its publishers are faster than its messages can be copied")
+	if err := catchUp(func() (int64, error) { return mirror.Update(ctx, false) }); err != nil {
+		return err
 	}
 	if err := surrender(q.Attempt); err != nil {
 		return err
@@ -158,6 +148,23 @@ func (t *tenure) fetch(ctx context.Context, q *meta.Queue, from *replica.Group, 
 	// Should the queue be opened again from here on, the attempt is void.
 	_, err := mirror.Update(ctx, true)
 	return err
+}
+
+// catchUp copies what is new in a queue that goes on, until that is little or gets no less. update returns how many bytes it has copied.
+func catchUp(update func() (int64, error)) (err error) {
+	var last int64
+	for updates, before := 0, int64(0); updates < maxUpdates; updates, before = updates+1, last {
+		if last, err = update(); err != nil {
+			return err
+		}
+		if last <= smallUpdate || updates > 0 && last >= before {
+			break
+		}
+	}
+	if last > largeUpdate {
+		return tryLater("its publishers are faster than its messages can be copied")
+	}
+	return nil
 }
 
 // endAttempt makes all attempts void to take q out of its group. It says whether that is certain.
