@@ -36,6 +36,7 @@ type app struct {
 	watch, timeout            duration
 	yes                       bool
 	tool                      string // of RabbitMQ, that brokerctl was started as; empty for itself
+	completing                bool   // a shell asks what may come next
 }
 
 // defaultTimeout bounds a request; long work has no bound unless --timeout gives one.
@@ -74,6 +75,9 @@ func (a *app) globalFlags(fs *pflag.FlagSet) {
 // persistentFlags gives a command and those below it the flags that are the same everywhere, with what completes their values.
 func (a *app) persistentFlags(cmd *cobra.Command) {
 	a.globalFlags(cmd.PersistentFlags())
+	if !a.completing {
+		return // cobra keeps what is registered until the process ends
+	}
 	var formats []cobra.Completion
 	for _, f := range output.Formats {
 		formats = append(formats, string(f))

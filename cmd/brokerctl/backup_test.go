@@ -180,13 +180,22 @@ func TestBackupUnderLoad(t *testing.T) {
 		there := make(map[uint64]bool)
 		last := uint64(0)
 		ch := nodes[0].channel(t, "/")
-		for {
-			d, ok, err := ch.Get(s.queue, true)
-			if err != nil {
-				t.Fatal(err)
+		q, err := ch.QueueDeclarePassive(s.queue, true, false, false, false, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		deliveries, err := ch.Consume(s.queue, "", true, false, false, false, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range q.Messages {
+			var d amqp.Delivery
+			select {
+			case d = <-deliveries:
+			case <-time.After(testwait.Patience):
 			}
-			if !ok {
-				break
+			if d.Body == nil {
+				t.Fatalf("%s: %d of its %d messages have come", s.queue, len(there), q.Messages)
 			}
 			id := binary.BigEndian.Uint64(d.Body)
 			if id <= last {

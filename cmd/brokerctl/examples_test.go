@@ -59,7 +59,7 @@ func TestExamples(t *testing.T) {
 	e := &examples{nodes: nodes}
 	e.prepare(t)
 	turn := 0
-	each(rootCommand(""), func(cmd *cobra.Command) {
+	each(rootCommand("", false), func(cmd *cobra.Command) {
 		path := strings.TrimPrefix(strings.TrimPrefix(cmd.CommandPath(), "brokerctl"), " ")
 		if elsewhere[path] || cmd.Name() == "help" {
 			return

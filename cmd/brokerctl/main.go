@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -49,7 +50,7 @@ func main() {
 // run executes a command line, which begins with the name of the program, and returns the exit code.
 func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) int {
 	tool := toolName(args[0])
-	root := rootCommand(tool)
+	root := rootCommand(tool, slices.Contains(args, cobra.ShellCompRequestCmd) || slices.Contains(args, cobra.ShellCompNoDescRequestCmd))
 	root.SetIn(in)
 	root.SetOut(out)
 	root.SetErr(errs)
@@ -89,9 +90,10 @@ const (
 	groupRabbit  = "rabbit"
 )
 
-// rootCommand makes all commands; tool is that of RabbitMQ in whose place brokerctl was started, empty for none.
-func rootCommand(tool string) *cobra.Command {
-	a := &app{}
+// rootCommand makes all commands; tool is that of RabbitMQ in whose place brokerctl was started, empty for none. completing says that a shell
+// asks what may come next.
+func rootCommand(tool string, completing bool) *cobra.Command {
+	a := &app{completing: completing}
 	root := &cobra.Command{
 		Use:   "brokerctl",
 		Short: "Operate and measure a broker",

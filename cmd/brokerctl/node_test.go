@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"testing"
@@ -47,6 +48,7 @@ func TestMain(m *testing.M) {
 		}
 	}
 	_ = os.Setenv("BROKERCTL_CONFIG", filepath.Join(dir, "brokerctl.yaml"))
+	debug.SetGCPercent(400) // each of thousands of command lines builds all commands
 	code := m.Run()
 	var stopping sync.WaitGroup
 	failed := make(chan error, len(shared.nodes))

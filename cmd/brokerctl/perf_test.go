@@ -12,7 +12,7 @@ import (
 )
 
 func execute(args ...string) (string, error) {
-	cmd := rootCommand("")
+	cmd := rootCommand("", false)
 	var out bytes.Buffer
 	cmd.SetOut(&out)
 	cmd.SetErr(&out)

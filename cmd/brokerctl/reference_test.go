@@ -28,7 +28,7 @@ func TestReference(t *testing.T) {
 	}
 	var b strings.Builder
 	b.WriteString(head + mark)
-	root := rootCommand("")
+	root := rootCommand("", false)
 	for _, group := range root.Groups() {
 		fmt.Fprintf(&b, "### %s\n\n", strings.TrimSuffix(group.Title, ":"))
 		rows := 0
