@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/testwait"
 )
 
 // TestPauses counts a pause once, whether the timer or an engine is the first to run after it. The sleeps are on synctest's clock and take no time.
@@ -34,4 +36,15 @@ func TestPauses(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestQuietIsNoPause has a group that nobody uses note by itself that the process runs. Else each delivery after a quiet second would wait for a commit.
+func TestQuietIsNoPause(t *testing.T) {
+	t.Parallel() // it waits
+	finds(t, "")
+	p := &newWorld(t, 4, 1<<20, nil).nodes[0].group.pauses
+	for range 2 {
+		before := p.awake.Load()
+		testwait.Within(t, patience, "the process to be seen running", func() bool { return p.awake.Load() > before })
+	}
 }

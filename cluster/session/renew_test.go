@@ -127,6 +127,9 @@ func TestMoveWithDeliveryOnWay(t *testing.T) {
 			q.Lead(second, func() {})
 			time.Sleep(lingerTime / 2)
 			a := first.attached[0]
+			if second.count() > 0 {
+				t.Fatal("the next leader has the consumer while deliveries of the former one may be on their way")
+			}
 			a.Receiver.Deliver(a, []queue.Piece{{First: 5, Count: 2}})
 			if hangs {
 				time.Sleep(lingerTime)
