@@ -28,6 +28,7 @@ func TestMain(m *testing.M) {
 	if dir := os.Getenv(childDir); dir != "" {
 		declareUntilKilled(dir)
 	}
+	testwait.Overlap()
 	goleak.VerifyTestMain(m)
 }
 

@@ -493,6 +493,7 @@ func (c *three) deadLetters(t *testing.T) {
 
 // TestGoneEverywhere has a client hear on one node that a queue does not exist any more. No other node takes messages for it then.
 func TestGoneEverywhere(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	owner, conn, publisher := c.channel(t, 0), c.dial(t, 1), c.channel(t, 2)
 	returns := publisher.NotifyReturn(make(chan amqp.Return, 1))

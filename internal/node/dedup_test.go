@@ -83,6 +83,7 @@ func (c *three) expectIDs(t *testing.T, queue string, n int) {
 
 // TestDeduplicationAcross publishes repetitions by way of all nodes to exchanges that drop them.
 func TestDeduplicationAcross(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	t.Run("at once", c.repeatAtOnce)
 	t.Run("kinds", c.repeatKinds)

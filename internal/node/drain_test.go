@@ -18,6 +18,7 @@ import (
 
 // TestMoveKinds moves queues of all kinds with what they hold, to and fro.
 func TestMoveKinds(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	ch := c.channel(t, 0)
 	put := func(exchange, key string, p amqp.Publishing) {

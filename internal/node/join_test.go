@@ -63,6 +63,7 @@ func TestJoinGivenUp(t *testing.T) {
 
 // TestJoinTwice asks a node that has had a quorum queue to join a cluster while it does so already. Both who ask get an answer.
 func TestJoinTwice(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	cfg := testnode.Config(t.TempDir())
 	cfg.Node.Name, cfg.Cluster.Secret, cfg.Cluster.Listen = "n3", c.cfgs[0].Cluster.Secret, testnet.FreeAddress(t)

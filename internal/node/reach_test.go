@@ -30,6 +30,7 @@ func TestLeaderNobodyReaches(t *testing.T) {
 
 // TestLeaderShortOfDisk has the metadata led by a node whose disk is nearly full: another one takes over before nothing can be changed.
 func TestLeaderShortOfDisk(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.lead(0)
 	c.nodes[1].Broker().Cluster().SetAlarms([]string{"disk"})
