@@ -2,9 +2,9 @@
 // position, paging between memory and log.
 //
 // A [Queue] is run by one goroutine at a time (its runner); an idle queue has none. A reader that gives it a little may run it itself, see
-// [Publication].Inline. Everything reaches it through a lock-free inbox; its state needs no lock. The server calls it through [Handle],
-// so that a queue led by another node can stand behind the same interface. The engine knows no sockets and no AMQP frames: it moves
-// pieces of blocks (see amqp/block) to [Receiver]s, which are channels.
+// [Publication].Inline; many busy queues share goroutines, see [Turns]. Everything reaches it through a lock-free inbox; its state needs no lock. The
+// server calls it through [Handle], so that a queue led by another node can stand behind the same interface. The engine knows no sockets and no AMQP frames:
+// it moves pieces of blocks (see amqp/block) to [Receiver]s, which are channels.
 //
 // A queue can move to another node while it is used, see [Handoff] and [IncomingQueue]. The engine that it leaves refuses what still reaches it, and
 // leaves what clients of its node have to those who attached them ([Estate]).
