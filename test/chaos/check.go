@@ -96,7 +96,7 @@ func newChecker(ops []Op, nodes int) *checker {
 				c.losses = append(c.losses, window{op.Start, op.End + int64(DisturbedFor)})
 				last := op.End
 				if op.Fault.Kind.sudden() {
-					last = op.Start
+					last = max(op.Start, op.Struck)
 				}
 				c.lates = append(c.lates, window{op.Start, last + int64(lateFor)})
 			}

@@ -68,6 +68,8 @@ func script(t *testing.T, text string) (ops []Op) {
 					t.Fatalf("script: %q: trait %s", line, word)
 				}
 			}
+		case f[2] == string(Cut): // when it has taken effect
+			op.Struck = number(rest[0]) * 1e6
 		case op.Kind == Interrupt: // the text of the error
 			op.Error = map[string]string{"no-leader": "quorum queue 'q' in vhost '/' has no leader at the moment"}[rest[0]]
 		case op.Kind == Publish && len(rest) > 1:
@@ -201,6 +203,16 @@ func TestCheck(t *testing.T) {
 			p 0 publish q 1 2 ok p/1
 			c 1 deliver q 3 3 ok p/1 ack again
 			d 0 deliver q 3004 3004 ok p/1 ack`, nil},
+		{"a first delivery over a link that took long to be cut", `
+			n 0 cut 1 3 9000 ok 1500
+			p 0 publish q 1 2 ok p/1
+			c 1 deliver q 1600 1600 ok p/1 ack again
+			d 0 deliver q 3400 3400 ok p/1 ack`, nil},
+		{"a first delivery too long after that", `
+			n 0 cut 1 3 9000 ok 1500
+			p 0 publish q 1 2 ok p/1
+			c 1 deliver q 1600 1600 ok p/1 ack again
+			d 0 deliver q 3600 3600 ok p/1 ack`, []string{"unmarked"}},
 		{"a first delivery that was read late on a node that is being drained", `
 			n 0 drain 0 3 9 ok
 			p 0 publish q 1 2 ok p/1

@@ -91,6 +91,8 @@ type Op struct {
 	Settled     Settled `json:"settled,omitempty"`
 
 	Fault *Fault `json:"fault,omitempty"`
+	// Struck is when the fault had taken effect, by the clock of Start. On a busy machine cutting a node's links can take seconds.
+	Struck int64 `json:"struck,omitempty"`
 
 	// Nanoseconds since the round began, by one clock for all clients. A delivery starts when the client has it, and ends when it is
 	// settled, which may be much later.

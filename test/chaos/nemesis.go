@@ -48,6 +48,7 @@ func (n *nemesis) run(ctx context.Context, p Plan) error {
 			op := Op{Client: "nemesis", Node: f.Node, Kind: FaultDone, Fault: &f, Start: n.history.Now(), Outcome: OK}
 			n.say(f.String())
 			n.note(f, n.begin(f))
+			op.Struck = n.history.Now()
 			holds, end := context.WithTimeout(ctx, f.For)
 			if f.Kind.track() == upkeep {
 				n.operate(holds, f)
