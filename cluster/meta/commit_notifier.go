@@ -2,6 +2,7 @@ package meta
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -24,6 +25,7 @@ type commitNotifier struct {
 	wake  chan struct{} // capacity 1
 	wg    sync.WaitGroup
 	once  sync.Once
+	raft  atomic.Pointer[raft.Raft] // nil until start
 
 	mu          sync.Mutex
 	index, term uint64 // the greatest entry that callers wait for
@@ -110,6 +112,11 @@ func (n *commitNotifier) forwardRPCs() {
 	for {
 		select {
 		case rpc := <-n.Transport.Consumer():
+			if request, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+				if r := n.raft.Load(); r != nil {
+					rpc.Command = skipApplied(request, r.AppliedIndex(), r.LastIndex())
+				}
+			}
 			select {
 			case n.rpcs <- rpc:
 			case <-n.stop:
@@ -158,6 +165,7 @@ func (n *commitNotifier) forget(index uint64) {
 
 // start begins to tell r of commits.
 func (n *commitNotifier) start(r *raft.Raft) {
+	n.raft.Store(r)
 	n.wg.Go(func() {
 		for {
 			select {

@@ -1,0 +1,89 @@
+package meta
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/internal/testwait"
+)
+
+// TestEntriesAgainBehindSnapshot sends a member the entries behind its snapshot a second time, as a leader does whose link was lost with the answer.
+func TestEntriesAgainBehindSnapshot(t *testing.T) {
+	t.Parallel()
+	net := newCluster(t, 3)
+	id := net.follower().opts.NodeID
+	net.stop(id)
+	lead := net.leader()
+	for i := range 3 {
+		propose(t, lead, queue(fmt.Sprint("while away ", i)))
+	}
+	net.same()
+	for _, g := range net.running() {
+		c := g.raft.ReloadableConfig()
+		c.TrailingLogs = 0
+		if err := errors.Join(g.raft.ReloadConfig(c), g.raft.Snapshot().Error()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	g := net.start(id, ids(3))
+	propose(t, g, queue("after"))
+	again := raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+	for index := g.raft.LastIndex(); again.PrevLogEntry == 0; index-- {
+		if e := new(raft.Log); g.db.GetLog(index, e) == nil {
+			again.Entries = append([]*raft.Log{e}, again.Entries...)
+		} else {
+			again.PrevLogEntry, again.PrevLogTerm = index, again.Entries[0].Term
+		}
+	}
+	_, caller := raft.NewInmemTransport("test")
+	caller.Connect(raft.ServerAddress(id), g.opts.Transport)
+	var answer raft.AppendEntriesResponse
+	testwait.Until(t, "an answer in the term of the request", func() bool {
+		again.Term = g.raft.CurrentTerm()
+		address, leader := g.raft.LeaderWithID()
+		again.ID, again.Addr = []byte(leader), []byte(address)
+		request := again
+		return leader != "" && leader != raft.ServerID(id) && caller.AppendEntries(raft.ServerID(id), raft.ServerAddress(id), &request, &answer) == nil &&
+			answer.Term == again.Term
+	})
+	if !answer.Success {
+		t.Errorf("the entries behind %d are refused", again.PrevLogEntry)
+	}
+	propose(t, g, queue("later"))
+	net.same()
+}
+
+func TestSkipApplied(t *testing.T) {
+	const applied, last, committed = 10, 20, 30
+	for _, c := range []struct {
+		what    string
+		prev, n uint64
+		want    string // the entry to compare, those to store, and the commit index
+	}{
+		{"a heartbeat", 0, 0, "0 [] 30"},
+		{"behind the log", last, 2, "20 [21 22] 30"},
+		{"behind what is not applied", applied + 1, 2, "11 [12 13] 30"},
+		{"behind what is applied", applied, 2, "0 [11 12] 12"},
+		{"partly applied", applied - 2, 3, "0 [11] 11"},
+		{"all applied", applied - 5, 2, "0 [] 7"},
+		{"no entries", applied, 0, "0 [] 10"},
+	} {
+		r := &raft.AppendEntriesRequest{PrevLogEntry: c.prev, LeaderCommitIndex: committed}
+		for i := range c.n {
+			r.Entries = append(r.Entries, &raft.Log{Index: c.prev + 1 + i})
+		}
+		rest, indexes := skipApplied(r, applied, last), []uint64{}
+		for _, e := range rest.Entries {
+			indexes = append(indexes, e.Index)
+		}
+		if got := fmt.Sprint(rest.PrevLogEntry, indexes, rest.LeaderCommitIndex); got != c.want {
+			t.Errorf("%s: %s, want %s", c.what, got, c.want)
+		}
+		if r.PrevLogEntry != c.prev || uint64(len(r.Entries)) != c.n || r.LeaderCommitIndex != committed {
+			t.Errorf("%s: the request, which may be the leader's own, was changed", c.what)
+		}
+	}
+}
