@@ -202,7 +202,8 @@ func (a *Access) Close() {
 	defer a.broker.events.ConnectionClosed(&a.events)
 	a.broker.usage.disconnect(a)
 	if a.owning.Load() {
-		a.broker.cluster.ProposeUntilDone("delete exclusive queues", meta.EndOwner{Owner: a.broker.cluster.Run(), Connection: a.conn.id})
+		a.broker.owners.Delete(a.conn.id) // first: what comes behind the end is an orphan
+		a.broker.endOwner(a.broker.cluster.Run(), a.conn.id)
 	}
 }
 
@@ -227,5 +228,6 @@ func (a *Access) declareOwned(propose func() (meta.Result, error)) (meta.Result,
 		return meta.Result{}, wire.Errorf(wire.InternalError, "connection is closed")
 	}
 	a.owning.Store(true)
+	a.broker.owners.Store(a.conn.id, nil)
 	return propose()
 }

@@ -100,6 +100,7 @@ func (b *Broker) applyQueue(q *meta.Queue, deleted bool) {
 		}
 	} else {
 		b.leaders.Start(q)
+		b.dropOrphan(q)
 	}
 }
 

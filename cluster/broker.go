@@ -116,6 +116,7 @@ type Broker struct {
 	topicPermissions atomic.Int64
 	admin            nameLocks
 	figures          figures
+	owners           sync.Map // has the ids of open connections that may have exclusive queues
 	turns            queue.Turns
 
 	// mu is held while a new state takes effect, and read-locked by whoever needs the state and the engines to fit.
