@@ -117,7 +117,9 @@ func (p *policies) reconfigure(queues []*engine, vhost string, matters touched) 
 // settlePolicies decides for the vhosts from before there was a choice whether all policies that match apply, as they did, or only the first:
 // they go on as they did where it may make a difference. As long as a node is in the cluster that does not know the choice, all merge.
 func (b *Broker) settlePolicies(ctx context.Context) {
+	b.mu.RLock() // the state for which this is called may still be taking effect
 	s := b.State()
+	b.mu.RUnlock()
 	if !s.CanChoosePolicies() {
 		return
 	}
