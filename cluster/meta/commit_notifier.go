@@ -108,6 +108,7 @@ func (n *commitNotifier) Close() (err error) {
 	return err
 }
 
+// forwardRPCs gives Raft what other members send, without the entries that it would refuse for no reason, see skipApplied.
 func (n *commitNotifier) forwardRPCs() {
 	for {
 		select {

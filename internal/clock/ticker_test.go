@@ -10,7 +10,7 @@ func TestTickersAreInStep(t *testing.T) {
 	const period = 500 * time.Millisecond
 	for _, late := range []time.Duration{0, time.Millisecond, 130 * time.Millisecond, period - 1} {
 		synctest.Test(t, func(t *testing.T) {
-			time.Sleep(late)
+			time.Sleep(late) // on the clock of synctest, which begins at a whole second: it takes no time
 			last := time.Now()
 			tick := NewTicker(period)
 			defer tick.Stop()
