@@ -137,6 +137,25 @@ func TestKeptDeadLetters(t *testing.T) {
 	}
 }
 
+// TestKeptDeadLettersAreNotOvertaken has a message die right after a route has come for those that wait.
+func TestKeptDeadLettersAreNotOvertaken(t *testing.T) {
+	n := startNode(t)
+	a := n.connect()
+	must(t, a.DeclareExchange(ExchangeSpec{Name: "dlx", Type: "direct", Durable: true}))
+	n.quorum(a, "target")
+	n.quorum(a, "source", "x-dead-letter-strategy", "at-least-once", "x-overflow", "reject-publish", "x-dead-letter-exchange", "dlx")
+	n.put(a, "source", 1, 2, 3)
+	n.reject(a, "source", 2)
+	testwait.Until(t, "dead letters", func() bool { return n.status(a, "source").DeadLetters == 2 })
+	must(t, a.BindQueue(BindingSpec{Source: "dlx", Destination: "target", RoutingKey: "source"}))
+	n.reject(a, "source", 1)
+	for want := 1; want <= 3; want++ {
+		if got, _ := n.take(a, "target"); got != want {
+			t.Fatalf("got message %d, want %d", got, want)
+		}
+	}
+}
+
 // TestKeptDeadLettersGoOnce has one of two targets refuse dead letters. The other one gets each of them once, and a target that is deleted makes way for
 // the next one of its name.
 func TestKeptDeadLettersGoOnce(t *testing.T) {

@@ -16,7 +16,8 @@ type deadLetters struct {
 	onWay     int     // of them, those that are not in line for another node
 	routing   int     // bytes of what was given to the dead-letter exchange and is not safe yet
 	senders   map[uint64]*sender
-	unrouted  []*drop // there is no queue for them, see KeepUnrouted; rerouting says when they are tried again
+	unrouted  []*drop  // there is no queue for them, see KeepUnrouted; rerouting says when they are tried again
+	samples   []Sample // of unrouted
 	rerouting attempt
 	draining  bool          // nothing is given up any more, see drain
 	drained   chan struct{} // closed when nothing is on its way any more; nil: nobody waits

@@ -47,14 +47,35 @@ func (s *Settings) limited() bool { return s.MaxLength >= 0 || s.MaxBytes >= 0 }
 // refuses reports whether a full queue refuses new messages.
 func (s *Settings) refuses() bool { return s.limited() && s.Overflow != DropHead }
 
-// admit takes in of p what the queue has room for, and refuses the rest. Consumers may make room meanwhile.
-func (q *Queue) admit(p *Publication) {
+// forwardsRefused reports whether what the queue refuses goes to its dead-letter exchange.
+func (q *Queue) forwardsRefused() bool {
+	return q.set.Overflow == RejectPublishDLX && q.set.DeadLetters && q.opts.DeadLetter != nil
+}
+
+// inOrder reports whether p is dead letters that come again if they are refused, see Origin.Keeps.
+func (q *Queue) inOrder(p *Publication) bool {
+	return p.Origin != nil && p.Origin.Keeps && !q.forwardsRefused()
+}
+
+// barred reports whether p has to be refused whatever room there is, because letters before it were.
+func (q *Queue) barred(p *Publication) bool {
+	switch {
+	case !q.inOrder(p):
+		return false
+	case q.opts.Replicated:
+		return p.numbers.stream.hasRefused()
+	}
+	return len(q.origins.of(p.Origin).refused) > 0
+}
+
+// admit takes in of p what the queue has room for, nothing if it is barred, and refuses the rest. Consumers may make room meanwhile.
+func (q *Queue) admit(p *Publication, barred bool) {
 	if len(q.expiry.deadlines) > 0 {
 		q.expiry.expire(q.opts.Now() - 1)
 	}
 	q.dispatch()
 	b := &p.Block
-	if q.hasRoom(b.Count, b.Bodies) {
+	if !barred && q.hasRoom(b.Count, b.Bodies) {
 		q.accept(p)
 		return
 	}
@@ -70,7 +91,7 @@ func (q *Queue) admit(p *Publication) {
 		q.accept(kept)
 		kept = &Publication{Batch: p.Batch, Flow: p.Flow, DeadLetters: p.DeadLetters}
 	}
-	forwards := q.set.Overflow == RejectPublishDLX && q.set.DeadLetters && q.opts.DeadLetter != nil
+	forwards := q.forwardsRefused()
 	passedOn := forwards && p.DeadLetters // the queue that they come from has not to see to them any more
 	var letters []DeadLetter
 	var rec block.Record
@@ -87,14 +108,14 @@ func (q *Queue) admit(p *Publication) {
 			acceptKept(i)
 			q.dispatch()
 		}
-		if q.hasRoom(kept.Block.Count+1, kept.Block.Bodies+int64(len(rec.Body))) {
+		if !barred && q.hasRoom(kept.Block.Count+1, kept.Block.Bodies+int64(len(rec.Body))) {
 			kept.Block.Append(&rec)
 			if p.Batch != nil {
 				kept.Seqs = append(kept.Seqs, p.seq(i))
 			}
 			continue
 		}
-		refused += n
+		refused, barred = refused+n, q.inOrder(p)
 		if p.Batch != nil && !passedOn {
 			p.Batch.Refuse(p.seq(i))
 		}

@@ -31,6 +31,9 @@ type Origin struct {
 	// Missing is how many numbers right before First do not come: letters that are damaged, or publications that an earlier leader has answered, which
 	// may happen out of order. A sender without gaps in what it sends to one leader counts from the last number that it sent there, or Open-1.
 	Missing uint64
+	// Keeps says that the sender keeps what is refused, and sends it again in a new run. All that follows a refused letter in this run is refused,
+	// too, or it would overtake that one.
+	Keeps bool
 }
 
 // origin is what a queue knows of one that sends it letters.

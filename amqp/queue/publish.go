@@ -45,8 +45,8 @@ func (q *Queue) publish(p *Publication) {
 	if q.deduplicator != nil && q.set.refuses() && !q.deduplicator.filter(q, p, q.deduplicator.now(), false) {
 		return // a repetition needs no room; what is refused must not be remembered
 	}
-	if q.set.refuses() && q.backlog.full(b.Count, b.Bodies) && !q.has(p) {
-		q.admit(p)
+	if barred := q.barred(p); barred || q.set.refuses() && q.backlog.full(b.Count, b.Bodies) && !q.has(p) {
+		q.admit(p, barred)
 	} else {
 		q.accept(p)
 	}

@@ -283,7 +283,7 @@ func (dl *deadLetters) pack(s *sender, room func(n, bytes int) bool) *DeadLetter
 	}
 	n, first := len(l.Records), sent[0].number
 	s.open = append(s.open, first)
-	l.origin = Origin{Queue: q.opts.ID, Run: s.run, First: first, Open: s.open[0]}
+	l.origin = Origin{Queue: q.opts.ID, Run: s.run, First: first, Open: s.open[0], Keeps: q.set.AtLeastOnce}
 	if q.opts.Replicated {
 		if s.sent == nil {
 			s.sent = make(map[uint64][]letterRange)

@@ -79,7 +79,7 @@ func (st *streams) takeIn(p *Publication) bool {
 		return false
 	}
 	p.numbers = &numbers{stream: s, last: last}
-	if first <= s.high || st.q.set.refuses() {
+	if first <= s.high || st.q.set.refuses() || from.Keeps {
 		p.numbers.each = make([]uint64, p.Block.Count)
 		for i := range p.numbers.each {
 			p.numbers.each[i] = first + uint64(i)
@@ -170,6 +170,11 @@ func (s *stream) crowded() bool {
 		}
 	}
 	return false
+}
+
+// hasRefused reports whether something was refused for which the sender may not have had the answer.
+func (s *stream) hasRefused() bool {
+	return slices.ContainsFunc(s.subs, func(g *progress) bool { return g != nil && len(g.refused) > 0 })
 }
 
 // forget forgets the sender that was heard of least recently.

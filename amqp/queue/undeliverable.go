@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
@@ -13,7 +14,8 @@ import (
 // blocks, like those for nodes that are down, and count for its limits. They are tried again when that may help, see Options.WhenChanged.
 //
 // A target that has refused something gets one letter then, and twice as many each time that it has taken all. So one that stays full costs next
-// to nothing, however many wait for it, and none of them overtakes another.
+// to nothing, however many wait for it. None of them overtakes another: see Origin.Keeps for a target that gets room while letters are on their way,
+// and DeadLetterBatch.Unrouted for a route that comes between two letters.
 
 const (
 	// firstRetry is the pause before dead letters are tried again. Each attempt that helps none of them doubles it, up to lastRetry.
@@ -23,6 +25,8 @@ const (
 	retryEach = 20 * time.Microsecond
 	// maxLineRanges bounds what the log of a replicated queue knows of letters that wait for a full queue.
 	maxLineRanges = 1000
+	// maxSamples bounds the routing keys for which a queue remembers a letter that has found no queue.
+	maxSamples = 32
 )
 
 // attempt says when dead letters that could not go are tried again.
@@ -75,7 +79,7 @@ func (a *attempt) helped() { a.pause, a.seen = 0, nil }
 // KeepUnrouted says that there is no queue for Records[i]. It returns true if the letter stays until there may be one: then DeadLetter will be
 // called for it again. It must only be called while Options.DeadLetter runs, and before Done.
 func (l *DeadLetterBatch) KeepUnrouted(i int) bool {
-	if l.queue == nil || l.refused || l.To != 0 || !l.queue.set.AtLeastOnce {
+	if !l.mayStay() {
 		return false
 	}
 	if l.later == nil {
@@ -84,10 +88,46 @@ func (l *DeadLetterBatch) KeepUnrouted(i int) bool {
 	l.later[i]++
 	dl := &l.queue.letters
 	dl.unrouted = addDrop(dl.unrouted, l.Reason, l.at[i])
+	dl.sample(l.Records[i], l.Reason)
 	if !dl.rerouting.waits {
 		dl.tryLater(&dl.rerouting, 0, time.Duration(dl.count)*retryEach, dl.reroute)
 	}
 	return true
+}
+
+// mayStay reports whether l is to be routed, and its queue keeps what finds no queue.
+func (l *DeadLetterBatch) mayStay() bool {
+	return l.queue != nil && !l.refused && l.To == 0 && l.queue.set.AtLeastOnce
+}
+
+// Sample is a letter that has found no queue, without its body.
+type Sample struct {
+	DeadLetter
+	Reason deadletter.Reason
+	key    string
+}
+
+// Unrouted returns the first one for each routing key of the letters that wait for a route. If one of them has a route by now, all of l has to wait
+// behind them, with KeepUnrouted. It must only be called while Options.DeadLetter runs, and before Done.
+func (l *DeadLetterBatch) Unrouted() []Sample {
+	if !l.mayStay() {
+		return nil
+	}
+	return l.queue.letters.samples
+}
+
+// sample remembers a letter that has found no queue, if it is the first with its routing key.
+func (dl *deadLetters) sample(letter DeadLetter, reason deadletter.Reason) {
+	if len(dl.samples) == maxSamples {
+		return
+	}
+	var rec block.Record
+	_, err := block.Parse(letter.Record, letter.Tail, &rec)
+	if err != nil || slices.ContainsFunc(dl.samples, func(s Sample) bool { return s.key == string(rec.RoutingKey) }) {
+		return
+	}
+	rec.Body = nil
+	dl.samples = append(dl.samples, Sample{DeadLetter{Record: block.AppendRecord(nil, &rec)}, reason, string(rec.RoutingKey)})
 }
 
 // addDrop adds runs to what is given up last.
@@ -99,10 +139,10 @@ func addDrop(drops []*drop, reason deadletter.Reason, runs ...run) []*drop {
 	return drops
 }
 
-// reroute has what found no queue routed again, behind all else that is given up.
+// reroute has what found no queue routed again, before all that was given up since.
 func (dl *deadLetters) reroute() {
-	dl.drops = append(dl.drops, dl.unrouted...)
-	dl.unrouted = nil
+	dl.drops = append(dl.unrouted, dl.drops...)
+	dl.unrouted, dl.samples = nil, nil
 }
 
 // arrived notes that a queue has the records [lo, hi] of b.

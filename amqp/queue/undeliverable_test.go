@@ -2,6 +2,7 @@ package queue
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 )
@@ -101,6 +102,54 @@ func TestRefusedLettersStay(t *testing.T) {
 	o.retry(q)
 	drainLetters(t, q, log, count)
 	equal(t, "taken", o.got, span(0, count))
+}
+
+// TestLettersBehindRefusedOnes has a queue refuse a letter, and then have room for those behind it. It takes them only if the refused one is
+// not going to come again.
+func TestLettersBehindRefusedOnes(t *testing.T) {
+	for _, replicated := range []bool{false, true} {
+		for _, keeps := range []bool{false, true} {
+			t.Run(fmt.Sprintf("replicated=%v,keeps=%v", replicated, keeps), func(t *testing.T) {
+				log := newReignLog()
+				opts := Options{ID: 2, Durable: true, Replicated: replicated, Log: log, Memory: NewMemory(1<<20, 256<<10), Settings: NoSettings}
+				opts.Settings.Overflow, opts.Settings.MaxBytes = RejectPublish, 100
+				q := New(opts)
+				if replicated {
+					q.Begin()
+					defer q.Depose()
+				} else {
+					defer q.Stop()
+				}
+				// send returns the numbers that are refused of letters with these sizes.
+				send := func(run, first uint64, sizes ...int) []uint64 {
+					done := make(chan struct{})
+					p := &Publication{DeadLetters: true, Origin: &Origin{Queue: 1, Run: run, First: first, Open: 1, Keeps: keeps},
+						Batch: &Batch{First: first, Last: first + uint64(len(sizes)) - 1, Complete: func(*Batch) { close(done) }}}
+					for i, size := range sizes {
+						p.Block.Append(rec(first+uint64(i), size, true))
+					}
+					batch := p.Batch
+					batch.Add()
+					q.Publish(p)
+					for range 5 {
+						log.flush(q)
+					}
+					<-done
+					return batch.Refused()
+				}
+				refused := send(1, 1, 16, 90, 16)
+				refused = append(refused, send(1, 4, 16)...)
+				q.Configure(NoSettings)
+				refused = append(refused, send(1, 5, 16)...)
+				if keeps {
+					equal(t, "refused", refused, span(2, 6))
+				} else {
+					equal(t, "refused", refused, span(2, 3))
+				}
+				equal(t, "refused in the next run", send(2, 1, 90, 16), nil)
+			})
+		}
+	}
 }
 
 // drainLetters has the log write until all of count dead letters have gone, or do not go.

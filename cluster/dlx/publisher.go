@@ -7,6 +7,7 @@ package dlx
 
 import (
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -67,7 +68,7 @@ func (p *Publisher) Publish(from Source, l *queue.DeadLetterBatch) {
 	if vhost != nil && from.Exchange != nil {
 		x = vhost.Exchange(*from.Exchange)
 	}
-	if vhost == nil || x == nil && l.To == 0 {
+	if vhost == nil || l.To == 0 && (x == nil || overtakes(from, l, vhost, x)) {
 		if vhost != nil && from.Exchange != nil {
 			for i := range l.Records {
 				l.KeepUnrouted(i)
@@ -114,6 +115,14 @@ func (p *Publisher) Publish(from Source, l *queue.DeadLetterBatch) {
 		p.counts[l.Reason].Add(uint64(len(l.Records) - kept))
 	}
 	p.opts.Sender.Send(out, l)
+}
+
+// overtakes reports whether letters before l have found no queue, and would find one now.
+func overtakes(from Source, l *queue.DeadLetterBatch, vhost *routing.VHost, x *routing.Exchange) bool {
+	return slices.ContainsFunc(l.Unrouted(), func(s queue.Sample) bool {
+		d, err := read(from, s.Reason, s.DeadLetter, time.Now())
+		return err == nil && len(vhost.Route(nil, x, d.keys[0], d.keys[1:], d.headers)) > 0
+	})
 }
 
 // WhenChanged implements queue.Options.WhenChanged for the queue that from returns.

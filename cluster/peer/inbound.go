@@ -29,7 +29,7 @@ func newInboundPublication(s *serverLink, m *peerv1.Publish, b block.Block) *inb
 		in.pub.Batch = &in.batch
 		if o := m.Origin; o != nil && o.Run != 0 && o.First != 0 && o.Open != 0 && o.Open <= o.First && o.Missing < o.First {
 			in.pub.Origin = &queue.Origin{Queue: o.Queue, Run: o.Run, First: o.First, Open: o.Open, Missing: o.Missing,
-				Publisher: o.Publisher}
+				Publisher: o.Publisher, Keeps: o.Keeps}
 		}
 	}
 	if m.Release {

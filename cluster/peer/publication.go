@@ -138,7 +138,7 @@ func follows(m *peerv1.Publish, o *queue.Origin) bool {
 		return o == nil && m.Origin == nil
 	}
 	return m.Origin.Queue == o.Queue && m.Origin.Run == o.Run && m.Origin.First+uint64(m.Count) == o.First && o.Missing == 0 &&
-		m.Origin.Publisher == o.Publisher
+		m.Origin.Publisher == o.Publisher && m.Origin.Keeps == o.Keeps
 }
 
 func newDraft(h *remoteQueue, id uint64, p *queue.Publication) *draft {
@@ -151,7 +151,8 @@ func newDraft(h *remoteQueue, id uint64, p *queue.Publication) *draft {
 		persistent: b.Persistent > 0,
 	}
 	if o := p.Origin; o != nil {
-		d.op.Publish.Origin = &peerv1.Origin{Queue: o.Queue, Run: o.Run, First: o.First, Open: o.Open, Missing: o.Missing, Publisher: o.Publisher}
+		d.op.Publish.Origin = &peerv1.Origin{Queue: o.Queue, Run: o.Run, First: o.First, Open: o.Open, Missing: o.Missing, Publisher: o.Publisher,
+			Keeps: o.Keeps}
 	}
 	d.sent.one[0] = sentPart{p, b.Count, b.Size()}
 	d.sent.parts = d.sent.one[:]

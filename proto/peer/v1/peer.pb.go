@@ -1052,7 +1052,9 @@ type Origin struct {
 	Open    uint64                 `protobuf:"varint,4,opt,name=open,proto3" json:"open,omitempty"`       // the sender has had the answers for all numbers below
 	Missing uint64                 `protobuf:"varint,5,opt,name=missing,proto3" json:"missing,omitempty"` // so many numbers before first stand for letters that are damaged, or for publications that were refused
 	// publisher says that the records are publications of clients of a node, for which queue stands, and not dead letters.
-	Publisher     bool `protobuf:"varint,6,opt,name=publisher,proto3" json:"publisher,omitempty"`
+	Publisher bool `protobuf:"varint,6,opt,name=publisher,proto3" json:"publisher,omitempty"`
+	// keeps says that the sender keeps what is refused and sends it again in a new run: nothing of this run may be taken behind it.
+	Keeps         bool `protobuf:"varint,7,opt,name=keeps,proto3" json:"keeps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1125,6 +1127,13 @@ func (x *Origin) GetMissing() uint64 {
 func (x *Origin) GetPublisher() bool {
 	if x != nil {
 		return x.Publisher
+	}
+	return false
+}
+
+func (x *Origin) GetKeeps() bool {
+	if x != nil {
+		return x.Keeps
 	}
 	return false
 }
@@ -3034,14 +3043,15 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\aletters\x18\t \x01(\bR\aletters\x12/\n" +
 	"\x06origin\x18\n" +
 	" \x01(\v2\x17.brokerd.peer.v1.OriginR\x06origin\x12\x14\n" +
-	"\x05reign\x18\v \x01(\x04R\x05reign\"\x92\x01\n" +
+	"\x05reign\x18\v \x01(\x04R\x05reign\"\xa8\x01\n" +
 	"\x06Origin\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\x04R\x05queue\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x04R\x03run\x12\x14\n" +
 	"\x05first\x18\x03 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04open\x18\x04 \x01(\x04R\x04open\x12\x18\n" +
 	"\amissing\x18\x05 \x01(\x04R\amissing\x12\x1c\n" +
-	"\tpublisher\x18\x06 \x01(\bR\tpublisher\"G\n" +
+	"\tpublisher\x18\x06 \x01(\bR\tpublisher\x12\x14\n" +
+	"\x05keeps\x18\a \x01(\bR\x05keeps\"G\n" +
 	"\aRefusal\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\aindexes\x18\x02 \x03(\rR\aindexes\x12\x12\n" +
