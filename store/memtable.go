@@ -89,6 +89,7 @@ func (c *committer) turn() error {
 			}
 			if done, err := m.turned(); done || err != nil {
 				m.add(1, int64(length))
+				c.s.compactor.expect()
 				return err
 			}
 		}

@@ -155,8 +155,8 @@ func (o *Options) badger(lsm, values string) badger.Options {
 	b.IndexCacheSize = 0 // 0: indexes stay in memory; they are some kilobytes
 	b.MemTableSize = o.MemTable
 	b.NumMemtables = 2
-	b.NumCompactors = 2
-	b.NumLevelZeroTables = 1
+	b.NumCompactors = 0      // see compactor
+	b.NumLevelZeroTables = 0 // with 1, Flatten would leave a table alone that is the only one of the tree
 	b.NumLevelZeroTablesStall = 8
 	b.BaseTableSize = 4 << 20
 	// With keys alone in the tree it never gets near this size, so that the last level is always the base level: a

@@ -64,6 +64,8 @@ type Store struct {
 	janitor janitor
 	pager   pager
 
+	compactor compactor
+
 	// writing is held by the committer while it hands a transaction to Badger, and by a collection.
 	writing sync.Mutex
 	// loading is held for reading by Load, and for writing by Close: Badger must not be closed under a reader.
@@ -135,12 +137,14 @@ func (s *Store) open() error {
 	s.maxEntries = int(s.db.MaxBatchCount()) - 2
 	s.maxBytes = s.db.MaxBatchSize() - 128
 
+	s.compactor.start(s)
 	s.janitor.init()
 	s.pager.start(s, s.janitor.stop)
 	c, void, err := s.start(clean, damage.index)
 	if err != nil {
 		close(s.janitor.stop)
 		<-s.pager.stopped
+		s.compactor.end()
 		return errors.Join(err, s.db.Close(), s.lock.Close())
 	}
 	go func() {
@@ -367,6 +371,7 @@ func (s *Store) close() {
 	s.closed.Store(true)
 	close(s.stop)
 	<-s.stopped
+	s.compactor.end()
 	s.drained.Store(true)
 	s.refuse()
 	s.loading.Lock()
