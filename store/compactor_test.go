@@ -2,7 +2,6 @@ package store
 
 import (
 	"testing"
-	"time"
 
 	"github.com/brokerd/brokerd/internal/testwait"
 )
