@@ -23,6 +23,12 @@ func (g *Groups) succeed(node string) {
 	defer tick.Stop()
 	asked := map[*group]time.Time{}
 	attempts := map[*group]int{}
+	terms := map[*group]uint64{} // in which the node has led
+	for _, p := range g.ledBy(node) {
+		if member := g.memberOf(p); member != nil {
+			terms[p] = member.Standing().Term
+		}
+	}
 	for began := time.Now(); time.Since(began) < succeedTime; {
 		select {
 		case <-tick.C:
@@ -46,7 +52,11 @@ func (g *Groups) succeed(node string) {
 			}
 			asked[p] = time.Now()
 			attempts[p]++
-			if member := g.memberOf(p); mine && member != nil {
+			switch member := g.memberOf(p); {
+			case member == nil:
+			case next == g.node: // the link to a node that hangs lasts longer than the patience of members
+				member.StandAgain(terms[p])
+			case mine:
 				if err := member.Elect(next); err != nil {
 					g.opts.Logger.Debug("a member of a group could not be asked to stand for election", "group", p.id, "node", next, "error", err)
 				}

@@ -141,6 +141,20 @@ func TestConfirmNeedsMajority(t *testing.T) {
 	}
 }
 
+// TestStandAgain has a member lose patience while it reaches nobody. It stands for a new term when it is told to, and the group goes on.
+func TestStandAgain(t *testing.T) {
+	w := newWorld(t, 2, 1<<20, nil)
+	leader, _ := w.leader(nil)
+	n := w.nodes[(slices.Index(w.nodes[:], leader)+1)%len(w.nodes)]
+	w.isolate(n)
+	testwait.Until(t, "a candidate", func() bool { return n.group.Standing().Role == Stands })
+	term := n.group.Standing().Term
+	n.group.StandAgain(term)
+	testwait.Until(t, "an election", func() bool { return n.group.Standing().Term == term+2 })
+	w.connect(n)
+	w.do(put(0, 1, 16))
+}
+
 // TestVote has a member vote, lose its power, and be asked for another vote in the same term.
 func TestVote(t *testing.T) {
 	finds(t, "fault_forget_vote")

@@ -101,19 +101,37 @@ func (g *Group) Leader() string {
 }
 
 // Stand has this member stand for election at once.
-func (g *Group) Stand() {
+func (g *Group) Stand() { g.hear(&raft.TimeoutNowRequest{RPCHeader: anonymous}) }
+
+// StandAgain is Stand for a member that has lost patience with the leader of this term by itself, and has not found enough others who have. That
+// takes no notice of Stand and Elect, and would ask again after seconds. For any other member it does nothing.
+func (g *Group) StandAgain(term uint64) {
+	if g.raft.State() != raft.Candidate || g.raft.CurrentTerm() != term {
+		return
+	}
+	// A candidate gives up for one of a later term, and has no vote for one without entries.
+	g.hear(&raft.RequestVoteRequest{RPCHeader: anonymous, Term: term + 1}, &raft.TimeoutNowRequest{RPCHeader: anonymous})
+}
+
+// anonymous is the header of messages that no member has sent.
+var anonymous = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
+
+// hear gives Raft messages in this order, as if another member had sent them.
+func (g *Group) hear(commands ...any) {
 	g.background.Go(func() {
-		m := raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
-		select {
-		case g.heard <- raft.RPC{RespChan: make(chan raft.RPCResponse, 1), Command: &m}:
-		case <-g.stop:
+		for _, c := range commands {
+			select {
+			case g.heard <- raft.RPC{RespChan: make(chan raft.RPCResponse, 1), Command: c}:
+			case <-g.stop:
+				return
+			}
 		}
 	})
 }
 
 // Elect has another member stand for election at once, because the leader is gone for certain.
 func (g *Group) Elect(node string) error {
-	m := raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+	m := raft.TimeoutNowRequest{RPCHeader: anonymous}
 	return g.opts.Transport.TimeoutNow(raft.ServerID(node), raft.ServerAddress(node), &m, new(raft.TimeoutNowResponse))
 }
 

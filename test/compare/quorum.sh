@@ -2,12 +2,12 @@
 # Quorum queues on three nodes of this machine: how long clients wait when the leader is killed, what queues take that nobody uses, how fast many are,
 # and what a node costs the others that comes back. Prints the figures beside the goals.
 #
-#   test/compare/quorum.sh [PART...]     default: failover idle many return backlog
+#   test/compare/quorum.sh [PART...]     default: failover hang idle many return backlog
 #
 # KILLS=3 has a part kill the leader that often, 10 times by default. Needs /proc and curl.
 . "$(dirname "$0")/common.sh"
 parts=("$@")
-((${#parts[@]})) || parts=(failover idle many return backlog)
+((${#parts[@]})) || parts=(failover hang idle many return backlog)
 kills=${KILLS:-10}
 port=${PORT:-27300} # of the first node; those of the others, and for the nodes' links and HTTP, are the next 30
 
@@ -100,6 +100,28 @@ failover() {
 	fresh
 	declare_quorum 0 load-0 load-1
 	kill_leaders load-0 " under load"
+}
+
+# hang stops the leader without a word to anybody, as a power cut does, until its clients have finished.
+hang() {
+	local at=0 other loading
+	fresh
+	declare_quorum 0 load-0 load-1
+	rm -f "$work"/{confirms,deliveries}
+	for _ in $(seq "$kills"); do
+		at=$(leader load-0 "$at")
+		other=$(((at + 1) % 3))
+		load 12 -r 1000 --uri "$(uri $((port + other)))" --uri "$(uri $((port + (at + 2) % 3)))" &
+		loading=$!
+		sleep 1
+		kill -STOP "${node[$at]}"
+		wait "$loading" || { crash "$at"; return 1; }
+		kill -CONT "${node[$at]}"
+		level load-0 "$other"
+		at=$other
+	done
+	report "the leader hangs: longest time without a confirm, median of $kills" "$(seconds "$(median <"$work/confirms")")" ""
+	report "the longest of all" "$(seconds "$(sort -n "$work/confirms" | tail -1)")" ""
 }
 
 # heap NODE: bytes of the live objects. Pools let go of their buffers at the second collection.
@@ -213,7 +235,7 @@ most() { awk '/^VmHWM/ {print int($2 / 1024)}' "/proc/${node[$1]}/status"; } # N
 report "$(nproc) cores" figure goal
 for part in "${parts[@]}"; do
 	case $part in
-	failover | idle | many | backlog) "$part" ;;
+	failover | hang | idle | many | backlog) "$part" ;;
 	return) return_ ;;
 	*)
 		echo "there is no part $part" >&2
