@@ -9,8 +9,8 @@
 //
 // Submit may be called from anywhere; it pushes to a lock-free stack. One goroutine, the committer, owns everything that is
 // written: it takes what was submitted, writes it and makes it durable with at most two file syncs. A second one, the
-// janitor, removes dropped queues and reclaims space; its own deletions go through the committer like everybody's. Load
-// runs on the caller's goroutine.
+// janitor, removes dropped queues and reclaims space; its own deletions go through the committer like everybody's. A
+// third, the compactor, merges Badger's tables. Load runs on the caller's goroutine.
 //
 // # Durability
 //

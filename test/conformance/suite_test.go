@@ -163,9 +163,9 @@ func playOn(t *testing.T, spec *nodeSpec, cases []conformanceCase) {
 	}
 }
 
-// TestWaiting plays the cases that take their time, all at once.
+// TestWaiting plays the cases that take their time, all at once, before the other tests. Its wrong passwords would wait behind the hashes of all
+// nodes that those start: a process with two cores makes one at a time.
 func TestWaiting(t *testing.T) {
-	t.Parallel()
 	known := readList(t, list)
 	for _, c := range allCases() {
 		if c.alone {
