@@ -155,6 +155,19 @@ func TestStandAgain(t *testing.T) {
 	w.do(put(0, 1, 16))
 }
 
+// TestTransferAfterClose asks a member that has ended for the lead. Raft would take one such request of two, and never answer it.
+func TestTransferAfterClose(t *testing.T) {
+	w := newWorld(t, 2, 1<<20, nil)
+	leader, _ := w.leader(nil)
+	g := leader.group
+	w.stop(leader)
+	for range 30 {
+		if err := g.Transfer(""); !errors.Is(err, errClosing) {
+			t.Fatalf("got %v, want %v", err, errClosing)
+		}
+	}
+}
+
 // TestVote has a member vote, lose its power, and be asked for another vote in the same term.
 func TestVote(t *testing.T) {
 	finds(t, "fault_forget_vote")

@@ -137,6 +137,14 @@ func (g *Group) Elect(node string) error {
 
 // Transfer gives the lead to another member: to node, or if that is empty to one that is level.
 func (g *Group) Transfer(node string) error {
+	g.mu.Lock()
+	if g.closing {
+		g.mu.Unlock()
+		return errClosing
+	}
+	g.background.Add(1) // Raft never answers what comes while it is shut down
+	g.mu.Unlock()
+	defer g.background.Done()
 	if node == "" {
 		return g.raft.LeadershipTransfer().Error()
 	}
