@@ -7,7 +7,7 @@ import (
 )
 
 // compactor merges the tables that Badger makes of full memtables into the last level of the tree. Badger's own compactors would look for work 40
-// times a second, which costs more than all else that an idle node does; the committer knows when there is some.
+// times a second, which is a third to two thirds of an idle node's CPU time; the committer knows when there is some.
 type compactor struct {
 	wake    chan struct{} // has room for one
 	stop    chan struct{}

@@ -14,7 +14,7 @@ import (
 // blocks, like those for nodes that are down, and count for its limits. They are tried again when that may help, see Options.WhenChanged.
 //
 // A target that has refused something gets one letter then, and twice as many each time that it has taken all. So one that stays full costs next
-// to nothing, however many wait for it. None of them overtakes another: see Origin.Keeps for a target that gets room while letters are on their way,
+// to nothing, however many wait for it. For their order see Origin.Keeps for a target that gets room while letters are on their way,
 // and DeadLetterBatch.Unrouted for a route that comes between two letters.
 
 const (
@@ -107,7 +107,7 @@ type Sample struct {
 	key    string
 }
 
-// Unrouted returns the first one for each routing key of the letters that wait for a route. If one of them has a route by now, all of l has to wait
+// Unrouted returns the first waiting letter without a route for each of maxSamples routing keys. If one of them has a route by now, all of l has to wait
 // behind them, with KeepUnrouted. It must only be called while Options.DeadLetter runs, and before Done.
 func (l *DeadLetterBatch) Unrouted() []Sample {
 	if !l.mayStay() {
