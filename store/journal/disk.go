@@ -28,6 +28,7 @@ type Disk interface {
 // File is a file of fixed length.
 type File interface {
 	io.ReaderAt
+	// WriteAt is for one caller at a time, who appends: what the file has behind the write may become zeros, up to the next multiple of 4 KiB.
 	io.WriterAt
 	io.Closer
 	Size() (int64, error)
@@ -87,7 +88,11 @@ func (d dir) Open(name string) (File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return osFile{f}, nil
+	fi, err := f.Stat()
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return newOSFile(f, fi.Size()), nil
 }
 
 func (d dir) Create(name string, head []byte, size int64) (File, error) {
@@ -95,34 +100,35 @@ func (d dir) Create(name string, head []byte, size int64) (File, error) {
 	if free, err := durable.FreeBytes(d.path); err == nil && d.floor > 0 && free < size+d.floor {
 		return nil, fmt.Errorf("creating %s: %w: %d bytes are free, and it takes %d and leaves %d to others", path, syscall.ENOSPC, free, size, d.floor)
 	}
-	f, err := os.OpenFile(path+unfinished, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o640)
+	made, err := os.OpenFile(path+unfinished, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o640)
 	if err != nil {
 		return nil, err
 	}
+	f := newOSFile(made, size)
 	if err := d.fill(f, head, size, path); err != nil {
 		err = errors.Join(fmt.Errorf("creating %s: %w", path, err), f.Close())
-		_ = os.Remove(f.Name()) // it may be what fills the disk
+		_ = os.Remove(made.Name()) // it may be what fills the disk
 		return nil, err
 	}
-	return osFile{f}, nil
+	return f, nil
 }
 
-func (d dir) fill(f *os.File, head []byte, size int64, path string) error {
-	if _, err := f.Write(head); err != nil {
+func (d dir) fill(f *osFile, head []byte, size int64, path string) error {
+	if _, err := f.WriteAt(head, 0); err != nil {
 		return err
 	}
-	zeros := make([]byte, 1<<20)
+	zeros := make([]byte, maxDirect)
 	for at := int64(len(head)); at < size; {
-		n, err := f.Write(zeros[:min(int64(len(zeros)), size-at)])
+		n, err := f.WriteAt(zeros[:min(maxDirect-at%maxDirect, size-at)], at)
 		if err != nil {
 			return err
 		}
 		at += int64(n)
 	}
-	if err := f.Sync(); err != nil {
+	if err := f.f.Sync(); err != nil {
 		return err
 	}
-	if err := os.Rename(f.Name(), path); err != nil {
+	if err := os.Rename(f.f.Name(), path); err != nil {
 		return err
 	}
 	return syncDir(d.path)
@@ -134,18 +140,6 @@ func (d dir) Remove(name string) error {
 	}
 	return nil
 }
-
-type osFile struct{ *os.File }
-
-func (f osFile) Size() (int64, error) {
-	fi, err := f.Stat()
-	if err != nil {
-		return 0, err
-	}
-	return fi.Size(), nil
-}
-
-func (f osFile) Sync() error { return datasync(f.File) }
 
 func syncDir(path string) error {
 	d, err := os.Open(path)

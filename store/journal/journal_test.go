@@ -478,6 +478,52 @@ func TestDir(t *testing.T) {
 	}
 }
 
+// countingDisk counts the files that are created.
+type countingDisk struct {
+	journal.Disk
+	created atomic.Int32
+}
+
+func (d *countingDisk) Create(name string, head []byte, size int64) (journal.File, error) {
+	d.created.Add(1)
+	return d.Disk.Create(name, head, size)
+}
+
+// TestFilesAreUsedAgain cuts a busy log by six files at a time. That needs no new files, and their room is given back when the log rests.
+func TestFilesAreUsedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &countingDisk{Disk: disktest.New()}
+		j := open(t, d)
+		defer j.Close()
+		const perFile = 45 // entries
+		l, next := j.Log(1), uint64(1)
+		write := func(files uint64) {
+			fill(t, l, next, files*perFile)
+			next += files * perFile
+			time.Sleep(3 * time.Second)
+		}
+		cycles := func(n int) {
+			for range n {
+				write(6)
+				l.Keep(next - 1)
+				must(t, l.DeleteRange(1, next-2))
+			}
+		}
+		cycles(5)
+		before := d.created.Load()
+		cycles(20)
+		if n := d.created.Load() - before; n > 1 {
+			t.Errorf("%d new files for 120 that were written, want one at most", n)
+		}
+		write(2) // files become free when the next one is begun
+		busy, _ := d.List()
+		time.Sleep(10 * time.Second)
+		if calm, _ := d.List(); len(calm) > 6 || len(busy) <= 6 {
+			t.Errorf("%d files, and %d after a rest; want no more than 6 then: 4 in use and 2 free", len(busy), len(calm))
+		}
+	})
+}
+
 // TestFailedFileIsRemoved has a file that cannot be completed: it must not stay, or a disk that is nearly full gets fuller with each attempt.
 func TestFailedFileIsRemoved(t *testing.T) {
 	path := t.TempDir()

@@ -10,11 +10,12 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"time"
 )
 
 // recoverFiles reads what there is and returns a writer that goes on behind it.
 func recoverFiles(j *Journal) (w *writer, err error) {
-	w = &writer{j: j, write: 1, states: map[uint64]map[string][]byte{}}
+	w = &writer{j: j, write: 1, states: map[uint64]map[string][]byte{}, calm: time.NewTimer(calmTime)}
 	names, err := j.opt.Disk.List()
 	if err != nil {
 		return nil, err

@@ -31,6 +31,8 @@ type writer struct {
 	files []*file // in use, oldest first; records go to the last
 	free  []*file
 	made  chan made // a new file, which is being created if this is not nil
+	// calm fires when no file was begun for calmTime.
+	calm *time.Timer
 
 	pos   int64  // where the next write begins
 	write uint64 // its number
@@ -61,9 +63,12 @@ var endLen = recordLen(16)
 func (w *writer) run() {
 	j := w.j
 	defer close(j.ended)
+	defer w.calm.Stop()
 	for ended := false; !ended; {
 		select {
 		case <-j.wake:
+		case <-w.calm.C:
+			w.trim(calmFree)
 		case <-j.stop: // nothing more is submitted
 			ended = true
 		}
@@ -223,6 +228,7 @@ func (w *writer) roll() {
 func (w *writer) begin(f *file, before uint64) {
 	f.number, f.place = w.write, w.j.begun.Add(1)
 	w.files = append(w.files, f)
+	w.calm.Reset(calmTime)
 	w.pos = fileHead
 	le := binary.LittleEndian
 	body := le.AppendUint64(le.AppendUint64(nil, w.files[0].number), before)
@@ -247,8 +253,13 @@ func (w *writer) oldest() *file {
 	return oldest
 }
 
-// maxFree is how many files are kept that nobody needs.
-const maxFree = 2
+// How many files are kept that nobody needs. Logs are cut by many files at a time, and a new file in the place of one of those would be written twice, with
+// zeros first. That is worth no room once less than a file is written in calmTime.
+const (
+	busyFree = 8
+	calmFree = 2
+	calmTime = 10 * time.Second
+)
 
 // next returns a file that is free. If none can be created, as on a full disk, everything waits until one can.
 func (w *writer) next() (*file, error) {
@@ -293,7 +304,12 @@ func (w *writer) prepare() {
 	if w.made == nil && len(w.free) == 0 && w.failed == nil && w.pos > w.files[len(w.files)-1].size/2 {
 		w.create()
 	}
-	for len(w.free) > maxFree {
+	w.trim(busyFree)
+}
+
+// trim removes free files until n are left.
+func (w *writer) trim(n int) {
+	for len(w.free) > n {
 		f := w.free[0]
 		w.free = w.free[1:]
 		if err := errors.Join(f.f.Close(), w.j.opt.Disk.Remove(f.name)); err != nil {

@@ -14,3 +14,8 @@ func datasync(f *os.File) error {
 		}
 	}
 }
+
+// openDirect opens a file for writes that bypass the page cache. Some file systems refuse that.
+func openDirect(path string) (*os.File, error) {
+	return os.OpenFile(path, os.O_WRONLY|unix.O_DIRECT, 0)
+}

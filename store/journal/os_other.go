@@ -1,0 +1,12 @@
+//go:build !linux
+
+package journal
+
+import (
+	"errors"
+	"os"
+)
+
+func datasync(f *os.File) error { return f.Sync() }
+
+func openDirect(string) (*os.File, error) { return nil, errors.ErrUnsupported }
