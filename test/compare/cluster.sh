@@ -5,6 +5,7 @@
 #
 #   test/compare/cluster.sh [RUNS [SECONDS]]     default: 3 runs of 5 seconds a scenario
 #
+# ONLY=quorum measures the scenarios that have this text in their names.
 # Needs rabbitmq-server (Debian's package); without it only brokerd and nats-server are measured. That comes as a Go module.
 . "$(dirname "$0")/common.sh"
 runs=${1:-3} seconds=${2:-5}
@@ -74,6 +75,7 @@ spread() {
 measure() {
 	local name=$1 lines column rest
 	mapfile -t lines
+	[[ $name == *"${ONLY:-}"* ]] || return 0
 	rm -f "$work"/*.rates
 	for _ in $(seq "$runs"); do
 		for line in "${lines[@]}"; do
