@@ -178,6 +178,33 @@ func TestLettersOnce(t *testing.T) {
 	}
 }
 
+// TestKeptLettersOverALink has a queue get room after it has refused letters. Those behind them stay out if the sender keeps what is refused.
+func TestKeptLettersOverALink(t *testing.T) {
+	for keeps, ready := range map[bool]int{false: 3, true: 0} {
+		l := newLeader(t)
+		set := queue.NoSettings
+		set.MaxLength, set.Overflow = 2, queue.RejectPublish
+		q := l.declare(queue.Options{ID: 1, Settings: set})
+		h := newUser(t, l, "user").queue(1)
+		send := func(first uint64) {
+			answered := make(chan struct{})
+			b := &queue.Batch{First: 0, Last: 2, Complete: func(*queue.Batch) { close(answered) }}
+			p := &queue.Publication{Batch: b, DeadLetters: true, Origin: &queue.Origin{Queue: 9, Run: 3, First: first, Open: 1, Keeps: keeps}}
+			for i := range uint64(3) {
+				p.Block.Append(rec(first+i, 16, false))
+			}
+			b.Add()
+			h.Publish(p)
+			testwait.Closed(t, "answer", answered)
+		}
+		send(1)
+		wantStatus(t, q, 2, 0, 0)
+		q.Configure(queue.NoSettings)
+		send(4)
+		wantStatus(t, q, 2+ready, 0, 0)
+	}
+}
+
 // TestLettersJoin joins dead letters only where their numbers go on.
 func TestLettersJoin(t *testing.T) {
 	letters := func(o *queue.Origin) *queue.Publication {
