@@ -12,7 +12,7 @@
 //
 // A file has a header, which is never written again, and records behind it. Space for a file is written and synced before it is used,
 // so that a sync has no metadata to write. A file begins with a checkpoint, which has the small states of all groups and says which files
-// are needed; its last record closes it. Files that no group needs are used again. On Linux writes bypass the page cache.
+// are needed; its last record closes it. Files that no group needs are used again. Writes bypass the page cache where they can, see osFile.
 //
 // A record has the number of the write that it was part of, and where in the file that write began. One write is under way at a time. So
 // when a start finds a damaged record, it knows what happened:
@@ -31,6 +31,6 @@
 //
 // # What is still plain
 //
-// A start reads all files that are needed, to check them: which takes as long as the disk needs. A group that keeps an entry keeps all
+// A start reads all files that are needed, to check them, mostly from the disk. A group that keeps an entry keeps all
 // files since ([Log.Span]).
 package journal
