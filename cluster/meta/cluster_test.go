@@ -54,7 +54,15 @@ func newNetwork(t testT, root string) *network {
 // newCluster starts n members of one group, n1 to nN.
 func newCluster(t *testing.T, n int) *network {
 	t.Helper()
+	return newClusterWith(t, n, nil)
+}
+
+func cutWhole(o *Options) { o.cutWhole = true }
+
+func newClusterWith(t *testing.T, n int, opts func(*Options)) *network {
+	t.Helper()
 	net := newNetwork(t, t.TempDir())
+	net.opts = opts
 	t.Cleanup(net.close)
 	ids := ids(n)
 	for _, id := range ids {
@@ -436,7 +444,7 @@ func TestUnknownOutcomeIsNotRetried(t *testing.T) {
 
 func TestLaggingMemberGetsSnapshotAndRestarts(t *testing.T) {
 	t.Parallel()
-	net := newCluster(t, 3)
+	net := newClusterWith(t, 3, cutWhole)
 	g := net.follower()
 	id := g.opts.NodeID
 	propose(t, g, queue("before"))
@@ -447,9 +455,7 @@ func TestLaggingMemberGetsSnapshotAndRestarts(t *testing.T) {
 	}
 	// As after very many changes: the log that the member lacks is gone.
 	for _, g := range net.running() {
-		c := g.raft.ReloadableConfig()
-		c.TrailingLogs = 0
-		if err := errors.Join(g.raft.ReloadConfig(c), g.raft.Snapshot().Error()); err != nil {
+		if err := g.raft.Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
 	}

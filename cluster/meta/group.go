@@ -17,6 +17,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/brokerd/brokerd/cluster/pulse"
 )
 
 // Group is this node's member of the metadata group. All methods are safe for concurrent use.
@@ -45,8 +47,8 @@ type Group struct {
 	stop       chan struct{}  // closed by Shutdown: no more proposals, no more snapshots
 	collected  chan struct{}  // closed when the collector is gone
 	compacted  chan struct{}  // closed when the compactor is gone
-	quit       chan struct{}  // closed when watch and reportLeadership must end
-	background sync.WaitGroup // watch, reportLeadership, terms, reads
+	quit       chan struct{}  // closed when watch, the pulse and reportLeadership must end
+	background sync.WaitGroup // watch, the pulse, reportLeadership, terms, reads
 	gone       chan struct{}  // closed when Raft is shut down
 	futures    futures
 	shutdown   sync.Once
@@ -98,6 +100,7 @@ func Open(o Options) (*Group, error) {
 	go g.collect()
 	go g.compact()
 	g.background.Go(g.watch)
+	g.background.Go(func() { pulse.Run(g.raft, g.quit) })
 	if o.OnLeader != nil {
 		g.background.Go(g.reportLeadership)
 	}

@@ -1,7 +1,6 @@
 package meta
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 
@@ -13,7 +12,7 @@ import (
 // TestEntriesAgainBehindSnapshot sends a member the entries behind its snapshot a second time, as a leader does whose link was lost with the answer.
 func TestEntriesAgainBehindSnapshot(t *testing.T) {
 	t.Parallel()
-	net := newCluster(t, 3)
+	net := newClusterWith(t, 3, cutWhole)
 	id := net.follower().opts.NodeID
 	net.stop(id)
 	lead := net.leader()
@@ -22,9 +21,7 @@ func TestEntriesAgainBehindSnapshot(t *testing.T) {
 	}
 	net.same()
 	for _, g := range net.running() {
-		c := g.raft.ReloadableConfig()
-		c.TrailingLogs = 0
-		if err := errors.Join(g.raft.ReloadConfig(c), g.raft.Snapshot().Error()); err != nil {
+		if err := g.raft.Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
 	}

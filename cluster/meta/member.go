@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/internal/clock"
+
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
@@ -130,7 +132,7 @@ func (g *Group) changeMember(ctx context.Context, id string, remove bool) error 
 
 // reconcile gives votes as long as this node leads.
 func (g *Group) reconcile(t *leaderTerm) {
-	tick := time.NewTicker(g.opts.ElectionTimeout)
+	tick := clock.NewTicker(g.opts.ElectionTimeout)
 	defer tick.Stop()
 	applied := g.State().Index() // at the last tick: who has caught up has applied that much by now
 	for {
@@ -138,7 +140,7 @@ func (g *Group) reconcile(t *leaderTerm) {
 		}
 		select {
 		case <-g.review:
-		case <-tick.C:
+		case <-tick.C():
 			applied = g.State().Index()
 		case <-t.ctx.Done():
 			return

@@ -64,6 +64,9 @@ type Options struct {
 	// DefaultVHost, DefaultUser and DefaultPassword are made once, when a new group starts: "/", "guest" and "guest" if
 	// empty. The user gets the tag administrator and all permissions in the vhost.
 	DefaultVHost, DefaultUser, DefaultPassword string
+
+	// cutWhole has a snapshot take the place of the whole log.
+	cutWhole bool
 }
 
 // withDefaults returns o with everything set, or an error that says what is missing.
@@ -127,5 +130,8 @@ func (o Options) raftConfig() *raft.Config {
 	c.SnapshotInterval = 2 * time.Minute
 	c.SnapshotThreshold = 4 * compactCommands
 	c.TrailingLogs = trailingLogs
+	if o.cutWhole {
+		c.TrailingLogs = 0
+	}
 	return c
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/cluster/pulse"
 	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/store/journal"
 )
@@ -130,6 +131,7 @@ func Open(o Options) (*Group, error) {
 	g.background.Go(g.lead)
 	g.background.Go(g.push)
 	g.background.Go(g.compact)
+	g.background.Go(func() { pulse.Run(g.raft, g.stop) })
 	return g, nil
 }
 
