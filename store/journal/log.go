@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"unsafe"
 
 	"github.com/hashicorp/raft"
 )
@@ -380,15 +381,24 @@ func (l *Log) append(index uint64, p place) {
 
 // remember keeps the last entry in memory, and forgets old ones.
 func (l *Log) remember(e *raft.Log) {
-	l.cached = append(l.cached, *e)
-	l.cachedBytes += int64(len(e.Data) + len(e.Extensions))
+	kept := *e
+	if cap(e.Data) > 2*len(e.Data) { // the room would stay, too
+		kept.Data = slices.Clone(e.Data)
+	}
+	l.cached = append(l.cached, kept)
+	l.cachedBytes += footprint(e)
 	n := 0
 	for l.cachedBytes > l.j.opt.Cache {
-		l.cachedBytes -= int64(len(l.cached[n].Data) + len(l.cached[n].Extensions))
+		l.cachedBytes -= footprint(&l.cached[n])
 		l.cached[n] = raft.Log{}
 		n++
 	}
 	l.cached = l.cached[n:]
+}
+
+// footprint is how many bytes an entry counts for in memory.
+func footprint(e *raft.Log) int64 {
+	return int64(unsafe.Sizeof(*e)) + int64(len(e.Data)+len(e.Extensions))
 }
 
 // head deletes the entries before index.
@@ -420,7 +430,7 @@ func (l *Log) cut(index uint64) {
 	l.places = l.places[:n]
 	for keep := max(len(l.cached)-gone, 0); len(l.cached) > keep; {
 		last := len(l.cached) - 1
-		l.cachedBytes -= int64(len(l.cached[last].Data) + len(l.cached[last].Extensions))
+		l.cachedBytes -= footprint(&l.cached[last])
 		l.cached[last] = raft.Log{}
 		l.cached = l.cached[:last]
 	}
@@ -429,7 +439,7 @@ func (l *Log) cut(index uint64) {
 // trim forgets entries in memory that are deleted.
 func (l *Log) trim() {
 	for len(l.cached) > len(l.places) {
-		l.cachedBytes -= int64(len(l.cached[0].Data) + len(l.cached[0].Extensions))
+		l.cachedBytes -= footprint(&l.cached[0])
 		l.cached[0] = raft.Log{}
 		l.cached = l.cached[1:]
 	}
