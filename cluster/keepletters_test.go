@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"encoding/binary"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -14,13 +15,20 @@ import (
 // put publishes persistent messages to a queue, the numbers in their bodies, and returns how many are refused.
 func (n *testNode) put(a *Access, name string, numbers ...int) int {
 	n.t.Helper()
+	return n.putAs(a, name, func(int) (string, wire.Table) { return name, nil }, numbers...)
+}
+
+// putAs is put with a routing key and headers for each number.
+func (n *testNode) putAs(a *Access, name string, as func(number int) (key string, headers wire.Table), numbers ...int) int {
+	n.t.Helper()
 	h, err := a.QueueForRead(name)
 	must(n.t, err)
 	done := make(chan struct{})
 	p := &queue.Publication{Batch: &queue.Batch{First: 1, Last: uint64(len(numbers)), Complete: func(*queue.Batch) { close(done) }}}
 	for _, number := range numbers {
-		p.Block.Append(&block.Record{Flags: block.Persistent, RoutingKey: []byte(name),
-			Properties: (&wire.Properties{DeliveryMode: 2}).Append(nil), Body: binary.BigEndian.AppendUint64(nil, uint64(number))})
+		key, headers := as(number)
+		p.Block.Append(&block.Record{Flags: block.Persistent, RoutingKey: []byte(key),
+			Properties: (&wire.Properties{DeliveryMode: 2, Headers: headers}).Append(nil), Body: binary.BigEndian.AppendUint64(nil, uint64(number))})
 	}
 	p.Batch.Add()
 	h.Publish(p)
@@ -153,6 +161,38 @@ func TestKeptDeadLettersAreNotOvertaken(t *testing.T) {
 		if got, _ := n.take(a, "target"); got != want {
 			t.Fatalf("got message %d, want %d", got, want)
 		}
+	}
+}
+
+// TestKeptDeadLettersOfManyKindsAreNotOvertaken has a route come for the last of 100 kinds of letters that wait, and one more of that kind die right then.
+func TestKeptDeadLettersOfManyKindsAreNotOvertaken(t *testing.T) {
+	const kinds = 100
+	for typ, as := range map[string]func(number int) (string, wire.Table){
+		"direct":  func(number int) (string, wire.Table) { return strconv.Itoa(min(number, kinds)), nil },
+		"headers": func(number int) (string, wire.Table) { return "", table("kind", strconv.Itoa(min(number, kinds))) },
+	} {
+		t.Run(typ, func(t *testing.T) {
+			n := startNode(t)
+			a := n.connect()
+			must(t, a.DeclareExchange(ExchangeSpec{Name: "dlx", Type: typ, Durable: true}))
+			n.quorum(a, "target")
+			n.quorum(a, "source", "x-dead-letter-strategy", "at-least-once", "x-overflow", "reject-publish", "x-dead-letter-exchange", "dlx")
+			var numbers []int
+			for number := range kinds + 1 {
+				numbers = append(numbers, number+1)
+			}
+			n.putAs(a, "source", as, numbers...)
+			n.reject(a, "source", kinds)
+			testwait.Until(t, "dead letters", func() bool { return n.status(a, "source").DeadLetters == kinds })
+			key, headers := as(kinds)
+			must(t, a.BindQueue(BindingSpec{Source: "dlx", Destination: "target", RoutingKey: key, Arguments: headers}))
+			n.reject(a, "source", 1)
+			for want := kinds; want <= kinds+1; want++ {
+				if got, _ := n.take(a, "target"); got != want {
+					t.Fatalf("got message %d, want %d", got, want)
+				}
+			}
+		})
 	}
 }
 

@@ -18,6 +18,7 @@ type deadLetters struct {
 	senders   map[uint64]*sender
 	unrouted  []*drop  // there is no queue for them, see KeepUnrouted; rerouting says when they are tried again
 	samples   []Sample // of unrouted
+	routes    any      // by which the first of unrouted has found no queue
 	rerouting attempt
 	draining  bool          // nothing is given up any more, see drain
 	drained   chan struct{} // closed when nothing is on its way any more; nil: nobody waits

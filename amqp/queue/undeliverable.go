@@ -76,9 +76,9 @@ func (a *attempt) cut() { *a = attempt{turn: a.turn + 1} }
 // helped notes that letters have gone. So what was seen before says nothing any more: the target may look the same when it has room again.
 func (a *attempt) helped() { a.pause, a.seen = 0, nil }
 
-// KeepUnrouted says that there is no queue for Records[i]. It returns true if the letter stays until there may be one: then DeadLetter will be
+// KeepUnrouted says that there is no queue for Records[i] by these routes. It returns true if the letter stays until there may be one: then DeadLetter will be
 // called for it again. It must only be called while Options.DeadLetter runs, and before Done.
-func (l *DeadLetterBatch) KeepUnrouted(i int) bool {
+func (l *DeadLetterBatch) KeepUnrouted(i int, routes any) bool {
 	if !l.mayStay() {
 		return false
 	}
@@ -87,6 +87,9 @@ func (l *DeadLetterBatch) KeepUnrouted(i int) bool {
 	}
 	l.later[i]++
 	dl := &l.queue.letters
+	if len(dl.unrouted) == 0 {
+		dl.routes = routes
+	}
 	dl.unrouted = addDrop(dl.unrouted, l.Reason, l.at[i])
 	dl.sample(l.Records[i], l.Reason)
 	if !dl.rerouting.waits {
@@ -107,13 +110,14 @@ type Sample struct {
 	key    string
 }
 
-// Unrouted returns the first waiting letter without a route for each of maxSamples routing keys. If one of them has a route by now, all of l has to wait
-// behind them, with KeepUnrouted. It must only be called while Options.DeadLetter runs, and before Done.
-func (l *DeadLetterBatch) Unrouted() []Sample {
+// Unrouted tells of the letters that wait for a route, so that those of l can wait behind them, with KeepUnrouted. samples are the first one for each of
+// maxSamples routing keys: if one of them has a route by now, all of l has to wait. routes are those by which the first one has found no queue: a letter
+// that finds none by them has to wait, as others like it may. It must only be called while Options.DeadLetter runs, and before Done.
+func (l *DeadLetterBatch) Unrouted() (samples []Sample, routes any) {
 	if !l.mayStay() {
-		return nil
+		return nil, nil
 	}
-	return l.queue.letters.samples
+	return l.queue.letters.samples, l.queue.letters.routes
 }
 
 // sample remembers a letter that has found no queue, if it is the first with its routing key.
@@ -142,7 +146,7 @@ func addDrop(drops []*drop, reason deadletter.Reason, runs ...run) []*drop {
 // reroute has what found no queue routed again, before all that was given up since.
 func (dl *deadLetters) reroute() {
 	dl.drops = append(dl.unrouted, dl.drops...)
-	dl.unrouted, dl.samples = nil, nil
+	dl.unrouted, dl.samples, dl.routes = nil, nil, nil
 }
 
 // arrived notes that a queue has the records [lo, hi] of b.

@@ -22,7 +22,7 @@ func (o *fullOffice) deadLetter(l *DeadLetterBatch) {
 	for i, r := range l.Records {
 		switch {
 		case l.To == 0 && o.unrouted:
-			l.KeepUnrouted(i)
+			l.KeepUnrouted(i, nil)
 		case l.To == 0:
 			l.SendLater(7, i)
 		case o.room == 0:

@@ -68,10 +68,15 @@ func (p *Publisher) Publish(from Source, l *queue.DeadLetterBatch) {
 	if vhost != nil && from.Exchange != nil {
 		x = vhost.Exchange(*from.Exchange)
 	}
-	if vhost == nil || l.To == 0 && (x == nil || overtakes(from, l, vhost, x)) {
+	var present routes // which must not keep a snapshot alive for as long as the exchange is missing
+	if x != nil {
+		present = routes{vhost, x}
+	}
+	samples, waited := l.Unrouted()
+	if vhost == nil || l.To == 0 && (x == nil || present.leadOn(from, samples)) {
 		if vhost != nil && from.Exchange != nil {
 			for i := range l.Records {
-				l.KeepUnrouted(i)
+				l.KeepUnrouted(i, present)
 			}
 		}
 		l.Done()
@@ -84,6 +89,8 @@ func (p *Publisher) Publish(from Source, l *queue.DeadLetterBatch) {
 	out, now := p.opts.Sender.Outgoing(l), time.Now()
 	var targets []*routing.Queue
 	kept := 0
+	former, changed := waited.(routes)
+	changed = changed && former != present
 	for i, letter := range l.Records {
 		d, err := read(from, l.Reason, letter, now)
 		if err != nil {
@@ -94,8 +101,9 @@ func (p *Publisher) Publish(from Source, l *queue.DeadLetterBatch) {
 			out.Add(to, &d.record, i, false)
 			continue
 		}
-		targets = vhost.Route(targets[:0], x, d.keys[0], d.keys[1:], d.headers)
-		if len(targets) == 0 && l.KeepUnrouted(i) {
+		targets = present.targets(targets[:0], &d)
+		waits := len(targets) == 0 || changed && len(former.targets(nil, &d)) == 0
+		if waits && l.KeepUnrouted(i, present) {
 			kept++
 			continue
 		}
@@ -117,11 +125,25 @@ func (p *Publisher) Publish(from Source, l *queue.DeadLetterBatch) {
 	p.opts.Sender.Send(out, l)
 }
 
-// overtakes reports whether letters before l have found no queue, and would find one now.
-func overtakes(from Source, l *queue.DeadLetterBatch, vhost *routing.VHost, x *routing.Exchange) bool {
-	return slices.ContainsFunc(l.Unrouted(), func(s queue.Sample) bool {
+// routes are those of a dead-letter exchange at one time. The zero value is for one that is missing.
+type routes struct {
+	vhost    *routing.VHost
+	exchange *routing.Exchange
+}
+
+// targets appends the queues of a letter to buf.
+func (r routes) targets(buf []*routing.Queue, d *deadMessage) []*routing.Queue {
+	if r.exchange == nil {
+		return buf
+	}
+	return r.vhost.Route(buf, r.exchange, d.keys[0], d.keys[1:], d.headers)
+}
+
+// leadOn reports whether there is a queue for one of the letters that have found none before.
+func (r routes) leadOn(from Source, samples []queue.Sample) bool {
+	return slices.ContainsFunc(samples, func(s queue.Sample) bool {
 		d, err := read(from, s.Reason, s.DeadLetter, time.Now())
-		return err == nil && len(vhost.Route(nil, x, d.keys[0], d.keys[1:], d.headers)) > 0
+		return err == nil && len(r.targets(nil, &d)) > 0
 	})
 }
 
