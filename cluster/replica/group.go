@@ -405,7 +405,7 @@ const keepSpan = 2
 func (g *Group) compact() {
 	tick := clock.NewTicker(min(compactEvery, g.opts.Timeout/4))
 	defer tick.Stop()
-	for {
+	for tried := int64(0); ; {
 		select {
 		case <-tick.C():
 			g.pauses.running() // a long snapshot counts as a pause, which costs an entry
@@ -423,7 +423,24 @@ func (g *Group) compact() {
 		if err != nil && !errors.Is(err, raft.ErrRaftShutdown) && !errors.Is(err, errClosing) {
 			g.opts.Logger.Warn("the log of a group of replicated queues could not be cut, trying again", "group", g.opts.ID, "error", err)
 		}
+		tried = g.moveOn(tried)
 	}
+}
+
+// moveShare is how many times as much as a log that cannot be cut others have to write, before that is written again.
+const moveShare = 4
+
+// moveOn has a log that stands still written again at the end of the journal, which would else keep all that other groups write. That is for a
+// group without majority: what it has not applied cannot be cut. It takes and returns the span of the log after the last attempt, so that
+// attempts that fail cost no more than those that succeed.
+func (g *Group) moveOn(tried int64) int64 {
+	if span := g.log.Span(); span < max(2*keepSpan*g.opts.KeepLog, tried)+moveShare*g.log.Bytes() {
+		return min(tried, span)
+	}
+	if err := g.log.Move(g.stop); err != nil && !errors.Is(err, journal.ErrNotMoved) {
+		g.opts.Logger.Warn("the log of a group of replicated queues could not be written again", "group", g.opts.ID, "error", err)
+	}
+	return g.log.Span()
 }
 
 // cutAgain takes the last snapshot once more, so that less of the log stays. Raft does not as long as this node has applied nothing since its start, which may

@@ -544,6 +544,37 @@ func TestIdleWithoutMajority(t *testing.T) {
 	})
 }
 
+// TestUnappliedWithoutMajority has a node start alone, which can apply nothing and so not cut its log. That does not keep the journal either, and is whole
+// when the others are back.
+func TestUnappliedWithoutMajority(t *testing.T) {
+	t.Parallel() // it waits
+	finds(t, "")
+	const keep = 1 << 20
+	w := newWorld(t, 9, keep, nil)
+	n := w.nodes[0]
+	w.do(put(0, 1, 16))
+	w.same()
+	for _, o := range w.nodes {
+		w.stop(o)
+	}
+	w.start(n)
+	stuck := n.journal.Log(1)
+	last, _ := stuck.LastIndex()
+	for index := uint64(1); index <= 10*keep/(100<<10); index++ {
+		must(t, n.journal.Log(2).StoreLog(&raft.Log{Index: index, Term: 1, Data: make([]byte, 100<<10)}))
+	}
+	testwait.Within(t, patience, "the journal to keep less", func() bool { return stuck.Span() <= 2*keepSpan*keep })
+	if now, _ := stuck.LastIndex(); now != last || last == 0 {
+		t.Fatalf("the log ends with entry %d, before with %d", now, last)
+	}
+	w.stop(n)
+	for _, o := range w.nodes {
+		w.start(o)
+	}
+	w.do(put(10, 1, 16))
+	w.same()
+}
+
 // BenchmarkCommit stores blocks on three members, with so many on their way.
 func BenchmarkCommit(b *testing.B) {
 	for _, c := range []struct{ size, flight int }{{1 << 10, 1}, {1 << 10, 64}, {16 << 10, 16}, {64 << 10, 16}} {

@@ -32,5 +32,5 @@
 // # What is still plain
 //
 // A start reads all files that are needed, to check them, mostly from the disk. A group that keeps an entry keeps all
-// files since ([Log.Span]).
+// files since ([Log.Span]), until it has its entries written again ([Log.Move]).
 package journal

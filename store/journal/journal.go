@@ -175,8 +175,9 @@ func (j *Journal) all() (list []*Log) {
 type job struct {
 	kind    kind
 	log     *Log
-	entries []*raft.Log // kindEntry
-	index   uint64      // kindHead, kindCut
+	entries []*raft.Log // kindEntry, kindCopy
+	index   uint64      // kindHead, kindCut, kindMoved
+	after   uint64      // kindCopy, kindMoved: how many changes the log must have had
 	states  []state     // kindStates
 	done    chan error  // capacity 1; nil if nobody waits
 	places  []place     // of entries, by the writer
@@ -197,6 +198,12 @@ func (j *Journal) push(b *job) error {
 	defer j.mu.Unlock()
 	if j.closed {
 		return ErrClosed
+	}
+	if (b.kind == kindCopy || b.kind == kindMoved) && b.after != b.log.submitted {
+		return ErrNotMoved
+	}
+	if b.kind.changesEntries() {
+		b.log.submitted++
 	}
 	j.jobs = append(j.jobs, b)
 	if b.done != nil {

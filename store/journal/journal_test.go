@@ -64,7 +64,14 @@ type step struct {
 
 // next makes a random step.
 func (m *model) next(r *rand.Rand) step {
-	switch n := r.IntN(20); {
+	switch n := r.IntN(22); {
+	case n >= 20:
+		return step{"move", func(l *journal.Log) error {
+			if err := l.Move(nil); !errors.Is(err, journal.ErrNotMoved) { // as after a deletion that is not written yet
+				return err
+			}
+			return nil
+		}, 0, func(m model, _ int) model { return m }}
 	case n < 13:
 		var list []*raft.Log
 		for i := range 1 + r.IntN(4) {

@@ -27,6 +27,11 @@ type Log struct {
 	states      map[string][]byte
 	voteTerm    []byte // of a vote whose candidate has not come yet
 
+	// submitted counts the jobs that change the entries, under the journal's lock, and changes those that have taken effect. copies has the places to
+	// which a Move has written so far.
+	submitted, changes uint64
+	copies             *Log
+
 	// kept is the first index that DeleteRange leaves when it deletes the beginning.
 	kept uint64
 	// skip is the entry that is read next by someone who needs only the types of entries, see SkipCommands. skipEnd is the last such.
@@ -124,83 +129,103 @@ func (l *Log) Keep(index uint64) {
 
 // GetLog implements raft.LogStore.
 func (l *Log) GetLog(index uint64, to *raft.Log) error {
-	l.mu.Lock()
-	if len(l.places) == 0 || index < l.first || index > l.last() {
-		l.mu.Unlock()
-		return raft.ErrLogNotFound
-	}
-	p := l.places[index-l.first]
-	if index == l.skip {
-		if l.skip++; index == l.skipEnd {
-			l.skip = 0
-		}
-		if p.kind == raft.LogCommand {
-			l.mu.Unlock()
-			*to = raft.Log{Index: index, Type: p.kind}
-			return nil
-		}
-	}
-	if back := l.last() - index; back < uint64(len(l.cached)) {
-		*to = l.cached[len(l.cached)-1-int(back)]
-		l.mu.Unlock()
+	if l.skipped(index) {
+		*to = raft.Log{Index: index, Type: raft.LogCommand}
 		return nil
 	}
-	l.mu.Unlock()
-	b := make([]byte, p.size)
-	_, err := p.file.f.ReadAt(b, int64(p.at))
-	if err == nil {
-		group, e, ok := uint64(0), raft.Log{}, false
-		if r, _, valid := l.j.codec.parse(b); valid && r.kind == kindEntry {
-			group, e, ok = parseEntry(r.body)
-		}
-		if ok && group == l.group && e.Index == index {
-			*to = e
-			return nil
-		}
-		err = fmt.Errorf("%w: no entry at %s:%d", ErrDamaged, p.file.name, p.at)
-	}
-	return l.unreadable(index, err)
+	return l.read(index, to)
 }
 
-// unreadable returns the error for an entry that could not be read: it may have been deleted meanwhile, and its file used again.
-func (l *Log) unreadable(index uint64, err error) error {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	if index < l.first || index > l.last() {
-		return raft.ErrLogNotFound
+// skipped says whether an entry is a command of which the one who reads it needs no more, see SkipCommands.
+func (l *Log) skipped(index uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if index != l.skip || !l.has(index) {
+		return false
 	}
-	return fmt.Errorf("journal: group %d, entry %d: %w", l.group, index, err)
+	if l.skip++; index == l.skipEnd {
+		l.skip = 0
+	}
+	return l.places[index-l.first].kind == raft.LogCommand
+}
+
+func (l *Log) has(index uint64) bool {
+	return len(l.places) > 0 && index >= l.first && index <= l.last()
+}
+
+// read reads a whole entry.
+func (l *Log) read(index uint64, to *raft.Log) error {
+	return l.use(index, func(e *raft.Log) error {
+		*to = *e
+		return nil
+	}, func(p place) error {
+		b := make([]byte, p.size)
+		if _, err := p.file.f.ReadAt(b, int64(p.at)); err != nil {
+			return err
+		}
+		if r, _, valid := l.j.codec.parse(b); valid && (r.kind == kindEntry || r.kind == kindCopy) {
+			if group, e, ok := parseEntry(r.body); ok && group == l.group && e.Index == index {
+				*to = e
+				return nil
+			}
+		}
+		return fmt.Errorf("%w: no entry at %s:%d", ErrDamaged, p.file.name, p.at)
+	})
 }
 
 // ReadData fills b with the data of an entry from position pos on. It does not check what it reads from disk; whoever calls it has a checksum
 // of b. Errors: raft.ErrLogNotFound, and those of the disk.
 func (l *Log) ReadData(index uint64, pos uint32, b []byte) error {
-	l.mu.RLock()
-	if index < l.first || index > l.last() {
-		l.mu.RUnlock()
-		return raft.ErrLogNotFound
-	}
-	if back := l.last() - index; back < uint64(len(l.cached)) {
-		data := l.cached[len(l.cached)-1-int(back)].Data
-		l.mu.RUnlock()
-		if uint64(pos)+uint64(len(b)) > uint64(len(data)) {
-			return fmt.Errorf("journal: group %d, entry %d: %w: %d bytes, not %d", l.group, index, ErrDamaged, len(data), uint64(pos)+uint64(len(b)))
+	return l.use(index, func(e *raft.Log) error {
+		if end := uint64(pos) + uint64(len(b)); end > uint64(len(e.Data)) {
+			return fmt.Errorf("%w: %d bytes, not %d", ErrDamaged, len(e.Data), end)
 		}
-		copy(b, data[pos:])
+		copy(b, e.Data[pos:])
+		return nil
+	}, func(p place) error {
+		at := int64(p.at) + recordHead + entryHead
+		var head [4]byte // entries with extensions are rare, but have them before their data
+		_, err := p.file.f.ReadAt(head[:], at-entryHead+32)
+		if err == nil {
+			_, err = p.file.f.ReadAt(b, at+int64(binary.LittleEndian.Uint32(head[:]))+int64(pos))
+		}
+		return err
+	})
+}
+
+// use calls one of two functions for an entry, without the lock. What onDisk reads counts only if the entry is still in that place afterwards: it may
+// have been moved or deleted meanwhile, and its file used again.
+func (l *Log) use(index uint64, inMemory func(*raft.Log) error, onDisk func(place) error) (err error) {
+	for read := (place{}); ; {
+		p, e := l.find(index)
+		switch {
+		case p.file == nil:
+			return raft.ErrLogNotFound
+		case e != nil:
+			err = inMemory(e)
+		case p != read:
+			read, err = p, onDisk(p)
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("journal: group %d, entry %d: %w", l.group, index, err)
+		}
 		return nil
 	}
-	p := l.places[index-l.first]
-	l.mu.RUnlock()
-	at := int64(p.at) + recordHead + entryHead
-	var head [4]byte // entries with extensions are rare, but have them before their data
-	_, err := p.file.f.ReadAt(head[:], at-entryHead+32)
-	if err == nil {
-		_, err = p.file.f.ReadAt(b, at+int64(binary.LittleEndian.Uint32(head[:]))+int64(pos))
+}
+
+// find returns the place of an entry, which has no file if there is none, and the entry if it is in memory.
+func (l *Log) find(index uint64) (place, *raft.Log) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	if !l.has(index) {
+		return place{}, nil
 	}
-	if err != nil {
-		return l.unreadable(index, err)
+	if back := l.last() - index; back < uint64(len(l.cached)) {
+		e := l.cached[len(l.cached)-1-int(back)]
+		return l.places[index-l.first], &e
 	}
-	return nil
+	return l.places[index-l.first], nil
 }
 
 // SkipCommands has the next one who reads all entries from index on, one after the other, get commands without their data: Raft does
@@ -342,7 +367,16 @@ func (l *Log) oldest() *file {
 func (l *Log) apply(b *job) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if b.kind.changesEntries() {
+		l.changes++
+	}
 	switch b.kind {
+	case kindCopy:
+		for i, e := range b.entries {
+			l.copied(e.Index, b.places[i])
+		}
+	case kindMoved:
+		l.moved(b.index)
 	case kindEntry:
 		for i, e := range b.entries {
 			l.append(e.Index, b.places[i])

@@ -28,7 +28,16 @@ const (
 	kindStates
 	// kindDrop deletes all of a group.
 	kindDrop
+	// kindCopy is an entry that the log has already, in an earlier file. It does not count before kindMoved.
+	kindCopy
+	// kindMoved has the copies from an index on take the place of all entries of a group.
+	kindMoved
 )
+
+// changesEntries says whether a log has other entries after such a record.
+func (k kind) changesEntries() bool {
+	return k == kindEntry || k == kindHead || k == kindCut || k == kindDrop
+}
 
 // Layout of a record, little endian, at a multiple of 8:
 //

@@ -41,6 +41,7 @@ func recoverFiles(j *Journal) (w *writer, err error) {
 		return w, err
 	}
 	for group, l := range j.logs {
+		l.changes, l.copies = 0, nil
 		if len(l.places) == 0 && len(l.states) == 0 {
 			delete(j.logs, group)
 		} else if len(l.states) > 0 {
@@ -205,13 +206,15 @@ func (w *writer) replayRecord(r record, p place) (ok bool) {
 			w.j.Log(group).setStates(list)
 		}
 		return ok
-	case kindEntry:
+	case kindEntry, kindCopy:
 		group, e, ok := parseEntry(r.body)
-		if ok {
+		if ok && r.kind == kindCopy {
+			w.j.Log(group).copied(e.Index, p.of(&e))
+		} else if ok {
 			w.j.Log(group).append(e.Index, p.of(&e))
 		}
 		return ok
-	case kindHead, kindCut, kindDrop:
+	case kindHead, kindCut, kindDrop, kindMoved:
 		if len(r.body) == 16 {
 			l := w.j.Log(le.Uint64(r.body))
 			l.apply(&job{kind: r.kind, log: l, index: le.Uint64(r.body[8:])})

@@ -119,11 +119,11 @@ func (w *writer) encode(b *job) {
 	le := binary.LittleEndian
 	var head []byte
 	switch b.kind {
-	case kindEntry:
+	case kindEntry, kindCopy:
 		b.places = make([]place, 0, len(b.entries))
 		for _, l := range b.entries {
 			head = appendEntryHead(head[:0], b.log.group, l)
-			b.places = append(b.places, w.add(kindEntry, head, l.Extensions, l.Data).of(l))
+			b.places = append(b.places, w.add(b.kind, head, l.Extensions, l.Data).of(l))
 		}
 	case kindStates:
 		w.add(kindStates, appendStates(head, b.log.group, b.states))
