@@ -164,6 +164,7 @@ idle() {
 	all=
 	for i in 0 1 2; do all+=" $((($(heap "$i") - before[i]) / queues))"; done
 	report "the same once each has had a message and a consumer" "$all B" "5 KB"
+	busy "right after that, while their rates are sampled" "2 %"
 }
 
 # many compares ten queues, each with a publisher and a consumer, with 1,000 that are used in the same way, and with 1,000 that the same ten clients share.
