@@ -26,6 +26,7 @@ type Group struct {
 	opts    Options
 	fsm     *fsm
 	raft    *raft.Raft
+	pulse   *pulse.Pulse
 	db      *raftboltdb.BoltStore
 	commits *commitNotifier
 
@@ -100,7 +101,7 @@ func Open(o Options) (*Group, error) {
 	go g.collect()
 	go g.compact()
 	g.background.Go(g.watch)
-	g.background.Go(func() { pulse.Run(g.raft, g.quit) })
+	g.background.Go(func() { g.pulse.Run(g.quit) })
 	if o.OnLeader != nil {
 		g.background.Go(g.reportLeadership)
 	}
@@ -204,7 +205,7 @@ func (g *Group) startRaft(runs []indexRun) error {
 	if err != nil {
 		return fmt.Errorf("start of the metadata group: %w", errors.Join(err, g.fsm.restoreErr))
 	}
-	g.raft = r
+	g.raft, g.pulse = r, pulse.New(r)
 	return nil
 }
 

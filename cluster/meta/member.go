@@ -244,6 +244,7 @@ func (g *Group) handOver(ctx context.Context, to string) error {
 		return 0
 	}
 	slices.SortStableFunc(candidates, func(a, b progress) int { return cmp.Compare(drained(a), drained(b)) })
+	defer g.pulse.Transferring()()
 	var errs error
 	for _, c := range candidates {
 		err := g.awaitFuture(ctx, func() raft.Future {

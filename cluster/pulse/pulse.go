@@ -3,6 +3,7 @@
 package pulse
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,17 +21,29 @@ const (
 	troubleLasts = 5
 )
 
-// Run is the pulse of a member until stop is closed. Nobody else may reload the configuration of r.
-//
-// While the member leads, gets no entries and reaches all others, Raft's timeouts are so long that a beat comes just before its own timers would end. Those
-// still send if Raft is too busy to take a beat. At any other time Raft has the timeouts that it was made with: they say when a follower stands for election,
-// and how soon a member that was away is tried again. The leader's lease is never changed.
-func Run(r *raft.Raft, stop <-chan struct{}) {
-	c := r.ReloadableConfig()
-	period := c.HeartbeatTimeout / beats
-	usual := timeouts{c.HeartbeatTimeout, c.ElectionTimeout}
-	idle := timeouts{period * shortestPause, max(c.ElectionTimeout, period*shortestPause)}
+// Pulse is that of one member. While the member leads, gets no entries and reaches all others, Raft's timeouts are so long that a beat comes just before
+// its own timers would end. Those still send if Raft is too busy to take a beat. At any other time Raft has the timeouts that it was made with: they say
+// when a follower stands for election, and how soon a member that was away is tried again. The leader's lease is never changed.
+type Pulse struct {
+	raft        *raft.Raft
+	usual, idle timeouts
 
+	mu        sync.Mutex // held while the timeouts are changed
+	transfers int        // under way
+}
+
+// timeouts are those of Raft that can be changed while it runs.
+type timeouts struct{ heartbeat, election time.Duration }
+
+// New returns the pulse of r, whose configuration nobody else may reload.
+func New(r *raft.Raft) *Pulse {
+	c := r.ReloadableConfig()
+	long := c.HeartbeatTimeout / beats * shortestPause
+	return &Pulse{raft: r, usual: timeouts{c.HeartbeatTimeout, c.ElectionTimeout}, idle: timeouts{long, max(c.ElectionTimeout, long)}}
+}
+
+// Run beats until stop is closed.
+func (p *Pulse) Run(stop <-chan struct{}) {
 	var failed atomic.Bool
 	failures := raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if _, ok := o.Data.(raft.FailedHeartbeatObservation); ok {
@@ -38,13 +51,13 @@ func Run(r *raft.Raft, stop <-chan struct{}) {
 		}
 		return false
 	})
-	r.RegisterObserver(failures)
-	defer r.DeregisterObserver(failures)
+	p.raft.RegisterObserver(failures)
+	defer p.raft.DeregisterObserver(failures)
 
-	tick := clock.NewTicker(period)
+	tick := clock.NewTicker(p.usual.heartbeat / beats)
 	defer tick.Stop()
-	defer usual.use(r)
-	for last, troubled := r.LastIndex(), 0; ; {
+	defer p.beat(false)
+	for last, troubled := p.raft.LastIndex(), 0; ; {
 		select {
 		case <-tick.C():
 		case <-stop:
@@ -54,23 +67,40 @@ func Run(r *raft.Raft, stop <-chan struct{}) {
 			troubled = troubleLasts * beats
 		}
 		before := last
-		if last = r.LastIndex(); last != before || troubled > 0 || r.State() != raft.Leader {
-			usual.use(r)
-			continue
-		}
-		idle.use(r)
-		r.VerifyLeader() // for the heartbeats that it sends at once; a leader that gets no answers steps down by its lease
+		last = p.raft.LastIndex()
+		p.beat(last == before && troubled == 0 && p.raft.State() == raft.Leader)
 	}
 }
 
-// timeouts are those of Raft that can be changed while it runs.
-type timeouts struct{ heartbeat, election time.Duration }
-
-func (t timeouts) use(r *raft.Raft) {
-	c := r.ReloadableConfig()
-	if t == (timeouts{c.HeartbeatTimeout, c.ElectionTimeout}) {
+// beat sends the heartbeats of an idle leader. Raft does that at once when its timeout gets shorter, by however little. VerifyLeader would, too, but a late
+// answer to that can depose the leader of a later term.
+func (p *Pulse) beat(idle bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !idle || p.transfers > 0 {
+		p.use(p.usual)
 		return
 	}
+	p.use(timeouts{p.idle.heartbeat + 1, p.idle.election + 1})
+	p.use(p.idle)
+}
+
+// Transferring is called before the lead is given to another member, and done after. The group takes nothing meanwhile, and Raft waits for a member that
+// hangs as long as its timeouts say.
+func (p *Pulse) Transferring() (done func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.transfers++
+	p.use(p.usual)
+	return func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.transfers--
+	}
+}
+
+func (p *Pulse) use(t timeouts) {
+	c := p.raft.ReloadableConfig()
 	c.HeartbeatTimeout, c.ElectionTimeout = t.heartbeat, t.election
-	_ = r.ReloadConfig(c) // which refuses only what is shorter than the first ones
+	_ = p.raft.ReloadConfig(c) // which refuses only what is shorter than the first ones
 }

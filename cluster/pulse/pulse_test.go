@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,7 +24,9 @@ const (
 // member notes when it sends heartbeats.
 type member struct {
 	*raft.InmemTransport
-	raft *raft.Raft
+	raft  *raft.Raft
+	pulse *pulse.Pulse
+	mute  atomic.Bool // its request to take over is lost
 
 	mu   sync.Mutex
 	sent map[raft.ServerAddress][]time.Time
@@ -36,6 +39,13 @@ func (m *member) AppendEntries(id raft.ServerID, to raft.ServerAddress, r *raft.
 		m.mu.Unlock()
 	}
 	return m.InmemTransport.AppendEntries(id, to, r, answer)
+}
+
+func (m *member) TimeoutNow(id raft.ServerID, to raft.ServerAddress, r *raft.TimeoutNowRequest, answer *raft.TimeoutNowResponse) error {
+	if m.mute.Load() {
+		return nil
+	}
+	return m.InmemTransport.TimeoutNow(id, to, r, answer)
 }
 
 // heartbeats returns when m has tried to send one to another member while do ran.
@@ -85,7 +95,8 @@ func idleGroup(t *testing.T) (leader *member, followers []*member) {
 		}
 		stop := make(chan struct{})
 		var running sync.WaitGroup
-		running.Go(func() { pulse.Run(m.raft, stop) })
+		m.pulse = pulse.New(m.raft)
+		running.Go(func() { m.pulse.Run(stop) })
 		t.Cleanup(func() {
 			close(stop)
 			running.Wait()
@@ -188,6 +199,22 @@ func TestLeaderThatIsCutOffStepsDownAsEver(t *testing.T) {
 		if state := leader.raft.State(); state == raft.Leader {
 			t.Error("it leads after its lease")
 		}
+	})
+}
+
+func TestTransferFailsAsSoonAsEver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader, followers := idleGroup(t)
+		leader.mute.Store(true)
+		began, done := time.Now(), leader.pulse.Transferring()
+		time.Sleep(period) // with a beat
+		err := leader.raft.LeadershipTransfer().Error()
+		if took := time.Since(began) - period; err == nil || took > timeout {
+			t.Errorf("after %v: %v", took, err)
+		}
+		done()
+		time.Sleep(timeout)
+		wantInStep(t, leader, followers[0])
 	})
 }
 

@@ -94,6 +94,7 @@ type Group struct {
 	opts      Options
 	member    *member
 	raft      *raft.Raft
+	pulse     *pulse.Pulse
 	log       *journal.Log
 	snapshots *snapshots
 	transport raft.WithClose  // of raft
@@ -131,7 +132,7 @@ func Open(o Options) (*Group, error) {
 	g.background.Go(g.lead)
 	g.background.Go(g.push)
 	g.background.Go(g.compact)
-	g.background.Go(func() { pulse.Run(g.raft, g.stop) })
+	g.background.Go(func() { g.pulse.Run(g.stop) })
 	return g, nil
 }
 
@@ -195,6 +196,7 @@ func (g *Group) open() error {
 	if g.raft, err = raft.NewRaft(config, g.member, &raftLog{g.log, snapshots}, g.log, snapshots, transport); err != nil {
 		return errors.Join(err, g.transport.Close())
 	}
+	g.pulse = pulse.New(g.raft)
 	damaged := g.yieldSoon
 	g.member.damaged.Store(&damaged)
 	if m := g.Members(); len(m) == 1 && m[0] == (Member{o.Node, true}) {

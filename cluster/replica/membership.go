@@ -145,6 +145,7 @@ func (g *Group) Transfer(node string) error {
 	g.background.Add(1) // Raft never answers what comes while it is shut down
 	g.mu.Unlock()
 	defer g.background.Done()
+	defer g.pulse.Transferring()()
 	if node == "" {
 		return g.raft.LeadershipTransfer().Error()
 	}

@@ -369,6 +369,7 @@ func (l *Log) apply(b *job) {
 	defer l.mu.Unlock()
 	if b.kind.changesEntries() {
 		l.changes++
+		l.copies = nil // of a move that has to give up
 	}
 	switch b.kind {
 	case kindCopy:
