@@ -111,11 +111,17 @@ func (b *Broker) QueueContents(id uint64) (c queue.Contents) {
 	return c
 }
 
-// SampleQueues yields the queues that this node leads for which something has happened since the last call. now is in Unix milliseconds. One goroutine at a time may use it.
-func (b *Broker) SampleQueues(now int64) iter.Seq2[uint64, queue.Totals] {
-	return func(yield func(uint64, queue.Totals) bool) {
+// QueueSample is a queue that this node leads.
+type QueueSample struct {
+	Gauge
+	Active bool // something has happened to it since the sample before
+}
+
+// SampleQueues yields the queues that this node leads, by their ids. now is in Unix milliseconds. One goroutine at a time may use it.
+func (b *Broker) SampleQueues(now int64) iter.Seq2[uint64, QueueSample] {
+	return func(yield func(uint64, QueueSample) bool) {
 		for _, e := range b.engines.all() {
-			if t, changed := e.queue.Sample(now); changed && !yield(e.def.ID, t) {
+			if _, changed := e.queue.Sample(now); !yield(e.def.ID, QueueSample{e.queue, changed}) {
 				return
 			}
 		}

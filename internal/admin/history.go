@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"maps"
 	"runtime"
 	"sync"
 	"time"
@@ -88,19 +89,7 @@ func (m *meter) sample(now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	most := max(mostSamples/max(len(m.queues)+len(m.vhosts)+len(m.exchanges), 1), leastSamples)
-	for id := range a.Broker.SampleQueues(now.UnixMilli()) {
-		if _, known := m.queues[id]; !known {
-			m.queues[id] = nil
-		}
-	}
-	for id, s := range m.queues {
-		if f, led := a.Broker.QueueFigures(id); led {
-			s.add(sample{at: now, n: countedOfQueue(&f.Totals), ready: uint64(f.Ready), unacked: uint64(f.Unacked)}, m.last)
-			keep(m.queues, id, s, now, short, most)
-		} else {
-			delete(m.queues, id)
-		}
-	}
+	m.sampleQueues(now, most)
 	for vhost, t := range all.traffic {
 		f := all.vhosts[text(vhost)]
 		if s := m.vhosts[vhost]; len(s) > 0 || t.Received > 0 {
@@ -125,6 +114,25 @@ func (m *meter) sample(now time.Time) {
 		}
 	}
 	m.last = now
+}
+
+// sampleQueues samples the queues to which something has happened lately. It looks none of them up unless one has gone: that would take most of the time.
+func (m *meter) sampleQueues(now time.Time, most int) {
+	b, missing := m.api.Broker, len(m.queues)
+	for id, q := range b.SampleQueues(now.UnixMilli()) {
+		s, known := m.queues[id]
+		if known {
+			missing--
+		} else if !q.Active {
+			continue
+		}
+		totals, status := q.Totals(), q.Counters()
+		s.add(sample{at: now, n: countedOfQueue(&totals), ready: uint64(status.Ready), unacked: uint64(status.Unacked)}, m.last)
+		keep(m.queues, id, s, now, short, most)
+	}
+	if missing != 0 {
+		maps.DeleteFunc(m.queues, func(id uint64, _ series) bool { return b.Gauge(id) == nil })
+	}
 }
 
 // sampleExchanges samples the exchanges to which something was published.
