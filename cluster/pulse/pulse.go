@@ -1,5 +1,6 @@
 // Package pulse has the leaders of idle Raft groups send their heartbeats together. Raft has a timer of random length for each member of each group, and
 // a node wakes up for each of them, which costs more than the message. With a pulse it wakes up once for all, at a moment when it does so anyway.
+// A pulse also ends a transfer of the lead that Raft never would.
 package pulse
 
 import (
@@ -77,26 +78,15 @@ func (p *Pulse) Run(stop <-chan struct{}) {
 func (p *Pulse) beat(idle bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.transfers == 0 {
+		forgetTransfer(p.raft)
+	}
 	if !idle || p.transfers > 0 {
 		p.use(p.usual)
 		return
 	}
 	p.use(timeouts{p.idle.heartbeat + 1, p.idle.election + 1})
 	p.use(p.idle)
-}
-
-// Transferring is called before the lead is given to another member, and done after. The group takes nothing meanwhile, and Raft waits for a member that
-// hangs as long as its timeouts say.
-func (p *Pulse) Transferring() (done func()) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.transfers++
-	p.use(p.usual)
-	return func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.transfers--
-	}
 }
 
 func (p *Pulse) use(t timeouts) {

@@ -3,6 +3,7 @@ package pulse_test
 import (
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -28,6 +29,10 @@ type member struct {
 	pulse *pulse.Pulse
 	mute  atomic.Bool // its request to take over is lost
 
+	// Entries for the member hung wait until wake is closed, and get an answer of a later term then.
+	hung atomic.Pointer[member]
+	wake chan struct{}
+
 	mu   sync.Mutex
 	sent map[raft.ServerAddress][]time.Time
 }
@@ -37,8 +42,17 @@ func (m *member) AppendEntries(id raft.ServerID, to raft.ServerAddress, r *raft.
 		m.mu.Lock()
 		m.sent[to] = append(m.sent[to], time.Now())
 		m.mu.Unlock()
+	} else if hung := m.hung.Load(); hung != nil && hung.LocalAddr() == to {
+		<-m.wake
+		answer.Term = r.Term + 1
+		return nil
 	}
 	return m.InmemTransport.AppendEntries(id, to, r, answer)
+}
+
+// AppendEntriesPipeline has all entries go through AppendEntries.
+func (m *member) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
 func (m *member) TimeoutNow(id raft.ServerID, to raft.ServerAddress, r *raft.TimeoutNowRequest, answer *raft.TimeoutNowResponse) error {
@@ -75,7 +89,7 @@ func idleGroup(t *testing.T) (leader *member, followers []*member) {
 	var servers []raft.Server
 	for i := range 3 {
 		address, transport := raft.NewInmemTransport(raft.ServerAddress(fmt.Sprint("n", i)))
-		m := &member{InmemTransport: transport, sent: map[raft.ServerAddress][]time.Time{}}
+		m := &member{InmemTransport: transport, wake: make(chan struct{}), sent: map[raft.ServerAddress][]time.Time{}}
 		for _, other := range all {
 			connect(m, other)
 		}
@@ -195,7 +209,7 @@ func TestLeaderThatIsCutOffStepsDownAsEver(t *testing.T) {
 		for _, f := range followers {
 			cut(leader, f)
 		}
-		time.Sleep(timeout * 3 / 4)
+		time.Sleep(timeout*3/4 + 20*time.Millisecond) // Raft looks every 10 ms at most
 		if state := leader.raft.State(); state == raft.Leader {
 			t.Error("it leads after its lease")
 		}
@@ -215,6 +229,46 @@ func TestTransferFailsAsSoonAsEver(t *testing.T) {
 		done()
 		time.Sleep(timeout)
 		wantInStep(t, leader, followers[0])
+	})
+}
+
+// TestTransferThatNeverEnds has a leader try twice to hand over to a member that hangs, and lose the lead. When it has that again it takes entries.
+func TestTransferThatNeverEnds(t *testing.T) {
+	defer func() {
+		if left := fmt.Sprint(recover()); !strings.Contains(left, "blocked goroutines remain") {
+			t.Errorf("Raft's transfer has ended, so forgetTransfer may not be needed any more: %s", left)
+		}
+	}()
+	synctest.Test(t, func(t *testing.T) {
+		leader, followers := idleGroup(t)
+		handOver := func(from, to *member) error {
+			defer from.pulse.Transferring()()
+			return from.raft.LeadershipTransferToServer(raft.ServerID(to.LocalAddr()), to.LocalAddr()).Error()
+		}
+		leader.hung.Store(followers[0])
+		if err := leader.raft.Apply([]byte("x"), 0).Error(); err != nil {
+			t.Fatal(err)
+		}
+		for range 2 {
+			time.Sleep(period)
+			if handOver(leader, followers[0]) == nil {
+				t.Fatal("a member that hangs has taken over")
+			}
+		}
+		leader.hung.Store(nil)
+		close(leader.wake)
+		time.Sleep(time.Minute)
+		for _, f := range followers {
+			if f.raft.State() == raft.Leader {
+				if err := handOver(f, leader); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		time.Sleep(period)
+		if err := leader.raft.Apply([]byte("y"), 0).Error(); err != nil {
+			t.Errorf("as %v: %v", leader.raft.State(), err)
+		}
 	})
 }
 
