@@ -37,12 +37,7 @@ func (g *Groups) Recover(ctx context.Context, id uint64) error {
 		g.mu.Unlock()
 		return cannotChange("this node has no copy that stands still")
 	}
-	var voters []string
-	for _, m := range member.Members() {
-		if m.Voter {
-			voters = append(voters, m.Node)
-		}
-	}
+	voters := votersOf(member)
 	if lost, forever := Lost(s, voters); !forever {
 		g.mu.Unlock()
 		return cannotChange("%d of %d members were removed from the cluster, so there may be a majority again", lost, len(voters))

@@ -3,6 +3,8 @@ package groups
 import (
 	"slices"
 	"time"
+
+	"github.com/brokerd/brokerd/cluster/replica"
 )
 
 const (
@@ -21,12 +23,10 @@ const (
 func (g *Groups) succeed(node string) {
 	tick := time.NewTicker(succeedEvery)
 	defer tick.Stop()
-	asked := map[*group]time.Time{}
-	attempts := map[*group]int{}
-	terms := map[*group]uint64{} // in which the node has led
+	elections := map[*group]election{}
 	for _, p := range g.ledBy(node) {
 		if member := g.memberOf(p); member != nil {
-			terms[p] = member.Standing().Term
+			elections[p] = election{term: member.Standing().Term}
 		}
 	}
 	for began := time.Now(); time.Since(began) < succeedTime; {
@@ -40,27 +40,21 @@ func (g *Groups) succeed(node string) {
 			return
 		}
 		for _, p := range led {
-			if time.Since(asked[p]) < min(electTime<<max(attempts[p]-1, 0), mostElectTime) {
+			e, member := elections[p], g.memberOf(p)
+			if member == nil || !e.due(time.Now()) {
 				continue
 			}
-			if m := g.memberOf(p); m != nil && m.Leader() != "" && m.Leader() != node {
+			if leader := member.Leader(); leader != "" && leader != node {
 				continue // it is about to say that it leads
 			}
-			next, mine := g.successor(p, node, attempts[p])
-			if next == "" {
+			others, gone := g.opts.Cluster.Lost(node, votersOf(member))
+			if !gone || len(others) == 0 {
 				continue
 			}
-			asked[p] = time.Now()
-			attempts[p]++
-			switch member := g.memberOf(p); {
-			case member == nil:
-			case next == g.node: // the link to a node that hangs lasts longer than the patience of members
-				member.StandAgain(terms[p])
-			case mine:
-				if err := member.Elect(next); err != nil {
-					g.opts.Logger.Debug("a member of a group could not be asked to stand for election", "group", p.id, "node", next, "error", err)
-				}
+			if err := e.attempt(time.Now(), member, g.node, others); err != nil {
+				g.opts.Logger.Debug("a member of a group could not be asked to stand for election", "group", p.id, "error", err)
 			}
+			elections[p] = e
 		}
 	}
 }
@@ -77,25 +71,48 @@ func (g *Groups) ledBy(node string) (list []*group) {
 	return list
 }
 
-// successor returns which member is to stand for election at this attempt, and whether it is for this node to tell it; "" if the leader may
-// still lead.
-func (g *Groups) successor(p *group, leader string, attempt int) (next string, mine bool) {
-	member := g.memberOf(p)
-	if member == nil {
-		return "", false
-	}
-	var voters []string
+// votersOf returns the nodes that have a vote in the group of a member.
+func votersOf(member *replica.Group) (voters []string) {
 	for _, m := range member.Members() {
 		if m.Voter {
 			voters = append(voters, m.Node)
 		}
 	}
-	others, gone := g.opts.Cluster.Lost(leader, voters)
-	if !gone || len(others) == 0 {
-		return "", false
-	}
-	all := append(slices.Clone(others), g.node)
+	return voters
+}
+
+// voter is what an election needs of this node's member of the group.
+type voter interface {
+	Standing() replica.Standing
+	StandAgain(term uint64)
+	Elect(node string) error
+}
+
+// election is the search for the next leader of a group, as one member sees it. The members stand in turn, each when the one after it says so.
+type election struct {
+	attempts int
+	asked    time.Time // when the last attempt was made
+	term     uint64    // of this node's member then; before the first attempt the one in which the lost node has led
+}
+
+// due says whether it is time for another attempt.
+func (e *election) due(now time.Time) bool {
+	return now.Sub(e.asked) >= min(electTime<<max(e.attempts-1, 0), mostElectTime)
+}
+
+// attempt does the part of node in having the next one of it and the other voters stand.
+func (e *election) attempt(now time.Time, member voter, node string, others []string) error {
+	all := append(slices.Clone(others), node)
 	slices.Sort(all)
-	next = all[attempt%len(all)]
-	return next, all[(attempt+1)%len(all)] == g.node
+	next, after, term := all[e.attempts%len(all)], all[(e.attempts+1)%len(all)], e.term
+	*e = election{attempts: e.attempts + 1, asked: now, term: member.Standing().Term}
+	switch node {
+	case next:
+		// A candidate does not hear Elect. This member is one if the votes were split, or if the link to a node that hangs has lasted longer than
+		// its patience.
+		member.StandAgain(term)
+	case after:
+		return member.Elect(next)
+	}
+	return nil
 }

@@ -141,7 +141,8 @@ func TestConfirmNeedsMajority(t *testing.T) {
 	}
 }
 
-// TestStandAgain has a member lose patience while it reaches nobody. It stands for a new term when it is told to, and the group goes on.
+// TestStandAgain has a member lose patience while it reaches nobody. It stands for a new term when it is told to, as it does after an
+// election that it has not won, and the group goes on.
 func TestStandAgain(t *testing.T) {
 	w := newWorld(t, 2, 1<<20, nil)
 	leader, _ := w.leader(nil)
@@ -151,6 +152,8 @@ func TestStandAgain(t *testing.T) {
 	term := n.group.Standing().Term
 	n.group.StandAgain(term)
 	testwait.Until(t, "an election", func() bool { return n.group.Standing().Term == term+2 })
+	n.group.StandAgain(term + 2)
+	testwait.Until(t, "another election", func() bool { return n.group.Standing().Term == term+4 })
 	w.connect(n)
 	w.do(put(0, 1, 16))
 }

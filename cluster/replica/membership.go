@@ -103,7 +103,7 @@ func (g *Group) Leader() string {
 // Stand has this member stand for election at once.
 func (g *Group) Stand() { g.hear(&raft.TimeoutNowRequest{RPCHeader: anonymous}) }
 
-// StandAgain is Stand for a member that has lost patience with the leader of this term by itself, and has not found enough others who have. That
+// StandAgain is Stand for a member that is a candidate in this term and has not found enough others who want it. That
 // takes no notice of Stand and Elect, and would ask again after seconds. For any other member it does nothing.
 func (g *Group) StandAgain(term uint64) {
 	if g.raft.State() != raft.Candidate || g.raft.CurrentTerm() != term {
