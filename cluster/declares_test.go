@@ -39,6 +39,24 @@ func TestDeletedWhileDeclared(t *testing.T) {
 	}
 }
 
+// TestDeletedAgainAndAgain has somebody else make a queue before each look of a declare, and delete it after. The declare succeeds: the queue was there.
+func TestDeletedAgainAndAgain(t *testing.T) {
+	n := startNode(t)
+	a, other := n.connect(), n.connect()
+	s, r := QueueSpec{Name: "q"}, resource{kindQueue, "q", "/"}
+	info, err := a.inspect(r, func() (queue.Handle, bool, error) {
+		_, err := other.DeclareQueue(s)
+		must(t, err)
+		_, h, made, found := a.ensureQueue(r, &s, false)
+		_, err = other.DeleteQueue("q", false, false)
+		must(t, err)
+		return h, made, found
+	})
+	if err != nil || info != (QueueInfo{Name: "q"}) {
+		t.Errorf("declare returned %+v, %v", info, err)
+	}
+}
+
 func TestConcurrentDeclares(t *testing.T) {
 	n := startNode(t)
 	const clients = 64

@@ -38,13 +38,17 @@ func (a *Access) DeclareQueue(s QueueSpec) (QueueInfo, error) {
 }
 
 // inspect says how full the queue is that find returns. If that was deleted since, it looks again: the node that leads it may know of that
-// before this one does, and others may still find it. A queue that find has made was there, and nobody asked for another one.
+// before this one does, and others may still find it. A queue that was made meanwhile, by find or by others, was there, and nobody asked for
+// another one.
 func (a *Access) inspect(r resource, find func() (h queue.Handle, made bool, err error)) (QueueInfo, error) {
+	var before uint64 // the queue of the attempt before
 	for attempt := 1; ; attempt++ {
 		h, made, err := find()
 		if err != nil {
 			return QueueInfo{}, err
 		}
+		made = made || attempt > 2 && h.ID() != before // the second attempt has seen all that is older than this call
+		before = h.ID()
 		h.Touch()
 		status, err := h.Status()
 		if errors.Is(err, queue.ErrGone) && made || a.leaderless(h, err) {
