@@ -121,7 +121,7 @@ type QueueSample struct {
 func (b *Broker) SampleQueues(now int64) iter.Seq2[uint64, QueueSample] {
 	return func(yield func(uint64, QueueSample) bool) {
 		for _, e := range b.engines.all() {
-			if _, changed := e.queue.Sample(now); !yield(e.def.ID, QueueSample{e.queue, changed}) {
+			if !yield(e.def.ID, QueueSample{e.queue, e.queue.Sample(now)}) {
 				return
 			}
 		}

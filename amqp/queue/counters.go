@@ -74,20 +74,19 @@ func (q *Queue) Totals() (t Totals) {
 	return t
 }
 
-// Sample returns what the queue has counted, and whether that is more than at the call before. now, in Unix milliseconds, is remembered as
+// Sample says whether the queue has counted more than at the call before. now, in Unix milliseconds, is remembered as
 // the time of it then. One goroutine at a time may call it.
-func (q *Queue) Sample(now int64) (t Totals, changed bool) {
+func (q *Queue) Sample(now int64) (changed bool) {
 	sum := int64(0)
-	for i := range t {
-		t[i] = q.counters.totals[i].Load()
-		sum += int64(t[i])
+	for i := range q.counters.totals {
+		sum += int64(q.counters.totals[i].Load())
 	}
 	if sum == q.counters.sampled.Load() {
-		return t, false
+		return false
 	}
 	q.counters.sampled.Store(sum)
 	q.counters.active.Store(now)
-	return t, true
+	return true
 }
 
 // LastActive returns when Sample found that something had happened, in Unix milliseconds; 0 for never.
