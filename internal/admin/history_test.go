@@ -1,10 +1,18 @@
 package admin
 
 import (
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/server"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/testlog"
+	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/store"
 )
 
 // TestRates tells rates from the last sample, if something has changed by then.
@@ -93,4 +101,48 @@ func TestLook(t *testing.T) {
 	if rates, again := m.look(key, opened, &server.Counts{Published: 100}); rates != nil || !again.Equal(active) {
 		t.Errorf("nothing since: %v, active %v", rates, again)
 	}
+}
+
+// TestSampleQueues has samples of the queues to which something has happened, for as long as they are there.
+func TestSampleQueues(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	ctx, log := t.Context(), testlog.New(t)
+	messages, err := store.Open(store.Options{Dir: t.TempDir(), Logger: log})
+	must(err)
+	defer func() { must(messages.Close(ctx)) }()
+	b, err := cluster.Open(ctx, cluster.Options{NodeID: "n", Meta: meta.Options{Dir: t.TempDir(), Bootstrap: true}, Store: messages, Logger: log})
+	must(err)
+	defer func() { must(b.Close(ctx)) }()
+	declare := func(name string) uint64 {
+		_, _, err := b.DeclareQueue(ctx, "/", cluster.QueueSpec{Name: name})
+		must(err)
+		return b.State().Queue("/", name).ID
+	}
+	use := func(name string) uint64 {
+		q := b.QueueEngine(declare(name))
+		_, _, _, err := q.Get(true)
+		must(err)
+		testwait.Until(t, "the get to be counted", func() bool { return q.Totals()[queue.GotNothing] == 1 })
+		return q.ID()
+	}
+	m := newMeter(&api{Options: Options{Broker: b}})
+	sampled := func(want ...uint64) {
+		t.Helper()
+		m.sampleQueues(time.Now(), mostSamples)
+		if got := slices.Sorted(maps.Keys(m.queues)); !slices.Equal(got, want) {
+			t.Fatalf("samples of the queues %v, want %v", got, want)
+		}
+	}
+	declare("idle")
+	stays, goes := use("stays"), use("goes")
+	sampled(stays, goes)
+	_, err = b.DeleteQueue(ctx, "/", "goes", false, false)
+	must(err)
+	testwait.Until(t, "the queue to end", func() bool { return b.Gauge(goes) == nil })
+	sampled(stays, use("comes")) // as many as before
 }
