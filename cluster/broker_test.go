@@ -15,11 +15,13 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/testwait"
 	"github.com/brokerd/brokerd/store"
 )
 
 // The clock of patterns that backtrack goes on for a second after the last one.
 func TestMain(m *testing.M) {
+	testwait.Overlap()
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/dlclark/regexp2.runClock"))
 }
 

@@ -22,6 +22,7 @@ func (r *tracedReceiver) Flush(*queue.Consumer, bool) { r.once.Do(r.traced) }
 // TestDeletionDuringDelivery deletes a queue of another node while a consumer gets a message of it, and publishes that to a quorum queue whose engine
 // has not started yet. The engine starts when the deletion has taken effect, which so must not wait for the delivery.
 func TestDeletionDuringDelivery(t *testing.T) {
+	t.Parallel()
 	n := startLinked(t, "n1")
 	other := startLinked(t, "n2", n)
 	testwait.Until(t, "links", func() bool { return n.cluster.Reachable("n2") && other.cluster.Reachable("n1") })

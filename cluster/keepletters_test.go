@@ -71,6 +71,7 @@ func (n *testNode) quorum(a *Access, name string, arguments ...any) {
 // TestKeptDeadLetters has messages die that no queue takes. With the strategy at-least-once they stay in their queue, and arrive in order when they
 // can; otherwise, or if the queue does not refuse new messages when it is full, they are dropped.
 func TestKeptDeadLetters(t *testing.T) {
+	t.Parallel()
 	bind := func(_ *testNode, a *Access) {
 		must(t, a.BindQueue(BindingSpec{Source: "dlx", Destination: "target"}))
 	}

@@ -11,6 +11,7 @@ import (
 
 // TestQueueTypeByPolicy has policies make a classic queue a quorum queue, and that a classic one again, with its messages and its consumer.
 func TestQueueTypeByPolicy(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	for _, s := range []QueueSpec{{Name: "q", Durable: true}, {Name: "gone", Durable: true, AutoDelete: true}} {

@@ -14,6 +14,7 @@ import (
 // TestStopInDoubt stops a node that does not get to know whether a queue has moved away. Whoever has asked something of the queue meanwhile,
 // here or at another node, waits no longer than the node needs to stop.
 func TestStopInDoubt(t *testing.T) {
+	t.Parallel()
 	a, b, q := startPair(t)
 	here, there := a.Engine(q.ID).Queue(), b.Handle(q)
 	a.hold(t, b)
@@ -49,6 +50,7 @@ func TestStopInDoubt(t *testing.T) {
 
 // TestStopWhileMoving has a queue turn out to have moved when its node has begun to stop. Whoever waits for it does not keep the node.
 func TestStopWhileMoving(t *testing.T) {
+	t.Parallel()
 	a, b, q := startPair(t)
 	there := b.Handle(q)
 	a.hold(t, b)
@@ -78,6 +80,7 @@ func (s *stuck) Deliver(*queue.Consumer, []queue.Piece) {
 
 // TestStopFormerLeader stops a node by way of which another one has consumers of a queue, which has moved and does not answer.
 func TestStopFormerLeader(t *testing.T) {
+	t.Parallel()
 	a, b, q := startPair(t)
 	there := b.Handle(q)
 	for range 4 { // one after the other would take 40 seconds

@@ -24,6 +24,7 @@ func (s slowLeader) Publish(p *queue.Publication) {
 // TestChangeDuringPublication gives a queue another leader when its node has begun to stop, while a publication is under way that may need a state to have
 // taken effect. The change does not wait for that.
 func TestChangeDuringPublication(t *testing.T) {
+	t.Parallel()
 	a, _, q := startPair(t)
 	leader := slowLeader{a.Engine(q.ID).Queue(), make(chan struct{}), make(chan struct{})}
 	u := a.Handle(q).(*used)

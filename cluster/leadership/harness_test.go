@@ -21,7 +21,10 @@ import (
 	"github.com/brokerd/brokerd/store"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testwait.Overlap()
+	goleak.VerifyTestMain(m)
+}
 
 // testNode is a node without clients. Its queues are those that somebody proposes.
 type testNode struct {

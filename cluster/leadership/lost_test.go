@@ -12,6 +12,7 @@ import (
 
 // TestLostNodes asks for moves and conversions that need a node that is lost. The answer names what was asked for, and says that it may work later.
 func TestLostNodes(t *testing.T) {
+	t.Parallel()
 	a, b, q := startPair(t)
 	b.stop()
 	move, drain := a.MoveQueue(t.Context(), "v", "q", "b"), a.whyNoSuccessor()

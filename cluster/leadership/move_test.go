@@ -36,6 +36,7 @@ func (nothing) Context() context.Context { return context.Background() }
 
 // TestMoveKnowsLetters moves a queue that has had a dead letter of another node: it does not take it again, whichever way it comes.
 func TestMoveKnowsLetters(t *testing.T) {
+	t.Parallel()
 	a, b, q := startPair(t)
 	letter := func(h queue.Handle) {
 		t.Helper()
@@ -61,6 +62,7 @@ func TestMoveKnowsLetters(t *testing.T) {
 
 // TestDrainAwaitsSuccessor drains a node while a third one is slow to bring its clients to the queue. The drain is not over before the queue goes on.
 func TestDrainAwaitsSuccessor(t *testing.T) {
+	t.Parallel()
 	a, b, c, q := startThree(t)
 	testwait.Until(t, "b to lead", func() bool { return a.MoveQueue(t.Context(), "v", "q", "b") == nil })
 	testwait.Closed(t, "the queue to go on at b", b.queues.get(q.ID).begun)

@@ -23,6 +23,7 @@ func TestStoreNotAskedBeforeRecover(t *testing.T) {
 
 // TestLeaderWithOldMetadata gives a group to a node that has not heard that a queue has left it. An engine of that queue would confirm what nobody gets.
 func TestLeaderWithOldMetadata(t *testing.T) {
+	t.Parallel()
 	a, b, c, _ := startThree(t)
 	r, err := a.cluster.Propose(t.Context(), meta.DeclareReplicaGroup{Members: []string{"a", "b", "c"}, Preferred: "a", Size: 3})
 	must(t, err)

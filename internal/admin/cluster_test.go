@@ -19,6 +19,7 @@ import (
 
 // Answers are for the whole cluster, whichever node is asked; nodes that do not answer are named.
 func TestWholeCluster(t *testing.T) {
+	t.Parallel()
 	a := startClustered(t, "a")
 	st, err := adminv1.NewClusterServiceClient(a.local).ListNodes(context.Background(), &adminv1.ListNodesRequest{})
 	must(t, err)
@@ -244,6 +245,7 @@ func startClustered(t *testing.T, name string, join ...string) *rig {
 
 // TestWaitingDeadLetters has dead letters wait for a node that is down: they are in the figures of their queue, its virtual host and its node.
 func TestWaitingDeadLetters(t *testing.T) {
+	t.Parallel()
 	ctx := context.Background()
 	a := startClustered(t, "a")
 	st, err := adminv1.NewClusterServiceClient(a.local).ListNodes(ctx, &adminv1.ListNodesRequest{})

@@ -20,6 +20,7 @@ import (
 
 // TestAcross uses what one node has from the others.
 func TestAcross(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	t.Run("recent history", c.recentHistory)
 	t.Run("delayed messages", c.delayed)
