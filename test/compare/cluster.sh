@@ -9,7 +9,7 @@
 # Needs rabbitmq-server (Debian's package); without it only brokerd and nats-server are measured. That comes as a Go module.
 . "$(dirname "$0")/common.sh"
 runs=${1:-3} seconds=${2:-5}
-cluster_port=$((5672 + ${PORT_OFFSET:-21000})) # of the first of the brokerd cluster, the others right after it
+cluster_port=$((5672 + ${PORT_OFFSET:-11000})) # of the first of the brokerd cluster, the others right after it
 alone_port=${BROKERD_PORT:-15711}               # of the lone brokerd
 rabbit_port=${RABBIT_PORT:-15721}               # of the first RabbitMQ, the others 10 apart
 

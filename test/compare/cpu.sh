@@ -16,7 +16,7 @@ rate=${1:-100000} runs=${2:-5} seconds=${3:-3}
 shift $(($# < 3 ? $# : 3))
 flags=("$@")
 ((${#flags[@]})) || flags=(--auto-ack)
-first=$((5672 + ${PORT_OFFSET:-24000})) # port of the first cluster; the lone nodes and the second cluster have ports above
+first=$((5672 + ${PORT_OFFSET:-13000})) # port of the first cluster; the lone nodes and the second cluster have ports above
 
 build
 builds+=("$work")
