@@ -28,7 +28,8 @@ start_node() {
 	pids+=($!)
 }
 
-# start_cluster DIR NAME PORT: three nodes of the brokerd in DIR; clients use PORT and the two after it.
+# start_cluster DIR NAME PORT: three nodes of the brokerd in DIR; clients use PORT and the two after it. Those for HTTP are 10,000 higher, and have to
+# stay below 32768: from there on Linux gives ports to outgoing connections.
 start_cluster() {
 	"$1/brokerd" dev --dir "$work/$2" --port-offset $(($3 - 5672)) >"$work/$2.log" 2>&1 &
 	pids+=($!)
@@ -107,6 +108,11 @@ resident() {
 
 # rate [published]: messages per second, from what perf prints.
 rate() { awk -v what="^${1:-received}" '$0 ~ what {for (i = 1; i < NF; i++) if ($(i+1) == "on") {sub("/s", "", $i); print $i}}'; }
+
+# percentile p50|p99: of the latency in ms, from what perf prints.
+percentile() {
+	awk -v p="$1" '/^latency/ {for (i = 1; i < NF; i++) if ($i == p) {v = $(i+1); f = v ~ /us$/ ? 0.001 : v ~ /ms$/ ? 1 : 1000; print v * f}}'
+}
 
 # median: of the numbers on standard input, one a line; 0 if there are none.
 median() { sort -g | awk -v OFMT=%.10g '{v[NR]=$1} END {if (NR) print NR%2 ? v[(NR+1)/2] : (v[NR/2]+v[NR/2+1])/2; else print 0}'; }

@@ -14,7 +14,7 @@ if [[ ${1:-} == -b ]]; then
 	shift 2
 fi
 runs=${1:-3} seconds=${2:-3}
-port=${PORT:-27100}
+port=${PORT:-17100}
 
 build
 declare -A pid at # of a broker: its process, the port that clients use
@@ -44,9 +44,6 @@ sleep 2
 run() { # BROKER FLAG...
 	perf "${at[$1]}" "${@:2}" || [[ $? -eq 1 ]]
 }
-p99() { # in ms
-	awk '/^latency/ {for (i = 1; i < NF; i++) if ($i == "p99") {v = $(i+1); f = v ~ /us$/ ? 0.001 : v ~ /ms$/ ? 1 : 1000; print v * f}}'
-}
 figure() { # the median of the lines of a file, with commas
 	median <"$1" | awk '{printf $1 < 1000 ? "%.3g" : "%.0f", $1}' | sed -E ':a; s/^([0-9]+)([0-9]{3})($|,)/\1,\2\3/; ta'
 }
@@ -54,7 +51,7 @@ figure() { # the median of the lines of a file, with commas
 # received, published, latency BROKER FLAG...: one run.
 received() { run "$1" -z "$seconds" "${@:2}" | rate received; }
 published() { run "$1" -z "$seconds" "${@:2}" | rate published; }
-latency() { run "$1" -z "$seconds" "${@:2}" | p99; }
+latency() { run "$1" -z "$seconds" "${@:2}" | percentile p99; }
 share() { # of what was published is received
 	run "$1" -z "$seconds" "${@:2}" >"$work/share"
 	awk -v r="$(rate received <"$work/share")" -v p="$(rate published <"$work/share")" 'BEGIN {print r / p}'
@@ -78,7 +75,7 @@ bystander() {
 	run "$1" -z $((seconds + 2)) "${@:2}" >/dev/null &
 	local load=$!
 	sleep 1
-	run "$1" -u bystander -r 1000 -a -z "$seconds" | p99
+	run "$1" -u bystander -r 1000 -a -z "$seconds" | percentile p99
 	wait "$load"
 }
 
