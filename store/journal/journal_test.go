@@ -526,7 +526,11 @@ func TestFilesAreUsedAgain(t *testing.T) {
 		write(2) // files become free when the next one is begun
 		busy, _ := d.List()
 		time.Sleep(10 * time.Second)
-		if calm, _ := d.List(); len(calm) > 6 || len(busy) <= 6 {
+		if paused, _ := d.List(); len(paused) != len(busy)-1 {
+			t.Errorf("%d files, and %d after a pause; want one less", len(busy), len(paused))
+		}
+		time.Sleep(time.Minute)
+		if calm, _ := d.List(); len(calm) > 6 || len(busy) <= 7 {
 			t.Errorf("%d files, and %d after a rest; want no more than 6 then: 4 in use and 2 free", len(busy), len(calm))
 		}
 	})

@@ -68,7 +68,7 @@ func (w *writer) run() {
 		select {
 		case <-j.wake:
 		case <-w.calm.C:
-			w.trim(calmFree)
+			w.rest()
 		case <-j.stop: // nothing more is submitted
 			ended = true
 		}
@@ -254,7 +254,7 @@ func (w *writer) oldest() *file {
 }
 
 // How many files are kept that nobody needs. Logs are cut by many files at a time, and a new file in the place of one of those would be written twice, with
-// zeros first. That is worth no room once less than a file is written in calmTime.
+// zeros first. That is worth less room the longer no file is begun: one goes for each calmTime.
 const (
 	busyFree = 8
 	calmFree = 2
@@ -305,6 +305,14 @@ func (w *writer) prepare() {
 		w.create()
 	}
 	w.trim(busyFree)
+}
+
+// rest gives back one free file, and comes again while there are more than calmFree.
+func (w *writer) rest() {
+	w.trim(max(len(w.free)-1, calmFree))
+	if len(w.free) > calmFree {
+		w.calm.Reset(calmTime)
+	}
 }
 
 // trim removes free files until n are left.
