@@ -70,8 +70,8 @@ func (o *Options) setDefaults() {
 	}
 }
 
-// maxSent is how many entries one message to a member may have.
-const maxSent = 64
+// maxSent is how many entries one message to a member may have. Both ends hold it in memory: up to 16 MiB.
+const maxSent = 16 << 20 / maxEntry
 
 // raftConfig returns Raft's settings. A short CommitTimeout sends empty messages all the time.
 func (o *Options) raftConfig(leads chan bool) *raft.Config {

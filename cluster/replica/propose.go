@@ -10,10 +10,12 @@ import (
 )
 
 const (
-	// maxEntry is the length from which an entry takes nothing more. Larger blocks go in parts of this length.
-	maxEntry = 256 << 10
-	// maxProposals is how many entries are on their way at once.
-	maxProposals = 4
+	// maxEntry is the length from which an entry takes nothing more.
+	maxEntry = 496 << 10
+	// maxPart is the length of the parts that a larger block goes in.
+	maxPart = 256 << 10
+	// maxProposals is how many entries are on their way at once. What comes meanwhile shares an entry, and so a sync on each member.
+	maxProposals = 3
 	// After a pause an entry goes at once, the next one after pace, or when paceBytes are ready: small ones cost as much as large ones.
 	pace      = 2 * time.Millisecond
 	paceBytes = 64 << 10
@@ -155,14 +157,14 @@ func (p *proposer) expected() (n int) {
 
 func (p *proposer) add(op *block.Op) {
 	records, tail := op.Records, op.Tail
-	if op.Kind == block.OpPut && len(records)+len(tail) > maxEntry {
+	if op.Kind == block.OpPut && len(records)+len(tail) > maxPart {
 		if len(p.entry.buf) > headerLen {
 			p.next()
 		}
-		for len(records)+len(tail) > maxEntry {
+		for len(records)+len(tail) > maxPart {
 			var part [2][]byte
-			part[0], records = cut(records, maxEntry)
-			part[1], tail = cut(tail, maxEntry-len(part[0]))
+			part[0], records = cut(records, maxPart)
+			part[1], tail = cut(tail, maxPart-len(part[0]))
 			p.entry.op(opPart, op.Queue)
 			p.entry.data(part[:]...)
 			p.next()
