@@ -52,7 +52,7 @@ type op struct {
 	desc  block.Desc
 	// data is the bytes of a put, a part or a state, at position pos of the entry.
 	data span
-	// joined is what a join is made of.
+	// joined is what a join is made of, by ascending offsets.
 	joined []joined
 	remove []block.Desc // of a delete: Base and Count; of a state: Base and Size
 	gone   []uint64
@@ -230,7 +230,7 @@ func (d *decoder) op() (o op) {
 		o.desc = d.desc()
 		for n := d.count(); n > 0 && d.err == nil; n-- {
 			j := joined{base: d.number(), count: d.small()}
-			if j.data = d.data(); j.count == 0 {
+			if j.data = d.data(); j.count == 0 || len(o.joined) > 0 && j.base <= o.joined[len(o.joined)-1].base {
 				d.fail()
 			}
 			o.joined = append(o.joined, j)

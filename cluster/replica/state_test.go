@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -137,6 +138,29 @@ func TestState(t *testing.T) {
 					t.Fatalf("seed %d: block %+v, gone %x, want %+v, gone %x", seed, rec.Blocks[i], rec.Gone[base], want.desc, want.gone)
 				}
 			}
+		}
+	}
+}
+
+// TestJoinOutOfOrder has entries that join a block with itself, or with the one before it. They make no sense, and change nothing.
+func TestJoinOutOfOrder(t *testing.T) {
+	for _, bases := range [][]uint64{{0, 0}, {2, 0}, {0, 2, 0}} {
+		s := newState()
+		_, _, err := s.apply(1, 1, entryOf(header{term: 1}, put(0, 2, 10), put(2, 2, 10)))
+		must(t, err)
+		var e encoder
+		e.begin(header{term: 1, reign: 1, number: 1})
+		e.op(opJoin, queueID)
+		e.desc(block.Desc{Count: 4})
+		e.number(uint64(len(bases)))
+		for _, base := range bases {
+			e.number(base)
+			e.number(2)
+			e.data()
+		}
+		ok, _, err := s.apply(2, 1, e.buf)
+		if n := len(s.recovered(queueID).Blocks); ok || !errors.Is(err, errEntry) || n != 2 {
+			t.Errorf("%v: counts: %v, %v, and there are %d blocks; want it refused, and 2", bases, ok, err, n)
 		}
 	}
 }
