@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// maxEntry is the length from which an entry takes nothing more.
+	// maxEntry is the length from which an entry takes nothing more. It was measured together with maxProposals, see docs/performance.md.
 	maxEntry = 496 << 10
 	// maxPart is the length of the parts that a larger block goes in.
 	maxPart = 256 << 10

@@ -497,7 +497,8 @@ func (d *countingDisk) Create(name string, head []byte, size int64) (journal.Fil
 }
 
 // TestFilesAreUsedAgain cuts a busy log by six files at a time. That needs no new files, and their room is given back when the log rests.
-// The sleeps are on synctest's clock: those of a busy log are shorter than calmTime, the rest is not.
+// The sleeps are on synctest's clock, and take no real time: those of a busy log are shorter than calmTime, the pause is one calmTime, and the rest has one
+// for each file that may be given back.
 func TestFilesAreUsedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &countingDisk{Disk: disktest.New()}
