@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 
 	"github.com/dgraph-io/badger/v4"
+
+	"github.com/brokerd/brokerd/internal/folder"
 )
 
 // memtable knows when Badger may take another memtable. Badger does so at the begin of a transaction, if it finds the one in use full;
@@ -33,7 +35,7 @@ const (
 )
 
 func openMemtable(dir string, size int64) (*memtable, error) {
-	names, err := filepath.Glob(filepath.Join(dir, "*.mem"))
+	names, err := folder.Match(dir, "*.mem")
 	if err != nil {
 		return nil, err
 	}

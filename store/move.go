@@ -10,6 +10,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/folder"
 )
 
 // mover makes files of the value log dead that are mostly garbage, the oldest first, by writing their live blocks again. It
@@ -42,7 +43,7 @@ func (m *moving) Claim(*block.Op) bool { return true }
 // step looks at some files, going on where the last step ended, and empties those that are mostly garbage, until budget bytes
 // are written.
 func (m *mover) step(s *Store, budget int64) error {
-	names, err := filepath.Glob(filepath.Join(s.values, "*.vlog"))
+	names, err := folder.Match(s.values, "*.vlog")
 	if err != nil {
 		return err
 	}

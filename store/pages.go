@@ -1,9 +1,10 @@
 package store
 
 import (
-	"path/filepath"
 	"strings"
 	"sync/atomic"
+
+	"github.com/brokerd/brokerd/internal/folder"
 )
 
 // releaseAfter is how many bytes are read and written between two releases of pages.
@@ -54,7 +55,7 @@ func (s *Store) releasePages() {
 	s.files.Lock()
 	defer s.files.Unlock()
 	newest := ""
-	names, err := filepath.Glob(filepath.Join(s.values, "*.vlog"))
+	names, err := folder.Match(s.values, "*.vlog")
 	if err != nil {
 		return
 	}

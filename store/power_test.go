@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/folder"
 	"github.com/brokerd/brokerd/internal/testwait"
 )
 
@@ -235,7 +236,7 @@ func (p *platter) rest(t *testing.T, dir string) {
 // flushed waits a moment for Badger to make tables of full memtables. There may be none, or no Badger yet.
 func flushed(dir string) bool {
 	for range 100 {
-		if names, _ := filepath.Glob(filepath.Join(dir, "*.mem")); len(names) == 1 {
+		if names, _ := folder.Match(dir, "*.mem"); len(names) == 1 {
 			return true
 		}
 		time.Sleep(time.Millisecond)
@@ -245,7 +246,7 @@ func flushed(dir string) bool {
 
 // fillMemtable lets small blocks come in until Badger has made a table of the memtable that is in use now.
 func fillMemtable(t *testing.T, s *Store) {
-	names, err := filepath.Glob(filepath.Join(s.opt.Dir, "*.mem"))
+	names, err := folder.Match(s.opt.Dir, "*.mem")
 	must(t, err)
 	slices.SortFunc(names, byAge)
 	base := uint64(0)

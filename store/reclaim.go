@@ -12,6 +12,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/folder"
 )
 
 // How space comes back
@@ -110,7 +111,7 @@ func (r *reclaim) collect() (n int, err error) {
 	if s.faults.any.Load() {
 		return 0, errHeld
 	}
-	files, err := filepath.Glob(filepath.Join(s.values, "*.vlog"))
+	files, err := folder.Match(s.values, "*.vlog")
 	if err != nil {
 		return 0, err
 	}

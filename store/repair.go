@@ -12,6 +12,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/internal/folder"
 )
 
 // Damaged files
@@ -100,11 +101,11 @@ func (s *Store) repairKeys(d *damage) error {
 
 // repairLogs repairs the logs of memtables and the value log.
 func (s *Store) repairLogs(d *damage) error {
-	mems, err := filepath.Glob(filepath.Join(s.opt.Dir, "*.mem"))
+	mems, err := folder.Match(s.opt.Dir, "*.mem")
 	if err != nil {
 		return err
 	}
-	vlogs, err := filepath.Glob(filepath.Join(s.values, "*.vlog"))
+	vlogs, err := folder.Match(s.values, "*.vlog")
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/internal/folder"
 )
 
 // The salvage mark is a file that exists from before a lost table is forgotten until its blocks are restored, so that a start that is cut
@@ -47,7 +48,7 @@ func (s *Store) endSalvage() error {
 // messages would be worse.
 func (c *committer) salvage() error {
 	s := c.s
-	names, err := filepath.Glob(filepath.Join(s.values, "*.vlog"))
+	names, err := folder.Match(s.values, "*.vlog")
 	if err != nil {
 		return err
 	}

@@ -9,11 +9,11 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/folder"
 )
 
 // loadedParameter is the global parameter that says which content was loaded last. Its name keeps it out of exports.
@@ -80,13 +80,12 @@ func read(path string) ([]file, error) {
 	}
 	names := []string{path}
 	if info.IsDir() {
-		if names, err = filepath.Glob(filepath.Join(escapeGlob(path), "*.json")); err != nil {
-			return nil, err
+		if names, err = folder.Match(path, "*.json"); err != nil {
+			return nil, plainError(err)
 		}
 		if len(names) == 0 {
 			return nil, errors.New("the directory has no file that ends in .json")
 		}
-		slices.Sort(names)
 	}
 	var files []file
 	total := int64(0)
@@ -114,18 +113,6 @@ func plainError(err error) error {
 		return fmt.Errorf("cannot be read: %w", path.Err)
 	}
 	return err
-}
-
-// escapeGlob makes a pattern that matches only path.
-func escapeGlob(path string) string {
-	var b []rune
-	for _, r := range path {
-		if r == '*' || r == '?' || r == '[' || r == '\\' {
-			b = append(b, '\\')
-		}
-		b = append(b, r)
-	}
-	return string(b)
 }
 
 // digestOf stands for the content of files, not for their names.
