@@ -76,6 +76,8 @@ type Options struct {
 	PublishTimeout time.Duration
 	// ReplaceAfter is how long a member of quorum queues cannot be reached until another node takes its place, if there is one; 0 stands for never.
 	ReplaceAfter time.Duration
+	// ScrubInterval and RecoveryWait are as in groups.Options.
+	ScrubInterval, RecoveryWait time.Duration
 	// Opened is called with the Broker before it is open, for those who need ClusterID meanwhile. May be nil.
 	Opened func(*Broker)
 	// Removed is told that this node is no member of its cluster any more, with nil if it was asked to leave (Leaders.Leave), with ErrRemoved if
@@ -181,6 +183,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, Letters: b.forwardLetters,
 		CloseConnections: o.CloseConnections, Refuse: o.Refuse, Left: o.Removed, CommitTimeout: o.CommitTimeout, Logger: o.Logger,
 		Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: filepath.Join(o.Meta.Dir, "has-replicas"), PublishTimeout: o.PublishTimeout, ReplaceAfter: o.ReplaceAfter,
+		ScrubInterval: o.ScrubInterval, RecoveryWait: o.RecoveryWait,
 	})
 	b.engines = engines{b.leaders}
 	b.finder = finder{cluster: b.cluster, engines: b.engines, tasks: b.tasks, timeout: o.CommitTimeout, effect: &b.mu}

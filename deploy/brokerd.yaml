@@ -97,6 +97,8 @@ store:
 #  interval: 100ms
 ## Free disk space below which publishers are blocked. Less than 64MiB counts as 64MiB: the store needs some of it to work.
 #  min_free: 256MiB
+## Pause between slow background passes that verify the stored messages and metadata, so that damage is found before the data is needed.
+#  scrub_interval: 6h
 
 memory:
 ## Memory of the process, in percent of the machine (or of the container's limit, if that is less) or as a size. Also the soft limit of the Go runtime, unless GOMEMLIMIT is set.
@@ -115,6 +117,8 @@ quorum:
 #  publish_timeout: 30s
 ## How long a node with copies of quorum queues cannot be reached until another one gets them, if there is one.
 #  replace_after: 10m
+## After a power cut, how long a member waits to compare its log with all other members before it trusts its own.
+#  recovery_wait: 30s
 
 cluster:
 ## Address for the other nodes of the cluster: Raft and the links on which messages travel. On an address that is not loopback it needs cluster.secret or cluster.tls.

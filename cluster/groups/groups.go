@@ -47,6 +47,11 @@ type Options struct {
 	Sessions *session.Options
 	// ReplaceAfter is how long a member cannot be reached until another node takes its place, if there is one; 0 stands for never.
 	ReplaceAfter time.Duration
+	// ScrubInterval is the pause between background passes that verify stored data; 0 turns them off.
+	ScrubInterval time.Duration
+	// RecoveryWait is how long a member waits after a power cut to compare its log with all other
+	// members, before it trusts its own; 0 stands for no limit.
+	RecoveryWait time.Duration
 	Logger       *slog.Logger
 }
 

@@ -60,9 +60,9 @@ type Options struct {
 	Effect *sync.RWMutex
 	// ReplicaDir is where the logs of replicated queues are, and ReplicaMark the file that says that there are some.
 	ReplicaDir, ReplicaMark string
-	// PublishTimeout and ReplaceAfter are as in groups.Options.
-	PublishTimeout, ReplaceAfter time.Duration
-	Logger                       *slog.Logger
+	// PublishTimeout, ReplaceAfter, ScrubInterval and RecoveryWait are as in groups.Options.
+	PublishTimeout, ReplaceAfter, ScrubInterval, RecoveryWait time.Duration
+	Logger                                                    *slog.Logger
 }
 
 // Leaders knows which node leads each queue, has the queues that this node leads, and moves them. All methods are safe for concurrent use.

@@ -14,6 +14,7 @@ func (l *Leaders) newReplicas() *groups.Groups {
 		Cluster: l.cluster, Tasks: l.tasks, Links: l.links, Dir: l.opts.ReplicaDir, Mark: l.opts.ReplicaMark,
 		Store: l.opts.Store, Stored: l.opts.Store.Recovered,
 		Start: l.startReplicated, End: l.endReplicated, Back: l.awaitConverted, Sessions: &l.sessions.opts, ReplaceAfter: l.opts.ReplaceAfter,
+		ScrubInterval: l.opts.ScrubInterval, RecoveryWait: l.opts.RecoveryWait,
 		Logger: l.log,
 	})
 }

@@ -115,9 +115,10 @@ const (
 
 // Store configures the message store.
 type Store struct {
-	Sync     SyncMode
-	Interval time.Duration // for SyncInterval
-	MinFree  int64         // bytes of free disk below which the disk alarm is raised, 0 for never
+	Sync          SyncMode
+	Interval      time.Duration // for SyncInterval
+	MinFree       int64         // bytes of free disk below which the disk alarm is raised, 0 for never
+	ScrubInterval time.Duration // between passes that verify stored data, 0 for none
 }
 
 // Memory bounds the process.
@@ -145,6 +146,7 @@ type QuorumQueues struct {
 	GroupSize      int           // copies of a queue that does not say it
 	PublishTimeout time.Duration // how long publications wait for a leader
 	ReplaceAfter   time.Duration // until another node takes the place of one that is gone; 0: never
+	RecoveryWait   time.Duration // for all other members after a power cut; 0: no limit
 }
 
 // Cluster configures the links to other nodes and the replicated state.
