@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/cluster/pulse"
 )
 
 // A follower learns that an entry is committed from the next thing that the leader sends, which at low load is an empty message
@@ -97,6 +99,11 @@ func (n *commitNotifier) followedSince(request uint64, members []string) (count 
 
 // Consumer implements raft.Transport.
 func (n *commitNotifier) Consumer() <-chan raft.RPC { return n.rpcs }
+
+// SetHeartbeatHandler implements raft.Transport.
+func (n *commitNotifier) SetHeartbeatHandler(fastPath func(raft.RPC)) {
+	n.Transport.SetHeartbeatHandler(pulse.Guard(fastPath, &n.raft, n.rpcs, n.stop))
+}
 
 // Close implements raft.WithClose.
 func (n *commitNotifier) Close() (err error) {

@@ -1,6 +1,7 @@
 // Package pulse has the leaders of idle Raft groups send their heartbeats together. Raft has a timer of random length for each member of each group, and
 // a node wakes up for each of them, which costs more than the message. With a pulse it wakes up once for all, at a moment when it does so anyway.
-// A pulse also ends a transfer of the lead that Raft never would.
+// A pulse also ends a transfer of the lead that Raft never would, and [Guard] keeps a heartbeat
+// from setting a member's term back.
 package pulse
 
 import (

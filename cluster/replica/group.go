@@ -196,6 +196,7 @@ func (g *Group) open() error {
 	if g.raft, err = raft.NewRaft(config, g.member, &raftLog{g.log, snapshots}, g.log, snapshots, transport); err != nil {
 		return errors.Join(err, g.transport.Close())
 	}
+	transport.(interface{ start(*raft.Raft) }).start(g.raft)
 	g.pulse = pulse.New(g.raft)
 	damaged := g.yieldSoon
 	g.member.damaged.Store(&damaged)

@@ -3,8 +3,11 @@ package replica
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/cluster/pulse"
 )
 
 // transport sends what a leader says. A member commits all that it has, up to where Raft's leader says that entries are committed. But behind
@@ -25,10 +28,19 @@ type transport struct {
 	stop    chan struct{}
 	ended   chan struct{}
 	close   *sync.Once
+	member  *atomic.Pointer[raft.Raft] // nil until start
 }
 
 // Consumer implements raft.Transport.
 func (t transport) Consumer() <-chan raft.RPC { return t.heard }
+
+// SetHeartbeatHandler implements raft.Transport.
+func (t transport) SetHeartbeatHandler(fastPath func(raft.RPC)) {
+	t.Transport.SetHeartbeatHandler(pulse.Guard(fastPath, t.member, t.heard, t.stop))
+}
+
+// start names the Raft that uses the transport.
+func (t transport) start(r *raft.Raft) { t.member.Store(r) }
 
 func (t transport) pass() {
 	defer close(t.ended)
@@ -93,7 +105,7 @@ type votingTransport struct {
 
 // newTransport returns what Raft is to use, and what is heard by that.
 func newTransport(of raft.Transport, trouble func() error, blank func() bool, full chan struct{}) (raft.Transport, chan<- raft.RPC) {
-	t := transport{of, trouble, blank, full, make(chan raft.RPC), make(chan struct{}), make(chan struct{}), new(sync.Once)}
+	t := transport{of, trouble, blank, full, make(chan raft.RPC), make(chan struct{}), make(chan struct{}), new(sync.Once), new(atomic.Pointer[raft.Raft])}
 	go t.pass()
 	if v, ok := of.(raft.WithPreVote); ok {
 		return votingTransport{t, v}, t.heard
