@@ -148,7 +148,8 @@ func (n *Network) admit(k kind) code {
 	switch {
 	case len(n.conns) >= maxConns:
 		return codeBusy
-	case k == kindProbe, k == kindGRPC, k == kindRaft && n.members[0] != nil, k == kindGroup, k == kindStream && n.onStream != nil:
+	case k == kindProbe, k == kindGRPC, k == kindRaft && n.members[0] != nil, k == kindGroup, k == kindBeats, k == kindRelay,
+		k == kindStream && n.onStream != nil:
 		return codeOK
 	}
 	return codeNotReady
@@ -160,13 +161,19 @@ func (n *Network) deliver(c *conn, k kind) error {
 	case kindGRPC:
 		return n.grpcIn.deliver(c)
 	case kindStream:
-		n.serveStream(c)
+		n.serveConn(c, func(c *conn) { n.onStream(c.peer.Node, c) })
+		return nil
+	case kindBeats:
+		n.serveConn(c, n.sendBeats)
+		return nil
+	case kindRelay:
+		n.serveConn(c, n.relay)
 		return nil
 	}
 	group := uint64(0)
 	if k == kindGroup {
 		var err error
-		if group, err = readGroup(c); err != nil {
+		if group, err = readPreamble(c); err != nil {
 			return handshakeError(err)
 		}
 	}
@@ -187,16 +194,19 @@ func (n *Network) deliver(c *conn, k kind) error {
 	return nil
 }
 
-// readGroup reads the id with which a connection of a Raft group begins.
-func readGroup(c *conn) (uint64, error) {
-	var id [8]byte
-	if err := c.SetReadDeadline(time.Now().Add(handshakeTimeout)); err != nil {
-		return 0, err
-	}
-	if _, err := io.ReadFull(c, id[:]); err != nil {
-		return 0, err
-	}
-	return binary.BigEndian.Uint64(id[:]), c.SetReadDeadline(time.Time{})
+// serveConn gives an accepted connection to fn on a new goroutine, and closes it when fn returns.
+func (n *Network) serveConn(c *conn, fn func(*conn)) {
+	n.running.Go(func() {
+		defer c.Close()
+		fn(c)
+	})
+}
+
+// readPreamble reads the number with which some kinds of connection begin.
+func readPreamble(c *conn) (uint64, error) {
+	var b [8]byte
+	err := readFullWithin(c, b[:], handshakeTimeout)
+	return binary.BigEndian.Uint64(b[:]), err
 }
 
 // connQueue passes accepted connections to one taker.

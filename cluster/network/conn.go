@@ -31,6 +31,10 @@ type conn struct {
 	cluster  string // own cluster at the handshake
 	secure   bool   // encrypted
 
+	// Set by dialNode under Network.mu; zero for other connections.
+	route *route
+	kind  kind
+
 	read    atomic.Uint64 // bytes so far: a link that is asked for a sign of life and reads nothing is dead
 	once    sync.Once
 	onClose func() // called once, by Close; may be nil
@@ -226,6 +230,21 @@ func (n *Network) established(c, raw net.Conn, p *handshake, peer Identity) (*co
 	}
 	n.conns[e] = struct{}{}
 	return e, nil
+}
+
+// killIf ends the connections that match, as if the other side had. It calls match under mu.
+func (n *Network) killIf(match func(*conn) bool) {
+	n.mu.Lock()
+	var list []*conn
+	for c := range n.conns {
+		if match(c) {
+			list = append(list, c)
+		}
+	}
+	n.mu.Unlock()
+	for _, c := range list {
+		_ = c.kill() // its owner gets the error
+	}
 }
 
 func (n *Network) drop(c *conn) {

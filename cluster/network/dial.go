@@ -47,8 +47,8 @@ func (n *Network) noteDialMode(address string, m dialMode) {
 }
 
 // connect makes a connection to the node at address, whichever it is, or to the node want if that is not "". With an error after which the
-// identity is proven (see handshake.dial), it returns that, too.
-func (n *Network) connect(ctx context.Context, address string, k kind, want string) (*conn, Identity, error) {
+// identity is proven (see handshake.dial), it returns that, too. via is as for dialRaw.
+func (n *Network) connect(ctx context.Context, address string, k kind, want, via string) (*conn, Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, n.options.DialTimeout)
 	defer cancel()
 	defer context.AfterFunc(n.life, cancel)()
@@ -58,7 +58,7 @@ func (n *Network) connect(ctx context.Context, address string, k kind, want stri
 	}
 	var failure error // the first one
 	for _, m := range n.dialModes(address) {
-		c, id, err := n.connectAs(ctx, address, k, want, m)
+		c, id, err := n.connectAs(ctx, address, k, want, via, m)
 		if err == nil {
 			n.noteDialMode(address, m)
 		}
@@ -72,9 +72,8 @@ func (n *Network) connect(ctx context.Context, address string, k kind, want stri
 	return nil, Identity{}, failure
 }
 
-func (n *Network) connectAs(ctx context.Context, address string, k kind, want string, m dialMode) (*conn, Identity, error) {
-	d := net.Dialer{KeepAliveConfig: keepAlive}
-	raw, err := d.DialContext(ctx, "tcp", address)
+func (n *Network) connectAs(ctx context.Context, address string, k kind, want, via string, m dialMode) (*conn, Identity, error) {
+	raw, err := n.dialRaw(ctx, address, want, via)
 	if err != nil {
 		return nil, Identity{}, n.ended(err)
 	}
@@ -144,14 +143,53 @@ func (n *Network) handshake(ctx context.Context, raw net.Conn, address string, k
 	return e, id, err
 }
 
-// dialNode makes a connection to a node at one of its known addresses. Failures that last are logged.
+// dialNode makes a connection to a node by its current route. Failures that last are logged.
 func (n *Network) dialNode(ctx context.Context, node string, k kind) (*conn, error) {
+	for {
+		r := n.detector.route(node)
+		c, err := n.dialRoute(ctx, node, k, r)
+		switch {
+		case err == nil:
+			n.limiter.worked("to " + node)
+		case r.ctx.Err() != nil && ctx.Err() == nil:
+			continue // by the route that has replaced r
+		case n.life.Err() == nil && !errors.Is(err, ErrUnknownNode) && n.limiter.failed("to "+node):
+			known, _ := n.book.identity(node)
+			n.log.Warn("another node cannot be reached", "node", known.label(), "addresses", n.book.addresses(node), "stream", k.String(), "error", err)
+		}
+		return c, err
+	}
+}
+
+// dialRoute makes a connection that ends when r is replaced.
+func (n *Network) dialRoute(ctx context.Context, node string, k kind, r *route) (*conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(r.ctx, cancel)()
+	c, err := n.dialVia(ctx, node, k, r.via)
+	if err != nil {
+		return nil, err
+	}
+	n.mu.Lock()
+	c.route, c.kind = r, k
+	n.mu.Unlock()
+	if err := r.ctx.Err(); err != nil { // reroute may have missed c
+		return nil, errors.Join(err, closeQuietly(c))
+	}
+	return c, nil
+}
+
+// dialVia makes a connection to a node at one of its known addresses, or through the relay via.
+func (n *Network) dialVia(ctx context.Context, node string, k kind, via string) (*conn, error) {
 	if node == n.options.Node {
 		return nil, fmt.Errorf("%w: %s is this node", ErrSelf, node)
 	}
 	addresses := n.book.addresses(node)
 	if len(addresses) == 0 {
 		return nil, fmt.Errorf("%w: %s", ErrUnknownNode, node)
+	}
+	if via != "" {
+		addresses = addresses[:1] // the relay knows where the node is
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.options.DialTimeout)
 	defer cancel()
@@ -161,27 +199,21 @@ func (n *Network) dialNode(ctx context.Context, node string, k kind) (*conn, err
 		// Each address has an equal part of the time that is left: the first may swallow what is sent to it.
 		part := time.Until(deadline) / time.Duration(len(addresses)-i)
 		attempt, cancel := context.WithTimeout(ctx, part)
-		c, _, err := n.connect(attempt, address, k, node)
+		c, _, err := n.connect(attempt, address, k, node, via)
 		cancel()
 		if err == nil {
-			n.limiter.worked("to " + node)
 			return c, nil
 		}
 		errs = append(errs, err)
 	}
-	err := errors.Join(errs...)
-	if n.life.Err() == nil && n.limiter.failed("to "+node) {
-		known, _ := n.book.identity(node)
-		n.log.Warn("another node cannot be reached", "node", known.label(), "addresses", addresses, "stream", k.String(), "error", err)
-	}
-	return nil, err
+	return nil, errors.Join(errs...)
 }
 
 // Probe asks the node at address (host:port) who it is. The answer is authenticated, and its address is in the book
 // afterwards. Errors: ErrWrongSecret, ErrTLS, ErrVersion, ErrForeignCluster, ErrSelf, ErrCopy, ErrInsecure, ErrHandshake, ErrClosed,
 // and those of connecting. It takes at most Options.DialTimeout.
 func (n *Network) Probe(ctx context.Context, address string) (Identity, error) {
-	c, id, err := n.connect(ctx, address, kindProbe, "")
+	c, id, err := n.connect(ctx, address, kindProbe, "", "")
 	if err != nil {
 		return Identity{}, err
 	}

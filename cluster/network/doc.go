@@ -27,6 +27,13 @@
 //
 // # Failures
 //
+// One failure detector watches each node named by [Network.Watch], on behalf of all Raft groups. A
+// node whose beats stop is [Network.Silent]. If it still answers through a third node, only the link
+// is cut: all connections to it are then made through that node, until the link is steady again.
+// TLS and the handshake run from end to end, so a relay is trusted no more than any other path.
+//
+// A read of a Raft request fails when the sender is silent, or after 10 s without progress.
+//
 // A link that hangs without a word is closed within some 6 s: gRPC connections that are silent are asked for a sign of life every second, and
 // on Linux the kernel gives up sent data that was not acknowledged for 5 s. gRPC connections come back by themselves.
 //

@@ -48,6 +48,8 @@ const (
 	kindGRPC   kind = 3
 	kindStream kind = 4
 	kindGroup  kind = 5 // Raft of a group of replicated queues, whose id comes first
+	kindBeats  kind = 6 // of the failure detector
+	kindRelay  kind = 7 // to be passed on to a third node
 )
 
 func (k kind) String() string {
@@ -62,6 +64,10 @@ func (k kind) String() string {
 		return "group"
 	case kindStream:
 		return "stream"
+	case kindBeats:
+		return "beats"
+	case kindRelay:
+		return "relay"
 	}
 	return fmt.Sprintf("kind %d", byte(k))
 }

@@ -29,6 +29,7 @@ type Network struct {
 	listener     net.Listener
 	book         *addressBook
 	limiter      *limiter
+	detector     detector
 	log          *slog.Logger
 
 	server     *grpc.Server
@@ -66,6 +67,7 @@ func Listen(o Options) (*Network, error) {
 		secrets: secrets, insecure: o.insecure(),
 		limiter:        &limiter{now: time.Now, last: map[string]time.Time{}, failing: map[string]time.Time{}},
 		log:            o.Logger,
+		detector:       detector{nodes: map[string]*watched{}},
 		grpcIn:         newConnQueue(),
 		conns:          map[*conn]struct{}{},
 		handshakesFrom: map[string]int{},
@@ -193,21 +195,12 @@ func (n *Network) Close(ctx context.Context) error {
 // answer of Options.ClusterID has changed: who is connected was let in under the old one. Connections that are still wanted come back.
 func (n *Network) Renew() {
 	now := n.options.ClusterID()
-	n.mu.Lock()
-	var old []*conn
-	for c := range n.conns {
-		if c.cluster != now {
-			old = append(old, c)
-		}
-	}
-	n.mu.Unlock()
-	for _, c := range old {
-		_ = c.kill() // it ends as if the other side had
-	}
+	n.killIf(func(c *conn) bool { return c.cluster != now })
 }
 
 // recordHandshake notes what a node said in a handshake.
 func (n *Network) recordHandshake(id Identity, found string) {
+	n.detector.alive(id.Node, found == "")
 	if n.book.recordHandshake(id, found) {
 		n.moved(id.Node)
 	}

@@ -40,6 +40,9 @@ type Options struct {
 	// be shared with another Network.
 	BookFile string
 
+	// FailureTimeout is after how long without a beat a watched node is silent; 0 is DefaultFailureTimeout.
+	FailureTimeout time.Duration
+
 	DialTimeout time.Duration // for connecting and handshake together; 0 is 3 s, more than 5 s is 5 s
 	Logger      *slog.Logger  // nil is slog.Default()
 
@@ -59,6 +62,9 @@ func (o Options) withDefaults() Options {
 		o.DialTimeout = defaultDialTimeout
 	}
 	o.DialTimeout = min(o.DialTimeout, handshakeTimeout) // the other side waits no longer
+	if o.FailureTimeout <= 0 {
+		o.FailureTimeout = DefaultFailureTimeout
+	}
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}

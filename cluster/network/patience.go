@@ -25,6 +25,8 @@ const (
 	// patientRate is the bytes in a second that a line carries at least, and patientHeld what a socket holds at most.
 	patientRate = 256 << 10
 	patientHeld = 4 << 20
+	// patientLongest bounds the time without progress. Raft would give a large snapshot hours.
+	patientLongest = time.Minute
 )
 
 // slack notes that the socket was given n more bytes, and returns the time for what it may hold now. mu is held.
@@ -38,24 +40,27 @@ func (c *patient) slack(n int) time.Duration {
 	return time.Duration(c.held) * time.Second / patientRate
 }
 
-func (c *patient) begin(t time.Time, both bool) {
+// begin notes a new deadline, and returns it within patientLongest.
+func (c *patient) begin(t time.Time, both bool) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.limit, c.both = 0, both; !t.IsZero() {
-		c.limit = time.Until(t)
+		c.limit = min(time.Until(t), patientLongest)
 	}
+	if c.limit == patientLongest {
+		return time.Now().Add(c.limit)
+	}
+	return t
 }
 
 // SetDeadline implements net.Conn.
 func (c *patient) SetDeadline(t time.Time) error {
-	c.begin(t, true)
-	return c.Conn.SetDeadline(t)
+	return c.Conn.SetDeadline(c.begin(t, true))
 }
 
 // SetWriteDeadline implements net.Conn.
 func (c *patient) SetWriteDeadline(t time.Time) error {
-	c.begin(t, false)
-	return c.Conn.SetWriteDeadline(t)
+	return c.Conn.SetWriteDeadline(c.begin(t, false))
 }
 
 // SetReadDeadline implements net.Conn.
@@ -78,7 +83,7 @@ func (c *patient) Write(b []byte) (n int, err error) {
 		slack, limit, both := c.slack(k), c.limit, c.both
 		c.mu.Unlock()
 		switch t := time.Now().Add(limit + slack); {
-		case err != nil || slack == 0 || limit <= 0:
+		case err != nil || slack == 0 && limit < patientLongest || limit <= 0:
 		case both:
 			err = c.Conn.SetDeadline(t)
 		default:

@@ -3,6 +3,7 @@ package network
 import (
 	"errors"
 	"io"
+	"net"
 	"syscall"
 
 	"github.com/hashicorp/raft"
@@ -35,12 +36,12 @@ func (t raftTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, m *ra
 	return overLive(func() error { return t.NetworkTransport.TimeoutNow(id, to, m, answer) })
 }
 
-// overLive sends a message again while it meets connections that were kept from before the other node was started again. Raft itself would wait for
-// the next election, and clients with it. Each of these messages may come twice.
+// overLive sends a message again while it meets connections that were kept from before the other node was started again, or from a former route.
+// Raft itself would wait for the next election, and clients with it. Each of these messages may come twice.
 func overLive(send func() error) (err error) {
 	for range raftPool + 1 {
 		err = send()
-		if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, syscall.EPIPE) {
+		if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, syscall.EPIPE) && !errors.Is(err, net.ErrClosed) {
 			return err
 		}
 	}

@@ -16,7 +16,7 @@ import (
 
 const (
 	raftPool    = 3               // idle connections kept per node: the heartbeat's, the replication's, the vote's
-	raftTimeout = 5 * time.Second // for one message to be answered; snapshots have more, by their size
+	raftTimeout = 5 * time.Second // for one message to be answered; snapshots have up to patientLongest
 )
 
 // raftMember is the end of this node's Raft transport.
@@ -95,7 +95,8 @@ func (s *raftStream) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.keep(c.(*conn)), nil
+	from := c.(*conn)
+	return &inbound{Conn: s.keep(from), silent: func() bool { return s.network.Silent(from.peer.Node) }}, nil
 }
 
 // Dial implements raft.StreamLayer; the address is a node id.

@@ -20,12 +20,7 @@ func (n *Network) Dial(ctx context.Context, node string) (net.Conn, error) {
 	return c, nil
 }
 
-// serveStream gives an accepted connection to the function of OnStream.
-func (n *Network) serveStream(c *conn) {
-	n.running.Add(1)
-	go func() {
-		defer n.running.Done()
-		defer c.Close()
-		n.onStream(c.peer.Node, c)
-	}()
+// CloseStreams ends the connections that Dial has made to a node.
+func (n *Network) CloseStreams(node string) {
+	n.killIf(func(c *conn) bool { return c.peer.Node == node && c.kind == kindStream })
 }
