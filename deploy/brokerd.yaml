@@ -144,6 +144,8 @@ cluster:
 #    optional: false
 ## Which node leads a new queue that does not say it by x-queue-leader-locator or a policy. client-local: the one that the client is connected to. balanced: the one that leads the fewest.
 #  queue_leader_locator: client-local
+## Time without a sign of life after which a node counts as hung or cut off. Its quorum queues and the metadata then get other leaders, or a third node relays its traffic if only one link is cut. Raft's timeouts follow it. For distant nodes set at least ten round trips, the same on all nodes.
+#  failure_timeout: 1.5s
 ## Time after which a node that cannot be reached counts as down: its exclusive and transient queues are deleted. Until then clients that declare or consume its queues wait for it. It runs from when the node's process has ended, or from when nothing was heard of the node for five seconds, if it hangs or is cut off.
 #  node_timeout: 5s
 ## Time a topology change (a declare, a bind) may take before the client gets an error.

@@ -92,6 +92,7 @@ type used struct {
 func New(o Options) *Groups {
 	g := &Groups{opts: o, node: o.Cluster.NodeID(), groups: map[uint64]*group{}, queues: map[uint64]used{},
 		since: map[string]time.Time{}, away: map[string]time.Time{}}
+	o.Cluster.OnSilent(g.succeed)
 	return g
 }
 
@@ -104,9 +105,10 @@ type group struct {
 	leader string
 	reign  uint64
 	// tenure is not nil while this node leads.
-	tenure  *tenure
-	reached bool // the leader can be
-	out     bool // the leader says that this node is no member any more
+	tenure     *tenure
+	reached    bool   // the leader can be
+	out        bool   // the leader says that this node is no member any more
+	succeeding string // the lost leader that a goroutine is replacing, "" for none
 	// round counts when sessions were given a leader, and attaching those of them that have not given that everything.
 	round, attaching int
 	// applied is how far this node was at the last look, and level how far new members were when they said so last.
@@ -249,6 +251,7 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 	member, err := replica.Open(replica.Options{
 		ID: p.id, Node: g.node, Members: members, Alone: p.alone.Load(), Transport: g.transport(p.id), Journal: g.journal, Snapshots: g.disk,
 		Store: nodeStore{g.opts.Store, p.id}, Stored: g.storedOf(p.id),
+		Timeout: g.opts.Cluster.ElectionTimeout(),
 		OnReign: func(r *replica.Reign) {
 			g.opts.Tasks.Spawn(func() { g.lead(p, r) })
 		},
@@ -445,7 +448,7 @@ func (g *Groups) Linked(node string, up bool) {
 	for s, h := range lost {
 		s.Lose(h)
 	}
-	g.opts.Tasks.Spawn(func() { g.succeed(node) })
+	g.succeed(node)
 }
 
 // resume uses the groups again that a node led when the link to it was lost. It does not say so by itself if its own link to this node has held. If
@@ -540,6 +543,9 @@ func (g *Groups) led(node string, id, reign uint64) {
 			g.tellAttached(node, id, reign)
 		}
 		return
+	}
+	if former := p.leader; former != node && g.opts.Cluster.Silent(former) { // sessions may be waiting for its answers
+		g.opts.Tasks.Spawn(func() { g.opts.Cluster.DropSilent(former) })
 	}
 	p.leader, p.reign, p.reached = node, reign, node == g.node || g.opts.Links.Up(node)
 	if !p.reached { // see resume

@@ -10,65 +10,69 @@ import (
 const (
 	// succeedEvery is how often those who have lost a leader look whether all have.
 	succeedEvery = 50 * time.Millisecond
-	// electTime is how long a member has to be elected before the next one stands: the first may lack the last entries. Each further one has twice as
-	// long, up to mostElectTime: on a busy machine none would ever be elected if the next one always stood before that.
-	electTime     = 300 * time.Millisecond
-	mostElectTime = 8 * electTime
-	// succeedTime is after how long Raft's own patience is over in any case.
-	succeedTime = 10 * time.Second
+	// turnsPerTimeout divides the failure timeout into the time that a member has to be elected before
+	// the next one stands: the first may lack the last entries, or abstain. Each further one has twice
+	// as long, maxDoublings times: on a busy machine the next one must not always stand too early.
+	turnsPerTimeout = 5
+	maxDoublings    = 3
+	// succeedTimeouts is after how many election timeouts Raft's own timers have taken over.
+	succeedTimeouts = 5
 )
 
-// succeed has the groups that a node led get other leaders as soon as no member has a link with it any more. Raft alone would wait for word from it
-// for seconds.
+// succeed has the groups that a node led elect other leaders as soon as no member reaches it. Raft
+// alone would wait for seconds. It does not block.
 func (g *Groups) succeed(node string) {
-	tick := time.NewTicker(succeedEvery)
-	defer tick.Stop()
-	elections := map[*group]election{}
-	for _, p := range g.ledBy(node) {
-		if member := g.memberOf(p); member != nil {
-			elections[p] = election{term: member.Standing().Term}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	delete(g.since, node) // however soon it is back, it waits for settleTime before it leads again
+	for _, p := range g.groups {
+		if member := p.member; member != nil && p.leader == node && p.succeeding != node {
+			p.succeeding = node
+			g.opts.Tasks.Spawn(func() { g.replaceLeader(p, member, node) })
 		}
 	}
-	for began := time.Now(); time.Since(began) < succeedTime; {
+}
+
+// replaceLeader does this member's part in the elections that replace the leader lost. Elections
+// that have begun go on if that returns, because the first of them has deposed it.
+func (g *Groups) replaceLeader(p *group, member *replica.Group, lost string) {
+	c := g.opts.Cluster
+	tick := time.NewTicker(succeedEvery)
+	defer tick.Stop()
+	e := election{term: member.Standing().Term, turn: c.FailureTimeout() / turnsPerTimeout}
+	var others []string
+	for end := time.Now().Add(succeedTimeouts * c.ElectionTimeout()); ; {
 		select {
 		case <-tick.C:
 		case <-g.opts.Tasks.Leaving():
 			return
 		}
-		led := g.ledBy(node)
-		if len(led) == 0 {
+		leader := member.Leader()
+		undecided := e.attempts > 0 && leader == ""
+		g.mu.Lock()
+		back := p.reached && !c.Silent(lost)
+		over := p.member != member || p.leader != lost || back && !undecided || time.Now().After(end)
+		if over && p.succeeding == lost {
+			p.succeeding = ""
+		}
+		g.mu.Unlock()
+		if over {
 			return
 		}
-		for _, p := range led {
-			e, member := elections[p], g.memberOf(p)
-			if member == nil || !e.due(time.Now()) {
-				continue
-			}
-			if leader := member.Leader(); leader != "" && leader != node {
-				continue // it is about to say that it leads
-			}
-			others, gone := g.opts.Cluster.Lost(node, votersOf(member))
-			if !gone || len(others) == 0 {
-				continue
-			}
-			if err := e.attempt(time.Now(), member, g.node, others); err != nil {
-				g.opts.Logger.Debug("a member of a group could not be asked to stand for election", "group", p.id, "error", err)
-			}
-			elections[p] = e
+		if !e.due(time.Now()) || leader != "" && leader != lost { // that is about to say that it leads
+			continue
+		}
+		if agreeing, gone := c.Lost(lost, votersOf(member)); gone && len(agreeing) > 0 {
+			others = agreeing
+		} else if !back {
+			continue
+		} else if !slices.Contains(others, lost) {
+			others = append(others, lost) // it may be the only one that can win
+		}
+		if err := e.attempt(time.Now(), member, g.node, others); err != nil {
+			g.opts.Logger.Debug("a member of a group could not be asked to stand for election", "group", p.id, "error", err)
 		}
 	}
-}
-
-// ledBy returns the groups of which this node is a member and another one was the last leader, which cannot be reached.
-func (g *Groups) ledBy(node string) (list []*group) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, p := range g.groups {
-		if p.member != nil && p.leader == node && !p.reached {
-			list = append(list, p)
-		}
-	}
-	return list
 }
 
 // votersOf returns the nodes that have a vote in the group of a member.
@@ -90,6 +94,7 @@ type voter interface {
 
 // election is the search for the next leader of a group, as one member sees it. The members stand in turn, each when the one after it says so.
 type election struct {
+	turn     time.Duration // that the first candidate has
 	attempts int
 	asked    time.Time // when the last attempt was made
 	term     uint64    // of this node's member then; before the first attempt the one in which the lost node has led
@@ -97,7 +102,7 @@ type election struct {
 
 // due says whether it is time for another attempt.
 func (e *election) due(now time.Time) bool {
-	return now.Sub(e.asked) >= min(electTime<<max(e.attempts-1, 0), mostElectTime)
+	return now.Sub(e.asked) >= e.turn<<min(max(e.attempts-1, 0), maxDoublings)
 }
 
 // attempt does the part of node in having the next one of it and the other voters stand.
@@ -105,7 +110,7 @@ func (e *election) attempt(now time.Time, member voter, node string, others []st
 	all := append(slices.Clone(others), node)
 	slices.Sort(all)
 	next, after, term := all[e.attempts%len(all)], all[(e.attempts+1)%len(all)], e.term
-	*e = election{attempts: e.attempts + 1, asked: now, term: member.Standing().Term}
+	*e = election{turn: e.turn, attempts: e.attempts + 1, asked: now, term: member.Standing().Term}
 	switch node {
 	case next:
 		// A candidate does not hear Elect. This member is one if the votes were split, or if the link to a node that hangs has lasted longer than

@@ -69,7 +69,8 @@ func TestElectionGoesRound(t *testing.T) {
 
 // TestElectionWaitsLonger gives each candidate twice the time of the one before, up to a limit.
 func TestElectionWaitsLonger(t *testing.T) {
-	var e election
+	const electTime = 300 * time.Millisecond
+	e := election{turn: electTime}
 	now := time.Unix(1000, 0)
 	for attempt, times := range []time.Duration{1, 2, 4, 8, 8} {
 		if !e.due(now) {

@@ -46,7 +46,9 @@ func (g *Groups) lead(p *group, r *replica.Reign) {
 	t := &tenure{groups: g, group: p, reign: r, awaited: map[string]bool{g.node: true}, all: make(chan struct{}),
 		engines: map[uint64]*engine{}, arriving: map[uint64]bool{}}
 	for _, node := range g.opts.Cluster.Reached() {
-		t.awaited[node] = true
+		if !g.opts.Cluster.Silent(node) {
+			t.awaited[node] = true
+		}
 	}
 	g.mu.Lock()
 	if g.closed || p.tenure != nil && p.tenure.reign.ID() > r.ID() {

@@ -442,7 +442,7 @@ func (l *Leaders) Change(was, q *meta.Queue, index uint64) {
 	case u == nil:
 		attached()
 	case !l.follow(u, attached):
-		lose([]*used{u})
+		lose([]*used{u}, 0)
 		time.AfterFunc(lossTime, attached)
 	}
 }
@@ -483,7 +483,7 @@ func (l *Leaders) leave(e *ledQueue, u *used, q *meta.Queue, index uint64, attac
 	defer l.sessions.turns.Unlock()
 	u.Inherit(estate)
 	if !l.follow(u, attached) {
-		lose([]*used{u})
+		lose([]*used{u}, 0)
 		time.AfterFunc(lossTime, attached)
 	}
 }

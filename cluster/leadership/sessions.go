@@ -73,7 +73,11 @@ func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 		return absent.Queue{Number: q.ID, Err: queue.ErrGone}
 	}
 	if !l.follow(u, func() {}) {
-		u.Abandon(u.Lose(nil))
+		if grace := l.cluster.Grace(u.def.Leader); grace > 0 {
+			lose([]*used{u}, grace)
+		} else {
+			u.Abandon(u.Lose(nil))
+		}
 	}
 	return u
 }
@@ -113,14 +117,14 @@ func (u *used) lead(h session.Leader, attached func()) {
 	})
 }
 
-// lose has sessions wait for leaders that cannot be reached, for a while.
-func lose(list []*used) {
+// lose has sessions wait for leaders that cannot be reached, for lossTime and grace.
+func lose(list []*used, grace time.Duration) {
 	turns := make([]uint64, len(list))
 	for i, u := range list {
 		turns[i] = u.Lose(nil)
 	}
 	if len(list) > 0 {
-		time.AfterFunc(lossTime, func() {
+		time.AfterFunc(lossTime+grace, func() {
 			for i, u := range list {
 				if turns[i] != 0 {
 					u.Abandon(turns[i])
@@ -144,7 +148,7 @@ func (l *Leaders) linked(node string, up bool) {
 			lost = append(lost, u)
 		}
 	}
-	lose(lost)
+	lose(lost, l.cluster.Grace(node))
 }
 
 // forget takes out the session of a queue that is deleted, nil if there is none.

@@ -75,6 +75,8 @@ type Cluster struct {
 	owner   atomic.Pointer[meta.Owner] // this run of this node
 	missed  uint64                     // see Missed; set by Open
 
+	onSilent func(node string) // see OnSilent; may be nil
+
 	meta *meta.Group
 	// opened is closed once meta is there: the listener must answer before, so that nodes that start together find each other.
 	opened chan struct{}
@@ -90,6 +92,9 @@ type Cluster struct {
 func New(o Options) *Cluster {
 	c := &Cluster{opts: o, log: o.Logger, tasks: o.Tasks, network: o.Network, opened: make(chan struct{}), self: o.Node}
 	c.nodes = newNodes(c)
+	if o.Meta.ElectionTimeout == 0 {
+		c.opts.Meta.ElectionTimeout = c.ElectionTimeout()
+	}
 	c.opts.Meta.OnApplied = c.nodes.announce
 	if c.network != nil {
 		peerv1.RegisterMembershipServiceServer(c.network.Server(), &membershipService{cluster: c})
@@ -117,6 +122,7 @@ func (c *Cluster) Watch() {
 	if c.network != nil {
 		c.Follow(c.State())
 		c.tasks.Spawn((&watcher{c}).watch)
+		c.tasks.Spawn(c.nodes.followDetector)
 	}
 }
 

@@ -33,6 +33,13 @@
 // they have links, and the leader makes way for a node that reaches more of the others than it does, once that has been so for a second. One link that
 // is cut hinders nobody then. It also makes way when its disk is nearly full, and if it is full all the same another node stands for election at once.
 //
+// # A node that is silent
+//
+// The failure detector (cluster/network) notices a node that hangs or is cut off before the link to
+// it is lost. When a majority of a Raft group's voters agree on that ([Cluster.Lost]), they elect
+// another leader at once. A wrong verdict costs an election and nothing else: what only that node
+// has is given up no earlier than described below.
+//
 // # A node that cannot be reached
 //
 //  1. The link is lost at once if the node's process dies, or after five seconds of silence. Then publications over it that were not answered are refused

@@ -15,7 +15,8 @@ import (
 
 // nodes is what this node knows of the others beside the metadata: who can be reached, how far they are, and what they are short of.
 type nodes struct {
-	cluster *Cluster
+	cluster      *Cluster
+	reachChanged chan struct{} // capacity 1; see wakeWatcher
 
 	mu     sync.Mutex
 	others map[string]*other
@@ -35,7 +36,7 @@ type nodes struct {
 // other is another node of the cluster.
 type other struct {
 	up      bool
-	since   time.Time // when up changed last
+	since   time.Time // when up changed last; for a lost link, plus its grace
 	applied uint64    // index of the metadata that it said to have applied
 	advance time.Time // when applied changed last
 	// stuck says that changes of the metadata have waited in vain for the node, and that it has not applied anything since.
@@ -44,10 +45,14 @@ type other struct {
 	unsettled uint64
 	alarms    []string
 	reaches   []string // with whom it said to have links in both directions
+	// silent is the verdict of the failure detector. While it holds, linkEnds is when the link times out.
+	silent   bool
+	linkEnds time.Time
 }
 
 func newNodes(c *Cluster) *nodes {
-	return &nodes{cluster: c, others: make(map[string]*other), moved: make(chan struct{}), attaching: make(map[uint64]int)}
+	return &nodes{cluster: c, others: make(map[string]*other), moved: make(chan struct{}), attaching: make(map[uint64]int),
+		reachChanged: make(chan struct{}, 1)}
 }
 
 // change calls edit and wakes those who wait. edit may return false for nothing changed.
@@ -66,12 +71,13 @@ func (c *Cluster) Follow(s *meta.State) {
 	if c.network == nil {
 		return
 	}
-	var connect, disconnect []string
+	var all, connect, disconnect []string
 	n.change(func() bool {
 		for m := range s.Nodes() {
 			if m.Name == c.opts.NodeID {
 				continue
 			}
+			all = append(all, m.Name)
 			if m.Address != "" {
 				if err := c.network.Learn(network.Identity{Node: m.Name, Name: m.DisplayName, Address: m.Address}); err != nil {
 					c.log.Warn("address of a node cannot be used", "node", m.DisplayName, "address", m.Address, "error", err)
@@ -90,6 +96,7 @@ func (c *Cluster) Follow(s *meta.State) {
 		}
 		return len(connect)+len(disconnect) > 0
 	})
+	c.network.Watch(all)
 	for _, name := range connect {
 		c.links.Connect(name)
 	}
@@ -119,6 +126,7 @@ func (c *Cluster) Linked(node string, up bool) {
 		o.advance, o.stuck = o.since, false
 		if !up {
 			o.alarms, o.applied, o.unsettled, o.reaches = nil, 0, 0, nil
+			o.since = o.since.Add(o.grace())
 		}
 		return true
 	})
@@ -202,6 +210,7 @@ func (c *Cluster) Noticed(node string, notice *peerv1.Notice) {
 			}
 			return false
 		})
+		n.wakeWatcher()
 	case c.opts.Noticed != nil:
 		c.opts.Noticed(node, notice)
 		if notice.GetUsage().GetAsk() && c.Member(node) {

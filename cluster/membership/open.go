@@ -52,6 +52,7 @@ func (c *Cluster) openMeta(ctx context.Context) error {
 		return fmt.Errorf("cluster: metadata: %w", err)
 	}
 	close(c.opened)
+	c.watchMembers()
 	switch {
 	case join != nil:
 		id, err := form.join(ctx, join, c.describe())

@@ -131,7 +131,7 @@ func (n *nodes) waitApplied(ctx context.Context, index uint64) {
 		n.mu.Lock()
 		late, state := false, n.cluster.State()
 		for name, o := range n.others {
-			late = late || o.up && o.applied < index && !o.stuck && mayServe(state, name)
+			late = late || o.answers() && o.applied < index && !o.stuck && mayServe(state, name)
 		}
 		moved := n.moved
 		n.mu.Unlock()

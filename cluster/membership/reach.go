@@ -17,7 +17,7 @@ import (
 // directions with more others than it does. Where nobody has them with all, as in a ring with two links cut, some nodes stay without
 // changes until a link is back. A leader whose disk is nearly full makes way, too.
 
-// Raft gives a leader that is not heard a few seconds, because it may only be slow. When links say that nobody reaches it, another one
+// Raft gives a leader that is not heard a few seconds, because it may only be slow. When links or the failure detector say that nobody reaches it, another one
 // takes over at once.
 
 // reachPatience is how long another node must have been the better leader. Nodes notice the same loss at different times.
@@ -41,9 +41,9 @@ func (v *debounce) lasts(so bool, d time.Duration) bool {
 	return false
 }
 
-// bidirectionalPeers returns the other nodes that have links with this one in both directions, sorted.
+// bidirectionalPeers returns the other nodes that have links with this one in both directions and are not silent, sorted.
 func (n *nodes) bidirectionalPeers() []string {
-	both := slices.DeleteFunc(n.reached(), func(name string) bool { return !n.cluster.links.Serves(name) })
+	both := slices.DeleteFunc(n.reached(), func(name string) bool { return !n.cluster.links.Serves(name) || n.cluster.Silent(name) })
 	slices.Sort(both)
 	return both
 }
@@ -116,7 +116,7 @@ func (w *watcher) leaderUnreachable() (others []string, leader string, gone bool
 }
 
 // Lost says whether a node that leads a Raft group is gone: a majority of the voters have links with this node, itself among them, and none has
-// one with the leader. It returns the others of them.
+// one with the leader. A link to a silent node does not count. It returns the others of them.
 func (c *Cluster) Lost(leader string, voters []string) (others []string, gone bool) {
 	n := c.nodes
 	if leader == c.opts.NodeID || !slices.Contains(voters, c.opts.NodeID) {
@@ -124,11 +124,11 @@ func (c *Cluster) Lost(leader string, voters []string) (others []string, gone bo
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if o := n.others[leader]; o == nil || o.up {
+	if o := n.others[leader]; o == nil || o.answers() {
 		return nil, false
 	}
 	for _, id := range voters {
-		if o := n.others[id]; id != c.opts.NodeID && o != nil && o.up && slices.Contains(o.reaches, c.opts.NodeID) {
+		if o := n.others[id]; id != c.opts.NodeID && o != nil && o.answers() && slices.Contains(o.reaches, c.opts.NodeID) {
 			if slices.Contains(o.reaches, leader) {
 				return nil, false
 			}

@@ -20,7 +20,8 @@ func (w *watcher) watch() {
 	c, n := w.cluster, w.cluster.nodes
 	tick := clock.NewTicker(min(max(c.opts.NodeTimeout/10, 50*time.Millisecond), leadsStill))
 	defer tick.Stop()
-	var leading time.Time // since when
+	var leading time.Time   // since when
+	var succeeded time.Time // when this node last tried to succeed a leader
 	var orphaned, surpassed, abandoned, gone debounce
 	lost := false // it was said that there is no leader
 	var told []string
@@ -29,12 +30,16 @@ func (w *watcher) watch() {
 		case <-c.tasks.Leaving():
 			return
 		case <-tick.C():
+		case <-n.reachChanged:
 		}
 		if !slices.Equal(n.bidirectionalPeers(), told) { // links to this node come and go without a word
 			told = n.sendReach()
 		}
-		if others, leader, is := w.leaderUnreachable(); gone.lasts(is, leadsStill/2) { // all that have links have told of them by now
+		// A lost link waits until all nodes have told of theirs. Silence has lasted long enough for that.
+		others, leader, is := w.leaderUnreachable()
+		if (gone.lasts(is, leadsStill/2) || is && c.Silent(leader)) && time.Since(succeeded) > leadsStill/2 {
 			w.succeed(leader, others)
+			succeeded = time.Now()
 		}
 		none := c.meta.Leader() == ""
 		if orphaned.lasts(none, leaderAttempt) {

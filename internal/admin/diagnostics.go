@@ -71,6 +71,7 @@ var checks = []struct {
 	{"certificates", false, (*diagnosis).certificates},
 	{"maintenance", false, (*diagnosis).maintenance},
 	{"nodes", true, (*diagnosis).reachable},
+	{"links", false, (*diagnosis).links},
 	{"quorum_majority", true, (*diagnosis).quorumMajority},
 	{"quorum_lag", false, (*diagnosis).quorumLag},
 	{"quorum_copies", true, (*diagnosis).quorumCopies},

@@ -151,16 +151,17 @@ type QuorumQueues struct {
 
 // Cluster configures the links to other nodes and the replicated state.
 type Cluster struct {
-	Listen        string   // host:port of the listener for other nodes, "" for a node that stays alone
-	Advertise     string   // host:port at which other nodes reach Listen, "" to derive it
-	Join          []string // members of the cluster to join, for a node without metadata
-	Initial       []string // all first members of a new cluster, this node among them
-	Secret        string   // shared by all nodes, "" for none
-	FormerSecret  string   // that some nodes may still have, "" if they have the same, NoSecret if they have none
-	TLS           ClusterTLS
-	LeaderLocator LeaderLocator // where queues go that do not say it
-	NodeTimeout   time.Duration // after which an unreachable node counts as down
-	CommitTimeout time.Duration // how long a topology change may take before the client gets an error
+	Listen         string   // host:port of the listener for other nodes, "" for a node that stays alone
+	Advertise      string   // host:port at which other nodes reach Listen, "" to derive it
+	Join           []string // members of the cluster to join, for a node without metadata
+	Initial        []string // all first members of a new cluster, this node among them
+	Secret         string   // shared by all nodes, "" for none
+	FormerSecret   string   // that some nodes may still have, "" if they have the same, NoSecret if they have none
+	TLS            ClusterTLS
+	LeaderLocator  LeaderLocator // where queues go that do not say it
+	FailureTimeout time.Duration // after which a silent node loses the lead of its Raft groups
+	NodeTimeout    time.Duration // after which an unreachable node counts as down
+	CommitTimeout  time.Duration // how long a topology change may take before the client gets an error
 }
 
 // ClusterTLS names the PEM files for links between nodes; all three are set, or none.

@@ -33,6 +33,8 @@ func families() []family {
 		{"brokerd_ready", "", nil, gauge, "Whether the node serves clients.", func(s *Snapshot) float64 { return truth(s.Ready) }},
 		{"brokerd_uptime_seconds", "rabbitmq_erlang_uptime_seconds", nil, gauge, "Time since the node was started.",
 			func(s *Snapshot) float64 { return s.Uptime.Seconds() }},
+		{"brokerd_cluster_links_relayed", "", nil, gauge, "Nodes that this one reaches only through another, because the link is cut.",
+			func(s *Snapshot) float64 { return float64(s.RelayedLinks) }},
 		{"brokerd_metadata_has_leader", "", nil, gauge, "Whether the metadata group has a leader, as far as this node knows.",
 			func(s *Snapshot) float64 { return truth(s.MetadataHasLeader) }},
 		{"brokerd_metadata_is_leader", "", nil, gauge, "Whether this node leads the metadata group.",

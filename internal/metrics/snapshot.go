@@ -39,6 +39,8 @@ type Snapshot struct {
 	Quorum          groups.Figures
 	WithoutMajority int // quorum queues of the cluster, as this node sees it
 
+	RelayedLinks int // nodes that this one reaches only through another
+
 	VHosts, Users, Exchanges, Bindings, ClusterQueues int // of the cluster
 	MetadataLeads, MetadataHasLeader                  bool
 

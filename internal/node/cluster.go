@@ -33,6 +33,7 @@ func (n *Node) openNetwork() (*network.Network, error) {
 		Logger:    n.log,
 		TLS:       clusterTLS(n.cfg),
 	}
+	o.FailureTimeout = c.FailureTimeout
 	o.TLSOptional = o.TLS != nil && c.TLS.Optional
 	switch c.FormerSecret {
 	case "":

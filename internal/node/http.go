@@ -179,7 +179,7 @@ func (n *Node) snapshot() *metrics.Snapshot {
 		Server: n.server.Stats(), Latencies: n.server.Latencies(), Sizes: n.server.Sizes(), Uptime: time.Since(n.began), Broker: n.broker.Figures(), Store: n.store.Stats(),
 		Queues: metrics.Sum(n.broker.LedQueues()), Quorum: n.broker.Leaders().Replicas().Figures(), WithoutMajority: n.broker.WithoutMajority(),
 		Exchanges: s.NumExchanges(), Bindings: s.NumBindings(), ClusterQueues: s.NumQueues(),
-		MetadataLeads: group.IsLeader(), MetadataHasLeader: group.Leader() != "",
+		MetadataLeads: group.IsLeader(), MetadataHasLeader: group.Leader() != "", RelayedLinks: len(n.broker.Cluster().Relays()),
 		MemoryUsed: memoryInUse(), MemoryLimit: n.live.Load().Memory.Limit,
 		MessageMemory: n.memory.Resident(), MessageBudget: n.memory.Budget(),
 		DiskMinFree: n.diskLimit(), FewFiles: socket.Scarce(socket.Spare()),

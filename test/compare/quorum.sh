@@ -111,16 +111,16 @@ hang() {
 	for _ in $(seq "$kills"); do
 		at=$(leader load-0 "$at")
 		other=$(((at + 1) % 3))
-		load 12 -r 1000 --uri "$(uri $((port + other)))" --uri "$(uri $((port + (at + 2) % 3)))" &
+		load 8 -r 1000 --uri "$(uri $((port + other)))" --uri "$(uri $((port + (at + 2) % 3)))" &
 		loading=$!
-		sleep 1
+		sleep "1.$((RANDOM % 10))" # at any time between two beats
 		kill -STOP "${node[$at]}"
 		wait "$loading" || { crash "$at"; return 1; }
 		kill -CONT "${node[$at]}"
 		level load-0 "$other"
 		at=$other
 	done
-	report "the leader hangs: longest time without a confirm, median of $kills" "$(seconds "$(median <"$work/confirms")")" ""
+	report "the leader hangs: longest time without a confirm, median of $kills" "$(seconds "$(median <"$work/confirms")")" "2 s"
 	report "the longest of all" "$(seconds "$(sort -n "$work/confirms" | tail -1)")" ""
 }
 

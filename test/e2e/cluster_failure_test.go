@@ -279,37 +279,34 @@ func TestClusterNodeHangs(t *testing.T) {
 }
 
 // TestClusterLinks cuts, hangs and slows the link between two of three nodes, each of which can still reach the third.
+// That relays for them, so their clients notice only a pause.
 func TestClusterLinks(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3, withWires)
 	a, b, c := g.nodes[0], g.nodes[1], g.nodes[2]
 	a.led("a", nil)
+	a.led("q", quorumQueue)
 	for what, disturb := range map[string]func(){"cut": func() { g.wires.cut(a, b) }, "hung": func() { g.wires.hang(a, b) }} {
-		consumer := collect(t, b.channel(), "a", "c", false, nil)
-		if nacked := c.publishAll("a", 10); nacked != 0 {
-			t.Errorf("%d messages of 10 were refused", nacked)
-		}
-		testwait.Until(t, "messages over the link", func() bool { return consumer.count() == 10 })
-		confirms := newConfirmer(t, b.dial(), 10)
+		ch, offset := b.channel(), len(b.proc.Log(0))
+		consumer := collect(t, ch, "q", "c", false, nil)
+		publisher := publishSteadily(t, b.broker, "q")
+		testwait.Until(t, "messages over the link", func() bool { return consumer.count() > 10 })
 		disturb()
-		begin := time.Now()
-		confirms.publish("a", []byte("nacked"))
-		if !confirms.answer(detection) || confirms.nacked != 1 {
-			t.Errorf("%s: a message for the other side was not nacked", what)
+		testwait.Until(t, what+": a relay", func() bool { return strings.Contains(b.proc.Log(0)[offset:], "relays its traffic") })
+		confirmed, got := publisher.confirmed.Load(), consumer.count()
+		testwait.Until(t, what+": messages flow again", func() bool { return publisher.confirmed.Load() > confirmed+100 && consumer.count() > got+100 })
+		publisher.end()
+		if n := publisher.nacked.Load(); n > 0 || consumer.wasCancelled() {
+			t.Errorf("%s: %d messages were nacked, the consumer was cancelled: %t", what, n, consumer.wasCancelled())
 		}
-		testwait.Within(t, detection, what+": basic.cancel", consumer.wasCancelled)
-		left := &again{b: c.broker}
-		testwait.Within(t, detection, what+": requeued, for the third node to see", func() bool {
-			n := 0
-			left.must(t, func(ch *amqp.Channel) error {
-				q, err := ch.QueueDeclarePassive("a", true, false, false, false, nil)
-				n = q.Messages
-				return err
-			})
-			return n >= 10
-		})
-		t.Logf("%s: all seen after %s", what, time.Since(begin).Round(time.Millisecond))
-		// All change the topology: if one of the two led the metadata, it leaves that to the third.
+		t.Logf("%s: longest pause %s", what, time.Duration(publisher.pause.Load()).Round(time.Millisecond))
+		if err := ch.Close(); err != nil {
+			t.Error(err)
+		}
+		g.awaitLinks()
+		if nacked := b.publishAll("a", 10); nacked != 0 {
+			t.Errorf("%s: %d messages of 10 for a classic queue were refused", what, nacked)
+		}
 		for _, m := range g.nodes {
 			ops := &again{b: m.broker}
 			ops.must(t, func(ch *amqp.Channel) error {
@@ -318,12 +315,13 @@ func TestClusterLinks(t *testing.T) {
 			})
 			ops.close()
 		}
-		left.close()
+		offset = len(b.proc.Log(0))
 		g.wires.mend(a, b)
+		testwait.Until(t, what+": the direct link", func() bool { return strings.Contains(b.proc.Log(0)[offset:], "no longer relayed") })
 		g.awaitLinks()
-		got := slices.DeleteFunc(b.takeAll("a"), func(b string) bool { return b == "nacked" })
-		if want := strings.Fields("0 1 2 3 4 5 6 7 8 9"); !slices.Equal(got, want) {
-			t.Errorf("%s: messages after the link came back: %q, want %q", what, got, want)
+		bodies := c.takeAll("a")
+		if want := strings.Fields("0 1 2 3 4 5 6 7 8 9"); !slices.Equal(bodies, want) {
+			t.Errorf("%s: messages after the link came back: %q, want %q", what, bodies, want)
 		}
 	}
 	g.wires.slow(a, b, 100*time.Millisecond)

@@ -180,6 +180,27 @@ func TestQuorumLeaderDies(t *testing.T) {
 	}
 }
 
+// TestQuorumLeaderHangs stops the leader of a quorum queue. The next one does not wait for it.
+func TestQuorumLeaderHangs(t *testing.T) {
+	t.Parallel()
+	g := startGroup(t, 3)
+	g.nodes[0].led("q", quorumQueue)
+	hung, others := g.leaderOfGroups()
+	consumer := collect(t, others[0].channel(), "q", "c", true, nil) // its session waits for the link to the old leader
+	publisher := publishSteadily(t, others[0].broker, "q")
+	testwait.Until(t, "messages to flow", func() bool { return consumer.count() > 100 })
+	hung.pause()
+	defer hung.resume()
+	confirmed, got := publisher.confirmed.Load(), consumer.count()
+	testwait.Until(t, "messages to flow again", func() bool { return publisher.confirmed.Load() > confirmed+200 && consumer.count() > got+200 })
+	publisher.end()
+	t.Logf("longest pause of the publisher: %s", time.Duration(publisher.pause.Load()).Round(time.Millisecond))
+	if n := publisher.nacked.Load(); n > 0 || consumer.wasCancelled() {
+		t.Errorf("%d messages were nacked, the consumer was cancelled: %t", n, consumer.wasCancelled())
+	}
+	testwait.Until(t, "the verdict of the failure detector", func() bool { return strings.Contains(others[0].proc.Log(0), "node is silent") })
+}
+
 // TestConvertUnderLoad makes a classic queue a quorum queue while clients of all nodes use it, and that a classic one again, and back, and kills the node that
 // led it.
 func TestConvertUnderLoad(t *testing.T) {

@@ -1,0 +1,124 @@
+package membership
+
+import (
+	"time"
+
+	"github.com/brokerd/brokerd/cluster/network"
+)
+
+// linkTimeout is after how long a link to a silent node is lost by itself (see package peer).
+const linkTimeout = 5 * time.Second
+
+// FailureTimeout returns after how long without a beat another node is silent.
+func (c *Cluster) FailureTimeout() time.Duration {
+	if c.network == nil {
+		return network.DefaultFailureTimeout
+	}
+	return c.network.FailureTimeout()
+}
+
+// ElectionTimeout returns Raft's own timeout for all groups. It is longer than the failure timeout:
+// Raft's timers only cover what the failure detector cannot see.
+func (c *Cluster) ElectionTimeout() time.Duration { return c.FailureTimeout() * 4 / 3 }
+
+// Silent reports whether the failure detector says that a node hangs or is cut off. The link to it
+// may still be up.
+func (c *Cluster) Silent(node string) bool { return c.network != nil && c.network.Silent(node) }
+
+// OnSilent sets the function that is called when a node falls silent. It must be set before Watch,
+// and must not block.
+func (c *Cluster) OnSilent(fn func(node string)) { c.onSilent = fn }
+
+// DropSilent closes the link to a node if that is silent, so that no call waits for it any longer.
+func (c *Cluster) DropSilent(node string) {
+	if c.Silent(node) {
+		c.network.CloseStreams(node)
+	}
+}
+
+// Grace returns how long the link to a silent node would still last without DropSilent. What has no
+// other copy waits that much longer for the node, so that a short hang costs it nothing.
+func (c *Cluster) Grace(node string) time.Duration {
+	c.nodes.mu.Lock()
+	defer c.nodes.mu.Unlock()
+	if o := c.nodes.others[node]; o != nil {
+		return o.grace()
+	}
+	return 0
+}
+
+func (o *other) grace() time.Duration {
+	if !o.silent {
+		return 0
+	}
+	return max(time.Until(o.linkEnds), 0)
+}
+
+// answers reports whether the link to the node is up and the node is not silent.
+func (o *other) answers() bool { return o.up && !o.silent }
+
+// Relays returns the nodes that this one reaches only through another, each with that other one.
+func (c *Cluster) Relays() map[string]string {
+	if c.network == nil {
+		return nil
+	}
+	return c.network.Relays()
+}
+
+// watchMembers has the failure detector watch the members of the metadata group. It is for a node
+// that starts: that has no state yet, and may need a relay to get one.
+func (c *Cluster) watchMembers() {
+	members, err := c.meta.Members()
+	if err != nil || c.network == nil {
+		return
+	}
+	var ids []string
+	for _, m := range members {
+		ids = append(ids, m.ID)
+	}
+	c.network.Watch(ids)
+}
+
+// followDetector passes on the verdicts of the failure detector until the node closes.
+func (n *nodes) followDetector() {
+	c := n.cluster
+	for {
+		changed, verdicts := c.network.Changed(), map[string]bool{}
+		n.change(func() bool {
+			for node, o := range n.others {
+				if silent := c.Silent(node); silent != o.silent {
+					o.silent, o.linkEnds = silent, time.Now().Add(linkTimeout-c.FailureTimeout())
+					verdicts[node] = silent
+				}
+			}
+			return len(verdicts) > 0
+		})
+		if len(verdicts) > 0 {
+			n.sendReach()
+			n.wakeWatcher()
+		}
+		for node, silent := range verdicts {
+			if !silent {
+				c.log.Info("node is heard again", "node", c.NodeName(node))
+				continue
+			}
+			c.log.Warn("node is silent: it hangs or is cut off", "node", c.NodeName(node), "cluster.failure_timeout", c.FailureTimeout())
+			if c.onSilent != nil {
+				c.onSilent(node)
+			}
+		}
+		select {
+		case <-changed:
+		case <-c.tasks.Leaving():
+			return
+		}
+	}
+}
+
+// wakeWatcher has the watcher check at once whether the leader of the metadata is gone.
+func (n *nodes) wakeWatcher() {
+	select {
+	case n.reachChanged <- struct{}{}:
+	default:
+	}
+}
