@@ -38,6 +38,11 @@ func (lw *logWriter) newAckedOp(s *segment, gone bitset) *ackedOp {
 	failures := s.blk.appendFailures(nil, s)
 	s.log.mu.Lock()
 	s.log.failures = failures
+	if s.blk.deaths != nil { // no op may drop the death of a letter without recording that it is gone
+		for i, w := range s.blk.ackedIn(s) {
+			s.log.acked[i] |= w
+		}
+	}
 	s.log.mu.Unlock()
 	o := &ackedOp{q: q, blk: s.blk, log: s.log, acked: gone}
 	o.op = block.Op{Kind: block.OpGone, Queue: q.opts.LogID, Desc: s.desc, Lazy: true, Owner: o}
@@ -164,7 +169,8 @@ func (b *memBlock) ackedIn(s *segment) bitset {
 func (b *memBlock) keeps(i uint32) bool { return !b.acked.has(i) || b.deadLettering.has(i) }
 
 // The bitmap of a segment is followed by the failed deliveries of its records, one word each: the index in the segment in the
-// upper half, the count in the lower. Behind them are the times of those that wait for a retry, see retryWord.
+// upper half, the count in the lower. Behind them are the times of those that wait for a retry, see retryWord,
+// and the dead letters, see deathWord.
 
 func (b *memBlock) appendFailures(words []uint64, s *segment) []uint64 {
 	for i, n := range b.failures {
@@ -172,11 +178,14 @@ func (b *memBlock) appendFailures(words []uint64, s *segment) []uint64 {
 			words = append(words, uint64(i-s.first)<<32|uint64(n))
 		}
 	}
-	return b.appendRetries(words, s.first, s.n)
+	return b.appendDeaths(b.appendRetries(words, s.first, s.n), s)
 }
 
-// failed reports whether a record of s has failed deliveries.
+// failed reports whether a record of s has failed deliveries, or is a dead letter.
 func (b *memBlock) failed(s *segment) bool {
+	if len(b.deaths) > 0 && b.deadLettering.countRange(s.first, s.first+s.n-1) > 0 {
+		return true
+	}
 	for i := range b.failures {
 		if i >= s.first && i < s.first+s.n && b.keeps(i) {
 			return true

@@ -94,10 +94,15 @@ func (b bitset) eachOther(lo, hi uint32, fn func(lo, hi uint32)) {
 // slice returns the members of [lo, lo+n) as a set of its own, shifted to start at 0.
 func (b bitset) slice(lo, n uint32) bitset {
 	out := make(bitset, (n+63)>>6)
-	for i := uint32(0); i < n; i++ {
-		if b.has(lo + i) {
-			out[i>>6] |= 1 << (i & 63)
+	from := b[min(int(lo>>6), len(b)):]
+	for i := range min(len(out), len(from)) {
+		out[i] = from[i] >> (lo & 63)
+		if i+1 < len(from) {
+			out[i] |= from[i+1] << (64 - lo&63)
 		}
+	}
+	if n&63 != 0 {
+		out[len(out)-1] &= 1<<(n&63) - 1
 	}
 	return out
 }

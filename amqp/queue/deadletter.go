@@ -22,6 +22,10 @@ type deadLetters struct {
 	rerouting attempt
 	draining  bool          // nothing is given up any more, see drain
 	drained   chan struct{} // closed when nothing is on its way any more; nil: nobody waits
+
+	order    uint64       // of the latest death, see death.order
+	lastDead uint64       // its offset
+	found    []foundDeath // during the start, or a restore
 }
 
 // DeadLetterBatch are messages that the queue gives up, on their way to the dead-letter exchange. They are gone from the queue, but the
@@ -110,7 +114,7 @@ func (dl *deadLetters) giveUp(reason deadletter.Reason, runs []run) {
 	}
 	resident := true
 	for _, r := range runs {
-		dl.markDeadLettering(r)
+		dl.markDeadLettering(r, reason)
 		resident = resident && r.blk.resident()
 	}
 	if resident && len(dl.drops) == 0 && dl.routing < maxRouting {
@@ -165,7 +169,7 @@ func (dl *deadLetters) expired(b *memBlock, runs []run) {
 		return
 	}
 	for _, r := range runs {
-		dl.markDeadLettering(r)
+		dl.markDeadLettering(r, deadletter.Expired)
 	}
 	d.add(runs)
 }
@@ -361,12 +365,18 @@ func (dl *deadLetters) tally(b *memBlock, lo uint32, n int) {
 
 // startDeadLettering takes the records of r out of the queue, without a trace in the log so far, until deadLettered is called.
 func (dl *deadLetters) startDeadLettering(r run) {
-	dl.markDeadLettering(r)
+	dl.mark(r)
 	dl.sendOff(r)
 }
 
-// markDeadLettering takes the records of r out of the queue, but not out of the log.
-func (dl *deadLetters) markDeadLettering(r run) {
+// markDeadLettering is mark for records that die now.
+func (dl *deadLetters) markDeadLettering(r run, reason deadletter.Reason) {
+	dl.mark(r)
+	dl.noteDeath(r, reason)
+}
+
+// mark takes the records of r out of the queue, but not out of the log.
+func (dl *deadLetters) mark(r run) {
 	b := r.blk
 	n := int(r.hi - r.lo + 1)
 	b.touch()
@@ -421,7 +431,7 @@ func (dl *deadLetters) safe(b *memBlock, lo, hi uint32) {
 		}
 	}
 	if b.deadLetteringN == 0 {
-		b.deadLettering, b.owed, b.taken = nil, nil, nil
+		b.deadLettering, b.owed, b.taken, b.deaths = nil, nil, nil, b.deaths[:0]
 		if b.ackedN == b.count {
 			q.release(b)
 			return

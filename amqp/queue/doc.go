@@ -50,7 +50,8 @@
 // # Dead letters
 //
 //  1. A message that is given up is gone from the queue at once, but the log keeps it until its targets have it for good. Messages are given up in one
-//     order: what must be read from the log for that holds up what is given up later, but not the consumers.
+//     order: what must be read from the log for that holds up what is given up later, but not the consumers. The log records
+//     the death, so that the next engine routes the message again instead of delivering it (death.go).
 //  2. With one target, the log removes it from the source and adds it to the target in one transaction ([Publication].Source, [block.Op].With).
 //     With several it is removed when all have it, so that a crash in between may leave a copy more, never one less.
 //  3. What is for a queue of another node waits in the blocks of the source, which are paged out like any others, and is sent in order: at most 1,000

@@ -99,7 +99,7 @@ func (tr *transfer) finishHold() {
 	if q.state == stateMoving && len(q.letters.drops) > 0 {
 		q.letters.serveDrops()
 	}
-	if q.state != stateMoving || !q.letters.busy() && q.letters.count == 0 && len(q.letters.drops) == 0 {
+	if q.state != stateMoving || !q.letters.busy() && q.letters.count == 0 && len(q.letters.drops) == 0 && q.origins.passing == 0 {
 		close(tr.drained)
 		tr.drained = nil
 	}
@@ -169,6 +169,8 @@ type MovedQueue struct {
 	Keys [][]byte
 	// Senders are the queues of other nodes that send it dead letters.
 	Senders []MovedSender
+	// Streams is what each priority of a replicated queue has of its senders, see convert.go.
+	Streams map[uint64][]byte
 }
 
 // MovedSender is what a queue knows of one that sends it dead letters, or of a node whose clients publish to it, see Origin.
@@ -402,12 +404,14 @@ func (tr *transfer) describe() *MovedQueue {
 	}
 	for id, o := range q.origins.known {
 		s := MovedSender{Queue: id, Run: o.run, Taken: o.taken}
-		if len(o.refused) > 0 { // of which the log of a queue that becomes a replicated one is told nothing
+		if len(o.refused) > 0 {
 			s.Taken, s.Highest, s.Refused = min(o.taken, o.refused[0].First-1), o.taken, slices.Clone(o.refused)
 		}
 		m.Senders = append(m.Senders, s)
 	}
-	m.Senders = append(m.Senders, q.streams.senders()...)
+	if m.Streams = q.streams.states(); q.opts.Replicated {
+		m.Senders = q.streams.senders()
+	}
 	switch {
 	case q.deduplicator != nil:
 		m.Keys = q.deduplicator.window.Keys()

@@ -210,7 +210,11 @@ func (a *IncomingQueue) Finish(m *MovedQueue) error {
 			a.submit(&block.Op{Kind: block.OpState, Desc: d, Records: k})
 		}
 	}
-	if a.durable {
+	if a.everything {
+		for name, value := range m.replicatedStreams() {
+			a.submit(&block.Op{Kind: block.OpState, Desc: block.Desc{Base: name, Size: uint32(len(value))}, Records: value})
+		}
+	} else if a.durable {
 		for _, s := range m.Senders {
 			a.submit(&block.Op{Kind: block.OpState, Desc: originDesc(s.Queue), Records: (&origin{run: s.Run, taken: s.Taken}).encode()})
 		}
@@ -282,6 +286,9 @@ func (q *Queue) takeIncoming(a *IncomingQueue) {
 	}
 	for _, s := range m.Senders {
 		q.origins.add(s.Queue, &origin{run: s.Run, taken: max(s.Taken, s.Highest), refused: s.Refused})
+	}
+	for name, value := range m.Streams {
+		q.streams.recover([]block.State{{Desc: block.Desc{Base: name}, Value: value}})
 	}
 	q.mark.redelivered, q.mark.stored, q.consumers.used = m.Redelivered, m.Mark, m.Used
 	if m.Lineage != 0 {

@@ -83,7 +83,14 @@ func (q *Queue) admit(p *Publication, barred bool) {
 		q.origins.noteAfter(p)
 	}
 	kept := &Publication{Batch: p.Batch, Flow: p.Flow, DeadLetters: p.DeadLetters}
+	forwards := q.forwardsRefused()
+	passedOn := forwards && p.DeadLetters // the queue that they come from has not to see to them any more
+	var letters []DeadLetter
 	acceptKept := func(before int) {
+		if passedOn { // first, because the numbers that are stored with the kept ones cover them
+			q.forwardRefused(p, letters)
+			letters = nil
+		}
 		if p.Batch != nil {
 			p.Batch.Add()
 		}
@@ -91,9 +98,6 @@ func (q *Queue) admit(p *Publication, barred bool) {
 		q.accept(kept)
 		kept = &Publication{Batch: p.Batch, Flow: p.Flow, DeadLetters: p.DeadLetters}
 	}
-	forwards := q.forwardsRefused()
-	passedOn := forwards && p.DeadLetters // the queue that they come from has not to see to them any more
-	var letters []DeadLetter
 	var rec block.Record
 	refused, pos := 0, 0 // bytes
 	for i := range b.Count {
@@ -120,13 +124,13 @@ func (q *Queue) admit(p *Publication, barred bool) {
 			p.Batch.Refuse(p.seq(i))
 		}
 		if q.opts.Replicated {
-			q.streams.refuse(p, i, raw)
+			q.streams.refuse(p, i, raw, passedOn)
 		} else if !passedOn {
 			q.origins.refuse(p, i)
 		}
 		letters = append(letters, DeadLetter{slices.Clone(raw), b.Tail})
 	}
-	forward := forwards && len(letters) > 0
+	forward := forwards && refused > 0
 	if kept.Block.Count > 0 {
 		if !forward { // else the refused ones would go from their source, too
 			kept.Source = p.Source
@@ -134,13 +138,7 @@ func (q *Queue) admit(p *Publication, barred bool) {
 		acceptKept(b.Count)
 	}
 	if forward {
-		l := &DeadLetterBatch{Reason: deadletter.MaxLen, Records: letters, Done: func() {}, Failed: func(bool) {}, queue: q, refused: true}
-		if p.DeadLetters && p.Batch != nil { // the queue that they come from keeps them until they are safe
-			p.Batch.Add()
-			l.Done, l.batch = p.Batch.Done, p.Batch
-		}
-		q.opts.DeadLetter(l)
-		q.letters.waitRefused(l)
+		q.forwardRefused(p, letters)
 	}
 	if p.Flow != nil && refused > 0 {
 		q.pager.answer(waiter{flow: p.Flow, bytes: refused}) // the refused ones may be in memory still
@@ -148,6 +146,24 @@ func (q *Queue) admit(p *Publication, barred bool) {
 	if p.Batch != nil {
 		p.Batch.Done() // what was kept was counted on its own
 	}
+}
+
+// forwardRefused gives records of p that the queue has no room for to its dead-letter exchange.
+func (q *Queue) forwardRefused(p *Publication, letters []DeadLetter) {
+	if len(letters) == 0 {
+		return
+	}
+	l := &DeadLetterBatch{Reason: deadletter.MaxLen, Records: letters, Done: func() {}, Failed: func(bool) {}, queue: q, refused: true}
+	if batch := p.Batch; p.DeadLetters && batch != nil { // the queue that they come from keeps them until they are safe
+		batch.Add()
+		l.Done, l.batch = batch.Done, batch
+		l.Failed = func(bool) {
+			batch.SetUnstored()
+			batch.Done()
+		}
+	}
+	q.opts.DeadLetter(l)
+	q.letters.waitRefused(l)
 }
 
 // seq returns the publish sequence number of record i.

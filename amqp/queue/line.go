@@ -10,7 +10,7 @@ import (
 )
 
 // A replicated queue has its log know which dead letters are on their way, and their numbers, before they go. So the next leader sends what was not
-// answered with the same numbers, and the target takes it once. What only waits comes back as ordinary messages, and so does what
+// answered with the same numbers, and the target takes it once. What only waits is routed again (death.go), and so is what
 // several queues are to get: it may reach some of them twice.
 
 // lineState is a part of the names of states that say what is on its way. The rest is the id of the target.
@@ -147,7 +147,10 @@ func (dl *deadLetters) recover(states []block.State) {
 				first := b.base + uint64(lo)
 				s.waiting = append(s.waiting, letterRange{Range{first, b.base + uint64(hi)}, r.reason, r.number + first - r.First})
 				l.count(-int(hi - lo + 1))
-				dl.markDeadLettering(run{b, lo, hi})
+				dl.mark(run{b, lo, hi})
+				if !slices.ContainsFunc(b.deaths, func(d death) bool { return d.lo <= lo && lo <= d.hi }) {
+					dl.noteDeath(run{b, lo, hi}, r.reason) // an older release has written the log
+				}
 			})
 		}
 		if len(s.waiting) > 0 {

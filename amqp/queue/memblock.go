@@ -55,6 +55,8 @@ type memBlock struct {
 	// log.
 	deadLettering  bitset
 	deadLetteringN int
+	// deaths covers deadLettering, except with Options.Delays. It is nil until the first one.
+	deaths []death
 	// leaving is how many of them may be removed from the log together with what stores them elsewhere. owed says how many queues are to
 	// get a record beside one, or beside those that it is leaving for; most are missing: 0.
 	leaving int

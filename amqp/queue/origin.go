@@ -13,6 +13,8 @@ type origins struct {
 	q     *Queue
 	known map[uint64]*origin // by id
 	used  uint64             // counts what has come of them
+	// passing counts the passages of all origins.
+	passing int
 }
 
 // Dead letters of another node come again when the link was lost before their answers had arrived. The queue that sends them numbers them, and
@@ -44,6 +46,16 @@ type origin struct {
 	used   uint64 // counts publications of all origins: the one that was not used for longest is forgotten first
 	// refused is the numbers of what the queue had no room for, ascending, as long as their sender may ask again.
 	refused []Range
+	// passages are the publications in flight, ascending.
+	passages []*passage
+}
+
+// passage is letters that a full queue may have passed on to its own dead-letter exchange and that
+// are not safe yet. Their source has the only durable copy, so no note in the log may cover them,
+// and a repetition must not be confirmed.
+type passage struct {
+	Range
+	repetitions []*repetition
 }
 
 const (
@@ -81,16 +93,19 @@ func (og *origins) takeOnce(p *Publication) bool {
 		w.done(nil)
 		return false
 	case from.First+n <= next:
-		og.answerAgain(p.waiter(), o, from.First)
+		og.answerAgain(p.waiter(), o, Range{from.First, from.First + n - 1})
 		return false
 	case from.First < next:
 		p.Batch.Add()
-		og.answerAgain(waiter{batch: p.Batch}, o, from.First)
+		og.answerAgain(waiter{batch: p.Batch}, o, Range{from.First, next - 1})
 		if err := p.skip(int(next - from.First)); err != nil {
 			og.q.fault("a dead letter is damaged", err)
 		}
 	}
 	o.taken = from.First + n - 1
+	if og.q.streams.known.Len() > 0 && !og.takeConverted(p, o) {
+		return false
+	}
 	if og.q.opts.Durable && p.Block.Persistent > 0 && !from.Publisher { // who publishes refuses what was not answered when the queue has lost its engine
 		p.Source = append(slices.Clip(p.Source), og.note(from.sender(), o))
 	}
@@ -103,7 +118,20 @@ func (og *origins) refuse(p *Publication, i int) {
 		return
 	}
 	o, n := og.of(p.Origin), p.Origin.First+p.seq(i)-p.Batch.First // some that were before it may be taken out of p
-	o.refused = appendRange(o.refused, Range{n, n})
+	o.refuse(n)
+}
+
+// refuse adds n to the refused numbers. Only after takeConverted can there be higher ones.
+func (o *origin) refuse(n uint64) {
+	at := len(o.refused)
+	for at > 0 && o.refused[at-1].First > n {
+		at--
+	}
+	if at > 0 && o.refused[at-1].Last+1 == n {
+		o.refused[at-1].Last = n
+	} else {
+		o.refused = slices.Insert(o.refused, at, Range{n, n})
+	}
 }
 
 // sender is what tells the senders of a queue from each other: a node from a queue, as in the log of a replicated queue.
@@ -147,10 +175,20 @@ func (og *origins) forget() {
 	}
 }
 
-// answerAgain answers letters of o from number first on that have come before, once they are as safe as they were to become then.
-func (og *origins) answerAgain(w waiter, o *origin, first uint64) {
-	q := og.q
-	r := &repetition{w, q, o, first}
+// answerAgain answers letters of o that have come before, once they are as safe as they were to become then.
+func (og *origins) answerAgain(w waiter, o *origin, numbers Range) {
+	(&repetition{w, og.q, o, numbers}).await()
+}
+
+// await has r answered after the passages of its letters, and after what the log has been given.
+func (r *repetition) await() {
+	q := r.q
+	for _, p := range r.o.passages {
+		if p.First <= r.Last && r.First <= p.Last {
+			p.repetitions = append(p.repetitions, r)
+			return
+		}
+	}
 	if q.opts.Durable {
 		q.opts.Log.Submit(&block.Op{Kind: block.OpBarrier, Queue: q.opts.LogID, Owner: r})
 	} else {
@@ -163,7 +201,7 @@ type repetition struct {
 	waiter
 	q     *Queue
 	o     *origin
-	first uint64
+	Range // of their numbers
 }
 
 // Claim implements block.OpOwner.
@@ -173,7 +211,7 @@ func (r *repetition) Claim(*block.Op) bool { return true }
 func (r *repetition) Done(_ *block.Op, err error) { r.q.post(&item{fn: func() { r.answer(err) }}) }
 
 func (r *repetition) answer(err error) {
-	if err == nil && r.first <= r.o.unkept {
+	if err == nil && r.First <= r.o.unkept {
 		err = errUnkept
 	}
 	r.done(err)
@@ -229,6 +267,9 @@ func (o *origin) encode() []byte {
 	if len(o.refused) > 0 {
 		taken = min(taken, o.refused[0].First-1)
 	}
+	if len(o.passages) > 0 {
+		taken = min(taken, o.passages[0].First-1)
+	}
 	value := make([]byte, 0, originLen+1)
 	for _, n := range []uint64{o.run, taken, o.unkept} {
 		value = binary.LittleEndian.AppendUint64(value, n)
@@ -260,6 +301,9 @@ func (og *origins) noteAfter(p *Publication) {
 	q, whole, from := og.q, p.Batch, p.Origin
 	n := p.Source[len(p.Source)-1].Owner.(*originOp)
 	p.Source = p.Source[:len(p.Source)-1]
+	way := &passage{Range: Range{from.First, n.taken}}
+	n.o.passages = append(n.o.passages, way)
+	og.passing++
 	p.Batch = &Batch{First: whole.First, Last: whole.Last, Complete: func(parts *Batch) {
 		whole.Refuse(parts.Refused()...)
 		if parts.Unstored() {
@@ -267,7 +311,12 @@ func (og *origins) noteAfter(p *Publication) {
 			n.Done(nil, errUnkept)
 		}
 		q.post(&item{fn: func() {
+			og.passing--
+			n.o.passages = slices.DeleteFunc(n.o.passages, func(p *passage) bool { return p == way })
 			if q.over() {
+				for _, r := range way.repetitions {
+					r.done(ErrUnavailable)
+				}
 				whole.Done()
 				return
 			}
@@ -276,7 +325,10 @@ func (og *origins) noteAfter(p *Publication) {
 				op.Owner = nil
 				q.opts.Log.Submit(op)
 			}
-			og.answerAgain(waiter{batch: whole}, n.o, from.First)
+			og.answerAgain(waiter{batch: whole}, n.o, way.Range)
+			for _, r := range way.repetitions {
+				r.await()
+			}
 		}})
 	}}
 	p.Batch.Add()

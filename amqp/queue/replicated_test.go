@@ -567,8 +567,8 @@ func TestDeposedQueue(t *testing.T) {
 	}
 }
 
-// TestLettersForSeveralKeepTheirNumbers has letters for two queues on their way when the leader goes. They are ordinary messages afterwards, but the next
-// letters must not have their numbers: a queue that has got them would take those for repetitions.
+// TestLettersForSeveralKeepTheirNumbers has letters for two queues on their way when the leader goes. They are routed again, and no
+// letter may have their former numbers: a queue that has got them would take those for repetitions.
 func TestLettersForSeveralKeepTheirNumbers(t *testing.T) {
 	const to, other = 8, 9
 	office := newPostOffice(to)
@@ -608,7 +608,7 @@ func TestLettersForSeveralKeepTheirNumbers(t *testing.T) {
 	q.Begin()
 	l.flush(q)
 	drop(1)
-	equal(t, "numbers of the next leader", sent(), []uint64{1, 2, 3, 7})
+	equal(t, "numbers of the next leader", sent(), []uint64{1, 2, 3, 7, 8, 9, 10})
 	q.Drop()
 	settled(q)
 }

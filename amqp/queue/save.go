@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
 // A backup has a queue as of one moment, and the queue goes on meanwhile. Save reads its blocks one after another, each message once. What
@@ -26,6 +27,38 @@ type SavedRun struct {
 	First, Last uint64
 	Redelivered bool   // they were delivered before, or a consumer has them
 	Failures    uint32 // failed deliveries of each
+	// RetryDelay is how many milliseconds they still had to wait for their retry.
+	RetryDelay int64
+	// Reason is not 0 for dead letters. Those go to their targets by Order, then by offset.
+	Reason deadletter.Reason
+	Order  uint64
+}
+
+// past returns r without its offsets.
+func (r SavedRun) past() SavedRun {
+	r.First, r.Last = 0, 0
+	return r
+}
+
+// withheld describes the records of b that are dead letters or wait for a retry, by index.
+func (b *memBlock) withheld(now int64) []SavedRun {
+	if b.retries == nil && len(b.deaths) == 0 {
+		return nil
+	}
+	list := make([]SavedRun, b.count)
+	for _, d := range b.deaths {
+		for i := d.lo; i <= d.hi; i++ {
+			list[i].Reason, list[i].Order = d.reason, d.order
+		}
+	}
+	if b.retries != nil {
+		for _, t := range b.retries.times {
+			if b.delayed(t.index()) {
+				list[t.index()].RetryDelay = max(t.at()-now, 0)
+			}
+		}
+	}
+	return list
 }
 
 // Saved is what there is to know of a queue beside its messages.
@@ -200,7 +233,7 @@ func (s *saver) finish(each func(SavedRun)) *Saved {
 	var run SavedRun
 	open := false
 	add := func(r SavedRun) {
-		if open && run.Last+1 == r.First && run.Redelivered == r.Redelivered && run.Failures == r.Failures {
+		if open && run.Last+1 == r.First && run.past() == r.past() {
 			run.Last = r.Last
 			return
 		}
@@ -225,6 +258,7 @@ func (s *saver) finish(each func(SavedRun)) *Saved {
 				add(SavedRun{First: b.base, Last: b.end() - 1, Redelivered: again})
 				continue
 			}
+			withheld := b.withheld(saved.Moment)
 			for i := range b.count {
 				off := b.base + uint64(i)
 				for len(requeued) > 0 && requeued[0].Last < off {
@@ -236,7 +270,12 @@ func (s *saver) finish(each func(SavedRun)) *Saved {
 					saved.Lost++
 				default:
 					held := off < l.curOff && (len(requeued) == 0 || requeued[0].First > off)
-					add(SavedRun{First: off, Last: off, Redelivered: held || s.q.wasDelivered(b, i), Failures: b.failures[i]})
+					var r SavedRun
+					if withheld != nil {
+						r = withheld[i]
+					}
+					r.First, r.Last, r.Redelivered, r.Failures = off, off, held || s.q.wasDelivered(b, i), b.failures[i]
+					add(r)
 				}
 			}
 		}
@@ -269,7 +308,7 @@ func (s *saver) damaged(r Range) bool {
 
 // Restore puts messages into the queue as Save has found them. It is Publish but for what they have behind them: they count as delivered
 // before if run says so, with so many failed deliveries each, a full queue does not refuse them, and none is taken for a repetition. p must
-// have a Batch.
+// have a Batch. Retry delays go on. Dead letters wait for EndRestore.
 func (q *Queue) Restore(p *Publication, run SavedRun) {
 	q.post(&item{waits: true, fn: func() {
 		if q.over() || q.forwarder != nil {
@@ -288,7 +327,7 @@ func (q *Queue) Restore(p *Publication, run SavedRun) {
 			defer func() { d.restoring = false }()
 		}
 		q.accept(p)
-		if !run.Redelivered && run.Failures == 0 {
+		if run.past() == (SavedRun{}) {
 			return
 		}
 		for i, l := range q.backlog.subqueues {
@@ -299,25 +338,48 @@ func (q *Queue) Restore(p *Publication, run SavedRun) {
 	}})
 }
 
-// age gives new messages the past that run tells.
-func (l *subqueue) age(r Range, run SavedRun) {
+// EndRestore lets the dead letters that Restore was given go to their targets. It calls done, from any
+// goroutine, when the log has the past of all restored messages, or with the reason why it may not.
+func (q *Queue) EndRestore(done func(error)) {
+	q.post(&item{waits: true, fn: func() {
+		if q.over() {
+			done(q.closed())
+			return
+		}
+		q.letters.routeFound()
+		q.log.commit(done)
+	}})
+}
+
+// age gives new messages their past.
+func (l *subqueue) age(r Range, past SavedRun) {
 	q := l.q
 	l.eachLive(r, func(b *memBlock, lo, hi uint32) {
-		if run.Redelivered {
+		if past.Reason != 0 && q.set.DeadLetters {
+			l.unready(b, lo, int(hi-lo+1))
+			q.letters.mark(run{b, lo, hi})
+			q.letters.adopt(b, death{lo, hi, past.Reason, past.Order})
+			q.log.markDirty(b)
+			return
+		}
+		if past.Redelivered {
 			b.touch()
 			b.redelivered.setRange(lo, hi, b.count)
 		}
-		if run.Failures > 0 && q.set.countsFailures() {
+		if past.Failures > 0 && q.set.countsFailures() {
 			if b.failures == nil {
 				b.failures = make(map[uint32]uint32)
 			}
 			for i := lo; i <= hi; i++ {
-				b.failures[i] = run.Failures
+				b.failures[i] = past.Failures
+				if past.RetryDelay > 0 && q.retries.restore(b, uint64(newRetryTime(q.opts.Now()+past.RetryDelay, i))) {
+					l.unready(b, i, 1)
+				}
 			}
 			q.log.markDirty(b)
 		}
 	})
-	if run.Redelivered {
+	if past.Redelivered {
 		q.mark.cover(r.Last & serialMask) // after a restart all below the mark count as delivered before
 	}
 }

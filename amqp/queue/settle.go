@@ -296,6 +296,7 @@ func (q *Queue) release(b *memBlock) {
 	b.forget()
 	b.segs, b.open, b.spill, b.acked, b.redelivered, b.failures = nil, nil, nil, nil, nil, nil
 	b.back, b.reclaimed, b.deadLettering, b.owed, b.taken, b.timed = nil, nil, nil, nil, nil, nil
+	b.deaths = nil
 	b.subqueue.idx.released()
 }
 

@@ -119,8 +119,8 @@ func (st *streams) of(from *Origin) *stream {
 	return s
 }
 
-// senders says for a queue that is not to be replicated any more what it has had. That knows no refused numbers: from the first of them on it takes what
-// comes again.
+// senders says for a queue that is not to be replicated any more up to which number it has taken
+// everything. For the numbers above see convert.go.
 func (st *streams) senders() (list []MovedSender) {
 	for id, s := range st.known.All() {
 		run, taken := s.run, s.came
@@ -287,12 +287,17 @@ func (g *progress) refuses(number uint64) bool {
 }
 
 // refuse notes that the queue has no room for record i of p, which is at the start of b.
-func (st *streams) refuse(p *Publication, i int, b []byte) {
+// For its sender a letter that is passed on counts as taken.
+func (st *streams) refuse(p *Publication, i int, b []byte, passedOn bool) {
 	if p.numbers == nil {
 		return
 	}
 	g, n := p.numbers.stream.in(st.q.backlog.subqueueOf(b, 0)), p.numbers.each[i]
-	g.refused = appendRange(g.refused, Range{n, n})
+	if passedOn {
+		g.taken = max(g.taken, n)
+	} else {
+		g.refused = appendRange(g.refused, Range{n, n})
+	}
 }
 
 // upTo returns the numbers for the records of p before record i.
@@ -386,7 +391,7 @@ func (st *streams) recover(states []block.State) {
 			continue
 		}
 		g, subs := decodeProgress(v.Value), []int{int(v.Desc.Base >> streamShift & 0xff)}
-		if g == nil && isOrigin(v) { // from the time when the queue was not replicated: the number is for all priorities
+		if g == nil && isOrigin(v) { // an older release has converted the queue: the number is for all priorities
 			g, subs = &progress{run: binary.LittleEndian.Uint64(v.Value), taken: binary.LittleEndian.Uint64(v.Value[8:])}, nil
 			for sub := range st.q.backlog.subqueues {
 				subs = append(subs, sub)

@@ -531,3 +531,59 @@ func TestBackupRate(t *testing.T) {
 		t.Errorf("something is left of a backup that was given up: %v", err)
 	}
 }
+
+// A restore keeps dead letters and delayed retries from consumers. The letters reach their target in
+// the order of their deaths, behind what it had.
+func TestBackupKeepsHeldMessages(t *testing.T) {
+	t.Parallel()
+	nodes, _ := startNodes(t, "node")
+	n := nodes[0]
+	ch := n.channel(t, "/")
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	fill := func(name string, args amqp.Table, bodies ...string) {
+		args["x-queue-type"], args["x-overflow"] = "quorum", "reject-publish"
+		_, err := ch.QueueDeclare(name, true, false, false, false, args)
+		check(err)
+		for _, body := range bodies {
+			c, err := ch.PublishWithDeferredConfirm("", name, false, false, amqp.Publishing{Body: []byte(body)})
+			check(err)
+			c.Wait()
+		}
+	}
+	get := func(name, want string) (d amqp.Delivery) {
+		t.Helper()
+		testwait.Until(t, want, func() (ok bool) {
+			var err error
+			d, ok, err = ch.Get(name, false)
+			check(err)
+			return ok
+		})
+		if string(d.Body) != want {
+			t.Fatalf("got %q from %s, want %q", d.Body, name, want)
+		}
+		return d
+	}
+	check(ch.Confirm(false))
+	fill("target", amqp.Table{"x-max-length": 1}, "resident")
+	fill("source", amqp.Table{"x-dead-letter-strategy": "at-least-once", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "target",
+		"x-delayed-retry-type": "all", "x-delayed-retry-min": 3_600_000}, "second", "delayed", "first", "live")
+	second, delayed, first := get("source", "second"), get("source", "delayed"), get("source", "first")
+	check(first.Reject(false))
+	check(delayed.Reject(true))
+	check(second.Reject(false))
+	get("source", "live") // behind the rejections
+	dir := filepath.Join(t.TempDir(), "backup")
+	n.must(t, "backup", "create", dir, "--vhost", "/")
+	n.must(t, "backup", "restore", dir, "--as", "copy")
+	n.must(t, "permissions", "set", "guest", "--vhost", "copy")
+	ch = n.channel(t, "copy")
+	get("source", "live")
+	for _, want := range []string{"resident", "first", "second"} {
+		get("target", want)
+	}
+}

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/deadletter"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/backup"
@@ -176,6 +177,11 @@ func (a *api) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreaming
 			return err
 		}
 	}
+	for part := range slices.Chunk(present.Held, backupChunk) {
+		if err := stream.Send(&adminv1.SaveQueueResponse{Held: part}); err != nil {
+			return err
+		}
+	}
 	return stream.Send(&adminv1.SaveQueueResponse{End: &adminv1.SavedQueue{Moment: timestamppb.New(time.UnixMilli(saved.Moment)),
 		Messages: present.Messages, Lost: saved.Lost, Next: saved.Next, Epoch: epoch(saved.Log), Partial: partial}})
 }
@@ -296,7 +302,11 @@ func (r *requestReader) Read(b []byte) (int, error) {
 			}
 		}
 		if p := m.GetPast(); p != nil {
-			r.past = queue.SavedRun{Redelivered: p.GetRedelivered(), Failures: p.GetFailures()}
+			if p.GetDeathReason() > uint32(deadletter.DeliveryLimit) {
+				return 0, status.Errorf(codes.InvalidArgument, "unknown death_reason %d", p.GetDeathReason())
+			}
+			r.past = queue.SavedRun{Redelivered: p.GetRedelivered(), Failures: p.GetFailures(), RetryDelay: p.GetRetryDelayMs(),
+				Reason: deadletter.Reason(p.GetDeathReason()), Order: p.GetDeathOrder()}
 		}
 		r.data = m.GetBlocks()
 	}
@@ -315,6 +325,15 @@ func restoreQueue(ctx context.Context, engine *queue.Queue, first *adminv1.Resto
 	// All of it is one message to the batch, as a transaction is: either everything is there or the restore has failed.
 	r.batch = queue.Batch{First: 1, Last: 1, Complete: func(*queue.Batch) { close(done) }}
 	r.batch.Add()
+	end := sync.OnceFunc(func() {
+		engine.EndRestore(func(err error) {
+			if err != nil {
+				r.batch.SetUnstored()
+			}
+			r.batch.Done()
+		})
+	})
+	defer end() // the dead letters of a failed restore must leave, too
 	for blocks := backup.NewBlocks(&r.parts); ; {
 		_, h, records, err := blocks.Next()
 		if errors.Is(err, io.EOF) {
@@ -330,7 +349,7 @@ func restoreQueue(ctx context.Context, engine *queue.Queue, first *adminv1.Resto
 			return 0, err
 		}
 	}
-	r.batch.Done()
+	end()
 	select {
 	case <-done:
 	case <-ctx.Done():

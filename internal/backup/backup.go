@@ -63,6 +63,7 @@ type Queue struct {
 	Messages uint64    `json:"messages"`
 	Lost     uint64    `json:"lost,omitempty"`
 	Present  []byte    `json:"present,omitempty"` // see the package comment
+	Held     []byte    `json:"held,omitempty"`    // see the package comment
 	Parts    []Part    `json:"parts,omitempty"`   // where its blocks are, in order
 	Next     []uint64  `json:"next,omitempty"`    // for the next incremental backup
 	Epoch    string    `json:"epoch,omitempty"`
@@ -248,7 +249,7 @@ func countQueue(name string) int {
 
 // messages calls visit for each message of q that was there at its moment, in order, with its encoded record, which is valid during the call.
 func (b *Backup) messages(q *Queue, visit func(Run, []byte) error) error {
-	there, err := newPresence(q.Present)
+	there, err := newPresence(q.Present, q.Held)
 	if err != nil {
 		return fmt.Errorf("queue '%s' in vhost '%s': %w", q.Name, q.VHost, err)
 	}

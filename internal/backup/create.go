@@ -179,7 +179,7 @@ func (c *creation) readSince() error {
 	c.info.Since = b.Info.ID
 	c.before = make(map[uint64]*Queue)
 	return b.Queues(func(q *Queue) error {
-		q.Present = nil
+		q.Present, q.Held = nil, nil
 		c.before[q.ID] = q
 		return nil
 	})
@@ -273,7 +273,7 @@ func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue) (*Queue, er
 		return nil, fmt.Errorf("%w: the answer ends before the end of the queue", ErrDamaged)
 	}
 	out.Moment, out.Messages, out.Lost = end.GetMoment().AsTime(), end.GetMessages(), end.GetLost()
-	out.Present, out.Next, out.Epoch = answers.present, end.GetNext(), end.GetEpoch()
+	out.Present, out.Held, out.Next, out.Epoch = answers.present, answers.held, end.GetNext(), end.GetEpoch()
 	if end.GetPartial() {
 		return out, c.reuse(out, before)
 	}
@@ -343,6 +343,7 @@ type answerReader struct {
 	data    []byte
 	size    int64
 	present []byte
+	held    []byte
 	end     *adminv1.SavedQueue
 }
 
@@ -355,6 +356,7 @@ func (r *answerReader) Read(b []byte) (int, error) {
 		}
 		r.data = m.GetBlocks()
 		r.present = append(r.present, m.GetPresent()...)
+		r.held = append(r.held, m.GetHeld()...)
 		if m.GetSize() > 0 {
 			r.size = int64(m.GetSize())
 		}

@@ -18,6 +18,10 @@
 // offsets between the run before and this one, then the number of messages times 4, plus 1 if they were delivered before, plus 2 if there is a third
 // number, which is how often the delivery of each has failed. Numbers are varints. Blocks may hold messages that were gone at the moment.
 //
+// The field "held" has four varints for each run of dead letters or of messages that waited for a
+// retry: its first offset, the remaining delay in milliseconds, and the reason and order of the
+// deaths. A reader that ignores the field restores them as ready messages.
+//
 // An incremental backup has the files of messages of the one before as well, as hard links, if they hold something that is still there. So each
 // backup is whole, and any can be deleted.
 //

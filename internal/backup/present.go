@@ -3,6 +3,8 @@ package backup
 import (
 	"encoding/binary"
 	"fmt"
+
+	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
 // Run is messages of a queue that were there at its moment, with consecutive offsets.
@@ -10,11 +12,17 @@ type Run struct {
 	First, Last uint64
 	Redelivered bool   // delivered before
 	Failures    uint32 // failed deliveries of each
+	// RetryDelay is how many milliseconds they still had to wait for their retry.
+	RetryDelay int64
+	// Reason is not 0 for dead letters. Those go to their targets by Order, then by offset.
+	Reason deadletter.Reason
+	Order  uint64
 }
 
 // Present is the runs of a queue in the order of their offsets, encoded (see the package comment). The zero value has none.
 type Present struct {
 	Data     []byte
+	Held     []byte
 	Messages uint64
 
 	next uint64 // offset behind the last run
@@ -42,14 +50,19 @@ func (p *Present) Add(r Run) {
 	if r.Failures > 0 {
 		p.Data = binary.AppendUvarint(p.Data, uint64(r.Failures))
 	}
+	if r.RetryDelay > 0 || r.Reason != 0 {
+		for _, v := range []uint64{r.First, uint64(r.RetryDelay), uint64(r.Reason), r.Order} {
+			p.Held = binary.AppendUvarint(p.Held, v)
+		}
+	}
 	p.next = r.Last + 1
 	p.Messages += n
 }
 
 // runs reads encoded runs one after another.
 type runs struct {
-	data []byte
-	next uint64
+	data, held []byte
+	next       uint64
 }
 
 // read returns the next run; ok is false at the end.
@@ -79,7 +92,26 @@ func (s *runs) read() (r Run, ok bool, err error) {
 		r.Failures = uint32(failures)
 	}
 	s.next = r.Last + 1
-	return r, true, nil
+	if first, n := binary.Uvarint(s.held); len(s.held) > 0 && (n <= 0 || first <= r.Last) {
+		err = s.readHeld(&r)
+	}
+	return r, err == nil, err
+}
+
+// readHeld adds to r why its messages were not ready.
+func (s *runs) readHeld(r *Run) (err error) {
+	held := runs{data: s.held}
+	var v [4]uint64
+	for i := range v {
+		if v[i], err = held.number(); err != nil {
+			return err
+		}
+	}
+	if v[0] != r.First || v[2] > uint64(deadletter.DeliveryLimit) {
+		return fmt.Errorf("%w: messages from offset %d are held for reason %d", ErrDamaged, v[0], v[2])
+	}
+	s.held, r.RetryDelay, r.Reason, r.Order = held.data, int64(v[1]), deadletter.Reason(v[2]), v[3]
+	return nil
 }
 
 func (s *runs) number() (uint64, error) {
@@ -103,9 +135,9 @@ type presentRun struct {
 	run  Run
 }
 
-func newPresence(data []byte) (presence, error) {
+func newPresence(data, held []byte) (presence, error) {
 	p := make(presence)
-	for all := (runs{data: data}); ; {
+	for all := (runs{data: data, held: held}); ; {
 		before := all
 		run, ok, err := all.read()
 		if err != nil || !ok {

@@ -51,7 +51,11 @@ func (b *Backup) Restore(ctx context.Context, conn grpc.ClientConnInterface, o R
 	if err := r.define(ctx); err != nil {
 		return r.progress, err
 	}
-	err := r.fill(ctx)
+	// Held dead letters go behind the messages that their targets had, and only if those have room.
+	err := r.fill(ctx, false)
+	if err == nil {
+		err = r.fill(ctx, true)
+	}
 	if r.people != nil { // also if messages are missing
 		if failed := r.load(ctx, &adminv1.ImportDefinitionsRequest{File: definitionsFile, Definitions: r.people}); failed != nil {
 			err = errors.Join(err, fmt.Errorf("users and permissions are missing, import them from %s: %w", definitionsFile, failed))
@@ -60,11 +64,11 @@ func (b *Backup) Restore(ctx context.Context, conn grpc.ClientConnInterface, o R
 	return r.progress, err
 }
 
-// fill restores the messages.
-func (r *restoration) fill(ctx context.Context) error {
+// fill restores the messages of the queues that held some back, or of all others.
+func (r *restoration) fill(ctx context.Context, holding bool) error {
 	o := &r.opts
 	return r.backup.Queues(func(q *Queue) error {
-		if o.VHost != "" && q.VHost != o.VHost {
+		if o.VHost != "" && q.VHost != o.VHost || (len(q.Held) > 0) != holding {
 			return nil
 		}
 		if q.Messages > 0 {
@@ -178,10 +182,11 @@ func (r *restoration) queue(ctx context.Context, q *Queue) error {
 	}
 	s := &sending{stream: stream}
 	err = r.backup.messages(q, func(run Run, record []byte) error {
-		if run.Redelivered != s.past.Redelivered || run.Failures != s.past.Failures || len(s.records)+len(record) > block.TargetLen {
+		run.First, run.Last = 0, 0
+		if run != s.past || len(s.records)+len(record) > block.TargetLen {
 			s.endBlock()
 		}
-		if run.Redelivered != s.past.Redelivered || run.Failures != s.past.Failures {
+		if run != s.past {
 			if err := s.flush(); err != nil {
 				return err
 			}
@@ -270,7 +275,8 @@ func (s *sending) flush() error {
 		n := min(len(rest), 4*restorePart)
 		part := &adminv1.RestoreQueueRequest{Blocks: rest[:n]}
 		if s.turned {
-			part.Past = &adminv1.RestoredPast{Redelivered: s.past.Redelivered, Failures: s.past.Failures}
+			part.Past = &adminv1.RestoredPast{Redelivered: s.past.Redelivered, Failures: s.past.Failures,
+				RetryDelayMs: s.past.RetryDelay, DeathReason: uint32(s.past.Reason), DeathOrder: s.past.Order}
 			s.turned = false
 		}
 		if err := s.stream.Send(part); err != nil {

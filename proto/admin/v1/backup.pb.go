@@ -270,7 +270,10 @@ type SaveQueueResponse struct {
 	// Comes last.
 	End *SavedQueue `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`
 	// Comes first: bytes that there are to send at the beginning.
-	Size          uint64 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
+	Size uint64 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
+	// The next part of what says which of them were dead letters or waited for a retry, see the
+	// package internal/backup.
+	Held          []byte `protobuf:"bytes,5,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -331,6 +334,13 @@ func (x *SaveQueueResponse) GetSize() uint64 {
 		return x.Size
 	}
 	return 0
+}
+
+func (x *SaveQueueResponse) GetHeld() []byte {
+	if x != nil {
+		return x.Held
+	}
+	return nil
 }
 
 // SavedQueue is what there is to know of a queue beside its messages.
@@ -512,7 +522,13 @@ type RestoredPast struct {
 	// Whether they count as delivered before.
 	Redelivered bool `protobuf:"varint,1,opt,name=redelivered,proto3" json:"redelivered,omitempty"`
 	// Failed deliveries of each.
-	Failures      uint32 `protobuf:"varint,2,opt,name=failures,proto3" json:"failures,omitempty"`
+	Failures uint32 `protobuf:"varint,2,opt,name=failures,proto3" json:"failures,omitempty"`
+	// Milliseconds that they still have to wait for their retry.
+	RetryDelayMs int64 `protobuf:"varint,3,opt,name=retry_delay_ms,json=retryDelayMs,proto3" json:"retry_delay_ms,omitempty"`
+	// Why they are dead letters: 1 rejected, 2 expired, 3 maxlen, 4 delivery_limit; 0 if they are not.
+	DeathReason uint32 `protobuf:"varint,4,opt,name=death_reason,json=deathReason,proto3" json:"death_reason,omitempty"`
+	// Dead letters go to their targets by this number, and in the queue's order where it is equal.
+	DeathOrder    uint64 `protobuf:"varint,5,opt,name=death_order,json=deathOrder,proto3" json:"death_order,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -557,6 +573,27 @@ func (x *RestoredPast) GetRedelivered() bool {
 func (x *RestoredPast) GetFailures() uint32 {
 	if x != nil {
 		return x.Failures
+	}
+	return 0
+}
+
+func (x *RestoredPast) GetRetryDelayMs() int64 {
+	if x != nil {
+		return x.RetryDelayMs
+	}
+	return 0
+}
+
+func (x *RestoredPast) GetDeathReason() uint32 {
+	if x != nil {
+		return x.DeathReason
+	}
+	return 0
+}
+
+func (x *RestoredPast) GetDeathOrder() uint64 {
+	if x != nil {
+		return x.DeathOrder
 	}
 	return 0
 }
@@ -625,12 +662,13 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\x10SaveQueueRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04from\x18\x02 \x03(\x04R\x04from\x12\x14\n" +
-	"\x05epoch\x18\x03 \x01(\tR\x05epoch\"\x89\x01\n" +
+	"\x05epoch\x18\x03 \x01(\tR\x05epoch\"\x9d\x01\n" +
 	"\x11SaveQueueResponse\x12\x16\n" +
 	"\x06blocks\x18\x01 \x01(\fR\x06blocks\x12\x18\n" +
 	"\apresent\x18\x02 \x01(\fR\apresent\x12.\n" +
 	"\x03end\x18\x03 \x01(\v2\x1c.brokerd.admin.v1.SavedQueueR\x03end\x12\x12\n" +
-	"\x04size\x18\x04 \x01(\x04R\x04size\"\xb4\x01\n" +
+	"\x04size\x18\x04 \x01(\x04R\x04size\x12\x12\n" +
+	"\x04held\x18\x05 \x01(\fR\x04held\"\xb4\x01\n" +
 	"\n" +
 	"SavedQueue\x122\n" +
 	"\x06moment\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06moment\x12\x1a\n" +
@@ -644,10 +682,14 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
 	"\x06blocks\x18\x03 \x01(\fR\x06blocks\x122\n" +
 	"\x04past\x18\x04 \x01(\v2\x1e.brokerd.admin.v1.RestoredPastR\x04past\x122\n" +
-	"\x06moment\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x06moment\"L\n" +
+	"\x06moment\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x06moment\"\xb6\x01\n" +
 	"\fRestoredPast\x12 \n" +
 	"\vredelivered\x18\x01 \x01(\bR\vredelivered\x12\x1a\n" +
-	"\bfailures\x18\x02 \x01(\rR\bfailures\"2\n" +
+	"\bfailures\x18\x02 \x01(\rR\bfailures\x12$\n" +
+	"\x0eretry_delay_ms\x18\x03 \x01(\x03R\fretryDelayMs\x12!\n" +
+	"\fdeath_reason\x18\x04 \x01(\rR\vdeathReason\x12\x1f\n" +
+	"\vdeath_order\x18\x05 \x01(\x04R\n" +
+	"deathOrder\"2\n" +
 	"\x14RestoreQueueResponse\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages2\xa3\x02\n" +
 	"\rBackupService\x12Y\n" +

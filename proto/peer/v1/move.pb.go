@@ -488,10 +488,12 @@ type End struct {
 	Unacked     uint64                 `protobuf:"varint,3,opt,name=unacked,proto3" json:"unacked,omitempty"`
 	Used        bool                   `protobuf:"varint,4,opt,name=used,proto3" json:"used,omitempty"`
 	// Senders are the queues of other nodes that send it dead letters: the id of each, the name of its numbers, and the highest that has come.
-	Senders       []uint64   `protobuf:"fixed64,5,rep,packed,name=senders,proto3" json:"senders,omitempty"`
-	Lineage       uint64     `protobuf:"varint,6,opt,name=lineage,proto3" json:"lineage,omitempty"` // see Reply.lineage; 0: not known
-	Refused       []*Refused `protobuf:"bytes,7,rep,name=refused,proto3" json:"refused,omitempty"`
-	Held          uint64     `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"` // milliseconds for which the queue has been held still
+	Senders []uint64   `protobuf:"fixed64,5,rep,packed,name=senders,proto3" json:"senders,omitempty"`
+	Lineage uint64     `protobuf:"varint,6,opt,name=lineage,proto3" json:"lineage,omitempty"` // see Reply.lineage; 0: not known
+	Refused []*Refused `protobuf:"bytes,7,rep,name=refused,proto3" json:"refused,omitempty"`
+	Held    uint64     `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"` // milliseconds for which the queue has been held still
+	// Streams is what each priority of a former quorum queue has of its senders: states of its log, by name.
+	Streams       map[uint64][]byte `protobuf:"bytes,9,rep,name=streams,proto3" json:"streams,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -580,6 +582,13 @@ func (x *End) GetHeld() uint64 {
 		return x.Held
 	}
 	return 0
+}
+
+func (x *End) GetStreams() map[uint64][]byte {
+	if x != nil {
+		return x.Streams
+	}
+	return nil
 }
 
 // Refused is what a queue had no room for of the messages that come from a node, as long as that may ask again.
@@ -1040,7 +1049,7 @@ const file_proto_peer_v1_move_proto_rawDesc = "" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x14\n" +
 	"\x05fresh\x18\x03 \x01(\x04R\x05fresh\x12\x1a\n" +
 	"\brequeued\x18\x04 \x03(\x04R\brequeued\x12\x16\n" +
-	"\x06unseen\x18\x05 \x01(\x04R\x06unseen\"\xe5\x01\n" +
+	"\x06unseen\x18\x05 \x01(\x04R\x06unseen\"\xde\x02\n" +
 	"\x03End\x12 \n" +
 	"\vredelivered\x18\x01 \x01(\x04R\vredelivered\x12\x12\n" +
 	"\x04mark\x18\x02 \x01(\x04R\x04mark\x12\x18\n" +
@@ -1049,7 +1058,11 @@ const file_proto_peer_v1_move_proto_rawDesc = "" +
 	"\asenders\x18\x05 \x03(\x06R\asenders\x12\x18\n" +
 	"\alineage\x18\x06 \x01(\x04R\alineage\x122\n" +
 	"\arefused\x18\a \x03(\v2\x18.brokerd.peer.v1.RefusedR\arefused\x12\x12\n" +
-	"\x04held\x18\b \x01(\x04R\x04held\"U\n" +
+	"\x04held\x18\b \x01(\x04R\x04held\x12;\n" +
+	"\astreams\x18\t \x03(\v2!.brokerd.peer.v1.End.StreamsEntryR\astreams\x1a:\n" +
+	"\fStreamsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"U\n" +
 	"\aRefused\x12\x16\n" +
 	"\x06sender\x18\x01 \x01(\x06R\x06sender\x12\x18\n" +
 	"\ahighest\x18\x02 \x01(\x04R\ahighest\x12\x18\n" +
@@ -1094,7 +1107,7 @@ func file_proto_peer_v1_move_proto_rawDescGZIP() []byte {
 	return file_proto_peer_v1_move_proto_rawDescData
 }
 
-var file_proto_peer_v1_move_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_proto_peer_v1_move_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_proto_peer_v1_move_proto_goTypes = []any{
 	(*MoveRequest)(nil),        // 0: brokerd.peer.v1.MoveRequest
 	(*MoveResponse)(nil),       // 1: brokerd.peer.v1.MoveResponse
@@ -1111,6 +1124,7 @@ var file_proto_peer_v1_move_proto_goTypes = []any{
 	(*AwaitBegunResponse)(nil), // 12: brokerd.peer.v1.AwaitBegunResponse
 	(*RebalanceRequest)(nil),   // 13: brokerd.peer.v1.RebalanceRequest
 	(*RebalanceProgress)(nil),  // 14: brokerd.peer.v1.RebalanceProgress
+	nil,                        // 15: brokerd.peer.v1.End.StreamsEntry
 }
 var file_proto_peer_v1_move_proto_depIdxs = []int32{
 	3,  // 0: brokerd.peer.v1.ReceiveRequest.begin:type_name -> brokerd.peer.v1.Begin
@@ -1118,21 +1132,22 @@ var file_proto_peer_v1_move_proto_depIdxs = []int32{
 	5,  // 2: brokerd.peer.v1.ReceiveRequest.lane:type_name -> brokerd.peer.v1.Lane
 	6,  // 3: brokerd.peer.v1.ReceiveRequest.end:type_name -> brokerd.peer.v1.End
 	7,  // 4: brokerd.peer.v1.End.refused:type_name -> brokerd.peer.v1.Refused
-	0,  // 5: brokerd.peer.v1.MoveService.Move:input_type -> brokerd.peer.v1.MoveRequest
-	2,  // 6: brokerd.peer.v1.MoveService.Receive:input_type -> brokerd.peer.v1.ReceiveRequest
-	9,  // 7: brokerd.peer.v1.MoveService.Forget:input_type -> brokerd.peer.v1.ForgetRequest
-	11, // 8: brokerd.peer.v1.MoveService.AwaitBegun:input_type -> brokerd.peer.v1.AwaitBegunRequest
-	13, // 9: brokerd.peer.v1.MoveService.Rebalance:input_type -> brokerd.peer.v1.RebalanceRequest
-	1,  // 10: brokerd.peer.v1.MoveService.Move:output_type -> brokerd.peer.v1.MoveResponse
-	8,  // 11: brokerd.peer.v1.MoveService.Receive:output_type -> brokerd.peer.v1.ReceiveResponse
-	10, // 12: brokerd.peer.v1.MoveService.Forget:output_type -> brokerd.peer.v1.ForgetResponse
-	12, // 13: brokerd.peer.v1.MoveService.AwaitBegun:output_type -> brokerd.peer.v1.AwaitBegunResponse
-	14, // 14: brokerd.peer.v1.MoveService.Rebalance:output_type -> brokerd.peer.v1.RebalanceProgress
-	10, // [10:15] is the sub-list for method output_type
-	5,  // [5:10] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	15, // 5: brokerd.peer.v1.End.streams:type_name -> brokerd.peer.v1.End.StreamsEntry
+	0,  // 6: brokerd.peer.v1.MoveService.Move:input_type -> brokerd.peer.v1.MoveRequest
+	2,  // 7: brokerd.peer.v1.MoveService.Receive:input_type -> brokerd.peer.v1.ReceiveRequest
+	9,  // 8: brokerd.peer.v1.MoveService.Forget:input_type -> brokerd.peer.v1.ForgetRequest
+	11, // 9: brokerd.peer.v1.MoveService.AwaitBegun:input_type -> brokerd.peer.v1.AwaitBegunRequest
+	13, // 10: brokerd.peer.v1.MoveService.Rebalance:input_type -> brokerd.peer.v1.RebalanceRequest
+	1,  // 11: brokerd.peer.v1.MoveService.Move:output_type -> brokerd.peer.v1.MoveResponse
+	8,  // 12: brokerd.peer.v1.MoveService.Receive:output_type -> brokerd.peer.v1.ReceiveResponse
+	10, // 13: brokerd.peer.v1.MoveService.Forget:output_type -> brokerd.peer.v1.ForgetResponse
+	12, // 14: brokerd.peer.v1.MoveService.AwaitBegun:output_type -> brokerd.peer.v1.AwaitBegunResponse
+	14, // 15: brokerd.peer.v1.MoveService.Rebalance:output_type -> brokerd.peer.v1.RebalanceProgress
+	11, // [11:16] is the sub-list for method output_type
+	6,  // [6:11] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_proto_peer_v1_move_proto_init() }
@@ -1146,7 +1161,7 @@ func file_proto_peer_v1_move_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_peer_v1_move_proto_rawDesc), len(file_proto_peer_v1_move_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -208,14 +208,16 @@ func (Client) EnumDescriptor() ([]byte, []int) {
 type SignalKind int32
 
 const (
-	SignalKind_SIGNAL_KIND_UNSPECIFIED SignalKind = 0
-	SignalKind_SIGNAL_KIND_TOUCH       SignalKind = 1 // the queue is being used
-	SignalKind_SIGNAL_KIND_RESUME      SignalKind = 2 // ends prepare_delete
-	SignalKind_SIGNAL_KIND_FORGET      SignalKind = 3 // the caller has dropped the queue: a prepared deletion was agreed on
-	SignalKind_SIGNAL_KIND_ABANDON     SignalKind = 4 // consumer: cancel it and requeue what it has
-	SignalKind_SIGNAL_KIND_PAUSE       SignalKind = 5 // consumer: nothing more, its receiver takes nothing
-	SignalKind_SIGNAL_KIND_PULL        SignalKind = 6 // consumer: ends pause
-	SignalKind_SIGNAL_KIND_RENOUNCE    SignalKind = 7 // protocol 1: the caller, which led the queue before, does not settle what was delivered then
+	SignalKind_SIGNAL_KIND_UNSPECIFIED     SignalKind = 0
+	SignalKind_SIGNAL_KIND_TOUCH           SignalKind = 1 // the queue is being used
+	SignalKind_SIGNAL_KIND_RESUME          SignalKind = 2 // ends prepare_delete
+	SignalKind_SIGNAL_KIND_FORGET          SignalKind = 3 // the caller has dropped the queue: a prepared deletion was agreed on
+	SignalKind_SIGNAL_KIND_ABANDON         SignalKind = 4 // consumer: cancel it and requeue what it has
+	SignalKind_SIGNAL_KIND_PAUSE           SignalKind = 5 // consumer: nothing more, its receiver takes nothing
+	SignalKind_SIGNAL_KIND_PULL            SignalKind = 6 // consumer: ends pause
+	SignalKind_SIGNAL_KIND_RENOUNCE        SignalKind = 7 // protocol 1: the caller, which led the queue before, does not settle what was delivered then
+	SignalKind_SIGNAL_KIND_SHARED_PREFETCH SignalKind = 8 // consumer: its channel has another limit
+	SignalKind_SIGNAL_KIND_RECALLED        SignalKind = 9 // consumer: answers Recall, behind what is returned
 )
 
 // Enum value maps for SignalKind.
@@ -229,16 +231,20 @@ var (
 		5: "SIGNAL_KIND_PAUSE",
 		6: "SIGNAL_KIND_PULL",
 		7: "SIGNAL_KIND_RENOUNCE",
+		8: "SIGNAL_KIND_SHARED_PREFETCH",
+		9: "SIGNAL_KIND_RECALLED",
 	}
 	SignalKind_value = map[string]int32{
-		"SIGNAL_KIND_UNSPECIFIED": 0,
-		"SIGNAL_KIND_TOUCH":       1,
-		"SIGNAL_KIND_RESUME":      2,
-		"SIGNAL_KIND_FORGET":      3,
-		"SIGNAL_KIND_ABANDON":     4,
-		"SIGNAL_KIND_PAUSE":       5,
-		"SIGNAL_KIND_PULL":        6,
-		"SIGNAL_KIND_RENOUNCE":    7,
+		"SIGNAL_KIND_UNSPECIFIED":     0,
+		"SIGNAL_KIND_TOUCH":           1,
+		"SIGNAL_KIND_RESUME":          2,
+		"SIGNAL_KIND_FORGET":          3,
+		"SIGNAL_KIND_ABANDON":         4,
+		"SIGNAL_KIND_PAUSE":           5,
+		"SIGNAL_KIND_PULL":            6,
+		"SIGNAL_KIND_RENOUNCE":        7,
+		"SIGNAL_KIND_SHARED_PREFETCH": 8,
+		"SIGNAL_KIND_RECALLED":        9,
 	}
 )
 
@@ -708,6 +714,7 @@ type Event struct {
 	Shortcut      *Shortcut              `protobuf:"bytes,8,opt,name=shortcut,proto3" json:"shortcut,omitempty"`
 	Succeeded     *Succeeded             `protobuf:"bytes,9,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
 	Turn          *Turn                  `protobuf:"bytes,10,opt,name=turn,proto3" json:"turn,omitempty"`
+	Recall        *Recall                `protobuf:"bytes,11,opt,name=recall,proto3" json:"recall,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -808,6 +815,13 @@ func (x *Event) GetSucceeded() *Succeeded {
 func (x *Event) GetTurn() *Turn {
 	if x != nil {
 		return x.Turn
+	}
+	return nil
+}
+
+func (x *Event) GetRecall() *Recall {
+	if x != nil {
+		return x.Recall
 	}
 	return nil
 }
@@ -1507,11 +1521,12 @@ type Consumer struct {
 	Client    Client                 `protobuf:"varint,8,opt,name=client,proto3,enum=brokerd.peer.v1.Client" json:"client,omitempty"`
 	// Returning says that the client had it under an earlier leader, or over an earlier link, and held are the deliveries that
 	// it has from then: pairs of first and last offset.
-	Returning     bool     `protobuf:"varint,9,opt,name=returning,proto3" json:"returning,omitempty"`
-	Held          []uint64 `protobuf:"varint,10,rep,packed,name=held,proto3" json:"held,omitempty"`
-	Served        bool     `protobuf:"varint,11,opt,name=served,proto3" json:"served,omitempty"` // it was given messages then
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Returning      bool     `protobuf:"varint,9,opt,name=returning,proto3" json:"returning,omitempty"`
+	Held           []uint64 `protobuf:"varint,10,rep,packed,name=held,proto3" json:"held,omitempty"`
+	Served         bool     `protobuf:"varint,11,opt,name=served,proto3" json:"served,omitempty"`                                       // it was given messages then
+	SharedPrefetch uint32   `protobuf:"varint,12,opt,name=shared_prefetch,json=sharedPrefetch,proto3" json:"shared_prefetch,omitempty"` // limit of all consumers of its channel together, 0: none
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Consumer) Reset() {
@@ -1621,15 +1636,23 @@ func (x *Consumer) GetServed() bool {
 	return false
 }
 
+func (x *Consumer) GetSharedPrefetch() uint32 {
+	if x != nil {
+		return x.SharedPrefetch
+	}
+	return 0
+}
+
 // Signal is what nobody waits for.
 type Signal struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          SignalKind             `protobuf:"varint,1,opt,name=kind,proto3,enum=brokerd.peer.v1.SignalKind" json:"kind,omitempty"`
-	Queue         uint64                 `protobuf:"varint,2,opt,name=queue,proto3" json:"queue,omitempty"`
-	Consumer      uint64                 `protobuf:"varint,3,opt,name=consumer,proto3" json:"consumer,omitempty"`
-	Estate        uint64                 `protobuf:"varint,4,opt,name=estate,proto3" json:"estate,omitempty"` // renounce
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Kind           SignalKind             `protobuf:"varint,1,opt,name=kind,proto3,enum=brokerd.peer.v1.SignalKind" json:"kind,omitempty"`
+	Queue          uint64                 `protobuf:"varint,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	Consumer       uint64                 `protobuf:"varint,3,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	Estate         uint64                 `protobuf:"varint,4,opt,name=estate,proto3" json:"estate,omitempty"` // renounce
+	SharedPrefetch uint32                 `protobuf:"varint,5,opt,name=shared_prefetch,json=sharedPrefetch,proto3" json:"shared_prefetch,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Signal) Reset() {
@@ -1686,6 +1709,13 @@ func (x *Signal) GetConsumer() uint64 {
 func (x *Signal) GetEstate() uint64 {
 	if x != nil {
 		return x.Estate
+	}
+	return 0
+}
+
+func (x *Signal) GetSharedPrefetch() uint32 {
+	if x != nil {
+		return x.SharedPrefetch
 	}
 	return 0
 }
@@ -2092,6 +2122,52 @@ func (x *Paused) GetConsumer() uint64 {
 	return 0
 }
 
+// Recall asks for the deliveries that the channel of a consumer has no room for. It is sent only
+// for consumers with a shared prefetch, which older nodes never report.
+type Recall struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Consumer      uint64                 `protobuf:"varint,1,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Recall) Reset() {
+	*x = Recall{}
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Recall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Recall) ProtoMessage() {}
+
+func (x *Recall) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Recall.ProtoReflect.Descriptor instead.
+func (*Recall) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Recall) GetConsumer() uint64 {
+	if x != nil {
+		return x.Consumer
+	}
+	return 0
+}
+
 // Turn says of a consumer of a queue with a single active consumer whether it is the active one.
 type Turn struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2103,7 +2179,7 @@ type Turn struct {
 
 func (x *Turn) Reset() {
 	*x = Turn{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2115,7 +2191,7 @@ func (x *Turn) String() string {
 func (*Turn) ProtoMessage() {}
 
 func (x *Turn) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2128,7 +2204,7 @@ func (x *Turn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Turn.ProtoReflect.Descriptor instead.
 func (*Turn) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Turn) GetConsumer() uint64 {
@@ -2160,7 +2236,7 @@ type Shortcut struct {
 
 func (x *Shortcut) Reset() {
 	*x = Shortcut{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2172,7 +2248,7 @@ func (x *Shortcut) String() string {
 func (*Shortcut) ProtoMessage() {}
 
 func (x *Shortcut) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2185,7 +2261,7 @@ func (x *Shortcut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shortcut.ProtoReflect.Descriptor instead.
 func (*Shortcut) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Shortcut) GetConsumer() uint64 {
@@ -2234,7 +2310,7 @@ type Succeeded struct {
 
 func (x *Succeeded) Reset() {
 	*x = Succeeded{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2246,7 +2322,7 @@ func (x *Succeeded) String() string {
 func (*Succeeded) ProtoMessage() {}
 
 func (x *Succeeded) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2259,7 +2335,7 @@ func (x *Succeeded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Succeeded.ProtoReflect.Descriptor instead.
 func (*Succeeded) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Succeeded) GetConsumer() uint64 {
@@ -2288,7 +2364,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2300,7 +2376,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2313,7 +2389,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Chunk) GetTotal() uint64 {
@@ -2348,7 +2424,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2360,7 +2436,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2373,7 +2449,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Notice) GetAlarms() *Alarms {
@@ -2451,7 +2527,7 @@ type Level struct {
 
 func (x *Level) Reset() {
 	*x = Level{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2463,7 +2539,7 @@ func (x *Level) String() string {
 func (*Level) ProtoMessage() {}
 
 func (x *Level) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2476,7 +2552,7 @@ func (x *Level) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Level.ProtoReflect.Descriptor instead.
 func (*Level) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Level) GetGroup() uint64 {
@@ -2512,7 +2588,7 @@ type Leads struct {
 
 func (x *Leads) Reset() {
 	*x = Leads{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2524,7 +2600,7 @@ func (x *Leads) String() string {
 func (*Leads) ProtoMessage() {}
 
 func (x *Leads) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2537,7 +2613,7 @@ func (x *Leads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leads.ProtoReflect.Descriptor instead.
 func (*Leads) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Leads) GetGroup() uint64 {
@@ -2572,7 +2648,7 @@ type Attached struct {
 
 func (x *Attached) Reset() {
 	*x = Attached{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2584,7 +2660,7 @@ func (x *Attached) String() string {
 func (*Attached) ProtoMessage() {}
 
 func (x *Attached) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2597,7 +2673,7 @@ func (x *Attached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attached.ProtoReflect.Descriptor instead.
 func (*Attached) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Attached) GetGroup() uint64 {
@@ -2624,7 +2700,7 @@ type Reach struct {
 
 func (x *Reach) Reset() {
 	*x = Reach{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2636,7 +2712,7 @@ func (x *Reach) String() string {
 func (*Reach) ProtoMessage() {}
 
 func (x *Reach) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2649,7 +2725,7 @@ func (x *Reach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reach.ProtoReflect.Descriptor instead.
 func (*Reach) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Reach) GetNodes() []string {
@@ -2672,7 +2748,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2684,7 +2760,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2697,7 +2773,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Usage) GetVhosts() []*Tally {
@@ -2733,7 +2809,7 @@ type Tally struct {
 
 func (x *Tally) Reset() {
 	*x = Tally{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2745,7 +2821,7 @@ func (x *Tally) String() string {
 func (*Tally) ProtoMessage() {}
 
 func (x *Tally) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2758,7 +2834,7 @@ func (x *Tally) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tally.ProtoReflect.Descriptor instead.
 func (*Tally) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Tally) GetName() []byte {
@@ -2799,7 +2875,7 @@ type Applied struct {
 
 func (x *Applied) Reset() {
 	*x = Applied{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2811,7 +2887,7 @@ func (x *Applied) String() string {
 func (*Applied) ProtoMessage() {}
 
 func (x *Applied) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2824,7 +2900,7 @@ func (x *Applied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Applied.ProtoReflect.Descriptor instead.
 func (*Applied) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Applied) GetIndex() uint64 {
@@ -2865,7 +2941,7 @@ type Alarms struct {
 
 func (x *Alarms) Reset() {
 	*x = Alarms{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2877,7 +2953,7 @@ func (x *Alarms) String() string {
 func (*Alarms) ProtoMessage() {}
 
 func (x *Alarms) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2890,7 +2966,7 @@ func (x *Alarms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarms.ProtoReflect.Descriptor instead.
 func (*Alarms) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{33}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Alarms) GetNames() []string {
@@ -2914,7 +2990,7 @@ type DirectReply struct {
 
 func (x *DirectReply) Reset() {
 	*x = DirectReply{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2926,7 +3002,7 @@ func (x *DirectReply) String() string {
 func (*DirectReply) ProtoMessage() {}
 
 func (x *DirectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2939,7 +3015,7 @@ func (x *DirectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectReply.ProtoReflect.Descriptor instead.
 func (*DirectReply) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{34}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DirectReply) GetVhost() []byte {
@@ -3011,7 +3087,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x04call\x18\x05 \x01(\v2\x15.brokerd.peer.v1.CallR\x04call\x12/\n" +
 	"\x06signal\x18\x06 \x01(\v2\x17.brokerd.peer.v1.SignalR\x06signal\x12,\n" +
 	"\x05chunk\x18\a \x01(\v2\x16.brokerd.peer.v1.ChunkR\x05chunk\x12/\n" +
-	"\x06notice\x18\b \x01(\v2\x17.brokerd.peer.v1.NoticeR\x06notice\"\x83\x04\n" +
+	"\x06notice\x18\b \x01(\v2\x17.brokerd.peer.v1.NoticeR\x06notice\"\xb4\x04\n" +
 	"\x05Event\x122\n" +
 	"\awelcome\x18\x01 \x01(\v2\x18.brokerd.peer.v1.WelcomeR\awelcome\x122\n" +
 	"\adeliver\x18\x02 \x01(\v2\x18.brokerd.peer.v1.DeliverR\adeliver\x12,\n" +
@@ -3023,7 +3099,8 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\bshortcut\x18\b \x01(\v2\x19.brokerd.peer.v1.ShortcutR\bshortcut\x128\n" +
 	"\tsucceeded\x18\t \x01(\v2\x1a.brokerd.peer.v1.SucceededR\tsucceeded\x12)\n" +
 	"\x04turn\x18\n" +
-	" \x01(\v2\x15.brokerd.peer.v1.TurnR\x04turn\"a\n" +
+	" \x01(\v2\x15.brokerd.peer.v1.TurnR\x04turn\x12/\n" +
+	"\x06recall\x18\v \x01(\v2\x17.brokerd.peer.v1.RecallR\x06recall\"a\n" +
 	"\x05Hello\x12!\n" +
 	"\fprotocol_min\x18\x01 \x01(\rR\vprotocolMin\x12!\n" +
 	"\fprotocol_max\x18\x02 \x01(\rR\vprotocolMax\x12\x12\n" +
@@ -3082,7 +3159,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	" \x01(\bR\x04lost\x125\n" +
 	"\bshortcut\x18\v \x01(\v2\x19.brokerd.peer.v1.ShortcutR\bshortcut\x12\x1c\n" +
 	"\tunsettled\x18\f \x03(\x04R\tunsettled\x12\x14\n" +
-	"\x05reign\x18\r \x01(\x04R\x05reign\"\xae\x02\n" +
+	"\x05reign\x18\r \x01(\x04R\x05reign\"\xd7\x02\n" +
 	"\bConsumer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
 	"\x03tag\x18\x02 \x01(\tR\x03tag\x12\x15\n" +
@@ -3095,12 +3172,14 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\treturning\x18\t \x01(\bR\treturning\x12\x12\n" +
 	"\x04held\x18\n" +
 	" \x03(\x04R\x04held\x12\x16\n" +
-	"\x06served\x18\v \x01(\bR\x06served\"\x83\x01\n" +
+	"\x06served\x18\v \x01(\bR\x06served\x12'\n" +
+	"\x0fshared_prefetch\x18\f \x01(\rR\x0esharedPrefetch\"\xac\x01\n" +
 	"\x06Signal\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.brokerd.peer.v1.SignalKindR\x04kind\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\x04R\x05queue\x12\x1a\n" +
 	"\bconsumer\x18\x03 \x01(\x04R\bconsumer\x12\x16\n" +
-	"\x06estate\x18\x04 \x01(\x04R\x06estate\"\xb4\x02\n" +
+	"\x06estate\x18\x04 \x01(\x04R\x06estate\x12'\n" +
+	"\x0fshared_prefetch\x18\x05 \x01(\rR\x0esharedPrefetch\"\xb4\x02\n" +
 	"\x05Reply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\afailure\x18\x02 \x01(\x0e2\x18.brokerd.peer.v1.FailureR\afailure\x12\x14\n" +
@@ -3134,6 +3213,8 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\bconsumer\x18\x01 \x01(\x04R\bconsumer\x12\x18\n" +
 	"\aapplied\x18\x02 \x01(\x04R\aapplied\"$\n" +
 	"\x06Paused\x12\x1a\n" +
+	"\bconsumer\x18\x01 \x01(\x04R\bconsumer\"$\n" +
+	"\x06Recall\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\x04R\bconsumer\":\n" +
 	"\x04Turn\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\x04R\bconsumer\x12\x16\n" +
@@ -3219,7 +3300,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x06Client\x12\x16\n" +
 	"\x12CLIENT_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vCLIENT_HERE\x10\x01\x12\x11\n" +
-	"\rCLIENT_BEHIND\x10\x02*\xd0\x01\n" +
+	"\rCLIENT_BEHIND\x10\x02*\x8b\x02\n" +
 	"\n" +
 	"SignalKind\x12\x1b\n" +
 	"\x17SIGNAL_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
@@ -3229,7 +3310,9 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x13SIGNAL_KIND_ABANDON\x10\x04\x12\x15\n" +
 	"\x11SIGNAL_KIND_PAUSE\x10\x05\x12\x14\n" +
 	"\x10SIGNAL_KIND_PULL\x10\x06\x12\x18\n" +
-	"\x14SIGNAL_KIND_RENOUNCE\x10\a*\x8c\x01\n" +
+	"\x14SIGNAL_KIND_RENOUNCE\x10\a\x12\x1f\n" +
+	"\x1bSIGNAL_KIND_SHARED_PREFETCH\x10\b\x12\x18\n" +
+	"\x14SIGNAL_KIND_RECALLED\x10\t*\x8c\x01\n" +
 	"\aFailure\x12\x10\n" +
 	"\fFAILURE_NONE\x10\x00\x12\x10\n" +
 	"\fFAILURE_GONE\x10\x01\x12\x19\n" +
@@ -3255,7 +3338,7 @@ func file_proto_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_proto_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_proto_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_proto_peer_v1_peer_proto_goTypes = []any{
 	(Outcome)(0),                 // 0: brokerd.peer.v1.Outcome
 	(Method)(0),                  // 1: brokerd.peer.v1.Method
@@ -3283,20 +3366,21 @@ var file_proto_peer_v1_peer_proto_goTypes = []any{
 	(*Deliver)(nil),              // 23: brokerd.peer.v1.Deliver
 	(*Cancelled)(nil),            // 24: brokerd.peer.v1.Cancelled
 	(*Paused)(nil),               // 25: brokerd.peer.v1.Paused
-	(*Turn)(nil),                 // 26: brokerd.peer.v1.Turn
-	(*Shortcut)(nil),             // 27: brokerd.peer.v1.Shortcut
-	(*Succeeded)(nil),            // 28: brokerd.peer.v1.Succeeded
-	(*Chunk)(nil),                // 29: brokerd.peer.v1.Chunk
-	(*Notice)(nil),               // 30: brokerd.peer.v1.Notice
-	(*Level)(nil),                // 31: brokerd.peer.v1.Level
-	(*Leads)(nil),                // 32: brokerd.peer.v1.Leads
-	(*Attached)(nil),             // 33: brokerd.peer.v1.Attached
-	(*Reach)(nil),                // 34: brokerd.peer.v1.Reach
-	(*Usage)(nil),                // 35: brokerd.peer.v1.Usage
-	(*Tally)(nil),                // 36: brokerd.peer.v1.Tally
-	(*Applied)(nil),              // 37: brokerd.peer.v1.Applied
-	(*Alarms)(nil),               // 38: brokerd.peer.v1.Alarms
-	(*DirectReply)(nil),          // 39: brokerd.peer.v1.DirectReply
+	(*Recall)(nil),               // 26: brokerd.peer.v1.Recall
+	(*Turn)(nil),                 // 27: brokerd.peer.v1.Turn
+	(*Shortcut)(nil),             // 28: brokerd.peer.v1.Shortcut
+	(*Succeeded)(nil),            // 29: brokerd.peer.v1.Succeeded
+	(*Chunk)(nil),                // 30: brokerd.peer.v1.Chunk
+	(*Notice)(nil),               // 31: brokerd.peer.v1.Notice
+	(*Level)(nil),                // 32: brokerd.peer.v1.Level
+	(*Leads)(nil),                // 33: brokerd.peer.v1.Leads
+	(*Attached)(nil),             // 34: brokerd.peer.v1.Attached
+	(*Reach)(nil),                // 35: brokerd.peer.v1.Reach
+	(*Usage)(nil),                // 36: brokerd.peer.v1.Usage
+	(*Tally)(nil),                // 37: brokerd.peer.v1.Tally
+	(*Applied)(nil),              // 38: brokerd.peer.v1.Applied
+	(*Alarms)(nil),               // 39: brokerd.peer.v1.Alarms
+	(*DirectReply)(nil),          // 40: brokerd.peer.v1.DirectReply
 }
 var file_proto_peer_v1_peer_proto_depIdxs = []int32{
 	9,  // 0: brokerd.peer.v1.LinkRequest.operations:type_name -> brokerd.peer.v1.Operation
@@ -3308,48 +3392,49 @@ var file_proto_peer_v1_peer_proto_depIdxs = []int32{
 	17, // 6: brokerd.peer.v1.Operation.credit:type_name -> brokerd.peer.v1.Credit
 	18, // 7: brokerd.peer.v1.Operation.call:type_name -> brokerd.peer.v1.Call
 	20, // 8: brokerd.peer.v1.Operation.signal:type_name -> brokerd.peer.v1.Signal
-	29, // 9: brokerd.peer.v1.Operation.chunk:type_name -> brokerd.peer.v1.Chunk
-	30, // 10: brokerd.peer.v1.Operation.notice:type_name -> brokerd.peer.v1.Notice
+	30, // 9: brokerd.peer.v1.Operation.chunk:type_name -> brokerd.peer.v1.Chunk
+	31, // 10: brokerd.peer.v1.Operation.notice:type_name -> brokerd.peer.v1.Notice
 	12, // 11: brokerd.peer.v1.Event.welcome:type_name -> brokerd.peer.v1.Welcome
 	23, // 12: brokerd.peer.v1.Event.deliver:type_name -> brokerd.peer.v1.Deliver
 	21, // 13: brokerd.peer.v1.Event.reply:type_name -> brokerd.peer.v1.Reply
 	24, // 14: brokerd.peer.v1.Event.cancelled:type_name -> brokerd.peer.v1.Cancelled
-	29, // 15: brokerd.peer.v1.Event.chunk:type_name -> brokerd.peer.v1.Chunk
-	30, // 16: brokerd.peer.v1.Event.notice:type_name -> brokerd.peer.v1.Notice
+	30, // 15: brokerd.peer.v1.Event.chunk:type_name -> brokerd.peer.v1.Chunk
+	31, // 16: brokerd.peer.v1.Event.notice:type_name -> brokerd.peer.v1.Notice
 	25, // 17: brokerd.peer.v1.Event.paused:type_name -> brokerd.peer.v1.Paused
-	27, // 18: brokerd.peer.v1.Event.shortcut:type_name -> brokerd.peer.v1.Shortcut
-	28, // 19: brokerd.peer.v1.Event.succeeded:type_name -> brokerd.peer.v1.Succeeded
-	26, // 20: brokerd.peer.v1.Event.turn:type_name -> brokerd.peer.v1.Turn
-	14, // 21: brokerd.peer.v1.Publish.origin:type_name -> brokerd.peer.v1.Origin
-	0,  // 22: brokerd.peer.v1.Settle.outcome:type_name -> brokerd.peer.v1.Outcome
-	1,  // 23: brokerd.peer.v1.Call.method:type_name -> brokerd.peer.v1.Method
-	19, // 24: brokerd.peer.v1.Call.consume:type_name -> brokerd.peer.v1.Consumer
-	19, // 25: brokerd.peer.v1.Call.adopt:type_name -> brokerd.peer.v1.Consumer
-	27, // 26: brokerd.peer.v1.Call.shortcut:type_name -> brokerd.peer.v1.Shortcut
-	2,  // 27: brokerd.peer.v1.Consumer.client:type_name -> brokerd.peer.v1.Client
-	3,  // 28: brokerd.peer.v1.Signal.kind:type_name -> brokerd.peer.v1.SignalKind
-	4,  // 29: brokerd.peer.v1.Reply.failure:type_name -> brokerd.peer.v1.Failure
-	23, // 30: brokerd.peer.v1.Reply.piece:type_name -> brokerd.peer.v1.Deliver
-	22, // 31: brokerd.peer.v1.Reply.status:type_name -> brokerd.peer.v1.Status
-	38, // 32: brokerd.peer.v1.Notice.alarms:type_name -> brokerd.peer.v1.Alarms
-	39, // 33: brokerd.peer.v1.Notice.reply:type_name -> brokerd.peer.v1.DirectReply
-	37, // 34: brokerd.peer.v1.Notice.applied:type_name -> brokerd.peer.v1.Applied
-	35, // 35: brokerd.peer.v1.Notice.usage:type_name -> brokerd.peer.v1.Usage
-	34, // 36: brokerd.peer.v1.Notice.reach:type_name -> brokerd.peer.v1.Reach
-	32, // 37: brokerd.peer.v1.Notice.leads:type_name -> brokerd.peer.v1.Leads
-	33, // 38: brokerd.peer.v1.Notice.attached:type_name -> brokerd.peer.v1.Attached
-	31, // 39: brokerd.peer.v1.Notice.level:type_name -> brokerd.peer.v1.Level
-	36, // 40: brokerd.peer.v1.Usage.vhosts:type_name -> brokerd.peer.v1.Tally
-	36, // 41: brokerd.peer.v1.Usage.users:type_name -> brokerd.peer.v1.Tally
-	7,  // 42: brokerd.peer.v1.Queues.Link:input_type -> brokerd.peer.v1.LinkRequest
-	5,  // 43: brokerd.peer.v1.ReplyService.FindConsumer:input_type -> brokerd.peer.v1.FindConsumerRequest
-	8,  // 44: brokerd.peer.v1.Queues.Link:output_type -> brokerd.peer.v1.LinkResponse
-	6,  // 45: brokerd.peer.v1.ReplyService.FindConsumer:output_type -> brokerd.peer.v1.FindConsumerResponse
-	44, // [44:46] is the sub-list for method output_type
-	42, // [42:44] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	28, // 18: brokerd.peer.v1.Event.shortcut:type_name -> brokerd.peer.v1.Shortcut
+	29, // 19: brokerd.peer.v1.Event.succeeded:type_name -> brokerd.peer.v1.Succeeded
+	27, // 20: brokerd.peer.v1.Event.turn:type_name -> brokerd.peer.v1.Turn
+	26, // 21: brokerd.peer.v1.Event.recall:type_name -> brokerd.peer.v1.Recall
+	14, // 22: brokerd.peer.v1.Publish.origin:type_name -> brokerd.peer.v1.Origin
+	0,  // 23: brokerd.peer.v1.Settle.outcome:type_name -> brokerd.peer.v1.Outcome
+	1,  // 24: brokerd.peer.v1.Call.method:type_name -> brokerd.peer.v1.Method
+	19, // 25: brokerd.peer.v1.Call.consume:type_name -> brokerd.peer.v1.Consumer
+	19, // 26: brokerd.peer.v1.Call.adopt:type_name -> brokerd.peer.v1.Consumer
+	28, // 27: brokerd.peer.v1.Call.shortcut:type_name -> brokerd.peer.v1.Shortcut
+	2,  // 28: brokerd.peer.v1.Consumer.client:type_name -> brokerd.peer.v1.Client
+	3,  // 29: brokerd.peer.v1.Signal.kind:type_name -> brokerd.peer.v1.SignalKind
+	4,  // 30: brokerd.peer.v1.Reply.failure:type_name -> brokerd.peer.v1.Failure
+	23, // 31: brokerd.peer.v1.Reply.piece:type_name -> brokerd.peer.v1.Deliver
+	22, // 32: brokerd.peer.v1.Reply.status:type_name -> brokerd.peer.v1.Status
+	39, // 33: brokerd.peer.v1.Notice.alarms:type_name -> brokerd.peer.v1.Alarms
+	40, // 34: brokerd.peer.v1.Notice.reply:type_name -> brokerd.peer.v1.DirectReply
+	38, // 35: brokerd.peer.v1.Notice.applied:type_name -> brokerd.peer.v1.Applied
+	36, // 36: brokerd.peer.v1.Notice.usage:type_name -> brokerd.peer.v1.Usage
+	35, // 37: brokerd.peer.v1.Notice.reach:type_name -> brokerd.peer.v1.Reach
+	33, // 38: brokerd.peer.v1.Notice.leads:type_name -> brokerd.peer.v1.Leads
+	34, // 39: brokerd.peer.v1.Notice.attached:type_name -> brokerd.peer.v1.Attached
+	32, // 40: brokerd.peer.v1.Notice.level:type_name -> brokerd.peer.v1.Level
+	37, // 41: brokerd.peer.v1.Usage.vhosts:type_name -> brokerd.peer.v1.Tally
+	37, // 42: brokerd.peer.v1.Usage.users:type_name -> brokerd.peer.v1.Tally
+	7,  // 43: brokerd.peer.v1.Queues.Link:input_type -> brokerd.peer.v1.LinkRequest
+	5,  // 44: brokerd.peer.v1.ReplyService.FindConsumer:input_type -> brokerd.peer.v1.FindConsumerRequest
+	8,  // 45: brokerd.peer.v1.Queues.Link:output_type -> brokerd.peer.v1.LinkResponse
+	6,  // 46: brokerd.peer.v1.ReplyService.FindConsumer:output_type -> brokerd.peer.v1.FindConsumerResponse
+	45, // [45:47] is the sub-list for method output_type
+	43, // [43:45] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_proto_peer_v1_peer_proto_init() }
@@ -3363,7 +3448,7 @@ func file_proto_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_peer_v1_peer_proto_rawDesc), len(file_proto_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   35,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -1,0 +1,72 @@
+package queue
+
+import (
+	"maps"
+	"slices"
+)
+
+// A classic queue knows one number for each sender (origin.go). A replicated queue knows one for each
+// sender and priority (stream.go), because a failover can leave some priorities of a publication in
+// the log and not the others. A conversion must lose neither, or a resent message is taken twice.
+// So a queue that has become classic keeps its streams until their senders have caught up.
+
+// states returns the streams as the log of a replicated queue has them, by name.
+func (st *streams) states() map[uint64][]byte {
+	states := map[uint64][]byte{}
+	for id, s := range st.known.All() {
+		for sub, g := range s.subs {
+			if g != nil {
+				states[id.state(uint64(sub))] = g.encode()
+			}
+		}
+	}
+	return states
+}
+
+// replicatedStreams returns the states for the senders of a queue that becomes replicated, by name.
+func (m *MovedQueue) replicatedStreams() map[uint64][]byte {
+	states := map[uint64][]byte{}
+	maps.Copy(states, m.Streams)
+	for _, s := range m.Senders {
+		id := streamID{s.Queue&publisherState != 0, s.Queue & senderMask}
+		g := progress{run: s.Run, taken: max(s.Taken, s.Highest), refused: s.Refused}
+		for _, l := range m.Subqueues {
+			name := id.state(uint64(l.Number))
+			if former := decodeProgress(states[name]); former == nil || former.run != g.run || former.taken < g.taken {
+				states[name] = g.encode()
+			}
+		}
+	}
+	return states
+}
+
+// takeConverted takes out of p what the queue had while it was replicated. The last record of p has
+// the number o.taken. It returns false if nothing is left.
+func (og *origins) takeConverted(p *Publication, o *origin) bool {
+	st, from := &og.q.streams, p.Origin
+	id := streamID{from.Publisher, from.Queue & senderMask}
+	s := st.known.Get(id)
+	if s == nil {
+		return true
+	}
+	if s.run != from.Run {
+		s.begin(from.Run)
+	}
+	first := o.taken + 1 - uint64(p.Block.Count)
+	if o.taken >= s.high { // from here on o knows all that s does
+		st.known.Delete(id)
+	}
+	if first > s.high {
+		return true
+	}
+	p.numbers = &numbers{stream: s}
+	for n := first; n <= o.taken; n++ {
+		p.numbers.each = append(p.numbers.each, n)
+		if slices.ContainsFunc(s.subs, func(g *progress) bool { return g != nil && g.refuses(n) }) {
+			o.refuse(n)
+		}
+	}
+	left := st.takeRest(p)
+	p.numbers = nil
+	return left
+}
