@@ -237,6 +237,8 @@ type Consumer struct {
 	Priority  int32
 	Prefetch  int // messages, 0 for no limit
 	Receiver  Receiver
+	// Shared is the prefetch limit of the channel, nil for none. The queue applies it to a RemoteReceiver.
+	Shared *SharedPrefetch
 	// Returning says that the consumer was attached before the queue had this leader, or before a link was lost. Held are the deliveries that its
 	// client has from then, ascending. Consume gives them back to it, as far as no other has them and they are not gone; Void gets the rest, whose
 	// settlement is void.
@@ -257,6 +259,7 @@ type Consumer struct {
 
 	// owned by the queue's runner
 	attached   bool
+	remote     bool   // Receiver is a RemoteReceiver
 	joined     uint64 // order of arrival at the queue
 	unacked    int    // deliveries not settled
 	blocked    bool   // Reserve refused; Wake will come
@@ -275,10 +278,16 @@ func (c *Consumer) At(e *Queue) bool { return c.engine.Load() == e }
 
 // credit returns how many more messages c may have.
 func (c *Consumer) credit() int {
-	if c.NoAck || c.Prefetch == 0 {
+	limit := c.Prefetch
+	if c.remote {
+		if shared := int(c.Shared.Limit()); shared > 0 && (limit == 0 || shared < limit) {
+			limit = shared
+		}
+	}
+	if c.NoAck || limit == 0 {
 		return maxCredit
 	}
-	return c.Prefetch - c.unacked
+	return max(limit-c.unacked, 0)
 }
 
 const maxCredit = 1 << 30

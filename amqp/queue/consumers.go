@@ -52,6 +52,7 @@ func (q *Queue) Consume(c *Consumer) (err error) {
 func (cs *consumers) attach(c *Consumer, unacked int) {
 	cs.joined++
 	c.joined = cs.joined
+	_, c.remote = c.Receiver.(RemoteReceiver)
 	c.attached, c.unacked, c.blocked, c.waiting, c.place = true, unacked, false, false, len(cs.list)
 	if c.had, c.hadLive = nil, 0; !c.Tracked {
 		c.engine.Store(cs.q)

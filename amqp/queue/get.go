@@ -16,6 +16,7 @@ type getCall struct {
 	until     time.Time // nobody waits for it any more then; zero: somebody always does
 	// With a replicated queue asked says that it waits for what the log does not have yet, and current that this was given the time.
 	asked, current bool
+	recalled       bool // see Queue.recall
 }
 
 // Get implements Handle.
@@ -60,6 +61,9 @@ func (q *Queue) serveGets() {
 			}
 		}
 		if !g.ok {
+			if q.recall(g) {
+				return
+			}
 			q.totals[GotNothing]++
 		}
 		g.remaining = q.backlog.readyN

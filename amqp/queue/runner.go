@@ -151,6 +151,9 @@ func (q *Queue) afterBatch() {
 			// Before deliveries, so that nothing expired is delivered; messages of this very millisecond have a chance first.
 			q.expiry.expire(q.opts.Now() - 1)
 		}
+		if len(q.gets) > 0 && (q.gets[0].recalled || q.recalling != nil) {
+			q.serveGets() // before what has come back is sent ahead to the next consumer
+		}
 		q.dispatch()
 		q.behind = q.lagging()
 		q.enforceSoon()

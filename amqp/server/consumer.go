@@ -122,6 +122,8 @@ func wakeAll(list []*consumer) {
 type deliveries struct {
 	c  *conn
 	ch *channel
+	// shared is limiter.limit for the queues of other nodes.
+	shared queue.SharedPrefetch
 
 	mu        sync.Mutex // guards what queue runners touch, too
 	nextTag   uint64
@@ -151,6 +153,9 @@ func newDeliveries(c *conn, ch *channel) *deliveries {
 // qos sets the prefetch limit: of the whole channel, at once, or of consumers that are started later. 0 means no limit. It answers with qos-ok, ahead of
 // the first delivery that the limit allows.
 func (d *deliveries) qos(count uint16, global bool) {
+	if global {
+		defer d.shared.Set(uint32(count))
+	}
 	var wake []*consumer
 	d.mu.Lock()
 	if global {
@@ -172,7 +177,7 @@ func (d *deliveries) consume(h queue.Handle, name string, m *wire.BasicConsume, 
 	c := &consumer{handle: h, queue: name, del: d, timeout: args.Timeout, arguments: m.Arguments.Encode()}
 	c.every = ackCheckInterval(d.timeoutOf(ackTimeoutKey{h, c}))
 	c.Consumer = queue.Consumer{Tag: tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: args.Priority, Prefetch: d.prefetch, Receiver: c,
-		Patient: !d.c.caps.consumerCancelNotify}
+		Shared: &d.shared, Patient: !d.c.caps.consumerCancelNotify}
 	d.mu.Lock()
 	if old := d.consumers[tag]; old != nil && d.c.access.Exists(old.handle.ID()) || d.reply != nil && d.reply.tag == tag {
 		d.mu.Unlock()

@@ -33,7 +33,7 @@
 // Flow. A publisher's Flow is given back when the leader's queue gives it back, so that publishers bound what is pending on the
 // way. A consumer has a window of messages and bytes at the leader, which its receiver refills by taking deliveries. What a
 // receiver refuses is kept for a moment and then returned to the queue, so that a client that does not read holds up no
-// messages that others could have.
+// messages that others could have. The leader also keeps to the global prefetch limit of a channel (shared.go).
 //
 // Concurrency: Links, its handles, and Service are safe for concurrent use. Receivers are called by one goroutine at a time for each
 // consumer, never with a lock held that Publish, Settle or Wake need. A link has four goroutines on the using side and three on

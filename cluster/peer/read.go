@@ -142,6 +142,10 @@ func (s *clientLink) events(list []*peerv1.Event) error {
 			if c := s.consumer(e.Paused.Consumer); c != nil {
 				c.paused()
 			}
+		case e.Recall != nil:
+			if c := s.consumer(e.Recall.Consumer); c != nil {
+				c.recall()
+			}
 		case e.Turn != nil:
 			if c := s.consumer(e.Turn.Consumer); c != nil {
 				c.turn(e.Turn.Active)

@@ -46,6 +46,8 @@ type remoteConsumer struct {
 	stalls  int  // how often kept was looked at since the receiver refused it
 	watched bool // it is in clientLink.stalled
 	flow    flowState
+	// recalled says that the leader waits for an answer behind what is returned next.
+	recalled bool
 
 	// taken since the leader was told
 	messages, bytes atomic.Int64
@@ -213,6 +215,11 @@ func (c *remoteConsumer) giveBack() {
 		c.s.stall(c)
 		return
 	}
+	c.pause()
+}
+
+// pause asks the leader to send nothing more. mu is held.
+func (c *remoteConsumer) pause() {
 	c.flow = flowPausing
 	c.signal(peerv1.SignalKind_SIGNAL_KIND_PAUSE)
 }
@@ -223,6 +230,10 @@ func (c *remoteConsumer) paused() {
 	defer c.mu.Unlock()
 	if c.ended || c.flow != flowPausing {
 		return
+	}
+	if c.recalled {
+		c.recalled = false
+		defer c.signal(peerv1.SignalKind_SIGNAL_KIND_RECALLED)
 	}
 	if !c.blocked {
 		c.pull()
@@ -266,6 +277,7 @@ func (c *remoteConsumer) close(back bool) (tell bool) {
 		return false
 	}
 	c.ended = true
+	c.c.WatchShared(nil)
 	kept := c.kept
 	c.kept = nil
 	switch {

@@ -149,7 +149,8 @@ func (h *remoteQueue) Consume(c *queue.Consumer) error {
 	s.mu.Lock()
 	s.id++
 	k.id = s.id
-	ok := s.start(question, &peerv1.Call{Method: peerv1.Method_METHOD_CONSUME, Consume: h.consumer(k.id, c)})
+	m := h.consumer(k.id, c)
+	ok := s.start(question, &peerv1.Call{Method: peerv1.Method_METHOD_CONSUME, Consume: m})
 	if ok {
 		s.byID[k.id], s.consumers[c] = k, k
 	}
@@ -161,6 +162,9 @@ func (h *remoteQueue) Consume(c *queue.Consumer) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.began { // the leader has it, or it has got something: it is told of the end if there was one
+		if !k.ended {
+			k.watchShared(m.SharedPrefetch)
+		}
 		return nil
 	}
 	k.ended = true
@@ -370,7 +374,7 @@ func (s *clientLink) drop(h *remoteQueue) {
 // consumer returns c as the leader gets it.
 func (h *remoteQueue) consumer(id uint64, c *queue.Consumer) *peerv1.Consumer {
 	m := &peerv1.Consumer{Id: id, Tag: c.Tag, NoAck: c.NoAck, Exclusive: c.Exclusive, Priority: c.Priority,
-		Prefetch: uint32(min(max(c.Prefetch, 0), math.MaxInt32))}
+		Prefetch: uint32(min(max(c.Prefetch, 0), math.MaxInt32)), SharedPrefetch: c.Shared.Limit()}
 	if c.Returning && !h.forgetful() {
 		m.Returning, m.Held, m.Served = true, appendRanges(nil, c.Held), c.Served
 	}

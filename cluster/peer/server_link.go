@@ -311,5 +311,16 @@ func (s *serverLink) signal(m *peerv1.Signal) {
 		if sub := s.sub(m.Consumer); sub != nil {
 			sub.pull()
 		}
+	case peerv1.SignalKind_SIGNAL_KIND_SHARED_PREFETCH:
+		if sub := s.sub(m.Consumer); sub != nil {
+			sub.shared.Set(m.SharedPrefetch)
+			sub.h.Wake(&sub.c)
+		}
+	case peerv1.SignalKind_SIGNAL_KIND_RECALLED:
+		if sub := s.sub(m.Consumer); sub != nil {
+			sub.mu.Lock()
+			sub.endRecall()
+			sub.mu.Unlock()
+		}
 	}
 }

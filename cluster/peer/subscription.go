@@ -15,10 +15,12 @@ type subscription struct {
 	h  queue.Handle
 	id uint64
 	c  queue.Consumer
+	// shared is what c.Shared points to.
+	shared queue.SharedPrefetch
 
 	crowding bool // it is in the outbox's list of that name; guarded by the outbox's mu
 
-	mu       sync.Mutex // nothing but the outbox is called with it held
+	mu       sync.Mutex // nothing but the outbox and recall is called with it held
 	reserved int        // granted to the queue and not delivered
 	messages int        // on their way, or kept by the other node
 	bytes    int64
@@ -30,6 +32,7 @@ type subscription struct {
 	gone     bool        // the queue is
 	ended    bool        // nothing more may come
 	out      offsets.Set // delivered and not settled
+	recall   func()      // ends the recall in flight, nil if there is none
 }
 
 var _ queue.ActivityReceiver = (*subscription)(nil)
@@ -91,7 +94,8 @@ func newSubscription(s *serverLink, h queue.Handle, m *peerv1.Consumer) *subscri
 	_, own := h.(claimer) // else a session, which is to keep account of what the consumer has
 	sub := &subscription{s: s, h: h, id: m.Id}
 	sub.c = queue.Consumer{Tag: m.Tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: m.Priority, Prefetch: int(m.Prefetch),
-		Receiver: sub, Tracked: own}
+		Receiver: sub, Tracked: own, Shared: &sub.shared}
+	sub.shared.Set(m.SharedPrefetch)
 	return sub
 }
 
@@ -190,6 +194,7 @@ func (b *subscription) ActivityChanged(_ *queue.Consumer, now queue.Activity) {
 func (b *subscription) forgetWay() {
 	b.s.onWay.Add(-b.bytes)
 	b.bytes, b.messages = 0, 0
+	b.endRecall()
 }
 
 // credit notes that the receiver has taken messages.

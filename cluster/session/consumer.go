@@ -47,7 +47,8 @@ type attachment struct {
 func (c *consumer) attachment(to Leader) *attachment {
 	a := &attachment{of: c, to: to}
 	k := c.client
-	a.Consumer = queue.Consumer{Tag: k.Tag, NoAck: k.NoAck, Exclusive: k.Exclusive, Priority: k.Priority, Prefetch: k.Prefetch, Receiver: a, Tracked: true}
+	a.Consumer = queue.Consumer{Tag: k.Tag, NoAck: k.NoAck, Exclusive: k.Exclusive, Priority: k.Priority, Prefetch: k.Prefetch,
+		Shared: k.Shared, Receiver: a, Tracked: true}
 	return a
 }
 
