@@ -51,11 +51,12 @@ type rolling struct {
 }
 
 // startRolling declares a queue on each node, and has clients on all nodes publish to each and one consume each, until finish or the end of
-// the test.
-func startRolling(t *testing.T, g *group) *rolling {
+// the test. The first queues have the given arguments.
+func startRolling(t *testing.T, g *group, arguments ...amqp.Table) *rolling {
 	t.Helper()
+	arguments = append(arguments, make([]amqp.Table, len(g.nodes))...)
 	for i, m := range g.nodes {
-		m.led(rollingQueue(i), nil)
+		m.led(rollingQueue(i), arguments[i])
 	}
 	r := &rolling{t: t, g: g, sent: map[string]bool{}, got: map[string]int{}}
 	var publishing, consuming context.Context

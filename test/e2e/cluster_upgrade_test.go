@@ -5,8 +5,10 @@ package e2e
 import (
 	"bytes"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,27 +19,73 @@ import (
 	"github.com/brokerd/brokerd/internal/testwait"
 )
 
-// oldest is the first commit whose nodes work together with those of this code. It changes with the protocols between nodes.
-const oldest = "898db0dc488a"
+// releases are the commits whose data, backups and running clusters this code must take over.
+const releases = "0789a171,6875411e"
 
-// TestClusterUpgrade runs a cluster of an older commit and replaces it by this code, node by node as docs/runbook.md says, while clients
-// use it: no confirmed message is lost, and all nodes know the same topology at every step. Then one node goes back.
+// release is the programs of an older commit.
+type release struct {
+	brokerd string
+	// brokerctl is empty for a commit from before quorum queues and backups.
+	brokerctl string
+}
+
+// TestClusterUpgrade builds each release and has this code take over from it in each supported way.
 func TestClusterUpgrade(t *testing.T) {
 	t.Parallel()
-	old := buildRevision(t, *from)
 	brokerctl := goBuild(t, ".", "brokerctl")
-	g := newGroup(t, 3)
-	for _, m := range g.nodes {
-		m.proc.Program = old
-		m.launch()
+	for revision := range strings.SplitSeq(*from, ",") {
+		t.Run(revision, func(t *testing.T) {
+			old := buildRevision(t, revision)
+			t.Run("rolling", func(t *testing.T) { startOld(t, old, 3).roll(brokerctl) })
+			t.Run("data after a stop", func(t *testing.T) { startOld(t, old, 1).reopen((*member).stop) })
+			t.Run("data after a kill", func(t *testing.T) { startOld(t, old, 3).reopen((*member).kill) })
+			if old.brokerctl != "" {
+				t.Run("backup", func(t *testing.T) { startOld(t, old, 1).restore(brokerctl) })
+			}
+		})
 	}
-	for _, m := range g.nodes {
-		m.awaitUp()
+}
+
+// startOld starts a cluster of a release and fills it.
+func startOld(t *testing.T, old release, nodes int) *upgrade {
+	t.Helper()
+	u := &upgrade{t: t, g: newGroup(t, nodes, withPatience), old: old}
+	for _, m := range u.g.nodes {
+		m.proc.Program = old.brokerd
 	}
-	g.awaitLinks()
-	u := &upgrade{t: t, g: g}
+	u.g.start()
 	u.furnish()
-	r := startRolling(t, g)
+	return u
+}
+
+// reopen ends all nodes and starts this code on their data directories.
+func (u *upgrade) reopen(end func(*member)) {
+	for _, m := range u.g.nodes {
+		end(m)
+		m.proc.Program = executable
+	}
+	u.g.start()
+	u.check("the upgrade")
+	u.checkBodies()
+}
+
+// restore has the release make a backup, and this code restore it into a new node.
+func (u *upgrade) restore(brokerctl string) {
+	dir := filepath.Join(u.t.TempDir(), "backup")
+	control(u.t, u.old.brokerctl, u.g.nodes[0], "backup", "create", dir)
+	u.g.nodes[0].stop()
+	u.g = newGroup(u.t, 1, withPatience)
+	u.g.nodes[0].start()
+	control(u.t, brokerctl, u.g.nodes[0], "backup", "restore", dir)
+	u.check("the restore")
+	u.checkBodies()
+}
+
+// roll replaces the release node by node as docs/runbook.md says, while clients use the cluster: no
+// confirmed message is lost, and all nodes know the same topology at every step. Then one node goes back.
+func (u *upgrade) roll(brokerctl string) {
+	t, g := u.t, u.g
+	r := startRolling(t, g, u.old.arguments()...)
 	for _, m := range g.nodes {
 		r.awaitProgress("the upgrade of " + m.name)
 		control(t, brokerctl, m, "nodes", "drain", "--yes")
@@ -55,7 +103,7 @@ func TestClusterUpgrade(t *testing.T) {
 	m := g.nodes[2]
 	control(t, brokerctl, m, "nodes", "drain", "--yes")
 	m.stop()
-	m.proc.Program = old
+	m.proc.Program = u.old.brokerd
 	since := m.logSize()
 	m.launch()
 	if m.settles() {
@@ -71,6 +119,7 @@ func TestClusterUpgrade(t *testing.T) {
 	g.awaitLinks()
 	u.check("the second upgrade")
 	r.finish()
+	u.checkBodies()
 }
 
 // settles waits until a launched broker accepts connections, or has ended. It returns whether it accepts them.
@@ -91,9 +140,9 @@ func (b *broker) settles() bool {
 	return up
 }
 
-// buildRevision builds brokerd from a commit of this repository and returns the file. It skips the test where the commit is not in the
+// buildRevision builds the programs of a commit of this repository. It skips the test where the commit is not in the
 // history.
-func buildRevision(t *testing.T, revision string) string {
+func buildRevision(t *testing.T, revision string) release {
 	t.Helper()
 	if out, err := exec.CommandContext(t.Context(), "git", "rev-parse", "--verify", "--quiet", revision+"^{commit}").CombinedOutput(); err != nil {
 		t.Skipf("there is no commit %s to upgrade from: %v %s", revision, err, out)
@@ -111,7 +160,19 @@ func buildRevision(t *testing.T, revision string) string {
 		t.Fatalf("tar: %v\n%s", err, out)
 	}
 	t.Logf("upgrading from %s (another one with -args -from)", revision)
-	return goBuild(t, source, "brokerd")
+	old := release{brokerd: goBuild(t, source, "brokerd")}
+	if _, err := os.Stat(filepath.Join(source, "cluster", "groups")); err == nil {
+		old.brokerctl = goBuild(t, source, "brokerctl")
+	}
+	return old
+}
+
+// arguments returns those of a queue of each type that the release has.
+func (r release) arguments() []amqp.Table {
+	if r.brokerctl == "" {
+		return []amqp.Table{{}}
+	}
+	return []amqp.Table{{}, {"x-queue-type": "quorum"}}
 }
 
 // repository returns the top directory of this one.
@@ -150,6 +211,8 @@ func control(t *testing.T, brokerctl string, m *member, args ...string) {
 type upgrade struct {
 	t     *testing.T
 	g     *group
+	old   release
+	kept  map[string]amqp.Table // arguments of the queues with messages, by name
 	steps int
 }
 
@@ -172,15 +235,33 @@ func (u *upgrade) furnish() {
 		}
 		return ch.QueueBind("routed", "kept.*", "upgrade", false, nil)
 	})
-	for i, m := range u.g.nodes {
-		m.led(keptQueue(i), keptArguments)
-		m.publishAll(keptQueue(i), 100)
+	u.kept = map[string]amqp.Table{}
+	for _, m := range u.g.nodes {
+		for _, arguments := range u.old.arguments() {
+			name := fmt.Sprintf("kept-%d", len(u.kept))
+			arguments["x-max-priority"], arguments["x-dead-letter-exchange"] = int32(3), "upgrade"
+			u.kept[name] = arguments
+			m.led(name, arguments)
+			if nacked := m.publishAll(name, 100); nacked > 0 {
+				u.t.Fatalf("%s has refused %d messages", name, nacked)
+			}
+		}
 	}
 }
 
-func keptQueue(i int) string { return fmt.Sprintf("kept-%d", i) }
-
-var keptArguments = amqp.Table{"x-max-priority": int32(3), "x-dead-letter-exchange": "upgrade"}
+// checkBodies takes the messages that the release has stored.
+func (u *upgrade) checkBodies() {
+	u.t.Helper()
+	var want []string
+	for i := range 100 {
+		want = append(want, fmt.Sprint(i))
+	}
+	for name := range u.kept {
+		if got := u.g.nodes[0].takeAll(name); !slices.Equal(got, want) {
+			u.t.Errorf("queue %s has %v, want 0 to 99", name, got)
+		}
+	}
+}
 
 // check looks at the topology from each node, changes it by way of each, and looks for the messages.
 func (u *upgrade) check(after string) {
@@ -188,10 +269,10 @@ func (u *upgrade) check(after string) {
 	for i, m := range u.g.nodes {
 		ops := &again{b: m.broker}
 		defer ops.close()
-		for j := range u.g.nodes {
+		for name, arguments := range u.kept {
 			var q amqp.Queue
 			ops.must(u.t, func(ch *amqp.Channel) (err error) {
-				q, err = ch.QueueDeclare(keptQueue(j), true, false, false, false, keptArguments)
+				q, err = ch.QueueDeclare(name, true, false, false, false, arguments)
 				return err
 			})
 			if q.Messages != 100 {

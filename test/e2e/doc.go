@@ -7,7 +7,7 @@
 //	go test -tags e2e ./test/e2e/
 //
 // in a few minutes. Flags after -args: -long for the full sizes, -rounds and -seed for the kill tests, -race-brokerd for a
-// broker with the race detector, -from for the commit that TestClusterUpgrade upgrades from, -soak
+// broker with the race detector, -from for the commits that TestClusterUpgrade upgrades from, -soak
 // for how long TestSoak goes on. The tests run one after the other, since most of them measure the process. Those of clusters come last and some of them at the same time: each starts its own processes, with links
 // between them that it can cut, hang and slow.
 //
