@@ -23,6 +23,9 @@ type Disk interface {
 	// no such file if the power is cut before.
 	Create(name string, head []byte, size int64) (File, error)
 	Remove(name string) error
+	// Boot returns a number that changes whenever unsynced writes may have been lost, 0 if there is
+	// no way to tell.
+	Boot() uint64
 }
 
 // File is a file of fixed length.
@@ -47,7 +50,7 @@ func Dir(path string, floor int64) (Disk, error) {
 		return nil, err
 	}
 	for _, e := range names {
-		if strings.HasSuffix(e.Name(), unfinished) {
+		if e.Type().IsRegular() && strings.HasSuffix(e.Name(), unfinished) {
 			if err := os.Remove(filepath.Join(path, e.Name())); err != nil {
 				return nil, err
 			}
@@ -58,11 +61,11 @@ func Dir(path string, floor int64) (Disk, error) {
 
 // Exists says whether a directory has files of a journal. It changes nothing.
 func Exists(path string) (bool, error) {
-	names, err := dir{path: path}.List()
+	ids, err := fileIDs(dir{path: path})
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
-	return len(names) > 0, err
+	return len(ids) > 0, err
 }
 
 type dir struct {
@@ -97,7 +100,7 @@ func (d dir) Open(name string) (File, error) {
 
 func (d dir) Create(name string, head []byte, size int64) (File, error) {
 	path := filepath.Join(d.path, name)
-	if free, err := durable.FreeBytes(d.path); err == nil && d.floor > 0 && free < size+d.floor {
+	if free, err := durable.FreeBytes(d.path); err == nil && d.floor > 0 && size > witnessLen && free < size+d.floor {
 		return nil, fmt.Errorf("creating %s: %w: %d bytes are free, and it takes %d and leaves %d to others", path, syscall.ENOSPC, free, size, d.floor)
 	}
 	made, err := os.OpenFile(path+unfinished, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o640)
@@ -133,6 +136,8 @@ func (d dir) fill(f *osFile, head []byte, size int64, path string) error {
 	}
 	return syncDir(d.path)
 }
+
+func (dir) Boot() uint64 { return bootID() }
 
 func (d dir) Remove(name string) error {
 	if err := os.Remove(filepath.Join(d.path, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {

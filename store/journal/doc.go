@@ -10,15 +10,21 @@
 //
 // # Files
 //
-// A file has a header, which is never written again, and records behind it. Space for a file is written and synced before it is used,
+// A file has a header, which never changes, and records behind it. Space for a file is written and synced before it is used,
 // so that a sync has no metadata to write. A file begins with a checkpoint, which has the small states of all groups and says which files
 // are needed; its last record closes it. Files that no group needs are used again. Writes bypass the page cache where they can, see osFile.
 //
-// A record has the number of the write that it was part of, and where in the file that write began. One write is under way at a time. So
-// when a start finds a damaged record, it knows what happened:
+// The disk must write a sector of 512 bytes whole or not at all, and must not harm other sectors
+// when the power fails. An append rewrites the synced bytes of its first 4 KiB block unchanged, and
+// the header if that is the first block. What a disk destroys there all the same is found as damage.
 //
-//   - Nothing behind it belongs to a later write: the power was cut within the last one, of which nobody was told. The log ends there.
-//   - A record behind it belongs to a later write: the damaged one was synced, and is lost. Open refuses that with [ErrDamaged].
+// # Damage
+//
+// A record has the number of its write, and where in the file that write began. One write is in
+// flight at a time. A start that finds a bad record takes it for a torn last write only if no record
+// of a later write follows, and the witness (witness.go) does not know it as synced. Anything else
+// is damage: Open keeps what was written before (salvage.go), and [Journal.Loss] reports it.
+// [Journal.Scrub] finds damage while the journal is open.
 //
 // What users write cannot look like a record: checksums begin with the journal's id, which nobody else knows.
 //

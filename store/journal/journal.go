@@ -15,7 +15,7 @@ import (
 
 // Errors of a Journal.
 var (
-	// ErrDamaged says that something is lost that was durable. The journal cannot be opened.
+	// ErrDamaged says that something is lost that was durable.
 	ErrDamaged = errors.New("journal is damaged")
 	// ErrBroken fails everything after a failed write or sync, until the journal is opened again.
 	ErrBroken = errors.New("journal is no longer writable, and the node must be restarted")
@@ -32,6 +32,11 @@ type Options struct {
 	FileSize int64
 	// Cache is how many bytes of the latest entries of each log stay in memory, default 4 MiB: what goes to members that keep up.
 	Cache int64
+	// LastRun is what Journal.Run returned last, 0 if there has been no journal. A journal that has
+	// not seen that run is Lost.
+	LastRun uint64
+	// BeforeCut is called with the name of each file that Open replaces or removes because of damage.
+	BeforeCut func(name string)
 	// Logger is slog.Default() by default.
 	Logger *slog.Logger
 }
@@ -42,6 +47,9 @@ func (o *Options) setDefaults() error {
 	}
 	if o.Cache == 0 {
 		o.Cache = cache
+	}
+	if o.BeforeCut == nil {
+		o.BeforeCut = func(string) {}
 	}
 	if o.Logger == nil {
 		o.Logger = slog.Default()
@@ -56,7 +64,10 @@ func (o *Options) setDefaults() error {
 type Journal struct {
 	opt   Options
 	codec codec
+	run   uint64
+	loss  Loss
 	wake  chan struct{} // capacity 1
+	calls chan func(*writer)
 	stop  chan struct{}
 	ended chan struct{} // closed by the writer, after err was set
 	err   error
@@ -103,14 +114,25 @@ type Stats struct {
 // Stats returns the counters.
 func (j *Journal) Stats() Stats { return Stats{j.writes.Load(), j.bytes.Load()} }
 
-// Open opens the journal on opt.Disk, and makes a new one if there are no files. Errors: ErrDamaged, and those of the disk.
+// Open opens the journal on opt.Disk, and makes a new one if there are no files. It cuts a damaged
+// journal back to its intact beginning, so the caller must look at [Journal.Loss].
 func Open(opt Options) (*Journal, error) {
 	if err := opt.setDefaults(); err != nil {
 		return nil, fmt.Errorf("journal: %w", err)
 	}
 	j := &Journal{opt: opt, wake: make(chan struct{}, 1), stop: make(chan struct{}), ended: make(chan struct{}), leaving: make(chan struct{}),
-		logs: map[uint64]*Log{}}
-	w, err := recoverFiles(j)
+		calls: make(chan func(*writer)), logs: map[uint64]*Log{}}
+	v, err := readWitness(&opt)
+	if err != nil {
+		return nil, fmt.Errorf("journal: %w", err)
+	}
+	w, err := recoverFiles(j, v)
+	if isDamage(err) {
+		opt.Logger.Error("the journal is damaged", "error", err)
+		if err = salvage(&opt, &v); err == nil {
+			w, err = recoverFiles(j, v)
+		}
+	}
 	if err != nil {
 		return nil, fmt.Errorf("journal: %w", err)
 	}
@@ -213,6 +235,20 @@ func (j *Journal) push(b *job) error {
 		}
 	}
 	return nil
+}
+
+// call runs f on the writer, between two commits.
+func (j *Journal) call(f func(*writer)) error {
+	done := make(chan error, 1)
+	select {
+	case j.calls <- func(w *writer) {
+		f(w)
+		done <- w.failed
+	}:
+		return <-done
+	case <-j.stop:
+		return ErrClosed
+	}
 }
 
 func (j *Journal) take() []*job {

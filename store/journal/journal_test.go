@@ -260,6 +260,9 @@ func TestPowerCut(t *testing.T) {
 			if err != nil {
 				t.Fatalf("seed %d, power cut %d of %d: %v", seed, i, len(cuts), err)
 			}
+			if j.Loss() != journal.Unsure {
+				t.Errorf("seed %d, power cut %d: the loss is %d, want Unsure", seed, i, j.Loss())
+			}
 			for g := range c.models {
 				var errs error
 				ok := false
@@ -290,43 +293,6 @@ func TestPowerCut(t *testing.T) {
 func fill(t testing.TB, l *journal.Log, from, n uint64) {
 	for i := from; i < from+n; i++ {
 		must(t, l.StoreLog(&raft.Log{Index: i, Term: 1, Data: bytes.Repeat([]byte{byte(i)}, 100)}))
-	}
-}
-
-// TestDamage changes one byte after the other: either the journal is refused, or only what was written last is missing.
-func TestDamage(t *testing.T) {
-	d := disktest.New()
-	j := open(t, d)
-	fill(t, j.Log(1), 1, 100)
-	must(t, j.Close())
-	names, _ := d.List()
-	refused := 0
-	for _, name := range names {
-		for at := 0; at < 8<<10; at += 61 {
-			broken := d.Cut(rand.New(rand.NewPCG(0, 0)))
-			broken.Edit(name, func(data []byte) { data[at] ^= 0x10 })
-			j, err := tryOpen(broken)
-			if errors.Is(err, journal.ErrDamaged) {
-				refused++
-				continue
-			}
-			must(t, err)
-			if last, _ := j.Log(1).LastIndex(); last < 99 {
-				t.Errorf("%s with a wrong byte at %d opens with %d entries of 100", name, at, last)
-			}
-			must(t, j.Close())
-		}
-		gone := d.Cut(rand.New(rand.NewPCG(0, 0)))
-		must(t, gone.Remove(name))
-		if j, err := tryOpen(gone); err == nil {
-			if last, _ := j.Log(1).LastIndex(); last != 100 {
-				t.Errorf("without %s there are %d entries of 100", name, last)
-			}
-			must(t, j.Close())
-		}
-	}
-	if refused < 100 {
-		t.Errorf("only %d of the damaged journals were refused", refused)
 	}
 }
 
@@ -479,7 +445,7 @@ func TestDir(t *testing.T) {
 		l.Keep(100 * round)
 		must(t, l.DeleteRange(1, 100*round+50))
 		must(t, j.Close())
-		if names, _ := d.List(); len(names) > 7 {
+		if names, _ := d.List(); len(names) > 8 {
 			t.Errorf("round %d: %d files for %d bytes", round, len(names), l.Bytes())
 		}
 	}
@@ -531,8 +497,8 @@ func TestFilesAreUsedAgain(t *testing.T) {
 			t.Errorf("%d files, and %d after a pause; want one less", len(busy), len(paused))
 		}
 		time.Sleep(time.Minute)
-		if calm, _ := d.List(); len(calm) > 6 || len(busy) <= 7 {
-			t.Errorf("%d files, and %d after a rest; want no more than 6 then: 4 in use and 2 free", len(busy), len(calm))
+		if calm, _ := d.List(); len(calm) > 7 || len(busy) <= 8 {
+			t.Errorf("%d files, and %d after a rest; want no more than 7 then: 4 in use, 2 free and the witness", len(busy), len(calm))
 		}
 	})
 }

@@ -161,7 +161,7 @@ func (l *Log) read(index uint64, to *raft.Log) error {
 	}, func(p place) error {
 		b := make([]byte, p.size)
 		if _, err := p.file.f.ReadAt(b, int64(p.at)); err != nil {
-			return err
+			return fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
 		if r, _, valid := l.j.codec.parse(b); valid && (r.kind == kindEntry || r.kind == kindCopy) {
 			if group, e, ok := parseEntry(r.body); ok && group == l.group && e.Index == index {
@@ -281,6 +281,12 @@ func (l *Log) DeleteRange(from, to uint64) error {
 		return l.j.submit(head)
 	}
 	return l.j.push(head)
+}
+
+// Clear durably deletes all entries. The states stay.
+func (l *Log) Clear() error {
+	l.Keep(0)
+	return l.j.submit(&job{kind: kindCut, log: l})
 }
 
 // The keys of the present term, and of a vote, which Raft sets one after the other.

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"hash/crc64"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -18,4 +19,20 @@ func datasync(f *os.File) error {
 // openDirect opens a file for writes that bypass the page cache. Some file systems refuse that.
 func openDirect(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_WRONLY|unix.O_DIRECT, 0)
+}
+
+// evict drops the pages of f from the page cache.
+func evict(f *os.File) {
+	if raw, err := f.SyscallConn(); err == nil { // f may be closed at any time
+		_ = raw.Control(func(fd uintptr) { _ = unix.Fadvise(int(fd), 0, 0, unix.FADV_DONTNEED) }) // only advice
+	}
+}
+
+// bootID identifies the running kernel, and with it the page cache.
+func bootID() uint64 {
+	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil {
+		return 0
+	}
+	return crc64.Checksum(b, crc64.MakeTable(crc64.ECMA))
 }

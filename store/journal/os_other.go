@@ -10,3 +10,7 @@ import (
 func datasync(f *os.File) error { return f.Sync() }
 
 func openDirect(string) (*os.File, error) { return nil, errors.ErrUnsupported }
+
+func evict(*os.File) {}
+
+func bootID() uint64 { return 0 }

@@ -7,16 +7,16 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"time"
 )
 
 // recoverFiles reads what there is and returns a writer that goes on behind it.
-func recoverFiles(j *Journal) (w *writer, err error) {
-	w = &writer{j: j, write: 1, states: map[uint64]map[string][]byte{}, calm: time.NewTimer(calmTime)}
-	names, err := j.opt.Disk.List()
+func recoverFiles(j *Journal, v witness) (w *writer, err error) {
+	clear(j.logs)
+	w = &writer{j: j, id: v.ID, witness: v, write: 1, states: map[uint64]map[string][]byte{}, calm: time.NewTimer(calmTime)}
+	ids, err := fileIDs(j.opt.Disk)
 	if err != nil {
 		return nil, err
 	}
@@ -25,8 +25,8 @@ func recoverFiles(j *Journal) (w *writer, err error) {
 			err = errors.Join(err, w.close())
 		}
 	}()
-	for _, name := range names {
-		if err := w.open(name); err != nil {
+	for _, id := range ids {
+		if err := w.open(id); err != nil {
 			return w, err
 		}
 	}
@@ -48,6 +48,14 @@ func recoverFiles(j *Journal) (w *writer, err error) {
 			w.states[group] = maps.Clone(l.states)
 		}
 	}
+	if len(w.files) > 0 {
+		if err := w.rewrite(tail); err != nil {
+			return w, err
+		}
+	}
+	if err := w.beginRun(tail); err != nil {
+		return w, err
+	}
 	if len(w.files) == 0 {
 		f, err := w.next()
 		if err != nil {
@@ -55,43 +63,31 @@ func recoverFiles(j *Journal) (w *writer, err error) {
 		}
 		w.begin(f, 0)
 		w.flush()
-		return w, w.failed
 	}
-	return w, w.rewrite(tail)
+	return w, w.failed
 }
 
 // open opens a file, which counts as free until it turns out to be needed.
-func (w *writer) open(name string) error {
-	n := 0
-	if _, err := fmt.Sscanf(name, "%d.journal", &n); err != nil || fileName(n) != name {
-		return fmt.Errorf("%w: %q is none of its files", ErrDamaged, name)
-	}
-	w.names = max(w.names, n)
-	f, err := w.j.opt.Disk.Open(name)
+func (w *writer) open(id int) error {
+	f, err := openFile(w.j.opt.Disk, id)
 	if err != nil {
 		return err
 	}
-	w.free = append(w.free, &file{f: f, name: name, id: n})
-	size, err := f.Size()
-	if err != nil {
-		return err
+	w.names, w.free = max(w.names, id), append(w.free, f)
+	if w.id == [idLen]byte{} {
+		if w.id, err = f.journalID(); err != nil {
+			return err
+		}
 	}
-	head := make([]byte, fileHead)
-	if _, err := f.ReadAt(head, 0); err != nil && err != io.EOF {
-		return err
-	}
-	if len(w.free) == 1 {
-		copy(w.id[:], head[8:])
-	}
-	if size <= fileHead || !bytes.Equal(head, w.header()) {
-		return fmt.Errorf("%w: the header of %s is not that of a file of this journal", ErrDamaged, name)
-	}
-	w.free[len(w.free)-1].size = size
-	return nil
+	return f.check(w.id, w.j.opt.FileSize)
 }
 
-// tail is where the last write that was found began, and where the next one begins.
-type tail struct{ start, end int64 }
+// tail is the last write that was found, as far as it is intact.
+type tail struct {
+	write      uint64
+	start, end int64
+	closed     bool // it closes its file
+}
 
 // replay finds the files that are needed, and lets what is in them take effect.
 func (w *writer) replay() (t tail, err error) {
@@ -112,12 +108,11 @@ func (w *writer) replay() (t tail, err error) {
 	}
 	highest := uint64(0) // write that left anything
 	if last != nil {
-		closed := false
 		s := newScanner(w.j.codec, last)
 		for r, ok := s.next(); ok; r, ok = s.next() {
 			highest = r.write
-			if t = (tail{int64(r.start), s.pos}); r.kind == kindEnd && len(r.body) == 16 {
-				needed, closed = binary.LittleEndian.Uint64(r.body), true
+			if t = (tail{write: r.write, start: int64(r.start), end: s.pos}); r.kind == kindEnd && len(r.body) == 16 {
+				needed, t.closed = binary.LittleEndian.Uint64(r.body), true
 				if next := int(binary.LittleEndian.Uint64(r.body[8:])); !slices.ContainsFunc(w.free, func(f *file) bool { return f.id == next }) {
 					return t, fmt.Errorf("%w: %s is missing", ErrDamaged, fileName(next))
 				}
@@ -127,12 +122,13 @@ func (w *writer) replay() (t tail, err error) {
 		if s.err != nil {
 			return t, s.err
 		}
-		if closed {
-			t.end = last.size
-		} else if err := s.rest(&highest); err != nil {
-			return t, err
+		if !t.closed {
+			if err := s.rest(&highest); err != nil {
+				return t, err
+			}
 		}
 	}
+	needed = max(needed, w.witness.Oldest)
 	// What is not needed may have been written over, in part if the power was cut.
 	w.files = slices.DeleteFunc(slices.Clone(w.free), func(f *file) bool { return f.number == 0 || f.number < needed })
 	w.free = slices.DeleteFunc(w.free, func(f *file) bool { return slices.Contains(w.files, f) })
@@ -238,7 +234,9 @@ func (w *writer) rewrite(t tail) error {
 	if err := f.f.Sync(); err != nil {
 		return err
 	}
-	w.pos = t.end
+	if w.pos = t.end; t.closed {
+		w.pos = f.size
+	}
 	return nil
 }
 

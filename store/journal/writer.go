@@ -10,18 +10,6 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// file is a file of the journal. Everything but f is the writer's.
-type file struct {
-	f    File
-	name string
-	id   int // in the name
-	size int64
-	// number is that of the write of its checkpoint; 0 if it has none that counts. Later files have greater ones.
-	number uint64
-	// place counts the files in the order in which they are used; it is one of Journal.begun.
-	place int64
-}
-
 // writer writes what was submitted, on its own goroutine; all its fields belong to that.
 type writer struct {
 	j     *Journal
@@ -33,6 +21,13 @@ type writer struct {
 	made  chan made // a new file, which is being created if this is not nil
 	// calm fires when no file was begun for calmTime.
 	calm *time.Timer
+	// tend fires when the witness is to be synced and damaged files are to be looked at; nil if
+	// there is no need.
+	tend <-chan time.Time
+
+	witness     witness
+	witnessFile File
+	witnessBuf  []byte
 
 	pos   int64  // where the next write begins
 	write uint64 // its number
@@ -49,14 +44,8 @@ type made struct {
 	err error
 }
 
-const (
-	// maxWrite is the number of bytes after which a write is closed, though there is more.
-	maxWrite = 4 << 20
-	// idLen and fileHead are the lengths of the journal's id and of the header of a file: uint64 magic, the id, zeros. Records follow.
-	idLen    = 16
-	fileHead = 512
-	magic    = 0x314c4e524a524b42 // "BKRJRNL1"
-)
+// maxWrite is the number of bytes after which a write is closed, though there is more.
+const maxWrite = 4 << 20
 
 var endLen = recordLen(16)
 
@@ -69,15 +58,34 @@ func (w *writer) run() {
 		case <-j.wake:
 		case <-w.calm.C:
 			w.rest()
+		case <-w.tend:
+			w.tend = nil
+			w.j.writing.Store(clock.Steady(time.Now()))
+			w.testify(true)
+			w.j.writing.Store(0)
+			w.dropRetired()
+		case f := <-j.calls:
+			f(w)
 		case <-j.stop: // nothing more is submitted
 			ended = true
 		}
 		w.commit(j.take())
 	}
+	w.witness.Closed = true
+	w.testify(true)
 	j.err = errors.Join(w.failed, w.close())
 }
 
+func (w *writer) tendSoon() {
+	if w.tend == nil {
+		w.tend = time.After(witnessTime)
+	}
+}
+
 func (w *writer) close() (err error) {
+	if w.witnessFile != nil {
+		err = w.witnessFile.Close()
+	}
 	if w.made != nil {
 		if m := <-w.made; m.err == nil {
 			w.free = append(w.free, m.f)
@@ -175,10 +183,12 @@ func (w *writer) flush() {
 		if err == nil {
 			err = f.f.Sync()
 		}
-		w.j.writing.Store(0)
 		if err != nil {
 			w.fail(fmt.Errorf("writing %s: %w", f.name, err))
 		}
+		w.witness.Write, w.witness.End = w.write, w.pos+int64(len(w.buf))
+		w.testify(false)
+		w.j.writing.Store(0)
 	}
 	w.j.writes.Add(1)
 	w.j.bytes.Add(int64(len(w.buf)))
@@ -213,7 +223,13 @@ func (w *writer) roll() {
 		w.flush()
 		if w.failed == nil {
 			unused := slices.Index(w.files, oldest)
-			w.free = append(w.free, w.files[:unused]...)
+			for _, f := range w.files[:unused] {
+				if f.damaged {
+					w.remove(f)
+				} else {
+					w.free = append(w.free, f)
+				}
+			}
 			w.files = slices.Clone(w.files[unused:])
 		}
 	}
@@ -318,11 +334,14 @@ func (w *writer) rest() {
 // trim removes free files until n are left.
 func (w *writer) trim(n int) {
 	for len(w.free) > n {
-		f := w.free[0]
+		w.remove(w.free[0])
 		w.free = w.free[1:]
-		if err := errors.Join(f.f.Close(), w.j.opt.Disk.Remove(f.name)); err != nil {
-			w.j.opt.Logger.Warn("a file of the journal that is not needed could not be removed", "file", f.name, "error", err)
-		}
+	}
+}
+
+func (w *writer) remove(f *file) {
+	if err := errors.Join(f.f.Close(), w.j.opt.Disk.Remove(f.name)); err != nil {
+		w.j.opt.Logger.Warn("a file of the journal that is not needed could not be removed", "file", f.name, "error", err)
 	}
 }
 
@@ -331,18 +350,9 @@ func (w *writer) create() {
 	w.made = make(chan made, 1)
 	w.names++
 	id, result := w.names, w.made
-	disk, size, head := w.j.opt.Disk, w.j.opt.FileSize, w.header()
+	disk, size, head := w.j.opt.Disk, w.j.opt.FileSize, header(w.id)
 	go func() {
 		f, err := disk.Create(fileName(id), head, size)
 		result <- made{&file{f: f, name: fileName(id), id: id, size: size}, err}
 	}()
-}
-
-func fileName(n int) string { return fmt.Sprintf("%08d.journal", n) }
-
-func (w *writer) header() []byte {
-	b := make([]byte, fileHead)
-	binary.LittleEndian.PutUint64(b, magic)
-	copy(b[8:], w.id[:])
-	return b
 }

@@ -23,6 +23,7 @@ type Disk struct {
 	// readable after a failed sync. They must not use the disk.
 	FailSync, FailCreate func() error
 	dead                 bool
+	cuts                 uint64
 }
 
 // content is what a file has: seen by who reads it, and on the platter.
@@ -57,6 +58,7 @@ func (d *Disk) Cut(r *rand.Rand, others ...func()) *Disk {
 		f()
 	}
 	next := New()
+	next.cuts = d.cuts + 1
 	for _, name := range slices.Sorted(maps.Keys(d.files)) {
 		c := d.files[name]
 		left := slices.Clone(c.durable)
@@ -109,6 +111,31 @@ func (s sub) Create(name string, head []byte, size int64) (journal.File, error) 
 	return s.d.Create(s.prefix+name, head, size)
 }
 func (s sub) Remove(name string) error { return s.d.Remove(s.prefix + name) }
+
+func (s sub) Boot() uint64 { return s.d.Boot() }
+
+// Boot implements journal.Disk.
+func (d *Disk) Boot() uint64 { return 1 + d.cuts }
+
+// Kill returns the disk as the next process finds it if this one is killed now.
+func (d *Disk) Kill() *Disk {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	next := New()
+	next.cuts = d.cuts
+	for name, c := range d.files {
+		next.files[name] = &content{slices.Clone(c.data), slices.Clone(c.durable), slices.Clone(c.dirty)}
+	}
+	return next
+}
+
+// Truncate shortens a file that nobody has open.
+func (d *Disk) Truncate(name string, size int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	c := d.files[name]
+	c.data, c.durable, c.dirty = c.data[:size], c.durable[:size], nil
+}
 
 // Off has everything fail from now on, as it does for a process whose machine is gone.
 func (d *Disk) Off() {
