@@ -1,7 +1,7 @@
 package groups
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -62,6 +62,12 @@ type Groups struct {
 
 	trouble atomic.Pointer[error] // why a group could not be opened at the last attempt
 
+	// atStart is the state that Open was given, until the journal is open. Later groups cannot have
+	// lost anything.
+	atStart atomic.Pointer[meta.State]
+	damages atomic.Uint64 // found since the start
+	suspect chan struct{} // capacity 1: the journal is to be scrubbed now
+
 	opening sync.Mutex // held while a group is opened or closed
 	journal *journal.Journal
 	lost    error                           // not nil once the journal was found to be gone
@@ -91,7 +97,7 @@ type used struct {
 // New returns Groups without any.
 func New(o Options) *Groups {
 	g := &Groups{opts: o, node: o.Cluster.NodeID(), groups: map[uint64]*group{}, queues: map[uint64]used{},
-		since: map[string]time.Time{}, away: map[string]time.Time{}}
+		suspect: make(chan struct{}, 1), since: map[string]time.Time{}, away: map[string]time.Time{}}
 	o.Cluster.OnSilent(g.succeed)
 	return g
 }
@@ -131,7 +137,7 @@ func (g *Groups) of(id uint64) *group {
 
 // Open opens the groups of s, which is up to date.
 func (g *Groups) Open(s *meta.State) {
-	g.excuseLoss(s)
+	g.atStart.Store(s)
 	g.Follow(s)
 	g.opts.Tasks.Spawn(g.openFormer)
 	g.opts.Tasks.Spawn(g.watch)
@@ -156,11 +162,6 @@ func (g *Groups) Follow(s *meta.State) {
 	}
 }
 
-// DamageRemedy is what to do about a journal that is damaged.
-const DamageRemedy = "the disk has lost part of this node's copies of quorum queues: when the other nodes are up and level (brokerctl cluster status), have this one leave " +
-	"(brokerctl cluster leave --yes) and, if that succeeds, join again with an empty data directory; on a node that is alone delete the quorum queues, stop it, " +
-	"delete the directory replicas, start it, and restore the queues from its backup (brokerctl backup restore)"
-
 // open starts this node's member of a group, again and again until it succeeds.
 func (g *Groups) open(p *group, def *meta.ReplicaGroup) {
 	for wait := background.FirstPause; ; {
@@ -178,10 +179,7 @@ func (g *Groups) open(p *group, def *meta.ReplicaGroup) {
 			}
 			return
 		}
-		remedy := "remove the cause"
-		if errors.Is(err, journal.ErrDamaged) {
-			remedy = DamageRemedy
-		}
+		remedy := cmp.Or(Remedy(err), "remove the cause")
 		g.opts.Logger.Error("the log of replicated queues cannot be opened, trying again", "group", p.id, "error", err, "remedy", remedy)
 		if g.unwanted(p) {
 			return
@@ -252,6 +250,11 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 		ID: p.id, Node: g.node, Members: members, Alone: p.alone.Load(), Transport: g.transport(p.id), Journal: g.journal, Snapshots: g.disk,
 		Store: nodeStore{g.opts.Store, p.id}, Stored: g.storedOf(p.id),
 		Timeout: g.opts.Cluster.ElectionTimeout(),
+		Peers:   func() []string { return g.peers(p.id) }, RecoveryWait: g.recoveryWait(), ScrubInterval: g.opts.ScrubInterval,
+		OnDamage: g.noteDamage,
+		OnReplaceable: func(m *replica.Group) {
+			g.opts.Tasks.Spawn(func() { g.replace(p, m) })
+		},
 		OnReign: func(r *replica.Reign) {
 			g.opts.Tasks.Spawn(func() { g.lead(p, r) })
 		},
@@ -481,6 +484,8 @@ func (g *Groups) sessionsOf(p *group) (list []*session.Queue) {
 func (g *Groups) Noticed(node string, n *peerv1.Notice) {
 	switch l := n.GetLeads(); {
 	case l == nil:
+	case l.GetAnew():
+		g.forgetReigns(l.GetGroup())
 	case l.GetOut():
 		g.excluded(node, l)
 	default:

@@ -1,40 +1,39 @@
 package groups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/replica"
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/store/journal"
 )
 
-// The journal has what this node has confirmed, and whom it has voted for. A node that has forgotten that must not vote: together with a member that
-// was away it would elect one that lacks what was confirmed. An empty directory alone does not say whether there was a journal, so a file beside the
-// metadata does. It is written after the files of the journal, and before anything of a group is: a crash never leaves the mark alone.
+// An empty directory does not say whether there was a journal, so a file beside the metadata does:
+// Options.Mark has the number of the journal's last run. It is written after the journal is opened,
+// and before any group uses that. Earlier releases left it empty.
 
 // journalFloor is how much of the disk the journal leaves to the node's store: as much as that leaves itself (store.Options.MinFree).
 const journalFloor = 64 << 20
 
-// openJournal opens the journal if that is not done. Once it was found to be gone, only a restart looks for it again: what is put back meanwhile may
-// not be complete. opening is held.
+// openJournal opens the journal if that is not done, and fences the members that it may have failed.
+// opening is held.
 func (g *Groups) openJournal() error {
 	if g.journal != nil || g.lost != nil {
 		return g.lost
 	}
-	lost, err := g.journalLost()
+	s := cmp.Or(g.atStart.Load(), g.opts.Cluster.State())
+	lastRun, err := g.lastRun(s)
 	if err != nil {
-		return fmt.Errorf("groups: %w", err)
-	}
-	if lost {
-		g.lost = fmt.Errorf("%w: nothing is left in %s, where this node has had quorum queues, and it takes no part in any without that; if the "+
-			"directory was only moved, stop the node and put it back, else have the node leave the cluster and join again with an empty data "+
-			"directory; if it is alone, delete its quorum queues and restart it", journal.ErrDamaged, g.opts.Dir)
-		return g.lost
+		return err
 	}
 	disk, err := journal.Dir(g.opts.Dir, journalFloor)
 	if err != nil {
@@ -43,68 +42,106 @@ func (g *Groups) openJournal() error {
 	if g.disk, err = journal.Dir(filepath.Join(g.opts.Dir, "snapshots"), 0); err != nil {
 		return fmt.Errorf("groups: %w", err)
 	}
-	j, err := journal.Open(journal.Options{Disk: disk, Logger: g.opts.Logger})
+	o := journal.Options{Disk: disk, LastRun: lastRun, Logger: g.opts.Logger}
+	if hasOnlyCopy(s, g.node) {
+		o.BeforeCut = g.keepDamaged
+	}
+	j, err := journal.Open(o)
 	if err != nil {
 		return err
 	}
-	if err := g.markJournal(); err != nil {
+	if err = g.distrust(s, j); err == nil {
+		err = durable.Replace(g.opts.Mark, fmt.Appendf(nil, markFormat, j.Run(), ^j.Run()), 0o600)
+	}
+	if err != nil {
 		return errors.Join(fmt.Errorf("groups: %w", err), j.Close())
 	}
 	g.journal = j
+	g.atStart.Store(nil)
 	g.written.Store(j)
 	context.AfterFunc(g.opts.Tasks.Context(), g.stopWaiting) // tasks that have been given up may wait for it
+	g.opts.Tasks.Spawn(func() { g.scrubJournal(j) })
 	return nil
 }
 
-// marked says whether there has been a journal.
-func (g *Groups) marked() (bool, error) {
-	_, err := os.Stat(g.opts.Mark)
+// markFormat is the content of the mark: the run, and its complement as a check.
+const markFormat = "%d %x\n"
+
+// lastRun returns journal.Options.LastRun. A lone node does not replace a journal that is gone while
+// it has quorum queues: the directory may only have been moved. Only a restart looks for it again.
+func (g *Groups) lastRun(s *meta.State) (run uint64, err error) {
+	mark, err := os.ReadFile(g.opts.Mark)
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
+		return 0, nil
 	}
-	return err == nil, err
+	there, err2 := journal.Exists(g.opts.Dir)
+	if err := errors.Join(err, err2); err != nil {
+		return 0, fmt.Errorf("groups: %w", err)
+	}
+	var check uint64
+	if _, err := fmt.Sscanf(string(mark), markFormat, &run, &check); err != nil || check != ^run {
+		run = 0
+	}
+	switch {
+	case there:
+		return run, nil
+	case alone(s, g.node) && hasOnlyCopy(s, g.node):
+		g.lost = fmt.Errorf("%w: nothing is left in %s, where this node has had quorum queues", journal.ErrDamaged, g.opts.Dir)
+	}
+	return max(run, 1), g.lost
 }
 
-// markJournal makes durable that there is a journal.
-func (g *Groups) markJournal() error {
-	if marked, err := g.marked(); marked || err != nil {
-		return err
+// distrust fences this node's members if the journal has lost something, or may have.
+func (g *Groups) distrust(s *meta.State, j *journal.Journal) error {
+	loss := j.Loss()
+	if loss == journal.Lost {
+		g.damages.Add(1)
 	}
-	return durable.Replace(g.opts.Mark, nil, 0o600)
-}
-
-// journalLost says whether there has been a journal and none is left.
-func (g *Groups) journalLost() (bool, error) {
-	if marked, err := g.marked(); !marked || err != nil {
-		return false, err
+	if alone(s, g.node) && !hasOnlyCopy(s, g.node) { // nothing depends on it
+		return j.ClearLoss()
 	}
-	there, err := journal.Exists(g.opts.Dir)
-	return !there && err == nil, err
-}
-
-// excuseLoss lets a node begin a new journal in the place of a lost one if nothing can be missing: the node is alone, and has no quorum queue.
-func (g *Groups) excuseLoss(s *meta.State) {
-	lost, err := g.journalLost()
-	if err == nil && (!lost || needsJournal(s, g.node)) {
-		return
+	if g.opts.Cluster.Missed() > 0 { // the data directory is an older copy
+		loss = max(loss, journal.Unsure)
 	}
-	if err == nil {
-		err = errors.Join(os.Remove(g.opts.Mark), durable.SyncDir(filepath.Dir(g.opts.Mark)))
-	}
-	if err != nil {
-		g.opts.Logger.Warn("it is not known whether the log of replicated queues is whole", "error", err)
-	}
-}
-
-// needsJournal says whether something depends on what a node has confirmed: there are other nodes, or quorum queues.
-func needsJournal(s *meta.State, node string) bool {
-	for n := range s.Nodes() {
-		if n.Name != node {
-			return true
+	var own []uint64
+	for def := range s.ReplicaGroups() {
+		if slices.Contains(def.Members, g.node) {
+			own = append(own, def.ID)
 		}
 	}
+	return replica.Distrust(j, loss, own...)
+}
+
+// recoveryWait returns how long an unsure member waits for the others. An older copy of the data
+// directory is never trusted.
+func (g *Groups) recoveryWait() time.Duration {
+	if g.opts.Cluster.Missed() > 0 {
+		return 0
+	}
+	return g.opts.RecoveryWait
+}
+
+// keepDamaged keeps a file that the journal is about to cut under another name.
+func (g *Groups) keepDamaged(name string) {
+	path := filepath.Join(g.opts.Dir, name)
+	err := os.Link(path, path+".damaged")
+	g.opts.Logger.Warn("a file of the damaged journal is set aside, as no other node has all its queues", "file", path+".damaged", "error", err)
+}
+
+// alone says whether the cluster has no other node.
+func alone(s *meta.State, node string) bool {
+	for n := range s.Nodes() {
+		if n.Name != node {
+			return false
+		}
+	}
+	return true
+}
+
+// hasOnlyCopy says whether node is the only member of some quorum queue.
+func hasOnlyCopy(s *meta.State, node string) bool {
 	for q := range s.AllQueues() {
-		if q.Group != 0 {
+		if def := s.ReplicaGroup(q.Group); def != nil && slices.Equal(def.Members, []string{node}) {
 			return true
 		}
 	}
@@ -124,7 +161,7 @@ func (g *Groups) Trouble() error {
 		return *err
 	}
 	if j := g.written.Load(); j != nil {
-		return j.Trouble()
+		return cmp.Or(j.Trouble(), g.stuck())
 	}
 	return nil
 }

@@ -146,8 +146,8 @@ func (g *Groups) look(p *group, def *meta.ReplicaGroup, member *replica.Group) {
 	if !leads {
 		if leader != "" {
 			s := member.Standing()
-			if member.Damaged() {
-				s.Applied = 0 // so that it is not given the lead
+			if member.Fault() != nil {
+				s.Applied, s.Last = 0, 1 // so that it is not given the lead, and does not count as level
 			}
 			g.opts.Cluster.Notify(leader, &peerv1.Notice{Level: &peerv1.Level{Group: p.id, Index: s.Applied, Last: s.Last}})
 		}

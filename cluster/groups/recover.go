@@ -3,16 +3,19 @@ package groups
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// Lost says whether there will never be a majority of some voters, and how many of them the cluster does not have any more.
-func Lost(s *meta.State, voters []string) (lost int, forever bool) {
+// Lost says whether there will never be a majority of some voters, and how many of them are removed
+// from the cluster or fenced.
+func Lost(s *meta.State, voters []string, fenced ...string) (lost int, forever bool) {
 	for _, v := range voters {
-		if s.Node(v) == nil {
+		if s.Node(v) == nil || slices.Contains(fenced, v) {
 			lost++
 		}
 	}
@@ -33,14 +36,19 @@ func (g *Groups) Recover(ctx context.Context, id uint64) error {
 	if p != nil && p.tenure == nil {
 		member = p.member
 	}
+	g.mu.Unlock()
 	if def == nil || member == nil {
-		g.mu.Unlock()
 		return cannotChange("this node has no copy that stands still")
 	}
 	voters := votersOf(member)
-	if lost, forever := Lost(s, voters); !forever {
+	fenced := slices.DeleteFunc(slices.Clone(voters), func(v string) bool { return s.Node(v) == nil || !member.Fenced(v) })
+	if lost, forever := Lost(s, voters, fenced...); !forever {
+		return cannotChange("%d of %d members were removed from the cluster or have lost data, so there may be a majority again", lost, len(voters))
+	}
+	g.mu.Lock()
+	if p.member != member {
 		g.mu.Unlock()
-		return cannotChange("%d of %d members were removed from the cluster, so there may be a majority again", lost, len(voters))
+		return cannotChange("this node has no copy that stands still")
 	}
 	p.member = nil // and nobody opens it, as p.opened stays
 	g.mu.Unlock()
@@ -48,6 +56,10 @@ func (g *Groups) Recover(ctx context.Context, id uint64) error {
 		g.opts.Logger.Warn("a group of replicated queues did not end in order", "group", id, "error", err)
 	}
 	g.opts.Logger.Warn("this node goes on alone with a group of replicated queues, whose majority is lost", "group", id, "members", voters)
+	g.forgetReigns(id)
+	for _, node := range g.opts.Cluster.Reached() {
+		g.opts.Cluster.Notify(node, &peerv1.Notice{Leads: &peerv1.Leads{Group: id, Anew: true}})
+	}
 	p.alone.Store(true)
 	g.open(p, def)
 	ctx, cancel := context.WithTimeout(ctx, recoverTime)
@@ -60,4 +72,12 @@ func (g *Groups) Recover(ctx context.Context, id uint64) error {
 		}
 	}
 	return nil
+}
+
+// forgetReigns has the next leader of a group count, even if its reign has a lower number.
+func (g *Groups) forgetReigns(id uint64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	p := g.of(id)
+	p.leader, p.reign, p.reached = "", 0, false
 }

@@ -73,6 +73,10 @@ func (g *Groups) LastTerm(id uint64) uint64 {
 // Figures are sums over the groups of which this node is a member.
 type Figures struct {
 	Groups, Led int
+	// Faulty is the number of groups of which this node's copy does not count, and Damages how often
+	// damage was found since the start.
+	Faulty  int
+	Damages uint64
 	// Lag is that of the member which is furthest behind, of the groups that this node leads.
 	Lag Lag
 	// Standing has the sums of the numbers.
@@ -81,13 +85,16 @@ type Figures struct {
 
 // Figures returns the figures of this node.
 func (g *Groups) Figures() (f Figures) {
+	f.Damages = g.damages.Load()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, p := range g.groups {
 		if p.member == nil {
 			continue
 		}
-		f.Groups++
+		if f.Groups++; p.member.Fault() != nil {
+			f.Faulty++
+		}
 		s := p.member.Standing()
 		f.Standing.Term += s.Term
 		f.Standing.Last += s.Last

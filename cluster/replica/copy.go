@@ -69,6 +69,7 @@ func (m *member) copyBlock(w *storeWriter, queue uint64, b *storedBlock) (done [
 			done = append(done, c)
 		} else {
 			m.logger.Error("stored block is damaged", "queue", queue, "offset", base, "error", err)
+			m.report(err)
 		}
 		pieces = append(pieces, c.to)
 		base += uint64(c.to.count)

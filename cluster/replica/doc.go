@@ -21,6 +21,12 @@
 //
 // A [Mirror] has another group get what this member has of a queue.
 //
+// # Damage
+//
+// A member whose log may have lost its end is fenced ([Distrust], package fence) until it has caught
+// up. A member that cannot read a block gives up the lead, and replaces its copy once the leader has
+// verified its own (scrub.go). A member that does not understand an entry stops ([ErrHalted]).
+//
 // # What is still plain
 //
 //   - Raft stores an entry before it sends it, and followers answer one request after the other.

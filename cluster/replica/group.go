@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/cluster/fence"
 	"github.com/brokerd/brokerd/cluster/pulse"
 	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/store/journal"
@@ -45,6 +46,17 @@ type Options struct {
 	Timeout time.Duration
 	// OnReign is called when this node has begun to lead the group, and must not block. It may be nil.
 	OnReign func(*Reign)
+	// Peers returns the nodes that are to be members, whatever the log says; by default Members.
+	Peers func() []string
+	// RecoveryWait is fence.Options.Patience.
+	RecoveryWait time.Duration
+	// ScrubInterval is the pause between two passes that verify all blocks; 0 turns them off.
+	ScrubInterval time.Duration
+	// OnDamage is called when the member finds damage. OnReplaceable is called, repeatedly, while the
+	// leader is intact and this member is not: the owner may close it, call Discard and open it again.
+	// Neither may block; both may be nil.
+	OnDamage      func()
+	OnReplaceable func(*Group)
 	// repeat is how often a leader tells members that have everything how far all is committed: every second by default.
 	repeat time.Duration
 	// Now is the clock, in Unix milliseconds; nil for the system's.
@@ -61,6 +73,19 @@ func (o *Options) setDefaults() {
 	}
 	if o.repeat == 0 {
 		o.repeat = time.Second
+	}
+	if o.Peers == nil {
+		var ids []string
+		for _, m := range o.Members {
+			ids = append(ids, string(m.ID))
+		}
+		o.Peers = func() []string { return ids }
+	}
+	if o.OnDamage == nil {
+		o.OnDamage = func() {}
+	}
+	if o.OnReplaceable == nil {
+		o.OnReplaceable = func(*Group) {}
 	}
 	if o.Now == nil {
 		o.Now = func() int64 { return time.Now().UnixMilli() }
@@ -95,6 +120,7 @@ type Group struct {
 	member    *member
 	raft      *raft.Raft
 	pulse     *pulse.Pulse
+	fence     *fence.Fence
 	log       *journal.Log
 	snapshots *snapshots
 	transport raft.WithClose  // of raft
@@ -108,7 +134,7 @@ type Group struct {
 	close      sync.Once
 	closed     error
 	yielding   atomic.Bool
-	damaged    atomic.Bool
+	scrubber   scrubber
 	pauses     pauses
 
 	mu      sync.Mutex
@@ -122,6 +148,7 @@ func Open(o Options) (*Group, error) {
 	o.setDefaults()
 	g := &Group{opts: o, log: o.Journal.Log(o.ID), leads: make(chan bool, 16), full: make(chan struct{}, 1), ended: make(chan struct{}, 1),
 		stop: make(chan struct{}), changed: make(chan struct{}), pauses: pauses{long: o.Timeout / 2}}
+	g.scrubber.wake = make(chan struct{}, 1)
 	g.pauses.running()
 	if err := g.open(); err != nil {
 		if c, ok := o.Transport.(raft.WithClose); ok {
@@ -132,6 +159,14 @@ func Open(o Options) (*Group, error) {
 	g.background.Go(g.lead)
 	g.background.Go(g.push)
 	g.background.Go(g.compact)
+	g.background.Go(func() {
+		fenced := g.fence.Raised()
+		g.fence.Run(g.raft, g.stop)
+		if m := g.Members(); len(m) == 1 && m[0] == (Member{o.Node, true}) {
+			g.Stand() // there is nobody to wait for
+		}
+		g.scrub(fenced || o.ScrubInterval > 0)
+	})
 	g.background.Go(func() { g.pulse.Run(g.stop) })
 	return g, nil
 }
@@ -141,6 +176,11 @@ func (g *Group) Delete() error {
 	if err := Forget(g.opts.Journal, g.opts.Snapshots, g.opts.ID); err != nil {
 		return err
 	}
+	return g.deleteBlocks()
+}
+
+// deleteBlocks durably deletes what the closed member has in the node's store.
+func (g *Group) deleteBlocks() error {
 	w := newStoreWriter(g.opts.Store)
 	for id, q := range g.member.state.queues {
 		w.written = appendRemains(w.written, id, q.inStore())
@@ -159,22 +199,11 @@ func Forget(j *journal.Journal, snapshots journal.Disk, group uint64) error {
 	return nil
 }
 
-// errNoSnapshot says that the beginning of the log is gone, and what it had made.
-var errNoSnapshot = errors.New("the snapshot is missing")
-
 func (g *Group) open() error {
 	o := &g.opts
-	if _, err := g.log.GetUint64([]byte("CurrentTerm")); err != nil { // there never was a log, or a crash came within Forget
-		if err := removeSnapshots(o.Snapshots, o.ID); err != nil {
-			return err
-		}
-	}
-	snapshots, state, err := openSnapshots(o.Snapshots, o.ID, o.KeepLog)
+	snapshots, state, err := g.restore()
 	if err != nil {
 		return err
-	}
-	if first, _ := g.log.FirstIndex(); first > state.index+1 {
-		return fmt.Errorf("%w: the log begins with entry %d", errNoSnapshot, first)
 	}
 	g.member = &member{log: g.log, store: o.Store, logger: o.Logger, state: state}
 	snapshots.member, g.snapshots = g.member, snapshots
@@ -190,19 +219,21 @@ func (g *Group) open() error {
 			return err
 		}
 	}
+	g.fence, err = fence.New(fence.Options{Node: o.Node, Store: g.log, Transport: o.Transport, Peers: o.Peers, Patience: o.RecoveryWait,
+		Verified: g.scrubber.vouch, Logger: o.Logger.With("group", o.ID)})
+	if err != nil {
+		return err
+	}
 	g.log.SkipCommands(state.index + 1)
-	transport, heard := newTransport(o.Transport, o.Journal.Trouble, g.blank, g.full)
+	transport, heard := newTransport(o.Transport, g.unfit, g.admit, g.full)
 	g.transport, g.heard = transport.(raft.WithClose), heard
-	if g.raft, err = raft.NewRaft(config, g.member, &raftLog{g.log, snapshots}, g.log, snapshots, transport); err != nil {
+	if g.raft, err = raft.NewRaft(config, g.member, &raftLog{g.log, snapshots}, g.fence.Stable(), snapshots, transport); err != nil {
 		return errors.Join(err, g.transport.Close())
 	}
 	transport.(interface{ start(*raft.Raft) }).start(g.raft)
 	g.pulse = pulse.New(g.raft)
 	damaged := g.yieldSoon
 	g.member.damaged.Store(&damaged)
-	if m := g.Members(); len(m) == 1 && m[0] == (Member{o.Node, true}) {
-		g.Stand() // there is nobody to wait for
-	}
 	return nil
 }
 
@@ -215,10 +246,9 @@ func (g *Group) blank() bool {
 // bootstrap writes the first entry of a new group, which says who its members are.
 func (g *Group) bootstrap(config *raft.Config, snapshots raft.SnapshotStore) error {
 	// A crash within an earlier attempt leaves the first term and no log. Nothing was promised to anybody then.
-	term := []byte("CurrentTerm")
 	if last, _ := g.log.LastIndex(); last == 0 {
-		if n, err := g.log.GetUint64(term); err == nil && n == 1 {
-			if err := g.log.SetUint64(term, 0); err != nil {
+		if n, err := g.log.GetUint64(keyTerm); err == nil && n == 1 {
+			if err := g.log.SetUint64(keyTerm, 0); err != nil {
 				return err
 			}
 		}
@@ -356,7 +386,7 @@ func (g *Group) lead() {
 		g.mu.Lock()
 		present := g.reign != nil
 		g.mu.Unlock()
-		if leader && !present && !g.begin() {
+		if leader && !present && g.member.halted.get() == nil && !g.begin() {
 			again = time.After(leadPause)
 		}
 	}
@@ -415,7 +445,7 @@ func (g *Group) compact() {
 		case <-g.stop:
 			return
 		}
-		if g.log.Bytes() < 2*g.opts.KeepLog && g.log.Span() < 2*keepSpan*g.opts.KeepLog {
+		if !g.scrubber.resave.Swap(false) && g.log.Bytes() < 2*g.opts.KeepLog && g.log.Span() < 2*keepSpan*g.opts.KeepLog {
 			continue
 		}
 		err := g.raft.Snapshot().Error()
@@ -423,7 +453,7 @@ func (g *Group) compact() {
 			g.stir()
 			err = g.cutAgain()
 		}
-		if err != nil && !errors.Is(err, raft.ErrRaftShutdown) && !errors.Is(err, errClosing) {
+		if err != nil && !errors.Is(err, raft.ErrRaftShutdown) && !errors.Is(err, errClosing) && g.member.halted.get() == nil {
 			g.opts.Logger.Warn("the log of a group of replicated queues could not be cut, trying again", "group", g.opts.ID, "error", err)
 		}
 		tried = g.moveOn(tried)

@@ -237,6 +237,7 @@ func TestHistory(t *testing.T) {
 			t.Parallel()
 			h := newHistory()
 			w := newWorld(t, seed, 200<<10, h.serve)
+			w.wary = true
 			stop, done := make(chan struct{}), make(chan struct{})
 			go func() { h.publish(seed, stop); close(done) }()
 			for range 6 {

@@ -19,6 +19,7 @@ import (
 // member is this node's copy of the group's queues. Raft applies entries from one goroutine; everybody else reads.
 type member struct {
 	closing atomic.Bool // transfers end
+	halted  sharedError // wraps ErrHalted
 	// damaged is called, if it is set, when something cannot be read that another member waits for.
 	damaged atomic.Pointer[func(error)]
 
@@ -58,7 +59,7 @@ func (m *member) ApplyBatch(list []*raft.Log) []any {
 	var rest []remains
 	m.mu.Lock()
 	for i, l := range list {
-		if l.Index <= m.state.index { // a snapshot from the leader has it
+		if l.Index <= m.state.index || m.halted.get() != nil { // a snapshot from the leader may have it
 			continue
 		}
 		if l.Type == raft.LogConfiguration {
@@ -68,7 +69,8 @@ func (m *member) ApplyBatch(list []*raft.Log) []any {
 		}
 		ok, r, err := m.state.apply(l.Index, l.Term, l.Data)
 		if err != nil {
-			m.logger.Error("an entry of a group of replicated queues was ignored", "index", l.Index, "error", err)
+			m.halted.set(fmt.Errorf("%w: entry %d: %w", ErrHalted, l.Index, err))
+			m.logger.Error("this node takes no more part in a group of quorum queues", "error", m.halted.get())
 		}
 		results[i] = ok
 		rest = append(rest, r...)

@@ -118,6 +118,9 @@ var anonymous = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 
 // hear gives Raft messages in this order, as if another member had sent them.
 func (g *Group) hear(commands ...any) {
+	if g.unfit() != nil {
+		return // it would only raise its term
+	}
 	g.background.Go(func() {
 		for _, c := range commands {
 			select {
@@ -152,9 +155,6 @@ func (g *Group) Transfer(node string) error {
 	return g.raft.LeadershipTransferToServer(raft.ServerID(node), raft.ServerAddress(node)).Error()
 }
 
-// Damaged says that this member was found not to have all that it should. It is not to lead as long as others can.
-func (g *Group) Damaged() bool { return g.damaged.Load() }
-
 // hasOthers says whether another member has a vote, so that it may have all that this one has.
 func (g *Group) hasOthers() bool {
 	return slices.ContainsFunc(g.Members(), func(m Member) bool { return m.Voter && m.Node != g.opts.Node })
@@ -162,14 +162,14 @@ func (g *Group) hasOthers() bool {
 
 // yieldSoon is yield for who cannot wait, and for a member that may be the only one.
 func (g *Group) yieldSoon(why error) {
-	if !g.yielding.Load() && g.hasOthers() {
+	if g.noteDamage(why); !g.yielding.Load() && g.hasOthers() && g.raft.State() == raft.Leader {
 		go g.yield(why)
 	}
 }
 
 // yield has another member lead because this one cannot read what it has. One attempt at a time: who needs it asks again.
 func (g *Group) yield(why error) {
-	g.damaged.Store(true)
+	g.noteDamage(why)
 	if !g.yielding.CompareAndSwap(false, true) {
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"math"
 	"slices"
 	"strings"
@@ -50,7 +51,10 @@ func openSnapshots(disk journal.Disk, group uint64, keep int64) (*snapshots, *st
 	if err != nil {
 		return nil, nil, err
 	}
-	names = slices.DeleteFunc(names, func(n string) bool { return !strings.HasPrefix(n, s.prefix) })
+	names = slices.DeleteFunc(names, func(n string) bool {
+		index, ok := strings.CutPrefix(n, s.prefix)
+		return !ok || len(index) != 20 || strings.Trim(index, "0123456789") != ""
+	})
 	slices.Sort(names) // indexes have a fixed width
 	if len(names) == 0 {
 		return s, newState(), nil
@@ -61,25 +65,36 @@ func openSnapshots(disk journal.Disk, group uint64, keep int64) (*snapshots, *st
 			return nil, nil, err
 		}
 	}
-	f, err := disk.Open(s.name)
+	state, err := s.read()
 	if err != nil {
 		return nil, nil, err
+	}
+	s.setLast(state)
+	return s, state, nil
+}
+
+// read returns the state in the file. The error wraps errBadSnapshot if that is damaged.
+func (s *snapshots) read() (st *state, err error) {
+	f, err := s.disk.Open(s.name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%w: %w", errBadSnapshot, err)
+	}
+	if err != nil {
+		return nil, err
 	}
 	defer f.Close()
 	size, err := f.Size()
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	b := make([]byte, size)
-	if _, err := f.ReadAt(b, 0); err != nil && err != io.EOF {
-		return nil, nil, err
+	if _, err = f.ReadAt(b, 0); err == nil || err == io.EOF {
+		st, err = decodeState(b)
 	}
-	state, err := decodeState(b)
 	if err != nil {
-		return nil, nil, fmt.Errorf("snapshot %s: %w", s.name, err)
+		return nil, fmt.Errorf("%w: %s: %w", errBadSnapshot, s.name, err)
 	}
-	s.setLast(state)
-	return s, state, nil
+	return st, nil
 }
 
 // removeSnapshots deletes the saved states of a group.
@@ -105,6 +120,21 @@ func (s *snapshots) setLast(st *state) {
 	s.end.Store(&raft.Log{Index: st.index, Term: st.term, Type: termOnly})
 }
 
+// keySnapshot names the index of the last snapshot in the log's states. It shows that the file is
+// missing when the log is empty.
+var keySnapshot = []byte("Snapshot")
+
+// verify reads the file of the last snapshot.
+func (s *snapshots) verify() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.name == "" {
+		return nil
+	}
+	_, err := s.read()
+	return err
+}
+
 // errOlder says that a newer snapshot has come meanwhile.
 var errOlder = errors.New("there is a newer snapshot")
 
@@ -122,6 +152,9 @@ func (s *snapshots) save(st *state) error {
 		return err
 	}
 	if err := f.Close(); err != nil {
+		return err
+	}
+	if err := s.member.log.SetUint64(keySnapshot, st.index); err != nil {
 		return err
 	}
 	old := s.name
@@ -267,7 +300,7 @@ type image struct {
 func (m *member) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return &image{m, m.state.clone()}, nil
+	return &image{m, m.state.clone()}, m.halted.get() // Raft counts skipped entries as applied
 }
 
 // Persist implements raft.FSMSnapshot. Afterwards the log can go, but for its last bytes.

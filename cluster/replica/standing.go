@@ -19,11 +19,15 @@ type Standing struct {
 	// Last is the last entry that the member has, Committed the last that it knows a majority to have, and Applied the last that has taken
 	// effect here. Cut is the last one that the log does not have any more, because what is left of it is in the node's store.
 	Last, Committed, Applied, Cut uint64
+	// Fault is Group.Fault. Fenced says that the member lacks entries that it may have acknowledged.
+	Fault  error
+	Fenced bool
 }
 
 // Standing returns how far this node's member is.
 func (g *Group) Standing() Standing {
 	s := Standing{Role: Follows, Term: g.raft.CurrentTerm(), Last: g.raft.LastIndex(), Committed: g.raft.CommitIndex(), Applied: g.Applied()}
+	s.Fault, s.Fenced = g.Fault(), g.fence.Raised()
 	switch g.raft.State() {
 	case raft.Leader:
 		s.Role = Leads

@@ -91,9 +91,8 @@ func (s *state) accepts(h header, term uint64) bool {
 // opLists has room for the ops of entries, of which there are thousands in one when many queues are in use.
 var opLists = sync.Pool{New: func() any { return new([]op) }}
 
-// apply takes in an entry, or ignores it. It returns what can be deleted from the node's store.
+// apply takes in an entry, or ignores it. It returns what can be deleted from the node's store. An error leaves s unchanged.
 func (s *state) apply(index, term uint64, data []byte) (ok bool, rest []remains, err error) {
-	s.index, s.term = index, term
 	room := opLists.Get().(*[]op)
 	h, ops, err := decodeEntry(data, *room)
 	defer func() {
@@ -101,8 +100,11 @@ func (s *state) apply(index, term uint64, data []byte) (ok bool, rest []remains,
 		*room = ops[:0]
 		opLists.Put(room)
 	}()
-	if err != nil || !s.accepts(h, term) {
+	if err != nil {
 		return false, nil, err
+	}
+	if s.index, s.term = index, term; !s.accepts(h, term) {
+		return false, nil, nil
 	}
 	s.time = max(s.time, h.time)
 	if s.number = h.number; h.reign == 0 {

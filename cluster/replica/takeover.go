@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/cluster/fence"
 )
 
 // takeOver makes this member the only one of its group, behind everything that it has, committed or not.
@@ -15,17 +17,21 @@ func (g *Group) takeOver() error {
 	if err != nil {
 		return err
 	}
-	key := []byte("CurrentTerm")
-	term, err := g.log.GetUint64(key)
+	term, err := g.log.GetUint64(keyTerm)
 	if err != nil {
 		return fmt.Errorf("there is nothing to take over: %w", err)
 	}
-	if err := g.log.SetUint64(key, term+1); err != nil {
+	term = max(term, g.member.state.term) // the journal may have lost it
+	if err := g.log.SetUint64(keyTerm, term+1); err != nil {
 		return err
 	}
 	sole := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(g.opts.Node), Address: raft.ServerAddress(g.opts.Node)}}}
-	return g.log.StoreLog(&raft.Log{Index: max(last, g.member.state.index) + 1, Term: term + 1, Type: raft.LogConfiguration,
+	err = g.log.StoreLog(&raft.Log{Index: max(last, g.member.state.index) + 1, Term: term + 1, Type: raft.LogConfiguration,
 		Data: raft.EncodeConfiguration(sole)})
+	if err != nil {
+		return err
+	}
+	return fence.Lower(g.log)
 }
 
 // LastTerm returns the term of the last entry that this member has, 0 if that cannot be read.

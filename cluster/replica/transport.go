@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"errors"
 	"sync"
 	"sync/atomic"
 
@@ -15,14 +14,14 @@ import (
 //
 // It passes on what others say, so that the member itself can have its turn between, see Group.Stand.
 //
-// A leader that can write nothing says nothing either: its heartbeats would keep the others from electing one that can. And a member that has nothing yet
-// votes for nobody: it may have had a vote, and have forgotten what it had when it gave that.
+// A member in trouble sends no entries and asks for no votes: its heartbeats would keep the others
+// from electing a leader that works. Raft sees only the messages that admit lets pass.
 //
 // It notes when a member gets as much as one message may have, since there is more then, see Group.push.
 type transport struct {
 	raft.Transport
 	trouble func() error
-	blank   func() bool
+	admit   func(raft.RPC) bool
 	full    chan struct{} // capacity 1
 	heard   chan raft.RPC
 	stop    chan struct{}
@@ -36,7 +35,12 @@ func (t transport) Consumer() <-chan raft.RPC { return t.heard }
 
 // SetHeartbeatHandler implements raft.Transport.
 func (t transport) SetHeartbeatHandler(fastPath func(raft.RPC)) {
-	t.Transport.SetHeartbeatHandler(pulse.Guard(fastPath, t.member, t.heard, t.stop))
+	guarded := pulse.Guard(fastPath, t.member, t.heard, t.stop)
+	t.Transport.SetHeartbeatHandler(func(m raft.RPC) {
+		if t.admit(m) {
+			guarded(m)
+		}
+	})
 }
 
 // start names the Raft that uses the transport.
@@ -47,8 +51,7 @@ func (t transport) pass() {
 	for {
 		select {
 		case m := <-t.Transport.Consumer():
-			if asksForVote(m.Command) && t.blank() {
-				m.Respond(nil, errBlank)
+			if !t.admit(m) {
 				continue
 			}
 			select {
@@ -62,14 +65,12 @@ func (t transport) pass() {
 	}
 }
 
-var errBlank = errors.New("this member has nothing yet, and no vote")
-
-func asksForVote(command any) bool {
-	switch command.(type) {
-	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest:
-		return true
+// RequestVote implements raft.Transport.
+func (t transport) RequestVote(id raft.ServerID, to raft.ServerAddress, m *raft.RequestVoteRequest, answer *raft.RequestVoteResponse) error {
+	if err := t.trouble(); err != nil {
+		return err
 	}
-	return false
+	return t.Transport.RequestVote(id, to, m, answer)
 }
 
 func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, m *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
@@ -103,9 +104,17 @@ type votingTransport struct {
 	raft.WithPreVote
 }
 
+// RequestPreVote implements raft.WithPreVote.
+func (t votingTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, m *raft.RequestPreVoteRequest, answer *raft.RequestPreVoteResponse) error {
+	if err := t.trouble(); err != nil {
+		return err
+	}
+	return t.WithPreVote.RequestPreVote(id, to, m, answer)
+}
+
 // newTransport returns what Raft is to use, and what is heard by that.
-func newTransport(of raft.Transport, trouble func() error, blank func() bool, full chan struct{}) (raft.Transport, chan<- raft.RPC) {
-	t := transport{of, trouble, blank, full, make(chan raft.RPC), make(chan struct{}), make(chan struct{}), new(sync.Once), new(atomic.Pointer[raft.Raft])}
+func newTransport(of raft.Transport, trouble func() error, admit func(raft.RPC) bool, full chan struct{}) (raft.Transport, chan<- raft.RPC) {
+	t := transport{of, trouble, admit, full, make(chan raft.RPC), make(chan struct{}), make(chan struct{}), new(sync.Once), new(atomic.Pointer[raft.Raft])}
 	go t.pass()
 	if v, ok := of.(raft.WithPreVote); ok {
 		return votingTransport{t, v}, t.heard

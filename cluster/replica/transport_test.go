@@ -16,7 +16,7 @@ func TestCommitNoMore(t *testing.T) {
 		_, from := raft.NewInmemTransport("a")
 		_, to := raft.NewInmemTransport("b")
 		from.Connect("b", to)
-		sender, _ := newTransport(from, func() error { return nil }, func() bool { return false }, nil)
+		sender, _ := newTransport(from, func() error { return nil }, nil, nil)
 		defer func() { must(t, sender.(raft.WithClose).Close()) }()
 		if _, ok := sender.(raft.WithPreVote); !ok {
 			t.Error("members cannot ask who would vote for them")
@@ -44,16 +44,14 @@ func TestCommitNoMore(t *testing.T) {
 	}
 }
 
-// TestWhoMustNotSpeak: a leader that can write nothing is silent, so that there is another one, and a member that has nothing has no vote.
+// TestWhoMustNotSpeak: a leader that can write nothing is silent, so that there is another one.
 func TestWhoMustNotSpeak(t *testing.T) {
 	_, from := raft.NewInmemTransport("a")
 	_, to := raft.NewInmemTransport("b")
 	from.Connect("b", to)
-	full, blank := errors.New("disk full"), true
-	sender, _ := newTransport(from, func() error { return full }, func() bool { return false }, nil)
+	full := errors.New("disk full")
+	sender, _ := newTransport(from, func() error { return full }, nil, nil)
 	defer func() { must(t, sender.(raft.WithClose).Close()) }()
-	receiver, _ := newTransport(to, func() error { return nil }, func() bool { return blank }, nil)
-	defer func() { must(t, receiver.(raft.WithClose).Close()) }()
 	if err := sender.AppendEntries("b", "b", &raft.AppendEntriesRequest{}, new(raft.AppendEntriesResponse)); !errors.Is(err, full) {
 		t.Errorf("a heartbeat of a leader with a full disk: %v", err)
 	}
@@ -63,18 +61,9 @@ func TestWhoMustNotSpeak(t *testing.T) {
 		t.Errorf("an entry of a leader with a full disk: %v", err)
 	}
 	must(t, p.Close())
-	ask := func() error {
-		return sender.RequestVote("b", "b", &raft.RequestVoteRequest{}, new(raft.RequestVoteResponse))
+	if err := sender.RequestVote("b", "b", &raft.RequestVoteRequest{}, new(raft.RequestVoteResponse)); !errors.Is(err, full) {
+		t.Errorf("a vote request of a member with a full disk: %v", err)
 	}
-	if err := ask(); err == nil || err.Error() != errBlank.Error() {
-		t.Errorf("a member that has nothing was asked for its vote: %v", err)
-	}
-	blank = false
-	go func() {
-		rpc := <-receiver.Consumer()
-		rpc.Respond(&raft.RequestVoteResponse{Granted: true}, nil)
-	}()
-	must(t, ask())
 }
 
 // TestLogStaysForTransfers: what a member gets after a transfer stays as long as that has taken.

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -165,6 +166,8 @@ type node struct {
 	group   *Group // nil: the node is off
 	trans   *raft.InmemTransport
 	alone   bool // cut off from the others
+
+	replaceable atomic.Bool // Options.OnReplaceable was called
 }
 
 // world is a group of three nodes.
@@ -174,6 +177,7 @@ type world struct {
 	nodes   [3]*node
 	onReign func(n *node, r *Reign)
 	keep    int64
+	wary    bool                                      // members are fenced after a power cut, as in a node
 	repeat  time.Duration                             // Options.repeat of nodes that start
 	line    func(*raft.InmemTransport) raft.Transport // what they have instead of their transport; nil: that
 	caller  *raft.InmemTransport                      // of the test
@@ -204,6 +208,9 @@ func (w *world) start(n *node) {
 	var err error
 	n.journal, err = journal.Open(journal.Options{Disk: n.disk.Dir("journal"), FileSize: 1 << 20, Cache: 64 << 10, Logger: logger})
 	must(w.t, err)
+	if loss := n.journal.Loss(); w.wary || loss == journal.Lost {
+		must(w.t, Distrust(n.journal, loss, 1))
+	}
 	_, n.trans = raft.NewInmemTransport(raft.ServerAddress(n.id))
 	var members []raft.Server
 	for _, o := range w.nodes {
@@ -215,6 +222,7 @@ func (w *world) start(n *node) {
 		line = w.line(n.trans)
 	}
 	group, err := Open(Options{ID: 1, Node: n.id, Members: members, Transport: line, repeat: w.repeat, Journal: n.journal, Snapshots: n.disk.Dir("snapshots"),
+		RecoveryWait: time.Second, OnReplaceable: func(*Group) { n.replaceable.Store(true) },
 		Store: n.store, Stored: stored, KeepLog: w.keep, Timeout: time.Second, Logger: logger, OnReign: func(r *Reign) {
 			if w.onReign != nil {
 				w.onReign(n, r)

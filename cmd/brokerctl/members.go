@@ -43,6 +43,7 @@ var memberColumns = output.Columns[*adminv1.Member]{
 	{Name: "applied_index", Get: func(m *adminv1.Member) any { return m.GetAppliedIndex() }, Extra: true},
 	{Name: "snapshot_index", Get: func(m *adminv1.Member) any { return m.GetSnapshotIndex() }, Extra: true},
 	{Name: "term", Get: func(m *adminv1.Member) any { return m.GetTerm() }, Extra: true},
+	{Name: "fault", Get: func(m *adminv1.Member) any { return m.GetFault() }, Extra: true},
 }
 
 // membersOf returns the members of a queue as a list.
@@ -184,8 +185,9 @@ func (a *app) queuesRecover() *cobra.Command {
 		use: "recover", short: "Have quorum queues go on whose majority is lost for ever",
 		columns: recoveredColumns.Names(),
 		long: "recover looks for quorum queues that have lost the majority of their members for ever: to nodes that were removed from the cluster\n" +
-			"(brokerctl cluster remove). The member with the latest messages goes on alone, and others are added to it. Messages that it does not\n" +
-			"have are lost, confirmed ones among them. Other queues stay as they are. The exit code is 75 if some could not be helped.",
+			"(brokerctl cluster remove), or to damaged files. The member with the latest messages goes on alone, and others are added to it.\n" +
+			"Messages that it does not have are lost, confirmed ones among them. Other queues stay as they are.\n" +
+			"The exit code is 75 if some could not be helped.",
 		example: "brokerctl queues recover --dry-run\nbrokerctl queues recover --yes",
 		flags:   dryRunFlag,
 		run: func(c *call) error {

@@ -74,6 +74,7 @@ var checks = []struct {
 	{"links", false, (*diagnosis).links},
 	{"quorum_majority", true, (*diagnosis).quorumMajority},
 	{"quorum_lag", false, (*diagnosis).quorumLag},
+	{"quorum_repair", false, (*diagnosis).quorumRepair},
 	{"quorum_copies", true, (*diagnosis).quorumCopies},
 	{"default_user", true, (*diagnosis).defaultUser},
 	{"without_effect", true, (*diagnosis).idle},

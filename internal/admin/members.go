@@ -58,6 +58,9 @@ func (a *api) membersHere(group uint64) (list []*adminv1.Member) {
 		if opened && m.Node == self {
 			out.Role, out.Term, out.LastTerm = memberRoles[s.Role], s.Term, a.replicas().LastTerm(group)
 			out.LastIndex, out.CommitIndex, out.AppliedIndex, out.SnapshotIndex = s.Last, s.Committed, s.Applied, s.Cut
+			if s.Fault != nil {
+				out.Fault, out.Fenced = text(s.Fault.Error()), s.Fenced
+			}
 		}
 		list = append(list, out)
 	}
@@ -120,6 +123,7 @@ func mergeMembers(views [][]*adminv1.Member, wanted []string) (list []*adminv1.M
 		if o := own[m.GetNode()]; o != nil {
 			m.Role, m.Term, m.LastTerm = o.GetRole(), o.GetTerm(), o.GetLastTerm()
 			m.LastIndex, m.CommitIndex, m.AppliedIndex, m.SnapshotIndex = o.GetLastIndex(), o.GetCommitIndex(), o.GetAppliedIndex(), o.GetSnapshotIndex()
+			m.Fault, m.Fenced, m.Level = o.GetFault(), o.GetFenced(), m.GetLevel() && o.GetFault() == ""
 		}
 	}
 	for _, name := range wanted {

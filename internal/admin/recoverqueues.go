@@ -37,8 +37,10 @@ func (a *api) RecoverQueues(ctx context.Context, r *adminv1.RecoverQueuesRequest
 		if err != nil {
 			return nil, err
 		}
-		lost, forever := groups.Lost(s, a.votersOf(found))
-		if !forever || found.GetLeader() != "" {
+		voters, fenced := a.votersOf(found)
+		lost, forever := groups.Lost(s, voters, fenced...)
+		leads := func(m *adminv1.Member) bool { return m.GetRole() == adminv1.MemberRole_MEMBER_ROLE_LEADER }
+		if !forever || slices.ContainsFunc(found.GetMembers(), leads) {
 			continue
 		}
 		item := &adminv1.RecoveredGroup{Group: g.ID, Queues: found.GetQueues(), Node: latestMember(found.GetMembers()), Lost: uint32(lost)}
@@ -58,8 +60,9 @@ func (a *api) RecoverQueues(ctx context.Context, r *adminv1.RecoverQueuesRequest
 	return out, nil
 }
 
-// votersOf returns the ids of the members that have a vote; those of nodes that were removed are their names.
-func (a *api) votersOf(r *adminv1.ListMembersResponse) (ids []string) {
+// votersOf returns the ids of the members that have a vote, and of those that are fenced. The ids of
+// nodes that were removed are their names.
+func (a *api) votersOf(r *adminv1.ListMembersResponse) (ids, fenced []string) {
 	for _, m := range r.GetMembers() {
 		if !m.GetVoter() {
 			continue
@@ -68,16 +71,18 @@ func (a *api) votersOf(r *adminv1.ListMembersResponse) (ids []string) {
 		if n, err := a.Broker.Cluster().FindNode(id); err == nil {
 			id = n.Name
 		}
-		ids = append(ids, id)
+		if ids = append(ids, id); m.GetFenced() {
+			fenced = append(fenced, id)
+		}
 	}
-	return ids
+	return ids, fenced
 }
 
 // silentMember returns the name of a member with a vote that the cluster still has and that does not say how far it is, empty if there is none.
 func (a *api) silentMember(members []*adminv1.Member) string {
 	i := slices.IndexFunc(members, func(m *adminv1.Member) bool {
 		_, err := a.Broker.Cluster().FindNode(m.GetNode())
-		return err == nil && m.GetVoter() && (!m.GetOnline() || m.GetLastIndex() == 0)
+		return err == nil && m.GetVoter() && (!m.GetOnline() || m.GetLastIndex() == 0 && !m.GetFenced())
 	})
 	if i < 0 {
 		return ""

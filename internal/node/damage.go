@@ -17,8 +17,8 @@ const lostMessages = "the disk has lost messages, and the log names the files: t
 // remedyOf says what to do about what keeps the node from storing messages.
 func remedyOf(trouble error) string {
 	switch {
-	case errors.Is(trouble, journal.ErrDamaged):
-		return groups.DamageRemedy
+	case groups.Remedy(trouble) != "":
+		return groups.Remedy(trouble)
 	case errors.Is(trouble, store.ErrBroken), errors.Is(trouble, journal.ErrBroken):
 		return "a write has failed: look at the disk, then restart the node"
 	}

@@ -3,12 +3,11 @@ package node
 import (
 	"errors"
 	"os"
-	"strings"
 	"testing"
 
+	"github.com/brokerd/brokerd/cluster/fence"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/testwait"
-	"github.com/brokerd/brokerd/store/journal"
 )
 
 // TestForgottenConfirms deletes the logs of quorum queues of one of the two members that have a message, and starts it with the one that lacks it. They
@@ -25,9 +24,9 @@ func TestForgottenConfirms(t *testing.T) {
 	}
 	q.startBoth(1, 2)
 	replicas := q.nodes[2].Broker().Leaders().Replicas()
-	testwait.Until(t, "word of the loss, or a leader", func() bool { return replicas.Trouble() != nil || replicas.Leader(q.group) != "" })
-	if err := replicas.Trouble(); !errors.Is(err, journal.ErrDamaged) {
-		t.Errorf("the trouble is %v", err)
+	testwait.Until(t, "word of the loss, or a leader", func() bool { return len(replicas.Faults()) > 0 || replicas.Leader(q.group) != "" })
+	if err := replicas.Faults()[q.group]; !errors.Is(err, fence.ErrSurveying) {
+		t.Errorf("the fault is %v", err)
 	}
 	q.start(0)
 	q.linked()
@@ -35,18 +34,6 @@ func TestForgottenConfirms(t *testing.T) {
 	if d, ok, err := q.channel(t, 2).Get("q", true); err != nil || !ok || string(d.Body) != "a hat" {
 		t.Errorf("the queue has %q, %v, %v", d.Body, ok, err)
 	}
-
-	// The way out.
-	testwait.Until(t, "the others are level", func() bool {
-		q.lead(0)
-		return q.leads(0) && strings.HasPrefix(q.shown(0), "0 1 ")
-	})
-	if _, err := q.nodes[2].Broker().Leaders().Leave(t.Context(), false); err != nil {
-		t.Fatal(err)
-	}
-	q.stop(2)
-	q.cfgs[2].DataDir = t.TempDir()
-	q.start(2)
 	q.wait("all are level", 0, "0 1 2")
 }
 

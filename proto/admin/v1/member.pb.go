@@ -162,7 +162,11 @@ type Member struct {
 	// Number of the last election that it knows.
 	Term uint64 `protobuf:"varint,13,opt,name=term,proto3" json:"term,omitempty"`
 	// Number of the election after which its last entry was made.
-	LastTerm      uint64 `protobuf:"varint,14,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`
+	LastTerm uint64 `protobuf:"varint,14,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`
+	// Why its copy does not count, by its own word; empty if it does.
+	Fault string `protobuf:"bytes,15,opt,name=fault,proto3" json:"fault,omitempty"`
+	// Whether it lacks entries that it may have acknowledged, so that it cannot lead.
+	Fenced        bool `protobuf:"varint,16,opt,name=fenced,proto3" json:"fenced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -293,6 +297,20 @@ func (x *Member) GetLastTerm() uint64 {
 		return x.LastTerm
 	}
 	return 0
+}
+
+func (x *Member) GetFault() string {
+	if x != nil {
+		return x.Fault
+	}
+	return ""
+}
+
+func (x *Member) GetFenced() bool {
+	if x != nil {
+		return x.Fenced
+	}
+	return false
 }
 
 // ListMembersRequest names a queue.
@@ -1057,7 +1075,7 @@ var File_proto_admin_v1_member_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_member_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/admin/v1/member.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\"\xce\x03\n" +
+	"\x1bproto/admin/v1/member.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\"\xfc\x03\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x120\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x1c.brokerd.admin.v1.MemberRoleR\x04role\x12\x16\n" +
@@ -1075,7 +1093,9 @@ const file_proto_admin_v1_member_proto_rawDesc = "" +
 	"\rapplied_index\x18\v \x01(\x04R\fappliedIndex\x12%\n" +
 	"\x0esnapshot_index\x18\f \x01(\x04R\rsnapshotIndex\x12\x12\n" +
 	"\x04term\x18\r \x01(\x04R\x04term\x12\x1b\n" +
-	"\tlast_term\x18\x0e \x01(\x04R\blastTermB\x0e\n" +
+	"\tlast_term\x18\x0e \x01(\x04R\blastTerm\x12\x14\n" +
+	"\x05fault\x18\x0f \x01(\tR\x05fault\x12\x16\n" +
+	"\x06fenced\x18\x10 \x01(\bR\x06fencedB\x0e\n" +
 	"\f_lag_entries\"]\n" +
 	"\x12ListMembersRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +

@@ -2581,7 +2581,8 @@ type Leads struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         uint64                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
 	Reign         uint64                 `protobuf:"varint,2,opt,name=reign,proto3" json:"reign,omitempty"`
-	Out           bool                   `protobuf:"varint,3,opt,name=out,proto3" json:"out,omitempty"` // the receiver is no member of the group any more, and this says nothing else
+	Out           bool                   `protobuf:"varint,3,opt,name=out,proto3" json:"out,omitempty"`   // the receiver is no member of the group any more, and this says nothing else
+	Anew          bool                   `protobuf:"varint,8,opt,name=anew,proto3" json:"anew,omitempty"` // an operator has the group go on from a shorter log, so earlier reigns no longer count; this says nothing else
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2633,6 +2634,13 @@ func (x *Leads) GetReign() uint64 {
 func (x *Leads) GetOut() bool {
 	if x != nil {
 		return x.Out
+	}
+	return false
+}
+
+func (x *Leads) GetAnew() bool {
+	if x != nil {
+		return x.Anew
 	}
 	return false
 }
@@ -3244,11 +3252,12 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x05Level\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
-	"\x04last\x18\x03 \x01(\x04R\x04last\"E\n" +
+	"\x04last\x18\x03 \x01(\x04R\x04last\"Y\n" +
 	"\x05Leads\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x14\n" +
 	"\x05reign\x18\x02 \x01(\x04R\x05reign\x12\x10\n" +
-	"\x03out\x18\x03 \x01(\bR\x03out\"6\n" +
+	"\x03out\x18\x03 \x01(\bR\x03out\x12\x12\n" +
+	"\x04anew\x18\b \x01(\bR\x04anew\"6\n" +
 	"\bAttached\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x14\n" +
 	"\x05reign\x18\x02 \x01(\x04R\x05reign\"\x1d\n" +

@@ -1,0 +1,139 @@
+package replica
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/cluster/fence"
+	"github.com/brokerd/brokerd/store/journal"
+)
+
+// ErrHalted says that a member has met an entry that it does not understand. It applies,
+// acknowledges and votes for nothing any more.
+var ErrHalted = errors.New("this member has stopped at a log entry that it does not understand")
+
+// Distrust fences the members of the given groups, and of all that j has, after such a loss. It is
+// called before any of them is opened.
+func Distrust(j *journal.Journal, loss journal.Loss, groups ...uint64) error {
+	if loss == journal.Whole || trustTail {
+		return nil
+	}
+	cause := fence.Lost
+	if loss == journal.Unsure {
+		cause = fence.Unsure
+	}
+	for _, id := range append(j.Groups(), groups...) {
+		l := j.Log(id)
+		if err := fence.Raise(l, cause); err != nil {
+			return err
+		}
+		if _, err := l.GetUint64(keyTerm); err != nil && cause == fence.Lost { // keeps its snapshot, see restore
+			if err := l.SetUint64(keyTerm, 0); err != nil {
+				return err
+			}
+		}
+	}
+	return j.ClearLoss()
+}
+
+var keyTerm = []byte("CurrentTerm")
+
+// errBadSnapshot says that the state at the beginning of the log is gone.
+var errBadSnapshot = fmt.Errorf("%w: its snapshot is missing or cannot be read", journal.ErrDamaged)
+
+// restore reads the member's snapshot. Without one that fits the log, the member starts anew,
+// unless it is the only one.
+func (g *Group) restore() (*snapshots, *state, error) {
+	o := &g.opts
+	if _, err := g.log.GetUint64(keyTerm); err != nil { // there never was a log, or a crash came within Forget
+		if err := removeSnapshots(o.Snapshots, o.ID); err != nil {
+			return nil, nil, err
+		}
+	}
+	snapshots, state, err := openSnapshots(o.Snapshots, o.ID, o.KeepLog)
+	if err == nil {
+		first, _ := g.log.FirstIndex()
+		saved, _ := g.log.GetUint64(keySnapshot)
+		if first > state.index+1 || saved > state.index {
+			err = fmt.Errorf("%w: the log begins with entry %d", errBadSnapshot, max(first, saved+1))
+		}
+	}
+	if !errors.Is(err, errBadSnapshot) || len(o.Peers()) < 2 {
+		return snapshots, state, err
+	}
+	o.Logger.Error("this node's copy of a group of quorum queues is damaged, and is fetched again", "group", o.ID, "error", err)
+	o.OnDamage()
+	if err := fence.Raise(g.log, fence.Lost); err != nil {
+		return nil, nil, err
+	}
+	if err := g.clear(); err != nil {
+		return nil, nil, err
+	}
+	return openSnapshots(o.Snapshots, o.ID, o.KeepLog)
+}
+
+// clear deletes the entries and the snapshot of a fenced member. Its term and vote stay.
+func (g *Group) clear() error {
+	if err := g.log.Clear(); err != nil {
+		return err
+	}
+	if err := g.log.SetUint64(keySnapshot, 0); err != nil {
+		return err
+	}
+	return removeSnapshots(g.opts.Snapshots, g.opts.ID)
+}
+
+// Discard deletes the copy of a closed member, which gets a new one from the leader when it is
+// opened again. Until then it votes as if it still had its log.
+func (g *Group) Discard() error {
+	if err := g.fence.Pledge(); err != nil {
+		return err
+	}
+	if err := g.clear(); err != nil {
+		return err
+	}
+	return g.deleteBlocks()
+}
+
+// Fault returns why this member's copy does not count, and nil if it does. Errors: ErrHalted, those
+// of fence.Fence.Err, and what cannot be read.
+func (g *Group) Fault() error {
+	return cmp.Or(g.member.halted.get(), g.fence.Err(), g.scrubber.damage.get())
+}
+
+// Fenced asks a member whether it lacks entries that it may have acknowledged.
+func (g *Group) Fenced(node string) bool { return g.fence.RaisedAt(node) }
+
+var errBlank = errors.New("this member has nothing yet, and no vote")
+
+// admit reports whether Raft may see an incoming message, and answers it otherwise.
+func (g *Group) admit(m raft.RPC) bool {
+	if !g.fence.Admit(m) {
+		return false
+	}
+	err := g.member.halted.get()
+	// A member that was removed and added again has forgotten its log. A fence knows better.
+	if asksForVote(m.Command) && g.blank() && !g.fence.Raised() {
+		err = errBlank
+	}
+	if err != nil {
+		m.Respond(nil, err)
+	}
+	return err == nil
+}
+
+func asksForVote(command any) bool {
+	switch command.(type) {
+	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest:
+		return true
+	}
+	return false
+}
+
+// unfit returns what keeps this member from leading, and nil if nothing does.
+func (g *Group) unfit() error {
+	return cmp.Or(g.opts.Journal.Trouble(), g.member.halted.get(), g.fence.Err())
+}

@@ -1,0 +1,183 @@
+package replica
+
+import (
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+)
+
+const (
+	// scrubRate is how many bytes a second a background pass reads.
+	scrubRate = 8 << 20
+	// verifiedFor is how long a pass counts when a damaged member asks for one, and how long a
+	// damaged member waits before it looks again: the damaged block may have been consumed.
+	verifiedFor = 30 * time.Second
+	// repairEvery is how often a damaged member looks for an intact leader.
+	repairEvery = 250 * time.Millisecond
+)
+
+// scrubber is the state of Group.scrub.
+type scrubber struct {
+	wake     chan struct{} // capacity 1: somebody waits for a pass, which is not paced then
+	damage   sharedError   // what cannot be read
+	resave   atomic.Bool   // the snapshot file is damaged, and Group.compact is to write another
+	verified atomic.Pointer[time.Time]
+}
+
+func (s *scrubber) hurry() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// vouch reports whether a recent pass has found no damage, and asks for one if there was none.
+func (s *scrubber) vouch() bool {
+	if s.damage.get() != nil {
+		return false
+	}
+	if at := s.verified.Load(); at != nil && time.Since(*at) < verifiedFor {
+		return true
+	}
+	s.hurry()
+	return false
+}
+
+// sharedError is an error that is safe for concurrent use.
+type sharedError struct{ p atomic.Pointer[error] }
+
+func (e *sharedError) set(err error) { e.p.Store(&err) }
+
+func (e *sharedError) get() error {
+	if err := e.p.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// Pace returns a function that slows a background reader down to scrubRate. The reader calls it
+// with the number of bytes that it has read, and stops if it returns false.
+func Pace(stop <-chan struct{}) func(bytes int) bool {
+	const steps, leastRead = 8, 512
+	read := 0
+	return func(bytes int) bool {
+		if read += max(bytes, leastRead); read < scrubRate/steps {
+			return true
+		}
+		pause := time.Duration(read) * time.Second / scrubRate
+		read = 0
+		return sleep(pause, stop)
+	}
+}
+
+func sleep(d time.Duration, stop <-chan struct{}) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-stop:
+		return false
+	}
+}
+
+// scrub reads all live blocks after the start if due, every ScrubInterval, and when somebody asks for it.
+func (g *Group) scrub(due bool) {
+	s, urgent := &g.scrubber, false
+	// Until the log is replayed, the state has blocks that the store has deleted long ago.
+	for last := g.raft.LastIndex(); g.Applied() < min(last, g.raft.LastIndex()); {
+		if !sleep(repairEvery, g.stop) {
+			return
+		}
+	}
+	for ; !g.member.closing.Load(); due = true {
+		if due && g.verify(urgent) {
+			g.repair()
+			urgent = false
+			continue
+		}
+		var next <-chan time.Time
+		if g.opts.ScrubInterval > 0 {
+			next = time.After(g.opts.ScrubInterval)
+		}
+		select {
+		case <-next:
+			urgent = false
+		case <-s.wake:
+			urgent = true
+		case <-g.stop:
+			return
+		}
+	}
+}
+
+// verify makes one pass, and reports whether the member is damaged.
+func (g *Group) verify(urgent bool) bool {
+	s, m, pace := &g.scrubber, g.member, Pace(g.stop)
+	if err := g.snapshots.verify(); errors.Is(err, errBadSnapshot) {
+		g.noteDamage(err)
+		s.resave.Store(true)
+		return true
+	}
+	for _, queue := range g.Queues() {
+		for _, d := range m.recovered(queue).Blocks {
+			err := m.verify(queue, d)
+			if errors.Is(err, block.ErrCorrupt) {
+				g.noteDamage(err)
+			}
+			if err != nil || m.closing.Load() || !urgent && len(s.wake) == 0 && !pace(int(d.Size)) {
+				return s.damage.get() != nil
+			}
+		}
+	}
+	s.verified.Store(new(time.Now()))
+	s.damage.set(nil)
+	return false
+}
+
+// verify reads a block, unless it was deleted or merged meanwhile.
+func (m *member) verify(queue uint64, d block.Desc) error {
+	if _, err := m.load(queue, d); err != nil && m.find(queue, d) != nil {
+		return err
+	}
+	return nil
+}
+
+// noteDamage notes that this member cannot read something that it should have.
+func (g *Group) noteDamage(why error) {
+	if old := g.scrubber.damage.p.Swap(&why); old == nil || *old == nil {
+		g.opts.Logger.Error("this node's copy of a group of quorum queues is damaged", "group", g.opts.ID, "error", why)
+		g.scrubber.verified.Store(nil)
+		g.scrubber.hurry()
+		g.opts.OnDamage()
+	}
+}
+
+// repair tries for some time to have the damaged copy replaced. That needs a leader which has just
+// verified its own: this copy may be the only one of what is damaged there.
+func (g *Group) repair() {
+	for began := time.Now(); time.Since(began) < verifiedFor && sleep(repairEvery, g.stop); {
+		leader := g.Leader()
+		for _, m := range g.Members() {
+			switch {
+			case m.Node == g.opts.Node || !m.Voter:
+			case leader == m.Node && g.verified(m.Node):
+				g.opts.OnReplaceable(g)
+			case leader == g.opts.Node && g.verified(m.Node) && g.Transfer(m.Node) == nil:
+				leader = ""
+			}
+		}
+	}
+}
+
+// verified is fence.Fence.Verified, but Close does not have to wait for a member that hangs.
+func (g *Group) verified(node string) bool {
+	answer := make(chan bool, 1)
+	go func() { answer <- g.fence.Verified(node) }() // ends with the transport
+	select {
+	case yes := <-answer:
+		return yes
+	case <-g.stop:
+		return false
+	}
+}

@@ -1,0 +1,84 @@
+package node
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/brokerd/brokerd/cluster/fence"
+	"github.com/brokerd/brokerd/cluster/groups"
+	"github.com/brokerd/brokerd/internal/config"
+	"github.com/brokerd/brokerd/internal/testwait"
+)
+
+func (q *quorum) replicas(i int) *groups.Groups { return q.nodes[i].Broker().Leaders().Replicas() }
+
+// spoil overwrites a message in the first journal file of node i.
+func (q *quorum) spoil(i int, body string) {
+	q.t.Helper()
+	f, err := os.OpenFile(filepath.Join(replicasDir(q.cfgs[i].DataDir), "00000001.journal"), os.O_RDWR, 0)
+	if err != nil {
+		q.t.Fatal(err)
+	}
+	b := make([]byte, 1<<20)
+	_, err = f.ReadAt(b, 0)
+	if err == nil {
+		_, err = f.WriteAt([]byte("?"), int64(bytes.Index(b, []byte(body))))
+	}
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		q.t.Fatal(err)
+	}
+}
+
+// settle waits until node i has all entries that node 0 has now.
+func (q *quorum) settle(i int) {
+	want, _ := q.replicas(0).Standing(q.group)
+	testwait.Until(q.t, "the member has everything", func() bool {
+		got, _ := q.replicas(i).Standing(q.group)
+		return got.Last >= want.Last
+	})
+}
+
+// A message is damaged on a running node, where nobody reads it.
+func TestScrubRepairsQuorumQueue(t *testing.T) {
+	t.Parallel()
+	q := newQuorum(t, func(c *config.Config) { c.Store.ScrubInterval = time.Second })
+	q.channel(t, 0).send("", "q", nil, "a rare hat", string(make([]byte, 5<<20))) // more than stays in memory
+	q.settle(2)
+	q.spoil(2, "a rare hat")
+	testwait.Until(t, "the repair", func() bool {
+		_, err := os.Stat(filepath.Join(replicasDir(q.cfgs[2].DataDir), "00000001.journal"))
+		f := q.replicas(2).Figures()
+		return errors.Is(err, os.ErrNotExist) && f.Damages > 0 && f.Groups == 1 && f.Faulty == 0
+	})
+	q.wait("the repaired node leads", 2, "0 1 2")
+	if d, ok, err := q.channel(t, 2).Get("q", true); err != nil || !ok || string(d.Body) != "a rare hat" {
+		t.Errorf("the queue has %.20q, %v, %v", d.Body, ok, err)
+	}
+}
+
+// Two of three members lose data. Nobody can prove that the third has everything, so an operator
+// decides.
+func TestDamagedMajorityWaitsForOperator(t *testing.T) {
+	t.Parallel()
+	q := newQuorum(t)
+	q.channel(t, 0).send("", "q", nil, "a rare hat", "a coat")
+	for _, i := range []int{1, 2} {
+		q.settle(i)
+	}
+	for _, i := range []int{1, 2} {
+		q.stop(i)
+		q.spoil(i, "a rare hat")
+	}
+	q.startBoth(1, 2)
+	testwait.Until(t, "word of the loss", func() bool { return errors.Is(q.replicas(1).Trouble(), fence.ErrMajorityLost) })
+	testwait.Until(t, "the recovery", func() bool { return q.replicas(0).Recover(t.Context(), q.group) == nil })
+	q.wait("all are level", 0, "0 1 2")
+	if got := fmt.Sprint(bodies(take(t, q.channel(t, 1).consume("q", "c"), 2))); got != "[a rare hat a coat]" {
+		t.Errorf("messages %s", got)
+	}
+}
