@@ -63,7 +63,7 @@ func chosenFaults(t *testing.T) (kinds []FaultKind) {
 	t.Helper()
 	all := AllFaults()
 	if *quorum {
-		all = append(all, Wipe)
+		all = append(all, DiskFaults()...)
 	}
 	if *only == "" {
 		return all
@@ -111,7 +111,7 @@ func TestChaos(t *testing.T) {
 		}
 		tag := ""
 		if s%2 == 1 && *program == "" {
-			tag = "compact_often"
+			tag = "compact_often,short_log"
 		}
 		if tag == "" && *program != "" {
 			programs[tag] = *program

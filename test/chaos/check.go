@@ -39,19 +39,20 @@ const lateFor = 2 * time.Second
 type window struct{ from, to int64 }
 
 type checker struct {
-	ops     []Op
-	windows [][]window          // when a node may not know the latest
-	losses  []window            // when links were lost: by a fault of theirs, or with a process
-	lates   []window            // when something may have come over a link that was lost
-	drains  []*Op               // faults
-	ends    []*Op               // faults by which nodes ended, or left
-	deaths  []int64             // when processes ended, at the latest
-	wiped   bool                // a node has lost its disk, and its classic queues
-	traits  map[string]*Traits  // by queue, of those that are not plain
-	latest  map[string]int64    // when a client got its last message
-	changes map[string][]window // of bindings; nil until it is needed
-	retyped map[string][]window // when a queue was given another type
-	verdict Verdict
+	ops      []Op
+	windows  [][]window          // when a node may not know the latest
+	losses   []window            // when links were lost: by a fault of theirs, or with a process
+	lates    []window            // when something may have come over a link that was lost
+	drains   []*Op               // faults
+	ends     []*Op               // faults by which nodes ended, or left
+	deaths   []int64             // when processes ended, at the latest
+	wiped    bool                // a node has lost files, and with them messages of classic queues
+	replaced bool                // a node has lost its disk, and its classic queues
+	traits   map[string]*Traits  // by queue, of those that are not plain
+	latest   map[string]int64    // when a client got its last message
+	changes  map[string][]window // of bindings; nil until it is needed
+	retyped  map[string][]window // when a queue was given another type
+	verdict  Verdict
 }
 
 // Check judges a history of a cluster with that many nodes. Operations of one client must be in their order.
@@ -60,7 +61,7 @@ func Check(ops []Op, nodes int) Verdict {
 	c.checkProcesses()
 	c.checkMessages()
 	c.checkInterrupts()
-	if !c.wiped {
+	if !c.replaced {
 		c.checkNames()
 	}
 	return c.verdict
@@ -81,12 +82,13 @@ func newChecker(ops []Op, nodes int) *checker {
 			c.retyped[op.Name] = append(c.retyped[op.Name], w)
 		}
 		if op.Kind == FaultDone && op.Fault != nil {
-			c.wiped = c.wiped || op.Fault.Kind == Wipe
+			c.wiped = c.wiped || op.Fault.Kind.destroys()
+			c.replaced = c.replaced || op.Fault.Kind == Wipe
 			if op.Fault.Kind == Drain {
 				c.drains = append(c.drains, op)
 			}
 			switch op.Fault.Kind {
-			case Kill, KillAll, Wipe, Restart, Drain:
+			case Kill, KillAll, Wipe, Damage, DamageBehind, Restart, Drain:
 				c.ends = append(c.ends, op)
 			}
 			if op.Fault.Kind.track() == processes && op.Fault.Kind != Pause {

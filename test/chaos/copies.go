@@ -5,20 +5,35 @@ package chaos
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"google.golang.org/grpc"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// awaitCopies waits until each node has a copy of all quorum queues and a vote: the first were declared while the cluster was growing, and no fault
-// takes more than one copy.
-func (r *round) awaitCopies(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, startTime)
+// healTime bounds how long a cluster takes to be healthy, with faults of links going on.
+const healTime = 2 * time.Minute
+
+// awaitHealth waits until each node has a sound copy of all quorum queues and a vote, and its doctor
+// finds nothing critical and no repair in progress.
+func awaitHealth(ctx context.Context, nodes []*node, queues []string) error {
+	ctx, cancel := context.WithTimeout(ctx, healTime)
 	defer cancel()
-	for _, name := range r.stable {
+	for _, n := range nodes {
+		err := until(ctx, func() (Outcome, error) {
+			if err := n.ask(func(conn *grpc.ClientConn) error { return diagnose(ctx, conn) }); err != nil {
+				return Fail, err
+			}
+			return OK, nil
+		})
+		if err != nil {
+			return fmt.Errorf("node %d is not healthy: %w", n.index, err)
+		}
+	}
+	for _, name := range queues {
 		err := until(ctx, func() (o Outcome, err error) {
-			err = r.nodes[0].ask(func(conn *grpc.ClientConn) error {
+			err = nodes[0].ask(func(conn *grpc.ClientConn) error {
 				o, err = copied(ctx, conn, name)
 				return err
 			})
@@ -29,6 +44,16 @@ func (r *round) awaitCopies(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+func diagnose(ctx context.Context, conn *grpc.ClientConn) error {
+	r, err := adminv1.NewDiagnosticServiceClient(conn).Diagnose(ctx, &adminv1.DiagnoseRequest{})
+	for _, f := range r.GetFindings() {
+		if f.GetSeverity() == adminv1.Severity_SEVERITY_CRITICAL || f.GetCheck() == "quorum_repair" && f.GetSeverity() == adminv1.Severity_SEVERITY_WARNING {
+			return fmt.Errorf("%s: %s", f.GetFinding(), f.GetEvidence())
+		}
+	}
+	return err
 }
 
 // copied says whether each node has a copy of a queue and a vote, or need not have.

@@ -12,14 +12,15 @@
 //	go test -tags chaos -run TestChaos ./test/chaos -faults move,kill
 //	                                               some kinds of faults only
 //	go test -tags chaos -run TestChaos ./test/chaos -quorum
-//	                                               quorum queues alone for messages, and a node that loses its disk
+//	                                               quorum queues alone for messages, and nodes that lose or damage their files
 //
 // [NewPlan] makes the schedule of faults from a seed and nothing else. [Run] runs a round and writes its history, one [Op] per
 // line of JSON, beside the logs of the nodes; [Check] reads a history and knows nothing of how it came about, so it can be tested
 // with histories written by hand, and run again on one that was kept. A [Report] has the counts.
 //
 // Rounds with odd seeds have a broker (build tag compact_often, package cluster/meta) whose members need a snapshot of the metadata when
-// they were away for a moment.
+// they were away for a moment, and whose quorum queues keep a short log (short_log, package
+// cluster/replica), so that their messages reach Badger.
 //
 // # What is checked
 //
@@ -41,6 +42,9 @@
 // exclusive one as long as its connection; neither comes back, and at the end all are gone that had to go.
 //
 // Consumers: none is left when all clients have gone.
+//
+// Health: at the end every node has a sound copy of each quorum queue and a vote, without any command
+// of an operator. No node reports damage that the nemesis has not done.
 //
 // Processes: none ends but by the nemesis, and all stop in order at the end.
 //

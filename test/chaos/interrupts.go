@@ -34,7 +34,7 @@ func (c *checker) checkInterrupts() {
 // left says whether the node of a client was leaving, or ended, during an operation.
 func (c *checker) left(op *Op) bool {
 	for _, f := range c.ends {
-		if f.Start <= op.End && op.Start <= f.End+int64(DisturbedFor) && (f.Fault.Kind == KillAll || f.Fault.Node == op.Node) {
+		if f.Start <= op.End && op.Start <= f.End+int64(DisturbedFor) && (f.Fault.Kind.killsAll() || f.Fault.Node == op.Node) {
 			return true
 		}
 	}
@@ -53,7 +53,7 @@ func (c *checker) divided(op *Op) bool {
 		if f.Kind != FaultDone || f.Fault.Kind.track() == upkeep || f.Start > op.End || c.backAt(f)+int64(callTime) < op.End {
 			continue
 		}
-		if f.Fault.Kind.track() == links || f.Fault.Kind == KillAll {
+		if f.Fault.Kind.track() == links || f.Fault.Kind.killsAll() {
 			return true
 		}
 		away[f.Fault.Node] = true
@@ -64,7 +64,7 @@ func (c *checker) divided(op *Op) bool {
 // backAt returns when a fault was over. A node that has lost its disk has no copy of anything before it serves clients again, for which it needs a majority
 // of the others.
 func (c *checker) backAt(f *Op) int64 {
-	if f.Fault.Kind != Wipe {
+	if !f.Fault.Kind.destroys() {
 		return f.End
 	}
 	back := int64(math.MaxInt64 / 2)

@@ -22,7 +22,7 @@ type nemesis struct {
 	stable  []string   // queues that are there all the time
 	used    *usedNames // others
 
-	wiped bool // a node was
+	destroyed bool // a fault has destroyed data
 
 	mu  sync.Mutex
 	err error // what could not be done: the round is worth nothing then
@@ -44,6 +44,12 @@ func (n *nemesis) run(ctx context.Context, p Plan) error {
 			}
 			if !pause(ctx, f.At-time.Since(begin)) {
 				return
+			}
+			if f.Kind.destroys() {
+				if err := n.awaitRepair(ctx); err != nil {
+					n.note(f, err)
+					return
+				}
 			}
 			op := Op{Client: "nemesis", Node: f.Node, Kind: FaultDone, Fault: &f, Start: n.history.Now(), Outcome: OK}
 			n.say(f.String())
@@ -81,17 +87,23 @@ func (n *nemesis) withOthers(node int, f func(node, other int)) {
 	}
 }
 
+func (n *nemesis) killAll() {
+	for _, node := range n.nodes {
+		node.Signal(syscall.SIGKILL)
+	}
+	for _, node := range n.nodes {
+		node.Kill() // waits
+	}
+}
+
 func (n *nemesis) begin(f Fault) error {
 	switch f.Kind {
-	case Kill, Wipe:
+	case Kill, Wipe, Damage:
 		n.nodes[f.Node].Kill()
 	case KillAll:
-		for _, node := range n.nodes {
-			node.Signal(syscall.SIGKILL)
-		}
-		for _, node := range n.nodes {
-			node.Kill() // waits
-		}
+		n.killAll()
+	case DamageBehind:
+		n.nodes[f.Other].Kill()
 	case Restart:
 		if err := n.nodes[f.Node].stop(); err != nil {
 			now := n.history.Now()
@@ -121,14 +133,11 @@ func (n *nemesis) begin(f Fault) error {
 func (n *nemesis) end(f Fault) error {
 	switch f.Kind {
 	case Wipe:
-		// A second one could take the only other copy of what a new member does not have yet.
-		if !n.wiped {
-			n.wiped = true
-			if err := n.replace(n.nodes[f.Node]); err != nil {
-				return err
-			}
-		}
-		return n.nodes[f.Node].Start()
+		return errors.Join(n.replace(n.nodes[f.Node]), n.nodes[f.Node].Start())
+	case Damage:
+		return errors.Join(n.damage(f), n.nodes[f.Node].Start())
+	case DamageBehind:
+		return n.damageBehind(f)
 	case Kill, Restart:
 		return n.nodes[f.Node].Start()
 	case KillAll:

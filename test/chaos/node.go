@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -27,6 +28,7 @@ type node struct {
 	listen  string // cluster.listen
 	address string // where the others reach that
 	history *History
+	damaged atomic.Bool // by the nemesis
 }
 
 // newNode prepares a node. Its addresses are free ones.
@@ -36,7 +38,7 @@ func newNode(index int, o Options, h *History, amqp, listen string) *node {
 		Program: o.Program,
 		LogFile: n.logFile(),
 		Env: []string{"BROKERD_CLUSTER_SECRET=a secret for tests only", "BROKERD_CLUSTER_COMMIT_TIMEOUT=3s",
-			"BROKERD_CLUSTER_NODE_TIMEOUT=3s", "BROKERD_MEMORY_LIMIT=512MiB", "BROKERD_STORE_MIN_FREE=64MiB",
+			"BROKERD_CLUSTER_NODE_TIMEOUT=3s", "BROKERD_MEMORY_LIMIT=512MiB", "BROKERD_STORE_MIN_FREE=64MiB", "BROKERD_STORE_SCRUB_INTERVAL=5s",
 			"BROKERD_QUEUE_RESIDENT_BYTES=256KiB"}, // so that the kept queues are on disk, for the most part
 		Lost: func(err error) {
 			now := h.Now()
@@ -81,7 +83,7 @@ func (n *node) stop() error {
 }
 
 // troubles are what no log of a node may have.
-var troubles = []string{"panic:", "fatal error:", "DATA RACE", "stored block is damaged"}
+var troubles = []string{"panic:", "fatal error:", "DATA RACE"}
 
 // readLog returns lines of the log that tell of a bug, and counts those of level error.
 func (n *node) readLog() (bad []string, errorLines int, err error) {
@@ -96,6 +98,9 @@ func (n *node) readLog() (bad []string, errorLines int, err error) {
 		line := lines.Text()
 		if strings.Contains(line, "level=ERROR") {
 			errorLines++
+		}
+		if strings.Contains(line, "is damaged") && !n.damaged.Load() && len(bad) < maxViolations {
+			bad = append(bad, line)
 		}
 		for _, t := range troubles {
 			if strings.Contains(line, t) && len(bad) < maxViolations {

@@ -16,7 +16,7 @@ type FaultKind string
 const (
 	Kill    FaultKind = "kill"     // SIGKILL, and started again after a while
 	KillAll FaultKind = "kill-all" // all nodes at once
-	Wipe    FaultKind = "wipe"     // SIGKILL; the node has lost its disk, is removed, and joins again as a new one. Once in a round, later ones are kills
+	Wipe    FaultKind = "wipe"     // SIGKILL; the node has lost its disk, is removed, and joins again as a new one
 	Restart FaultKind = "restart"  // SIGTERM, and started again after a while
 	Pause   FaultKind = "pause"    // SIGSTOP, and SIGCONT after a while
 	Isolate FaultKind = "isolate"  // all links of a node are cut: connections end, new ones are refused
@@ -26,6 +26,12 @@ const (
 	Slow    FaultKind = "slow"     // the link between two nodes has a delay
 	Narrow  FaultKind = "narrow"   // the link between two nodes carries little
 
+	// Damage is SIGKILL, and files of the node are truncated, zeroed or have a bit flipped.
+	Damage FaultKind = "damage"
+	// DamageBehind is Damage after another node has been down for a while. All nodes are killed then,
+	// and the only one that has everything comes back last.
+	DamageBehind FaultKind = "damage-behind"
+
 	// What an operator does while all that goes on.
 	Move      FaultKind = "move"      // queues move to other nodes, quorum queues to other groups, one after the other
 	Drain     FaultKind = "drain"     // a node is drained, and resumed after a while
@@ -33,7 +39,15 @@ const (
 	Convert   FaultKind = "convert"   // classic queues become quorum queues, and classic ones again
 )
 
-// AllFaults returns all kinds but Wipe, which is for rounds with quorum queues alone: classic queues of the node are lost.
+// DiskFaults returns the kinds that destroy data. They are for rounds with quorum queues alone,
+// because classic queues have one copy.
+func DiskFaults() []FaultKind { return []FaultKind{Wipe, Damage, DamageBehind} }
+
+func (k FaultKind) destroys() bool { return slices.Contains(DiskFaults(), k) }
+
+func (k FaultKind) killsAll() bool { return k == KillAll || k == DamageBehind }
+
+// AllFaults returns all kinds but DiskFaults.
 func AllFaults() []FaultKind {
 	return []FaultKind{Kill, KillAll, Restart, Pause, Isolate, Strand, Cut, Hang, Slow, Narrow, Move, Drain, Rebalance, Convert}
 }
@@ -60,7 +74,7 @@ func (k FaultKind) track() track {
 // sudden says whether links are lost when the fault begins, and not any more while it holds.
 func (k FaultKind) sudden() bool {
 	switch k {
-	case Kill, KillAll, Wipe, Isolate, Cut:
+	case Kill, KillAll, Wipe, Damage, Isolate, Cut:
 		return true
 	}
 	return false
@@ -70,11 +84,12 @@ func (k FaultKind) sudden() bool {
 type Fault struct {
 	Kind  FaultKind     `json:"kind"`
 	Node  int           `json:"node"`
-	Other int           `json:"other"` // the far end for Cut, Hang, Slow and Narrow
+	Other int           `json:"other"` // the far end for Cut, Hang, Slow and Narrow; the node that is behind
 	At    time.Duration `json:"at"`    // since the round began
 	For   time.Duration `json:"for"`
 	Delay time.Duration `json:"delay,omitempty"` // of Slow, in each direction
 	Rate  int           `json:"rate,omitempty"`  // of Narrow: KB/s in each direction
+	Files string        `json:"files,omitempty"` // of Damage and DamageBehind: a folder of the data directory
 }
 
 func (f Fault) String() string {
@@ -84,6 +99,10 @@ func (f Fault) String() string {
 		what = fmt.Sprintf("%-8s", f.Kind)
 	case Cut, Hang:
 		what += fmt.Sprintf(" - node %d", f.Other)
+	case Damage:
+		what += " in " + f.Files
+	case DamageBehind:
+		what += fmt.Sprintf(" in %s, node %d is behind", f.Files, f.Other)
 	case Slow:
 		what += fmt.Sprintf(" - node %d by %s", f.Other, f.Delay)
 	case Narrow:
@@ -194,6 +213,8 @@ func planFaults(seed uint64, nodes int, length time.Duration, kinds []FaultKind)
 		switch f.Kind {
 		case Kill, KillAll, Wipe, Restart:
 			f.For = between(200*time.Millisecond, 5*time.Second)
+		case Damage, DamageBehind:
+			f.For, f.Files = between(time.Second, 5*time.Second), []string{"replicas", "replicas", "messages", "metadata"}[rng.IntN(4)]
 		case Pause:
 			f.For = between(500*time.Millisecond, 8*time.Second)
 		case Slow:

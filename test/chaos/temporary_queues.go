@@ -9,9 +9,9 @@ func (t *Traits) isTemporary() bool { return t != nil && (t.Transient || t.Exclu
 // reach them.
 func (f *Fault) runsEnded(nodes int) (certain, possible []int) {
 	switch f.Kind {
-	case Kill, Wipe, Restart:
+	case Kill, Wipe, Damage, Restart:
 		certain = []int{f.Node}
-	case KillAll:
+	case KillAll, DamageBehind:
 		for i := range nodes {
 			certain = append(certain, i)
 		}
