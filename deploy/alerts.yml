@@ -57,6 +57,13 @@ groups:
         annotations:
           summary: "A member of the quorum queues that {{ $labels.instance }} leads is behind"
           description: "It has missed {{ $value }} seconds and does not count until it has caught up: one more failure may stop the queues. brokerctl queues members names it; look at its disk and its network, or start it."
+      - alert: BrokerdQuorumFilesDamaged
+        expr: brokerd_quorum_damage_total > 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} has found damage in its files of quorum queues"
+          description: "The node repairs them from the other members; brokerctl doctor shows whether it is done. Check its disk. The alert ends when the node is restarted."
       - alert: BrokerdQueueWithoutConsumers
         expr: |
           rabbitmq_queue_messages_ready > 1000

@@ -57,25 +57,24 @@ func TestDamageHasRemedy(t *testing.T) {
 	if err := testnode.Close(n); err != nil {
 		t.Fatal(err)
 	}
-	damageFiles(t, filepath.Join(replicasDir(cfg.DataDir), "*.journal"), 0)
 	damageFiles(t, filepath.Join(messagesDir(cfg.DataDir), "values", "*.vlog"), 100)
 
 	var log bytes.Buffer
 	n = open(&log)
 	var found []finding
-	testwait.Until(t, "what the doctor says of the journal and of the store", func() bool {
+	testwait.Until(t, "what the doctor says of the store", func() bool {
 		_, body := get(t, n, "/api/brokerd/doctor", "guest", "guest")
 		var answer struct{ Findings []finding }
 		if err := json.Unmarshal([]byte(body), &answer); err != nil {
 			t.Fatalf("%s: %v", body, err)
 		}
 		found = slices.DeleteFunc(answer.Findings, func(f finding) bool { return f.Check != "store" })
-		return len(found) == 2
+		return len(found) == 1
 	})
 	if err := testnode.Close(n); err != nil {
 		t.Error(err)
 	}
-	for i, cause := range []string{"journal is damaged", "damaged places in files"} {
+	for i, cause := range []string{"damaged places in files"} {
 		f := found[i]
 		if !strings.Contains(f.Evidence, cause) {
 			t.Errorf("evidence is %q, want %q", f.Evidence, cause)

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
 	"github.com/brokerd/brokerd/cluster/fence"
 	"github.com/brokerd/brokerd/cluster/groups"
 	"github.com/brokerd/brokerd/internal/config"
@@ -79,6 +81,37 @@ func TestDamagedMajorityWaitsForOperator(t *testing.T) {
 	testwait.Until(t, "the recovery", func() bool { return q.replicas(0).Recover(t.Context(), q.group) == nil })
 	q.wait("all are level", 0, "0 1 2")
 	if got := fmt.Sprint(bodies(take(t, q.channel(t, 1).consume("q", "c"), 2))); got != "[a rare hat a coat]" {
+		t.Errorf("messages %s", got)
+	}
+}
+
+// The only copy of a queue loses its end. The other nodes have known a later reign than the one
+// that it goes on with.
+func TestRecoverOnlyCopy(t *testing.T) {
+	t.Parallel()
+	c := newThree(t)
+	c.channel(t, 0).declare("q", amqp.Table{"x-queue-type": "quorum", "x-quorum-initial-group-size": 1})
+	q := &quorum{c, c.state().Queue("/", "q").Group}
+	ch := q.channel(t, 1)
+	for _, body := range []string{"a coat", "a rare hat", "x", "y", "z"} {
+		ch.send("", "q", nil, body)
+	}
+	q.stop(0)
+	q.start(0)
+	ch.send("", "q", nil, "later")
+	q.stop(0)
+	q.spoil(0, "a rare hat")
+	q.start(0)
+	q.linked()
+	testwait.Until(t, "word of the loss", func() bool { return errors.Is(q.replicas(0).Trouble(), fence.ErrMajorityLost) })
+	if _, err := os.Stat(filepath.Join(replicasDir(q.cfgs[0].DataDir), "00000001.journal.damaged")); err != nil {
+		t.Error(err)
+	}
+	if err := q.replicas(0).Recover(t.Context(), q.group); err != nil {
+		t.Fatal(err)
+	}
+	ch.send("", "q", nil, "a shoe")
+	if got := fmt.Sprint(bodies(take(t, ch.consume("q", "c"), 2))); got != "[a coat a shoe]" {
 		t.Errorf("messages %s", got)
 	}
 }
