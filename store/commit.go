@@ -238,6 +238,9 @@ func (c *committer) syncNow() error {
 		return err
 	}
 	c.dirtyKeys, c.dirtyValues, c.inOrder = false, false, false
+	if err := c.s.mark.write(c.s.version.Load(), c.s.memtable.next); err != nil {
+		c.s.note(err) // an older mark is still true
+	}
 	return nil
 }
 

@@ -132,6 +132,7 @@ func TestDamage(t *testing.T) {
 		entries[len(entries)/2].raw[4] |= 0x40 // of the length of the value, behind two bytes of marks and one for the key's
 		return os.WriteFile(name, b, 0o644)
 	}
+	zeroEnd := func(name string) error { return overwrite(name, ends(name)/2, make([]byte, ends(name))) }
 	remove := os.Remove
 	for _, c := range []struct {
 		name, dir, pattern string
@@ -148,8 +149,13 @@ func TestDamage(t *testing.T) {
 		{"flip header of mem", killed, "*.mem", flip(0), 0},
 		{"flip middle of mem", killed, "*.mem", flip(0.5), 1},
 		{"flip near the start of mem", killed, "*.mem", flip(0.01), 1},
-		{"truncate mem", killed, "*.mem", truncate(0.5), n/2 + 17},
-		{"empty mem", killed, "*.mem", truncate(0), n},
+		{"truncate mem", killed, "*.mem", truncate(0.5), n/4 + 17},
+		{"empty mem", killed, "*.mem", truncate(0), n / 2},
+		{"zero the end of mem", killed, "*.mem", zeroEnd, n/4 + 17},
+		{"remove mem", killed, "*.mem", remove, n / 2},
+		{"cut header of vlog", killed, "values/*.vlog", func(name string) error { return os.Truncate(name, 12) }, n / 2},
+		{"flip SYNCED", killed, syncedName, flip(0.2), 0},
+		{"flip version of MANIFEST", closed, "MANIFEST", func(name string) error { return overwrite(name, 5, []byte{9}) }, 0},
 		{"flip middle of closed vlog", closed, "values/*.vlog", flip(0.5), 1},
 		{"lengthen an entry of closed vlog", closed, "values/*.vlog", lengthen, 1},
 		{"truncate closed vlog", closed, "values/*.vlog", truncate(0.3), n},
@@ -180,15 +186,18 @@ func TestDamage(t *testing.T) {
 				t.Fatalf("no file %s to damage", c.pattern)
 			}
 			must(t, c.damage(names[len(names)-1]))
-			checkDamaged(t, dir, ops, c.lost)
+			if checkDamaged(t, dir, ops, c.lost) {
+				t.Error("blocks are missing, and the stats do not show it")
+			}
 			// What was repaired stays repaired.
 			checkDamaged(t, dir, ops, c.lost)
 		})
 	}
 }
 
-// checkDamaged opens a damaged store and compares it with the blocks that it should have.
-func checkDamaged(t *testing.T, dir string, ops []*block.Op, lost int) {
+// checkDamaged opens a damaged store and compares it with the blocks that it should have. It
+// reports whether some are missing without a sign in the stats.
+func checkDamaged(t *testing.T, dir string, ops []*block.Op, lost int) (silent bool) {
 	t.Helper()
 	var mu sync.Mutex
 	var reported []string
@@ -239,6 +248,16 @@ func checkDamaged(t *testing.T, dir string, ops []*block.Op, lost int) {
 		t.Error(err)
 	}
 	must(t, do(t, s, &block.Op{Kind: block.OpDelete, Queue: 2, Remove: []block.Desc{op.Desc}}))
+	return missing > 0 && !s.Stats().KeysLost
+}
+
+func overwrite(name string, at int, with []byte) error {
+	f, err := os.OpenFile(name, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(with, int64(at))
+	return errors.Join(err, f.Close())
 }
 
 // TestBeyondRepair has Badger panic when it opens what was repaired.
@@ -246,12 +265,12 @@ func TestBeyondRepair(t *testing.T) {
 	defer func(open func(badger.Options) (*badger.DB, error)) { openManaged = open }(openManaged)
 	openManaged = func(badger.Options) (*badger.DB, error) { panic("index out of range") }
 	_, err := Open(Options{Dir: t.TempDir()})
-	if !errors.Is(err, errBeyondRepair) || !strings.Contains(err.Error(), "index out of range; "+damageRemedy) {
+	if !errors.Is(err, ErrBeyondRepair) || !strings.Contains(err.Error(), "index out of range; "+damageRemedy) {
 		t.Errorf("error %v, want one with what to do", err)
 	}
 }
 
-// TestDamageAnywhere flips one bit at a random place of a random file, many times.
+// TestDamageAnywhere flips a bit, writes zeros or truncates at a random place of a random file, many times.
 func TestDamageAnywhere(t *testing.T) {
 	running := t.TempDir()
 	s := openAt(t, Options{Dir: running})
@@ -271,7 +290,7 @@ func TestDamageAnywhere(t *testing.T) {
 		for _, p := range []string{"*.mem", "*.sst", "values/*.vlog"} {
 			names = append(names, files(t, dir, p)...)
 		}
-		names = append(names, filepath.Join(dir, "MANIFEST"))
+		names = append(names, filepath.Join(dir, "MANIFEST"), filepath.Join(dir, "KEYREGISTRY"))
 		name := names[r.IntN(len(names))]
 		b, unmap, err := mapFile(name)
 		must(t, err)
@@ -279,18 +298,20 @@ func TestDamageAnywhere(t *testing.T) {
 		if e, _ := scanLog(b, func(logEntry) {}); e > logHeaderLen {
 			at = r.IntN(e)
 		}
-		if filepath.Base(name) == "MANIFEST" && at >= 4 && at < 8 {
-			unmap() // the format's version: another one is refused
-			continue
-		}
 		v := b[at] ^ 1<<bit
 		unmap()
-		f, err := os.OpenFile(name, os.O_RDWR, 0)
-		must(t, err)
-		_, err = f.WriteAt([]byte{v}, int64(at))
-		must(t, errors.Join(err, f.Close()))
-		t.Run(fmt.Sprintf("%s at %d, bit %d", filepath.Base(name), at, bit), func(t *testing.T) {
-			checkDamaged(t, dir, ops, len(ops))
+		switch i % 3 {
+		case 0:
+			must(t, overwrite(name, at, []byte{v}))
+		case 1:
+			must(t, overwrite(name, at, make([]byte, 1+r.IntN(len(b)-at))))
+		case 2:
+			must(t, os.Truncate(name, int64(at)))
+		}
+		t.Run(fmt.Sprintf("%s at %d, kind %d", filepath.Base(name), at, i%3), func(t *testing.T) {
+			if checkDamaged(t, dir, ops, len(ops)) {
+				t.Error("blocks are missing, and the stats do not show it")
+			}
 		})
 	}
 }

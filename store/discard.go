@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 
@@ -25,7 +26,7 @@ func (s *Store) discards() (map[uint64]int64, error) {
 				return nil
 			}
 			if n > 0 {
-				counted[id] = int64(n)
+				counted[id] = int64(min(n, math.MaxUint32)) // no file is longer
 			}
 		}
 		return nil
@@ -58,12 +59,4 @@ func (s *Store) trimDiscards(*damage) error {
 		return err
 	}
 	return os.Truncate(s.discardName(), max(fi.Size(), 1<<20))
-}
-
-// fileID returns the id of a value-log file, 0 if it has none.
-func fileID(name string) (id uint64) {
-	if _, err := fmt.Sscanf(filepath.Base(name), "%d.vlog", &id); err != nil {
-		return 0
-	}
-	return id
 }

@@ -17,6 +17,7 @@ type faults struct {
 
 	mu       sync.Mutex
 	attempts map[blockID]int
+	reported map[blockID]bool // as damaged
 }
 
 // maxFaults is how often a block may not be delivered until it counts as damaged. Queues ask again every second.
@@ -55,4 +56,21 @@ func (f *faults) passes(b blockID) bool {
 	}
 	f.attempts[b]++
 	return f.attempts[b] < maxFaults
+}
+
+// maxReported bounds the memory of damaged blocks. Those beyond it are reported each time.
+const maxReported = 1 << 16
+
+// first reports whether a damaged block is met for the first time.
+func (f *faults) first(b blockID) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.reported == nil {
+		f.reported = make(map[blockID]bool)
+	}
+	known := f.reported[b]
+	if len(f.reported) < maxReported {
+		f.reported[b] = true
+	}
+	return !known
 }

@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 
 	"github.com/dgraph-io/badger/v4"
-
-	"github.com/brokerd/brokerd/internal/folder"
 )
 
 // memtable knows when Badger may take another memtable. Badger does so at the begin of a transaction, if it finds the one in use full;
@@ -35,17 +33,13 @@ const (
 )
 
 func openMemtable(dir string, size int64) (*memtable, error) {
-	names, err := folder.Match(dir, "*.mem")
+	names, err := numbered(dir, ".mem")
 	if err != nil {
 		return nil, err
 	}
 	m := &memtable{dir: dir, size: size, tree: treeBase}
 	for _, name := range names {
-		var n int
-		if _, err := fmt.Sscanf(filepath.Base(name), "%d.mem", &n); err != nil {
-			return nil, fmt.Errorf("%s: %w", name, err)
-		}
-		m.next = max(m.next, n+1)
+		m.next = max(m.next, int(fileID(name))+1)
 	}
 	return m, nil
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/folder"
 )
 
 // mover makes files of the value log dead that are mostly garbage, the oldest first, by writing their live blocks again. It
@@ -43,7 +42,7 @@ func (m *moving) Claim(*block.Op) bool { return true }
 // step looks at some files, going on where the last step ended, and empties those that are mostly garbage, until budget bytes
 // are written.
 func (m *mover) step(s *Store, budget int64) error {
-	names, err := folder.Match(s.values, "*.vlog")
+	names, err := numbered(s.values, ".vlog")
 	if err != nil {
 		return err
 	}
@@ -115,7 +114,11 @@ func (m *mover) empty(s *Store, name string, budget int64) (bytes int64, err err
 	case float64(in.size) > moveRatio*float64(in.end) || in.size > budget:
 		return 0, nil
 	}
-	live := in.live
+	return s.moveEntries(in.live)
+}
+
+// moveEntries has the committer write entries again, and returns their bytes.
+func (s *Store) moveEntries(live []moved) (bytes int64, err error) {
 	for len(live) > 0 {
 		n, batch := 0, 0
 		for n < len(live) && (n == 0 || batch+live[n].size <= moveBytes) {

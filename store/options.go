@@ -59,6 +59,9 @@ type Options struct {
 	// OnCorrupt, if set, is called besides a log line for every block that was found damaged, with the id of its queue and
 	// its first offset. It is called from the goroutine that found it and must not block.
 	OnCorrupt func(queue, base uint64, err error)
+	// Replicated, if set, reports whether the owner of a queue can fetch its blocks from other nodes.
+	// Damage to those is counted apart, and Scrub skips them.
+	Replicated func(queue uint64) bool
 
 	// look is how often the janitor looks at the disk, 1 s; tests make it shorter.
 	look time.Duration
@@ -98,6 +101,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.Slack == 0 {
 		o.Slack = 192 << 20
+	}
+	if o.Replicated == nil {
+		o.Replicated = func(uint64) bool { return false }
 	}
 	if o.look == 0 {
 		o.look = time.Second

@@ -3,8 +3,6 @@ package store
 import (
 	"strings"
 	"sync/atomic"
-
-	"github.com/brokerd/brokerd/internal/folder"
 )
 
 // releaseAfter is how many bytes are read and written between two releases of pages.
@@ -55,7 +53,7 @@ func (s *Store) releasePages() {
 	s.files.Lock()
 	defer s.files.Unlock()
 	newest := ""
-	names, err := folder.Match(s.values, "*.vlog")
+	names, err := numbered(s.values, ".vlog")
 	if err != nil {
 		return
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/folder"
 )
 
 // How space comes back
@@ -111,7 +110,7 @@ func (r *reclaim) collect() (n int, err error) {
 	if s.faults.any.Load() {
 		return 0, errHeld
 	}
-	files, err := folder.Match(s.values, "*.vlog")
+	files, err := numbered(s.values, ".vlog")
 	if err != nil {
 		return 0, err
 	}
@@ -120,6 +119,7 @@ func (r *reclaim) collect() (n int, err error) {
 		return 0, err
 	}
 	slices.SortFunc(files, byAge)
+	dead := 0
 	for _, name := range files[:max(0, len(files)-1)] {
 		select {
 		case <-s.janitor.stop:
@@ -133,18 +133,12 @@ func (r *reclaim) collect() (n int, err error) {
 		if float64(counted[fileID(name)]) < s.deadRatio()*float64(fi.Size()) {
 			continue
 		}
-		in, err := s.inspect(name)
-		if err != nil {
+		if err := s.vacate(name); err != nil {
 			return n, err
 		}
-		if err := s.settle(); err != nil {
-			return n, err
-		}
-		if in.dead {
-			if err := punch(name, logHeaderLen, in.end); err != nil {
-				return n, err
-			}
-		}
+		dead++
+	}
+	for range dead { // Badger chooses their order
 		ok, err := r.collectOne()
 		if err != nil || !ok {
 			return n, err
@@ -152,6 +146,22 @@ func (r *reclaim) collect() (n int, err error) {
 		n++
 	}
 	return n, nil
+}
+
+// vacate makes a hole of a file that Badger counts as dead. It still has live entries if it was
+// truncated, or if the count is damaged; those are moved first.
+func (s *Store) vacate(name string) error {
+	in, err := s.inspect(name)
+	if err != nil {
+		return err
+	}
+	if _, err := s.moveEntries(in.live); err != nil {
+		return err
+	}
+	if err := s.settle(); err != nil || in.end <= logHeaderLen {
+		return err
+	}
+	return punch(name, logHeaderLen, in.end)
 }
 
 // collectOne has Badger remove the file with the most garbage, if it is dead.
@@ -194,6 +204,9 @@ type use struct{ all, values int64 }
 
 func (s *Store) diskUse() (u use, err error) {
 	err = filepath.WalkDir(s.opt.Dir, func(path string, e fs.DirEntry, err error) error {
+		if err == nil && e.IsDir() && path != s.opt.Dir && path != s.values {
+			return fs.SkipDir // such as lost+found, which may not be readable
+		}
 		if err != nil || e.IsDir() {
 			return ignoreMissing(err)
 		}

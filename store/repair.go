@@ -1,8 +1,10 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,9 +12,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
-	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/durable"
-	"github.com/brokerd/brokerd/internal/folder"
 )
 
 // Damaged files
@@ -23,35 +23,42 @@ import (
 //
 //	value log     a damaged block is found when it is loaded. Badger would cut the newest file off at the first damaged
 //	              entry: an empty file behind it prevents that.
-//	memtable log  it is written anew without the damaged entries.
+//	memtable log  it is written anew without the damaged entries, and their blocks are restored from the
+//	              value log. A lost end is found by the mark of the last sync (synced.go).
 //	table         it is set aside, and what it listed is restored from the value log (salvage). Small blocks, which were
 //	              in the table itself, are lost, and blocks may be restored that were consumed before.
 //	MANIFEST      it is written anew with all tables that are there.
 
 // damage collects what was found.
 type damage struct {
-	found bool // anything
-	index bool // a table is lost, so that blocks have to be looked for in the value log
+	found  bool   // anything
+	index  bool   // keys are lost, so that blocks have to be looked for in the value log
+	after  uint64 // with index: no key up to this version is lost
+	synced uint64 // the last version that is known to have been synced
 }
 
-var errBeyondRepair = errors.New("the files of messages are damaged beyond repair")
+// ErrBeyondRepair says that Badger cannot open the files even after their repair.
+var ErrBeyondRepair = errors.New("the files of messages are damaged beyond repair")
 
-// damageRemedy is what to do then: the node does not start.
-const damageRemedy = "have another node remove this one from the cluster (brokerctl cluster remove --force), and let it join again with an empty data directory; the messages of " +
-	"its classic queues are in a backup only (brokerctl backup restore), and so is everything of a node that is alone"
+// damageRemedy is what to do then.
+const damageRemedy = "move the directory away, and restore the messages from a backup (brokerctl backup restore)"
 
 // openManaged is replaced by tests.
 var openManaged = badger.OpenManaged
 
 // openBadger repairs what is damaged and opens the database.
 func (s *Store) openBadger(clean bool, d *damage) (db *badger.DB, err error) {
-	if err := s.manifestVersion(); err != nil {
+	var ours bool
+	if d.synced, ours, err = readSyncMark(s.opt.Dir); err != nil {
+		return nil, err
+	}
+	if err := s.manifestVersion(); err != nil && !ours { // else it is damage
 		return nil, err
 	}
 	if d.index, err = s.salvaging(); err != nil {
 		return nil, err
 	}
-	for _, repair := range []func(*damage) error{s.repairKeys, s.repairLogs, s.repairTables, s.trimDiscards} {
+	for _, repair := range []func(*damage) error{s.renameStrays, s.repairKeys, s.repairLogs, s.repairTables, s.trimDiscards} {
 		if err := repair(d); err != nil {
 			return nil, err
 		}
@@ -64,7 +71,7 @@ func (s *Store) openBadger(clean bool, d *damage) (db *badger.DB, err error) {
 	}
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: %v; %s", errBeyondRepair, p, damageRemedy)
+			err = fmt.Errorf("%w: %v; %s", ErrBeyondRepair, p, damageRemedy)
 		}
 	}()
 	db, err = openManaged(s.opt.badger(s.opt.Dir, s.values))
@@ -101,11 +108,11 @@ func (s *Store) repairKeys(d *damage) error {
 
 // repairLogs repairs the logs of memtables and the value log.
 func (s *Store) repairLogs(d *damage) error {
-	mems, err := folder.Match(s.opt.Dir, "*.mem")
+	mems, err := numbered(s.opt.Dir, ".mem")
 	if err != nil {
 		return err
 	}
-	vlogs, err := folder.Match(s.values, "*.vlog")
+	vlogs, err := numbered(s.values, ".vlog")
 	if err != nil {
 		return err
 	}
@@ -134,34 +141,36 @@ func (s *Store) repairLogs(d *damage) error {
 	return s.guardValues(d, newest)
 }
 
-// repairHeader removes a file that a crash left empty when it was created or removed, and corrects the id of the encryption
-// key in the header, without which Badger does not open.
+// repairHeader corrects the id of the encryption key in the header of a log, without which Badger
+// does not open. A crash may leave an empty file, while Badger creates or removes it.
 func (s *Store) repairHeader(d *damage, name string) error {
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
 	if err != nil {
-		return err
+		return ignoreMissing(err)
 	}
 	defer f.Close()
-	var id [8]byte
-	n, err := f.ReadAt(id[:], 0)
+	var header [logHeaderLen]byte
+	n, err := f.ReadAt(header[:], 0)
 	switch {
-	case n == 0:
-		return os.Remove(name)
-	case n == len(id) && id != [8]byte{}:
-		s.damaged(d, "log header is damaged, corrected; nothing is lost", name)
-		if _, err := f.WriteAt(make([]byte, len(id)), 0); err != nil {
-			return err
+	case err != nil && err != io.EOF:
+		return err
+	case n < len(header):
+		if n > 0 {
+			s.damaged(d, "log is truncated to nothing", name, "length", n)
 		}
-		return f.Sync()
-	case n < len(id):
-		s.damaged(d, "log is truncated to nothing", name, "length", n)
-		return os.Remove(name)
+		// A value file stays. Badger would use its number again, and keys may still point into it.
+		if filepath.Ext(name) == ".mem" {
+			return os.Remove(name)
+		}
+	case [8]byte(header[:]) == [8]byte{}:
+		return nil
+	default:
+		s.damaged(d, "log header is damaged, corrected; nothing is lost", name)
 	}
-	_ = err // a short read is all that can go wrong, and it is handled
-	return nil
+	if _, err := f.WriteAt(make([]byte, len(header)), 0); err != nil {
+		return err
+	}
+	return f.Sync()
 }
 
 // checkLength reports the log of a memtable that is shorter than Badger made it: what was written last may be missing, and
@@ -175,7 +184,7 @@ func (s *Store) checkLength(d *damage, name string) error {
 		return err
 	}
 	if full := 2 * s.opt.MemTable; info.Size() < full {
-		s.damaged(d, "memtable log was cut off, what was written last may be lost", name, "length", info.Size(), "want", full)
+		s.lostKeys(d, "memtable log was cut off, what was written last may be lost", name, "length", info.Size(), "want", full)
 	}
 	return nil
 }
@@ -184,14 +193,16 @@ func (s *Store) checkLength(d *damage, name string) error {
 // given up: their sound entries count on their own.
 func (s *Store) repairMemtable(d *damage, name string) error {
 	var out []byte
+	var first uint64 // the lowest version that is left
 	err := withFile(name, func(b []byte) error {
 		_, holes := scanLog(b, func(logEntry) {})
 		if len(holes) == 0 {
 			return nil
 		}
-		s.reportHoles(d, name, b, holes)
+		s.lostKeys(d, "memtable log is damaged; blocks are restored from the value log", name, "ranges", holes)
 		out = append(make([]byte, 0, len(b)), b[:logHeaderLen]...)
 		scanLog(b, func(e logEntry) {
+			first = cmp.Or(first, e.version)
 			if e.meta&metaTxnEnd == 0 {
 				out = appendLogEntry(out, e, e.meta&^metaTxn)
 			}
@@ -199,6 +210,9 @@ func (s *Store) repairMemtable(d *damage, name string) error {
 		return nil
 	})
 	if err != nil || out == nil {
+		return err
+	}
+	if err := s.beginSalvage(d, max(first, 1)-1); err != nil {
 		return err
 	}
 	return durable.Replace(name, out, filePerm)
@@ -210,34 +224,18 @@ func (s *Store) guardValues(d *damage, name string) error {
 	err := withFile(name, func(b []byte) error {
 		e, holes := scanLog(b, func(logEntry) {})
 		end, damaged = e, len(holes) > 0
-		s.reportHoles(d, name, b, holes)
+		if damaged {
+			s.damaged(d, "value log is damaged, the entries there are lost", name, "ranges", holes)
+		}
 		return nil
 	})
 	if err != nil || !damaged {
 		return err
 	}
-	var id int
-	if _, err := fmt.Sscanf(filepath.Base(name), "%d.vlog", &id); err != nil {
-		return fmt.Errorf("%s: %w", name, err)
-	}
 	if err := os.Truncate(name, int64(end)); err != nil {
 		return err
 	}
-	return durable.Replace(filepath.Join(s.values, fmt.Sprintf("%06d.vlog", id+1)), make([]byte, logHeaderLen), filePerm)
-}
-
-// reportHoles names the blocks in the damaged ranges of a log as far as their keys can be read.
-func (s *Store) reportHoles(d *damage, name string, b []byte, holes []hole) {
-	for _, h := range holes {
-		s.damaged(d, "log is damaged, the entries there are lost", name, "from", h.from, "to", h.to)
-		e, _, ok := parseLogEntry(b[h.from:])
-		if !ok {
-			continue
-		}
-		if _, queue, desc, ok := parseBlockKey(e.key); ok {
-			s.corrupt(queue, desc.Base, fmt.Errorf("%w: damaged in %s", block.ErrCorrupt, filepath.Base(name)))
-		}
-	}
+	return durable.Replace(filepath.Join(s.values, fmt.Sprintf("%06d.vlog", fileID(name)+1)), make([]byte, logHeaderLen), filePerm)
 }
 
 // repairTables sets damaged tables aside and makes the MANIFEST agree with the tables that are there. A table that is not in
@@ -257,9 +255,12 @@ func (s *Store) repairTables(d *damage) error {
 	for id, name := range files {
 		_, listed := levels[id]
 		if err := checkTable(name); err != nil {
+			if !isDamage(err) {
+				return err
+			}
 			if listed || rewrite || torn {
-				s.damaged(d, "table is damaged and set aside; blocks are restored from the value log", name, "error", err)
-				if err := s.beginSalvage(d); err != nil {
+				s.lostKeys(d, "table is damaged and set aside; blocks are restored from the value log", name, "error", err)
+				if err := s.beginSalvage(d, 0); err != nil {
 					return err
 				}
 			}
@@ -282,9 +283,9 @@ func (s *Store) repairTables(d *damage) error {
 		}
 		delete(levels, id)
 		rewrite = true
-		if !d.index {
-			s.damaged(d, "table is missing; blocks are restored from the value log", fmt.Sprintf("%06d.sst", id))
-			if err := s.beginSalvage(d); err != nil {
+		if !d.index || d.after > 0 {
+			s.lostKeys(d, "table is missing; blocks are restored from the value log", fmt.Sprintf("%06d.sst", id))
+			if err := s.beginSalvage(d, 0); err != nil {
 				return err
 			}
 		}
@@ -301,4 +302,10 @@ func (s *Store) damaged(d *damage, what, file string, args ...any) {
 	s.stats.damaged.Add(1)
 	s.note(fmt.Errorf("%s: %s", filepath.Base(file), what))
 	s.opt.Logger.Error("store: "+what, append([]any{"file", file}, args...)...)
+}
+
+// lostKeys is damaged for a file that held keys. It is not known which queues they belonged to.
+func (s *Store) lostKeys(d *damage, what, file string, args ...any) {
+	s.stats.keysLost.Store(true)
+	s.damaged(d, what, file, args...)
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/internal/durable"
-	"github.com/brokerd/brokerd/internal/folder"
 )
 
 // The salvage mark is a file that exists from before a lost table is forgotten until its blocks are restored, so that a start that is cut
@@ -28,11 +27,13 @@ func (s *Store) salvaging() (bool, error) {
 	return err == nil, err
 }
 
-func (s *Store) beginSalvage(d *damage) error {
+// beginSalvage notes that keys with versions greater than after are lost.
+func (s *Store) beginSalvage(d *damage, after uint64) error {
 	if d.index {
+		d.after = min(d.after, after)
 		return nil
 	}
-	d.index = true
+	d.index, d.after = true, after
 	return durable.Replace(filepath.Join(s.opt.Dir, salvageName), nil, filePerm)
 }
 
@@ -45,16 +46,16 @@ func (s *Store) endSalvage() error {
 
 // salvage puts every block of the value log back whose key is not in the tree in any version, not even as deleted. Among
 // them are blocks that were deleted so long ago that their tombstones are gone; they are delivered again. To lose
-// messages would be worse.
-func (c *committer) salvage() error {
+// messages would be worse. Only versions greater than after are looked at.
+func (c *committer) salvage(after uint64) error {
 	s := c.s
-	names, err := folder.Match(s.values, "*.vlog")
+	names, err := numbered(s.values, ".vlog")
 	if err != nil {
 		return err
 	}
 	restored := 0
 	for _, name := range names {
-		n, err := c.salvageFile(name)
+		n, err := c.salvageFile(name, after)
 		restored += n
 		if err != nil {
 			return fmt.Errorf("restoring from %s: %w", filepath.Base(name), err)
@@ -63,15 +64,15 @@ func (c *committer) salvage() error {
 	if err := c.syncNow(); err != nil {
 		return err
 	}
-	s.opt.Logger.Warn("store: restored blocks whose table was lost; some may have been consumed before", "blocks", restored)
+	s.opt.Logger.Warn("store: restored blocks whose keys were lost; some may have been consumed before", "blocks", restored)
 	return s.endSalvage()
 }
 
-func (c *committer) salvageFile(name string) (n int, err error) {
+func (c *committer) salvageFile(name string, after uint64) (n int, err error) {
 	err = withFile(name, func(b []byte) error {
 		var err error
 		scanLog(b, func(e logEntry) {
-			if err != nil || len(e.key) == 0 || e.key[0] != prefixBlock && e.key[0] != prefixPart || c.s.knows(e.key) {
+			if err != nil || e.version <= after || len(e.key) == 0 || e.key[0] != prefixBlock && e.key[0] != prefixPart || c.s.knows(e.key) {
 				return
 			}
 			c.set(bytes.Clone(e.key), bytes.Clone(e.value))

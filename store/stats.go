@@ -13,8 +13,13 @@ type Stats struct {
 	Ops     int64 // ops completed, with or without success
 	Bytes   int64 // bytes of blocks written
 	Loads   int64 // blocks loaded
-	Corrupt int64 // damaged blocks met
-	Damaged int64 // damaged places in files found at Open
+	Corrupt int64 // damaged blocks met, without those of Options.Replicated
+	Damaged int64 // damaged places in files
+	Scrubs  int64 // complete passes of Scrub
+
+	CorruptCopies int64 // damaged blocks of Options.Replicated met
+	KeysLost      bool  // Open found that keys are lost, so blocks of any queue may be missing
+	BadTable      bool  // Scrub found a damaged table, which only Open repairs
 
 	Live int64 // gauge: bytes of stored blocks in the value log
 	Disk int64 // gauge: bytes the directory takes on disk, as of the last look some seconds ago
@@ -30,6 +35,8 @@ type Stats struct {
 type counters struct {
 	commits, syncs, ops, bytes, loads, corrupt    atomic.Int64
 	disk, free, gcRuns, dropped, deleted, damaged atomic.Int64 // deleted: blocks
+	scrubs, corruptCopies                         atomic.Int64
+	keysLost, badTable                            atomic.Bool
 	lastError                                     atomic.Pointer[string]
 }
 
@@ -47,6 +54,8 @@ func (s *Store) Stats() Stats {
 		Loads: c.loads.Load(), Corrupt: c.corrupt.Load(), Damaged: c.damaged.Load(),
 		Live: s.live.Load(), Disk: c.disk.Load(), Free: s.FreeBytes(),
 		GCRuns: c.gcRuns.Load(), Dropped: c.dropped.Load(),
+		Scrubs: c.scrubs.Load(), CorruptCopies: c.corruptCopies.Load(),
+		KeysLost: c.keysLost.Load(), BadTable: c.badTable.Load(),
 	}
 	if p := c.lastError.Load(); p != nil {
 		st.LastError = *p

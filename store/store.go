@@ -47,6 +47,7 @@ type Store struct {
 	in       intake
 	version  atomic.Uint64 // of the last transaction
 	memtable *memtable     // the committer's
+	mark     syncMark
 
 	// Badger's limits for one transaction, with a margin for the marker that it adds.
 	maxEntries int
@@ -126,12 +127,14 @@ func (s *Store) open() error {
 	var damage damage
 	if err == nil {
 		s.db, err = s.openBadger(clean, &damage)
-		clean = clean && !damage.found
 	}
 	if err != nil {
 		return errors.Join(err, s.lock.Close())
 	}
-	s.version.Store(s.db.MaxVersion())
+	if err := s.checkSynced(&damage); err != nil {
+		return errors.Join(err, s.db.Close(), s.lock.Close())
+	}
+	s.version.Store(max(s.db.MaxVersion(), damage.synced))
 	s.epoch = s.version.Load() + 1
 	s.releaseVersions()
 	s.maxEntries = int(s.db.MaxBatchCount()) - 2
@@ -140,12 +143,12 @@ func (s *Store) open() error {
 	s.compactor.start(s)
 	s.janitor.init()
 	s.pager.start(s, s.janitor.stop)
-	c, void, err := s.start(clean, damage.index)
+	c, void, err := s.start(clean && !damage.found, damage)
 	if err != nil {
 		close(s.janitor.stop)
 		<-s.pager.stopped
 		s.compactor.end()
-		return errors.Join(err, s.db.Close(), s.lock.Close())
+		return errors.Join(err, s.mark.close(), s.db.Close(), s.lock.Close())
 	}
 	go func() {
 		defer close(s.stopped)
@@ -156,7 +159,7 @@ func (s *Store) open() error {
 }
 
 // start makes the committer, restores blocks from the value log if their keys were lost, and reads what there is. void are keys to delete.
-func (s *Store) start(clean, lost bool) (c *committer, void [][]byte, err error) {
+func (s *Store) start(clean bool, d damage) (c *committer, void [][]byte, err error) {
 	c = &committer{s: s, gone: map[blockID]struct{}{}}
 	if s.memtable, err = openMemtable(s.opt.Dir, s.opt.MemTable); err != nil {
 		return nil, nil, err
@@ -169,8 +172,8 @@ func (s *Store) start(clean, lost bool) (c *committer, void [][]byte, err error)
 			c.sync.close()
 		}
 	}()
-	if lost {
-		if err := c.salvage(); err != nil {
+	if d.index {
+		if err := c.salvage(d.after); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -322,11 +325,19 @@ func (s *Store) deleted(queue uint64, d block.Desc) bool {
 	return it.Valid() && it.Item().IsDeletedOrExpired()
 }
 
-// corrupt logs and reports a damaged block.
+// corrupt logs and reports a damaged block, once.
 func (s *Store) corrupt(queue, base uint64, err error) {
-	s.stats.corrupt.Add(1)
+	if !s.faults.first(blockID{queue, base}) {
+		return
+	}
 	s.note(err)
-	s.opt.Logger.Error("stored block is damaged", "queue", queue, "offset", base, "error", err)
+	if s.opt.Replicated(queue) {
+		s.stats.corruptCopies.Add(1)
+		s.opt.Logger.Warn("stored copy of a replicated block is damaged", "queue", queue, "offset", base, "error", err)
+	} else {
+		s.stats.corrupt.Add(1)
+		s.opt.Logger.Error("stored block is damaged", "queue", queue, "offset", base, "error", err)
+	}
 	if s.opt.OnCorrupt != nil {
 		s.opt.OnCorrupt(queue, base, err)
 	}
@@ -376,7 +387,7 @@ func (s *Store) close() {
 	s.refuse()
 	s.loading.Lock()
 	defer s.loading.Unlock()
-	err := s.db.Close()
+	err := errors.Join(s.mark.close(), s.db.Close())
 	if err == nil && s.broken.Load() == nil && !s.crashed.Load() {
 		err = putCleanMark(s.opt.Dir)
 	}

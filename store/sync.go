@@ -62,7 +62,7 @@ func (l *logs) track() error {
 	}
 	newest := l.newest
 	for _, name := range names {
-		if !strings.HasSuffix(name, l.ext) || !newer(name, l.newest) {
+		if !strings.HasSuffix(name, l.ext) || !newer(name, l.newest) || fileID(name) == 0 {
 			continue
 		}
 		if l.open[name] == nil {

@@ -16,7 +16,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/brokerd/brokerd/internal/durable"
-	"github.com/brokerd/brokerd/internal/folder"
 )
 
 // checkTable verifies all checksums of a table file (*.sst): of its index, and of every block. Badger cannot be asked to do
@@ -147,7 +146,7 @@ func (s *Store) writeManifest(levels map[uint64]uint8) error {
 
 // tableFiles returns the tables in the directory, by id.
 func (s *Store) tableFiles() (map[uint64]string, error) {
-	names, err := folder.Match(s.opt.Dir, "*.sst")
+	names, err := numbered(s.opt.Dir, ".sst")
 	if err != nil {
 		return nil, err
 	}

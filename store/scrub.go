@@ -1,0 +1,124 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/badger/v4/table"
+
+	"github.com/brokerd/brokerd/amqp/block"
+)
+
+// A scrub pauses for scrubPause after every scrubBytes, which makes 16 MiB/s at most. A block counts
+// as at least scrubMinBytes, for the look-up.
+const (
+	scrubBytes    = 1 << 20
+	scrubPause    = time.Second / 16
+	scrubMinBytes = 4 << 10
+)
+
+// Scrub slowly verifies the tables, and all blocks but those of Options.Replicated, whose owner
+// verifies them. It reports damage to the log and in Stats; an error means that the pass is
+// incomplete. It must have returned before Close is called.
+func (s *Store) Scrub(ctx context.Context) error {
+	p := pace{ctx: ctx}
+	if sound, err := s.scrubTables(&p); err != nil || !sound {
+		return err // Badger does not survive all damage to a table that it reads
+	}
+	// Newer blocks are left to the next pass, so that this one ends while a backlog grows.
+	newest := s.version.Load()
+	for from, more := []byte{prefixBlock}, true; more; {
+		var keys [][]byte
+		seen := 0
+		err := s.eachKey([]byte{prefixBlock}, from, func(it *badger.Item) error {
+			if seen++; seen > sweepBatch {
+				from = it.KeyCopy(nil)
+				return errEnough
+			}
+			if it.Version() <= newest {
+				keys = append(keys, it.KeyCopy(nil))
+			}
+			return nil
+		})
+		if more = err == errEnough; err != nil && !more {
+			return err
+		}
+		for _, key := range keys {
+			if err := s.scrubBlock(&p, key); err != nil {
+				return err
+			}
+		}
+	}
+	s.stats.scrubs.Add(1)
+	return nil
+}
+
+func (s *Store) scrubBlock(p *pace, key []byte) error {
+	_, queue, d, ok := parseBlockKey(key)
+	if !ok || s.opt.Replicated(queue) {
+		return p.spend(len(key))
+	}
+	value, damage := s.read(queue, d)
+	s.pager.touch(len(value))
+	if damage == nil {
+		_, damage = check(queue, d, value)
+	}
+	if damage != nil {
+		if version, err := s.versionOf(key); err != nil || version == 0 { // deleted meanwhile
+			return err
+		}
+		if !errors.Is(damage, block.ErrCorrupt) {
+			s.suffer(damage)
+		}
+		s.corrupt(queue, d.Base, damage)
+	}
+	return p.spend(max(int(d.Size), scrubMinBytes))
+}
+
+func (s *Store) scrubTables(p *pace) (sound bool, err error) {
+	for _, t := range s.db.Tables() {
+		name := table.NewFilename(t.ID, s.opt.Dir)
+		err := checkTable(name)
+		if err != nil && slices.ContainsFunc(s.db.Tables(), func(now badger.TableInfo) bool { return now.ID == t.ID }) {
+			if !isDamage(err) {
+				return false, err
+			}
+			if !s.stats.badTable.Swap(true) {
+				s.damaged(new(damage), "table is damaged; a restart of the node repairs it", name, "error", err)
+			}
+			return false, nil
+		}
+		if err := p.spend(int(t.OnDiskSize)); err != nil {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// isDamage reports whether err is about the content of a file, and not about permissions or a lack
+// of resources.
+func isDamage(err error) bool {
+	var errno syscall.Errno
+	return !errors.As(err, &errno) || errno == syscall.EIO || errors.Is(err, fs.ErrNotExist)
+}
+
+// pace slows a scrub down.
+type pace struct {
+	ctx   context.Context
+	bytes int // since the last pause
+}
+
+func (p *pace) spend(bytes int) error {
+	for p.bytes += bytes; p.bytes >= scrubBytes; p.bytes -= scrubBytes {
+		select {
+		case <-p.ctx.Done():
+		case <-time.After(scrubPause):
+		}
+	}
+	return p.ctx.Err()
+}
