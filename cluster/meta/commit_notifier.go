@@ -22,6 +22,7 @@ import (
 type commitNotifier struct {
 	raft.Transport
 	state func() *State
+	gate  gate
 	rpcs  chan raft.RPC // what Raft consumes
 	stop  chan struct{}
 	wake  chan struct{} // capacity 1
@@ -46,8 +47,8 @@ const (
 )
 
 // newCommitNotifier starts to pass on the messages of a transport.
-func newCommitNotifier(t raft.Transport, state func() *State) *commitNotifier {
-	n := &commitNotifier{Transport: t, state: state, rpcs: make(chan raft.RPC), stop: make(chan struct{}), wake: make(chan struct{}, 1),
+func newCommitNotifier(t raft.Transport, state func() *State, g gate) *commitNotifier {
+	n := &commitNotifier{Transport: t, state: state, gate: g, rpcs: make(chan raft.RPC), stop: make(chan struct{}), wake: make(chan struct{}, 1),
 		followed: make(map[raft.ServerID]uint64)}
 	n.wg.Go(n.forwardRPCs)
 	return n
@@ -59,7 +60,7 @@ func (n *commitNotifier) transport() raft.Transport {
 		return struct {
 			*commitNotifier
 			raft.WithPreVote
-		}{n, v}
+		}{n, gatedPreVotes{v, n.gate}}
 	}
 	return n
 }
@@ -102,7 +103,12 @@ func (n *commitNotifier) Consumer() <-chan raft.RPC { return n.rpcs }
 
 // SetHeartbeatHandler implements raft.Transport.
 func (n *commitNotifier) SetHeartbeatHandler(fastPath func(raft.RPC)) {
-	n.Transport.SetHeartbeatHandler(pulse.Guard(fastPath, &n.raft, n.rpcs, n.stop))
+	guarded := pulse.Guard(fastPath, &n.raft, n.rpcs, n.stop)
+	n.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
+		if n.gate.admit(rpc) {
+			guarded(rpc)
+		}
+	})
 }
 
 // Close implements raft.WithClose.
@@ -120,6 +126,9 @@ func (n *commitNotifier) forwardRPCs() {
 	for {
 		select {
 		case rpc := <-n.Transport.Consumer():
+			if !n.gate.admit(rpc) {
+				continue
+			}
 			if request, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
 				if r := n.raft.Load(); r != nil {
 					rpc.Command = skipApplied(request, r.AppliedIndex(), r.LastIndex())
@@ -208,6 +217,9 @@ func (n *commitNotifier) electOther(id string) error {
 
 // elect has this member stand for election.
 func (n *commitNotifier) elect() {
+	if n.gate.barred() != nil {
+		return
+	}
 	n.wg.Go(func() {
 		rpc := raft.RPC{RespChan: make(chan raft.RPCResponse, 1), Command: &timeoutNow}
 		select {

@@ -25,6 +25,12 @@
 // Concurrency: a State and everything in it is read-only. Group is safe for concurrent use. The Raft library applies from one
 // goroutine, which owns the state machine; the only shared word is the pointer to the current State.
 //
+// # Damage
+//
+// [Open] verifies every record of the log and the snapshot, and refuses damaged files. After
+// [SetAside] the member fetches the metadata from the others, behind a fence (cluster/fence). A
+// running member that finds damage writes its files anew from memory.
+//
 // # Time
 //
 // Raft tells its followers of a commit only with the next message. Here a member that knows of one by other means tells Raft so (commit_notifier.go), so that

@@ -38,7 +38,8 @@ type fsm struct {
 	// broken is set once an entry or snapshot cannot be understood. From then on nothing is applied and no snapshot is taken,
 	// so that the log keeps what an upgraded version needs.
 	broken     atomic.Pointer[error]
-	restoreErr error // of the last Restore; Open reads it when Raft did not start
+	stopped    chan struct{} // closed when broken is set
+	restoreErr error         // of the last Restore; Open reads it when Raft did not start
 
 	// Work that a restart would have to repeat, counted since the last snapshot; behind compact is told.
 	commands, bytes int
@@ -49,6 +50,7 @@ type fsm struct {
 func newFSM(log *slog.Logger, onApply func(old, new *State, changes []Change)) *fsm {
 	f := &fsm{
 		log: log, version: CommandVersion, onApply: onApply, compact: make(chan struct{}, 1), filled: make(chan struct{}, 1),
+		stopped: make(chan struct{}),
 	}
 	f.state.Store(newState())
 	return f
@@ -64,7 +66,9 @@ func (f *fsm) failure() error {
 
 func (f *fsm) fail(err error) {
 	f.log.Error("metadata cannot be applied; this node must be upgraded", "err", err)
-	f.broken.Store(&err)
+	if f.broken.CompareAndSwap(nil, &err) {
+		close(f.stopped)
+	}
 	f.waiters.wakeAll()
 }
 

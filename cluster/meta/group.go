@@ -14,10 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"go.etcd.io/bbolt"
-	bolterrors "go.etcd.io/bbolt/errors"
 
+	"github.com/brokerd/brokerd/cluster/fence"
 	"github.com/brokerd/brokerd/cluster/pulse"
 )
 
@@ -27,8 +25,13 @@ type Group struct {
 	fsm     *fsm
 	raft    *raft.Raft
 	pulse   *pulse.Pulse
-	db      *raftboltdb.BoltStore
+	db      *logStore
 	commits *commitNotifier
+
+	snapshots *snapshotStore
+	fence     *fence.Fence
+	damage    atomic.Pointer[error] // see Damage
+	damages   atomic.Int64
 
 	// ctx ends when what runs in the background must end.
 	ctx    context.Context
@@ -57,7 +60,7 @@ type Group struct {
 }
 
 // Open starts this node's member of the group. A sole member is the leader, has applied its whole log and holds the default
-// vhost and user when Open returns; a member among others catches up afterwards. Errors: ErrDirInUse, ErrForeignDir,
+// vhost and user when Open returns; a member among others catches up afterwards. Errors: ErrDirInUse, ErrForeignDir, ErrDamaged,
 // ErrIncompatible, ErrTimeout, ErrInvalidArgument, and those of the file system.
 func Open(o Options) (*Group, error) {
 	o, err := o.withDefaults()
@@ -67,18 +70,21 @@ func Open(o Options) (*Group, error) {
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, errors.Join(fmt.Errorf("metadata directory: %w", err), closeTransport(o.Transport))
 	}
-	runs, err := checkFile(logPath(o.Dir))
-	if err != nil {
-		return nil, errors.Join(logError(logPath(o.Dir), err), closeTransport(o.Transport))
-	}
-	db, err := openLog(logPath(o.Dir))
+	db, snapshots, err := openFiles(o)
 	if err != nil {
 		return nil, errors.Join(err, closeTransport(o.Transport))
+	}
+	guard, err := fence.New(fence.Options{Node: o.NodeID, Store: db, Transport: o.Transport,
+		Peers: func() []string { return o.Peers }, Logger: o.Logger.With("group", "meta")})
+	if err != nil {
+		return nil, errors.Join(err, db.Close(), closeTransport(o.Transport))
 	}
 	g := &Group{
 		opts:      o,
 		fsm:       newFSM(o.Logger, o.OnApply),
 		db:        db,
+		snapshots: snapshots,
+		fence:     guard,
 		proposals: make(chan *proposal, maxBatchCommands),
 		leads:     make(chan bool, 16),
 		announce:  make(chan struct{}, 1),
@@ -92,8 +98,8 @@ func Open(o Options) (*Group, error) {
 	g.fsm.version, g.fsm.onApplied = o.Version, o.OnApplied
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.leaders.init()
-	g.commits = newCommitNotifier(o.Transport, g.State)
-	if err := g.startRaft(runs); err != nil {
+	g.commits = newCommitNotifier(o.Transport, g.State, gate{guard, g.fsm})
+	if err := g.startRaft(); err != nil {
 		g.cancel()
 		return nil, errors.Join(err, db.Close(), g.commits.Close())
 	}
@@ -101,6 +107,7 @@ func Open(o Options) (*Group, error) {
 	go g.collect()
 	go g.compact()
 	g.background.Go(g.watch)
+	g.background.Go(func() { g.fence.Run(g.raft, g.quit) })
 	g.background.Go(func() { g.pulse.Run(g.quit) })
 	if o.OnLeader != nil {
 		g.background.Go(g.reportLeadership)
@@ -128,44 +135,6 @@ func closeTransport(t raft.Transport) error {
 	return nil
 }
 
-// openLog opens the Raft log. Every commit is synced: a proposal is answered when it is on disk. The list of free pages is
-// not written but found again when the file is opened, which makes each commit smaller.
-func openLog(path string) (*raftboltdb.BoltStore, error) {
-	db, err := raftboltdb.New(raftboltdb.Options{
-		Path: path,
-		BoltOptions: &bbolt.Options{
-			Timeout:        lockTimeout,
-			NoFreelistSync: true,
-			FreelistType:   bbolt.FreelistMapType,
-		},
-	})
-	if err != nil {
-		return nil, logError(path, err)
-	}
-	// A synced file is lost in a power cut if the directory does not know of it yet.
-	if err := syncDirs(filepath.Dir(path)); err != nil {
-		return nil, errors.Join(fmt.Errorf("metadata directory: %w", err), db.Close())
-	}
-	return db, nil
-}
-
-func logPath(dir string) string { return filepath.Join(dir, "raft.db") }
-
-// lockTimeout is how long another process may take to let go of the log.
-const lockTimeout = time.Second
-
-func logError(path string, err error) error {
-	switch {
-	case errors.Is(err, ErrDamaged):
-		return err
-	case errors.Is(err, bolterrors.ErrTimeout):
-		return fmt.Errorf("%w: %s", ErrDirInUse, path)
-	case errors.Is(err, bolterrors.ErrInvalid), errors.Is(err, bolterrors.ErrChecksum), errors.Is(err, bolterrors.ErrVersionMismatch):
-		return damaged(path, err.Error())
-	}
-	return fmt.Errorf("metadata log %s: %w", path, err)
-}
-
 // syncDirs makes the entries of dir, and dir's own in its parent, durable. A parent that may not be read is left to the
 // operator who made dir in it.
 func syncDirs(dir string) error {
@@ -185,23 +154,15 @@ func syncDirs(dir string) error {
 }
 
 // startRaft bootstraps an empty directory if asked to, and starts the Raft library.
-func (g *Group) startRaft(runs []indexRun) error {
+func (g *Group) startRaft() error {
 	config := g.opts.raftConfig()
 	config.NotifyCh = g.leads
-	// One snapshot is kept: an older one would be of no use, because the log behind it is gone.
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(g.opts.Dir, 1, config.Logger)
-	if err != nil {
-		return fmt.Errorf("metadata snapshots: %w", err)
-	}
-	if err := checkEntries(g.opts.Dir, logPath(g.opts.Dir), g.db, snapshots, runs); err != nil {
-		return err
-	}
-	if g.opts.Bootstrap {
-		if err := bootstrap(config, g.db, snapshots, g.commits.transport(), g.opts.Members); err != nil {
+	if g.opts.Bootstrap && !g.fence.Raised() {
+		if err := bootstrap(config, g.db, g.snapshots, g.commits.transport(), g.opts.Members); err != nil {
 			return fmt.Errorf("bootstrap of the metadata group: %w", err)
 		}
 	}
-	r, err := raft.NewRaft(config, g.fsm, g.db, g.db, snapshots, g.commits.transport())
+	r, err := raft.NewRaft(config, g.fsm, g.db, g.fence.Stable(), g.snapshots, g.commits.transport())
 	if err != nil {
 		return fmt.Errorf("start of the metadata group: %w", errors.Join(err, g.fsm.restoreErr))
 	}
@@ -210,7 +171,7 @@ func (g *Group) startRaft(runs []indexRun) error {
 }
 
 // bootstrap makes this node the sole member of a new group, or one of several, unless the directory has content.
-func bootstrap(config *raft.Config, db *raftboltdb.BoltStore, snapshots raft.SnapshotStore, transport raft.Transport, members []string) error {
+func bootstrap(config *raft.Config, db *logStore, snapshots raft.SnapshotStore, transport raft.Transport, members []string) error {
 	// A crash within an earlier bootstrap leaves a term and no log. No client was promised anything then: begin again.
 	last, err := db.LastIndex()
 	if err != nil {
@@ -247,6 +208,9 @@ func bootstrap(config *raft.Config, db *raftboltdb.BoltStore, snapshots raft.Sna
 
 // ready waits until a sole member leads and has applied its log, and initializes a new group.
 func (g *Group) ready(ctx context.Context) error {
+	if g.fence.Raised() { // its log may name the members of long ago
+		return nil
+	}
 	future := g.raft.GetConfiguration()
 	if err := future.Error(); err != nil {
 		return fmt.Errorf("configuration of the metadata group: %w", err)
@@ -384,13 +348,23 @@ func (g *Group) Shutdown(ctx context.Context) error {
 }
 
 // compact takes a snapshot whenever the state machine asks for one; Raft then drops the log before it. One that fails, as on a full disk,
-// is tried again. It also marks the directory as used, once something is in it.
+// is tried again. It also scrubs the files, and marks the directory as used once something is in it.
 func (g *Group) compact() {
 	defer close(g.compacted)
 	pause := snapshotPause
 	var again <-chan time.Time
+	scrub := g.scrubDue()
 	for {
 		select {
+		case <-g.db.suspect:
+			if g.damage.Load() == nil {
+				scrub = time.After(0)
+			}
+			continue
+		case <-scrub:
+			g.scrub()
+			scrub = g.scrubDue()
+			continue
 		case <-g.fsm.filled:
 			if err := markUsed(g.opts.Dir); err != nil {
 				g.opts.Logger.Warn("metadata directory", "err", err)

@@ -336,7 +336,7 @@ func TestOpenErrors(t *testing.T) {
 func TestInterruptedBootstrap(t *testing.T) {
 	t.Parallel()
 	o := testOptions(t.TempDir())
-	db, err := openLog(filepath.Join(o.Dir, "raft.db"))
+	db, err := openLog(filepath.Join(o.Dir, "raft.db"), logContent{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,24 +1,21 @@
 package meta
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io/fs"
 	"os"
 	"path/filepath"
-	"runtime/debug"
-	"slices"
-	"strings"
+	"syscall"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"go.etcd.io/bbolt"
 )
 
-// The database of the Raft log has no checksums, and reads through a memory map: what is damaged is taken as it is, or ends the
-// process. So entries carry a checksum of their own, and the file is looked through before it is used. Metadata that is not as
-// it was written must not be served: queues that it does not know would lose their messages.
+// A member verifies all its files before it uses them. Metadata that is not as it was written must
+// not be served: queues that it does not know would lose their messages.
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -53,54 +50,75 @@ func markUsed(dir string) error {
 // indexRun is a run of log entries without a gap.
 type indexRun struct{ first, last uint64 }
 
-// logBucket is where the database keeps the log, by index in big endian.
-const logBucket = "logs"
+// logContent is what a log has.
+type logContent struct {
+	runs   []indexRun
+	stable map[string][]byte // without the digest
+	sum    uint64
+}
 
-// checkFile looks whether the database at path can be read from end to end, and returns what indexes its log has. There may be
-// none yet.
-func checkFile(path string) (runs []indexRun, err error) {
-	_, used := os.Stat(filepath.Join(filepath.Dir(path), usedMark))
-	info, err := os.Stat(path)
-	switch {
-	case errors.Is(err, os.ErrNotExist) && used == nil:
-		return nil, damaged(path, "is missing")
-	case errors.Is(err, os.ErrNotExist):
-		return nil, nil
-	case err != nil:
-		return nil, err
-	case info.Size() == 0 && used == nil:
-		return nil, damaged(path, "is empty")
-	case info.Size() == 0:
-		return nil, nil
+func (c logContent) empty() bool { return len(c.runs) == 0 && c.stable[fetchedKey] == nil }
+
+// checkFile verifies the log at path. One that is missing or has no bytes is empty.
+func checkFile(path string) (c logContent, err error) {
+	file, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return c, nil
+	} else if err != nil {
+		return c, readError(path, err)
 	}
-	// A page beyond the end of the file is a fault, and a page that is none a panic; both are caught here.
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		if r := recover(); r != nil {
-			err = damaged(path, fmt.Sprint(r))
-		}
-	}()
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: lockTimeout})
-	if err != nil {
-		return nil, err // openLog says what that means
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil || info.Size() == 0 {
+		return c, err
 	}
-	defer func() { err = errors.Join(err, db.Close()) }()
-	err = db.View(func(tx *bbolt.Tx) error {
-		if tx.Size() > info.Size() {
-			return damaged(path, fmt.Sprintf("has %d bytes of %d", info.Size(), tx.Size()))
-		}
-		return tx.ForEach(func(name []byte, b *bbolt.Bucket) error {
-			sum := uint32(0)
-			return b.ForEach(func(k, v []byte) error {
-				if string(name) == logBucket && len(k) == 8 {
-					runs = appendRun(runs, binary.BigEndian.Uint64(k))
-				}
-				sum = crc32.Update(crc32.Update(sum, castagnoli, k), castagnoli, v)
-				return nil
-			})
-		})
+	f, err := openBoltFile(file, info.Size())
+	if err == nil {
+		err = c.read(f)
+	}
+	return c, readError(path, err)
+}
+
+// read reads all records, and compares them with the digest.
+func (c *logContent) read(f *boltFile) error {
+	c.stable = map[string][]byte{}
+	buckets := map[string][]byte{}
+	err := f.each(f.root, true, func(name, bucket []byte) error {
+		buckets[string(name)] = bucket
+		return nil
 	})
-	return runs, err
+	if err != nil || f.txid < 2 { // nothing was committed yet
+		return err
+	}
+	var digest []byte
+	err = f.each(buckets[string(stableBucket)], false, func(key, value []byte) error {
+		if bytes.Equal(key, digestKey) {
+			digest = value
+		} else {
+			c.stable[string(key)], c.sum = value, c.sum+recordSum(key, value)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	logs := buckets[string(logBucket)]
+	err = f.each(logs, false, func(key, value []byte) error {
+		if len(key) != 8 {
+			return errBadPage
+		}
+		index := binary.BigEndian.Uint64(key)
+		c.runs, c.sum = appendRun(c.runs, index), c.sum+recordSum(key, value)
+		return decodeEntry(index, value, new(raft.Log))
+	})
+	if err != nil || digest == nil && native.Uint64(logs[8:]) == 0 {
+		return err
+	}
+	digest, err = unseal(digest)
+	if err != nil || len(digest) != 16 || binary.BigEndian.Uint64(digest) >= f.txid && binary.BigEndian.Uint64(digest[8:]) != c.sum {
+		return errors.New("its records do not match their digest")
+	}
+	return nil
 }
 
 // appendRun adds the next greater index.
@@ -112,81 +130,64 @@ func appendRun(runs []indexRun, index uint64) []indexRun {
 	return append(runs, indexRun{index, index})
 }
 
-// checkEntries verifies the checksums of all commands in the log, and that there are some if there must be. runs are what
-// checkFile found.
-func checkEntries(dir, path string, db *raftboltdb.BoltStore, snapshots raft.SnapshotStore, runs []indexRun) error {
-	last, err := db.LastIndex()
+// checkDir verifies the log and the snapshot in dir, and that no entry is missing between them.
+func checkDir(dir string) (c logContent, empty bool, err error) {
+	if c, err = checkFile(logPath(dir)); err != nil {
+		return c, false, err
+	}
+	snapshot, _, err := checkSnapshot(dir, c.stable[snapshotKey])
 	if err != nil {
-		return err
+		return c, false, err
 	}
-	list, err := snapshots.List()
-	if err != nil {
-		return err
-	}
-	if last == 0 {
-		if _, used := os.Stat(filepath.Join(dir, usedMark)); used == nil && len(list) == 0 {
-			return damaged(path, "holds nothing")
-		}
-		return nil
-	}
-	for n, r := range runs {
-		// A member that was far behind got a snapshot, and the entries after it: those in between it never had.
-		if n > 0 && (len(list) == 0 || r.first-1 > list[0].Index) {
-			return damaged(path, fmt.Sprintf("entry %d is missing", r.first-1))
-		}
-		for i := r.first; i <= r.last; i++ {
-			if err := checkEntry(path, db, i); err != nil {
-				return err
-			}
+	for _, r := range c.runs {
+		// A member that was far behind got a snapshot, and never had the entries before it.
+		if r.first-1 > snapshot.index {
+			return c, false, damaged(logPath(dir), fmt.Sprintf("lacks entry %d", r.first-1))
 		}
 	}
-	return nil
+	empty = c.empty() && snapshot.index == 0
+	_, unused := os.Stat(filepath.Join(dir, usedMark))
+	if empty && unused == nil || !empty && len(c.stable) == 0 {
+		return c, false, damaged(logPath(dir), "is missing or holds nothing")
+	}
+	return c, empty, nil
 }
 
-func checkEntry(path string, db *raftboltdb.BoltStore, i uint64) error {
-	var l raft.Log
-	if err := db.GetLog(i, &l); err != nil {
-		return damaged(path, fmt.Sprintf("entry %d: %v", i, err))
+// openFiles verifies and opens the files of a member.
+func openFiles(o Options) (*logStore, *snapshotStore, error) {
+	c, _, err := checkDir(o.Dir)
+	if err != nil {
+		return nil, nil, err
 	}
-	if l.Index != i {
-		return damaged(path, fmt.Sprintf("entry %d says it is %d", i, l.Index))
+	log, err := openLog(logPath(o.Dir), c)
+	if err != nil {
+		return nil, nil, err
 	}
-	if l.Type != raft.LogCommand {
-		return nil
+	// One snapshot is kept: an older one would be of no use, because the log behind it is gone.
+	files, err := raft.NewFileSnapshotStoreWithLogger(o.Dir, 1, o.raftConfig().Logger)
+	if err != nil {
+		return nil, nil, errors.Join(fmt.Errorf("metadata snapshots: %w", err), log.Close())
 	}
-	if _, err := unseal(l.Data); err != nil {
-		return damaged(path, fmt.Sprintf("entry %d has a wrong checksum", i))
-	}
-	return nil
+	return log, &snapshotStore{SnapshotStore: files, dir: o.Dir, log: log}, nil
 }
 
-// damageRemedy is what to do about metadata that is damaged.
-const damageRemedy = "have another node remove this one from the cluster (brokerctl cluster remove), and let it join again with an empty data directory; a node that is alone " +
-	"needs a copy of the whole directory, or an empty one and its backup (brokerctl backup restore)"
+func damaged(path, how string) error { return fmt.Errorf("%w: %s: %s", ErrDamaged, path, how) }
 
-func damaged(path, how string) error {
-	return fmt.Errorf("%w: %s %s; %s", ErrDamaged, path, how, damageRemedy)
+// readError wraps ErrDamaged, unless err is nil, or about permissions or a lack of resources.
+func readError(path string, err error) error {
+	var errno syscall.Errno
+	if err == nil || errors.As(err, &errno) && errno != syscall.EIO && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return damaged(path, err.Error())
 }
 
 // Gone returns the error for a directory that is empty, though the node has had metadata. It wraps ErrDamaged.
 func Gone(dir string) error { return damaged(dir, "is empty, but the node has run with it") }
 
-// Empty says whether dir has no metadata yet: that of a node that never was in a group, or was not let into one. Errors are those of
-// Open.
+// Empty verifies the files in dir, and says whether it has no metadata yet: its node never was in a
+// group, or was not let into one. Errors: ErrDamaged, and those of the file system.
 func Empty(dir string) (bool, error) {
-	runs, err := checkFile(logPath(dir))
-	if err != nil {
-		return false, logError(logPath(dir), err)
-	}
-	if len(runs) > 0 {
-		return false, nil
-	}
-	entries, err := os.ReadDir(filepath.Join(dir, "snapshots"))
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return false, err
-	}
-	return !slices.ContainsFunc(entries, func(e os.DirEntry) bool { return !strings.HasSuffix(e.Name(), unfinishedSnapshot) }), nil
+	_, empty, err := checkDir(dir)
+	return empty, err
 }
-
-// unfinishedSnapshot ends the names of snapshots that Raft has not received, or written, in full.
-const unfinishedSnapshot = ".tmp"

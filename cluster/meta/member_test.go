@@ -212,6 +212,7 @@ func TestVersions(t *testing.T) {
 	if v, _ := count(t, lead); v != 2 {
 		t.Errorf("a member that stopped got a vote: %d", v)
 	}
+	propose(t, lead, queue("r"))
 	// The upgrade: the same data with the new program.
 	net.stop(old)
 	net.opts = nil

@@ -73,6 +73,9 @@ func (g *Group) ProposeAs(ctx context.Context, actor string, c Command) (Result,
 	if version > g.opts.Version {
 		return Result{}, tooNew(version, g.opts.NodeID, g.opts.Version)
 	}
+	if err := g.Failure(); err != nil {
+		return Result{}, err
+	}
 	m := c.encode()
 	m.Actor = []byte(actor)
 	data, err := proto.Marshal(m)

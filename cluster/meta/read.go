@@ -91,6 +91,8 @@ func (g *Group) ReadIndex(ctx context.Context) error {
 		select {
 		case <-g.stop:
 			return ErrShutdown
+		case <-g.Stopped():
+			return g.Failure()
 		default:
 		}
 		r := g.reads.join(g)

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/cluster/fence"
 )
 
 // Recover makes the member in o.Dir, which no process has open, the only one of a new group that begins with everything it knows. That is
@@ -23,30 +25,26 @@ func Recover(o Options) (_ *State, err error) {
 	if empty {
 		return nil, fmt.Errorf("%w: %s holds no metadata", ErrInvalidArgument, o.Dir)
 	}
-	runs, err := checkFile(logPath(o.Dir))
-	if err != nil {
-		return nil, logError(logPath(o.Dir), err)
-	}
-	db, err := openLog(logPath(o.Dir))
+	db, snapshots, err := openFiles(o)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	config := o.raftConfig()
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(o.Dir, 1, config.Logger)
+	guard, err := fence.New(fence.Options{Store: db})
 	if err != nil {
-		return nil, fmt.Errorf("metadata snapshots: %w", err)
-	}
-	if err := checkEntries(o.Dir, logPath(o.Dir), db, snapshots, runs); err != nil {
 		return nil, err
 	}
+	if guard.Raised() { // the node would delete the messages of queues that it does not know yet
+		return nil, damaged(o.Dir, "was lost and is not fetched in full: recover another node")
+	}
+	config := o.raftConfig()
 	f := &recoveredFSM{fsm: newFSM(o.Logger, nil), clusterID: newClusterID()}
 	f.version = o.Version
 	sole := raft.Configuration{Servers: []raft.Server{{ID: config.LocalID, Address: raft.ServerAddress(config.LocalID)}}}
 	if err := raft.RecoverCluster(config, f, db, db, snapshots, o.Transport, sole); err != nil {
 		return nil, fmt.Errorf("recovery of the metadata: %w", errors.Join(err, f.restoreErr))
 	}
-	return f.state.Load(), syncDirs(o.Dir)
+	return f.state.Load(), errors.Join(fence.Lower(db), syncDirs(o.Dir))
 }
 
 // recoveredFSM is an fsm whose snapshots belong to another cluster.

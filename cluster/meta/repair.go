@@ -1,0 +1,120 @@
+package meta
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/brokerd/brokerd/cluster/fence"
+)
+
+// fetchedKey is set in a log that SetAside has made. Such a member is not new, even without entries.
+const fetchedKey = "Fetched"
+
+// SetAside moves the log and the snapshots of a member that is not running to the subdirectory
+// "damaged", in place of earlier ones. The member then starts behind a fence and fetches the metadata
+// from the others. After a crash in between, the directory counts as damaged again.
+func SetAside(dir string) error {
+	aside := filepath.Join(dir, "damaged")
+	if err := errors.Join(os.MkdirAll(aside, 0o700), markUsed(dir)); err != nil {
+		return err
+	}
+	for _, from := range []string{logPath(dir), snapshotDir(dir)} {
+		if _, err := os.Lstat(from); errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		to := filepath.Join(aside, filepath.Base(from))
+		if err := errors.Join(os.RemoveAll(to), os.Rename(from, to), syncDirs(aside)); err != nil {
+			return err
+		}
+	}
+	log, err := createLog(logPath(dir))
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(fence.Raise(log, fence.Lost), log.SetUint64([]byte(fetchedKey), 1), log.Close()); err != nil {
+		return err
+	}
+	return errors.Join(os.Rename(log.path, logPath(dir)), syncDirs(dir))
+}
+
+// Fenced returns what a member that has lost its data waits for, and nil once it has caught up.
+func (g *Group) Fenced() error { return g.fence.Err() }
+
+// Stopped is closed when the member has met metadata that it cannot apply. It takes no part in the
+// group from then on, and Failure says why.
+func (g *Group) Stopped() <-chan struct{} { return g.fsm.stopped }
+
+// Failure is nil until Stopped is closed.
+func (g *Group) Failure() error { return g.fsm.failure() }
+
+// Damage returns how often the running member has found its files damaged, and the damage that it
+// could not repair yet.
+func (g *Group) Damage() (found int64, left error) {
+	if p := g.damage.Load(); p != nil {
+		left = *p
+	}
+	return g.damages.Load(), left
+}
+
+// repairPause is the least time between a repair that has failed and the next attempt.
+const repairPause = 5 * time.Second
+
+// scrubDue returns when the next pass is due, nil for never.
+func (g *Group) scrubDue() <-chan time.Time {
+	switch {
+	case g.damage.Load() != nil:
+		return time.After(repairPause)
+	case g.opts.ScrubInterval > 0:
+		return time.After(g.opts.ScrubInterval)
+	}
+	return nil
+}
+
+// scrub verifies the files, and writes damaged ones anew from the state in memory. That needs no
+// other member.
+func (g *Group) scrub() {
+	logErr := g.db.verify()
+	snapshot, snapshotErr := g.snapshots.verify()
+	found := errors.Join(logErr, snapshotErr)
+	if found == nil {
+		g.db.damage.Store(nil)
+		g.damage.Store(nil)
+		return
+	}
+	if !errors.Is(found, ErrDamaged) {
+		g.opts.Logger.Warn("the files of the metadata could not be verified", "error", found)
+		return
+	}
+	if g.damage.Swap(&found) == nil {
+		g.damages.Add(1)
+		g.opts.Logger.Error("the disk has damaged the files of the metadata, writing them anew", "error", found)
+	}
+	var err error
+	if errors.Is(snapshotErr, ErrDamaged) { // Raft would keep it if it names a later index
+		err = os.RemoveAll(filepath.Join(snapshotDir(g.opts.Dir), snapshot.String()))
+	}
+	if err = cmp.Or(err, g.rewrite()); err != nil {
+		g.opts.Logger.Warn("the files of the metadata could not be written anew, trying again", "error", err)
+		return
+	}
+	g.damage.Store(nil)
+	g.opts.Logger.Info("the files of the metadata are repaired")
+}
+
+func (g *Group) rewrite() error {
+	taken := g.raft.Snapshot().Error() // with a damaged log it fails after the snapshot is written
+	snapshot, err := g.snapshots.verify()
+	if err == nil && g.db.damage.Load() != nil {
+		if err = g.db.rewrite(snapshot.index); err == nil {
+			_, err = g.snapshots.verify() // records it in the new log
+		}
+	}
+	if err != nil {
+		return errors.Join(err, taken)
+	}
+	return nil
+}
