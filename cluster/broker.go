@@ -76,6 +76,11 @@ type Options struct {
 	PublishTimeout time.Duration
 	// ReplaceAfter is how long a member of quorum queues cannot be reached until another node takes its place, if there is one; 0 stands for never.
 	ReplaceAfter time.Duration
+	// RosterFile lists the other nodes, so that lost metadata can be fetched from them. It is outside
+	// of Meta.Dir; "" stands for none.
+	RosterFile string
+	// Needed says why a node that is down cannot be removed now, "" if it can. May be nil.
+	Needed func(ctx context.Context, node string) string
 	// ScrubInterval and RecoveryWait are as in groups.Options.
 	ScrubInterval, RecoveryWait time.Duration
 	// Opened is called with the Broker before it is open, for those who need ClusterID meanwhile. May be nil.
@@ -168,11 +173,14 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.routes.broker = b
 	o.Meta.NodeID = o.NodeID
 	o.Meta.OnApply = b.apply
+	o.Meta.ScrubInterval = o.ScrubInterval
+	mark := filepath.Join(o.Meta.Dir, "has-replicas")
 	if o.Meta.Logger == nil {
 		o.Meta.Logger = o.Logger
 	}
 	b.cluster = membership.New(membership.Options{
 		NodeID: o.NodeID, Meta: o.Meta, Tasks: b.tasks, Network: o.Network, Formation: o.Formation, Node: o.Node,
+		RosterFile: o.RosterFile, ReplicaMark: mark, Needed: o.Needed,
 		LastRun: o.LastRun, NoteRun: o.NoteRun, CommitTimeout: o.CommitTimeout, NodeTimeout: o.NodeTimeout,
 		Removed: o.Removed, Alarmed: o.Alarmed, NamesActors: func() bool { return b.events.Listening() }, Logger: o.Logger,
 		Linked:  func(node string, up bool) { b.usage.linked(node, up) },
@@ -182,7 +190,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.leaders = leadership.New(leadership.Options{
 		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, Letters: b.forwardLetters,
 		CloseConnections: o.CloseConnections, Refuse: o.Refuse, Left: o.Removed, CommitTimeout: o.CommitTimeout, Logger: o.Logger,
-		Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: filepath.Join(o.Meta.Dir, "has-replicas"), PublishTimeout: o.PublishTimeout, ReplaceAfter: o.ReplaceAfter,
+		Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: mark, PublishTimeout: o.PublishTimeout, ReplaceAfter: o.ReplaceAfter,
 		ScrubInterval: o.ScrubInterval, RecoveryWait: o.RecoveryWait,
 	})
 	b.engines = engines{b.leaders}

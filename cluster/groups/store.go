@@ -18,6 +18,9 @@ func parts(id uint64) (group, queue uint64, ok bool) {
 	return id &^ replicatedLog >> groupShift, id & queueMask, id&replicatedLog != 0
 }
 
+// Replicated reports whether an id of the store belongs to a group.
+func Replicated(id uint64) bool { return id&replicatedLog != 0 }
+
 // Known says whether the node's store has something under id that belongs to a queue of the state; ok is false for ids of no group. The queue may be on
 // its way to that group, whose log says what of it counts.
 func Known(s *meta.State, id uint64) (known, ok bool) {

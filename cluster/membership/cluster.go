@@ -32,6 +32,9 @@ type Options struct {
 	// LastRun and NoteRun are as in Options of package cluster.
 	LastRun uint64
 	NoteRun func(run uint64) error
+	// RosterFile and Needed are as in Options of package cluster, ReplicaMark is groups.Options.Mark.
+	RosterFile, ReplicaMark string
+	Needed                  func(ctx context.Context, node string) string
 	// CommitTimeout bounds a change of the metadata.
 	CommitTimeout time.Duration
 	// NodeTimeout is after how long without a link a node counts as down.
@@ -75,7 +78,11 @@ type Cluster struct {
 	owner   atomic.Pointer[meta.Owner] // this run of this node
 	missed  uint64                     // see Missed; set by Open
 
-	onSilent func(node string) // see OnSilent; may be nil
+	onSilent  func(node string) // see OnSilent; may be nil
+	recalled  roster            // as Open has found it
+	refetched bool              // Open has set the metadata aside
+	saving    sync.Mutex        // guards the roster's file and rosterSum
+	rosterSum uint32            // checksum of that file
 
 	meta *meta.Group
 	// opened is closed once meta is there: the listener must answer before, so that nodes that start together find each other.
@@ -119,8 +126,8 @@ func (c *Cluster) Open(ctx context.Context, links Links) error {
 
 // Watch begins to look after the other nodes. State must be set.
 func (c *Cluster) Watch() {
+	c.Follow(c.State())
 	if c.network != nil {
-		c.Follow(c.State())
 		c.tasks.Spawn((&watcher{c}).watch)
 		c.tasks.Spawn(c.nodes.followDetector)
 	}

@@ -19,6 +19,8 @@ type Formation struct {
 	Join []string
 	// Initial are the addresses of all first members of a new cluster, this node's among them, the same on all of them.
 	Initial []string
+	// Wait is how long a node without either list listens for a cluster that it has belonged to.
+	Wait time.Duration
 }
 
 // ErrFormation says that a node cannot become part of the cluster that it is configured for.
@@ -42,7 +44,7 @@ func (f *formation) begin(ctx context.Context) (join []string, err error) {
 	case len(f.Initial) > 0:
 		return f.makeInitial(ctx, f.Initial)
 	}
-	return nil, nil
+	return f.awaitCallers(ctx, f.Wait)
 }
 
 // makeInitial finds out whether this node makes the cluster. Only the first of the list does, and only when it sees more than half
@@ -71,7 +73,7 @@ func (f *formation) makeInitial(ctx context.Context, list []string) (join []stri
 			}
 		}
 		if first && seen > len(list)/2 {
-			return nil, nil
+			return f.awaitCallers(ctx, 0)
 		}
 		if !self && len(missing) == 0 {
 			return nil, fmt.Errorf("%w: cluster.initial %v does not have the address of this node, which is %s (cluster.advertise)",

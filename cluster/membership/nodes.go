@@ -68,6 +68,7 @@ func (n *nodes) change(edit func() bool) {
 // Follow keeps links to the nodes of a state, and to no others. It does not wait.
 func (c *Cluster) Follow(s *meta.State) {
 	n := c.nodes
+	c.saveRoster(s)
 	if c.network == nil {
 		return
 	}

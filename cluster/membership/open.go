@@ -3,6 +3,7 @@ package membership
 import (
 	"cmp"
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,12 +23,11 @@ import (
 func (c *Cluster) openMeta(ctx context.Context) error {
 	o := &c.opts
 	mo := o.Meta
-	empty, err := meta.Empty(mo.Dir)
+	c.recalled = c.recallRoster()
+	mo.Peers = c.recalled.Peers
+	empty, err := c.checkMeta()
 	if err != nil {
 		return fmt.Errorf("cluster: metadata: %w", err)
-	}
-	if empty && c.opts.LastRun > 0 { // a member of a cluster would vote there, and has forgotten what it has confirmed
-		return fmt.Errorf("cluster: %w", meta.Gone(mo.Dir))
 	}
 	form := &formation{Formation: c.opts.Formation, network: c.network, log: c.log}
 	var join []string
@@ -94,7 +94,7 @@ func (c *Cluster) awaitLeader(ctx context.Context, form *formation) error {
 		}
 		if time.Since(said) >= sayAgain {
 			said = time.Now()
-			c.log.Warn("waiting for a majority of the cluster", "missing", strings.Join(c.missing(ctx), ", "), "error", err, "advice",
+			c.log.Warn("waiting for a majority of the cluster", "missing", strings.Join(c.missing(ctx), ", "), "error", cmp.Or(c.meta.Fenced(), err), "advice",
 				"if they have moved, name the address of one in cluster.join; if a majority is gone for good, stop this node and see brokerd recover")
 		}
 		select {
@@ -106,7 +106,7 @@ func (c *Cluster) awaitLeader(ctx context.Context, form *formation) error {
 
 // missing lists the other members that do not answer, with the addresses at which they are looked for.
 func (c *Cluster) missing(ctx context.Context) []string {
-	members, err := c.meta.Members()
+	members, err := c.knownMembers()
 	if err != nil || c.network == nil {
 		return nil
 	}
@@ -177,6 +177,10 @@ func (c *Cluster) recallCluster(empty bool) error {
 	if empty {
 		return nil
 	}
+	if r := c.recalled; r.Cluster != "" && len(r.Peers) > 0 { // unlike clusterFile it has a checksum
+		c.id.Store(&r.Cluster)
+		return nil
+	}
 	id, err := os.ReadFile(clusterFile(c.opts.Meta.Dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -185,7 +189,9 @@ func (c *Cluster) recallCluster(empty bool) error {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	text := strings.TrimSpace(string(id))
-	c.id.Store(&text)
+	if b, err := hex.DecodeString(text); err == nil && len(b) == 16 { // else rememberCluster mends it
+		c.id.Store(&text)
+	}
 	return nil
 }
 
@@ -216,8 +222,11 @@ func writeClusterFile(name, id string) error {
 
 // Recover makes the node with the metadata in o.Dir, which does not run, a cluster of its own with all that it knows and the queues that
 // it leads; see [meta.Recover]. The other nodes stay in the metadata until they are removed.
-func Recover(o meta.Options) (*meta.State, error) {
+func Recover(o meta.Options, rosterFile string) (*meta.State, error) {
 	s, err := meta.Recover(o)
+	if err == nil { // it names the former cluster
+		err = errors.Join(os.RemoveAll(rosterFile), durable.SyncDir(filepath.Dir(rosterFile)))
+	}
 	if err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
 	}

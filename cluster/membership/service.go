@@ -89,6 +89,9 @@ func (m *membershipService) Join(ctx context.Context, r *peerv1.JoinRequest) (*p
 	if err := m.cluster.network.Learn(network.Identity{Node: node.Name, Name: node.DisplayName, Address: node.Address}); err != nil {
 		return nil, status.Errorf(codes.InvalidArgument, "address %q of the joining node: %v", node.Address, err)
 	}
+	if err := m.cluster.makeWayFor(ctx, node); err != nil {
+		return nil, err
+	}
 	if _, err := g.Propose(ctx, meta.PutNode{Node: node}); err != nil {
 		if holder, _ := m.cluster.FindNode(r.GetName()); errors.Is(err, meta.ErrNodeNameTaken) && holder != nil && holder.Incarnation == 0 {
 			return nil, status.Errorf(codes.Unavailable, "another node has the name %q, was let in and has not come yet: if it does not, it "+

@@ -17,7 +17,7 @@ func (c *Cluster) checkStanding(ctx context.Context) error {
 		return nil
 	}
 	// The log has the members even while its entries are not known to be committed, and the metadata are as empty as in the beginning.
-	members, err := c.meta.Members()
+	members, err := c.knownMembers()
 	if err != nil {
 		return fmt.Errorf("members of the metadata group: %w", err)
 	}

@@ -102,10 +102,12 @@ func (f *boltFile) each(bucket []byte, nested bool, visit func(key, value []byte
 		if page, err = f.page(root); err != nil {
 			return err
 		}
+	} else if len(page) < boltHeader || native.Uint64(page) != 0 { // bbolt would free the page of that id
+		return errBadPage
 	}
 	var last []byte
 	return f.walk(page, nil, func(flags uint32, key, value []byte) error {
-		if (flags&1 != 0) != nested || bytes.Compare(last, key) >= 0 {
+		if flags > 1 || (flags == 1) != nested || bytes.Compare(last, key) >= 0 {
 			return errBadPage
 		}
 		last = key

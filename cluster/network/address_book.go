@@ -42,8 +42,15 @@ type addressBook struct {
 
 // addressFile is the file.
 type addressFile struct {
-	Format int                      `json:"format"`
-	Nodes  map[string]nodeAddresses `json:"nodes"`
+	Format   int                      `json:"format"`
+	Nodes    map[string]nodeAddresses `json:"nodes"`
+	Checksum uint32                   `json:"checksum,omitempty"` // earlier releases write none
+}
+
+func newAddressFile(nodes map[string]nodeAddresses) addressFile {
+	f := addressFile{Format: bookFormat, Nodes: nodes}
+	f.Checksum = durable.Checksum(f)
+	return f
 }
 
 // openAddressBook reads the file. One that is damaged is kept under another name and not used: addresses can be learned again.
@@ -80,6 +87,9 @@ func (b *addressBook) decode(content []byte) error {
 	}
 	if c.Format != bookFormat {
 		return fmt.Errorf("format %d, not %d", c.Format, bookFormat)
+	}
+	if c.Checksum != 0 && c.Checksum != newAddressFile(c.Nodes).Checksum {
+		return errors.New("wrong checksum")
 	}
 	if len(c.Nodes) > bookNodes {
 		return fmt.Errorf("%d nodes, more than %d", len(c.Nodes), bookNodes)
@@ -232,7 +242,7 @@ func (b *addressBook) save() {
 	if b.file == "" {
 		return
 	}
-	content, err := json.MarshalIndent(addressFile{bookFormat, b.entries}, "", "  ")
+	content, err := json.MarshalIndent(newAddressFile(b.entries), "", "  ")
 	if err == nil {
 		err = durable.Replace(b.file, append(content, '\n'), bookFilePerm)
 	}

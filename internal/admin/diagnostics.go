@@ -289,8 +289,12 @@ func (d *diagnosis) store() {
 	}
 }
 
-// dataDirectory finds a node that was started with an older copy of its data.
+// dataDirectory finds a node that was started with an older copy of its data, or has damaged metadata.
 func (d *diagnosis) dataDirectory() {
+	if _, err := d.api.Broker.Cluster().MetadataDamage(); err != nil {
+		d.found("data_directory", critical, &adminv1.Finding{Finding: "the files of the metadata are damaged, and not yet written anew",
+			Evidence: err.Error(), Remedy: "check the disk; take a backup before a node that is alone stops"})
+	}
 	if missed := d.api.Broker.Cluster().Missed(); missed > 0 {
 		d.found("data_directory", critical, &adminv1.Finding{
 			Finding:  "the data directory is an older copy: messages that the queues of the node have got since are missing",

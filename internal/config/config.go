@@ -160,6 +160,7 @@ type Cluster struct {
 	TLS            ClusterTLS
 	LeaderLocator  LeaderLocator // where queues go that do not say it
 	FailureTimeout time.Duration // after which a silent node loses the lead of its Raft groups
+	FoundingWait   time.Duration // for a cluster that looks for a member at this address
 	NodeTimeout    time.Duration // after which an unreachable node counts as down
 	CommitTimeout  time.Duration // how long a topology change may take before the client gets an error
 }

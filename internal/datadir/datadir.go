@@ -24,10 +24,12 @@ import (
 const (
 	markerName = "brokerd.json"
 	markerTemp = "brokerd.json.tmp"
+	markerCopy = "brokerd.copy.json" // stands in for a damaged marker
 	lockName   = "LOCK"
 )
 
-// format is the layout of the whole data directory. It changes when an older brokerd could not read it any more.
+// format is the layout of the whole data directory. It changes when an older brokerd could not read it any more,
+// in the marker and in its copy.
 const format = 1
 
 // Why a directory is refused. Open returns an *Error that wraps one of these.
@@ -58,13 +60,21 @@ type Dir struct {
 	nodeID string
 	lock   *os.File
 	run    uint64
+	mended []string
 }
 
 // marker is the content of brokerd.json.
 type marker struct {
-	Format  int       `json:"format"`
-	NodeID  string    `json:"node_id"`
-	Created time.Time `json:"created"`
+	Format   int       `json:"format"`
+	NodeID   string    `json:"node_id"`
+	Created  time.Time `json:"created"`
+	Checksum uint32    `json:"checksum,omitempty"` // earlier releases write none
+}
+
+func (m marker) sealed() marker {
+	m.Checksum = 0
+	m.Checksum = durable.Checksum(m)
+	return m
 }
 
 // Open opens the data directory at path, creating it and its parents as needed. The error is an *Error. A directory that is
@@ -95,6 +105,9 @@ func (d *Dir) Path() string { return d.path }
 // NodeID returns the identity of the node that the directory belongs to: 32 hexadecimal digits, made at random with the
 // directory and never changed.
 func (d *Dir) NodeID() string { return d.nodeID }
+
+// Mended returns the files that Open has found damaged, and has restored from their copies.
+func (d *Dir) Mended() []string { return d.mended }
 
 // LastRun returns the number that NoteRun was given last, by whichever process, 0 if that is not known. The cluster counts the runs of a
 // node, too: if it knows of later ones, the directory is an older copy.
@@ -147,9 +160,12 @@ func (d *Dir) identify() error {
 		return err
 	}
 	if m == nil {
-		if m, err = writeMarker(d.path); err != nil {
-			return unusable(d.path, "is not writable", err)
-		}
+		var id [16]byte
+		_, _ = rand.Read(id[:]) // never fails
+		m = &marker{Format: format, NodeID: hex.EncodeToString(id[:]), Created: time.Now().UTC().Truncate(time.Second)}
+	}
+	if err := d.writeMarker(*m); err != nil {
+		return unusable(d.path, "is not writable", err)
 	}
 	d.nodeID = m.NodeID
 	return nil
@@ -157,6 +173,18 @@ func (d *Dir) identify() error {
 
 // readMarker returns nil for a directory that is new, and an error for one that is not ours.
 func readMarker(path string) (*marker, error) {
+	m, err := readOriginal(path)
+	if err == nil && (m == nil || m.Checksum != 0) {
+		return m, nil
+	}
+	b, _ := os.ReadFile(filepath.Join(path, markerCopy)) // without a copy the original decides
+	if spare, err := parseMarker(path, b); err == nil && spare.Checksum != 0 {
+		return spare, nil
+	}
+	return m, err
+}
+
+func readOriginal(path string) (*marker, error) {
 	file := filepath.Join(path, markerName)
 	b, err := os.ReadFile(file)
 	if errors.Is(err, os.ErrNotExist) {
@@ -187,34 +215,46 @@ func parseMarker(path string, b []byte) (*marker, error) {
 	if id, err := hex.DecodeString(m.NodeID); err != nil || len(id) != 16 {
 		return nil, &Error{path, ErrMarker, fmt.Sprintf("is damaged: %s has no valid node_id", markerName)}
 	}
+	if m.Checksum != 0 && m.Checksum != m.sealed().Checksum {
+		return nil, &Error{path, ErrMarker, fmt.Sprintf("is damaged: %s has a wrong checksum", markerName)}
+	}
 	return &m, nil
 }
 
-// checkEmpty refuses a directory that holds anything but what a broken-off first start, or the file system, leaves behind.
+// checkEmpty refuses a directory that holds anything but what a broken-off first start, or another program, leaves behind.
 func checkEmpty(path string) error {
 	entries, err := os.ReadDir(path)
 	if err != nil {
 		return unusable(path, "is not readable", err)
 	}
 	for _, entry := range entries {
-		switch entry.Name() {
-		case lockName, markerTemp, "lost+found":
-		default:
+		if name := entry.Name(); name != lockName && name != markerTemp && !stray(name) {
 			return &Error{path, ErrForeign, fmt.Sprintf("is not brokerd's: it holds %s and no %s", entry.Name(), markerName)}
 		}
 	}
 	return nil
 }
 
-func writeMarker(path string) (*marker, error) {
-	var id [16]byte
-	_, _ = rand.Read(id[:]) // never fails
-	m := &marker{Format: format, NodeID: hex.EncodeToString(id[:]), Created: time.Now().UTC().Truncate(time.Second)}
-	b, err := json.Marshal(m)
+// writeMarker writes the marker and its copy where they differ from m.
+func (d *Dir) writeMarker(m marker) error {
+	b, err := json.Marshal(m.sealed())
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return m, durable.Replace(filepath.Join(path, markerName), append(b, '\n'), 0o640)
+	b = append(b, '\n')
+	for _, name := range []string{markerName, markerCopy} {
+		file := filepath.Join(d.path, name)
+		if found, err := os.ReadFile(file); err == nil && bytes.Equal(found, b) {
+			continue
+		}
+		if m.Checksum != 0 {
+			d.mended = append(d.mended, file)
+		}
+		if err := durable.Replace(file, b, 0o640); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // lockFile takes the lock, and returns the run that the file names. It is held by the open file, so the kernel releases it however the process ends.
@@ -242,14 +282,18 @@ func lockFile(path string) (f *os.File, run uint64, err error) {
 	return f, run, nil
 }
 
-// The lock file has two lines: the id of the process that has, or had, the directory open, and the number of its run, if that is known. Releases
-// that do not know the second line remove it.
+// The lock file has the id of the process that has, or had, the directory open, and the number of its run, if that is known. Releases
+// that do not know the run remove it.
 
 // readHolder names the process that wrote the lock file, which may not have come to it yet, and its run, 0 if that is not known.
 func readHolder(f *os.File) (process string, run uint64) {
 	b, _ := io.ReadAll(io.LimitReader(f, 64)) // what cannot be read is not known
 	first, second, _ := bytes.Cut(b, []byte("\n"))
-	run, _ = strconv.ParseUint(string(bytes.TrimSpace(second)), 10, 64)
+	line, _, _ := bytes.Cut(second, []byte("\n"))
+	run, _ = strconv.ParseUint(string(line), 10, 64)
+	if rest := string(second); rest != runLines(run) && rest != fmt.Sprintln(run) {
+		run = 0
+	}
 	pid, err := strconv.Atoi(string(bytes.TrimSpace(first)))
 	if err != nil {
 		return "another process", run
@@ -257,13 +301,16 @@ func readHolder(f *os.File) (process string, run uint64) {
 	return fmt.Sprintf("process %d", pid), run
 }
 
+// runLines has the run, and its complement as a check, which earlier releases do not write.
+func runLines(run uint64) string { return fmt.Sprintf("%d\n%x\n", run, ^run) }
+
 func writeHolder(f *os.File, run uint64) error {
 	if err := f.Truncate(0); err != nil {
 		return err
 	}
 	text := strconv.Itoa(os.Getpid()) + "\n"
 	if run > 0 {
-		text += strconv.FormatUint(run, 10) + "\n"
+		text += runLines(run)
 	}
 	_, err := f.WriteAt([]byte(text), 0)
 	return err

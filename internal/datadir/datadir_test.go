@@ -192,3 +192,35 @@ func TestRun(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// TestDamagedFiles flips a bit in each byte of the small files. The id stays, and the run is right or
+// unknown. The directory begins with stray files.
+func TestDamagedFiles(t *testing.T) {
+	t.Parallel()
+	path := t.TempDir()
+	for _, name := range []string{".DS_Store", "._LOCK", "Thumbs.db", "notes~"} {
+		write(t, filepath.Join(path, name), "stray")
+	}
+	first, err := Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(first.NoteRun(37), first.Close()); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{lockName, markerName, markerCopy} {
+		content, err := os.ReadFile(filepath.Join(path, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for at := range content {
+			content[at] ^= 2
+			write(t, filepath.Join(path, name), string(content))
+			d, err := Open(path)
+			if err != nil || d.Close() != nil || d.NodeID() != first.NodeID() || d.LastRun() != 0 && d.LastRun() != 37 {
+				t.Fatalf("%s with %q: %+v, %v", name, content, d, err)
+			}
+			content[at] ^= 2
+		}
+	}
+}

@@ -41,7 +41,8 @@ type Snapshot struct {
 
 	RelayedLinks int // nodes that this one reaches only through another
 
-	VHosts, Users, Exchanges, Bindings, ClusterQueues int // of the cluster
+	VHosts, Users, Exchanges, Bindings, ClusterQueues int   // of the cluster
+	MetadataDamages                                   int64 // times that its files were found damaged
 	MetadataLeads, MetadataHasLeader                  bool
 
 	MemoryUsed, MemoryLimit       int64

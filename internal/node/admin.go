@@ -93,9 +93,7 @@ func (h host) Usage() admin.Usage {
 	if err := h.storeTrouble(); err != nil {
 		u.StoreTrouble, u.StoreRemedy = err.Error(), remedyOf(err)
 	}
-	if u.Damage = damage(h.store.Stats()); u.Damage != "" {
-		u.DamageRemedy = lostMessages
-	}
+	h.describeDamage(&u)
 	if s := h.shortages.Load(); s != nil {
 		u.MemoryAlarm, u.DiskAlarm = s.memory, s.disk
 	}

@@ -103,5 +103,9 @@ func (n *Node) describe(ctx context.Context) error {
 }
 
 func formation(c *config.Cluster) membership.Formation {
-	return membership.Formation{Join: c.Join, Initial: c.Initial}
+	f := membership.Formation{Join: c.Join, Initial: c.Initial}
+	if c.Secret != "" || c.TLS != (config.ClusterTLS{}) { // others are not set up for a cluster
+		f.Wait = c.FoundingWait
+	}
+	return f
 }

@@ -1,18 +1,23 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"os"
+	"time"
 
 	"github.com/brokerd/brokerd/cluster/groups"
+	"github.com/brokerd/brokerd/cluster/membership"
+	"github.com/brokerd/brokerd/internal/admin"
+	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/store"
 	"github.com/brokerd/brokerd/store/journal"
 )
 
-// lostMessages is what to do when the disk has lost messages of the node's store.
-const lostMessages = "the disk has lost messages, and the log names the files: those of classic queues are in a backup only (brokerctl backup restore), and so are " +
-	"all of a node that is alone; in a cluster have this node leave (brokerctl cluster leave --yes) and, if that succeeds, join again with an empty data " +
-	"directory, so that it gets whole copies of its quorum queues"
+// lostMessages is what to do when the disk has lost messages of classic queues.
+const lostMessages = "the disk has lost messages of classic queues, and the log names the files: they are in a backup only " +
+	"(brokerctl backup restore); check the disk"
 
 // remedyOf says what to do about what keeps the node from storing messages.
 func remedyOf(trouble error) string {
@@ -25,17 +30,95 @@ func remedyOf(trouble error) string {
 	return "remove the cause; the log says when the store is well again"
 }
 
-// checkStore says whether the store was damaged when it was opened.
-func (n *Node) checkStore() {
-	if s := n.store.Stats(); s.Damaged > 0 {
-		n.log.Error("the store of messages was damaged and is repaired, as far as that goes", "damaged_places", s.Damaged, "lost_blocks", s.Corrupt, "remedy", lostMessages)
+// openStore opens the store. A member of a cluster starts with an empty one if its files are beyond
+// repair, because its quorum queues need it.
+func (n *Node) openStore(o store.Options) (*store.Store, error) {
+	s, err := store.Open(o)
+	if !errors.Is(err, store.ErrBeyondRepair) || !membership.HasPeers(rosterFile(n.dir.Path())) {
+		return s, err
+	}
+	aside := o.Dir + ".damaged"
+	if failed := os.Rename(o.Dir, aside); failed != nil { // an earlier one is never deleted
+		return nil, errors.Join(err, failed)
+	}
+	n.log.Error("the store of messages is set aside, and begins empty", "kept_as", aside, "error", err)
+	n.keysLost = true
+	s, err = store.Open(o)
+	if err == nil {
+		if err = durable.SyncDir(n.dir.Path()); err != nil {
+			return nil, errors.Join(err, s.Close(context.Background()))
+		}
+	}
+	return s, err
+}
+
+// watchDisk says what the damage found at the start has cost, starts the scrub, and ends the node
+// if it cannot apply the metadata. The broker is open.
+func (n *Node) watchDisk() {
+	found := n.store.Stats()
+	n.keysLost = (n.keysLost || found.KeysLost) && n.hasClassicQueues()
+	if n.keysLost {
+		n.log.Error("the store of messages was damaged and is repaired, as far as that goes", "remedy", lostMessages)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	n.watch.Go(func() { n.scrub(ctx, found.Damaged > 0) })
+	n.watch.Go(func() {
+		defer cancel()
+		select {
+		case <-n.broker.Meta().Stopped():
+			n.fatal <- n.broker.Meta().Failure()
+		case <-n.stopWatch:
+		}
+	})
+}
+
+func (n *Node) hasClassicQueues() bool {
+	for q := range n.broker.State().AllQueues() {
+		if q.Durable && q.Group == 0 && q.Leader == n.dir.NodeID() {
+			return true
+		}
+	}
+	return false
+}
+
+// firstScrub bounds the time until the first pass, for nodes that restart often.
+const firstScrub = 10 * time.Minute
+
+// scrub verifies the store until ctx ends. After damage the first pass begins at once, to find the
+// blocks that it has hit.
+func (n *Node) scrub(ctx context.Context, damaged bool) {
+	interval := n.cfg.Store.ScrubInterval
+	if damaged {
+		n.scrubOnce(ctx)
+	}
+	for pause := min(interval, firstScrub); pause > 0; pause = interval {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+			n.scrubOnce(ctx)
+		}
 	}
 }
 
-// damage says what the disk has lost since the start, empty for nothing.
-func damage(s store.Stats) string {
-	if s.Damaged+s.Corrupt == 0 {
-		return ""
+func (n *Node) scrubOnce(ctx context.Context) {
+	before := n.store.Stats().Corrupt
+	if err := n.store.Scrub(ctx); err != nil && ctx.Err() == nil {
+		n.log.Warn("the stored messages could not be verified", "error", err)
 	}
-	return fmt.Sprintf("%d damaged places in files at the start, %d blocks of messages that cannot be read", s.Damaged, s.Corrupt)
+	if found := n.store.Stats().Corrupt - before; found > 0 {
+		n.log.Error("the scrub has found damaged messages", "blocks", found, "remedy", lostMessages)
+	}
+}
+
+// describeDamage adds the damage since the start that the node cannot repair by itself.
+func (n *Node) describeDamage(u *admin.Usage) {
+	s := n.store.Stats()
+	if n.keysLost || s.Corrupt > 0 || s.BadTable {
+		u.Damage = fmt.Sprintf("%d damaged places in files, %d blocks of messages that cannot be read", s.Damaged, s.Corrupt)
+		u.DamageRemedy = lostMessages
+	}
+	if s.BadTable {
+		u.DamageRemedy = "restart the node, which restores a damaged table from the other files; check the disk"
+	}
 }

@@ -79,7 +79,7 @@ func TestDamageHasRemedy(t *testing.T) {
 		if !strings.Contains(f.Evidence, cause) {
 			t.Errorf("evidence is %q, want %q", f.Evidence, cause)
 		}
-		for _, part := range []string{"the disk has lost", "brokerctl cluster leave --yes", "a node that is alone", "brokerctl backup restore"} {
+		for _, part := range []string{"the disk has lost", "brokerctl backup restore"} {
 			if !strings.Contains(f.Remedy, part) {
 				t.Errorf("what to do about %q lacks %q: %s", f.Evidence, part, f.Remedy)
 			}

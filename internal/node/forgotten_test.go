@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/cluster/fence"
-	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/testwait"
 )
 
@@ -35,18 +34,4 @@ func TestForgottenConfirms(t *testing.T) {
 		t.Errorf("the queue has %q, %v, %v", d.Body, ok, err)
 	}
 	q.wait("all are level", 0, "0 1 2")
-}
-
-// TestForgottenMetadata deletes the metadata of a member of a cluster alone. It does not start: it would vote as if it were the one that it was.
-func TestForgottenMetadata(t *testing.T) {
-	t.Parallel() // it waits
-	c := newThree(t)
-	c.stop(2)
-	if err := os.RemoveAll(metadataDir(c.cfgs[2].DataDir)); err != nil {
-		t.Fatal(err)
-	}
-	var err error
-	if c.nodes[2], err = Start(t.Context(), c.cfgs[2], c.log(2)); !errors.Is(err, meta.ErrDamaged) {
-		t.Errorf("the start ends with %v", err)
-	}
 }

@@ -184,6 +184,7 @@ func (n *Node) snapshot() *metrics.Snapshot {
 		MessageMemory: n.memory.Resident(), MessageBudget: n.memory.Budget(),
 		DiskMinFree: n.diskLimit(), FewFiles: socket.Scarce(socket.Spare()),
 	}
+	m.MetadataDamages, _ = n.broker.Cluster().MetadataDamage() // the doctor shows what is left
 	if err := n.storeTrouble(); err != nil {
 		m.Store.Trouble = err.Error()
 	}

@@ -123,6 +123,7 @@ func (j *Joining) tell(n *Node, refused error) {
 
 func metadataDir(dir string) string { return filepath.Join(dir, "metadata") }
 func messagesDir(dir string) string { return filepath.Join(dir, "messages") }
+func rosterFile(dir string) string  { return filepath.Join(dir, "members.json") }
 
 // replicasDir holds the logs of replicated queues.
 func replicasDir(dir string) string { return filepath.Join(dir, "replicas") }
@@ -151,7 +152,7 @@ func setMetadataAside(d *datadir.Dir) error {
 		return err
 	}
 	// The other cluster does not know the runs of this node.
-	return errors.Join(durable.SyncDir(dir), os.RemoveAll(messagesDir(dir)), d.NoteRun(0))
+	return errors.Join(durable.SyncDir(dir), os.RemoveAll(messagesDir(dir)), os.RemoveAll(rosterFile(dir)), d.NoteRun(0))
 }
 
 // settleMetadata decides which metadata count, if there are others aside.

@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/server"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/internal/admin"
@@ -43,7 +44,7 @@ type Node struct {
 	broker  *cluster.Broker
 	server  *server.Server
 	memory  *queue.Memory
-	fatal   chan error // capacity 1, for removed
+	fatal   chan error // capacity 2, for removed and watchDisk
 	joins   chan *Joining
 	serving atomic.Pointer[server.Server] // server, for those who may come before it
 	// clustered is broker, for those who may come before it is open.
@@ -60,6 +61,10 @@ type Node struct {
 	adminCerts *certs.Source       // nil without TLS
 	httpCerts  *certs.Source       // nil without TLS
 	api        atomic.Pointer[api.API]
+
+	// keysLost says that the store has lost blocks of unknown queues, which may have had no other copy.
+	// It is set during the start.
+	keysLost bool
 
 	excluded  atomic.Bool   // the node is no member of its cluster any more
 	adjusting sync.Mutex    // held by Adjust
@@ -78,7 +83,7 @@ func Start(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Node, er
 // start is Start; prepare is called with the data directory once it is open and before anything in it is used.
 func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare func(*datadir.Dir) error) (_ *Node, err error) {
 	logs := admin.NewLogs()
-	n := &Node{cfg: cfg, began: time.Now(), given: log, logs: logs, fatal: make(chan error, 1), joins: make(chan *Joining), stopWatch: make(chan struct{})}
+	n := &Node{cfg: cfg, began: time.Now(), given: log, logs: logs, fatal: make(chan error, 2), joins: make(chan *Joining), stopWatch: make(chan struct{})}
 	log = slog.New(logs.Handler(log.Handler()))
 	n.log = log
 	invariant.LogTo(log)
@@ -94,22 +99,25 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 	if err := errors.Join(ctx.Err(), prepare(n.dir)); err != nil {
 		return nil, err
 	}
+	for _, file := range n.dir.Mended() {
+		log.Warn("a damaged file is restored from its copy", "file", file)
+	}
 	if err := n.openHTTP(ctx); err != nil {
 		return nil, err
 	}
 	n.memory = queue.NewMemory(messageMemory(cfg), cfg.Queue.ResidentBytes)
 	pprof.SetGoroutineLabels(storeLabels)
-	n.store, err = store.Open(store.Options{
-		Dir:      messagesDir(n.dir.Path()),
-		Sync:     store.SyncMode(cfg.Store.Sync),
-		Interval: cfg.Store.Interval,
-		MinFree:  hardFloor(cfg.Store.MinFree),
-		Logger:   log,
+	n.store, err = n.openStore(store.Options{
+		Replicated: groups.Replicated,
+		Dir:        messagesDir(n.dir.Path()),
+		Sync:       store.SyncMode(cfg.Store.Sync),
+		Interval:   cfg.Store.Interval,
+		MinFree:    hardFloor(cfg.Store.MinFree),
+		Logger:     log,
 	})
 	if err != nil {
 		return nil, err
 	}
-	n.checkStore()
 	pprof.SetGoroutineLabels(linkLabels)
 	if n.links, err = n.openNetwork(); err != nil {
 		return nil, err
@@ -139,6 +147,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 		},
 		Store:            n.store,
 		ReplicaDir:       replicasDir(n.dir.Path()),
+		RosterFile:       rosterFile(n.dir.Path()),
 		LastRun:          n.dir.LastRun(),
 		NoteRun:          n.dir.NoteRun,
 		Memory:           n.memory,
@@ -156,6 +165,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 		return nil, err
 	}
 	pprof.SetGoroutineLabels(context.Background())
+	n.watchDisk()
 	if err := n.loadDefinitions(ctx); err != nil {
 		return nil, err
 	}

@@ -30,7 +30,7 @@ func Recover(cfg *config.Config, log *slog.Logger) (lost []Lost, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
-	s, err := membership.Recover(meta.Options{Dir: metadataDir(dir.Path()), NodeID: dir.NodeID(), Logger: log})
+	s, err := membership.Recover(meta.Options{Dir: metadataDir(dir.Path()), NodeID: dir.NodeID(), Logger: log}, rosterFile(dir.Path()))
 	if err != nil {
 		return nil, err
 	}

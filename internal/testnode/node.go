@@ -24,7 +24,7 @@ type Start[N Node] func(context.Context, *config.Config, *slog.Logger) (N, error
 // and no listener for operators but the socket in dir.
 func Config(dir string, edit ...func(*config.Config)) *config.Config {
 	cfg := config.Default()
-	cfg.DataDir = dir
+	cfg.DataDir, cfg.Cluster.FoundingWait = dir, 0
 	cfg.AMQP.Listen, cfg.Cluster.Listen = []string{"127.0.0.1:0"}, "127.0.0.1:0"
 	cfg.Admin.Listen, cfg.HTTP.Listen = "", ""
 	for _, e := range edit {

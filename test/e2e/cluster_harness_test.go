@@ -97,6 +97,7 @@ func (g *group) add() *member {
 	m.set("node.name", m.name)
 	m.set("cluster.listen", m.listen)
 	m.set("cluster.secret", testSecret)
+	m.set("cluster.founding_wait", "0")
 	m.set("cluster.commit_timeout", g.commitTimeout.String())
 	m.set("cluster.node_timeout", "2s")
 	m.set("memory.limit", "512MiB") // so that several nodes do not set off each other's alarms

@@ -195,12 +195,7 @@ func TestDamagedFileOfAnyKind(t *testing.T) {
 					b := newBroker(t)
 					r := rand.New(rand.NewPCG(*seed, uint64(i))) // its own, so that the subtest alone does the same
 					damageCopy(t, origin.dir, b.dir, path, func(content []byte) []byte { return damage.do(r, content) })
-					if filepath.Base(path) == "MANIFEST" && !startsOrRefuses(t, b) {
-						return // it may say that the files have a format of the future
-					}
-					if !b.running() {
-						b.start()
-					}
+					b.start()
 					served := drainDamageQueues(t, b)
 					t.Logf("%d of %d messages are left", served, damageQueues*damageMessages)
 					if served < damageQueues*damageMessages && !damageLine.MatchString(b.log(0)) {

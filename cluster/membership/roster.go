@@ -1,0 +1,136 @@
+package membership
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/durable"
+)
+
+// roster is the content of Options.RosterFile: what a node must know of its cluster when its
+// metadata is lost.
+type roster struct {
+	Cluster  string   `json:"cluster"`
+	Peers    []string `json:"peers"` // ids of the other nodes
+	Checksum uint32   `json:"checksum"`
+}
+
+func (r roster) sealed() roster {
+	r.Checksum = 0
+	r.Checksum = durable.Checksum(r)
+	return r
+}
+
+func readRoster(file string) (r roster, err error) {
+	text, err := os.ReadFile(file)
+	if err == nil && (json.Unmarshal(text, &r) != nil || r.sealed().Checksum != r.Checksum) {
+		return roster{}, fmt.Errorf("%s has a wrong checksum", file)
+	}
+	return r, err
+}
+
+// HasPeers reports whether a roster file names other nodes.
+func HasPeers(file string) bool {
+	r, err := readRoster(file)
+	return err == nil && len(r.Peers) > 0
+}
+
+// recallRoster reads the roster. If a node that has run before has none, the address book stands in.
+func (c *Cluster) recallRoster() (r roster) {
+	r, err := readRoster(c.opts.RosterFile)
+	if err == nil {
+		c.rosterSum = r.Checksum
+		return r
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		c.log.Warn("the list of members is damaged, and will be written anew", "error", err)
+	}
+	if c.network != nil && c.opts.LastRun > 0 {
+		for _, id := range c.network.Known() {
+			r.Peers = append(r.Peers, id.Node)
+		}
+	}
+	return r
+}
+
+// saveRoster writes the roster if s has changed it.
+func (c *Cluster) saveRoster(s *meta.State) {
+	r := roster{Cluster: s.ClusterID()}
+	for n := range s.Nodes() {
+		if n.Name != c.opts.NodeID {
+			r.Peers = append(r.Peers, n.Name)
+		}
+	}
+	c.saving.Lock()
+	defer c.saving.Unlock()
+	if r = r.sealed(); c.opts.RosterFile == "" || r.Checksum == c.rosterSum {
+		return
+	}
+	text, err := json.Marshal(r)
+	if err == nil {
+		err = durable.Replace(c.opts.RosterFile, append(text, '\n'), 0o600)
+	}
+	if err != nil {
+		c.log.Warn("the list of members cannot be written", "error", err)
+		return
+	}
+	c.rosterSum = r.Checksum
+}
+
+// loneRemedy is what to do about damaged metadata of which there is no other copy.
+const loneRemedy = "no other node is known that has it: a node that is alone needs a copy of the whole data directory, " +
+	"or an empty one and its backup (brokerctl backup restore)"
+
+// checkMeta verifies the files of the metadata, and reports whether the node is new. A member of a
+// cluster sets damaged ones aside. Like any node it acts on no state before awaitLeader, and that
+// state is at least as new as the lost one.
+func (c *Cluster) checkMeta() (empty bool, err error) {
+	dir, peers := c.opts.Meta.Dir, c.recalled.Peers
+	empty, err = meta.Empty(dir)
+	erased := empty && (c.opts.LastRun > 0 || len(peers) > 0)
+	if erased {
+		err = meta.Gone(dir)
+	}
+	switch {
+	case !errors.Is(err, meta.ErrDamaged):
+		return empty, err
+	case c.network == nil || len(peers) == 0:
+		return false, fmt.Errorf("%w; %s", err, loneRemedy)
+	}
+	c.log.Error("the metadata of this node is set aside, and fetched from the other nodes", "error", err)
+	c.refetched = true
+	if _, lost := os.Stat(c.opts.ReplicaMark); erased && lost != nil && c.opts.ReplicaMark != "" {
+		// The mark may have gone with the directory, and the journal too.
+		if err := errors.Join(os.MkdirAll(dir, 0o700), durable.Replace(c.opts.ReplicaMark, nil, 0o600)); err != nil {
+			return false, err
+		}
+	}
+	return false, meta.SetAside(dir)
+}
+
+// MetadataDamage is [meta.Group.Damage], including what the start has found.
+func (c *Cluster) MetadataDamage() (found int64, left error) {
+	if found, left = c.meta.Damage(); c.refetched {
+		found++
+	}
+	return found, left
+}
+
+// knownMembers returns the members of the metadata group, and the nodes of the roster while the log
+// is being fetched.
+func (c *Cluster) knownMembers() ([]meta.Member, error) {
+	members, err := c.meta.Members()
+	if c.meta.Fenced() != nil {
+		for _, id := range c.recalled.Peers {
+			if !slices.ContainsFunc(members, func(m meta.Member) bool { return m.ID == id }) {
+				members = append(members, meta.Member{ID: id})
+			}
+		}
+	}
+	return members, err
+}
