@@ -1,15 +1,9 @@
-// Package lookaround has the regular expressions of policies and permissions. RabbitMQ's are those of PCRE, and Go's library does not know all
-// of them: lookahead and lookbehind, as in ^(?!amq\.).*, atomic groups, back-references. Expressions that Go's library knows are left to it, as
-// its time is linear; the others go to one that backtracks, under a bound of time.
 package lookaround
 
 import (
 	"errors"
-	"fmt"
 	"regexp"
 	"strings"
-	"sync/atomic"
-	"time"
 	"unicode"
 
 	"github.com/dlclark/regexp2"
@@ -21,41 +15,73 @@ type Matcher interface {
 	Match(name []byte) bool
 }
 
-// Compile compiles an expression. The error is that of package regexp.
+// Compile compiles an expression. It also accepts syntax that only .NET has, which [Check] refuses,
+// because earlier releases stored such expressions.
 func Compile(expr string) (Matcher, error) {
-	re, err := regexp.Compile(expr)
-	if err == nil {
-		return re, nil
+	m, err := compile(expr)
+	if err != nil {
+		if b, other := newBacktracker(expr, expr); other == nil {
+			return &staged{last: b}, nil
+		}
 	}
-	b, other := regexp2.Compile(expr, regexp2.None)
-	if other != nil {
-		return nil, err
-	}
-	b.MatchTimeout = patience
-	return &backtracking{re: b}, nil
+	return m, err
 }
 
-// Needed says whether Go's library does not know an expression. Releases before there was this package cannot use it.
+func compile(expr string) (Matcher, error) {
+	if re, err := regexp.Compile(expr); err == nil {
+		return re, nil
+	}
+	t, err := translate(expr)
+	if err != nil {
+		return nil, err
+	}
+	s := &staged{}
+	for _, c := range append(t.conditions, condition{t.linear, true}) {
+		re, err := regexp.Compile(c.expr)
+		if err != nil { // regexp allows fewer repetitions than PCRE
+			t.loose = true
+			continue
+		}
+		s.stages = append(s.stages, stage{re, c.want})
+	}
+	if t.loose {
+		if s.last, err = newBacktracker(expr, t.full); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
+// Needed reports whether package regexp refuses an expression. Releases without this package cannot
+// use it.
 func Needed(expr string) bool {
 	_, err := regexp.Compile(expr)
 	return err != nil
 }
 
-// patience bounds the time of one match. The clock of the library ticks every 100 ms, so it may be that much more.
-const patience = 50 * time.Millisecond
+// NeedsTranslation reports whether releases that gave expressions to regexp2 as they are refuse
+// this one, or skip its POSIX classes.
+func NeedsTranslation(expr string) bool {
+	if !Needed(expr) {
+		return false
+	}
+	_, err := regexp2.Compile(expr, regexp2.None)
+	return err != nil || strings.Contains(expr, "[:") && strings.Contains(expr, ":]")
+}
 
 // ErrTooDear refuses an expression for which some names take too long.
 var ErrTooDear = errors.New("it takes too long for some names, because repetitions are nested in repetitions")
 
-// Check compiles an expression that is to be stored, and tries it with names that are bad for those that backtrack much.
+// maxName is the length of the longest names in bytes.
+const maxName = 255
+
+// Check compiles an expression that is to be stored, and tries it with names that tend to cause
+// much backtracking.
 func Check(expr string) error {
-	m, err := Compile(expr)
-	if err != nil {
+	m, err := compile(expr)
+	s, ok := m.(*staged)
+	if !ok || s.last == nil {
 		return err
-	}
-	b, ok := m.(*backtracking)
-	if !ok {
-		return nil
 	}
 	const most = 16
 	tried := make(map[rune]bool)
@@ -64,34 +90,40 @@ func Check(expr string) error {
 			continue
 		}
 		tried[r] = true
-		if b.MatchString(strings.Repeat(string(r), maxName/len(string(r))-1) + "\x00"); b.dear.Load() {
-			return fmt.Errorf("%w", ErrTooDear)
+		name := strings.Repeat(string(r), maxName/len(string(r))-1) + "\x00"
+		if !s.passes(name) {
+			continue
+		}
+		if _, err := s.last.run(name); err != nil {
+			return ErrTooDear
 		}
 	}
 	return nil
 }
 
-// maxName is the length of the longest names in bytes.
-const maxName = 255
-
-// backtracking is an expression for which Go's library has no means.
-type backtracking struct {
-	re *regexp2.Regexp
-	// dear is set when a match has run out of time: then the expression matches nothing any more, so that it costs that only once.
-	dear atomic.Bool
+// staged matches the names that pass all stages and the backtracker.
+type staged struct {
+	stages []stage
+	last   *backtracker // nil if the stages decide alone
 }
 
-func (b *backtracking) MatchString(name string) bool {
-	for range 2 { // a process that was paused may have lost its time to that
-		if b.dear.Load() {
+// stage is a compiled condition.
+type stage struct {
+	re   *regexp.Regexp
+	want bool
+}
+
+func (s *staged) passes(name string) bool {
+	for _, st := range s.stages {
+		if st.re.MatchString(name) != st.want {
 			return false
 		}
-		if matches, err := b.re.MatchString(name); err == nil {
-			return matches
-		}
 	}
-	b.dear.Store(true)
-	return false
+	return true
 }
 
-func (b *backtracking) Match(name []byte) bool { return b.MatchString(string(name)) }
+func (s *staged) MatchString(name string) bool {
+	return s.passes(name) && (s.last == nil || s.last.match(name))
+}
+
+func (s *staged) Match(name []byte) bool { return s.MatchString(string(name)) }

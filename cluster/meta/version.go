@@ -112,6 +112,9 @@ func versionOf(c Command) uint32 {
 }
 
 func versionOfPatterns(patterns ...string) uint32 {
+	if slices.ContainsFunc(patterns, lookaround.NeedsTranslation) {
+		return 11
+	}
 	if slices.ContainsFunc(patterns, lookaround.Needed) {
 		return 4
 	}

@@ -130,7 +130,7 @@ func TestInvalid(t *testing.T) {
 		{"no name", meta.Policy{}, `policy '' in vhost '/': name: got nothing, want a name`},
 		{"pattern", meta.Policy{Pattern: "^(amq"}, "policy 'p' in vhost '/': pattern: got '^(amq', want a regular expression " +
 			"(error parsing regexp: missing closing ): `^(amq`)"},
-		{"dear pattern", meta.Policy{Pattern: "^(?!x)(a+)+$"}, "policy 'p' in vhost '/': pattern: got '^(?!x)(a+)+$', want another regular expression " +
+		{"dear pattern", meta.Policy{Pattern: "^(a+)+\\1$"}, "policy 'p' in vhost '/': pattern: got '^(a+)+\\1$', want another regular expression " +
 			"(it takes too long for some names, because repetitions are nested in repetitions)"},
 		{"apply-to", meta.Policy{ApplyTo: "topics"}, `policy 'p' in vhost '/': apply-to: got 'topics', want all, queues, exchanges, ` +
 			`classic_queues, quorum_queues or streams`},

@@ -51,6 +51,7 @@ func run(load func() (*config.Config, error)) error {
 	p := &process{cfg: cfg, load: load, started: make(chan startResult, 1), stopped: make(chan error, 1)}
 	node.LogLevel.Set(cfg.Log.Level)
 	p.log = newLogger(cfg.Log.Format, node.LogLevel)
+	slog.SetDefault(p.log) // for packages that have no logger of their own
 	node.Release, _ = release()
 	p.log.Info("starting", "version", versionText(), "node", cfg.Node.Name, "pid", os.Getpid())
 	p.limitMemory()
