@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/internal/redact"
 )
 
 // What an administrative operation checks before it changes anything, for those who want to know of every mistake before the first
@@ -87,7 +88,7 @@ func CheckParameter(p *meta.Parameter) error {
 		return err
 	}
 	if !json.Valid(p.Value) {
-		return argumentError("parameter", "value", string(p.Value), "JSON")
+		return argumentError("parameter", "value", redact.Passwords(string(p.Value)), "JSON")
 	}
 	if p.Component != vhostLimitsComponent {
 		return nil
@@ -100,7 +101,7 @@ func CheckParameter(p *meta.Parameter) error {
 }
 
 func errLimits(p *meta.Parameter) error {
-	return argumentError("parameter", "value", string(p.Value), "a JSON object of integers")
+	return argumentError("parameter", "value", redact.Passwords(string(p.Value)), "a JSON object of integers")
 }
 
 // CheckVHostLimits refuses limits that vhosts do not have.

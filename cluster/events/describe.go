@@ -8,6 +8,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/redact"
 )
 
 // description is what is published about a change: a routing key, and the headers without those that all events have.
@@ -151,5 +152,5 @@ func (p *Publisher) parameterEvents(c meta.Change, param *meta.Parameter) []desc
 	}
 	return setEvent("parameter.set", "parameter.cleared", c,
 		wire.Table{textField("component", param.Component), textField("name", param.Name), textField("vhost", param.VHost)},
-		textField("value", string(param.Value)))
+		textField("value", redact.Passwords(string(param.Value))))
 }

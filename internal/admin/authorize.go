@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"path"
 	"strings"
 	"time"
@@ -14,6 +15,9 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/brokerd/brokerd/internal/redact"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // check says whether the caller may use the method, with this request if that is not nil.
@@ -161,6 +165,10 @@ func (s *Server) changed(c *caller, method string, request any, begin time.Time,
 // maxDescription bounds what is logged of a request, in bytes.
 const maxDescription = 1000
 
+// maxDescribed is the size in bytes beyond which only the size of a request is logged. No table
+// that is accepted is that large.
+const maxDescribed = 4 << 20
+
 // hidden are the fields of requests that are not logged: secrets, contents of messages and files, and settings, which may have secrets; the
 // node logs those that it changes.
 var hidden = map[protoreflect.Name]bool{"secret": true, "password": true, "body": true, "definitions": true, "properties": true, "settings": true,
@@ -172,14 +180,20 @@ func describe(request any) string {
 	if !ok {
 		return ""
 	}
-	shown := proto.Clone(m)
-	r := shown.ProtoReflect()
-	r.Range(func(f protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
-		if hidden[f.Name()] {
-			r.Clear(f)
+	shown := m.ProtoReflect().New().Interface() // shares its fields with the request
+	m.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		if !hidden[f.Name()] {
+			shown.ProtoReflect().Set(f, v)
 		}
 		return true
 	})
+	if size := proto.Size(shown); size > maxDescribed {
+		return fmt.Sprintf("%d bytes", size)
+	}
+	if r, ok := shown.(*adminv1.PutParameterRequest); ok && r.Parameter != nil {
+		r.Parameter = proto.CloneOf(r.Parameter)
+		r.Parameter.Value = redact.Passwords(r.Parameter.Value)
+	}
 	text, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(shown)
 	if err != nil {
 		return err.Error()

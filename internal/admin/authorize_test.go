@@ -38,3 +38,12 @@ func TestDescribe(t *testing.T) {
 		}
 	}
 }
+
+func TestDescribeParameter(t *testing.T) {
+	t.Parallel()
+	const value = `{"uri":"amqp://ann:hush@far"}`
+	r := &adminv1.PutParameterRequest{Parameter: &adminv1.Parameter{Value: value}}
+	if got := describe(r); !strings.Contains(got, "amqp://ann:xxxxx@far") || r.Parameter.Value != value {
+		t.Errorf("logged %s, and the request has become %v", got, r)
+	}
+}

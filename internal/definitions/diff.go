@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/redact"
 )
 
 // Diff compares a state with definitions. The plan has a step for each definition, and one to delete whatever the state has beyond
@@ -72,7 +73,7 @@ func compare(s *meta.State, have, want item) Step {
 		if f.Value == old[i].Value {
 			continue
 		}
-		change := FieldChange{Field: f.Name, From: old[i].Value, To: f.Value}
+		change := FieldChange{Field: f.Name, From: redact.Passwords(old[i].Value), To: redact.Passwords(f.Value)}
 		if f.Name == secretField {
 			change.From, change.To = "", ""
 		}

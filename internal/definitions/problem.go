@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/redact"
 )
 
 // Position is a place in a file. Line and column count from 1, the column in characters; 0 for none.
@@ -172,6 +173,9 @@ func (p *problems) err() error {
 // quote shows text from a file.
 func quote(s string) string {
 	const most = 80
+	if strings.Contains(s, ":") { // names are quoted often, and few of them are URIs
+		s = redact.Passwords(s[:min(len(s), 100*most)])
+	}
 	if len(s) > most {
 		cut := most
 		for cut > most-utf8.UTFMax && !utf8.RuneStart(s[cut]) {

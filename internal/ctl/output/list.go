@@ -5,6 +5,7 @@ import (
 	"encoding/csv"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 	"unicode/utf8"
 
@@ -220,10 +221,25 @@ func (l *List) cells(values []any) error {
 		texts[i] = Text(v)
 	}
 	if l.csv != nil {
+		for i, text := range texts {
+			texts[i] = noFormula(text)
+		}
 		return l.csv.Write(texts)
 	}
 	_, err := l.w.WriteString(strings.Join(texts, "\t") + "\n")
 	return err
+}
+
+// formula matches where a spreadsheet would start a formula: at the start of a cell, and after a
+// semicolon, which separates cells in many locales.
+var formula = regexp.MustCompile(`(^|;)([ "]*[-+=@])`)
+
+// noFormula puts an apostrophe before each formula. Negative numbers stay as they are.
+func noFormula(text string) string {
+	if !strings.ContainsAny(text, "-+=@") || strings.TrimRight(text, "0123456789.") == "-" {
+		return text
+	}
+	return formula.ReplaceAllString(text, "$1'$2")
 }
 
 // release finds the widths of the columns and prints what was held.

@@ -3,6 +3,7 @@ package output
 import (
 	"encoding/csv"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -232,6 +233,21 @@ func TestFit(t *testing.T) {
 		}
 		if widest < c.least || widest > c.most || !strings.Contains(b.String(), "12345") {
 			t.Errorf("width %d: lines have up to %d characters, want %d to %d:\n%s", c.width, widest, c.least, c.most, b.String())
+		}
+	}
+}
+
+func TestNoFormulasInCSV(t *testing.T) {
+	t.Parallel()
+	for format, want := range map[Format]string{
+		CSV: "'=2*3,'+a,'-1+1,'@a,' =a,a;'=b,'=t,a=b,-1,-0.5\n",
+		TSV: "=2*3\t+a\t-1+1\t@a\t =a\ta;=b\t=t\ta=b\t-1\t-0.5\n",
+	} {
+		var out strings.Builder
+		row := []any{"=2*3", "+a", "-1+1", "@a", " =a", "a;=b", []string{"=t"}, "a=b", -1, -0.5}
+		l := NewList(&out, format, make([]string, len(row)), false)
+		if err := errors.Join(l.Row(row), l.Close()); err != nil || out.String() != want {
+			t.Errorf("%s: got %q, %v; want %q", format, out.String(), err, want)
 		}
 	}
 }
