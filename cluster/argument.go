@@ -7,8 +7,10 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/lookaround"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/jsonsize"
 )
 
 // ArgumentError refuses an argument of an administrative operation. Nothing was changed.
@@ -97,6 +99,10 @@ func checkQueueTypeName(entity, field, name string) error {
 func checkParameter(p *meta.Parameter) error {
 	if err := checkName("parameter", "name", p.Name); err != nil {
 		return err
+	}
+	if len(p.Value) > wire.MaxTableLen || jsonsize.Values(p.Value) > wire.MaxValues {
+		return &ArgumentError{Entity: "parameter", Field: "value",
+			Want: fmt.Sprintf("at most %d bytes and %d values", wire.MaxTableLen, wire.MaxValues)}
 	}
 	// Global parameters have no component.
 	if p.VHost != "" {

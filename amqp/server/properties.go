@@ -50,6 +50,9 @@ func (p *publisher) learnProperties() {
 	m := &p.props
 	m.failure, m.keys, m.hidden, m.full, m.out, m.deadline = nil, nil, nil, m.raw, m.raw, -1
 	m.persist = m.view.DeliveryMode == 2
+	if m.failure = wire.CheckValues(m.view.Headers); m.failure != nil {
+		return
+	}
 	if m.view.Has(wire.FlagHeaders) && !p.c.access.HidesKeys() {
 		m.full = forOlderNodes(m.raw)
 		m.out = m.full

@@ -112,6 +112,12 @@ func (r *argReader) table() Table {
 	if r.short {
 		return nil
 	}
+	if err := CheckBounds(p); err != nil {
+		if r.inner == nil {
+			r.inner = err
+		}
+		return nil
+	}
 	t, err := ParseTable(p)
 	if r.inner == nil {
 		r.inner = err

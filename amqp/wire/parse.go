@@ -20,7 +20,7 @@ type decoder interface {
 // ParseMethod decodes the payload of a method frame. Everything in the result is copied out of payload.
 //
 // Errors: one that wraps [ErrUnknownMethod]; FRAME_ERROR when the arguments do not fit the method or a name is not UTF-8;
-// SYNTAX_ERROR for a malformed table.
+// SYNTAX_ERROR for a malformed table; PRECONDITION_FAILED for one that fails [CheckBounds].
 func ParseMethod(payload []byte) (Method, error) {
 	k, ok := ParseMethodKey(payload)
 	if !ok {

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -44,6 +45,10 @@ func kindName(operator bool) string {
 // (docs/behaviour.md 14.5, values as in 5.12). It returns an [*Error] that names the first thing that is wrong, but all unknown keys.
 // Keys that do not fit apply-to are allowed; they have no effect.
 func Validate(p *meta.Policy) error {
+	if err := cmp.Or(checkLen(p, "pattern", len(p.Pattern), maxPattern),
+		checkLen(p, "definition", len(p.Definition), wire.MaxTableLen)); err != nil {
+		return err
+	}
 	if _, problems := compile(p); len(problems) > 0 {
 		return problems[0]
 	}
@@ -52,6 +57,17 @@ func Validate(p *meta.Policy) error {
 			Want: fmt.Sprintf("another regular expression (%v)", err)}
 	}
 	return nil
+}
+
+// maxPattern bounds the pattern of a new policy in bytes. It may list the names of many queues.
+const maxPattern = 64 << 10
+
+func checkLen(p *meta.Policy, field string, n, most int) error {
+	if n <= most {
+		return nil
+	}
+	return &Error{VHost: p.VHost, Policy: p.Name, Operator: p.Operator, Field: field,
+		Got: fmt.Sprintf("%d bytes", n), Want: fmt.Sprintf("at most %d", most)}
 }
 
 // setting is a key of a definition.

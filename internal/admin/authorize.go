@@ -29,6 +29,9 @@ func (s *Server) check(c *caller, method string, request any) error {
 	if !c.has(r.tag) {
 		return status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s for %s", c.name, r.tag, method)
 	}
+	if err := checkDecoded(request); err != nil {
+		return err
+	}
 	vhost, named := vhostOf(request)
 	if !named {
 		return nil
@@ -81,6 +84,9 @@ func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerI
 	if err := s.check(c, info.FullMethod, request); err != nil {
 		s.refused(c, info.FullMethod, err)
 		return nil, err
+	}
+	if err := ctx.Err(); err != nil { // the client has left
+		return nil, status.FromContextError(err).Err()
 	}
 	begin := time.Now()
 	response, err := handler(ctx, request)
@@ -153,7 +159,7 @@ func (s *Server) refused(c *caller, method string, err error) {
 
 // changed logs what was changed, or could not be.
 func (s *Server) changed(c *caller, method string, request any, begin time.Time, err error) {
-	args := []any{"user", c.title(), "address", c.address, "method", method, "request", describe(request),
+	args := []any{"user", c.title(), "address", c.address, "method", method, "request", describe(request, err != nil),
 		"took", time.Since(begin).Round(time.Millisecond)}
 	if err != nil {
 		s.log.Warn("admin change failed", append(args, "error", status.Convert(err).Message())...)
@@ -165,9 +171,8 @@ func (s *Server) changed(c *caller, method string, request any, begin time.Time,
 // maxDescription bounds what is logged of a request, in bytes.
 const maxDescription = 1000
 
-// maxDescribed is the size in bytes beyond which only the size of a request is logged. No table
-// that is accepted is that large.
-const maxDescribed = 4 << 20
+// maxDescribed is the size in bytes beyond which only the size of a failed request is logged.
+const maxDescribed = 256 << 10
 
 // hidden are the fields of requests that are not logged: secrets, contents of messages and files, and settings, which may have secrets; the
 // node logs those that it changes.
@@ -175,7 +180,7 @@ var hidden = map[protoreflect.Name]bool{"secret": true, "password": true, "body"
 	"blocks": true}
 
 // describe returns what the log says about a request.
-func describe(request any) string {
+func describe(request any, failed bool) string {
 	m, ok := request.(proto.Message)
 	if !ok {
 		return ""
@@ -187,7 +192,7 @@ func describe(request any) string {
 		}
 		return true
 	})
-	if size := proto.Size(shown); size > maxDescribed {
+	if size := proto.Size(shown); failed && size > maxDescribed {
 		return fmt.Sprintf("%d bytes", size)
 	}
 	if r, ok := shown.(*adminv1.PutParameterRequest); ok && r.Parameter != nil {

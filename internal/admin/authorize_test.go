@@ -33,7 +33,7 @@ func TestDescribe(t *testing.T) {
 		&adminv1.AdjustNodeRequest{Node: "node1", Settings: map[string]string{"cluster.secret": "hush"}},
 		&adminv1.SetPasswordRequest{Name: "node1", Secret: &adminv1.Secret{Secret: &adminv1.Secret_Password{Password: "hush"}}},
 	} {
-		if got := describe(r); !strings.Contains(got, "node1") || strings.Contains(got, "hush") {
+		if got := describe(r, false); !strings.Contains(got, "node1") || strings.Contains(got, "hush") {
 			t.Errorf("%T is described as %s", r, got)
 		}
 	}
@@ -43,7 +43,7 @@ func TestDescribeParameter(t *testing.T) {
 	t.Parallel()
 	const value = `{"uri":"amqp://ann:hush@far"}`
 	r := &adminv1.PutParameterRequest{Parameter: &adminv1.Parameter{Value: value}}
-	if got := describe(r); !strings.Contains(got, "amqp://ann:xxxxx@far") || r.Parameter.Value != value {
+	if got := describe(r, false); !strings.Contains(got, "amqp://ann:xxxxx@far") || r.Parameter.Value != value {
 		t.Errorf("logged %s, and the request has become %v", got, r)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -101,8 +102,22 @@ func stringValue(s string) wire.Value { return wire.String(s) }
 
 // tableOf reads a table of a request, sorted by name. The error names the field.
 func tableOf(field string, m map[string]*adminv1.Value) (wire.Table, error) {
-	return tableAt(field, m, 1)
+	if size := proto.Size(&adminv1.Table{Fields: m}); size > maxProtoTable {
+		return nil, violation(field, "got %d bytes, want at most %d", size, wire.MaxTableLen)
+	}
+	t, err := tableAt(field, m, 1)
+	if err != nil {
+		return nil, err
+	}
+	if wire.CheckBounds(t.Encode()) != nil {
+		return nil, violation(field, "want at most %d bytes and %d values", wire.MaxTableLen, wire.MaxValues)
+	}
+	return t, nil
 }
+
+// maxProtoTable bounds a table in a request before it is converted. Protobuf needs up to some
+// 16 bytes more for a value than AMQP does.
+const maxProtoTable = wire.MaxTableLen + 16*wire.MaxValues
 
 func tableAt(field string, m map[string]*adminv1.Value, depth int) (wire.Table, error) {
 	if len(m) == 0 {
@@ -183,6 +198,9 @@ func readValue(field string, v *adminv1.Value, depth int) (wire.Value, error) {
 }
 
 func readDecimal(field, s string) (wire.Value, error) {
+	if len(s) > 2*maxShort { // parsing takes quadratic time
+		return wire.Value{}, violation(field, "got %d bytes, want a decimal number of at most 32 bits without its point", len(s))
+	}
 	whole, fraction, _ := strings.Cut(s, ".")
 	digits, ok := new(big.Int).SetString(whole+fraction, 10)
 	if !ok || len(fraction) > 255 || digits.Sign() < 0 || digits.BitLen() > 32 {

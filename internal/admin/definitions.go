@@ -25,7 +25,7 @@ func (a *api) ExportDefinitions(_ context.Context, r *adminv1.ExportDefinitionsR
 }
 
 // plan reads a file and compares it with the cluster. With skip, what is wrong is left out.
-func (a *api) plan(data []byte, file, vhost string, skip bool) (definitions.Plan, *definitions.Definitions, error) {
+func (a *api) plan(ctx context.Context, data []byte, file, vhost string, skip bool) (definitions.Plan, *definitions.Definitions, error) {
 	if file == "" {
 		file = "definitions"
 	}
@@ -34,9 +34,9 @@ func (a *api) plan(data []byte, file, vhost string, skip bool) (definitions.Plan
 		parse = definitions.ParseValid
 	}
 	s := a.Broker.State()
-	d, err := parse(data, file)
+	d, err := parse(ctx, data, file)
 	if err != nil {
-		return nil, nil, definitions.AllMistakes(s, data, file, vhost, err)
+		return nil, nil, definitions.AllMistakes(ctx, s, data, file, vhost, err)
 	}
 	if vhost != "" {
 		if s.VHost(vhost) == nil {
@@ -106,8 +106,8 @@ func planOf(p definitions.Plan, d *definitions.Definitions, prune bool) *adminv1
 }
 
 // DiffDefinitions implements adminv1.DefinitionServiceServer.
-func (a *api) DiffDefinitions(_ context.Context, r *adminv1.DiffDefinitionsRequest) (*adminv1.DiffDefinitionsResponse, error) {
-	p, d, err := a.plan(r.GetDefinitions(), r.GetFile(), r.GetVhost(), false)
+func (a *api) DiffDefinitions(ctx context.Context, r *adminv1.DiffDefinitionsRequest) (*adminv1.DiffDefinitionsResponse, error) {
+	p, d, err := a.plan(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), false)
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -116,7 +116,7 @@ func (a *api) DiffDefinitions(_ context.Context, r *adminv1.DiffDefinitionsReque
 
 // apply compares a file and carries the differences out.
 func (a *api) apply(ctx context.Context, data []byte, file, vhost string, skip bool, o definitions.ApplyOptions) (*adminv1.DefinitionPlan, error) {
-	p, d, err := a.plan(data, file, vhost, skip)
+	p, d, err := a.plan(ctx, data, file, vhost, skip)
 	if err != nil {
 		return nil, toStatus(err)
 	}

@@ -191,7 +191,7 @@ func (s *Server) Addr() net.Addr {
 func (s *Server) serve(l net.Listener, secure *tls.Config) error {
 	o := []grpc.ServerOption{
 		grpc.InTapHandle(s.admit), grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.stream),
-		grpc.MaxRecvMsgSize(maxRequest), grpc.MaxSendMsgSize(maxAnswer),
+		grpc.MaxRecvMsgSize(maxRequest), grpc.MaxSendMsgSize(maxAnswer), grpc.ForceServerCodecV2(newBoundedCodec()),
 		grpc.MaxConcurrentStreams(128), grpc.ConnectionTimeout(dialTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: 10 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),

@@ -267,7 +267,7 @@ func BenchmarkParse(b *testing.B) {
 	b.SetBytes(int64(len(data)))
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := Parse(data, "big"); err != nil {
+		if _, err := Parse(b.Context(), data, "big"); err != nil {
 			b.Fatal(err)
 		}
 	}

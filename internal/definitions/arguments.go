@@ -14,9 +14,11 @@ import (
 
 // Bounds of what one item may hold, well below those of a change of the metadata (meta.MaxCommandLen).
 const (
-	maxFieldName = 255     // bytes of the name of an argument
-	maxArguments = 1 << 20 // bytes of encoded arguments
-	maxRaw       = 1 << 20 // bytes of the JSON of a parameter or policy
+	maxFieldName = 255              // bytes of the name of an argument
+	maxRaw       = wire.MaxTableLen // bytes of the JSON of a parameter or policy
+	// maxArguments bounds encoded arguments in bytes. All numbers come back from an export with
+	// 64 bits, so arguments that were accepted can have grown by that much.
+	maxArguments = wire.MaxTableLen + 8*wire.MaxValues
 )
 
 // argumentError is an argument that AMQP cannot hold.
@@ -28,63 +30,68 @@ type argumentError struct {
 
 func (e *argumentError) Error() string { return e.want }
 
+// in prepends a step to the path. Paths are built only for errors: they can be long.
+func (e *argumentError) in(step string) *argumentError {
+	e.path = step + e.path
+	return e
+}
+
 // tableOf makes a field table of a JSON object.
-func tableOf(v *value, path string) (wire.Table, *argumentError) {
+func tableOf(v *value) (wire.Table, *argumentError) {
 	if len(v.members) == 0 {
 		return nil, nil
 	}
 	t := make(wire.Table, 0, len(v.members))
 	for i := range v.members {
 		m := &v.members[i]
-		inner := path + "." + m.name
 		if len(m.name) > maxFieldName {
-			return nil, &argumentError{&m.value, inner, fmt.Sprintf("the name of an argument has at most %d bytes", maxFieldName)}
+			return nil, &argumentError{&m.value, "." + m.name, fmt.Sprintf("the name of an argument has at most %d bytes", maxFieldName)}
 		}
-		field, wrong := fieldOf(&m.value, inner)
+		field, wrong := fieldOf(&m.value)
 		if wrong != nil {
-			return nil, wrong
+			return nil, wrong.in("." + m.name)
 		}
 		t = append(t, wire.Field{Name: m.name, Value: field})
 	}
 	return t, nil
 }
 
-func fieldOf(v *value, path string) (wire.Value, *argumentError) {
+func fieldOf(v *value) (wire.Value, *argumentError) {
 	switch v.kind {
 	case boolean:
 		return wire.Bool(v.text == "true"), nil
 	case text:
 		return wire.String(v.text), nil
 	case number:
-		return numberOf(v, path)
+		return numberOf(v)
 	case array:
 		list := make([]wire.Value, len(v.items))
 		for i := range v.items {
 			var wrong *argumentError
-			if list[i], wrong = fieldOf(&v.items[i], fmt.Sprintf("%s[%d]", path, i)); wrong != nil {
-				return wire.Value{}, wrong
+			if list[i], wrong = fieldOf(&v.items[i]); wrong != nil {
+				return wire.Value{}, wrong.in(fmt.Sprintf("[%d]", i))
 			}
 		}
 		return wire.ArrayValue(list...), nil
 	case object:
-		t, wrong := tableOf(v, path)
+		t, wrong := tableOf(v)
 		return wire.TableValue(t), wrong
 	}
 	return wire.Void(), nil
 }
 
-func numberOf(v *value, path string) (wire.Value, *argumentError) {
+func numberOf(v *value) (wire.Value, *argumentError) {
 	if !strings.ContainsAny(v.text, ".eE") {
 		n, err := strconv.ParseInt(v.text, 10, 64)
 		if err != nil {
-			return wire.Value{}, &argumentError{v, path, fmt.Sprintf("want an integer from %d to %d, or a float with a decimal point",
+			return wire.Value{}, &argumentError{v, "", fmt.Sprintf("want an integer from %d to %d, or a float with a decimal point",
 				math.MinInt64, math.MaxInt64)}
 		}
 		return wire.Int64(n), nil
 	}
 	f, err := strconv.ParseFloat(v.text, 64)
 	if err != nil && !errors.Is(err, strconv.ErrSyntax) {
-		return wire.Value{}, &argumentError{v, path, "want a number that fits into 64 bits"}
+		return wire.Value{}, &argumentError{v, "", "want a number that fits into 64 bits"}
 	}
 	return wire.Double(f), nil
 }

@@ -46,7 +46,7 @@ func openBroker(t testing.TB) (b *cluster.Broker, stop func()) {
 // mustParse parses definitions that are right.
 func mustParse(t testing.TB, data []byte, name string) *Definitions {
 	t.Helper()
-	d, err := Parse(data, name)
+	d, err := Parse(t.Context(), data, name)
 	if err != nil {
 		t.Fatalf("%s:\n%v", name, err)
 	}

@@ -1,5 +1,7 @@
 package definitions
 
+import "context"
+
 // Check says what is wrong with the definitions of a file, or of a directory, as far as that does not depend on a cluster. The error is an
 // [Errors].
 func Check(path string) error {
@@ -7,7 +9,7 @@ func Check(path string) error {
 	if err != nil {
 		return Errors{{Position: Position{File: path}, Text: err.Error()}}
 	}
-	d, err := parseAll(files, Parse)
+	d, err := parseAll(context.Background(), files, Parse)
 	if err == nil && d.detached {
 		err = errDetached(path)
 	}

@@ -16,7 +16,7 @@ func TestConvertedQueue(t *testing.T) {
 		}
 		q := &queue{Queue: meta.Queue{VHost: "/", Name: "q", Type: to, Durable: true, Arguments: args.Encode()}}
 		file := append(q.appendJSON([]byte(`{"vhosts":[{"name":"/"}],"queues":[`), true), "]}"...)
-		d, err := Parse(file, "exported")
+		d, err := Parse(t.Context(), file, "exported")
 		if err != nil {
 			t.Errorf("from %s to %s: %v\n%s", from, to, err, file)
 			continue

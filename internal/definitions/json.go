@@ -58,7 +58,7 @@ func (v *value) whole() (n int64, ok bool) {
 	if v.kind != number {
 		return 0, false
 	}
-	field, wrong := numberOf(v, "")
+	field, wrong := numberOf(v)
 	if wrong != nil {
 		return 0, false
 	}
@@ -89,7 +89,12 @@ type scanner struct {
 	data  []byte
 	pos   int
 	depth int
+
+	// Once values exceeds most, unless that is 0, the scanner keeps nothing of what it reads.
+	values, most int
 }
+
+func (s *scanner) full() bool { return s.most > 0 && s.values > s.most }
 
 func (s *scanner) wrong(at int, format string, args ...any) error {
 	return &Problem{Position: place{s.src, at}.position(), Text: fmt.Sprintf(format, args...)}
@@ -180,7 +185,9 @@ func (s *scanner) object(each func(name string, at int) error) error {
 		if seen[name] {
 			return s.wrong(at, "the member %s occurs twice in this object; remove one of them", quote(name))
 		}
-		seen[name] = true
+		if !s.full() {
+			seen[name] = true
+		}
 		if !s.next(':') {
 			return s.wrong(s.pos, "found %s, want a colon after the name of a member", s.found())
 		}
@@ -218,6 +225,7 @@ func (s *scanner) sequence(open, end byte, element func() error) error {
 // value reads one value of any kind.
 func (s *scanner) value() (v value, err error) {
 	s.space()
+	s.values++
 	v.at = s.pos
 	c := s.peek()
 	switch {
@@ -225,14 +233,18 @@ func (s *scanner) value() (v value, err error) {
 		v.kind = object
 		err = s.object(func(name string, at int) error {
 			m, err := s.value()
-			v.members = append(v.members, member{name, at, m})
+			if !s.full() {
+				v.members = append(v.members, member{name, at, m})
+			}
 			return err
 		})
 	case c == '[':
 		v.kind = array
 		err = s.list(func() error {
 			e, err := s.value()
-			v.items = append(v.items, e)
+			if !s.full() {
+				v.items = append(v.items, e)
+			}
 			return err
 		})
 	case c == '"':

@@ -38,9 +38,9 @@ func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) 
 	if loadedBefore(b.State(), digest) {
 		return &Loaded{Skipped: true}, nil
 	}
-	d, err := parseAll(files, Parse)
+	d, err := parseAll(ctx, files, Parse)
 	if err != nil {
-		if valid, broken := parseAll(files, ParseValid); broken == nil {
+		if valid, broken := parseAll(ctx, files, ParseValid); broken == nil {
 			err = allMistakes(b.State(), valid)
 		}
 		return nil, err
@@ -135,11 +135,11 @@ func loadedBefore(s *meta.State, digest string) bool {
 }
 
 // parseAll parses files and puts their definitions together.
-func parseAll(files []file, parse func(data []byte, file string) (*Definitions, error)) (*Definitions, error) {
+func parseAll(ctx context.Context, files []file, parse func(context.Context, []byte, string) (*Definitions, error)) (*Definitions, error) {
 	all := newDefinitions()
 	var wrong problems
 	for i, f := range files {
-		d, err := parse(f.data, f.name)
+		d, err := parse(ctx, f.data, f.name)
 		var errs Errors
 		switch {
 		case errors.As(err, &errs):

@@ -1,6 +1,10 @@
 package definitions
 
-import "github.com/brokerd/brokerd/cluster/meta"
+import (
+	"context"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+)
 
 // refused is a definition with a mistake.
 type refused struct {
@@ -18,8 +22,8 @@ func (r refused) id() string {
 
 // AllMistakes returns what [Parse] has found to be wrong with a file together with what [Diff] would say about the rest of it, so that all can be
 // mended at once. err is that of Parse. The definitions of one vhost are those of vhost.
-func AllMistakes(s *meta.State, data []byte, file, vhost string, err error) error {
-	d, broken := ParseValid(data, file)
+func AllMistakes(ctx context.Context, s *meta.State, data []byte, file, vhost string, err error) error {
+	d, broken := ParseValid(ctx, data, file)
 	if broken != nil {
 		return err
 	}

@@ -31,8 +31,8 @@ func TestAllMistakes(t *testing.T) {
 			}
 		}
 	}
-	_, err := Parse([]byte(file), "f")
-	want(AllMistakes(b.State(), []byte(file), "f", "", err))
+	_, err := Parse(t.Context(), []byte(file), "f")
+	want(AllMistakes(t.Context(), b.State(), []byte(file), "f", "", err))
 	name := filepath.Join(t.TempDir(), "f.json")
 	if err := os.WriteFile(name, []byte(file), 0o600); err != nil {
 		t.Fatal(err)

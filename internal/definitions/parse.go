@@ -1,11 +1,14 @@
 package definitions
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/internal/textfile"
 )
@@ -13,36 +16,45 @@ import (
 // maxFile bounds a file in bytes: some million queues or bindings.
 const maxFile = 512 << 20
 
+// maxMistakes ends the reading of a file. Each mistake costs time and memory, also when not shown.
+const maxMistakes = 100_000
+
 // Parse reads definitions: a file that RabbitMQ 3.8 to 4.x or [Definitions.AppendJSON] wrote, or one by hand. file is the name for
 // messages. Everything that can be checked without a broker is checked; the error is an [Errors] with every problem found, up to a
 // bound. data must not be changed as long as the definitions or plans made of them are in use.
+// When ctx ends, Parse stops and returns its error.
 //
 // What RabbitMQ ignores is ignored and a warning: fields that it does not know, and queues and exchanges with names of the broker. So is
 // what does nothing here.
-func Parse(data []byte, file string) (*Definitions, error) { return parse(data, file, false) }
+func Parse(ctx context.Context, data []byte, file string) (*Definitions, error) {
+	return parse(ctx, data, file, false)
+}
 
 // ParseValid is Parse for those who want what is right in a file: definitions with mistakes are left out, and Skipped says which. The
 // error is an [Errors] if the file is no JSON with definitions.
-func ParseValid(data []byte, file string) (*Definitions, error) { return parse(data, file, true) }
+func ParseValid(ctx context.Context, data []byte, file string) (*Definitions, error) {
+	return parse(ctx, data, file, true)
+}
 
-func parse(data []byte, file string, skip bool) (*Definitions, error) {
+func parse(ctx context.Context, data []byte, file string, skip bool) (*Definitions, error) {
 	if len(data) > maxFile {
 		return nil, Errors{{Position: Position{File: file}, Text: fmt.Sprintf("%d bytes, want at most %d", len(data), maxFile)}}
 	}
 	data = textfile.UTF8(data)
-	p := &parser{d: newDefinitions(), src: &source{name: file, data: data}}
+	p := &parser{ctx: ctx, d: newDefinitions(), src: &source{name: file, data: data}}
 	if skip {
 		p.wrong.most = maxSkipped
 	}
-	p.s = &scanner{src: p.src, data: data}
+	p.s = &scanner{src: p.src, data: data, most: wire.MaxRequestValues}
 	if err := p.file(); err != nil {
 		var problem *Problem
-		if errors.As(err, &problem) {
-			if skip { // this one is what counts
-				return nil, Errors{problem}
-			}
-			p.wrong.add(problem)
+		if !errors.As(err, &problem) {
+			return nil, err
 		}
+		if skip { // this one is what counts
+			return nil, Errors{problem}
+		}
+		p.wrong.add(problem)
 		return nil, p.wrong.err()
 	}
 	p.checkFormat()
@@ -62,6 +74,7 @@ func parse(data []byte, file string, skip bool) (*Definitions, error) {
 
 // parser makes definitions of one file.
 type parser struct {
+	ctx      context.Context
 	d        *Definitions
 	src      *source
 	s        *scanner
@@ -93,6 +106,8 @@ func (p *parser) file() error {
 			return err
 		}
 		switch {
+		case p.s.full():
+			return p.s.wrong(at, "want at most %d values outside the lists of definitions", wire.MaxValues)
 		case name == "rabbitmq_definition_format":
 			if v.kind != text || v.text != formatCluster && v.text != formatVHost {
 				p.reject(&v, name, "want "+quote(formatCluster)+" or "+quote(formatVHost))
@@ -135,9 +150,14 @@ func (p *parser) section(k Kind, read func(*parser, *fields)) error {
 		return err
 	}
 	index := 0
+	defer func(outside int) { p.s.values = outside }(p.s.values)
 	return p.s.list(func() error {
+		if p.wrong.more > maxMistakes {
+			return p.s.wrong(p.s.pos, "more than %d mistakes; the rest is not read", maxMistakes)
+		}
+		p.s.values = 0
 		v, err := p.s.value()
-		if err != nil {
+		if err = cmp.Or(p.ctx.Err(), err); err != nil {
 			return err
 		}
 		f := &fields{p: p, v: &v, section: k, index: index}
@@ -147,11 +167,15 @@ func (p *parser) section(k Kind, read func(*parser, *fields)) error {
 			return nil
 		}
 		before, right := len(p.wrong.list)+p.wrong.more, len(p.d.items[k])
-		read(p, f)
+		if p.s.full() {
+			p.reject(&v, f.path(), fmt.Sprintf("want at most %d values in it", wire.MaxValues))
+		} else {
+			read(p, f)
+			f.unknown()
+		}
 		if len(p.wrong.list)+p.wrong.more > before && len(p.d.items[k]) == right {
 			p.d.refused = append(p.d.refused, refused{k, textOf(&v, "vhost"), textOf(&v, "name")})
 		}
-		f.unknown()
 		return nil
 	})
 }
@@ -359,9 +383,9 @@ func (f *fields) arguments() []byte {
 		f.reject(v, "arguments", "want an object")
 		return nil
 	}
-	t, wrong := tableOf(v, "arguments")
+	t, wrong := tableOf(v)
 	if wrong != nil {
-		f.refuse(wrong.value, wrong.path, wrong.want)
+		f.refuse(wrong.value, "arguments"+wrong.path, wrong.want)
 		return nil
 	}
 	content := t.Encode()

@@ -2,9 +2,12 @@ package definitions
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/brokerd/brokerd/amqp/wire"
 )
 
 // TestBadFiles shows the texts for mistakes. Each file is one line unless it has line breaks.
@@ -77,7 +80,7 @@ f.json:1:17: queues[1] = 7: found a number, want an object`},
 		{"sections of a vhost", `{"rabbitmq_definition_format": "single_virtual_host", ` + vh + `}`,
 			`f.json:1:66: vhosts[0]: definitions of one vhost (single_virtual_host) cannot have vhosts`},
 	} {
-		d, err := Parse([]byte(c.file), "f.json")
+		d, err := Parse(t.Context(), []byte(c.file), "f.json")
 		if err == nil {
 			t.Errorf("%s: no error, %d warnings", c.name, len(d.Warnings))
 			continue
@@ -94,7 +97,7 @@ f.json:1:17: queues[1] = 7: found a number, want an object`},
 
 // TestManyProblems: a file of which everything is wrong does not fill the screen.
 func TestManyProblems(t *testing.T) {
-	_, err := Parse([]byte(`{"queues": [`+strings.Repeat("1,", 9999)+`1]}`), "f.json")
+	_, err := Parse(t.Context(), []byte(`{"queues": [`+strings.Repeat("1,", 9999)+`1]}`), "f.json")
 	lines := strings.Split(err.Error(), "\n")
 	if len(lines) != maxProblems+1 || lines[maxProblems] != "f.json: and 9950 more like these" {
 		t.Errorf("%d lines, the last is %q", len(lines), lines[len(lines)-1])
@@ -120,7 +123,7 @@ func TestPosition(t *testing.T) {
 }
 
 func TestWarnings(t *testing.T) {
-	d, err := Parse([]byte("\xef\xbb\xbf"+`{"queue": [], "lavinmq_version": "2", "x": 1,
+	d, err := Parse(t.Context(), []byte("\xef\xbb\xbf"+`{"queue": [], "lavinmq_version": "2", "x": 1,
 "vhosts": [{"name": "/", "cluster_state": {}, "metadata": {"owner": "me"}}],
 "users": [{"name": "u", "password_hash": "", "tags": null, "extra": 1}],
 "global_parameters": [{"name": "internal_cluster_id", "value": "x"}],
@@ -164,7 +167,7 @@ func FuzzParse(f *testing.F) {
 	}
 	f.Add([]byte(`{"queues": [{"name": "q\ud83d\ude00", "durable": true, "auto_delete": false, "arguments": {"a": [1, 2.0, null, 1e3]}}]}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		d, err := Parse(data, "f")
+		d, err := Parse(t.Context(), data, "f")
 		if err != nil {
 			if err.Error() == "" {
 				t.Error("an error without a text")
@@ -172,7 +175,7 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		out := d.AppendJSON(nil)
-		again, err := Parse(out, "out")
+		again, err := Parse(t.Context(), out, "out")
 		if err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
@@ -180,4 +183,41 @@ func FuzzParse(f *testing.F) {
 			t.Fatalf("written as\n%s\nthen as\n%s", out, second)
 		}
 	})
+}
+
+// TestWideDefinition checks that the bound is for each definition, so the others can be imported.
+func TestWideDefinition(t *testing.T) {
+	t.Parallel()
+	queue := func(name, list string) string {
+		return `{"vhost": "/", "name": "` + name + `", "durable": true, "auto_delete": false, "arguments": {"a": [` + list + `]}}`
+	}
+	file := `{"queues": [` + queue("wide", strings.Repeat("1,", wire.MaxRequestValues)) + "," + queue("q", "1") + `]}`
+	d, err := ParseValid(t.Context(), []byte(file), "f.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(d.items[Queues]) != 1 || len(d.Skipped) != 1 || d.Skipped[0].Field != "queues[0]" {
+		t.Errorf("%d queues, skipped %v; want only the first skipped", len(d.items[Queues]), d.Skipped)
+	}
+	s := &scanner{data: []byte(file), most: 100}
+	if v, err := s.value(); err != nil || len(appendValue(nil, &v, false)) > 1000 {
+		t.Errorf("the scanner kept values beyond its bound, or failed: %v", err)
+	}
+}
+
+func TestParseStops(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := Parse(ctx, []byte(`{"vhosts": [{"name": "a"}]}`), "f.json"); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want %v", err, context.Canceled)
+	}
+}
+
+func TestMistakesHidePasswords(t *testing.T) {
+	t.Parallel()
+	_, err := Parse(t.Context(), []byte(`{"parameters": [{"value": "amqp://ann:hush\y@far"}]}`), "f.json")
+	if err == nil || !strings.Contains(err.Error(), "ann:xxxxx@far") {
+		t.Errorf("got %v, want the URI without its password", err)
+	}
 }

@@ -134,7 +134,7 @@ func TestSkipInvalid(t *testing.T) {
 	if err := b.SetVHostLimit(t.Context(), "/", cluster.MaxQueues, 3); err != nil {
 		t.Fatal(err)
 	}
-	d, err := ParseValid([]byte(`{"vhosts": [{"name": "/"}, {"name": "v", "limits": {"max-x": 1}}, 7],
+	d, err := ParseValid(t.Context(), []byte(`{"vhosts": [{"name": "/"}, {"name": "v", "limits": {"max-x": 1}}, 7],
 "users": [{"name": "u", "password_hash": "?"}, {"name": "w", "password_hash": ""}],
 "permissions": [{"user": "u", "vhost": "/", "configure": "", "write": "", "read": ""}, {"user": "w", "vhost": "/", "configure": "", "write": "", "read": ""}],
 "policies": [{"vhost": "/", "name": "p", "pattern": "(", "definition": {"max-length": 1}}, {"vhost": "/", "name": "p", "pattern": "", "definition": {"max-length": 1}}],
@@ -178,7 +178,7 @@ func TestSkipInvalid(t *testing.T) {
 		s.Permission("w", "/") == nil || !s.Queue("/", "a").Durable {
 		t.Errorf("queues %q, %d bindings:\n%s", queues, s.NumBindings(), export(b, ""))
 	}
-	if _, err := ParseValid([]byte(`{"queues": [{]}`), "f.json"); err == nil {
+	if _, err := ParseValid(t.Context(), []byte(`{"queues": [{]}`), "f.json"); err == nil {
 		t.Error("what is no JSON was taken")
 	}
 }

@@ -164,7 +164,7 @@ func TestRoundTrip(t *testing.T) {
 		reset(b)
 		(&world{t: rt, b: a}).make(t.Context())
 		out := export(a, "")
-		d, err := Parse(out, "export")
+		d, err := Parse(t.Context(), out, "export")
 		if err != nil {
 			rt.Fatalf("%v\n%s", err, out)
 		}

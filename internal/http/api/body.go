@@ -11,6 +11,9 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/internal/jsonsize"
 )
 
 // fields are the members of a request's body. Unknown ones are ignored: clients send more than a route needs.
@@ -31,14 +34,19 @@ func (c *call) read() ([]byte, error) {
 		_, _ = io.CopyN(io.Discard, c.r.Body, most) // many clients read no answer before they have sent everything
 		return nil, bad("Exceeded HTTP request body size limit: http.max_body is %d bytes", most)
 	}
-	return body, nil
+	return body, c.ctx().Err()
 }
+
+var errTooWide = bad("want at most %d values in a request or a definition", wire.MaxValues)
 
 // fields reads the body as an object. None and null are as good as an empty one. required are the names that must be there.
 func (c *call) fields(required ...string) (fields, error) {
 	body, err := c.read()
 	if err != nil {
 		return nil, err
+	}
+	if jsonsize.Values(body) > wire.MaxRequestValues {
+		return nil, errTooWide
 	}
 	v, err := decode(body)
 	if err != nil {
@@ -61,9 +69,12 @@ func (c *call) fields(required ...string) (fields, error) {
 	return f, nil
 }
 
+// trim drops a byte order mark and white space around a body.
+func trim(body []byte) []byte { return bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\uFEFF"))) }
+
 // decode reads one JSON value, nil for nothing. Numbers stay as they are written.
 func decode(body []byte) (v any, err error) {
-	body = bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\uFEFF")))
+	body = trim(body)
 	if len(body) == 0 {
 		return nil, nil
 	}
@@ -106,7 +117,7 @@ func (f fields) flag(name string) (bool, error) {
 			return v == "true", nil
 		}
 	}
-	return false, bad("%s: got %s, want true or false", name, appendJSON(nil, f[name]))
+	return false, bad("%s: got %.80s, want true or false", name, appendJSON(nil, f[name]))
 }
 
 // number returns an integer, which rabbitmqadmin sends as a string; 0 for none.
@@ -122,7 +133,7 @@ func (f fields) number(name string) (int64, error) {
 	}
 	n, err := strconv.ParseInt(digits, 10, 64)
 	if err != nil {
-		return 0, bad("%s: got %s, want an integer", name, appendJSON(nil, f[name]))
+		return 0, bad("%s: got %.80s, want an integer", name, appendJSON(nil, f[name]))
 	}
 	return n, nil
 }
@@ -132,6 +143,10 @@ func (f fields) raw(name string) []byte { return appendJSON(nil, f[name]) }
 
 // tags returns a list of tags: a list, or one string with commas.
 func (f fields) tags(name string) ([]string, error) {
+	const most = 1000 // far more than the broker accepts; finding repeats takes quadratic time
+	if bytes.Count(f.raw(name), []byte(",")) > most {
+		return nil, bad("%s: too many", name)
+	}
 	var list []string
 	add := func(tag string) {
 		if tag = strings.TrimSpace(tag); tag != "" && !slices.Contains(list, tag) {

@@ -2,15 +2,21 @@ package api
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"io"
 	"mime"
 	"mime/multipart"
+	"slices"
 	"strconv"
+	"unicode/utf8"
 
+	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/internal/definitions"
+	"github.com/brokerd/brokerd/internal/jsonsize"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -66,17 +72,16 @@ func postDefinitions(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v, err := decode(file)
-	if v == nil && err == nil {
+	sections := trim(file)
+	if len(sections) == 0 || string(sections) == "null" {
 		return nil, nil
 	}
-	sections, ok := v.(map[string]any)
-	if !ok || err != nil {
+	if sections[0] != '{' || !utf8.Valid(sections) || !json.Valid(sections) {
 		return nil, errNoDefinitions
 	}
 	r := &adminv1.ImportDefinitionsRequest{Definitions: file, Vhost: c.params["vhost"], SkipInvalid: true}
 	if r.Vhost != "" {
-		if r.Definitions, err = inOneVHost(sections); err != nil {
+		if r.Definitions, err = inOneVHost(c.ctx(), sections); err != nil {
 			return nil, err
 		}
 	}
@@ -89,24 +94,54 @@ func postDefinitions(c *call) (any, error) {
 }
 
 // inOneVHost makes definitions of one virtual host of others: what is in none is left out, and so is where things were.
-func inOneVHost(sections map[string]any) ([]byte, error) {
-	file := map[string]any{"rabbitmq_definition_format": "single_virtual_host"}
-	for _, name := range definitions.OfOneVHost {
-		if v, ok := sections[name]; ok {
+// sections is a valid JSON object. Only one definition is decoded at a time.
+func inOneVHost(ctx context.Context, sections []byte) ([]byte, error) {
+	file := map[string]json.RawMessage{"rabbitmq_definition_format": []byte(`"single_virtual_host"`)}
+	err := eachValue(ctx, sections, func(name string, v json.RawMessage) (err error) {
+		if slices.Contains(definitions.OfOneVHost, name) {
 			file[name] = v
+		} else if slices.Contains(ofVHost, name) && v[0] == '[' {
+			file[name], err = withoutVHosts(ctx, v)
 		}
-	}
-	for _, name := range ofVHost {
-		list, ok := sections[name].([]any)
-		if !ok {
-			continue
-		}
-		for _, item := range list {
-			if m, ok := item.(map[string]any); ok {
-				delete(m, "vhost")
-			}
-		}
-		file[name] = list
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
 	return json.Marshal(file)
+}
+
+// withoutVHosts removes the member vhost from the objects in a list.
+func withoutVHosts(ctx context.Context, list []byte) ([]byte, error) {
+	out := []byte("[")
+	err := eachValue(ctx, list, func(_ string, item json.RawMessage) error {
+		if jsonsize.Values(item) > wire.MaxRequestValues {
+			return errTooWide
+		}
+		v, err := decode(item)
+		if m, ok := v.(map[string]any); ok {
+			delete(m, "vhost")
+		}
+		out = append(appendJSON(out, v), ',')
+		return err
+	})
+	return append(bytes.TrimSuffix(out, []byte(",")), ']'), err
+}
+
+// eachValue visits the members of a JSON object or the elements of an array, until ctx ends.
+func eachValue(ctx context.Context, data []byte, visit func(name string, v json.RawMessage) error) error {
+	d := json.NewDecoder(bytes.NewReader(data))
+	open, err := d.Token()
+	for err == nil && d.More() {
+		var key json.Token
+		if open == json.Delim('{') {
+			key, err = d.Token()
+		}
+		var v json.RawMessage
+		if err = cmp.Or(err, d.Decode(&v), ctx.Err()); err == nil {
+			name, _ := key.(string)
+			err = visit(name, v)
+		}
+	}
+	return err
 }

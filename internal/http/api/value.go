@@ -239,7 +239,7 @@ func tableValue(field string, v any, depth int) (*adminv1.Value, error) {
 		}
 		f, err := v.Float64()
 		if err != nil {
-			return nil, bad("%s: %s is no number of 64 bits", field, v)
+			return nil, bad("%s: %.80s is no number of 64 bits", field, v)
 		}
 		return &adminv1.Value{Kind: &adminv1.Value_DoubleValue{DoubleValue: f}}, nil
 	case map[string]any:
