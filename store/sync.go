@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/brokerd/brokerd/internal/durable"
 )
 
 // syncer makes durable what Badger wrote through its memory maps, by descriptors of its own. It belongs to the committer.
@@ -66,7 +68,7 @@ func (l *logs) track() error {
 			continue
 		}
 		if l.open[name] == nil {
-			f, err := os.Open(filepath.Join(l.dir.Name(), name))
+			f, err := durable.OpenFile(filepath.Join(l.dir.Name(), name), os.O_RDWR, 0) // Windows syncs only writable files
 			if errors.Is(err, fs.ErrNotExist) {
 				continue
 			}
@@ -83,7 +85,7 @@ func (l *logs) track() error {
 		return nil
 	}
 	// The new file's name must be as durable as its content.
-	if err := l.dir.Sync(); err != nil {
+	if err := durable.SyncOpenDir(l.dir); err != nil {
 		return &syncError{l.dir.Name(), err}
 	}
 	l.newest = newest

@@ -17,6 +17,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/fence"
 	"github.com/brokerd/brokerd/cluster/pulse"
+	"github.com/brokerd/brokerd/internal/durable"
 )
 
 // Group is this node's member of the metadata group. All methods are safe for concurrent use.
@@ -146,7 +147,7 @@ func syncDirs(dir string) error {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(d.Sync(), d.Close()); err != nil {
+		if err := errors.Join(durable.SyncOpenDir(d), d.Close()); err != nil {
 			return err
 		}
 	}

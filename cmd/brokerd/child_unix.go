@@ -1,8 +1,18 @@
-//go:build unix && !linux
+//go:build unix
 
 package main
 
-import "syscall"
+import (
+	"os"
+	"strings"
+	"syscall"
+)
 
-// childAttributes put a child into a process group of its own.
-func childAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
+// stopChild starts the graceful shutdown of a child.
+func stopChild(p *os.Process) error { return p.Signal(syscall.SIGTERM) }
+
+// killCommand kills the process whose id follows.
+const killCommand = "kill -9"
+
+// quoted returns a path as one word for the shell.
+func quoted(path string) string { return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'" }

@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -250,7 +251,7 @@ func (d *dev) start(ctx context.Context, program string, i int, up func()) error
 	// A process group of its own, so that Ctrl-C at the terminal reaches the nodes through this process only.
 	cmd.SysProcAttr = childAttributes()
 	cmd.Env = append(os.Environ(), d.settings...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.Cancel = func() error { return stopChild(cmd.Process) }
 	cmd.WaitDelay = devGrace
 	log, err := cmd.StderrPipe()
 	if err != nil {
@@ -324,7 +325,7 @@ func (d *dev) greet() {
 		fmt.Fprintf(d.out, "    amqp://guest:guest@%s/    %s, process %d\n", d.address(devAMQP, i), d.name(i), d.pids[i])
 	}
 	fmt.Fprintf(d.out, "\nTry\n\n")
-	ctl := brokerctl() + " --data-dir " + d.dataDir(0)
+	ctl := brokerctl() + " --data-dir " + shellWord(d.dataDir(0))
 	for _, line := range []string{
 		ctl + " cluster status",
 		ctl + " queues declare hello",
@@ -335,7 +336,7 @@ func (d *dev) greet() {
 		fmt.Fprintf(d.out, "    %s\n", line)
 	}
 	if d.nodes > 1 && d.restartAfter > 0 {
-		fmt.Fprintf(d.out, "    kill -9 %d    # %s dies, and comes back %s later\n", d.pids[d.nodes-1], d.name(d.nodes-1), d.restartAfter)
+		fmt.Fprintf(d.out, "    %s %d    # %s dies, and comes back %s later\n", killCommand, d.pids[d.nodes-1], d.name(d.nodes-1), d.restartAfter)
 	}
 	fmt.Fprintf(d.out, "\nCtrl-C stops everything; the data stay in %s for the next time.\n\n", d.dir)
 }
@@ -350,11 +351,24 @@ func brokerctl() string {
 		return "go run ./cmd/brokerctl"
 	}
 	beside := filepath.Join(filepath.Dir(program), "brokerctl")
+	if runtime.GOOS == "windows" {
+		beside += ".exe"
+	}
 	if _, err := os.Stat(beside); err != nil {
 		return "brokerctl"
 	}
 	if found, err := exec.LookPath("brokerctl"); err == nil && found == beside {
 		return "brokerctl"
 	}
-	return beside
+	return shellWord(beside)
+}
+
+var plainPath = regexp.MustCompile(`^[\w./:-]+$`)
+
+// shellWord quotes a path if a shell could split or expand it.
+func shellWord(path string) string {
+	if plainPath.MatchString(filepath.ToSlash(path)) {
+		return path
+	}
+	return quoted(path)
 }

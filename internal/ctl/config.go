@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 
 	"github.com/spf13/viper"
@@ -102,7 +103,7 @@ func (c *Config) check(file string) error {
 		if x.Address != "" && x.DataDir != "" {
 			return Problemf(ExitConfig, "%s: context %q has both address and data-dir; keep one", file, name)
 		}
-		if x.Password != "" {
+		if x.Password != "" && runtime.GOOS != "windows" { // files have no such modes there
 			if info, err := os.Stat(file); err == nil && info.Mode().Perm()&0o077 != 0 {
 				return Problemf(ExitConfig, "%s holds a password and others may read it: chmod 600 %s", file, file)
 			}

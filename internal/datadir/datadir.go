@@ -1,5 +1,3 @@
-//go:build unix
-
 package datadir
 
 import (
@@ -13,9 +11,8 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/brokerd/brokerd/internal/durable"
 )
@@ -137,7 +134,7 @@ func makeDir(path string) error {
 		return &Error{path, ErrNotDir, "is not a directory"}
 	case err == nil:
 		return nil
-	case errors.Is(err, unix.ENOTDIR):
+	case errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, os.ErrNotExist): // Windows has one code for both
 		return &Error{path, ErrNotDir, "is below something that is not a directory"}
 	case !errors.Is(err, os.ErrNotExist):
 		return unusable(path, "cannot be opened", err)
@@ -263,8 +260,8 @@ func lockFile(path string) (f *os.File, run uint64, err error) {
 	if err != nil {
 		return nil, 0, unusable(path, "is not writable", err)
 	}
-	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	if errors.Is(err, unix.EWOULDBLOCK) {
+	err = tryLock(f)
+	if errors.Is(err, errLocked) {
 		pid, _ := readHolder(f)
 		err = &Error{path, ErrInUse, "is in use by " + pid}
 	} else if err != nil {

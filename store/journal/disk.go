@@ -56,7 +56,7 @@ func Dir(path string, floor int64) (Disk, error) {
 			}
 		}
 	}
-	return d, syncDir(filepath.Dir(path))
+	return d, durable.SyncDir(filepath.Dir(path))
 }
 
 // Exists says whether a directory has files of a journal. It changes nothing.
@@ -87,7 +87,7 @@ func (d dir) List() (names []string, err error) {
 }
 
 func (d dir) Open(name string) (File, error) {
-	f, err := os.OpenFile(filepath.Join(d.path, name), os.O_RDWR, 0)
+	f, err := durable.OpenFile(filepath.Join(d.path, name), os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -103,7 +103,7 @@ func (d dir) Create(name string, head []byte, size int64) (File, error) {
 	if free, err := durable.FreeBytes(d.path); err == nil && d.floor > 0 && size > witnessLen && free < size+d.floor {
 		return nil, fmt.Errorf("creating %s: %w: %d bytes are free, and it takes %d and leaves %d to others", path, syscall.ENOSPC, free, size, d.floor)
 	}
-	made, err := os.OpenFile(path+unfinished, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o640)
+	made, err := durable.OpenFile(path+unfinished, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o640)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +134,7 @@ func (d dir) fill(f *osFile, head []byte, size int64, path string) error {
 	if err := os.Rename(f.f.Name(), path); err != nil {
 		return err
 	}
-	return syncDir(d.path)
+	return durable.SyncDir(d.path)
 }
 
 func (dir) Boot() uint64 { return bootID() }
@@ -144,12 +144,4 @@ func (d dir) Remove(name string) error {
 		return err
 	}
 	return nil
-}
-
-func syncDir(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 )
 
 // Name is the file name of the socket in the data directory.
@@ -24,6 +25,10 @@ func Path(dataDir string) string { return filepath.Join(dataDir, Name) }
 // that there is no moment in which others could open it.
 func Listen(dataDir string) (net.Listener, error) {
 	path := Path(dataDir)
+	if runtime.GOOS == "windows" { // the socket has no mode there, but the directory's access list
+		_ = os.Remove(path) // Listen reports one that stays
+		return net.Listen("unix", path)
+	}
 	private, err := os.MkdirTemp(dataDir, ".admin-*") // mode 0700
 	if err != nil {
 		return nil, fmt.Errorf("admin socket %s: %w", path, err)
