@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/testdir"
 	"github.com/brokerd/brokerd/internal/testwait"
 )
 
 func TestLazyWaitsForCompany(t *testing.T) {
-	s := openAt(t, Options{Dir: t.TempDir(), LazyInterval: 5 * time.Second})
+	s := openAt(t, Options{Dir: testdir.New(t), LazyInterval: 5 * time.Second})
 	defer closeStore(t, s)
 	before := s.Stats()
 	lazy := &block.Op{Kind: block.OpMark, Queue: 1, Mark: 1, Lazy: true}
@@ -31,7 +32,7 @@ func TestLazyWaitsForCompany(t *testing.T) {
 }
 
 func TestLazyAloneIsNotSynced(t *testing.T) {
-	s := openAt(t, Options{Dir: t.TempDir(), LazyInterval: time.Millisecond})
+	s := openAt(t, Options{Dir: testdir.New(t), LazyInterval: time.Millisecond})
 	defer closeStore(t, s)
 	spill := put(1, 0, 1, 0, 10)
 	spill.Desc.Spill = true
@@ -58,7 +59,7 @@ func TestLazyAloneIsNotSynced(t *testing.T) {
 }
 
 func TestClaimRefused(t *testing.T) {
-	s := openAt(t, Options{Dir: t.TempDir()})
+	s := openAt(t, Options{Dir: testdir.New(t)})
 	defer closeStore(t, s)
 	op := put(1, 0, 1, 1, 10)
 	a := newAwait()
@@ -75,7 +76,7 @@ func TestClaimRefused(t *testing.T) {
 }
 
 func TestWrongSizeIsRefused(t *testing.T) {
-	s := openAt(t, Options{Dir: t.TempDir()})
+	s := openAt(t, Options{Dir: testdir.New(t)})
 	defer closeStore(t, s)
 	bad, good := put(1, 0, 1, 1, 10), put(1, 1, 1, 1, 10)
 	bad.Desc.Size++
@@ -87,7 +88,7 @@ func TestWrongSizeIsRefused(t *testing.T) {
 
 // TestReplaceMany merges more blocks than fit into one transaction.
 func TestReplaceMany(t *testing.T) {
-	dir := t.TempDir()
+	dir := testdir.New(t)
 	s := openAt(t, Options{Dir: dir, MemTable: 512 << 10})
 	const n = 3000
 	merged := put(1, 0, n, n, 1)
@@ -115,7 +116,7 @@ func TestReplaceMany(t *testing.T) {
 
 // TestInterruptedMerge opens a store in which a merge was cut off between the new block and the deletion of the old ones.
 func TestInterruptedMerge(t *testing.T) {
-	dir := t.TempDir()
+	dir := testdir.New(t)
 	s := openAt(t, Options{Dir: dir})
 	a, b, c := put(1, 0, 1, 1, 10), put(1, 1, 2, 2, 10), put(1, 3, 1, 1, 10)
 	ab := put(1, 0, 3, 3, 10)
@@ -138,7 +139,7 @@ func TestInterruptedMerge(t *testing.T) {
 }
 
 func TestDropQueue(t *testing.T) {
-	dir := t.TempDir()
+	dir := testdir.New(t)
 	s := openAt(t, Options{Dir: dir})
 	const n = 1000
 	w := &countdown{t: t}
@@ -181,7 +182,7 @@ func TestDropQueue(t *testing.T) {
 }
 
 func TestClose(t *testing.T) {
-	s := openAt(t, Options{Dir: t.TempDir(), LazyInterval: 10 * time.Second})
+	s := openAt(t, Options{Dir: testdir.New(t), LazyInterval: 10 * time.Second})
 	op := put(1, 0, 1, 1, 10)
 	op.Lazy = true
 	a := newAwait()
@@ -239,7 +240,7 @@ func (g *growing) Claim(op *block.Op) bool {
 
 // TestGrownOpsCount checks that an op counts with the size that it has when it is written, against the commit and the free space.
 func TestGrownOpsCount(t *testing.T) {
-	s := openAt(t, Options{Dir: t.TempDir()})
+	s := openAt(t, Options{Dir: testdir.New(t)})
 	defer closeStore(t, s)
 	const size = 20 << 10
 	submit := func(queue uint64) error {

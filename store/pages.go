@@ -65,7 +65,7 @@ func (s *Store) releasePages() {
 	if len(names) < 2 {
 		return
 	}
-	if err := releasePages(s.values+"/", func(name string) bool {
+	if err := releasePages(s.values, func(name string) bool {
 		return strings.HasSuffix(name, ".vlog") && newer(newest, name)
 	}); err != nil {
 		s.note(err)

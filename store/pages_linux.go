@@ -4,18 +4,29 @@ import (
 	"bufio"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
 )
 
-// releasePages drops the page table entries of the shared file mappings of this process whose path begins with prefix and
+// releasePages drops the page table entries of the shared file mappings of this process of files in dir
 // that pick accepts. The pages stay in the page cache, dirty or not, and the next access maps them again; so this is
 // harmless to whoever uses the mapping.
 //
 // The caller must see to it that no accepted mapping is removed meanwhile: the address range could be in use for something
 // else by the time the kernel is told, and private memory would be lost.
-func releasePages(prefix string, pick func(path string) bool) error {
+func releasePages(dir string, pick func(path string) bool) error {
+	// The kernel lists absolute paths without symbolic links. pick gets them as the caller spells dir.
+	d, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	listed, err := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", d.Fd()))
+	if err != nil {
+		return err
+	}
 	f, err := os.Open("/proc/self/maps")
 	if err != nil {
 		return err
@@ -26,7 +37,7 @@ func releasePages(prefix string, pick func(path string) bool) error {
 		// address perms offset dev inode path
 		line := sc.Text()
 		i := strings.IndexByte(line, '/')
-		if i < 0 || !strings.HasPrefix(line[i:], prefix) || !pick(line[i:]) {
+		if i < 0 || filepath.Dir(line[i:]) != listed || !pick(filepath.Join(dir, filepath.Base(line[i:]))) {
 			continue
 		}
 		var lo, hi uintptr

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/testdir"
 	"github.com/brokerd/brokerd/internal/testwait"
 )
 
@@ -118,7 +119,7 @@ func put(queue, base uint64, n, persistent, size int) *block.Op {
 func content(op *block.Op) string { return string(op.Records) + string(op.Tail) }
 
 func TestPutLoadReopen(t *testing.T) {
-	dir := t.TempDir()
+	dir := testdir.New(t)
 	s := openAt(t, Options{Dir: dir})
 	small, mixed, large := put(1, 0, 3, 3, 10), put(1, 3, 70, 35, 200), put(2, 9, 1, 1, 20<<20)
 	transient := put(2, 10, 2, 0, 10)
@@ -170,7 +171,7 @@ func TestPutLoadReopen(t *testing.T) {
 
 // TestLiveAfterRestart counts what is stored, and not what earlier runs have spilled, however it is deleted.
 func TestLiveAfterRestart(t *testing.T) {
-	dir := t.TempDir()
+	dir := testdir.New(t)
 	s := openAt(t, Options{Dir: dir})
 	for i := range uint64(20) {
 		op := put(1, i, 1, 1, 5000)
@@ -195,7 +196,7 @@ func TestLiveAfterRestart(t *testing.T) {
 // TestLoadDeleted does not call a block damaged that was deleted while somebody was about to read it.
 func TestLoadDeleted(t *testing.T) {
 	reports := 0
-	s := openAt(t, Options{Dir: t.TempDir(), OnCorrupt: func(uint64, uint64, error) { reports++ }})
+	s := openAt(t, Options{Dir: testdir.New(t), OnCorrupt: func(uint64, uint64, error) { reports++ }})
 	defer closeStore(t, s)
 	op := put(1, 0, 1, 1, 10)
 	must(t, do(t, s, op))
@@ -211,7 +212,7 @@ func TestLoadDeleted(t *testing.T) {
 // TestStartGivenUp opens a log after a crash and closes it before anybody has asked for the queues, as a node does that cannot start: the
 // next one must still know of the crash.
 func TestStartGivenUp(t *testing.T) {
-	dir := t.TempDir()
+	dir := testdir.New(t)
 	s := openAt(t, Options{Dir: dir})
 	must(t, do(t, s, put(1, 0, 3, 3, 10)))
 	closeStore(t, s)

@@ -22,6 +22,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/internal/ctl"
+	"github.com/brokerd/brokerd/internal/folder"
+	"github.com/brokerd/brokerd/internal/testdir"
 	"github.com/brokerd/brokerd/internal/testwait"
 )
 
@@ -30,7 +32,7 @@ func startNodes(t *testing.T, names ...string) (nodes []*testNode, stop func()) 
 	t.Helper()
 	var seeds []string
 	var once sync.Once
-	data := t.TempDir() // deleted after the nodes have ended
+	data := testdir.New(t) // deleted after the nodes have ended
 	stop = func() {
 		once.Do(func() {
 			var stopping sync.WaitGroup
@@ -164,7 +166,7 @@ func TestBackupUnderLoad(t *testing.T) {
 		}
 		return slices.Min(before) >= 2000
 	})
-	dir := filepath.Join(t.TempDir(), "backup")
+	dir := filepath.Join(testdir.New(t), "backup")
 	t.Log(nodes[1].must(t, "backup", "create", dir))
 	close(stop)
 	publishing.Wait()
@@ -270,7 +272,7 @@ func TestBackupKeepsMessagesAsTheyWere(t *testing.T) {
 		t.Fatal(ok, err)
 	}
 
-	dir := filepath.Join(t.TempDir(), "backup")
+	dir := filepath.Join(testdir.New(t), "backup")
 	const four = "4 queues with " // what waits in the exchange is in the backup, too, but that is no queue
 	if said := n.must(t, "backup", "create", dir, "--vhost", "shop"); !strings.Contains(said, "saved "+four) {
 		t.Errorf("create: %s", said)
@@ -348,7 +350,7 @@ func TestBackupSeries(t *testing.T) {
 			}
 		}
 	}
-	series := filepath.Join(t.TempDir(), "series")
+	series := filepath.Join(testdir.New(t), "series")
 	publish(500)
 	n.must(t, "backup", "create", series, "--keep", "2")
 	for range 100 {
@@ -385,7 +387,7 @@ func TestBackupSeries(t *testing.T) {
 		}
 	}
 
-	files, err := filepath.Glob(filepath.Join(last, "messages", "*"))
+	files, err := folder.Match(filepath.Join(last, "messages"), "*")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -399,7 +401,7 @@ func TestBackupSeries(t *testing.T) {
 		}
 		last = filepath.Join(series, kept[0].Name())
 		n.must(t, "backup", "verify", last)
-		if files, err = filepath.Glob(filepath.Join(last, "messages", "*")); err != nil || len(files) != 1 {
+		if files, err = folder.Match(filepath.Join(last, "messages"), "*"); err != nil || len(files) != 1 {
 			t.Errorf("after damage %d the backup has the files %q, want a new one: %v", i, files, err)
 		}
 	}
@@ -436,7 +438,7 @@ func TestBackupDamage(t *testing.T) {
 	}{
 		{"nothing", "is whole", func(string) error { return nil }},
 		{"messages", "messages/", func(dir string) error {
-			files, err := filepath.Glob(filepath.Join(dir, "messages", "*"))
+			files, err := folder.Match(filepath.Join(dir, "messages"), "*")
 			return errors.Join(err, change(files[0][len(dir):], flip)(dir))
 		}},
 		{"messages missing", "is missing", func(dir string) error { return os.RemoveAll(filepath.Join(dir, "messages")) }},
@@ -460,7 +462,7 @@ func TestBackupDamage(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			dir := t.TempDir()
+			dir := testdir.New(t)
 			untar(t, r.out, dir)
 			if err := c.damage(dir); err != nil {
 				t.Fatal(err)
@@ -479,7 +481,7 @@ func TestBackupDamage(t *testing.T) {
 	if strings.Contains(n.must(t, "vhosts", "list"), "copy") {
 		t.Error("something of a damaged backup was restored")
 	}
-	dir := t.TempDir()
+	dir := testdir.New(t)
 	untar(t, r.out, dir)
 	if r := runWith("", n.here([]string{"backup", "restore", dir})...); r.code != ctl.ExitData || !strings.Contains(r.errs, "not empty") {
 		t.Errorf("a whole backup into a cluster that is in use: %+v", r)
@@ -522,7 +524,7 @@ func TestBackupRate(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
-	dir := filepath.Join(t.TempDir(), "backup")
+	dir := filepath.Join(testdir.New(t), "backup")
 	var out, errs bytes.Buffer
 	if code := run(ctx, append([]string{"brokerctl"}, n.here([]string{"backup", "create", dir, "--rate", "1MiB"})...), nil, &out, &errs); code == 0 {
 		t.Errorf("4 MiB came in half a second: %s", out.String())

@@ -5,11 +5,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/brokerd/brokerd/internal/testdir"
 )
 
 func TestCertsCreate(t *testing.T) {
 	t.Parallel()
-	dir := filepath.Join(t.TempDir(), "certs")
+	dir := filepath.Join(testdir.New(t), "certs")
 	out, err := execute("certs", "create", "--out", dir, "--node", "n1", "--node", "n2", "--host", "broker.example", "--client", "app")
 	if err != nil {
 		t.Fatal(err)

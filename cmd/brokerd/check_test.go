@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/internal/certs"
+	"github.com/brokerd/brokerd/internal/testdir"
 )
 
 // TestCheckFiles checks configurations that name files: what a node would not start with is not valid.
 func TestCheckFiles(t *testing.T) {
-	dir := t.TempDir()
+	dir := testdir.New(t)
 	made, err := certs.Create(certs.Request{Dir: dir, Nodes: []string{"n1"}, Hosts: []string{"localhost"}, Valid: 24 * 3600e9})
 	if err != nil {
 		t.Fatal(err)

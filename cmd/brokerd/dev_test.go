@@ -10,13 +10,15 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/testdir"
 )
 
 // TestDev starts a development cluster twice with the same data, on other ports the second time, so that all nodes have moved. A start
 // says nothing but what can be done then, also to somebody who wants to see warnings only.
 func TestDev(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
+	dir := testdir.New(t)
 	for what, settings := range map[string][]string{"a start": nil, "a start with warnings only": {"BROKERD_LOG_LEVEL=warn"}} {
 		cmd, out := startDev(t, dir, settings...)
 		for _, line := range strings.Split(out, "\n") {
@@ -24,7 +26,7 @@ func TestDev(t *testing.T) {
 				t.Errorf("%s: a newcomer is frightened by %s", what, line)
 			}
 		}
-		for _, want := range []string{"amqp://guest:guest@127.0.0.1:", "cluster status", "kill -9"} {
+		for _, want := range []string{"amqp://guest:guest@127.0.0.1:", "'" + dir + "/node1' cluster status", "kill -9"} {
 			if !strings.Contains(out, want) {
 				t.Errorf("%s: no %q in\n%s", what, want, out)
 			}

@@ -20,6 +20,7 @@ import (
 	"github.com/brokerd/brokerd/internal/admin/socket"
 	"github.com/brokerd/brokerd/internal/config"
 	"github.com/brokerd/brokerd/internal/node"
+	"github.com/brokerd/brokerd/internal/testdir"
 	"github.com/brokerd/brokerd/internal/testlog"
 	"github.com/brokerd/brokerd/internal/testnode"
 	"github.com/brokerd/brokerd/internal/testwait"
@@ -53,7 +54,7 @@ func (r *rig) stop() {
 // start starts a node on free ports.
 func start(t testing.TB, edit ...func(*config.Config)) *rig {
 	t.Helper()
-	cfg := testnode.Config(t.TempDir())
+	cfg := testnode.Config(testdir.New(t))
 	cfg.Admin.Listen, cfg.Cluster.Listen = "127.0.0.1:0", ""
 	cfg.Store.Sync = config.SyncOS
 	cfg.Memory.Limit = 4 << 30 // the race detector takes a lot of it
@@ -117,7 +118,7 @@ func (r *rig) user(name string, tags []string, vhosts ...string) *grpc.ClientCon
 // amqp opens a channel.
 func (r *rig) amqp() (*amqp.Connection, *amqp.Channel) {
 	r.t.Helper()
-	conn, err := amqp.DialConfig("amqp://guest:guest@"+r.node.Addrs()[0]+"/", amqp.Config{Properties: amqp.Table{"connection_name": "rig"}})
+	conn, err := amqp.DialConfig("amqp://guest:guest@"+r.node.Addrs()[0]+"/", amqp.Config{FrameSize: amqp.FrameSizeUnlimited, Properties: amqp.Table{"connection_name": "rig"}})
 	must(r.t, err)
 	r.t.Cleanup(func() { _ = conn.Close() })
 	ch, err := conn.Channel()

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/internal/definitions"
+	"github.com/brokerd/brokerd/internal/testdir"
 	"github.com/brokerd/brokerd/internal/testlog"
 	"github.com/brokerd/brokerd/internal/testnode"
 )
@@ -19,7 +20,7 @@ const loadedFile = `{
 
 // TestLoadDefinitions starts a node with definitions: first a file with a mistake, then a good one, then the good one again.
 func TestLoadDefinitions(t *testing.T) {
-	dir := t.TempDir()
+	dir := testdir.New(t)
 	path := filepath.Join(dir, "definitions.json")
 	cfg := testnode.Config(filepath.Join(dir, "data"))
 	cfg.Definitions.Load = path

@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/config"
+	"github.com/brokerd/brokerd/internal/testdir"
 	"github.com/brokerd/brokerd/internal/testnet"
 	"github.com/brokerd/brokerd/internal/testnode"
 	"github.com/brokerd/brokerd/internal/testwait"
@@ -24,7 +25,7 @@ func TestJoinGivenUp(t *testing.T) {
 	t.Parallel() // it waits
 	c := newThree(t, func(cfg *config.Config) { cfg.Cluster.NodeTimeout = 200 * time.Millisecond })
 	joiner := func(advertise string) *config.Config {
-		cfg := testnode.Config(t.TempDir())
+		cfg := testnode.Config(testdir.New(t))
 		cfg.Node.Name, cfg.Cluster.Secret, cfg.Cluster.Join = "n3", c.cfgs[0].Cluster.Secret, []string{c.proxies[0].Address()}
 		cfg.Cluster.Listen, cfg.Cluster.Advertise = testnet.FreeAddress(t), advertise
 		return cfg
@@ -65,7 +66,7 @@ func TestJoinGivenUp(t *testing.T) {
 func TestJoinTwice(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)
-	cfg := testnode.Config(t.TempDir())
+	cfg := testnode.Config(testdir.New(t))
 	cfg.Node.Name, cfg.Cluster.Secret, cfg.Cluster.Listen = "n3", c.cfgs[0].Cluster.Secret, testnet.FreeAddress(t)
 	n, err := Start(t.Context(), cfg, c.log(3))
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/internal/certs"
 	"github.com/brokerd/brokerd/internal/config"
+	"github.com/brokerd/brokerd/internal/testdir"
 )
 
 // TestSecretAndCertificatesChange changes cluster.secret and switches cluster.tls on and off, by the steps in docs/security.md: node by
@@ -19,7 +20,7 @@ import (
 func TestSecretAndCertificatesChange(t *testing.T) {
 	t.Parallel() // it waits
 	c := newThree(t)
-	made, err := certs.Create(certs.Request{Dir: t.TempDir(), Nodes: []string{"n0", "n1", "n2"}, Valid: time.Hour})
+	made, err := certs.Create(certs.Request{Dir: testdir.New(t), Nodes: []string{"n0", "n1", "n2"}, Valid: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/config"
+	"github.com/brokerd/brokerd/internal/testdir"
 	"github.com/brokerd/brokerd/internal/testlog"
 	"github.com/brokerd/brokerd/internal/testnet"
 	"github.com/brokerd/brokerd/internal/testnode"
@@ -38,7 +39,7 @@ func newThree(t testing.TB, edit ...func(*config.Config)) *three {
 	c := &three{t: t, logger: testlog.New(t)}
 	for i := range c.cfgs {
 		c.proxies[i] = testnet.NewProxy(t, testnet.FreeAddress(t))
-		cfg := testnode.Config(t.TempDir())
+		cfg := testnode.Config(testdir.New(t))
 		cfg.Node.Name, cfg.Cluster.Secret = fmt.Sprintf("n%d", i), "the secret of three"
 		cfg.Cluster.Listen, cfg.Cluster.Advertise = c.proxies[i].Target, c.proxies[i].Address()
 		cfg.Cluster.CommitTimeout = 5 * time.Second

@@ -4,8 +4,9 @@ package e2e
 
 import (
 	"bytes"
+	"context"
 	"fmt"
-	"path/filepath"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/brokerd/brokerd/internal/admin/socket"
 	"github.com/brokerd/brokerd/internal/testwait"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -116,7 +118,8 @@ func TestMovedAutoDelete(t *testing.T) {
 // administrator returns a connection to the admin API of a node.
 func (m *member) administrator() (conn *grpc.ClientConn, done func()) {
 	m.t.Helper()
-	conn, err := grpc.NewClient("unix:"+filepath.Join(m.dir, "admin.sock"), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	dial := func(ctx context.Context, _ string) (net.Conn, error) { return socket.Dial(ctx, socket.Path(m.dir)) }
+	conn, err := grpc.NewClient("passthrough:///localhost", grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		m.t.Fatal(err)
 	}

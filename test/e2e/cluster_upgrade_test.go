@@ -52,6 +52,7 @@ func startOld(t *testing.T, old release, nodes int) *upgrade {
 	u := &upgrade{t: t, g: newGroup(t, nodes, withPatience), old: old}
 	for _, m := range u.g.nodes {
 		m.proc.Program = old.brokerd
+		m.keepIn(t.TempDir()) // old releases lose messages in a path with brackets
 	}
 	u.g.start()
 	u.furnish()

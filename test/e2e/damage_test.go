@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/brokerd/brokerd/internal/folder"
 	"github.com/brokerd/brokerd/internal/testwait"
 )
 
@@ -219,7 +220,7 @@ func TestDamagedMetadata(t *testing.T) {
 	origin := startBroker(t)
 	fillDamageQueues(t, origin, rand.New(rand.NewPCG(*seed, 200)))
 	origin.stop()
-	matches, err := filepath.Glob(filepath.Join(origin.dir, "*", "*.db"))
+	matches, err := folder.Match(filepath.Join(origin.dir, "metadata"), "*.db")
 	if err != nil || len(matches) == 0 {
 		t.Fatalf("no database of metadata (%v)", err)
 	}

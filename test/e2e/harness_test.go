@@ -12,6 +12,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/internal/testdir"
 	"github.com/brokerd/brokerd/internal/testnet"
 	"github.com/brokerd/brokerd/internal/testproc"
 	"github.com/brokerd/brokerd/internal/testwait"
@@ -32,7 +33,7 @@ type broker struct {
 // newBroker prepares a broker with an empty data directory on a free port. The process is killed at the end of the test.
 func newBroker(t *testing.T, args ...string) *broker {
 	t.Helper()
-	dir := t.TempDir()
+	dir := testdir.New(t)
 	b := &broker{t: t, dir: filepath.Join(dir, "data"), addr: testnet.FreeAddress(t)}
 	b.proc = &testproc.Process{
 		Program: executable, Args: append([]string{"--amqp-listen", b.addr, "--data-dir", b.dir}, args...), LogFile: filepath.Join(dir, "log"),

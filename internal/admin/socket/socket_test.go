@@ -9,7 +9,9 @@ import (
 )
 
 func TestSocket(t *testing.T) {
+	t.Chdir(t.TempDir())
 	for name, dir := range map[string]string{
+		"at":    "@data",
 		"short": t.TempDir(),
 		"long":  filepath.Join(t.TempDir(), strings.Repeat("d", 120)),
 	} {
