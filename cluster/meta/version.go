@@ -25,7 +25,8 @@ import (
 //	8  KeepExchanges
 //	9  ConvertQueue with Noted
 //	10 RegroupQueue, DeclareReplicaGroup with Exact
-const CommandVersion = 10
+//	11 PutPolicy, SetPermission, SetTopicPermission with a pattern that needs translation
+const CommandVersion = 11
 
 // versionOfChoice is the version since which vhosts choose how policies apply.
 const versionOfChoice = 4
