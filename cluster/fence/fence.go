@@ -2,6 +2,7 @@ package fence
 
 import (
 	"errors"
+	"io"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -62,12 +63,12 @@ func (f *Fence) Err() error {
 	switch r := f.state.Load(); {
 	case !r.raised():
 		return nil
-	case r.Cause == 0:
-		return ErrCatchingUp
 	case f.hopeless.Load():
 		return ErrMajorityLost
+	case r.surveying():
+		return ErrSurveying
 	}
-	return ErrSurveying
+	return ErrCatchingUp
 }
 
 func (f *Fence) change(to func(*record)) error {
@@ -84,7 +85,7 @@ func (f *Fence) change(to func(*record)) error {
 // is shut down, and the term and the vote stay in the store.
 func (f *Fence) Pledge() error {
 	end := endOf(f.raft.Load())
-	return f.change(func(r *record) { r.Floor = later(r.Floor, end) })
+	return f.change(func(r *record) { r.Pledged = later(r.Pledged, end) })
 }
 
 var header = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
@@ -95,17 +96,43 @@ func (f *Fence) Admit(m raft.RPC) bool {
 		m.Respond(f.answer(string(c.Candidate)))
 		return false
 	}
-	refusal, err := f.state.Load().refuse(m.Command)
-	if refusal == nil && err == nil {
+	state := f.state.Load()
+	answer, err := state.refuse(m.Command)
+	if answer == nil && err == nil && state.raised() {
+		answer = f.welcome(m.Command)
+	}
+	if answer == nil && err == nil {
 		return true
 	}
-	m.Respond(refusal, err)
+	if m.Reader != nil {
+		_, _ = io.Copy(io.Discard, m.Reader) // the sender of a snapshot reads the answer only after that
+	}
+	m.Respond(answer, err)
 	return false
+}
+
+// welcome lets a fenced member vote for a candidate that Raft would not know, because what is left
+// of the log has an old configuration. It returns an answer, or nil if Raft is to give one.
+func (f *Fence) welcome(command any) any {
+	switch c := command.(type) {
+	case *raft.RequestVoteRequest:
+		c.ID = nil // Raft records the vote by the address
+	case *raft.RequestPreVoteRequest:
+		if r := f.raft.Load(); r != nil && leaderless(r) && c.Term >= r.CurrentTerm() {
+			return &raft.RequestPreVoteResponse{RPCHeader: header, Term: c.Term, Granted: true}
+		}
+	}
+	return nil
+}
+
+func leaderless(r *raft.Raft) bool {
+	_, leader := r.LeaderWithID()
+	return leader == ""
 }
 
 // refuse returns the answer to a message that Raft must not see, and nil, nil for any other.
 func (r *record) refuse(command any) (any, error) {
-	if r.Cause != 0 {
+	if r.surveying() {
 		return nil, ErrSurveying
 	}
 	switch c := command.(type) {
@@ -118,11 +145,11 @@ func (r *record) refuse(command any) (any, error) {
 			return &raft.InstallSnapshotResponse{RPCHeader: header, Term: r.Term}, nil
 		}
 	case *raft.RequestVoteRequest:
-		if c.Term <= r.Term || (position{c.LastLogTerm, c.LastLogIndex}).before(r.Floor) {
+		if c.Term <= r.Term || (position{c.LastLogTerm, c.LastLogIndex}).before(r.owed()) {
 			return &raft.RequestVoteResponse{RPCHeader: header, Term: r.Term}, nil
 		}
 	case *raft.RequestPreVoteRequest:
-		if (position{c.LastLogTerm, c.LastLogIndex}).before(r.Floor) {
+		if (position{c.LastLogTerm, c.LastLogIndex}).before(r.owed()) {
 			return &raft.RequestPreVoteResponse{RPCHeader: header, Term: r.Term}, nil
 		}
 	case *raft.TimeoutNowRequest:
@@ -177,28 +204,43 @@ func (f *Fence) Run(r *raft.Raft, stop <-chan struct{}) {
 }
 
 func (f *Fence) step(r *raft.Raft, began time.Time, stop <-chan struct{}) error {
-	if cause := f.state.Load().Cause; cause != 0 {
-		var peers []string
-		if f.opts.Peers != nil {
-			peers = f.opts.Peers()
-		}
-		term, floor, err := bounds(f.opts.Node, peers, f.survey(r, peers, stop))
-		if lost := errors.Is(err, ErrMajorityLost); !f.hopeless.Swap(lost) && lost {
-			f.opts.Logger.Error("a majority of the members has lost data, so the group waits for an operator")
-		}
-		if err != nil {
-			if cause != Unsure || f.opts.Patience == 0 || time.Since(began) < f.opts.Patience {
-				return nil
-			}
-			f.opts.Logger.Warn("not all members have answered since the power cut, going on with the logs of those that have")
-		}
-		if err := f.change(func(s *record) { *s = record{Term: term, Floor: floor} }); err != nil {
+	// The floor may be an uncommitted entry of a member that has failed since, so the survey is
+	// repeated as long as there is no leader to catch up with.
+	if s := f.state.Load(); s.surveying() || s.Cause != 0 && leaderless(r) {
+		impatient := s.Cause == Unsure && f.opts.Patience > 0 && time.Since(began) >= f.opts.Patience
+		if err := f.settle(r, impatient, stop); err != nil {
 			return err
 		}
+	} else {
+		f.hopeless.Store(false)
 	}
-	if endOf(r).before(f.state.Load().Floor) {
+	if s := f.state.Load(); s.surveying() || endOf(r).before(s.owed()) {
 		return nil
 	}
 	f.opts.Logger.Info("this member has all that it has acknowledged, and may lead again")
-	return f.change(func(s *record) { s.Floor = position{} })
+	return f.change(func(s *record) { *s = record{Term: s.Term} })
+}
+
+// settle makes a survey, and stores its result if that is conclusive or the member is impatient.
+func (f *Fence) settle(r *raft.Raft, impatient bool, stop <-chan struct{}) error {
+	var peers []string
+	if f.opts.Peers != nil {
+		peers = f.opts.Peers()
+	}
+	term, floor, err := bounds(f.opts.Node, peers, f.survey(r, peers, stop))
+	if lost := errors.Is(err, ErrMajorityLost); !f.hopeless.Swap(lost) && lost {
+		f.opts.Logger.Error("a majority of the members has lost data, so the group waits for an operator")
+	}
+	if s := f.state.Load(); err != nil && !impatient || s.Surveyed && s.Floor == floor {
+		return nil
+	}
+	if err != nil {
+		f.opts.Logger.Warn("not all members have answered since the power cut, going on with the logs of those that have")
+	}
+	return f.change(func(s *record) {
+		if !s.Surveyed { // the member remembers its votes since then
+			s.Surveyed, s.Term = true, term
+		}
+		s.Floor = floor
+	})
 }

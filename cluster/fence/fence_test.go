@@ -35,7 +35,7 @@ func TestBounds(t *testing.T) {
 		"all are blank":         {reports{"a": blank, "b": blank, "c": blank}, position{}, ErrMajorityLost},
 		"power cut of all": {reports{"a": of("abc", Unsure, 2, 8), "b": of("abc", Unsure, 2, 9), "c": of("abc", Lost, 2, 3)},
 			position{2, 9}, nil},
-		"another one catches up": {reports{"a": blank, "b": {Term: 2, Floor: position{2, 9}}, "c": of("abc", 0, 2, 3)}, position{2, 9}, nil},
+		"another one catches up": {reports{"a": blank, "b": {Term: 2, Pledged: position{2, 9}}, "c": of("abc", 0, 2, 3)}, position{2, 9}, nil},
 		"three of five with the leader": {reports{"a": blank, "b": leading(of("abcde", 0, 2, 9)), "c": of("abcde", 0, 2, 8), "d": of("abcde", 0, 2, 8)},
 			position{2, 9}, nil},
 		"three of five with a deposed leader": {reports{"a": blank, "b": leading(of("abcde", 0, 2, 9)), "c": of("abcde", 0, 3, 8), "d": of("abcde", 0, 2, 8)},
@@ -49,7 +49,7 @@ func TestBounds(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
-	catchingUp := record{Term: 5, Floor: position{4, 20}}
+	catchingUp := record{Cause: Lost, Surveyed: true, Term: 5, Floor: position{4, 20}}
 	for _, c := range []struct {
 		state   record
 		command any
@@ -80,26 +80,9 @@ func TestLeadsOnlyWhenUnsureAndOutOfPatience(t *testing.T) {
 		cause    Cause
 		patience time.Duration
 		leads    bool
-	}{{Lost, time.Minute, false}, {Unsure, 0, false}, {Unsure, time.Minute, true}} {
+	}{{Lost, time.Minute, false}, {Stale, time.Minute, false}, {Unsure, 0, false}, {Unsure, time.Minute, true}} {
 		synctest.Test(t, func(t *testing.T) {
-			store, snapshots, config := raft.NewInmemStore(), raft.NewInmemSnapshotStore(), raft.DefaultConfig()
-			config.LocalID, config.Logger = "a", hclog.NewNullLogger()
-			_, transport := raft.NewInmemTransport("a")
-			sole := raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}}}
-			if err := errors.Join(raft.BootstrapCluster(config, store, store, snapshots, transport, sole), Raise(store, c.cause)); err != nil {
-				t.Fatal(err)
-			}
-			f, err := New(Options{Node: "a", Store: store, Transport: transport, Patience: c.patience, Logger: slog.New(slog.DiscardHandler),
-				Peers: func() []string { return []string{"b"} }})
-			if err != nil {
-				t.Fatal(err)
-			}
-			r, err := raft.NewRaft(config, &raft.MockFSM{}, store, f.Stable(), snapshots, transport)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer r.Shutdown()
-			go f.Run(r, t.Context().Done())
+			f, r := startSole(t, record{Cause: c.cause}, c.patience)
 			for _, want := range []bool{false, c.leads} {
 				time.Sleep(50 * time.Second)
 				if leads := r.State() == raft.Leader; leads != want || f.Raised() == want {
@@ -108,4 +91,57 @@ func TestLeadsOnlyWhenUnsureAndOutOfPatience(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The floor was an entry of a member that has not come back.
+func TestFloorOfUnsureMemberExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, _ := startSole(t, record{Cause: Unsure, Surveyed: true, Floor: position{1, 9}}, time.Minute)
+		for _, want := range []error{ErrCatchingUp, nil} {
+			if time.Sleep(50 * time.Second); !errors.Is(f.Err(), want) {
+				t.Errorf("the fence says %v, want %v", f.Err(), want)
+			}
+		}
+	})
+}
+
+func TestWhileCatchingUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, _ := startSole(t, record{Cause: Lost, Surveyed: true, Term: 3, Floor: position{3, 9}}, 0)
+		synctest.Wait()
+		answers := make(chan raft.RPCResponse, 2)
+		stranger := raft.RPCHeader{ID: []byte("b")}
+		if f.Admit(raft.RPC{Command: &raft.RequestPreVoteRequest{RPCHeader: stranger, Term: 4, LastLogTerm: 3, LastLogIndex: 9}, RespChan: answers}) ||
+			!(<-answers).Response.(*raft.RequestPreVoteResponse).Granted {
+			t.Error("a candidate with the whole log gets no pre-vote, as the old configuration does not name it")
+		}
+		body := strings.NewReader("a snapshot")
+		if f.Admit(raft.RPC{Command: &raft.InstallSnapshotRequest{Term: 2}, Reader: body, RespChan: answers}) || body.Len() > 0 {
+			t.Error("the snapshot of a deposed leader is taken, or not read to its end")
+		}
+	})
+}
+
+// startSole starts a member whose log names it as the only voter. It cannot reach its peer.
+func startSole(t *testing.T, state record, patience time.Duration) (*Fence, *raft.Raft) {
+	store, snapshots, config := raft.NewInmemStore(), raft.NewInmemSnapshotStore(), raft.DefaultConfig()
+	config.LocalID, config.Logger = "a", hclog.NewNullLogger()
+	_, transport := raft.NewInmemTransport("a")
+	sole := raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}}}
+	_, err := update(store, func(r *record) { *r = state })
+	if err := errors.Join(err, raft.BootstrapCluster(config, store, store, snapshots, transport, sole)); err != nil {
+		t.Fatal(err)
+	}
+	f, err := New(Options{Node: "a", Store: store, Transport: transport, Patience: patience, Logger: slog.New(slog.DiscardHandler),
+		Peers: func() []string { return []string{"b"} }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := raft.NewRaft(config, &raft.MockFSM{}, store, f.Stable(), snapshots, transport)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { r.Shutdown() })
+	go f.Run(r, t.Context().Done())
+	return f, r
 }

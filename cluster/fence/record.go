@@ -14,6 +14,8 @@ type Cause uint8
 const (
 	// Unsure means that nothing shows a loss, but the member cannot rule one out.
 	Unsure Cause = 1 + iota
+	// Stale means that the member may run on an older copy of its data. It never runs out of patience.
+	Stale
 	// Lost means that the member has lost data that was durable.
 	Lost
 )
@@ -36,12 +38,19 @@ func later(p, q position) position {
 
 // record is the durable state of a fence, stored as JSON. The zero value restricts nothing.
 type record struct {
-	Cause Cause    // not 0 until the survey has succeeded
-	Floor position // the member may have acknowledged entries up to here; zero once it has them
-	Term  uint64   // the member may have voted in any term up to this one; never reset
+	Cause    Cause    // not 0 until the member has caught up
+	Surveyed bool     // a survey has succeeded since the fence was raised
+	Floor    position // the most up-to-date log that the last survey found
+	Pledged  position // the end of a log that the member has discarded
+	Term     uint64   // the member may have voted in any term up to this one; outlives the fence
 }
 
-func (r *record) raised() bool { return r.Cause != 0 || r.Floor != position{} }
+func (r *record) raised() bool { return r.Cause != 0 || r.Pledged != position{} }
+
+func (r *record) surveying() bool { return r.Cause != 0 && !r.Surveyed }
+
+// owed returns the position up to which the member may have acknowledged entries.
+func (r *record) owed() position { return later(r.Floor, r.Pledged) }
 
 var recordKey = []byte("Fence")
 
@@ -75,7 +84,7 @@ func update(s raft.StableStore, change func(*record)) (record, error) {
 
 // Raise durably fences the member that s belongs to. The member must not be running.
 func Raise(s raft.StableStore, c Cause) error {
-	_, err := update(s, func(r *record) { r.Cause = max(r.Cause, c) })
+	_, err := update(s, func(r *record) { r.Cause, r.Surveyed = max(r.Cause, c), false })
 	return err
 }
 

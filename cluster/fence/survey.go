@@ -21,7 +21,7 @@ type report struct {
 	Cause    Cause
 	Term     uint64
 	End      position // of its log
-	Floor    position
+	Pledged  position
 	Voters   []string
 	Leads    bool
 	Verified bool // only in answer to askVerified
@@ -44,7 +44,7 @@ func endOf(r *raft.Raft) position {
 
 func (f *Fence) report(r *raft.Raft) report {
 	s, end := f.state.Load(), endOf(r)
-	own := report{Cause: s.Cause, Term: max(r.CurrentTerm(), s.Term, end.Term), End: end, Floor: s.Floor, Leads: r.State() == raft.Leader}
+	own := report{Cause: s.Cause, Term: max(r.CurrentTerm(), s.Term, end.Term), End: end, Pledged: s.Pledged, Leads: r.State() == raft.Leader}
 	for _, m := range r.GetConfiguration().Configuration().Servers {
 		if m.Suffrage == raft.Voter {
 			own.Voters = append(own.Voters, string(m.ID))
@@ -93,7 +93,7 @@ func (f *Fence) RaisedAt(node string) bool {
 		return f.Raised()
 	}
 	r, err := f.ask(node, askReport)
-	return err == nil && (&record{Cause: r.Cause, Floor: r.Floor}).raised()
+	return err == nil && (&record{Cause: r.Cause, Pledged: r.Pledged}).raised()
 }
 
 // survey returns the reports of this member, of peers, and of all voters that any of them names.
@@ -146,7 +146,7 @@ func (f *Fence) survey(r *raft.Raft, peers []string, stop <-chan struct{}) map[s
 func bounds(self string, peers []string, reports map[string]report) (term uint64, floor position, err error) {
 	best := reports[self] // its configuration is the latest
 	for _, r := range reports {
-		term, floor = max(term, r.Term), later(floor, later(r.End, r.Floor))
+		term, floor = max(term, r.Term), later(floor, later(r.End, r.Pledged))
 		if len(r.Voters) > 0 && (best.End.before(r.End) || len(best.Voters) == 0) {
 			best = r
 		}

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
@@ -67,8 +66,8 @@ func (g *Groups) openJournal() error {
 // markFormat is the content of the mark: the run, and its complement as a check.
 const markFormat = "%d %x\n"
 
-// lastRun returns journal.Options.LastRun. A lone node does not replace a journal that is gone while
-// it has quorum queues: the directory may only have been moved. Only a restart looks for it again.
+// lastRun returns journal.Options.LastRun. A journal that is gone is not replaced if it had the only
+// copy of a queue: the directory may only have been moved. Only a restart looks for it again.
 func (g *Groups) lastRun(s *meta.State) (run uint64, err error) {
 	mark, err := os.ReadFile(g.opts.Mark)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -85,7 +84,7 @@ func (g *Groups) lastRun(s *meta.State) (run uint64, err error) {
 	switch {
 	case there:
 		return run, nil
-	case alone(s, g.node) && hasOnlyCopy(s, g.node):
+	case hasOnlyCopy(s, g.node):
 		g.lost = fmt.Errorf("%w: nothing is left in %s, where this node has had quorum queues", journal.ErrDamaged, g.opts.Dir)
 	}
 	return max(run, 1), g.lost
@@ -93,15 +92,11 @@ func (g *Groups) lastRun(s *meta.State) (run uint64, err error) {
 
 // distrust fences this node's members if the journal has lost something, or may have.
 func (g *Groups) distrust(s *meta.State, j *journal.Journal) error {
-	loss := j.Loss()
-	if loss == journal.Lost {
+	if j.Loss() == journal.Lost {
 		g.damages.Add(1)
 	}
 	if alone(s, g.node) && !hasOnlyCopy(s, g.node) { // nothing depends on it
 		return j.ClearLoss()
-	}
-	if g.opts.Cluster.Missed() > 0 { // the data directory is an older copy
-		loss = max(loss, journal.Unsure)
 	}
 	var own []uint64
 	for def := range s.ReplicaGroups() {
@@ -109,16 +104,7 @@ func (g *Groups) distrust(s *meta.State, j *journal.Journal) error {
 			own = append(own, def.ID)
 		}
 	}
-	return replica.Distrust(j, loss, own...)
-}
-
-// recoveryWait returns how long an unsure member waits for the others. An older copy of the data
-// directory is never trusted.
-func (g *Groups) recoveryWait() time.Duration {
-	if g.opts.Cluster.Missed() > 0 {
-		return 0
-	}
-	return g.opts.RecoveryWait
+	return replica.Distrust(j, g.opts.Cluster.Missed() > 0, own...)
 }
 
 // keepDamaged keeps a file that the journal is about to cut under another name.

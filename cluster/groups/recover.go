@@ -41,6 +41,9 @@ func (g *Groups) Recover(ctx context.Context, id uint64) error {
 		return cannotChange("this node has no copy that stands still")
 	}
 	voters := votersOf(member)
+	if len(voters) == 0 { // its log is gone
+		voters = def.Members
+	}
 	fenced := slices.DeleteFunc(slices.Clone(voters), func(v string) bool { return s.Node(v) == nil || !member.Fenced(v) })
 	if lost, forever := Lost(s, voters, fenced...); !forever {
 		return cannotChange("%d of %d members were removed from the cluster or have lost data, so there may be a majority again", lost, len(voters))

@@ -20,8 +20,8 @@ func Remedy(err error) string {
 		return "no copy is known to be whole: go on with the best one (brokerctl queues recover), which loses what was written after " +
 			"its damage, or delete the queues and restore them (brokerctl backup restore)"
 	case errors.Is(err, journal.ErrDamaged):
-		return "no other node has these quorum queues: if the directory replicas was moved, stop the node and put it back; else delete " +
-			"the queues, restart the node, and restore them (brokerctl backup restore)"
+		return "some quorum queues have no other member: if the directory replicas was moved, stop the node and put it back; else delete " +
+			"those queues, restart the node, and restore them (brokerctl backup restore)"
 	}
 	return ""
 }
@@ -42,7 +42,7 @@ func (g *Groups) Faults() map[uint64]error {
 // stuck returns a fault that only an operator can mend, nil if there is none.
 func (g *Groups) stuck() error {
 	for id, err := range g.Faults() {
-		if errors.Is(err, replica.ErrHalted) || errors.Is(err, fence.ErrMajorityLost) {
+		if (errors.Is(err, replica.ErrHalted) || errors.Is(err, fence.ErrMajorityLost)) && g.opts.Cluster.State().QueuesInGroup(id) > 0 {
 			return fmt.Errorf("group %d of quorum queues: %w", id, err)
 		}
 	}

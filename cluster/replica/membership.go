@@ -89,6 +89,9 @@ func (g *Group) changeOne(want []string, level func(node string) bool) (done, ch
 		if string(s.ID) == g.opts.Node { // another one removes it
 			return false, false, g.Transfer("")
 		}
+		if g.Fault() != nil || len(have) == 2 && !g.scrubber.vouch() { // its copy may be the only sound one
+			return false, false, nil
+		}
 		return step("removing "+string(s.ID), g.raft.RemoveServer(s.ID, f.Index(), changeTimeout))
 	}
 	return true, false, nil

@@ -15,15 +15,19 @@ import (
 // acknowledges and votes for nothing any more.
 var ErrHalted = errors.New("this member has stopped at a log entry that it does not understand")
 
-// Distrust fences the members of the given groups, and of all that j has, after such a loss. It is
-// called before any of them is opened.
-func Distrust(j *journal.Journal, loss journal.Loss, groups ...uint64) error {
-	if loss == journal.Whole || trustTail {
-		return nil
-	}
-	cause := fence.Lost
-	if loss == journal.Unsure {
+// Distrust fences the members of the given groups, and of all that j has, if j reports a loss or is
+// a stale copy. It is called before any of them is opened.
+func Distrust(j *journal.Journal, stale bool, groups ...uint64) error {
+	var cause fence.Cause
+	switch {
+	case j.Loss() == journal.Lost && !trustTail:
+		cause = fence.Lost
+	case stale:
+		cause = fence.Stale
+	case j.Loss() == journal.Unsure:
 		cause = fence.Unsure
+	default:
+		return nil
 	}
 	for _, id := range append(j.Groups(), groups...) {
 		l := j.Log(id)

@@ -182,3 +182,38 @@ func TestBlankMemberHasNoVote(t *testing.T) {
 		t.Error("it is asked for its vote")
 	}
 }
+
+// The snapshot is later than the damage, and has its records in the log before it.
+func TestTakeOverKeepsWhatIsIntact(t *testing.T) {
+	finds(t, "")
+	t.Parallel()
+	w := newWorld(t, 25, 1<<20, nil)
+	kept, lost := put(0, 3, 1000), put(10, 3, 2000)
+	w.do(kept)
+	w.do(lost)
+	n, _ := w.leader(nil)
+	must(t, n.group.raft.Snapshot().Error())
+	for _, each := range w.nodes {
+		w.stop(each)
+	}
+	n.disk.Edit("journal/00000001.journal", func(b []byte) { b[bytes.Index(b, lost.Records)] ^= 1 })
+	n.takesOver = true
+	w.start(n)
+	_, r := w.leader(nil)
+	if records, err := r.Load(queueID, kept.Desc); !bytes.Equal(records, kept.Records) {
+		t.Errorf("the block before the damage: %v", err)
+	}
+}
+
+func TestDamagedLeaderRemovesNobody(t *testing.T) {
+	w := stored(t, put(0, 3, 1000))
+	bad, _ := w.leader(nil)
+	bad.loseStore()
+	testwait.Within(t, patience, "the damage to be found", func() bool {
+		if done, _ := bad.group.Change([]string{bad.id}, nil); done {
+			t.Fatal("the damaged copy is the only one")
+		}
+		bad.group.scrubber.hurry()
+		return bad.group.Fault() != nil
+	})
+}

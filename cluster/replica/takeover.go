@@ -21,6 +21,15 @@ func (g *Group) takeOver() error {
 	if err != nil {
 		return fmt.Errorf("there is nothing to take over: %w", err)
 	}
+	if last < g.member.state.index { // the next entry replaces the log, in which the snapshot has records
+		st := g.member.state.clone()
+		if err := g.member.copyOld(st, last+1); err != nil {
+			return err
+		}
+		if err := g.snapshots.save(st); err != nil {
+			return err
+		}
+	}
 	term = max(term, g.member.state.term) // the journal may have lost it
 	if err := g.log.SetUint64(keyTerm, term+1); err != nil {
 		return err

@@ -167,6 +167,7 @@ type node struct {
 	trans   *raft.InmemTransport
 	alone   bool // cut off from the others
 
+	takesOver   bool        // Options.Alone
 	replaceable atomic.Bool // Options.OnReplaceable was called
 }
 
@@ -208,8 +209,8 @@ func (w *world) start(n *node) {
 	var err error
 	n.journal, err = journal.Open(journal.Options{Disk: n.disk.Dir("journal"), FileSize: 1 << 20, Cache: 64 << 10, Logger: logger})
 	must(w.t, err)
-	if loss := n.journal.Loss(); w.wary || loss == journal.Lost {
-		must(w.t, Distrust(n.journal, loss, 1))
+	if w.wary || n.journal.Loss() == journal.Lost {
+		must(w.t, Distrust(n.journal, false, 1))
 	}
 	_, n.trans = raft.NewInmemTransport(raft.ServerAddress(n.id))
 	var members []raft.Server
@@ -222,7 +223,7 @@ func (w *world) start(n *node) {
 		line = w.line(n.trans)
 	}
 	group, err := Open(Options{ID: 1, Node: n.id, Members: members, Transport: line, repeat: w.repeat, Journal: n.journal, Snapshots: n.disk.Dir("snapshots"),
-		RecoveryWait: time.Second, OnReplaceable: func(*Group) { n.replaceable.Store(true) },
+		Alone: n.takesOver, RecoveryWait: time.Second, OnReplaceable: func(*Group) { n.replaceable.Store(true) },
 		Store: n.store, Stored: stored, KeepLog: w.keep, Timeout: time.Second, Logger: logger, OnReign: func(r *Reign) {
 			if w.onReign != nil {
 				w.onReign(n, r)

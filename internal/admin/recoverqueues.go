@@ -63,8 +63,9 @@ func (a *api) RecoverQueues(ctx context.Context, r *adminv1.RecoverQueuesRequest
 // votersOf returns the ids of the members that have a vote, and of those that are fenced. The ids of
 // nodes that were removed are their names.
 func (a *api) votersOf(r *adminv1.ListMembersResponse) (ids, fenced []string) {
+	known := slices.ContainsFunc(r.GetMembers(), (*adminv1.Member).GetVoter) // not if all logs are gone
 	for _, m := range r.GetMembers() {
-		if !m.GetVoter() {
+		if known && !m.GetVoter() {
 			continue
 		}
 		id := m.GetNode()
@@ -92,7 +93,7 @@ func (a *api) silentMember(members []*adminv1.Member) string {
 
 // latestMember returns the name of the member that answers and has the latest entry, empty if none does. Only such may go on alone.
 func latestMember(members []*adminv1.Member) string {
-	members = slices.DeleteFunc(slices.Clone(members), func(m *adminv1.Member) bool { return !m.GetOnline() || m.GetLastIndex() == 0 })
+	members = slices.DeleteFunc(slices.Clone(members), func(m *adminv1.Member) bool { return !m.GetOnline() || m.GetLastIndex() == 0 && !m.GetFenced() })
 	if len(members) == 0 {
 		return ""
 	}
