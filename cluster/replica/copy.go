@@ -26,6 +26,9 @@ type copied struct {
 // member's state.
 func (m *member) copyOld(s *state, before uint64) error {
 	w := newStoreWriter(m.store)
+	m.pressure.credit.Store(0)
+	m.pressure.copying.Store(true)
+	defer m.pressure.copying.Store(false)
 	var done []copied
 	for id, q := range s.queues {
 		for _, b := range q.blocks.All() {
@@ -65,6 +68,7 @@ func (m *member) copyBlock(w *storeWriter, queue uint64, b *storedBlock) (done [
 		}
 		records, err := m.read(queue, base, c.from)
 		if err == nil {
+			w.hurry = m.pressure.copied(len(records))
 			w.put(queue, storeDesc(base, c.to.count, c.to.size), records)
 			done = append(done, c)
 		} else {
@@ -167,7 +171,8 @@ const (
 type storeWriter struct {
 	store   block.Log
 	written []remains
-	dirty   int // bytes submitted since the last sync was
+	hurry   bool // syncs do not keep the pace of lazy ops
+	dirty   int  // bytes submitted since the last sync was
 
 	mu      sync.Mutex
 	idle    sync.Cond
@@ -199,7 +204,7 @@ func (w *storeWriter) put(queue uint64, d block.Desc, records []byte) {
 	w.submit(&block.Op{Kind: block.OpPut, Queue: queue, Desc: d, Records: records, Lazy: true})
 	if w.dirty += len(records); w.dirty >= syncEvery {
 		w.dirty = 0
-		w.submit(&block.Op{Kind: block.OpSync, Lazy: true}) // which keeps the pace of lazy ones
+		w.submit(&block.Op{Kind: block.OpSync, Lazy: !w.hurry})
 	}
 }
 

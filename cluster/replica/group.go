@@ -206,6 +206,7 @@ func (g *Group) open() error {
 		return err
 	}
 	g.member = &member{log: g.log, store: o.Store, logger: o.Logger, state: state}
+	g.member.pressure.tooLong = func() bool { return g.log.Span() >= spanPressed*o.KeepLog/4 }
 	snapshots.member, g.snapshots = g.member, snapshots
 	if err := g.member.sweep(o.Stored); err != nil {
 		return err
@@ -431,10 +432,8 @@ func (g *Group) push() {
 // compactEvery is how often the length of the log is looked at.
 const compactEvery = time.Second
 
-// keepSpan is how much of the journal stays for the log of a group that writes less than others, as a multiple of Options.KeepLog.
-const keepSpan = 2
-
-// compact takes a snapshot when the log, or the journal since its first entry, has twice the length that stays. Raft then deletes its beginning.
+// compact takes a snapshot when the log has twice the length that stays, or the journal since its first
+// entry has reached spanCut. Raft then deletes its beginning.
 func (g *Group) compact() {
 	tick := clock.NewTicker(min(compactEvery, g.opts.Timeout/4))
 	defer tick.Stop()
@@ -445,7 +444,7 @@ func (g *Group) compact() {
 		case <-g.stop:
 			return
 		}
-		if !g.scrubber.resave.Swap(false) && g.log.Bytes() < 2*g.opts.KeepLog && g.log.Span() < 2*keepSpan*g.opts.KeepLog {
+		if !g.scrubber.resave.Swap(false) && g.log.Bytes() < 2*g.opts.KeepLog && g.log.Span() < spanCut*g.opts.KeepLog/4 {
 			continue
 		}
 		err := g.raft.Snapshot().Error()
@@ -467,7 +466,7 @@ const moveShare = 4
 // group without majority: what it has not applied cannot be cut. It takes and returns the span of the log after the last attempt, so that
 // attempts that fail cost no more than those that succeed.
 func (g *Group) moveOn(tried int64) int64 {
-	if span := g.log.Span(); span < max(2*keepSpan*g.opts.KeepLog, tried)+moveShare*g.log.Bytes() {
+	if span := g.log.Span(); span < max(spanCut*g.opts.KeepLog/4, tried)+moveShare*g.log.Bytes() {
 		return min(tried, span)
 	}
 	if err := g.log.Move(g.stop); err != nil && !errors.Is(err, journal.ErrNotMoved) {

@@ -493,7 +493,7 @@ func TestQuietGroup(t *testing.T) {
 			do(t, reigns[0], op)
 			do(t, reigns[0], &block.Op{Kind: block.OpDelete, Queue: queueID, Remove: []block.Desc{op.Desc}})
 		}
-		testwait.Until(t, "the journal to keep less", func() bool { return quiet.Span() < 2*keepSpan*keep })
+		testwait.Until(t, "the journal to keep less", func() bool { return quiet.Span() < 4*keep })
 	}
 	for _, g := range groups {
 		must(t, g.Close())
@@ -522,16 +522,16 @@ func TestIdleWithoutMajority(t *testing.T) {
 	}
 	w.do(put(0, 1, 16))
 	w.same()
-	grow(3 * keep)
+	grow(2 * keep)
 	w.do(put(10, 1, 16))
 	w.same()
-	grow(2 * keepSpan * keep)
+	grow(spanCut * keep / 4)
 	testwait.Within(t, patience, "the log to be cut", func() bool {
 		other(0) // with which the deletion is written
 		last, _ := n.journal.Log(1).LastIndex()
 		n.group.snapshots.mu.Lock()
 		defer n.group.snapshots.mu.Unlock()
-		return n.group.snapshots.last.Index == last && n.journal.Log(1).Span() < 3*keep
+		return n.group.snapshots.last.Index == last && n.journal.Log(1).Span() < 2*keep
 	})
 	for _, o := range w.nodes {
 		w.stop(o)
@@ -540,7 +540,7 @@ func TestIdleWithoutMajority(t *testing.T) {
 	if n.journal.Log(1).Span() == 0 {
 		t.Fatal("nothing is left of the log")
 	}
-	grow(2 * keepSpan * keep)
+	grow(4 * keep)
 	testwait.Within(t, patience, "the journal to keep less", func() bool {
 		other(0)
 		return n.journal.Log(1).Span() == 0
@@ -566,7 +566,7 @@ func TestUnappliedWithoutMajority(t *testing.T) {
 	for index := uint64(1); index <= 10*keep/(100<<10); index++ {
 		must(t, n.journal.Log(2).StoreLog(&raft.Log{Index: index, Term: 1, Data: make([]byte, 100<<10)}))
 	}
-	testwait.Within(t, patience, "the journal to keep less", func() bool { return stuck.Span() <= 2*keepSpan*keep })
+	testwait.Within(t, patience, "the journal to keep less", func() bool { return stuck.Span() <= 4*keep })
 	if now, _ := stuck.LastIndex(); now != last || last == 0 {
 		t.Fatalf("the log ends with entry %d, before with %d", now, last)
 	}

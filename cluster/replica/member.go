@@ -32,6 +32,8 @@ type member struct {
 	copying  sync.RWMutex
 	applying sync.Mutex
 
+	pressure pressure
+
 	mu    sync.RWMutex
 	state *state
 }

@@ -37,5 +37,6 @@ func (l *raftLog) StoreLogs(entries []*raft.Log) error {
 	if slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type == termOnly }) {
 		return raft.ErrLogNotFound
 	}
+	l.snapshots.member.pressure.admit(entries)
 	return l.Log.StoreLogs(entries)
 }

@@ -316,7 +316,7 @@ func (i *image) Persist(to raft.SnapshotSink) error {
 	}
 	st := i.state
 	st.index, st.term, st.members, st.membersAt = s.meta.Index, s.meta.Term, s.meta.Configuration, s.meta.ConfigurationIndex
-	before := s.to.needed(min(i.m.log.Before(s.to.keep, keepSpan*s.to.keep), st.index+1))
+	before := s.to.needed(min(i.m.log.Before(s.to.keep, spanKept*s.to.keep/4), st.index+1))
 	for _, q := range st.queues {
 		for _, p := range q.parts {
 			if p.bytes == nil {

@@ -44,7 +44,7 @@
 // Consumers: none is left when all clients have gone.
 //
 // Health: at the end every node has a sound copy of each quorum queue and a vote, without any command
-// of an operator. No node reports damage that the nemesis has not done.
+// of an operator, but the removal of a wiped node that had classic queues. No node reports damage that the nemesis has not done.
 //
 // Processes: none ends but by the nemesis, and all stop in order at the end.
 //
