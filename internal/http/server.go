@@ -15,18 +15,18 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/net/netutil"
-
 	"github.com/brokerd/brokerd/internal/http/page"
 	"github.com/brokerd/brokerd/internal/loopback"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
 const (
-	// maxConnections bounds the connections at a time; more wait to be accepted.
+	// maxConnections bounds the connections at a time; see connLimit.
 	maxConnections = 256
 	// maxHeader bounds the header of a request in bytes.
 	maxHeader = 64 << 10
+	// readTimeout bounds the wait for the header of a request, and for a body that is not wanted.
+	readTimeout = 5 * time.Second
 	// writeTimeout bounds an answer. Profiles get the time that they take on top of it.
 	writeTimeout = 30 * time.Second
 )
@@ -58,6 +58,7 @@ type Server struct {
 	log      *slog.Logger
 	listener net.Listener
 	http     *nethttp.Server
+	limit    connLimit
 	served   sync.WaitGroup
 }
 
@@ -76,17 +77,18 @@ func Listen(ctx context.Context, o Options) (*Server, error) {
 		return nil, fmt.Errorf("http.listen: %w", err)
 	}
 	l = socket.KeepSpare(l, socket.Spare()/2, func(net.Conn) {}) // clients leave some more, so that they do not keep operators out
-	s := &Server{opts: o, log: o.Logger, listener: l}
+	s := &Server{opts: o, log: o.Logger, listener: l, limit: connLimit{idle: map[net.Conn]time.Time{}}}
 	s.http = &nethttp.Server{
 		Handler:           s.handler(),
-		ReadHeaderTimeout: 5 * time.Second, // a deadline for bodies would cut long profiles off; the API has one of its own
+		ReadHeaderTimeout: readTimeout, // a deadline for bodies would cut long profiles off; the API has one of its own
+		ConnState:         s.limit.track,
 		TLSConfig:         o.TLS,
 		WriteTimeout:      writeTimeout,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    maxHeader,
 		ErrorLog:          slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
 	}
-	l = netutil.LimitListener(l, maxConnections)
+	s.http.RegisterOnShutdown(s.limit.close)
 	s.served.Go(func() {
 		if o.TLS != nil {
 			_ = s.http.ServeTLS(l, "", "")
@@ -133,6 +135,12 @@ func (s *Server) handler() nethttp.Handler {
 	})
 	s.profiles(mux)
 	return nethttp.HandlerFunc(func(w nethttp.ResponseWriter, r *nethttp.Request) {
+		if s.limit.crowded() { // clients that are never idle take turns
+			w.Header().Set("Connection", "close")
+		}
+		if r.ContentLength != 0 { // the server waits also for a body that no handler reads
+			_ = nethttp.NewResponseController(w).SetReadDeadline(time.Now().Add(readTimeout)) // the API sets its own
+		}
 		if s.opts.API != nil && isAPI(r.URL.Path) {
 			s.opts.API.ServeHTTP(w, r)
 			return
