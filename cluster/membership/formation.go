@@ -49,7 +49,8 @@ func (f *formation) begin(ctx context.Context) (join []string, err error) {
 
 // makeInitial finds out whether this node makes the cluster. Only the first of the list does, and only when it sees more than half
 // of the list and none of that is in a cluster: so it does not make a second one when it comes back with an empty disk. As
-// listeners answer before, the order of starts does not matter.
+// listeners answer before, the order of starts does not matter. A node that is not in the list
+// waits until the cluster is there, and joins it.
 func (f *formation) makeInitial(ctx context.Context, list []string) (join []string, err error) {
 	said := time.Now()
 	for wait := background.FirstPause; ; wait = min(2*wait, maxJoinPause) {
@@ -75,13 +76,10 @@ func (f *formation) makeInitial(ctx context.Context, list []string) (join []stri
 		if first && seen > len(list)/2 {
 			return f.awaitCallers(ctx, 0)
 		}
-		if !self && len(missing) == 0 {
-			return nil, fmt.Errorf("%w: cluster.initial %v does not have the address of this node, which is %s (cluster.advertise)",
-				ErrFormation, list, f.network.Advertised())
-		}
 		if time.Since(said) > sayAgain {
 			said = time.Now()
-			f.log.Warn("waiting for the first members of the cluster", "initial", list, "missing", missing)
+			f.log.Warn("waiting for the first members of the cluster", "initial", list, "missing", missing,
+				"this_node", f.network.Advertised(), "is_listed", self)
 		}
 		select {
 		case <-ctx.Done():
