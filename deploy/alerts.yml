@@ -3,11 +3,15 @@ groups:
   - name: brokerd
     rules:
       - alert: BrokerdNodeDown
-        expr: up{job="brokerd"} == 0
+        # A pod that is gone is no target any more: the other nodes miss it, or no target is left.
+        expr: |
+          up{job="brokerd"} == 0
+            or on (job, namespace) max by (job, namespace) (brokerd_unreachable_nodes{job="brokerd"}) > 0
+            or (absent(up{job="brokerd"}) unless absent_over_time(up{job="brokerd"}[1d]))
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} cannot be scraped"
+          summary: "{{ with $labels.instance }}{{ . }} cannot be scraped{{ else }}A node is gone, or cut off from others{{ end }}"
           description: "The durable classic queues that it leads wait for it. See its log (journalctl -u brokerd) and brokerctl cluster status on another node; docs/runbook.md lists what keeps a node from starting."
       - alert: BrokerdNoMajority
         expr: brokerd_metadata_has_leader == 0

@@ -21,6 +21,22 @@ tests:
       - expr: ALERTS{alertname="BrokerdNoMajority", alertstate="firing"}
         eval_time: 10m
         exp_samples: [{labels: 'ALERTS{alertname="BrokerdNoMajority", alertstate="firing", instance="b", severity="page"}', value: 1}]
+  - name: a pod is gone, is removed from the cluster, and then the last one is gone
+    interval: 1m
+    input_series:
+      - {series: 'up{job="brokerd", instance="a"}', values: "1x5 stale"}
+      - {series: 'up{job="brokerd", instance="b"}', values: "1x20 stale"}
+      - {series: 'brokerd_unreachable_nodes{job="brokerd", instance="b"}', values: "0x5 1x5 0x8 stale"}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="BrokerdNodeDown", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{value: 1}]
+      - expr: count(ALERTS{alertname="BrokerdNodeDown", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="BrokerdNodeDown", alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{value: 1}]
   - name: one alarm of three
     interval: 1m
     input_series:

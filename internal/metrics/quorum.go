@@ -8,7 +8,7 @@ func quorumFamilies() []family {
 		{"brokerd_quorum_groups_led", "", nil, gauge, "Raft groups of quorum queues that this node leads.",
 			func(s *Snapshot) float64 { return float64(s.Quorum.Led) }},
 		{"brokerd_quorum_queues_without_majority", "", nil, gauge,
-			"Quorum queues of the cluster of whose members this node cannot reach a majority.",
+			"Quorum queues of the cluster that have no leader, or of whose voters this node cannot reach a majority.",
 			func(s *Snapshot) float64 { return float64(s.WithoutMajority) }},
 		{"brokerd_quorum_groups_faulty", "", nil, gauge, "Raft groups of quorum queues of which this node's copy is damaged or being repaired.",
 			func(s *Snapshot) float64 { return float64(s.Quorum.Faulty) }},

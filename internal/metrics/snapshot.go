@@ -43,6 +43,7 @@ type Snapshot struct {
 
 	VHosts, Users, Exchanges, Bindings, ClusterQueues int   // of the cluster
 	MetadataDamages                                   int64 // times that its files were found damaged
+	UnreachableNodes                                  int
 	MetadataLeads, MetadataHasLeader                  bool
 
 	MemoryUsed, MemoryLimit       int64

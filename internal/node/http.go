@@ -19,6 +19,8 @@ import (
 	"github.com/brokerd/brokerd/internal/http/api"
 	"github.com/brokerd/brokerd/internal/metrics"
 	"github.com/brokerd/brokerd/internal/socket"
+	"github.com/brokerd/brokerd/store"
+	"github.com/brokerd/brokerd/store/journal"
 )
 
 // What Node.phase says. What the node consists of may be used by HTTP while it serves, and not before.
@@ -111,7 +113,14 @@ func (n *Node) storeTrouble() error {
 	return cmp.Or(n.store.Trouble(), n.broker.Leaders().Replicas().Trouble())
 }
 
-// notReady says why the node does not serve clients as it should, "" if it does.
+// wantsRoom reports whether trouble of the store ends when the disk has room again.
+func wantsRoom(err error) bool {
+	full := errors.Is(err, store.ErrNoSpace) || errors.Is(err, syscall.ENOSPC)
+	return full && !errors.Is(err, store.ErrBroken) && !errors.Is(err, journal.ErrBroken)
+}
+
+// notReady says why the node does not serve clients as it should, "" if it does. A shortage of
+// memory or disk is no reason: consumers must be able to connect in order to end it.
 func (n *Node) notReady() string {
 	switch n.phase.Load() {
 	case phaseStarting:
@@ -125,21 +134,13 @@ func (n *Node) notReady() string {
 	if n.server.Refusing() {
 		return "new connections are refused: the node is being drained, or was told to"
 	}
-	if err := n.storeTrouble(); err != nil {
-		return "persistent messages may not be stored: " + err.Error()
+	for _, err := range []error{n.store.Trouble(), n.broker.Leaders().Replicas().Trouble()} {
+		if err != nil && !wantsRoom(err) {
+			return "persistent messages may not be stored: " + err.Error()
+		}
 	}
 	if socket.Scarce(socket.Spare()) {
 		return "new connections are refused: file descriptors are nearly used up"
-	}
-	if s := n.shortages.Load(); s != nil {
-		switch {
-		case s.memory && s.disk:
-			return "publishers are blocked: low on memory & disk"
-		case s.memory:
-			return "publishers are blocked: low on memory"
-		case s.disk:
-			return "publishers are blocked: low on disk"
-		}
 	}
 	return ""
 }
@@ -187,6 +188,11 @@ func (n *Node) snapshot() *metrics.Snapshot {
 	m.MetadataDamages, _ = n.broker.Cluster().MetadataDamage() // the doctor shows what is left
 	if err := n.storeTrouble(); err != nil {
 		m.Store.Trouble = err.Error()
+	}
+	for other := range s.Nodes() {
+		if other.Incarnation > 0 && !n.broker.Cluster().Reachable(other.Name) {
+			m.UnreachableNodes++
+		}
 	}
 	for range s.VHosts() {
 		m.VHosts++

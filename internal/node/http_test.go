@@ -107,9 +107,9 @@ func TestHTTP(t *testing.T) {
 			t.Errorf("profiles as %q: %d %s, want %d", c.user, code, body, c.code)
 		}
 	}
-	n.shortages.Store(&shortages{disk: true})
-	if got := n.notReady(); got != "publishers are blocked: low on disk" {
-		t.Errorf("not ready: %q", got)
+	n.shortages.Store(&shortages{disk: true, memory: true})
+	if got := n.notReady(); got != "" {
+		t.Errorf("alarms keep consumers away: %q", got)
 	}
 	n.shortages.Store(&shortages{})
 	n.phase.Store(phaseStopping)
