@@ -139,11 +139,12 @@ func (b *Broker) PreferLeader(ctx context.Context, q *meta.Queue, def *meta.Repl
 	return true, b.leaders.Regroup(ctx, groups.ErrCannotHandOver, q, def, next)
 }
 
-// WithoutMajority counts the quorum queues for which this node cannot reach a majority of their members.
+// WithoutMajority counts the quorum queues that have no leader, or of whose voters this node
+// reaches no majority.
 func (b *Broker) WithoutMajority() (n int) {
 	s := b.State()
 	for def := range s.ReplicaGroups() {
-		if _, ok := b.leaders.Replicas().Online(def); !ok {
+		if b.leaders.Replicas().Quorum(def).Stalled() {
 			n += s.QueuesInGroup(def.ID)
 		}
 	}

@@ -33,25 +33,22 @@ func cannotHandOver(later bool, format string, args ...any) error {
 
 // CheckMembers returns an error unless a group has a majority of its members, and has one with others as well.
 func (g *Groups) CheckMembers(def *meta.ReplicaGroup, members []string) error {
-	if online, ok := g.Online(def); !ok {
-		return tryLater("%d of %d members can be reached, which is no majority; %s cannot", len(online), len(def.Members), g.missing(def))
+	if q := g.Quorum(def); !q.Majority() {
+		return tryLater("%d of %d members can be reached, which is no majority; %s cannot",
+			len(q.Voters)-len(q.Missing), len(q.Voters), g.names(q.Missing))
 	}
-	next := *def
-	next.Members = members
-	if online, ok := g.Online(&next); !ok {
+	if q := (Quorum{Voters: members, Missing: g.unreachable(members)}); !q.Majority() {
 		return tryLater("%d of %d members could be reached then, which is no majority; %s cannot: start it first",
-			len(online), len(members), g.missing(&next))
+			len(members)-len(q.Missing), len(members), g.names(q.Missing))
 	}
 	return nil
 }
 
-// missing names the members that cannot be reached.
-func (g *Groups) missing(def *meta.ReplicaGroup) string {
+// names lists nodes in a sentence.
+func (g *Groups) names(nodes []string) string {
 	var names []string
-	for _, m := range def.Members {
-		if !g.opts.Cluster.Reachable(m) {
-			names = append(names, g.opts.Cluster.NodeName(m))
-		}
+	for _, m := range nodes {
+		names = append(names, g.opts.Cluster.NodeName(m))
 	}
 	return strings.Join(names, ", ")
 }

@@ -115,6 +115,7 @@ type group struct {
 	reached    bool   // the leader can be
 	out        bool   // the leader says that this node is no member any more
 	succeeding string // the lost leader that a goroutine is replacing, "" for none
+	vacancy    vacancy
 	// round counts when sessions were given a leader, and attaching those of them that have not given that everything.
 	round, attaching int
 	// applied is how far this node was at the last look, and level how far new members were when they said so last.
@@ -494,6 +495,9 @@ func (g *Groups) Noticed(node string, n *peerv1.Notice) {
 	if l := n.GetLevel(); l != nil {
 		g.noteLevel(node, l)
 		g.noteLag(l.GetGroup(), node, l)
+	}
+	if l := n.GetLeaderless(); l != nil {
+		g.noteLeaderless(node, l)
 	}
 	if a := n.GetAttached(); a != nil {
 		g.mu.Lock()

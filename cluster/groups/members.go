@@ -22,6 +22,7 @@ const (
 func (g *Groups) watch() {
 	tick := clock.NewTicker(watchEvery)
 	defer tick.Stop()
+	used := lastUse{}
 	for {
 		select {
 		case <-tick.C():
@@ -41,6 +42,10 @@ func (g *Groups) watch() {
 				g.look(p, def, member)
 			}
 		}
+		for def := range s.ReplicaGroups() {
+			g.watchVacancy(def.ID)
+		}
+		g.dropEmpty(s, used)
 		if g.opts.Cluster.Meta().IsLeader() {
 			g.plan(s)
 		} else {
@@ -80,13 +85,22 @@ func (g *Groups) GiveAway(ctx context.Context) {
 	}
 }
 
-// vacateTime bounds how long a node that leaves its cluster waits until others have taken its place in groups.
+// vacateTime is how long Vacate waits for a caller without a deadline.
 const vacateTime = time.Minute
 
-// Vacate has other nodes take the place of this one in its groups, as it leaves the cluster, while it still has a vote there. It returns when it has
-// none any more, or others cannot take its place in time.
-func (g *Groups) Vacate(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, vacateTime)
+// Patience returns how long a caller can wait and still hear the reason for a refusal: four fifths
+// of the time until its deadline, or usual if it has none.
+func Patience(ctx context.Context, usual time.Duration) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return time.Until(deadline) / 5 * 4
+	}
+	return usual
+}
+
+// Vacate has other nodes take the place of this one in its groups, as it leaves the cluster. It
+// returns when this node has no vote any more, or a Refusal if that takes too long.
+func (g *Groups) Vacate(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, Patience(ctx, vacateTime))
 	defer cancel()
 	for {
 		s, left := g.opts.Cluster.State(), 0
@@ -108,14 +122,23 @@ func (g *Groups) Vacate(ctx context.Context) {
 			}
 		}
 		if left == 0 {
-			return
+			return nil
 		}
 		select {
 		case <-time.After(watchEvery):
 		case <-ctx.Done():
-			g.opts.Logger.Warn("this node leaves groups of replicated queues that still count on it", "groups", left)
-			return
+			return tryLater("%d groups of quorum queues count on %s until their new members have caught up",
+				left, g.opts.Cluster.NodeName(g.node))
 		}
+	}
+}
+
+// ReplaceDrained has a spare node take the place of a drained member of a group, so that this node
+// can be drained as well. Without a spare node it does nothing: a drain never costs a copy.
+func (g *Groups) ReplaceDrained(ctx context.Context, def *meta.ReplicaGroup) {
+	i := slices.IndexFunc(def.Members, func(m string) bool { return m != g.node && g.opts.Cluster.Draining(m) })
+	if i >= 0 && slices.Contains(def.Members, g.node) {
+		g.refill(ctx, g.opts.Cluster.State(), def, slices.Delete(slices.Clone(def.Members), i, i+1))
 	}
 }
 
@@ -243,23 +266,26 @@ func (g *Groups) plan(s *meta.State) {
 				left = slices.DeleteFunc(slices.Clone(left), func(m string) bool { return m == node })
 			}
 		}
-		if len(left) >= def.Size {
-			continue
+		if len(left) < def.Size {
+			g.refill(g.opts.Tasks.Context(), s, def, left)
 		}
-		members := s.ReplicaMembers(def.Preferred, def.Size, left...)
-		replaced := !slices.ContainsFunc(members, func(m string) bool { return !slices.Contains(left, m) && !g.opts.Cluster.Reachable(m) })
-		if len(members) <= len(left) || !replaced {
-			continue
-		}
-		ctx, cancel := context.WithTimeout(g.opts.Tasks.Context(), watchEvery)
-		_, err := g.opts.Cluster.Meta().Propose(ctx, meta.ChangeReplicaGroup{ID: def.ID, From: def.Members, Members: members})
-		cancel()
-		if err != nil {
-			g.opts.Logger.Warn("a group of replicated queues could not get other members, trying again", "group", def.ID, "error", err)
-			continue
-		}
-		g.opts.Logger.Info("a group of replicated queues gets other members", "group", def.ID, "before", def.Members, "now", members)
 	}
+}
+
+// refill gives a group the members that are left and new ones, if there are any to be reached.
+func (g *Groups) refill(ctx context.Context, s *meta.State, def *meta.ReplicaGroup, left []string) {
+	members := s.ReplicaMembers(def.Preferred, def.Size, left...)
+	replaced := !slices.ContainsFunc(members, func(m string) bool { return !slices.Contains(left, m) && !g.opts.Cluster.Reachable(m) })
+	if len(members) <= len(left) || !replaced {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, watchEvery)
+	defer cancel()
+	if _, err := g.opts.Cluster.Meta().Propose(ctx, meta.ChangeReplicaGroup{ID: def.ID, From: def.Members, Members: members}); err != nil {
+		g.opts.Logger.Warn("a group of replicated queues could not get other members, trying again", "group", def.ID, "error", err)
+		return
+	}
+	g.opts.Logger.Info("a group of replicated queues gets other members", "group", def.ID, "before", def.Members, "now", members)
 }
 
 // goneFor says whether a node cannot be reached for so long that another one is to take its place.

@@ -3,7 +3,6 @@ package groups
 import (
 	"time"
 
-	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
 )
 
@@ -110,14 +109,4 @@ func (g *Groups) Figures() (f Figures) {
 		}
 	}
 	return f
-}
-
-// Online returns the members that a group is to have and that this node can reach, and whether they are a majority.
-func (g *Groups) Online(def *meta.ReplicaGroup) (online []string, majority bool) {
-	for _, m := range def.Members {
-		if g.opts.Cluster.Reachable(m) {
-			online = append(online, m)
-		}
-	}
-	return online, len(online) > len(def.Members)/2
 }

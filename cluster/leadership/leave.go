@@ -43,8 +43,9 @@ func (l *Leaders) Leave(ctx context.Context, force bool) (moved int, err error) 
 		err = fmt.Errorf("%w; node %s stays in the cluster and keeps them: let it leave again when other nodes can take them, "+
 			"or delete them before if they may be lost", drained, n.DisplayName)
 	default:
-		l.replicas.Vacate(ctx)
-		err = l.cluster.Forget(ctx, n, force && !left.Empty())
+		if err = l.replicas.Vacate(ctx); err == nil || force {
+			err = l.cluster.Forget(ctx, n, force && !left.Empty())
+		}
 	}
 	if err != nil && l.cluster.State().Node(n.Name) != nil {
 		err = errors.Join(err, l.Resume(context.WithoutCancel(ctx)))

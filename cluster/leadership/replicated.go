@@ -61,7 +61,7 @@ func (l *Leaders) ledInGroup(id uint64) (*meta.Queue, *ledQueue, *replica.Reign)
 
 // noticed takes what other nodes say.
 func (l *Leaders) noticed(node string, n *peerv1.Notice) {
-	if n.GetLeads() != nil || n.GetAttached() != nil || n.GetLevel() != nil {
+	if n.GetLeads() != nil || n.GetAttached() != nil || n.GetLevel() != nil || n.GetLeaderless() != nil {
 		l.replicas.Noticed(node, n)
 		return
 	}

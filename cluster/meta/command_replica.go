@@ -54,6 +54,10 @@ type RegroupQueue struct {
 	Generation, Attempt uint64
 }
 
+// DropReplicaGroup deletes a replica group if it has no queues, and is a no-op otherwise. The id is
+// never used again.
+type DropReplicaGroup struct{ ID uint64 }
+
 func needReplicaGroup(t *txn, id uint64) (*ReplicaGroup, error) {
 	g, ok := t.replicaGroups.Get(idKey(nil, id))
 	if !ok {
@@ -180,8 +184,12 @@ func (c RegroupQueue) apply(t *txn) (Result, error) {
 	q := *old
 	q.Group, q.Generation, q.Attempt = c.To, old.Generation+1, old.Attempt+1
 	t.replaceQueue(old, &q)
-	if _, used := t.grouped.Get(idKey(nil, c.From)); !used {
-		remove(t, t.replicaGroups, idKey(nil, c.From))
+	return DropReplicaGroup{c.From}.apply(t)
+}
+
+func (c DropReplicaGroup) apply(t *txn) (Result, error) {
+	if _, used := t.grouped.Get(idKey(nil, c.ID)); !used {
+		remove(t, t.replicaGroups, idKey(nil, c.ID))
 	}
 	return Result{}, nil
 }

@@ -134,6 +134,10 @@ func (c KeepExchanges) encode() *metav1.Command {
 	return &metav1.Command{Kind: &metav1.Command_KeepExchanges{KeepExchanges: &metav1.KeepExchanges{Node: c.Node}}}
 }
 
+func (c DropReplicaGroup) encode() *metav1.Command {
+	return &metav1.Command{Kind: &metav1.Command_DropReplicaGroup{DropReplicaGroup: c.ID}}
+}
+
 func (c RegroupQueue) encode() *metav1.Command {
 	return &metav1.Command{Kind: &metav1.Command_RegroupQueue{RegroupQueue: &metav1.RegroupQueue{Id: c.ID, From: c.From, To: c.To,
 		Generation: c.Generation, Attempt: c.Attempt}}}
@@ -250,6 +254,8 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 	case *metav1.Command_DeclareExactReplicaGroup:
 		g := decodeReplicaGroup(k.DeclareExactReplicaGroup)
 		return DeclareReplicaGroup{Members: g.Members, Preferred: g.Preferred, Size: g.Size, Exact: true}, nil
+	case *metav1.Command_DropReplicaGroup:
+		return DropReplicaGroup{ID: k.DropReplicaGroup}, nil
 	case *metav1.Command_RegroupQueue:
 		c := k.RegroupQueue
 		return RegroupQueue{ID: c.GetId(), From: c.GetFrom(), To: c.GetTo(), Generation: c.GetGeneration(), Attempt: c.GetAttempt()}, nil

@@ -26,6 +26,7 @@ import (
 //	9  ConvertQueue with Noted
 //	10 RegroupQueue, DeclareReplicaGroup with Exact
 //	11 PutPolicy, SetPermission, SetTopicPermission with a pattern that needs translation
+//	   DropReplicaGroup
 const CommandVersion = 11
 
 // versionOfChoice is the version since which vhosts choose how policies apply.
@@ -36,6 +37,9 @@ const versionOfReplicas = 5
 
 // versionOfReturns is the version since which quorum queues can become classic ones.
 const versionOfReturns = 7
+
+// versionOfDropping is the version since which groups without queues are deleted.
+const versionOfDropping = 11
 
 // versionOfKeeping is the version since which transient exchanges outlive the node on which they were declared.
 const versionOfKeeping = 8
@@ -66,6 +70,8 @@ func versionOf(c Command) uint32 {
 		return versionOfReplicas
 	case ReturnQueue:
 		return versionOfReturns
+	case DropReplicaGroup:
+		return versionOfDropping
 	case KeepExchanges:
 		return versionOfKeeping
 	case ChangeReplicaGroup:
@@ -130,6 +136,9 @@ func (s *State) CheckReplicas() error { return s.checkVersion(versionOfReplicas)
 
 // CheckReturns returns ErrTooNew, with the node that stands in the way, unless all nodes know that quorum queues can become classic ones.
 func (s *State) CheckReturns() error { return s.checkVersion(versionOfReturns) }
+
+// KnowsDropping says whether all nodes know DropReplicaGroup.
+func (s *State) KnowsDropping() bool { return s.checkVersion(versionOfDropping) == nil }
 
 // KnowsNotes says whether all nodes know ConvertQueue.Noted.
 func (s *State) KnowsNotes() bool { return s.checkVersion(versionOfNotes) == nil }

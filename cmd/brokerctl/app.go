@@ -265,8 +265,7 @@ type call struct {
 	conn   grpc.ClientConnInterface
 	out    io.Writer
 	format output.Format
-	node   string         // name of the node that --node of a rabbitmqctl command names, empty for the one that is asked
-	spare  map[string]int // see others
+	node   string // name of the node that --node of a rabbitmqctl command names, empty for the one that is asked
 }
 
 // connected makes what cobra runs of a function that needs a node.

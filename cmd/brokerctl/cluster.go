@@ -118,7 +118,7 @@ func (a *app) clusterLeave() *cobra.Command {
 			"why. Its process ends when it has left, with code 0; it can come back with an empty data directory.",
 		example: "brokerctl cluster leave --yes",
 		flags: func(fs *pflag.FlagSet) {
-			fs.Bool("force", false, "give up queues if all other nodes are down or being drained; their messages are lost")
+			fs.Bool("force", false, "although a majority needs the node; if all others are down or being drained, its queues and their messages are lost")
 		},
 		run: func(c *call) error {
 			if err := c.confirm("Take the node at %s out of its cluster", c.target); err != nil {
@@ -174,7 +174,7 @@ func (a *app) clusterRemove() *cobra.Command {
 		args:    atMost(1, "one node"), complete: completeNodes,
 		flags: func(fs *pflag.FlagSet) {
 			nameFlag(fs, "node")
-			fs.Bool("force", false, "although it leads durable queues; they and their messages are lost")
+			fs.Bool("force", false, "although it leads durable queues; they and their messages are lost. Also although quorum queues have no majority without it")
 		},
 		run: func(c *call) error {
 			name, err := c.name("node")

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -307,26 +306,4 @@ func quorumObject(q *adminv1.QuorumCounts) output.Object {
 		{Name: "lag_entries", Value: q.GetLagEntries()},
 		{Name: "lag_seconds", Value: uint64(q.GetLag().AsDuration().Seconds())},
 	}
-}
-
-// others counts the members of a quorum queue beside the given node that can go on at once without it: those that are there, and are not known to be behind.
-func (c *call) others(q *adminv1.Queue, node string) (n int) {
-	group := q.GetLeader() + " " + strings.Join(q.GetMembers(), " ") // all its queues have the same answer
-	if n, asked := c.spare[group]; asked {
-		return n
-	}
-	r, err := c.memberService().ListMembers(c.ctx, &adminv1.ListMembersRequest{Vhost: q.GetVhost(), Name: q.GetName()})
-	if err != nil { // it may be deleted by now
-		return len(slices.DeleteFunc(slices.Clone(q.GetOnline()), func(m string) bool { return m == node }))
-	}
-	for _, m := range r.GetMembers() {
-		if m.GetNode() != node && m.GetOnline() && (m.GetLevel() || m.LagEntries == nil) {
-			n++
-		}
-	}
-	if c.spare == nil {
-		c.spare = map[string]int{}
-	}
-	c.spare[group] = n
-	return n
 }

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
@@ -129,15 +131,20 @@ func (c *call) nodeText(name string) string {
 }
 
 func (a *app) nodesDrain() *cobra.Command {
+	var wait time.Duration
 	return a.verb(verb{
 		use: "drain [NODE]", short: "Put a node into maintenance",
 		long: "drain makes a node (the one that is asked) take no new clients and queues, moves its queues to other nodes and sends its\n" +
-			"clients away. nodes resume, or a restart, ends the maintenance.",
+			"clients away. nodes resume, or a restart, ends the maintenance.\n\n" +
+			"First it waits until the metadata and all quorum queues have a majority without the node, of voters that run, have caught up\n" +
+			"and are not drained. If they do not get one, the node stays in service and the exit code is 75, or 65 if waiting cannot help.",
 		example: "brokerctl nodes drain node1 --yes",
 		args:    atMost(1, "one node"), complete: completeNodes,
 		flags: func(fs *pflag.FlagSet) {
 			nameFlag(fs, "node")
 			fs.Bool("keep-queues", false, "leave the queues where they are")
+			fs.DurationVar(&wait, "wait", 0, "how long to wait for the majorities (default: 4/5 of --timeout, or 30s; 0 with --force)")
+			fs.Bool("force", false, "after the wait, drain the node even if a majority needs it")
 		},
 		run: func(c *call) error {
 			name, err := c.optionalName()
@@ -147,7 +154,11 @@ func (a *app) nodesDrain() *cobra.Command {
 			if err := c.confirm("Put %s into maintenance and send its clients away", c.nodeText(name)); err != nil {
 				return err
 			}
-			return c.drain(&adminv1.DrainNodeRequest{Node: name, KeepQueues: c.bool("keep-queues")})
+			r := &adminv1.DrainNodeRequest{Node: name, KeepQueues: c.bool("keep-queues"), Force: c.bool("force")}
+			if c.changed("wait") {
+				r.Wait = durationpb.New(wait)
+			}
+			return c.drain(r)
 		},
 	})
 }
@@ -173,6 +184,10 @@ func (c *call) drain(r *adminv1.DrainNodeRequest) error {
 			return errors.Join(err, steps.Flush())
 		}
 		bar.clear()
+		if step.GetWaiting() {
+			c.warn("%s", step.GetStep())
+			continue
+		}
 		if err := steps.Row([]any{step.GetStep()}); err != nil {
 			return writeProblem(err)
 		}

@@ -3,16 +3,19 @@ package main
 import (
 	"context"
 	"errors"
-	"slices"
+	"fmt"
 	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
 	"github.com/brokerd/brokerd/internal/ctl"
+	"github.com/brokerd/brokerd/internal/majority"
 )
 
 // healthText is what checks say that find nothing wrong.
@@ -190,25 +193,26 @@ func (c *call) expendable() error {
 	if err != nil || len(nodes) == 1 {
 		return err
 	}
-	var voters, others []*adminv1.Node
-	name := c.node
+	d := majority.Departure{Node: c.node, Way: majority.Stop, Nodes: nodes}
 	for _, n := range nodes {
-		if name == "" && n.GetAsked() {
-			name = n.GetName()
-		}
-		if !n.GetVoter() {
-			continue
-		}
-		voters = append(voters, n)
-		if n.GetName() != c.node && (c.node != "" || !n.GetAsked()) {
-			others = append(others, n)
+		if c.node == "" && n.GetAsked() || c.node == n.GetId() {
+			d.Node = n.GetName()
 		}
 	}
-	if left, need := running(others), uint64(len(voters)/2+1); left < need {
-		return ctl.Problemf(ctl.ExitUnavailable, "without the node %d of %d voting nodes would run, and the metadata need %d", left, len(voters), need)
+	if short := d.Metadata(); short != nil {
+		return ctl.Problemf(ctl.ExitUnavailable, "without the node the metadata would have no majority: %s", short.Reason)
 	}
+	spares := map[string]bool{} // by leader and members: all queues of a group have the same answer
 	n, one, err := c.quorumQueues(func(q *adminv1.Queue) bool {
-		return len(q.GetMembers()) == 1 || !slices.Contains(q.GetMembers(), name) || c.others(q, name) > len(q.GetMembers())/2
+		group := fmt.Sprint(q.GetLeader(), q.GetMembers())
+		if _, asked := spares[group]; !asked {
+			r, err := c.memberService().ListMembers(c.ctx, &adminv1.ListMembersRequest{Vhost: q.GetVhost(), Name: q.GetName()})
+			if err != nil {
+				return status.Code(err) == codes.NotFound // it was deleted meanwhile
+			}
+			spares[group] = d.Group(r.GetMembers()) == nil
+		}
+		return spares[group]
 	})
 	if err != nil {
 		return err

@@ -171,7 +171,7 @@ func TestWholeCluster(t *testing.T) {
 	if q := moved.GetQueue(); q.GetLeader() != "a" || q.GetMessagesReady() != 1 {
 		t.Errorf("moved queue: %v", q)
 	}
-	drain, err := adminv1.NewNodeServiceClient(b.local).DrainNode(ctx, &adminv1.DrainNodeRequest{Node: "a"})
+	drain, err := adminv1.NewNodeServiceClient(b.local).DrainNode(ctx, &adminv1.DrainNodeRequest{Node: "a", Force: true})
 	must(t, err)
 	var last *adminv1.DrainNodeResponse
 	for {

@@ -147,7 +147,7 @@ func (a *api) JoinCluster(ctx context.Context, r *adminv1.JoinClusterRequest) (*
 
 // LeaveCluster implements adminv1.ClusterServiceServer.
 func (a *api) LeaveCluster(ctx context.Context, r *adminv1.LeaveClusterRequest) (*adminv1.LeaveClusterResponse, error) {
-	moved, err := a.Broker.Leaders().Leave(a.actor(ctx), r.GetForce())
+	moved, err := a.leave(a.actor(ctx), r.GetForce())
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -166,6 +166,9 @@ func (a *api) RemoveNode(ctx context.Context, r *adminv1.RemoveNodeRequest) (*ad
 		if s.OnlyOn(q, n.Name) {
 			lost++
 		}
+	}
+	if err := a.awaitRemovable(ctx, n.Name, r.GetForce()); err != nil {
+		return nil, toStatus(err)
 	}
 	if err := a.Broker.Cluster().RemoveNode(a.actor(ctx), n.Name, r.GetForce()); err != nil {
 		return nil, toStatus(err)

@@ -122,6 +122,7 @@ var statusCodes = []struct {
 	{meta.ErrTimeout, codes.Unavailable},
 	{meta.ErrShutdown, codes.Unavailable},
 	{meta.ErrOwnerEnded, codes.Unavailable},
+	{errNeeded, codes.FailedPrecondition},
 	{membership.ErrNodeAlive, codes.FailedPrecondition},
 	{membership.ErrFormation, codes.FailedPrecondition},
 	{groups.ErrCannotChange, codes.FailedPrecondition},

@@ -69,18 +69,23 @@ func (a *api) membersHere(group uint64) (list []*adminv1.Member) {
 
 // ListMembers implements adminv1.MemberServiceServer. Each member says how far it is, and the leader how far the others are behind.
 func (a *api) ListMembers(ctx context.Context, r *adminv1.ListMembersRequest) (*adminv1.ListMembersResponse, error) {
-	q, g, err := a.findQuorumQueue(r.GetVhost(), r.GetName())
-	if err != nil {
-		return nil, err
+	g := a.Broker.State().ReplicaGroup(r.GetGroup())
+	if r.GetGroup() == 0 {
+		var err error
+		if _, g, err = a.findQuorumQueue(r.GetVhost(), r.GetName()); err != nil {
+			return nil, err
+		}
+	} else if g == nil {
+		return nil, status.Errorf(codes.NotFound, "there is no group %d", r.GetGroup())
 	}
 	out := &adminv1.ListMembersResponse{Members: a.membersHere(g.ID), Size: uint32(g.Size), Group: g.ID,
 		Queues: uint64(a.Broker.State().QueuesInGroup(g.ID))}
 	if r.GetLocalOnly() {
 		return out, nil
 	}
-	out.Leader = a.homeOf(q).leader
+	out.Leader = a.homeOf(&meta.Queue{Group: g.ID}).leader
 	answers, _ := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.ListMembersResponse, error) {
-		return adminv1.NewMemberServiceClient(conn).ListMembers(ctx, &adminv1.ListMembersRequest{Vhost: r.GetVhost(), Name: r.GetName(), LocalOnly: true})
+		return adminv1.NewMemberServiceClient(conn).ListMembers(ctx, &adminv1.ListMembersRequest{Vhost: r.GetVhost(), Name: r.GetName(), Group: g.ID, LocalOnly: true})
 	})
 	views := [][]*adminv1.Member{out.Members}
 	for _, one := range answers {
@@ -90,6 +95,8 @@ func (a *api) ListMembers(ctx context.Context, r *adminv1.ListMembersRequest) (*
 	for _, m := range out.Members {
 		if n, err := a.Broker.Cluster().FindNode(m.GetNode()); err == nil {
 			m.Online, m.Leaving = a.Broker.Cluster().Reachable(n.Name), !slices.Contains(g.Members, n.Name)
+		} else {
+			m.Leaving = true // it was removed from the cluster
 		}
 	}
 	return out, nil

@@ -114,7 +114,15 @@ func (a *api) DrainNode(r *adminv1.DrainNodeRequest, stream grpc.ServerStreaming
 		}
 		return relay(steps, stream.Send)
 	}
-	return a.drain(stream.Context(), r.GetKeepQueues(), stream.Send)
+	if err := a.awaitDrainable(a.actor(stream.Context()), r, stream.Send); err != nil {
+		return toStatus(err)
+	}
+	if err = a.drain(stream.Context(), r.GetKeepQueues(), stream.Send); err != nil && a.Broker.Cluster().Draining(a.Broker.NodeID()) {
+		if err := a.dropClaim(stream.Context()); err != nil {
+			a.log.Warn("the node counts as drained until brokerctl nodes resume", "error", err)
+		}
+	}
+	return err
 }
 
 // drainTell is the time between answers of a drain.

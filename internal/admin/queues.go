@@ -230,8 +230,8 @@ func (a *api) homeOf(q *meta.Queue) *homeNames {
 		h.leader = a.nodeName(leader)
 	}
 	if g := a.Broker.State().ReplicaGroup(q.Group); g != nil {
-		online, majority := a.replicas().Online(g)
-		if h.members, h.online = a.names(g.Members), a.names(online); !majority {
+		online := slices.DeleteFunc(slices.Clone(g.Members), func(m string) bool { return !a.Broker.Cluster().Reachable(m) })
+		if h.members, h.online = a.names(g.Members), a.names(online); a.replicas().Quorum(g).Stalled() {
 			h.leader = "" // who did lead cannot any more, and may not have said so
 		}
 	}

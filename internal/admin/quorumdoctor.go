@@ -5,28 +5,17 @@ import (
 	"strings"
 	"time"
 
-	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/groups"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // lagLong is how long a member of a quorum queue may be behind before that is worth a word.
 const lagLong = 10 * time.Second
 
-// away names the members of a group that cannot be reached.
-func (a *api) away(def *meta.ReplicaGroup) string {
-	var list []string
-	for _, m := range def.Members {
-		if !a.Broker.Cluster().Reachable(m) {
-			list = append(list, a.nodeName(m))
-		}
-	}
-	return strings.Join(list, ", ")
-}
-
 // minority says that quorum queues have no majority, empty if all have.
 func (a *api) minority() string {
 	if n := a.Broker.WithoutMajority(); n > 0 {
-		return fmt.Sprintf("%d quorum queues have no majority of their members", n)
+		return fmt.Sprintf("%d quorum queues have no majority of their members, or no leader", n)
 	}
 	return ""
 }
@@ -35,13 +24,25 @@ func (a *api) minority() string {
 func (d *diagnosis) quorumMajority() {
 	s := d.api.Broker.State()
 	for def := range s.ReplicaGroups() {
-		n := s.QueuesInGroup(def.ID)
-		if online, ok := d.api.replicas().Online(def); !ok && n > 0 {
-			d.found("quorum_majority", critical, &adminv1.Finding{Object: fmt.Sprintf("group %d", def.ID),
-				Finding:  fmt.Sprintf("%d quorum queues have no majority of their members, so they stand still", n),
-				Evidence: fmt.Sprintf("%d of %d members can be reached, not %s", len(online), len(def.Members), d.api.away(def)),
-				Remedy:   "start the nodes that are down, or restore their network"})
+		n, q := s.QueuesInGroup(def.ID), d.api.replicas().Quorum(def)
+		if n == 0 || !q.Stalled() {
+			continue
 		}
+		f := &adminv1.Finding{Object: fmt.Sprintf("group %d", def.ID),
+			Finding:  fmt.Sprintf("%d quorum queues have no majority of their members, so they stand still", n),
+			Evidence: fmt.Sprintf("%d of %d members can be reached", len(q.Voters)-len(q.Missing), len(q.Voters)),
+			Remedy:   "start the nodes that are down, or restore their network"}
+		if len(q.Missing) > 0 {
+			f.Evidence += ", not " + strings.Join(d.api.names(q.Missing), ", ")
+		}
+		if lost, forever := groups.Lost(s, q.Voters); forever {
+			f.Evidence = fmt.Sprintf("%d of %d members with a vote were removed from the cluster", lost, len(q.Voters))
+			f.Remedy = "go on with the copies that are left (brokerctl queues recover)"
+		} else if q.Majority() {
+			f.Finding = fmt.Sprintf("%d quorum queues have no leader, so they stand still", n)
+			f.Remedy = "start the nodes that are down; brokerctl queues members and the logs show which members do not vote"
+		}
+		d.found("quorum_majority", critical, f)
 	}
 }
 

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"strings"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -45,6 +46,11 @@ func TestRecoverQuorumQueues(t *testing.T) {
 		if err := b.Cluster().RemoveNode(t.Context(), name, true); err != nil {
 			t.Fatalf("remove %s: %v", name, err)
 		}
+	}
+	doctor := adminv1.NewDiagnosticServiceClient(operator(q.nodes[2]))
+	found, err := doctor.Diagnose(t.Context(), &adminv1.DiagnoseRequest{Checks: []string{"quorum_majority"}})
+	if err != nil || b.WithoutMajority() != 1 || !strings.Contains(found.String(), "queues recover") {
+		t.Errorf("two of three voters are removed: %d queues without a majority, found %v, %v", b.WithoutMajority(), found, err)
 	}
 	got := recovered()
 	if len(got) != 1 || got[0].GetError() != "" || got[0].GetNode() != "n2" || got[0].GetQueues() != 1 || got[0].GetLost() != 2 {

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"io"
 	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/brokerd/brokerd/cluster/membership"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -38,6 +41,9 @@ func (c *call) findMember() (*membership.NodeStatus, error) {
 	return nil, errNotFound
 }
 
+// drainWait is how long a request waits until no majority needs the node.
+const drainWait = 5 * time.Second
+
 // drainNode begins to drain a node. That takes as long as its queues need to move, so the answer does not wait for it.
 func drainNode(c *call) (any, error) {
 	n, err := c.findMember()
@@ -45,9 +51,11 @@ func drainNode(c *call) (any, error) {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(c.api.life)
-	steps, err := adminv1.NewNodeServiceClient(c.admin).DrainNode(ctx, &adminv1.DrainNodeRequest{Node: n.Name})
-	if err == nil {
-		_, err = steps.Recv() // the drain begins, or cannot
+	steps, err := adminv1.NewNodeServiceClient(c.admin).DrainNode(ctx, &adminv1.DrainNodeRequest{Node: n.Name, Wait: durationpb.New(drainWait)})
+	for waiting := true; waiting && err == nil; { // until the drain begins, or cannot
+		var step *adminv1.DrainNodeResponse
+		step, err = steps.Recv()
+		waiting = step.GetWaiting()
 	}
 	if err != nil {
 		cancel()

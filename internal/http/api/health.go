@@ -1,13 +1,11 @@
 package api
 
 import (
-	"fmt"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/membership"
-	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -86,66 +84,13 @@ func checkMirrors(c *call) (any, error) {
 	return healthy(), nil
 }
 
-// criticalQueues counts the quorum queues that would have no majority of their members without this node. Those with one copy are not meant to.
-func (c *call) criticalQueues() (n int) {
-	self, s := c.api.Broker.NodeID(), c.state()
-	need := map[uint64]int{} // members beside this node that groups need
-	for g := range s.ReplicaGroups() {
-		if len(g.Members) > 1 && slices.Contains(g.Members, self) && s.QueuesInGroup(g.ID) > 0 {
-			need[g.ID] = len(g.Members)/2 + 1
-		}
-	}
-	for q := range s.Queues() {
-		if len(need) == 0 {
-			break
-		}
-		if want := need[q.Group]; want > 0 {
-			delete(need, q.Group)
-			if others, known := c.otherMembers(q); known && others < want {
-				n += s.QueuesInGroup(q.Group)
-			}
-		}
-	}
-	return n
-}
-
-// otherMembers counts the members of a quorum queue beside this node that can go on at once without it: those that are there, and are not known to be behind.
-// known is false for a queue that is none any more.
-func (c *call) otherMembers(q *meta.Queue) (n int, known bool) {
-	r, err := adminv1.NewMemberServiceClient(c.api.observer).ListMembers(c.ctx(), &adminv1.ListMembersRequest{Vhost: q.VHost, Name: q.Name})
-	if err != nil {
-		return 0, false
-	}
-	own := c.api.Broker.Cluster().NodeName(c.api.Broker.NodeID())
-	for _, m := range r.GetMembers() {
-		if m.GetNode() != own && m.GetOnline() && (m.GetLevel() || m.LagEntries == nil) {
-			n++
-		}
-	}
-	return n, true
-}
-
 // checkQuorum fails if the metadata or a quorum queue would have no majority without this node.
 func checkQuorum(c *call) (any, error) {
-	voters, up, self := 0, 0, false
-	nodes := c.api.Broker.Cluster().Nodes()
-	for _, n := range nodes {
-		if n.Voter {
-			voters++
-			self = self || n.Self
-			if n.Reachable || n.Self {
-				up++
-			}
-		}
-	}
-	if len(nodes) == 1 {
+	if c.api.Broker.Cluster().Alone() {
 		return healthy("reason", "single node cluster"), nil
 	}
-	if self && up-1 <= voters/2 {
-		return failed("without this node the metadata of the cluster would have no majority", "queues", []any{})
-	}
-	if n := c.criticalQueues(); n > 0 {
-		return failed(fmt.Sprintf("without this node %d quorum queues would have no majority of members that are level", n), "queues", []any{})
+	if reason := c.api.Admin.Needed(c.ctx()); reason != "" {
+		return failed("without this node "+reason, "queues", []any{})
 	}
 	return healthy(), nil
 }

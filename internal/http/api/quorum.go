@@ -14,8 +14,8 @@ func checkElected(c *call) (any, error) {
 	}
 	n, named, led := 0, []*object{}, map[uint64]bool{}
 	for g := range c.state().ReplicaGroups() {
-		_, majority := c.api.Broker.Leaders().Replicas().Online(g)
-		led[g.ID] = majority && c.api.Broker.Leaders().Replicas().Leader(g.ID) != ""
+		replicas := c.api.Broker.Leaders().Replicas()
+		led[g.ID] = !replicas.Quorum(g).Stalled() && replicas.Leader(g.ID) != ""
 	}
 	for q := range c.state().AllQueues() {
 		if q.Group == 0 || led[q.Group] || one && q.VHost != vhost || !pattern.MatchString(q.Name) {

@@ -701,7 +701,7 @@ func (x *JoinClusterResponse) GetMembers() []string {
 // LeaveClusterRequest asks a node to leave.
 type LeaveClusterRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Leave even if queues that no other node can take are lost.
+	// Leave even if queues that no other node can take are lost, or a majority needs the node.
 	Force         bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -795,7 +795,8 @@ type RemoveNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name or id of the node.
 	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// Remove it although it leads durable queues; they and their messages are lost.
+	// Remove it although it leads durable queues; they and their messages are lost. Remove it also
+	// if quorum queues have no majority without it; they need RecoverQueues then.
 	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

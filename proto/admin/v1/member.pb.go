@@ -321,7 +321,9 @@ type ListMembersRequest struct {
 	// Name of the queue.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// Only what the node that is asked knows, without asking others: for the nodes among themselves.
-	LocalOnly     bool `protobuf:"varint,3,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
+	LocalOnly bool `protobuf:"varint,3,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
+	// Id of a group, which then counts instead of vhost and name.
+	Group         uint64 `protobuf:"varint,4,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -375,6 +377,13 @@ func (x *ListMembersRequest) GetLocalOnly() bool {
 		return x.LocalOnly
 	}
 	return false
+}
+
+func (x *ListMembersRequest) GetGroup() uint64 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
 }
 
 // ListMembersResponse says who has copies of a queue.
@@ -1003,7 +1012,7 @@ type QuorumCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Groups that are led.
 	GroupsLed uint64 `protobuf:"varint,1,opt,name=groups_led,json=groupsLed,proto3" json:"groups_led,omitempty"`
-	// Queues without a majority of their members, as far as the node that is asked can reach them.
+	// Queues without a leader, or of whose voters the node that is asked reaches no majority.
 	QueuesWithoutMajority uint64 `protobuf:"varint,2,opt,name=queues_without_majority,json=queuesWithoutMajority,proto3" json:"queues_without_majority,omitempty"`
 	// Entries that the member lacks which is furthest behind.
 	LagEntries uint64 `protobuf:"varint,3,opt,name=lag_entries,json=lagEntries,proto3" json:"lag_entries,omitempty"`
@@ -1096,12 +1105,13 @@ const file_proto_admin_v1_member_proto_rawDesc = "" +
 	"\tlast_term\x18\x0e \x01(\x04R\blastTerm\x12\x14\n" +
 	"\x05fault\x18\x0f \x01(\tR\x05fault\x12\x16\n" +
 	"\x06fenced\x18\x10 \x01(\bR\x06fencedB\x0e\n" +
-	"\f_lag_entries\"]\n" +
+	"\f_lag_entries\"s\n" +
 	"\x12ListMembersRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"local_only\x18\x03 \x01(\bR\tlocalOnly\"\xa3\x01\n" +
+	"local_only\x18\x03 \x01(\bR\tlocalOnly\x12\x14\n" +
+	"\x05group\x18\x04 \x01(\x04R\x05group\"\xa3\x01\n" +
 	"\x13ListMembersResponse\x122\n" +
 	"\amembers\x18\x01 \x03(\v2\x18.brokerd.admin.v1.MemberR\amembers\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +

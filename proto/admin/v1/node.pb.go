@@ -574,7 +574,12 @@ type DrainNodeRequest struct {
 	// Name or id of the node.
 	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	// Leave the queues where they are.
-	KeepQueues    bool `protobuf:"varint,2,opt,name=keep_queues,json=keepQueues,proto3" json:"keep_queues,omitempty"`
+	KeepQueues bool `protobuf:"varint,2,opt,name=keep_queues,json=keepQueues,proto3" json:"keep_queues,omitempty"`
+	// How long to wait until the metadata and all quorum queues have a majority without the node.
+	// The default is four fifths of the deadline, 30 seconds without one, and nothing with force.
+	Wait *durationpb.Duration `protobuf:"bytes,3,opt,name=wait,proto3" json:"wait,omitempty"`
+	// Drain the node after the wait even if stopping it would cost a majority.
+	Force         bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -623,6 +628,20 @@ func (x *DrainNodeRequest) GetKeepQueues() bool {
 	return false
 }
 
+func (x *DrainNodeRequest) GetWait() *durationpb.Duration {
+	if x != nil {
+		return x.Wait
+	}
+	return nil
+}
+
+func (x *DrainNodeRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
 // DrainNodeResponse is a step of the way.
 type DrainNodeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -631,7 +650,9 @@ type DrainNodeResponse struct {
 	// Queues moved so far.
 	Done uint64 `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
 	// Queues to move in all.
-	Total         uint64 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
+	Total uint64 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
+	// The drain has not begun: step says which majority needs the node.
+	Waiting       bool `protobuf:"varint,4,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -685,6 +706,13 @@ func (x *DrainNodeResponse) GetTotal() uint64 {
 		return x.Total
 	}
 	return 0
+}
+
+func (x *DrainNodeResponse) GetWaiting() bool {
+	if x != nil {
+		return x.Waiting
+	}
+	return false
 }
 
 // ResumeNodeRequest names the node that takes part again.
@@ -1112,15 +1140,18 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"processors\"@\n" +
 	"\bListener\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\tR\bprotocol\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"G\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\x8c\x01\n" +
 	"\x10DrainNodeRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1f\n" +
 	"\vkeep_queues\x18\x02 \x01(\bR\n" +
-	"keepQueues\"Q\n" +
+	"keepQueues\x12-\n" +
+	"\x04wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12\x14\n" +
+	"\x05force\x18\x04 \x01(\bR\x05force\"k\n" +
 	"\x11DrainNodeResponse\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\x04R\x04done\x12\x14\n" +
-	"\x05total\x18\x03 \x01(\x04R\x05total\"'\n" +
+	"\x05total\x18\x03 \x01(\x04R\x05total\x12\x18\n" +
+	"\awaiting\x18\x04 \x01(\bR\awaiting\"'\n" +
 	"\x11ResumeNodeRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"\x14\n" +
 	"\x12ResumeNodeResponse\"+\n" +
@@ -1209,24 +1240,25 @@ var file_proto_admin_v1_node_proto_depIdxs = []int32{
 	23, // 12: brokerd.admin.v1.GetNodeStatusResponse.history:type_name -> brokerd.admin.v1.Sample
 	24, // 13: brokerd.admin.v1.GetNodeStatusResponse.quorum:type_name -> brokerd.admin.v1.QuorumCounts
 	17, // 14: brokerd.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	11, // 15: brokerd.admin.v1.GetEnvironmentResponse.settings:type_name -> brokerd.admin.v1.Setting
-	14, // 16: brokerd.admin.v1.AdjustNodeRequest.settings:type_name -> brokerd.admin.v1.AdjustNodeRequest.SettingsEntry
-	11, // 17: brokerd.admin.v1.AdjustNodeResponse.settings:type_name -> brokerd.admin.v1.Setting
-	0,  // 18: brokerd.admin.v1.NodeService.GetNodeStatus:input_type -> brokerd.admin.v1.GetNodeStatusRequest
-	5,  // 19: brokerd.admin.v1.NodeService.DrainNode:input_type -> brokerd.admin.v1.DrainNodeRequest
-	7,  // 20: brokerd.admin.v1.NodeService.ResumeNode:input_type -> brokerd.admin.v1.ResumeNodeRequest
-	9,  // 21: brokerd.admin.v1.NodeService.GetEnvironment:input_type -> brokerd.admin.v1.GetEnvironmentRequest
-	12, // 22: brokerd.admin.v1.NodeService.AdjustNode:input_type -> brokerd.admin.v1.AdjustNodeRequest
-	1,  // 23: brokerd.admin.v1.NodeService.GetNodeStatus:output_type -> brokerd.admin.v1.GetNodeStatusResponse
-	6,  // 24: brokerd.admin.v1.NodeService.DrainNode:output_type -> brokerd.admin.v1.DrainNodeResponse
-	8,  // 25: brokerd.admin.v1.NodeService.ResumeNode:output_type -> brokerd.admin.v1.ResumeNodeResponse
-	10, // 26: brokerd.admin.v1.NodeService.GetEnvironment:output_type -> brokerd.admin.v1.GetEnvironmentResponse
-	13, // 27: brokerd.admin.v1.NodeService.AdjustNode:output_type -> brokerd.admin.v1.AdjustNodeResponse
-	23, // [23:28] is the sub-list for method output_type
-	18, // [18:23] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	16, // 15: brokerd.admin.v1.DrainNodeRequest.wait:type_name -> google.protobuf.Duration
+	11, // 16: brokerd.admin.v1.GetEnvironmentResponse.settings:type_name -> brokerd.admin.v1.Setting
+	14, // 17: brokerd.admin.v1.AdjustNodeRequest.settings:type_name -> brokerd.admin.v1.AdjustNodeRequest.SettingsEntry
+	11, // 18: brokerd.admin.v1.AdjustNodeResponse.settings:type_name -> brokerd.admin.v1.Setting
+	0,  // 19: brokerd.admin.v1.NodeService.GetNodeStatus:input_type -> brokerd.admin.v1.GetNodeStatusRequest
+	5,  // 20: brokerd.admin.v1.NodeService.DrainNode:input_type -> brokerd.admin.v1.DrainNodeRequest
+	7,  // 21: brokerd.admin.v1.NodeService.ResumeNode:input_type -> brokerd.admin.v1.ResumeNodeRequest
+	9,  // 22: brokerd.admin.v1.NodeService.GetEnvironment:input_type -> brokerd.admin.v1.GetEnvironmentRequest
+	12, // 23: brokerd.admin.v1.NodeService.AdjustNode:input_type -> brokerd.admin.v1.AdjustNodeRequest
+	1,  // 24: brokerd.admin.v1.NodeService.GetNodeStatus:output_type -> brokerd.admin.v1.GetNodeStatusResponse
+	6,  // 25: brokerd.admin.v1.NodeService.DrainNode:output_type -> brokerd.admin.v1.DrainNodeResponse
+	8,  // 26: brokerd.admin.v1.NodeService.ResumeNode:output_type -> brokerd.admin.v1.ResumeNodeResponse
+	10, // 27: brokerd.admin.v1.NodeService.GetEnvironment:output_type -> brokerd.admin.v1.GetEnvironmentResponse
+	13, // 28: brokerd.admin.v1.NodeService.AdjustNode:output_type -> brokerd.admin.v1.AdjustNodeResponse
+	24, // [24:29] is the sub-list for method output_type
+	19, // [19:24] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_node_proto_init() }

@@ -113,6 +113,7 @@ type Command struct {
 	//	*Command_KeepExchanges
 	//	*Command_RegroupQueue
 	//	*Command_DeclareExactReplicaGroup
+	//	*Command_DropReplicaGroup
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// Actor is the user for whom the command was proposed, for events. It has no effect on the state, so a node that does not know it may
 	// ignore it.
@@ -464,6 +465,15 @@ func (x *Command) GetDeclareExactReplicaGroup() *ReplicaGroup {
 	return nil
 }
 
+func (x *Command) GetDropReplicaGroup() uint64 {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_DropReplicaGroup); ok {
+			return x.DropReplicaGroup
+		}
+	}
+	return 0
+}
+
 func (x *Command) GetActor() []byte {
 	if x != nil {
 		return x.Actor
@@ -617,6 +627,11 @@ type Command_DeclareExactReplicaGroup struct {
 	DeclareExactReplicaGroup *ReplicaGroup `protobuf:"bytes,34,opt,name=declare_exact_replica_group,json=declareExactReplicaGroup,proto3,oneof"` // one that is there counts only if it has the same members
 }
 
+type Command_DropReplicaGroup struct {
+	// Since version 11: the id of a replica group, which is deleted if it has no queues.
+	DropReplicaGroup uint64 `protobuf:"varint,40,opt,name=drop_replica_group,json=dropReplicaGroup,proto3,oneof"`
+}
+
 func (*Command_Initialize) isCommand_Kind() {}
 
 func (*Command_PutVhost) isCommand_Kind() {}
@@ -684,6 +699,8 @@ func (*Command_KeepExchanges) isCommand_Kind() {}
 func (*Command_RegroupQueue) isCommand_Kind() {}
 
 func (*Command_DeclareExactReplicaGroup) isCommand_Kind() {}
+
+func (*Command_DropReplicaGroup) isCommand_Kind() {}
 
 // Initialize fills an empty state; it does nothing to one that was initialized before.
 type Initialize struct {
@@ -1949,7 +1966,7 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x1bproto/meta/v1/command.proto\x12\x0fbrokerd.meta.v1\x1a\x1aproto/meta/v1/entity.proto\"W\n" +
 	"\x05Batch\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x124\n" +
-	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\xd7\x12\n" +
+	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\x87\x13\n" +
 	"\aCommand\x12=\n" +
 	"\n" +
 	"initialize\x18\x01 \x01(\v2\x1b.brokerd.meta.v1.InitializeH\x00R\n" +
@@ -1992,7 +2009,8 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\freturn_queue\x18\x1f \x01(\v2\x1c.brokerd.meta.v1.ReturnQueueH\x00R\vreturnQueue\x12G\n" +
 	"\x0ekeep_exchanges\x18  \x01(\v2\x1e.brokerd.meta.v1.KeepExchangesH\x00R\rkeepExchanges\x12D\n" +
 	"\rregroup_queue\x18! \x01(\v2\x1d.brokerd.meta.v1.RegroupQueueH\x00R\fregroupQueue\x12^\n" +
-	"\x1bdeclare_exact_replica_group\x18\" \x01(\v2\x1d.brokerd.meta.v1.ReplicaGroupH\x00R\x18declareExactReplicaGroup\x12\x14\n" +
+	"\x1bdeclare_exact_replica_group\x18\" \x01(\v2\x1d.brokerd.meta.v1.ReplicaGroupH\x00R\x18declareExactReplicaGroup\x12.\n" +
+	"\x12drop_replica_group\x18( \x01(\x04H\x00R\x10dropReplicaGroup\x12\x14\n" +
 	"\x05actor\x18d \x01(\fR\x05actorB\x06\n" +
 	"\x04kind\"\xc1\x01\n" +
 	"\n" +
@@ -2227,6 +2245,7 @@ func file_proto_meta_v1_command_proto_init() {
 		(*Command_KeepExchanges)(nil),
 		(*Command_RegroupQueue)(nil),
 		(*Command_DeclareExactReplicaGroup)(nil),
+		(*Command_DropReplicaGroup)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

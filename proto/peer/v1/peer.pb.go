@@ -2418,6 +2418,7 @@ type Notice struct {
 	Leads         *Leads                 `protobuf:"bytes,7,opt,name=leads,proto3" json:"leads,omitempty"`
 	Attached      *Attached              `protobuf:"bytes,8,opt,name=attached,proto3" json:"attached,omitempty"`
 	Level         *Level                 `protobuf:"bytes,9,opt,name=level,proto3" json:"level,omitempty"`
+	Leaderless    *Leaderless            `protobuf:"bytes,14,opt,name=leaderless,proto3" json:"leaderless,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2515,6 +2516,67 @@ func (x *Notice) GetLevel() *Level {
 	return nil
 }
 
+func (x *Notice) GetLeaderless() *Leaderless {
+	if x != nil {
+		return x.Leaderless
+	}
+	return nil
+}
+
+// Leaderless says that the sender is a member of a group of replicated queues and knows no leader.
+// It is repeated every second. Earlier releases ignore it.
+type Leaderless struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         uint64                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	Voters        []string               `protobuf:"bytes,2,rep,name=voters,proto3" json:"voters,omitempty"` // by the sender's log
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Leaderless) Reset() {
+	*x = Leaderless{}
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Leaderless) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Leaderless) ProtoMessage() {}
+
+func (x *Leaderless) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Leaderless.ProtoReflect.Descriptor instead.
+func (*Leaderless) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *Leaderless) GetGroup() uint64 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *Leaderless) GetVoters() []string {
+	if x != nil {
+		return x.Voters
+	}
+	return nil
+}
+
 // Level is how far a member of a group of replicated queues is with its log.
 type Level struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2527,7 +2589,7 @@ type Level struct {
 
 func (x *Level) Reset() {
 	*x = Level{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2539,7 +2601,7 @@ func (x *Level) String() string {
 func (*Level) ProtoMessage() {}
 
 func (x *Level) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2552,7 +2614,7 @@ func (x *Level) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Level.ProtoReflect.Descriptor instead.
 func (*Level) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Level) GetGroup() uint64 {
@@ -2589,7 +2651,7 @@ type Leads struct {
 
 func (x *Leads) Reset() {
 	*x = Leads{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2601,7 +2663,7 @@ func (x *Leads) String() string {
 func (*Leads) ProtoMessage() {}
 
 func (x *Leads) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2614,7 +2676,7 @@ func (x *Leads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leads.ProtoReflect.Descriptor instead.
 func (*Leads) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Leads) GetGroup() uint64 {
@@ -2656,7 +2718,7 @@ type Attached struct {
 
 func (x *Attached) Reset() {
 	*x = Attached{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2668,7 +2730,7 @@ func (x *Attached) String() string {
 func (*Attached) ProtoMessage() {}
 
 func (x *Attached) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2681,7 +2743,7 @@ func (x *Attached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attached.ProtoReflect.Descriptor instead.
 func (*Attached) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Attached) GetGroup() uint64 {
@@ -2708,7 +2770,7 @@ type Reach struct {
 
 func (x *Reach) Reset() {
 	*x = Reach{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2720,7 +2782,7 @@ func (x *Reach) String() string {
 func (*Reach) ProtoMessage() {}
 
 func (x *Reach) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2733,7 +2795,7 @@ func (x *Reach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reach.ProtoReflect.Descriptor instead.
 func (*Reach) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Reach) GetNodes() []string {
@@ -2756,7 +2818,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2768,7 +2830,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2781,7 +2843,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Usage) GetVhosts() []*Tally {
@@ -2817,7 +2879,7 @@ type Tally struct {
 
 func (x *Tally) Reset() {
 	*x = Tally{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2829,7 +2891,7 @@ func (x *Tally) String() string {
 func (*Tally) ProtoMessage() {}
 
 func (x *Tally) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2842,7 +2904,7 @@ func (x *Tally) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tally.ProtoReflect.Descriptor instead.
 func (*Tally) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Tally) GetName() []byte {
@@ -2883,7 +2945,7 @@ type Applied struct {
 
 func (x *Applied) Reset() {
 	*x = Applied{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2895,7 +2957,7 @@ func (x *Applied) String() string {
 func (*Applied) ProtoMessage() {}
 
 func (x *Applied) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2908,7 +2970,7 @@ func (x *Applied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Applied.ProtoReflect.Descriptor instead.
 func (*Applied) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{33}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Applied) GetIndex() uint64 {
@@ -2949,7 +3011,7 @@ type Alarms struct {
 
 func (x *Alarms) Reset() {
 	*x = Alarms{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2961,7 +3023,7 @@ func (x *Alarms) String() string {
 func (*Alarms) ProtoMessage() {}
 
 func (x *Alarms) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2974,7 +3036,7 @@ func (x *Alarms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarms.ProtoReflect.Descriptor instead.
 func (*Alarms) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{34}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Alarms) GetNames() []string {
@@ -2998,7 +3060,7 @@ type DirectReply struct {
 
 func (x *DirectReply) Reset() {
 	*x = DirectReply{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3010,7 +3072,7 @@ func (x *DirectReply) String() string {
 func (*DirectReply) ProtoMessage() {}
 
 func (x *DirectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3023,7 +3085,7 @@ func (x *DirectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectReply.ProtoReflect.Descriptor instead.
 func (*DirectReply) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{35}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DirectReply) GetVhost() []byte {
@@ -3238,7 +3300,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\tunsettled\x18\x02 \x03(\x04R\tunsettled\"1\n" +
 	"\x05Chunk\x12\x14\n" +
 	"\x05total\x18\x01 \x01(\x04R\x05total\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"\xa6\x03\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"\xe3\x03\n" +
 	"\x06Notice\x12/\n" +
 	"\x06alarms\x18\x01 \x01(\v2\x17.brokerd.peer.v1.AlarmsR\x06alarms\x122\n" +
 	"\x05reply\x18\x02 \x01(\v2\x1c.brokerd.peer.v1.DirectReplyR\x05reply\x12\x14\n" +
@@ -3248,7 +3310,14 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x05reach\x18\x06 \x01(\v2\x16.brokerd.peer.v1.ReachR\x05reach\x12,\n" +
 	"\x05leads\x18\a \x01(\v2\x16.brokerd.peer.v1.LeadsR\x05leads\x125\n" +
 	"\battached\x18\b \x01(\v2\x19.brokerd.peer.v1.AttachedR\battached\x12,\n" +
-	"\x05level\x18\t \x01(\v2\x16.brokerd.peer.v1.LevelR\x05level\"G\n" +
+	"\x05level\x18\t \x01(\v2\x16.brokerd.peer.v1.LevelR\x05level\x12;\n" +
+	"\n" +
+	"leaderless\x18\x0e \x01(\v2\x1b.brokerd.peer.v1.LeaderlessR\n" +
+	"leaderless\":\n" +
+	"\n" +
+	"Leaderless\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x16\n" +
+	"\x06voters\x18\x02 \x03(\tR\x06voters\"G\n" +
 	"\x05Level\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
@@ -3347,7 +3416,7 @@ func file_proto_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_proto_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_proto_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_proto_peer_v1_peer_proto_goTypes = []any{
 	(Outcome)(0),                 // 0: brokerd.peer.v1.Outcome
 	(Method)(0),                  // 1: brokerd.peer.v1.Method
@@ -3381,15 +3450,16 @@ var file_proto_peer_v1_peer_proto_goTypes = []any{
 	(*Succeeded)(nil),            // 29: brokerd.peer.v1.Succeeded
 	(*Chunk)(nil),                // 30: brokerd.peer.v1.Chunk
 	(*Notice)(nil),               // 31: brokerd.peer.v1.Notice
-	(*Level)(nil),                // 32: brokerd.peer.v1.Level
-	(*Leads)(nil),                // 33: brokerd.peer.v1.Leads
-	(*Attached)(nil),             // 34: brokerd.peer.v1.Attached
-	(*Reach)(nil),                // 35: brokerd.peer.v1.Reach
-	(*Usage)(nil),                // 36: brokerd.peer.v1.Usage
-	(*Tally)(nil),                // 37: brokerd.peer.v1.Tally
-	(*Applied)(nil),              // 38: brokerd.peer.v1.Applied
-	(*Alarms)(nil),               // 39: brokerd.peer.v1.Alarms
-	(*DirectReply)(nil),          // 40: brokerd.peer.v1.DirectReply
+	(*Leaderless)(nil),           // 32: brokerd.peer.v1.Leaderless
+	(*Level)(nil),                // 33: brokerd.peer.v1.Level
+	(*Leads)(nil),                // 34: brokerd.peer.v1.Leads
+	(*Attached)(nil),             // 35: brokerd.peer.v1.Attached
+	(*Reach)(nil),                // 36: brokerd.peer.v1.Reach
+	(*Usage)(nil),                // 37: brokerd.peer.v1.Usage
+	(*Tally)(nil),                // 38: brokerd.peer.v1.Tally
+	(*Applied)(nil),              // 39: brokerd.peer.v1.Applied
+	(*Alarms)(nil),               // 40: brokerd.peer.v1.Alarms
+	(*DirectReply)(nil),          // 41: brokerd.peer.v1.DirectReply
 }
 var file_proto_peer_v1_peer_proto_depIdxs = []int32{
 	9,  // 0: brokerd.peer.v1.LinkRequest.operations:type_name -> brokerd.peer.v1.Operation
@@ -3425,25 +3495,26 @@ var file_proto_peer_v1_peer_proto_depIdxs = []int32{
 	4,  // 30: brokerd.peer.v1.Reply.failure:type_name -> brokerd.peer.v1.Failure
 	23, // 31: brokerd.peer.v1.Reply.piece:type_name -> brokerd.peer.v1.Deliver
 	22, // 32: brokerd.peer.v1.Reply.status:type_name -> brokerd.peer.v1.Status
-	39, // 33: brokerd.peer.v1.Notice.alarms:type_name -> brokerd.peer.v1.Alarms
-	40, // 34: brokerd.peer.v1.Notice.reply:type_name -> brokerd.peer.v1.DirectReply
-	38, // 35: brokerd.peer.v1.Notice.applied:type_name -> brokerd.peer.v1.Applied
-	36, // 36: brokerd.peer.v1.Notice.usage:type_name -> brokerd.peer.v1.Usage
-	35, // 37: brokerd.peer.v1.Notice.reach:type_name -> brokerd.peer.v1.Reach
-	33, // 38: brokerd.peer.v1.Notice.leads:type_name -> brokerd.peer.v1.Leads
-	34, // 39: brokerd.peer.v1.Notice.attached:type_name -> brokerd.peer.v1.Attached
-	32, // 40: brokerd.peer.v1.Notice.level:type_name -> brokerd.peer.v1.Level
-	37, // 41: brokerd.peer.v1.Usage.vhosts:type_name -> brokerd.peer.v1.Tally
-	37, // 42: brokerd.peer.v1.Usage.users:type_name -> brokerd.peer.v1.Tally
-	7,  // 43: brokerd.peer.v1.Queues.Link:input_type -> brokerd.peer.v1.LinkRequest
-	5,  // 44: brokerd.peer.v1.ReplyService.FindConsumer:input_type -> brokerd.peer.v1.FindConsumerRequest
-	8,  // 45: brokerd.peer.v1.Queues.Link:output_type -> brokerd.peer.v1.LinkResponse
-	6,  // 46: brokerd.peer.v1.ReplyService.FindConsumer:output_type -> brokerd.peer.v1.FindConsumerResponse
-	45, // [45:47] is the sub-list for method output_type
-	43, // [43:45] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	40, // 33: brokerd.peer.v1.Notice.alarms:type_name -> brokerd.peer.v1.Alarms
+	41, // 34: brokerd.peer.v1.Notice.reply:type_name -> brokerd.peer.v1.DirectReply
+	39, // 35: brokerd.peer.v1.Notice.applied:type_name -> brokerd.peer.v1.Applied
+	37, // 36: brokerd.peer.v1.Notice.usage:type_name -> brokerd.peer.v1.Usage
+	36, // 37: brokerd.peer.v1.Notice.reach:type_name -> brokerd.peer.v1.Reach
+	34, // 38: brokerd.peer.v1.Notice.leads:type_name -> brokerd.peer.v1.Leads
+	35, // 39: brokerd.peer.v1.Notice.attached:type_name -> brokerd.peer.v1.Attached
+	33, // 40: brokerd.peer.v1.Notice.level:type_name -> brokerd.peer.v1.Level
+	32, // 41: brokerd.peer.v1.Notice.leaderless:type_name -> brokerd.peer.v1.Leaderless
+	38, // 42: brokerd.peer.v1.Usage.vhosts:type_name -> brokerd.peer.v1.Tally
+	38, // 43: brokerd.peer.v1.Usage.users:type_name -> brokerd.peer.v1.Tally
+	7,  // 44: brokerd.peer.v1.Queues.Link:input_type -> brokerd.peer.v1.LinkRequest
+	5,  // 45: brokerd.peer.v1.ReplyService.FindConsumer:input_type -> brokerd.peer.v1.FindConsumerRequest
+	8,  // 46: brokerd.peer.v1.Queues.Link:output_type -> brokerd.peer.v1.LinkResponse
+	6,  // 47: brokerd.peer.v1.ReplyService.FindConsumer:output_type -> brokerd.peer.v1.FindConsumerResponse
+	46, // [46:48] is the sub-list for method output_type
+	44, // [44:46] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_proto_peer_v1_peer_proto_init() }
@@ -3457,7 +3528,7 @@ func file_proto_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_peer_v1_peer_proto_rawDesc), len(file_proto_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
