@@ -48,6 +48,17 @@ def lose(*names):
         machines["node1"].until(f"! brokerctl nodes list --output csv --columns name,state | grep {name},running", f"{name} is missed")
 
 
+def upgrade_beside_loss():
+    """Loses node3. An upgrade of node2 leaves it running then, because the majority needs it."""
+    lose("node3")
+    machines["node2"].until("! brokerctl check_if_node_is_quorum_critical", "node3 is missed")
+    machines["node2"].type("""before=$(cat /run/brokerd.pid)
+BROKERD_UPGRADE_WAIT=2s dpkg -i brokerd.deb 2>&1 | tee upgrade
+grep 'NOT restarted' upgrade
+[ "$(cat /run/brokerd.pid)" = "$before" ]
+until brokerctl health --local; do sleep 0.2; done""")
+
+
 def check_package(m):
     """Looks at what the package has made of a machine, and upgrades and removes it."""
     m.type("""brokerd version | grep 'commit [0-9a-f]\\{12\\}'
@@ -131,7 +142,7 @@ unpacked/usr/bin/brokerctl perf -u invoices -y 0 -C 1000 --persistent --keep""")
 accidents = {
     "Definitions": run_rabbit,
     "A disk is full": fill_disk,
-    "Replace a node": lambda: lose("node3"),
+    "Replace a node": upgrade_beside_loss,
     "A majority is lost for ever": lambda: lose("node2", "node4"),
 }
 

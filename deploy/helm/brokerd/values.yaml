@@ -1,4 +1,4 @@
-# An odd number survives the loss of a minority of the nodes. After a scale-down, take the nodes that are gone out of the cluster (see the notes).
+# An odd number survives the loss of a minority of the nodes. Before a scale-down, let the last nodes leave the cluster (see the notes).
 replicas: 3
 image:
   repository: brokerd
@@ -6,9 +6,14 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The first user, who may do everything. Without a password one is made at the installation.
+# The first user, who may do everything. The password counts at the first start only: later, change
+# it with brokerctl, and here as well, because backups log in with it.
 user: admin
 password: ""
+# What nodes know each other by: openssl rand -hex 32.
+# helm install makes password and clusterSecret if they are empty. helm template and Argo CD cannot
+# see what was made before, so they need both, or existingSecret.
+clusterSecret: ""
 # A secret of yours with the keys cluster-secret and password, in place of the one that the chart makes.
 existingSecret: ""
 
@@ -18,6 +23,13 @@ config: {}
 # RabbitMQ's definitions as JSON, imported before clients are served.
 definitions: ""
 
+tls:
+  # A secret with tls.crt, tls.key and ca.crt. With it HTTP and the admin API are served by TLS, and
+  # AMQP on port 5671 as well. Backups and Prometheus expect the name NAME-admin.NAMESPACE.svc.
+  secretName: ""
+
+# The service for clients. Unless it is a ClusterIP, it has the HTTP port only with TLS or with
+# config.http.insecure: true. The service NAME-admin has that port in any case, inside the cluster.
 service:
   type: ClusterIP
   annotations: {}
@@ -27,7 +39,7 @@ storage:
 resources:
   requests: {cpu: 500m, memory: 1Gi}
   limits: {memory: 1Gi}
-# What a node may take to hand its queues over and to end.
+# What a node may take to wait until no majority needs it, to hand its queues over and to end.
 terminationGracePeriodSeconds: 300
 # soft: nodes are on different machines if that is possible; hard: always; none.
 antiAffinity: soft

@@ -1,6 +1,7 @@
 // Command chartcheck lints the chart of brokerd as helm lint does, renders it with several values as helm template does, and reports every object with a
-// field that its type in Kubernetes does not know. It writes what the chart gives with its defaults to a file. It is a module of its own, so that
-// brokerd does not depend on Kubernetes.
+// field that its type in Kubernetes does not know. It checks the rules in rules.go, and writes
+// the releases that ../pods.py runs to a file. It is a module of its own, so that brokerd does not
+// depend on Kubernetes.
 //
 //	go run -C deploy/helm/chartcheck . chart.yaml
 package main
@@ -27,6 +28,7 @@ import (
 	policyv1 "k8s.io/api/policy/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer/json"
+	"sigs.k8s.io/yaml"
 )
 
 const directory = "../brokerd"
@@ -36,7 +38,11 @@ var elsewhere = []string{"ServiceMonitor", "PrometheusRule"}
 
 // everything switches on what is off by default.
 const everything = "replicas=5,existingSecret=mine,antiAffinity=hard,definitions=\\{\\},config.queue.resident_bytes=64MiB,backup.enabled=true," +
-	"backup.rate=50MiB,monitoring.serviceMonitor=true,monitoring.alerts=true,monitoring.labels.team=mq,storage.className=fast,nodeSelector.disk=ssd"
+	"backup.rate=50MiB,monitoring.serviceMonitor=true,monitoring.alerts=true,monitoring.labels.team=mq,storage.className=fast,nodeSelector.disk=ssd," +
+	"tls.secretName=tls,service.type=LoadBalancer"
+
+// secrets are needed without a cluster.
+const secrets = "password=secret,clusterSecret=0123456789abcdef0123456789abcdef"
 
 func main() {
 	if len(os.Args) != 2 {
@@ -54,7 +60,14 @@ func run(output string) error {
 	if err != nil {
 		return err
 	}
-	for i, set := range []string{"password=secret", everything} {
+	releases := map[string]string{}
+	for name, set := range map[string]string{
+		"defaults": secrets, "everything": everything,
+		"five":  secrets + ",backup.enabled=true,replicas=5",
+		"three": secrets + ",backup.enabled=true",
+		"one":   secrets + ",backup.enabled=true,replicas=1",
+		"tls":   secrets + ",backup.enabled=true,replicas=1,tls.secretName=tls",
+	} {
 		values, err := strvals.Parse(set)
 		if err != nil {
 			return err
@@ -64,30 +77,43 @@ func run(output string) error {
 				return m
 			}
 		}
-		objects, err := render(c, values)
+		objects, err := render(c, set, nil)
 		if err != nil {
 			return err
 		}
 		if err := validate(objects); err != nil {
 			return err
 		}
-		fmt.Println(len(objects), "objects are valid")
-		if i == 0 {
-			if err := os.WriteFile(output, []byte(strings.Join(objects, "\n---\n")), 0o600); err != nil {
-				return err
-			}
-		}
+		fmt.Printf("%s: %d objects are valid\n", name, len(objects))
+		releases[name] = strings.Join(objects, "\n---\n")
 	}
-	return nil
+	if err := errors.Join(checkSecrets(c), checkScaling(c), checkExposure(c), checkClaims(c)); err != nil {
+		return err
+	}
+	text, err := yaml.Marshal(releases)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(output, text, 0o600)
 }
 
-// render returns the objects of a release that is called brokerd.
-func render(c *chart.Chart, set map[string]any) (objects []string, err error) {
+// render returns the objects of a release that is called brokerd: as helm install makes them in a
+// cluster, or as helm template does if that is nil.
+func render(c *chart.Chart, line string, in cluster) (objects []string, err error) {
+	set, err := strvals.Parse(line)
+	if err != nil {
+		return nil, err
+	}
 	values, err := chartutil.ToRenderValues(c, set, chartutil.ReleaseOptions{Name: "brokerd", Namespace: "default", IsInstall: true}, nil)
 	if err != nil {
 		return nil, err
 	}
-	files, err := engine.Render(c, values)
+	var files map[string]string
+	if in == nil {
+		files, err = engine.Render(c, values)
+	} else {
+		files, err = engine.RenderWithClientProvider(c, values, in)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -31,3 +31,19 @@ allowPrivilegeEscalation: false
 readOnlyRootFilesystem: true
 capabilities: {drop: [ALL]}
 {{- end }}
+{{- /* helm upgrade --reuse-values has no tls if the release is of an earlier chart. */}}
+{{- define "brokerd.tls" -}}
+{{ (.Values.tls).secretName | default "" }}
+{{- end }}
+{{- /* Not empty if HTTP is served by TLS. */}}
+{{- define "brokerd.https" -}}
+{{ include "brokerd.tls" . | default (dig "http" "tls" "cert" "" .Values.config) }}
+{{- end }}
+{{- /* What the pods of jobs have in common. */}}
+{{- define "brokerd.job" -}}
+restartPolicy: Never
+securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, fsGroup: 65534, seccompProfile: {type: RuntimeDefault}}
+imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
+{{- end }}

@@ -1,17 +1,43 @@
 {{- if .Values.backup.enabled }}
 {{- $name := include "brokerd.name" . }}
+{{- $tls := include "brokerd.tls" . }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: {{ $name }}-backup
   labels: {{- include "brokerd.labels" . | nindent 4 }}
-  annotations: {helm.sh/resource-policy: keep}
+  annotations:
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .Values.backup.className }}
   storageClassName: {{ . }}
   {{- end }}
   resources: {requests: {storage: {{ .Values.backup.size }}}}
+---
+# Most storage classes bind a volume only when a pod uses it. Without this job that would be at the
+# first backup, and helm --wait would wait until then. A job cannot be changed: its name changes.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-bind-{{ print .Chart.Version (include "brokerd.image" .) (include "brokerd.job" .) | sha256sum | trunc 6 }}
+  labels: {{- include "brokerd.labels" . | nindent 4 }}
+spec:
+  template:
+    spec:
+      {{- include "brokerd.job" . | nindent 6 }}
+      containers:
+        - name: bind
+          image: {{ include "brokerd.image" . }}
+          command: [/usr/bin/brokerd]
+          args: [version]
+          securityContext: {{- include "brokerd.security" . | nindent 12 }}
+          volumeMounts:
+            - {name: backup, mountPath: /backup}
+      volumes:
+        - name: backup
+          persistentVolumeClaim: {claimName: {{ $name }}-backup}
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -26,16 +52,15 @@ spec:
       backoffLimit: 2
       template:
         spec:
-          restartPolicy: Never
-          securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, fsGroup: 65534, seccompProfile: {type: RuntimeDefault}}
+          {{- include "brokerd.job" . | nindent 10 }}
           containers:
             - name: backup
               image: {{ include "brokerd.image" . }}
               command: [/usr/bin/brokerctl]
               args:
-                - --address={{ $name }}.{{ .Release.Namespace }}.svc:8672
+                - --address={{ $name }}-admin.{{ .Release.Namespace }}.svc:8672
                 - --user={{ .Values.user }}
-                - --insecure-plaintext
+                - {{ empty $tls | ternary "--insecure-plaintext" "--tls-ca=/etc/brokerd-tls/ca.crt" }}
                 - backup
                 - create
                 - /backup/brokerd
@@ -49,7 +74,14 @@ spec:
               securityContext: {{- include "brokerd.security" . | nindent 16 }}
               volumeMounts:
                 - {name: backup, mountPath: /backup}
+                {{- if $tls }}
+                - {name: tls, mountPath: /etc/brokerd-tls, readOnly: true}
+                {{- end }}
           volumes:
+            {{- if $tls }}
+            - name: tls
+              secret: {secretName: {{ $tls }}, items: [{key: ca.crt, path: ca.crt}]}
+            {{- end }}
             - name: backup
               persistentVolumeClaim: {claimName: {{ $name }}-backup}
 {{- end }}

@@ -10,9 +10,18 @@ metadata:
 spec:
   selector:
     matchLabels: {{- include "brokerd.selector" . | nindent 6 }}
+      app.kubernetes.io/component: admin
   endpoints:
     - port: http
       path: /metrics
+      {{- if include "brokerd.https" . }}
+      scheme: https
+      tlsConfig:
+        serverName: {{ $name }}-admin.{{ .Release.Namespace }}.svc
+        {{- with include "brokerd.tls" . }}
+        ca: {secret: {name: {{ . }}, key: ca.crt}}
+        {{- end }}
+      {{- end }}
       relabelings:
         - {targetLabel: job, replacement: brokerd}
 {{- end }}
@@ -25,5 +34,5 @@ metadata:
   labels:
     {{- include "brokerd.labels" . | nindent 4 }}
     {{- with .Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
-spec: {{- .Files.Get "files/alerts.yml" | fromYaml | toYaml | nindent 2 }}
+spec: {{- .Files.Get "files/alerts.yml" | replace `job="brokerd"` (printf `job="brokerd", namespace=%q, service="%s-admin"` .Release.Namespace $name) | fromYaml | toYaml | nindent 2 }}
 {{- end }}

@@ -12,6 +12,24 @@ spec:
   selector: {{- include "brokerd.selector" . | nindent 4 }}
   ports:
     - {name: amqp, port: 5672, targetPort: amqp}
+    {{- if include "brokerd.tls" . }}
+    - {name: amqps, port: 5671, targetPort: amqps}
+    {{- end }}
+    {{- if or (eq .Values.service.type "ClusterIP") (include "brokerd.https" .) (dig "http" "insecure" false .Values.config) }}
+    - {name: http, port: 15672, targetPort: http}
+    {{- end }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-admin
+  labels:
+    {{- include "brokerd.labels" . | nindent 4 }}
+    app.kubernetes.io/component: admin
+spec:
+  type: ClusterIP # without TLS these ports take passwords in plain text
+  selector: {{- include "brokerd.selector" . | nindent 4 }}
+  ports:
     - {name: http, port: 15672, targetPort: http}
     {{- if .Values.backup.enabled }}
     - {name: admin, port: 8672, targetPort: admin}

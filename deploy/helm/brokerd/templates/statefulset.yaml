@@ -1,4 +1,7 @@
 {{- $name := include "brokerd.name" . }}
+{{- $tls := include "brokerd.tls" . }}
+{{- $scheme := empty (include "brokerd.https" .) | ternary "HTTP" "HTTPS" }}
+{{- $drain := max 10 (sub .Values.terminationGracePeriodSeconds 20) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -18,6 +21,7 @@ spec:
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      enableServiceLinks: false # variables such as BROKERD_PORT would pass for settings
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -65,7 +69,8 @@ spec:
             - {name: BROKERD_HTTP_LISTEN, value: ":15672"}
             - {name: BROKERD_CLUSTER_LISTEN, value: ":7672"}
             - {name: BROKERD_CLUSTER_ADVERTISE, value: "$(BROKERD_NODE_NAME).{{ $name }}-nodes.{{ .Release.Namespace }}.svc:7672"}
-            - {name: BROKERD_CLUSTER_INITIAL, value: {{ include "brokerd.initial" . | quote }}}
+            - name: BROKERD_CLUSTER_INITIAL
+              valueFrom: {configMapKeyRef: {name: {{ $name }}-members, key: initial}}
             - name: BROKERD_CLUSTER_SECRET
               valueFrom: {secretKeyRef: {name: {{ include "brokerd.secret" . }}, key: cluster-secret}}
             - {name: BROKERD_DEFAULT_USER, value: {{ .Values.user | quote }}}
@@ -76,35 +81,59 @@ spec:
             {{- end }}
             {{- if .Values.backup.enabled }}
             - {name: BROKERD_ADMIN_LISTEN, value: ":8672"}
-            - {name: BROKERD_ADMIN_INSECURE, value: "true"}
+            - {name: BROKERD_ADMIN_INSECURE, value: {{ empty $tls | quote }}}
+            {{- end }}
+            {{- if $tls }}
+            - {name: BROKERD_AMQP_TLS_LISTEN, value: ":5671"}
+            {{- range list "AMQP" "HTTP" "ADMIN" }}
+            - {name: BROKERD_{{ . }}_TLS_CERT, value: /etc/brokerd-tls/tls.crt}
+            - {name: BROKERD_{{ . }}_TLS_KEY, value: /etc/brokerd-tls/tls.key}
+            {{- end }}
+            {{- else if eq $scheme "HTTP" }}
+            - {name: BROKERD_HTTP_INSECURE, value: {{ dig "http" "insecure" true .Values.config | quote }}}
             {{- end }}
           ports:
             - {name: amqp, containerPort: 5672}
+            {{- if $tls }}
+            - {name: amqps, containerPort: 5671}
+            {{- end }}
             - {name: http, containerPort: 15672}
             - {name: cluster, containerPort: 7672}
             {{- if .Values.backup.enabled }}
             - {name: admin, containerPort: 8672}
             {{- end }}
           startupProbe:
-            httpGet: {path: /health/live, port: http}
+            httpGet: {path: /health/live, port: http, scheme: {{ $scheme }}}
+            timeoutSeconds: 4
             periodSeconds: 5
             failureThreshold: 120
           livenessProbe:
-            httpGet: {path: /health/live, port: http}
+            httpGet: {path: /health/live, port: http, scheme: {{ $scheme }}}
+            timeoutSeconds: 4
             periodSeconds: 10
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /health/ready, port: http}
+            httpGet: {path: /health/ready, port: http, scheme: {{ $scheme }}}
+            timeoutSeconds: 4
             periodSeconds: 5
           lifecycle:
-            preStop: # queues and clients go to other nodes first; the next start ends the drain
-              exec: {command: [/usr/bin/brokerctl, nodes, drain, --yes, --timeout, "{{ max 10 (sub .Values.terminationGracePeriodSeconds 20) }}s"]}
+            # The node waits until no majority needs it. Kubernetes stops it after the grace period in
+            # any case, so the last fifth is for its queues and clients. The next start ends the drain.
+            preStop:
+              exec: {command: [/usr/bin/brokerctl, nodes, drain, --yes, --wait, "{{ div (mul $drain 4) 5 }}s", --force, --timeout, "{{ $drain }}s"]}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext: {{- include "brokerd.security" . | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: config, mountPath: /etc/brokerd, readOnly: true}
+            {{- if $tls }}
+            - {name: tls, mountPath: /etc/brokerd-tls, readOnly: true}
+            {{- end }}
       volumes:
+        {{- if $tls }}
+        - name: tls
+          secret: {secretName: {{ $tls }}}
+        {{- end }}
         - name: config
           secret: {secretName: {{ $name }}-config}
   volumeClaimTemplates:
