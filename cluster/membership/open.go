@@ -23,12 +23,16 @@ import (
 func (c *Cluster) openMeta(ctx context.Context) error {
 	o := &c.opts
 	mo := o.Meta
-	c.recalled = c.recallRoster()
-	mo.Peers = c.recalled.Peers
-	empty, err := c.checkMeta()
-	if err != nil {
+	hasRun := c.recallRoster() || o.LastRun > 0
+	empty, err := meta.Empty(mo.Dir)
+	if err != nil && !errors.Is(err, meta.ErrDamaged) {
 		return fmt.Errorf("cluster: metadata: %w", err)
 	}
+	damage, erased := err, empty && hasRun
+	if erased {
+		empty, damage = false, meta.Gone(mo.Dir)
+	}
+	mo.Peers = c.peers
 	form := &formation{Formation: c.opts.Formation, network: c.network, log: c.log}
 	var join []string
 	if err := c.recallCluster(empty); err != nil {
@@ -38,6 +42,11 @@ func (c *Cluster) openMeta(ctx context.Context) error {
 		mo.Transport = holdBack(c.network.Transport(), c.nodes)
 		mo.Forward, mo.Reachable = forwardBy(c.network), c.Reachable
 		c.network.Serve()
+	}
+	if damage != nil {
+		if err := c.refetch(ctx, form, damage, erased); err != nil {
+			return fmt.Errorf("cluster: %w", err)
+		}
 	}
 	if empty {
 		if join, err = form.begin(ctx); err != nil {

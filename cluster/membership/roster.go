@@ -1,12 +1,14 @@
 package membership
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/durable"
@@ -40,22 +42,26 @@ func HasPeers(file string) bool {
 	return err == nil && len(r.Peers) > 0
 }
 
-// recallRoster reads the roster. If a node that has run before has none, the address book stands in.
-func (c *Cluster) recallRoster() (r roster) {
+// recallRoster reads the roster, and reports whether it shows that the node may have had peers.
+func (c *Cluster) recallRoster() (member bool) {
 	r, err := readRoster(c.opts.RosterFile)
-	if err == nil {
-		c.rosterSum = r.Checksum
-		return r
-	}
-	if !errors.Is(err, fs.ErrNotExist) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		c.log.Warn("the list of members is damaged, and will be written anew", "error", err)
+		return true
 	}
-	if c.network != nil && c.opts.LastRun > 0 {
-		for _, id := range c.network.Known() {
-			r.Peers = append(r.Peers, id.Node)
-		}
+	c.recalled, c.rosterSum = r, r.Checksum
+	return len(r.Peers) > 0
+}
+
+// peers returns the ids of the other nodes. Without a roster the address book stands in.
+func (c *Cluster) peers() (ids []string) {
+	if c.recalled.Checksum != 0 || c.network == nil {
+		return c.recalled.Peers
 	}
-	return r
+	for _, id := range c.network.Known() {
+		ids = append(ids, id.Node)
+	}
+	return ids
 }
 
 // saveRoster writes the roster if s has changed it.
@@ -86,31 +92,32 @@ func (c *Cluster) saveRoster(s *meta.State) {
 const loneRemedy = "no other node is known that has it: a node that is alone needs a copy of the whole data directory, " +
 	"or an empty one and its backup (brokerctl backup restore)"
 
-// checkMeta verifies the files of the metadata, and reports whether the node is new. A member of a
-// cluster sets damaged ones aside. Like any node it acts on no state before awaitLeader, and that
-// state is at least as new as the lost one.
-func (c *Cluster) checkMeta() (empty bool, err error) {
-	dir, peers := c.opts.Meta.Dir, c.recalled.Peers
-	empty, err = meta.Empty(dir)
-	erased := empty && (c.opts.LastRun > 0 || len(peers) > 0)
-	if erased {
-		err = meta.Gone(dir)
-	}
-	switch {
-	case !errors.Is(err, meta.ErrDamaged):
-		return empty, err
-	case c.network == nil || len(peers) == 0:
-		return false, fmt.Errorf("%w; %s", err, loneRemedy)
-	}
-	c.log.Error("the metadata of this node is set aside, and fetched from the other nodes", "error", err)
-	c.refetched = true
-	if _, lost := os.Stat(c.opts.ReplicaMark); erased && lost != nil && c.opts.ReplicaMark != "" {
-		// The mark may have gone with the directory, and the journal too.
-		if err := errors.Join(os.MkdirAll(dir, 0o700), durable.Replace(c.opts.ReplicaMark, nil, 0o600)); err != nil {
-			return false, err
+// callWait is how long a node that has lost all record of its peers waits for one of them to call.
+const callWait = 5 * time.Second
+
+// refetch sets damaged metadata aside if other nodes have it; erased says that nothing is left of it.
+// Like any node this one acts on no state before awaitLeader, and that state is at least as new as
+// the lost one.
+func (c *Cluster) refetch(ctx context.Context, form *formation, damage error, erased bool) error {
+	if c.network != nil && c.recalled.Checksum == 0 && len(c.peers()) == 0 {
+		form.lookAround(ctx)
+		if _, err := form.awaitCallers(ctx, callWait); err != nil {
+			return err
 		}
 	}
-	return false, meta.SetAside(dir)
+	if c.network == nil || len(c.peers()) == 0 {
+		return fmt.Errorf("%w; %s", damage, loneRemedy)
+	}
+	c.log.Error("the metadata of this node is set aside, and fetched from the other nodes", "error", damage)
+	c.refetched = true
+	dir, mark := c.opts.Meta.Dir, c.opts.ReplicaMark
+	if _, lost := os.Stat(mark); erased && lost != nil && mark != "" {
+		// The mark may have gone with the directory, and the journal too.
+		if err := errors.Join(os.MkdirAll(dir, 0o700), durable.Replace(mark, nil, 0o600)); err != nil {
+			return err
+		}
+	}
+	return meta.SetAside(dir)
 }
 
 // MetadataDamage is [meta.Group.Damage], including what the start has found.
@@ -126,7 +133,7 @@ func (c *Cluster) MetadataDamage() (found int64, left error) {
 func (c *Cluster) knownMembers() ([]meta.Member, error) {
 	members, err := c.meta.Members()
 	if c.meta.Fenced() != nil {
-		for _, id := range c.recalled.Peers {
+		for _, id := range c.peers() {
 			if !slices.ContainsFunc(members, func(m meta.Member) bool { return m.ID == id }) {
 				members = append(members, meta.Member{ID: id})
 			}

@@ -77,7 +77,7 @@ func (f *formation) awaitCallers(ctx context.Context, wait time.Duration) (join 
 			}
 		}
 		if join != nil {
-			f.log.Warn("the data directory is empty, but a cluster has a member at this address: joining it", "members", join)
+			f.log.Warn("this node has no metadata, but a cluster has a member at this address: joining it", "members", join)
 		}
 		if join != nil || !time.Now().Before(end) {
 			return join, nil

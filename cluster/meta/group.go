@@ -76,7 +76,7 @@ func Open(o Options) (*Group, error) {
 		return nil, errors.Join(err, closeTransport(o.Transport))
 	}
 	guard, err := fence.New(fence.Options{Node: o.NodeID, Store: db, Transport: o.Transport,
-		Peers: func() []string { return o.Peers }, Logger: o.Logger.With("group", "meta")})
+		Peers: o.Peers, Logger: o.Logger.With("group", "meta")})
 	if err != nil {
 		return nil, errors.Join(err, db.Close(), closeTransport(o.Transport))
 	}

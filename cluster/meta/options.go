@@ -48,8 +48,8 @@ type Options struct {
 	ElectionTimeout time.Duration
 	// Joining says that the node may have been stopped while it joined the group for the first time: it may have a part of the log that does not name it yet.
 	Joining bool
-	// Peers are the ids of the other nodes, as last known. A member asks them after SetAside.
-	Peers []string
+	// Peers returns the ids of the other nodes, which a member asks after SetAside. It may be nil.
+	Peers func() []string
 	// ScrubInterval is the pause between two verifications of the files; 0 turns them off.
 	ScrubInterval time.Duration
 	// StartTimeout bounds how long Open waits for a sole member to replay its log, default 60 s.

@@ -140,7 +140,7 @@ func TestScrubRepairs(t *testing.T) {
 // gets no vote, not even after a restart.
 func TestLostMemberElectsNobody(t *testing.T) {
 	t.Parallel()
-	net := newClusterWith(t, 3, func(o *Options) { o.Peers = ids(3) })
+	net := newClusterWith(t, 3, func(o *Options) { o.Peers = func() []string { return ids(3) } })
 	net.stop("n3")
 	propose(t, net.leader(), queue("committed"))
 	net.close()

@@ -45,7 +45,7 @@ func TestMetadataIsFetched(t *testing.T) {
 		"log and addresses": func() error {
 			return errors.Join(cut("metadata/raft.db"), cut("metadata/cluster"), cut("nodes.json"), cut("brokerd.json"))
 		},
-		"directory and members": func() error { return errors.Join(os.RemoveAll(metadataDir(dir)), cut("members.json")) },
+		"directory and members": func() error { return errors.Join(os.RemoveAll(metadataDir(dir)), cut("members.json"), cut("LOCK")) },
 	} {
 		c.channel(t, 0).send("", "orders", nil, name)
 		c.stop(0)
