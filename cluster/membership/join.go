@@ -23,6 +23,7 @@ func (f *formation) join(ctx context.Context, addresses []string, self meta.Node
 		CommandVersion: self.CommandVersion, Protocol: self.Protocol,
 	}
 	var last error
+	var reason string // that was logged last
 	said := time.Now()
 	for wait := background.FirstPause; ; wait = min(2*wait, maxJoinPause) {
 		others := false
@@ -45,7 +46,8 @@ func (f *formation) join(ctx context.Context, addresses []string, self meta.Node
 		if !others {
 			return "", fmt.Errorf("%w: a node joins by the address of a member of the cluster", last)
 		}
-		if time.Since(said) > sayAgain {
+		if time.Since(said) > sayAgain || last.Error() != reason && wait == maxJoinPause {
+			reason = last.Error()
 			said = time.Now()
 			f.log.Warn("still trying to join the cluster", "members", addresses, "error", last)
 		}

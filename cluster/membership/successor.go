@@ -41,8 +41,8 @@ func (c *Cluster) makeWayFor(ctx context.Context, node meta.Node) error {
 		return refuse(codes.AlreadyExists, "is running"+remedy)
 	case err != nil || there.Node != node.Name:
 		return refuse(codes.Unavailable, "this one does not answer at its address yet")
-	case !old.Ended || c.Reachable(old.Name):
-		return refuse(codes.Unavailable, "does not count as down yet")
+	case !old.Ended || c.Reachable(old.Name) || c.State() == nil:
+		return refuse(codes.Unavailable, "does not count as down yet, which takes a majority of the cluster without it")
 	}
 	const mount = ". If the volume of this node is not mounted, mount it and restart the node"
 	if needed := c.neededOf(old.Name); !needed.Empty() {

@@ -39,6 +39,11 @@ func (s *Server) Needed(ctx context.Context) string {
 	return s.api.needOf(ctx, s.api.Broker.NodeID(), majority.Stop).reason
 }
 
+// Irremovable says what would have no majority if a node that is down were removed, "" for nothing.
+func (s *Server) Irremovable(ctx context.Context, node string) string {
+	return s.api.needOf(ctx, node, majority.Remove).reason
+}
+
 // needOf asks the members of all groups with queues whether they can do without a node.
 func (a *api) needOf(ctx context.Context, node string, way majority.Way) (n need) {
 	s, d := a.Broker.State(), majority.Departure{Node: a.nodeName(node), Way: way, Nodes: a.nodes()}

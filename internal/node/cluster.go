@@ -69,6 +69,14 @@ func (n *Node) clusterID() string {
 	return ""
 }
 
+// needed implements cluster.Options.Needed.
+func (n *Node) needed(ctx context.Context, node string) string {
+	if n.phase.Load() != phaseServing {
+		return n.cfg.Node.Name + " is starting or stopping"
+	}
+	return n.admin.Irremovable(ctx, node)
+}
+
 // alarmed tells the server what the nodes of the cluster are short of.
 func (n *Node) alarmed(names []string) {
 	s := n.serving.Load()

@@ -147,6 +147,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 		},
 		Store:            n.store,
 		ReplicaDir:       replicasDir(n.dir.Path()),
+		Needed:           n.needed,
 		RosterFile:       rosterFile(n.dir.Path()),
 		LastRun:          n.dir.LastRun(),
 		NoteRun:          n.dir.NoteRun,

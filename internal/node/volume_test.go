@@ -1,16 +1,23 @@
 package node
 
 import (
+	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/config"
 	"github.com/brokerd/brokerd/internal/testlog"
 	"github.com/brokerd/brokerd/internal/testnet"
 	"github.com/brokerd/brokerd/internal/testnode"
+	"github.com/brokerd/brokerd/internal/testwait"
 )
 
 func (c *three) wantMessage(i int, queue, body string) {
@@ -113,4 +120,60 @@ func TestEmptyVolume(t *testing.T) {
 		t.Error("the former node is still a member")
 	}
 	q.wantMessage(0, "q", "a hat")
+}
+
+// cancelOn is a log that cancels a context when a line has a text.
+type cancelOn struct {
+	text   string
+	cancel context.CancelFunc
+}
+
+func (c cancelOn) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), c.text) {
+		c.cancel()
+	}
+	return len(line), nil
+}
+
+// TestEmptyVolumeOfNeededNode does not remove one of the two members of a quorum queue.
+func TestEmptyVolumeOfNeededNode(t *testing.T) {
+	t.Parallel()
+	c := newThree(t)
+	ch := c.channel(t, 2)
+	ch.declare("pair", amqp.Table{"x-queue-type": "quorum", "x-quorum-initial-group-size": 2})
+	ch.send("", "pair", nil, "a hat")
+	c.stop(2)
+	empty := *c.cfgs[2]
+	empty.DataDir = t.TempDir()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	defer cancel()
+	var err error
+	c.nodes[2], err = Start(ctx, &empty, slog.New(slog.NewTextHandler(cancelOn{"'pair'", cancel}, nil)))
+	if !errors.Is(err, context.Canceled) {
+		t.Fatalf("the start ends with %v, want it to wait and to name the queue", err)
+	}
+	c.start(2)
+	c.wantMessage(2, "pair", "a hat")
+}
+
+// TestScrubOfRunningNode damages a message that nobody reads, and deletes the log of the metadata.
+func TestScrubOfRunningNode(t *testing.T) {
+	t.Parallel()
+	cfg := testnode.Config(t.TempDir(), func(c *config.Config) { c.Store.ScrubInterval = 100 * time.Millisecond })
+	n := testnode.Run(t, Start, cfg)
+	ch := newChannel(t, dial(t, "amqp://guest:guest@"+n.Addrs()[0], amqp.Config{}))
+	ch.declare("classic", nil)
+	ch.send("", "classic", nil, strings.Repeat("c", 4000))
+	f, err := os.OpenFile(filepath.Join(messagesDir(cfg.DataDir), "values", "000001.vlog"), os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = f.WriteAt([]byte("rot"), 1000)
+	if err := errors.Join(err, f.Close(), os.Remove(filepath.Join(metadataDir(cfg.DataDir), "raft.db"))); err != nil {
+		t.Fatal(err)
+	}
+	testwait.Until(t, "the damaged block, and repaired metadata", func() bool {
+		found, left := n.Broker().Cluster().MetadataDamage()
+		return found == 1 && left == nil && strings.Contains(host{n}.Usage().Damage, "1 blocks")
+	})
 }
