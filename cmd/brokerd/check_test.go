@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -28,23 +29,24 @@ func TestCheckFiles(t *testing.T) {
 	none := filepath.Join(dir, "none.pem")
 	good := write("good.json", `{"vhosts": [{"name": "/"}], "queues": [{"name": "q", "vhost": "/", "durable": true, "auto_delete": false, "arguments": {}}]}`)
 	bad := write("bad.json", `{"queues": [{"name": 7}]}`)
+	q := strconv.Quote // as YAML wants it
 	for _, c := range []struct{ name, file, want string }{
 		{"all there", "amqp: {tls: {listen: ['127.0.0.1:5671'], cert: CERT, key: KEY}}\nadmin: {tls: {cert: CERT, key: KEY, client_ca: CA}}\n" +
-			"cluster: {tls: {cert: CERT, key: KEY, ca: CA}}\ndefinitions: {load: " + good + "}", ""},
+			"cluster: {tls: {cert: CERT, key: KEY, ca: CA}}\ndefinitions: {load: " + q(good) + "}", ""},
 		{"no certificate of AMQP", "amqp: {tls: {listen: ['127.0.0.1:5671'], cert: NONE, key: KEY}}", "amqp.tls.cert"},
 		{"key of another certificate", "amqp: {tls: {listen: ['127.0.0.1:5671'], cert: CA, key: KEY}}", "amqp.tls"},
 		{"no certificate of the admin API", "admin: {tls: {cert: CERT, key: NONE}}", "admin.tls.key"},
 		{"no authority of the cluster", "cluster: {tls: {cert: CERT, key: KEY, ca: NONE}}", "cluster.tls.ca"},
 		{"half of the cluster's files", "cluster: {tls: {cert: CERT}}", "cluster.tls.ca is empty"},
 		{"no definitions", "definitions: {load: NONE}", "definitions.load"},
-		{"wrong definitions", "definitions: {load: " + bad + "}", "bad.json"},
+		{"wrong definitions", "definitions: {load: " + q(bad) + "}", "bad.json"},
 		{"members for a node alone", "cluster: {listen: '', join: ['a:7672']}", "cluster.listen is empty"},
 		{"a file for the data", "data_dir: " + good, "is not a directory"},
 		{"data of something else", "data_dir: " + dir, "is not brokerd's"},
 		{"address of another machine", "amqp: {listen: ['192.0.2.1:5672']}", `amqp.listen = "192.0.2.1:5672" cannot be used on this machine`},
 		{"one port twice", "amqp: {listen: [':5672', '127.0.0.1:5672']}", "has this port, too"},
 	} {
-		content := strings.NewReplacer("CERT", cert, "KEY", key, "CA", ca, "NONE", none).Replace(c.file)
+		content := strings.NewReplacer("CERT", q(cert), "KEY", q(key), "CA", q(ca), "NONE", q(none)).Replace(c.file)
 		stdout, stderr, code := finish(t, command("config", "check", "--config", write("brokerd.yaml", content)))
 		switch {
 		case c.want == "" && (code != 0 || stdout != "configuration is valid\n"):
