@@ -75,7 +75,9 @@ func (n *Network) steer(ctx context.Context, w *watched) {
 		next := ""
 		switch {
 		case slices.Contains(relays, via) && time.Since(broken) < steadyTimeouts*n.options.FailureTimeout:
-			next = via
+			if next = via; n.Silent(w.node) { // the direct link was back for a moment
+				n.answers(ctx, w, via, n.options.FailureTimeout)
+			}
 		case !direct:
 			next = n.findRelay(ctx, w, relays)
 		}
@@ -98,18 +100,12 @@ func (n *Network) steer(ctx context.Context, w *watched) {
 // findRelay returns a relay through which w answers while it does not answer directly, "" for none.
 // The reports alone do not prove that: nodes notice a hang, and its end, at different times.
 func (n *Network) findRelay(ctx context.Context, w *watched, relays []string) string {
-	answers := func(via string, limit time.Duration) bool {
-		ctx, cancel := context.WithTimeout(ctx, limit)
-		defer cancel()
-		c, err := n.dialVia(ctx, w.node, kindProbe, via)
-		return err == nil && c.Close() == nil
-	}
 	for _, via := range relays {
 		began := time.Now()
-		if !answers(via, n.options.DialTimeout) {
+		if !n.answers(ctx, w, via, n.options.DialTimeout) {
 			continue
 		}
-		if answers("", max(time.Since(began), n.options.FailureTimeout/beatsPerTimeout)) {
+		if n.answers(ctx, w, "", max(time.Since(began), n.options.FailureTimeout/beatsPerTimeout)) {
 			break
 		}
 		if direct, _ := n.detector.paths(n.options.Node, w); !direct {
@@ -117,6 +113,14 @@ func (n *Network) findRelay(ctx context.Context, w *watched, relays []string) st
 		}
 	}
 	return ""
+}
+
+// answers reports whether a handshake with w succeeds by that route. One that does ends its silence.
+func (n *Network) answers(ctx context.Context, w *watched, via string, limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	c, err := n.dialVia(ctx, w.node, kindProbe, via)
+	return err == nil && c.Close() == nil
 }
 
 // reroute replaces the route to a node. It ends the dials and the connections of the old route, so
