@@ -16,13 +16,13 @@ import (
 const healTime = 2 * time.Minute
 
 // awaitHealth waits until each node has a sound copy of all quorum queues and a vote, and its doctor
-// finds nothing critical and no repair in progress.
-func awaitHealth(ctx context.Context, nodes []*node, queues []string) error {
+// finds no repair in progress. With level, no member may lag either, and nothing may be critical.
+func awaitHealth(ctx context.Context, nodes []*node, queues []string, level bool) error {
 	ctx, cancel := context.WithTimeout(ctx, healTime)
 	defer cancel()
 	for _, n := range nodes {
 		err := until(ctx, func() (Outcome, error) {
-			if err := n.ask(func(conn *grpc.ClientConn) error { return diagnose(ctx, conn) }); err != nil {
+			if err := n.ask(func(conn *grpc.ClientConn) error { return diagnose(ctx, conn, level) }); err != nil {
 				return Fail, err
 			}
 			return OK, nil
@@ -34,7 +34,7 @@ func awaitHealth(ctx context.Context, nodes []*node, queues []string) error {
 	for _, name := range queues {
 		err := until(ctx, func() (o Outcome, err error) {
 			err = nodes[0].ask(func(conn *grpc.ClientConn) error {
-				o, err = copied(ctx, conn, name)
+				o, err = copied(ctx, conn, name, level)
 				return err
 			})
 			return o, err
@@ -46,10 +46,10 @@ func awaitHealth(ctx context.Context, nodes []*node, queues []string) error {
 	return nil
 }
 
-func diagnose(ctx context.Context, conn *grpc.ClientConn) error {
+func diagnose(ctx context.Context, conn *grpc.ClientConn, level bool) error {
 	r, err := adminv1.NewDiagnosticServiceClient(conn).Diagnose(ctx, &adminv1.DiagnoseRequest{})
 	for _, f := range r.GetFindings() {
-		if f.GetSeverity() == adminv1.Severity_SEVERITY_CRITICAL || f.GetCheck() == "quorum_repair" && f.GetSeverity() == adminv1.Severity_SEVERITY_WARNING {
+		if level && f.GetSeverity() == adminv1.Severity_SEVERITY_CRITICAL || f.GetCheck() == "quorum_repair" && f.GetSeverity() == adminv1.Severity_SEVERITY_WARNING {
 			return fmt.Errorf("%s: %s", f.GetFinding(), f.GetEvidence())
 		}
 	}
@@ -57,7 +57,7 @@ func diagnose(ctx context.Context, conn *grpc.ClientConn) error {
 }
 
 // copied says whether each node has a copy of a queue and a vote, or need not have.
-func copied(ctx context.Context, conn *grpc.ClientConn, name string) (Outcome, error) {
+func copied(ctx context.Context, conn *grpc.ClientConn, name string, level bool) (Outcome, error) {
 	q, err := adminv1.NewQueueServiceClient(conn).GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: "/", Name: name})
 	if err != nil {
 		return Fail, err
@@ -71,7 +71,7 @@ func copied(ctx context.Context, conn *grpc.ClientConn, name string) (Outcome, e
 	}
 	votes := 0
 	for _, m := range list.GetMembers() {
-		if m.GetVoter() && m.GetLevel() {
+		if m.GetVoter() && m.GetAppliedIndex() > 0 && m.GetFault() == "" && (m.GetLevel() || !level) {
 			votes++
 		}
 	}

@@ -94,5 +94,5 @@ func (n *nemesis) awaitRepair(ctx context.Context) error {
 		n.destroyed = true
 		return nil
 	}
-	return awaitHealth(ctx, n.nodes, n.stable)
+	return awaitHealth(ctx, n.nodes, n.stable, false)
 }

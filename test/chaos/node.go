@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -102,6 +103,7 @@ func (n *node) readLog() (bad []string, errorLines int, err error) {
 		if strings.Contains(line, "is damaged") && !n.damaged.Load() && len(bad) < maxViolations {
 			bad = append(bad, line)
 		}
+		n.noteReroute(line)
 		for _, t := range troubles {
 			if strings.Contains(line, t) && len(bad) < maxViolations {
 				bad = append(bad, line)
@@ -109,6 +111,21 @@ func (n *node) readLog() (bad []string, errorLines int, err error) {
 		}
 	}
 	return bad, errorLines, lines.Err()
+}
+
+var rerouted = regexp.MustCompile(`^time=(\S+) .*no longer relayed" node="node(\d)`)
+
+// noteReroute adds a Reroute to the history if a line of the log tells of one.
+func (n *node) noteReroute(line string) {
+	m := rerouted.FindStringSubmatch(line)
+	if m == nil {
+		return
+	}
+	if logged, err := time.Parse(time.RFC3339, m[1]); err == nil {
+		end := n.history.Now() - int64(time.Since(logged))
+		n.history.Add(Op{Client: "nemesis", Node: n.index, Kind: FaultDone, Outcome: OK, Start: end - int64(time.Second), Struck: end, End: end,
+			Fault: &Fault{Kind: Reroute, Node: n.index, Other: int(m[2][0] - '0')}})
+	}
 }
 
 // Build compiles brokerd into dir, with build tags, and returns the file.

@@ -26,6 +26,10 @@ const (
 	Slow    FaultKind = "slow"     // the link between two nodes has a delay
 	Narrow  FaultKind = "narrow"   // the link between two nodes carries little
 
+	// Reroute is in no plan. A node has gone back from a relay to the direct link, some seconds after
+	// a fault of that, which closes its connections to the other node.
+	Reroute FaultKind = "reroute"
+
 	// Damage is SIGKILL, and files of the node are truncated, zeroed or have a bit flipped.
 	Damage FaultKind = "damage"
 	// DamageBehind is Damage after another node has been down for a while. All nodes are killed then,
@@ -63,7 +67,7 @@ const (
 
 func (k FaultKind) track() track {
 	switch k {
-	case Isolate, Strand, Cut, Hang, Slow, Narrow:
+	case Isolate, Strand, Cut, Hang, Slow, Narrow, Reroute:
 		return links
 	case Move, Drain, Rebalance, Convert:
 		return upkeep
@@ -74,7 +78,7 @@ func (k FaultKind) track() track {
 // sudden says whether links are lost when the fault begins, and not any more while it holds.
 func (k FaultKind) sudden() bool {
 	switch k {
-	case Kill, KillAll, Wipe, Damage, Isolate, Cut:
+	case Kill, KillAll, Wipe, Damage, Isolate, Cut, Reroute:
 		return true
 	}
 	return false
@@ -120,7 +124,7 @@ func (f Fault) disturbed(nodes int) []int {
 			all[i] = i
 		}
 		return all
-	case Cut, Hang, Slow, Narrow:
+	case Cut, Hang, Slow, Narrow, Reroute:
 		return []int{f.Node, f.Other}
 	case Pause:
 		return []int{f.Node}

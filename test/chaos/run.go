@@ -126,7 +126,7 @@ func (r *round) work(ctx context.Context) error {
 	if err := r.declareStableQueues(ctx); err != nil {
 		return err
 	}
-	if err := awaitHealth(ctx, r.nodes, r.stable); err != nil { // the first queues were declared while the cluster was growing
+	if err := awaitHealth(ctx, r.nodes, r.stable, true); err != nil { // the first queues were declared while the cluster was growing
 		return err
 	}
 	used := newUsedNames()
@@ -145,7 +145,7 @@ func (r *round) work(ctx context.Context) error {
 	}{
 		{"the faults are over: waiting until all nodes answer", e.recover}, {"taking out all messages", e.drain}, {"looking for unsettled deliveries", e.lookForUnsettled},
 		{"looking for all names", e.askForNames},
-		{"waiting until all members are healthy", func(ctx context.Context) error { return awaitHealth(ctx, r.nodes, r.stable) }},
+		{"waiting until all members are healthy", func(ctx context.Context) error { return awaitHealth(ctx, r.nodes, r.stable, true) }},
 	} {
 		r.opts.Log(step.what)
 		if err := step.do(ctx); err != nil {
