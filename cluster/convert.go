@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/groups"
 	"github.com/brokerd/brokerd/cluster/leadership"
+	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 // ConvertQueue makes a classic queue a quorum queue, or the other way round, with its messages, while clients go on using it. Declares with the former type
@@ -40,7 +41,12 @@ func (a *Access) ConvertQueue(ctx context.Context, name, kind string) error {
 		Arguments: wanted}); err != nil {
 		return err
 	}
-	group, err := a.replicaGroup(q.Leader, a.broker.groupSize(a.vhost, q.Name, args))
+	return a.replicate(ctx, r, q, a.broker.groupSize(a.vhost, q.Name, args))
+}
+
+// replicate takes q, which is r or a store of r and has one copy, into a group of the given size.
+func (a *Access) replicate(ctx context.Context, r resource, q *meta.Queue, size int) error {
+	group, err := a.replicaGroup(q.Leader, size)
 	if err = groups.Refuse(leadership.ErrCannotConvert, err); errors.Is(err, groups.ErrTryLater) {
 		return err
 	} else if err != nil {

@@ -52,7 +52,7 @@ func (a *Access) DeclareExchange(s ExchangeSpec) error {
 	}
 	result, err := a.broker.cluster.InRun(func() (meta.Owner, meta.Result, error) {
 		x := a.newExchange(&s)
-		result, err := a.propose(meta.DeclareExchange{Exchange: x})
+		result, err := a.proposeExchange(x, s.Arguments)
 		return x.Owner, result, err
 	})
 	if err != nil {

@@ -98,7 +98,7 @@ func (b *Broker) unlikeTheirPolicies(list []*engine) []*engine {
 		if sets[e.def.VHost] == nil {
 			sets[e.def.VHost] = b.Policies(e.def.VHost)
 		}
-		return typeByPolicy(sets[e.def.VHost], e.def) == e.def.Type
+		return typeByPolicy(sets[e.def.VHost], e.def) == e.def.StorageType()
 	})
 	size := func(e *engine) int { n := e.queue.Counters(); return n.Ready + n.Unacked + n.Delayed }
 	slices.SortFunc(list, func(x, y *engine) int { return cmp.Or(cmp.Compare(size(x), size(y)), cmp.Compare(x.def.ID, y.def.ID)) })
@@ -107,14 +107,19 @@ func (b *Broker) unlikeTheirPolicies(list []*engine) []*engine {
 
 // convertible says whether a queue can be a classic one and a replicated one.
 func convertible(q *meta.Queue) bool {
-	return q.Type != meta.TypeStore && q.Durable && !q.Exclusive && !q.AutoDelete
+	return q.Durable && !q.Exclusive && !q.AutoDelete
 }
 
 // typeByPolicy returns of which type a queue is to be. It stays what it is if no policy says anything else, if it cannot be replicated, and if another
 // policy would want it back.
 func typeByPolicy(set *policy.Set, q *meta.Queue) string {
 	if !convertible(q) {
-		return q.Type
+		return q.StorageType()
+	}
+	if exchange, store := q.StoreOf(); store {
+		effective := set.ForExchange(exchange, "")
+		wanted, _ := effective.Get(policyQueueType)
+		return cmp.Or(wanted.Text, q.StorageType())
 	}
 	effective := set.ForQueue(q.Name, q.Type)
 	wanted, ok := effective.Get(policyQueueType)
@@ -136,12 +141,15 @@ func (b *Broker) convertByPolicy(q *meta.Queue) error {
 		return nil
 	}
 	kind := typeByPolicy(b.Policies(q.VHost), now)
-	if kind == now.Type {
+	if kind == now.StorageType() {
 		return nil
 	}
 	a, err := b.administrator(ctx, q.VHost)
 	if err != nil {
 		return nil // the vhost is deleted
+	}
+	if now.Type == meta.TypeStore {
+		return a.convertStore(ctx, now, kind)
 	}
 	return a.ConvertQueue(ctx, q.Name, kind)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 )
 
 // DefaultGroupSize is how many nodes have a copy of a quorum queue unless somebody says otherwise.
@@ -32,13 +33,17 @@ func (a *Access) withDefaultType(s *QueueSpec) {
 	if _, ok := s.Arguments.Get(argQueueType); ok {
 		return
 	}
-	kind := a.broker.opts.DefaultQueueType
-	if v := a.broker.State().VHost(a.vhost); v != nil && v.DefaultQueueType != "" {
-		kind = v.DefaultQueueType
-	}
-	if kind == meta.TypeQuorum {
+	if kind := a.broker.QueueTypeIn(a.vhost); kind == meta.TypeQuorum {
 		s.Arguments = append(s.Arguments[:len(s.Arguments):len(s.Arguments)], wire.Field{Name: argQueueType, Value: wire.String(kind)})
 	}
+}
+
+// QueueTypeIn returns the default queue type of a vhost, or else of the configuration.
+func (b *Broker) QueueTypeIn(vhost string) string {
+	if v := b.State().VHost(vhost); v != nil && v.DefaultQueueType != "" {
+		return v.DefaultQueueType
+	}
+	return b.opts.DefaultQueueType
 }
 
 // declaredType returns the type that the checked arguments of a declare ask for.
@@ -51,11 +56,15 @@ func declaredType(args wire.Table) string {
 
 // groupSize returns how many copies a new quorum queue is to have: by its arguments and policies, else by the configuration.
 func (b *Broker) groupSize(vhost, name string, args wire.Table) int {
+	return b.groupSizeBy(b.Policies(vhost).ForQueue(name, typeQuorum), args)
+}
+
+// groupSizeBy is groupSize for a queue or an exchange to which these policies apply.
+func (b *Broker) groupSizeBy(effective policy.Effective, args wire.Table) int {
 	size := int64(b.opts.GroupSize)
-	if v, ok := args.Get(argGroupSize); ok {
+	if v, ok := args.Get(argGroupSize); ok && v.ByValue().Int > 0 { // that of an exchange is not checked
 		size = v.ByValue().Int
 	}
-	effective := b.Policies(vhost).ForQueue(name, typeQuorum)
 	target, set := effective.Get(policyGroupSize)
 	if v, ok := args.Get(argTargetSize); ok && (!set || v.ByValue().Int < target.Number) {
 		target.Number = v.ByValue().Int
@@ -79,10 +88,11 @@ func (a *Access) replicaGroup(leader string, size int) (uint64, error) {
 	return r.Group.ID, nil
 }
 
-// proposeReplicated declares a quorum queue that a node is to lead. Its group may go meanwhile, when a node is removed: then it gets another.
-func (a *Access) proposeReplicated(declared *meta.Queue, leader string, size int, propose func() (meta.Result, error)) (r meta.Result, err error) {
+// proposeReplicated sets group and declares a quorum queue or an exchange that a node is to lead.
+// Its group may go meanwhile, when a node is removed: then it gets another.
+func (a *Access) proposeReplicated(group *uint64, leader string, size int, propose func() (meta.Result, error)) (r meta.Result, err error) {
 	for range maxDeclareAttempts {
-		if declared.Group, err = a.replicaGroup(leader, size); err != nil {
+		if *group, err = a.replicaGroup(leader, size); err != nil {
 			return meta.Result{}, err
 		}
 		if r, err = propose(); !errors.Is(err, meta.ErrNoReplicaGroup) {

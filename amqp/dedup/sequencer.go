@@ -16,6 +16,7 @@ import (
 type Sequencer struct {
 	opts Options
 	log  block.Log // nil: keys are kept in memory only
+	all  bool      // see KeepAll
 
 	mu      sync.Mutex // guards the rest, and the claims
 	window  *Window
@@ -31,6 +32,10 @@ func NewSequencer(o Options, log block.Log, id uint64, states []block.State) *Se
 	g.journal = NewJournal(id, g.window, states, clock.Now())
 	return g
 }
+
+// KeepAll has the keys of transient messages logged too, as a quorum queue keeps such messages. It
+// must be called before the first claim.
+func (g *Sequencer) KeepAll() { g.all = true }
 
 // Options returns what the sequencer compares messages by.
 func (g *Sequencer) Options() *Options { return &g.opts }
@@ -85,7 +90,7 @@ func (c *Claim) Take(k Key, now int64, seq uint64, persistent bool) (holder *Cla
 	if g.window.Known(k, now) {
 		return g.holders[k], false
 	}
-	c.taken = append(c.taken, taken{k, g.window.Add(k, now), seq, now, persistent})
+	c.taken = append(c.taken, taken{k, g.window.Add(k, now), seq, now, persistent || g.all})
 	g.holders[k] = c
 	return nil, true
 }

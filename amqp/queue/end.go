@@ -151,7 +151,7 @@ func (q *Queue) forgetMessages() {
 // It returns when that is handed to the log (which is flushed by closing it) and nothing is being loaded from it any more.
 // Consumers are not told.
 func (q *Queue) Stop() {
-	if q.opts.Delays || q.forwarder != nil {
+	if (q.opts.Delays || q.forwarder != nil) && !q.opts.Replicated { // see Quiesce for those
 		q.letters.drain()
 	}
 	q.call(func() { q.stop(false) })
@@ -160,6 +160,7 @@ func (q *Queue) Stop() {
 
 // Retire is Stop for the engine of a replicated queue that goes on elsewhere while this node does not stop. Consumers are told as by Depose.
 func (q *Queue) Retire() {
+	defer Quiesce(q)()
 	q.call(func() { q.stop(true) })
 	q.pager.loads.Wait()
 }

@@ -60,7 +60,11 @@ func newForwarder(q *Queue) *forwarder {
 	if !o.Durable {
 		return &forwarder{q: q, sequencer: dedup.NewSequencer(*o.Deduplication, nil, o.LogID, o.states())}
 	}
-	return &forwarder{q: q, sequencer: dedup.NewSequencer(*o.Deduplication, o.Log, o.LogID, o.states())}
+	s := dedup.NewSequencer(*o.Deduplication, o.Log, o.LogID, o.states())
+	if o.Replicated {
+		s.KeepAll()
+	}
+	return &forwarder{q: q, sequencer: s}
 }
 
 // publish is Queue.Publish for a queue that keeps nothing.

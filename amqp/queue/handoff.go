@@ -394,7 +394,7 @@ func (tr *transfer) describe() *MovedQueue {
 		m.Had, _ = q.backlog.had(0)
 	}
 	for i, l := range q.backlog.subqueues {
-		if l.next&serialMask > 0 || l.idx.len() > 0 {
+		if l.next&serialMask > 0 || l.idx.len() > 0 || i == 0 && q.opts.Delays { // see streams.track
 			if q.opts.Replicated {
 				m.Subqueues, m.Unacked = append(m.Subqueues, l.standing(i)), 0
 			} else {

@@ -66,6 +66,10 @@ func (q *Queue) accept(p *Publication) {
 	if q.opts.Delays {
 		ensureDeadline(&p.Block)
 	}
+	if q.opts.Delays && p.numbers != nil {
+		q.wheel.appendInOrder(p)
+		return
+	}
 	if len(q.backlog.subqueues) == 1 {
 		q.append(q.backlog.subqueues[0], p)
 		return
@@ -74,14 +78,19 @@ func (q *Queue) accept(p *Publication) {
 		// What was published together with p before must not get to the log after Source, as it would as part of a segment of another
 		// subqueue; so p goes behind all that was submitted.
 		for _, l := range q.backlog.subqueues {
-			if t := l.tail; t != nil && t.open != nil {
-				t.open.close()
-				t.open = nil
-			}
+			l.closeSegment()
 		}
 	}
-	for _, part := range q.backlog.split(p) {
+	for _, part := range q.backlog.split(p, false) {
 		q.append(q.backlog.subqueues[part.subqueue], part.pub)
+	}
+}
+
+// closeSegment has the next records of l reach the log behind all that was submitted so far.
+func (l *subqueue) closeSegment() {
+	if t := l.tail; t != nil && t.open != nil {
+		t.open.close()
+		t.open = nil
 	}
 }
 
@@ -141,8 +150,9 @@ func (bl *backlog) subqueueOf(b []byte, now int64) int {
 	return min(int(block.PriorityOf(b)), len(bl.subqueues)-1)
 }
 
-// split splits p, so that each part is for one subqueue.
-func (bl *backlog) split(p *Publication) []part {
+// split splits p, so that each part is for one subqueue. With inOrder a part has only records that
+// follow each other, so a subqueue may get several.
+func (bl *backlog) split(p *Publication, inOrder bool) []part {
 	q := bl.q
 	b := &p.Block
 	now := int64(0)
@@ -168,7 +178,7 @@ func (bl *backlog) split(p *Publication) []part {
 		to := bl.subqueueOf(b.Records[pos:], now)
 		pos += n
 		k, ok := at[to]
-		if !ok {
+		if !ok || inOrder && k != len(parts)-1 {
 			k = len(parts)
 			at[to] = k
 			parts = append(parts, part{to, &Publication{Batch: p.Batch, Flow: p.Flow, DeadLetters: p.DeadLetters, numbers: p.numbers}})

@@ -124,7 +124,7 @@ func (st *streams) of(from *Origin) *stream {
 func (st *streams) senders() (list []MovedSender) {
 	for id, s := range st.known.All() {
 		run, taken := s.run, s.came
-		if g := s.had(0); g != nil && len(st.q.backlog.subqueues) == 1 && (run == 0 || run == g.run) { // an earlier leader may have had more
+		if g := s.had(0); g != nil && (len(st.q.backlog.subqueues) == 1 || st.q.opts.Delays) && (run == 0 || run == g.run) { // an earlier leader may have had more
 			run, taken = g.run, max(taken, g.taken)
 		}
 		if run == 0 {
@@ -197,6 +197,15 @@ func (st *streams) forget() {
 	}
 }
 
+// track returns the index in stream.subs that counts for a subqueue. The slots of a timing wheel
+// share one, see timingWheel.appendInOrder.
+func (st *streams) track(subqueue int) int {
+	if st.q.opts.Delays {
+		return 0
+	}
+	return subqueue
+}
+
 // in returns what a subqueue has of s.
 func (s *stream) in(subqueue int) *progress {
 	g := s.had(subqueue)
@@ -235,7 +244,7 @@ func (st *streams) takeRest(p *Publication) bool {
 			q.fault("a published message is damaged", err)
 			break
 		}
-		g, number := s.had(q.backlog.subqueueOf(b.Records[pos:], 0)), p.numbers.each[i]
+		g, number := s.had(st.track(q.backlog.subqueueOf(b.Records[pos:], 0))), p.numbers.each[i]
 		pos += n
 		switch {
 		case g != nil && g.refuses(number):
@@ -317,7 +326,7 @@ type streamNote struct {
 
 // note adds to what is stored with the segment, which is not claimed, how far its subqueue has the stream.
 func (s *segment) note(n *numbers) {
-	sub := s.blk.base >> subqueueShift
+	sub := uint64(s.q.streams.track(int(s.blk.base >> subqueueShift)))
 	g := n.stream.in(int(sub))
 	g.taken = max(g.taken, n.last)
 	value := progress{run: g.run, taken: g.taken, refused: slices.Clone(g.refused)}

@@ -15,6 +15,7 @@ type timingWheel struct {
 	heldUp   bool  // something is due that is not in memory
 	lookedAt int64 // time of the last look at what is due, Unix milliseconds
 	expiring bool  // that look is under way: blocks must stay in memory, pager.unpaged are those that need not afterwards
+	latest   uint8 // slot that appendInOrder used last
 }
 
 // A queue with Options.Delays keeps its messages until their deadlines. So that millions of them need not be in memory, and that
@@ -54,6 +55,25 @@ func wheelSlot(deadline, now int64) int {
 		}
 	}
 	return 0
+}
+
+// appendInOrder puts the numbered records of a replicated queue into their slots.
+//
+// The slot of a record depends on when it arrives, so a record that is sent again may get another
+// one, and a number for each slot would not tell whether the log has it. Instead the records reach
+// the log in the order of their numbers, and one number for each sender covers all slots.
+func (tw *timingWheel) appendInOrder(p *Publication) {
+	from, last := p.numbers.stream, p.numbers.last-uint64(p.Block.Count)
+	for _, part := range tw.q.backlog.split(p, true) {
+		l := tw.q.backlog.subqueues[part.subqueue]
+		if slot := uint8(part.subqueue); slot != tw.latest {
+			l.closeSegment()
+			tw.latest = slot
+		}
+		last += uint64(part.pub.Block.Count)
+		part.pub.numbers = &numbers{stream: from, last: last}
+		tw.q.append(l, part.pub)
+	}
 }
 
 // level is that of the slot which l stands for.
@@ -194,6 +214,9 @@ func (tw *timingWheel) collectDue(due []dueRecord, b *memBlock, now, limit int64
 	pos := 0
 	var moving []dueRecord
 	for i := uint32(0); i < b.count && b.ackedN < b.count; i++ {
+		if b.base+uint64(i) >= l.committed {
+			break // the commit schedules another look
+		}
 		r := b.buf[pos:]
 		pos += block.RecordLen(r)
 		d := block.DeadlineOf(r)
@@ -228,7 +251,7 @@ func (tw *timingWheel) moveOn(b *memBlock, moving []dueRecord, now int64) {
 	})
 	var all, part []run
 	batch := &Batch{First: 1, Last: 1, Complete: func(b *Batch) {
-		if !b.Unstored() { // else the log keeps them where they were, for the next start
+		if !b.Unstored() && !b.Lost() { // else the log keeps them where they were, for the next start
 			q.post(&item{fn: func() { q.letters.deadLettered(all) }})
 		}
 	}}
@@ -262,6 +285,9 @@ func (tw *timingWheel) moveOn(b *memBlock, moving []dueRecord, now int64) {
 		if p.Block.Count == 0 {
 			batch.Done()
 			continue
+		}
+		if q.opts.Replicated {
+			keepAll(&p.Block) // records from before a conversion may be transient
 		}
 		q.append(subs[k], p)
 	}

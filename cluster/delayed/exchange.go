@@ -51,7 +51,7 @@ func (d *Router) Route(vhost, name string, l *queue.DeadLetterBatch) {
 			d.Logger.Error("a delayed message could not be routed", "vhost", vhost, "exchange", name, "error", err)
 			continue
 		}
-		r.Properties, r.Arrived, r.Deadline = m.Properties, now, m.Deadline(now)
+		m.Renew(&r, now)
 		if to != nil {
 			out.Add(to, &r, i, false)
 			continue

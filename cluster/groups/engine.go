@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -14,6 +15,19 @@ import (
 type engine struct {
 	*queue.Queue
 	log engineLog
+}
+
+// resumeTime is how long engines stay paused after a transfer of the lead has returned. If it has
+// succeeded, they are deposed by then.
+const resumeTime = 200 * time.Millisecond
+
+// quiesce calls queue.Quiesce.
+func quiesce(engines map[uint64]*engine) (resume func()) {
+	list := make([]*queue.Queue, 0, len(engines))
+	for _, e := range engines {
+		list = append(list, e.Queue)
+	}
+	return queue.Quiesce(list...)
 }
 
 // engineLog is the reign as one engine has it. It is closed when the queue leaves the group, so that nothing is stored, and confirmed, behind the seal.

@@ -76,6 +76,7 @@ func (t *tenure) retire() {
 	t.over = true
 	engines := maps.Clone(t.engines)
 	t.mu.Unlock()
+	defer quiesce(engines)()
 	for _, e := range engines {
 		e.Stop()
 	}
@@ -108,6 +109,7 @@ func (g *Groups) transfer(p *group, to string) error {
 		t.mu.Lock()
 		engines := maps.Clone(t.engines)
 		t.mu.Unlock()
+		defer time.AfterFunc(resumeTime, quiesce(engines))
 		for _, e := range engines {
 			e.FlushGone()
 		}

@@ -64,8 +64,7 @@ func (h *Replayer) Replay(ctx context.Context, bind *meta.Binding) error {
 			if err != nil {
 				return err
 			}
-			r.Flags &^= block.Redelivered
-			r.Properties, r.Arrived, r.Deadline = m.Properties, now, m.Deadline(now)
+			m.Renew(&r, now)
 			for _, q := range targets(vhost, bind, r.RoutingKey, &m) {
 				out.Add(q, &r, 0, false)
 			}

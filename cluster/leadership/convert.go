@@ -53,7 +53,7 @@ func (l *Leaders) Convert(ctx context.Context, vhost, name string, group uint64)
 // asLeader calls do, which takes a queue into a group or out of it, until that has found the leader of the group. what is that of its refusals.
 func (l *Leaders) asLeader(ctx context.Context, what error, vhost, name string, do func(q *meta.Queue) error) error {
 	for {
-		q := l.cluster.State().Queue(vhost, name)
+		q := l.cluster.State().AnyQueue(vhost, name)
 		if q == nil {
 			return &meta.NameError{Err: meta.ErrNoQueue, VHost: vhost, Name: name}
 		}
@@ -100,7 +100,7 @@ func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue,
 	index, err := copyInto(ctx, d, to, func() { e.setDeparture(d) }, func() (uint64, error) {
 		run := l.cluster.Run()
 		return l.commitMove(q, meta.ConvertQueue{ID: q.ID, From: run.Node, FromRun: run.Incarnation, Group: group, Attempt: q.Attempt,
-			Noted: noted})
+			Noted: noted, Store: q.Type == meta.TypeStore})
 	})
 	switch {
 	case err == nil:

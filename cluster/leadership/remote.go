@@ -32,7 +32,7 @@ func (l *Leaders) AwaitLed(ctx context.Context, id uint64) (queue.Handle, error)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if h := l.ledReplicated(id); h != nil { // the group has a majority, the cluster may have none
+	if h := l.ledReplicated(id); h != nil && l.Led(id) != nil { // the group has a majority, the cluster may have none
 		return h, nil
 	}
 	if err := l.cluster.Meta().ReadIndex(ctx); err != nil {

@@ -57,6 +57,9 @@ func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 		return u
 	}
 	u := &used{session.New(q.ID, &s.opts), q}
+	if q.Sequences() {
+		u.Forwards()
+	}
 	switch latest := l.cluster.Meta().State(); { // it does not have a queue that is about to take effect
 	case latest.Deleted(q.ID):
 		return absent.Queue{Number: q.ID, Err: queue.ErrGone}

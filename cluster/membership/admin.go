@@ -81,8 +81,8 @@ func (c *Cluster) RemoveNode(ctx context.Context, name string, force bool) error
 	}
 	err = c.Forget(ctx, n, force)
 	if errors.Is(err, meta.ErrNodeInUse) {
-		return fmt.Errorf("%w; start the node again to keep them, or force its removal (--force) and lose them with their messages",
-			&neededError{n.DisplayName, c.neededOf(n.Name)})
+		return fmt.Errorf("%w; start the node again to keep them, or force its removal (--force) and lose them with their messages. It has the only copy of %s",
+			&neededError{n.DisplayName, c.neededOf(n.Name)}, OnlyCopies(c.State().OnlyCopies(n.Name)))
 	}
 	return err
 }
@@ -116,7 +116,7 @@ func (e *neededError) Unwrap() error { return meta.ErrNodeInUse }
 // Forget takes n out of the metadata, and then out of the group that keeps them.
 func (c *Cluster) Forget(ctx context.Context, n *meta.Node, force bool) error {
 	c.keepExchanges(ctx, n.Name)
-	if _, err := c.Propose(ctx, meta.RemoveNode{Node: n.Name, Force: force}); err != nil {
+	if _, err := c.Propose(ctx, meta.RemoveNode{Node: n.Name, Force: force, KeepExchanges: c.renewsStores(n.Name)}); err != nil {
 		return err
 	}
 	if err := c.meta.Leave(ctx, n.Name); err != nil {

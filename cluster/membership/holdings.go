@@ -50,3 +50,39 @@ func (h *Holdings) Text(kind string) string {
 	}
 	return strings.Join(parts, " and ")
 }
+
+// renewsStores returns meta.RemoveNode.KeepExchanges: whether the node has the only copy of a
+// durable store, and all nodes know how an exchange goes on without it.
+func (c *Cluster) renewsStores(node string) bool {
+	s := c.State()
+	for q := range s.AllQueues() {
+		if q.Type == meta.TypeStore && q.Durable && s.OnlyOn(q, node) {
+			return s.CheckStores() == nil
+		}
+	}
+	return false
+}
+
+// OnlyCopy names what is lost with the only copy of q.
+func OnlyCopy(q *meta.Queue) string {
+	if exchange, store := q.StoreOf(); store {
+		return fmt.Sprintf("the %s of exchange '%s' in vhost '%s'", q.Holds(), exchange, q.VHost)
+	}
+	return fmt.Sprintf("queue '%s' in vhost '%s'", q.Name, q.VHost)
+}
+
+// shownCopies bounds the names that OnlyCopies returns.
+const shownCopies = 10
+
+// OnlyCopies is OnlyCopy for the first of several queues. It counts the rest.
+func OnlyCopies(queues []*meta.Queue) string {
+	var names []string
+	for _, q := range queues[:min(len(queues), shownCopies)] {
+		names = append(names, OnlyCopy(q))
+	}
+	text := strings.Join(names, ", ")
+	if more := len(queues) - len(names); more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}

@@ -21,6 +21,9 @@ type SetDraining struct {
 type RemoveNode struct {
 	Node  string
 	Force bool
+	// KeepExchanges has a durable exchange stay when its store is dropped. It keeps its bindings,
+	// and gets an empty store on another node.
+	KeepExchanges bool
 }
 
 // MoveQueue makes To the leader of the queue with this id, which may be the store of an exchange, if From is it still. A queue
@@ -159,7 +162,7 @@ func (c RemoveNode) apply(t *txn) (Result, error) {
 		return Result{}, err
 	}
 	var led []Entity
-	var sequencers []*Queue
+	var inherited []*Queue
 	durable := 0
 	heir := t.successor(c.Node)
 	for _, q := range under(t.queues, nil) {
@@ -167,25 +170,33 @@ func (c RemoveNode) apply(t *txn) (Result, error) {
 			continue
 		}
 		if q.Sequences() && q.Durable && heir != "" {
-			sequencers = append(sequencers, q)
+			inherited = append(inherited, q)
 			continue
 		}
 		if q.Durable && q.Owner.Node != c.Node {
 			durable++
 		}
-		led = append(led, q)
+		if c.KeepExchanges && q.Type == TypeStore && q.Durable && heir != "" {
+			inherited = append(inherited, q)
+		} else {
+			led = append(led, q)
+		}
 	}
 	if durable > 0 && !c.Force {
 		return Result{}, &NameError{Err: ErrNodeInUse, Name: c.Node, Count: durable}
 	}
 	t.dropOwned(c.Node, key(c.Node))
 	t.drop(led...)
-	t.leaveReplicaGroups(c.Node)
-	for _, q := range sequencers {
-		if _, ok := find(t.queues, q.VHost, q.Name); ok {
+	for _, q := range inherited {
+		switch _, ok := find(t.queues, q.VHost, q.Name); {
+		case !ok:
+		case q.Sequences() && q.Group == 0:
 			t.lead(q, heir, q.Owner)
+		default:
+			t.renewStore(q, heir)
 		}
 	}
+	t.leaveReplicaGroups(c.Node)
 	remove(t, t.nodes, key(c.Node))
 	return Result{}, nil
 }

@@ -100,7 +100,7 @@ func TestRemoveNode(t *testing.T) {
 		t.Errorf("n2 leads %d queues, want 2", n)
 	}
 	m.ok(led("a", "n2", true), led("b", "n2", true),
-		DeclareExchange{Exchange{VHost: "/", Name: "x", Durable: true, Leader: "n2"}}, Bind{toQueue("x", "here", "")})
+		DeclareExchange{Exchange: Exchange{VHost: "/", Name: "x", Durable: true, Leader: "n2"}}, Bind{toQueue("x", "here", "")})
 	_, err := m.do(RemoveNode{Node: "n2"})
 	var named *NameError
 	if !errors.Is(err, ErrNodeInUse) || !errors.As(err, &named) || named.Count != 3 || err.Error() != `node leads durable queues: "n2" leads 3` {
@@ -123,12 +123,12 @@ func TestKeepExchanges(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
 	run := Owner{"n2", 1}
-	m.ok(StartNode{Node: "n2"}, queue("here"), DeclareExchange{Exchange{VHost: "/", Name: "x", Type: "fanout", Owner: run}},
-		DeclareExchange{Exchange{VHost: "/", Name: "late", Leader: "n2", Owner: run}}, Bind{toQueue("x", "here", "")})
+	m.ok(StartNode{Node: "n2"}, queue("here"), DeclareExchange{Exchange: Exchange{VHost: "/", Name: "x", Type: "fanout", Owner: run}},
+		DeclareExchange{Exchange: Exchange{VHost: "/", Name: "late", Leader: "n2", Owner: run}}, Bind{toQueue("x", "here", "")})
 	if s := m.state(); !s.Leaves("n2") || s.Leaves("n1") {
 		t.Error("n2 has an exchange that others use, and n1 has none")
 	}
-	if alone := newMachine(t); alone.ok(DeclareExchange{Exchange{VHost: "/", Name: "x", Type: "fanout", Owner: Owner{"n1", 1}}}).Exchange == nil || alone.state().Leaves("n1") {
+	if alone := newMachine(t); alone.ok(DeclareExchange{Exchange: Exchange{VHost: "/", Name: "x", Type: "fanout", Owner: Owner{"n1", 1}}}).Exchange == nil || alone.state().Leaves("n1") {
 		t.Error("there is nobody to keep the exchange")
 	}
 	m.ok(StartNode{Node: "n3"}, SetDraining{"n1", true}, KeepExchanges{Node: "n2"}, EndOwner{Owner: run}, StartNode{Node: "n3"}, EndOwner{Owner: Owner{"n3", 2}})
@@ -147,7 +147,7 @@ func TestMoveQueue(t *testing.T) {
 	m.ok(StartNode{Node: "n2"}, StartNode{Node: "n2"}, queue("durable"),
 		DeclareQueue{Queue{VHost: "/", Name: "transient", Leader: "n1", Owner: Owner{"n1", 1}}},
 		DeclareQueue{Queue{VHost: "/", Name: "exclusive", Leader: "n1", Owner: Owner{"n1", 1}, Connection: 5}},
-		DeclareExchange{Exchange{VHost: "/", Name: "x", Leader: "n1", Owner: Owner{"n1", 1}}})
+		DeclareExchange{Exchange: Exchange{VHost: "/", Name: "x", Leader: "n1", Owner: Owner{"n1", 1}}})
 	id := func(name string) uint64 {
 		for q := range m.state().AllQueues() {
 			if q.Name == name {
@@ -205,21 +205,21 @@ func TestSequencer(t *testing.T) {
 		return nil
 	}
 	// One that was declared before there were sequencers gets one if it is the same.
-	m.ok(DeclareExchange{x})
+	m.ok(DeclareExchange{Exchange: x})
 	x.Sequencer = "n1"
 	other := x
 	other.Arguments = nil
-	if r := m.ok(DeclareExchange{other}); r.Exchange.Sequencer != "" || sequencer() != nil {
+	if r := m.ok(DeclareExchange{Exchange: other}); r.Exchange.Sequencer != "" || sequencer() != nil {
 		t.Errorf("an exchange with other arguments got a sequencer: %+v", r.Exchange)
 	}
-	if r := m.ok(DeclareExchange{x}); r.Created || r.Exchange.Sequencer != "n1" || r.Exchange != m.state().Exchange("/", "x") {
+	if r := m.ok(DeclareExchange{Exchange: x}); r.Created || r.Exchange.Sequencer != "n1" || r.Exchange != m.state().Exchange("/", "x") {
 		t.Errorf("given a sequencer: %+v", r)
 	}
 	m.ok(DeleteExchange{VHost: "/", Name: "x"})
 	if m.state().NumQueues() != 1 || sequencer() != nil {
 		t.Errorf("left of the exchange: %s", listState(m.state()))
 	}
-	m.ok(DeclareExchange{x}, Bind{toQueue("x", "q", "")})
+	m.ok(DeclareExchange{Exchange: x}, Bind{toQueue("x", "q", "")})
 	g := sequencer()
 	if name, ok := g.StoreOf(); name != "x" || !ok || g.KeepsHistory() || string(g.Arguments) != "a" || !g.Durable || g.Leader != "n1" {
 		t.Errorf("sequencer %+v", g)
@@ -242,11 +242,11 @@ func TestSequencer(t *testing.T) {
 	if s := m.state(); s.Exchange("/", "x") != nil || sequencer() != nil {
 		t.Errorf("after the removal of the store's node: %s", listState(s))
 	}
-	if err := m.state().checkVersion(versionOf(DeclareExchange{x})); err != nil {
+	if err := m.state().checkVersion(versionOf(DeclareExchange{Exchange: x})); err != nil {
 		t.Error(err)
 	}
 	m.ok(PutNode{Node{Name: "n4", CommandVersion: 2}})
-	if err := m.state().checkVersion(versionOf(DeclareExchange{x})); !errors.Is(err, ErrTooNew) {
+	if err := m.state().checkVersion(versionOf(DeclareExchange{Exchange: x})); !errors.Is(err, ErrTooNew) {
 		t.Errorf("with a node that does not know sequencers: %v", err)
 	}
 }

@@ -35,6 +35,8 @@ type ConvertQueue struct {
 	Attempt uint64 // that of the queue, which changes with its type
 	// Noted says that the log of the group has a note of what consumers may have had. Programs that do not know such notes must not lead the queue.
 	Noted bool
+	// Store must be set if, and only if, the queue belongs to an exchange. It keeps TypeStore.
+	Store bool
 }
 
 // ReturnQueue makes a quorum queue of a group a classic one, which To leads and has all messages of, if To is in the same run still and nobody has begun
@@ -131,7 +133,7 @@ func (c ConvertQueue) apply(t *txn) (Result, error) {
 	if old.Leader != c.From || old.Group != 0 || old.Attempt != c.Attempt {
 		return Result{}, &NameError{Err: ErrQueueMoved, VHost: old.VHost, Name: old.Name}
 	}
-	if old.Type != TypeClassic || !old.Durable || old.Exclusive || old.AutoDelete {
+	if (old.Type == TypeStore) != c.Store || !old.Durable || old.Exclusive || old.AutoDelete {
 		return Result{}, fmt.Errorf("%w: queue %q cannot be a quorum queue", ErrInvalidArgument, old.Name)
 	}
 	if from, ok := find(t.nodes, c.From); !ok || from.Incarnation != c.FromRun {
@@ -141,7 +143,7 @@ func (c ConvertQueue) apply(t *txn) (Result, error) {
 		return Result{}, err
 	}
 	q := *old
-	q.Type, q.Leader, q.Group = TypeQuorum, "", c.Group
+	q.place("", c.Group)
 	t.replaceQueue(old, &q)
 	return Result{Queue: &q}, nil
 }
@@ -163,10 +165,11 @@ func (c ReturnQueue) apply(t *txn) (Result, error) {
 		if to.Incarnation != c.ToRun {
 			return Result{}, &NameError{Err: ErrOwnerEnded, Name: c.To}
 		}
-		q.Type, q.Leader, q.Group = TypeClassic, c.To, 0
+		q.place(c.To, 0)
 		q.Attempt += 1 << returnShift // and what is proposed again, because its answer was lost, takes no effect later
 	}
 	t.replaceQueue(old, &q)
+	t.followStore(&q)
 	return Result{Queue: &q}, nil
 }
 

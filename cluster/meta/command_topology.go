@@ -4,8 +4,12 @@ import "bytes"
 
 // DeclareExchange creates an exchange unless there is one of this name; then the result is that one and nothing changes, and
 // the caller compares. Only if it is the same and has no Sequencer, because it is from before exchanges had any, it gets the one of the
-// command. Errors: ErrNoVHost, ErrOwnerEnded.
-type DeclareExchange struct{ Exchange Exchange }
+// command. Errors: ErrNoVHost, ErrOwnerEnded, ErrNoReplicaGroup.
+type DeclareExchange struct {
+	Exchange Exchange
+	// Group is the replica group for the store and the sequencer of a durable exchange, 0 for none.
+	Group uint64
+}
 
 // DeleteExchange deletes an exchange with its bindings. Errors: ErrNoExchange; with IfUnused ErrExchangeInUse when it is the
 // source of a binding.
@@ -66,15 +70,20 @@ func (c DeclareExchange) apply(t *txn) (Result, error) {
 		sequenced := *old
 		sequenced.Sequencer = x.Sequencer
 		t.replaceExchange(old, &sequenced)
-		t.putOwn(sequenced.sequencer())
+		t.putOwn(sequenced.sequencer(), 0)
 		return Result{Exchange: &sequenced}, nil
 	}
 	if err := needRunning(t, x.Owner); err != nil {
 		return Result{}, err
 	}
+	if c.Group != 0 {
+		if _, err := needReplicaGroup(t, c.Group); err != nil {
+			return Result{}, err
+		}
+	}
 	t.putExchange(x)
-	t.putOwn(x.store())
-	t.putOwn(x.sequencer())
+	t.putOwn(x.store(), c.Group)
+	t.putOwn(x.sequencer(), c.Group)
 	return Result{Created: true, Exchange: x}, nil
 }
 

@@ -49,7 +49,9 @@ func (c ClearTopicPermission) encode() *metav1.Command {
 }
 
 func (c DeclareExchange) encode() *metav1.Command {
-	return &metav1.Command{Kind: &metav1.Command_DeclareExchange{DeclareExchange: c.Exchange.encode()}}
+	x := c.Exchange.encode()
+	x.Group = c.Group
+	return &metav1.Command{Kind: &metav1.Command_DeclareExchange{DeclareExchange: x}}
 }
 
 func (c DeleteExchange) encode() *metav1.Command {
@@ -117,7 +119,8 @@ func (c SetDraining) encode() *metav1.Command {
 }
 
 func (c RemoveNode) encode() *metav1.Command {
-	return &metav1.Command{Kind: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{Node: c.Node, Force: c.Force}}}
+	return &metav1.Command{Kind: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{Node: c.Node, Force: c.Force,
+		KeepExchanges: c.KeepExchanges}}}
 }
 
 func (c MoveQueue) encode() *metav1.Command {
@@ -127,7 +130,7 @@ func (c MoveQueue) encode() *metav1.Command {
 
 func (c ConvertQueue) encode() *metav1.Command {
 	return &metav1.Command{Kind: &metav1.Command_ConvertQueue{ConvertQueue: &metav1.ConvertQueue{Id: c.ID, From: c.From, FromRun: c.FromRun,
-		Group: c.Group, Attempt: c.Attempt, Noted: c.Noted}}}
+		Group: c.Group, Attempt: c.Attempt, Noted: c.Noted, Store: c.Store}}}
 }
 
 func (c KeepExchanges) encode() *metav1.Command {
@@ -199,7 +202,7 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 			User: string(c.GetUser()), VHost: string(c.GetVhost()), Exchange: string(c.GetExchange()), All: c.GetAll(),
 		}, nil
 	case *metav1.Command_DeclareExchange:
-		return DeclareExchange{*decodeExchange(k.DeclareExchange)}, nil
+		return DeclareExchange{*decodeExchange(k.DeclareExchange), k.DeclareExchange.GetGroup()}, nil
 	case *metav1.Command_DeleteExchange:
 		c := k.DeleteExchange
 		return DeleteExchange{VHost: string(c.GetVhost()), Name: string(c.GetName()), IfUnused: c.GetIfUnused()}, nil
@@ -231,14 +234,14 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 	case *metav1.Command_SetDraining:
 		return SetDraining{Node: k.SetDraining.GetNode(), Draining: k.SetDraining.GetDraining()}, nil
 	case *metav1.Command_RemoveNode:
-		return RemoveNode{Node: k.RemoveNode.GetNode(), Force: k.RemoveNode.GetForce()}, nil
+		return RemoveNode{Node: k.RemoveNode.GetNode(), Force: k.RemoveNode.GetForce(), KeepExchanges: k.RemoveNode.GetKeepExchanges()}, nil
 	case *metav1.Command_MoveQueue:
 		return MoveQueue{ID: k.MoveQueue.GetId(), From: k.MoveQueue.GetFrom(), To: k.MoveQueue.GetTo(),
 			FromRun: k.MoveQueue.GetFromRun(), ToRun: k.MoveQueue.GetToRun()}, nil
 	case *metav1.Command_ConvertQueue:
 		return ConvertQueue{ID: k.ConvertQueue.GetId(), From: k.ConvertQueue.GetFrom(), FromRun: k.ConvertQueue.GetFromRun(),
 			Group: k.ConvertQueue.GetGroup(), Attempt: k.ConvertQueue.GetAttempt(),
-			Noted: k.ConvertQueue.GetNoted()}, nil
+			Noted: k.ConvertQueue.GetNoted(), Store: k.ConvertQueue.GetStore()}, nil
 	case *metav1.Command_KeepExchanges:
 		return KeepExchanges{Node: k.KeepExchanges.GetNode()}, nil
 	case *metav1.Command_ReturnQueue:

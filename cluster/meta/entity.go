@@ -67,6 +67,7 @@ type Exchange struct {
 	// Owner is set for exchanges that go when a node's incarnation ends (not durable).
 	Owner Owner
 	// Leader is the id of the node that leads the store of the exchange (see StoreName), "" for an exchange without one.
+	// While a store is replicated, Leader and Sequencer only say that it exists: see State.Stores.
 	Leader string
 	// Sequencer is the id of the node that leads the sequencer of the exchange (see SequencerName), "" for an exchange without one.
 	Sequencer string
@@ -114,7 +115,7 @@ type Queue struct {
 	Exclusive   bool
 	Arguments   []byte
 	Leader      string // node id; "" if Group says who leads
-	Group       uint64 // id of the ReplicaGroup of a quorum queue, otherwise 0
+	Group       uint64 // id of the ReplicaGroup of a quorum queue or a replicated store, otherwise 0
 	Attempt     uint64 // goes up with each attempt to take a quorum queue out of its group, see ReturnQueue and Returns
 	Generation  uint64 // goes up with each RegroupQueue
 	// Owner is set for queues that go when a node's incarnation ends (not durable, or exclusive).

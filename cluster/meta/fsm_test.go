@@ -66,7 +66,7 @@ func (m *machine) ok(commands ...Command) (last Result) {
 func (m *machine) state() *State { return m.fsm.state.Load() }
 
 func exchange(name string, autoDelete bool) DeclareExchange {
-	return DeclareExchange{Exchange{VHost: "/", Name: name, Type: "topic", Durable: true, AutoDelete: autoDelete}}
+	return DeclareExchange{Exchange: Exchange{VHost: "/", Name: name, Type: "topic", Durable: true, AutoDelete: autoDelete}}
 }
 
 func queue(name string) DeclareQueue {
@@ -121,11 +121,11 @@ func TestRefusals(t *testing.T) {
 		{Bind{toQueue("x", "gone", "")}, ErrNoQueue, "gone"},
 		{Bind{toExchange("x", "gone")}, ErrNoExchange, "gone"},
 		{Bind{Binding{VHost: "nowhere"}}, ErrNoVHost, "nowhere"},
-		{DeclareExchange{Exchange{VHost: "nowhere", Name: "x"}}, ErrNoVHost, "nowhere"},
+		{DeclareExchange{Exchange: Exchange{VHost: "nowhere", Name: "x"}}, ErrNoVHost, "nowhere"},
 		{DeclareQueue{Queue{VHost: "nowhere", Name: "q"}}, ErrNoVHost, "nowhere"},
 		{DeclareQueue{Queue{VHost: "/", Name: "e", Owner: Owner{"n1", 2}}}, ErrOwnerEnded, "n1"},
 		{DeclareQueue{Queue{VHost: "/", Name: "e", Owner: Owner{"n2", 1}}}, ErrOwnerEnded, "n2"},
-		{DeclareExchange{Exchange{VHost: "/", Name: "e", Owner: Owner{"n2", 1}}}, ErrOwnerEnded, "n2"},
+		{DeclareExchange{Exchange: Exchange{VHost: "/", Name: "e", Owner: Owner{"n2", 1}}}, ErrOwnerEnded, "n2"},
 		{DeleteExchange{VHost: "/", Name: "gone"}, ErrNoExchange, "gone"},
 		{DeleteExchange{VHost: "/", Name: "x", IfUnused: true}, ErrExchangeInUse, "x"},
 		{DeleteQueue{VHost: "/", Name: "q", ID: id + 1}, ErrNoQueue, "q"},
@@ -286,7 +286,7 @@ func TestOwners(t *testing.T) {
 	}
 	m.ok(StartNode{Node: "n10"}, queue("durable"), own("c1", run1, 1), own("c2", run1, 2), own("c257", run1, 257),
 		own("transient", run1, 0), own("other", Owner{"n10", 1}, 1))
-	m.ok(DeclareExchange{Exchange{VHost: "/", Name: "x", Owner: run1}})
+	m.ok(DeclareExchange{Exchange: Exchange{VHost: "/", Name: "x", Owner: run1}})
 	if n := len(slices.Collect(m.state().Owned(run1))); n != 5 {
 		t.Errorf("%d owned, want 5", n)
 	}

@@ -525,7 +525,7 @@ func genCommand(t *rapid.T, lastQueue uint64) Command {
 	case 7:
 		return ClearTopicPermission{user(), vhost(), x(), rapid.Bool().Draw(t, "all")}
 	case 8, 9, 10, 11:
-		return DeclareExchange{Exchange{VHost: vhost(), Name: x(), AutoDelete: rapid.Bool().Draw(t, "auto-delete"), Owner: maybeOwner()}}
+		return DeclareExchange{Exchange: Exchange{VHost: vhost(), Name: x(), AutoDelete: rapid.Bool().Draw(t, "auto-delete"), Owner: maybeOwner()}}
 	case 12:
 		return DeleteExchange{vhost(), x(), rapid.Bool().Draw(t, "if-unused")}
 	case 13, 14, 15:
@@ -558,7 +558,7 @@ func genCommand(t *rapid.T, lastQueue uint64) Command {
 	case 29:
 		return SetDraining{node(), rapid.Bool().Draw(t, "draining")}
 	case 30:
-		return RemoveNode{node(), rapid.Bool().Draw(t, "force")}
+		return RemoveNode{Node: node(), Force: rapid.Bool().Draw(t, "force")}
 	case 31, 32:
 		return MoveQueue{ID: rapid.Uint64Range(1, max(1, lastQueue)).Draw(t, "id"), From: node(), To: node()}
 	case 33, 34, 35:

@@ -151,9 +151,13 @@ func (t *txn) putQueue(q *Queue) {
 	}
 }
 
-// putOwn stores a new queue that belongs to an exchange, if it is not nil.
-func (t *txn) putOwn(q *Queue) {
+// putOwn stores a new queue that belongs to an exchange, if it is not nil. group is its replica
+// group, 0 for none.
+func (t *txn) putOwn(q *Queue, group uint64) {
 	if q != nil {
+		if group != 0 {
+			q.place("", group)
+		}
 		t.lastQueue++
 		q.ID = t.lastQueue
 		t.putQueue(q)
@@ -190,17 +194,7 @@ func (t *txn) lead(old *Queue, node string, owner Owner) *Queue {
 	q := *old
 	q.Leader, q.Owner = node, owner
 	t.replaceQueue(old, &q)
-	if name, ok := q.StoreOf(); ok {
-		if x, ok := find(t.exchanges, q.VHost, name); ok {
-			moved := *x
-			if moved.Owner = owner; q.Sequences() {
-				moved.Sequencer = node
-			} else {
-				moved.Leader = node
-			}
-			t.replaceExchange(x, &moved)
-		}
-	}
+	t.followStore(&q)
 	return &q
 }
 

@@ -27,6 +27,7 @@ import (
 //	10 RegroupQueue, DeclareReplicaGroup with Exact
 //	11 PutPolicy, SetPermission, SetTopicPermission with a pattern that needs translation
 //	   DropReplicaGroup
+//	   DeclareExchange with a Group, ConvertQueue with Store, RemoveNode with KeepExchanges
 const CommandVersion = 11
 
 // versionOfChoice is the version since which vhosts choose how policies apply.
@@ -62,6 +63,8 @@ func versionOf(c Command) uint32 {
 		return versionOfRegrouping
 	case ConvertQueue:
 		switch {
+		case c.Store:
+			return versionOfStores
 		case c.Noted:
 			return versionOfNotes
 		case c.Attempt != 0:
@@ -89,13 +92,21 @@ func versionOf(c Command) uint32 {
 		if c.VHost.Policies != PoliciesUnsettled {
 			return versionOfChoice
 		}
-	case PutNode, SetDraining, RemoveNode, MoveQueue, EnsureClusterID:
+	case RemoveNode:
+		if c.KeepExchanges {
+			return versionOfStores
+		}
+		return 2
+	case PutNode, SetDraining, MoveQueue, EnsureClusterID:
 		return 2
 	case StartNode:
 		if c.Run != 0 {
 			return 3
 		}
 	case DeclareExchange:
+		if c.Group != 0 {
+			return versionOfStores
+		}
 		if c.Exchange.Sequencer != "" {
 			return 3
 		}

@@ -134,12 +134,12 @@ var keys = []key{
 	{"queue-leader-locator", "x-queue-leader-locator", queues, false, argumentFirst,
 		oneOf("client-local", "balanced", "random", "least-leaders", "min-masters")},
 	{"queue-mode", "x-queue-mode", classic, false, argumentFirst, oneOf("default", "lazy")},
-	{"queue-type", "", classic | quorum, true, operatorFirst, oneOf(typeClassic, typeQuorum)},
+	{"queue-type", "", classic | quorum | exchange, true, operatorFirst, oneOf(typeClassic, typeQuorum)},
 	{"queue-version", "x-queue-version", classic, true, operatorFirst, integer(1, 2, "")},
 	{"stream-filter-size-bytes", "x-stream-filter-size-bytes", stream, false, policyFirst, integer(minFilter, maxFilter, "bytes")},
 	{"stream-max-segment-size-bytes", "x-stream-max-segment-size-bytes", stream, false, policyFirst,
 		integer(0, maxStreamSegment, "bytes")},
-	{"target-group-size", "x-quorum-target-group-size", quorum, true, minimum, positive},
+	{"target-group-size", "x-quorum-target-group-size", quorum | exchange, true, minimum, positive},
 }
 
 // keyCount is an upper bound for len(keys), so that a table by key needs no allocation.

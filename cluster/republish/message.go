@@ -3,6 +3,7 @@ package republish
 import (
 	"strconv"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/wire"
 )
@@ -55,6 +56,16 @@ func (m *Message) Routing(routingKey []byte) *exchange.Message {
 		CorrelationID: m.View.CorrelationID,
 		MessageID:     m.View.MessageID,
 		Timestamp:     m.View.Timestamp,
+	}
+}
+
+// Renew makes r, which has m's properties, a record that enters a queue at now. Its delivery mode
+// decides whether it is persistent: a replicated store has kept it in any case.
+func (m *Message) Renew(r *block.Record, now int64) {
+	r.Properties, r.Arrived, r.Deadline = m.Properties, now, m.Deadline(now)
+	r.Flags &^= block.Persistent | block.Redelivered
+	if m.View.DeliveryMode == 2 {
+		r.Flags |= block.Persistent
 	}
 }
 

@@ -9,7 +9,8 @@
 //  2. The keys of an exchange's messages, which go to several queues, are logged once all queues have the messages, and before the confirm. So no crash
 //     leaves a key without its message.
 //  3. As a queue it moves when its node is drained, with what it knows. Messages are refused while its node is down. A node that is removed leaves its
-//     sequencers to another one, which knows nothing of before.
+//     sequencers to another one, which knows nothing of before. A replicated sequencer logs its
+//     keys in its group instead, and the next leader of the group goes on with them.
 //  4. The crash of its node leaves it open whether the messages that were on their way have arrived. They are not confirmed, and may come twice if
 //     they are published again.
 //

@@ -218,6 +218,9 @@ func (t *transition) opened() {
 		q.lineage = e.Lineage()
 		q.here.Store(e)
 	}
+	if q.forwards && q.lineage == 0 { // replicated, and led by this node
+		q.lineage = t.turn
+	}
 	q.straighten()
 }
 

@@ -88,14 +88,15 @@ type Queue struct {
 	turn   uint64        // counts leaders and their losses
 	change chan struct{} // closed when something changes that somebody may wait for; nil if nobody does
 	// lineage is that of the leader, or of the last one, see queue.Queue.Lineage; 0 for a replicated queue.
-	lineage uint64
-	dormant *transition // to the leader, which gets it when somebody uses the queue
-	turning bool        // the engine of this node is to leave something, see Yield
-	late    []queue.Arrival
-	letters []*queue.Publication // to be forwarded, see Options.Letters
-	former  uint64               // turn of the leader before, while its answers count
-	away    bool                 // the leader is, and nobody waits for it, see Abandon
-	cut     bool                 // the leader has ended consumers, see renew
+	lineage  uint64
+	forwards bool        // see Forwards
+	dormant  *transition // to the leader, which gets it when somebody uses the queue
+	turning  bool        // the engine of this node is to leave something, see Yield
+	late     []queue.Arrival
+	letters  []*queue.Publication // to be forwarded, see Options.Letters
+	former   uint64               // turn of the leader before, while its answers count
+	away     bool                 // the leader is, and nobody waits for it, see Abandon
+	cut      bool                 // the leader has ended consumers, see renew
 	// prepared is the leader that PrepareDelete holds still, nil if none.
 	prepared Leader
 	brief    atomic.Bool // see Replicated
@@ -224,6 +225,14 @@ func (q *Queue) ask(fn func(h Leader, turn uint64) error) error {
 
 // statusTimeout is how long Status waits for the leader of a replicated queue: declares answer without one, and clients declare queues whenever they connect.
 const statusTimeout = time.Second
+
+// Forwards says that the queue is the sequencer of an exchange. No leader knows what the one before
+// has passed on, so publications that were in flight are refused instead of sent again.
+func (q *Queue) Forwards() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.forwards = true
+}
 
 // Replicated says whether the queue is a replicated one.
 func (q *Queue) Replicated(is bool) { q.brief.Store(is) }

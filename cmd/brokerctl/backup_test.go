@@ -247,6 +247,11 @@ func TestBackupKeepsMessagesAsTheyWere(t *testing.T) {
 	if err := ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "direct"}); err != nil {
 		t.Fatal(err)
 	}
+	n.must(t, "exchanges", "declare", "past", "--vhost", "shop", "--type", "x-recent-history", "--argument", "x-queue-type=quorum")
+	kept, err := ch.PublishWithDeferredConfirm("past", "", false, false, amqp.Publishing{Body: []byte("history")})
+	if err != nil || !kept.Wait() {
+		t.Fatalf("the history has not confirmed: %v", err)
+	}
 	if err := ch.QueueBind("late", "late", "later", false, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -313,6 +318,11 @@ func TestBackupKeepsMessagesAsTheyWere(t *testing.T) {
 		}
 	}
 	testwait.Until(t, "the delayed message", func() bool { return len(n.peekAll(t, "copy", "late")) == 1 })
+	b := n.node.Broker()
+	past := b.State().AnyQueue("copy", "amq.history.past")
+	if s, err := b.Leaders().Handle(past).Status(); past.Group == 0 || s.Ready != 1 {
+		t.Errorf("the restored history has group %d and %d messages, want a group and 1: %v", past.Group, s.Ready, err)
+	}
 
 	if r := runWith("", n.here([]string{"backup", "restore", dir, "--as", "copy"})...); r.code != ctl.ExitCannotCreate {
 		t.Errorf("restored over a virtual host that is there: %+v", r)

@@ -174,7 +174,7 @@ func (a *app) clusterRemove() *cobra.Command {
 		args:    atMost(1, "one node"), complete: completeNodes,
 		flags: func(fs *pflag.FlagSet) {
 			nameFlag(fs, "node")
-			fs.Bool("force", false, "although it leads durable queues; they and their messages are lost. Also although quorum queues have no majority without it")
+			fs.Bool("force", false, "although it has the only copy of durable queues, delayed messages or a history, which are lost. Also although quorum queues have no majority without it")
 		},
 		run: func(c *call) error {
 			name, err := c.name("node")
@@ -184,18 +184,19 @@ func (a *app) clusterRemove() *cobra.Command {
 			if err := c.confirm("Remove node %q from the cluster for good", name); err != nil {
 				return err
 			}
-			lost, err := c.removeNode(name, c.bool("force"))
+			r, err := c.removeNode(name, c.bool("force"))
 			if err != nil {
 				return err
 			}
-			return c.done(output.Object{{Name: "node", Value: name}, {Name: "queues_lost", Value: lost}}, "removed node %q; %d queues went with it", name, lost)
+			return c.removed(name, r)
 		},
 	})
 }
 
-func (c *call) removeNode(name string, force bool) (lost uint64, _ error) {
+func (c *call) removeNode(name string, force bool) (*adminv1.RemoveNodeResponse, error) {
 	r, err := c.cluster().RemoveNode(c.long(), &adminv1.RemoveNodeRequest{Node: name, Force: force})
-	return r.GetQueuesLost(), err
+	c.warnLost(r)
+	return r, err
 }
 
 var moveColumns = output.Columns[*adminv1.RebalanceQueuesResponse]{

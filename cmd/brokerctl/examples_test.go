@@ -297,6 +297,9 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 		n.must(t, "vhosts", "set", "old", "--protected=false")
 		n.must(t, "vhosts", "set", "/", "--tracing=false", "--description=Default virtual host")
 	}
+	if path == "exchanges convert" {
+		n.must(t, "exchanges", "declare", "recent", "--type", "x-recent-history")
+	}
 	if path == "users create" {
 		for _, name := range []string{"app", "watcher"} {
 			_ = runWith("", n.here([]string{"users", "delete", name, "--yes"})...)

@@ -14,7 +14,7 @@ import (
 
 func (a *app) exchangesCommand() *cobra.Command {
 	return a.noun("exchanges", "exchange", "Exchanges",
-		a.exchangesList(), a.exchangesShow(), a.exchangesDeclare(), a.exchangesDelete())
+		a.exchangesList(), a.exchangesShow(), a.exchangesDeclare(), a.exchangesConvert(), a.exchangesDelete())
 }
 
 var exchangeColumns = output.Columns[*adminv1.Exchange]{
@@ -70,8 +70,8 @@ func (a *app) exchangesList() *cobra.Command {
 func (a *app) exchangesShow() *cobra.Command {
 	return a.verb(verb{
 		use: "show NAME", aliases: []string{"describe"}, short: "Show an exchange, its settings and where they come from",
-		long: "show has an exchange, what is in force there and where that comes from, and for one that keeps messages (x-delayed-message,\n" +
-			"x-recent-history) the node on which they are.",
+		long: "show has an exchange, what is in force there and where that comes from, and which nodes have its delayed messages,\n" +
+			"recent history and deduplication keys.",
 		example: "brokerctl exchanges show events",
 		args:    atMost(1, "one name"), complete: completeExchanges,
 		flags: func(fs *pflag.FlagSet) { nameFlag(fs, "exchange") },
@@ -89,8 +89,46 @@ func (a *app) exchangesShow() *cobra.Command {
 				if node := r.GetExchange().GetNode(); node != "" {
 					shown = append(shown, output.Member{Name: "node", Value: node})
 				}
+				if stores := r.GetExchange().GetStores(); len(stores) > 0 {
+					shown = append(shown, output.Member{Name: "stores", Value: storeObjects(stores)})
+				}
 				return c.showIn(w, shown)
 			})
+		},
+	})
+}
+
+func storeObjects(stores []*adminv1.ExchangeStore) (list []output.Object) {
+	for _, s := range stores {
+		list = append(list, output.Object{{Name: "holds", Value: s.GetHolds()}, {Name: "queue", Value: s.GetQueue()},
+			{Name: "type", Value: s.GetType()}, {Name: "leader", Value: s.GetLeader()},
+			{Name: "members", Value: s.GetMembers()}, {Name: "online", Value: s.GetOnline()}})
+	}
+	return list
+}
+
+func (a *app) exchangesConvert() *cobra.Command {
+	return a.verb(verb{
+		use: "convert NAME", short: "Give the state of an exchange copies on several nodes, or take them away",
+		long: "convert has a durable exchange keep its delayed messages, recent history and deduplication keys like a quorum queue, or like a\n" +
+			"classic one. Clients go on using it.",
+		example: "brokerctl exchanges convert recent --type quorum",
+		args:    atMost(1, "one name"), complete: completeExchanges,
+		flags: func(fs *pflag.FlagSet) {
+			nameFlag(fs, "exchange")
+			fs.String("type", "quorum", "queue type for its state: quorum or classic")
+		},
+		run: func(c *call) error {
+			name, err := c.name("exchange")
+			if err != nil {
+				return err
+			}
+			r := &adminv1.ConvertExchangeRequest{Vhost: c.vhost, Name: name, Type: c.text("type")}
+			if _, err := c.exchanges().ConvertExchange(c.long(), r); err != nil {
+				return err
+			}
+			return c.done(output.Object{{Name: "name", Value: name}, {Name: "vhost", Value: c.vhost}, {Name: "type", Value: r.Type}},
+				"exchange %q in virtual host %q keeps its state like a %s queue now", name, c.vhost, r.Type)
 		},
 	})
 }

@@ -95,7 +95,7 @@ var needs = map[string]string{
 	"PermissionService": "administrator",
 	"ExchangeService":   "management+vhost", "ExchangeService.ListExchanges": "management+vhost|monitoring", "ExchangeService.GetExchange": "management+vhost|monitoring",
 	"QueueService": "management+vhost", "QueueService.ListQueues": "management+vhost|monitoring", "QueueService.GetQueue": "management+vhost|monitoring",
-	"QueueService.MoveQueue": "administrator", "QueueService.ConvertQueue": "administrator",
+	"QueueService.MoveQueue": "administrator", "QueueService.ConvertQueue": "administrator", "ExchangeService.ConvertExchange": "administrator",
 	"BindingService": "management+vhost", "BindingService.ListBindings": "management+vhost|monitoring",
 	"PolicyService": "management+vhost|monitoring", "PolicyService.PutPolicy": "policymaker+vhost", "PolicyService.DeletePolicy": "policymaker+vhost",
 	"ParameterService": "policymaker+vhost",

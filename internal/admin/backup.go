@@ -116,6 +116,9 @@ func (a *api) engineFor(ctx context.Context, q *meta.Queue) (*queue.Queue, grpc.
 	if conn != nil && !a.trusted {
 		return nil, conn, nil
 	}
+	if q.Group != 0 {
+		a.replicas().Led(q) // starts the engine of a queue that nobody has used yet
+	}
 	if engine := a.Broker.QueueEngine(q.ID); engine != nil { // since then
 		return engine, nil, nil
 	}

@@ -173,7 +173,7 @@ func (a *api) RemoveNode(ctx context.Context, r *adminv1.RemoveNodeRequest) (*ad
 	if err := a.Broker.Cluster().RemoveNode(a.actor(ctx), n.Name, r.GetForce()); err != nil {
 		return nil, toStatus(err)
 	}
-	return &adminv1.RemoveNodeResponse{QueuesLost: uint64(lost)}, nil
+	return &adminv1.RemoveNodeResponse{QueuesLost: uint64(lost), Lost: losses(s, a.Broker.State(), n.Name)}, nil
 }
 
 // TransferLeader implements adminv1.ClusterServiceServer. The node that leads is asked.

@@ -76,6 +76,7 @@ var checks = []struct {
 	{"quorum_lag", false, (*diagnosis).quorumLag},
 	{"quorum_repair", false, (*diagnosis).quorumRepair},
 	{"quorum_copies", true, (*diagnosis).quorumCopies},
+	{"single_copy", true, (*diagnosis).singleCopies},
 	{"default_user", true, (*diagnosis).defaultUser},
 	{"without_effect", true, (*diagnosis).idle},
 	{"merged_policies", true, (*diagnosis).mergedPolicies},

@@ -78,9 +78,7 @@ func defaultExchange(vhost string) *meta.Exchange {
 func (a *api) exchangeOf(s *meta.State, x *meta.Exchange, sets *policySets) *adminv1.Exchange {
 	out := &adminv1.Exchange{Vhost: text(x.VHost), Name: text(x.Name), Type: text(x.Type), Durable: x.Durable, AutoDelete: x.AutoDelete,
 		Internal: x.Internal, Arguments: argumentsOf(x.Arguments)}
-	if x.Leader != "" {
-		out.Node = a.nodeName(x.Leader)
-	}
+	a.describeStores(out, s.Stores(x))
 	if x.Name != "" {
 		for range s.BindingsFrom(x.VHost, x.Name) {
 			out.Bindings++

@@ -23,7 +23,7 @@ func (a *api) replicas() *groups.Groups { return a.Broker.Leaders().Replicas() }
 
 // findQuorumQueue returns a quorum queue and its group. Errors: NOT_FOUND, FAILED_PRECONDITION for a queue of another type.
 func (a *api) findQuorumQueue(vhost, name string) (*meta.Queue, *meta.ReplicaGroup, error) {
-	q, err := a.findQueue(vhost, name)
+	q, err := a.findQueueOrStore(vhost, name)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -32,7 +32,7 @@ func (a *api) findQuorumQueue(vhost, name string) (*meta.Queue, *meta.ReplicaGro
 	g := s.ReplicaGroup(q.Group)
 	if g == nil {
 		return nil, nil, status.Errorf(codes.FailedPrecondition, "queue '%s' in vhost '%s' is a %s queue, which has one copy: only quorum queues have members",
-			q.Name, q.VHost, q.Type)
+			q.Name, q.VHost, q.StorageType())
 	}
 	return q, g, nil
 }

@@ -58,6 +58,7 @@ var rules = map[string]rule{
 	prefix + "ExchangeService/ListExchanges":   {tag: management, free: monitoring},
 	prefix + "ExchangeService/GetExchange":     {tag: management, free: monitoring},
 	prefix + "ExchangeService/DeclareExchange": {tag: management, free: administrator, change: true},
+	prefix + "ExchangeService/ConvertExchange": {tag: administrator, change: true},
 	prefix + "ExchangeService/DeleteExchange":  {tag: management, free: administrator, change: true},
 
 	prefix + "QueueService/ListQueues":      {tag: management, free: monitoring},

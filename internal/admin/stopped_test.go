@@ -68,5 +68,7 @@ func TestStoppedNodes(t *testing.T) {
 	}
 	_, err = cluster.RemoveNode(ctx, &adminv1.RemoveNodeRequest{Node: "c", Force: true})
 	must(t, err)
+	_, err = adminv1.NewExchangeServiceClient(a.local).DeleteExchange(ctx, &adminv1.DeleteExchangeRequest{Vhost: "/", Name: "later"})
+	must(t, err) // it has outlived its node
 	gone(b, adminv1.Severity_SEVERITY_WARNING, "it leads no queues")
 }

@@ -155,7 +155,7 @@ func (c *collector) parameters() {
 func (c *collector) topology() {
 	for x := range c.s.Exchanges() {
 		if c.wants(x.VHost) && (c.hidden || !reserved(x.Name)) {
-			c.topologyItem(&exchange{Exchange: *x}, x.Arguments)
+			c.topologyItem(exportedExchange(c.s, x), x.Arguments)
 		}
 	}
 	for q := range c.s.Queues() {

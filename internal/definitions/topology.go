@@ -14,18 +14,33 @@ type exchange struct {
 	meta.Exchange
 }
 
+// exportedExchange returns x with arguments that give its stores the type that they have now.
+func exportedExchange(s *meta.State, x *meta.Exchange) *exchange {
+	out := &exchange{Exchange: *x}
+	if stores := s.Stores(x); len(stores) > 0 {
+		args := table(x.Arguments)
+		if _, typed := args.Get(queueType); typed || stores[0].Group != 0 {
+			out.Arguments = args.Set(queueType, wire.String(stores[0].StorageType())).Encode()
+		}
+	}
+	return out
+}
+
 func (x *exchange) kind() Kind    { return Exchanges }
 func (x *exchange) path() string  { return pathOf(Exchanges, x.index) }
 func (x *exchange) in() string    { return x.VHost }
 func (x *exchange) id() string    { return join(x.VHost, x.Name) }
 func (x *exchange) label() string { return x.Name }
+
+// fields leave out the type of the stores: an exchange is the same one after a conversion.
 func (x *exchange) fields() []Field {
+	args := slices.DeleteFunc(table(x.Arguments), func(f wire.Field) bool { return f.Name == queueType })
 	return []Field{
 		{"type", quoted(x.Type)},
 		{"durable", strconv.FormatBool(x.Durable)},
 		{"auto_delete", strconv.FormatBool(x.AutoDelete)},
 		{"internal", strconv.FormatBool(x.Internal)},
-		{"arguments", string(declaredJSON(x.Arguments, true))},
+		{"arguments", string(declaredJSON(args.Encode(), true))},
 	}
 }
 

@@ -43,6 +43,24 @@ func moveQueue(c *call) (any, error) {
 
 // convertQueue gives a queue another type.
 func convertQueue(c *call) (any, error) {
+	queues := adminv1.NewQueueServiceClient(c.admin)
+	return c.convert(func(ctx context.Context, vhost, name, kind string) error {
+		_, err := queues.ConvertQueue(ctx, &adminv1.ConvertQueueRequest{Vhost: vhost, Name: name, Type: kind})
+		return err
+	})
+}
+
+// convertExchange gives the stores of an exchange another type.
+func convertExchange(c *call) (any, error) {
+	exchanges := adminv1.NewExchangeServiceClient(c.admin)
+	return c.convert(func(ctx context.Context, vhost, name, kind string) error {
+		_, err := exchanges.ConvertExchange(ctx, &adminv1.ConvertExchangeRequest{Vhost: vhost, Name: name, Type: kind})
+		return err
+	})
+}
+
+// convert calls do with the object of the path and the type in the body.
+func (c *call) convert(do func(ctx context.Context, vhost, name, kind string) error) (any, error) {
 	f, err := c.fields("type")
 	if err != nil {
 		return nil, err
@@ -51,9 +69,6 @@ func convertQueue(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	queues, r := adminv1.NewQueueServiceClient(c.admin), &adminv1.ConvertQueueRequest{Vhost: c.params["vhost"], Name: c.params["name"], Type: kind}
-	return c.copies(func(ctx context.Context) error {
-		_, err := queues.ConvertQueue(ctx, r)
-		return err
-	})
+	vhost, name := c.params["vhost"], c.params["name"]
+	return c.copies(func(ctx context.Context) error { return do(ctx, vhost, name, kind) })
 }

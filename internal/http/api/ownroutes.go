@@ -12,6 +12,7 @@ var ownRoutes = []route{
 	{"GET", "brokerd/queues/:vhost/:name/messages", inVHost, peekMessages, "shows messages and leaves them where they are; ?from=head, tail or an offset&count=10&bytes=65536", false},
 	{"POST", "brokerd/queues/:vhost/:name/redrive", inVHost, redrive, `sends dead letters back to where they came from: {"count": 100, "dry_run": false, "exchange": null}`, false},
 	{"POST", "brokerd/queues/:vhost/:name/move", administrator, moveQueue, `{"node": ...}; a long one goes on to move after the answer`, false},
+	{"POST", "brokerd/exchanges/:vhost/:name/convert", administrator, convertExchange, `{"type": "quorum"}: copies of its delayed messages, history and deduplication keys`, false},
 	{"POST", "brokerd/queues/:vhost/:name/convert", administrator, convertQueue, `{"type": "quorum"}: with its messages, while clients use it; a long one goes on after the answer`, false},
 
 	{"POST", "brokerd/explain/:vhost", inVHost, explainRoute, `where a message would go, and why: {"exchange": "", "routing_key": "", "headers": {}}`, false},

@@ -113,6 +113,13 @@ func TestClusterRoutes(t *testing.T) {
 		step{"POST", "/api/brokerd/queues/%2F/kept/convert", `{"type": "stream"}`, 400, "only classic queues to type 'quorum'"},
 		step{"POST", "/api/brokerd/queues/%2F/none/convert", `{"type": "quorum"}`, 404, "none"},
 		step{"POST", "/api/brokerd/queues/%2F/kept/convert", `{"type": "quorum"}`, 204, ""},
+		step{"PUT", "/api/exchanges/%2F/past", `{"type": "x-recent-history", "durable": true}`, 201, ""},
+		step{"GET", "/api/brokerd/exchanges/%2F/past", "", 200, `"queue":"amq.history.past","type":"classic"`},
+		step{"POST", "/api/brokerd/exchanges/%2F/past/convert", `{"type": "stream"}`, 400, "only to 'quorum' or 'classic'"},
+		step{"POST", "/api/brokerd/exchanges/%2F/amq.topic/convert", `{"type": "quorum"}`, 400, "nothing to convert"},
+		step{"POST", "/api/brokerd/exchanges/%2F/none/convert", `{"type": "quorum"}`, 404, "none"},
+		step{"POST", "/api/brokerd/exchanges/%2F/past/convert", `{"type": "quorum"}`, 204, ""},
+		step{"GET", "/api/brokerd/exchanges/%2F/past", "", 200, `"queue":"amq.history.past","type":"quorum"`},
 		step{"GET", "/api/queues/%2F/kept?columns=type,members,online,leader", "", 200, `{"type":"quorum","leader":"one","members":["one"],"online":["one"]}`},
 		step{"POST", "/api/brokerd/nodes/two/drain", "", 404, notFound},
 		step{"POST", "/api/brokerd/nodes/one/drain", "", 204, ""})

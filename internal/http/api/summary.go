@@ -31,7 +31,16 @@ func summarizeExchange(c *call) (any, error) {
 	x := r.GetExchange()
 	in, out := flowThrough(x)
 	return obj("vhost", x.GetVhost(), "name", x.GetName(), "type", x.GetType(), "bindings", x.GetBindings(), "in", in, "out", out,
-		"settings", showSettings(r.GetSettings()), "access", c.showAccess()), nil
+		"settings", showSettings(r.GetSettings()), "access", c.showAccess(), "stores", showStores(x.GetStores())), nil
+}
+
+func showStores(stores []*adminv1.ExchangeStore) []*object {
+	list := make([]*object, len(stores))
+	for i, s := range stores {
+		list[i] = obj("holds", s.GetHolds(), "queue", s.GetQueue(), "type", s.GetType(), "leader", orNull(s.GetLeader()),
+			"members", s.GetMembers(), "online", append([]string{}, s.GetOnline()...))
+	}
+	return list
 }
 
 // flowThrough is what is published to an exchange, and what it gives to queues, in messages each second; nil if that is not known.

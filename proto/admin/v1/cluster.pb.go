@@ -850,7 +850,9 @@ func (x *RemoveNodeRequest) GetForce() bool {
 type RemoveNodeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Queues that went with it.
-	QueuesLost    uint64 `protobuf:"varint,1,opt,name=queues_lost,json=queuesLost,proto3" json:"queues_lost,omitempty"`
+	QueuesLost uint64 `protobuf:"varint,1,opt,name=queues_lost,json=queuesLost,proto3" json:"queues_lost,omitempty"`
+	// What no other node had: exchanges first, then queues. At most 1000.
+	Lost          []*Loss `protobuf:"bytes,2,rep,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -892,6 +894,78 @@ func (x *RemoveNodeResponse) GetQueuesLost() uint64 {
 	return 0
 }
 
+func (x *RemoveNodeResponse) GetLost() []*Loss {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+// Loss is something that went with a node.
+type Loss struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Virtual host that it was in.
+	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// Name of the queue or exchange.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// "queue" or "exchange" if that was deleted; otherwise ExchangeStore.holds of the state without
+	// which the exchange goes on.
+	What          string `protobuf:"bytes,3,opt,name=what,proto3" json:"what,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Loss) Reset() {
+	*x = Loss{}
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Loss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Loss) ProtoMessage() {}
+
+func (x *Loss) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Loss.ProtoReflect.Descriptor instead.
+func (*Loss) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Loss) GetVhost() string {
+	if x != nil {
+		return x.Vhost
+	}
+	return ""
+}
+
+func (x *Loss) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Loss) GetWhat() string {
+	if x != nil {
+		return x.What
+	}
+	return ""
+}
+
 // TransferLeaderRequest names the new leader.
 type TransferLeaderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -903,7 +977,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -915,7 +989,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -928,7 +1002,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TransferLeaderRequest) GetNode() string {
@@ -951,7 +1025,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -963,7 +1037,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -976,7 +1050,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TransferLeaderResponse) GetLeader() string {
@@ -1010,7 +1084,7 @@ type RebalanceQueuesRequest struct {
 
 func (x *RebalanceQueuesRequest) Reset() {
 	*x = RebalanceQueuesRequest{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[14]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1022,7 +1096,7 @@ func (x *RebalanceQueuesRequest) String() string {
 func (*RebalanceQueuesRequest) ProtoMessage() {}
 
 func (x *RebalanceQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[14]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1035,7 +1109,7 @@ func (x *RebalanceQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceQueuesRequest.ProtoReflect.Descriptor instead.
 func (*RebalanceQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RebalanceQueuesRequest) GetVhost() string {
@@ -1089,7 +1163,7 @@ type RebalanceQueuesResponse struct {
 
 func (x *RebalanceQueuesResponse) Reset() {
 	*x = RebalanceQueuesResponse{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[15]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1101,7 +1175,7 @@ func (x *RebalanceQueuesResponse) String() string {
 func (*RebalanceQueuesResponse) ProtoMessage() {}
 
 func (x *RebalanceQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[15]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1114,7 +1188,7 @@ func (x *RebalanceQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceQueuesResponse.ProtoReflect.Descriptor instead.
 func (*RebalanceQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RebalanceQueuesResponse) GetVhost() string {
@@ -1227,10 +1301,15 @@ const file_proto_admin_v1_cluster_proto_rawDesc = "" +
 	"\fqueues_moved\x18\x01 \x01(\x04R\vqueuesMoved\"=\n" +
 	"\x11RemoveNodeRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
-	"\x05force\x18\x02 \x01(\bR\x05force\"5\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"a\n" +
 	"\x12RemoveNodeResponse\x12\x1f\n" +
 	"\vqueues_lost\x18\x01 \x01(\x04R\n" +
-	"queuesLost\"+\n" +
+	"queuesLost\x12*\n" +
+	"\x04lost\x18\x02 \x03(\v2\x16.brokerd.admin.v1.LossR\x04lost\"D\n" +
+	"\x04Loss\x12\x14\n" +
+	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04what\x18\x03 \x01(\tR\x04what\"+\n" +
 	"\x15TransferLeaderRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"D\n" +
 	"\x16TransferLeaderResponse\x12\x16\n" +
@@ -1281,7 +1360,7 @@ func file_proto_admin_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_admin_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_proto_admin_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_proto_admin_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                   // 0: brokerd.admin.v1.NodeState
 	(*Node)(nil),                     // 1: brokerd.admin.v1.Node
@@ -1296,41 +1375,43 @@ var file_proto_admin_v1_cluster_proto_goTypes = []any{
 	(*LeaveClusterResponse)(nil),     // 10: brokerd.admin.v1.LeaveClusterResponse
 	(*RemoveNodeRequest)(nil),        // 11: brokerd.admin.v1.RemoveNodeRequest
 	(*RemoveNodeResponse)(nil),       // 12: brokerd.admin.v1.RemoveNodeResponse
-	(*TransferLeaderRequest)(nil),    // 13: brokerd.admin.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),   // 14: brokerd.admin.v1.TransferLeaderResponse
-	(*RebalanceQueuesRequest)(nil),   // 15: brokerd.admin.v1.RebalanceQueuesRequest
-	(*RebalanceQueuesResponse)(nil),  // 16: brokerd.admin.v1.RebalanceQueuesResponse
-	(*ObjectCounts)(nil),             // 17: brokerd.admin.v1.ObjectCounts
-	(*timestamppb.Timestamp)(nil),    // 18: google.protobuf.Timestamp
-	(*QuorumCounts)(nil),             // 19: brokerd.admin.v1.QuorumCounts
+	(*Loss)(nil),                     // 13: brokerd.admin.v1.Loss
+	(*TransferLeaderRequest)(nil),    // 14: brokerd.admin.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),   // 15: brokerd.admin.v1.TransferLeaderResponse
+	(*RebalanceQueuesRequest)(nil),   // 16: brokerd.admin.v1.RebalanceQueuesRequest
+	(*RebalanceQueuesResponse)(nil),  // 17: brokerd.admin.v1.RebalanceQueuesResponse
+	(*ObjectCounts)(nil),             // 18: brokerd.admin.v1.ObjectCounts
+	(*timestamppb.Timestamp)(nil),    // 19: google.protobuf.Timestamp
+	(*QuorumCounts)(nil),             // 20: brokerd.admin.v1.QuorumCounts
 }
 var file_proto_admin_v1_cluster_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.Node.state:type_name -> brokerd.admin.v1.NodeState
 	1,  // 1: brokerd.admin.v1.GetClusterStatusResponse.nodes:type_name -> brokerd.admin.v1.Node
-	17, // 2: brokerd.admin.v1.GetClusterStatusResponse.objects:type_name -> brokerd.admin.v1.ObjectCounts
+	18, // 2: brokerd.admin.v1.GetClusterStatusResponse.objects:type_name -> brokerd.admin.v1.ObjectCounts
 	4,  // 3: brokerd.admin.v1.GetClusterStatusResponse.alarms:type_name -> brokerd.admin.v1.Alarm
-	18, // 4: brokerd.admin.v1.GetClusterStatusResponse.time:type_name -> google.protobuf.Timestamp
-	19, // 5: brokerd.admin.v1.GetClusterStatusResponse.quorum:type_name -> brokerd.admin.v1.QuorumCounts
+	19, // 4: brokerd.admin.v1.GetClusterStatusResponse.time:type_name -> google.protobuf.Timestamp
+	20, // 5: brokerd.admin.v1.GetClusterStatusResponse.quorum:type_name -> brokerd.admin.v1.QuorumCounts
 	1,  // 6: brokerd.admin.v1.ListNodesResponse.nodes:type_name -> brokerd.admin.v1.Node
-	2,  // 7: brokerd.admin.v1.ClusterService.GetClusterStatus:input_type -> brokerd.admin.v1.GetClusterStatusRequest
-	5,  // 8: brokerd.admin.v1.ClusterService.ListNodes:input_type -> brokerd.admin.v1.ListNodesRequest
-	7,  // 9: brokerd.admin.v1.ClusterService.JoinCluster:input_type -> brokerd.admin.v1.JoinClusterRequest
-	9,  // 10: brokerd.admin.v1.ClusterService.LeaveCluster:input_type -> brokerd.admin.v1.LeaveClusterRequest
-	11, // 11: brokerd.admin.v1.ClusterService.RemoveNode:input_type -> brokerd.admin.v1.RemoveNodeRequest
-	13, // 12: brokerd.admin.v1.ClusterService.TransferLeader:input_type -> brokerd.admin.v1.TransferLeaderRequest
-	15, // 13: brokerd.admin.v1.ClusterService.RebalanceQueues:input_type -> brokerd.admin.v1.RebalanceQueuesRequest
-	3,  // 14: brokerd.admin.v1.ClusterService.GetClusterStatus:output_type -> brokerd.admin.v1.GetClusterStatusResponse
-	6,  // 15: brokerd.admin.v1.ClusterService.ListNodes:output_type -> brokerd.admin.v1.ListNodesResponse
-	8,  // 16: brokerd.admin.v1.ClusterService.JoinCluster:output_type -> brokerd.admin.v1.JoinClusterResponse
-	10, // 17: brokerd.admin.v1.ClusterService.LeaveCluster:output_type -> brokerd.admin.v1.LeaveClusterResponse
-	12, // 18: brokerd.admin.v1.ClusterService.RemoveNode:output_type -> brokerd.admin.v1.RemoveNodeResponse
-	14, // 19: brokerd.admin.v1.ClusterService.TransferLeader:output_type -> brokerd.admin.v1.TransferLeaderResponse
-	16, // 20: brokerd.admin.v1.ClusterService.RebalanceQueues:output_type -> brokerd.admin.v1.RebalanceQueuesResponse
-	14, // [14:21] is the sub-list for method output_type
-	7,  // [7:14] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	13, // 7: brokerd.admin.v1.RemoveNodeResponse.lost:type_name -> brokerd.admin.v1.Loss
+	2,  // 8: brokerd.admin.v1.ClusterService.GetClusterStatus:input_type -> brokerd.admin.v1.GetClusterStatusRequest
+	5,  // 9: brokerd.admin.v1.ClusterService.ListNodes:input_type -> brokerd.admin.v1.ListNodesRequest
+	7,  // 10: brokerd.admin.v1.ClusterService.JoinCluster:input_type -> brokerd.admin.v1.JoinClusterRequest
+	9,  // 11: brokerd.admin.v1.ClusterService.LeaveCluster:input_type -> brokerd.admin.v1.LeaveClusterRequest
+	11, // 12: brokerd.admin.v1.ClusterService.RemoveNode:input_type -> brokerd.admin.v1.RemoveNodeRequest
+	14, // 13: brokerd.admin.v1.ClusterService.TransferLeader:input_type -> brokerd.admin.v1.TransferLeaderRequest
+	16, // 14: brokerd.admin.v1.ClusterService.RebalanceQueues:input_type -> brokerd.admin.v1.RebalanceQueuesRequest
+	3,  // 15: brokerd.admin.v1.ClusterService.GetClusterStatus:output_type -> brokerd.admin.v1.GetClusterStatusResponse
+	6,  // 16: brokerd.admin.v1.ClusterService.ListNodes:output_type -> brokerd.admin.v1.ListNodesResponse
+	8,  // 17: brokerd.admin.v1.ClusterService.JoinCluster:output_type -> brokerd.admin.v1.JoinClusterResponse
+	10, // 18: brokerd.admin.v1.ClusterService.LeaveCluster:output_type -> brokerd.admin.v1.LeaveClusterResponse
+	12, // 19: brokerd.admin.v1.ClusterService.RemoveNode:output_type -> brokerd.admin.v1.RemoveNodeResponse
+	15, // 20: brokerd.admin.v1.ClusterService.TransferLeader:output_type -> brokerd.admin.v1.TransferLeaderResponse
+	17, // 21: brokerd.admin.v1.ClusterService.RebalanceQueues:output_type -> brokerd.admin.v1.RebalanceQueuesResponse
+	15, // [15:22] is the sub-list for method output_type
+	8,  // [8:15] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_cluster_proto_init() }
@@ -1346,7 +1427,7 @@ func file_proto_admin_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_cluster_proto_rawDesc), len(file_proto_admin_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

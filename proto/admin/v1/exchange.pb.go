@@ -48,7 +48,9 @@ type Exchange struct {
 	Rates *MessageRates `protobuf:"bytes,11,opt,name=rates,proto3" json:"rates,omitempty"`
 	// Name of the node on which the exchange keeps messages: those that are delayed, or those for queues to come. Empty if it keeps none. Not for
 	// declaring.
-	Node          string `protobuf:"bytes,12,opt,name=node,proto3" json:"node,omitempty"`
+	Node string `protobuf:"bytes,12,opt,name=node,proto3" json:"node,omitempty"`
+	// The state that it keeps, and where the copies are. Not for declaring.
+	Stores        []*ExchangeStore `protobuf:"bytes,13,rep,name=stores,proto3" json:"stores,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -167,6 +169,104 @@ func (x *Exchange) GetNode() string {
 	return ""
 }
 
+func (x *Exchange) GetStores() []*ExchangeStore {
+	if x != nil {
+		return x.Stores
+	}
+	return nil
+}
+
+// ExchangeStore is an internal queue that holds state of an exchange.
+type ExchangeStore struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What it holds: "delayed messages", "recent history" or "deduplication keys".
+	Holds string `protobuf:"bytes,1,opt,name=holds,proto3" json:"holds,omitempty"`
+	// Its name, by which MemberService knows it.
+	Queue string `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	// classic or quorum.
+	Type string `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
+	// Name of the node that leads it; empty if there is none at the moment.
+	Leader string `protobuf:"bytes,4,opt,name=leader,proto3" json:"leader,omitempty"`
+	// Names of the nodes that have a copy.
+	Members []string `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
+	// The members that can be reached.
+	Online        []string `protobuf:"bytes,6,rep,name=online,proto3" json:"online,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExchangeStore) Reset() {
+	*x = ExchangeStore{}
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExchangeStore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExchangeStore) ProtoMessage() {}
+
+func (x *ExchangeStore) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExchangeStore.ProtoReflect.Descriptor instead.
+func (*ExchangeStore) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ExchangeStore) GetHolds() string {
+	if x != nil {
+		return x.Holds
+	}
+	return ""
+}
+
+func (x *ExchangeStore) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *ExchangeStore) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *ExchangeStore) GetLeader() string {
+	if x != nil {
+		return x.Leader
+	}
+	return ""
+}
+
+func (x *ExchangeStore) GetMembers() []string {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *ExchangeStore) GetOnline() []string {
+	if x != nil {
+		return x.Online
+	}
+	return nil
+}
+
 // ListExchangesRequest asks for exchanges.
 type ListExchangesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -192,7 +292,7 @@ type ListExchangesRequest struct {
 
 func (x *ListExchangesRequest) Reset() {
 	*x = ListExchangesRequest{}
-	mi := &file_proto_admin_v1_exchange_proto_msgTypes[1]
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -204,7 +304,7 @@ func (x *ListExchangesRequest) String() string {
 func (*ListExchangesRequest) ProtoMessage() {}
 
 func (x *ListExchangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_exchange_proto_msgTypes[1]
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -217,7 +317,7 @@ func (x *ListExchangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExchangesRequest.ProtoReflect.Descriptor instead.
 func (*ListExchangesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{1}
+	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ListExchangesRequest) GetPageSize() uint32 {
@@ -291,7 +391,7 @@ type ListExchangesResponse struct {
 
 func (x *ListExchangesResponse) Reset() {
 	*x = ListExchangesResponse{}
-	mi := &file_proto_admin_v1_exchange_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -303,7 +403,7 @@ func (x *ListExchangesResponse) String() string {
 func (*ListExchangesResponse) ProtoMessage() {}
 
 func (x *ListExchangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_exchange_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -316,7 +416,7 @@ func (x *ListExchangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExchangesResponse.ProtoReflect.Descriptor instead.
 func (*ListExchangesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{2}
+	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ListExchangesResponse) GetExchanges() []*Exchange {
@@ -357,7 +457,7 @@ type GetExchangeRequest struct {
 
 func (x *GetExchangeRequest) Reset() {
 	*x = GetExchangeRequest{}
-	mi := &file_proto_admin_v1_exchange_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -369,7 +469,7 @@ func (x *GetExchangeRequest) String() string {
 func (*GetExchangeRequest) ProtoMessage() {}
 
 func (x *GetExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_exchange_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -382,7 +482,7 @@ func (x *GetExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetExchangeRequest.ProtoReflect.Descriptor instead.
 func (*GetExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{3}
+	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GetExchangeRequest) GetVhost() string {
@@ -428,7 +528,7 @@ type GetExchangeResponse struct {
 
 func (x *GetExchangeResponse) Reset() {
 	*x = GetExchangeResponse{}
-	mi := &file_proto_admin_v1_exchange_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -440,7 +540,7 @@ func (x *GetExchangeResponse) String() string {
 func (*GetExchangeResponse) ProtoMessage() {}
 
 func (x *GetExchangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_exchange_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -453,7 +553,7 @@ func (x *GetExchangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetExchangeResponse.ProtoReflect.Descriptor instead.
 func (*GetExchangeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{4}
+	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetExchangeResponse) GetExchange() *Exchange {
@@ -488,7 +588,7 @@ type DeclareExchangeRequest struct {
 
 func (x *DeclareExchangeRequest) Reset() {
 	*x = DeclareExchangeRequest{}
-	mi := &file_proto_admin_v1_exchange_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -500,7 +600,7 @@ func (x *DeclareExchangeRequest) String() string {
 func (*DeclareExchangeRequest) ProtoMessage() {}
 
 func (x *DeclareExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_exchange_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -513,7 +613,7 @@ func (x *DeclareExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareExchangeRequest.ProtoReflect.Descriptor instead.
 func (*DeclareExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{5}
+	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DeclareExchangeRequest) GetExchange() *Exchange {
@@ -534,7 +634,7 @@ type DeclareExchangeResponse struct {
 
 func (x *DeclareExchangeResponse) Reset() {
 	*x = DeclareExchangeResponse{}
-	mi := &file_proto_admin_v1_exchange_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -546,7 +646,7 @@ func (x *DeclareExchangeResponse) String() string {
 func (*DeclareExchangeResponse) ProtoMessage() {}
 
 func (x *DeclareExchangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_exchange_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -559,7 +659,7 @@ func (x *DeclareExchangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareExchangeResponse.ProtoReflect.Descriptor instead.
 func (*DeclareExchangeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{6}
+	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DeclareExchangeResponse) GetCreated() bool {
@@ -584,7 +684,7 @@ type DeleteExchangeRequest struct {
 
 func (x *DeleteExchangeRequest) Reset() {
 	*x = DeleteExchangeRequest{}
-	mi := &file_proto_admin_v1_exchange_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -596,7 +696,7 @@ func (x *DeleteExchangeRequest) String() string {
 func (*DeleteExchangeRequest) ProtoMessage() {}
 
 func (x *DeleteExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_exchange_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -609,7 +709,7 @@ func (x *DeleteExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExchangeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{7}
+	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeleteExchangeRequest) GetVhost() string {
@@ -642,7 +742,7 @@ type DeleteExchangeResponse struct {
 
 func (x *DeleteExchangeResponse) Reset() {
 	*x = DeleteExchangeResponse{}
-	mi := &file_proto_admin_v1_exchange_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -654,7 +754,7 @@ func (x *DeleteExchangeResponse) String() string {
 func (*DeleteExchangeResponse) ProtoMessage() {}
 
 func (x *DeleteExchangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_exchange_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -667,14 +767,115 @@ func (x *DeleteExchangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExchangeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteExchangeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{8}
+	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{9}
+}
+
+// ConvertExchangeRequest says how an exchange shall keep its state.
+type ConvertExchangeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Virtual host that it is in.
+	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// Its name.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Queue type of its stores: quorum or classic.
+	Type          string `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConvertExchangeRequest) Reset() {
+	*x = ConvertExchangeRequest{}
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConvertExchangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConvertExchangeRequest) ProtoMessage() {}
+
+func (x *ConvertExchangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConvertExchangeRequest.ProtoReflect.Descriptor instead.
+func (*ConvertExchangeRequest) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ConvertExchangeRequest) GetVhost() string {
+	if x != nil {
+		return x.Vhost
+	}
+	return ""
+}
+
+func (x *ConvertExchangeRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ConvertExchangeRequest) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+// ConvertExchangeResponse is empty.
+type ConvertExchangeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConvertExchangeResponse) Reset() {
+	*x = ConvertExchangeResponse{}
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConvertExchangeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConvertExchangeResponse) ProtoMessage() {}
+
+func (x *ConvertExchangeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_exchange_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConvertExchangeResponse.ProtoReflect.Descriptor instead.
+func (*ConvertExchangeResponse) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{11}
 }
 
 var File_proto_admin_v1_exchange_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_exchange_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/admin/v1/exchange.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/value.proto\x1a\x1bproto/admin/v1/policy.proto\"\xfa\x03\n" +
+	"\x1dproto/admin/v1/exchange.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/value.proto\x1a\x1bproto/admin/v1/policy.proto\"\xb3\x04\n" +
 	"\bExchange\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -689,10 +890,18 @@ const file_proto_admin_v1_exchange_proto_rawDesc = "" +
 	"\bmessages\x18\n" +
 	" \x01(\v2\x1f.brokerd.admin.v1.MessageCountsR\bmessages\x124\n" +
 	"\x05rates\x18\v \x01(\v2\x1e.brokerd.admin.v1.MessageRatesR\x05rates\x12\x12\n" +
-	"\x04node\x18\f \x01(\tR\x04node\x1aU\n" +
+	"\x04node\x18\f \x01(\tR\x04node\x127\n" +
+	"\x06stores\x18\r \x03(\v2\x1f.brokerd.admin.v1.ExchangeStoreR\x06stores\x1aU\n" +
 	"\x0eArgumentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\"\x80\x02\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\"\x99\x01\n" +
+	"\rExchangeStore\x12\x14\n" +
+	"\x05holds\x18\x01 \x01(\tR\x05holds\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
+	"\x04type\x18\x03 \x01(\tR\x04type\x12\x16\n" +
+	"\x06leader\x18\x04 \x01(\tR\x06leader\x12\x18\n" +
+	"\amembers\x18\x05 \x03(\tR\amembers\x12\x16\n" +
+	"\x06online\x18\x06 \x03(\tR\x06online\"\x80\x02\n" +
 	"\x14ListExchangesRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -729,12 +938,18 @@ const file_proto_admin_v1_exchange_proto_rawDesc = "" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
 	"\tif_unused\x18\x03 \x01(\bR\bifUnused\"\x18\n" +
-	"\x16DeleteExchangeResponse2\x9c\x03\n" +
+	"\x16DeleteExchangeResponse\"V\n" +
+	"\x16ConvertExchangeRequest\x12\x14\n" +
+	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04type\x18\x03 \x01(\tR\x04type\"\x19\n" +
+	"\x17ConvertExchangeResponse2\x84\x04\n" +
 	"\x0fExchangeService\x12`\n" +
 	"\rListExchanges\x12&.brokerd.admin.v1.ListExchangesRequest\x1a'.brokerd.admin.v1.ListExchangesResponse\x12Z\n" +
 	"\vGetExchange\x12$.brokerd.admin.v1.GetExchangeRequest\x1a%.brokerd.admin.v1.GetExchangeResponse\x12f\n" +
 	"\x0fDeclareExchange\x12(.brokerd.admin.v1.DeclareExchangeRequest\x1a).brokerd.admin.v1.DeclareExchangeResponse\x12c\n" +
-	"\x0eDeleteExchange\x12'.brokerd.admin.v1.DeleteExchangeRequest\x1a(.brokerd.admin.v1.DeleteExchangeResponseB3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
+	"\x0eDeleteExchange\x12'.brokerd.admin.v1.DeleteExchangeRequest\x1a(.brokerd.admin.v1.DeleteExchangeResponse\x12f\n" +
+	"\x0fConvertExchange\x12(.brokerd.admin.v1.ConvertExchangeRequest\x1a).brokerd.admin.v1.ConvertExchangeResponseB3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_proto_admin_v1_exchange_proto_rawDescOnce sync.Once
@@ -748,47 +963,53 @@ func file_proto_admin_v1_exchange_proto_rawDescGZIP() []byte {
 	return file_proto_admin_v1_exchange_proto_rawDescData
 }
 
-var file_proto_admin_v1_exchange_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_proto_admin_v1_exchange_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_proto_admin_v1_exchange_proto_goTypes = []any{
 	(*Exchange)(nil),                // 0: brokerd.admin.v1.Exchange
-	(*ListExchangesRequest)(nil),    // 1: brokerd.admin.v1.ListExchangesRequest
-	(*ListExchangesResponse)(nil),   // 2: brokerd.admin.v1.ListExchangesResponse
-	(*GetExchangeRequest)(nil),      // 3: brokerd.admin.v1.GetExchangeRequest
-	(*GetExchangeResponse)(nil),     // 4: brokerd.admin.v1.GetExchangeResponse
-	(*DeclareExchangeRequest)(nil),  // 5: brokerd.admin.v1.DeclareExchangeRequest
-	(*DeclareExchangeResponse)(nil), // 6: brokerd.admin.v1.DeclareExchangeResponse
-	(*DeleteExchangeRequest)(nil),   // 7: brokerd.admin.v1.DeleteExchangeRequest
-	(*DeleteExchangeResponse)(nil),  // 8: brokerd.admin.v1.DeleteExchangeResponse
-	nil,                             // 9: brokerd.admin.v1.Exchange.ArgumentsEntry
-	(*MessageCounts)(nil),           // 10: brokerd.admin.v1.MessageCounts
-	(*MessageRates)(nil),            // 11: brokerd.admin.v1.MessageRates
-	(*EffectiveSetting)(nil),        // 12: brokerd.admin.v1.EffectiveSetting
-	(*History)(nil),                 // 13: brokerd.admin.v1.History
-	(*Value)(nil),                   // 14: brokerd.admin.v1.Value
+	(*ExchangeStore)(nil),           // 1: brokerd.admin.v1.ExchangeStore
+	(*ListExchangesRequest)(nil),    // 2: brokerd.admin.v1.ListExchangesRequest
+	(*ListExchangesResponse)(nil),   // 3: brokerd.admin.v1.ListExchangesResponse
+	(*GetExchangeRequest)(nil),      // 4: brokerd.admin.v1.GetExchangeRequest
+	(*GetExchangeResponse)(nil),     // 5: brokerd.admin.v1.GetExchangeResponse
+	(*DeclareExchangeRequest)(nil),  // 6: brokerd.admin.v1.DeclareExchangeRequest
+	(*DeclareExchangeResponse)(nil), // 7: brokerd.admin.v1.DeclareExchangeResponse
+	(*DeleteExchangeRequest)(nil),   // 8: brokerd.admin.v1.DeleteExchangeRequest
+	(*DeleteExchangeResponse)(nil),  // 9: brokerd.admin.v1.DeleteExchangeResponse
+	(*ConvertExchangeRequest)(nil),  // 10: brokerd.admin.v1.ConvertExchangeRequest
+	(*ConvertExchangeResponse)(nil), // 11: brokerd.admin.v1.ConvertExchangeResponse
+	nil,                             // 12: brokerd.admin.v1.Exchange.ArgumentsEntry
+	(*MessageCounts)(nil),           // 13: brokerd.admin.v1.MessageCounts
+	(*MessageRates)(nil),            // 14: brokerd.admin.v1.MessageRates
+	(*EffectiveSetting)(nil),        // 15: brokerd.admin.v1.EffectiveSetting
+	(*History)(nil),                 // 16: brokerd.admin.v1.History
+	(*Value)(nil),                   // 17: brokerd.admin.v1.Value
 }
 var file_proto_admin_v1_exchange_proto_depIdxs = []int32{
-	9,  // 0: brokerd.admin.v1.Exchange.arguments:type_name -> brokerd.admin.v1.Exchange.ArgumentsEntry
-	10, // 1: brokerd.admin.v1.Exchange.messages:type_name -> brokerd.admin.v1.MessageCounts
-	11, // 2: brokerd.admin.v1.Exchange.rates:type_name -> brokerd.admin.v1.MessageRates
-	0,  // 3: brokerd.admin.v1.ListExchangesResponse.exchanges:type_name -> brokerd.admin.v1.Exchange
-	0,  // 4: brokerd.admin.v1.GetExchangeResponse.exchange:type_name -> brokerd.admin.v1.Exchange
-	12, // 5: brokerd.admin.v1.GetExchangeResponse.settings:type_name -> brokerd.admin.v1.EffectiveSetting
-	13, // 6: brokerd.admin.v1.GetExchangeResponse.histories:type_name -> brokerd.admin.v1.History
-	0,  // 7: brokerd.admin.v1.DeclareExchangeRequest.exchange:type_name -> brokerd.admin.v1.Exchange
-	14, // 8: brokerd.admin.v1.Exchange.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
-	1,  // 9: brokerd.admin.v1.ExchangeService.ListExchanges:input_type -> brokerd.admin.v1.ListExchangesRequest
-	3,  // 10: brokerd.admin.v1.ExchangeService.GetExchange:input_type -> brokerd.admin.v1.GetExchangeRequest
-	5,  // 11: brokerd.admin.v1.ExchangeService.DeclareExchange:input_type -> brokerd.admin.v1.DeclareExchangeRequest
-	7,  // 12: brokerd.admin.v1.ExchangeService.DeleteExchange:input_type -> brokerd.admin.v1.DeleteExchangeRequest
-	2,  // 13: brokerd.admin.v1.ExchangeService.ListExchanges:output_type -> brokerd.admin.v1.ListExchangesResponse
-	4,  // 14: brokerd.admin.v1.ExchangeService.GetExchange:output_type -> brokerd.admin.v1.GetExchangeResponse
-	6,  // 15: brokerd.admin.v1.ExchangeService.DeclareExchange:output_type -> brokerd.admin.v1.DeclareExchangeResponse
-	8,  // 16: brokerd.admin.v1.ExchangeService.DeleteExchange:output_type -> brokerd.admin.v1.DeleteExchangeResponse
-	13, // [13:17] is the sub-list for method output_type
-	9,  // [9:13] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	12, // 0: brokerd.admin.v1.Exchange.arguments:type_name -> brokerd.admin.v1.Exchange.ArgumentsEntry
+	13, // 1: brokerd.admin.v1.Exchange.messages:type_name -> brokerd.admin.v1.MessageCounts
+	14, // 2: brokerd.admin.v1.Exchange.rates:type_name -> brokerd.admin.v1.MessageRates
+	1,  // 3: brokerd.admin.v1.Exchange.stores:type_name -> brokerd.admin.v1.ExchangeStore
+	0,  // 4: brokerd.admin.v1.ListExchangesResponse.exchanges:type_name -> brokerd.admin.v1.Exchange
+	0,  // 5: brokerd.admin.v1.GetExchangeResponse.exchange:type_name -> brokerd.admin.v1.Exchange
+	15, // 6: brokerd.admin.v1.GetExchangeResponse.settings:type_name -> brokerd.admin.v1.EffectiveSetting
+	16, // 7: brokerd.admin.v1.GetExchangeResponse.histories:type_name -> brokerd.admin.v1.History
+	0,  // 8: brokerd.admin.v1.DeclareExchangeRequest.exchange:type_name -> brokerd.admin.v1.Exchange
+	17, // 9: brokerd.admin.v1.Exchange.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
+	2,  // 10: brokerd.admin.v1.ExchangeService.ListExchanges:input_type -> brokerd.admin.v1.ListExchangesRequest
+	4,  // 11: brokerd.admin.v1.ExchangeService.GetExchange:input_type -> brokerd.admin.v1.GetExchangeRequest
+	6,  // 12: brokerd.admin.v1.ExchangeService.DeclareExchange:input_type -> brokerd.admin.v1.DeclareExchangeRequest
+	8,  // 13: brokerd.admin.v1.ExchangeService.DeleteExchange:input_type -> brokerd.admin.v1.DeleteExchangeRequest
+	10, // 14: brokerd.admin.v1.ExchangeService.ConvertExchange:input_type -> brokerd.admin.v1.ConvertExchangeRequest
+	3,  // 15: brokerd.admin.v1.ExchangeService.ListExchanges:output_type -> brokerd.admin.v1.ListExchangesResponse
+	5,  // 16: brokerd.admin.v1.ExchangeService.GetExchange:output_type -> brokerd.admin.v1.GetExchangeResponse
+	7,  // 17: brokerd.admin.v1.ExchangeService.DeclareExchange:output_type -> brokerd.admin.v1.DeclareExchangeResponse
+	9,  // 18: brokerd.admin.v1.ExchangeService.DeleteExchange:output_type -> brokerd.admin.v1.DeleteExchangeResponse
+	11, // 19: brokerd.admin.v1.ExchangeService.ConvertExchange:output_type -> brokerd.admin.v1.ConvertExchangeResponse
+	15, // [15:20] is the sub-list for method output_type
+	10, // [10:15] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_exchange_proto_init() }
@@ -804,7 +1025,7 @@ func file_proto_admin_v1_exchange_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_exchange_proto_rawDesc), len(file_proto_admin_v1_exchange_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

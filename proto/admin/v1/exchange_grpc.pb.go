@@ -23,6 +23,7 @@ const (
 	ExchangeService_GetExchange_FullMethodName     = "/brokerd.admin.v1.ExchangeService/GetExchange"
 	ExchangeService_DeclareExchange_FullMethodName = "/brokerd.admin.v1.ExchangeService/DeclareExchange"
 	ExchangeService_DeleteExchange_FullMethodName  = "/brokerd.admin.v1.ExchangeService/DeleteExchange"
+	ExchangeService_ConvertExchange_FullMethodName = "/brokerd.admin.v1.ExchangeService/ConvertExchange"
 )
 
 // ExchangeServiceClient is the client API for ExchangeService service.
@@ -40,6 +41,9 @@ type ExchangeServiceClient interface {
 	DeclareExchange(ctx context.Context, in *DeclareExchangeRequest, opts ...grpc.CallOption) (*DeclareExchangeResponse, error)
 	// DeleteExchange deletes an exchange with its bindings.
 	DeleteExchange(ctx context.Context, in *DeleteExchangeRequest, opts ...grpc.CallOption) (*DeleteExchangeResponse, error)
+	// ConvertExchange replicates the state of an exchange, or takes it back to one copy, while
+	// clients use the exchange.
+	ConvertExchange(ctx context.Context, in *ConvertExchangeRequest, opts ...grpc.CallOption) (*ConvertExchangeResponse, error)
 }
 
 type exchangeServiceClient struct {
@@ -90,6 +94,16 @@ func (c *exchangeServiceClient) DeleteExchange(ctx context.Context, in *DeleteEx
 	return out, nil
 }
 
+func (c *exchangeServiceClient) ConvertExchange(ctx context.Context, in *ConvertExchangeRequest, opts ...grpc.CallOption) (*ConvertExchangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ConvertExchangeResponse)
+	err := c.cc.Invoke(ctx, ExchangeService_ConvertExchange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ExchangeServiceServer is the server API for ExchangeService service.
 // All implementations must embed UnimplementedExchangeServiceServer
 // for forward compatibility.
@@ -105,6 +119,9 @@ type ExchangeServiceServer interface {
 	DeclareExchange(context.Context, *DeclareExchangeRequest) (*DeclareExchangeResponse, error)
 	// DeleteExchange deletes an exchange with its bindings.
 	DeleteExchange(context.Context, *DeleteExchangeRequest) (*DeleteExchangeResponse, error)
+	// ConvertExchange replicates the state of an exchange, or takes it back to one copy, while
+	// clients use the exchange.
+	ConvertExchange(context.Context, *ConvertExchangeRequest) (*ConvertExchangeResponse, error)
 	mustEmbedUnimplementedExchangeServiceServer()
 }
 
@@ -126,6 +143,9 @@ func (UnimplementedExchangeServiceServer) DeclareExchange(context.Context, *Decl
 }
 func (UnimplementedExchangeServiceServer) DeleteExchange(context.Context, *DeleteExchangeRequest) (*DeleteExchangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteExchange not implemented")
+}
+func (UnimplementedExchangeServiceServer) ConvertExchange(context.Context, *ConvertExchangeRequest) (*ConvertExchangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ConvertExchange not implemented")
 }
 func (UnimplementedExchangeServiceServer) mustEmbedUnimplementedExchangeServiceServer() {}
 func (UnimplementedExchangeServiceServer) testEmbeddedByValue()                         {}
@@ -220,6 +240,24 @@ func _ExchangeService_DeleteExchange_Handler(srv interface{}, ctx context.Contex
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ExchangeService_ConvertExchange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConvertExchangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ExchangeServiceServer).ConvertExchange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ExchangeService_ConvertExchange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ExchangeServiceServer).ConvertExchange(ctx, req.(*ConvertExchangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ExchangeService_ServiceDesc is the grpc.ServiceDesc for ExchangeService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -242,6 +280,10 @@ var ExchangeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteExchange",
 			Handler:    _ExchangeService_DeleteExchange_Handler,
+		},
+		{
+			MethodName: "ConvertExchange",
+			Handler:    _ExchangeService_ConvertExchange_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

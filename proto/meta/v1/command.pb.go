@@ -1379,6 +1379,7 @@ type RemoveNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Force         bool                   `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
+	KeepExchanges bool                   `protobuf:"varint,3,opt,name=keep_exchanges,json=keepExchanges,proto3" json:"keep_exchanges,omitempty"` // durable exchanges go on without their state. Since version 11
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1423,6 +1424,13 @@ func (x *RemoveNode) GetNode() string {
 func (x *RemoveNode) GetForce() bool {
 	if x != nil {
 		return x.Force
+	}
+	return false
+}
+
+func (x *RemoveNode) GetKeepExchanges() bool {
+	if x != nil {
+		return x.KeepExchanges
 	}
 	return false
 }
@@ -1512,6 +1520,7 @@ type ConvertQueue struct {
 	Group         uint64                 `protobuf:"varint,4,opt,name=group,proto3" json:"group,omitempty"`
 	Attempt       uint64                 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"` // that of the queue. Since version 7
 	Noted         bool                   `protobuf:"varint,6,opt,name=noted,proto3" json:"noted,omitempty"`     // the log says which messages consumers may have had. Since version 9
+	Store         bool                   `protobuf:"varint,7,opt,name=store,proto3" json:"store,omitempty"`     // the queue belongs to an exchange. Since version 11
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1584,6 +1593,13 @@ func (x *ConvertQueue) GetAttempt() uint64 {
 func (x *ConvertQueue) GetNoted() bool {
 	if x != nil {
 		return x.Noted
+	}
+	return false
+}
+
+func (x *ConvertQueue) GetStore() bool {
+	if x != nil {
+		return x.Store
 	}
 	return false
 }
@@ -2061,24 +2077,26 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"connection\"=\n" +
 	"\vSetDraining\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
-	"\bdraining\x18\x02 \x01(\bR\bdraining\"6\n" +
+	"\bdraining\x18\x02 \x01(\bR\bdraining\"]\n" +
 	"\n" +
 	"RemoveNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
-	"\x05force\x18\x02 \x01(\bR\x05force\"q\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\x12%\n" +
+	"\x0ekeep_exchanges\x18\x03 \x01(\bR\rkeepExchanges\"q\n" +
 	"\tMoveQueue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\tR\x02to\x12\x19\n" +
 	"\bfrom_run\x18\x04 \x01(\x04R\afromRun\x12\x15\n" +
-	"\x06to_run\x18\x05 \x01(\x04R\x05toRun\"\x93\x01\n" +
+	"\x06to_run\x18\x05 \x01(\x04R\x05toRun\"\xa9\x01\n" +
 	"\fConvertQueue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x19\n" +
 	"\bfrom_run\x18\x03 \x01(\x04R\afromRun\x12\x14\n" +
 	"\x05group\x18\x04 \x01(\x04R\x05group\x12\x18\n" +
 	"\aattempt\x18\x05 \x01(\x04R\aattempt\x12\x14\n" +
-	"\x05noted\x18\x06 \x01(\bR\x05noted\"t\n" +
+	"\x05noted\x18\x06 \x01(\bR\x05noted\x12\x14\n" +
+	"\x05store\x18\a \x01(\bR\x05store\"t\n" +
 	"\vReturnQueue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\x04R\x05group\x12\x18\n" +

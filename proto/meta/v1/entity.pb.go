@@ -447,6 +447,7 @@ type Exchange struct {
 	Owner         *Owner                 `protobuf:"bytes,8,opt,name=owner,proto3" json:"owner,omitempty"`         // absent: none
 	Leader        string                 `protobuf:"bytes,9,opt,name=leader,proto3" json:"leader,omitempty"`       // node that leads the store of the exchange; empty: it has none
 	Guard         string                 `protobuf:"bytes,10,opt,name=guard,proto3" json:"guard,omitempty"`        // node that leads the guard of the exchange; empty: it has none; since version 3
+	Group         uint64                 `protobuf:"varint,11,opt,name=group,proto3" json:"group,omitempty"`       // only in a declare: replica group of its store and guard; since version 11
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -549,6 +550,13 @@ func (x *Exchange) GetGuard() string {
 		return x.Guard
 	}
 	return ""
+}
+
+func (x *Exchange) GetGroup() uint64 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
 }
 
 type Queue struct {
@@ -1186,7 +1194,7 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x04read\x18\x05 \x01(\fR\x04read\"=\n" +
 	"\x05Owner\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\x99\x02\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xaf\x02\n" +
 	"\bExchange\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x12\n" +
@@ -1199,7 +1207,8 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x05owner\x18\b \x01(\v2\x16.brokerd.meta.v1.OwnerR\x05owner\x12\x16\n" +
 	"\x06leader\x18\t \x01(\tR\x06leader\x12\x14\n" +
 	"\x05guard\x18\n" +
-	" \x01(\tR\x05guard\"\x82\x03\n" +
+	" \x01(\tR\x05guard\x12\x14\n" +
+	"\x05group\x18\v \x01(\x04R\x05group\"\x82\x03\n" +
 	"\x05Queue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\fR\x05vhost\x12\x12\n" +

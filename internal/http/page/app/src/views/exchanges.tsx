@@ -80,6 +80,7 @@ interface Summary {
   bindings: number
   settings: Setting[]
   access: Access
+  stores?: { holds: string; members: string[]; online: string[] }[]
 }
 
 export function ExchangeView({ vhost, name: shown }: { vhost: string; name: string }) {
@@ -124,6 +125,12 @@ export function ExchangeView({ vhost, name: shown }: { vhost: string; name: stri
               <dl class="facts">
                 <div><dt>Lives</dt><dd>{x.auto_delete ? 'until its last binding goes' : x.durable ? 'until it is deleted' : 'until all nodes are restarted'}</dd></div>
                 {x.internal && <div><dt>Internal</dt><dd>only other exchanges publish to it</dd></div>}
+                {summary?.stores?.map(s => (
+                  <div key={s.holds}>
+                    <dt>Copies of {s.holds}</dt>
+                    <dd>{s.members.map(m => (s.online.includes(m) ? m : `${m} (no answer)`)).join(', ')}</dd>
+                  </div>
+                ))}
                 <div><dt>Arguments</dt><dd><Arguments of={x.arguments} /></dd></div>
               </dl>
               {summary && <Settings of={summary.settings} />}

@@ -1,0 +1,38 @@
+package queue
+
+import (
+	"context"
+	"sync"
+)
+
+// Quiesce prepares replicated engines for a planned change of leader. It pauses those that pass
+// messages on for an exchange, and waits up to drainTime until the targets have answered what is in
+// flight. Otherwise the next leader could pass those messages on again. Other engines are left
+// alone.
+//
+// The caller must call resume, which has no effect on engines that have ended by then.
+func Quiesce(engines ...*Queue) (resume func()) {
+	paused, resume := context.WithCancel(context.Background())
+	ctx, cancel := context.WithTimeout(paused, drainTime)
+	defer cancel()
+	pause := func(wanted func(*Queue) bool) {
+		var quiet sync.WaitGroup
+		for _, q := range engines {
+			if !wanted(q) {
+				continue
+			}
+			held, done := context.WithCancel(ctx)
+			quiet.Go(func() { <-held.Done() })
+			go func() { // Hold outlasts ctx while something else holds the queue still
+				d := q.StartHandoff()
+				_ = d.Hold(ctx) // on an error the leader changes as it does after a crash
+				done()
+				context.AfterFunc(paused, d.Abort)
+			}()
+		}
+		quiet.Wait()
+	}
+	pause(func(q *Queue) bool { return q.forwarder != nil }) // first: their targets include the others
+	pause(func(q *Queue) bool { return q.opts.Delays })
+	return resume
+}

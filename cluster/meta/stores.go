@@ -1,0 +1,89 @@
+package meta
+
+// versionOfStores is the version since which the stores of exchanges can belong to replica groups.
+const versionOfStores = 11
+
+// CheckStores returns ErrTooNew, with the node that stands in the way, unless all nodes can
+// replicate the stores of exchanges.
+func (s *State) CheckStores() error { return s.checkVersion(versionOfStores) }
+
+// Stores returns the queues that hold the state of x: its store, its sequencer, both or none.
+func (s *State) Stores(x *Exchange) (list []*Queue) {
+	if x.Leader == "" && x.Sequencer == "" {
+		return nil
+	}
+	for _, name := range []string{x.StoreName(), x.SequencerName()} {
+		if q := s.AnyQueue(x.VHost, name); q != nil {
+			list = append(list, q)
+		}
+	}
+	return list
+}
+
+// OnlyCopies returns the queues of which no other node has a copy, the stores of exchanges first.
+func (s *State) OnlyCopies(node string) []*Queue {
+	var stores, queues []*Queue
+	for q := range s.AllQueues() {
+		switch {
+		case !s.OnlyOn(q, node):
+		case q.Type == TypeStore:
+			stores = append(stores, q)
+		default:
+			queues = append(queues, q)
+		}
+	}
+	return append(stores, queues...)
+}
+
+// Holds says in words for operators what q, which is of TypeStore, keeps for its exchange.
+func (q *Queue) Holds() string {
+	switch {
+	case q.Sequences():
+		return "deduplication keys"
+	case q.KeepsHistory():
+		return "recent history"
+	}
+	return "delayed messages"
+}
+
+// StorageType returns TypeQuorum or TypeClassic. It differs from Type only for TypeStore.
+func (q *Queue) StorageType() string {
+	if q.Group != 0 {
+		return TypeQuorum
+	}
+	return TypeClassic
+}
+
+// place gives q either a leader or a replica group, and the type that goes with that.
+func (q *Queue) place(leader string, group uint64) {
+	q.Leader, q.Group = leader, group
+	if q.Type != TypeStore {
+		q.Type = q.StorageType()
+	}
+}
+
+// renewStore replaces a store whose only copy is lost by an empty one on another node. The new
+// store has a new id, so that nothing in flight for the old one is taken for its own.
+func (t *txn) renewStore(old *Queue, node string) {
+	t.takeQueue(old)
+	q := &Queue{VHost: old.VHost, Name: old.Name, Type: TypeStore, Durable: true, Arguments: old.Arguments, Leader: node}
+	t.putOwn(q, 0)
+	t.followStore(q)
+}
+
+// followStore copies the leader and the owner of q to its exchange, if q is a store with one copy.
+func (t *txn) followStore(q *Queue) {
+	name, ok := q.StoreOf()
+	if !ok || q.Group != 0 {
+		return
+	}
+	if x, ok := find(t.exchanges, q.VHost, name); ok {
+		moved := *x
+		if moved.Owner = q.Owner; q.Sequences() {
+			moved.Sequencer = q.Leader
+		} else {
+			moved.Leader = q.Leader
+		}
+		t.replaceExchange(x, &moved)
+	}
+}
