@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -207,6 +208,9 @@ func TestKill(t *testing.T) {
 			t.Fatalf("round %d: the child ended by itself after %d reports: %s", round, n, stderr.String())
 		}
 		s := openAt(t, Options{Dir: dir})
+		if st := s.Stats(); strings.Contains(st.LastError, "synced writes are lost") {
+			t.Errorf("a kill passes as damage: %s", st.LastError)
+		}
 		have := map[record]bool{}
 		for q, rec := range s.Recovered() {
 			if rec.Clean {
