@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -59,6 +61,9 @@ func diagnose(ctx context.Context, conn *grpc.ClientConn, level bool) error {
 // copied says whether each node has a copy of a queue and a vote, or need not have.
 func copied(ctx context.Context, conn *grpc.ClientConn, name string, level bool) (Outcome, error) {
 	q, err := adminv1.NewQueueServiceClient(conn).GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: "/", Name: name})
+	if status.Code(err) == codes.NotFound { // a classic queue of a wiped node; the checker finds any other
+		return OK, nil
+	}
 	if err != nil {
 		return Fail, err
 	}
