@@ -140,30 +140,55 @@ func (m *member) recovered(queue uint64) *block.Recovered {
 	return m.state.recovered(queue)
 }
 
-// find returns the pieces of a block, nil if there is no such block.
+// find returns the pieces of a block, nil if there is no such block. A block that came in a transfer
+// as deleted has none.
 func (m *member) find(queue uint64, d block.Desc) []piece {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	if q := m.state.queues[queue]; q != nil {
 		if b := q.blocks.Get(d.Base); b != nil && b.desc.Count == d.Count && b.desc.Size == d.Size {
+			if b.pieces == nil {
+				return []piece{}
+			}
 			return b.pieces
 		}
 	}
 	return nil
 }
 
-// alive says whether some block has the record with this offset.
-func (m *member) alive(queue, offset uint64) bool {
+// uses says whether the state still has the records of b in the same place.
+func (m *member) uses(b owned) bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	if q := m.state.queues[queue]; q != nil {
-		for base, b := range q.blocks.All() {
-			if base <= offset && offset-base < uint64(b.desc.Count) {
-				return true
+	return m.state.uses(b)
+}
+
+func (s *state) uses(b owned) bool {
+	if q := s.queues[b.queue]; q != nil {
+		for base, now := range q.blocks.All() {
+			if base <= b.desc.Base && b.desc.Base-base < uint64(now.desc.Count) {
+				return len(b.pieces) == 0 || slices.ContainsFunc(now.pieces, func(p piece) bool { return p.index == b.pieces[0].index })
 			}
 		}
 	}
 	return false
+}
+
+// foresee returns the state after all entries of the log that can be read, committed or not.
+func (m *member) foresee() *state {
+	m.mu.RLock()
+	s := m.state.clone()
+	m.mu.RUnlock()
+	var l raft.Log
+	for index := s.index + 1; m.log.GetLog(index, &l) == nil; index++ {
+		if l.Type != raft.LogCommand {
+			continue
+		}
+		if _, _, err := s.apply(l.Index, l.Term, l.Data); err != nil {
+			break
+		}
+	}
+	return s
 }
 
 // errPassing says that the node's store may have a block the next time.

@@ -217,3 +217,22 @@ func TestDamagedLeaderRemovesNobody(t *testing.T) {
 		return bad.group.Fault() != nil
 	})
 }
+
+// A restarted member has a snapshot with a block that its store has deleted since. It can replay the
+// deletion only with a majority, for which it has to send that snapshot.
+func TestTransferBeforeReplay(t *testing.T) {
+	gone, kept := put(0, 3, 1000), put(10, 1, 10)
+	w := stored(t, gone)
+	late := w.nodes[0]
+	w.outrun(late)
+	w.do(&block.Op{Kind: block.OpDelete, Queue: queueID, Remove: []block.Desc{gone.Desc}})
+	w.do(kept)
+	n, _ := w.leader(nil)
+	for _, each := range w.nodes {
+		w.stop(each)
+	}
+	w.start(n)
+	w.start(late)
+	w.leader(late)
+	w.holds(late, kept)
+}

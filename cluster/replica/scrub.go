@@ -137,7 +137,7 @@ func (g *Group) verify(urgent bool) bool {
 
 // verify reads a block, unless it was deleted or merged meanwhile.
 func (m *member) verify(queue uint64, d block.Desc) error {
-	if _, err := m.load(queue, d); err != nil && m.find(queue, d) != nil {
+	if _, err := m.load(queue, d); err != nil && len(m.find(queue, d)) > 0 {
 		return err
 	}
 	return nil

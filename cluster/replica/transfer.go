@@ -44,6 +44,7 @@ type outgoing struct {
 	size   int64
 	rest   []byte // to be read next
 	blocks []owned
+	ahead  *state // see deleted; nil until it is needed
 	closed func() // called by Close if all was read; nil: nobody asks
 }
 
@@ -72,11 +73,11 @@ func (o *outgoing) Read(b []byte) (int, error) {
 		o.blocks = o.blocks[1:]
 		o.rest = make([]byte, blockHead+int(next.desc.Size))
 		records, err := o.m.read(next.queue, next.desc.Base, next.pieces)
-		if err != nil && o.m.alive(next.queue, next.desc.Base) { // damaged, which must not spread
+		if err != nil && !o.deleted(next) { // damaged, which must not spread
 			o.m.report(err)
 			return 0, err
 		}
-		if err == nil {
+		if err == nil && len(records) == int(next.desc.Size) {
 			o.rest[0] = 1
 			binary.LittleEndian.PutUint32(o.rest[1:], crc32.Checksum(records, castagnoli))
 			copy(o.rest[blockHead:], records)
@@ -85,6 +86,18 @@ func (o *outgoing) Read(b []byte) (int, error) {
 	n := copy(b, o.rest)
 	o.rest = o.rest[n:]
 	return n, nil
+}
+
+// deleted says whether a later entry deletes a block that cannot be read. The member may have
+// applied that entry before a restart, and need this very transfer to commit it again.
+func (o *outgoing) deleted(b owned) bool {
+	if !o.m.uses(b) {
+		return true
+	}
+	if o.ahead == nil {
+		o.ahead = o.m.foresee()
+	}
+	return !o.ahead.uses(b)
 }
 
 func (o *outgoing) Close() error {
