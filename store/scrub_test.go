@@ -32,6 +32,9 @@ func TestScrub(t *testing.T) {
 	if _, err := s.Load(3, replicated.Desc); !errors.Is(err, block.ErrCorrupt) || s.Stats().CorruptCopies != 1 {
 		t.Errorf("load of the damaged copy: %v, %+v", err, s.Stats())
 	}
+	if _, err := s.Load(3, put(3, 7, 1, 1, 20).Desc); !errors.Is(err, block.ErrCorrupt) || s.Stats().CorruptCopies != 1 {
+		t.Errorf("load of a copy that is not stored: %v, %+v", err, s.Stats())
+	}
 	must(t, do(t, s, &block.Op{Kind: block.OpDelete, Queue: 3, Remove: []block.Desc{replicated.Desc}}))
 	must(t, do(t, s, put(3, 0, 1, 1, 2000)))
 	closeStore(t, s)

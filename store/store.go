@@ -212,7 +212,8 @@ func (s *Store) refuse() {
 }
 
 // Load reads the records of a stored block. The result is the caller's. An error wraps block.ErrCorrupt when the stored bytes
-// are damaged or missing; it was logged and reported then, unless they were deleted. After others, which say that the disk does not deliver them for the
+// are damaged or missing; it was logged and reported then, unless they were deleted, or are
+// replicated and have no key. After others, which say that the disk does not deliver them for the
 // moment, the caller asks again.
 func (s *Store) Load(queue uint64, d block.Desc) ([]byte, error) {
 	s.loading.RLock()
@@ -239,6 +240,9 @@ func (s *Store) Load(queue uint64, d block.Desc) ([]byte, error) {
 		err = fmt.Errorf("%w: %w", block.ErrCorrupt, err)
 	}
 	err = fmt.Errorf("store: queue %d, offset %d: %w", queue, d.Base, err)
+	if errors.Is(err, errNotStored) && s.opt.Replicated(queue) {
+		return nil, err // only its owner knows whether it was deleted before a restart
+	}
 	if !s.deleted(queue, d) {
 		s.corrupt(queue, d.Base, err)
 	}
@@ -284,6 +288,8 @@ func (s *Store) read(queue uint64, d block.Desc) (value []byte, err error) {
 	return value, nil
 }
 
+var errNotStored = fmt.Errorf("%w: not stored", block.ErrCorrupt)
+
 // readKey appends the value of key to buf. A collection may move the value, and remove its file, between the look-up of the
 // pointer and the use of it; then the next look-up finds the new place.
 func (s *Store) readKey(buf, key []byte) ([]byte, error) {
@@ -294,7 +300,7 @@ func (s *Store) readKey(buf, key []byte) ([]byte, error) {
 		if item, err = txn.Get(key); err != nil {
 			txn.Discard()
 			if errors.Is(err, badger.ErrKeyNotFound) {
-				return nil, fmt.Errorf("%w: not stored", block.ErrCorrupt)
+				return nil, errNotStored
 			}
 			return nil, err
 		}
