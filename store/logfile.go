@@ -24,6 +24,7 @@ const logHeaderLen = 20
 
 // Flags in the meta byte of a log entry.
 const (
+	metaDelete = 1 << 0 // a tombstone
 	metaTxn    = 1 << 6 // part of a transaction
 	metaTxnEnd = 1 << 7 // marks the end of a transaction
 )

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -35,6 +34,7 @@ type damage struct {
 	index  bool   // keys are lost, so that blocks have to be looked for in the value log
 	after  uint64 // with index: no key up to this version is lost
 	synced uint64 // the last version that is known to have been synced
+	marked bool   // the mark of the last sync is intact
 }
 
 // ErrBeyondRepair says that Badger cannot open the files even after their repair.
@@ -48,11 +48,10 @@ var openManaged = badger.OpenManaged
 
 // openBadger repairs what is damaged and opens the database.
 func (s *Store) openBadger(clean bool, d *damage) (db *badger.DB, err error) {
-	var ours bool
-	if d.synced, ours, err = readSyncMark(s.opt.Dir); err != nil {
+	if d.synced, d.marked, err = readSyncMark(s.opt.Dir); err != nil {
 		return nil, err
 	}
-	if err := s.manifestVersion(); err != nil && !ours { // else it is damage
+	if err := s.manifestVersion(); err != nil && !d.marked { // else it is damage
 		return nil, err
 	}
 	if d.index, err = s.salvaging(); err != nil {
@@ -125,7 +124,7 @@ func (s *Store) repairLogs(d *damage) error {
 		if err := s.checkLength(d, name); err != nil {
 			return err
 		}
-		if err := s.repairMemtable(d, name); err != nil {
+		if err := s.repairMemtable(d, name, mems); err != nil {
 			return err
 		}
 	}
@@ -173,51 +172,6 @@ func (s *Store) repairHeader(d *damage, name string) error {
 	return f.Sync()
 }
 
-// checkLength reports the log of a memtable that is shorter than Badger made it: what was written last may be missing, and
-// nothing else would show it.
-func (s *Store) checkLength(d *damage, name string) error {
-	info, err := os.Stat(name)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil // it was removed just now
-	}
-	if err != nil {
-		return err
-	}
-	if full := 2 * s.opt.MemTable; info.Size() < full {
-		s.lostKeys(d, "memtable log was cut off, what was written last may be lost", name, "length", info.Size(), "want", full)
-	}
-	return nil
-}
-
-// repairMemtable writes the log of a memtable anew if there are entries behind a damaged place. The transactions' bounds are
-// given up: their sound entries count on their own.
-func (s *Store) repairMemtable(d *damage, name string) error {
-	var out []byte
-	var first uint64 // the lowest version that is left
-	err := withFile(name, func(b []byte) error {
-		_, holes := scanLog(b, func(logEntry) {})
-		if len(holes) == 0 {
-			return nil
-		}
-		s.lostKeys(d, "memtable log is damaged; blocks are restored from the value log", name, "ranges", holes)
-		out = append(make([]byte, 0, len(b)), b[:logHeaderLen]...)
-		scanLog(b, func(e logEntry) {
-			first = cmp.Or(first, e.version)
-			if e.meta&metaTxnEnd == 0 {
-				out = appendLogEntry(out, e, e.meta&^metaTxn)
-			}
-		})
-		return nil
-	})
-	if err != nil || out == nil {
-		return err
-	}
-	if err := s.beginSalvage(d, max(first, 1)-1); err != nil {
-		return err
-	}
-	return durable.Replace(name, out, filePerm)
-}
-
 // guardValues keeps Badger from cutting the newest value-log file off at a damaged entry when there are sound ones behind.
 func (s *Store) guardValues(d *damage, name string) error {
 	end, damaged := 0, false
@@ -254,7 +208,7 @@ func (s *Store) repairTables(d *damage) error {
 	}
 	for id, name := range files {
 		_, listed := levels[id]
-		if err := checkTable(name); err != nil {
+		if _, err := checkTable(name); err != nil {
 			if !isDamage(err) {
 				return err
 			}

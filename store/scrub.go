@@ -83,7 +83,7 @@ func (s *Store) scrubBlock(p *pace, key []byte) error {
 func (s *Store) scrubTables(p *pace) (sound bool, err error) {
 	for _, t := range s.db.Tables() {
 		name := table.NewFilename(t.ID, s.opt.Dir)
-		err := checkTable(name)
+		_, err := checkTable(name)
 		if err != nil && slices.ContainsFunc(s.db.Tables(), func(now badger.TableInfo) bool { return now.ID == t.ID }) {
 			if !isDamage(err) {
 				return false, err

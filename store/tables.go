@@ -20,7 +20,8 @@ import (
 
 // checkTable verifies all checksums of a table file (*.sst): of its index, and of every block. Badger cannot be asked to do
 // it, since it ends the process when a footer is damaged.
-func checkTable(name string) (err error) {
+// It returns the highest version in the table.
+func checkTable(name string) (version uint64, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("damaged table: %v", p)
@@ -28,42 +29,42 @@ func checkTable(name string) (err error) {
 	}()
 	b, err := os.ReadFile(name)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	rest, sum, err := cutChecksum(b)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if len(rest) < 4 {
-		return errors.New("no index")
+		return 0, errors.New("no index")
 	}
 	n := int(binary.BigEndian.Uint32(rest[len(rest)-4:]))
 	rest = rest[:len(rest)-4]
 	if n > len(rest) || n < 8 {
-		return fmt.Errorf("index of %d bytes in a table of %d", n, len(b))
+		return 0, fmt.Errorf("index of %d bytes in a table of %d", n, len(b))
 	}
 	index := rest[len(rest)-n:]
 	if err := y.VerifyChecksum(index, sum); err != nil {
-		return fmt.Errorf("index: %w", err)
+		return 0, fmt.Errorf("index: %w", err)
 	}
 	ti := fb.GetRootAsTableIndex(index, 0)
 	if ti.OffsetsLength() == 0 {
-		return errors.New("no blocks")
+		return 0, errors.New("no blocks")
 	}
 	for i := range ti.OffsetsLength() {
 		var bo fb.BlockOffset
 		if !ti.Offsets(&bo, i) {
-			return fmt.Errorf("block %d: not in the index", i)
+			return 0, fmt.Errorf("block %d: not in the index", i)
 		}
 		content, sum, err := cutChecksum(b[bo.Offset() : bo.Offset()+bo.Len()])
 		if err != nil {
-			return fmt.Errorf("block %d: %w", i, err)
+			return 0, fmt.Errorf("block %d: %w", i, err)
 		}
 		if err := y.VerifyChecksum(content, sum); err != nil {
-			return fmt.Errorf("block %d: %w", i, err)
+			return 0, fmt.Errorf("block %d: %w", i, err)
 		}
 	}
-	return nil
+	return ti.MaxVersion(), nil
 }
 
 // cutChecksum splits off the checksum that ends a table or a block: the encoded checksum and its length.
