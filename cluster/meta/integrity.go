@@ -159,6 +159,9 @@ func openFiles(o Options) (*logStore, *snapshotStore, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := ensureLog(logPath(o.Dir)); err != nil {
+		return nil, nil, err
+	}
 	log, err := openLog(logPath(o.Dir), c)
 	if err != nil {
 		return nil, nil, err

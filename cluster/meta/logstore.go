@@ -83,6 +83,22 @@ func createLog(path string) (*logStore, error) {
 	return openLog(path+".new", logContent{})
 }
 
+// ensureLog creates the log at path if it is missing or has no bytes. bbolt would do that in place,
+// and a first write torn by a power cut would look like damage.
+func ensureLog(path string) error {
+	if info, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) && (err != nil || info.Size() > 0) {
+		return err
+	}
+	log, err := createLog(path)
+	if err != nil {
+		return err
+	}
+	if err := log.Close(); err != nil {
+		return err
+	}
+	return os.Rename(log.path, path) // openLog syncs the directory
+}
+
 func (s *logStore) Close() error { return s.db.Load().Close() }
 
 // recordSum is the share of a record in the digest. It uses another polynomial than seal: the CRC of

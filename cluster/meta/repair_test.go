@@ -178,3 +178,16 @@ func TestStoppedMemberMakesNoMajority(t *testing.T) {
 		t.Error("an entry was committed with the acknowledgement of the stopped member")
 	}
 }
+
+// TestTornCreation starts with what a power cut leaves of the first write to a log.
+func TestTornCreation(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	path := logPath(dir)
+	if err := errors.Join(os.WriteFile(path+".new", make([]byte, 5000), 0o600), ensureLog(path)); err != nil {
+		t.Fatal(err)
+	}
+	if c, empty, err := checkDir(dir); err != nil || !empty || c.stable == nil {
+		t.Errorf("got %+v, %v; want a complete log without entries", c, err)
+	}
+}
