@@ -21,9 +21,12 @@ const (
 	nothing   = `[^\s\S]`
 )
 
+// nameEnd is $ and \Z. Its linear form is only right for names without a final newline.
+var nameEnd = piece{full: `(?=\n?\z)`, linear: `\z`, fixed: true}
+
 // symbols are the atoms whose translation depends on no option. None is a prefix of another.
 var symbols = map[string]piece{
-	`\A`: both(`\A`), `\G`: both(`\A`), `\z`: both(`\z`), `\Z`: both(`\z`), `\N`: both(`.`),
+	`\A`: both(`\A`), `\G`: both(`\A`), `\z`: both(`\z`), `\Z`: nameEnd, `\N`: both(`.`),
 	`(*FAIL)`: both(nothing), `(*F)`: both(nothing),
 	`\K`:      both(``), // only moves the start of the match
 	`\b`:      {full: `(?:` + wordStart + `|` + wordEnd + `)`, linear: `\b`, fixed: true},

@@ -44,10 +44,19 @@ func compile(expr string) (Matcher, error) {
 		}
 		s.stages = append(s.stages, stage{re, c.want})
 	}
+	hasEnd := strings.Contains(t.full, nameEnd.full)
+	if !t.loose && !hasEnd {
+		return s, nil
+	}
+	b, err := newBacktracker(expr, t.full)
+	if err != nil {
+		return nil, err
+	}
 	if t.loose {
-		if s.last, err = newBacktracker(expr, t.full); err != nil {
-			return nil, err
-		}
+		s.last = b
+	}
+	if hasEnd {
+		s.newline = b
 	}
 	return s, nil
 }
@@ -103,8 +112,9 @@ func Check(expr string) error {
 
 // staged matches the names that pass all stages and the backtracker.
 type staged struct {
-	stages []stage
-	last   *backtracker // nil if the stages decide alone
+	stages  []stage
+	last    *backtracker // nil if the stages decide alone
+	newline *backtracker // if set, it alone decides names with a final newline, see nameEnd
 }
 
 // stage is a compiled condition.
@@ -123,6 +133,9 @@ func (s *staged) passes(name string) bool {
 }
 
 func (s *staged) MatchString(name string) bool {
+	if s.newline != nil && strings.HasSuffix(name, "\n") {
+		return s.newline.match(name)
+	}
 	return s.passes(name) && (s.last == nil || s.last.match(name))
 }
 

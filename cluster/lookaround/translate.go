@@ -281,7 +281,7 @@ func (t *translator) atom() piece {
 	case t.take("^"):
 		return both(`\A`)
 	case t.take("$"):
-		return both(`\z`)
+		return nameEnd
 	case t.take("."):
 		return both(".")
 	}
