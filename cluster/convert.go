@@ -46,11 +46,17 @@ func (a *Access) ConvertQueue(ctx context.Context, name, kind string) error {
 
 // replicate takes q, which is r or a store of r and has one copy, into a group of the given size.
 func (a *Access) replicate(ctx context.Context, r resource, q *meta.Queue, size int) error {
-	group, err := a.replicaGroup(q.Leader, size)
-	if err = groups.Refuse(leadership.ErrCannotConvert, err); errors.Is(err, groups.ErrTryLater) {
-		return err
-	} else if err != nil {
-		return clientError(err, r)
-	}
-	return a.broker.leaders.Convert(ctx, q.VHost, q.Name, group)
+	leaders := a.broker.leaders
+	return leaders.IntoGroup(func() (uint64, error) {
+		if now := a.broker.cluster.State().QueueByID(q.ID); now != nil && now.Group == 0 {
+			q = now // an earlier attempt may have moved it
+		}
+		group, err := a.replicaGroup(q.Leader, size)
+		if err = groups.Refuse(leadership.ErrCannotConvert, err); errors.Is(err, groups.ErrTryLater) {
+			return 0, err
+		} else if err != nil {
+			return 0, clientError(err, r)
+		}
+		return group, nil
+	}, func(group uint64) error { return leaders.Convert(ctx, q.VHost, q.Name, group) })
 }

@@ -17,13 +17,35 @@ const leaderTime = 10 * time.Second
 // Regroup has a quorum queue of the group from belong to a group with the members, the size and the preferred leader of want, while clients go on using it. It makes the group if
 // there is none, and returns when the queue is there. cluster/groups says how. Errors: ErrNoQueue of meta, and refusals with what.
 func (l *Leaders) Regroup(ctx context.Context, what error, q *meta.Queue, from, want *meta.ReplicaGroup) error {
-	proposing, cancel := context.WithTimeout(ctx, l.opts.CommitTimeout)
-	r, err := l.cluster.Meta().Propose(proposing, meta.DeclareReplicaGroup{Members: want.Members, Preferred: want.Preferred, Size: want.Size, Exact: true})
-	cancel()
-	if err != nil {
-		return groups.Refuse(what, err)
+	return l.IntoGroup(func() (uint64, error) {
+		proposing, cancel := context.WithTimeout(ctx, l.opts.CommitTimeout)
+		r, err := l.cluster.Meta().Propose(proposing, meta.DeclareReplicaGroup{Members: want.Members, Preferred: want.Preferred, Size: want.Size, Exact: true})
+		cancel()
+		if err != nil {
+			return 0, groups.Refuse(what, err)
+		}
+		return r.Group.ID, nil
+	}, func(group uint64) error { return l.regroupTo(ctx, what, q, from, group) })
+}
+
+// IntoGroup declares a group and has enter take a queue into it. A group without queues may be
+// deleted in between; then it is declared again.
+func (l *Leaders) IntoGroup(declare func() (uint64, error), enter func(group uint64) error) error {
+	const attempts = 3
+	for attempt := 1; ; attempt++ {
+		group, err := declare()
+		if err != nil {
+			return err
+		}
+		err = enter(group)
+		if attempt == attempts || !errors.Is(err, groups.ErrTryLater) || l.cluster.State().ReplicaGroup(group) != nil {
+			return err
+		}
 	}
-	group, id, led := r.Group.ID, q.ID, time.Now()
+}
+
+func (l *Leaders) regroupTo(ctx context.Context, what error, q *meta.Queue, from *meta.ReplicaGroup, group uint64) error {
+	id, led := q.ID, time.Now()
 	return l.asLeader(ctx, what, q.VHost, q.Name, func(q *meta.Queue) error {
 		leader := l.replicas.Leader(group)
 		switch {

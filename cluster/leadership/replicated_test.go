@@ -72,3 +72,21 @@ func TestLeaderWithOldMetadata(t *testing.T) {
 		t.Errorf("a drain waits for a node that leads a quorum queue: %v", err)
 	}
 }
+
+func TestConvertIntoDeletedGroup(t *testing.T) {
+	t.Parallel()
+	a, _, q := startPair(t)
+	drop := true
+	must(t, a.IntoGroup(func() (uint64, error) {
+		r, err := a.cluster.Propose(t.Context(), meta.DeclareReplicaGroup{Members: []string{"a"}, Preferred: "a", Size: 1})
+		must(t, err)
+		if drop {
+			drop = false
+			_, err = a.cluster.Propose(t.Context(), meta.DropReplicaGroup{ID: r.Group.ID})
+		}
+		return r.Group.ID, err
+	}, func(group uint64) error { return a.Convert(t.Context(), q.VHost, q.Name, group) }))
+	if a.cluster.State().QueueByID(q.ID).Group == 0 {
+		t.Error("the queue is in no group")
+	}
+}
