@@ -20,6 +20,7 @@ type deadLetters struct {
 	samples   []Sample // of unrouted
 	routes    any      // by which the first of unrouted has found no queue
 	rerouting attempt
+	stale     bool          // see Options.WhenCurrent
 	draining  bool          // nothing is given up any more, see drain
 	drained   chan struct{} // closed when nothing is on its way any more; nil: nobody waits
 
@@ -117,11 +118,16 @@ func (dl *deadLetters) giveUp(reason deadletter.Reason, runs []run) {
 		dl.markDeadLettering(r, reason)
 		resident = resident && r.blk.resident()
 	}
-	if resident && len(dl.drops) == 0 && dl.routing < maxRouting {
+	if resident && len(dl.drops) == 0 && dl.mayRoute() {
 		dl.route(reason, runs)
 		return
 	}
 	dl.drops = addDrop(dl.drops, reason, runs...)
+}
+
+// mayRoute reports whether more may be given to the dead-letter exchange now.
+func (dl *deadLetters) mayRoute() bool {
+	return dl.routing < maxRouting && (!dl.stale || !dl.q.set.DeadLetters)
 }
 
 // forget ends the records of runs if the queue has no dead-letter exchange.
@@ -185,8 +191,8 @@ func (dl *deadLetters) drop(r Range, reason deadletter.Reason) {
 func (dl *deadLetters) serveDrops() {
 	q := dl.q
 	for len(dl.drops) > 0 {
-		if dl.routing >= maxRouting {
-			return // the end of what is on its way wakes the runner
+		if !dl.mayRoute() {
+			return // whatever changes that wakes the runner
 		}
 		d := dl.drops[0]
 		if b := d.look; b != nil && !b.dead {

@@ -811,3 +811,35 @@ func BenchmarkReplicated(b *testing.B) {
 		})
 	}
 }
+
+// TestDeadLettersWaitForRoutes has two leaders start with old metadata. The first has a letter to
+// route, and the second finds it in line for its target.
+func TestDeadLettersWaitForRoutes(t *testing.T) {
+	t.Parallel()
+	var ready func()
+	var calls atomic.Int32
+	stale := func(o *Options) {
+		o.Settings = NoSettings
+		o.Settings.MaxLength, o.Settings.DeadLetters = 0, true
+		o.WhenCurrent = func(f func()) { ready = f }
+		o.DeadLetter = func(b *DeadLetterBatch) {
+			if calls.Add(1); b.To == 0 {
+				b.SendLater(2, 0)
+				b.Done()
+			}
+		}
+	}
+	l := newReignLog()
+	q := leading(l, stale)
+	publish(q, 1, 2, 16, true)
+	for _, want := range []int32{2, 1} {
+		q.Begin()
+		if l.flush(q); calls.Load() != 0 {
+			t.Fatal("a letter went before the routes were current")
+		}
+		ready()
+		testwait.Until(t, "the letter to go", func() bool { l.flush(q); return calls.CompareAndSwap(want, 0) })
+		q, l = failover(q, l, 0, stale)
+	}
+	q.Depose()
+}

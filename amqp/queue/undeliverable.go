@@ -232,5 +232,5 @@ func (dl *deadLetters) stuck() bool {
 			return true
 		}
 	}
-	return len(dl.unrouted) > 0
+	return len(dl.unrouted) > 0 || dl.stale && dl.count > 0
 }

@@ -37,9 +37,9 @@ type Options struct {
 	// before anybody has asked for that stays as the crash has left it.
 	Store  block.Log
 	Stored func() map[uint64]*block.Recovered
-	// Start makes the engine of a queue that this node leads in this reign, on that log; nil if the group does not have the queue. End forgets it. They may wait
+	// Start makes the engine of a queue that this node leads in this reign, based on o; nil if the group does not have the queue. End forgets it. They may wait
 	// for a state to take effect.
-	Start func(id, group uint64, r *replica.Reign, log block.Log) *queue.Queue
+	Start func(id, group uint64, r *replica.Reign, o queue.Options) *queue.Queue
 	End   func(id uint64, q *queue.Queue)
 	// Back returns, for a queue that has just come to its group, what waits until its clients have come back to it; else nil.
 	Back func(id uint64) func()

@@ -30,6 +30,7 @@ type tenure struct {
 	arriving map[uint64]bool // see admit
 	begun    bool            // all nodes have attached, or their time is over
 	current  bool            // the metadata of this node have been up to date since the reign began
+	waiting  []func()        // to be called when current is set
 	started  bool            // the engines of all queues were started
 	over     bool
 }
@@ -214,7 +215,11 @@ func (t *tenure) engine(id uint64) *queue.Queue {
 		return nil
 	}
 	e := &engine{log: engineLog{Reign: t.reign}}
-	if e.Queue = t.groups.opts.Start(id, t.group.id, t.reign, &e.log); e.Queue == nil {
+	o := queue.Options{Log: &e.log}
+	if !t.current {
+		o.WhenCurrent = func(ready func()) { t.waiting = append(t.waiting, ready) }
+	}
+	if e.Queue = t.groups.opts.Start(id, t.group.id, t.reign, o); e.Queue == nil {
 		return nil
 	}
 	t.engines[id] = e
@@ -248,7 +253,10 @@ func (t *tenure) startAll() {
 		}
 	}
 	t.mu.Lock()
-	t.current = true
+	for _, ready := range t.waiting {
+		ready()
+	}
+	t.current, t.waiting = true, nil
 	t.mu.Unlock()
 	s := g.opts.Cluster.State()
 	for _, id := range known {

@@ -1,7 +1,6 @@
 package leadership
 
 import (
-	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -20,7 +19,7 @@ func (l *Leaders) newReplicas() *groups.Groups {
 }
 
 // startReplicated implements groups.Options.Start.
-func (l *Leaders) startReplicated(id, group uint64, r *replica.Reign, log block.Log) *queue.Queue {
+func (l *Leaders) startReplicated(id, group uint64, r *replica.Reign, o queue.Options) *queue.Queue {
 	l.opts.Effect.RLock()
 	defer l.opts.Effect.RUnlock()
 	q := l.cluster.State().QueueByID(id)
@@ -28,7 +27,8 @@ func (l *Leaders) startReplicated(id, group uint64, r *replica.Reign, log block.
 		return nil
 	}
 	reign := groups.ReignOf(q, r.ID())
-	e := l.opts.NewEngine(q, queue.Options{Log: log, Recovered: r.Recovered(id), Replicated: true, Lead: r, Reign: reign})
+	o.Recovered, o.Replicated, o.Lead, o.Reign = r.Recovered(id), true, r, reign
+	e := l.opts.NewEngine(q, o)
 	l.queues.mu.Lock()
 	defer l.queues.mu.Unlock()
 	if there := l.queues.led[id]; there == nil || there.queue.Reign() < reign { // an earlier reign may end while its engines start
