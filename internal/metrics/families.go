@@ -35,7 +35,7 @@ func families() []family {
 			func(s *Snapshot) float64 { return s.Uptime.Seconds() }},
 		{"brokerd_cluster_links_relayed", "", nil, gauge, "Nodes that this one reaches only through another, because the link is cut.",
 			func(s *Snapshot) float64 { return float64(s.RelayedLinks) }},
-		{"brokerd_unreachable_nodes", "rabbitmq_unreachable_cluster_peers_count", nil, gauge, "Nodes of the cluster that this node cannot reach.",
+		{"brokerd_unreachable_nodes", "", nil, gauge, "Nodes of the cluster that this node cannot reach.",
 			func(s *Snapshot) float64 { return float64(s.UnreachableNodes) }},
 		{"brokerd_metadata_has_leader", "", nil, gauge, "Whether the metadata group has a leader, as far as this node knows.",
 			func(s *Snapshot) float64 { return truth(s.MetadataHasLeader) }},
