@@ -78,13 +78,26 @@ func (g *Group) member(ctx context.Context, id string, remove bool) error {
 	for pause := minPause; ; pause = min(2*pause, maxPause) {
 		changed := g.leaders.current().changed
 		_, retry, err := g.askLeader(ctx, m)
-		if err == nil {
+		if err == nil || remove && id == g.opts.NodeID && g.askAll(ctx, m) {
 			return nil
 		}
 		if err := g.retryAfter(ctx, changed, pause, retry, err); err != nil {
 			return err
 		}
 	}
+}
+
+// askAll sends a request for the leader to all other members, and reports whether one has done it.
+// A node that has been removed, and has missed the answer, hears of no leader any more.
+func (g *Group) askAll(ctx context.Context, m *metav1.ForwardRequest) bool {
+	servers, _, err := g.servers()
+	return err == nil && g.opts.Forward != nil && slices.ContainsFunc(servers, func(s raft.Server) bool {
+		if string(s.ID) == g.opts.NodeID {
+			return false
+		}
+		r, err := g.ask(ctx, string(s.ID), m)
+		return err == nil && r.GetError() == nil
+	})
 }
 
 // retryAfter waits before a request that may be repeated without harm is repeated. Its error is for the caller.

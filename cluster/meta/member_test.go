@@ -314,3 +314,19 @@ func TestSucceed(t *testing.T) {
 	}
 	net.isolate("n1", false)
 }
+
+// A node that has missed the answer to its own removal asks again, when no leader speaks to it.
+func TestLeaveAgain(t *testing.T) {
+	t.Parallel()
+	net := newCluster(t, 3)
+	gone := net.follower()
+	ctx, cancel := context.WithTimeout(t.Context(), testwait.Patience)
+	defer cancel()
+	if err := net.leader().Leave(ctx, gone.opts.NodeID); err != nil {
+		t.Fatal(err)
+	}
+	testwait.Until(t, "it knows no leader", func() bool { return gone.leaders.refresh(gone.raft).id == "" })
+	if err := gone.Leave(ctx, gone.opts.NodeID); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"io"
 	"strings"
@@ -110,7 +111,9 @@ func TestLeaveDownToOne(t *testing.T) {
 	left := make(chan error, 2)
 	for _, n := range q.nodes[:2] {
 		go func() {
-			_, err := adminv1.NewClusterServiceClient(operator(n)).LeaveCluster(t.Context(), &adminv1.LeaveClusterRequest{})
+			ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+			defer cancel()
+			_, err := adminv1.NewClusterServiceClient(operator(n)).LeaveCluster(ctx, &adminv1.LeaveClusterRequest{})
 			left <- err
 		}()
 	}
