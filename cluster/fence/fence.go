@@ -93,7 +93,7 @@ var header = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 // Admit reports whether Raft may see an incoming message. If not, Admit has answered it.
 func (f *Fence) Admit(m raft.RPC) bool {
 	if c, ok := m.Command.(*raft.RequestVoteRequest); ok && c.Term == 0 {
-		m.Respond(f.answer(string(c.Candidate)))
+		m.Respond(f.answer(string(c.Addr)))
 		return false
 	}
 	state := f.state.Load()

@@ -10,7 +10,7 @@ import (
 )
 
 // A question is a vote request of term 0, which no candidate sends, with one of these words as its
-// candidate. The answer has a report as JSON in its Peers field.
+// address. The answer has a report as JSON in its Peers field.
 const (
 	askReport   = "report"
 	askVerified = "verified"
@@ -66,8 +66,10 @@ func (f *Fence) answer(question string) (any, error) {
 
 func (f *Fence) ask(node, question string) (r report, err error) {
 	id, address := raft.ServerID(node), raft.ServerAddress(node)
+	request := raft.RequestVoteRequest{RPCHeader: header}
+	request.Addr = []byte(question)
 	var answer raft.RequestVoteResponse
-	if err := f.opts.Transport.RequestVote(id, address, &raft.RequestVoteRequest{RPCHeader: header, Candidate: []byte(question)}, &answer); err != nil {
+	if err := f.opts.Transport.RequestVote(id, address, &request, &answer); err != nil {
 		return r, err
 	}
 	if len(answer.Peers) > 0 {

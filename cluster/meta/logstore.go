@@ -196,7 +196,11 @@ func (s *logStore) LastIndex() (last uint64, err error) {
 	return last, err
 }
 
-var msgpack = &codec.MsgpackHandle{BasicHandle: codec.BasicHandle{TimeNotBuiltin: true}}
+var msgpack = func() *codec.MsgpackHandle {
+	h := new(codec.MsgpackHandle)
+	h.TimeNotBuiltin = true
+	return h
+}()
 
 // decodeEntry decodes and verifies the entry of an index. Those of earlier releases have a checksum
 // of their commands only.
