@@ -147,7 +147,7 @@ func TestOtherFilesAndCopies(t *testing.T) {
 		must(t, err)
 	}
 	earlier := d.Kill()
-	must(t, earlier.Remove("witness"))
+	must(t, earlier.Remove("synced/witness"))
 	for name, c := range map[string]struct {
 		disk    *disktest.Disk
 		lastRun uint64

@@ -134,7 +134,7 @@ func (d dir) fill(f *osFile, head []byte, size int64, path string) error {
 	if err := os.Rename(f.f.Name(), path); err != nil {
 		return err
 	}
-	return durable.SyncDir(d.path)
+	return durable.SyncDir(filepath.Dir(path))
 }
 
 func (dir) Boot() uint64 { return bootID() }

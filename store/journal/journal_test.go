@@ -445,7 +445,7 @@ func TestDir(t *testing.T) {
 		l.Keep(100 * round)
 		must(t, l.DeleteRange(1, 100*round+50))
 		must(t, j.Close())
-		if names, _ := d.List(); len(names) > 8 {
+		if names, _ := d.List(); len(names) > 7 {
 			t.Errorf("round %d: %d files for %d bytes", round, len(names), l.Bytes())
 		}
 	}

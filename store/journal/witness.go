@@ -43,7 +43,8 @@ type witness struct {
 }
 
 const (
-	witnessName = "witness"
+	// witnessName is in a folder, because earlier releases refuse other files beside their own.
+	witnessName = "synced/witness"
 	witnessLen  = 512 // no multiple of blockLen, so that osFile writes to the page cache
 	// witnessTime is how long after an update the witness is synced.
 	witnessTime = time.Second
