@@ -103,6 +103,11 @@ func (d dir) Create(name string, head []byte, size int64) (File, error) {
 	if free, err := durable.FreeBytes(d.path); err == nil && d.floor > 0 && size > witnessLen && free < size+d.floor {
 		return nil, fmt.Errorf("creating %s: %w: %d bytes are free, and it takes %d and leaves %d to others", path, syscall.ENOSPC, free, size, d.floor)
 	}
+	if filepath.Dir(name) != "." {
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o750), durable.SyncDir(d.path)); err != nil {
+			return nil, err
+		}
+	}
 	made, err := durable.OpenFile(path+unfinished, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o640)
 	if err != nil {
 		return nil, err
