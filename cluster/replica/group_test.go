@@ -516,7 +516,7 @@ func TestIdleWithoutMajority(t *testing.T) {
 	}
 	grow := func(span int64) {
 		t.Helper()
-		for n.journal.Log(1).Span() < span {
+		for before, now := int64(1), n.journal.Log(1).Span(); before <= max(now, 1) && now < span; before, now = now, n.journal.Log(1).Span() { // or until it is cut
 			other(100 << 10)
 		}
 	}
@@ -540,7 +540,7 @@ func TestIdleWithoutMajority(t *testing.T) {
 	if n.journal.Log(1).Span() == 0 {
 		t.Fatal("nothing is left of the log")
 	}
-	grow(4 * keep)
+	grow(spanCut * keep / 4)
 	testwait.Within(t, patience, "the journal to keep less", func() bool {
 		other(0)
 		return n.journal.Log(1).Span() == 0
