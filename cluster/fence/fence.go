@@ -90,8 +90,9 @@ func (f *Fence) Pledge() error {
 
 var header = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 
-// Admit reports whether Raft may see an incoming message. If not, Admit has answered it.
-func (f *Fence) Admit(m raft.RPC) bool {
+// Admit reports whether Raft may see an incoming message. If not, Admit has answered it. It may
+// replace the command.
+func (f *Fence) Admit(m *raft.RPC) bool {
 	if c, ok := m.Command.(*raft.RequestVoteRequest); ok && c.Term == 0 {
 		m.Respond(f.answer(string(c.Addr)))
 		return false
@@ -99,7 +100,7 @@ func (f *Fence) Admit(m raft.RPC) bool {
 	state := f.state.Load()
 	answer, err := state.refuse(m.Command)
 	if answer == nil && err == nil && state.raised() {
-		answer = f.welcome(m.Command)
+		answer = f.welcome(m)
 	}
 	if answer == nil && err == nil {
 		return true
@@ -113,10 +114,11 @@ func (f *Fence) Admit(m raft.RPC) bool {
 
 // welcome lets a fenced member vote for a candidate that Raft would not know, because what is left
 // of the log has an old configuration. It returns an answer, or nil if Raft is to give one.
-func (f *Fence) welcome(command any) any {
-	switch c := command.(type) {
+func (f *Fence) welcome(m *raft.RPC) any {
+	switch c := m.Command.(type) {
 	case *raft.RequestVoteRequest:
-		c.ID = nil // Raft records the vote by the address
+		nameless := *c
+		nameless.ID, m.Command = nil, &nameless // Raft records the vote by the address
 	case *raft.RequestPreVoteRequest:
 		if r := f.raft.Load(); r != nil && leaderless(r) && c.Term >= r.CurrentTerm() {
 			return &raft.RequestPreVoteResponse{RPCHeader: header, Term: c.Term, Granted: true}

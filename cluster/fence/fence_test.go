@@ -111,12 +111,12 @@ func TestWhileCatchingUp(t *testing.T) {
 		synctest.Wait()
 		answers := make(chan raft.RPCResponse, 2)
 		stranger := raft.RPCHeader{ID: []byte("b")}
-		if f.Admit(raft.RPC{Command: &raft.RequestPreVoteRequest{RPCHeader: stranger, Term: 4, LastLogTerm: 3, LastLogIndex: 9}, RespChan: answers}) ||
+		if f.Admit(&raft.RPC{Command: &raft.RequestPreVoteRequest{RPCHeader: stranger, Term: 4, LastLogTerm: 3, LastLogIndex: 9}, RespChan: answers}) ||
 			!(<-answers).Response.(*raft.RequestPreVoteResponse).Granted {
 			t.Error("a candidate with the whole log gets no pre-vote, as the old configuration does not name it")
 		}
 		body := strings.NewReader("a snapshot")
-		if f.Admit(raft.RPC{Command: &raft.InstallSnapshotRequest{Term: 2}, Reader: body, RespChan: answers}) || body.Len() > 0 {
+		if f.Admit(&raft.RPC{Command: &raft.InstallSnapshotRequest{Term: 2}, Reader: body, RespChan: answers}) || body.Len() > 0 {
 			t.Error("the snapshot of a deposed leader is taken, or not read to its end")
 		}
 	})

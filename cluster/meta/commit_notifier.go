@@ -105,7 +105,7 @@ func (n *commitNotifier) Consumer() <-chan raft.RPC { return n.rpcs }
 func (n *commitNotifier) SetHeartbeatHandler(fastPath func(raft.RPC)) {
 	guarded := pulse.Guard(fastPath, &n.raft, n.rpcs, n.stop)
 	n.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if n.gate.admit(rpc) {
+		if n.gate.admit(&rpc) {
 			guarded(rpc)
 		}
 	})
@@ -126,7 +126,7 @@ func (n *commitNotifier) forwardRPCs() {
 	for {
 		select {
 		case rpc := <-n.Transport.Consumer():
-			if !n.gate.admit(rpc) {
+			if !n.gate.admit(&rpc) {
 				continue
 			}
 			if request, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {

@@ -16,7 +16,7 @@ type gate struct {
 }
 
 // admit reports whether Raft may see an incoming message. If not, admit has answered it.
-func (g gate) admit(rpc raft.RPC) bool {
+func (g gate) admit(rpc *raft.RPC) bool {
 	if err := g.fsm.failure(); err != nil {
 		var refusal any
 		if _, ok := rpc.Command.(*raft.AppendEntriesRequest); ok { // a pipeline reads it despite the error

@@ -114,7 +114,7 @@ func (g *Group) Fenced(node string) bool { return g.fence.RaisedAt(node) }
 var errBlank = errors.New("this member has nothing yet, and no vote")
 
 // admit reports whether Raft may see an incoming message, and answers it otherwise.
-func (g *Group) admit(m raft.RPC) bool {
+func (g *Group) admit(m *raft.RPC) bool {
 	if !g.fence.Admit(m) {
 		return false
 	}

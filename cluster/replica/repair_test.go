@@ -164,7 +164,7 @@ func TestUnknownOpStopsMember(t *testing.T) {
 		t.Error("it takes a snapshot without the entry")
 	}
 	for _, command := range []any{&raft.AppendEntriesRequest{Term: 99}, &raft.RequestVoteRequest{Term: 99}} {
-		if n.group.admit(raft.RPC{Command: command, RespChan: make(chan raft.RPCResponse, 1)}) {
+		if n.group.admit(&raft.RPC{Command: command, RespChan: make(chan raft.RPCResponse, 1)}) {
 			t.Errorf("it answers a %T", command)
 		}
 	}
@@ -178,7 +178,7 @@ func TestBlankMemberHasNoVote(t *testing.T) {
 	g, err := Open(Options{ID: 2, Node: "new", Transport: line, Journal: n.journal, Snapshots: n.disk.Dir("snapshots"), Store: n.store})
 	must(t, err)
 	defer g.Close()
-	if g.admit(raft.RPC{Command: &raft.RequestVoteRequest{Term: 3}, RespChan: make(chan raft.RPCResponse, 1)}) {
+	if g.admit(&raft.RPC{Command: &raft.RequestVoteRequest{Term: 3}, RespChan: make(chan raft.RPCResponse, 1)}) {
 		t.Error("it is asked for its vote")
 	}
 }

@@ -21,7 +21,7 @@ import (
 type transport struct {
 	raft.Transport
 	trouble func() error
-	admit   func(raft.RPC) bool
+	admit   func(*raft.RPC) bool
 	full    chan struct{} // capacity 1
 	heard   chan raft.RPC
 	stop    chan struct{}
@@ -37,7 +37,7 @@ func (t transport) Consumer() <-chan raft.RPC { return t.heard }
 func (t transport) SetHeartbeatHandler(fastPath func(raft.RPC)) {
 	guarded := pulse.Guard(fastPath, t.member, t.heard, t.stop)
 	t.Transport.SetHeartbeatHandler(func(m raft.RPC) {
-		if t.admit(m) {
+		if t.admit(&m) {
 			guarded(m)
 		}
 	})
@@ -51,7 +51,7 @@ func (t transport) pass() {
 	for {
 		select {
 		case m := <-t.Transport.Consumer():
-			if !t.admit(m) {
+			if !t.admit(&m) {
 				continue
 			}
 			select {
@@ -113,7 +113,7 @@ func (t votingTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress,
 }
 
 // newTransport returns what Raft is to use, and what is heard by that.
-func newTransport(of raft.Transport, trouble func() error, admit func(raft.RPC) bool, full chan struct{}) (raft.Transport, chan<- raft.RPC) {
+func newTransport(of raft.Transport, trouble func() error, admit func(*raft.RPC) bool, full chan struct{}) (raft.Transport, chan<- raft.RPC) {
 	t := transport{of, trouble, admit, full, make(chan raft.RPC), make(chan struct{}), make(chan struct{}), new(sync.Once), new(atomic.Pointer[raft.Raft])}
 	go t.pass()
 	if v, ok := of.(raft.WithPreVote); ok {
