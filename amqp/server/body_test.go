@@ -88,8 +88,13 @@ func (s *testServer) halfMessage(c *client) (rest []byte) {
 	c.t.Helper()
 	b := largeMessage("nowhere", bytes.Repeat([]byte{7}, 2*halfPart), halfPart)
 	c.raw(b[:halfPart/2])
-	testwait.Until(c.t, "reading a body", func() bool { return s.claims.bytes.Load() > 0 })
-	return b[halfPart/2:]
+	rest = b[halfPart/2:]
+	testwait.Until(c.t, "reading a body", func() bool {
+		c.raw(rest[:1]) // a channel that was busy begins with the next read
+		rest = rest[1:]
+		return s.claims.bytes.Load() > 0
+	})
+	return rest
 }
 
 func TestLargeBodyWithoutEnd(t *testing.T) {
