@@ -260,7 +260,8 @@ func (c *consumer) settlement(h Leader, o queue.Outcome, ranges []queue.Range) *
 }
 
 // settleAgain returns what a new leader is to be told of what was settled. Who waits for a settlement of what others have got meanwhile is told that
-// it has failed. If the message is gone it has not: an earlier leader may have committed it. mu is held.
+// it has failed. If the message is gone it has not: an earlier leader may have committed it. Nor has a requeue, whose purpose is that
+// others get the message. mu is held.
 func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 	h := t.to
 	var none, gone, taken offsets.Set
@@ -281,7 +282,7 @@ func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 			set, lost = &gone, &gone
 		}
 		rest := without(s.ranges, set)
-		if s.failed != nil && count(without(s.ranges, lost)) < count(s.ranges) {
+		if s.failed != nil && lasts(s.outcome) && count(without(s.ranges, lost)) < count(s.ranges) {
 			s.failed(queue.ErrUnavailable)
 			s.failed = nil
 		}
