@@ -273,9 +273,12 @@ func (u *upgrade) check(after string) {
 		defer ops.close()
 		for name, arguments := range u.kept {
 			var q amqp.Queue
-			ops.must(u.t, func(ch *amqp.Channel) (err error) {
-				q, err = ch.QueueDeclare(name, true, false, false, false, arguments)
-				return err
+			testwait.Until(u.t, "messages in "+name+" after "+after, func() bool { // a quorum queue shows none until it has a leader
+				ops.must(u.t, func(ch *amqp.Channel) (err error) {
+					q, err = ch.QueueDeclare(name, true, false, false, false, arguments)
+					return err
+				})
+				return q.Messages > 0
 			})
 			if q.Messages != 100 {
 				u.t.Errorf("after %s: queue %s has %d messages on %s, want 100", after, q.Name, q.Messages, m.name)
