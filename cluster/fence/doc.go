@@ -8,7 +8,8 @@
 //  1. Survey. It refuses all Raft messages and asks the other members for their term and the end of
 //     their log. The answers bound what it can have promised (see bounds).
 //  2. Catch-up. It follows leaders of that term or later, and votes only in later terms, for
-//     candidates whose log reaches that end. It does not lead until its own log does.
+//     candidates whose log reaches that end. It does not lead until its own log does. While there
+//     is no leader it repeats the survey, because the member with that end may have failed.
 //
 // A member that discards its log on purpose still knows the end, and skips the survey
 // ([Fence.Pledge]). If a majority has lost data, the survey cannot succeed. The group then waits for

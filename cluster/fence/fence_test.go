@@ -84,7 +84,7 @@ func TestLeadsOnlyWhenUnsureAndOutOfPatience(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f, r := startSole(t, record{Cause: c.cause}, c.patience)
 			for _, want := range []bool{false, c.leads} {
-				time.Sleep(50 * time.Second)
+				time.Sleep(50 * time.Second) // on synctest's clock: before the patience ends, then after
 				if leads := r.State() == raft.Leader; leads != want || f.Raised() == want {
 					t.Errorf("%+v: leads: %v, raised: %v; want leads: %v", c, leads, f.Raised(), want)
 				}
@@ -98,7 +98,7 @@ func TestFloorOfUnsureMemberExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, _ := startSole(t, record{Cause: Unsure, Surveyed: true, Floor: position{1, 9}}, time.Minute)
 		for _, want := range []error{ErrCatchingUp, nil} {
-			if time.Sleep(50 * time.Second); !errors.Is(f.Err(), want) {
+			if time.Sleep(50 * time.Second); !errors.Is(f.Err(), want) { // on synctest's clock
 				t.Errorf("the fence says %v, want %v", f.Err(), want)
 			}
 		}

@@ -68,7 +68,7 @@ func (g *Groups) replace(p *group, member *replica.Group) {
 	}
 }
 
-// discard closes a member and deletes its copy. It returns false if somebody else has closed it.
+// discard closes a member and deletes its copy. It returns false if the member is already closed.
 func (g *Groups) discard(p *group, member *replica.Group) bool {
 	g.opening.Lock()
 	defer g.opening.Unlock()

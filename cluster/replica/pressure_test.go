@@ -15,7 +15,7 @@ func TestEntriesKeepToHalfTheRateOfTheCopy(t *testing.T) {
 		go func() {
 			defer p.copying.Store(false)
 			for range 100 {
-				time.Sleep(10 * time.Millisecond)
+				time.Sleep(10 * time.Millisecond) // on synctest's clock
 				p.copied(1000)
 			}
 		}()

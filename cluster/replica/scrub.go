@@ -20,7 +20,7 @@ const (
 
 // scrubber is the state of Group.scrub.
 type scrubber struct {
-	wake     chan struct{} // capacity 1: somebody waits for a pass, which is not paced then
+	wake     chan struct{} // capacity 1: requests a pass without pacing
 	damage   sharedError   // what cannot be read
 	resave   atomic.Bool   // the snapshot file is damaged, and Group.compact is to write another
 	verified atomic.Pointer[time.Time]
@@ -81,7 +81,7 @@ func sleep(d time.Duration, stop <-chan struct{}) bool {
 	}
 }
 
-// scrub reads all live blocks after the start if due, every ScrubInterval, and when somebody asks for it.
+// scrub reads all live blocks after the start if due, every ScrubInterval, and on request.
 func (g *Group) scrub(due bool) {
 	s, urgent := &g.scrubber, false
 	// Until the log is replayed, the state has blocks that the store has deleted long ago.

@@ -90,7 +90,7 @@ type Queue struct {
 	// lineage is that of the leader, or of the last one, see queue.Queue.Lineage; 0 for a replicated queue.
 	lineage  uint64
 	forwards bool        // see Forwards
-	dormant  *transition // to the leader, which gets it when somebody uses the queue
+	dormant  *transition // to the leader, which gets it when a client uses the queue
 	turning  bool        // the engine of this node is to leave something, see Yield
 	late     []queue.Arrival
 	letters  []*queue.Publication // to be forwarded, see Options.Letters

@@ -128,7 +128,7 @@ func TestPowerCutWithinSalvage(t *testing.T) {
 func TestWitnessSurvivesPowerCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, _ := written(t)
-		time.Sleep(1100 * time.Millisecond)
+		time.Sleep(1100 * time.Millisecond) // on synctest's clock: the witness is synced after a second
 		for seed := range uint64(8) {
 			cut := d.Cut(rand.New(rand.NewPCG(seed, 0)))
 			spoil(cut, lastWritten)
@@ -184,7 +184,7 @@ func TestScrubReplacesFile(t *testing.T) {
 			t.Errorf("a span of %d bytes does not make the owner move the log", span)
 		}
 		must(t, j.Log(1).Move(nil))
-		time.Sleep(3 * time.Second)
+		time.Sleep(3 * time.Second) // on synctest's clock: the writer looks once a second
 		if names, _ := d.List(); slices.Contains(names, file) {
 			t.Errorf("%s is still there", file)
 		}
