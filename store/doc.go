@@ -1,7 +1,7 @@
 // Package store keeps the blocks of a node's queues in Badger: it implements [block.Log] with group commit, recovery from
 // keys alone, and reclaim that keeps the disk bounded.
 //
-// internal/node opens one Store and hands it to the queues (amqp/queue), which submit operations and load blocks back. The
+// node opens one Store and hands it to the queues (amqp/queue), which submit operations and load blocks back. The
 // package knows nothing of exchanges, consumers or the cluster, and it never looks into a record except to find the
 // transient ones of a mixed block at start-up.
 //

@@ -1,7 +1,7 @@
 // Package server speaks AMQP 0-9-1 to clients: it accepts connections, performs the handshake, keeps the state of connections and
 // channels, and turns methods into calls of a [Broker]. It knows nothing about how the broker does what is asked.
 //
-// internal/node makes a [Server] with [New], opens its listeners with [Server.Listen] and ends it with [Server.Shutdown]. Nothing
+// node makes a [Server] with [New], opens its listeners with [Server.Listen] and ends it with [Server.Shutdown]. Nothing
 // here stores messages, decides about permissions or routes.
 //
 // Each connection has one goroutine that reads (the reader). It parses frames in place in its read buffer and runs whatever

@@ -58,7 +58,7 @@ type stats struct {
 }
 
 // CPU profiles tell the time of readers, with the handling of what they read, from that of writers, of queues (amqp/queue) and of
-// the subsystems that internal/node starts.
+// the subsystems that node starts.
 var (
 	readerLabels = pprof.WithLabels(context.Background(), pprof.Labels("subsystem", "reader"))
 	writerLabels = pprof.WithLabels(context.Background(), pprof.Labels("subsystem", "writer"))

@@ -2,7 +2,7 @@
 // connections; each of them is a stream of Raft messages, a gRPC connection, or a stream of bytes for the caller of
 // [Network.OnStream]. The package knows nothing of queues or metadata.
 //
-// internal/node calls [Listen], gives [Network.Transport] to the Raft group, registers its services with [Network.Server] and
+// node calls [Listen], gives [Network.Transport] to the Raft group, registers its services with [Network.Server] and
 // calls [Network.Serve]. From then on [Network.Conn] gives one shared gRPC connection per node, and [Caller] says inside a
 // service who asks. Nodes are named by their id everywhere: the package keeps a book of their addresses, fed by every handshake
 // and by [Network.Learn], so that a node may move.

@@ -14,10 +14,10 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/brokerd/brokerd/internal/config"
 	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/node"
 	"github.com/brokerd/brokerd/internal/testnode"
+	"github.com/brokerd/brokerd/node"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // testNode is a real node in this process, with its data and its socket in dir.

@@ -14,9 +14,9 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/config/rabbit"
 	"github.com/brokerd/brokerd/internal/ctl"
 	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 
 // rabbitDiagnostics are the commands that RabbitMQ has in rabbitmq-diagnostics and rabbitmq-queues.

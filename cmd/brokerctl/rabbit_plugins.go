@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/brokerd/brokerd/internal/config/rabbit"
 	"github.com/brokerd/brokerd/internal/ctl"
 	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 
 // pluginsReplaced say what takes the place of plugins that are asked for most.

@@ -7,8 +7,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/config/rabbit"
 	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 
 // rabbitNodeName is how RabbitMQ would call a node.

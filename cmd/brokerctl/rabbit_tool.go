@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/brokerd/brokerd/internal/config/rabbit"
 	"github.com/brokerd/brokerd/internal/ctl"
+	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 
 // rabbitVersion is the release of RabbitMQ that a node tells its AMQP clients; scripts ask for it to know what a tool can do.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/brokerd/brokerd/internal/node"
+	"github.com/brokerd/brokerd/node"
 )
 
 // filesError is a configuration whose files a node cannot start with.

@@ -1,5 +1,5 @@
 // Command brokerd runs a node of the broker. It reads the configuration, sets up the log and the signals, and hands over to
-// internal/node.
+// node.
 //
 // Exit codes follow sysexits: 64 for a wrong command line, 78 for a wrong configuration or wrong definitions, 73 for a data directory that cannot
 // be used, also because the cluster has removed its node, 74 for other input or output errors (an address in use, a failing disk), 1 for everything else.
@@ -17,9 +17,9 @@ import (
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/internal/admin"
-	"github.com/brokerd/brokerd/internal/config"
-	"github.com/brokerd/brokerd/internal/datadir"
 	"github.com/brokerd/brokerd/internal/definitions"
+	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/node/datadir"
 )
 
 // Exit codes.

@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/brokerd/brokerd/internal/config"
-	"github.com/brokerd/brokerd/internal/config/rabbit"
+	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 
 const rabbitServer = "rabbitmq-server"

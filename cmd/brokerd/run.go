@@ -15,8 +15,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/brokerd/brokerd/internal/config"
-	"github.com/brokerd/brokerd/internal/node"
+	"github.com/brokerd/brokerd/node"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // shutdownGrace is what a node gets beyond shutdown.timeout to return from Shutdown after its context has ended.

@@ -19,10 +19,10 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/brokerd/brokerd/internal/admin"
-	"github.com/brokerd/brokerd/internal/config"
-	"github.com/brokerd/brokerd/internal/node"
 	"github.com/brokerd/brokerd/internal/testlog"
 	"github.com/brokerd/brokerd/internal/testnode"
+	"github.com/brokerd/brokerd/node"
+	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/brokerd/brokerd/internal/node"
 	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/node"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 

@@ -18,12 +18,12 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/internal/admin/socket"
-	"github.com/brokerd/brokerd/internal/config"
-	"github.com/brokerd/brokerd/internal/node"
 	"github.com/brokerd/brokerd/internal/testdir"
 	"github.com/brokerd/brokerd/internal/testlog"
 	"github.com/brokerd/brokerd/internal/testnode"
 	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/node"
+	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 

@@ -1,5 +1,5 @@
 // Package admin serves the gRPC admin API (proto/admin/v1): what an operator sees and changes, on a Unix socket for the
-// administrator of the machine and on TCP for the broker's users. internal/node makes it; the clients of the API are brokerctl and
+// administrator of the machine and on TCP for the broker's users. node makes it; the clients of the API are brokerctl and
 // whatever else an operator runs.
 //
 // It holds no state of the broker and decides nothing about it: it takes lists from [cluster.Broker.State] and from the server, hands

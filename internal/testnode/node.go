@@ -1,4 +1,4 @@
-// Package testnode starts nodes inside the process of a test: whole ones, as internal/node makes them, or a broker with its store alone.
+// Package testnode starts nodes inside the process of a test: whole ones, as node makes them, or a broker with its store alone.
 // Nothing else uses it. Nodes that are processes of their own are in internal/testproc.
 package testnode
 
@@ -7,9 +7,9 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/config"
 	"github.com/brokerd/brokerd/internal/testlog"
 	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // Node is what this package needs of *node.Node.
@@ -17,7 +17,7 @@ type Node interface {
 	Shutdown(context.Context) error
 }
 
-// Start is node.Start. Callers pass it, since the tests of internal/node use this package, too.
+// Start is node.Start. Callers pass it, since the tests of node use this package, too.
 type Start[N Node] func(context.Context, *config.Config, *slog.Logger) (N, error)
 
 // Config returns the settings of a node that is in nobody's way: it has its data in dir, free ports of loopback for clients and other nodes,

@@ -6,7 +6,7 @@ import (
 	"runtime/debug"
 	"syscall"
 
-	"github.com/brokerd/brokerd/internal/config"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // ballastBytes are what a case allocates to provoke the memory alarm of roomy nodes.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/internal/config"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // greeting opens the socket b and goes as far as connection.start.

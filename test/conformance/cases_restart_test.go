@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/config"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // mortal is a node that is restarted while a case runs.

@@ -4,9 +4,9 @@ import (
 	"log/slog"
 	"os"
 
-	"github.com/brokerd/brokerd/internal/config"
-	"github.com/brokerd/brokerd/internal/node"
 	"github.com/brokerd/brokerd/internal/testnode"
+	"github.com/brokerd/brokerd/node"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // nodeSpec is a node in this process, and what is special about it.

@@ -11,7 +11,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/admin"
-	"github.com/brokerd/brokerd/internal/config/rabbit"
+	"github.com/brokerd/brokerd/node/config/rabbit"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/brokerd/brokerd/internal/config"
 	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // shows waits until the answer to a GET has each of the parts.

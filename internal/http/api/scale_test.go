@@ -8,7 +8,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/brokerd/brokerd/internal/config"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // Sizes of the benchmark. Both ends of a connection are in this process.

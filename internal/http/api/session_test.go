@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/config"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // fromPage is the header that the page sends.

@@ -11,9 +11,9 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/internal/certs"
-	"github.com/brokerd/brokerd/internal/config"
-	"github.com/brokerd/brokerd/internal/datadir"
 	"github.com/brokerd/brokerd/internal/definitions"
+	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/node/datadir"
 )
 
 // Check reads the files that a configuration names as a start does, and returns what a node would refuse to start with. It changes nothing

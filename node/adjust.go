@@ -5,7 +5,7 @@ import (
 	"maps"
 	"runtime/debug"
 
-	"github.com/brokerd/brokerd/internal/config"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // LogLevel is the least level of the logger that Start gets; the command makes its logger with it.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/config"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // TestRecover loses two nodes of three for ever. The third one goes on with its queue, makes changes again, and has nothing to do with one

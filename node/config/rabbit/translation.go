@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/brokerd/brokerd/internal/config"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // Translation is what RabbitMQ's configuration means here.

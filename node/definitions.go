@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/config"
 	"github.com/brokerd/brokerd/internal/definitions"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // loadDefinitions imports what definitions.load names. An error stops the start: a node without its definitions would refuse

@@ -6,8 +6,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/brokerd/brokerd/internal/datadir"
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/node/datadir"
 )
 
 // eraseMark exists while a node's data are being deleted. After a crash the next start finishes the

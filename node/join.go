@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/config"
-	"github.com/brokerd/brokerd/internal/datadir"
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/node/datadir"
 )
 
 // A node that runs becomes a member of another cluster by beginning anew in the same process, as one that is started with an empty data

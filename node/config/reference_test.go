@@ -12,7 +12,7 @@ import (
 
 // TestReference keeps the written reference and the example file the same as the table of keys. After a change of the table:
 //
-//	go test ./internal/config/ -run TestReference -update
+//	go test ./node/config/ -run TestReference -update
 func TestReference(t *testing.T) {
 	for name, generate := range map[string]func() []byte{
 		"docs/configuration.md": reference,
@@ -94,7 +94,7 @@ brokerd from starting. [deploy/brokerd.yaml](../deploy/brokerd.yaml) is an examp
 - ` + "`SIGHUP`" + ` makes brokerd read the configuration again. The keys marked *live* are applied; for the others it logs that a restart
   is needed. The default user and virtual host matter only at the first start with an empty data directory.
 
-This page is generated from the table of keys in ` + "`internal/config/keys.go`" + `.
+This page is generated from the table of keys in ` + "`node/config/keys.go`" + `.
 
 `)
 	b.WriteString("| key | default | allowed | meaning |\n| --- | --- | --- | --- |\n")

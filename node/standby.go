@@ -9,8 +9,8 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/internal/admin"
-	"github.com/brokerd/brokerd/internal/config"
-	"github.com/brokerd/brokerd/internal/datadir"
+	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/node/datadir"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 

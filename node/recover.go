@@ -9,8 +9,8 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/config"
-	"github.com/brokerd/brokerd/internal/datadir"
+	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/node/datadir"
 )
 
 // Lost is a node of the cluster that a recovered node was in.
