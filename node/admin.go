@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/brokerd/brokerd/internal/admin"
+	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 

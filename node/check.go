@@ -7,11 +7,11 @@ import (
 	"log/slog"
 	"net"
 
+	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/internal/certs"
-	"github.com/brokerd/brokerd/internal/definitions"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/node/datadir"
 )

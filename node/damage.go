@@ -7,9 +7,9 @@ import (
 	"os"
 	"time"
 
+	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/cluster/groups"
 	"github.com/brokerd/brokerd/cluster/membership"
-	"github.com/brokerd/brokerd/internal/admin"
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/store"
 	"github.com/brokerd/brokerd/store/journal"

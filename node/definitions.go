@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/definitions"
 	"github.com/brokerd/brokerd/node/config"
 )
 

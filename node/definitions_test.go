@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/definitions"
+	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/internal/testdir"
 	"github.com/brokerd/brokerd/internal/testlog"
 	"github.com/brokerd/brokerd/internal/testnode"

@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/http"
-	"github.com/brokerd/brokerd/internal/http/api"
-	"github.com/brokerd/brokerd/internal/metrics"
+	"github.com/brokerd/brokerd/admin/http"
+	"github.com/brokerd/brokerd/admin/http/api"
+	"github.com/brokerd/brokerd/admin/metrics"
 	"github.com/brokerd/brokerd/internal/socket"
 	"github.com/brokerd/brokerd/store"
 	"github.com/brokerd/brokerd/store/journal"

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/http"
+	"github.com/brokerd/brokerd/admin/http"
 )
 
 // httpListener is an open listener for HTTP.

@@ -3,12 +3,12 @@ package node
 import (
 	"iter"
 
+	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/server"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
-	"github.com/brokerd/brokerd/internal/admin"
 )
 
 // objects implements metrics.Objects.

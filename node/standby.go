@@ -7,8 +7,8 @@ import (
 	"log/slog"
 	"slices"
 
+	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/cluster/membership"
-	"github.com/brokerd/brokerd/internal/admin"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/node/datadir"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/admin"
+	"github.com/brokerd/brokerd/admin"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 

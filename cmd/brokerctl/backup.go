@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/brokerd/brokerd/internal/backup"
+	"github.com/brokerd/brokerd/admin/backup"
 	"github.com/brokerd/brokerd/internal/ctl"
 	"github.com/brokerd/brokerd/internal/ctl/output"
 )

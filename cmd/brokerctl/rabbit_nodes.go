@@ -15,8 +15,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
+	"github.com/brokerd/brokerd/admin/majority"
 	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/majority"
 )
 
 // healthText is what checks say that find nothing wrong.

@@ -14,10 +14,10 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/network"
-	"github.com/brokerd/brokerd/internal/admin"
-	"github.com/brokerd/brokerd/internal/definitions"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/node/datadir"
 )

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster/membership"
-	"github.com/brokerd/brokerd/internal/definitions"
 	"github.com/brokerd/brokerd/internal/testproc"
 	"github.com/brokerd/brokerd/internal/testwait"
 )

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/admin/socket"
+	"github.com/brokerd/brokerd/admin/socket"
 )
 
 // TestFindDataDir finds the node that runs, or that was installed.

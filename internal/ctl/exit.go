@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/brokerd/brokerd/internal/admin/socket"
+	"github.com/brokerd/brokerd/admin/socket"
 )
 
 // Exit codes of brokerctl, as in sysexits.h where that has one.

@@ -22,7 +22,7 @@ import (
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
 
-	"github.com/brokerd/brokerd/internal/admin/socket"
+	"github.com/brokerd/brokerd/admin/socket"
 	"github.com/brokerd/brokerd/internal/loopback"
 	"github.com/brokerd/brokerd/internal/textfile"
 )

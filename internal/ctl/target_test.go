@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/brokerd/brokerd/internal/admin/socket"
+	"github.com/brokerd/brokerd/admin/socket"
 	"github.com/brokerd/brokerd/internal/certs"
 )
 

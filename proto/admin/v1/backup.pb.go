@@ -265,14 +265,14 @@ type SaveQueueResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The next part of the messages: blocks as brokerd stores them, one behind the other.
 	Blocks []byte `protobuf:"bytes,1,opt,name=blocks,proto3" json:"blocks,omitempty"`
-	// The next part of what says which of them were there at the moment, see the package internal/backup.
+	// The next part of what says which of them were there at the moment, see the package admin/backup.
 	Present []byte `protobuf:"bytes,2,opt,name=present,proto3" json:"present,omitempty"`
 	// Comes last.
 	End *SavedQueue `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`
 	// Comes first: bytes that there are to send at the beginning.
 	Size uint64 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
 	// The next part of what says which of them were dead letters or waited for a retry, see the
-	// package internal/backup.
+	// package admin/backup.
 	Held          []byte `protobuf:"bytes,5,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

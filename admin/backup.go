@@ -1,0 +1,472 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/brokerd/brokerd/admin/backup"
+	"github.com/brokerd/brokerd/admin/definitions"
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/deadletter"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+const (
+	backupChunk  = 256 << 10 // bytes of one part of a backup
+	backupQueues = 1000      // queues in one part of the list
+)
+
+// ListBackup implements adminv1.BackupServiceServer.
+func (a *api) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreamingServer[adminv1.ListBackupResponse]) error {
+	s := a.Broker.State()
+	if v := r.GetVhost(); v != "" && s.VHost(v) == nil {
+		return toStatus(noVHost(v))
+	}
+	d := definitions.Export(s, definitions.ExportOptions{VHost: r.GetVhost()})
+	first := &adminv1.ListBackupResponse{}
+	for _, w := range d.Warnings {
+		if w.Field == string(definitions.Users) {
+			continue // that RabbitMQ does not know their hashes is nothing to a backup
+		}
+		first.Warnings = append(first.Warnings, text(w.Error()))
+	}
+	if err := stream.Send(first); err != nil {
+		return err
+	}
+	for part := range slices.Chunk(d.AppendJSON(nil), backupChunk) {
+		if err := stream.Send(&adminv1.ListBackupResponse{Definitions: part}); err != nil {
+			return err
+		}
+	}
+	for part := range slices.Chunk(a.backupQueues(s, r.GetVhost()), backupQueues) {
+		out := &adminv1.ListBackupResponse{}
+		for _, q := range part {
+			out.Queues = append(out.Queues, &adminv1.BackupQueue{Id: q.ID, Vhost: q.VHost, Name: q.Name})
+		}
+		if err := stream.Send(out); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// backupQueues returns the queues that the definitions bring back, in the order in which a backup should have them. Each is saved as of a moment
+// of its own, so a message that one passes on to another in between is in the backup twice if the giver was saved first, and else not at all.
+func (a *api) backupQueues(s *meta.State, vhost string) (list []*meta.Queue) {
+	rank := make(map[*meta.Queue]int)
+	for q := range s.AllQueues() {
+		name := q.Name
+		exchange, store := q.StoreOf()
+		if store {
+			name = exchange
+		}
+		if vhost != "" && q.VHost != vhost || q.Exclusive || q.Sequences() || strings.HasPrefix(name, "amq.") ||
+			!utf8.ValidString(q.Name) || !utf8.ValidString(q.VHost) {
+			continue
+		}
+		switch {
+		case store:
+		case a.givesLettersAway(q):
+			rank[q] = 1
+		default:
+			rank[q] = 2
+		}
+		list = append(list, q)
+	}
+	slices.SortStableFunc(list, func(a, b *meta.Queue) int { return cmp.Compare(rank[a], rank[b]) })
+	return list
+}
+
+// givesLettersAway reports whether q has a dead-letter exchange.
+func (a *api) givesLettersAway(q *meta.Queue) bool {
+	settings, _ := a.Broker.EffectiveSettings(q, nil)
+	for _, s := range settings {
+		if s.Key == "dead-letter-exchange" && s.Ignored == "" {
+			return true
+		}
+	}
+	return false
+}
+
+// engineFor returns the engine of a queue if this node leads it, else a connection to the node that does.
+func (a *api) engineFor(ctx context.Context, q *meta.Queue) (*queue.Queue, grpc.ClientConnInterface, error) {
+	if engine := a.Broker.QueueEngine(q.ID); engine != nil {
+		return engine, nil, nil
+	}
+	conn, err := a.awaitLeader(ctx, q)
+	if err != nil {
+		return nil, nil, err
+	}
+	if conn != nil && !a.trusted {
+		return nil, conn, nil
+	}
+	if q.Group != 0 {
+		a.replicas().Led(q) // starts the engine of a queue that nobody has used yet
+	}
+	if engine := a.Broker.QueueEngine(q.ID); engine != nil { // since then
+		return engine, nil, nil
+	}
+	return nil, nil, onItsWay(q)
+}
+
+func onItsWay(q *meta.Queue) error {
+	return status.Errorf(codes.Unavailable, "queue '%s' in vhost '%s' is on its way to another node, try again", text(q.Name), text(q.VHost))
+}
+
+// SaveQueue implements adminv1.BackupServiceServer. The node that leads the queue answers.
+func (a *api) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreamingServer[adminv1.SaveQueueResponse]) error {
+	ctx := stream.Context()
+	q := a.Broker.State().QueueByID(r.GetId())
+	if q == nil {
+		return status.Errorf(codes.NotFound, "no queue %d", r.GetId())
+	}
+	engine, conn, err := a.engineFor(ctx, q)
+	if err != nil {
+		return err
+	}
+	if conn != nil {
+		answers, err := adminv1.NewBackupServiceClient(conn).SaveQueue(a.forPeer(ctx), r)
+		if err != nil {
+			return err
+		}
+		return pass(answers.Recv, stream.Send)
+	}
+	run := a.Broker.Cluster().Run()
+	out := blockWriter{send: func(b []byte) error { return stream.Send(&adminv1.SaveQueueResponse{Blocks: b}) }}
+	var present backup.Present
+	epoch := func(log uint64) string { return fmt.Sprintf("%s.%d.%x", run.Node, run.Incarnation, log) }
+	from := r.GetFrom()
+	// The next leader of a replicated queue may give offsets again to other messages.
+	partial := q.Group == 0 && len(from) > 0 && r.GetEpoch() == epoch(engine.LogID())
+	if !partial {
+		from = nil
+	}
+	if err := stream.Send(&adminv1.SaveQueueResponse{Size: uint64(engine.SaveSize(from))}); err != nil {
+		return err
+	}
+	saved, err := engine.Save(ctx, from, func(b *queue.SavedBlock) error {
+		return out.add(block.Header{Queue: q.ID, Base: b.Base, Count: b.Count}, b.Records, b.Tail)
+	}, func(r queue.SavedRun) { present.Add(backup.Run(r)) })
+	if errors.Is(err, queue.ErrGone) {
+		if a.Broker.State().QueueByID(q.ID) != nil {
+			return onItsWay(q)
+		}
+		return status.Errorf(codes.NotFound, "no queue %d", r.GetId())
+	}
+	if err != nil {
+		return toStatus(err)
+	}
+	if err := out.flush(); err != nil {
+		return err
+	}
+	for part := range slices.Chunk(present.Data, backupChunk) {
+		if err := stream.Send(&adminv1.SaveQueueResponse{Present: part}); err != nil {
+			return err
+		}
+	}
+	for part := range slices.Chunk(present.Held, backupChunk) {
+		if err := stream.Send(&adminv1.SaveQueueResponse{Held: part}); err != nil {
+			return err
+		}
+	}
+	return stream.Send(&adminv1.SaveQueueResponse{End: &adminv1.SavedQueue{Moment: timestamppb.New(time.UnixMilli(saved.Moment)),
+		Messages: present.Messages, Lost: saved.Lost, Next: saved.Next, Epoch: epoch(saved.Log), Partial: partial}})
+}
+
+// pass gives everything that receive returns to send, up to io.EOF.
+func pass[T any](receive func() (*T, error), send func(*T) error) error {
+	for {
+		m, err := receive()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err == nil {
+			err = send(m)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// blockWriter sends stored blocks in parts of some size.
+type blockWriter struct {
+	buf  []byte
+	send func([]byte) error
+}
+
+func (w *blockWriter) add(h block.Header, parts ...[]byte) error {
+	w.buf = block.AppendStored(w.buf, h, parts...)
+	if len(w.buf) < backupChunk {
+		return nil
+	}
+	return w.flush()
+}
+
+func (w *blockWriter) flush() error {
+	all := w.buf
+	w.buf = nil // what was sent is not ours any more
+	for part := range slices.Chunk(all, 4*backupChunk) {
+		if err := w.send(part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// RestoreQueue implements adminv1.BackupServiceServer. The node that leads the queue does it.
+func (a *api) RestoreQueue(stream grpc.ClientStreamingServer[adminv1.RestoreQueueRequest, adminv1.RestoreQueueResponse]) error {
+	ctx := stream.Context()
+	first, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	q := a.Broker.State().AnyQueue(first.GetVhost(), first.GetName())
+	if q == nil {
+		return status.Errorf(codes.NotFound, "no queue '%s' in vhost '%s'", first.GetName(), first.GetVhost())
+	}
+	engine, conn, err := a.engineFor(ctx, q)
+	if err != nil {
+		return err
+	}
+	if conn != nil {
+		to, err := adminv1.NewBackupServiceClient(conn).RestoreQueue(a.forPeer(ctx))
+		if err != nil {
+			return err
+		}
+		receive := func() (*adminv1.RestoreQueueRequest, error) {
+			if r := first; r != nil {
+				first = nil
+				return r, nil
+			}
+			return stream.Recv()
+		}
+		if err := pass(receive, to.Send); err != nil && !errors.Is(err, io.EOF) { // then the answer says why
+			return err
+		}
+		answer, err := to.CloseAndRecv()
+		if err != nil {
+			return err
+		}
+		return stream.SendAndClose(answer)
+	}
+	n, err := restoreQueue(ctx, engine, first, stream.Recv)
+	if engine.Deleted() || a.Broker.State().QueueByID(q.ID) == nil {
+		return status.Errorf(codes.NotFound, "queue '%s' in vhost '%s' was deleted meanwhile", first.GetName(), first.GetVhost())
+	}
+	if err != nil {
+		return toStatus(err)
+	}
+	return stream.SendAndClose(&adminv1.RestoreQueueResponse{Messages: n})
+}
+
+// restoring is one call of RestoreQueue at the node that leads the queue.
+type restoring struct {
+	engine *queue.Queue
+	shift  int64 // milliseconds since the messages were saved
+	parts  requestReader
+	batch  queue.Batch
+	flow   restoreFlow
+	count  uint64
+}
+
+// requestReader is the blocks of requests as one stream.
+type requestReader struct {
+	next    *adminv1.RestoreQueueRequest // not looked at yet
+	receive func() (*adminv1.RestoreQueueRequest, error)
+	data    []byte
+	past    queue.SavedRun // of the block that is being read: it changes between blocks only
+}
+
+// Read implements io.Reader.
+func (r *requestReader) Read(b []byte) (int, error) {
+	for len(r.data) == 0 {
+		m := r.next
+		if r.next = nil; m == nil {
+			var err error
+			if m, err = r.receive(); err != nil {
+				return 0, err
+			}
+		}
+		if p := m.GetPast(); p != nil {
+			if p.GetDeathReason() > uint32(deadletter.DeliveryLimit) {
+				return 0, status.Errorf(codes.InvalidArgument, "unknown death_reason %d", p.GetDeathReason())
+			}
+			r.past = queue.SavedRun{Redelivered: p.GetRedelivered(), Failures: p.GetFailures(), Returns: p.GetReturns(), RetryDelay: p.GetRetryDelayMs(),
+				Reason: deadletter.Reason(p.GetDeathReason()), Order: p.GetDeathOrder()}
+		}
+		r.data = m.GetBlocks()
+	}
+	n := copy(b, r.data)
+	r.data = r.data[n:]
+	return n, nil
+}
+
+func restoreQueue(ctx context.Context, engine *queue.Queue, first *adminv1.RestoreQueueRequest, receive func() (*adminv1.RestoreQueueRequest, error)) (uint64, error) {
+	defer keepUsed(engine)()
+	done := make(chan struct{})
+	r := &restoring{engine: engine, parts: requestReader{next: first, receive: receive}, flow: restoreFlow{freed: make(chan struct{}, 1)}}
+	if m := first.GetMoment(); m != nil {
+		r.shift = time.Since(m.AsTime()).Milliseconds()
+	}
+	// All of it is one message to the batch, as a transaction is: either everything is there or the restore has failed.
+	r.batch = queue.Batch{First: 1, Last: 1, Complete: func(*queue.Batch) { close(done) }}
+	r.batch.Add()
+	end := sync.OnceFunc(func() {
+		engine.EndRestore(func(err error) {
+			if err != nil {
+				r.batch.SetUnstored()
+			}
+			r.batch.Done()
+		})
+	})
+	defer end() // the dead letters of a failed restore must leave, too
+	for blocks := backup.NewBlocks(&r.parts); ; {
+		_, h, records, err := blocks.Next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if errors.Is(err, backup.ErrDamaged) {
+			return 0, status.Error(codes.InvalidArgument, err.Error())
+		}
+		if err == nil {
+			err = r.restore(ctx, h.Count, bytes.Clone(records)) // the queue keeps them
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+	end()
+	select {
+	case <-done:
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+	switch {
+	case r.batch.Unstored():
+		return 0, status.Error(codes.Unavailable, "the queue could not store all messages")
+	case len(r.batch.Refused()) > 0:
+		return 0, status.Error(codes.Aborted, "the queue has refused messages")
+	}
+	return r.count, nil
+}
+
+// touchPause is how often a queue that is being filled counts as used.
+const touchPause = 100 * time.Millisecond
+
+// keepUsed keeps a queue from expiring until stop is called, however slowly messages come.
+func keepUsed(engine *queue.Queue) (stop func()) {
+	engine.Touch()
+	end := make(chan struct{})
+	var touching sync.WaitGroup
+	touching.Go(func() {
+		beat := time.NewTicker(touchPause)
+		defer beat.Stop()
+		for {
+			select {
+			case <-beat.C:
+				engine.Touch()
+			case <-end:
+				return
+			}
+		}
+	})
+	return func() {
+		close(end)
+		touching.Wait()
+	}
+}
+
+// restore gives the records of a block to the queue.
+func (r *restoring) restore(ctx context.Context, count uint32, records []byte) error {
+	p := &queue.Publication{}
+	for range count {
+		block.ShiftTimes(records, r.shift)
+		var m block.Record
+		n, err := block.Parse(records, nil, &m)
+		if err != nil {
+			return status.Error(codes.InvalidArgument, err.Error())
+		}
+		records = records[n:]
+		if p.Block.Count > 0 && (len(m.Body) >= block.LargeBody || p.Block.Tail != nil) {
+			if err := r.publish(ctx, p); err != nil {
+				return err
+			}
+			p = &queue.Publication{}
+		}
+		p.Block.Append(&m)
+	}
+	if p.Block.Count == 0 {
+		return nil
+	}
+	return r.publish(ctx, p)
+}
+
+func (r *restoring) publish(ctx context.Context, p *queue.Publication) error {
+	if err := r.flow.take(ctx, p.Block.Size()); err != nil {
+		return err
+	}
+	r.count += uint64(p.Block.Count)
+	p.Batch, p.Flow = &r.batch, &r.flow
+	r.batch.Add()
+	r.engine.Restore(p, r.parts.past)
+	return nil
+}
+
+// restoreBudget bounds the bytes that are on their way into a queue, but for the block that exceeds it.
+const restoreBudget = 8 << 20
+
+// restoreFlow is the queue.Flow of a restore.
+type restoreFlow struct {
+	mu    sync.Mutex
+	taken int
+	freed chan struct{}
+}
+
+// Done implements queue.Flow.
+func (f *restoreFlow) Done(n int) {
+	f.mu.Lock()
+	f.taken -= n
+	f.mu.Unlock()
+	select {
+	case f.freed <- struct{}{}:
+	default:
+	}
+}
+
+// Behind implements queue.Flow. A restore does not wait for consumers.
+func (f *restoreFlow) Behind(bool) {}
+
+// take waits until there is room, and takes n bytes.
+func (f *restoreFlow) take(ctx context.Context, n int) error {
+	for {
+		f.mu.Lock()
+		if f.taken < restoreBudget {
+			f.taken += n
+			f.mu.Unlock()
+			return nil
+		}
+		f.mu.Unlock()
+		select {
+		case <-f.freed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}

@@ -1,0 +1,244 @@
+package api
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"iter"
+	"net/url"
+	"strings"
+
+	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/cluster/meta"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// propertiesKey identifies a binding among those between the same two: its routing key, and a digest of its arguments if there are any.
+func propertiesKey(b *meta.Binding) string {
+	key := quotePlus(b.RoutingKey)
+	if len(b.Arguments) > 0 {
+		return key + "~" + argumentsDigest(b.Arguments)
+	}
+	if key == "" {
+		return "~"
+	}
+	return key
+}
+
+// quotePlus encodes a routing key: a space becomes a plus, and a tilde is encoded, too.
+func quotePlus(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "~", "%7E") }
+
+// digestLength is how many characters of a digest are shown.
+const digestLength = 6
+
+func argumentsDigest(arguments []byte) string {
+	sum := sha256.Sum256(arguments)
+	return base64.RawURLEncoding.EncodeToString(sum[:])[:digestLength]
+}
+
+// hasPlainKey says whether a binding is the one that a client names who has not encoded the routing key.
+func hasPlainKey(b *meta.Binding, key string) bool {
+	return len(b.Arguments) == 0 && b.RoutingKey != "" && b.RoutingKey == key
+}
+
+// implicit is the binding of a queue to the default exchange, which the state does not have.
+func implicit(vhost, queue string) *meta.Binding {
+	return &meta.Binding{VHost: vhost, Destination: queue, DestinationKind: meta.ToQueue, RoutingKey: queue}
+}
+
+func showBinding(b *meta.Binding, only *columns) *object {
+	o := newObject(only, 7)
+	o.add("source", b.Source)
+	o.add("vhost", b.VHost)
+	o.add("destination", b.Destination)
+	kind := "queue"
+	if b.DestinationKind == meta.ToExchange {
+		kind = "exchange"
+	}
+	o.add("destination_type", kind)
+	o.add("routing_key", b.RoutingKey)
+	if only.has("arguments") {
+		o.add("arguments", shown(admin.Fields(b.Arguments)))
+	}
+	o.add("properties_key", propertiesKey(b))
+	return o
+}
+
+// answerBindings answers with a list of bindings.
+func answerBindings(c *call, bindings iter.Seq[*meta.Binding]) (any, error) {
+	return answerList(c, list[*meta.Binding]{
+		all: func() (all []*meta.Binding, _ error) {
+			for b := range bindings {
+				all = append(all, b)
+			}
+			return all, nil
+		},
+		show: showBinding,
+	})
+}
+
+func listBindings(c *call) (any, error) {
+	return answerBindings(c, func(yield func(*meta.Binding) bool) {
+		for vhost := range c.vhosts() {
+			for b := range c.bindingsFrom(vhost, "") {
+				if !yield(b) {
+					return
+				}
+			}
+			for b := range c.state().BindingsIn(vhost) {
+				if !yield(b) {
+					return
+				}
+			}
+		}
+	})
+}
+
+// bindingsFrom yields what is bound to an exchange, to the default exchange as well.
+func (c *call) bindingsFrom(vhost, source string) iter.Seq[*meta.Binding] {
+	if source != "" {
+		return c.state().BindingsFrom(vhost, source)
+	}
+	return func(yield func(*meta.Binding) bool) {
+		for q := range c.state().QueuesIn(vhost) {
+			if !yield(implicit(vhost, q.Name)) {
+				return
+			}
+		}
+	}
+}
+
+func listQueueBindings(c *call) (any, error) {
+	vhost, queue := c.params["vhost"], c.params["name"]
+	return answerBindings(c, func(yield func(*meta.Binding) bool) {
+		if !yield(implicit(vhost, queue)) {
+			return
+		}
+		for b := range c.state().BindingsTo(vhost, meta.ToQueue, queue) {
+			if !yield(b) {
+				return
+			}
+		}
+	})
+}
+
+func listExchangeSources(c *call) (any, error) {
+	return answerBindings(c, c.bindingsFrom(c.params["vhost"], c.exchangeName("name")))
+}
+
+func listExchangeDestinations(c *call) (any, error) {
+	return answerBindings(c, c.state().BindingsTo(c.params["vhost"], meta.ToExchange, c.exchangeName("name")))
+}
+
+// pair returns the two ends of the path's binding. The error is about a kind of destination that there is not.
+func (c *call) pair() (source, destination string, kind meta.DestinationKind, err error) {
+	switch c.params["kind"] {
+	case "q":
+		return c.exchangeName("source"), c.params["destination"], meta.ToQueue, nil
+	case "e":
+		return c.exchangeName("source"), c.exchangeName("destination"), meta.ToExchange, nil
+	}
+	return "", "", 0, bad("want /q/ for a queue or /e/ for an exchange between source and destination")
+}
+
+// between yields the bindings between the ends of the path.
+func (c *call) between() (iter.Seq[*meta.Binding], error) {
+	source, destination, kind, err := c.pair()
+	if err != nil {
+		return nil, err
+	}
+	return func(yield func(*meta.Binding) bool) {
+		for b := range c.bindingsFrom(c.params["vhost"], source) {
+			if b.Destination == destination && b.DestinationKind == kind && !yield(b) {
+				return
+			}
+		}
+	}, nil
+}
+
+func listPairBindings(c *call) (any, error) {
+	bindings, err := c.between()
+	if err != nil {
+		return nil, err
+	}
+	return answerBindings(c, bindings)
+}
+
+func (c *call) findBinding() (*meta.Binding, error) {
+	bindings, err := c.between()
+	if err != nil {
+		return nil, err
+	}
+	var plain *meta.Binding
+	for b := range bindings {
+		if propertiesKey(b) == c.params["key"] {
+			return b, nil
+		}
+		if hasPlainKey(b, c.params["key"]) {
+			plain = b
+		}
+	}
+	if plain == nil {
+		return nil, errNotFound
+	}
+	return plain, nil
+}
+
+func getBinding(c *call) (any, error) {
+	b, err := c.findBinding()
+	if err != nil {
+		return nil, err
+	}
+	return showBinding(b, nil), nil
+}
+
+var destinationTypes = map[meta.DestinationKind]adminv1.DestinationType{
+	meta.ToQueue:    adminv1.DestinationType_DESTINATION_TYPE_QUEUE,
+	meta.ToExchange: adminv1.DestinationType_DESTINATION_TYPE_EXCHANGE,
+}
+
+func postBinding(c *call) (any, error) {
+	source, destination, kind, err := c.pair()
+	if err != nil {
+		return nil, err
+	}
+	f, err := c.fields()
+	if err != nil {
+		return nil, err
+	}
+	b := &adminv1.Binding{Vhost: c.params["vhost"], Source: source, Destination: destination, DestinationType: destinationTypes[kind]}
+	if b.RoutingKey, err = f.text("routing_key"); err != nil {
+		return nil, err
+	}
+	if b.Arguments, err = table("arguments", f["arguments"]); err != nil {
+		return nil, err
+	}
+	if source == "" {
+		return nil, errDefaultExchange
+	}
+	if _, err := adminv1.NewBindingServiceClient(c.admin).DeclareBinding(c.ctx(), &adminv1.DeclareBindingRequest{Binding: b}); err != nil {
+		return nil, missing(err)
+	}
+	// The arguments may be stored with numbers of other widths than they came, so the key is that of the binding that there is now.
+	want := string(appendJSON(nil, shown(b.Arguments)))
+	for stored := range c.state().BindingsFrom(b.Vhost, source) {
+		if stored.Destination == destination && stored.DestinationKind == kind && stored.RoutingKey == b.RoutingKey &&
+			string(appendJSON(nil, shown(admin.Fields(stored.Arguments)))) == want {
+			return located(url.PathEscape(c.params["destination"]) + "/" + url.QueryEscape(propertiesKey(stored))), nil
+		}
+	}
+	return created(true), nil // somebody has deleted it already
+}
+
+func deleteBinding(c *call) (any, error) {
+	b, err := c.findBinding()
+	if err != nil {
+		return nil, err
+	}
+	if b.Source == "" {
+		return nil, errDefaultExchange
+	}
+	_, err = adminv1.NewBindingServiceClient(c.admin).DeleteBinding(c.ctx(), &adminv1.DeleteBindingRequest{Binding: &adminv1.Binding{
+		Vhost: b.VHost, Source: b.Source, Destination: b.Destination, DestinationType: destinationTypes[b.DestinationKind], RoutingKey: b.RoutingKey,
+		Arguments: admin.Fields(b.Arguments)}})
+	return nil, err
+}

@@ -1,0 +1,151 @@
+package api
+
+import (
+	"net"
+	"strconv"
+
+	"github.com/brokerd/brokerd/admin"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// listConnections lists the connections that the user sees: all for monitors, his own for others.
+func listConnections(c *call) (any, error) { return answerConnections(c, "", c.params["user"], true) }
+
+// listVHostConnections has no pages in RabbitMQ either.
+func listVHostConnections(c *call) (any, error) {
+	return answerConnections(c, c.params["vhost"], "", false)
+}
+
+func answerConnections(c *call, vhost, user string, paged bool) (any, error) {
+	l := list[*adminv1.Connection]{
+		all: func() (all []*adminv1.Connection, err error) {
+			for token := ""; ; {
+				r, err := adminv1.NewConnectionServiceClient(c.admin).ListConnections(c.ctx(), &adminv1.ListConnectionsRequest{
+					PageSize: fetched, PageToken: token, Vhost: vhost, User: user})
+				if err != nil {
+					return nil, err
+				}
+				all = append(all, r.GetConnections()...)
+				if token = r.GetNextPageToken(); token == "" {
+					return all, nil
+				}
+			}
+		},
+		show: c.showConnection,
+	}
+	if paged {
+		l.name = (*adminv1.Connection).GetName
+		l.orders, l.named = admin.OrdersConnections, true
+		list := func(s selection) (*adminv1.ListConnectionsResponse, error) {
+			return adminv1.NewConnectionServiceClient(c.admin).ListConnections(c.ctx(), &adminv1.ListConnectionsRequest{PageSize: uint32(s.size),
+				Offset: uint32(s.skip), Vhost: vhost, User: user, NameRegex: s.expr, OrderBy: s.by, Descending: s.descending})
+		}
+		l.part = func(s selection) ([]*adminv1.Connection, int, error) {
+			r, err := list(s)
+			return r.GetConnections(), int(r.GetTotalSize()), err
+		}
+		l.total = func() (int, error) {
+			r, err := list(selection{size: 1})
+			return int(r.GetTotalSize()), err
+		}
+	}
+	return answerList(c, l)
+}
+
+// endpoint splits an address into a host and a port.
+func endpoint(address string) (host string, port int) {
+	host, text, err := net.SplitHostPort(address)
+	if err != nil {
+		return address, 0
+	}
+	port, _ = strconv.Atoi(text)
+	return host, port
+}
+
+var connectionStates = map[adminv1.ConnectionState]string{
+	adminv1.ConnectionState_CONNECTION_STATE_STARTING: "starting",
+	adminv1.ConnectionState_CONNECTION_STATE_RUNNING:  "running",
+	adminv1.ConnectionState_CONNECTION_STATE_FLOW:     "flow",
+	adminv1.ConnectionState_CONNECTION_STATE_BLOCKED:  "blocked",
+	adminv1.ConnectionState_CONNECTION_STATE_CLOSING:  "closing",
+}
+
+func (c *call) showConnection(n *adminv1.Connection, only *columns) *object {
+	o := newObject(only, 40)
+	o.add("auth_mechanism", n.GetMechanism())
+	o.add("channel_max", n.GetChannelMax())
+	o.add("channels", n.GetChannels())
+	if only.has("client_properties") {
+		o.add("client_properties", shown(n.GetClientProperties()))
+	}
+	o.add("connected_at", n.GetConnected().AsTime().UnixMilli())
+	o.add("frame_max", n.GetFrameMax())
+	host, port := endpoint(n.GetLocalAddress())
+	o.add("host", host)
+	o.add("name", n.GetName())
+	o.add("node", n.GetNode())
+	o.add("peer_cert_issuer", nil)
+	o.add("peer_cert_subject", nil)
+	o.add("peer_cert_validity", nil)
+	peer, peerPort := endpoint(n.GetPeerAddress())
+	o.add("peer_host", peer)
+	o.add("peer_port", peerPort)
+	o.add("port", port)
+	o.add("protocol", "AMQP 0-9-1")
+	o.add("recv_cnt", n.GetReads())
+	o.add("send_cnt", n.GetWrites())
+	o.add("recv_oct", n.GetReceivedBytes())
+	o.add("recv_oct_details", obj("rate", n.GetReceiveRate()))
+	o.add("send_oct", n.GetSentBytes())
+	o.add("send_oct_details", obj("rate", n.GetSendRate()))
+	o.add("send_pend", 0)
+	o.add("ssl", n.GetTls())
+	for _, name := range []string{"ssl_cipher", "ssl_hash", "ssl_key_exchange", "ssl_protocol"} {
+		o.add(name, nil)
+	}
+	o.add("state", connectionStates[n.GetState()])
+	o.add("timeout", n.GetHeartbeatSeconds())
+	o.add("type", "network")
+	o.add("user", n.GetUser())
+	if n.GetClientName() != "" {
+		o.add("user_provided_name", n.GetClientName())
+	}
+	o.add("user_who_performed_action", n.GetUser())
+	o.add("vhost", n.GetVhost())
+	return o
+}
+
+// getConnection ignores columns, as RabbitMQ does.
+func getConnection(c *call) (any, error) {
+	r, err := adminv1.NewConnectionServiceClient(c.admin).GetConnection(c.ctx(), &adminv1.GetConnectionRequest{Name: c.params["name"]})
+	if err != nil {
+		return nil, err
+	}
+	return c.showConnection(r.GetConnection(), nil), nil
+}
+
+// reason is what a client whose connection is closed gets to know.
+func (c *call) reason() string {
+	if reason := c.r.Header.Get("X-Reason"); reason != "" {
+		return reason
+	}
+	return "Closed via management plugin"
+}
+
+func deleteConnection(c *call) (any, error) {
+	_, err := adminv1.NewConnectionServiceClient(c.admin).CloseConnection(c.ctx(), &adminv1.CloseConnectionRequest{Name: c.params["name"], Reason: c.reason()})
+	return nil, err
+}
+
+func deleteUserConnections(c *call) (any, error) {
+	_, err := adminv1.NewConnectionServiceClient(c.admin).CloseConnections(c.ctx(), &adminv1.CloseConnectionsRequest{User: c.params["user"], Reason: c.reason()})
+	return nil, err
+}
+
+// listSessions answers as RabbitMQ does for a connection of AMQP 0-9-1.
+func listSessions(c *call) (any, error) {
+	if _, err := getConnection(c); err != nil {
+		return nil, err
+	}
+	return nil, bad("connection does not use AMQP 1.0")
+}

@@ -1,0 +1,83 @@
+package api
+
+import (
+	"slices"
+
+	"github.com/brokerd/brokerd/admin"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+func listConsumers(c *call) (any, error) {
+	return answerList(c, list[*adminv1.Consumer]{
+		all: func() (all []*adminv1.Consumer, err error) {
+			for vhost := range c.scopes() {
+				some, err := c.consumers(vhost, "")
+				if err != nil {
+					return nil, err
+				}
+				all = append(all, some...)
+			}
+			if !c.isMonitor() { // others see their own
+				all = slices.DeleteFunc(all, func(k *adminv1.Consumer) bool { return k.GetUser() != c.user.Name })
+			}
+			return all, nil
+		},
+		show: showConsumer,
+	})
+}
+
+// consumers returns the consumers in a virtual host, of one queue if it is not empty.
+func (c *call) consumers(vhost, queue string) ([]*adminv1.Consumer, error) {
+	return c.findConsumers(&adminv1.ListConsumersRequest{Vhost: vhost, Queue: queue})
+}
+
+// consumersOf returns the consumers of a channel.
+func (c *call) consumersOf(ch *adminv1.Channel) ([]*adminv1.Consumer, error) {
+	all, err := c.findConsumers(&adminv1.ListConsumersRequest{Vhost: ch.GetVhost(), Connection: ch.GetConnection()})
+	return slices.DeleteFunc(all, func(k *adminv1.Consumer) bool { return k.GetChannel() != ch.GetNumber() }), err
+}
+
+func (c *call) findConsumers(r *adminv1.ListConsumersRequest) (all []*adminv1.Consumer, err error) {
+	r.PageSize = fetched
+	for {
+		page, err := adminv1.NewConsumerServiceClient(c.api.observer).ListConsumers(c.ctx(), r)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, page.GetConsumers()...)
+		if r.PageToken = page.GetNextPageToken(); r.PageToken == "" {
+			return all, nil
+		}
+	}
+}
+
+func (c *call) showConsumers(consumers []*adminv1.Consumer) []*object {
+	list := make([]*object, len(consumers))
+	for i, k := range consumers {
+		list[i] = showConsumer(k, nil)
+	}
+	return list
+}
+
+func showConsumer(k *adminv1.Consumer, only *columns) *object {
+	o := newObject(only, 10)
+	o.add("ack_required", k.GetAckRequired())
+	active, status := admin.ActivityOf(k)
+	o.add("active", active)
+	o.add("activity_status", status)
+	if only.has("arguments") {
+		o.add("arguments", shown(k.GetArguments()))
+	}
+	host, port := peerOf(k.GetConnection())
+	o.add("channel_details", obj("connection_name", k.GetConnection(), "name", nameChannel(k.GetConnection(), k.GetChannel()), "node", k.GetNode(),
+		"number", k.GetChannel(), "peer_host", host, "peer_port", port, "user", k.GetUser()))
+	if name := k.GetClientName(); name != "" {
+		o.add("user_provided_name", name) // of the connection
+	}
+	o.add("consumer_tag", k.GetTag())
+	o.add("consumer_timeout", k.GetTimeoutMs())
+	o.add("exclusive", k.GetExclusive())
+	o.add("prefetch_count", k.GetPrefetch())
+	o.add("queue", obj("name", k.GetQueue(), "vhost", k.GetVhost()))
+	return o
+}

@@ -1,0 +1,164 @@
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"io"
+	"mime"
+	"mime/multipart"
+	"slices"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/brokerd/brokerd/admin/definitions"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/internal/jsonsize"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// getDefinitions exports the definitions of the cluster, or of the virtual host of the path.
+func getDefinitions(c *call) (any, error) {
+	vhost, one := c.params["vhost"]
+	if one && c.state().VHost(vhost) == nil {
+		return nil, bad("vhost_not_found")
+	}
+	r, err := adminv1.NewDefinitionServiceClient(c.admin).ExportDefinitions(c.ctx(), &adminv1.ExportDefinitionsRequest{Vhost: vhost})
+	if err != nil {
+		return nil, err
+	}
+	if file := c.query.Get("download"); file != "" {
+		c.w.Header().Set("Content-Disposition", "attachment; filename="+strconv.Quote(file))
+	}
+	sum := sha256.Sum256(r.GetDefinitions())
+	c.w.Header().Set("ETag", `"`+hex.EncodeToString(sum[:16])+`"`)
+	return rawJSON(bytes.TrimSpace(r.GetDefinitions())), nil
+}
+
+// upload returns the file of a request: its body, or the part "file" of a form.
+func (c *call) upload() ([]byte, error) {
+	body, err := c.read()
+	if err != nil {
+		return nil, err
+	}
+	kind, params, err := mime.ParseMediaType(c.r.Header.Get("Content-Type"))
+	if err != nil || kind != "multipart/form-data" {
+		return body, nil
+	}
+	form := multipart.NewReader(bytes.NewReader(body), params["boundary"])
+	for {
+		part, err := form.NextPart()
+		if err != nil {
+			return nil, errNoDefinitions
+		}
+		if part.FormName() == "file" {
+			return io.ReadAll(part)
+		}
+	}
+}
+
+var errNoDefinitions = bad("failed_to_parse_json")
+
+// ofVHost are the sections that the definitions of one virtual host have.
+var ofVHost = []string{"parameters", "policies", "queues", "exchanges", "bindings"}
+
+// postDefinitions imports definitions. A mistake in them is refused before anything changes. As in RabbitMQ, what exists in another form
+// stays as it is.
+func postDefinitions(c *call) (any, error) {
+	file, err := c.upload()
+	if err != nil {
+		return nil, err
+	}
+	sections := trim(file)
+	if len(sections) == 0 || string(sections) == "null" {
+		return nil, nil
+	}
+	if sections[0] != '{' || !utf8.Valid(sections) || !json.Valid(sections) {
+		return nil, errNoDefinitions
+	}
+	r := &adminv1.ImportDefinitionsRequest{Definitions: file, Vhost: c.params["vhost"], SkipInvalid: true}
+	if r.Vhost != "" {
+		if r.Definitions, err = inOneVHost(c.ctx(), sections); err != nil {
+			return nil, err
+		}
+	}
+	client := adminv1.NewDefinitionServiceClient(c.admin)
+	if _, err := client.DiffDefinitions(c.ctx(), &adminv1.DiffDefinitionsRequest{Definitions: r.Definitions, Vhost: r.Vhost}); err != nil {
+		return nil, err
+	}
+	done, err := client.ImportDefinitions(c.ctx(), r)
+	c.warn(done.GetPlan().GetWarnings())
+	return nil, err
+}
+
+// maxWarnings bounds the bytes of warnings in an answer. Proxies refuse headers beyond 4 KiB.
+const maxWarnings = 2 << 10
+
+// warn puts warnings into headers, because clients expect an answer without a body.
+func (c *call) warn(warnings []string) {
+	size := 0
+	for i, w := range warnings {
+		value := "299 - " + strconv.QuoteToASCII(w)
+		if size += len(value); size > maxWarnings {
+			c.w.Header().Add("Warning", `299 - "`+strconv.Itoa(len(warnings)-i)+` more; brokerctl definitions diff shows them"`)
+			return
+		}
+		c.w.Header().Add("Warning", value)
+	}
+}
+
+// inOneVHost makes definitions of one virtual host of others: what is in none is left out, and so is where things were.
+// sections is a valid JSON object. Only one definition is decoded at a time.
+func inOneVHost(ctx context.Context, sections []byte) ([]byte, error) {
+	file := map[string]json.RawMessage{"rabbitmq_definition_format": []byte(`"single_virtual_host"`)}
+	err := eachValue(ctx, sections, func(name string, v json.RawMessage) (err error) {
+		if slices.Contains(definitions.OfOneVHost, name) {
+			file[name] = v
+		} else if slices.Contains(ofVHost, name) && v[0] == '[' {
+			file[name], err = withoutVHosts(ctx, v)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(file)
+}
+
+// withoutVHosts removes the member vhost from the objects in a list.
+func withoutVHosts(ctx context.Context, list []byte) ([]byte, error) {
+	out := []byte("[")
+	err := eachValue(ctx, list, func(_ string, item json.RawMessage) error {
+		if jsonsize.Values(item) > wire.MaxRequestValues {
+			return errTooWide
+		}
+		v, err := decode(item)
+		if m, ok := v.(map[string]any); ok {
+			delete(m, "vhost")
+		}
+		out = append(appendJSON(out, v), ',')
+		return err
+	})
+	return append(bytes.TrimSuffix(out, []byte(",")), ']'), err
+}
+
+// eachValue visits the members of a JSON object or the elements of an array, until ctx ends.
+func eachValue(ctx context.Context, data []byte, visit func(name string, v json.RawMessage) error) error {
+	d := json.NewDecoder(bytes.NewReader(data))
+	open, err := d.Token()
+	for err == nil && d.More() {
+		var key json.Token
+		if open == json.Delim('{') {
+			key, err = d.Token()
+		}
+		var v json.RawMessage
+		if err = cmp.Or(err, d.Decode(&v), ctx.Err()); err == nil {
+			name, _ := key.(string)
+			err = visit(name, v)
+		}
+	}
+	return err
+}

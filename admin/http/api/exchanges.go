@@ -1,0 +1,193 @@
+package api
+
+import (
+	"iter"
+	"strings"
+
+	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/cluster/meta"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// defaultExchange is how paths name the exchange without a name.
+const defaultExchange = "amq.default"
+
+// exchangeName returns the exchange of the path.
+func (c *call) exchangeName(param string) string {
+	if name := c.params[param]; name != defaultExchange {
+		return name
+	}
+	return ""
+}
+
+// vhosts yields the virtual hosts that a list is about: that of the path, or all whose contents the user sees.
+func (c *call) vhosts() iter.Seq[string] {
+	return func(yield func(string) bool) {
+		if vhost, ok := c.params["vhost"]; ok {
+			yield(vhost)
+			return
+		}
+		for v := range c.state().VHosts() {
+			if c.sees(v.Name) && !yield(v.Name) {
+				return
+			}
+		}
+	}
+}
+
+// oneVHost says whether a list is about one virtual host.
+func (c *call) oneVHost() bool {
+	n := 0
+	for range c.vhosts() {
+		if n++; n > 1 {
+			return false
+		}
+	}
+	return true
+}
+
+// scopes yields the virtual hosts as the admin API is to be asked for them: all of them at once, as the empty name, for who sees them all.
+func (c *call) scopes() iter.Seq[string] {
+	if _, one := c.params["vhost"]; one || !c.isAdministrator() {
+		return c.vhosts()
+	}
+	return func(yield func(string) bool) { yield("") }
+}
+
+// exchangeStats are what message_stats of exchanges have.
+var exchangeStats = []admin.Statistic{
+	{Name: "publish_in", Count: (*adminv1.MessageCounts).GetPublished, Rate: (*adminv1.MessageRates).GetPublished},
+	{Name: "publish_out", Count: (*adminv1.MessageCounts).GetRouted, Rate: (*adminv1.MessageRates).GetRouted},
+}
+
+// exchangeTraffic returns the exchanges of a list that messages were published to, by virtual host and name.
+func (c *call) exchangeTraffic() (map[[2]string]*adminv1.Exchange, error) {
+	all := make(map[[2]string]*adminv1.Exchange)
+	if wanted := c.query.Get("columns") + c.query.Get("sort"); c.query.Get("disable_stats") == "true" ||
+		c.query.Has("columns") && !strings.Contains(wanted, "message_stats") {
+		return all, nil
+	}
+	in := &adminv1.ListExchangesRequest{PageSize: fetched, Vhost: c.params["vhost"], WithMessages: true}
+	for {
+		r, err := adminv1.NewExchangeServiceClient(c.viewer()).ListExchanges(c.ctx(), in)
+		if err != nil {
+			return nil, err
+		}
+		for _, x := range r.GetExchanges() {
+			all[[2]string{x.GetVhost(), x.GetName()}] = x
+		}
+		if in.PageToken = r.GetNextPageToken(); in.PageToken == "" {
+			return all, nil
+		}
+	}
+}
+
+func listExchanges(c *call) (any, error) {
+	published, err := c.exchangeTraffic()
+	if err != nil {
+		return nil, err
+	}
+	return answerList(c, list[*meta.Exchange]{
+		all: func() (all []*meta.Exchange, _ error) {
+			for vhost := range c.vhosts() {
+				all = append(all, noName(vhost))
+				for x := range c.state().ExchangesIn(vhost) {
+					all = append(all, x)
+				}
+			}
+			return all, nil
+		},
+		name: func(x *meta.Exchange) string { return x.Name },
+		show: func(x *meta.Exchange, only *columns) *object {
+			return c.showExchange(x, published[[2]string{x.VHost, x.Name}], nil, only)
+		},
+	})
+}
+
+// noName stands for the default exchange, which the state does not have.
+func noName(vhost string) *meta.Exchange {
+	return &meta.Exchange{VHost: vhost, Type: exchange.Direct, Durable: true}
+}
+
+// showExchange shows an exchange with the messages that were counted, which may be nil.
+func (c *call) showExchange(x *meta.Exchange, n *adminv1.Exchange, h histories, only *columns) *object {
+	o := newObject(only, 10)
+	if o.only.has("arguments") {
+		o.add("arguments", shown(admin.Fields(x.Arguments)))
+	}
+	o.add("auto_delete", x.AutoDelete)
+	o.add("durable", x.Durable)
+	o.add("internal", x.Internal)
+	if n.GetMessages() != nil && c.query.Get("disable_stats") != "true" && only.has("message_stats") {
+		stats := newObject(only.of("message_stats"), 4)
+		c.addAll(stats, traffic{n: n.GetMessages(), rates: n.GetRates(), history: h}, exchangeStats)
+		o.add("message_stats", stats)
+	}
+	o.add("name", x.Name)
+	if x.Name != "" && o.only.has("policy") {
+		if e := c.policies(x.VHost).ForExchange(x.Name, x.Type); e.Policy != "" {
+			o.add("policy", e.Policy)
+		}
+	}
+	o.add("type", x.Type)
+	o.add("vhost", x.VHost)
+	return o
+}
+
+func getExchange(c *call) (any, error) {
+	name := c.exchangeName("name")
+	x := c.state().Exchange(c.params["vhost"], name)
+	if name == "" {
+		x = noName(c.params["vhost"])
+	}
+	if x == nil {
+		return nil, errNotFound
+	}
+	only, err := c.columns()
+	if err != nil {
+		return nil, err
+	}
+	r, err := adminv1.NewExchangeServiceClient(c.api.observer).GetExchange(c.ctx(), &adminv1.GetExchangeRequest{Vhost: x.VHost, Name: name, WithHistory: true})
+	if err != nil {
+		return nil, err
+	}
+	o := c.showExchange(x, r.GetExchange(), r.GetHistories(), only)
+	o.add("incoming", []any{})
+	o.add("outgoing", []any{})
+	return o, nil
+}
+
+func putExchange(c *call) (any, error) {
+	f, err := c.fields()
+	if err != nil {
+		return nil, err
+	}
+	x := &adminv1.Exchange{Vhost: c.params["vhost"], Name: c.exchangeName("name")}
+	if x.Type, err = f.text("type"); err != nil {
+		return nil, err
+	}
+	if x.Type == "" {
+		x.Type = exchange.Direct
+	}
+	if x.Arguments, err = table("arguments", f["arguments"]); err != nil {
+		return nil, err
+	}
+	for name, to := range map[string]*bool{"durable": &x.Durable, "auto_delete": &x.AutoDelete, "internal": &x.Internal} {
+		if *to, err = f.flag(name); err != nil {
+			return nil, err
+		}
+	}
+	r, err := adminv1.NewExchangeServiceClient(c.admin).DeclareExchange(c.ctx(), &adminv1.DeclareExchangeRequest{Exchange: x})
+	return created(r.GetCreated()), err
+}
+
+func deleteExchange(c *call) (any, error) {
+	name := c.exchangeName("name")
+	if name == "" {
+		return nil, errDefaultExchange
+	}
+	_, err := adminv1.NewExchangeServiceClient(c.admin).DeleteExchange(c.ctx(), &adminv1.DeleteExchangeRequest{
+		Vhost: c.params["vhost"], Name: name, IfUnused: c.query.Get("if-unused") == "true"})
+	return nil, err
+}

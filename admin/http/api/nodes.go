@@ -1,0 +1,286 @@
+package api
+
+import (
+	"context"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/cluster/membership"
+	"github.com/brokerd/brokerd/internal/memoryuse"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// nodeName returns what people call a node.
+func nodeName(n *membership.NodeStatus) string {
+	if n.DisplayName != "" {
+		return n.DisplayName
+	}
+	return n.Name
+}
+
+func isNode(name string) func(membership.NodeStatus) bool {
+	return func(n membership.NodeStatus) bool { return nodeName(&n) == name || n.Name == name }
+}
+
+// ownName returns the name of this node.
+func (c *call) ownName() string {
+	all := c.api.Broker.Cluster().Nodes()
+	if i := slices.IndexFunc(all, func(n membership.NodeStatus) bool { return n.Self }); i >= 0 {
+		return nodeName(&all[i])
+	}
+	return c.api.Broker.NodeID()
+}
+
+// member is a node with its status, which is nil if it gave none.
+type member struct {
+	membership.NodeStatus
+	status *adminv1.GetNodeStatusResponse
+}
+
+// members asks all nodes that match, at once. They are in the order of their names.
+func (c *call) members(match func(membership.NodeStatus) bool) []*member {
+	ctx, cancel := context.WithTimeout(c.ctx(), admin.PeerTimeout)
+	defer cancel()
+	var list []*member
+	var asked sync.WaitGroup
+	for _, n := range c.api.Broker.Cluster().Nodes() {
+		if !match(n) {
+			continue
+		}
+		m := &member{NodeStatus: n}
+		list = append(list, m)
+		asked.Go(func() {
+			r, err := adminv1.NewNodeServiceClient(c.api.observer).GetNodeStatus(ctx, &adminv1.GetNodeStatusRequest{Node: n.Name,
+				WithHistory: true})
+			if err == nil {
+				m.status = r
+			}
+		})
+	}
+	asked.Wait()
+	slices.SortFunc(list, func(a, b *member) int { return strings.Compare(nodeName(&a.NodeStatus), nodeName(&b.NodeStatus)) })
+	return list
+}
+
+func listNodes(c *call) (any, error) {
+	return answerList(c, list[*member]{
+		all:  func() ([]*member, error) { return c.members(func(membership.NodeStatus) bool { return true }), nil },
+		show: c.showNode,
+	})
+}
+
+func (c *call) showNode(m *member, only *columns) *object {
+	o := newObject(only, 64)
+	o.add("name", nodeName(&m.NodeStatus))
+	o.add("type", "disc")
+	o.add("partitions", []any{})
+	o.add("running", m.status != nil)
+	if m.status == nil {
+		return o
+	}
+	s, u := m.status, m.status.GetUsage()
+	o.add("being_drained", m.Draining)
+	o.add("os_pid", strconv.FormatInt(s.GetPid(), 10))
+	o.add("uptime", s.GetUptime().AsDuration().Milliseconds())
+	o.add("rabbitmq_version", c.api.Version)
+	runtimeVersion, _, _ := strings.Cut(s.GetPlatform(), " ")
+	for _, name := range []string{"erlang_version", "erlang_full_version", "crypto_lib_version"} {
+		o.add(name, runtimeVersion)
+	}
+	o.add("rates_mode", "basic")
+	o.add("db_dir", s.GetDataDir())
+	o.add("log_files", []string{"standard error"})
+	o.add("config_files", []any{})
+	o.add("enabled_plugins", []string{"rabbitmq_management"})
+	o.add("applications", []any{})
+	o.add("auth_mechanisms", authMechanisms(s.GetAuthMechanisms()))
+	o.add("exchange_types", exchangeTypes())
+	o.add("contexts", contextsOf(nodeName(&m.NodeStatus), s))
+	o.add("cluster_links", []any{})
+	h := historyOf(s.GetHistory())
+	for _, f := range []struct {
+		name        string
+		used, total uint64
+		of          func(*adminv1.Sample) uint64
+	}{
+		{"fd", u.GetFdsUsed(), u.GetFdsLimit(), (*adminv1.Sample).GetFdsUsed},
+		{"sockets", s.GetObjects().GetConnections(), u.GetFdsLimit(), (*adminv1.Sample).GetConnections},
+		{"proc", u.GetGoroutines(), mostGoroutines, (*adminv1.Sample).GetGoroutines}, // of Erlang; checks divide by it
+	} {
+		c.changing(o, f.name+"_used", f.used, h, f.of)
+		o.add(f.name+"_total", f.total)
+	}
+	c.changing(o, "mem_used", u.GetMemoryUsedBytes(), h, (*adminv1.Sample).GetMemoryUsedBytes)
+	o.add("mem_limit", u.GetMemoryLimitBytes())
+	c.changing(o, "disk_free", u.GetDiskFreeBytes(), h, (*adminv1.Sample).GetDiskFreeBytes)
+	o.add("disk_free_limit", u.GetDiskMinFreeBytes())
+	for key, resource := range map[string]string{"mem_alarm": "memory", "disk_free_alarm": "disk"} {
+		o.add(key, slices.ContainsFunc(s.GetAlarms(), func(a *adminv1.Alarm) bool { return a.GetResource() == resource }))
+	}
+	o.add("processors", u.GetProcessors())
+	o.add("run_queue", 0)
+	c.churn(o, s.GetChurn(), h)
+	if c.query.Get("memory") == "true" {
+		o.add("memory", memoryOf(u))
+	}
+	return o
+}
+
+// changing adds what a node uses, which rises and falls.
+func (c *call) changing(o *object, name string, n uint64, h histories, of func(*adminv1.Sample) uint64) {
+	c.rated(o, name, n, h.rate(of), ofNodes, h, of)
+}
+
+// mostGoroutines stands for the limit that Erlang has for its processes. Go has none.
+const mostGoroutines = 1 << 20
+
+// churn adds how many connections, channels and queues have come and gone.
+func (c *call) churn(o *object, n *adminv1.Churn, h histories) {
+	add := func(name string, count func(*adminv1.Churn) uint64) {
+		of := func(s *adminv1.Sample) uint64 { return count(s.GetChurn()) }
+		c.rated(o, name, count(n), h.rate(of), ofMessages, h, of)
+	}
+	add("channel_closed", (*adminv1.Churn).GetChannelsClosed)
+	add("channel_created", (*adminv1.Churn).GetChannelsOpened)
+	add("connection_closed", (*adminv1.Churn).GetConnectionsClosed)
+	add("connection_created", (*adminv1.Churn).GetConnectionsOpened)
+	add("queue_created", (*adminv1.Churn).GetQueuesCreated)
+	add("queue_declared", (*adminv1.Churn).GetQueuesDeclared)
+	add("queue_deleted", (*adminv1.Churn).GetQueuesDeleted)
+}
+
+// addChurn adds what has come and gone on another node.
+func addChurn(sum, n *adminv1.Churn) {
+	sum.ConnectionsOpened += n.GetConnectionsOpened()
+	sum.ConnectionsClosed += n.GetConnectionsClosed()
+	sum.ChannelsOpened += n.GetChannelsOpened()
+	sum.ChannelsClosed += n.GetChannelsClosed()
+	sum.QueuesDeclared += n.GetQueuesDeclared()
+	sum.QueuesCreated += n.GetQueuesCreated()
+	sum.QueuesDeleted += n.GetQueuesDeleted()
+}
+
+// memoryOf says what uses memory, as far as the node tells it apart.
+func memoryOf(u *adminv1.NodeUsage) *object {
+	o, used := obj(), u.GetMemoryUsedBytes()
+	for _, p := range memoryParts(u) {
+		o.add(p.Field, p.Bytes)
+	}
+	o.add("strategy", "rss")
+	o.add("total", obj("rss", used, "allocated", used, "erlang", used))
+	return o
+}
+
+func memoryParts(u *adminv1.NodeUsage) []memoryuse.Part {
+	return memoryuse.Use{Total: u.GetMemoryUsedBytes(), Messages: u.GetMessageMemoryBytes(),
+		Quorum: u.GetQuorumMessageMemoryBytes(), Stacks: u.GetStackBytes(), Unused: u.GetUnusedHeapBytes()}.Parts()
+}
+
+func authMechanisms(enabled []string) []*object {
+	if len(enabled) == 0 { // a node of an older release
+		enabled = []string{"PLAIN", "AMQPLAIN", "EXTERNAL"}
+	}
+	var list []*object
+	for _, name := range []string{"PLAIN", "AMQPLAIN", "EXTERNAL", "ANONYMOUS"} {
+		list = append(list, obj("name", name, "description", "SASL "+name, "enabled", slices.Contains(enabled, name)))
+	}
+	return list
+}
+
+// contextsOf are the HTTP listeners of a node.
+func contextsOf(node string, s *adminv1.GetNodeStatusResponse) []*object {
+	list := []*object{}
+	for _, l := range s.GetListeners() {
+		if strings.HasPrefix(l.GetProtocol(), "http") {
+			_, port := endpoint(l.GetAddress())
+			list = append(list, obj("node", node, "description", "RabbitMQ Management", "path", "/", "port", strconv.Itoa(port)))
+		}
+	}
+	return list
+}
+
+// findNode returns the node of the path.
+func (c *call) findNode() (*member, error) {
+	found := c.members(isNode(c.params["node"]))
+	if len(found) == 0 {
+		return nil, errNotFound
+	}
+	return found[0], nil
+}
+
+func getNode(c *call) (any, error) {
+	m, err := c.findNode()
+	if err != nil {
+		return nil, err
+	}
+	only, err := c.columns()
+	if err != nil {
+		return nil, err
+	}
+	return c.showNode(m, only), nil
+}
+
+func getNodeMemory(c *call) (any, error) {
+	m, err := c.findNode()
+	if err != nil {
+		return nil, err
+	}
+	if m.status == nil {
+		return obj("memory", notAvailable), nil
+	}
+	return obj("memory", memoryOf(m.status.GetUsage())), nil
+}
+
+// notAvailable is what RabbitMQ has in place of the figures of a node that does not answer.
+const notAvailable = "not_available"
+
+// getNodeShares returns what uses how many percent of the memory.
+func getNodeShares(c *call) (any, error) {
+	m, err := c.findNode()
+	if err != nil {
+		return nil, err
+	}
+	if m.status == nil {
+		return obj("memory", notAvailable), nil
+	}
+	o, u := obj(), m.status.GetUsage()
+	for _, p := range memoryParts(u) {
+		o.add(p.Field, 100*p.Bytes/max(u.GetMemoryUsedBytes(), 1))
+	}
+	o.add("total", 100)
+	return obj("memory", o), nil
+}
+
+func listLogins(c *call) (any, error) {
+	m, err := c.findNode()
+	if err != nil {
+		return nil, err
+	}
+	list := []*object{}
+	for _, l := range m.status.GetLogins() {
+		list = append(list, obj("protocol", l.GetProtocol(), "auth_attempts", l.GetAccepted()+l.GetRefused(),
+			"auth_attempts_failed", l.GetRefused(), "auth_attempts_succeeded", l.GetAccepted()))
+	}
+	return list, nil
+}
+
+func resetLogins(c *call) (any, error) {
+	_, err := adminv1.NewNodeServiceClient(c.admin).ResetLogins(c.ctx(), &adminv1.ResetLoginsRequest{Node: c.params["node"]})
+	return nil, err
+}
+
+// getConfig returns the settings of this node, with secrets masked.
+func getConfig(c *call) (any, error) {
+	r, err := adminv1.NewNodeServiceClient(c.admin).GetEnvironment(c.ctx(), &adminv1.GetEnvironmentRequest{})
+	o := obj()
+	for _, s := range r.GetSettings() {
+		o.add(s.GetKey(), s.GetValue())
+	}
+	return o, err
+}
+
+var goVersion = runtime.Version()

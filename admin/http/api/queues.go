@@ -1,0 +1,273 @@
+package api
+
+import (
+	"strings"
+	"time"
+
+	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// fetched is how many objects are asked of the admin API at a time, its most.
+const fetched = 10_000
+
+// policies returns the compiled policies of a virtual host.
+func (c *call) policies(vhost string) *policy.Set { return c.api.Broker.Policies(vhost) }
+
+func listQueues(c *call) (any, error) {
+	show := c.showQueue
+	if c.query.Get("disable_stats") == "true" {
+		show = c.showQueueBriefly
+	}
+	return answerList(c, list[*adminv1.Queue]{
+		all:  c.queues,
+		name: (*adminv1.Queue).GetName,
+		show: show,
+		part: c.queuesPart, orders: admin.OrdersQueues, far: true, named: c.oneVHost(),
+		total: func() (n int, _ error) {
+			for vhost := range c.vhosts() {
+				n += c.api.Broker.VHostUsage(vhost).Queues
+			}
+			return n, nil
+		},
+	})
+}
+
+// listDetailedQueues lists all queues, unless the user sees a virtual host that is named like the route.
+func listDetailedQueues(c *call) (any, error) {
+	if name := "detailed"; c.state().VHost(name) != nil && c.sees(name) {
+		c.params["vhost"] = name
+	}
+	return listQueues(c)
+}
+
+// countsBytes says whether the client wants to know what the messages are like, for which queues have to be asked.
+func (c *call) countsBytes() bool {
+	wanted := c.query.Get("columns") + c.query.Get("sort")
+	return !c.query.Has("columns") && c.query.Get("disable_stats") != "true" || strings.Contains(wanted, "message_bytes") ||
+		strings.Contains(wanted, "_ram") || strings.Contains(wanted, "persistent") || strings.Contains(wanted, "_high") ||
+		strings.Contains(wanted, "_normal") || strings.Contains(wanted, "_returned")
+}
+
+// queues returns the queues of the virtual host of the path, or all that the user sees.
+func (c *call) queues() (all []*adminv1.Queue, err error) {
+	for vhost := range c.scopes() {
+		token := ""
+		for {
+			r, err := adminv1.NewQueueServiceClient(c.api.observer).ListQueues(c.ctx(), &adminv1.ListQueuesRequest{PageSize: fetched,
+				PageToken: token, Vhost: vhost, CountBytes: c.countsBytes()})
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, r.GetQueues()...)
+			if token = r.GetNextPageToken(); token == "" {
+				break
+			}
+		}
+	}
+	return all, nil
+}
+
+// queuesPart returns one page of queues.
+func (c *call) queuesPart(s selection) (items []*adminv1.Queue, matching int, err error) {
+	r, err := adminv1.NewQueueServiceClient(c.viewer()).ListQueues(c.ctx(), &adminv1.ListQueuesRequest{PageSize: uint32(s.size), Offset: uint32(s.skip),
+		Vhost: c.params["vhost"], NameRegex: s.expr, OrderBy: s.by, Descending: s.descending, CountBytes: c.countsBytes()})
+	return r.GetQueues(), int(r.GetTotalSize()), err
+}
+
+var queueStates = map[adminv1.QueueState]string{
+	adminv1.QueueState_QUEUE_STATE_RUNNING: "running",
+	adminv1.QueueState_QUEUE_STATE_DOWN:    "down",
+}
+
+// hasFigures says whether the node that leads a queue has told what is in it. Figures that are not known are left out of answers, as 0 would be
+// wrong.
+func hasFigures(q *adminv1.Queue) bool {
+	return q != nil && q.GetState() != adminv1.QueueState_QUEUE_STATE_DOWN
+}
+
+// showDeclared adds what a queue was declared with, its state and its policies.
+func (c *call) showDeclared(o *object, q *adminv1.Queue) {
+	if o.only.has("arguments") {
+		o.add("arguments", shown(q.GetArguments()))
+	}
+	o.add("auto_delete", q.GetAutoDelete())
+	o.add("durable", q.GetDurable())
+	o.add("exclusive", q.GetExclusive())
+	o.add("internal", false)
+	o.add("internal_owner", false)
+	o.add("name", q.GetName())
+	o.add("node", q.GetLeader())
+	o.add("type", q.GetType())
+	if q.GetType() == meta.TypeQuorum {
+		o.add("leader", q.GetLeader())
+		o.add("members", nodeNames(q.GetMembers()))
+		o.add("online", nodeNames(q.GetOnline()))
+	}
+	c.showDeliveryLimit(o, q)
+	o.add("vhost", q.GetVhost())
+	o.add("state", queueStates[q.GetState()])
+	if o.only.has("policy") || o.only.has("operator_policy") || o.only.has("effective_policy_definition") {
+		e := c.policies(q.GetVhost()).ForQueue(q.GetName(), q.GetType())
+		o.add("policy", orNull(e.Policy))
+		o.add("operator_policy", orNull(e.OperatorPolicy))
+		o.add("effective_policy_definition", e.Definition())
+	}
+}
+
+// nodeNames is a list that is there even if it is empty.
+func nodeNames(names []string) []string { return append([]string{}, names...) }
+
+// showQueueBriefly leaves the figures out, or all but the numbers of messages.
+func (c *call) showQueueBriefly(q *adminv1.Queue, only *columns) *object {
+	o := newObject(only, 12)
+	c.showDeclared(o, q)
+	if c.query.Get("enable_queue_totals") != "true" || !hasFigures(q) {
+		return o
+	}
+	o.add("messages", q.GetMessagesReady()+q.GetMessagesUnacknowledged()+q.GetMessagesDelayed())
+	o.add("messages_ready", q.GetMessagesReady())
+	o.add("messages_unacknowledged", q.GetMessagesUnacknowledged())
+	return o
+}
+
+// utcMillis is how RabbitMQ writes times.
+const utcMillis = "2006-01-02T15:04:05.000-07:00"
+
+func (c *call) showQueue(q *adminv1.Queue, only *columns) *object {
+	return c.showQueueWith(q, nil, only)
+}
+
+// showQueueWith shows a queue with what was counted over time, if that is known.
+func (c *call) showQueueWith(q *adminv1.Queue, history histories, only *columns) *object {
+	o := newObject(only, 48)
+	c.showDeclared(o, q)
+	if !hasFigures(q) {
+		return o
+	}
+	o.add("consumers", q.GetConsumers())
+	o.add("consumer_capacity", q.GetTrend().GetConsumerCapacity())
+	o.add("consumer_utilisation", q.GetTrend().GetConsumerCapacity())
+	o.add("memory", q.GetMemoryBytes())
+	if q.GetRates() == nil && time.Since(q.GetLastActive().AsTime()) > sampleTime {
+		idle := max(q.GetIdleSince().AsTime().UnixMilli(), q.GetLastActive().AsTime().UnixMilli(), c.api.began.UnixMilli())
+		o.add("idle_since", time.UnixMilli(idle).UTC().Format(utcMillis))
+	}
+	o.add("exclusive_consumer_tag", orNull(q.GetExclusiveConsumerTag()))
+	o.add("single_active_consumer_tag", orNull(q.GetSingleActiveConsumerTag()))
+	c.lengths(o, q.GetMessagesReady(), q.GetMessagesUnacknowledged(), q.GetMessagesDelayed(), q.GetRates(), history)
+	c.addStats(o, traffic{n: q.GetMessages(), rates: q.GetRates(), history: history}, true)
+	ready, unacked := q.GetMessageBytesReady(), q.GetMessageBytesUnacknowledged()
+	o.add("message_bytes", ready+unacked)
+	o.add("message_bytes_ready", ready)
+	o.add("message_bytes_unacknowledged", unacked)
+	o.add("message_bytes_persistent", q.GetMessageBytesPersistent())
+	o.add("message_bytes_ram", q.GetMessageBytesInMemory())
+	o.add("messages_persistent", q.GetMessagesPersistent())
+	o.add("messages_ram", q.GetMessagesInMemory())
+	delivered := min(q.GetMessagesUnacknowledged(), q.GetMessagesInMemory()) // what consumers have stays in memory longest
+	o.add("messages_unacknowledged_ram", delivered)
+	o.add("messages_ready_ram", q.GetMessagesInMemory()-delivered)
+	if q.GetType() == meta.TypeQuorum {
+		o.add("messages_dlx", q.GetMessagesDlx())
+		o.add("message_bytes_dlx", q.GetMessageBytesDlx())
+		high, returned := q.GetMessagesReadyHigh(), q.GetMessagesReadyReturned()
+		o.add("messages_ready_high", high)
+		o.add("messages_ready_normal", q.GetMessagesReady()-min(high+returned, q.GetMessagesReady()))
+		o.add("messages_ready_returned", returned)
+		o.add("single_active_consumer_ctag", orNull(q.GetSingleActiveConsumerTag()))
+	}
+	return o
+}
+
+func orNull(s string) any {
+	if s == "" {
+		return nil
+	}
+	return s
+}
+
+func getQueue(c *call) (any, error) {
+	r, err := adminv1.NewQueueServiceClient(c.api.observer).GetQueue(c.ctx(), &adminv1.GetQueueRequest{Vhost: c.params["vhost"], Name: c.params["name"],
+		WithHistory: true})
+	if err != nil {
+		return nil, err
+	}
+	only, err := c.columns()
+	if err != nil {
+		return nil, err
+	}
+	if c.query.Get("disable_stats") == "true" {
+		return c.showQueueBriefly(r.GetQueue(), only), nil
+	}
+	o := c.showQueueWith(r.GetQueue(), historyOf(r.GetHistory()), only)
+	if only.has("consumer_details") {
+		consumers, err := c.consumers(c.params["vhost"], c.params["name"])
+		if err != nil {
+			return nil, err
+		}
+		o.add("consumer_details", c.showConsumers(consumers))
+	}
+	o.add("deliveries", []any{})
+	o.add("incoming", []any{})
+	return o, nil
+}
+
+func putQueue(c *call) (any, error) {
+	f, err := c.fields()
+	if err != nil {
+		return nil, err
+	}
+	q := &adminv1.Queue{Vhost: c.params["vhost"], Name: c.params["name"]}
+	if q.Arguments, err = table("arguments", f["arguments"]); err != nil {
+		return nil, err
+	}
+	for name, to := range map[string]*bool{"durable": &q.Durable, "auto_delete": &q.AutoDelete} {
+		if *to, err = f.flag(name); err != nil {
+			return nil, err
+		}
+	}
+	if len(q.Name) > 255 {
+		return nil, bad("queue should be less than 255 bytes, actually was %d\n", len(q.Name))
+	}
+	node, err := f.text("node")
+	if err != nil {
+		return nil, err
+	}
+	if node != "" { // no more than checked: another node would declare the queue without the user's permissions
+		n, err := c.api.Broker.Cluster().FindNode(node)
+		if err != nil || !c.api.Broker.Cluster().Reachable(n.Name) {
+			return nil, bad("Node '%s' could not be contacted", node)
+		}
+	}
+	r, err := adminv1.NewQueueServiceClient(c.admin).DeclareQueue(c.ctx(), &adminv1.DeclareQueueRequest{Queue: q})
+	return created(r.GetCreated()), err
+}
+
+func deleteQueue(c *call) (any, error) {
+	_, err := adminv1.NewQueueServiceClient(c.admin).DeleteQueue(c.ctx(), &adminv1.DeleteQueueRequest{Vhost: c.params["vhost"], Name: c.params["name"],
+		IfUnused: c.query.Get("if-unused") == "true", IfEmpty: c.query.Get("if-empty") == "true"})
+	return nil, err
+}
+
+func purgeQueue(c *call) (any, error) {
+	_, err := adminv1.NewQueueServiceClient(c.admin).PurgeQueue(c.ctx(), &adminv1.PurgeQueueRequest{Vhost: c.params["vhost"], Name: c.params["name"]})
+	return nil, err
+}
+
+// actOnQueue answers what RabbitMQ 3 does to mirrored queues, which have nothing to catch up with here.
+func actOnQueue(c *call) (any, error) {
+	f, err := c.fields("action")
+	if err != nil {
+		return nil, err
+	}
+	if action := f["action"]; action != "sync" && action != "cancel_sync" {
+		return nil, bad("unknown action %s", f.raw("action"))
+	}
+	if c.state().Queue(c.params["vhost"], c.params["name"]) == nil {
+		return nil, errNotFound
+	}
+	return nil, nil
+}

@@ -1,0 +1,172 @@
+package api
+
+import (
+	"sort"
+	"strconv"
+	"time"
+
+	"github.com/brokerd/brokerd/admin"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// Kinds of numbers. A client that wants samples of one says how old the oldest shall be and how much time between two, both in seconds, in
+// parameters that begin with the kind: lengths_age, lengths_incr.
+const (
+	ofLengths  = "lengths"
+	ofMessages = "msg_rates"
+	ofData     = "data_rates"
+	ofNodes    = "node_stats"
+)
+
+// Bounds of samples.
+const (
+	mostSamples = 1000               // of a number
+	allSamples  = 100_000            // of an answer; numbers beyond have none
+	maxAge      = 365 * 24 * 60 * 60 // in seconds
+)
+
+// span is what samples a client wants; the zero span stands for none.
+type span struct{ age, step time.Duration }
+
+// spanOf reads the parameters of a kind. Both must be numbers within the bounds, or there are no samples.
+func (c *call) spanOf(kind string) span {
+	age, err := strconv.Atoi(c.query.Get(kind + "_age"))
+	step, wrong := strconv.Atoi(c.query.Get(kind + "_incr"))
+	if err != nil || wrong != nil || step <= 0 || age < step || age > maxAge || age/step > mostSamples {
+		return span{}
+	}
+	return span{time.Duration(age) * time.Second, time.Duration(step) * time.Second}
+}
+
+// noRate is what stands beside a number that does not change.
+var noRate = obj("rate", 0.0)
+
+// rated adds a number with its rate, and with samples if the client wants them. of finds the number in a sample.
+func (c *call) rated(o *object, name string, n uint64, rate float64, kind string, h histories, of func(*adminv1.Sample) uint64) {
+	o.add(name, n)
+	if !o.only.has(name + "_details") {
+		return
+	}
+	s := c.spanOf(kind)
+	switch {
+	case s.step > 0 && c.samples < allSamples:
+		c.samples += int(s.age/s.step) + 1
+		o.add(name+"_details", sampled(s, n, rate, h, of))
+	case rate == 0:
+		o.add(name+"_details", noRate)
+	default:
+		o.add(name+"_details", obj("rate", rate))
+	}
+}
+
+// histories are what nodes have counted over time; together they are the history of a sum.
+type histories []*adminv1.History
+
+// historyOf returns the history that one node has, nil if it has no samples.
+func historyOf(samples []*adminv1.Sample) histories {
+	if len(samples) == 0 {
+		return nil
+	}
+	return histories{{Samples: samples}}
+}
+
+// at returns what a number was at a time, and before the first samples what it was in these.
+func (h histories) at(t time.Time, of func(*adminv1.Sample) uint64) (sum uint64) {
+	for _, one := range h {
+		list := one.GetSamples()
+		if i := sort.Search(len(list), func(i int) bool { return list[i].GetTime().AsTime().After(t) }); len(list) > 0 {
+			sum += of(list[max(i-1, 0)])
+		}
+	}
+	return sum
+}
+
+// rate returns the change of a number per second between the last two samples of each node. It is
+// only for histories of nodes, which get a sample even if nothing changes.
+func (h histories) rate(of func(*adminv1.Sample) uint64) (sum float64) {
+	for _, one := range h {
+		if list := one.GetSamples(); len(list) > 1 {
+			last, before := list[len(list)-1], list[len(list)-2]
+			if passed := last.GetTime().AsTime().Sub(before.GetTime().AsTime()); passed > 0 {
+				sum += float64(int64(of(last)-of(before))) / passed.Seconds()
+			}
+		}
+	}
+	return sum
+}
+
+// sampled returns samples of a number, newest first. Without a history it has not changed.
+func sampled(s span, n uint64, rate float64, h histories, of func(*adminv1.Sample) uint64) *object {
+	now := time.Now().Truncate(s.step)
+	samples := make([]*object, 0, int(s.age/s.step)+1)
+	sum, oldest := 0.0, n
+	for back := time.Duration(0); back <= s.age; back += s.step {
+		at := now.Add(-back)
+		if len(h) > 0 {
+			oldest = h.at(at, of)
+		}
+		samples = append(samples, obj("sample", oldest, "timestamp", at.UnixMilli()))
+		sum += float64(oldest)
+	}
+	return obj("rate", rate, "samples", samples, "avg_rate", max(float64(int64(n-oldest)), 0)/s.age.Seconds(), "avg", sum/float64(len(samples)))
+}
+
+// traffic is what message_stats are made of.
+type traffic struct {
+	n       *adminv1.MessageCounts
+	rates   *adminv1.MessageRates
+	history histories
+}
+
+// addStats adds message_stats, if there are any. Queues know nothing of confirms.
+func (c *call) addStats(o *object, t traffic, isQueue bool) {
+	if !o.only.has("message_stats") {
+		return
+	}
+	stats := newObject(o.only.of("message_stats"), 24)
+	if t.n.GetPublished() > 0 {
+		c.addAll(stats, t, admin.PublishStatistics)
+		if !isQueue {
+			c.addAll(stats, t, admin.ConfirmStatistics)
+		}
+	}
+	if t.n.GetDelivered()+t.n.GetGot()+t.n.GetGetEmpty() > 0 {
+		c.addAll(stats, t, admin.DeliverStatistics)
+	}
+	if len(stats.fields) > 0 {
+		o.add("message_stats", stats)
+	}
+}
+
+func (c *call) addAll(o *object, t traffic, list []admin.Statistic) {
+	for _, s := range list {
+		c.rated(o, s.Name, s.Count(t.n), s.Rate(t.rates), ofMessages, t.history, func(one *adminv1.Sample) uint64 { return s.Count(one.GetMessages()) })
+	}
+}
+
+// sampleTime is how far samples of numbers that change are apart.
+const sampleTime = 5 * time.Second
+
+// lengths adds the numbers of messages. Those that wait for a retry are neither ready nor unacknowledged.
+func (c *call) lengths(o *object, ready, unacked, delayed uint64, r *adminv1.MessageRates, h histories) {
+	for _, l := range []struct {
+		name string
+		n    uint64
+		rate float64
+		of   func(*adminv1.Sample) uint64
+	}{
+		{"messages", ready + unacked + delayed, r.GetReady() + r.GetUnacknowledged(),
+			func(s *adminv1.Sample) uint64 { return s.GetMessagesReady() + s.GetMessagesUnacknowledged() }},
+		{"messages_ready", ready, r.GetReady(), (*adminv1.Sample).GetMessagesReady},
+		{"messages_unacknowledged", unacked, r.GetUnacknowledged(), (*adminv1.Sample).GetMessagesUnacknowledged},
+	} {
+		c.rated(o, l.name, l.n, l.rate, ofLengths, h, l.of)
+	}
+	o.add("messages_delayed", delayed)
+}
+
+// add adds what a node has counted.
+func (t *traffic) add(s *adminv1.GetNodeStatusResponse) {
+	t.n, t.rates = admin.Sum(t.n, s.GetMessages()), admin.SumRates(t.rates, s.GetRates())
+	t.history = append(t.history, historyOf(s.GetHistory())...)
+}

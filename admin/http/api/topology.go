@@ -1,0 +1,165 @@
+package api
+
+import (
+	"iter"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// end is an exchange or a queue at one end of bindings.
+type end struct {
+	kind meta.DestinationKind
+	name string
+}
+
+func (e end) kindName() string {
+	if e.kind == meta.ToQueue {
+		return "queue"
+	}
+	return "exchange"
+}
+
+// getTopology returns bindings, and how much goes through what they connect: all of a virtual host, or those of one exchange or queue.
+func getTopology(c *call) (any, error) {
+	vhost := c.params["vhost"]
+	bindings, total := []*object{}, 0
+	ends := make(map[end]bool)
+	var order []end
+	add := func(e end) {
+		if !ends[e] {
+			ends[e] = true
+			order = append(order, e)
+		}
+	}
+	for b := range c.around() {
+		if total++; len(bindings) < mostShown {
+			bindings = append(bindings, showBinding(b, nil))
+			add(end{meta.ToExchange, b.Source})
+			add(end{b.DestinationKind, b.Destination})
+		}
+	}
+	letters, lettersTotal := []*object{}, 0
+	if c.query.Get("dead_letters") == "true" {
+		for r := range c.deadLetterRoutes() {
+			if lettersTotal++; len(letters) < mostShown {
+				letters = append(letters, obj("source", r.from.name, "destination", r.to.name, "destination_type", r.to.kindName(), "routing_key", r.key))
+				add(r.from)
+				add(r.to)
+			}
+		}
+	}
+	figures, err := c.showEnds(vhost, order)
+	if err != nil {
+		return nil, err
+	}
+	return obj("total_count", total, "bindings", bindings, "ends", figures, "dead_letters_count", lettersTotal, "dead_letters", letters), nil
+}
+
+// deadLetterRoute is where a queue sends its dead letters.
+type deadLetterRoute struct {
+	from, to end
+	key      any // nil if messages keep their own
+}
+
+// deadLetterRoutes yields the routes that the request is about, whether arguments or policies set
+// them. One through the default exchange ends at the queue that its key names.
+func (c *call) deadLetterRoutes() iter.Seq[deadLetterRoute] {
+	vhost, s := c.params["vhost"], c.state()
+	policies := c.policies(vhost)
+	center, narrowed := c.center()
+	return func(yield func(deadLetterRoute) bool) {
+		for q := range s.QueuesIn(vhost) {
+			args, _ := wire.ParseTable(q.Arguments) // those in the state were parsed before
+			set, _ := policy.QueueSettings(args, policies.ForQueue(q.Name, q.Type))
+			if set.DeadLetterExchange == nil {
+				continue
+			}
+			r := deadLetterRoute{from: end{meta.ToQueue, q.Name}, to: end{meta.ToExchange, *set.DeadLetterExchange}}
+			if key := set.DeadLetterRoutingKey; key != nil {
+				if r.key = *key; r.to.name == "" && s.Queue(vhost, *key) != nil {
+					r.to = end{meta.ToQueue, *key}
+				}
+			}
+			if (!narrowed || r.from == center || r.to == center) && !yield(r) {
+				return
+			}
+		}
+	}
+}
+
+// center returns the exchange or queue that the request is narrowed to.
+func (c *call) center() (e end, ok bool) {
+	if !c.query.Has("exchange") {
+		return end{meta.ToQueue, c.query.Get("queue")}, c.query.Has("queue")
+	}
+	if name := c.query.Get("exchange"); name != defaultExchange {
+		return end{meta.ToExchange, name}, true
+	}
+	return end{meta.ToExchange, ""}, true
+}
+
+// around yields the bindings that the request is about.
+func (c *call) around() iter.Seq[*meta.Binding] {
+	vhost, s := c.params["vhost"], c.state()
+	switch center, narrowed := c.center(); {
+	case center.kind == meta.ToExchange:
+		name := center.name
+		return func(yield func(*meta.Binding) bool) {
+			for _, list := range []iter.Seq[*meta.Binding]{s.BindingsTo(vhost, meta.ToExchange, name), c.bindingsFrom(vhost, name)} {
+				for b := range list {
+					if !yield(b) {
+						return
+					}
+				}
+			}
+		}
+	case narrowed:
+		return s.BindingsTo(vhost, meta.ToQueue, center.name)
+	}
+	return s.BindingsIn(vhost)
+}
+
+// maxAsked is how many queues are asked for at a time.
+const maxAsked = 8
+
+// showEnds adds the figures of exchanges and queues.
+func (c *call) showEnds(vhost string, ends []end) ([]*object, error) {
+	exchanges, err := adminv1.NewExchangeServiceClient(c.admin).ListExchanges(c.ctx(), &adminv1.ListExchangesRequest{PageSize: fetched, Vhost: vhost})
+	if err != nil {
+		return nil, err
+	}
+	known := make(map[string]*adminv1.Exchange)
+	for _, x := range exchanges.GetExchanges() {
+		known[x.GetName()] = x
+	}
+	list := make([]*object, len(ends))
+	var asked errgroup.Group
+	asked.SetLimit(maxAsked)
+	for i, e := range ends {
+		if e.kind == meta.ToExchange {
+			in, out := flowThrough(known[e.name])
+			list[i] = obj("kind", "exchange", "name", e.name, "type", known[e.name].GetType(), "in", in, "out", out)
+			continue
+		}
+		asked.Go(func() error {
+			r, _ := adminv1.NewQueueServiceClient(c.admin).GetQueue(c.ctx(), &adminv1.GetQueueRequest{Vhost: vhost, Name: e.name}) // without figures if it is gone
+			q := r.GetQueue()
+			if !hasFigures(q) {
+				list[i] = obj("kind", "queue", "name", e.name, "type", q.GetType(), "in", nil, "out", nil)
+				return nil
+			}
+			in, out := q.GetRates().GetPublished(), admin.Consumed(q.GetRates())
+			list[i] = obj("kind", "queue", "name", e.name, "type", q.GetType(), "in", in, "out", out, "consumers", q.GetConsumers(),
+				"messages", q.GetMessagesReady()+q.GetMessagesUnacknowledged(), "given_up", givenUp(q.GetTrend()))
+			return nil
+		})
+	}
+	_ = asked.Wait() // there are no errors
+	return list, nil
+}

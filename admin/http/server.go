@@ -1,0 +1,198 @@
+package http
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	nethttp "net/http"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/brokerd/brokerd/admin/http/page"
+	"github.com/brokerd/brokerd/internal/loopback"
+	"github.com/brokerd/brokerd/internal/socket"
+)
+
+const (
+	// maxConnections bounds the connections at a time; see connLimit.
+	maxConnections = 256
+	// maxHeader bounds the header of a request in bytes.
+	maxHeader = 64 << 10
+	// readTimeout bounds the wait for the header of a request, and for a body that is not wanted.
+	readTimeout = 5 * time.Second
+	// writeTimeout bounds an answer. Profiles get the time that they take on top of it.
+	writeTimeout = 30 * time.Second
+)
+
+// Options make a Server. Functions are called by many goroutines at a time.
+type Options struct {
+	// Key is the setting that Listen comes from, for errors; "" for http.listen.
+	Key string
+	// Scope says which routes are served, and where.
+	Scope Scope
+	// Listen is the address, host:port.
+	Listen string
+	// Metrics and PerObject serve /metrics and the paths below it.
+	Metrics, PerObject nethttp.Handler
+	// NotReady says why the node does not serve clients, "" if it does.
+	NotReady func() string
+	// API serves /api and /cli.
+	API nethttp.Handler
+	// Insecure serves the management page to other machines without TLS.
+	Insecure bool
+	// TLS is what everything is served by; nil: in plain.
+	TLS *tls.Config
+	// Administrator checks name and password of somebody who wants profiles; loopback says that he is on this machine. The error is
+	// for the log. It is called one at a time.
+	Administrator func(name, password string, loopback bool) error
+	// Logger is slog.Default() if nil.
+	Logger *slog.Logger
+}
+
+// Server is a running listener.
+type Server struct {
+	opts     Options
+	log      *slog.Logger
+	listener net.Listener
+	http     *nethttp.Server
+	limit    connLimit
+	served   sync.WaitGroup
+}
+
+// Listen opens the listener and serves it. Its error names the configuration key and the way out.
+func Listen(ctx context.Context, o Options) (*Server, error) {
+	if o.Logger == nil {
+		o.Logger = slog.Default()
+	}
+	key := cmp.Or(o.Key, "http.listen")
+	var lc net.ListenConfig
+	l, err := lc.Listen(ctx, "tcp", o.Listen)
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return nil, fmt.Errorf("%s: another process listens on %s (perhaps another node): set %s to another "+
+			"address, or to \"\" for no HTTP: %w", key, o.Listen, key, err)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", key, err)
+	}
+	l = socket.KeepSpare(l, socket.Spare()/2, func(net.Conn) {}) // clients leave some more, so that they do not keep operators out
+	s := &Server{opts: o, log: o.Logger, listener: l, limit: connLimit{idle: map[net.Conn]time.Time{}}}
+	s.http = &nethttp.Server{
+		Handler:           o.Scope.apply(s.handler()),
+		ReadHeaderTimeout: readTimeout, // a deadline for bodies would cut long profiles off; the API has one of its own
+		ConnState:         s.limit.track,
+		TLSConfig:         o.TLS,
+		WriteTimeout:      writeTimeout,
+		IdleTimeout:       2 * time.Minute,
+		MaxHeaderBytes:    maxHeader,
+		ErrorLog:          slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
+	}
+	s.http.RegisterOnShutdown(s.limit.close)
+	s.served.Go(func() {
+		if o.TLS != nil {
+			_ = s.http.ServeTLS(l, "", "")
+		} else {
+			_ = s.http.Serve(l)
+		}
+	})
+	s.log.Info("listening for HTTP", "address", l.Addr().String(), "tls", o.TLS != nil)
+	return s, nil
+}
+
+// Addr returns the address of the listener.
+func (s *Server) Addr() net.Addr { return s.listener.Addr() }
+
+// Close ends the listener and lets answers be finished until ctx is done. Then it cuts them off.
+func (s *Server) Close(ctx context.Context) error {
+	err := s.http.Shutdown(ctx)
+	if err != nil {
+		err = s.http.Close()
+	}
+	s.served.Wait()
+	return err
+}
+
+// isAPI says whether a path is for the management API, which has rules of its own for paths: what mux would tidy up can be the name of a queue.
+func isAPI(path string) bool {
+	return path == "/api" || path == "/cli" || strings.HasPrefix(path, "/api/") || strings.HasPrefix(path, "/cli/")
+}
+
+// handler returns the routes. Beside the API nothing but GET and HEAD is answered.
+func (s *Server) handler() nethttp.Handler {
+	mux := nethttp.NewServeMux()
+	mux.Handle("GET /metrics", s.opts.Metrics)
+	mux.Handle("GET /metrics/{endpoint}", s.opts.PerObject)
+	mux.HandleFunc("GET /health/live", func(w nethttp.ResponseWriter, _ *nethttp.Request) { answerHealth(w, "") })
+	mux.HandleFunc("GET /health/ready", func(w nethttp.ResponseWriter, _ *nethttp.Request) { answerHealth(w, s.opts.NotReady()) })
+	for _, path := range page.Paths() {
+		mux.Handle("GET "+path, s.private(page.Handler()))
+	}
+	mux.HandleFunc("GET /", func(w nethttp.ResponseWriter, _ *nethttp.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(nethttp.StatusNotFound)
+		_, _ = io.WriteString(w, `{"error":"Object Not Found","reason":"Not Found"}`)
+	})
+	s.profiles(mux)
+	return nethttp.HandlerFunc(func(w nethttp.ResponseWriter, r *nethttp.Request) {
+		if s.limit.crowded() { // clients that are never idle take turns
+			w.Header().Set("Connection", "close")
+		}
+		if r.ContentLength != 0 { // the server waits also for a body that no handler reads
+			_ = nethttp.NewResponseController(w).SetReadDeadline(time.Now().Add(readTimeout)) // the API sets its own
+		}
+		if s.opts.API != nil && isAPI(r.URL.Path) {
+			s.opts.API.ServeHTTP(w, r)
+			return
+		}
+		mux.ServeHTTP(w, r)
+	})
+}
+
+// private serves the management page where passwords cannot be overheard. Elsewhere it tells what there is and why the page is not.
+func (s *Server) private(page nethttp.Handler) nethttp.Handler {
+	return nethttp.HandlerFunc(func(w nethttp.ResponseWriter, r *nethttp.Request) {
+		if s.opts.Insecure || r.TLS != nil || loopback.Names(r.RemoteAddr) {
+			page.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "text/html")
+		_, _ = io.WriteString(w, overview)
+	})
+}
+
+// overview is for those who may not see the management page.
+const overview = `<!DOCTYPE html>
+<html lang="en"><meta charset="utf-8"><title>brokerd</title>
+<h1>brokerd</h1>
+<p>This is a node of brokerd. Its management page is not served beyond loopback without TLS, as passwords would be sent unencrypted: set http.tls.cert
+and http.tls.key, or http.insecure: true if the network is private. brokerctl shows and changes everything, too (brokerctl help).</p>
+<dl>
+<dt><a href="/metrics">/metrics</a><dd>for Prometheus
+<dt><a href="/metrics/per-object">/metrics/per-object</a><dd>the same for single queues
+<dt><a href="/health/live">/health/live</a><dd>for supervisors
+<dt><a href="/health/ready">/health/ready</a><dd>for load balancers
+</dl>
+`
+
+// answerHealth answers as RabbitMQ's health checks do (docs/behaviour.md 23.7).
+func answerHealth(w nethttp.ResponseWriter, reason string) {
+	body := struct {
+		Status string `json:"status"`
+		Reason string `json:"reason,omitempty"`
+	}{"ok", reason}
+	code := nethttp.StatusOK
+	if reason != "" {
+		body.Status, code = "failed", nethttp.StatusServiceUnavailable
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(code)
+	_ = json.NewEncoder(w).Encode(body) // the client may be gone
+}

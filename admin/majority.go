@@ -1,0 +1,187 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/brokerd/brokerd/admin/majority"
+	"github.com/brokerd/brokerd/cluster/groups"
+	"github.com/brokerd/brokerd/cluster/meta"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// errNeeded is wrapped by the refusal to let a node go.
+var errNeeded = errors.New("a majority needs the node")
+
+const (
+	// spareTime is how long a caller without a deadline waits until a node can be spared.
+	spareTime = 30 * time.Second
+	// removeTime bounds the same for a node that is down: its groups may be electing leaders.
+	removeTime = 10 * time.Second
+	// sparePause is the least time between two looks. Up to as much is added at random.
+	sparePause = 250 * time.Millisecond
+)
+
+// need says what has no majority without a node.
+type need struct {
+	reason  string // "" if the node can be spared
+	passing bool   // waiting may help
+	groups  []uint64
+}
+
+// Needed says what would have no majority if this node stopped, "" if there is nothing.
+// ids are the replica groups among that.
+func (s *Server) Needed(ctx context.Context) (reason string, ids []uint64) {
+	n := s.api.needOf(ctx, s.api.Broker.NodeID(), majority.Stop)
+	return n.reason, n.groups
+}
+
+// Irremovable says what would have no majority if a node that is down were removed, "" for nothing.
+func (s *Server) Irremovable(ctx context.Context, node string) string {
+	return s.api.needOf(ctx, node, majority.Remove).reason
+}
+
+// needOf asks the members of all groups with queues whether they can do without a node.
+func (a *api) needOf(ctx context.Context, node string, way majority.Way) (n need) {
+	s, d := a.Broker.State(), majority.Departure{Node: a.nodeName(node), Way: way, Nodes: a.nodes()}
+	var samples []*meta.Queue // one of each group: earlier releases know groups by their queues only
+	for q := range s.AllQueues() {
+		if q.Group != 0 && !slices.ContainsFunc(samples, func(o *meta.Queue) bool { return o.Group == q.Group }) {
+			samples = append(samples, q)
+		}
+	}
+	found := make([]*majority.Shortfall, len(samples))
+	var asked sync.WaitGroup
+	for i, q := range samples {
+		asked.Go(func() {
+			if r, err := a.ListMembers(ctx, &adminv1.ListMembersRequest{Vhost: text(q.VHost), Name: text(q.Name), Group: q.Group}); err == nil {
+				found[i] = d.Group(r.GetMembers())
+			} // else the group was deleted meanwhile
+		})
+	}
+	asked.Wait()
+	queues := 0
+	for i, q := range samples {
+		if short := found[i]; short != nil {
+			queues += s.QueuesInGroup(q.Group)
+			n.groups, n.passing = append(n.groups, q.Group), n.passing || !short.Lasting
+			n.reason = fmt.Sprintf("%d quorum queues would have no majority, such as '%s' in vhost '%s' (%s)",
+				queues, text(q.Name), text(q.VHost), short.Reason)
+		}
+	}
+	// A removal is a change of the metadata, which fails by itself without a majority.
+	if short := d.Metadata(); short != nil && way != majority.Remove {
+		n.passing = n.passing || !short.Lasting
+		n.reason = fmt.Sprintf("the metadata of the cluster would have no majority (%s)", short.Reason)
+	}
+	return n
+}
+
+// awaitSpared calls look until it finds that a node can be spared, for as long as wait. Errors: a
+// refusal with errNeeded, and those of look.
+func (a *api) awaitSpared(ctx context.Context, node string, wait time.Duration, look func() (need, error)) error {
+	for end := time.Now().Add(wait); ; {
+		n, err := look()
+		if err != nil || n.reason == "" {
+			return err
+		}
+		pause := sparePause + rand.N(sparePause)
+		if !n.passing || time.Until(end) < pause {
+			return &groups.Refusal{What: errNeeded, Later: n.passing,
+				Reason: fmt.Sprintf("without %s %s; --force accepts that", a.nodeName(node), n.reason)}
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// claimDeparture marks this node as drained if it can be spared, and else says what needs it.
+//
+// Nodes that are drained at the same time must not count on each other. So each commits its mark
+// and then looks again: the later of two marks sees the earlier one, and its node steps back. If
+// both step back, the random pause of awaitSpared parts them.
+func (a *api) claimDeparture(ctx context.Context, way majority.Way) (need, error) {
+	c, self := a.Broker.Cluster(), a.Broker.NodeID()
+	claimed := c.Draining(self)
+	n := a.needOf(ctx, self, way)
+	for _, id := range n.groups {
+		if def := c.State().ReplicaGroup(id); def != nil && n.passing {
+			a.replicas().ReplaceDrained(ctx, def)
+		}
+	}
+	if n.reason != "" || claimed {
+		return n, nil
+	}
+	_, err := c.Propose(ctx, meta.SetDraining{Node: self, Draining: true})
+	if err == nil {
+		n = a.needOf(ctx, self, way)
+	}
+	if err != nil || n.reason != "" { // a proposal that failed may have been committed
+		err = errors.Join(err, a.dropClaim(ctx))
+	}
+	return n, err
+}
+
+// dropClaim undoes claimDeparture, unless the drain has begun.
+func (a *api) dropClaim(ctx context.Context) error {
+	if a.AMQP.Refusing() {
+		return nil
+	}
+	_, err := a.Broker.Cluster().Propose(context.WithoutCancel(ctx), meta.SetDraining{Node: a.Broker.NodeID()})
+	return err
+}
+
+// awaitDrainable returns when this node may be drained, and tells meanwhile what it waits for.
+func (a *api) awaitDrainable(ctx context.Context, r *adminv1.DrainNodeRequest, send func(*adminv1.DrainNodeResponse) error) error {
+	wait, told := r.GetWait().AsDuration(), ""
+	if r.GetWait() == nil && !r.GetForce() {
+		wait = groups.Patience(ctx, spareTime)
+	}
+	err := a.awaitSpared(ctx, a.Broker.NodeID(), wait, func() (need, error) {
+		n, err := a.claimDeparture(ctx, majority.Stop)
+		if err == nil && n.passing && wait > 0 && n.reason != told {
+			told = n.reason
+			err = send(&adminv1.DrainNodeResponse{Step: "waiting, because without the node " + told, Waiting: true})
+		}
+		return n, err
+	})
+	if errors.Is(err, errNeeded) && r.GetForce() {
+		a.log.Warn("the node is drained by force", "reason", err)
+		return nil
+	}
+	return err
+}
+
+// leave takes this node out of its cluster once the others keep their majorities by themselves.
+func (a *api) leave(ctx context.Context, force bool) (moved int, err error) {
+	self := a.Broker.NodeID()
+	if !force {
+		look := func() (need, error) { return a.claimDeparture(ctx, majority.Leave) }
+		if err := a.awaitSpared(ctx, self, groups.Patience(ctx, spareTime), look); err != nil {
+			return 0, err
+		}
+	}
+	if moved, err = a.Broker.Leaders().Leave(ctx, force); err != nil && a.Broker.Cluster().Draining(self) {
+		err = errors.Join(err, a.dropClaim(ctx))
+	}
+	return moved, err
+}
+
+// awaitRemovable returns when the groups of a node that is down can take its vote away. A removed
+// node never comes back, so a group that needs it would stand still for ever.
+func (a *api) awaitRemovable(ctx context.Context, node string, force bool) error {
+	if force || a.Broker.Cluster().Reachable(node) { // the removal refuses a node that runs
+		return nil
+	}
+	return a.awaitSpared(ctx, node, min(removeTime, groups.Patience(ctx, removeTime)), func() (need, error) {
+		return a.needOf(ctx, node, majority.Remove), nil
+	})
+}
