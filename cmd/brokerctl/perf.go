@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/internal/perf"
+	"github.com/brokerd/brokerd/cmd/brokerctl/perf"
 )
 
 // errVerification is returned when the verification has found something; the report tells what.

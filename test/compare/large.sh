@@ -18,7 +18,7 @@ window=16           # of confirms
 
 need_rabbit
 build
-go test -c -o "$work/perf.test" ./internal/perf
+go test -c -o "$work/perf.test" ./cmd/brokerctl/perf
 declare -A ports=([brokerd]=$port [RabbitMQ]=$((port + 10)))
 brokers=(brokerd RabbitMQ)
 start_node "$work" own "$port"

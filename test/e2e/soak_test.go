@@ -18,7 +18,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/internal/perf"
+	"github.com/brokerd/brokerd/cmd/brokerctl/perf"
 	"github.com/brokerd/brokerd/internal/testnet"
 	"github.com/brokerd/brokerd/internal/testwait"
 )
