@@ -19,11 +19,11 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/brokerd/brokerd/admin"
-	"github.com/brokerd/brokerd/internal/testlog"
-	"github.com/brokerd/brokerd/internal/testnode"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testlog"
+	"github.com/brokerd/brokerd/test/kit/testnode"
 )
 
 // methods are all methods of the admin API.

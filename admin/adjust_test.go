@@ -10,9 +10,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/brokerd/brokerd/internal/testwait"
 	"github.com/brokerd/brokerd/node"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestAdjustNode changes a running node, and shows that what is not allowed changes nothing.

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/brokerd/brokerd/internal/testwait"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestStoppedNodes stops a node that leads nothing but an exchange with messages, and then one that leads nothing at all. No answer takes the exchange

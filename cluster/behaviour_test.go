@@ -7,7 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/policy"
-	"github.com/brokerd/brokerd/internal/testdoc"
+	"github.com/brokerd/brokerd/test/kit/testdoc"
 )
 
 // TestDocumentedArguments keeps the table of queue arguments in docs/behaviour.md, with an example of what is refused.

@@ -15,8 +15,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/testwait"
 	"github.com/brokerd/brokerd/store"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // The clock of patterns that backtrack goes on for a second after the last one.

@@ -10,7 +10,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // listener reads what comes from the event exchange.

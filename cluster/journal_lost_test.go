@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/testwait"
 	"github.com/brokerd/brokerd/store/journal"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // replicas returns where the node has the logs of quorum queues.

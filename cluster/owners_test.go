@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestDeclareBehindEndOfConnection commits the declare of an exclusive queue when its connection has ended, as after a link that hung.

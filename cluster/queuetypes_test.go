@@ -6,7 +6,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestQueueTypeByPolicy has policies make a classic queue a quorum queue, and that a classic one again, with its messages and its consumer.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestDeclareAfterRun has clients declare what goes with the run of their node right after the cluster has taken that for dead, as those do

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestOlderCopy starts a node with a copy of its data that was made before its queue has moved away and back: the node says that messages are

@@ -15,7 +15,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // once declares an exchange on node home that drops repetitions, and a queue for it on each node.

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/admin/definitions"
-	"github.com/brokerd/brokerd/internal/testdir"
-	"github.com/brokerd/brokerd/internal/testlog"
-	"github.com/brokerd/brokerd/internal/testnode"
+	"github.com/brokerd/brokerd/test/kit/testdir"
+	"github.com/brokerd/brokerd/test/kit/testlog"
+	"github.com/brokerd/brokerd/test/kit/testnode"
 )
 
 const loadedFile = `{

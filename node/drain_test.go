@@ -13,7 +13,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestMoveKinds moves queues of all kinds with what they hold, to and fro.

@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/testnode"
+	"github.com/brokerd/brokerd/test/kit/testnode"
 )
 
 func TestStartFinishesInterruptedReset(t *testing.T) {

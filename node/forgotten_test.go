@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/cluster/fence"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestForgottenConfirms deletes the logs of quorum queues of one of the two members that have a message, and starts it with the one that lacks it. They

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestMoveGivenUp ends moves while a backlog is being copied: the queue keeps everything, and the node that does not lead it nothing.

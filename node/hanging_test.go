@@ -6,7 +6,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestStopBesideHangingNodes stops the leader of a quorum queue while the other nodes answer nothing and a message waits for them. It ends before its time

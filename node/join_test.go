@@ -12,11 +12,11 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/testdir"
-	"github.com/brokerd/brokerd/internal/testnet"
-	"github.com/brokerd/brokerd/internal/testnode"
-	"github.com/brokerd/brokerd/internal/testwait"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testdir"
+	"github.com/brokerd/brokerd/test/kit/testnet"
+	"github.com/brokerd/brokerd/test/kit/testnode"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestJoinGivenUp has a node join that the others cannot reach, and give up. Another one with its name gets in: the cluster forgets the

@@ -10,8 +10,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/testwait"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestLeave lets a node leave: not while nobody can take its queue, and with all messages handed over once somebody can.

@@ -10,8 +10,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/internal/certs"
-	"github.com/brokerd/brokerd/internal/testdir"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testdir"
 )
 
 // TestSecretAndCertificatesChange changes cluster.secret and switches cluster.tls on and off, by the steps in docs/security.md: node by

@@ -13,8 +13,8 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/fence"
 	"github.com/brokerd/brokerd/cluster/groups"
-	"github.com/brokerd/brokerd/internal/testwait"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func (q *quorum) replicas(i int) *groups.Groups { return q.nodes[i].Broker().Leaders().Replicas() }

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestDeclareWhileHomeRestarts shows what a client finds that recovers from the restart of a node at once, on another one: its queue.

@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/testnode"
+	"github.com/brokerd/brokerd/test/kit/testnode"
 )
 
 func TestLeavingNodeHasNoClientListeners(t *testing.T) {

@@ -11,12 +11,12 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/testdir"
-	"github.com/brokerd/brokerd/internal/testlog"
-	"github.com/brokerd/brokerd/internal/testnet"
-	"github.com/brokerd/brokerd/internal/testnode"
-	"github.com/brokerd/brokerd/internal/testwait"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testdir"
+	"github.com/brokerd/brokerd/test/kit/testlog"
+	"github.com/brokerd/brokerd/test/kit/testnet"
+	"github.com/brokerd/brokerd/test/kit/testnode"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // three is a cluster of three nodes in this process. What the others say to a node goes through its proxy.

@@ -3,7 +3,7 @@ package node
 import (
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestUnusedWithoutMajority has an auto-delete queue lose its consumer just when the leader of the metadata has lost its majority, and get

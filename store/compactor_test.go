@@ -3,7 +3,7 @@ package store
 import (
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestTablesAreMerged has a new store make one table, and then more than Badger lets wait. None stays in the first level.

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/testdir"
+	"github.com/brokerd/brokerd/test/kit/testdir"
 )
 
 func TestReleasePagesBehindLink(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/internal/testlog"
-	"github.com/brokerd/brokerd/internal/testnode"
+	"github.com/brokerd/brokerd/test/kit/testlog"
+	"github.com/brokerd/brokerd/test/kit/testnode"
 )
 
 // The clock of patterns that backtrack goes on for a second after the last one.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestIdleConnectionsMakeWay probes by more connections than there are places, and closes none.

@@ -3,7 +3,7 @@ package queue
 import (
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // behind has ask wait in the inbox behind what publish gives the queue, so that both are handled in one run, and returns when ask has.

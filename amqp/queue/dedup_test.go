@@ -10,8 +10,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/dedup"
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/internal/testwait"
 	"github.com/brokerd/brokerd/store"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 var byID = &dedup.Options{Header: "message_id"}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // journey is a queue whose messages clients had in part, and what says so.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // refuseKind makes a log fail for ops of one kind, and one queue if that is not 0.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // crashed returns the log as the next start finds it: the engines of before do not reach it any more.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func newQueue(l block.Log, m *Memory) *Queue {

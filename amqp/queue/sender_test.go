@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // postOffice takes the dead letters of a queue: they are for queues of other nodes, which answer when the test says so.

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/testwait"
 	"github.com/brokerd/brokerd/store"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestOnStore runs the engine on the real store, with a budget that has most of it paged out, through several restarts.

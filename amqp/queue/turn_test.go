@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestConsumersBeforeLimits: what a consumer with room would get at once, were it not for the log, is neither given up nor in the way of others.

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestWheelSlot checks that a record finds a subqueue of a lower level whenever its slot is dissolved, until it is in the lowest, and

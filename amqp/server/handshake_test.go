@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestServerProperties(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/internal/testnode"
+	"github.com/brokerd/brokerd/test/kit/testnode"
 )
 
 // One broker with its store serves all tests; each has a server of its own, and uses exclusive queues.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestClientThatDoesNotRead has a consumer send heartbeats and read nothing.

@@ -11,7 +11,7 @@ import (
 	"github.com/pires/go-proxyproto"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func trusting(networks ...string) Options {

@@ -4,7 +4,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestRefuse closes the listener and opens it again, while another process has taken its address meanwhile.

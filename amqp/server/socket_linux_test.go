@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/brokerd/brokerd/internal/loopback"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func option(nc net.Conn, level, option int) (v int) {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestStats does each thing that is counted a few times.

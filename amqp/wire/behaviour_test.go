@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/testdoc"
+	"github.com/brokerd/brokerd/test/kit/testdoc"
 )
 
 // TestDocumentedReplyCodes keeps the table of reply codes in docs/behaviour.md.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestStopInDoubt stops a node that does not get to know whether a queue has moved away. Whoever has asked something of the queue meanwhile,

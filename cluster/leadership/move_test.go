@@ -12,8 +12,8 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/internal/testwait"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestMovesWhileStarting asks a node for moves before it has its queues, as the others may.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestEntriesAgainBehindSnapshot sends a member the entries behind its snapshot a second time, as a leader does whose link was lost with the answer.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func count(t testT, g *Group) (voters, spares int) {

@@ -11,7 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestClusterAgainstModel has clients at all members declare queues while members restart, are cut off and hand over. In the end

@@ -12,8 +12,8 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/internal/testwait"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestOrder has one consumer whose receiver refuses at random, and several publishers: everything comes once, in order, and nothing as

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestHandleOfOneReign asks the engine of a replicated queue for a message by way of handles of another reign and of a link that was lost. Nobody

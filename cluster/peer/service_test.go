@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/internal/testwait"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestNotices(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/testdoc"
+	"github.com/brokerd/brokerd/test/kit/testdoc"
 )
 
 // TestDocumentedKeys keeps the table of policy keys in docs/behaviour.md.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestDeleteLeavesNothing deletes a member that has a log, a snapshot, and blocks in the node's store.

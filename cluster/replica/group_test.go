@@ -18,10 +18,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/testwait"
 	"github.com/brokerd/brokerd/store"
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/journal/disktest"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // planted says whether the package was built with a bug, which the test must find then.

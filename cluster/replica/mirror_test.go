@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestMirror copies a queue to another group between changes of each kind. An engine would find the same in both then.

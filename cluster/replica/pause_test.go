@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestPauses counts a pause once, whether the timer or an engine is the first to run after it. The sleeps are on synctest's clock and take no time.

@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/testwait"
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/journal/disktest"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // propose has Raft append an entry with one operation to those of r, and says whether it counts. The proposer of r does not know of it, so

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // slowLeader answers Consume when the test says so, and says what is settled.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/internal/testwait"
 	"github.com/brokerd/brokerd/store"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // farQueue is the way to a classic queue of another node.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // Claim implements Leader: nobody else has anything.

@@ -23,8 +23,8 @@ import (
 
 	"github.com/brokerd/brokerd/internal/ctl"
 	"github.com/brokerd/brokerd/internal/folder"
-	"github.com/brokerd/brokerd/internal/testdir"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testdir"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // startNodes starts a cluster of its own for a test. stop ends it.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/testdir"
+	"github.com/brokerd/brokerd/test/kit/testdir"
 )
 
 func TestCertsCreate(t *testing.T) {

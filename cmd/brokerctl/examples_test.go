@@ -14,8 +14,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/spf13/cobra"
 
-	"github.com/brokerd/brokerd/internal/testdoc"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testdoc"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // refused are the commands that say what takes their place, and whether their exit code is another than 0.

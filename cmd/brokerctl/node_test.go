@@ -15,9 +15,9 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/testnode"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testnode"
 )
 
 // testNode is a real node in this process, with its data and its socket in dir.

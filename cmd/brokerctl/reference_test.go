@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/brokerd/brokerd/internal/testdoc"
+	"github.com/brokerd/brokerd/test/kit/testdoc"
 )
 
 // TestReference keeps the second part of docs/brokerctl.md equal to the help, and sees to it that every command has some.

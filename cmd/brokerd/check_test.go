@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/internal/certs"
-	"github.com/brokerd/brokerd/internal/testdir"
+	"github.com/brokerd/brokerd/test/kit/testdir"
 )
 
 // TestCheckFiles checks configurations that name files: what a node would not start with is not valid.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/testdir"
+	"github.com/brokerd/brokerd/test/kit/testdir"
 )
 
 // TestDev starts a development cluster twice with the same data, on other ports the second time, so that all nodes have moved. A start

@@ -17,8 +17,8 @@ import (
 
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster/membership"
-	"github.com/brokerd/brokerd/internal/testproc"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testproc"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // binary is the brokerd under test, built once.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/testdoc"
+	"github.com/brokerd/brokerd/test/kit/testdoc"
 )
 
 // TestReference keeps the written reference and the example file the same as the table of keys. After a change of the table:

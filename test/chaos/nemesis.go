@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/testproc"
+	"github.com/brokerd/brokerd/test/kit/testproc"
 )
 
 // nemesis carries out a plan.

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/testproc"
+	"github.com/brokerd/brokerd/test/kit/testproc"
 )
 
 // stopTime is what a node may take to stop in order.

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/testnet"
-	"github.com/brokerd/brokerd/internal/testproc"
+	"github.com/brokerd/brokerd/test/kit/testnet"
+	"github.com/brokerd/brokerd/test/kit/testproc"
 )
 
 // Nodes is the number of nodes of the cluster.

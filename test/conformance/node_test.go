@@ -4,9 +4,9 @@ import (
 	"log/slog"
 	"os"
 
-	"github.com/brokerd/brokerd/internal/testnode"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testnode"
 )
 
 // nodeSpec is a node in this process, and what is special about it.

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/testnet"
-	"github.com/brokerd/brokerd/internal/testproc"
+	"github.com/brokerd/brokerd/test/kit/testnet"
+	"github.com/brokerd/brokerd/test/kit/testproc"
 )
 
 // missing skips the test, unless CI=true, where everything has to be there.

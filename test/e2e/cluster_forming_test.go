@@ -12,11 +12,11 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/brokerd/brokerd/internal/testnet"
-	"github.com/brokerd/brokerd/internal/testnode"
-	"github.com/brokerd/brokerd/internal/testwait"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testnet"
+	"github.com/brokerd/brokerd/test/kit/testnode"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestClusterForming starts the initial members in the wrong order, lets a fourth one join, and restarts one at another address.

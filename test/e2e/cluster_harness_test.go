@@ -13,7 +13,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/brokerd/brokerd/internal/testnet"
+	"github.com/brokerd/brokerd/test/kit/testnet"
 )
 
 // commitTimeout is cluster.commit_timeout of the clusters here: short, since some tests wait for it.

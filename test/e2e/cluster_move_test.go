@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/brokerd/brokerd/admin/socket"
-	"github.com/brokerd/brokerd/internal/testwait"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestMoveBacklog moves a queue with a big backlog to another node while a publisher and a consumer use it. Everything comes once and

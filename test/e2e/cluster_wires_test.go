@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/testproc"
+	"github.com/brokerd/brokerd/test/kit/testproc"
 )
 
 // wires are the connections between the nodes of a cluster, in a test that fails if they cannot be laid.

@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/internal/folder"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 const (

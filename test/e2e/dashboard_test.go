@@ -15,8 +15,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/brokerd/brokerd/internal/testnet"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testnet"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestDashboardAnswers has a Prometheus scrape a node that is used, and wants a number for every query of the dashboard.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // Publishers at full speed do not starve the consumers of their queues, who wait for acknowledgements to be read: they get most of what is

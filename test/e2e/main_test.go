@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/brokerd/brokerd/internal/testproc"
+	"github.com/brokerd/brokerd/test/kit/testproc"
 )
 
 var (

@@ -4,11 +4,11 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/internal/testlog"
-	"github.com/brokerd/brokerd/internal/testnode"
-	"github.com/brokerd/brokerd/internal/testwait"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testlog"
+	"github.com/brokerd/brokerd/test/kit/testnode"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestQueueOfStoppedNode has a message wait at a node that is stopped. The answers of another node have the queue without the figures that only

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/admin/http/api"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // publish publishes a message with an id by way of an exchange.

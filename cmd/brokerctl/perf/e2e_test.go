@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/internal/testnet"
-	"github.com/brokerd/brokerd/internal/testproc"
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testnet"
+	"github.com/brokerd/brokerd/test/kit/testproc"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // startBroker builds brokerd, runs it on a free port and returns its URI.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/brokerd/brokerd/internal/testdir"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testdir"
 )
 
 // given has the variables of a host, in capitals, and its files, relative to /etc/rabbitmq.

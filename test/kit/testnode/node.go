@@ -1,5 +1,5 @@
 // Package testnode starts nodes inside the process of a test: whole ones, as node makes them, or a broker with its store alone.
-// Nothing else uses it. Nodes that are processes of their own are in internal/testproc.
+// Nothing else uses it. Nodes that are processes of their own are in test/kit/testproc.
 package testnode
 
 import (
@@ -7,9 +7,9 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/testlog"
-	"github.com/brokerd/brokerd/internal/testwait"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testlog"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // Node is what this package needs of *node.Node.

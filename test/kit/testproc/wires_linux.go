@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/testnet"
+	"github.com/brokerd/brokerd/test/kit/testnet"
 )
 
 // Wires are the connections between the nodes of a cluster, which can be cut, hung and slowed: one wire for each pair. A node

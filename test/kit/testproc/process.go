@@ -1,5 +1,5 @@
 // Package testproc builds the programs of this repository for tests, and runs brokers as processes that can be killed, paused and started
-// again. Nothing else uses it. Brokers inside the process of a test are in internal/testnode.
+// again. Nothing else uses it. Brokers inside the process of a test are in test/kit/testnode.
 package testproc
 
 import (
@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/testwait"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // Process is a broker that is started again and again, with the same arguments or changed ones. Whoever changes its fields does so while
