@@ -6,8 +6,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/brokerd/brokerd/cluster/groups"
 	"github.com/brokerd/brokerd/cluster/leadership"
+	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/internal/ctl"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/admin/majority"
-	"github.com/brokerd/brokerd/cluster/groups"
+	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )

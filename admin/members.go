@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/cluster/groups"
+	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/brokerd/brokerd/cluster/groups"
+	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 

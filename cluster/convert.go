@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/cluster/groups"
 	"github.com/brokerd/brokerd/cluster/leadership"
+	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 

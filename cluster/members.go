@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/brokerd/brokerd/cluster/groups"
+	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/admin"
-	"github.com/brokerd/brokerd/cluster/groups"
+	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/store"

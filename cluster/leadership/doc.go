@@ -5,7 +5,7 @@
 // [Leaders.Rebalance]. In any case the metadata names the leader: [Leaders.Change] follows when that has changed, on the node that led the queue, on
 // the one that leads it now, and on those whose clients use it.
 //
-// Quorum queues have no leader in the metadata but a group, whose leader is theirs: see cluster/groups. [Leaders.Convert] makes one of a classic queue
+// Quorum queues have no leader in the metadata but a group, whose leader is theirs: see cluster/leadership/groups. [Leaders.Convert] makes one of a classic queue
 // (convert.go), and [Leaders.Return] the other way round (return.go). [Leaders.Regroup] has one go to another group (regroup.go).
 //
 // Package cluster calls it. What a queue does with its messages is not decided here: the caller makes each engine, by [Options].NewEngine, from

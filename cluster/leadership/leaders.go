@@ -11,11 +11,11 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/background"
-	"github.com/brokerd/brokerd/cluster/groups"
+	"github.com/brokerd/brokerd/cluster/leadership/groups"
+	"github.com/brokerd/brokerd/cluster/leadership/peer"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
-	"github.com/brokerd/brokerd/cluster/peer"
 	"github.com/brokerd/brokerd/cluster/session"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/brokerd/brokerd/cluster/groups"
+	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
@@ -15,7 +15,7 @@ import (
 const leaderTime = 10 * time.Second
 
 // Regroup has a quorum queue of the group from belong to a group with the members, the size and the preferred leader of want, while clients go on using it. It makes the group if
-// there is none, and returns when the queue is there. cluster/groups says how. Errors: ErrNoQueue of meta, and refusals with what.
+// there is none, and returns when the queue is there. cluster/leadership/groups says how. Errors: ErrNoQueue of meta, and refusals with what.
 func (l *Leaders) Regroup(ctx context.Context, what error, q *meta.Queue, from, want *meta.ReplicaGroup) error {
 	return l.IntoGroup(func() (uint64, error) {
 		proposing, cancel := context.WithTimeout(ctx, l.opts.CommitTimeout)

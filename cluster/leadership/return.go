@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/brokerd/brokerd/cluster/groups"
+	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"

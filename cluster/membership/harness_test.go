@@ -13,9 +13,9 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/background"
+	"github.com/brokerd/brokerd/cluster/leadership/peer"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
-	"github.com/brokerd/brokerd/cluster/peer"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

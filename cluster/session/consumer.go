@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/offsets"
+	"github.com/brokerd/brokerd/amqp/queue/offsets"
 )
 
 // consumer is a consumer of a client, whichever leader it is attached to.

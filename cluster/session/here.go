@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/offsets"
+	"github.com/brokerd/brokerd/amqp/queue/offsets"
 )
 
 // A classic queue that this node leads is used straight: the engine gets publications as they are, and keeps account of what consumers have. What the session

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/offsets"
+	"github.com/brokerd/brokerd/amqp/queue/offsets"
 )
 
 // settled is acknowledgements and rejections of which the queue has not said yet that they are durable. The next leader gets them, too. It is

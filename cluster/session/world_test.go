@@ -15,7 +15,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/offsets"
+	"github.com/brokerd/brokerd/amqp/queue/offsets"
 	"github.com/brokerd/brokerd/cluster/replica"
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/journal/disktest"

@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/offsets"
+	"github.com/brokerd/brokerd/amqp/queue/offsets"
 )
 
 // TestSet compares the set with a map.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/offsets"
+	"github.com/brokerd/brokerd/amqp/queue/offsets"
 	"github.com/brokerd/brokerd/internal/clock"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )

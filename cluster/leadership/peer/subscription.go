@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/offsets"
+	"github.com/brokerd/brokerd/amqp/queue/offsets"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
