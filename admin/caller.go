@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/internal/loopback"
+	"github.com/brokerd/brokerd/internal/socket"
 )
 
 // caller is who asks.
@@ -125,7 +125,7 @@ func (s *Server) identify(ctx context.Context) (*caller, error) {
 		c.local, c.address = true, "admin.sock"
 		return c, nil
 	}
-	u, err := s.login(ctx, p, loopback.Is(p.Addr))
+	u, err := s.login(ctx, p, socket.IsLoopback(p.Addr))
 	if err != nil {
 		s.log.Warn("admin login refused", "address", c.address, "error", err)
 		return nil, err

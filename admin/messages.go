@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/brokerd/brokerd/amqp/server"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/frontend/amqp091"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -26,7 +26,7 @@ func (a *api) PublishMessage(ctx context.Context, r *adminv1.PublishMessageReque
 	if err != nil {
 		return nil, err
 	}
-	routed, confirmed, err := a.AMQP.Publish(ctx, access, &cluster.User{Name: a.callerOf(ctx).name}, r.GetVhost(), server.Message{
+	routed, confirmed, err := a.AMQP.Publish(ctx, access, &cluster.User{Name: a.callerOf(ctx).name}, r.GetVhost(), amqp091.Message{
 		Exchange: r.GetExchange(), RoutingKey: r.GetRoutingKey(), Properties: properties, Body: r.GetBody()})
 	if err != nil {
 		return nil, toStatus(err)

@@ -12,8 +12,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/socket"
-	"github.com/brokerd/brokerd/internal/ctl"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -26,7 +26,7 @@ func TestLargestRequest(t *testing.T) {
 	}}
 	transport.Protocols.SetUnencryptedHTTP2(true)
 	defer transport.CloseIdleConnections()
-	for length, want := range map[uint32]codes.Code{ctl.MaxRequest: codes.Internal, ctl.MaxRequest + 1: codes.ResourceExhausted} {
+	for length, want := range map[uint32]codes.Code{client.MaxRequest: codes.Internal, client.MaxRequest + 1: codes.ResourceExhausted} {
 		frame := binary.BigEndian.AppendUint32([]byte{0}, length) // not compressed
 		q, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://node"+adminv1.DefinitionService_ImportDefinitions_FullMethodName,
 			bytes.NewReader(frame))

@@ -20,9 +20,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/admin/socket"
-	"github.com/brokerd/brokerd/amqp/server"
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/internal/loopback"
+	"github.com/brokerd/brokerd/frontend/amqp091"
+	netsocket "github.com/brokerd/brokerd/internal/socket"
 	descriptors "github.com/brokerd/brokerd/internal/socket"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -30,7 +30,7 @@ import (
 // Options make a Server.
 type Options struct {
 	Broker *cluster.Broker // must not be nil
-	AMQP   *server.Server  // must not be nil
+	AMQP   *amqp091.Server // must not be nil
 	Host   Host            // must not be nil
 	// Peers returns connections to the other nodes of the cluster, by id, over which their PeerServices are reached. nil: alone.
 	Peers func() map[string]grpc.ClientConnInterface
@@ -166,7 +166,7 @@ var ErrInsecure = errors.New("the admin API would be open to eavesdroppers")
 // Listen serves on TCP, for users with passwords and, if secure verifies client certificates, for those whose name is the common
 // name of one. secure may be nil on a loopback address, or if insecure is set.
 func (s *Server) Listen(ctx context.Context, address string, secure *tls.Config, insecure bool) error {
-	if secure == nil && !insecure && !loopback.Names(address) {
+	if secure == nil && !insecure && !netsocket.IsLoopbackAddress(address) {
 		return fmt.Errorf("%w: admin.listen is %s, beyond loopback, and there is no TLS: set admin.tls.cert and admin.tls.key, listen "+
 			"on a loopback address, or set admin.insecure: true if the network is private", ErrInsecure, address)
 	}

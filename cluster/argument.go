@@ -8,9 +8,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/cluster/lookaround"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/jsonsize"
+	"github.com/brokerd/brokerd/internal/pcre"
 )
 
 // ArgumentError refuses an argument of an administrative operation. Nothing was changed.
@@ -81,7 +81,7 @@ func checkPattern(entity, field, expr string) error {
 	if len(expr) > maxPattern {
 		return argumentError(entity, field, expr, want)
 	}
-	if err := lookaround.Check(expr); err != nil {
+	if err := pcre.Check(expr); err != nil {
 		return argumentError(entity, field, expr, want+"; "+err.Error())
 	}
 	return nil

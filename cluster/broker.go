@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/delayed"
 	"github.com/brokerd/brokerd/cluster/dlx"
 	"github.com/brokerd/brokerd/cluster/events"
@@ -24,6 +23,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/cluster/sequencer"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -142,7 +142,7 @@ type Broker struct {
 	routed chan struct{}
 
 	// tasks are what runs in the background.
-	tasks *background.Tasks
+	tasks *tasks.Tasks
 }
 
 // Open starts this node: the metadata, a new run of the node (what its earlier runs owned is dropped), and an engine for
@@ -170,7 +170,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		o.ReplicaDir = filepath.Join(o.Meta.Dir, "replicas")
 	}
 	b := &Broker{opts: o, log: o.Logger, credentials: newCredentials(), types: newTypeReview(), routed: make(chan struct{}),
-		tasks: background.New()}
+		tasks: tasks.New()}
 	b.policies.log, b.policies.requeueToBack = b.log, b.opts.RequeueToBack
 	b.routes.broker = b
 	o.Meta.NodeID = o.NodeID

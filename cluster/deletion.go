@@ -6,14 +6,14 @@ import (
 	"log/slog"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // deleter deletes queues, so that the node that leads a queue and the metadata agree on it.
 type deleter struct {
 	finder *finder
-	tasks  *background.Tasks
+	tasks  *tasks.Tasks
 	log    *slog.Logger
 }
 
@@ -83,7 +83,7 @@ func (d *deleter) unused(e *engine) {
 
 // deleteUnused deletes the queue of e unless a consumer comes in between.
 func (d *deleter) deleteUnused(e *engine) {
-	for wait := background.FirstPause; ; {
+	for wait := tasks.FirstPause; ; {
 		_, err := d.delete(d.tasks.Context(), "", e.def, e.queue, true, false)
 		switch {
 		case err == nil:

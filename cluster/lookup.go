@@ -8,16 +8,16 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // finder finds exchanges and queues by name, whichever node they were declared on.
 type finder struct {
 	cluster *membership.Cluster
 	engines engines
-	tasks   *background.Tasks
+	tasks   *tasks.Tasks
 	timeout time.Duration // of a change of the metadata
 	effect  *sync.RWMutex // Broker.mu, held while a state takes effect
 }

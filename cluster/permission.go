@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/brokerd/brokerd/cluster/lookaround"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/pcre"
 )
 
 // operation is one of the three permissions of a user in a virtual host.
@@ -35,7 +35,7 @@ func newGrant(p meta.Permission) *grant {
 // pattern matches resource names. The zero pattern matches none.
 type pattern struct {
 	everything bool
-	expr       lookaround.Matcher
+	expr       pcre.Matcher
 }
 
 // newPattern compiles a permission's expression. Like RabbitMQ it is unanchored, the empty one allows nothing but the empty
@@ -47,7 +47,7 @@ func newPattern(expr string) pattern {
 	case ".*", "^.*", "^.*$", ".*$":
 		return pattern{everything: true}
 	}
-	re, err := lookaround.Compile(expr)
+	re, err := pcre.Compile(expr)
 	if err != nil {
 		return pattern{}
 	}

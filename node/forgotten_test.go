@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/brokerd/brokerd/cluster/fence"
+	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -24,7 +24,7 @@ func TestForgottenConfirms(t *testing.T) {
 	q.startBoth(1, 2)
 	replicas := q.nodes[2].Broker().Leaders().Replicas()
 	testwait.Until(t, "word of the loss, or a leader", func() bool { return len(replicas.Faults()) > 0 || replicas.Leader(q.group) != "" })
-	if err := replicas.Faults()[q.group]; !errors.Is(err, fence.ErrSurveying) {
+	if err := replicas.Faults()[q.group]; !errors.Is(err, raftfence.ErrSurveying) {
 		t.Errorf("the fault is %v", err)
 	}
 	q.start(0)

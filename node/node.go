@@ -17,11 +17,11 @@ import (
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/admin/http/api"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/amqp/server"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/frontend/amqp091"
 	"github.com/brokerd/brokerd/internal/certs"
 	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/socket"
@@ -41,11 +41,11 @@ type Node struct {
 	store   *store.Store
 	links   *network.Network // to other nodes, nil for a node that stays alone
 	broker  *cluster.Broker
-	server  *server.Server
+	server  *amqp091.Server
 	memory  *queue.Memory
 	fatal   chan error // capacity 2, for removed and watchDisk
 	inbox   inbox
-	serving atomic.Pointer[server.Server] // server, for those who may come before it
+	serving atomic.Pointer[amqp091.Server] // server, for those who may come before it
 	// clustered is broker, for those who may come before it is open.
 	clustered atomic.Pointer[cluster.Broker]
 
@@ -186,7 +186,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 	if links != nil {
 		o.SendReply, o.FindReplies = n.broker.SendReply, n.broker.FindReplies
 	}
-	if n.server, err = server.New(o, served{n.broker}, log); err != nil {
+	if n.server, err = amqp091.New(o, served{n.broker}, log); err != nil {
 		return nil, err
 	}
 	n.serving.Store(n.server)
@@ -211,8 +211,8 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 // served is the cluster as the server sees it: Access is an interface there.
 type served struct{ *cluster.Broker }
 
-// Open implements server.Broker.
-func (s served) Open(user *cluster.User, vhost string, connection uint64) (server.Access, error) {
+// Open implements amqp091.Broker.
+func (s served) Open(user *cluster.User, vhost string, connection uint64) (amqp091.Access, error) {
 	a, err := s.Broker.Open(user, vhost, connection)
 	if err != nil {
 		return nil, err
@@ -224,7 +224,7 @@ func (s served) Open(user *cluster.User, vhost string, connection uint64) (serve
 // connections either.
 func (n *Node) closeConnections(match func(id uint64, vhost, user string) bool, reason string) {
 	if s := n.serving.Load(); s != nil {
-		s.CloseConnections(reason, func(c server.Connection) bool { return match(c.ID, c.VHost, c.User) })
+		s.CloseConnections(reason, func(c amqp091.Connection) bool { return match(c.ID, c.VHost, c.User) })
 	}
 }
 
@@ -279,9 +279,9 @@ func (n *Node) Uptime() time.Duration { return time.Since(n.began) }
 func (n *Node) Broker() *cluster.Broker { return n.broker }
 
 // serverOptions translates the configuration: there 0 can mean off, in the options it means the default.
-func serverOptions(cfg *config.Config) server.Options {
+func serverOptions(cfg *config.Config) amqp091.Options {
 	a := &cfg.AMQP
-	o := server.Options{
+	o := amqp091.Options{
 		Product:          a.Product,
 		Version:          a.Version,
 		Release:          Release,
@@ -298,11 +298,11 @@ func serverOptions(cfg *config.Config) server.Options {
 		InflightBytes:    int(a.InflightBytes),
 		PublisherShare:   a.PublisherShare,
 		Mechanisms:       a.Mechanisms,
-		UserFrom:         server.UserFrom(a.TLS.UserFrom),
+		UserFrom:         amqp091.UserFrom(a.TLS.UserFrom),
 		AnonymousUser:    a.AnonymousUser,
 		AnonymousPass:    a.AnonymousPass,
 		ProxyTrusted:     a.ProxyTrusted,
-		TCP: server.TCPOptions{
+		TCP: amqp091.TCPOptions{
 			Delay:         !a.TCP.NoDelay,
 			ReceiveBuffer: a.TCP.RcvBuf,
 			SendBuffer:    a.TCP.SndBuf,

@@ -5,16 +5,16 @@ import (
 
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/amqp/server"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/frontend/amqp091"
 )
 
 // objects implements metrics.Objects.
 type objects struct {
 	*cluster.Broker
-	*server.Server
+	*amqp091.Server
 	admin *admin.Server
 }
 

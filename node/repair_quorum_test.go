@@ -11,8 +11,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/brokerd/brokerd/cluster/fence"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
+	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -77,7 +77,7 @@ func TestDamagedMajorityWaitsForOperator(t *testing.T) {
 		q.spoil(i, "a rare hat")
 	}
 	q.startBoth(1, 2)
-	testwait.Until(t, "word of the loss", func() bool { return errors.Is(q.replicas(1).Trouble(), fence.ErrMajorityLost) })
+	testwait.Until(t, "word of the loss", func() bool { return errors.Is(q.replicas(1).Trouble(), raftfence.ErrMajorityLost) })
 	testwait.Until(t, "the recovery", func() bool { return q.replicas(0).Recover(t.Context(), q.group) == nil })
 	q.wait("all are level", 0, "0 1 2")
 	if got := fmt.Sprint(bodies(take(t, q.channel(t, 1).consume("q", "c"), 2))); got != "[a rare hat a coat]" {
@@ -103,7 +103,7 @@ func TestRecoverOnlyCopy(t *testing.T) {
 	q.spoil(0, "a rare hat")
 	q.start(0)
 	q.linked()
-	testwait.Until(t, "word of the loss", func() bool { return errors.Is(q.replicas(0).Trouble(), fence.ErrMajorityLost) })
+	testwait.Until(t, "word of the loss", func() bool { return errors.Is(q.replicas(0).Trouble(), raftfence.ErrMajorityLost) })
 	if _, err := os.Stat(filepath.Join(replicasDir(q.cfgs[0].DataDir), "00000001.journal.damaged")); err != nil {
 		t.Error(err)
 	}

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/loopback"
+	"github.com/brokerd/brokerd/internal/socket"
 )
 
 const (
@@ -36,7 +36,7 @@ func (s *Server) profiles(mux *nethttp.ServeMux) {
 
 // admit answers whoever is not an administrator, and returns false then.
 func (s *Server) admit(w nethttp.ResponseWriter, r *nethttp.Request, login chan struct{}) bool {
-	if !loopback.Names(r.RemoteAddr) {
+	if !socket.IsLoopbackAddress(r.RemoteAddr) {
 		nethttp.Error(w, "profiles are only for clients on this machine, as passwords would be sent unencrypted: use a tunnel",
 			nethttp.StatusForbidden)
 		return false

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/admin/http/page"
-	"github.com/brokerd/brokerd/internal/loopback"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
@@ -158,7 +157,7 @@ func (s *Server) handler() nethttp.Handler {
 // private serves the management page where passwords cannot be overheard. Elsewhere it tells what there is and why the page is not.
 func (s *Server) private(page nethttp.Handler) nethttp.Handler {
 	return nethttp.HandlerFunc(func(w nethttp.ResponseWriter, r *nethttp.Request) {
-		if s.opts.Insecure || r.TLS != nil || loopback.Names(r.RemoteAddr) {
+		if s.opts.Insecure || r.TLS != nil || socket.IsLoopbackAddress(r.RemoteAddr) {
 			page.ServeHTTP(w, r)
 			return
 		}

@@ -17,11 +17,11 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/deadletter"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/amqp/server"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/frontend/amqp091"
 	"github.com/brokerd/brokerd/store"
 )
 
@@ -40,13 +40,13 @@ func world(n int) Source {
 			}
 		}
 	}
-	var h server.Histogram
+	var h amqp091.Histogram
 	h.Observe(3 * time.Microsecond)
-	latencies := server.Latencies{Read: &h, Write: &h, Dispatch: &h}
+	latencies := amqp091.Latencies{Read: &h, Write: &h, Dispatch: &h}
 	return Source{Snapshot: func() *Snapshot {
 		return &Snapshot{
 			Node: "n1", Cluster: "c\xff", ClusterID: "id", Release: "brokerd 1", Compatible: "4.1.0", Ready: true,
-			Server: server.Stats{Connections: 7, Received: 100}, Latencies: latencies, Sizes: new(server.Sizes), Uptime: time.Minute,
+			Server: amqp091.Stats{Connections: 7, Received: 100}, Latencies: latencies, Sizes: new(amqp091.Sizes), Uptime: time.Minute,
 			Broker: cluster.Figures{DeadLettered: map[deadletter.Reason]uint64{deadletter.Expired: 5}},
 			Store:  store.Stats{Free: 1 << 30}, Queues: Sum(queues()), CertificateExpires: time.Unix(2e9, 0),
 			Quorum:          groups.Figures{Groups: 3, Led: 1, Lag: groups.Lag{Entries: 7, Time: 1500 * time.Millisecond}, Standing: replica.Standing{Committed: 40}},
@@ -66,8 +66,8 @@ func (onlyQueues) ConsumerCapacity(uint64, int) float64              { return 0.
 func (onlyQueues) QueueTotals(uint64) queue.Totals                   { return queue.Totals{} }
 func (onlyQueues) QueueContents(uint64) queue.Contents               { return queue.Contents{} }
 
-func (onlyQueues) OpenConnections(func(server.Connection) bool) []server.OpenConnection { return nil }
-func (onlyQueues) OpenChannels(func(server.Connection) bool) []server.OpenChannel       { return nil }
+func (onlyQueues) OpenConnections(func(amqp091.Connection) bool) []amqp091.OpenConnection { return nil }
+func (onlyQueues) OpenChannels(func(amqp091.Connection) bool) []amqp091.OpenChannel       { return nil }
 
 func (onlyQueues) Copies() iter.Seq2[*meta.Queue, replica.Standing] {
 	return func(func(*meta.Queue, replica.Standing) bool) {}

@@ -7,11 +7,11 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/amqp/server"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/frontend/amqp091"
 	"github.com/brokerd/brokerd/internal/memoryuse"
 	"github.com/brokerd/brokerd/store"
 )
@@ -34,8 +34,8 @@ type Objects interface {
 	// Copies yields the quorum queues of which this node is a member, by name.
 	Copies() iter.Seq2[*meta.Queue, replica.Standing]
 	ExchangeTraffic() iter.Seq[cluster.ExchangeTraffic]
-	OpenConnections(match func(server.Connection) bool) []server.OpenConnection
-	OpenChannels(match func(server.Connection) bool) []server.OpenChannel
+	OpenConnections(match func(amqp091.Connection) bool) []amqp091.OpenConnection
+	OpenChannels(match func(amqp091.Connection) bool) []amqp091.OpenChannel
 }
 
 // Snapshot is the figures of a node at one moment. Sizes are bytes.
@@ -44,9 +44,9 @@ type Snapshot struct {
 	Release, Compatible      string // own version, and RabbitMQ's that clients are told
 	Ready                    bool   // the node serves
 
-	Server    server.Stats
-	Latencies server.Latencies
-	Sizes     *server.Sizes
+	Server    amqp091.Stats
+	Latencies amqp091.Latencies
+	Sizes     *amqp091.Sizes
 	Uptime    time.Duration
 	Broker    cluster.Figures
 	Store     store.Stats

@@ -249,7 +249,7 @@ type Consumer struct {
 	Served bool
 	// Tracked says that whoever attaches the consumer knows which deliveries it has. The queue keeps account of those of others, see Estate.
 	Tracked bool
-	// Patient says that the client cannot be told of the end of a consumer: it stays until the queue can be reached again, see cluster/session.
+	// Patient says that the client cannot be told of the end of a consumer: it stays until the queue can be reached again, see cluster/leadership/handle.
 	Patient bool
 	// Lost is set before Cancel if the consumer's node cannot be reached. Its client, which has not cancelled it, may have it attached again by
 	// another way.

@@ -1,6 +1,6 @@
 // Package leadership says which node leads a queue, and how that changes.
 //
-// [Leaders] has the queues that this node leads, and a session (cluster/session) for every queue that its clients use. A new queue is placed by [Leaders.Place]. It
+// [Leaders] has the queues that this node leads, and a session (cluster/leadership/handle) for every queue that its clients use. A new queue is placed by [Leaders.Place]. It
 // moves by [Leaders.MoveQueue], and so do all queues of a node with [Leaders.Drain] and [Leaders.Leave], and those that a node has too many of with
 // [Leaders.Rebalance]. In any case the metadata names the leader: [Leaders.Change] follows when that has changed, on the node that led the queue, on
 // the one that leads it now, and on those whose clients use it.

@@ -12,9 +12,9 @@ import (
 
 	"google.golang.org/grpc/status"
 
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -111,11 +111,11 @@ func (l *Leaders) evacuate(ctx context.Context) error {
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-time.Until(deadline)/5))
 		defer cancel()
 	}
-	progress, wait := time.Now(), background.FirstPause
+	progress, wait := time.Now(), tasks.FirstPause
 	for round := 0; ; round++ {
 		moved, left := l.evacuateOnce(ctx, round)
 		if moved > 0 {
-			progress, wait = time.Now(), background.FirstPause
+			progress, wait = time.Now(), tasks.FirstPause
 		}
 		if len(left) == 0 {
 			return nil

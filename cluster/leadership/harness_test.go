@@ -13,10 +13,10 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -117,7 +117,7 @@ func makeNode(t *testing.T, name string, join ...string) *testNode {
 	must(t, err)
 	t.Cleanup(func() { must(t, messages.Close(context.Background())) })
 	n.disk = &disk{Log: messages}
-	tasks := background.New()
+	tasks := tasks.New()
 	cluster = membership.New(membership.Options{
 		NodeID: name, Node: meta.Node{DisplayName: name}, Network: listener, Formation: membership.Formation{Join: join}, Tasks: tasks,
 		Meta:          meta.Options{NodeID: name, Dir: t.TempDir(), OnApply: n.apply, Logger: log},

@@ -10,13 +10,13 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
+	"github.com/brokerd/brokerd/cluster/leadership/handle"
 	"github.com/brokerd/brokerd/cluster/leadership/peer"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
-	"github.com/brokerd/brokerd/cluster/session"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -38,7 +38,7 @@ type Engine interface {
 // Options make Leaders. Functions must not be nil unless that is said.
 type Options struct {
 	Cluster *membership.Cluster
-	Tasks   *background.Tasks
+	Tasks   *tasks.Tasks
 	// Store keeps the messages of the queues that this node leads.
 	Store Log
 	// NewEngine makes the engine of a queue that this node leads from now on. o says where its messages come from; the rest is for the caller to
@@ -46,7 +46,7 @@ type Options struct {
 	NewEngine func(q *meta.Queue, o queue.Options) Engine
 	// Settled returns when it is clear whether a queue stays that its last consumer has left, or ctx ends.
 	Settled func(ctx context.Context, queue uint64)
-	// Letters is as in session.Options. May be nil.
+	// Letters is as in handle.Options. May be nil.
 	Letters func(to queue.Handle, p *queue.Publication)
 	// CloseConnections closes the connections of clients that match, because the node is being drained. It must not wait. May be nil.
 	CloseConnections func(match func(id uint64, vhost, user string) bool, reason string)
@@ -70,7 +70,7 @@ type Leaders struct {
 	opts    Options
 	log     *slog.Logger
 	cluster *membership.Cluster
-	tasks   *background.Tasks
+	tasks   *tasks.Tasks
 	network *network.Network // nil: there are no other nodes
 	links   *peer.Links      // to the others; nil without network
 	service *peer.Service    // for links from the others; nil without network
@@ -97,7 +97,7 @@ type Leaders struct {
 func New(o Options) *Leaders {
 	l := &Leaders{opts: o, log: o.Logger, cluster: o.Cluster, tasks: o.Tasks, network: o.Cluster.Network(), recovered: make(chan struct{})}
 	l.queues = registry{led: make(map[uint64]*ledQueue), leaving: make(map[uint64]*ledQueue)}
-	l.sessions = sessions{all: make(map[uint64]*used), opts: session.Options{PublishTimeout: o.PublishTimeout, Letters: o.Letters, Waits: l.tasks.Context(),
+	l.sessions = sessions{all: make(map[uint64]*used), opts: handle.Options{PublishTimeout: o.PublishTimeout, Letters: o.Letters, Waits: l.tasks.Context(),
 		Logger: o.Logger}}
 	l.sessions.opts.SetDefaults()
 	l.arrivals = arrivals{cluster: o.Cluster, store: o.Store, byQueue: make(map[uint64]*arrival)}

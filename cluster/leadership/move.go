@@ -12,9 +12,9 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -358,7 +358,7 @@ var errClosing = errors.New("node is going down")
 // metadata then.
 func (l *Leaders) commitMove(was *meta.Queue, c meta.Command) (index uint64, err error) {
 	unknown := false
-	for wait := background.FirstPause; ; {
+	for wait := tasks.FirstPause; ; {
 		ctx, cancel := context.WithTimeout(l.tasks.Context(), l.opts.CommitTimeout)
 		r, err := l.cluster.Meta().Propose(ctx, c)
 		cancel()
@@ -386,7 +386,7 @@ func (l *Leaders) commitMove(was *meta.Queue, c meta.Command) (index uint64, err
 		l.log.Warn("whether a queue has moved is not known yet, asking again", "queue_id", was.ID, "error", err)
 		select {
 		case <-time.After(wait):
-			wait = background.NextPause(wait)
+			wait = tasks.NextPause(wait)
 		case <-l.tasks.Leaving():
 			return 0, errClosing
 		}

@@ -7,14 +7,13 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/absent"
+	"github.com/brokerd/brokerd/cluster/leadership/handle"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/session"
 )
 
 // sessions are what clients of this node use queues by, whoever leads them.
 type sessions struct {
-	opts session.Options
+	opts handle.Options
 	// turns is held while sessions are told of leaders, so that each hears of them in their order. It is locked before everything else here.
 	turns sync.Mutex
 
@@ -26,7 +25,7 @@ type sessions struct {
 
 // used is a queue that clients of this node may use.
 type used struct {
-	*session.Queue
+	*handle.Queue
 	def *meta.Queue // as it is by now; guarded by turns
 }
 
@@ -56,13 +55,13 @@ func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 	if u := s.get(q.ID); u != nil {
 		return u
 	}
-	u := &used{session.New(q.ID, &s.opts), q}
+	u := &used{handle.New(q.ID, &s.opts), q}
 	if q.Sequences() {
 		u.Forwards()
 	}
 	switch latest := l.cluster.Meta().State(); { // it does not have a queue that is about to take effect
 	case latest.Deleted(q.ID):
-		return absent.Queue{Number: q.ID, Err: queue.ErrGone}
+		return handle.Unavailable{Number: q.ID, Err: queue.ErrGone}
 	case latest.QueueByID(q.ID) != nil:
 		u.def = latest.QueueByID(q.ID)
 	}
@@ -73,7 +72,7 @@ func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 	}
 	s.mu.Unlock()
 	if gone {
-		return absent.Queue{Number: q.ID, Err: queue.ErrGone}
+		return handle.Unavailable{Number: q.ID, Err: queue.ErrGone}
 	}
 	if !l.follow(u, func() {}) {
 		if grace := l.cluster.Grace(u.def.Leader); grace > 0 {
@@ -109,8 +108,8 @@ func (l *Leaders) follow(u *used, attached func()) bool {
 	return false
 }
 
-// lead is session.Queue.Lead. If the link to the leader is lost before that has everything, attached is called when nobody waits for it any more.
-func (u *used) lead(h session.Leader, attached func()) {
+// lead is handle.Queue.Lead. If the link to the leader is lost before that has everything, attached is called when nobody waits for it any more.
+func (u *used) lead(h handle.Leader, attached func()) {
 	u.Lead(h, func() {
 		if u.Has(h) {
 			attached()

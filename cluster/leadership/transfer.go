@@ -13,10 +13,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -204,7 +204,7 @@ func (t *transfer) giveUp() {
 func (t *transfer) forget() {
 	l := t.leaders
 	run := membership.RunOf(l.cluster.State(), t.to)
-	for wait := background.FirstPause; membership.RunOf(l.cluster.State(), t.to) == run; wait = background.NextPause(wait) {
+	for wait := tasks.FirstPause; membership.RunOf(l.cluster.State(), t.to) == run; wait = tasks.NextPause(wait) {
 		if conn, err := l.network.Conn(t.to); err == nil {
 			ctx, cancel := context.WithTimeout(l.tasks.Staying(), l.opts.CommitTimeout)
 			_, err = peerv1.NewMoveServiceClient(conn).Forget(ctx, &peerv1.ForgetRequest{Queue: t.queue.ID, Arrival: t.name})

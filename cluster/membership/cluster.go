@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -22,7 +22,7 @@ type Options struct {
 	// Meta configures the metadata group. OnApplied belongs to the Cluster.
 	Meta meta.Options
 	// Tasks run in the background until the node closes.
-	Tasks *background.Tasks
+	Tasks *tasks.Tasks
 	// Network connects this node with others; nil for a node that stays alone. The Cluster serves and closes it.
 	Network *network.Network
 	// Formation says how a node without metadata finds its cluster.
@@ -70,7 +70,7 @@ type Links interface {
 type Cluster struct {
 	opts    Options
 	log     *slog.Logger
-	tasks   *background.Tasks
+	tasks   *tasks.Tasks
 	network *network.Network // nil: there are no other nodes
 	links   Links            // nil without network; set by Open
 	nodes   *nodes

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Formation says how a node without metadata finds its cluster. Without either list it makes one of its own.
@@ -58,7 +58,7 @@ func (f *formation) begin(ctx context.Context) (join []string, err error) {
 // long even if it sees all others: one of them may have decided to found just before it came.
 func (f *formation) makeInitial(ctx context.Context, list []string) (join []string, err error) {
 	began, said := time.Now(), time.Now()
-	for wait := background.FirstPause; ; wait = min(2*wait, maxJoinPause) {
+	for wait := tasks.FirstPause; ; wait = min(2*wait, maxJoinPause) {
 		seen, self, first, missing := 0, false, false, []string(nil)
 		waited := time.Since(began) >= f.InitialWait
 		for i, address := range list {

@@ -12,10 +12,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/leadership/peer"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -51,7 +51,7 @@ func startPatient(t *testing.T, timeout time.Duration, name string, join ...stri
 	must(t, err)
 	n.address = listener.Advertised()
 	n.Cluster = New(Options{
-		NodeID: name, Node: meta.Node{DisplayName: name}, Network: listener, Formation: Formation{Join: join}, Tasks: background.New(),
+		NodeID: name, Node: meta.Node{DisplayName: name}, Network: listener, Formation: Formation{Join: join}, Tasks: tasks.New(),
 		Meta:          meta.Options{NodeID: name, Dir: t.TempDir(), OnApply: n.apply, Logger: log},
 		CommitTimeout: 500 * time.Millisecond, NodeTimeout: timeout, Logger: log,
 	})

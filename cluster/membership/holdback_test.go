@@ -4,12 +4,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/brokerd/brokerd/cluster/background"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // TestPatienceEnds checks that nothing is held back for a member that is away once this node closes: Raft waits for it.
 func TestPatienceEnds(t *testing.T) {
-	c := &Cluster{tasks: background.New(), opened: make(chan struct{})}
+	c := &Cluster{tasks: tasks.New(), opened: make(chan struct{})}
 	n := newNodes(c)
 	n.others["away"], n.others["here"] = &other{}, &other{up: true}
 	n.awaitUp("here", nil)
@@ -34,7 +34,7 @@ func TestPatienceEnds(t *testing.T) {
 
 // TestPatienceUntilReached has a member come back, under the race detector's eyes.
 func TestPatienceUntilReached(t *testing.T) {
-	c := &Cluster{tasks: background.New(), opened: make(chan struct{})}
+	c := &Cluster{tasks: tasks.New(), opened: make(chan struct{})}
 	n := newNodes(c)
 	o := &other{}
 	n.others["away"] = o

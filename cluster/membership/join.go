@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -25,7 +25,7 @@ func (f *formation) join(ctx context.Context, addresses []string, self meta.Node
 	var last error
 	var reason string // that was logged last
 	said := time.Now()
-	for wait := background.FirstPause; ; wait = min(2*wait, maxJoinPause) {
+	for wait := tasks.FirstPause; ; wait = min(2*wait, maxJoinPause) {
 		others := false
 		for _, address := range addresses {
 			id, err := f.joinVia(ctx, address, request)

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -261,7 +261,7 @@ func (c *Cluster) WaitBack(ctx context.Context, node string, limit time.Duration
 		if left <= 0 || done() {
 			return
 		}
-		again := time.NewTimer(min(left, background.FirstPause))
+		again := time.NewTimer(min(left, tasks.FirstPause))
 		select {
 		case <-moved:
 		case <-again.C:

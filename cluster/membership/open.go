@@ -14,9 +14,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // openMeta brings up the metadata group: as it was, as a group of its own, or as a member of a group that it joins.
@@ -108,7 +108,7 @@ func (c *Cluster) awaitLeader(ctx context.Context, form *formation) error {
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(background.FirstPause):
+		case <-time.After(tasks.FirstPause):
 		}
 	}
 }
@@ -173,7 +173,7 @@ func (c *Cluster) awaitVote(ctx context.Context) {
 		case <-ctx.Done():
 			c.log.Warn("no vote in the cluster yet", "error", context.Cause(ctx))
 			return
-		case <-time.After(background.FirstPause):
+		case <-time.After(tasks.FirstPause):
 		}
 	}
 }

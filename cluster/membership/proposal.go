@@ -6,8 +6,8 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 type actorKey struct{}
@@ -52,7 +52,7 @@ func (c *Cluster) ProposeUntilDone(what string, change meta.Command) {
 	}
 	c.log.Warn("change of metadata failed, trying on", "change", what, "error", err)
 	c.tasks.Spawn(func() {
-		for wait, ok := c.tasks.Pause(background.FirstPause); ok; wait, ok = c.tasks.Pause(wait) {
+		for wait, ok := c.tasks.Pause(tasks.FirstPause); ok; wait, ok = c.tasks.Pause(wait) {
 			if _, err := c.ProposeAs(c.tasks.Context(), "", change); err == nil {
 				return
 			}
@@ -78,7 +78,7 @@ func (c *Cluster) WaitApplied(ctx context.Context, index uint64) { c.nodes.waitA
 
 // proposeWithRetry proposes until it is known what has become of it, or ctx ends.
 func proposeWithRetry(ctx context.Context, log *slog.Logger, propose func() (meta.Result, error)) (meta.Result, error) {
-	for wait := background.FirstPause; ; wait = background.NextPause(wait) {
+	for wait := tasks.FirstPause; ; wait = tasks.NextPause(wait) {
 		r, err := propose()
 		if !errors.Is(err, meta.ErrLeadershipLost) && !errors.Is(err, meta.ErrTimeout) {
 			return r, err

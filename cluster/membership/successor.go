@@ -7,8 +7,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // A node that returns with an empty data directory has a new id. The cluster removes its former self
@@ -85,7 +85,7 @@ func (f *formation) awaitCallers(ctx context.Context, wait time.Duration) (join 
 		select {
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
-		case <-time.After(background.FirstPause):
+		case <-time.After(tasks.FirstPause):
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/brokerd/brokerd/cluster/pulse"
+	"github.com/brokerd/brokerd/internal/raftpulse"
 )
 
 // A follower learns that an entry is committed from the next thing that the leader sends, which at low load is an empty message
@@ -100,7 +100,7 @@ func (n *commitNotifier) Consumer() <-chan raft.RPC { return n.rpcs }
 
 // SetHeartbeatHandler implements raft.Transport.
 func (n *commitNotifier) SetHeartbeatHandler(fastPath func(raft.RPC)) {
-	guarded := pulse.Guard(fastPath, &n.raft, n.rpcs, n.stop)
+	guarded := raftpulse.Guard(fastPath, &n.raft, n.rpcs, n.stop)
 	n.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		if n.gate.admit(&rpc) {
 			guarded(rpc)

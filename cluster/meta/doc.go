@@ -28,7 +28,7 @@
 // # Damage
 //
 // [Open] verifies every record of the log and the snapshot, and refuses damaged files. After
-// [SetAside] the member fetches the metadata from the others, behind a fence (cluster/fence). A
+// [SetAside] the member fetches the metadata from the others, behind a fence (internal/raftfence). A
 // running member that finds damage writes its files anew from memory.
 //
 // # Time

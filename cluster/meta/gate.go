@@ -5,13 +5,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/brokerd/brokerd/cluster/fence"
+	"github.com/brokerd/brokerd/internal/raftfence"
 )
 
 // gate keeps a member out of elections and majorities while it has lost data, and once it cannot
 // apply the log.
 type gate struct {
-	fence *fence.Fence
+	fence *raftfence.Fence
 	fsm   *fsm
 }
 

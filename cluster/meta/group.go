@@ -15,9 +15,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/brokerd/brokerd/cluster/fence"
-	"github.com/brokerd/brokerd/cluster/pulse"
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/internal/raftfence"
+	"github.com/brokerd/brokerd/internal/raftpulse"
 )
 
 // Group is this node's member of the metadata group. All methods are safe for concurrent use.
@@ -25,12 +25,12 @@ type Group struct {
 	opts    Options
 	fsm     *fsm
 	raft    *raft.Raft
-	pulse   *pulse.Pulse
+	pulse   *raftpulse.Pulse
 	db      *logStore
 	commits *commitNotifier
 
 	snapshots *snapshotStore
-	fence     *fence.Fence
+	fence     *raftfence.Fence
 	damage    atomic.Pointer[error] // see Damage
 	damages   atomic.Int64
 
@@ -75,7 +75,7 @@ func Open(o Options) (*Group, error) {
 	if err != nil {
 		return nil, errors.Join(err, closeTransport(o.Transport))
 	}
-	guard, err := fence.New(fence.Options{Node: o.NodeID, Store: db, Transport: o.Transport,
+	guard, err := raftfence.New(raftfence.Options{Node: o.NodeID, Store: db, Transport: o.Transport,
 		Peers: o.Peers, Logger: o.Logger.With("group", "meta")})
 	if err != nil {
 		return nil, errors.Join(err, db.Close(), closeTransport(o.Transport))
@@ -167,7 +167,7 @@ func (g *Group) startRaft() error {
 	if err != nil {
 		return fmt.Errorf("start of the metadata group: %w", errors.Join(err, g.fsm.restoreErr))
 	}
-	g.raft, g.pulse = r, pulse.New(r)
+	g.raft, g.pulse = r, raftpulse.New(r)
 	return nil
 }
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/brokerd/brokerd/cluster/fence"
+	"github.com/brokerd/brokerd/internal/raftfence"
 )
 
 // Recover makes the member in o.Dir, which no process has open, the only one of a new group that begins with everything it knows. That is
@@ -30,7 +30,7 @@ func Recover(o Options) (_ *State, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	guard, err := fence.New(fence.Options{Store: db})
+	guard, err := raftfence.New(raftfence.Options{Store: db})
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +44,7 @@ func Recover(o Options) (_ *State, err error) {
 	if err := raft.RecoverCluster(config, f, db, db, snapshots, o.Transport, sole); err != nil {
 		return nil, fmt.Errorf("recovery of the metadata: %w", errors.Join(err, f.restoreErr))
 	}
-	return f.state.Load(), errors.Join(fence.Lower(db), syncDirs(o.Dir))
+	return f.state.Load(), errors.Join(raftfence.Lower(db), syncDirs(o.Dir))
 }
 
 // recoveredFSM is an fsm whose snapshots belong to another cluster.

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/brokerd/brokerd/cluster/fence"
+	"github.com/brokerd/brokerd/internal/raftfence"
 )
 
 // fetchedKey is set in a log that SetAside has made. Such a member is not new, even without entries.
@@ -35,7 +35,7 @@ func SetAside(dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(fence.Raise(log, fence.Lost), log.SetUint64([]byte(fetchedKey), 1), log.Close()); err != nil {
+	if err := errors.Join(raftfence.Raise(log, raftfence.Lost), log.SetUint64([]byte(fetchedKey), 1), log.Close()); err != nil {
 		return err
 	}
 	return errors.Join(os.Rename(log.path, logPath(dir)), syncDirs(dir))

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/brokerd/brokerd/cluster/lookaround"
+	"github.com/brokerd/brokerd/internal/pcre"
 )
 
 // CommandVersion is the greatest version of commands that this code knows. A command has the version that introduced it, or a
@@ -130,10 +130,10 @@ func versionOf(c Command) uint32 {
 }
 
 func versionOfPatterns(patterns ...string) uint32 {
-	if slices.ContainsFunc(patterns, lookaround.NeedsTranslation) {
+	if slices.ContainsFunc(patterns, pcre.NeedsTranslation) {
 		return 11
 	}
-	if slices.ContainsFunc(patterns, lookaround.Needed) {
+	if slices.ContainsFunc(patterns, pcre.Needed) {
 		return 4
 	}
 	return 1

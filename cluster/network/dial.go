@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/loopback"
+	"github.com/brokerd/brokerd/internal/socket"
 )
 
 // dialMode is how a connection is made while cluster.secret or cluster.tls is being changed from node to node. The zero value is the only one
@@ -102,7 +102,7 @@ func closeQuietly(c net.Conn) error {
 
 // handshake does TLS and the handshake on a fresh connection.
 func (n *Network) handshake(ctx context.Context, raw net.Conn, address string, k kind, want string, m dialMode) (*conn, Identity, error) {
-	if n.insecure && !loopback.Is(raw.RemoteAddr()) {
+	if n.insecure && !socket.IsLoopback(raw.RemoteAddr()) {
 		return nil, Identity{}, fmt.Errorf("%w: set cluster.secret or cluster.tls to talk to nodes on other machines", ErrInsecure)
 	}
 	if err := tune(raw); err != nil {

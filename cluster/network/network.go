@@ -15,7 +15,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/brokerd/brokerd/internal/loopback"
+	"github.com/brokerd/brokerd/internal/socket"
 )
 
 // Network is this node's end of the links between the nodes. All methods are safe for concurrent use.
@@ -100,7 +100,7 @@ func Listen(o Options) (*Network, error) {
 // checkListener decides whether the listener may be used, and what address is told to the others.
 func (n *Network) checkListener(o Options) (string, error) {
 	if n.insecure {
-		if !loopback.Is(n.listener.Addr()) {
+		if !socket.IsLoopback(n.listener.Addr()) {
 			return "", fmt.Errorf("%w: cluster.listen %s can be reached from other machines: set cluster.secret or cluster.tls, or listen on 127.0.0.1", ErrInsecure, o.Listen)
 		}
 		n.log.Debug("cluster listener takes everybody on this machine for a node", "listen", n.listener.Addr().String())

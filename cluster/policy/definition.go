@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/cluster/lookaround"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/pcre"
 )
 
 // ErrInvalid is what all errors of [Validate] are.
@@ -52,7 +52,7 @@ func Validate(p *meta.Policy) error {
 	if _, problems := compile(p); len(problems) > 0 {
 		return problems[0]
 	}
-	if err := lookaround.Check(p.Pattern); err != nil {
+	if err := pcre.Check(p.Pattern); err != nil {
 		return &Error{VHost: p.VHost, Policy: p.Name, Operator: p.Operator, Field: "pattern", Got: "'" + shorten([]byte(p.Pattern)) + "'",
 			Want: fmt.Sprintf("another regular expression (%v)", err)}
 	}

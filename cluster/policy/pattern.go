@@ -7,7 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/brokerd/brokerd/cluster/lookaround"
+	"github.com/brokerd/brokerd/internal/pcre"
 )
 
 // pattern is a compiled regular expression. Most are anchored at a literal prefix, and with many policies nearly all of them
@@ -16,13 +16,13 @@ type pattern struct {
 	prefix string // that a matching name must have
 	whole  bool   // the prefix is all that matters, so re need not be asked
 	exact  bool   // the prefix is the only name that matches
-	re     lookaround.Matcher
+	re     pcre.Matcher
 	// parts are sets of strings: a matching name contains at least one of each set. By them a table finds the patterns without a prefix.
 	parts [][]string
 }
 
 func compilePattern(s string) (pattern, error) {
-	re, err := lookaround.Compile(s)
+	re, err := pcre.Compile(s)
 	if err != nil {
 		return pattern{}, err
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/cluster/fence"
-	"github.com/brokerd/brokerd/cluster/pulse"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/raftfence"
+	"github.com/brokerd/brokerd/internal/raftpulse"
 	"github.com/brokerd/brokerd/store/journal"
 )
 
@@ -48,7 +48,7 @@ type Options struct {
 	OnReign func(*Reign)
 	// Peers returns the nodes that are to be members, whatever the log says; by default Members.
 	Peers func() []string
-	// RecoveryWait is fence.Options.Patience.
+	// RecoveryWait is raftfence.Options.Patience.
 	RecoveryWait time.Duration
 	// ScrubInterval is the pause between two passes that verify all blocks; 0 turns them off.
 	ScrubInterval time.Duration
@@ -119,8 +119,8 @@ type Group struct {
 	opts      Options
 	member    *member
 	raft      *raft.Raft
-	pulse     *pulse.Pulse
-	fence     *fence.Fence
+	pulse     *raftpulse.Pulse
+	fence     *raftfence.Fence
 	log       *journal.Log
 	snapshots *snapshots
 	transport raft.WithClose  // of raft
@@ -220,7 +220,7 @@ func (g *Group) open() error {
 			return err
 		}
 	}
-	g.fence, err = fence.New(fence.Options{Node: o.Node, Store: g.log, Transport: o.Transport, Peers: o.Peers, Patience: o.RecoveryWait,
+	g.fence, err = raftfence.New(raftfence.Options{Node: o.Node, Store: g.log, Transport: o.Transport, Peers: o.Peers, Patience: o.RecoveryWait,
 		Verified: g.scrubber.vouch, Logger: o.Logger.With("group", o.ID)})
 	if err != nil {
 		return err
@@ -232,7 +232,7 @@ func (g *Group) open() error {
 		return errors.Join(err, g.transport.Close())
 	}
 	transport.(interface{ start(*raft.Raft) }).start(g.raft)
-	g.pulse = pulse.New(g.raft)
+	g.pulse = raftpulse.New(g.raft)
 	damaged := g.yieldSoon
 	g.member.damaged.Store(&damaged)
 	return nil

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/brokerd/brokerd/cluster/fence"
+	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/store/journal"
 )
 
@@ -18,23 +18,23 @@ var ErrHalted = errors.New("this member has stopped at a log entry that it does 
 // Distrust fences the members of the given groups, and of all that j has, if j reports a loss or is
 // a stale copy. It is called before any of them is opened.
 func Distrust(j *journal.Journal, stale bool, groups ...uint64) error {
-	var cause fence.Cause
+	var cause raftfence.Cause
 	switch {
 	case j.Loss() == journal.Lost && !trustTail:
-		cause = fence.Lost
+		cause = raftfence.Lost
 	case stale:
-		cause = fence.Stale
+		cause = raftfence.Stale
 	case j.Loss() == journal.Unsure:
-		cause = fence.Unsure
+		cause = raftfence.Unsure
 	default:
 		return nil
 	}
 	for _, id := range append(j.Groups(), groups...) {
 		l := j.Log(id)
-		if err := fence.Raise(l, cause); err != nil {
+		if err := raftfence.Raise(l, cause); err != nil {
 			return err
 		}
-		if _, err := l.GetUint64(keyTerm); err != nil && cause == fence.Lost { // keeps its snapshot, see restore
+		if _, err := l.GetUint64(keyTerm); err != nil && cause == raftfence.Lost { // keeps its snapshot, see restore
 			if err := l.SetUint64(keyTerm, 0); err != nil {
 				return err
 			}
@@ -70,7 +70,7 @@ func (g *Group) restore() (*snapshots, *state, error) {
 	}
 	o.Logger.Error("this node's copy of a group of quorum queues is damaged, and is fetched again", "group", o.ID, "error", err)
 	o.OnDamage()
-	if err := fence.Raise(g.log, fence.Lost); err != nil {
+	if err := raftfence.Raise(g.log, raftfence.Lost); err != nil {
 		return nil, nil, err
 	}
 	if err := g.clear(); err != nil {
@@ -103,7 +103,7 @@ func (g *Group) Discard() error {
 }
 
 // Fault returns why this member's copy does not count, and nil if it does. Errors: ErrHalted, those
-// of fence.Fence.Err, and what cannot be read.
+// of raftfence.Fence.Err, and what cannot be read.
 func (g *Group) Fault() error {
 	return cmp.Or(g.member.halted.get(), g.fence.Err(), g.scrubber.damage.get())
 }

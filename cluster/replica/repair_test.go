@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/cluster/fence"
+	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -61,7 +61,7 @@ func TestDamagedTail(t *testing.T) {
 			}
 			w.stop(bad) // the fence stays
 			w.start(bad)
-			if err := bad.group.Fault(); !errors.Is(err, fence.ErrSurveying) {
+			if err := bad.group.Fault(); !errors.Is(err, raftfence.ErrSurveying) {
 				t.Errorf("after a restart the fault is %v", err)
 			}
 			w.start(good)

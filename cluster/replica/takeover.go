@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/brokerd/brokerd/cluster/fence"
+	"github.com/brokerd/brokerd/internal/raftfence"
 )
 
 // takeOver makes this member the only one of its group, behind everything that it has, committed or not.
@@ -40,7 +40,7 @@ func (g *Group) takeOver() error {
 	if err != nil {
 		return err
 	}
-	return fence.Lower(g.log)
+	return raftfence.Lower(g.log)
 }
 
 // LastTerm returns the term of the last entry that this member has, 0 if that cannot be read.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/brokerd/brokerd/cluster/pulse"
+	"github.com/brokerd/brokerd/internal/raftpulse"
 )
 
 // transport sends what a leader says. A member commits all that it has, up to where Raft's leader says that entries are committed. But behind
@@ -36,7 +36,7 @@ func (t transport) Consumer() <-chan raft.RPC { return t.heard }
 
 // SetHeartbeatHandler implements raft.Transport.
 func (t transport) SetHeartbeatHandler(fastPath func(raft.RPC)) {
-	guarded := pulse.Guard(fastPath, t.member, t.heard, t.stop)
+	guarded := raftpulse.Guard(fastPath, t.member, t.heard, t.stop)
 	t.Transport.SetHeartbeatHandler(func(m raft.RPC) {
 		if t.admit(&m) {
 			guarded(m)

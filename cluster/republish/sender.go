@@ -6,9 +6,9 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Options are what a Sender needs to know of the broker. All must be set.
@@ -59,7 +59,7 @@ func (s *Sender) Addressee(vhost *routing.VHost, l *queue.DeadLetterBatch) (to *
 // WhenReachable implements queue.Options.Reach: it calls again when the node of a queue can be reached, or the queue is gone.
 func (s *Sender) WhenReachable(id uint64, again func()) {
 	s.opts.Spawn(func() {
-		for wait := background.FirstPause; ; wait = min(2*wait, time.Second) {
+		for wait := tasks.FirstPause; ; wait = min(2*wait, time.Second) {
 			select {
 			case <-time.After(wait):
 			case <-s.opts.Leaving:
@@ -166,7 +166,7 @@ func (s *Sender) Send(o *Outgoing, l *queue.DeadLetterBatch) {
 // SendAway publishes messages to a queue that another node leads, again and again while that node cannot be reached, and then
 // counts whole down. When the broker closes before, the messages stay where they come from, for its next start.
 func (s *Sender) SendAway(to queue.Handle, b block.Block, whole *queue.Batch) {
-	s.sendAway(to, b, whole, background.FirstPause)
+	s.sendAway(to, b, whole, tasks.FirstPause)
 }
 
 func (s *Sender) sendAway(to queue.Handle, b block.Block, whole *queue.Batch, wait time.Duration) {
@@ -182,7 +182,7 @@ func (s *Sender) sendAway(to queue.Handle, b block.Block, whole *queue.Batch, wa
 		s.opts.Spawn(func() {
 			select {
 			case <-time.After(wait):
-				s.sendAway(to, b, whole, background.NextPause(wait))
+				s.sendAway(to, b, whole, tasks.NextPause(wait))
 			case <-s.opts.Leaving:
 			}
 		})

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/term"
 	"google.golang.org/grpc"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 	"github.com/brokerd/brokerd/internal/textfile"
 )
 
@@ -58,7 +58,7 @@ func (a *app) globalFlags(fs *pflag.FlagSet) {
 	fs.BoolVarP(&a.yes, "yes", "y", false, "do not ask before something is destroyed")
 
 	fs.StringVar(&a.address, "address", "", "admin listener to use, host:port; with several (a,b,c) the first that answers")
-	fs.StringVar(&a.dataDir, "data-dir", "", "data directory of the node on this machine, whose socket is used ("+ctl.DefaultDataDir+", or else "+ctl.SystemDataDir+")")
+	fs.StringVar(&a.dataDir, "data-dir", "", "data directory of the node on this machine, whose socket is used ("+client.DefaultDataDir+", or else "+client.SystemDataDir+")")
 	fs.StringVar(&a.user, "user", "", "user to log in as; the password comes from BROKERCTL_PASSWORD, --password-file or a prompt")
 	fs.StringVar(&a.passwordFile, "password-file", "", "file with the password")
 	fs.BoolVar(&a.tls, "tls", false, "use TLS; any other --tls flag implies it")
@@ -108,14 +108,14 @@ func (a *app) configFile() string {
 	if file := os.Getenv("BROKERCTL_CONFIG"); file != "" {
 		return file
 	}
-	return ctl.DefaultConfigFile()
+	return client.DefaultConfigFile()
 }
 
 // settings merges flags, environment and the context, in this order of precedence.
-func (a *app) settings(cmd *cobra.Command) (*viper.Viper, ctl.Context, error) {
-	config, err := ctl.LoadConfig(a.configFile())
+func (a *app) settings(cmd *cobra.Command) (*viper.Viper, client.Context, error) {
+	config, err := client.LoadConfig(a.configFile())
 	if err != nil {
-		return nil, ctl.Context{}, err
+		return nil, client.Context{}, err
 	}
 	name := a.context
 	if name == "" {
@@ -143,13 +143,13 @@ func (a *app) settings(cmd *cobra.Command) (*viper.Viper, ctl.Context, error) {
 }
 
 // target finds out where to connect to.
-func (a *app) target(cmd *cobra.Command) (ctl.Target, error) {
+func (a *app) target(cmd *cobra.Command) (client.Target, error) {
 	v, x, err := a.settings(cmd)
 	if err != nil {
-		return ctl.Target{}, err
+		return client.Target{}, err
 	}
 	a.vhost = v.GetString("vhost")
-	t := ctl.Target{
+	t := client.Target{
 		User: v.GetString("user"), CA: v.GetString("tls-ca"), Cert: v.GetString("tls-cert"), Key: v.GetString("tls-key"),
 		ServerName: v.GetString("tls-server-name"), SkipVerify: v.GetBool("insecure-skip-verify"),
 		Plaintext: v.GetBool("insecure-plaintext"),
@@ -159,7 +159,7 @@ func (a *app) target(cmd *cobra.Command) (ctl.Target, error) {
 		return t, usagef("--address and --data-dir are both given; use one")
 	}
 	// An address or directory that is said more closely wins over the other one that is said elsewhere.
-	for _, place := range []ctl.Context{
+	for _, place := range []client.Context{
 		{Address: a.address, DataDir: a.dataDir},
 		{Address: os.Getenv("BROKERCTL_ADDRESS"), DataDir: os.Getenv("BROKERCTL_DATA_DIR")},
 		{Address: x.Address, DataDir: x.DataDir},
@@ -219,17 +219,17 @@ func readSecretFile(cmd *cobra.Command, file string) (string, error) {
 	if file != "-" {
 		f, err := os.Open(file)
 		if err != nil {
-			return "", ctl.FileProblem(err)
+			return "", client.FileProblem(err)
 		}
 		defer f.Close()
 		in = f
 	}
 	data, err := io.ReadAll(io.LimitReader(in, maxSecret+1))
 	if err != nil {
-		return "", ctl.FileProblem(err)
+		return "", client.FileProblem(err)
 	}
 	if len(data) > maxSecret {
-		return "", ctl.Problemf(ctl.ExitData, "%s holds more than %d bytes, which is too long for a password", file, maxSecret)
+		return "", client.Problemf(client.ExitData, "%s holds more than %d bytes, which is too long for a password", file, maxSecret)
 	}
 	return strings.TrimSuffix(strings.TrimSuffix(string(textfile.UTF8(data)), "\n"), "\r"), nil
 }
@@ -244,7 +244,7 @@ func promptSecret(cmd *cobra.Command, prompt string) (string, error) {
 	secret, err := term.ReadPassword(int(f.Fd()))
 	fmt.Fprintln(cmd.ErrOrStderr())
 	if err != nil {
-		return "", &ctl.Problem{Code: ctl.ExitIO, Err: err}
+		return "", &client.Problem{Code: client.ExitIO, Err: err}
 	}
 	return string(secret), nil
 }
@@ -261,7 +261,7 @@ type call struct {
 	cmd    *cobra.Command
 	ctx    context.Context
 	args   []string
-	target ctl.Target
+	target client.Target
 	conn   grpc.ClientConnInterface
 	out    io.Writer
 	format output.Format
@@ -291,7 +291,7 @@ func (a *app) connected(fn func(*call) error) func(*cobra.Command, []string) err
 		if closed := conn.Close(); err == nil {
 			err = closed
 		}
-		return ctl.Explain(err, c.target)
+		return client.Explain(err, c.target)
 	}
 }
 
@@ -420,11 +420,11 @@ func writeProblem(err error) error {
 	if err == nil {
 		return nil
 	}
-	var p *ctl.Problem
+	var p *client.Problem
 	if errors.As(err, &p) {
 		return err
 	}
-	return &ctl.Problem{Code: ctl.ExitIO, Err: fmt.Errorf("cannot write: %w", err)}
+	return &client.Problem{Code: client.ExitIO, Err: fmt.Errorf("cannot write: %w", err)}
 }
 
 // commandLine is how the command was called, for headings.

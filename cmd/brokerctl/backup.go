@@ -17,8 +17,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/admin/backup"
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 func (a *app) backupCommand() *cobra.Command {
@@ -102,7 +102,7 @@ func runBackupCreate(c *call) error {
 			return usagef("--keep finds out by itself where to begin, and needs a directory: leave out --since and -")
 		}
 		if series, err = openSeries(dir); err != nil {
-			return ctl.FileProblem(err)
+			return client.FileProblem(err)
 		}
 		since = series.newest()
 		dir = series.next(time.Now())
@@ -143,7 +143,7 @@ func runBackupCreate(c *call) error {
 	}
 	if series != nil {
 		if err := series.prune(keep); err != nil {
-			return ctl.FileProblem(err)
+			return client.FileProblem(err)
 		}
 	}
 	saved, err := backup.Open(dir)
@@ -169,9 +169,9 @@ func (c *call) longBounds() (context.Context, context.CancelFunc) {
 func backupProblem(err error) error {
 	switch {
 	case errors.Is(err, backup.ErrDamaged), errors.Is(err, backup.ErrNotEmpty):
-		return &ctl.Problem{Code: ctl.ExitData, Err: err}
+		return &client.Problem{Code: client.ExitData, Err: err}
 	case errors.As(err, new(*fs.PathError)), errors.As(err, new(*os.SyscallError)):
-		return ctl.FileProblem(err)
+		return client.FileProblem(err)
 	}
 	return err
 }

@@ -21,7 +21,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/brokerd/brokerd/internal/ctl"
+	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/internal/folder"
 	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -324,7 +324,7 @@ func TestBackupKeepsMessagesAsTheyWere(t *testing.T) {
 		t.Errorf("the restored history has group %d and %d messages, want a group and 1: %v", past.Group, s.Ready, err)
 	}
 
-	if r := runWith("", n.here([]string{"backup", "restore", dir, "--as", "copy"})...); r.code != ctl.ExitCannotCreate {
+	if r := runWith("", n.here([]string{"backup", "restore", dir, "--as", "copy"})...); r.code != client.ExitCannotCreate {
 		t.Errorf("restored over a virtual host that is there: %+v", r)
 	}
 }
@@ -493,7 +493,7 @@ func TestBackupDamage(t *testing.T) {
 	}
 	dir := testdir.New(t)
 	untar(t, r.out, dir)
-	if r := runWith("", n.here([]string{"backup", "restore", dir})...); r.code != ctl.ExitData || !strings.Contains(r.errs, "not empty") {
+	if r := runWith("", n.here([]string{"backup", "restore", dir})...); r.code != client.ExitData || !strings.Contains(r.errs, "not empty") {
 		t.Errorf("a whole backup into a cluster that is in use: %+v", r)
 	}
 }

@@ -6,8 +6,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 func (a *app) bindingsCommand() *cobra.Command {
@@ -21,7 +21,7 @@ var bindingColumns = output.Columns[*adminv1.Binding]{
 	{Name: "destination", Get: func(b *adminv1.Binding) any { return b.GetDestination() }},
 	{Name: "destination_type", Get: func(b *adminv1.Binding) any { return destinationType(b) }},
 	{Name: "routing_key", Get: func(b *adminv1.Binding) any { return b.GetRoutingKey() }},
-	{Name: "arguments", Get: func(b *adminv1.Binding) any { return ctl.PlainTable(b.GetArguments()) }},
+	{Name: "arguments", Get: func(b *adminv1.Binding) any { return client.PlainTable(b.GetArguments()) }},
 }
 
 func destinationType(b *adminv1.Binding) string {
@@ -153,7 +153,7 @@ func (a *app) bindingsDelete() *cobra.Command {
 				return err
 			}
 			if !r.GetDeleted() {
-				return ctl.Problemf(ctl.ExitNotThere, "there is no such binding: brokerctl bindings list --source %s shows keys and arguments", b.Source)
+				return client.Problemf(client.ExitNotThere, "there is no such binding: brokerctl bindings list --source %s shows keys and arguments", b.Source)
 			}
 			return c.done(bindingColumns.Object(b), "deleted the binding from %q to %s %q in virtual host %q", b.Source, destinationType(b),
 				b.Destination, c.vhost)

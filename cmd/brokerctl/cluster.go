@@ -11,8 +11,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 func (a *app) clusterCommand() *cobra.Command {
@@ -263,7 +263,7 @@ func (c *call) rebalance(r *adminv1.RebalanceQueuesRequest) error {
 		return writeProblem(err)
 	}
 	if failed > 0 {
-		return ctl.Problemf(ctl.ExitTemporary, "%d queues could not be moved; they stay where they are", failed)
+		return client.Problemf(client.ExitTemporary, "%d queues could not be moved; they stay where they are", failed)
 	}
 	return nil
 }

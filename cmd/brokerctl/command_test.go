@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/brokerd/brokerd/internal/ctl"
+	"github.com/brokerd/brokerd/admin/client"
 )
 
 // try runs a command line that needs no node.
@@ -40,19 +40,19 @@ func TestMistakes(t *testing.T) {
 		{"queues list --address :1", exitUsage, `address ":1" is not host:port`},
 		{"queues list --address broker --user u", exitUsage, "would go to broker:8672 unencrypted"},
 		{"queues list --address 127.0.0.1 --user u", exitUsage, "set BROKERCTL_PASSWORD or name a file with --password-file"},
-		{"queues list --address 127.0.0.1 --user u --password-file DIR/none", ctl.ExitNoInput, "no such file"},
-		{"queues list --tls-cert x", ctl.ExitUnavailable, "there is no node with the socket DIR/admin.sock"},
-		{"queues list --context nowhere", ctl.ExitConfig, `there is no context "nowhere"`},
-		{"queues list", ctl.ExitUnavailable, "there is no node with the socket DIR/admin.sock: start brokerd"},
-		{"queues list --address 127.0.0.1:1", ctl.ExitUnavailable, "cannot reach 127.0.0.1:1: dial tcp 127.0.0.1:1: connect: connection refused"},
-		{"-q list_queues -n rabbit@host", ctl.ExitUnavailable, "there is no node"},
+		{"queues list --address 127.0.0.1 --user u --password-file DIR/none", client.ExitNoInput, "no such file"},
+		{"queues list --tls-cert x", client.ExitUnavailable, "there is no node with the socket DIR/admin.sock"},
+		{"queues list --context nowhere", client.ExitConfig, `there is no context "nowhere"`},
+		{"queues list", client.ExitUnavailable, "there is no node with the socket DIR/admin.sock: start brokerd"},
+		{"queues list --address 127.0.0.1:1", client.ExitUnavailable, "cannot reach 127.0.0.1:1: dial tcp 127.0.0.1:1: connect: connection refused"},
+		{"-q list_queues -n rabbit@host", client.ExitUnavailable, "there is no node"},
 		{"completion tcsh", exitUsage, "bash, zsh, fish or powershell"},
 		{"completion", exitUsage, "name one shell"},
-		{"config use nowhere", ctl.ExitConfig, `there is no context "nowhere"`},
-		{"config show", ctl.ExitNotThere, "there is no current context"},
+		{"config use nowhere", client.ExitConfig, `there is no context "nowhere"`},
+		{"config show", client.ExitNotThere, "there is no current context"},
 		{"config set Prod --address a", exitUsage, `cannot be called "Prod"`},
 		{"config set prod --address a --data-dir b", exitUsage, "both given"},
-		{"config delete prod --yes", ctl.ExitNotThere, `there is no context "prod"`},
+		{"config delete prod --yes", client.ExitNotThere, `there is no context "prod"`},
 	} {
 		args := strings.Fields(strings.ReplaceAll(c.args, "DIR", dir))
 		args = append(args, "--config", filepath.Join(dir, "config.yaml"))
@@ -102,17 +102,17 @@ func TestContexts(t *testing.T) {
 		name        string
 		args        []string
 		environment map[string]string
-		want        ctl.Target
+		want        client.Target
 		vhost       string
 	}{
-		{"current context", nil, nil, ctl.Target{Addresses: []string{"127.0.0.1:1", "127.0.0.1:2"}, User: "admin", Password: "sesame"}, "shop"},
-		{"other context", []string{"--context", "local"}, nil, ctl.Target{DataDir: dir}, "/"},
-		{"context of the environment", nil, map[string]string{"BROKERCTL_CONTEXT": "local"}, ctl.Target{DataDir: dir}, "/"},
-		{"environment over context", nil, map[string]string{"BROKERCTL_DATA_DIR": "e"}, ctl.Target{DataDir: "e", User: "admin"}, "shop"},
+		{"current context", nil, nil, client.Target{Addresses: []string{"127.0.0.1:1", "127.0.0.1:2"}, User: "admin", Password: "sesame"}, "shop"},
+		{"other context", []string{"--context", "local"}, nil, client.Target{DataDir: dir}, "/"},
+		{"context of the environment", nil, map[string]string{"BROKERCTL_CONTEXT": "local"}, client.Target{DataDir: dir}, "/"},
+		{"environment over context", nil, map[string]string{"BROKERCTL_DATA_DIR": "e"}, client.Target{DataDir: "e", User: "admin"}, "shop"},
 		{"flag over environment", []string{"--data-dir", "f", "-p", "x"}, map[string]string{"BROKERCTL_ADDRESS": "e", "BROKERCTL_VHOST": "y"},
-			ctl.Target{DataDir: "f", User: "admin"}, "x"},
+			client.Target{DataDir: "f", User: "admin"}, "x"},
 		{"user of the environment", []string{"--address", "[::1]"}, map[string]string{"BROKERCTL_USER": "e", "BROKERCTL_PASSWORD": "p"},
-			ctl.Target{Addresses: []string{"[::1]:8672"}, User: "e", Password: "p"}, "shop"},
+			client.Target{Addresses: []string{"[::1]:8672"}, User: "e", Password: "p"}, "shop"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for name, value := range c.environment {

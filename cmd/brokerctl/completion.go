@@ -8,7 +8,7 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
+	"github.com/brokerd/brokerd/admin/client"
 )
 
 func completionCommand() *cobra.Command {
@@ -79,7 +79,7 @@ func firstArgument(complete cobra.CompletionFunc) cobra.CompletionFunc {
 
 // completeContexts completes the names of contexts.
 func (a *app) completeContexts(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	config, err := ctl.LoadConfig(a.configFile())
+	config, err := client.LoadConfig(a.configFile())
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}

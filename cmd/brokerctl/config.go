@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 func (a *app) configCommand() *cobra.Command {
@@ -33,7 +33,7 @@ func (a *app) local(v verb) *cobra.Command {
 type namedContext struct {
 	name    string
 	current bool
-	ctl.Context
+	client.Context
 }
 
 var contextColumns = output.Columns[namedContext]{
@@ -68,7 +68,7 @@ func (a *app) configList() *cobra.Command {
 		columns: contextColumns.Names(),
 		example: "brokerctl config list\nbrokerctl config list --output json",
 		run: func(c *call) error {
-			config, err := ctl.LoadConfig(c.configFile())
+			config, err := client.LoadConfig(c.configFile())
 			if err != nil {
 				return err
 			}
@@ -90,7 +90,7 @@ func (a *app) configShow() *cobra.Command {
 		args:    atMost(1, "one name"),
 		flags:   func(fs *pflag.FlagSet) { nameFlag(fs, "context") },
 		run: func(c *call) error {
-			config, err := ctl.LoadConfig(c.configFile())
+			config, err := client.LoadConfig(c.configFile())
 			if err != nil {
 				return err
 			}
@@ -102,7 +102,7 @@ func (a *app) configShow() *cobra.Command {
 				name = config.Current
 			}
 			if name == "" {
-				return ctl.Problemf(ctl.ExitNotThere, "there is no current context; brokerctl config list shows those there are")
+				return client.Problemf(client.ExitNotThere, "there is no current context; brokerctl config list shows those there are")
 			}
 			x, err := config.Context(name)
 			if err != nil {
@@ -123,7 +123,7 @@ func (a *app) configUse() *cobra.Command {
 			if len(c.args) == 0 {
 				return usagef("name the context: %s NAME ('' for none)", c.cmd.CommandPath())
 			}
-			config, err := ctl.LoadConfig(c.configFile())
+			config, err := client.LoadConfig(c.configFile())
 			if err != nil {
 				return err
 			}
@@ -157,10 +157,10 @@ func (a *app) configSet() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := ctl.CheckContextName(name); err != nil {
+			if err := client.CheckContextName(name); err != nil {
 				return err
 			}
-			config, err := ctl.LoadConfig(c.configFile())
+			config, err := client.LoadConfig(c.configFile())
 			if err != nil {
 				return err
 			}
@@ -181,7 +181,7 @@ func (a *app) configSet() *cobra.Command {
 }
 
 // changeContext puts the flags that are given into x.
-func (c *call) changeContext(x *ctl.Context) error {
+func (c *call) changeContext(x *client.Context) error {
 	if c.changed("address") && c.changed("data-dir") {
 		return usagef("--address and --data-dir are both given; use one")
 	}
@@ -207,7 +207,7 @@ func (c *call) changeContext(x *ctl.Context) error {
 		x.Address = ""
 	}
 	if x.Address != "" {
-		t := ctl.Target{Addresses: splitList(x.Address), Cert: x.TLSCert, Key: x.TLSKey}
+		t := client.Target{Addresses: splitList(x.Address), Cert: x.TLSCert, Key: x.TLSKey}
 		if err := t.Validate(); err != nil {
 			return err
 		}
@@ -239,12 +239,12 @@ func (a *app) configDelete() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			config, err := ctl.LoadConfig(c.configFile())
+			config, err := client.LoadConfig(c.configFile())
 			if err != nil {
 				return err
 			}
 			if _, ok := config.Contexts[name]; !ok {
-				return ctl.Problemf(ctl.ExitNotThere, "there is no context %q", name)
+				return client.Problemf(client.ExitNotThere, "there is no context %q", name)
 			}
 			if err := c.confirm("Delete context %q", name); err != nil {
 				return err

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 // confirm asks before something is destroyed, unless --yes says that it shall be. Without a terminal nobody can be asked, so --yes
@@ -23,13 +23,13 @@ func (c *call) confirm(format string, args ...any) error {
 	fmt.Fprintf(c.cmd.ErrOrStderr(), "%s? [y/N] ", question)
 	line, err := bufio.NewReader(c.cmd.InOrStdin()).ReadString('\n')
 	if err != nil && line == "" {
-		return ctl.Problemf(exitFailure, "not confirmed, nothing was done")
+		return client.Problemf(exitFailure, "not confirmed, nothing was done")
 	}
 	switch strings.ToLower(strings.TrimSpace(line)) {
 	case "y", "yes":
 		return nil
 	}
-	return ctl.Problemf(exitFailure, "not confirmed, nothing was done")
+	return client.Problemf(exitFailure, "not confirmed, nothing was done")
 }
 
 func lowerFirst(s string) string {

@@ -8,8 +8,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 func (a *app) connectionsCommand() *cobra.Command {
@@ -36,7 +36,7 @@ var connectionColumns = append(output.Columns[*adminv1.Connection]{
 	{Name: "channel_max", Get: func(x *adminv1.Connection) any { return x.GetChannelMax() }, Extra: true},
 	{Name: "received_bytes", Get: func(x *adminv1.Connection) any { return x.GetReceivedBytes() }, Extra: true},
 	{Name: "sent_bytes", Get: func(x *adminv1.Connection) any { return x.GetSentBytes() }, Extra: true},
-	{Name: "client_properties", Get: func(x *adminv1.Connection) any { return ctl.PlainTable(x.GetClientProperties()) }, Extra: true},
+	{Name: "client_properties", Get: func(x *adminv1.Connection) any { return client.PlainTable(x.GetClientProperties()) }, Extra: true},
 	{Name: "messages", Get: func(x *adminv1.Connection) any { return countsObject(x.GetMessages()) }, Extra: true},
 }, messageRates[*adminv1.Connection]()...)
 
@@ -173,7 +173,7 @@ func (c *call) closeConnections(r *adminv1.CloseConnectionsRequest) (closed uint
 	}
 	if nodes := done.GetUnreachableNodes(); len(nodes) > 0 {
 		c.warnUnreachable(nodes)
-		return done.GetClosed(), ctl.Problemf(ctl.ExitTemporary, "closed %d connections, but those to nodes that did not answer are open", done.GetClosed())
+		return done.GetClosed(), client.Problemf(client.ExitTemporary, "closed %d connections, but those to nodes that did not answer are open", done.GetClosed())
 	}
 	return done.GetClosed(), nil
 }

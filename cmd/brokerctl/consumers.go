@@ -6,8 +6,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 func (a *app) consumersCommand() *cobra.Command {
@@ -32,7 +32,7 @@ var consumerColumns = output.Columns[*adminv1.Consumer]{
 		return x.GetActivity() != adminv1.ConsumerActivity_CONSUMER_ACTIVITY_WAITING
 	}, Extra: true},
 	{Name: "activity_status", Get: func(x *adminv1.Consumer) any { return activityStatus(x) }, Extra: true},
-	{Name: "arguments", Get: func(x *adminv1.Consumer) any { return ctl.PlainTable(x.GetArguments()) }, Extra: true},
+	{Name: "arguments", Get: func(x *adminv1.Consumer) any { return client.PlainTable(x.GetArguments()) }, Extra: true},
 }
 
 // activityStatus is what RabbitMQ calls the activity of a consumer. A node that does not say it is of an older release.

@@ -13,7 +13,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/brokerd/brokerd/internal/ctl"
+	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/datadir"
 	"github.com/brokerd/brokerd/test/kit/testdir"
@@ -103,7 +103,7 @@ func TestStopAndReset(t *testing.T) {
 	t.Parallel()
 	n := startOwn(t, "solo")
 	n.script("start_app", "queues declare q --durable", "queues publish q hat --persistent")
-	n.expect("reset", ctl.ExitData, "stop it first")
+	n.expect("reset", client.ExitData, "stop it first")
 	password := filepath.Join(n.dir, "password")
 	if err := os.WriteFile(password, []byte("guest"), 0o600); err != nil {
 		t.Fatal(err)
@@ -120,19 +120,19 @@ func TestStopAndReset(t *testing.T) {
 	if _, err := datadir.Open(n.dir); !errors.Is(err, datadir.ErrInUse) {
 		t.Errorf("opening the directory of a stopped node: %v", err)
 	}
-	n.expect("check_running", ctl.ExitUnavailable, "the node is stopped")
+	n.expect("check_running", client.ExitUnavailable, "the node is stopped")
 	n.expect("is_running --formatter json", 0, "false")
-	n.expect("join_cluster 127.0.0.1:1", ctl.ExitData, "queue 'q' in vhost '/' has messages")
+	n.expect("join_cluster 127.0.0.1:1", client.ExitData, "queue 'q' in vhost '/' has messages")
 	n.script("start_app", "check_running")
 	n.expect("queues peek q", 0, "hat")
 
 	n.script("nodes stop --yes", "nodes reset --yes", "nodes start", "authenticate_user guest guest")
-	n.expect("queues peek q", ctl.ExitNotThere, "")
+	n.expect("queues peek q", client.ExitNotThere, "")
 	if _, err := os.Stat(password); err != nil {
 		t.Errorf("the reset has deleted the operator's file: %v", err)
 	}
 	n.script("shutdown", "stop --idempotent")
-	n.expect("ping", ctl.ExitUnavailable, "there is no node")
+	n.expect("ping", client.ExitUnavailable, "there is no node")
 }
 
 func TestClusterScript(t *testing.T) {
@@ -140,7 +140,7 @@ func TestClusterScript(t *testing.T) {
 	a, b := startOwn(t, "a"), startOwn(t, "b")
 	join := "join_cluster --ram rabbit@" + a.clusterAddress()
 	b.script("queues declare empty --durable", "stop_app", join, "start_app")
-	b.expect("queues peek empty", ctl.ExitNotThere, "")
+	b.expect("queues peek empty", client.ExitNotThere, "")
 	b.expect("join_cluster rabbit@a", 0, "already a member")
 	a.expect("-n rabbit@b stop_app", exitUsage, "on the machine of rabbit@b")
 	a.expect("-n hare@localhost stop_app", exitUsage, "on the machine of hare@localhost")
@@ -180,9 +180,9 @@ func TestRestoredClusterLosesNode(t *testing.T) {
 	lost := strings.TrimSpace(c.expect("list_queues -s -p shop --local name", 0, `^q\d\n$`))
 
 	c.script("stop_app")
-	a.expect("queues peek -p shop "+lost, ctl.ExitUnavailable, "node 'c'")
+	a.expect("queues peek -p shop "+lost, client.ExitUnavailable, "node 'c'")
 	a.await("doctor", "node 'c' cannot be reached")
-	if out := a.expect("doctor", ctl.ExitTemporary, "only copy of queue '"+lost); strings.Count(out, "node 'c'") != 1 {
+	if out := a.expect("doctor", client.ExitTemporary, "only copy of queue '"+lost); strings.Count(out, "node 'c'") != 1 {
 		t.Errorf("the node is not reported exactly once:\n%s", out)
 	}
 	a.must(t, "forget_cluster_node", "rabbit@c", "--force")
@@ -204,8 +204,8 @@ func TestWatermarkBlocksPublishers(t *testing.T) {
 		testwait.Until(t, "the publisher is blocked at "+value, func() bool {
 			return len(blocked) > 0 && (<-blocked).Active || ch.Publish("amq.direct", "nowhere", false, false, amqp.Publishing{}) != nil
 		})
-		n.expect("check_local_alarms", ctl.ExitUnavailable, "low on memory")
-		n.expect("node_health_check", ctl.ExitUnavailable, "low on memory")
+		n.expect("check_local_alarms", client.ExitUnavailable, "low on memory")
+		n.expect("node_health_check", client.ExitUnavailable, "low on memory")
 		n.script("check_running", "check_virtual_hosts", "await_startup", "wait", "set_vm_memory_high_watermark 0.9")
 		testwait.Until(t, "the publisher goes on", func() bool { return len(blocked) > 0 && !(<-blocked).Active })
 	}
@@ -238,5 +238,5 @@ func TestCommandsOfRabbitMQ4(t *testing.T) {
 	n.expect("environment", 0, `log.level\tinfo`)
 
 	n.script("delete_vhost v", "delete_vhost /", "check_if_metadata_store_is_initialized")
-	n.expect("check_if_metadata_store_is_initialized_with_data", ctl.ExitUnavailable, "no virtual host")
+	n.expect("check_if_metadata_store_is_initialized_with_data", client.ExitUnavailable, "no virtual host")
 }

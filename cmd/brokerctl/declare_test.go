@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/ctl"
+	"github.com/brokerd/brokerd/admin/client"
 )
 
 // TestDeclare shows that queues and exchanges are durable unless asked otherwise, and what counts as the same.
@@ -21,12 +21,12 @@ func TestDeclare(t *testing.T) {
 			{"orders", 0, "true"},
 			{"orders", 0, "true"},
 			{"orders --durable", 0, "true"},
-			{"orders --durable=false", ctl.ExitData, "true"},
+			{"orders --durable=false", client.ExitData, "true"},
 			{"passing --durable=false", 0, "false"},
 			{"passing", 0, "false"},
 			{"passing --durable=false", 0, "false"},
-			{"passing --durable", ctl.ExitData, "false"},
-			{"passing --argument x=y --auto-delete", ctl.ExitData, "false"},
+			{"passing --durable", client.ExitData, "false"},
+			{"passing --argument x=y --auto-delete", client.ExitData, "false"},
 		} {
 			args := append([]string{noun, "declare", "--vhost", "declare"}, strings.Fields(c.flags)...)
 			r := runWith("", n.here(args)...)

@@ -9,8 +9,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 func (a *app) definitionsCommand() *cobra.Command {
@@ -19,7 +19,7 @@ func (a *app) definitionsCommand() *cobra.Command {
 }
 
 // maxDefinitions bounds the size of a file of definitions in bytes: as large as a request may be.
-const maxDefinitions = ctl.MaxRequest - 64<<10
+const maxDefinitions = client.MaxRequest - 64<<10
 
 func (c *call) definitions() adminv1.DefinitionServiceClient {
 	return adminv1.NewDefinitionServiceClient(c.conn)
@@ -54,7 +54,7 @@ func (a *app) definitionsExport() *cobra.Command {
 				_, err := c.out.Write(data)
 				return writeProblem(err)
 			}
-			if err := ctl.WriteFile(file, data); err != nil {
+			if err := client.WriteFile(file, data); err != nil {
 				return err
 			}
 			return c.done(output.Object{{Name: "file", Value: file}, {Name: "bytes", Value: len(data)}}, "wrote %d bytes to %s", len(data), file)
@@ -249,7 +249,7 @@ func (a *app) definitionsDiff() *cobra.Command {
 				return err
 			}
 			if n := plan.GetCreates() + plan.GetUpdates() + plan.GetDeletes() + plan.GetConflicts(); n > 0 {
-				return ctl.Problemf(exitFailure, "the cluster and %s differ in %d objects", name, n)
+				return client.Problemf(exitFailure, "the cluster and %s differ in %d objects", name, n)
 			}
 			return nil
 		},
@@ -297,7 +297,7 @@ func (a *app) definitionsApply() *cobra.Command {
 				return err
 			}
 			if n := r.GetPlan().GetConflicts(); n > 0 {
-				return ctl.Problemf(ctl.ExitData, "%d objects are in conflict with %s: delete them first if they shall be as it says", n, name)
+				return client.Problemf(client.ExitData, "%d objects are in conflict with %s: delete them first if they shall be as it says", n, name)
 			}
 			return nil
 		},

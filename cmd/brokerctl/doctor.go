@@ -10,8 +10,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 var findingColumns = output.Columns[*adminv1.Finding]{
@@ -61,11 +61,11 @@ func runDoctor(c *call) error {
 		bad = nil
 		for _, f := range found.GetFindings() {
 			if f.GetSeverity() == adminv1.Severity_SEVERITY_CRITICAL {
-				bad = ctl.Problemf(exitFailure, "there is something critical")
+				bad = client.Problemf(exitFailure, "there is something critical")
 			}
 		}
 		if nodes := found.GetUnreachableNodes(); len(nodes) > 0 {
-			bad = ctl.Problemf(ctl.ExitTemporary, "not everything was checked: no answer from %s", strings.Join(nodes, ", "))
+			bad = client.Problemf(client.ExitTemporary, "not everything was checked: no answer from %s", strings.Join(nodes, ", "))
 		}
 		return c.printFindings(w, found)
 	})

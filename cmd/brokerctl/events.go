@@ -8,15 +8,15 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 var eventColumns = output.Columns[*adminv1.WatchEventsResponse]{
 	{Name: "time", Get: func(e *adminv1.WatchEventsResponse) any { return moment(e.GetTime()) }},
 	{Name: "node", Get: func(e *adminv1.WatchEventsResponse) any { return e.GetNode() }},
 	{Name: "event", Get: func(e *adminv1.WatchEventsResponse) any { return e.GetName() }},
-	{Name: "details", Get: func(e *adminv1.WatchEventsResponse) any { return ctl.PlainTable(e.GetDetails()) }},
+	{Name: "details", Get: func(e *adminv1.WatchEventsResponse) any { return client.PlainTable(e.GetDetails()) }},
 }
 
 func (c *call) watches() adminv1.WatchServiceClient { return adminv1.NewWatchServiceClient(c.conn) }

@@ -8,8 +8,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 func (a *app) exchangesCommand() *cobra.Command {
@@ -26,7 +26,7 @@ var exchangeColumns = output.Columns[*adminv1.Exchange]{
 	{Name: "internal", Get: func(x *adminv1.Exchange) any { return x.GetInternal() }, Extra: true},
 	{Name: "bindings", Get: func(x *adminv1.Exchange) any { return x.GetBindings() }},
 	{Name: "policy", Get: func(x *adminv1.Exchange) any { return x.GetPolicy() }},
-	{Name: "arguments", Get: func(x *adminv1.Exchange) any { return ctl.PlainTable(x.GetArguments()) }, Extra: true},
+	{Name: "arguments", Get: func(x *adminv1.Exchange) any { return client.PlainTable(x.GetArguments()) }, Extra: true},
 	{Name: "publish_in", Get: func(x *adminv1.Exchange) any { return x.GetMessages().GetPublished() }, Extra: true},
 	{Name: "publish_out", Get: func(x *adminv1.Exchange) any { return x.GetMessages().GetRouted() }, Extra: true},
 	messageRate[*adminv1.Exchange]("publish_in_rate", (*adminv1.MessageRates).GetPublished),

@@ -11,8 +11,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 var healthColumns = output.Columns[*adminv1.HealthCheck]{
@@ -83,7 +83,7 @@ func unhealthy(r *adminv1.CheckHealthResponse) error {
 	if len(wrong) == 0 {
 		wrong = []string{"the node says so"}
 	}
-	return ctl.Problemf(ctl.ExitUnavailable, "not healthy: %s", output.Clean(strings.Join(wrong, "; ")))
+	return client.Problemf(client.ExitUnavailable, "not healthy: %s", output.Clean(strings.Join(wrong, "; ")))
 }
 
 func (a *app) statusCommand() *cobra.Command {

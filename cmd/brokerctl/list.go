@@ -14,7 +14,7 @@ import (
 	"golang.org/x/term"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 // pageSize is how many items are asked for at once: as many as a node gives, for it goes through all of a list for each page. Tests

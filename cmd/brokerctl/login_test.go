@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/brokerd/brokerd/internal/ctl"
+	"github.com/brokerd/brokerd/admin/client"
 )
 
 // TestLogin shows how one gets in over TCP, and what those hear who do not.
@@ -31,12 +31,12 @@ func TestLogin(t *testing.T) {
 		{"file", "", "--user guest --password-file FILE users whoami", 0, "administrator"},
 		{"file of PowerShell", "", "--user guest --password-file FILE16 users whoami", 0, "administrator"},
 		{"environment", "guest", "--user guest users whoami", 0, "administrator"},
-		{"wrong password", "x", "--user guest users whoami", ctl.ExitPermission, "set --user and the password"},
-		{"nobody", "", "users whoami", ctl.ExitPermission, "set --user and the password"},
+		{"wrong password", "x", "--user guest users whoami", client.ExitPermission, "set --user and the password"},
+		{"nobody", "", "users whoami", client.ExitPermission, "set --user and the password"},
 		{"monitoring may look", "w", "--user watcher queues list --all-vhosts -o csv", 0, "name,vhost"},
-		{"monitoring may not change", "w", "--user watcher vhosts create x", ctl.ExitPermission, "administrator"},
-		{"nothing there", "guest", "--user guest queues show no-such", ctl.ExitNotThere, "no queue 'no-such' in vhost '/'"},
-		{"bad value", "guest", "--user guest queues list --regex (", ctl.ExitData, "name_regex"},
+		{"monitoring may not change", "w", "--user watcher vhosts create x", client.ExitPermission, "administrator"},
+		{"nothing there", "guest", "--user guest queues show no-such", client.ExitNotThere, "no queue 'no-such' in vhost '/'"},
+		{"bad value", "guest", "--user guest queues list --regex (", client.ExitData, "name_regex"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.password != "" {

@@ -1,7 +1,7 @@
 // Command brokerctl is the client for those who operate a broker: a thin layer over the admin API (proto/admin/v1), with a file for
 // each noun. Its command perf measures any AMQP 0-9-1 broker, and the names of rabbitmqctl that people script work, too.
 //
-// Exit codes are those of sysexits.h (see internal/ctl); 1 stands for differences and failed checks.
+// Exit codes are those of sysexits.h (see admin/client); 1 stands for differences and failed checks.
 package main
 
 import (
@@ -19,13 +19,13 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/brokerd/brokerd/internal/ctl"
+	"github.com/brokerd/brokerd/admin/client"
 )
 
 // Exit codes that commands without a connection use.
 const (
-	exitFailure = ctl.ExitFailure
-	exitUsage   = ctl.ExitUsage
+	exitFailure = client.ExitFailure
+	exitUsage   = client.ExitUsage
 )
 
 // version is set by the linker in release builds (-X main.version=1.2.3); otherwise the build information is used.
@@ -56,7 +56,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 	root.SetErr(errs)
 	root.SetArgs(joinWatch(args[1:]))
 	err := root.ExecuteContext(ctx)
-	if err != nil && !(ctx.Err() != nil && ctl.ExitCode(err) == ctl.ExitInterrupted) {
+	if err != nil && !(ctx.Err() != nil && client.ExitCode(err) == client.ExitInterrupted) {
 		for line := range strings.Lines(err.Error()) {
 			fmt.Fprintf(errs, "%s: %s\n", root.Name(), strings.TrimSuffix(line, "\n"))
 		}
@@ -78,7 +78,7 @@ func exitCode(err error) int {
 	if errors.As(err, &usage) {
 		return exitUsage
 	}
-	return ctl.ExitCode(err)
+	return client.ExitCode(err)
 }
 
 // Groups of commands in the help.
@@ -98,7 +98,7 @@ func rootCommand(tool string, completing bool) *cobra.Command {
 		Use:   "brokerctl",
 		Short: "Operate and measure a broker",
 		Long: "brokerctl operates brokerd nodes over their admin API. Without --address it uses the socket of the node on this machine, in the\n" +
-			"data directory (--data-dir, BROKERCTL_DATA_DIR, " + ctl.DefaultDataDir + ", or else " + ctl.SystemDataDir + ").",
+			"data directory (--data-dir, BROKERCTL_DATA_DIR, " + client.DefaultDataDir + ", or else " + client.SystemDataDir + ").",
 		Example: "  brokerctl status\n" +
 			"  brokerctl --output json queues list\n" +
 			"  brokerctl help",

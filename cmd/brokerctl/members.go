@@ -10,8 +10,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 func (c *call) memberService() adminv1.MemberServiceClient {
@@ -208,7 +208,7 @@ func (a *app) queuesRecover() *cobra.Command {
 			if err != nil || failed == 0 {
 				return err
 			}
-			return ctl.Problemf(ctl.ExitTemporary, "%d groups of queues do not go on: %s", failed, last)
+			return client.Problemf(client.ExitTemporary, "%d groups of queues do not go on: %s", failed, last)
 		},
 	})
 }
@@ -295,7 +295,7 @@ func changeMany(c *call, r *adminv1.ChangeMembersRequest, columns output.Columns
 	if err != nil || failed == 0 {
 		return err
 	}
-	return ctl.Problemf(ctl.ExitTemporary, "%d queues have the members that they had: %s", failed, last)
+	return client.Problemf(client.ExitTemporary, "%d queues have the members that they had: %s", failed, last)
 }
 
 // quorumObject shows how the quorum queues are.

@@ -17,8 +17,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 var messageColumns = output.Columns[*adminv1.Message]{
@@ -70,7 +70,7 @@ func propertiesObject(p *adminv1.Properties) output.Object {
 	text("content_type", p.ContentType)
 	text("content_encoding", p.ContentEncoding)
 	if len(p.GetHeaders()) > 0 {
-		o = append(o, output.Member{Name: "headers", Value: ctl.PlainTable(p.GetHeaders())})
+		o = append(o, output.Member{Name: "headers", Value: client.PlainTable(p.GetHeaders())})
 	}
 	number("delivery_mode", p.DeliveryMode)
 	number("priority", p.Priority)
@@ -124,7 +124,7 @@ func (c *call) messageFilter() (*adminv1.MessageFilter, error) {
 }
 
 func (c *call) headers() (map[string]*adminv1.Value, error) {
-	m, err := ctl.ParseArguments(c.list("header"))
+	m, err := client.ParseArguments(c.list("header"))
 	if err != nil {
 		return nil, usagef("--header: %w", err)
 	}
@@ -257,7 +257,7 @@ const propertyNames = "content_type, content_encoding, delivery_mode, priority, 
 	"timestamp, type, user_id or app_id"
 
 // maxBody bounds what is read from a file or standard input: as large as a request may be.
-const maxBody = ctl.MaxRequest - 64<<10
+const maxBody = client.MaxRequest - 64<<10
 
 func (a *app) queuesPublish() *cobra.Command {
 	return a.verb(verb{
@@ -313,11 +313,11 @@ func runPublish(c *call) error {
 	o := output.Object{{Name: "routed", Value: done.GetRouted()}, {Name: "confirmed", Value: done.GetConfirmed()}}
 	switch {
 	case !done.GetRouted():
-		err = ctl.Problemf(exitFailure, "no queue got the message; brokerctl route explain shows why")
+		err = client.Problemf(exitFailure, "no queue got the message; brokerctl route explain shows why")
 	case done.GetReason() != "":
-		err = ctl.Problemf(exitFailure, "the message was refused: %s", done.GetReason())
+		err = client.Problemf(exitFailure, "the message was refused: %s", done.GetReason())
 	case !done.GetConfirmed():
-		err = ctl.Problemf(exitFailure, "a queue refused the message, it is full perhaps; brokerctl queues show shows its limits")
+		err = client.Problemf(exitFailure, "a queue refused the message, it is full perhaps; brokerctl queues show shows its limits")
 	default:
 		return c.done(o, "published %d bytes, confirmed", len(r.GetBody()))
 	}
@@ -356,17 +356,17 @@ func (c *call) readFile(file string, most int64) ([]byte, error) {
 	if file != "-" {
 		f, err := os.Open(file)
 		if err != nil {
-			return nil, ctl.FileProblem(err)
+			return nil, client.FileProblem(err)
 		}
 		defer f.Close()
 		in = f
 	}
 	data, err := io.ReadAll(io.LimitReader(in, most+1))
 	if err != nil {
-		return nil, ctl.FileProblem(fmt.Errorf("%s: %w", shownPath(file), err))
+		return nil, client.FileProblem(fmt.Errorf("%s: %w", shownPath(file), err))
 	}
 	if int64(len(data)) > most {
-		return nil, ctl.Problemf(ctl.ExitData, "%s has more than %d bytes", shownPath(file), most)
+		return nil, client.Problemf(client.ExitData, "%s has more than %d bytes", shownPath(file), most)
 	}
 	return data, nil
 }

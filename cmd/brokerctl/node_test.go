@@ -14,7 +14,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/brokerd/brokerd/internal/ctl"
+	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testnode"
@@ -141,7 +141,9 @@ func (n *testNode) here(args []string) []string {
 }
 
 // unsettled says that the cluster could not do it at the moment: on a busy machine the leader of the metadata may change at any time.
-func (r result) unsettled() bool { return r.code == ctl.ExitUnavailable || r.code == ctl.ExitTemporary }
+func (r result) unsettled() bool {
+	return r.code == client.ExitUnavailable || r.code == client.ExitTemporary
+}
 
 // must runs a command line that has to work, on this node.
 func (n *testNode) must(t *testing.T, args ...string) string {

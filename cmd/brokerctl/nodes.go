@@ -13,7 +13,7 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 func (a *app) nodesCommand() *cobra.Command {

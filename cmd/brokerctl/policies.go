@@ -9,8 +9,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 func (a *app) policiesCommand() *cobra.Command {
@@ -161,11 +161,11 @@ func (c *call) policy() (*adminv1.Policy, error) {
 		if p.Definition != "" {
 			return nil, usagef("the definition is given as JSON and with --set; use one of these")
 		}
-		m, err := ctl.ParseArguments(settings)
+		m, err := client.ParseArguments(settings)
 		if err != nil {
 			return nil, usagef("--set: %w", err)
 		}
-		definition, err := json.Marshal(ctl.PlainTable(m))
+		definition, err := json.Marshal(client.PlainTable(m))
 		if err != nil {
 			return nil, err
 		}

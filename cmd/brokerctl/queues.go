@@ -10,8 +10,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 func (a *app) queuesCommand() *cobra.Command {
@@ -41,7 +41,7 @@ var queueColumns = append(output.Columns[*adminv1.Queue]{
 	{Name: "memory", Get: func(q *adminv1.Queue) any { return figure(q, q.GetMemoryBytes()) }, Extra: true},
 	{Name: "policy", Get: func(q *adminv1.Queue) any { return q.GetPolicy() }, Extra: true},
 	{Name: "operator_policy", Get: func(q *adminv1.Queue) any { return q.GetOperatorPolicy() }, Extra: true},
-	{Name: "arguments", Get: func(q *adminv1.Queue) any { return ctl.PlainTable(q.GetArguments()) }, Extra: true},
+	{Name: "arguments", Get: func(q *adminv1.Queue) any { return client.PlainTable(q.GetArguments()) }, Extra: true},
 	{Name: "message_bytes", Get: func(q *adminv1.Queue) any {
 		return figure(q, q.GetMessageBytesReady()+q.GetMessageBytesUnacknowledged())
 	}, Extra: true},
@@ -207,7 +207,7 @@ func argumentFlag(fs *pflag.FlagSet) {
 }
 
 func (c *call) arguments() (map[string]*adminv1.Value, error) {
-	m, err := ctl.ParseArguments(c.list("argument"))
+	m, err := client.ParseArguments(c.list("argument"))
 	if err != nil {
 		return nil, usagef("--argument: %w", err)
 	}

@@ -11,8 +11,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 // rabbitFlags adds the flags of rabbitmqctl that the others do not have.
@@ -87,7 +87,7 @@ func (c *call) nodeNamed(name string) (string, error) {
 		}
 		known = append(known, n.GetName())
 	}
-	return "", ctl.Problemf(ctl.ExitNoNode, "there is no node %q in the cluster; there are %s", name, strings.Join(known, ", "))
+	return "", client.Problemf(client.ExitNoNode, "there is no node %q in the cluster; there are %s", name, strings.Join(known, ", "))
 }
 
 // findNode finds a node by its name or id, or by a name such as rabbit@HOST: a node of brokerd is called like its host unless it was given

@@ -13,7 +13,7 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
+	"github.com/brokerd/brokerd/admin/client"
 )
 
 // rabbitAdjusting are the commands that change a running node, and hash_password, which needs none.
@@ -29,7 +29,7 @@ func (a *app) rabbitAdjusting() []*cobra.Command {
 			func(c *call, args []string) error {
 				level, ok := rabbitLevels[args[0]]
 				if !ok {
-					return ctl.Problemf(ctl.ExitData, "there is no log level %q; there are debug, info, warning and error", args[0])
+					return client.Problemf(client.ExitData, "there is no log level %q; there are debug, info, warning and error", args[0])
 				}
 				return c.adjust("log.level", level)
 			}),
@@ -41,7 +41,7 @@ func (a *app) rabbitAdjusting() []*cobra.Command {
 				case len(c.args) == 1:
 					f, err := strconv.ParseFloat(c.args[0], 64)
 					if err != nil || !(f >= 0 && f <= 1) {
-						return ctl.Problemf(ctl.ExitData, "%q is no fraction of the memory, such as 0.6; a size is given as: absolute 2GiB", c.args[0])
+						return client.Problemf(client.ExitData, "%q is no fraction of the memory, such as 0.6; a size is given as: absolute 2GiB", c.args[0])
 					}
 					if f *= 100; f >= 1 {
 						f = math.Round(f)
@@ -108,7 +108,7 @@ func rabbitSize(s string) (string, error) {
 	n, err := strconv.ParseFloat(digits, 64)
 	unit, ok := units[s[len(digits):]]
 	if err != nil || !ok || !(n >= 0 && n*unit < 1<<60) {
-		return "", ctl.Problemf(ctl.ExitData, "%q is no size, such as 512MiB, 2GB or 1073741824", s)
+		return "", client.Problemf(client.ExitData, "%q is no size, such as 512MiB, 2GB or 1073741824", s)
 	}
 	return strconv.FormatInt(int64(n*unit), 10), nil
 }

@@ -12,8 +12,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 // rabbitCommands are the names of rabbitmqctl that people script.
@@ -147,7 +147,7 @@ func (a *app) rabbitUsers() []*cobra.Command {
 				}
 				valid, err := c.checkPassword(name, secret)
 				if err == nil && !valid {
-					return ctl.Problemf(ctl.ExitPermission, "failed to authenticate user \"%s\"", name)
+					return client.Problemf(client.ExitPermission, "failed to authenticate user \"%s\"", name)
 				}
 				if err != nil {
 					return err
@@ -350,7 +350,7 @@ func (a *app) rabbitQueues() []*cobra.Command {
 				if err := c.say("Exporting definitions in JSON to a file at \"%s\" ...", c.args[0]); err != nil {
 					return err
 				}
-				return ctl.WriteFile(c.args[0], data)
+				return client.WriteFile(c.args[0], data)
 			}}),
 		a.rabbit(rabbitVerb{use: "import_definitions [FILE]", short: "definitions import", args: atMost(1, "one file"), example: "brokerctl import_definitions definitions.json",
 			flags: ignoredSwitches("skip-if-unchanged"), // an import never touches what is unchanged

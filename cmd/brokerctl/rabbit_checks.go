@@ -10,8 +10,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 // rabbitChecks are the health checks about the metadata, the size of the cluster and quorum queues.
@@ -22,7 +22,7 @@ func (a *app) rabbitChecks() []*cobra.Command {
 	initialized := func(name, short string, vhosts uint64) *cobra.Command {
 		return a.ofNode(name, short, name, "Checking the metadata of the node ...", func(c *call, s *adminv1.GetNodeStatusResponse) error {
 			if s.GetObjects().GetVhosts() < vhosts {
-				return ctl.Problemf(ctl.ExitUnavailable, "the metadata have no virtual host")
+				return client.Problemf(client.ExitUnavailable, "the metadata have no virtual host")
 			}
 			return c.passed("The metadata store is initialized") // a node answers only once it has caught up
 		})
@@ -72,7 +72,7 @@ func (c *call) complete() error {
 		return err
 	}
 	if n, want := running(nodes), uint64(strings.Count(initial, ",")+1); n < want {
-		return ctl.Problemf(ctl.ExitUnavailable, "%d of %d nodes run", n, want)
+		return client.Problemf(client.ExitUnavailable, "%d of %d nodes run", n, want)
 	}
 	return c.passed("The cluster has reached its target size")
 }
@@ -90,7 +90,7 @@ func (c *call) promoted() error {
 		return err
 	}
 	if n > 0 {
-		return ctl.Problemf(ctl.ExitUnavailable, "the node's copies of %d quorum queues are catching up, %q for one", n, one)
+		return client.Problemf(client.ExitUnavailable, "the node's copies of %d quorum queues are catching up, %q for one", n, one)
 	}
 	return c.passed("All copies of quorum queues on the node have caught up")
 }
@@ -112,7 +112,7 @@ func (c *call) led() error {
 		return err
 	}
 	if n > 0 {
-		return ctl.Problemf(ctl.ExitUnavailable, "%d quorum queues have no leader, %q for one", n, one)
+		return client.Problemf(client.ExitUnavailable, "%d quorum queues have no leader, %q for one", n, one)
 	}
 	return c.say("All quorum queues have a leader")
 }

@@ -14,8 +14,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 
@@ -142,7 +142,7 @@ func (a *app) checkPortListener() *cobra.Command {
 					return c.say("A listener for %s is on port %s", l.GetProtocol(), args[0])
 				}
 			}
-			return ctl.Problemf(ctl.ExitUnavailable, "the node does not listen on port %s; brokerctl listeners shows where it does", args[0])
+			return client.Problemf(client.ExitUnavailable, "the node does not listen on port %s; brokerctl listeners shows where it does", args[0])
 		})
 }
 
@@ -182,7 +182,7 @@ func (c *call) connectToAll(listeners []*adminv1.Listener, anyHost string) error
 		_ = conn.Close()
 	}
 	if len(failed) > 0 {
-		return ctl.Problemf(ctl.ExitUnavailable, "cannot connect: %s", strings.Join(failed, "; "))
+		return client.Problemf(client.ExitUnavailable, "cannot connect: %s", strings.Join(failed, "; "))
 	}
 	return c.say("Successfully connected to all listeners")
 }
@@ -207,7 +207,7 @@ func (a *app) checkCertificates() *cobra.Command {
 				}
 			}
 			if len(soon) > 0 {
-				return ctl.Problemf(ctl.ExitUnavailable, "certificates expire: %s", strings.Join(soon, "; "))
+				return client.Problemf(client.ExitUnavailable, "certificates expire: %s", strings.Join(soon, "; "))
 			}
 			return c.say("No certificate expires within %d %s", c.number("within"), c.text("unit"))
 		}, func(fs *pflag.FlagSet) {
@@ -310,14 +310,14 @@ func (a *app) peekAt() *cobra.Command {
 	return a.change("peek", "queues peek", "brokerctl peek orders 1", "Peeking at queue %s at position %s ...", []string{"QUEUE", "POSITION"}, func(c *call, args []string) error {
 		position, err := strconv.ParseUint(args[1], 10, 32)
 		if err != nil || position < 1 || position > 1000 {
-			return ctl.Problemf(ctl.ExitData, "position %q is not from 1 to 1000; brokerctl queues peek --from OFFSET looks further", args[1])
+			return client.Problemf(client.ExitData, "position %q is not from 1 to 1000; brokerctl queues peek --from OFFSET looks further", args[1])
 		}
 		found, err := c.queues().PeekMessages(c.ctx, &adminv1.PeekMessagesRequest{Vhost: c.vhost, Name: args[0], Count: uint32(position)})
 		if err != nil {
 			return err
 		}
 		if len(found.GetMessages()) < int(position) {
-			return ctl.Problemf(ctl.ExitNotThere, "queue %q has no message at position %d", args[0], position)
+			return client.Problemf(client.ExitNotThere, "queue %q has no message at position %d", args[0], position)
 		}
 		c.forPeople()
 		return c.show(messageColumns.Object(found.GetMessages()[position-1]))
@@ -338,7 +338,7 @@ func (c *call) report() error {
 	for _, n := range s.GetNodes() {
 		st, err := c.nodes().GetNodeStatus(c.ctx, &adminv1.GetNodeStatusRequest{Node: n.GetId()})
 		if err != nil {
-			nodes = append(nodes, output.Object{{Name: "name", Value: n.GetName()}, {Name: "error", Value: ctl.Explain(err, c.target).Error()}})
+			nodes = append(nodes, output.Object{{Name: "name", Value: n.GetName()}, {Name: "error", Value: client.Explain(err, c.target).Error()}})
 			continue
 		}
 		env, err := c.nodes().GetEnvironment(c.ctx, &adminv1.GetEnvironmentRequest{Node: n.GetId()})

@@ -8,8 +8,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 // rabbitHealth are the questions of rabbitmq-diagnostics that a node answers with yes or no, and its alarms.
@@ -53,7 +53,7 @@ func (a *app) rabbitHealth() []*cobra.Command {
 						return c.say("A listener for protocol %s is running on %s", args[0], l.GetAddress())
 					}
 				}
-				return ctl.Problemf(ctl.ExitUnavailable, "the node does not listen for %s; brokerctl listeners shows what it listens for", args[0])
+				return client.Problemf(client.ExitUnavailable, "the node does not listen for %s; brokerctl listeners shows what it listens for", args[0])
 			}),
 	}
 }

@@ -9,8 +9,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 // rabbitLimits are the commands about limits. Those of a virtual host are replaced as a whole, those of a user one by one.
@@ -134,14 +134,14 @@ func withoutLimits(all fetcher[*adminv1.Parameter]) fetcher[*adminv1.Parameter] 
 
 // parseLimits reads the JSON object of set_vhost_limits and set_user_limits.
 func parseLimits(definition string) (map[string]int64, error) {
-	t, err := ctl.ParseTable([]byte(definition))
+	t, err := client.ParseTable([]byte(definition))
 	if err != nil {
-		return nil, ctl.Problemf(ctl.ExitData, "the limits %w", err)
+		return nil, client.Problemf(client.ExitData, "the limits %w", err)
 	}
 	limits := make(map[string]int64, len(t))
 	for name, v := range t {
 		if _, ok := v.GetKind().(*adminv1.Value_IntValue); !ok {
-			return nil, ctl.Problemf(ctl.ExitData, "the limit %s is not a whole number", name)
+			return nil, client.Problemf(client.ExitData, "the limit %s is not a whole number", name)
 		}
 		limits[name] = v.GetIntValue()
 	}

@@ -12,8 +12,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 // renamed returns columns under other names, with more behind them; a column whose new name is empty keeps its old one.
@@ -47,7 +47,7 @@ var rabbitQueueColumns = withUnknown(renamed(queueColumns, nil,
 	output.Column[*adminv1.Queue]{Name: "consumer_capacity", Get: consumerCapacity},
 	output.Column[*adminv1.Queue]{Name: "consumer_utilisation", Get: consumerCapacity},
 	output.Column[*adminv1.Queue]{Name: policyDefinitionColumn, Get: func(q *adminv1.Queue) any {
-		return ctl.PlainTable(q.GetPolicyDefinition())
+		return client.PlainTable(q.GetPolicyDefinition())
 	}},
 ), `owner_pid exclusive_consumer_pid single_active_consumer_pid messages_ready_ram
 	messages_unacknowledged_ram messages_ram messages_persistent message_bytes_ram message_bytes_persistent head_message_timestamp disk_reads

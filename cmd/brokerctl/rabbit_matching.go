@@ -9,8 +9,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/cluster/lookaround"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client/output"
+	"github.com/brokerd/brokerd/internal/pcre"
 )
 
 func (a *app) listMatchingPolicies() *cobra.Command {
@@ -46,7 +46,7 @@ func (c *call) matchingPolicies(name string) (found []*adminv1.Policy, _ error) 
 	}
 	_, err := eachPage(c.policyPages(&adminv1.ListPoliciesRequest{Vhost: c.vhost, Operator: new(bool)}), func(policies []*adminv1.Policy) error {
 		for _, p := range policies {
-			pattern, err := lookaround.Compile(p.GetPattern()) // the node ignores one that does not compile
+			pattern, err := pcre.Compile(p.GetPattern()) // the node ignores one that does not compile
 			if err == nil && slices.Contains(targets, p.GetApplyTo()) && pattern.MatchString(name) {
 				found = append(found, p)
 			}

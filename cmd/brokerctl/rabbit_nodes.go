@@ -15,8 +15,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
+	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/majority"
-	"github.com/brokerd/brokerd/internal/ctl"
 )
 
 // healthText is what checks say that find nothing wrong.
@@ -123,7 +123,7 @@ func (a *app) rabbitMaintenance() []*cobra.Command {
 					return c.tell("Quorum queues are led where they belong within half a minute by themselves: brokerctl queues transfer-leadership changes where")
 				}
 				if len(c.args) > 0 && c.args[0] != "all" && c.args[0] != "classic" {
-					return ctl.Problemf(ctl.ExitData, "there are no queues of type %q to rebalance; there are all, classic and quorum", c.args[0])
+					return client.Problemf(client.ExitData, "there are no queues of type %q to rebalance; there are all, classic and quorum", c.args[0])
 				}
 				return c.rebalance(&adminv1.RebalanceQueuesRequest{VhostRegex: c.text("vhost-pattern"), NameRegex: c.text("queue-pattern")})
 			}}),
@@ -141,7 +141,7 @@ func (a *app) rabbitMaintenance() []*cobra.Command {
 			}
 			nodes, err := c.members()
 			if n := running(nodes); err == nil && n < want {
-				return ctl.Problemf(ctl.ExitTemporary, "%d of %d nodes run", n, want)
+				return client.Problemf(client.ExitTemporary, "%d of %d nodes run", n, want)
 			}
 			return err
 		}),
@@ -207,14 +207,14 @@ func (c *call) expendable() error {
 		}
 	}
 	if short := d.Metadata(); short != nil {
-		return ctl.Problemf(ctl.ExitUnavailable, "without the node the metadata would have no majority: %s", short.Reason)
+		return client.Problemf(client.ExitUnavailable, "without the node the metadata would have no majority: %s", short.Reason)
 	}
 	n, one, err := c.quorumGroups(func(members []*adminv1.Member) bool { return d.Group(members) == nil })
 	if err != nil {
 		return err
 	}
 	if n > 0 {
-		return ctl.Problemf(ctl.ExitUnavailable, "without the node %d quorum queues would have no majority of members that are level, %q for one", n, one)
+		return client.Problemf(client.ExitUnavailable, "without the node %d quorum queues would have no majority of members that are level, %q for one", n, one)
 	}
 	return c.say("The cluster keeps its majority without the node")
 }
@@ -225,7 +225,7 @@ const (
 	awaitInterval = 200 * time.Millisecond
 )
 
-// await makes a command that waits until a condition holds: until then it returns an error of ctl.ExitUnavailable or ctl.ExitTemporary,
+// await makes a command that waits until a condition holds: until then it returns an error of client.ExitUnavailable or client.ExitTemporary,
 // as a node does that cannot be reached yet.
 func (a *app) await(name, short, example string, holds func(*call) error) *cobra.Command {
 	cmd := a.rabbit(rabbitVerb{use: name, short: short, example: "brokerctl " + name + " " + example, args: cobra.MaximumNArgs(1), run: holds})
@@ -249,7 +249,7 @@ func (a *app) await(name, short, example string, holds func(*call) error) *cobra
 		defer ticker.Stop()
 		for {
 			err := attempt(cmd, args)
-			if code := exitCode(err); code != ctl.ExitUnavailable && code != ctl.ExitTemporary {
+			if code := exitCode(err); code != client.ExitUnavailable && code != client.ExitTemporary {
 				return err
 			}
 			select {
@@ -257,7 +257,7 @@ func (a *app) await(name, short, example string, holds func(*call) error) *cobra
 				if errors.Is(ctx.Err(), context.Canceled) {
 					return ctx.Err()
 				}
-				return ctl.Problemf(ctl.ExitTemporary, "still so after %v: %w", timeout, err)
+				return client.Problemf(client.ExitTemporary, "still so after %v: %w", timeout, err)
 			case <-ticker.C:
 			}
 		}

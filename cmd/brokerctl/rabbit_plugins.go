@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 
@@ -106,9 +106,9 @@ func (c *call) enablePlugins() error {
 			continue
 		}
 		if answer := pluginsReplaced[name]; answer != "" {
-			return ctl.Problemf(ctl.ExitData, "%s cannot be enabled: %s", name, answer)
+			return client.Problemf(client.ExitData, "%s cannot be enabled: %s", name, answer)
 		}
-		return ctl.Problemf(ctl.ExitData, "%s cannot be enabled: brokerd has no plugins; docs/compatibility.md has what it does not do", name)
+		return client.Problemf(client.ExitData, "%s cannot be enabled: brokerd has no plugins; docs/compatibility.md has what it does not do", name)
 	}
 	if edited, err := c.editPlugins(); edited || err != nil || len(present) == 0 && len(c.args) > 0 {
 		return err
@@ -137,7 +137,7 @@ func (c *call) editPlugins() (edited bool, _ error) {
 		return enabled
 	})
 	if err != nil || path == "" {
-		return false, ctl.FileProblem(err)
+		return false, client.FileProblem(err)
 	}
 	return true, c.say("Updated %s. Built-in features always work; the ports of management and metrics follow when the container restarts", path)
 }

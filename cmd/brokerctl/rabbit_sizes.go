@@ -10,7 +10,7 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 func (a *app) messageSizeStats() *cobra.Command {

@@ -7,7 +7,7 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client/output"
 	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/brokerd/brokerd/internal/ctl"
+	"github.com/brokerd/brokerd/admin/client"
 )
 
 // TestRabbitMQ runs the command lines that testdata/rabbitmq.txt has from RabbitMQ's tools, under their names, and compares what they print.
@@ -110,22 +110,22 @@ func TestToolNames(t *testing.T) {
 		{"rabbitmqctl -q -n rabbit@" + host + " --longnames ping", 0, "^Ping succeeded\n$"},
 		{"rabbitmqctl -q -n rabbit@localhost ping", 0, "^Ping succeeded\n$"},
 		{"rabbitmqctl -q -n rabbit@node2.example.org --erlang-cookie abc ping", 0, "^Ping succeeded\n$"},
-		{"rabbitmqctl -n rabbit@elsewhere ping", ctl.ExitNoNode, `there is no node "rabbit@elsewhere" in the cluster; there are node1, node2, node3`},
+		{"rabbitmqctl -n rabbit@elsewhere ping", client.ExitNoNode, `there is no node "rabbit@elsewhere" in the cluster; there are node1, node2, node3`},
 		{"rabbitmqctl -q -n rabbit status", 0, `(?m)^RabbitMQ version: 4\.2\.0$`},
 		{"brokerctl -q -n rabbit status", 0, `(?m)^RabbitMQ version: 4\.2\.0$`},
 		{"brokerctl status --formatter json", 0, `(?s)"name": "node1".*"rabbitmq_version": "4\.2\.0".*"is_under_maintenance": false`},
 		{"brokerctl cluster_status --formatter json", 0, `(?s)"running_nodes": \[\s*"rabbit@node1",\s*"rabbit@node2",\s*"rabbit@node3"\s*\]`},
 		{"rabbitmq-diagnostics is_running --formatter json", 0, `"result": true`},
 		{"rabbitmq-diagnostics check_protocol_listener amqp", 0, "is running on 127"},
-		{"rabbitmq-diagnostics check_protocol_listener mqtt", ctl.ExitUnavailable, "does not listen for mqtt"},
-		{"rabbitmq-queues quorum_status absent", ctl.ExitNotThere, "no queue 'absent'"},
+		{"rabbitmq-diagnostics check_protocol_listener mqtt", client.ExitUnavailable, "does not listen for mqtt"},
+		{"rabbitmq-queues quorum_status absent", client.ExitNotThere, "no queue 'absent'"},
 		{"rabbitmq-upgrade post_upgrade", 0, "there is nothing to wait for"},
 		{"rabbitmq-plugins list -E -m", 0, `(?m)^rabbitmq_prometheus$`},
 		{"rabbitmq-plugins list prom", 0, `^\[E\*\] rabbitmq_prometheus 4\.2\.0\n$`},
 		{"rabbitmq-plugins enable --offline rabbitmq_prometheus", 0, "always enabled"},
 		{"rabbitmq-plugins enable rabbitmq_management", 0, "always enabled"},
 		{"rabbitmq-plugins --data-dir no-node enable --offline rabbitmq_management_agent rabbitmq_web_dispatch", 0, "always enabled"},
-		{"rabbitmq-plugins is_enabled rabbitmq_mqtt", ctl.ExitData, "has no plugins"},
+		{"rabbitmq-plugins is_enabled rabbitmq_mqtt", client.ExitData, "has no plugins"},
 		{"rabbitmq-plugins disable rabbitmq_prometheus", 0, "cannot be disabled"},
 		{"brokerctl list", exitUsage, `brokerctl has no command "list"`},
 		{"rabbitmqctl list_queues name messages_persistent slave_pids", 0, ""},
@@ -179,9 +179,9 @@ func TestPluginsFileInImage(t *testing.T) {
 		{"set rabbitmq_prometheus", "rabbitmq_prometheus", 0, "Updated"},
 		{"disable --all", "", 0, "Updated"},
 		{"enable rabbitmq_mqtt", "rabbitmq_mqtt", 0, "rabbitmq_mqtt has no effect"},
-		{"is_enabled rabbitmq_mqtt", "rabbitmq_mqtt", ctl.ExitData, "has no plugins"},
-		{"enable rabbitmq_trust_store", "rabbitmq_mqtt", ctl.ExitData, "cannot be enabled"},
-		{"set [a].", "rabbitmq_mqtt", ctl.ExitData, "cannot be enabled"},
+		{"is_enabled rabbitmq_mqtt", "rabbitmq_mqtt", client.ExitData, "has no plugins"},
+		{"enable rabbitmq_trust_store", "rabbitmq_mqtt", client.ExitData, "cannot be enabled"},
+		{"set [a].", "rabbitmq_mqtt", client.ExitData, "cannot be enabled"},
 	} {
 		var out bytes.Buffer
 		code := run(t.Context(), strings.Fields("rabbitmq-plugins "+c.line), strings.NewReader(""), &out, &out)

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/brokerd/brokerd/internal/ctl"
+	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 
@@ -29,14 +29,14 @@ func toolName(program string) string {
 
 // localDataDir returns the data directory of the node on this machine if none is given.
 func (a *app) localDataDir() string {
-	dirs := []string{ctl.DefaultDataDir, ctl.SystemDataDir}
+	dirs := []string{client.DefaultDataDir, client.SystemDataDir}
 	switch {
 	case rabbit.InImage():
 		return rabbit.Local().DataDir()
 	case a.tool != "":
 		dirs = append(dirs, rabbit.Local().DataDir())
 	}
-	return ctl.FindDataDir(dirs...)
+	return client.FindDataDir(dirs...)
 }
 
 // rabbitIgnored are options of RabbitMQ's tools about Erlang and about files that brokerd does not have.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 // rabbitValues returns columns whose values are as RabbitMQ's tools print them: JSON is text, with sorted names, and arguments are terms of

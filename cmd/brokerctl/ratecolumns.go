@@ -1,7 +1,7 @@
 package main
 
 import (
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client/output"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 

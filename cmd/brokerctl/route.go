@@ -9,8 +9,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 func (a *app) routeCommand() *cobra.Command {
@@ -57,7 +57,7 @@ func routeObject(r *adminv1.ExplainRouteResponse) output.Object {
 				{Name: "destination", Value: b.GetDestination()},
 				{Name: "destination_type", Value: routeDestination(b)},
 				{Name: "routing_key", Value: b.GetRoutingKey()},
-				{Name: "arguments", Value: ctl.PlainTable(b.GetArguments())},
+				{Name: "arguments", Value: client.PlainTable(b.GetArguments())},
 				{Name: "matched", Value: b.GetMatched()},
 				{Name: "reason", Value: b.GetReason()},
 			})
@@ -105,7 +105,7 @@ func routeText(r *adminv1.ExplainRouteResponse) string {
 			}
 			arguments := ""
 			if len(x.GetArguments()) > 0 {
-				arguments = " " + output.Text(ctl.PlainTable(x.GetArguments()))
+				arguments = " " + output.Text(client.PlainTable(x.GetArguments()))
 			}
 			fmt.Fprintf(&b, "%s  %s %s %q key %q%s: %s\n", pad, mark, routeDestination(x), x.GetDestination(), x.GetRoutingKey(), arguments,
 				output.Clean(x.GetReason()))

@@ -5,7 +5,7 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 // settingObjects shows what is in force on a queue or exchange and where it comes from.

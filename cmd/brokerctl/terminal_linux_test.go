@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/brokerd/brokerd/internal/ctl"
+	"github.com/brokerd/brokerd/admin/client"
 )
 
 // pty is a terminal: the command has tty, the test is at the other end.
@@ -171,7 +171,7 @@ func TestConfirmationOnTerminal(t *testing.T) {
 		{"\n", exitFailure, "not confirmed, nothing was done"},
 		{"no\n", exitFailure, "not confirmed, nothing was done"},
 		{"y\n", 0, `deleted queue "asked-for"`},
-		{"yes\n", ctl.ExitNotThere, "NOT_FOUND"},
+		{"yes\n", client.ExitNotThere, "NOT_FOUND"},
 	} {
 		p := openPTY(t)
 		code := n.start(p, "queues", "delete", "asked-for")

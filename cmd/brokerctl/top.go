@@ -16,8 +16,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 // sum adds up a figure of all nodes.
@@ -163,7 +163,7 @@ func (c *call) topScreen(interval time.Duration, in, out *os.File) (err error) {
 	}
 	raw, err := term.MakeRaw(int(in.Fd()))
 	if err != nil {
-		return &ctl.Problem{Code: ctl.ExitIO, Err: err}
+		return &client.Problem{Code: client.ExitIO, Err: err}
 	}
 	defer func() {
 		_, _ = io.WriteString(out, "\x1b[?25h\x1b[?1049l") // cursor and the screen from before

@@ -8,8 +8,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 var traceColumns = output.Columns[*adminv1.TraceMessagesResponse]{
@@ -28,7 +28,7 @@ var traceColumns = output.Columns[*adminv1.TraceMessagesResponse]{
 	{Name: "user", Get: func(t *adminv1.TraceMessagesResponse) any { return t.GetUser() }, Extra: true},
 	{Name: "body_size", Get: func(t *adminv1.TraceMessagesResponse) any { return t.GetBodySize() }},
 	{Name: "redelivered", Get: func(t *adminv1.TraceMessagesResponse) any { return t.GetRedelivered() }, Extra: true},
-	{Name: "headers", Get: func(t *adminv1.TraceMessagesResponse) any { return ctl.PlainTable(t.GetHeaders()) }, Extra: true},
+	{Name: "headers", Get: func(t *adminv1.TraceMessagesResponse) any { return client.PlainTable(t.GetHeaders()) }, Extra: true},
 }
 
 func (a *app) traceCommand() *cobra.Command {

@@ -10,8 +10,8 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
-	"github.com/brokerd/brokerd/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ctl/output"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 )
 
 func (a *app) usersCommand() *cobra.Command {
@@ -160,7 +160,7 @@ func (c *call) askSecret(user string) (*adminv1.Secret, error) {
 		return nil, err
 	}
 	if first != again {
-		return nil, ctl.Problemf(ctl.ExitData, "the two passwords are different, nothing was done")
+		return nil, client.Problemf(client.ExitData, "the two passwords are different, nothing was done")
 	}
 	return password(first)
 }
@@ -325,7 +325,7 @@ func (a *app) usersAuthenticate() *cobra.Command {
 			if valid {
 				return c.done(o, "the password is that of user %q", name)
 			}
-			err = ctl.Problemf(ctl.ExitPermission, "there is no user %q with this password", name)
+			err = client.Problemf(client.ExitPermission, "there is no user %q with this password", name)
 			if c.format != output.Table {
 				err = errors.Join(c.done(o, ""), err)
 			}

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/brokerd/brokerd/internal/ctl"
+	"github.com/brokerd/brokerd/admin/client"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -28,7 +28,7 @@ const movePause = 30 * time.Millisecond // between moves
 
 // ask makes requests of a node's administrator.
 func (n *node) ask(request func(*grpc.ClientConn) error) error {
-	conn, err := ctl.Target{DataDir: n.dataDir()}.Dial()
+	conn, err := client.Target{DataDir: n.dataDir()}.Dial()
 	if err != nil {
 		return err
 	}

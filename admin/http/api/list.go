@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/admin"
-	"github.com/brokerd/brokerd/cluster/lookaround"
+	"github.com/brokerd/brokerd/internal/pcre"
 )
 
 // Sizes of pages.
@@ -49,8 +49,8 @@ func (s *selection) near() bool { return s.skip+s.size <= fetched }
 // page is the part of a list that a client asks for.
 type page struct {
 	number, size int
-	name         lookaround.Matcher // nil: all
-	expr         string             // name for package regexp, if that knows it
+	name         pcre.Matcher // nil: all
+	expr         string       // name for package regexp, if that knows it
 }
 
 // newPage reads the parameters of pages; nil if the client wants none.
@@ -84,10 +84,10 @@ func (c *call) newPage() (*page, error) {
 		if len(p.expr) > admin.MaxRegex {
 			return nil, bad("name: the expression has %d bytes, want at most %d", len(p.expr), admin.MaxRegex)
 		}
-		if p.name, err = lookaround.Compile(p.expr); err != nil {
+		if p.name, err = pcre.Compile(p.expr); err != nil {
 			return nil, errInvalid
 		}
-		if lookaround.Needed(p.expr) {
+		if pcre.Needed(p.expr) {
 			p.expr = ""
 		}
 	}
@@ -116,7 +116,7 @@ var errTooDear = bad("name: the expression takes too long for this list")
 // filter matches the names of a list.
 type filter struct {
 	ctx   context.Context // of the request
-	expr  lookaround.Matcher
+	expr  pcre.Matcher
 	spent time.Duration
 	err   error // set when time is up or the client is gone; from then on nothing matches
 }

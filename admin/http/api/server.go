@@ -14,14 +14,14 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/brokerd/brokerd/admin"
-	"github.com/brokerd/brokerd/amqp/server"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/frontend/amqp091"
 )
 
 // Options make an API.
 type Options struct {
 	Broker *cluster.Broker // must not be nil
-	AMQP   *server.Server  // must not be nil
+	AMQP   *amqp091.Server // must not be nil
 	Admin  *admin.Server   // must not be nil
 	Host   admin.Host      // must not be nil
 	// NotReady says why the node does not serve clients, "" if it does. It must not be nil.

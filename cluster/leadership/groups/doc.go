@@ -1,5 +1,5 @@
 // Package groups has the replicated queues of a node: the Raft groups that carry their logs (cluster/replica), and the engines of those queues whose
-// group this node leads. It tells the sessions (cluster/session) of those that clients of this node use who leads them.
+// group this node leads. It tells the sessions (cluster/leadership/handle) of those that clients of this node use who leads them.
 //
 // # Who leads
 //

@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // openFormer sees to the groups of which this node has a copy that the metadata do not want any more, since another node has taken its place while it
@@ -16,7 +16,7 @@ func (g *Groups) openFormer() {
 	if _, err := os.Stat(g.opts.Dir); err != nil {
 		return // it never was a member of a group
 	}
-	for wait := background.FirstPause; g.opts.Cluster.Meta().ReadIndex(g.opts.Tasks.Staying()) != nil || !g.findFormer(); {
+	for wait := tasks.FirstPause; g.opts.Cluster.Meta().ReadIndex(g.opts.Tasks.Staying()) != nil || !g.findFormer(); {
 		var ok bool
 		if wait, ok = g.opts.Tasks.PauseStaying(wait); !ok {
 			return

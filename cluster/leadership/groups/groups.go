@@ -13,12 +13,12 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/background"
+	"github.com/brokerd/brokerd/cluster/leadership/handle"
 	"github.com/brokerd/brokerd/cluster/leadership/peer"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
-	"github.com/brokerd/brokerd/cluster/session"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 	"github.com/brokerd/brokerd/store/journal"
 )
@@ -26,7 +26,7 @@ import (
 // Options make Groups.
 type Options struct {
 	Cluster *membership.Cluster
-	Tasks   *background.Tasks
+	Tasks   *tasks.Tasks
 	// Links are to the other nodes; nil if there are none.
 	Links *peer.Links
 	// Dir is where the logs of the groups are. Nothing is there before this node is a member of a group.
@@ -44,7 +44,7 @@ type Options struct {
 	// Back returns, for a queue that has just come to its group, what waits until its clients have come back to it; else nil.
 	Back func(id uint64) func()
 	// Sessions are the options of the node's sessions.
-	Sessions *session.Options
+	Sessions *handle.Options
 	// ReplaceAfter is how long a member cannot be reached until another node takes its place, if there is one; 0 stands for never.
 	ReplaceAfter time.Duration
 	// ScrubInterval is the pause between background passes that verify stored data; 0 turns them off.
@@ -89,7 +89,7 @@ type Groups struct {
 
 // used is the session of a queue and its group.
 type used struct {
-	queue *session.Queue
+	queue *handle.Queue
 	group *group
 	def   *meta.Queue
 }
@@ -165,7 +165,7 @@ func (g *Groups) Follow(s *meta.State) {
 
 // open starts this node's member of a group, again and again until it succeeds.
 func (g *Groups) open(p *group, def *meta.ReplicaGroup) {
-	for wait := background.FirstPause; ; {
+	for wait := tasks.FirstPause; ; {
 		member, err := g.start(p, def)
 		if err == nil {
 			g.trouble.Store(nil)
@@ -315,8 +315,8 @@ func (g *Groups) storedOf(id uint64) map[uint64]*block.Recovered {
 	return own
 }
 
-// Use has a session use a queue of a group from now on. attached is as for session.Queue.Lead. It does not wait.
-func (g *Groups) Use(q *meta.Queue, s *session.Queue, attached func()) {
+// Use has a session use a queue of a group from now on. attached is as for handle.Queue.Lead. It does not wait.
+func (g *Groups) Use(q *meta.Queue, s *handle.Queue, attached func()) {
 	g.turns.Lock()
 	defer g.turns.Unlock()
 	g.mu.Lock()
@@ -352,7 +352,7 @@ const generationShift = 44
 func ReignOf(q *meta.Queue, reign uint64) uint64 { return q.Generation<<generationShift + reign }
 
 // leaderOf returns the handle of a queue with a session at the leader of its group, nil if there is none or it cannot be reached. mu is held.
-func (g *Groups) leaderOf(p *group, id uint64) session.Leader {
+func (g *Groups) leaderOf(p *group, id uint64) handle.Leader {
 	switch {
 	case p.leader == g.node && p.tenure != nil:
 		return p.tenure.handle(id)
@@ -436,7 +436,7 @@ func (g *Groups) Linked(node string, up bool) {
 	g.turns.Lock()
 	defer g.turns.Unlock()
 	g.mu.Lock()
-	lost := map[*session.Queue]session.Leader{}
+	lost := map[*handle.Queue]handle.Leader{}
 	for _, p := range g.groups {
 		if p.leader == node && p.reached {
 			for _, s := range g.sessionsOf(p) {
@@ -472,7 +472,7 @@ func (g *Groups) resume(node string) {
 }
 
 // sessionsOf returns the sessions of the queues of a group. mu is held.
-func (g *Groups) sessionsOf(p *group) (list []*session.Queue) {
+func (g *Groups) sessionsOf(p *group) (list []*handle.Queue) {
 	for _, u := range g.queues {
 		if u.group == p {
 			list = append(list, u.queue)
@@ -562,7 +562,7 @@ func (g *Groups) led(node string, id, reign uint64) {
 		return
 	}
 	list := g.sessionsOf(p)
-	handles := make([]session.Leader, len(list))
+	handles := make([]handle.Leader, len(list))
 	for i, s := range list {
 		handles[i] = g.leaderOf(p, s.ID())
 	}
@@ -616,7 +616,7 @@ func (g *Groups) Close() {
 			members = append(members, p.member)
 		}
 	}
-	var list []*session.Queue
+	var list []*handle.Queue
 	for _, u := range g.queues {
 		list = append(list, u.queue)
 	}

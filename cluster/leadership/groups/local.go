@@ -2,8 +2,7 @@ package groups
 
 import (
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/absent"
-	"github.com/brokerd/brokerd/cluster/session"
+	"github.com/brokerd/brokerd/cluster/leadership/handle"
 )
 
 // local is a queue that this node leads. Its engine is started when it is needed.
@@ -12,15 +11,15 @@ type local struct {
 	id     uint64
 }
 
-var _ session.Leader = local{}
+var _ handle.Leader = local{}
 
-func (t *tenure) handle(id uint64) session.Leader { return local{t, id} }
+func (t *tenure) handle(id uint64) handle.Leader { return local{t, id} }
 
 func (l local) queue() queue.Handle {
 	if e := l.tenure.engine(l.id); e != nil {
 		return e
 	}
-	return absent.Queue{Number: l.id, Err: queue.ErrUnavailable}
+	return handle.Unavailable{Number: l.id, Err: queue.ErrUnavailable}
 }
 
 func (l local) ID() uint64 { return l.id }

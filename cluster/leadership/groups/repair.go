@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/brokerd/brokerd/cluster/fence"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/store/journal"
 )
 
@@ -16,7 +16,7 @@ func Remedy(err error) string {
 	switch {
 	case errors.Is(err, replica.ErrHalted):
 		return "upgrade this node to the release of the others"
-	case errors.Is(err, fence.ErrMajorityLost):
+	case errors.Is(err, raftfence.ErrMajorityLost):
 		return "no copy is known to be whole: go on with the best one (brokerctl queues recover), which loses what was written after " +
 			"its damage, or delete the queues and restore them (brokerctl backup restore)"
 	case errors.Is(err, journal.ErrDamaged):
@@ -42,7 +42,7 @@ func (g *Groups) Faults() map[uint64]error {
 // stuck returns a fault that only an operator can mend, nil if there is none.
 func (g *Groups) stuck() error {
 	for id, err := range g.Faults() {
-		if (errors.Is(err, replica.ErrHalted) || errors.Is(err, fence.ErrMajorityLost)) && g.opts.Cluster.State().QueuesInGroup(id) > 0 {
+		if (errors.Is(err, replica.ErrHalted) || errors.Is(err, raftfence.ErrMajorityLost)) && g.opts.Cluster.State().QueuesInGroup(id) > 0 {
 			return fmt.Errorf("group %d of quorum queues: %w", id, err)
 		}
 	}

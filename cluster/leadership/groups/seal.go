@@ -8,9 +8,9 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/background"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // A quorum queue that leaves its group, for another one (regroup.go) or to become a classic queue (leadership/return.go), is sealed in the log of the group
@@ -84,7 +84,7 @@ func (t *tenure) has(id uint64) bool {
 // decide proposes c until it is applied or never will be, and the metadata of this node say which. It returns false if the tenure ends before.
 func (t *tenure) decide(c meta.Command) bool {
 	g := t.groups
-	for wait := background.FirstPause; ; wait = background.NextPause(wait) {
+	for wait := tasks.FirstPause; ; wait = tasks.NextPause(wait) {
 		ctx, cancel := context.WithTimeout(g.opts.Tasks.Staying(), g.opts.Sessions.CallTimeout)
 		_, err := g.opts.Cluster.Meta().Propose(ctx, c)
 		if name := new(meta.NameError); errors.As(err, &name) {

@@ -1,7 +1,7 @@
 // Package peer lets a node use queues that other nodes lead.
 //
 // [Links] is the using side. It keeps one stream to each other node and gives out handles ([Links.Queue], [Links.Replicated]) that stand for
-// the queues led there. Each is good for one link and one reign of the leader; a session (cluster/session) goes from one to the next. [Service] is the leading side: it serves the streams of other nodes from this node's engines. A
+// the queues led there. Each is good for one link and one reign of the leader; a session (cluster/leadership/handle) goes from one to the next. [Service] is the leading side: it serves the streams of other nodes from this node's engines. A
 // stream has a connection of its own. It carries whole blocks and pieces of blocks, never single messages where there are more, and
 // everything that is pending when it is free goes as one message.
 //

@@ -9,7 +9,7 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// remoteQueue is the handle of a queue that another node leads, for cluster/session. It is good for one link and one reign of the leader: what was asked
+// remoteQueue is the handle of a queue that another node leads, for cluster/leadership/handle. It is good for one link and one reign of the leader: what was asked
 // for by way of it does nothing over the next link, or in another reign of the same node, so that nobody there gives messages to somebody who has given up
 // asking. The next handle can claim deliveries.
 type remoteQueue struct {

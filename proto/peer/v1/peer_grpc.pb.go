@@ -29,7 +29,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Queues is served by every node for the queues that it leads. Version 2 of the protocol has sessions of the calling node (cluster/session) use queues; nodes
+// Queues is served by every node for the queues that it leads. Version 2 of the protocol has sessions of the calling node (cluster/leadership/handle) use queues; nodes
 // of version 1 use them by way of the sessions of the called one. It is not spoken over gRPC, but over a connection of its own, on which
 // each message is preceded by its length in four bytes, most significant first.
 type QueuesClient interface {
@@ -63,7 +63,7 @@ type Queues_LinkClient = grpc.BidiStreamingClient[LinkRequest, LinkResponse]
 // All implementations must embed UnimplementedQueuesServer
 // for forward compatibility.
 //
-// Queues is served by every node for the queues that it leads. Version 2 of the protocol has sessions of the calling node (cluster/session) use queues; nodes
+// Queues is served by every node for the queues that it leads. Version 2 of the protocol has sessions of the calling node (cluster/leadership/handle) use queues; nodes
 // of version 1 use them by way of the sessions of the called one. It is not spoken over gRPC, but over a connection of its own, on which
 // each message is preceded by its length in four bytes, most significant first.
 type QueuesServer interface {

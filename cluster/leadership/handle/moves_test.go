@@ -1,0 +1,204 @@
+package handle
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/store"
+	"github.com/brokerd/brokerd/test/kit/testwait"
+)
+
+// farQueue is the way to a classic queue of another node.
+type farQueue struct{ *link }
+
+func (f farQueue) Greet() (lineage uint64, err error) {
+	err = f.call(func() (func(), error) {
+		n := f.engine.Lineage()
+		return func() { lineage = n }, nil
+	})
+	return lineage, err
+}
+
+// moving is a classic queue that moves between three nodes.
+type moving struct {
+	*world
+	store *store.Store
+
+	changing sync.Mutex // guards what follows
+	engine   *queue.Queue
+	at       *node
+	ids      uint64
+	links    map[*node][]*link // to this and earlier engines
+}
+
+func newMoving(t *testing.T) *moving {
+	s, err := store.Open(store.Options{Dir: t.TempDir(), Sync: store.SyncOS, MinFree: 32 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := &moving{world: &world{t: t}, store: s, ids: 1, links: map[*node][]*link{}}
+	for i := range 3 {
+		o := &Options{Node: uint64(i + 1), Run: 1, PublishTimeout: time.Hour, CallTimeout: time.Minute}
+		o.SetDefaults()
+		m.nodes = append(m.nodes, &node{w: m.world, index: i, session: New(theQueue, o)})
+	}
+	m.at, m.engine = m.nodes[0], queue.New(m.options())
+	for _, n := range m.nodes {
+		m.lead(n, func() {})
+	}
+	return m
+}
+
+func (m *moving) options() queue.Options {
+	return queue.Options{ID: theQueue, Name: "moving", Durable: true, Log: m.store, LogID: m.ids, Reign: m.ids, Memory: queue.NewMemory(0, 0)}
+}
+
+// lead gives the session of n the present engine. changing is held.
+func (m *moving) lead(n *node, attached func()) {
+	switch {
+	case n == m.at:
+		n.session.Lead(m.engine, attached)
+	case n.cut:
+		attached()
+	default:
+		l := newLink(m.engine, m.ids)
+		m.links[n] = append(m.links[n], l)
+		n.session.Lead(farQueue{l}, attached)
+	}
+}
+
+// toggle cuts n off from the leader, or connects it again.
+func (m *moving) toggle(n *node, cut bool) {
+	m.changing.Lock()
+	defer m.changing.Unlock()
+	if n == m.at || n.cut == cut {
+		return
+	}
+	n.cut = cut
+	for _, l := range m.links[n] {
+		l.end()
+	}
+	m.links[n] = nil
+	n.session.Lose(nil)
+	m.lead(n, func() {})
+}
+
+// move has another node lead the queue.
+func (m *moving) move(to *node) {
+	m.changing.Lock()
+	defer m.changing.Unlock()
+	from := m.at
+	if from == to || to.cut {
+		return
+	}
+	d := m.engine.StartHandoff()
+	must := func(err error) {
+		if err != nil {
+			m.t.Error(err)
+		}
+	}
+	must(d.Hold(context.Background()))
+	m.ids++
+	a := queue.NewIncomingQueue(m.store, m.ids, true, nil)
+	must(d.Send(context.Background(), a.Put))
+	rest, err := d.Rest()
+	must(err)
+	must(a.Finish(rest))
+	o := m.options()
+	o.Incoming = a
+	m.at, m.engine = to, queue.New(o)
+	var attached sync.WaitGroup
+	all := true
+	for _, n := range m.nodes {
+		attached.Add(1)
+		if all = all && !n.cut; n != from {
+			m.lead(n, attached.Done)
+		}
+	}
+	from.session.Yield()
+	from.session.Quiet()
+	from.session.Inherit(d.Complete())
+	m.lead(from, attached.Done)
+	if attached.Wait(); all {
+		m.engine.AllBack()
+	}
+	m.engine.Begin()
+}
+
+func (m *moving) close() {
+	for _, n := range m.nodes {
+		n.session.Close()
+		for _, l := range m.links[n] {
+			l.end()
+		}
+	}
+	m.engine.Stop()
+	if err := m.store.Close(context.Background()); err != nil {
+		m.t.Error(err)
+	}
+}
+
+// TestMoves has clients of three nodes use a classic queue while that moves from node to node, and links are lost.
+func TestMoves(t *testing.T) {
+	for _, cuts := range []bool{false, true} {
+		for range 3 {
+			seed := uint64(time.Now().UnixNano())
+			t.Run(fmt.Sprint("cuts ", cuts, " seed ", seed), func(t *testing.T) { runMoves(t, seed, cuts) })
+		}
+	}
+}
+
+func runMoves(t *testing.T, seed uint64, cuts bool) {
+	const steps = 8000 // of each node's clients
+	m := newMoving(t)
+	defer m.close()
+	var users sync.WaitGroup
+	all := make([]*user, len(m.nodes))
+	for i, n := range m.nodes {
+		u := &user{n: n, r: rand.New(rand.NewPCG(seed, uint64(i+1))), getter: newClient(n)}
+		all[i] = u
+		users.Go(func() {
+			for range steps {
+				u.step()
+			}
+		})
+	}
+	done := make(chan struct{})
+	go func() {
+		users.Wait()
+		close(done)
+	}()
+	r := rand.New(rand.NewPCG(seed, 99))
+	for over := false; !over; {
+		select {
+		case <-done:
+			over = true
+		case <-time.After(time.Duration(r.IntN(5)) * time.Millisecond):
+			if n := m.nodes[r.IntN(3)]; cuts && r.IntN(2) == 0 {
+				m.toggle(n, r.IntN(3) == 0)
+			} else {
+				m.move(n)
+			}
+		}
+	}
+	for _, n := range m.nodes {
+		m.toggle(n, false)
+	}
+	for _, u := range all {
+		for _, c := range u.clients {
+			u.leave(c)
+		}
+		u.getter.settle(u.r, true)
+	}
+	m.drain(all[0])
+	t.Logf("%d messages, %d moves", len(m.book.list), m.ids-1)
+	testwait.Until(t, "an empty queue", func() bool {
+		s, err := all[0].n.session.Status()
+		return err == nil && s.Ready+s.Unacked == 0
+	})
+}

@@ -1,0 +1,51 @@
+package handle
+
+import (
+	"testing"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
+)
+
+// recorder is a leader that keeps publications and answers them when the test says so.
+type recorder struct {
+	Leader
+	got []*queue.Publication
+}
+
+func (r *recorder) Publish(p *queue.Publication) { r.got = append(r.got, p) }
+
+// TestAnswersOutOfOrder has a leader answer the second of two publications. The next one gets the first again, and must not wait for the second.
+func TestAnswersOutOfOrder(t *testing.T) {
+	o := &Options{Node: 1, Run: 1}
+	o.SetDefaults()
+	q := New(theQueue, o)
+	defer q.Close()
+	lead := func(r *recorder) {
+		attached := make(chan struct{})
+		q.Lead(r, func() { close(attached) })
+		<-attached
+	}
+	publish := func() {
+		p := &queue.Publication{Batch: &queue.Batch{First: 1, Last: 1}}
+		p.Block.Append(&block.Record{Body: []byte("body")})
+		p.Batch.Add()
+		q.Publish(p)
+	}
+	first, second := &recorder{}, &recorder{}
+	lead(first)
+	publish()
+	publish()
+	first.got[1].Batch.Done()
+	lead(second)
+	publish()
+	if len(second.got) != 2 {
+		t.Fatalf("the next leader got %d publications, want 2", len(second.got))
+	}
+	for i, want := range []queue.Origin{{First: 1, Open: 1}, {First: 3, Open: 1, Missing: 1}} {
+		want.Publisher, want.Queue, want.Run = true, 1, 1<<32|1
+		if got := *second.got[i].Origin; got != want {
+			t.Errorf("publication %d has %+v, want %+v", i, got, want)
+		}
+	}
+}

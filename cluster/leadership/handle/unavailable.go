@@ -1,0 +1,71 @@
+package handle
+
+import (
+	"errors"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+)
+
+// Unavailable stands for a queue that this node cannot reach: it was deleted a moment ago (queue.ErrGone), or another node leads it
+// (queue.ErrUnavailable).
+type Unavailable struct {
+	Number uint64 // the queue's id
+	Err    error
+}
+
+var _ queue.Handle = Unavailable{}
+
+func (a Unavailable) ID() uint64 { return a.Number }
+
+// Publish refuses the messages, unless the queue is deleted: then they count as taken, as with a queue that is deleted right
+// after them.
+func (a Unavailable) Publish(p *queue.Publication) {
+	if p.Flow != nil {
+		p.Flow.Done(p.Block.Size())
+	}
+	if p.Batch == nil {
+		return
+	}
+	if !errors.Is(a.Err, queue.ErrGone) {
+		seqs := p.Seqs
+		if len(seqs) == 0 {
+			for i := range p.Block.Count {
+				seqs = append(seqs, p.Batch.First+uint64(i))
+			}
+		}
+		p.Batch.Lose()
+		p.Batch.Refuse(seqs...)
+	}
+	p.Batch.Done()
+}
+
+// Settle has nothing to settle.
+func (a Unavailable) Settle(s *queue.Settlement) {
+	if s.Failed != nil && !errors.Is(a.Err, queue.ErrGone) {
+		s.Failed(a.Err)
+	}
+	if s.Done != nil {
+		s.Done()
+	}
+}
+
+func (a Unavailable) Consume(*queue.Consumer) error { return a.Err }
+
+func (a Unavailable) Cancel(*queue.Consumer) {}
+
+func (a Unavailable) Wake(*queue.Consumer) {}
+
+func (a Unavailable) Get(bool) (queue.Piece, int, bool, error) { return queue.Piece{}, 0, false, a.Err }
+
+func (a Unavailable) Purge() (int, error) { return 0, a.Err }
+
+func (a Unavailable) Status() (queue.Status, error) { return queue.Status{}, a.Err }
+
+func (a Unavailable) PrepareDelete(bool, bool) (int, error) { return 0, a.Err }
+
+func (a Unavailable) Resume() {}
+
+func (a Unavailable) Drop() {}
+
+// Touch implements queue.Handle.
+func (Unavailable) Touch() {}

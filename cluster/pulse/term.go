@@ -1,6 +1,0 @@
-//go:build !fault_term_back
-
-package pulse
-
-// unguarded is for a bug that is planted on purpose (see the build tag).
-const unguarded = false

@@ -1,0 +1,57 @@
+package amqp091
+
+import (
+	"encoding/binary"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/internal/invariant"
+)
+
+const (
+	deliveryCountHeader = "x-delivery-count"
+	// maxCounted bounds the bytes that a connection keeps for the properties of redeliveries.
+	maxCounted = 8 << 10
+)
+
+// count sets x-delivery-count in r, whose properties are valid until the next call. mu is held.
+func (o *outbox) count(r *block.Record, n uint32) {
+	var view wire.PropertyView
+	if err := wire.ScanProperties(r.Properties, &view); err != nil {
+		invariant.Broken("a delivery has no x-delivery-count", err) // checked when the message came in
+		return
+	}
+	r.Properties = appendCounted(o.counted[:0], r.Properties, n)
+	if cap(r.Properties) <= maxCounted {
+		o.counted = r.Properties
+	}
+}
+
+// appendCounted appends properties with the header x-delivery-count set to n (docs/behaviour.md
+// 11.11). The properties must be well-formed.
+func appendCounted(b, properties []byte, n uint32) []byte {
+	flags, at := wire.PropertyFlag(binary.BigEndian.Uint16(properties)), 2
+	for _, f := range [...]wire.PropertyFlag{wire.FlagContentType, wire.FlagContentEncoding} {
+		if flags&f != 0 {
+			at += 1 + int(properties[at])
+		}
+	}
+	b = binary.BigEndian.AppendUint16(b, uint16(flags|wire.FlagHeaders))
+	b = append(append(b, properties[2:at]...), 0, 0, 0, 0)
+	table := len(b)
+	if flags&wire.FlagHeaders != 0 {
+		end := at + 4 + int(binary.BigEndian.Uint32(properties[at:]))
+		for at += 4; at < end; {
+			value := at + 1 + int(properties[at])
+			next := value + wire.ValueLen(properties[value:])
+			if string(properties[at+1:value]) != deliveryCountHeader {
+				b = append(b, properties[at:next]...)
+			}
+			at = next
+		}
+	}
+	b = append(append(b, byte(len(deliveryCountHeader))), deliveryCountHeader...)
+	b = binary.BigEndian.AppendUint64(append(b, byte(wire.KindInt64)), uint64(n))
+	binary.BigEndian.PutUint32(b[table-4:], uint32(len(b)-table))
+	return append(b, properties[at:]...)
+}
