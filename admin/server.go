@@ -22,8 +22,8 @@ import (
 	"github.com/brokerd/brokerd/admin/socket"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend/amqp091"
-	netsocket "github.com/brokerd/brokerd/internal/socket"
 	descriptors "github.com/brokerd/brokerd/internal/socket"
+	netsocket "github.com/brokerd/brokerd/internal/socket"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 

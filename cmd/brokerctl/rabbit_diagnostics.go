@@ -16,7 +16,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
-	"github.com/brokerd/brokerd/node/config/rabbit"
+	"github.com/brokerd/brokerd/admin/features"
 )
 
 // rabbitDiagnostics are the commands that RabbitMQ has in rabbitmq-diagnostics and rabbitmq-queues.
@@ -67,7 +67,7 @@ func (a *app) rabbitDiagnostics() []*cobra.Command {
 		}),
 		a.change("list_feature_flags", "those of RabbitMQ whose features every node has", "brokerctl list_feature_flags", "Listing feature flags ...", nil, func(c *call, _ []string) error {
 			columns := output.Columns[string]{{Name: "name", Get: func(name string) any { return name }}, {Name: "state", Get: func(string) any { return "enabled" }}}
-			return rabbitList(c, columns, columns.Names(), onePage(rabbit.FeatureFlags), "")
+			return rabbitList(c, columns, columns.Names(), onePage(features.Flags), "")
 		}),
 		a.logTail("log_tail", "logs --local", "brokerctl log_tail -N 5", false),
 		a.logTail("log_tail_stream", "logs --local --follow", "brokerctl log_tail_stream --duration 0.1", true),

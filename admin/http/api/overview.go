@@ -7,11 +7,11 @@ import (
 	"strings"
 
 	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/admin/features"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/node/config/rabbit"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -228,7 +228,7 @@ func getLogin(*call) (any, error) {
 
 func listFeatureFlags(c *call) (any, error) {
 	return answerList(c, list[string]{
-		all: func() ([]string, error) { return slices.Clone(rabbit.FeatureFlags), nil },
+		all: func() ([]string, error) { return slices.Clone(features.Flags), nil },
 		show: func(name string, only *columns) *object {
 			o := newObject(only, 6)
 			o.add("name", name)
@@ -246,7 +246,7 @@ func listFeatureFlags(c *call) (any, error) {
 }
 
 func enableFeatureFlag(c *call) (any, error) {
-	if !slices.Contains(rabbit.FeatureFlags, c.params["name"]) && c.params["name"] != "all" {
+	if !slices.Contains(features.Flags, c.params["name"]) && c.params["name"] != "all" {
 		return nil, bad("unsupported")
 	}
 	return nil, nil
