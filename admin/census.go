@@ -21,7 +21,7 @@ type census struct {
 	ready, unacked, delayed, letters uint64
 	consumers                        uint64
 	quorumMemory                     uint64                     // bytes of messages
-	vhosts                           map[string]*vhostFigures   // by name as text
+	vhosts                           map[string]*vhostStats     // by name as text
 	traffic                          map[string]amqp091.Traffic // by vhost
 }
 
@@ -49,17 +49,17 @@ func (a *api) census() *census {
 
 // count takes a census.
 func (a *api) count() *census {
-	c := &census{at: time.Now(), vhosts: make(map[string]*vhostFigures), consumers: uint64(a.AMQP.Consumers())}
-	of := func(vhost string) *vhostFigures {
+	c := &census{at: time.Now(), vhosts: make(map[string]*vhostStats), consumers: uint64(a.AMQP.Consumers())}
+	of := func(vhost string) *vhostStats {
 		vhost = text(vhost)
 		f := c.vhosts[vhost]
 		if f == nil {
-			f = &vhostFigures{}
+			f = &vhostStats{}
 			c.vhosts[vhost] = f
 		}
 		return f
 	}
-	last, f := "", (*vhostFigures)(nil)
+	last, f := "", (*vhostStats)(nil)
 	for q, st := range a.Broker.LedQueues() {
 		if f == nil || q.VHost != last {
 			last, f = q.VHost, of(q.VHost)
@@ -97,8 +97,8 @@ func (a *api) count() *census {
 }
 
 // figures returns a copy of what the vhosts have, to add that of other nodes to.
-func (c *census) figures() map[string]*vhostFigures {
-	sums := make(map[string]*vhostFigures, len(c.vhosts))
+func (c *census) figures() map[string]*vhostStats {
+	sums := make(map[string]*vhostStats, len(c.vhosts))
 	for vhost, f := range c.vhosts {
 		sum := *f
 		sums[vhost] = &sum

@@ -95,7 +95,7 @@ func (m *meter) sample(now time.Time) {
 	state := a.Broker.State()
 	for v := range state.VHosts() { // a node may lead queues of a vhost in which it has no clients
 		vhost := v.Name
-		t, f := all.traffic[vhost], cmp.Or(all.vhosts[text(vhost)], &vhostFigures{})
+		t, f := all.traffic[vhost], cmp.Or(all.vhosts[text(vhost)], &vhostStats{})
 		if s := m.vhosts[vhost]; len(s) > 0 || t.Received+f.ready+f.unacked > 0 {
 			s.add(sample{at: now, n: countedOf(&t.Counts), received: t.Received, sent: t.Sent, ready: f.ready, unacked: f.unacked}, m.last)
 			keep(m.vhosts, vhost, s, now, long, most)
@@ -109,7 +109,7 @@ func (m *meter) sample(now time.Time) {
 	m.sampleExchanges(now, most)
 	m.node.add(sample{at: now, n: countedOfStats(&stats), ready: all.ready, unacked: all.unacked, received: stats.BytesRead, sent: stats.BytesWritten,
 		node: &nodeSample{n(usage.Memory), n(usage.DiskFree), n(usage.FDs), uint64(stats.Connections), uint64(runtime.NumGoroutine()),
-			churnOf(&stats, a.Broker.Figures())}}, m.last)
+			churnOf(&stats, a.Broker.Stats())}}, m.last)
 	if len(m.node)%slack == 0 {
 		m.node.thin(now, long, mostSamples)
 	}

@@ -249,7 +249,7 @@ func (a *api) groupsLed() (ids []uint64) {
 
 // quorumCounts says how the quorum queues are that this node leads.
 func (a *api) quorumCounts() *adminv1.QuorumCounts {
-	f := a.replicas().Figures()
+	f := a.replicas().Stats()
 	return &adminv1.QuorumCounts{GroupsLed: uint64(f.Led), QueuesWithoutMajority: uint64(a.Broker.WithoutMajority()),
 		LagEntries: f.Lag.Entries, Lag: durationpb.New(f.Lag.Time)}
 }

@@ -54,7 +54,7 @@ func (a *api) nodeStatus() *adminv1.GetNodeStatusResponse {
 		Uptime: durationpb.New(time.Since(a.started)), Started: timestamppb.New(a.started),
 		Platform: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH, Pid: int64(os.Getpid()), DataDir: a.Host.DataDir(),
 		Usage: usageOf(&u), Objects: a.objects(), Messages: totalsOf(&st), ReceivedBytes: st.BytesRead, SentBytes: st.BytesWritten,
-		Time: timestamppb.Now(), Churn: churnOf(&st, a.Broker.Figures()), Quorum: a.quorumCounts(),
+		Time: timestamppb.Now(), Churn: churnOf(&st, a.Broker.Stats()), Quorum: a.quorumCounts(),
 	}
 	out.Objects.Queues, out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx = all.queues, all.ready, all.unacked, all.letters
 	out.MessagesDelayed = all.delayed
@@ -90,7 +90,7 @@ func usageOf(u *Usage) *adminv1.NodeUsage {
 }
 
 // churnOf shows what has come and gone.
-func churnOf(st *amqp091.Stats, f cluster.Figures) *adminv1.Churn {
+func churnOf(st *amqp091.Stats, f cluster.Stats) *adminv1.Churn {
 	return &adminv1.Churn{ConnectionsOpened: st.ConnectionsOpened, ConnectionsClosed: st.ConnectionsClosed, ChannelsOpened: st.ChannelsOpened,
 		ChannelsClosed: st.ChannelsClosed, QueuesDeclared: st.QueuesDeclared, QueuesCreated: f.QueuesCreated, QueuesDeleted: f.QueuesDeleted}
 }

@@ -248,7 +248,7 @@ func (a *api) describeQueue(out *adminv1.Queue, q *meta.Queue, home *homeNames) 
 	out.Leader, out.Members, out.Online = home.leader, home.members, home.online
 	out.Durable, out.AutoDelete, out.Exclusive, out.Arguments = q.Durable, q.AutoDelete, q.Exclusive, argumentsOf(q.Arguments)
 	out.State = adminv1.QueueState_QUEUE_STATE_DOWN
-	if f, known := a.Broker.QueueFigures(q.ID); known {
+	if f, known := a.Broker.QueueStats(q.ID); known {
 		out.State = adminv1.QueueState_QUEUE_STATE_RUNNING
 		out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx = uint64(f.Ready), uint64(f.Unacked), uint64(f.DeadLetters)
 		out.MessagesDelayed = uint64(f.Delayed)

@@ -17,7 +17,7 @@ func (d *diagnosis) quorumRepair() {
 			Evidence: faults[id].Error(),
 			Remedy:   "start the other members if they are down, and keep them up: the node repairs its copy from theirs"})
 	}
-	if n := d.api.replicas().Figures().Damages; n > 0 && len(faults) == 0 {
+	if n := d.api.replicas().Stats().Damages; n > 0 && len(faults) == 0 {
 		d.found("quorum_repair", info, &adminv1.Finding{Finding: "files of quorum queues were damaged on this node, and are sound again",
 			Evidence: fmt.Sprintf("damage was found %d times since the start; the log names it", n), Remedy: "check the disk, which may be failing"})
 	}

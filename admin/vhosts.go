@@ -47,8 +47,8 @@ func (a *api) actor(ctx context.Context) context.Context {
 	return membership.WithActor(ctx, a.callerOf(ctx).name)
 }
 
-// vhostFigures are what vhosts have, by name.
-type vhostFigures struct {
+// vhostStats are what vhosts have, by name.
+type vhostStats struct {
 	ready, unacked, delayed, letters, connections uint64
 	traffic                                       counted
 	rates                                         *adminv1.MessageRates
@@ -57,7 +57,7 @@ type vhostFigures struct {
 }
 
 // figures sums up what the nodes know of their vhosts.
-func (a *api) figures(ctx context.Context) (sums map[string]*vhostFigures, unreachable []string) {
+func (a *api) figures(ctx context.Context) (sums map[string]*vhostStats, unreachable []string) {
 	sums = a.census().figures()
 	answers, unreachable := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.ListVHostsResponse, error) {
 		return adminv1.NewVHostServiceClient(conn).ListVHosts(ctx, &adminv1.ListVHostsRequest{PageSize: maxPage})
@@ -66,7 +66,7 @@ func (a *api) figures(ctx context.Context) (sums map[string]*vhostFigures, unrea
 		for _, v := range r.GetVhosts() {
 			f := sums[v.GetName()]
 			if f == nil {
-				f = &vhostFigures{}
+				f = &vhostStats{}
 				sums[v.GetName()] = f
 			}
 			f.ready += v.GetMessagesReady()
@@ -103,7 +103,7 @@ func (a *api) ListVHosts(ctx context.Context, r *adminv1.ListVHostsRequest) (*ad
 			}
 		}
 	})
-	var sums map[string]*vhostFigures
+	var sums map[string]*vhostStats
 	out := &adminv1.ListVHostsResponse{NextPageToken: next, TotalSize: total}
 	if a.trusted {
 		sums = a.census().figures()
@@ -116,7 +116,7 @@ func (a *api) ListVHosts(ctx context.Context, r *adminv1.ListVHostsRequest) (*ad
 	return out, f.err
 }
 
-func (a *api) vhost(v *meta.VHost, sums map[string]*vhostFigures) *adminv1.VHost {
+func (a *api) vhost(v *meta.VHost, sums map[string]*vhostStats) *adminv1.VHost {
 	out := &adminv1.VHost{
 		Name: text(v.Name), Description: text(v.Description), Tags: texts(v.Tags), DefaultQueueType: v.DefaultQueueType,
 		Tracing: v.Tracing, Protected: v.Protected, MergePolicies: proto.Bool(v.MergesPolicies()), Queues: uint64(a.Broker.VHostUsage(v.Name).Queues),

@@ -53,8 +53,8 @@ func (b *Broker) QueueEngine(id uint64) *queue.Queue {
 	return nil
 }
 
-// QueueFigures are the figures of a queue that this node leads.
-type QueueFigures struct {
+// QueueStats are the figures of a queue that this node leads.
+type QueueStats struct {
 	queue.Status
 	UnusedSince int64 // Unix milliseconds, see queue.UnusedSince
 	LastActive  int64 // Unix milliseconds, see queue.Sample; 0 for never
@@ -68,14 +68,14 @@ type QueueFigures struct {
 	Copied   int64
 }
 
-// QueueFigures returns the figures of a queue; ok is false if another node leads it. It waits for nothing and takes no lock that the
+// QueueStats returns the figures of a queue; ok is false if another node leads it. It waits for nothing and takes no lock that the
 // message path takes.
-func (b *Broker) QueueFigures(id uint64) (f QueueFigures, ok bool) {
+func (b *Broker) QueueStats(id uint64) (f QueueStats, ok bool) {
 	e := b.engines.get(id)
 	if e == nil {
 		return f, false
 	}
-	f = QueueFigures{Status: e.queue.Counters(), UnusedSince: e.queue.UnusedSince(),
+	f = QueueStats{Status: e.queue.Counters(), UnusedSince: e.queue.UnusedSince(),
 		LastActive: e.queue.LastActive(), Totals: e.queue.Totals()}
 	if p := e.policies.Load(); p != nil {
 		f.Policy, f.OperatorPolicy = p[0], p[1]

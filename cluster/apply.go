@@ -96,7 +96,7 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 func (b *Broker) applyQueue(q *meta.Queue, deleted bool) {
 	if deleted {
 		if b.leaders.Drop(q) && q.Type != meta.TypeStore {
-			b.figures.deleted.Add(1)
+			b.stats.deleted.Add(1)
 		}
 	} else {
 		b.leaders.Start(q)

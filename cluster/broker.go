@@ -124,7 +124,7 @@ type Broker struct {
 	// permission that was set is not overlooked.
 	topicPermissions atomic.Int64
 	admin            nameLocks
-	figures          figures
+	stats            stats
 	owners           sync.Map // has the ids of open connections that may have exclusive queues
 	turns            queue.Turns
 
@@ -190,7 +190,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	})
 	b.usage = newUsage(b.cluster)
 	b.leaders = leadership.New(leadership.Options{
-		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, Letters: b.forwardLetters,
+		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, ForwardDeadLetters: b.forwardLetters,
 		CloseConnections: o.CloseConnections, Refuse: o.Refuse, Left: o.Removed, CommitTimeout: o.CommitTimeout, Logger: o.Logger,
 		Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: mark, PublishTimeout: o.PublishTimeout, ReplaceAfter: o.ReplaceAfter,
 		ScrubInterval: o.ScrubInterval, RecoveryWait: o.RecoveryWait,

@@ -33,7 +33,7 @@ func TestDeletionDuringDelivery(t *testing.T) {
 	_, err = here.DeclareQueue(quorumSpec("first", "x-quorum-initial-group-size", 1))
 	must(t, err)
 	copies := *n.State().Queue("/", "first")
-	testwait.Until(t, "the engines of the group", func() bool { return n.leaders.Replicas().Reign(copies.Group) != nil })
+	testwait.Until(t, "the engines of the group", func() bool { return n.leaders.Replicas().LeaderLog(copies.Group) != nil })
 	copies.ID, copies.Name = 0, "copies"
 	_, err = n.cluster.Propose(t.Context(), meta.DeclareQueue{Queue: copies}) // nobody uses it yet
 	must(t, err)

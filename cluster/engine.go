@@ -70,7 +70,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		b.types.led(q.ID)
 	}
 	if b.running && q.Type != meta.TypeStore {
-		b.figures.created.Add(1)
+		b.stats.created.Add(1)
 	}
 	return e
 }

@@ -70,8 +70,8 @@ func TestSealedQueueOpensAgain(t *testing.T) {
 	must(t, err)
 	publish(t, h, 3)
 	q := n.queue("q")
-	testwait.Until(t, "the group to be led", func() bool { return n.leaders.Replicas().Reign(q.Group) != nil })
-	must(t, groups.Seal(n.leaders.Replicas().Reign(q.Group), q.ID))
+	testwait.Until(t, "the group to be led", func() bool { return n.leaders.Replicas().LeaderLog(q.Group) != nil })
+	must(t, groups.Seal(n.leaders.Replicas().LeaderLog(q.Group), q.ID))
 	n.restart()
 	testwait.Until(t, "the queue to be open", func() bool {
 		info, err := n.connect().DeclareQueue(quorumSpec("q"))

@@ -28,7 +28,7 @@ func TestMoveGivenUp(t *testing.T) {
 		ended := make(chan error, 1)
 		go func() { ended <- c.nodes[from].Broker().Leaders().MoveQueue(ctx, "/", "left", c.id((from+1)%3)) }()
 		testwait.Until(t, "copy", func() bool {
-			f, ok := c.nodes[from].Broker().QueueFigures(id)
+			f, ok := c.nodes[from].Broker().QueueStats(id)
 			return !ok || f.Copied > messages/4 || len(ended) > 0
 		})
 		cancel()
@@ -38,7 +38,7 @@ func TestMoveGivenUp(t *testing.T) {
 		testwait.Until(t, "end of the move, and free disk", func() bool {
 			leaders := 0
 			for _, n := range c.nodes {
-				f, led := n.Broker().QueueFigures(id)
+				f, led := n.Broker().QueueStats(id)
 				live := n.store.Stats().Live
 				if led && (f.MovingTo != "" || live < messages*length) || !led && live > 0 {
 					return false

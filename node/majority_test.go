@@ -142,7 +142,7 @@ func TestEmptyGroupIsDeleted(t *testing.T) {
 	ch.must(err)
 	for _, n := range q.nodes {
 		testwait.Within(t, 2*patience, "one group to be left", func() bool {
-			return n.Broker().State().ReplicaGroup(empty) == nil && n.Broker().Leaders().Replicas().Figures().Groups == 1
+			return n.Broker().State().ReplicaGroup(empty) == nil && n.Broker().Leaders().Replicas().Stats().Groups == 1
 		})
 	}
 	ch.declare("brief", amqp.Table{"x-queue-type": "quorum"})

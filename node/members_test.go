@@ -145,7 +145,7 @@ func TestMajorityIsKept(t *testing.T) {
 		ch.send("", "q", nil, "m")
 		return strings.HasPrefix(q.shown(0), "0 1 2-")
 	})
-	if f := q.nodes[0].Broker().Leaders().Replicas().Figures(); f.Led != 1 || f.Lag.Entries == 0 || f.Lag.Time == 0 || f.Standing.Applied == 0 {
+	if f := q.nodes[0].Broker().Leaders().Replicas().Stats(); f.Led != 1 || f.Lag.Entries == 0 || f.Lag.Time == 0 || f.Standing.Applied == 0 {
 		t.Errorf("figures %+v", f)
 	}
 	for i, n := range q.nodes[:2] {

@@ -218,7 +218,7 @@ func TestRegroupIsCutOff(t *testing.T) {
 				other.lead(1)
 				from, to := q.nodes[0].Broker().Leaders().Replicas(), q.nodes[1].Broker().Leaders().Replicas()
 				err = to.Take(t.Context(), q.state().Queue("/", "q"), other.group, func(uint64) error {
-					r := from.Reign(q.group)
+					r := from.LeaderLog(q.group)
 					if r == nil {
 						return groups.ErrNotLed
 					}

@@ -54,7 +54,7 @@ func TestScrubRepairsQuorumQueue(t *testing.T) {
 	q.spoil(2, "a rare hat")
 	testwait.Until(t, "the repair", func() bool {
 		_, err := os.Stat(filepath.Join(replicasDir(q.cfgs[2].DataDir), "00000001.journal"))
-		f := q.replicas(2).Figures()
+		f := q.replicas(2).Stats()
 		return errors.Is(err, os.ErrNotExist) && f.Damages > 0 && f.Groups == 1 && f.Faulty == 0
 	})
 	q.wait("the repaired node leads", 2, "0 1 2")

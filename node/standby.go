@@ -41,7 +41,7 @@ func (n *Node) backlog() string {
 		if q.Group != 0 {
 			n.broker.Leaders().Replicas().Led(q) // starts the engine of an unused queue
 		}
-		f, known := n.broker.QueueFigures(q.ID)
+		f, known := n.broker.QueueStats(q.ID)
 		if q.Durable && (!known || f.Ready > 0 || f.Unacked > 0 || f.Delayed > 0 || f.DeadLetters > 0) {
 			return fmt.Sprintf("queue '%s' in vhost '%s'", q.Name, q.VHost)
 		}

@@ -93,7 +93,7 @@ func families() []family {
 			func(s *Snapshot) float64 { return float64(s.Broker.QueuesDeleted) }},
 		{"brokerd_queue_messages", "rabbitmq_queue_messages", nil, gauge, "Messages in the queues that this node leads.",
 			func(s *Snapshot) float64 {
-				return float64(s.Queues.Ready + s.Queues.Unacked + s.Queues.Delayed + s.Queues.Letters)
+				return float64(s.Queues.Ready + s.Queues.Unacked + s.Queues.Delayed + s.Queues.DeadLetters)
 			}},
 		{"brokerd_queue_messages_ready", "rabbitmq_queue_messages_ready", nil, gauge, "Messages ready to be delivered.",
 			func(s *Snapshot) float64 { return float64(s.Queues.Ready) }},
@@ -102,7 +102,7 @@ func families() []family {
 		{"brokerd_queue_messages_delayed", "", nil, gauge, "Messages that wait for their next delivery after consumers gave them back.",
 			func(s *Snapshot) float64 { return float64(s.Queues.Delayed) }},
 		{"brokerd_queue_messages_dlx", "", nil, gauge, "Dead letters that wait for the queues that are to get them.",
-			func(s *Snapshot) float64 { return float64(s.Queues.Letters) }},
+			func(s *Snapshot) float64 { return float64(s.Queues.DeadLetters) }},
 
 		{"brokerd_cluster_vhosts", "", nil, gauge, "Virtual hosts of the cluster.", func(s *Snapshot) float64 { return float64(s.VHosts) }},
 		{"brokerd_cluster_users", "", nil, gauge, "Users of the cluster.", func(s *Snapshot) float64 { return float64(s.Users) }},

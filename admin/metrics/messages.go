@@ -92,15 +92,15 @@ func deliveryFamilies() (list []family) {
 func deadLetterFamilies() (list []family) {
 	for _, r := range []deadletter.Reason{deadletter.MaxLen, deadletter.Expired, deadletter.Rejected, deadletter.DeliveryLimit} {
 		name, help := "messages_dead_lettered_"+r.String()+"_total", "Messages given to a dead-letter exchange for the reason "+r.String()+"."
-		share := func(kind, strategy string, count func(*cluster.Figures) uint64) family {
+		share := func(kind, strategy string, count func(*cluster.Stats) uint64) family {
 			return family{"", "rabbitmq_global_" + name, prometheus.Labels{"queue_type": kind, "dead_letter_strategy": strategy}, counter, help,
 				func(s *Snapshot) float64 { return float64(count(&s.Broker)) }}
 		}
 		list = append(list,
 			family{"brokerd_" + name, "", nil, counter, help, func(s *Snapshot) float64 { return float64(s.Broker.DeadLettered[r]) }},
-			share(classicQueue, "at_most_once", func(f *cluster.Figures) uint64 { return f.DeadLettered[r] - f.QuorumDeadLettered[r] }),
-			share(quorumQueue, "at_most_once", func(f *cluster.Figures) uint64 { return f.QuorumDeadLettered[r] - f.AtLeastOnce[r] }),
-			share(quorumQueue, "at_least_once", func(f *cluster.Figures) uint64 { return f.AtLeastOnce[r] }))
+			share(classicQueue, "at_most_once", func(f *cluster.Stats) uint64 { return f.DeadLettered[r] - f.QuorumDeadLettered[r] }),
+			share(quorumQueue, "at_most_once", func(f *cluster.Stats) uint64 { return f.QuorumDeadLettered[r] - f.AtLeastOnce[r] }),
+			share(quorumQueue, "at_least_once", func(f *cluster.Stats) uint64 { return f.AtLeastOnce[r] }))
 	}
 	return list
 }

@@ -47,9 +47,9 @@ func world(n int) Source {
 		return &Snapshot{
 			Node: "n1", Cluster: "c\xff", ClusterID: "id", Release: "brokerd 1", Compatible: "4.1.0", Ready: true,
 			Server: amqp091.Stats{Connections: 7, Received: 100}, Latencies: latencies, Sizes: new(amqp091.Sizes), Uptime: time.Minute,
-			Broker: cluster.Figures{DeadLettered: map[deadletter.Reason]uint64{deadletter.Expired: 5}},
+			Broker: cluster.Stats{DeadLettered: map[deadletter.Reason]uint64{deadletter.Expired: 5}},
 			Store:  store.Stats{Free: 1 << 30}, Queues: Sum(queues()), CertificateExpires: time.Unix(2e9, 0),
-			Quorum:          groups.Figures{Groups: 3, Led: 1, Lag: groups.Lag{Entries: 7, Time: 1500 * time.Millisecond}, Standing: replica.Standing{Committed: 40}},
+			Quorum:          groups.Stats{Groups: 3, Led: 1, Lag: groups.Lag{Entries: 7, Time: 1500 * time.Millisecond}, Standing: replica.Standing{Committed: 40}},
 			WithoutMajority: 2, Objects: onlyQueues{led: queues()},
 		}
 	}}

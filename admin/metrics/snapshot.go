@@ -48,7 +48,7 @@ type Snapshot struct {
 	Latencies amqp091.Latencies
 	Sizes     *amqp091.Sizes
 	Uptime    time.Duration
-	Broker    cluster.Figures
+	Broker    cluster.Stats
 	Store     store.Stats
 	Queues    Totals
 	Objects   Objects
@@ -56,7 +56,7 @@ type Snapshot struct {
 
 	HTTPLoginsAccepted, HTTPLoginsRefused uint64
 
-	Quorum          groups.Figures
+	Quorum          groups.Stats
 	WithoutMajority int // quorum queues of the cluster, as this node sees it
 
 	RelayedLinks int // nodes that this one reaches only through another
@@ -79,8 +79,8 @@ type Snapshot struct {
 
 // Totals are sums over the queues that a node leads.
 type Totals struct {
-	Queues, Ready, Unacked, Delayed, Letters, Consumers int
-	Resident, QuorumResident                            int64 // bytes
+	Queues, Ready, Unacked, Delayed, DeadLetters, Consumers int
+	Resident, QuorumResident                                int64 // bytes
 }
 
 // Sum adds up queues.
@@ -90,7 +90,7 @@ func Sum(queues iter.Seq2[*meta.Queue, queue.Status]) (t Totals) {
 		t.Ready += s.Ready
 		t.Unacked += s.Unacked
 		t.Delayed += s.Delayed
-		t.Letters += s.DeadLetters
+		t.DeadLetters += s.DeadLetters
 		t.Consumers += s.Consumers
 		t.Resident += s.Resident
 		if q.Group != 0 {

@@ -4,7 +4,7 @@ import "testing"
 
 func TestActiveConsumerByPriority(t *testing.T) {
 	t.Parallel()
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, func(o *Options) { o.SingleActive = true })
 	defer q.Drop()
 	q.Begin()

@@ -11,7 +11,7 @@ import (
 // So a queue that has become classic keeps its streams until their senders have caught up.
 
 // states returns the streams as the log of a replicated queue has them, by name.
-func (st *streams) states() map[uint64][]byte {
+func (st *sequences) states() map[uint64][]byte {
 	states := map[uint64][]byte{}
 	for id, s := range st.known.All() {
 		for sub, g := range s.subs {
@@ -26,7 +26,7 @@ func (st *streams) states() map[uint64][]byte {
 // replicatedStreams returns the states for the senders of a queue that becomes replicated, by name.
 func (m *MovedQueue) replicatedStreams() map[uint64][]byte {
 	states := map[uint64][]byte{}
-	maps.Copy(states, m.Streams)
+	maps.Copy(states, m.Sequences)
 	for _, s := range m.Senders {
 		id := streamID{s.Queue&publisherState != 0, s.Queue & senderMask}
 		g := progress{run: s.Run, taken: max(s.Taken, s.Highest), refused: s.Refused}
@@ -43,7 +43,7 @@ func (m *MovedQueue) replicatedStreams() map[uint64][]byte {
 // takeConverted takes out of p what the queue had while it was replicated. The last record of p has
 // the number o.taken. It returns false if nothing is left.
 func (og *origins) takeConverted(p *Publication, o *origin) bool {
-	st, from := &og.q.streams, p.Origin
+	st, from := &og.q.sequences, p.Origin
 	id := streamID{from.Publisher, from.Queue & senderMask}
 	s := st.known.Get(id)
 	if s == nil {
@@ -59,7 +59,7 @@ func (og *origins) takeConverted(p *Publication, o *origin) bool {
 	if first > s.high {
 		return true
 	}
-	p.numbers = &numbers{stream: s}
+	p.numbers = &numbers{senderSequence: s}
 	for n := first; n <= o.taken; n++ {
 		p.numbers.each = append(p.numbers.each, n)
 		if slices.ContainsFunc(s.subs, func(g *progress) bool { return g != nil && g.refuses(n) }) {

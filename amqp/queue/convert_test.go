@@ -9,9 +9,9 @@ import (
 func threePriorities(o *Options) { o.MaxPriority = 2 }
 
 // convert moves a queue with three priorities to an engine of the given type.
-func convert(t *testing.T, q *Queue, replicated bool) (*Queue, *reignLog) {
+func convert(t *testing.T, q *Queue, replicated bool) (*Queue, *epochLog) {
 	t.Helper()
-	log := newReignLog()
+	log := newEpochLog()
 	a := NewIncomingQueue(log, 1, true, nil)
 	if replicated {
 		a.KeepAll(true)
@@ -51,9 +51,9 @@ func publishStored(q *Queue, list ...uint64) *Batch {
 }
 
 // wantOnce sends 1 to 9 again, twice. The queue must have each once, except for the refused ones.
-func wantOnce(t *testing.T, q *Queue, log *reignLog, refused ...uint64) {
+func wantOnce(t *testing.T, q *Queue, log *epochLog, refused ...uint64) {
 	t.Helper()
-	defer q.Depose()
+	defer q.StepDown()
 	for range 2 {
 		b := publishStored(q, span(1, 10)...)
 		if log.flush(q); !b.Completed {
@@ -72,7 +72,7 @@ func TestConversionAfterFailover(t *testing.T) {
 	for _, way := range [][]bool{{false}, {false, false}, {false, true}} {
 		for ops := range 4 {
 			t.Run(fmt.Sprint(way, ops), func(t *testing.T) {
-				log := newReignLog()
+				log := newEpochLog()
 				q := leading(log, threePriorities)
 				q.Begin()
 				publishStored(q, span(1, 8)...)
@@ -90,7 +90,7 @@ func TestConversionAfterFailover(t *testing.T) {
 
 // What one priority stores after a conversion does not replace what the others had before.
 func TestFailoverAfterConversion(t *testing.T) {
-	log := newReignLog()
+	log := newEpochLog()
 	q := New(Options{ID: 1, Durable: true, MaxPriority: 2, Log: log})
 	publishStored(q, span(1, 6)...)
 	q, log = convert(t, q, true)
@@ -105,7 +105,7 @@ func TestFailoverAfterConversion(t *testing.T) {
 func TestConversionAfterRefusal(t *testing.T) {
 	for _, replicated := range []bool{false, true} {
 		t.Run(fmt.Sprint(replicated), func(t *testing.T) {
-			log, set := newReignLog(), NoSettings
+			log, set := newEpochLog(), NoSettings
 			set.MaxLength, set.Overflow = 3, RejectPublish
 			q := New(Options{ID: 1, Durable: true, Replicated: replicated, MaxPriority: 2, Log: log, Settings: set})
 			q.Begin()

@@ -16,15 +16,15 @@ type stuckQueue struct {
 	replicated bool
 	office     fullOffice
 	reasons    map[uint64]deadletter.Reason // by id, as last sent; the runner's
-	log        *reignLog
+	log        *epochLog
 	q          *Queue
 }
 
 func newStuckQueue(t *testing.T, replicated, unrouted bool) *stuckQueue {
-	h := &stuckQueue{t: t, replicated: replicated, office: fullOffice{unrouted: unrouted}, log: newReignLog(),
+	h := &stuckQueue{t: t, replicated: replicated, office: fullOffice{unrouted: unrouted}, log: newEpochLog(),
 		reasons: map[uint64]deadletter.Reason{}}
 	h.start()
-	t.Cleanup(func() { h.q.Depose() })
+	t.Cleanup(func() { h.q.StepDown() })
 	return h
 }
 
@@ -45,7 +45,7 @@ func (h *stuckQueue) start() {
 
 // crash starts another engine on what the log has.
 func (h *stuckQueue) crash() {
-	h.q.Depose()
+	h.q.StepDown()
 	h.log = h.log.end(0)
 	h.start()
 }
@@ -128,7 +128,7 @@ func TestHeldLettersStayDead(t *testing.T) {
 // a repetition may make their source forget them.
 func TestLettersPassedOnAreNotCovered(t *testing.T) {
 	for _, crash := range []bool{false, true} {
-		log := newReignLog()
+		log := newEpochLog()
 		var passed *DeadLetterBatch
 		set := NoSettings
 		set.MaxLength, set.Overflow, set.DeadLetters = 0, RejectPublishDLX, true
@@ -148,7 +148,7 @@ func TestLettersPassedOnAreNotCovered(t *testing.T) {
 			}
 			want = want[:1]
 		}
-		q.Depose()
+		q.StepDown()
 		log = log.end(0)
 		q = New(Options{ID: lineTo, Durable: true, Log: log, Recovered: log.recovered(false)})
 		sendLetters(q, 1, 2)
@@ -175,7 +175,7 @@ func TestLettersPassedOnSurviveTheLeader(t *testing.T) {
 			q.Publish(p)
 			settled(q)
 		}
-		log := newReignLog()
+		log := newEpochLog()
 		q := leading(log, full)
 		send(q)
 		log.claim(ops)
@@ -183,7 +183,7 @@ func TestLettersPassedOnSurviveTheLeader(t *testing.T) {
 		send(q)
 		log.flush(q)
 		got, _ := all(t, q, log)
-		q.Depose()
+		q.StepDown()
 		found := map[uint64]bool{}
 		for _, id := range append(got, o.got...) {
 			found[id] = true
@@ -227,7 +227,7 @@ func TestRetryDelayIsRestored(t *testing.T) {
 		o.Settings.Retry = Retry{Failed: true, Min: 60_000, Max: 60_000}
 	}
 	for failovers := range 2 {
-		log := newReignLog()
+		log := newEpochLog()
 		q := leading(log, retrying)
 		q.Begin()
 		p := &Publication{Batch: &Batch{First: 1, Last: 1}}
@@ -251,6 +251,6 @@ func TestRetryDelayIsRestored(t *testing.T) {
 		now.Add(1000)
 		got, _ = all(t, q, log)
 		equal(t, "after the delay", got, []uint64{1})
-		q.Depose()
+		q.StepDown()
 	}
 }

@@ -96,7 +96,7 @@ func (j *journey) check(what string) {
 
 // convert makes the queue a replicated one.
 func (j *journey) convert(noted bool) {
-	log := newReignLog()
+	log := newEpochLog()
 	end := keepCommitting(log)
 	a := NewIncomingQueue(log, 1, true, nil)
 	a.KeepAll(noted)
@@ -122,7 +122,7 @@ func (j *journey) move() {
 		j.t.Fatal(err)
 	}
 	if j.opts.Replicated {
-		j.q.Depose()
+		j.q.StepDown()
 	} else {
 		d.Complete()
 	}

@@ -186,7 +186,7 @@ func (q *Queue) stop(retire bool) {
 	}
 	q.state = stateStopped
 	if q.opts.Replicated {
-		q.state = stateDeposed // what waits goes to the next engine
+		q.state = stateSteppedDown // what waits goes to the next engine
 	}
 	q.failGets() // with the error of that state
 	q.pager.ending.Store(true)

@@ -163,14 +163,14 @@ type MovedQueue struct {
 	Had     []Range
 	Unacked int  // deliveries that are not settled
 	Used    bool // it had a consumer
-	// Lineage is Queue.Lineage; 0 if it is not known.
-	Lineage uint64
+	// EngineID is Queue.Lineage; 0 if it is not known.
+	EngineID uint64
 	// Keys are what its messages are compared with, see dedup.Window.Keys.
 	Keys [][]byte
 	// Senders are the queues of other nodes that send it dead letters.
 	Senders []MovedSender
-	// Streams is what each priority of a replicated queue has of its senders, see convert.go.
-	Streams map[uint64][]byte
+	// Sequences is what each priority of a replicated queue has of its senders, see convert.go.
+	Sequences map[uint64][]byte
 }
 
 // MovedSender is what a queue knows of one that sends it dead letters, or of a node whose clients publish to it, see Origin.
@@ -384,7 +384,7 @@ func (d *Handoff) load(b *memBlock) ([]*MovedBlock, error) {
 // describe returns what there is to know beside the messages.
 func (tr *transfer) describe() *MovedQueue {
 	q := tr.q
-	m := &MovedQueue{Redelivered: q.mark.redelivered, Mark: q.mark.least(), Unacked: q.backlog.unackedN, Used: q.consumers.used, Lineage: q.lineage}
+	m := &MovedQueue{Redelivered: q.mark.redelivered, Mark: q.mark.least(), Unacked: q.backlog.unackedN, Used: q.consumers.used, EngineID: q.engineID}
 	if !q.opts.Replicated {
 		m.Had, _ = q.backlog.had(0)
 	}
@@ -404,8 +404,8 @@ func (tr *transfer) describe() *MovedQueue {
 		}
 		m.Senders = append(m.Senders, s)
 	}
-	if m.Streams = q.streams.states(); q.opts.Replicated {
-		m.Senders = q.streams.senders()
+	if m.Sequences = q.sequences.states(); q.opts.Replicated {
+		m.Senders = q.sequences.senders()
 	}
 	switch {
 	case q.deduplicator != nil:
@@ -435,13 +435,13 @@ func (l *subqueue) returned() []Range {
 
 // Complete ends the engine: the cluster has agreed that the queue is elsewhere, with all messages. Publishers that wait for the log are answered. What
 // comes over links to other nodes is as after Depose. It returns what clients of this node have of the queue, nil if the engine has ended already.
-func (d *Handoff) Complete() (e *Estate) {
+func (d *Handoff) Complete() (e *HandoffState) {
 	q := d.q
 	q.call(func() {
 		if q.state != stateMoving {
 			return
 		}
-		e = q.consumers.estate()
+		e = q.consumers.handoffState()
 		parked := q.parked
 		q.parked = nil
 		q.leave(nil, func(c *Consumer) bool { return c.Tracked })
@@ -454,7 +454,7 @@ func (d *Handoff) Complete() (e *Estate) {
 }
 
 // take takes what is for the estate out of a list of items, newest first, and returns the rest.
-func (e *Estate) take(list *item) (rest *item) {
+func (e *HandoffState) take(list *item) (rest *item) {
 	var last **item = &rest
 	for it := list; it != nil; {
 		next := it.next
@@ -473,7 +473,7 @@ func (e *Estate) take(list *item) (rest *item) {
 
 // leave ends an engine whose queue may be elsewhere. answer is what publishers are told that wait for the log. Consumers are told that it ends if tell says so.
 func (q *Queue) leave(answer error, tell func(*Consumer) bool) {
-	q.state = stateDeposed
+	q.state = stateSteppedDown
 	q.transfer.end()
 	q.pager.ending.Store(true)
 	q.log.dropped.Store(true)

@@ -287,12 +287,12 @@ func (q *Queue) takeIncoming(a *IncomingQueue) {
 	for _, s := range m.Senders {
 		q.origins.add(s.Queue, &origin{run: s.Run, taken: max(s.Taken, s.Highest), refused: s.Refused})
 	}
-	for name, value := range m.Streams {
-		q.streams.recover([]block.State{{Desc: block.Desc{Base: name}, Value: value}})
+	for name, value := range m.Sequences {
+		q.sequences.recover([]block.State{{Desc: block.Desc{Base: name}, Value: value}})
 	}
 	q.mark.redelivered, q.mark.stored, q.consumers.used = m.Redelivered, m.Mark, m.Used
-	if m.Lineage != 0 {
-		q.lineage = m.Lineage
+	if m.EngineID != 0 {
+		q.engineID = m.EngineID
 	}
 	q.state = stateIncoming
 	q.unsure = q.backlog.unsettled()

@@ -63,7 +63,7 @@ func (q *Queue) barred(p *Publication) bool {
 	case !q.inOrder(p):
 		return false
 	case q.opts.Replicated:
-		return p.numbers.stream.hasRefused()
+		return p.numbers.senderSequence.hasRefused()
 	}
 	return len(q.origins.of(p.Origin).refused) > 0
 }
@@ -124,7 +124,7 @@ func (q *Queue) admit(p *Publication, barred bool) {
 			p.Batch.Refuse(p.seq(i))
 		}
 		if q.opts.Replicated {
-			q.streams.refuse(p, i, raw, passedOn)
+			q.sequences.refuse(p, i, raw, passedOn)
 		} else if !passedOn {
 			q.origins.refuse(p, i)
 		}

@@ -49,7 +49,7 @@ func (p *parcel) Done(_ *block.Op, err error) {
 		return // the next leader sends it
 	}
 	p.q.post(&item{fn: func() {
-		if p.q.state != stateDeposed {
+		if p.q.state != stateSteppedDown {
 			p.q.opts.DeadLetter(p.l)
 		}
 	}})

@@ -103,7 +103,7 @@ func (og *origins) takeOnce(p *Publication) bool {
 		}
 	}
 	o.taken = from.First + n - 1
-	if og.q.streams.known.Len() > 0 && !og.takeConverted(p, o) {
+	if og.q.sequences.known.Len() > 0 && !og.takeConverted(p, o) {
 		return false
 	}
 	if og.q.opts.Durable && p.Block.Persistent > 0 && !from.Publisher { // who publishes refuses what was not answered when the queue has lost its engine

@@ -14,7 +14,7 @@ func (q *Queue) publish(p *Publication) {
 		w := p.waiter()
 		w.done(ErrGone)
 		return
-	case q.state == stateDeposed:
+	case q.state == stateSteppedDown:
 		w := p.waiter()
 		w.done(ErrUnavailable)
 		return
@@ -36,7 +36,7 @@ func (q *Queue) publish(p *Publication) {
 	}
 	switch {
 	case q.opts.Replicated:
-		if !q.streams.takeIn(p) {
+		if !q.sequences.takeIn(p) {
 			return
 		}
 	case p.Origin != nil && !q.origins.takeOnce(p):

@@ -8,7 +8,7 @@ import (
 )
 
 // takeOne has a consumer take the next message and leave.
-func takeOne(q *Queue, l *reignLog) (p Piece) {
+func takeOne(q *Queue, l *epochLog) (p Piece) {
 	for again := true; again; {
 		l.flush(q)
 		q.call(func() {
@@ -30,10 +30,10 @@ func TestRequeueOrder(t *testing.T) {
 		set.RequeueToBack = rapid.IntRange(0, 3).Draw(r, "back") < 3
 		memory := rapid.SampledFrom([]*Memory{tiny(), NewMemory(0, 0)}).Draw(r, "memory")
 		options := func(o *Options) { o.Settings, o.Memory = set, memory }
-		l := newReignLog()
+		l := newEpochLog()
 		q := leading(l, options)
 		q.Begin()
-		defer func() { q.Depose() }()
+		defer func() { q.StepDown() }()
 		var ready []uint64
 		next, counts := uint64(1), map[uint64]uint32{}
 		failOver := func(held ...Range) {
@@ -126,7 +126,7 @@ func TestWhatGoesToBack(t *testing.T) {
 		{"reject within a limit", 2, Requeue, 3, 0},
 		{"nack that the default limit does not count", 2, Release, 3, 1},
 	} {
-		l := newReignLog()
+		l := newEpochLog()
 		q := leading(l, func(o *Options) {
 			o.Settings = NoSettings
 			o.Settings.RequeueToBack, o.Settings.ReturnsAreFree, o.Settings.DeliveryLimit = true, true, c.limit
@@ -152,7 +152,7 @@ func TestWhatGoesToBack(t *testing.T) {
 func TestManyAtBack(t *testing.T) {
 	t.Parallel()
 	back := func(o *Options) { o.Settings = NoSettings; o.Settings.RequeueToBack = true }
-	l, s := newReignLog(), newSink()
+	l, s := newEpochLog(), newSink()
 	q := leading(l, back)
 	q.Begin()
 	publish(q, 0, 1000, 16, true)
@@ -176,7 +176,7 @@ func TestManyAtBack(t *testing.T) {
 func TestRearLoadsBlocksOnce(t *testing.T) {
 	t.Parallel()
 	const n = 100
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, func(o *Options) { o.Settings, o.Memory = NoSettings, tiny(); o.Settings.RequeueToBack = true })
 	defer q.Drop()
 	q.Begin()

@@ -22,7 +22,7 @@ func relocate(t tester, d *Handoff, next *Queue, loose ...Range) {
 }
 
 // comeBack gives next what clients of the engine before have.
-func comeBack(t tester, e *Estate, next *Queue, loose []Range) {
+func comeBack(t tester, e *HandoffState, next *Queue, loose []Range) {
 	t.Helper()
 	var known []Range
 	for _, c := range e.Consumers {

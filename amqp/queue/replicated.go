@@ -9,20 +9,20 @@ import (
 // The engine of a replicated queue lives for one reign of its node. It begins with what the log has committed, and everything that it gives
 // to clients is committed, so that the next engine, on whichever node, knows of it. Clients outlive engines: they bring along what they hold.
 
-// Reign returns Options.Reign.
-func (q *Queue) Reign() uint64 { return q.opts.Reign }
+// Epoch returns Options.Reign.
+func (q *Queue) Epoch() uint64 { return q.opts.Epoch }
 
-// Lineage names what the queue was when this engine began: a queue that moves keeps it, one that has lost its engine gets another. What was sent to an
+// EngineID names what the queue was when this engine began: a queue that moves keeps it, one that has lost its engine gets another. What was sent to an
 // engine and not answered can be sent again to another one of the same lineage, which takes it once. It is 0 for replicated queues, whose log
 // knows what it has, and never twice the same for the sequencer of an exchange, which knows no numbers.
-func (q *Queue) Lineage() uint64 {
+func (q *Queue) EngineID() uint64 {
 	if q.forwarder != nil {
-		return newLineage()
+		return newEngineID()
 	}
-	return q.lineage
+	return q.engineID
 }
 
-func newLineage() uint64 { return rand.Uint64() | 1 }
+func newEngineID() uint64 { return rand.Uint64() | 1 }
 
 // holdForReturn holds a queue still until Begin. What was found in the log is ready, at its old place. What lies below the delivered mark may be with
 // clients.
@@ -230,7 +230,7 @@ func (l *subqueue) passReclaimed(b *memBlock) bool {
 // committed is segmentDone for a replicated queue. A log that fails has another leader, or none.
 func (q *Queue) committed(s *segment) {
 	if s.err != nil {
-		q.depose()
+		q.stepDown()
 		return
 	}
 	if s.merged != nil {
@@ -265,8 +265,8 @@ func (q *Queue) awaitCommit(g *getCall) {
 
 // Lead is a node's time as the leader of replicated queues. Its methods do not wait.
 type Lead interface {
-	// Stir has the log get an entry that changes nothing, which only a leader can commit.
-	Stir()
+	// ProposeNoop has the log get an entry that changes nothing, which only a leader can commit.
+	ProposeNoop()
 	// Pauses returns a number that grows whenever the process has stood still for so long that there may be another leader.
 	Pauses() uint32
 }
@@ -286,7 +286,7 @@ func (q *Queue) doubt() {
 		return
 	}
 	q.doubts++
-	q.opts.Lead.Stir()
+	q.opts.Lead.ProposeNoop()
 	q.log.after(func(err error) {
 		if err == nil { // else the reign is over
 			q.post(&item{fn: func() { q.doubts-- }})
@@ -302,15 +302,15 @@ func keepAll(b *block.Block) {
 	b.Persistent = b.Count
 }
 
-// Depose ends the engine of a replicated queue at the end of its reign. Publishers that wait for it are told so ([Batch.Lose]): what they sent may be
+// StepDown ends the engine of a replicated queue at the end of its reign. Publishers that wait for it are told so ([Batch.Lose]): what they sent may be
 // in the log or not, and the next engine knows. Calls fail with ErrUnavailable from then on, and nothing more goes to the
 // log. Consumers are told, so that links forget them; sessions know better. It returns when nothing is being loaded from it any more.
-func (q *Queue) Depose() {
-	q.call(q.depose)
+func (q *Queue) StepDown() {
+	q.call(q.stepDown)
 	q.pager.loads.Wait()
 }
 
-func (q *Queue) depose() {
+func (q *Queue) stepDown() {
 	if q.over() {
 		return
 	}

@@ -108,7 +108,7 @@ type cluster struct {
 	t   *rapid.T
 	o   Options
 	mem *Memory
-	log *reignLog
+	log *epochLog
 	q   *Queue
 
 	clock *clockAt
@@ -122,7 +122,7 @@ type cluster struct {
 }
 
 func newCluster(t *rapid.T, o Options, m *Memory) *cluster {
-	w := &cluster{t: t, o: o, mem: m, log: newReignLog(), last: map[string]uint64{}, clock: newClock(1_000_000)}
+	w := &cluster{t: t, o: o, mem: m, log: newEpochLog(), last: map[string]uint64{}, clock: newClock(1_000_000)}
 	w.o.Now = w.clock.now
 	for i := range 3 {
 		w.nodes = append(w.nodes, &clusterNode{w: w, number: uint64(i), next: 1})
@@ -561,11 +561,11 @@ func (w *cluster) doFailover(t *rapid.T) {
 	w.log.claim(rapid.IntRange(0, 5).Draw(t, "claimed"))
 	first := rapid.Bool().Draw(t, "deposed first")
 	if first {
-		old.Depose()
+		old.StepDown()
 	}
 	w.log = w.log.end(rapid.IntRange(0, 9).Draw(t, "unheard"))
 	if !first {
-		old.Depose()
+		old.StepDown()
 	}
 	settled(old)
 	w.mu.Lock()

@@ -13,7 +13,7 @@ import (
 )
 
 // leading returns an engine over what l has, held still.
-func leading(l *reignLog, change func(*Options)) *Queue {
+func leading(l *epochLog, change func(*Options)) *Queue {
 	o := Options{ID: 1, Name: "q", Replicated: true, Log: l, Recovered: l.recovered(false)}
 	if change != nil {
 		change(&o)
@@ -22,9 +22,9 @@ func leading(l *reignLog, change func(*Options)) *Queue {
 }
 
 // failover ends the reign of q. The first ops that its log has claimed are committed unheard.
-func failover(q *Queue, l *reignLog, unheard int, change func(*Options)) (*Queue, *reignLog) {
+func failover(q *Queue, l *epochLog, unheard int, change func(*Options)) (*Queue, *epochLog) {
 	next := l.end(unheard)
-	q.Depose()
+	q.StepDown()
 	return leading(next, change), next
 }
 
@@ -45,7 +45,7 @@ func publishFrom(q *Queue, open uint64, list ...uint64) *Batch {
 }
 
 // all returns what is ready in q, as one consumer gets it.
-func all(t *testing.T, q *Queue, l *reignLog) (list []uint64, again []bool) {
+func all(t *testing.T, q *Queue, l *epochLog) (list []uint64, again []bool) {
 	t.Helper()
 	s := newSink()
 	c := consume(t, q, s)
@@ -55,7 +55,7 @@ func all(t *testing.T, q *Queue, l *reignLog) (list []uint64, again []bool) {
 }
 
 func TestReplicatedQueueKeepsAllMessages(t *testing.T) {
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, nil)
 	q.Begin()
 	s := newSink()
@@ -84,17 +84,17 @@ func TestReplicatedQueueKeepsAllMessages(t *testing.T) {
 
 // testLead is the runner's.
 type testLead struct {
-	stirred int
-	pauses  uint32
+	noopWanted int
+	pauses     uint32
 }
 
-func (l *testLead) Stir()          { l.stirred++ }
+func (l *testLead) ProposeNoop()   { l.noopWanted++ }
 func (l *testLead) Pauses() uint32 { return l.pauses }
 
 // TestPausedLeaderMayHaveSuccessor has the process stand still while messages wait. Another leader may have had them acknowledged by now.
 func TestPausedLeaderMayHaveSuccessor(t *testing.T) {
 	for _, leads := range []bool{true, false} {
-		l, lead := newReignLog(), &testLead{pauses: 7}
+		l, lead := newEpochLog(), &testLead{pauses: 7}
 		q := leading(l, func(o *Options) { o.Lead = lead })
 		q.Begin()
 		publish(q, 1, 4, 16, true)
@@ -103,8 +103,8 @@ func TestPausedLeaderMayHaveSuccessor(t *testing.T) {
 		s := newSink()
 		consume(t, q, s)
 		settled(q)
-		if got := s.taken(); len(got) > 0 || lead.stirred != 1 {
-			t.Fatalf("%v delivered before the log has answered; it got %d entries", got, lead.stirred)
+		if got := s.taken(); len(got) > 0 || lead.noopWanted != 1 {
+			t.Fatalf("%v delivered before the log has answered; it got %d entries", got, lead.noopWanted)
 		}
 		if leads {
 			l.flush(q)
@@ -114,7 +114,7 @@ func TestPausedLeaderMayHaveSuccessor(t *testing.T) {
 			settled(q)
 			equal(t, "messages of a former leader", s.taken(), nil)
 		}
-		q.Depose()
+		q.StepDown()
 	}
 }
 
@@ -122,7 +122,7 @@ func TestPausedLeaderMayHaveSuccessor(t *testing.T) {
 // now, so nobody gets them before the log has shown that there is none.
 func TestLostConsumerMayHaveAnotherLeader(t *testing.T) {
 	for _, leads := range []bool{true, false} {
-		l, lead := newReignLog(), &testLead{}
+		l, lead := newEpochLog(), &testLead{}
 		q := leading(l, func(o *Options) { o.Lead = lead })
 		q.Begin()
 		lost, stays := newSink(), newSink()
@@ -133,8 +133,8 @@ func TestLostConsumerMayHaveAnotherLeader(t *testing.T) {
 		q.Cancel(c)
 		q.Settle(&Settlement{Consumer: c, Outcome: Cut, Ranges: []Range{{lost.offsets[0], lost.offsets[2]}}})
 		settled(q)
-		if got := stays.taken(); len(got) > 0 || lead.stirred != 1 {
-			t.Fatalf("%v delivered before the log has answered; it got %d entries", got, lead.stirred)
+		if got := stays.taken(); len(got) > 0 || lead.noopWanted != 1 {
+			t.Fatalf("%v delivered before the log has answered; it got %d entries", got, lead.noopWanted)
 		}
 		if leads {
 			l.flush(q)
@@ -144,12 +144,12 @@ func TestLostConsumerMayHaveAnotherLeader(t *testing.T) {
 			settled(q)
 			equal(t, "messages of a former leader", stays.taken(), nil)
 		}
-		q.Depose()
+		q.StepDown()
 	}
 }
 
 func TestGetWaitsForWhatWasPublishedBefore(t *testing.T) {
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, nil)
 	q.Begin()
 	publish(q, 1, 2, 16, true)
@@ -183,8 +183,8 @@ func TestGetWaitsForWhatWasPublishedBefore(t *testing.T) {
 
 // TestWaitingGetGoesToNextEngine ends an engine while a basic.get waits for the log. The queue is still there, so the caller must not hear that it is gone.
 func TestWaitingGetGoesToNextEngine(t *testing.T) {
-	for name, end := range map[string]func(*Queue){"Depose": (*Queue).Depose, "Retire": (*Queue).Retire, "Stop": (*Queue).Stop} {
-		q := leading(newReignLog(), nil)
+	for name, end := range map[string]func(*Queue){"Depose": (*Queue).StepDown, "Retire": (*Queue).Retire, "Stop": (*Queue).Stop} {
+		q := leading(newEpochLog(), nil)
 		q.Begin()
 		publish(q, 1, 2, 16, true)
 		got := make(chan error, 1)
@@ -202,7 +202,7 @@ func TestWaitingGetGoesToNextEngine(t *testing.T) {
 
 // TestReturningClients has a consumer and a client of basic.get come back with what they hold, while a new consumer waits.
 func TestReturningClients(t *testing.T) {
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, nil)
 	q.Begin()
 	s := newSink()
@@ -252,7 +252,7 @@ func TestReturningClients(t *testing.T) {
 }
 
 func TestReturningActiveConsumer(t *testing.T) {
-	l := newReignLog()
+	l := newEpochLog()
 	single := func(o *Options) { o.SingleActive = true }
 	q := leading(l, single)
 	q.Begin()
@@ -277,7 +277,7 @@ func TestReturningActiveConsumer(t *testing.T) {
 }
 
 func TestReturningExclusiveConsumer(t *testing.T) {
-	q := leading(newReignLog(), nil)
+	q := leading(newEpochLog(), nil)
 	other := make(chan error, 1)
 	go func() { other <- q.Consume(&Consumer{Receiver: newSink()}) }()
 	if err := q.Consume(&Consumer{Receiver: newSink(), Exclusive: true, Returning: true}); err != nil {
@@ -296,7 +296,7 @@ func TestRefusedPublicationStaysRefused(t *testing.T) {
 		o.Settings = NoSettings
 		o.Settings.MaxLength, o.Settings.Overflow = 1, RejectPublish
 	}
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, limited)
 	q.Begin()
 	publishFrom(q, 1, 1, 2, 3)                             // there is room for the first
@@ -325,7 +325,7 @@ func TestRefusedPublicationStaysRefused(t *testing.T) {
 
 // TestPurgedPublicationIsNotTakenAgain purges a message before the log has it. Its publisher has no answer, and sends it to the next leader.
 func TestPurgedPublicationIsNotTakenAgain(t *testing.T) {
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, nil)
 	q.Begin()
 	publishFrom(q, 1, 1, 2)
@@ -350,7 +350,7 @@ func TestHalfStoredPublicationIsCompleted(t *testing.T) {
 	priorities := func(o *Options) { o.MaxPriority = 2 }
 	for unheard := range 4 {
 		t.Run(fmt.Sprint(unheard), func(t *testing.T) {
-			l := newReignLog()
+			l := newEpochLog()
 			q := leading(l, priorities)
 			q.Begin()
 			before := publishFrom(q, 1, 1, 2, 3, 4, 5, 6, 7)
@@ -384,7 +384,7 @@ func TestNumbersComeBeforeKeys(t *testing.T) {
 		q.Publish(p)
 		return p.Batch
 	}
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, byKey)
 	q.Begin()
 	send(q, 1, "a")
@@ -406,7 +406,7 @@ func TestNumbersComeBeforeKeys(t *testing.T) {
 }
 
 func TestGapInPublicationsIsLost(t *testing.T) {
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, nil)
 	q.Begin()
 	publishFrom(q, 1, 1, 2)
@@ -428,7 +428,7 @@ func TestGapInPublicationsIsLost(t *testing.T) {
 }
 
 func TestNextRunOfANodeBeginsAnew(t *testing.T) {
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, nil)
 	q.Begin()
 	publishFrom(q, 1, 1, 2)
@@ -451,7 +451,7 @@ func TestNextRunOfANodeBeginsAnew(t *testing.T) {
 
 // TestLettersOfAConvertedQueue sends letters again that a queue got before it was replicated.
 func TestLettersOfAConvertedQueue(t *testing.T) {
-	l := newReignLog()
+	l := newEpochLog()
 	l.apply(&block.Op{Kind: block.OpState, Desc: originDesc(3), Records: (&origin{run: 4, taken: 300}).encode()})
 	q := leading(l, func(o *Options) { o.MaxPriority = 1 })
 	q.Begin()
@@ -472,7 +472,7 @@ func TestLettersOfAConvertedQueue(t *testing.T) {
 func TestExpiryWaitsForTheLog(t *testing.T) {
 	now := time.Now().UnixMilli()
 	var letters []uint64
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, func(o *Options) {
 		o.Now = func() int64 { return now }
 		o.Settings = NoSettings
@@ -507,7 +507,7 @@ func TestExpiryWaitsForTheLog(t *testing.T) {
 // TestExpiryKeepsWhatClientsHold has the last ready message expire while a client holds one that was requeued when its link was lost.
 func TestExpiryKeepsWhatClientsHold(t *testing.T) {
 	now := time.Now().UnixMilli()
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, func(o *Options) { o.Now = func() int64 { return now } })
 	q.Begin()
 	s := newSink()
@@ -538,14 +538,14 @@ func TestExpiryKeepsWhatClientsHold(t *testing.T) {
 }
 
 func TestDeposedQueue(t *testing.T) {
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, nil)
 	waits := publish(q, 1, 2, 16, true) // held still
 	s := newSink()
 	if err := q.Consume(&Consumer{Receiver: s, Returning: true}); err != nil {
 		t.Fatal(err)
 	}
-	q.Depose()
+	q.StepDown()
 	late := publish(q, 2, 3, 16, true)
 	settled(q)
 	for _, b := range []*Batch{waits, late} {
@@ -577,7 +577,7 @@ func TestLettersForSeveralKeepTheirNumbers(t *testing.T) {
 		o.Settings.DeadLetters = true
 		o.DeadLetter, o.WhenReachable = office.deadLetter, office.reach
 	}
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, o)
 	q.Begin()
 	publish(q, 1, 11, 16, true)
@@ -622,7 +622,7 @@ func TestLettersSurviveTheirLeader(t *testing.T) {
 		o.Settings.DeadLetters = true
 		o.DeadLetter, o.WhenReachable = office.deadLetter, office.reach
 	}
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, o)
 	q.Begin()
 	s := newSink()
@@ -689,7 +689,7 @@ func TestOffsetsAreUsedOnce(t *testing.T) {
 				o.Recovered.Mark = implicitMark
 			}
 		}
-		l := newReignLog()
+		l := newEpochLog()
 		q := leading(l, o)
 		q.Begin()
 		publish(q, 1, 3, 16, true)
@@ -829,7 +829,7 @@ func TestDeadLettersWaitForRoutes(t *testing.T) {
 			}
 		}
 	}
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, stale)
 	publish(q, 1, 2, 16, true)
 	for _, want := range []int32{2, 1} {
@@ -841,5 +841,5 @@ func TestDeadLettersWaitForRoutes(t *testing.T) {
 		testwait.Until(t, "the letter to go", func() bool { l.flush(q); return calls.CompareAndSwap(want, 0) })
 		q, l = failover(q, l, 0, stale)
 	}
-	q.Depose()
+	q.StepDown()
 }

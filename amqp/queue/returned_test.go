@@ -8,7 +8,7 @@ import (
 // TestReplicatedQueueBecomesClassic carries a queue from the log of a group to that of a node, with messages that clients have from an earlier leader,
 // and publications of which the publisher does not know what has become.
 func TestReplicatedQueueBecomesClassic(t *testing.T) {
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, nil)
 	q.Begin()
 	publishFrom(q, 1, span(1, 11)...)
@@ -39,7 +39,7 @@ func TestReplicatedQueueBecomesClassic(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	q.Depose()
+	q.StepDown()
 	if !unheard.Completed || !unheard.Lost() {
 		t.Error("the publisher was not told that it has to ask again")
 	}

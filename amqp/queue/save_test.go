@@ -318,7 +318,7 @@ func TestRestoreRepetitions(t *testing.T) {
 }
 
 func TestRestoredMessagesSurviveTheLeader(t *testing.T) {
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, nil)
 	q.Begin()
 	for id := uint64(1); id <= 5; id++ {

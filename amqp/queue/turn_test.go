@@ -14,14 +14,14 @@ import (
 func TestConsumersBeforeLimits(t *testing.T) {
 	for _, engine := range []struct {
 		name string
-		new  func(*reignLog, Settings) *Queue
+		new  func(*epochLog, Settings) *Queue
 	}{
-		{"replicated", func(l *reignLog, s Settings) *Queue {
+		{"replicated", func(l *epochLog, s Settings) *Queue {
 			q := leading(l, func(o *Options) { o.Settings = s })
 			q.Begin()
 			return q
 		}},
-		{"restarted", func(l *reignLog, s Settings) *Queue { // its first delivery needs a higher mark
+		{"restarted", func(l *epochLog, s Settings) *Queue { // its first delivery needs a higher mark
 			return New(Options{ID: 1, Name: "q", Durable: true, Log: l.scriptLog, Recovered: &block.Recovered{Mark: 5000}, Settings: s})
 		}},
 	} {
@@ -36,7 +36,7 @@ func TestConsumersBeforeLimits(t *testing.T) {
 			{"reject-publish by bytes", func(s *Settings) { s.MaxBytes, s.Overflow = 16, RejectPublish }},
 		} {
 			t.Run(engine.name+" "+c.name, func(t *testing.T) {
-				l, set := newReignLog(), NoSettings
+				l, set := newEpochLog(), NoSettings
 				c.change(&set)
 				q := engine.new(l, set)
 				a, b := newSink(), newSink()

@@ -110,13 +110,13 @@ func TestLettersBehindRefusedOnes(t *testing.T) {
 	for _, replicated := range []bool{false, true} {
 		for _, keeps := range []bool{false, true} {
 			t.Run(fmt.Sprintf("replicated=%v,keeps=%v", replicated, keeps), func(t *testing.T) {
-				log := newReignLog()
+				log := newEpochLog()
 				opts := Options{ID: 2, Durable: true, Replicated: replicated, Log: log, Memory: NewMemory(1<<20, 256<<10), Settings: NoSettings}
 				opts.Settings.Overflow, opts.Settings.MaxBytes = RejectPublish, 100
 				q := New(opts)
 				if replicated {
 					q.Begin()
-					defer q.Depose()
+					defer q.StepDown()
 				} else {
 					defer q.Stop()
 				}
@@ -212,8 +212,8 @@ func TestKeptLettersCount(t *testing.T) {
 // TestNextLeaderKeepsLetters has the leader of a queue change while its dead letters wait for room: they are dead letters still.
 func TestNextLeaderKeepsLetters(t *testing.T) {
 	const count = 30
-	log, o := newReignLog(), &fullOffice{}
-	lead := func(log *reignLog) *Queue {
+	log, o := newEpochLog(), &fullOffice{}
+	lead := func(log *epochLog) *Queue {
 		q := o.queue(log.scriptLog, func(opts *Options) {
 			opts.Replicated, opts.Log, opts.Recovered = true, log, log.recovered(false)
 		})
@@ -246,11 +246,11 @@ func TestNextLeaderKeepsLetters(t *testing.T) {
 			t.Fatalf("%+v, want %d dead letters", s, count)
 		}
 		next := log.end(0)
-		q.Depose()
+		q.StepDown()
 		log = next
 		q = lead(log)
 	}
-	defer q.Depose()
+	defer q.StepDown()
 	q.call(func() { o.room = count })
 	for range 100 {
 		log.flush(q)

@@ -63,7 +63,7 @@ func wheelSlot(deadline, now int64) int {
 // one, and a number for each slot would not tell whether the log has it. Instead the records reach
 // the log in the order of their numbers, and one number for each sender covers all slots.
 func (tw *timingWheel) appendInOrder(p *Publication) {
-	from, last := p.numbers.stream, p.numbers.last-uint64(p.Block.Count)
+	from, last := p.numbers.senderSequence, p.numbers.last-uint64(p.Block.Count)
 	for _, part := range tw.q.backlog.split(p, true) {
 		l := tw.q.backlog.subqueues[part.subqueue]
 		if slot := uint8(part.subqueue); slot != tw.latest {
@@ -71,7 +71,7 @@ func (tw *timingWheel) appendInOrder(p *Publication) {
 			tw.latest = slot
 		}
 		last += uint64(part.pub.Block.Count)
-		part.pub.numbers = &numbers{stream: from, last: last}
+		part.pub.numbers = &numbers{senderSequence: from, last: last}
 		tw.q.append(l, part.pub)
 	}
 }

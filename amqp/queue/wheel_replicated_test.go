@@ -32,17 +32,17 @@ func TestReplicatedWheel(t *testing.T) {
 			settled(q)
 			return next
 		}
-		l := newReignLog()
+		l := newEpochLog()
 		q := leading(l, options)
 		for range 3 {
 			send(q)
 			l.claim(100)
 			next := l.end(rapid.IntRange(0, 8).Draw(t, "committed"))
-			q.Depose()
+			q.StepDown()
 			now.Add(step)
 			q, l = leading(next, options), next
 		}
-		defer q.Depose()
+		defer q.StepDown()
 		end := send(q)
 		l.flush(q)
 		now.Add(200 * step)
@@ -63,9 +63,9 @@ func TestReplicatedWheelAwaitsCommit(t *testing.T) {
 	var now atomic.Int64
 	now.Store(1 << 40)
 	var due []uint64
-	l := newReignLog()
+	l := newEpochLog()
 	q := leading(l, delaying(&now, &due))
-	defer q.Depose()
+	defer q.StepDown()
 	q.Begin()
 	publishDelayed(q, 1, now.Load(), 500)
 	l.flush(q)

@@ -347,8 +347,8 @@ func receivePart(stream grpc.ClientStreamingServer[peerv1.ReceiveRequest, peerv1
 		case r.GetEnd() != nil:
 			e := r.GetEnd()
 			moved.Redelivered, moved.Mark, moved.Unacked, moved.Used = e.GetRedelivered(), e.GetMark(), int(e.GetUnacked()), e.GetUsed()
-			moved.Lineage, a.still = e.GetLineage(), time.Now().Add(-time.Duration(e.GetHeld())*time.Millisecond)
-			moved.Streams = e.GetStreams()
+			moved.EngineID, a.still = e.GetLineage(), time.Now().Add(-time.Duration(e.GetHeld())*time.Millisecond)
+			moved.Sequences = e.GetStreams()
 			for s := e.GetSenders(); len(s) >= 3; s = s[3:] {
 				moved.Senders = append(moved.Senders, queue.MovedSender{Queue: s[0], Run: s[1], Taken: s[2]})
 			}

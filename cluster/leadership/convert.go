@@ -87,7 +87,7 @@ func (l *Leaders) convertHere(ctx context.Context, id, group uint64) error {
 	})
 }
 
-func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue, r *replica.Reign, group uint64) error {
+func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue, r *replica.LeaderLog, group uint64) error {
 	began := time.Now()
 	if err := l.awaitAttached(ctx, e); err != nil {
 		return err
@@ -112,7 +112,7 @@ func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue,
 		e.setDeparture(nil)
 		d.Abort()
 		to.Abandon()
-		if errors.Is(err, replica.ErrDeposed) { // and nothing of it counts
+		if errors.Is(err, replica.ErrSteppedDown) { // and nothing of it counts
 			return errNotLed
 		}
 		l.log.Warn("queue was not converted", "vhost", q.VHost, "queue", q.Name, "error", err)

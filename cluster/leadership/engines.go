@@ -19,7 +19,7 @@ type registry struct {
 	led map[uint64]*ledQueue
 	// leaving are queues that have moved to other nodes, whose engines have not ended yet.
 	leaving map[uint64]*ledQueue
-	reigns  uint64 // of engines so far
+	epochs  uint64 // of engines so far
 }
 
 // ledQueue is a queue that this node leads.
@@ -73,9 +73,9 @@ func (l *Leaders) start(q *meta.Queue, from source) {
 	if l.queues.led[q.ID] != nil {
 		return
 	}
-	l.queues.reigns++
+	l.queues.epochs++
 	e := l.opts.NewEngine(q, queue.Options{Log: l.opts.Store, LogID: from.log, Recovered: from.recovered, Incoming: from.arrival,
-		Reign: l.cluster.Run().Incarnation<<32 | l.queues.reigns})
+		Epoch: l.cluster.Run().Incarnation<<32 | l.queues.epochs})
 	led := &ledQueue{def: q, engine: e, queue: e.Queue(), since: from.since, still: from.still, left: make(chan struct{}), begun: make(chan struct{})}
 	l.queues.led[q.ID] = led
 	if from.arrival == nil {

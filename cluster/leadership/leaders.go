@@ -46,8 +46,8 @@ type Options struct {
 	NewEngine func(q *meta.Queue, o queue.Options) Engine
 	// Settled returns when it is clear whether a queue stays that its last consumer has left, or ctx ends.
 	Settled func(ctx context.Context, queue uint64)
-	// Letters is as in handle.Options. May be nil.
-	Letters func(to queue.Handle, p *queue.Publication)
+	// ForwardDeadLetters is as in handle.Options. May be nil.
+	ForwardDeadLetters func(to queue.Handle, p *queue.Publication)
 	// CloseConnections closes the connections of clients that match, because the node is being drained. It must not wait. May be nil.
 	CloseConnections func(match func(id uint64, vhost, user string) bool, reason string)
 	// Refuse has the server refuse new connections of clients, or take them again. It must not wait. May be nil.
@@ -97,7 +97,7 @@ type Leaders struct {
 func New(o Options) *Leaders {
 	l := &Leaders{opts: o, log: o.Logger, cluster: o.Cluster, tasks: o.Tasks, network: o.Cluster.Network(), recovered: make(chan struct{})}
 	l.queues = registry{led: make(map[uint64]*ledQueue), leaving: make(map[uint64]*ledQueue)}
-	l.sessions = sessions{all: make(map[uint64]*used), opts: handle.Options{PublishTimeout: o.PublishTimeout, Letters: o.Letters, Waits: l.tasks.Context(),
+	l.sessions = sessions{all: make(map[uint64]*used), opts: handle.Options{PublishTimeout: o.PublishTimeout, ForwardDeadLetters: o.ForwardDeadLetters, Waits: l.tasks.Context(),
 		Logger: o.Logger}}
 	l.sessions.opts.SetDefaults()
 	l.arrivals = arrivals{cluster: o.Cluster, store: o.Store, byQueue: make(map[uint64]*arrival)}

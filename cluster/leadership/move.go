@@ -435,7 +435,7 @@ func (l *Leaders) Change(was, q *meta.Queue, index uint64) {
 		close(e.left)
 		l.endings.add(func() {
 			if u != nil {
-				u.Inherit(nil)
+				u.Restore(nil)
 			}
 			attached()
 		})
@@ -465,7 +465,7 @@ func (l *Leaders) leave(e *ledQueue, u *used, q *meta.Queue, index uint64, attac
 	if u != nil {
 		u.Quiet()
 	}
-	estate := d.Complete()
+	handoffState := d.Complete()
 	l.queues.mu.Lock()
 	delete(l.queues.leaving, q.ID)
 	l.queues.mu.Unlock()
@@ -481,7 +481,7 @@ func (l *Leaders) leave(e *ledQueue, u *used, q *meta.Queue, index uint64, attac
 	}
 	l.sessions.turns.Lock()
 	defer l.sessions.turns.Unlock()
-	u.Inherit(estate)
+	u.Restore(handoffState)
 	if !l.follow(u, attached) {
 		lose([]*used{u}, 0)
 		time.AfterFunc(lossTime, attached)

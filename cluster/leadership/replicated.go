@@ -19,19 +19,19 @@ func (l *Leaders) newReplicas() *groups.Groups {
 }
 
 // startReplicated implements groups.Options.Start.
-func (l *Leaders) startReplicated(id, group uint64, r *replica.Reign, o queue.Options) *queue.Queue {
+func (l *Leaders) startReplicated(id, group uint64, r *replica.LeaderLog, o queue.Options) *queue.Queue {
 	l.opts.Effect.RLock()
 	defer l.opts.Effect.RUnlock()
 	q := l.cluster.State().QueueByID(id)
 	if q == nil || q.Group != group {
 		return nil
 	}
-	reign := groups.ReignOf(q, r.ID())
-	o.Recovered, o.Replicated, o.Lead, o.Reign = r.Recovered(id), true, r, reign
+	epoch := groups.EpochOf(q, r.ID())
+	o.Recovered, o.Replicated, o.Lead, o.Epoch = r.Recovered(id), true, r, epoch
 	e := l.opts.NewEngine(q, o)
 	l.queues.mu.Lock()
 	defer l.queues.mu.Unlock()
-	if there := l.queues.led[id]; there == nil || there.queue.Reign() < reign { // an earlier reign may end while its engines start
+	if there := l.queues.led[id]; there == nil || there.queue.Epoch() < epoch { // an earlier reign may end while its engines start
 		l.queues.led[id] = &ledQueue{def: q, engine: e, queue: e.Queue(), left: make(chan struct{})}
 	}
 	return e.Queue()
@@ -47,13 +47,13 @@ func (l *Leaders) endReplicated(id uint64, q *queue.Queue) {
 }
 
 // ledInGroup returns a quorum queue that this node leads, its engine, and the reign of its group; nil if it is none.
-func (l *Leaders) ledInGroup(id uint64) (*meta.Queue, *ledQueue, *replica.Reign) {
+func (l *Leaders) ledInGroup(id uint64) (*meta.Queue, *ledQueue, *replica.LeaderLog) {
 	q, e := l.cluster.State().QueueByID(id), l.queues.get(id)
 	if q == nil || q.Group == 0 || e == nil {
 		return nil, nil, nil
 	}
-	r := l.replicas.Reign(q.Group)
-	if r == nil || e.queue.Reign() != groups.ReignOf(q, r.ID()) {
+	r := l.replicas.LeaderLog(q.Group)
+	if r == nil || e.queue.Epoch() != groups.EpochOf(q, r.ID()) {
 		return nil, nil, nil
 	}
 	return q, e, r

@@ -34,7 +34,7 @@ func TestLeaderWithOldMetadata(t *testing.T) {
 	}
 	lead := func(to *testNode) bool { // on a busy machine any may be elected
 		for _, n := range []*testNode{a, b, c} {
-			if n != to && n.replicas.Reign(group.ID) != nil {
+			if n != to && n.replicas.LeaderLog(group.ID) != nil {
 				_ = n.replicas.HandOver(t.Context(), group.ID, to.cluster.NodeID()) // it is asked again
 			}
 		}
@@ -53,7 +53,7 @@ func TestLeaderWithOldMetadata(t *testing.T) {
 	testwait.Until(t, "the queue to leave", func() bool { return a.Regroup(t.Context(), groups.ErrCannotChange, leaves, group, want) == nil })
 	testwait.Until(t, "its seal to be deleted", func() bool {
 		lead(a)
-		r := a.replicas.Reign(group.ID)
+		r := a.replicas.LeaderLog(group.ID)
 		return r != nil && r.State(leaves.ID, queue.ReservedState) == ""
 	})
 	testwait.Until(t, "c to lead", func() bool { return lead(c) })

@@ -50,7 +50,7 @@ func (l *Leaders) returnHere(ctx context.Context, id uint64) error {
 	return l.away(ctx, e, func(work context.Context) error { return l.runReturn(work, e, q, r) })
 }
 
-func (l *Leaders) runReturn(ctx context.Context, e *ledQueue, q *meta.Queue, r *replica.Reign) error {
+func (l *Leaders) runReturn(ctx context.Context, e *ledQueue, q *meta.Queue, r *replica.LeaderLog) error {
 	began := time.Now()
 	proposing, cancel := context.WithTimeout(ctx, l.opts.CommitTimeout)
 	attempt, err := l.cluster.Meta().Propose(proposing, meta.ReturnQueue{ID: q.ID, Group: q.Group})
@@ -78,7 +78,7 @@ func (l *Leaders) runReturn(ctx context.Context, e *ledQueue, q *meta.Queue, r *
 		}
 		d.Abort()
 		l.arrivals.withdraw(q.ID, a)
-		if errors.Is(err, replica.ErrDeposed) {
+		if errors.Is(err, replica.ErrSteppedDown) {
 			return errNotLed
 		}
 		l.log.Warn("queue did not become a classic one", "vhost", q.VHost, "queue", q.Name, "error", err)

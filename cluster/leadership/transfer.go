@@ -177,8 +177,8 @@ func (t *transfer) sendRest(put func(*peerv1.ReceiveRequest) error, m *queue.Mov
 			return err
 		}
 	}
-	end := &peerv1.End{Redelivered: m.Redelivered, Mark: m.Mark, Unacked: uint64(m.Unacked), Used: m.Used, Lineage: m.Lineage, Held: uint64(time.Since(t.held).Milliseconds())}
-	end.Streams = m.Streams
+	end := &peerv1.End{Redelivered: m.Redelivered, Mark: m.Mark, Unacked: uint64(m.Unacked), Used: m.Used, Lineage: m.EngineID, Held: uint64(time.Since(t.held).Milliseconds())}
+	end.Streams = m.Sequences
 	for _, s := range m.Senders {
 		end.Senders = append(end.Senders, s.Queue, s.Run, s.Taken)
 		if len(s.Refused) > 0 {

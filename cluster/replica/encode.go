@@ -18,7 +18,7 @@ func encodeState(s *state) []byte {
 	members := raft.EncodeConfiguration(s.members)
 	e.number(uint64(len(members)))
 	e.buf = append(e.buf, members...)
-	for _, n := range []uint64{s.membersAt, s.index, s.term, s.reign, s.number, uint64(s.time), uint64(len(s.queues))} {
+	for _, n := range []uint64{s.membersAt, s.index, s.term, s.epoch, s.number, uint64(s.time), uint64(len(s.queues))} {
 		e.number(n)
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.queues)) {
@@ -71,7 +71,7 @@ func decodeState(b []byte) (*state, error) {
 		return nil, d.err
 	}
 	s.members = raft.DecodeConfiguration(members)
-	s.membersAt, s.index, s.term, s.reign, s.number, s.time = d.number(), d.number(), d.number(), d.number(), d.number(), int64(d.number())
+	s.membersAt, s.index, s.term, s.epoch, s.number, s.time = d.number(), d.number(), d.number(), d.number(), d.number(), int64(d.number())
 	for n := d.count(); n > 0 && d.err == nil; n-- {
 		q := s.queue(d.number())
 		q.mark = d.number()

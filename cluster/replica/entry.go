@@ -15,8 +15,8 @@ const version = 1
 type header struct {
 	// term is the one in which the leader made the entry. It may be appended in a later one: then it does not count.
 	term uint64
-	// reign is the index of the entry with which the leader began, 0 in that entry itself.
-	reign uint64
+	// epoch is the index of the entry with which the leader began, 0 in that entry itself.
+	epoch uint64
 	// number counts the entries of a reign from 1. One that does not follow the last one does not count.
 	number uint64
 	// time is the group's, in Unix milliseconds.
@@ -81,7 +81,7 @@ func (e *encoder) begin(h header) {
 	le := binary.LittleEndian
 	e.buf = append(e.buf[:0], version)
 	e.buf = le.AppendUint64(e.buf, h.term)
-	e.buf = le.AppendUint64(e.buf, h.reign)
+	e.buf = le.AppendUint64(e.buf, h.epoch)
 	e.buf = le.AppendUint64(e.buf, h.number)
 	e.buf = le.AppendUint64(e.buf, uint64(h.time))
 }
@@ -209,7 +209,7 @@ func decodeEntry(b []byte, ops []op) (h header, _ []op, err error) {
 	if v := d.take(1); v == nil || v[0] != version {
 		return h, ops, errEntry
 	}
-	h = header{term: d.fixed64(), reign: d.fixed64(), number: d.fixed64(), time: int64(d.fixed64())}
+	h = header{term: d.fixed64(), epoch: d.fixed64(), number: d.fixed64(), time: int64(d.fixed64())}
 	for d.pos < len(b) {
 		ops = append(ops, d.op())
 	}

@@ -44,8 +44,8 @@ type Options struct {
 	// Timeout is how long a member waits for word from the leader before it stands for election: 2 s by default. A leader that reaches no
 	// majority steps down after three quarters of it.
 	Timeout time.Duration
-	// OnReign is called when this node has begun to lead the group, and must not block. It may be nil.
-	OnReign func(*Reign)
+	// OnLead is called when this node has begun to lead the group, and must not block. It may be nil.
+	OnLead func(*LeaderLog)
 	// Peers returns the nodes that are to be members, whatever the log says; by default Members.
 	Peers func() []string
 	// RecoveryWait is raftfence.Options.Patience.
@@ -137,10 +137,10 @@ type Group struct {
 	scrubber   scrubber
 	pauses     pauses
 
-	mu      sync.Mutex
-	closing bool
-	reign   *Reign        // nil: this node does not lead
-	changed chan struct{} // closed when reign changes
+	mu        sync.Mutex
+	closing   bool
+	leaderLog *LeaderLog    // nil: this node does not lead
+	changed   chan struct{} // closed when reign changes
 }
 
 // Open starts this node's member. It deletes from the node's store what the group's queues do not need.
@@ -261,11 +261,11 @@ func (g *Group) bootstrap(config *raft.Config, snapshots raft.SnapshotStore) err
 	return raft.BootstrapCluster(config, g.log, g.log, snapshots, g.opts.Transport, raft.Configuration{Servers: g.opts.Members})
 }
 
-// Reign returns the present reign, once this node leads the group and has applied everything that was committed before.
-func (g *Group) Reign(ctx context.Context) (*Reign, error) {
+// LeaderLog returns the present reign, once this node leads the group and has applied everything that was committed before.
+func (g *Group) LeaderLog(ctx context.Context) (*LeaderLog, error) {
 	for {
 		g.mu.Lock()
-		r, changed := g.reign, g.changed
+		r, changed := g.leaderLog, g.changed
 		g.mu.Unlock()
 		if r != nil {
 			return r, nil
@@ -273,7 +273,7 @@ func (g *Group) Reign(ctx context.Context) (*Reign, error) {
 		select {
 		case <-changed:
 		case <-g.stop:
-			return nil, ErrDeposed
+			return nil, ErrSteppedDown
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
@@ -307,7 +307,7 @@ func (g *Group) Close() error {
 		g.member.closing.Store(true)
 		g.mu.Lock()
 		g.closing = true
-		old := g.reign
+		old := g.leaderLog
 		g.mu.Unlock()
 		g.succeed(old, nil)
 		var err error
@@ -326,18 +326,18 @@ func (g *Group) Close() error {
 }
 
 // announce makes r the present reign.
-func (g *Group) announce(r *Reign) {
-	if g.succeed(nil, r) && g.opts.OnReign != nil {
-		g.opts.OnReign(r)
+func (g *Group) announce(r *LeaderLog) {
+	if g.succeed(nil, r) && g.opts.OnLead != nil {
+		g.opts.OnLead(r)
 	}
 }
 
 // succeed puts next in the place of old, if that is the present reign, and ends old. If it does not, next is over as well.
-func (g *Group) succeed(old, next *Reign) bool {
+func (g *Group) succeed(old, next *LeaderLog) bool {
 	g.mu.Lock()
-	ok := g.reign == old && (next == nil || !g.closing)
+	ok := g.leaderLog == old && (next == nil || !g.closing)
 	if ok {
-		g.reign = next
+		g.leaderLog = next
 		close(g.changed)
 		g.changed = make(chan struct{})
 	}
@@ -351,8 +351,8 @@ func (g *Group) succeed(old, next *Reign) bool {
 	return ok
 }
 
-// depose ends a reign in which an entry failed. If this node still leads, another one begins.
-func (g *Group) depose(r *Reign) {
+// stepDown ends a reign in which an entry failed. If this node still leads, another one begins.
+func (g *Group) stepDown(r *LeaderLog) {
 	g.succeed(r, nil)
 	select {
 	case g.ended <- struct{}{}:
@@ -376,7 +376,7 @@ func (g *Group) lead() {
 		select {
 		case leader = <-g.leads:
 			g.mu.Lock()
-			old := g.reign
+			old := g.leaderLog
 			g.mu.Unlock()
 			g.succeed(old, nil)
 		case <-g.ended:
@@ -386,7 +386,7 @@ func (g *Group) lead() {
 		}
 		again = nil
 		g.mu.Lock()
-		present := g.reign != nil
+		present := g.leaderLog != nil
 		g.mu.Unlock()
 		if leader && !present && g.member.halted.get() == nil && !g.begin() {
 			again = time.After(leadPause)
@@ -396,7 +396,7 @@ func (g *Group) lead() {
 
 // begin begins a reign: with an entry that has nothing in it, and that this node has applied.
 func (g *Group) begin() bool {
-	r := newReign(g, g.raft.CurrentTerm())
+	r := newLeaderLog(g, g.raft.CurrentTerm())
 	var e encoder
 	e.begin(header{term: r.term, time: g.opts.Now()})
 	future := g.raft.Apply(e.buf, 0)
@@ -450,7 +450,7 @@ func (g *Group) compact() {
 		}
 		err := g.raft.Snapshot().Error()
 		if errors.Is(err, raft.ErrNothingNewToSnapshot) {
-			g.stir()
+			g.proposeNoop()
 			err = g.cutAgain()
 		}
 		if err != nil && !errors.Is(err, raft.ErrRaftShutdown) && !errors.Is(err, errClosing) && g.member.halted.get() == nil {
@@ -497,12 +497,12 @@ func (g *Group) cutAgain() error {
 	return g.log.DeleteRange(first, last.Index)
 }
 
-// stir adds an entry that changes nothing, if this member leads: then all can take a snapshot of a group that is idle.
-func (g *Group) stir() {
+// proposeNoop adds an entry that changes nothing, if this member leads: then all can take a snapshot of a group that is idle.
+func (g *Group) proposeNoop() {
 	g.mu.Lock()
-	r := g.reign
+	r := g.leaderLog
 	g.mu.Unlock()
 	if r != nil {
-		r.Stir()
+		r.ProposeNoop()
 	}
 }

@@ -65,14 +65,14 @@ func (a answer) Claim(*block.Op) bool        { return true }
 func (a answer) Done(_ *block.Op, err error) { a <- err }
 
 // submit hands op to r and returns what gets its result.
-func submit(r *Reign, op *block.Op) answer {
+func submit(r *LeaderLog, op *block.Op) answer {
 	a := make(answer, 1)
 	op.Owner = a
 	r.Submit(op)
 	return a
 }
 
-func do(t testing.TB, r *Reign, op *block.Op) {
+func do(t testing.TB, r *LeaderLog, op *block.Op) {
 	t.Helper()
 	select {
 	case err := <-submit(r, op):
@@ -92,7 +92,7 @@ func (w *world) do(op *block.Op) {
 }
 
 // try says whether op was stored. If the reign ends, it may have been all the same.
-func try(r *Reign, op *block.Op) bool {
+func try(r *LeaderLog, op *block.Op) bool {
 	again := *op
 	select {
 	case err := <-submit(r, &again):
@@ -110,7 +110,9 @@ func put(base, n uint64, size int) *block.Op {
 }
 
 // has says whether a new engine would find the block of op.
-func has(r *Reign, op *block.Op) bool { return slices.Contains(r.Recovered(queueID).Blocks, op.Desc) }
+func has(r *LeaderLog, op *block.Op) bool {
+	return slices.Contains(r.Recovered(queueID).Blocks, op.Desc)
+}
 
 // TestConfirmNeedsMajority stores something with a leader that is cut off.
 func TestConfirmNeedsMajority(t *testing.T) {
@@ -131,10 +133,10 @@ func TestConfirmNeedsMajority(t *testing.T) {
 		t.Fatal("the operation is not answered, though another node leads")
 	}
 	found(t, "fault_commit_early", err == nil && !has(next, op), "what a leader without a majority has confirmed is lost")
-	if err != nil && !errors.Is(err, ErrDeposed) {
+	if err != nil && !errors.Is(err, ErrSteppedDown) {
 		t.Errorf("the operation fails with %v", err)
 	}
-	if err := <-submit(r, put(2, 1, 16)); !errors.Is(err, ErrDeposed) && !planted("fault_commit_early") {
+	if err := <-submit(r, put(2, 1, 16)); !errors.Is(err, ErrSteppedDown) && !planted("fault_commit_early") {
 		t.Errorf("after the reign: %v", err)
 	}
 	if !has(next, put(0, 1, 16)) && !planted("fault_commit_early") {
@@ -242,7 +244,7 @@ func TestNewLeaderHasAll(t *testing.T) {
 		with *block.Recovered
 	}
 	began := make(chan start, 1000)
-	w := newWorld(t, 3, 1<<20, func(_ *node, r *Reign) { began <- start{r.Term(), r.Recovered(queueID)} })
+	w := newWorld(t, 3, 1<<20, func(_ *node, r *LeaderLog) { began <- start{r.Term(), r.Recovered(queueID)} })
 	var old *node
 	term := uint64(0)
 	hold := func(f func(*sync.Mutex)) {
@@ -384,7 +386,7 @@ func TestFarBehind(t *testing.T) {
 	for _, n := range w.nodes {
 		w.start(n)
 	}
-	var r *Reign
+	var r *LeaderLog
 	wait := 400 * time.Millisecond
 	testwait.Within(t, patience, "the late member to lead", func() (ok bool) {
 		wait += wait / 2
@@ -436,7 +438,7 @@ func TestOnStore(t *testing.T) {
 			Store: s, Stored: s.Recovered(), KeepLog: 50 << 10, Timeout: 100 * time.Millisecond, Logger: slog.New(slog.DiscardHandler)})
 		must(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		r, err := g.Reign(ctx)
+		r, err := g.LeaderLog(ctx)
 		cancel()
 		must(t, err)
 		rec := r.Recovered(queueID)
@@ -474,7 +476,7 @@ func TestQuietGroup(t *testing.T) {
 	disk := disktest.New()
 	j, err := journal.Open(journal.Options{Disk: disk.Dir("journal"), FileSize: 32 << 10, Logger: slog.New(slog.DiscardHandler)})
 	must(t, err)
-	var reigns []*Reign
+	var epochs []*LeaderLog
 	var groups []*Group
 	for id := range uint64(2) {
 		address, trans := raft.NewInmemTransport("")
@@ -482,17 +484,17 @@ func TestQuietGroup(t *testing.T) {
 			Snapshots: disk.Dir("snapshots"), Store: newNodeStore(disk), KeepLog: keep, Timeout: 100 * time.Millisecond, Logger: slog.New(slog.DiscardHandler)})
 		must(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		r, err := g.Reign(ctx)
+		r, err := g.LeaderLog(ctx)
 		cancel()
 		must(t, err)
-		groups, reigns = append(groups, g), append(reigns, r)
+		groups, epochs = append(groups, g), append(epochs, r)
 	}
 	quiet := j.Log(2)
 	for round := range uint64(3) { // later there is nothing new in the quiet one but what it adds itself
 		for base := 200 * round; base < 200*(round+1); base++ {
 			op := put(base, 1, 1000)
-			do(t, reigns[0], op)
-			do(t, reigns[0], &block.Op{Kind: block.OpDelete, Queue: queueID, Remove: []block.Desc{op.Desc}})
+			do(t, epochs[0], op)
+			do(t, epochs[0], &block.Op{Kind: block.OpDelete, Queue: queueID, Remove: []block.Desc{op.Desc}})
 		}
 		testwait.Until(t, "the journal to keep less", func() bool { return quiet.Span() < 4*keep })
 	}

@@ -40,11 +40,11 @@ func (h *history) wrong(format string, args ...any) {
 
 // engine is the queue in one reign, with a consumer.
 type engine struct {
-	h     *history
-	reign *Reign
-	queue *queue.Queue
-	c     *queue.Consumer
-	rnd   *rand.Rand
+	h         *history
+	leaderLog *LeaderLog
+	queue     *queue.Queue
+	c         *queue.Consumer
+	rnd       *rand.Rand
 
 	mu   sync.Mutex
 	got  []queue.Piece
@@ -56,8 +56,8 @@ type engine struct {
 const queueID = 5
 
 // serve runs the queue for one reign. It is World.onReign.
-func (h *history) serve(n *node, r *Reign) {
-	e := &engine{h: h, reign: r, wake: make(chan struct{}, 1), rnd: rand.New(rand.NewPCG(r.Term(), 7))}
+func (h *history) serve(n *node, r *LeaderLog) {
+	e := &engine{h: h, leaderLog: r, wake: make(chan struct{}, 1), rnd: rand.New(rand.NewPCG(r.Term(), 7))}
 	recovered := r.Recovered(queueID)
 	h.engines.Go(func() {
 		e.queue = queue.New(queue.Options{ID: queueID, Durable: true, Log: r, Memory: queue.NewMemory(1<<20, 128<<10), Recovered: recovered})
@@ -81,7 +81,7 @@ func (h *history) serve(n *node, r *Reign) {
 // over says whether the reign has ended: then the engine refuses everything.
 func (e *engine) over() bool {
 	select {
-	case <-e.reign.Over():
+	case <-e.leaderLog.Over():
 		return true
 	default:
 		return false
@@ -121,15 +121,15 @@ func (e *engine) consume() {
 			id, offset := binary.BigEndian.Uint64(rec.Body), p.First+i
 			h.mu.Lock()
 			h.delivered[id] = true
-			if term, ok := h.gone[id]; ok && term <= e.reign.Term() {
-				h.wrong("message %d came in term %d, its acknowledgement was durable in term %d", id, e.reign.Term(), term)
+			if term, ok := h.gone[id]; ok && term <= e.leaderLog.Term() {
+				h.wrong("message %d came in term %d, its acknowledgement was durable in term %d", id, e.leaderLog.Term(), term)
 			}
 			if !p.Redelivered {
 				if h.first[id] {
-					h.wrong("message %d came twice without redelivered, the second time in term %d", id, e.reign.Term())
+					h.wrong("message %d came twice without redelivered, the second time in term %d", id, e.leaderLog.Term())
 				}
 				if h.first[id] = true; id <= e.last {
-					h.wrong("message %d came behind %d in term %d", id, e.last, e.reign.Term())
+					h.wrong("message %d came behind %d in term %d", id, e.last, e.leaderLog.Term())
 				}
 				e.last = id
 			}
@@ -145,7 +145,7 @@ func (e *engine) consume() {
 						if !failed {
 							h.mu.Lock()
 							defer h.mu.Unlock()
-							h.gone[id] = e.reign.Term()
+							h.gone[id] = e.leaderLog.Term()
 						}
 					}
 				}

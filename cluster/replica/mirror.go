@@ -12,7 +12,7 @@ import (
 // states stay what they are, so the next engine cannot tell this from a change of the leader. It is for one goroutine.
 type Mirror struct {
 	from  *Group
-	to    *Reign
+	to    *LeaderLog
 	queue uint64
 	skip  uint64 // the name of a state
 
@@ -28,7 +28,7 @@ type mirrored struct {
 }
 
 // NewMirror deletes what to has of the queue. The state of the name skip is never copied.
-func NewMirror(from *Group, to *Reign, queue, skip uint64) *Mirror {
+func NewMirror(from *Group, to *LeaderLog, queue, skip uint64) *Mirror {
 	to.DropQueue(queue)
 	return &Mirror{from: from, to: to, queue: queue, skip: skip, blocks: map[uint64]mirrored{}, states: map[uint64]string{}}
 }
@@ -68,7 +68,7 @@ func (m *Mirror) Update(ctx context.Context, still bool) (bytes int64, err error
 func (m *Mirror) load(ctx context.Context, d block.Desc) ([]byte, error) {
 	select {
 	case <-m.to.Over():
-		return nil, ErrDeposed
+		return nil, ErrSteppedDown
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	default:

@@ -37,7 +37,7 @@ func TestMirror(t *testing.T) {
 		}
 		leader, r := from.leader(nil)
 		applied := leader.group.Applied()
-		r.Stir()
+		r.ProposeNoop()
 		testwait.Within(t, patience, "the member to have everything", func() bool { return source.Applied() >= applied })
 		var copied int64
 		fresh := false

@@ -28,7 +28,7 @@ const (
 
 // proposer makes entries of what the queues of a reign have ready, on a goroutine of its own.
 type proposer struct {
-	r       *Reign
+	r       *LeaderLog
 	entry   encoder
 	number  uint64      // of the entry at hand
 	length  int         // of the one before, in bytes
@@ -48,7 +48,7 @@ type proposal struct {
 	late   bool
 }
 
-func newProposer(r *Reign) *proposer {
+func newProposer(r *LeaderLog) *proposer {
 	p := &proposer{r: r, sent: make(chan proposal, 2*maxProposals), slots: make(chan struct{}, maxProposals)}
 	p.begin()
 	return p
@@ -195,7 +195,7 @@ func (p *proposer) begin() {
 	p.number++
 	p.length = len(p.entry.buf)
 	p.entry = encoder{buf: make([]byte, 0, headerLen)} // Raft keeps the last one
-	p.entry.begin(header{term: p.r.term, reign: p.r.id, number: p.number, time: p.r.g.opts.Now()})
+	p.entry.begin(header{term: p.r.term, epoch: p.r.id, number: p.number, time: p.r.g.opts.Now()})
 }
 
 // send proposes the entry at hand.
@@ -221,15 +221,15 @@ func (p *proposer) answer() {
 	for s := range p.sent {
 		if s.future != nil {
 			if failure := s.future.Error(); failure != nil || s.future.Response() != true {
-				err = ErrDeposed
-				p.r.g.depose(p.r)
+				err = ErrSteppedDown
+				p.r.g.stepDown(p.r)
 			}
 			if <-p.slots; p.held.Load() {
 				p.r.wakeProposer()
 			}
 		}
 		if s.late {
-			err = ErrDeposed
+			err = ErrSteppedDown
 		}
 		for _, op := range s.ops {
 			finish(op, err)

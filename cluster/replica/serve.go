@@ -3,4 +3,4 @@
 package replica
 
 // serveEarly is for a bug that is planted on purpose (see the build tag): it does nothing.
-func (g *Group) serveEarly(*Reign) bool { return false }
+func (g *Group) serveEarly(*LeaderLog) bool { return false }

@@ -18,7 +18,7 @@ type state struct {
 	members     raft.Configuration
 	membersAt   uint64 // index of the entry that says so
 
-	reign  uint64 // index of the entry with which the present leader began
+	epoch  uint64 // index of the entry with which the present leader began
 	number uint64 // of its last entry
 	time   int64  // group time of the last entry, Unix milliseconds; never goes back
 
@@ -85,7 +85,7 @@ func (s *state) accepts(h header, term uint64) bool {
 	if h.term != term {
 		return false
 	}
-	return h.reign == 0 || h.reign == s.reign && h.number == s.number+1
+	return h.epoch == 0 || h.epoch == s.epoch && h.number == s.number+1
 }
 
 // opLists has room for the ops of entries, of which there are thousands in one when many queues are in use.
@@ -107,8 +107,8 @@ func (s *state) apply(index, term uint64, data []byte) (ok bool, rest []remains,
 		return false, nil, nil
 	}
 	s.time = max(s.time, h.time)
-	if s.number = h.number; h.reign == 0 {
-		s.reign, s.number = index, 0
+	if s.number = h.number; h.epoch == 0 {
+		s.epoch, s.number = index, 0
 		for _, q := range s.queues {
 			q.parts = nil // their leader is gone
 		}

@@ -30,16 +30,16 @@ func TestOnlyTheLeaderCounts(t *testing.T) {
 		h    header
 		ok   bool
 	}{
-		{"no leader yet", 1, header{term: 1, reign: 7, number: 1}, false},
+		{"no leader yet", 1, header{term: 1, epoch: 7, number: 1}, false},
 		{"first leader", 1, header{term: 1}, true},
-		{"its first entry", 1, header{term: 1, reign: 2, number: 1}, true},
-		{"the same again", 1, header{term: 1, reign: 2, number: 1}, false},
-		{"one is missing before", 1, header{term: 1, reign: 2, number: 3}, false},
-		{"the next one", 1, header{term: 1, reign: 2, number: 2}, true},
-		{"appended in a later term", 2, header{term: 1, reign: 2, number: 3}, false},
+		{"its first entry", 1, header{term: 1, epoch: 2, number: 1}, true},
+		{"the same again", 1, header{term: 1, epoch: 2, number: 1}, false},
+		{"one is missing before", 1, header{term: 1, epoch: 2, number: 3}, false},
+		{"the next one", 1, header{term: 1, epoch: 2, number: 2}, true},
+		{"appended in a later term", 2, header{term: 1, epoch: 2, number: 3}, false},
 		{"next leader", 2, header{term: 2}, true},
-		{"one of the first leader", 2, header{term: 2, reign: 2, number: 3}, false},
-		{"one of the next", 2, header{term: 2, reign: 8, number: 1}, true},
+		{"one of the first leader", 2, header{term: 2, epoch: 2, number: 3}, false},
+		{"one of the next", 2, header{term: 2, epoch: 8, number: 1}, true},
 		{"a leader that was late", 3, header{term: 2}, false},
 	} {
 		before := s.recovered(1).Mark
@@ -112,7 +112,7 @@ func TestState(t *testing.T) {
 				}
 			}
 			number++
-			apply(header{term: 1, reign: 1, number: number, time: int64(r.IntN(1000))}, ops...)
+			apply(header{term: 1, epoch: 1, number: number, time: int64(r.IntN(1000))}, ops...)
 			if r.IntN(30) > 0 {
 				continue
 			}
@@ -149,7 +149,7 @@ func TestJoinOutOfOrder(t *testing.T) {
 		_, _, err := s.apply(1, 1, entryOf(header{term: 1}, put(0, 2, 10), put(2, 2, 10)))
 		must(t, err)
 		var e encoder
-		e.begin(header{term: 1, reign: 1, number: 1})
+		e.begin(header{term: 1, epoch: 1, number: 1})
 		e.op(opJoin, queueID)
 		e.desc(block.Desc{Count: 4})
 		e.number(uint64(len(bases)))

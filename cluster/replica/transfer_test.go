@@ -19,10 +19,10 @@ import (
 
 // propose has Raft append an entry with one operation to those of r, and says whether it counts. The proposer of r does not know of it, so
 // nothing that it proposes afterwards counts.
-func propose(r *Reign, encode func(*encoder)) bool {
+func propose(r *LeaderLog, encode func(*encoder)) bool {
 	m := r.g.member
 	m.mu.RLock()
-	h := header{term: r.term, reign: r.id, number: m.state.number + 1}
+	h := header{term: r.term, epoch: r.id, number: m.state.number + 1}
 	m.mu.RUnlock()
 	var e encoder
 	e.begin(h)
@@ -94,7 +94,7 @@ func TestPartOfBlock(t *testing.T) {
 	w.outrun(late)
 	var leader *node
 	testwait.Within(t, patience, "a part to be stored", func() bool {
-		var r *Reign
+		var r *LeaderLog
 		leader, r = w.leader(nil)
 		return propose(r, part)
 	})
@@ -113,7 +113,7 @@ func TestWrongTail(t *testing.T) {
 	var common uint64
 	testwait.Within(t, patience, "a leader with entries of its own", func() bool {
 		w.do(put(0, 1, 16))
-		var r *Reign
+		var r *LeaderLog
 		old, r = w.leader(nil)
 		common = r.g.raft.LastIndex()
 		w.isolate(old)

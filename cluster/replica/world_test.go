@@ -176,7 +176,7 @@ type world struct {
 	t       testing.TB
 	r       *rand.Rand
 	nodes   [3]*node
-	onReign func(n *node, r *Reign)
+	onReign func(n *node, r *LeaderLog)
 	keep    int64
 	wary    bool                                      // members are fenced after a power cut, as in a node
 	repeat  time.Duration                             // Options.repeat of nodes that start
@@ -184,7 +184,7 @@ type world struct {
 	caller  *raft.InmemTransport                      // of the test
 }
 
-func newWorld(t testing.TB, seed uint64, keep int64, onReign func(*node, *Reign)) *world {
+func newWorld(t testing.TB, seed uint64, keep int64, onReign func(*node, *LeaderLog)) *world {
 	w := &world{t: t, r: rand.New(rand.NewPCG(seed, 0)), onReign: onReign, keep: keep}
 	_, w.caller = raft.NewInmemTransport("test")
 	for i := range w.nodes {
@@ -224,7 +224,7 @@ func (w *world) start(n *node) {
 	}
 	group, err := Open(Options{ID: 1, Node: n.id, Members: members, Transport: line, repeat: w.repeat, Journal: n.journal, Snapshots: n.disk.Dir("snapshots"),
 		Alone: n.takesOver, RecoveryWait: time.Second, OnReplaceable: func(*Group) { n.replaceable.Store(true) },
-		Store: n.store, Stored: stored, KeepLog: w.keep, Timeout: time.Second, Logger: logger, OnReign: func(r *Reign) {
+		Store: n.store, Stored: stored, KeepLog: w.keep, Timeout: time.Second, Logger: logger, OnLead: func(r *LeaderLog) {
 			if w.onReign != nil {
 				w.onReign(n, r)
 			}
@@ -287,7 +287,7 @@ func (w *world) powerCut(n *node) {
 }
 
 // elect has the others vote for a node, and returns its reign if that begins in time.
-func (w *world) elect(n *node, wait time.Duration) (*Reign, bool) {
+func (w *world) elect(n *node, wait time.Duration) (*LeaderLog, bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), wait)
 	defer cancel()
 	err := w.caller.TimeoutNow(raft.ServerID(n.id), n.trans.LocalAddr(), &raft.TimeoutNowRequest{
@@ -295,12 +295,12 @@ func (w *world) elect(n *node, wait time.Duration) (*Reign, bool) {
 	if err != nil {
 		return nil, false
 	}
-	r, err := n.group.Reign(ctx)
+	r, err := n.group.LeaderLog(ctx)
 	return r, err == nil
 }
 
 // leader returns a node that leads, and has one elected if there is none. Some node that is neither off nor cut off can be.
-func (w *world) leader(but *node) (leader *node, reign *Reign) {
+func (w *world) leader(but *node) (leader *node, leaderLog *LeaderLog) {
 	w.t.Helper()
 	next := w.r.IntN(len(w.nodes))
 	wait := 400 * time.Millisecond // longer each time, in case the machine is busy
@@ -312,15 +312,15 @@ func (w *world) leader(but *node) (leader *node, reign *Reign) {
 			}
 			term = max(term, n.group.raft.CurrentTerm())
 			n.group.mu.Lock()
-			if r := n.group.reign; r != nil && (reign == nil || r.term > reign.term) {
-				leader, reign = n, r
+			if r := n.group.leaderLog; r != nil && (leaderLog == nil || r.term > leaderLog.term) {
+				leader, leaderLog = n, r
 			}
 			n.group.mu.Unlock()
 		}
-		if reign != nil && reign.term == term { // else it does not know yet that it was deposed
+		if leaderLog != nil && leaderLog.term == term { // else it does not know yet that it was deposed
 			return true
 		}
-		reign = nil
+		leaderLog = nil
 		next++
 		n := w.nodes[next%len(w.nodes)]
 		if n == but || n.group == nil || n.alone {
@@ -330,5 +330,5 @@ func (w *world) leader(but *node) (leader *node, reign *Reign) {
 		wait += wait / 2
 		return false
 	})
-	return leader, reign
+	return leader, leaderLog
 }

@@ -39,8 +39,8 @@ func (c *Counts) add(o Counts) {
 	c.Redelivered += o.Redelivered
 }
 
-// publishFigures are a publisher's figures for status reports. The publisher writes them once in each read chunk.
-type publishFigures struct {
+// publishStats are a publisher's figures for status reports. The publisher writes them once in each read chunk.
+type publishStats struct {
 	published, returned, dropped, sequence, uncommitted atomic.Uint64
 
 	mode     atomic.Int32 // txMode
@@ -48,7 +48,7 @@ type publishFigures struct {
 }
 
 // add adds what was published since the last report.
-func (f *publishFigures) add(t *publishCounts) {
+func (f *publishStats) add(t *publishCounts) {
 	f.published.Add(t.received)
 	if t.returned > 0 {
 		f.returned.Add(t.returned)
@@ -59,7 +59,7 @@ func (f *publishFigures) add(t *publishCounts) {
 }
 
 // show is called by the publisher's owner.
-func (f *publishFigures) show(p *publisher) {
+func (f *publishStats) show(p *publisher) {
 	if f.mode.Load() != int32(p.mode) {
 		f.confirms.Store(p.confirms)
 		f.mode.Store(int32(p.mode))
@@ -73,7 +73,7 @@ func (f *publishFigures) show(p *publisher) {
 }
 
 // answered returns how many publishes were confirmed.
-func (f *publishFigures) answered() uint64 {
+func (f *publishStats) answered() uint64 {
 	c := f.confirms.Load()
 	if c == nil {
 		return 0
@@ -119,7 +119,7 @@ type openChannel struct {
 	ch      *channel // for comparison only
 	number  uint16
 	del     *deliveries
-	figures *publishFigures
+	figures *publishStats
 }
 
 // counts returns what the channel has counted.

@@ -25,7 +25,7 @@ import (
 type outgoingReplies struct {
 	c       *conn
 	channel uint16
-	figures *publishFigures
+	figures *publishStats
 
 	mu        sync.Mutex
 	lines     map[string][]waitingReply // by node. As long as an entry is there, even an empty one, a goroutine sees to it

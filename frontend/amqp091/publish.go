@@ -62,7 +62,7 @@ type publisher struct {
 	held     []heldPublish      // the open transaction
 
 	gathered  uint64 // messages since the last push
-	figures   *publishFigures
+	figures   *publishStats
 	following []followed // messages that are followed, since the last push
 }
 
@@ -99,7 +99,7 @@ const (
 )
 
 func newPublisher(c *conn, ch *channel) *publisher {
-	return &publisher{c: c, ch: ch, epoch: 1, chunk: 1, figures: new(publishFigures)}
+	return &publisher{c: c, ch: ch, epoch: 1, chunk: 1, figures: new(publishStats)}
 }
 
 // begin takes the arguments of basic.publish, without the ids.

@@ -42,7 +42,7 @@ func whyFilled(q *adminv1.Queue) string {
 	// Consumers without a prefetch limit always have room. Their backlog is unacknowledged.
 	hoarding := q.GetMessagesReady() == 0 && t.GetGrowth() > max(t.GetIncoming()/10, 0.5)
 	switch {
-	case !hasFigures(q):
+	case !hasStats(q):
 		return whyDown
 	case q.GetConsumers() == 0 && (stands || q.GetRates().GetGot()+q.GetRates().GetGetEmpty() == 0):
 		return whyUnused
@@ -111,7 +111,7 @@ func listAttention(c *call) (any, error) {
 func givenUp(t *adminv1.QueueTrend) float64 { return t.GetRejected() + t.GetDiscarded() }
 
 func showAttention(q *adminv1.Queue) *object {
-	if !hasFigures(q) {
+	if !hasStats(q) {
 		return obj("vhost", q.GetVhost(), "name", q.GetName(), "why", whyDown)
 	}
 	t := trendOf(q)

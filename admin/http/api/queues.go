@@ -82,9 +82,9 @@ var queueStates = map[adminv1.QueueState]string{
 	adminv1.QueueState_QUEUE_STATE_DOWN:    "down",
 }
 
-// hasFigures says whether the node that leads a queue has told what is in it. Figures that are not known are left out of answers, as 0 would be
+// hasStats says whether the node that leads a queue has told what is in it. Figures that are not known are left out of answers, as 0 would be
 // wrong.
-func hasFigures(q *adminv1.Queue) bool {
+func hasStats(q *adminv1.Queue) bool {
 	return q != nil && q.GetState() != adminv1.QueueState_QUEUE_STATE_DOWN
 }
 
@@ -124,7 +124,7 @@ func nodeNames(names []string) []string { return append([]string{}, names...) }
 func (c *call) showQueueBriefly(q *adminv1.Queue, only *columns) *object {
 	o := newObject(only, 12)
 	c.showDeclared(o, q)
-	if c.query.Get("enable_queue_totals") != "true" || !hasFigures(q) {
+	if c.query.Get("enable_queue_totals") != "true" || !hasStats(q) {
 		return o
 	}
 	o.add("messages", q.GetMessagesReady()+q.GetMessagesUnacknowledged()+q.GetMessagesDelayed())
@@ -144,7 +144,7 @@ func (c *call) showQueue(q *adminv1.Queue, only *columns) *object {
 func (c *call) showQueueWith(q *adminv1.Queue, history histories, only *columns) *object {
 	o := newObject(only, 48)
 	c.showDeclared(o, q)
-	if !hasFigures(q) {
+	if !hasStats(q) {
 		return o
 	}
 	o.add("consumers", q.GetConsumers())

@@ -150,7 +150,7 @@ func (c *call) showEnds(vhost string, ends []end) ([]*object, error) {
 		asked.Go(func() error {
 			r, _ := adminv1.NewQueueServiceClient(c.admin).GetQueue(c.ctx(), &adminv1.GetQueueRequest{Vhost: vhost, Name: e.name}) // without figures if it is gone
 			q := r.GetQueue()
-			if !hasFigures(q) {
+			if !hasStats(q) {
 				list[i] = obj("kind", "queue", "name", e.name, "type", q.GetType(), "in", nil, "out", nil)
 				return nil
 			}

@@ -92,7 +92,7 @@ const (
 func (g *Groups) HandOver(ctx context.Context, id uint64, to string) error {
 	g.mu.Lock()
 	p := g.groups[id]
-	leads := p != nil && p.member != nil && p.tenure != nil
+	leads := p != nil && p.member != nil && p.ledGroup != nil
 	g.mu.Unlock()
 	def := g.opts.Cluster.State().ReplicaGroup(id)
 	name := g.opts.Cluster.NodeName(to)

@@ -47,7 +47,7 @@ func (g *Groups) mayDrop(s *meta.State, def *meta.ReplicaGroup) bool {
 	if s.QueuesInGroup(def.ID) > 0 || !s.KnowsDropping() {
 		return false
 	}
-	t := g.tenureOf(def.ID)
+	t := g.ledGroupOf(def.ID)
 	if t == nil {
 		return g.opts.Cluster.Meta().IsLeader() && g.Quorum(def).Stalled()
 	}

@@ -32,7 +32,7 @@ func quiesce(engines map[uint64]*engine) (resume func()) {
 
 // engineLog is the reign as one engine has it. It is closed when the queue leaves the group, so that nothing is stored, and confirmed, behind the seal.
 type engineLog struct {
-	*replica.Reign
+	*replica.LeaderLog
 
 	// Who submits counts itself before it looks at closed, and who closes looks at the count afterwards: one of them sees the other.
 	submitting atomic.Int32
@@ -44,9 +44,9 @@ func (l *engineLog) Submit(op *block.Op) {
 	l.submitting.Add(1)
 	defer l.submitting.Add(-1)
 	if !l.closed.Load() || freesMemoryOnly(op) {
-		l.Reign.Submit(op)
+		l.LeaderLog.Submit(op)
 	} else if op.Owner != nil && op.Owner.Claim(op) {
-		op.Owner.Done(op, replica.ErrDeposed)
+		op.Owner.Done(op, replica.ErrSteppedDown)
 	}
 }
 
@@ -72,7 +72,7 @@ func (o outcome) Claim(*block.Op) bool { return true }
 func (o outcome) Done(_ *block.Op, err error) { o <- err }
 
 // submit hands op to the log, and returns where its outcome will be.
-func submit(r *replica.Reign, op *block.Op) <-chan error {
+func submit(r *replica.LeaderLog, op *block.Op) <-chan error {
 	done := make(outcome, 1)
 	op.Owner = done
 	r.Submit(op)

@@ -39,7 +39,7 @@ type Options struct {
 	Stored func() map[uint64]*block.Recovered
 	// Start makes the engine of a queue that this node leads in this reign, based on o; nil if the group does not have the queue. End forgets it. They may wait
 	// for a state to take effect.
-	Start func(id, group uint64, r *replica.Reign, o queue.Options) *queue.Queue
+	Start func(id, group uint64, r *replica.LeaderLog, o queue.Options) *queue.Queue
 	End   func(id uint64, q *queue.Queue)
 	// Back returns, for a queue that has just come to its group, what waits until its clients have come back to it; else nil.
 	Back func(id uint64) func()
@@ -109,9 +109,9 @@ type group struct {
 	opened bool           // it is, or is about to be
 	// leader is the node that leads the group, "" if that is not known, in this reign.
 	leader string
-	reign  uint64
-	// tenure is not nil while this node leads.
-	tenure     *tenure
+	epoch  uint64
+	// ledGroup is not nil while this node leads.
+	ledGroup   *ledGroup
 	reached    bool   // the leader can be
 	out        bool   // the leader says that this node is no member any more
 	succeeding string // the lost leader that a goroutine is replacing, "" for none
@@ -256,7 +256,7 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 		OnReplaceable: func(m *replica.Group) {
 			g.opts.Tasks.Spawn(func() { g.replace(p, m) })
 		},
-		OnReign: func(r *replica.Reign) {
+		OnLead: func(r *replica.LeaderLog) {
 			g.opts.Tasks.Spawn(func() { g.lead(p, r) })
 		},
 		Logger: g.opts.Logger,
@@ -348,16 +348,16 @@ func (g *Groups) Forget(id uint64) {
 // generationShift is where the generation begins in the number of an engine's reign.
 const generationShift = 44
 
-// ReignOf returns the number that names the engine of q in a reign of its group. Reigns of different groups may have the same number; those of a queue do not.
-func ReignOf(q *meta.Queue, reign uint64) uint64 { return q.Generation<<generationShift + reign }
+// EpochOf returns the number that names the engine of q in a reign of its group. Reigns of different groups may have the same number; those of a queue do not.
+func EpochOf(q *meta.Queue, epoch uint64) uint64 { return q.Generation<<generationShift + epoch }
 
 // leaderOf returns the handle of a queue with a session at the leader of its group, nil if there is none or it cannot be reached. mu is held.
 func (g *Groups) leaderOf(p *group, id uint64) handle.Leader {
 	switch {
-	case p.leader == g.node && p.tenure != nil:
-		return p.tenure.handle(id)
+	case p.leader == g.node && p.ledGroup != nil:
+		return p.ledGroup.handle(id)
 	case p.leader != "" && p.leader != g.node && p.reached && g.opts.Links != nil:
-		return g.opts.Links.Replicated(p.leader, id, ReignOf(g.queues[id].def, p.reign))
+		return g.opts.Links.Replicated(p.leader, id, EpochOf(g.queues[id].def, p.epoch))
 	}
 	return nil
 }
@@ -372,19 +372,19 @@ func (g *Groups) Leader(id uint64) string {
 	return ""
 }
 
-// tenureOf returns the tenure of a group, nil if this node does not lead it.
-func (g *Groups) tenureOf(id uint64) *tenure {
+// ledGroupOf returns the tenure of a group, nil if this node does not lead it.
+func (g *Groups) ledGroupOf(id uint64) *ledGroup {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if p := g.groups[id]; p != nil {
-		return p.tenure
+		return p.ledGroup
 	}
 	return nil
 }
 
-// settledTenure is tenureOf for a group whose queues have got their engines, and whose log has been brought in line with the metadata.
-func (g *Groups) settledTenure(id uint64) *tenure {
-	t := g.tenureOf(id)
+// settledLedGroup is tenureOf for a group whose queues have got their engines, and whose log has been brought in line with the metadata.
+func (g *Groups) settledLedGroup(id uint64) *ledGroup {
+	t := g.ledGroupOf(id)
 	if t == nil {
 		return nil
 	}
@@ -396,17 +396,17 @@ func (g *Groups) settledTenure(id uint64) *tenure {
 	return t
 }
 
-// Reign returns the present reign of a group, nil if this node does not lead it, or has not started the engines of its queues yet.
-func (g *Groups) Reign(id uint64) *replica.Reign {
-	if t := g.settledTenure(id); t != nil {
-		return t.reign
+// LeaderLog returns the present reign of a group, nil if this node does not lead it, or has not started the engines of its queues yet.
+func (g *Groups) LeaderLog(id uint64) *replica.LeaderLog {
+	if t := g.settledLedGroup(id); t != nil {
+		return t.leaderLog
 	}
 	return nil
 }
 
 // Led returns the engine of a queue for other nodes, nil if this node does not lead its group.
 func (g *Groups) Led(q *meta.Queue) queue.Handle {
-	t := g.tenureOf(q.Group)
+	t := g.ledGroupOf(q.Group)
 	if t == nil {
 		return nil
 	}
@@ -421,7 +421,7 @@ func (g *Groups) Drop(q *meta.Queue) {
 	g.mu.Lock()
 	delete(g.queues, q.ID)
 	g.mu.Unlock()
-	if t := g.tenureOf(q.Group); t != nil {
+	if t := g.ledGroupOf(q.Group); t != nil {
 		g.opts.Tasks.Spawn(func() { t.drop(q.ID) })
 	}
 }
@@ -444,8 +444,8 @@ func (g *Groups) Linked(node string, up bool) {
 			}
 			p.reached = false
 		}
-		if p.tenure != nil {
-			p.tenure.attached(node) // it cannot be waited for
+		if p.ledGroup != nil {
+			p.ledGroup.attached(node) // it cannot be waited for
 		}
 	}
 	g.mu.Unlock()
@@ -462,12 +462,12 @@ func (g *Groups) resume(node string) {
 	led := map[uint64]uint64{}
 	for _, p := range g.groups {
 		if p.leader == node && !p.reached {
-			led[p.id] = p.reign
+			led[p.id] = p.epoch
 		}
 	}
 	g.mu.Unlock()
-	for id, reign := range led {
-		g.led(node, id, reign)
+	for id, epoch := range led {
+		g.led(node, id, epoch)
 	}
 }
 
@@ -486,7 +486,7 @@ func (g *Groups) Noticed(node string, n *peerv1.Notice) {
 	switch l := n.GetLeads(); {
 	case l == nil:
 	case l.GetAnew():
-		g.forgetReigns(l.GetGroup())
+		g.forgetEpochs(l.GetGroup())
 	case l.GetOut():
 		g.excluded(node, l)
 	default:
@@ -502,8 +502,8 @@ func (g *Groups) Noticed(node string, n *peerv1.Notice) {
 	if a := n.GetAttached(); a != nil {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		if p := g.groups[a.GetGroup()]; p != nil && p.tenure != nil && p.tenure.reign.ID() == a.GetReign() {
-			p.tenure.attached(node)
+		if p := g.groups[a.GetGroup()]; p != nil && p.ledGroup != nil && p.ledGroup.leaderLog.ID() == a.GetReign() {
+			p.ledGroup.attached(node)
 		}
 	}
 }
@@ -512,7 +512,7 @@ func (g *Groups) Noticed(node string, n *peerv1.Notice) {
 func (g *Groups) excluded(leader string, l *peerv1.Leads) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if p := g.groups[l.GetGroup()]; p != nil && p.leader == leader && p.reign == l.GetReign() {
+	if p := g.groups[l.GetGroup()]; p != nil && p.leader == leader && p.epoch == l.GetReign() {
 		p.out = true
 	}
 }
@@ -522,11 +522,11 @@ func (g *Groups) noteLevel(node string, l *peerv1.Level) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	p := g.groups[l.GetGroup()]
-	if p == nil || p.tenure == nil || p.member == nil {
+	if p == nil || p.ledGroup == nil || p.member == nil {
 		return
 	}
 	if p.member.Removed(node) {
-		g.opts.Cluster.Notify(node, &peerv1.Notice{Leads: &peerv1.Leads{Group: p.id, Reign: p.tenure.reign.ID(), Out: true}})
+		g.opts.Cluster.Notify(node, &peerv1.Notice{Leads: &peerv1.Leads{Group: p.id, Reign: p.ledGroup.leaderLog.ID(), Out: true}})
 		return
 	}
 	if p.level == nil {
@@ -536,27 +536,27 @@ func (g *Groups) noteLevel(node string, l *peerv1.Level) {
 }
 
 // led takes note of who leads a group, and gives it what clients of this node have of the queues.
-func (g *Groups) led(node string, id, reign uint64) {
+func (g *Groups) led(node string, id, epoch uint64) {
 	g.turns.Lock()
 	defer g.turns.Unlock()
 	g.mu.Lock()
 	p := g.of(id)
 	switch {
-	case reign < p.reign && !g.removed(p.leader) || g.closed, reign == p.reign && p.leader != node && p.leader != "":
+	case epoch < p.epoch && !g.removed(p.leader) || g.closed, epoch == p.epoch && p.leader != node && p.leader != "":
 		g.mu.Unlock()
 		return
-	case reign == p.reign && p.leader == node && p.reached: // it asks again
+	case epoch == p.epoch && p.leader == node && p.reached: // it asks again
 		done := p.attaching == 0
 		g.mu.Unlock()
 		if done {
-			g.tellAttached(node, id, reign)
+			g.tellAttached(node, id, epoch)
 		}
 		return
 	}
 	if former := p.leader; former != node && g.opts.Cluster.Silent(former) { // sessions may be waiting for its answers
 		g.opts.Tasks.Spawn(func() { g.opts.Cluster.DropSilent(former) })
 	}
-	p.leader, p.reign, p.reached = node, reign, node == g.node || g.opts.Links.Up(node)
+	p.leader, p.epoch, p.reached = node, epoch, node == g.node || g.opts.Links.Up(node)
 	if !p.reached { // see resume
 		g.mu.Unlock()
 		return
@@ -578,7 +578,7 @@ func (g *Groups) led(node string, id, reign uint64) {
 		done := p.round == round && p.attaching == 0
 		g.mu.Unlock()
 		if done {
-			g.tellAttached(node, id, reign)
+			g.tellAttached(node, id, epoch)
 		}
 	}
 	for i, s := range list {
@@ -596,12 +596,12 @@ func (g *Groups) removed(node string) bool {
 	return node != "" && g.opts.Cluster.State().Node(node) == nil
 }
 
-func (g *Groups) tellAttached(node string, id, reign uint64) {
+func (g *Groups) tellAttached(node string, id, epoch uint64) {
 	if node == g.node {
-		g.Noticed(node, &peerv1.Notice{Attached: &peerv1.Attached{Group: id, Reign: reign}})
+		g.Noticed(node, &peerv1.Notice{Attached: &peerv1.Attached{Group: id, Reign: epoch}})
 		return
 	}
-	g.opts.Cluster.Notify(node, &peerv1.Notice{Attached: &peerv1.Attached{Group: id, Reign: reign}})
+	g.opts.Cluster.Notify(node, &peerv1.Notice{Attached: &peerv1.Attached{Group: id, Reign: epoch}})
 }
 
 // Close ends all groups. Those that this node leads are given to others before.

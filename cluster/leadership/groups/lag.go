@@ -20,7 +20,7 @@ func (l Lag) Level() bool { return l.Time < levelTime }
 
 // lags is what a leader knows of how far the other members are. Groups.mu guards it.
 type lags struct {
-	reign uint64 // to which it belongs
+	epoch uint64 // to which it belongs
 	marks []mark // in their order
 	heard map[string]heard
 }
@@ -46,9 +46,9 @@ const (
 )
 
 // begin forgets what belongs to an earlier reign. That began with the entry which has its number.
-func (l *lags) begin(reign uint64, now time.Time) {
-	if l.reign != reign {
-		*l = lags{reign: reign, marks: []mark{{now, reign}}, heard: map[string]heard{}}
+func (l *lags) begin(epoch uint64, now time.Time) {
+	if l.epoch != epoch {
+		*l = lags{epoch: epoch, marks: []mark{{now, epoch}}, heard: map[string]heard{}}
 	}
 }
 
@@ -108,7 +108,7 @@ func (l *lags) of(node string, now time.Time, end uint64, reachable bool) (lag L
 	case !spoke && reachable:
 		return Lag{}, false
 	case !spoke:
-		h.last = l.reign - 1
+		h.last = l.epoch - 1
 	}
 	return l.behind(now, h.last, end), true
 }
@@ -118,11 +118,11 @@ func (g *Groups) noteLag(id uint64, node string, l *peerv1.Level) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	p := g.groups[id]
-	if p == nil || p.tenure == nil || p.member == nil {
+	if p == nil || p.ledGroup == nil || p.member == nil {
 		return
 	}
 	now, end := time.Now(), p.member.Standing().Last
-	p.lags.begin(p.tenure.reign.ID(), now)
+	p.lags.begin(p.ledGroup.leaderLog.ID(), now)
 	if l == nil {
 		p.lags.note(now, end)
 	} else if l.GetLast() > 0 { // else it is of an older version

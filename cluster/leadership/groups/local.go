@@ -7,16 +7,16 @@ import (
 
 // local is a queue that this node leads. Its engine is started when it is needed.
 type local struct {
-	tenure *tenure
-	id     uint64
+	ledGroup *ledGroup
+	id       uint64
 }
 
 var _ handle.Leader = local{}
 
-func (t *tenure) handle(id uint64) handle.Leader { return local{t, id} }
+func (t *ledGroup) handle(id uint64) handle.Leader { return local{t, id} }
 
 func (l local) queue() queue.Handle {
-	if e := l.tenure.engine(l.id); e != nil {
+	if e := l.ledGroup.engine(l.id); e != nil {
 		return e
 	}
 	return handle.Unavailable{Number: l.id, Err: queue.ErrUnavailable}
@@ -51,7 +51,7 @@ func (l local) Resume() { l.queue().Resume() }
 func (l local) Drop() {}
 
 func (l local) Claim(held []queue.Range) (void, taken []queue.Range, err error) {
-	if e := l.tenure.engine(l.id); e != nil {
+	if e := l.ledGroup.engine(l.id); e != nil {
 		return e.Claim(held)
 	}
 	return nil, nil, queue.ErrUnavailable

@@ -65,7 +65,7 @@ func (g *Groups) GiveAway(ctx context.Context) {
 		left := 0
 		for _, p := range g.own() {
 			g.mu.Lock()
-			member, leads := p.member, p.member != nil && p.tenure != nil
+			member, leads := p.member, p.member != nil && p.ledGroup != nil
 			g.mu.Unlock()
 			if leads && len(member.Members()) > 1 {
 				left++
@@ -160,7 +160,7 @@ func (g *Groups) look(p *group, def *meta.ReplicaGroup, member *replica.Group) {
 	if slices.Contains(def.Members, g.node) {
 		p.out = false // or not yet a member
 	}
-	leads, leader, out := p.tenure != nil, p.leader, p.out
+	leads, leader, out := p.ledGroup != nil, p.leader, p.out
 	g.mu.Unlock()
 	if !leads && !slices.Contains(def.Members, g.node) && out {
 		g.forsake(p, member) // another node has taken the place of this one

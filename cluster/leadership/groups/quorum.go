@@ -37,7 +37,7 @@ type vacancy struct {
 	voters []string  // as a member has reported them since; nil if none has
 	// resigned is when the node that led in reign last said that it knows no leader.
 	resigned time.Time
-	reign    uint64
+	epoch    uint64
 }
 
 // Quorum returns this node's view of a group. It asks no other node.
@@ -76,7 +76,7 @@ func (g *Groups) unreachable(nodes []string) []string {
 
 // vacant reports whether this node reaches no leader of the group. Groups.mu is held.
 func (p *group) vacant() bool {
-	return !p.reached || p.vacancy.reign == p.reign && time.Since(p.vacancy.resigned) < heardTime
+	return !p.reached || p.vacancy.epoch == p.epoch && time.Since(p.vacancy.resigned) < heardTime
 }
 
 // watchVacancy notes whether a group has a leader. A voter that knows none tells the other nodes.
@@ -110,6 +110,6 @@ func (g *Groups) noteLeaderless(node string, l *peerv1.Leaderless) {
 		return
 	}
 	if p.vacancy.voters = l.GetVoters(); node == p.leader {
-		p.vacancy.resigned, p.vacancy.reign = time.Now(), p.reign
+		p.vacancy.resigned, p.vacancy.epoch = time.Now(), p.epoch
 	}
 }

@@ -33,7 +33,7 @@ func (g *Groups) Recover(ctx context.Context, id uint64) error {
 	g.mu.Lock()
 	p := g.groups[id]
 	var member *replica.Group
-	if p != nil && p.tenure == nil {
+	if p != nil && p.ledGroup == nil {
 		member = p.member
 	}
 	g.mu.Unlock()
@@ -59,7 +59,7 @@ func (g *Groups) Recover(ctx context.Context, id uint64) error {
 		g.opts.Logger.Warn("a group of replicated queues did not end in order", "group", id, "error", err)
 	}
 	g.opts.Logger.Warn("this node goes on alone with a group of replicated queues, whose majority is lost", "group", id, "members", voters)
-	g.forgetReigns(id)
+	g.forgetEpochs(id)
 	for _, node := range g.opts.Cluster.Reached() {
 		g.opts.Cluster.Notify(node, &peerv1.Notice{Leads: &peerv1.Leads{Group: id, Anew: true}})
 	}
@@ -77,10 +77,10 @@ func (g *Groups) Recover(ctx context.Context, id uint64) error {
 	return nil
 }
 
-// forgetReigns has the next leader of a group count, even if its reign has a lower number.
-func (g *Groups) forgetReigns(id uint64) {
+// forgetEpochs has the next leader of a group count, even if its reign has a lower number.
+func (g *Groups) forgetEpochs(id uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	p := g.of(id)
-	p.leader, p.reign, p.reached = "", 0, false
+	p.leader, p.epoch, p.reached = "", 0, false
 }

@@ -44,7 +44,7 @@ func (r *Refusal) Unwrap() []error {
 // passing are errors that come from a node or leader that is lost meanwhile.
 var passing = []error{
 	meta.ErrNotLeader, meta.ErrNoLeader, meta.ErrLeadershipLost, meta.ErrTimeout, meta.ErrNotSent, meta.ErrShutdown, meta.ErrOwnerEnded,
-	replica.ErrDeposed, queue.ErrUnavailable, context.DeadlineExceeded,
+	replica.ErrSteppedDown, queue.ErrUnavailable, context.DeadlineExceeded,
 }
 
 // Refuse returns a Refusal of what was asked for if err comes from a node or leader that is lost, or is a Refusal of something else on the way. Other errors

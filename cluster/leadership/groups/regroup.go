@@ -36,16 +36,16 @@ var ErrNotLed = errors.New("the group is led by another node")
 
 // Admit returns the reign of a group that this node leads, for the caller alone to write a queue into it that belongs elsewhere, until it calls done. It is
 // nil if that cannot be at the moment.
-func (g *Groups) Admit(group, id uint64) (r *replica.Reign, done func()) {
-	t := g.settledTenure(group)
+func (g *Groups) Admit(group, id uint64) (r *replica.LeaderLog, done func()) {
+	t := g.settledLedGroup(group)
 	if t == nil || !t.admit(id) {
 		return nil, nil
 	}
-	return t.reign, func() { t.dismiss(id) }
+	return t.leaderLog, func() { t.dismiss(id) }
 }
 
 // admit says whether the caller may write or delete what the group has of a queue that belongs elsewhere. Nobody else may until dismiss.
-func (t *tenure) admit(id uint64) bool {
+func (t *ledGroup) admit(id uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.arriving[id] || t.sealed(id) { // what is left of its last stay is being deleted
@@ -55,7 +55,7 @@ func (t *tenure) admit(id uint64) bool {
 	return true
 }
 
-func (t *tenure) dismiss(id uint64) {
+func (t *ledGroup) dismiss(id uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.arriving, id)
@@ -64,7 +64,7 @@ func (t *tenure) dismiss(id uint64) {
 // Take has q belong to a group that this node leads, while clients go on using it. surrender has the leader of its present group call Surrender. ctx ends it as
 // long as nothing is proposed. Errors: ErrNotLed, refusals with ErrCannotChange, those of surrender and of the metadata.
 func (g *Groups) Take(ctx context.Context, q *meta.Queue, group uint64, surrender func(attempt uint64) error) error {
-	t := g.settledTenure(group)
+	t := g.settledLedGroup(group)
 	if t == nil || !t.admit(q.ID) {
 		return ErrNotLed
 	}
@@ -93,19 +93,19 @@ func (g *Groups) Take(ctx context.Context, q *meta.Queue, group uint64, surrende
 		err = tryLater("something else was done to the queue meanwhile, or it took too long")
 	}
 	if !t.sealed(q.ID) { // else it has been here, and is on its way out
-		t.reign.DropQueue(q.ID) // this attempt will not bring it here, and no other one was admitted since
+		t.leaderLog.DropQueue(q.ID) // this attempt will not bring it here, and no other one was admitted since
 	}
 	if t.attempted(q) {
 		t.endAttempt(q) // a queue that is sealed goes on by that, or else a little later
 	}
-	if errors.Is(err, replica.ErrDeposed) {
+	if errors.Is(err, replica.ErrSteppedDown) {
 		return ErrNotLed
 	}
 	return err
 }
 
 // memberToCopy returns this node's member of the group of q. If it has none, a node that has one is to lead in its place.
-func (t *tenure) memberToCopy(q *meta.Queue) (*replica.Group, error) {
+func (t *ledGroup) memberToCopy(q *meta.Queue) (*replica.Group, error) {
 	g := t.groups
 	s := g.opts.Cluster.State()
 	from, to := s.ReplicaGroup(q.Group), s.ReplicaGroup(t.group.id)
@@ -129,8 +129,8 @@ func (t *tenure) memberToCopy(q *meta.Queue) (*replica.Group, error) {
 }
 
 // fetch returns when the group has all of q, which is sealed in its own.
-func (t *tenure) fetch(ctx context.Context, q *meta.Queue, from *replica.Group, surrender func(attempt uint64) error) error {
-	mirror := replica.NewMirror(from, t.reign, q.ID, queue.ReservedState)
+func (t *ledGroup) fetch(ctx context.Context, q *meta.Queue, from *replica.Group, surrender func(attempt uint64) error) error {
+	mirror := replica.NewMirror(from, t.leaderLog, q.ID, queue.ReservedState)
 	if err := catchUp(func() (int64, error) { return mirror.Update(ctx, false) }); err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func catchUp(update func() (int64, error)) (err error) {
 }
 
 // endAttempt makes all attempts void to take q out of its group. It says whether that is certain.
-func (t *tenure) endAttempt(q *meta.Queue) bool {
+func (t *ledGroup) endAttempt(q *meta.Queue) bool {
 	g := t.groups
 	ctx, cancel := context.WithTimeout(g.opts.Tasks.Staying(), g.opts.Sessions.CallTimeout)
 	defer cancel()
@@ -177,13 +177,13 @@ func (t *tenure) endAttempt(q *meta.Queue) bool {
 }
 
 // discard deletes what an earlier leader has copied here of a queue of another group, once its attempt cannot succeed any more.
-func (t *tenure) discard(q *meta.Queue) {
+func (t *ledGroup) discard(q *meta.Queue) {
 	if !t.admit(q.ID) {
 		return // who was admitted deletes it
 	}
 	defer t.dismiss(q.ID)
 	if t.endAttempt(q) {
-		t.reign.DropQueue(q.ID)
+		t.leaderLog.DropQueue(q.ID)
 	}
 }
 
@@ -197,9 +197,9 @@ func (g *Groups) CheckSurrender(q *meta.Queue, to string) error {
 
 // Surrender ends the engine of q, which this node leads in this reign, and seals the queue for the attempt of the node to, which Takes it. If that does not
 // succeed soon the queue goes on here. The caller sees to it that nobody else seals the queue by the same engine. Errors: ErrNotLed.
-func (g *Groups) Surrender(r *replica.Reign, q *meta.Queue, to string) error {
-	t := g.tenureOf(q.Group)
-	if t == nil || t.reign != r {
+func (g *Groups) Surrender(r *replica.LeaderLog, q *meta.Queue, to string) error {
+	t := g.ledGroupOf(q.Group)
+	if t == nil || t.leaderLog != r {
 		return ErrNotLed
 	}
 	t.mu.Lock()
@@ -213,7 +213,7 @@ func (g *Groups) Surrender(r *replica.Reign, q *meta.Queue, to string) error {
 	if <-setState(r, q.ID, queue.ReservedState, regroupSeal(q.Generation, q.Attempt)) != nil {
 		return ErrNotLed
 	}
-	r.Stir()
+	r.ProposeNoop()
 	t.forget(q.ID)
 	g.opts.Tasks.Spawn(func() {
 		for began := time.Now(); t.attempted(q) && g.opts.Cluster.Reachable(to) && time.Since(began) < sealedTime; {
@@ -227,7 +227,7 @@ func (g *Groups) Surrender(r *replica.Reign, q *meta.Queue, to string) error {
 }
 
 // attempted says whether the attempt that q names is still the last one.
-func (t *tenure) attempted(q *meta.Queue) bool {
+func (t *ledGroup) attempted(q *meta.Queue) bool {
 	now := t.groups.opts.Cluster.State().QueueByID(q.ID)
 	return now != nil && now.Attempt == q.Attempt
 }

@@ -36,7 +36,7 @@ func generationIn(seal string) (generation uint64, ok bool) {
 }
 
 // setState stores a state of a queue, or deletes it if value is empty.
-func setState(r *replica.Reign, id, name uint64, value string) <-chan error {
+func setState(r *replica.LeaderLog, id, name uint64, value string) <-chan error {
 	op := &block.Op{Kind: block.OpState, Queue: id, Desc: block.Desc{Base: name, Size: uint32(len(value))}, Records: []byte(value)}
 	if value == "" {
 		op.Remove = []block.Desc{op.Desc}
@@ -46,19 +46,19 @@ func setState(r *replica.Reign, id, name uint64, value string) <-chan error {
 
 // Seal closes a queue that is to become a classic one to all later leaders of its group. It returns when that is committed. After an error it may be closed
 // or not.
-func Seal(r *replica.Reign, id uint64) error {
+func Seal(r *replica.LeaderLog, id uint64) error {
 	return <-setState(r, id, queue.ReservedState, returnSeal)
 }
 
 // Unseal opens a queue again that stays in its group. It does not wait: everything that is submitted afterwards comes behind.
-func Unseal(r *replica.Reign, id uint64) { setState(r, id, queue.ReservedState, "") }
+func Unseal(r *replica.LeaderLog, id uint64) { setState(r, id, queue.ReservedState, "") }
 
-func (t *tenure) sealed(id uint64) bool { return t.reign.State(id, queue.ReservedState) != "" }
+func (t *ledGroup) sealed(id uint64) bool { return t.leaderLog.State(id, queue.ReservedState) != "" }
 
 // resolve opens a sealed queue that has no engine, or deletes what the group has of it if it has left. The metadata have been up to date since it was sealed.
-func (t *tenure) resolve(id uint64) {
+func (t *ledGroup) resolve(id uint64) {
 	var end meta.Command = meta.ReturnQueue{ID: id, Group: t.group.id}
-	if generation, ok := generationIn(t.reign.State(id, queue.ReservedState)); ok {
+	if generation, ok := generationIn(t.leaderLog.State(id, queue.ReservedState)); ok {
 		// The next generation has all nodes bring their clients back to it, who have lost the engine.
 		end = meta.RegroupQueue{ID: id, From: t.group.id, To: t.group.id, Generation: generation}
 	}
@@ -70,19 +70,19 @@ func (t *tenure) resolve(id uint64) {
 		return
 	}
 	t.noteDeparture() // of the former generation
-	if <-setState(t.reign, id, queue.ReservedState, "") == nil {
+	if <-setState(t.leaderLog, id, queue.ReservedState, "") == nil {
 		t.engine(id)
 	}
 }
 
 // has says whether the queue belongs to the group by the metadata of this node.
-func (t *tenure) has(id uint64) bool {
+func (t *ledGroup) has(id uint64) bool {
 	q := t.groups.opts.Cluster.State().QueueByID(id)
 	return q != nil && q.Group == t.group.id
 }
 
 // decide proposes c until it is applied or never will be, and the metadata of this node say which. It returns false if the tenure ends before.
-func (t *tenure) decide(c meta.Command) bool {
+func (t *ledGroup) decide(c meta.Command) bool {
 	g := t.groups
 	for wait := tasks.FirstPause; ; wait = tasks.NextPause(wait) {
 		ctx, cancel := context.WithTimeout(g.opts.Tasks.Staying(), g.opts.Sessions.CallTimeout)
@@ -101,30 +101,30 @@ func (t *tenure) decide(c meta.Command) bool {
 }
 
 // pause waits for a while, and returns false if the tenure ends before.
-func (t *tenure) pause(d time.Duration) bool {
+func (t *ledGroup) pause(d time.Duration) bool {
 	select {
 	case <-time.After(d):
 		return true
-	case <-t.reign.Over():
+	case <-t.leaderLog.Over():
 	case <-t.groups.opts.Tasks.Leaving():
 	}
 	return false
 }
 
 // Leave ends what this node, which has led it in this reign, has of a queue in its group: that is a classic one by now.
-func (g *Groups) Leave(r *replica.Reign, q *meta.Queue) {
-	t := g.tenureOf(q.Group)
-	if t == nil || t.reign != r {
+func (g *Groups) Leave(r *replica.LeaderLog, q *meta.Queue) {
+	t := g.ledGroupOf(q.Group)
+	if t == nil || t.leaderLog != r {
 		return
 	}
 	if e := t.forget(q.ID); e != nil {
-		e.Depose()
+		e.StepDown()
 	}
 	g.opts.Tasks.Spawn(func() { t.release(q.ID) })
 }
 
 // forget takes out the engine of a queue that is sealed, and returns it; nil if there is none.
-func (t *tenure) forget(id uint64) *engine {
+func (t *ledGroup) forget(id uint64) *engine {
 	t.mu.Lock()
 	e := t.engines[id]
 	delete(t.engines, id)
@@ -139,28 +139,28 @@ func (t *tenure) forget(id uint64) *engine {
 const departures = queueMask
 
 // noteDeparture comes before a seal goes, see outdated.
-func (t *tenure) noteDeparture() {
+func (t *ledGroup) noteDeparture() {
 	t.noting.Lock() // the greatest index is the last one
 	defer t.noting.Unlock()
-	setState(t.reign, departures, 0, string(binary.BigEndian.AppendUint64(nil, t.groups.opts.Cluster.State().Index())))
+	setState(t.leaderLog, departures, 0, string(binary.BigEndian.AppendUint64(nil, t.groups.opts.Cluster.State().Index())))
 }
 
 // release deletes what the group has of a sealed queue that has left it, the seal included. It returns when the queue may come back. One at a time: a second
 // one must not delete what has come back.
-func (t *tenure) release(id uint64) {
+func (t *ledGroup) release(id uint64) {
 	t.releasing.Lock()
 	defer t.releasing.Unlock()
 	if !t.sealed(id) || t.has(id) {
 		return
 	}
 	t.noteDeparture()
-	t.reign.DropQueue(id)
-	<-submit(t.reign, &block.Op{Kind: block.OpBarrier})
+	t.leaderLog.DropQueue(id)
+	<-submit(t.leaderLog, &block.Op{Kind: block.OpBarrier})
 }
 
 // outdated says whether the metadata of this node may have a queue in the group that has left it, or is of a later generation. Without its seal
 // nothing else would keep that from getting an engine, which would confirm messages that nobody ever gets, or which no other node could use.
-func (t *tenure) outdated() bool {
-	left := t.reign.State(departures, 0)
+func (t *ledGroup) outdated() bool {
+	left := t.leaderLog.State(departures, 0)
 	return len(left) == 8 && t.groups.opts.Cluster.State().Index() < binary.BigEndian.Uint64([]byte(left))
 }

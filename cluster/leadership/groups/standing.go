@@ -31,11 +31,11 @@ func (g *Groups) membersOf(p *group) (list []Member) {
 	for _, m := range p.member.Members() {
 		one := Member{Member: m}
 		switch {
-		case p.tenure == nil:
+		case p.ledGroup == nil:
 		case m.Node == g.node:
 			one.Known = true
 		default:
-			p.lags.begin(p.tenure.reign.ID(), now)
+			p.lags.begin(p.ledGroup.leaderLog.ID(), now)
 			one.Lag, one.Known = p.lags.of(m.Node, now, end, g.opts.Cluster.Reachable(m.Node))
 		}
 		list = append(list, one)
@@ -69,8 +69,8 @@ func (g *Groups) LastTerm(id uint64) uint64 {
 	return member.LastTerm()
 }
 
-// Figures are sums over the groups of which this node is a member.
-type Figures struct {
+// Stats are sums over the groups of which this node is a member.
+type Stats struct {
 	Groups, Led int
 	// Faulty is the number of groups of which this node's copy does not count, and Damages how often
 	// damage was found since the start.
@@ -82,8 +82,8 @@ type Figures struct {
 	Standing replica.Standing
 }
 
-// Figures returns the figures of this node.
-func (g *Groups) Figures() (f Figures) {
+// Stats returns the figures of this node.
+func (g *Groups) Stats() (f Stats) {
 	f.Damages = g.damages.Load()
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -100,7 +100,7 @@ func (g *Groups) Figures() (f Figures) {
 		f.Standing.Committed += s.Committed
 		f.Standing.Applied += s.Applied
 		f.Standing.Cut += s.Cut
-		if p.tenure == nil {
+		if p.ledGroup == nil {
 			continue
 		}
 		f.Led++

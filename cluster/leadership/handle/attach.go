@@ -20,8 +20,8 @@ type transition struct {
 	claims  []queue.Range
 	claimed bool
 	// greeted says that the leader is ready, which has this lineage.
-	greeted bool
-	lineage uint64
+	greeted  bool
+	engineID uint64
 	// answers says that the leader before is classic: it answers everything, and until then nobody knows what is to be sent again.
 	answers bool
 	// adopted are consumers that the leader before has this one adopt, see Bequeather; behind are those that need no acknowledgement: what that has given
@@ -66,7 +66,7 @@ func (t *transition) run() {
 	if t.attached != nil {
 		defer t.attached()
 	}
-	each(t.adopted, func(a *attachment) { a.to.(Bequeather).Withdraw(&a.Consumer) })
+	each(t.adopted, func(a *attachment) { a.to.(legacyLeader).Withdraw(&a.Consumer) })
 	each(t.behind, func(a *attachment) {
 		a.to.Cancel(&a.Consumer) // which returns when everything is here
 		close(a.arrived)
@@ -107,7 +107,7 @@ func (q *Queue) Lose(h Leader) (turn uint64) {
 
 // lose leaves the queue without a leader. mu is held.
 func (q *Queue) lose() {
-	if q.former = 0; q.open && q.lineage != 0 {
+	if q.former = 0; q.open && q.engineID != 0 {
 		q.former = q.turn
 	}
 	q.leader, q.open, q.dormant = nil, false, nil
@@ -138,7 +138,7 @@ func (q *Queue) begin(h Leader, turn uint64) *transition {
 	before := q.leader // nil if it was lost
 	q.lose()
 	q.leader, q.away = h, false
-	t := &transition{q: q, to: h, turn: q.turn, answers: q.lineage != 0}
+	t := &transition{q: q, to: h, turn: q.turn, answers: q.engineID != 0}
 	for _, c := range q.consumers {
 		c.mu.Lock()
 		switch a := c.current.Load(); {
@@ -147,9 +147,9 @@ func (q *Queue) begin(h Leader, turn uint64) *transition {
 			a.arrived = make(chan struct{})
 			c.before = a.arrived
 			t.behind = append(t.behind, a)
-		case a.to != h && bequeaths(a.to) && bequeaths(h):
+		case a.to != h && isLegacy(a.to) && isLegacy(h):
 			t.adopted = append(t.adopted, a)
-		case a.to != h && a.to == before && t.answers && !bequeaths(a.to):
+		case a.to != h && a.to == before && t.answers && !isLegacy(a.to):
 			if last := a.linger(); last != nil {
 				t.lingering = append(t.lingering, last)
 			}
@@ -157,7 +157,7 @@ func (q *Queue) begin(h Leader, turn uint64) *transition {
 		c.current.Store(nil) // after linger: Reserve takes no lock
 		c.mu.Unlock()
 	}
-	if len(q.consumers) > 0 || q.loose.Len() > 0 || len(q.settled.list) > 0 || q.stream.off < len(q.stream.open) {
+	if len(q.consumers) > 0 || q.loose.Len() > 0 || len(q.settled.list) > 0 || q.senderSequence.off < len(q.senderSequence.open) {
 		q.watch()
 		return t
 	}
@@ -213,13 +213,13 @@ func (t *transition) gather() {
 // opened has the leader be used. mu is held.
 func (t *transition) opened() {
 	q := t.q
-	q.open, q.lineage = true, t.lineage
+	q.open, q.engineID = true, t.engineID
 	if e, here := t.to.(*queue.Queue); here {
-		q.lineage = e.Lineage()
+		q.engineID = e.EngineID()
 		q.here.Store(e)
 	}
-	if q.forwards && q.lineage == 0 { // replicated, and led by this node
-		q.lineage = t.turn
+	if q.forwards && q.engineID == 0 { // replicated, and led by this node
+		q.engineID = t.turn
 	}
 	q.straighten()
 }
@@ -229,7 +229,7 @@ func (t *transition) greet() error {
 	q := t.q
 	for {
 		q.mu.Lock()
-		over := q.turn != t.turn || !t.answers || q.stream.onWay+q.settled.onWay == 0
+		over := q.turn != t.turn || !t.answers || q.senderSequence.onWay+q.settled.onWay == 0
 		change := q.changed()
 		q.mu.Unlock()
 		if over {
@@ -239,7 +239,7 @@ func (t *transition) greet() error {
 	}
 	var err error
 	if g, ok := t.to.(Greeter); ok {
-		t.lineage, err = g.Greet()
+		t.engineID, err = g.Greet()
 	}
 	if err == nil {
 		t.greeted = true
@@ -284,7 +284,7 @@ func (t *transition) attach() (over bool) {
 	q.loose.Remove(t.void)
 	t.opened() // nobody else publishes before order is released
 	list := q.settleAgain(t)
-	lost := q.stream.lost(q.lineage)
+	lost := q.senderSequence.lost(q.engineID)
 	q.mu.Unlock()
 	for _, p := range lost {
 		p.refuse()

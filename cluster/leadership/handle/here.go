@@ -28,7 +28,7 @@ func (q *Queue) leave() { q.users.Add(-1) }
 
 // straighten has publications go straight to the engine if this node has it and nothing else is on its way there. mu is held.
 func (q *Queue) straighten() {
-	if q.open && q.here.Load() != nil && q.stream.off == len(q.stream.open) {
+	if q.open && q.here.Load() != nil && q.senderSequence.off == len(q.senderSequence.open) {
 		q.straight.Store(true)
 	}
 }
@@ -51,10 +51,10 @@ func (q *Queue) Quiet() {
 	}
 }
 
-// Inherit takes over what the engine of this node has left, nil if it ended in another way. The next leader gets it.
-func (q *Queue) Inherit(e *queue.Estate) {
+// Restore takes over what the engine of this node has left, nil if it ended in another way. The next leader gets it.
+func (q *Queue) Restore(e *queue.HandoffState) {
 	if e == nil {
-		e = &queue.Estate{}
+		e = &queue.HandoffState{}
 	}
 	defer q.forward() // order is released by then
 	q.order.Lock()
@@ -106,11 +106,11 @@ func (q *Queue) adopt(client *queue.Consumer) {
 // before.
 func (q *Queue) Barrier(ctx context.Context) error {
 	q.mu.Lock()
-	last := q.stream.last
+	last := q.senderSequence.last
 	q.mu.Unlock()
 	for {
 		q.mu.Lock()
-		s := &q.stream
+		s := &q.senderSequence
 		over := q.ended != nil || !q.turning && (s.off == len(s.open) || s.open[s.off].first > last)
 		change := q.changed()
 		q.mu.Unlock()
@@ -134,7 +134,7 @@ func (q *Queue) Abandon(turn uint64) {
 		return
 	}
 	q.away = true
-	waiting, settled := q.stream.takeAll(), q.settled.takeAwaited()
+	waiting, settled := q.senderSequence.takeAll(), q.settled.takeAwaited()
 	seen := q.loose // by clients, and given up
 	q.loose = offsets.Set{}
 	for i := range settled {

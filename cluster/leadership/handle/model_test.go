@@ -257,7 +257,7 @@ func runModel(t *testing.T, seed uint64) {
 		u.getter.settle(u.r, true)
 	}
 	w.drain(all[0])
-	t.Logf("%d messages, %d reigns", len(w.book.list), w.reigns)
+	t.Logf("%d messages, %d reigns", len(w.book.list), w.epochs)
 }
 
 // disturb changes leaders and cuts links until done.

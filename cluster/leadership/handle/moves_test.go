@@ -16,12 +16,12 @@ import (
 // farQueue is the way to a classic queue of another node.
 type farQueue struct{ *link }
 
-func (f farQueue) Greet() (lineage uint64, err error) {
+func (f farQueue) Greet() (engineID uint64, err error) {
 	err = f.call(func() (func(), error) {
-		n := f.engine.Lineage()
-		return func() { lineage = n }, nil
+		n := f.engine.EngineID()
+		return func() { engineID = n }, nil
 	})
-	return lineage, err
+	return engineID, err
 }
 
 // moving is a classic queue that moves between three nodes.
@@ -55,7 +55,7 @@ func newMoving(t *testing.T) *moving {
 }
 
 func (m *moving) options() queue.Options {
-	return queue.Options{ID: theQueue, Name: "moving", Durable: true, Log: m.store, LogID: m.ids, Reign: m.ids, Memory: queue.NewMemory(0, 0)}
+	return queue.Options{ID: theQueue, Name: "moving", Durable: true, Log: m.store, LogID: m.ids, Epoch: m.ids, Memory: queue.NewMemory(0, 0)}
 }
 
 // lead gives the session of n the present engine. changing is held.
@@ -122,7 +122,7 @@ func (m *moving) move(to *node) {
 	}
 	from.session.Yield()
 	from.session.Quiet()
-	from.session.Inherit(d.Complete())
+	from.session.Restore(d.Complete())
 	m.lead(from, attached.Done)
 	if attached.Wait(); all {
 		m.engine.AllBack()

@@ -22,10 +22,10 @@ type Options struct {
 	CallTimeout time.Duration
 	// Waits ends when nobody is to wait for a leader any more; nil stands for never.
 	Waits context.Context
-	// Letters publishes dead letters to a queue until that has them for good: they come from a queue of this node, which has led this one until now. It is
+	// ForwardDeadLetters publishes dead letters to a queue until that has them for good: they come from a queue of this node, which has led this one until now. It is
 	// called from any goroutine and must not block.
-	Letters func(to queue.Handle, p *queue.Publication)
-	Logger  *slog.Logger
+	ForwardDeadLetters func(to queue.Handle, p *queue.Publication)
+	Logger             *slog.Logger
 
 	made atomic.Uint32 // counts sessions
 }
@@ -64,7 +64,7 @@ type Leader interface {
 type Greeter interface {
 	Leader
 	// Greet returns when it does. lineage is queue.Queue.Lineage.
-	Greet() (lineage uint64, err error)
+	Greet() (engineID uint64, err error)
 }
 
 // Queue is a queue as the clients of this node use it. See the package comment.
@@ -87,8 +87,8 @@ type Queue struct {
 	open   bool
 	turn   uint64        // counts leaders and their losses
 	change chan struct{} // closed when something changes that somebody may wait for; nil if nobody does
-	// lineage is that of the leader, or of the last one, see queue.Queue.Lineage; 0 for a replicated queue.
-	lineage  uint64
+	// engineID is that of the leader, or of the last one, see queue.Queue.Lineage; 0 for a replicated queue.
+	engineID uint64
 	forwards bool        // see Forwards
 	dormant  *transition // to the leader, which gets it when a client uses the queue
 	turning  bool        // the engine of this node is to leave something, see Yield
@@ -102,27 +102,27 @@ type Queue struct {
 	brief    atomic.Bool // see Replicated
 	ended    error       // the queue is deleted (queue.ErrGone), or the node goes down (queue.ErrUnavailable)
 
-	stream    stream
-	resending bool                          // see sendSoon
-	consumers map[*queue.Consumer]*consumer // but for those of which here keeps account
+	senderSequence senderSequence
+	resending      bool                          // see sendSoon
+	consumers      map[*queue.Consumer]*consumer // but for those of which here keeps account
 	// loose are deliveries that are not settled and belong to no consumer of the leader: those of basic.get, and of consumers that were cancelled
 	// under an earlier leader.
 	loose   offsets.Set
 	settled settled
 }
 
-// Bequeather is a Greeter that may be of an earlier release: such a leader has the next one of its kind adopt its consumers, also those that come back by
+// legacyLeader is a Greeter that may be of an earlier release: such a leader has the next one of its kind adopt its consumers, also those that come back by
 // themselves.
-type Bequeather interface {
+type legacyLeader interface {
 	Greeter
-	Bequeaths() bool
+	IsLegacy() bool
 	// Withdraw ends a consumer, and has the queue take back what that holds.
 	Withdraw(c *queue.Consumer)
 }
 
-func bequeaths(h Leader) bool {
-	b, ok := h.(Bequeather)
-	return ok && b.Bequeaths()
+func isLegacy(h Leader) bool {
+	b, ok := h.(legacyLeader)
+	return ok && b.IsLegacy()
 }
 
 var _ queue.Handle = (*Queue)(nil)
@@ -175,8 +175,8 @@ func (q *Queue) Has(h Leader) bool {
 	return (h == nil || q.leader == h) && (q.open || q.dormant != nil)
 }
 
-// stir has a leader get ready to which nothing was to be given until now. mu is held.
-func (q *Queue) stir() {
+// proposeNoop has a leader get ready to which nothing was to be given until now. mu is held.
+func (q *Queue) proposeNoop() {
 	if t := q.dormant; t != nil {
 		q.dormant = nil
 		go t.run()
@@ -203,7 +203,7 @@ func (q *Queue) await(ctx context.Context, after uint64) (Leader, uint64, error)
 			q.mu.Unlock()
 			return nil, 0, queue.ErrUnavailable
 		}
-		q.stir()
+		q.proposeNoop()
 		change := q.changed()
 		q.mu.Unlock()
 		select {
@@ -379,7 +379,7 @@ func (q *Queue) end(why error) {
 	late := q.late
 	q.turning, q.late = false, nil
 	q.signal()
-	waiting := q.stream.takeAll()
+	waiting := q.senderSequence.takeAll()
 	consumers := q.consumers
 	q.consumers = nil
 	settled := q.settled.takeAll()

@@ -158,11 +158,11 @@ func (r *counter) Deliver(_ *queue.Consumer, pieces []queue.Piece) { r.n.Add(int
 // postbox is a link to a leader that keeps what is published.
 type postbox struct {
 	countingLink
-	lineage uint64
-	got     []*queue.Publication
+	engineID uint64
+	got      []*queue.Publication
 }
 
-func (l *postbox) Greet() (uint64, error) { return l.lineage, nil }
+func (l *postbox) Greet() (uint64, error) { return l.engineID, nil }
 
 func (l *postbox) Publish(p *queue.Publication) { l.got = append(l.got, p) }
 
@@ -181,8 +181,8 @@ func TestTakenAndRefused(t *testing.T) {
 		o := &Options{Run: 1}
 		o.SetDefaults()
 		q := New(theQueue, o)
-		last := &postbox{lineage: 2}
-		first := &postbox{lineage: 1}
+		last := &postbox{engineID: 2}
+		first := &postbox{engineID: 1}
 		q.Lead(first, func() {})
 		synctest.Wait()
 		refused := false
@@ -191,7 +191,7 @@ func TestTakenAndRefused(t *testing.T) {
 		p.Batch.Add()
 		q.Publish(p)
 		synctest.Wait()
-		second := &postbox{lineage: 1}
+		second := &postbox{engineID: 1}
 		q.Lose(nil)
 		first.refuse(true)
 		q.Lead(second, func() {})
@@ -286,12 +286,12 @@ func TestSettlementWaitsNotForEver(t *testing.T) {
 	})
 }
 
-// deposed is a link to a node that does not lead a replicated queue any more, and has not said so.
-type deposed struct{ ledger }
+// steppedDown is a link to a node that does not lead a replicated queue any more, and has not said so.
+type steppedDown struct{ ledger }
 
-func (l *deposed) Greet() (uint64, error) { return 0, nil }
+func (l *steppedDown) Greet() (uint64, error) { return 0, nil }
 
-func (l *deposed) Settle(v *queue.Settlement) {
+func (l *steppedDown) Settle(v *queue.Settlement) {
 	v.Failed(queue.ErrUnavailable)
 	v.Done()
 }
@@ -303,7 +303,7 @@ func TestSettlementOutlastsLeader(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			o := &Options{Run: 1}
 			o.SetDefaults()
-			q, first := New(theQueue, o), &deposed{}
+			q, first := New(theQueue, o), &steppedDown{}
 			q.Lead(first, func() {})
 			c := &queue.Consumer{Receiver: &told{}}
 			if err := q.Consume(c); err != nil {

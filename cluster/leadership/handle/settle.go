@@ -34,7 +34,7 @@ type settlement struct {
 func lasts(o queue.Outcome) bool { return o == queue.Ack || o == queue.Drop }
 
 // keeps is lasts for the leader of this lineage: the next one of a classic queue takes what nobody has, and was not given back, for unseen.
-func keeps(o queue.Outcome, lineage uint64) bool { return lasts(o) || lineage != 0 }
+func keeps(o queue.Outcome, engineID uint64) bool { return lasts(o) || engineID != 0 }
 
 // end answers a settlement that takes no effect for the reason why.
 func (s *settlement) end(why error) {
@@ -205,14 +205,14 @@ func (q *Queue) settle(v *queue.Settlement) {
 		}
 		q.settled.add(v, c, found)
 		q.watch()
-	case keeps(v.Outcome, q.lineage):
+	case keeps(v.Outcome, q.engineID):
 		number := q.settled.add(v, c, found)
 		out = c.settlement(h, v.Outcome, found)
 		switch {
 		case v.Done != nil:
 			q.askDurable(out, number)
 		case lasts(v.Outcome) && (q.settled.asked != 0 || time.Since(q.settled.at) < askEvery):
-		case q.lineage == 0:
+		case q.engineID == 0:
 			q.askDurable(out, number)
 		default:
 			ask = q.askTaken(h, number)
@@ -288,9 +288,9 @@ func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 		}
 		out := s.by.settlement(h, s.outcome, rest)
 		switch {
-		case !keeps(s.outcome, q.lineage):
+		case !keeps(s.outcome, q.engineID):
 			out.Done, out.Failed = s.done, s.failed
-		case q.lineage != 0 && s.done != nil:
+		case q.engineID != 0 && s.done != nil:
 			q.askDurable(out, s.number)
 			fallthrough
 		default:
@@ -304,7 +304,7 @@ func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 	q.settled.list = keep
 	switch n := len(keep); {
 	case n == 0:
-	case q.lineage != 0:
+	case q.engineID != 0:
 		list = append(list, q.askTaken(h, keep[n-1].number))
 	default:
 		last := &queue.Settlement{Handle: h, Outcome: queue.Ack}
@@ -338,7 +338,7 @@ func (q *Queue) askDurable(out *queue.Settlement, number uint64) {
 	s := &q.settled
 	s.asked, s.at = number, time.Now()
 	turn, here, patience := q.turn, q.here.Load() != nil, q.opts.CallTimeout
-	if q.lineage == 0 { // as long as if this node knew that the queue has no leader, see refuseLate
+	if q.engineID == 0 { // as long as if this node knew that the queue has no leader, see refuseLate
 		patience = q.opts.PublishTimeout
 	}
 	var failed error

@@ -61,7 +61,7 @@ type world struct {
 	work  sync.WaitGroup
 
 	mu     sync.Mutex
-	reigns int
+	epochs int
 	book   book
 }
 
@@ -92,7 +92,7 @@ func newWorld(t *testing.T) *world {
 		}
 		n.group, err = replica.Open(replica.Options{ID: 1, Node: string(members[i].ID), Members: members, Transport: transports[i], Journal: log,
 			Snapshots: disk.Dir("snapshots"), Store: noStore{}, Timeout: 500 * time.Millisecond, Logger: logger,
-			OnReign: func(r *replica.Reign) { w.work.Go(func() { w.lead(n, r) }) }})
+			OnLead: func(r *replica.LeaderLog) { w.work.Go(func() { w.lead(n, r) }) }})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -126,10 +126,10 @@ func (w *world) close() {
 }
 
 // lead has a node lead the queue until the reign is over.
-func (w *world) lead(n *node, r *replica.Reign) {
+func (w *world) lead(n *node, r *replica.LeaderLog) {
 	e := queue.New(queue.Options{ID: theQueue, Name: "model", Replicated: true, Log: r, LogID: theQueue, Recovered: r.Recovered(theQueue), Memory: queue.NewMemory(0, 0)})
 	w.mu.Lock()
-	w.reigns++
+	w.epochs++
 	w.mu.Unlock()
 	var attached sync.WaitGroup
 	for _, other := range w.nodes {
@@ -151,21 +151,21 @@ func (w *world) lead(n *node, r *replica.Reign) {
 	for _, other := range w.nodes {
 		other.lose(e)
 	}
-	e.Depose()
+	e.StepDown()
 }
 
 // follow gives the session of n another leader.
-func (n *node) follow(e *queue.Queue, reign uint64, attached func()) {
+func (n *node) follow(e *queue.Queue, epoch uint64, attached func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.link != nil && n.link.reign >= reign {
+	if n.link != nil && n.link.epoch >= epoch {
 		attached()
 		return
 	}
 	if n.link != nil {
 		n.link.end()
 	}
-	n.link = newLink(e, reign)
+	n.link = newLink(e, epoch)
 	if n.cut {
 		attached()
 		return
@@ -198,7 +198,7 @@ func (n *node) toggle(cut bool) {
 		n.session.Lose(n.link)
 	default:
 		n.link.end() // of a leader that came while n was cut off
-		n.link = newLink(n.link.engine, n.link.reign)
+		n.link = newLink(n.link.engine, n.link.epoch)
 		n.session.Lead(n.link, func() {})
 	}
 }
@@ -207,7 +207,7 @@ func (n *node) toggle(cut bool) {
 // what clients of the node have.
 type link struct {
 	engine *queue.Queue
-	reign  uint64
+	epoch  uint64
 
 	mu        sync.Mutex
 	ended     bool
@@ -228,8 +228,8 @@ type subscription struct {
 	out    offsets.Set // guarded by link.mu
 }
 
-func newLink(e *queue.Queue, reign uint64) *link {
-	l := &link{engine: e, reign: reign, open: map[uint64]func(){}, consumers: map[*queue.Consumer]*subscription{}, back: make(chan func(), 1<<16),
+func newLink(e *queue.Queue, epoch uint64) *link {
+	l := &link{engine: e, epoch: epoch, open: map[uint64]func(){}, consumers: map[*queue.Consumer]*subscription{}, back: make(chan func(), 1<<16),
 		over: make(chan struct{}), quiet: make(chan struct{})}
 	go func() {
 		defer close(l.quiet)

@@ -141,8 +141,8 @@ func (s *serverLink) fetchedOf(id uint64, h queue.Handle) *offsets.Set {
 	list := s.gets[id]
 	i := slices.IndexFunc(list, func(f *fetched) bool { return f.h == h })
 	if i < 0 {
-		if e, ok := h.(claimer); ok && e.Reign() > 0 { // the reigns before are over
-			list = slices.DeleteFunc(list, func(f *fetched) bool { was, ok := f.h.(claimer); return ok && was.Reign() < e.Reign() })
+		if e, ok := h.(claimer); ok && e.Epoch() > 0 { // the reigns before are over
+			list = slices.DeleteFunc(list, func(f *fetched) bool { was, ok := f.h.(claimer); return ok && was.Epoch() < e.Epoch() })
 		}
 		i = len(list)
 		list = append(list, &fetched{h: h})
@@ -173,14 +173,14 @@ func (s *serverLink) prepare(h queue.Handle, m *peerv1.Call) (int, error) {
 // claimer is the engine of a queue, which gives back deliveries of before.
 type claimer interface {
 	Claim(held []queue.Range) (void, taken []queue.Range, err error)
-	Reign() uint64
-	Lineage() uint64
+	Epoch() uint64
+	EngineID() uint64
 }
 
 // meant reports whether something is for the engine h, and not for one of another reign.
-func meant(h queue.Handle, reign uint64) bool {
+func meant(h queue.Handle, epoch uint64) bool {
 	e, ok := h.(claimer)
-	return reign == 0 || ok && e.Reign() == reign
+	return epoch == 0 || ok && e.Epoch() == epoch
 }
 
 // claim gives the link what clients of the other node have of h.
@@ -189,7 +189,7 @@ func (s *serverLink) claim(h queue.Handle, m *peerv1.Call, r *peerv1.Reply) erro
 	if !ok {
 		return queue.ErrUnavailable
 	}
-	if r.Reign, r.Lineage = q.Reign(), q.Lineage(); len(m.Unsettled) == 0 {
+	if r.Reign, r.Lineage = q.Epoch(), q.EngineID(); len(m.Unsettled) == 0 {
 		return nil
 	}
 	ranges := s.unclaimed(h, m.Queue, rangesOf(m.Unsettled))

@@ -36,7 +36,7 @@ func (c *call) answer(r *peerv1.Reply) {
 // start puts a call in line. mu is held.
 func (s *clientLink) start(c *call, m *peerv1.Call) bool {
 	s.id++
-	m.Id, m.Queue, m.Reign = s.id, c.h.id, c.h.reign.Load()
+	m.Id, m.Queue, m.Reign = s.id, c.h.id, c.h.epoch.Load()
 	if !s.pushLocked(queuedOperation{h: c.h, key: c.h.id, op: &peerv1.Operation{Call: m}}) {
 		return false
 	}

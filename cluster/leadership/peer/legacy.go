@@ -11,19 +11,19 @@ import (
 // publish. So they use the queues of this node by way of its own sessions, as its clients do: a queue can move, and they notice nothing of it. When this
 // node uses a queue of theirs, what is on its way over a link that is lost is lost, too: messages are refused, and deliveries come again.
 
-// forgetful says that the leader of a classic queue is such a node.
-func (h *remoteQueue) forgetful() bool { return !h.replicated && h.on != nil && h.on.protocol < 2 }
+// isProtocol1 says that the leader of a classic queue is such a node.
+func (h *remoteQueue) isProtocol1() bool { return !h.replicated && h.on != nil && h.on.protocol < 2 }
 
 // withoutNumbers takes out of p what such a node would take for something else.
 func (h *remoteQueue) withoutNumbers(p *queue.Publication) {
-	if p.Origin != nil && p.Origin.Publisher && h.forgetful() {
+	if p.Origin != nil && p.Origin.Publisher && h.isProtocol1() {
 		p.Origin = nil
 	}
 }
 
 // voidOf returns what of the deliveries that c has from before cannot be settled any more, by the leader's answer.
 func (h *remoteQueue) voidOf(c *queue.Consumer, r *peerv1.Reply) []queue.Range {
-	if h.forgetful() {
+	if h.isProtocol1() {
 		return c.Held
 	}
 	return rangesOf(r.Void)
@@ -41,8 +41,8 @@ func (l *Links) Legacy() bool {
 	return false
 }
 
-// Bequeaths implements session.Bequeather.
-func (h Queue) Bequeaths() bool { return h.forgetful() }
+// IsLegacy implements session.Bequeather.
+func (h Queue) IsLegacy() bool { return h.isProtocol1() }
 
 // Withdraw implements session.Bequeather.
 func (h Queue) Withdraw(c *queue.Consumer) {

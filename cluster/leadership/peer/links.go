@@ -149,15 +149,15 @@ func (l *Links) Queue(node string, id uint64) Queue {
 }
 
 // Replicated returns the handle of a replicated queue that node leads in this reign: the same one as long as the link is the same, or lost.
-func (l *Links) Replicated(node string, id, reign uint64) ReplicatedQueue {
+func (l *Links) Replicated(node string, id, epoch uint64) ReplicatedQueue {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	on := l.connector(node).current.Load()
-	if h := l.queues[id]; h != nil && h.node == node && h.replicated && h.reign.Load() == reign && (on == nil || h.on == on) {
+	if h := l.queues[id]; h != nil && h.node == node && h.replicated && h.epoch.Load() == epoch && (on == nil || h.on == on) {
 		return ReplicatedQueue{h}
 	}
 	h := &remoteQueue{links: l, node: node, id: id, on: on, replicated: true}
-	h.reign.Store(reign)
+	h.epoch.Store(epoch)
 	return ReplicatedQueue{l.add(h)}
 }
 

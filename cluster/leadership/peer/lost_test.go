@@ -175,13 +175,13 @@ func TestPrepared(t *testing.T) {
 // TestLateQueue uses a queue before its leader knows of it.
 func TestLateQueue(t *testing.T) {
 	l := newLeader(t)
-	l.declare(queue.Options{ID: 1, Reign: 7})
+	l.declare(queue.Options{ID: 1, Epoch: 7})
 	u := newUser(t, l, "user")
 	late, here := u.links.Queue(leaderName, 2), u.links.Queue(leaderName, 1)
 	greeted := make(chan error, 1)
 	go func() { _, err := late.Greet(); greeted <- err }()
-	if lineage, err := here.Greet(); err != nil || lineage == 0 || here.reign.Load() != 7 {
-		t.Errorf("a queue that is there: lineage %d, reign %d, %v", lineage, here.reign.Load(), err)
+	if engineID, err := here.Greet(); err != nil || engineID == 0 || here.epoch.Load() != 7 {
+		t.Errorf("a queue that is there: lineage %d, reign %d, %v", engineID, here.epoch.Load(), err)
 	}
 	b, answered := publish(late, 0, 3, 16, false, nil)
 	testwait.Closed(t, "an answer", answered)

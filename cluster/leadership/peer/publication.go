@@ -146,7 +146,7 @@ func newDraft(h *remoteQueue, id uint64, p *queue.Publication) *draft {
 	d := &draft{
 		sent: &sentPublications{h: h, confirm: p.Batch != nil, release: p.Flow != nil},
 		op: &peerv1.Operation{Publish: &peerv1.Publish{
-			Id: id, Queue: h.id, Count: uint32(b.Count), Records: b.Records, Tail: b.Tail, Letters: p.DeadLetters, Reign: h.reign.Load(),
+			Id: id, Queue: h.id, Count: uint32(b.Count), Records: b.Records, Tail: b.Tail, Letters: p.DeadLetters, Reign: h.epoch.Load(),
 		}},
 		persistent: b.Persistent > 0,
 	}

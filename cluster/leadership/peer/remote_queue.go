@@ -17,7 +17,7 @@ type remoteQueue struct {
 	node       string
 	id         uint64
 	on         *clientLink // nil: there was none
-	reign      atomic.Uint64
+	epoch      atomic.Uint64
 	replicated bool
 	gone       atomic.Bool // the queue is deleted
 	touched    atomic.Bool // a touch is in line
@@ -375,7 +375,7 @@ func (s *clientLink) drop(h *remoteQueue) {
 func (h *remoteQueue) consumer(id uint64, c *queue.Consumer) *peerv1.Consumer {
 	m := &peerv1.Consumer{Id: id, Tag: c.Tag, NoAck: c.NoAck, Exclusive: c.Exclusive, Priority: c.Priority,
 		Prefetch: uint32(min(max(c.Prefetch, 0), math.MaxInt32)), SharedPrefetch: c.Shared.Limit()}
-	if c.Returning && !h.forgetful() {
+	if c.Returning && !h.isProtocol1() {
 		m.Returning, m.Held, m.Served = true, appendRanges(nil, c.Held), c.Served
 	}
 	return m
@@ -383,7 +383,7 @@ func (h *remoteQueue) consumer(id uint64, c *queue.Consumer) *peerv1.Consumer {
 
 // Claim implements session.Leader.
 func (h *remoteQueue) Claim(held []queue.Range) (void, taken []queue.Range, err error) {
-	if h.forgetful() {
+	if h.isProtocol1() {
 		return held, held, nil
 	}
 	m := &peerv1.Call{Method: peerv1.Method_METHOD_CLAIM, Unsettled: appendRanges(make([]uint64, 0, 2*len(held)), held)}
@@ -395,11 +395,11 @@ func (h *remoteQueue) Claim(held []queue.Range) (void, taken []queue.Range, err 
 }
 
 // Greet implements session.Greeter.
-func (h Queue) Greet() (lineage uint64, err error) {
-	if h.forgetful() {
+func (h Queue) Greet() (engineID uint64, err error) {
+	if h.isProtocol1() {
 		return rand.Uint64() | 1, nil
 	}
-	h.reign.Store(0)
+	h.epoch.Store(0)
 	_, r, err := h.ask(&peerv1.Call{Method: peerv1.Method_METHOD_CLAIM}, nil)
 	if err != nil {
 		return 0, err
@@ -407,6 +407,6 @@ func (h Queue) Greet() (lineage uint64, err error) {
 	if r.Lineage == 0 { // a replicated engine, whose node is about to learn that the queue is a classic one
 		return 0, queue.ErrUnavailable
 	}
-	h.reign.Store(r.Reign)
+	h.epoch.Store(r.Reign)
 	return r.Lineage, nil
 }

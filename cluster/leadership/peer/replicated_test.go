@@ -12,7 +12,7 @@ import (
 // would settle it.
 func TestHandleOfOneReign(t *testing.T) {
 	l := newLeader(t)
-	q := l.declare(queue.Options{ID: 1, Replicated: true, Reign: 2})
+	q := l.declare(queue.Options{ID: 1, Replicated: true, Epoch: 2})
 	q.Begin()
 	u := newUser(t, l, "user")
 	h := u.links.Replicated(leaderName, 1, 2)
@@ -41,7 +41,7 @@ func TestHandleOfOneReign(t *testing.T) {
 // TestClaimAgain claims a delivery twice, as a node does that has not waited for the first answer.
 func TestClaimAgain(t *testing.T) {
 	l := newLeader(t)
-	q := l.declare(queue.Options{ID: 1, Replicated: true, Reign: 2})
+	q := l.declare(queue.Options{ID: 1, Replicated: true, Epoch: 2})
 	q.Begin()
 	u := newUser(t, l, "user")
 	h := u.links.Replicated(leaderName, 1, 2)

@@ -8,15 +8,15 @@ import (
 	"github.com/brokerd/brokerd/internal/few"
 )
 
-// streams is what a replicated queue has had of those who number what they send to it: nodes, with what their clients publish, and queues, with
+// sequences is what a replicated queue has had of those who number what they send to it: nodes, with what their clients publish, and queues, with
 // their dead letters. After a failover, or when a link was lost, they send again what was not answered, in order. So all that there is to know is
 // the highest number of each, and which of the last ones were refused.
 //
 // The log gets that in the entry that has the messages. Messages of different priorities go to the log on their own, so each subqueue
 // has a state of its own for each sender: of a publication of which the log has only a part, the rest is taken when it comes again.
-type streams struct {
+type sequences struct {
 	q     *Queue
-	known few.Map[streamID, *stream]
+	known few.Map[streamID, *senderSequence]
 	used  uint64 // counts publications
 }
 
@@ -25,8 +25,8 @@ type streamID struct {
 	from      uint64 // as far as it is part of a state's name
 }
 
-// stream is what one sender sends.
-type stream struct {
+// senderSequence is what one sender sends.
+type senderSequence struct {
 	id  streamID
 	run uint64 // 0 until something comes after a start
 	// past is the run before, of which something may still be on its way. Whoever has sent it does not wait for the answer.
@@ -57,14 +57,14 @@ const (
 
 // numbers are those of the records of a publication.
 type numbers struct {
-	stream *stream
+	senderSequence *senderSequence
 	// last is the highest: no record of the stream up to it comes behind these ones to the same subqueue.
 	last uint64
 	each []uint64 // of all records, while the queue refuses some
 }
 
 // takeIn prepares p for a replicated queue, and takes out of it what the queue has had already. It returns false if there is nothing left to be taken.
-func (st *streams) takeIn(p *Publication) bool {
+func (st *sequences) takeIn(p *Publication) bool {
 	p.Source = nil // which is another log's: where p comes from is told by its Batch
 	keepAll(&p.Block)
 	from := p.Origin
@@ -78,7 +78,7 @@ func (st *streams) takeIn(p *Publication) bool {
 		w.done(ErrUnavailable)
 		return false
 	}
-	p.numbers = &numbers{stream: s, last: last}
+	p.numbers = &numbers{senderSequence: s, last: last}
 	if first <= s.high || st.q.set.refuses() || from.Keeps {
 		p.numbers.each = make([]uint64, p.Block.Count)
 		for i := range p.numbers.each {
@@ -91,7 +91,7 @@ func (st *streams) takeIn(p *Publication) bool {
 }
 
 // of returns what is known of a sender, nil if the run is over.
-func (st *streams) of(from *Origin) *stream {
+func (st *sequences) of(from *Origin) *senderSequence {
 	st.used++
 	id := streamID{from.Publisher, from.Queue & senderMask}
 	s := st.known.Get(id)
@@ -121,7 +121,7 @@ func (st *streams) of(from *Origin) *stream {
 
 // senders says for a queue that is not to be replicated any more up to which number it has taken
 // everything. For the numbers above see convert.go.
-func (st *streams) senders() (list []MovedSender) {
+func (st *sequences) senders() (list []MovedSender) {
 	for id, s := range st.known.All() {
 		run, taken := s.run, s.came
 		if g := s.had(0); g != nil && (len(st.q.backlog.subqueues) == 1 || st.q.opts.Delays) && (run == 0 || run == g.run) { // an earlier leader may have had more
@@ -141,14 +141,14 @@ func (st *streams) senders() (list []MovedSender) {
 	return list
 }
 
-func (st *streams) add(id streamID) *stream {
-	s := &stream{id: id}
+func (st *sequences) add(id streamID) *senderSequence {
+	s := &senderSequence{id: id}
 	st.known.Set(id, s)
 	return s
 }
 
 // begin is for the first publication of a run: to this engine, or at all.
-func (s *stream) begin(run uint64) {
+func (s *senderSequence) begin(run uint64) {
 	s.past, s.run, s.came, s.high = s.run, run, 0, 0
 	for sub, g := range s.subs {
 		if g == nil || g.run != run {
@@ -163,7 +163,7 @@ func (s *stream) begin(run uint64) {
 }
 
 // crowded reports whether no more refused numbers can be remembered, until the sender has had its answers.
-func (s *stream) crowded() bool {
+func (s *senderSequence) crowded() bool {
 	for _, g := range s.subs {
 		if g != nil && len(g.refused) >= maxRefused {
 			return true
@@ -173,13 +173,13 @@ func (s *stream) crowded() bool {
 }
 
 // hasRefused reports whether something was refused for which the sender may not have had the answer.
-func (s *stream) hasRefused() bool {
+func (s *senderSequence) hasRefused() bool {
 	return slices.ContainsFunc(s.subs, func(g *progress) bool { return g != nil && len(g.refused) > 0 })
 }
 
 // forget forgets the sender that was heard of least recently.
-func (st *streams) forget() {
-	var oldest *stream
+func (st *sequences) forget() {
+	var oldest *senderSequence
 	for _, s := range st.known.All() {
 		if oldest == nil || s.used < oldest.used {
 			oldest = s
@@ -199,7 +199,7 @@ func (st *streams) forget() {
 
 // track returns the index in stream.subs that counts for a subqueue. The slots of a timing wheel
 // share one, see timingWheel.appendInOrder.
-func (st *streams) track(subqueue int) int {
+func (st *sequences) track(subqueue int) int {
 	if st.q.opts.Delays {
 		return 0
 	}
@@ -207,7 +207,7 @@ func (st *streams) track(subqueue int) int {
 }
 
 // in returns what a subqueue has of s.
-func (s *stream) in(subqueue int) *progress {
+func (s *senderSequence) in(subqueue int) *progress {
 	g := s.had(subqueue)
 	if g == nil {
 		g = &progress{run: s.run}
@@ -217,14 +217,14 @@ func (s *stream) in(subqueue int) *progress {
 }
 
 // had is in without making anything: it returns nil if there is nothing.
-func (s *stream) had(subqueue int) *progress {
+func (s *senderSequence) had(subqueue int) *progress {
 	if subqueue < len(s.subs) {
 		return s.subs[subqueue]
 	}
 	return nil
 }
 
-func (s *stream) set(subqueue int, g *progress) {
+func (s *senderSequence) set(subqueue int, g *progress) {
 	for len(s.subs) <= subqueue {
 		s.subs = append(s.subs, nil)
 	}
@@ -232,8 +232,8 @@ func (s *stream) set(subqueue int, g *progress) {
 }
 
 // takeRest takes out of p what has come before, and has it answered as it was then. It returns false if nothing is left.
-func (st *streams) takeRest(p *Publication) bool {
-	q, b, s := st.q, &p.Block, p.numbers.stream
+func (st *sequences) takeRest(p *Publication) bool {
+	q, b, s := st.q, &p.Block, p.numbers.senderSequence
 	var kept block.Block
 	var seqs, each, refused []uint64
 	var rec block.Record
@@ -273,7 +273,7 @@ func (st *streams) takeRest(p *Publication) bool {
 }
 
 // answerAgain answers what has come before once the log has it for good.
-func (st *streams) answerAgain(w waiter, refused []uint64) {
+func (st *sequences) answerAgain(w waiter, refused []uint64) {
 	st.q.log.after(func(err error) {
 		if err == nil && len(refused) > 0 {
 			w.batch.Refuse(refused...)
@@ -297,11 +297,11 @@ func (g *progress) refuses(number uint64) bool {
 
 // refuse notes that the queue has no room for record i of p, which is at the start of b.
 // For its sender a letter that is passed on counts as taken.
-func (st *streams) refuse(p *Publication, i int, b []byte, passedOn bool) {
+func (st *sequences) refuse(p *Publication, i int, b []byte, passedOn bool) {
 	if p.numbers == nil {
 		return
 	}
-	g, n := p.numbers.stream.in(st.q.backlog.subqueueOf(b, 0)), p.numbers.each[i]
+	g, n := p.numbers.senderSequence.in(st.q.backlog.subqueueOf(b, 0)), p.numbers.each[i]
 	if passedOn {
 		g.taken = max(g.taken, n)
 	} else {
@@ -314,29 +314,29 @@ func (p *Publication) upTo(i int) *numbers {
 	if p.numbers == nil || i == 0 {
 		return p.numbers
 	}
-	return &numbers{stream: p.numbers.stream, last: p.numbers.each[i-1]}
+	return &numbers{senderSequence: p.numbers.senderSequence, last: p.numbers.each[i-1]}
 }
 
 // streamNote is what the log is to have of a stream with a segment.
 type streamNote struct {
-	stream *stream
-	name   uint64
-	value  progress
+	senderSequence *senderSequence
+	name           uint64
+	value          progress
 }
 
 // note adds to what is stored with the segment, which is not claimed, how far its subqueue has the stream.
 func (s *segment) note(n *numbers) {
-	sub := uint64(s.q.streams.track(int(s.blk.base >> subqueueShift)))
-	g := n.stream.in(int(sub))
+	sub := uint64(s.q.sequences.track(int(s.blk.base >> subqueueShift)))
+	g := n.senderSequence.in(int(sub))
 	g.taken = max(g.taken, n.last)
 	value := progress{run: g.run, taken: g.taken, refused: slices.Clone(g.refused)}
 	for i := range s.notes {
-		if s.notes[i].stream == n.stream {
+		if s.notes[i].senderSequence == n.senderSequence {
 			s.notes[i].value = value
 			return
 		}
 	}
-	s.notes = append(s.notes, streamNote{n.stream, n.stream.id.state(sub), value})
+	s.notes = append(s.notes, streamNote{n.senderSequence, n.senderSequence.id.state(sub), value})
 }
 
 // state returns the name of the state for a subqueue.
@@ -394,7 +394,7 @@ func isStream(s block.State) bool {
 }
 
 // recover takes over what the log holds.
-func (st *streams) recover(states []block.State) {
+func (st *sequences) recover(states []block.State) {
 	for _, v := range states {
 		if !isStream(v) {
 			continue

@@ -10,8 +10,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
-// Figures are what this node's part of the broker has done since it was opened.
-type Figures struct {
+// Stats are what this node's part of the broker has done since it was opened.
+type Stats struct {
 	QueuesCreated, QueuesDeleted uint64 // queues that began and ended on this node; those found at the start do not count
 	// DeadLettered are messages on their way to a dead-letter exchange, by why they left their queue.
 	DeadLettered map[deadletter.Reason]uint64
@@ -21,14 +21,14 @@ type Figures struct {
 	AtLeastOnce map[deadletter.Reason]uint64
 }
 
-// figures are the counters behind Figures.
-type figures struct {
+// stats are the counters behind Figures.
+type stats struct {
 	created, deleted atomic.Uint64
 }
 
-// Figures returns the counters. It takes no lock.
-func (b *Broker) Figures() Figures {
-	f := Figures{QueuesCreated: b.figures.created.Load(), QueuesDeleted: b.figures.deleted.Load()}
+// Stats returns the counters. It takes no lock.
+func (b *Broker) Stats() Stats {
+	f := Stats{QueuesCreated: b.stats.created.Load(), QueuesDeleted: b.stats.deleted.Load()}
 	f.DeadLettered, f.QuorumDeadLettered, f.AtLeastOnce = b.deadLetters.Counts()
 	return f
 }

@@ -7,22 +7,22 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-var errDeposed = errors.New("another node leads")
+var errSteppedDown = errors.New("another node leads")
 
-// reignLog is the log of a replicated queue while one node leads it. Like scriptLog it commits when the test says so; when the reign is over
+// epochLog is the log of a replicated queue while one node leads it. Like scriptLog it commits when the test says so; when the reign is over
 // all that is left fails, though the next leader may have some of it.
-type reignLog struct {
+type epochLog struct {
 	*scriptLog
 	over bool
 }
 
-func newReignLog() *reignLog {
-	l := &reignLog{scriptLog: newScriptLog()}
+func newEpochLog() *epochLog {
+	l := &epochLog{scriptLog: newScriptLog()}
 	l.mark = 4 << 10 // the group has one from the beginning
 	return l
 }
 
-func (l *reignLog) Submit(op *block.Op) {
+func (l *epochLog) Submit(op *block.Op) {
 	l.mu.Lock()
 	over := l.over
 	if !over {
@@ -37,19 +37,19 @@ func (l *reignLog) Submit(op *block.Op) {
 // fail answers op as a log does whose reign is over: marks are not answered.
 func fail(op *block.Op) {
 	if op.Owner != nil && op.Kind != block.OpMark {
-		op.Owner.Done(op, errDeposed)
+		op.Owner.Done(op, errSteppedDown)
 	}
 }
 
 // end ends the reign. The first ops that were claimed are committed all the same, unheard. It returns the log of the next reign.
-func (l *reignLog) end(unheard int) *reignLog {
+func (l *epochLog) end(unheard int) *epochLog {
 	l.mu.Lock()
 	claimed := l.claimed
 	l.claimed, l.over = nil, true
 	for _, op := range claimed[:min(unheard, len(claimed))] {
 		l.apply(op)
 	}
-	next := newReignLog()
+	next := newEpochLog()
 	next.mark = max(l.mark, next.mark)
 	for d, b := range l.blocks {
 		if !d.Spill {
@@ -72,7 +72,7 @@ func (l *reignLog) end(unheard int) *reignLog {
 }
 
 // committed reports whether the log has the message at an offset, and a mark above it.
-func (l *reignLog) committed(offset uint64) bool {
+func (l *epochLog) committed(offset uint64) bool {
 	l.mu.Lock()
 	mark := l.mark
 	l.mu.Unlock()

@@ -12,11 +12,11 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// tenure is the time in which this node leads a group, with the engines of its queues.
-type tenure struct {
-	groups *Groups
-	group  *group
-	reign  *replica.Reign
+// ledGroup is the time in which this node leads a group, with the engines of its queues.
+type ledGroup struct {
+	groups    *Groups
+	group     *group
+	leaderLog *replica.LeaderLog
 
 	// awaited are the nodes that may have something of the queues for clients. It is guarded by Groups.mu; all is closed when it is empty.
 	awaited map[string]bool
@@ -43,8 +43,8 @@ const (
 )
 
 // lead has this node lead a group as long as the reign lasts.
-func (g *Groups) lead(p *group, r *replica.Reign) {
-	t := &tenure{groups: g, group: p, reign: r, awaited: map[string]bool{g.node: true}, all: make(chan struct{}),
+func (g *Groups) lead(p *group, r *replica.LeaderLog) {
+	t := &ledGroup{groups: g, group: p, leaderLog: r, awaited: map[string]bool{g.node: true}, all: make(chan struct{}),
 		engines: map[uint64]*engine{}, arriving: map[uint64]bool{}}
 	for _, node := range g.opts.Cluster.Reached() {
 		if !g.opts.Cluster.Silent(node) {
@@ -52,11 +52,11 @@ func (g *Groups) lead(p *group, r *replica.Reign) {
 		}
 	}
 	g.mu.Lock()
-	if g.closed || p.tenure != nil && p.tenure.reign.ID() > r.ID() {
+	if g.closed || p.ledGroup != nil && p.ledGroup.leaderLog.ID() > r.ID() {
 		g.mu.Unlock()
 		return
 	}
-	p.tenure, p.applied, p.level = t, 0, nil
+	p.ledGroup, p.applied, p.level = t, 0, nil
 	g.mu.Unlock()
 	g.led(g.node, p.id, r.ID())
 	t.awaitAll()
@@ -72,7 +72,7 @@ func (g *Groups) lead(p *group, r *replica.Reign) {
 }
 
 // retire has another member lead when everything that clients of this node have settled is stored.
-func (t *tenure) retire() {
+func (t *ledGroup) retire() {
 	t.mu.Lock()
 	t.over = true
 	engines := maps.Clone(t.engines)
@@ -90,9 +90,9 @@ func (t *tenure) retire() {
 }
 
 // awaitStored returns when everything that the engines have handed to the log is stored, or that takes too long.
-func (t *tenure) awaitStored() {
+func (t *ledGroup) awaitStored() {
 	select {
-	case <-submit(t.reign, &block.Op{Kind: block.OpBarrier}):
+	case <-submit(t.leaderLog, &block.Op{Kind: block.OpBarrier}):
 	case <-time.After(attachTime):
 	}
 }
@@ -101,7 +101,7 @@ func (t *tenure) awaitStored() {
 // acknowledge would get it again.
 func (g *Groups) transfer(p *group, to string) error {
 	g.mu.Lock()
-	t, member := p.tenure, p.member
+	t, member := p.ledGroup, p.member
 	g.mu.Unlock()
 	if member == nil {
 		return cannotHandOver(true, "the leader has just changed")
@@ -130,8 +130,8 @@ func (g *Groups) tellAll(node string) {
 	g.mu.Lock()
 	var list []*peerv1.Leads
 	for _, p := range g.groups {
-		if p.tenure != nil {
-			list = append(list, &peerv1.Leads{Group: p.id, Reign: p.tenure.reign.ID()})
+		if p.ledGroup != nil {
+			list = append(list, &peerv1.Leads{Group: p.id, Reign: p.ledGroup.leaderLog.ID()})
 		}
 	}
 	g.mu.Unlock()
@@ -141,7 +141,7 @@ func (g *Groups) tellAll(node string) {
 }
 
 // attached notes that a node has nothing more to say of the queues. Groups.mu is held.
-func (t *tenure) attached(node string) {
+func (t *ledGroup) attached(node string) {
 	if !t.awaited[node] {
 		return
 	}
@@ -151,7 +151,7 @@ func (t *tenure) attached(node string) {
 }
 
 // awaitAll tells all nodes who leads, and waits until they have attached.
-func (t *tenure) awaitAll() {
+func (t *ledGroup) awaitAll() {
 	g := t.groups
 	tick := time.NewTicker(tellEvery)
 	defer tick.Stop()
@@ -165,7 +165,7 @@ func (t *tenure) awaitAll() {
 			return
 		case <-timeout:
 			return
-		case <-t.reign.Over():
+		case <-t.leaderLog.Over():
 			return
 		case <-tick.C:
 		}
@@ -175,7 +175,7 @@ func (t *tenure) awaitAll() {
 	}
 }
 
-func (t *tenure) missing() (list []string) {
+func (t *ledGroup) missing() (list []string) {
 	t.groups.mu.Lock()
 	defer t.groups.mu.Unlock()
 	for node := range t.awaited {
@@ -187,7 +187,7 @@ func (t *tenure) missing() (list []string) {
 }
 
 // begin opens the engines.
-func (t *tenure) begin() {
+func (t *ledGroup) begin() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.begun = true
@@ -205,7 +205,7 @@ func (g *Groups) begin(id uint64, e *queue.Queue) {
 
 // engine returns the engine of a queue, which it starts if there is none; nil if the reign is over, or this node does not know the queue, or that is
 // sealed.
-func (t *tenure) engine(id uint64) *queue.Queue {
+func (t *ledGroup) engine(id uint64) *queue.Queue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e := t.engines[id]; e != nil {
@@ -214,12 +214,12 @@ func (t *tenure) engine(id uint64) *queue.Queue {
 	if t.over || t.sealed(id) || !t.current && t.outdated() {
 		return nil
 	}
-	e := &engine{log: engineLog{Reign: t.reign}}
+	e := &engine{log: engineLog{LeaderLog: t.leaderLog}}
 	o := queue.Options{Log: &e.log}
 	if !t.current {
 		o.WhenCurrent = func(ready func()) { t.waiting = append(t.waiting, ready) }
 	}
-	if e.Queue = t.groups.opts.Start(id, t.group.id, t.reign, o); e.Queue == nil {
+	if e.Queue = t.groups.opts.Start(id, t.group.id, t.leaderLog, o); e.Queue == nil {
 		return nil
 	}
 	t.engines[id] = e
@@ -231,15 +231,15 @@ func (t *tenure) engine(id uint64) *queue.Queue {
 
 // startAll starts the engines of all queues, whose messages may expire, and forgets queues that were deleted while nobody led the group. A group may have a
 // majority when the cluster has none: then the queues that this node knows of go on.
-func (t *tenure) startAll() {
+func (t *ledGroup) startAll() {
 	g := t.groups
-	known := t.reign.Queues()
+	known := t.leaderLog.Queues()
 	ctx, cancel := context.WithCancel(g.opts.Tasks.Staying())
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
 	go func() {
 		select {
-		case <-t.reign.Over():
+		case <-t.leaderLog.Over():
 			cancel()
 		case <-ctx.Done():
 		}
@@ -263,7 +263,7 @@ func (t *tenure) startAll() {
 		switch q := s.QueueByID(id); {
 		case id == departures:
 		case q == nil:
-			t.reign.DropQueue(id)
+			t.leaderLog.DropQueue(id)
 		case t.sealed(id):
 			g.opts.Tasks.Spawn(func() { t.resolve(id) })
 		case q.Group != 0 && q.Group != t.group.id: // it was on its way here
@@ -277,7 +277,7 @@ func (t *tenure) startAll() {
 }
 
 // startKnown starts the engines of the queues that the metadata have on this node, until ctx ends.
-func (t *tenure) startKnown(ctx context.Context) {
+func (t *ledGroup) startKnown(ctx context.Context) {
 	for q := range t.groups.opts.Cluster.State().AllQueues() {
 		if q.Group == t.group.id && ctx.Err() == nil {
 			t.engine(q.ID)
@@ -286,7 +286,7 @@ func (t *tenure) startKnown(ctx context.Context) {
 }
 
 // drop deletes a queue that the metadata does not have any more.
-func (t *tenure) drop(id uint64) {
+func (t *ledGroup) drop(id uint64) {
 	t.mu.Lock()
 	e, over := t.engines[id], t.over
 	delete(t.engines, id)
@@ -297,20 +297,20 @@ func (t *tenure) drop(id uint64) {
 		e.Drop()
 		t.groups.opts.End(id, e.Queue)
 	default:
-		t.reign.DropQueue(id)
+		t.leaderLog.DropQueue(id)
 	}
 }
 
 // end ends the engines. Clients of this node wait for the next leader.
-func (t *tenure) end() {
+func (t *ledGroup) end() {
 	g := t.groups
 	g.turns.Lock()
 	g.mu.Lock()
 	p := t.group
-	if p.tenure == t {
-		p.tenure = nil
+	if p.ledGroup == t {
+		p.ledGroup = nil
 	}
-	if p.leader == g.node && p.reign == t.reign.ID() {
+	if p.leader == g.node && p.epoch == t.leaderLog.ID() {
 		p.leader, p.reached = "", false
 	}
 	list := g.sessionsOf(p)
@@ -326,6 +326,6 @@ func (t *tenure) end() {
 	t.mu.Unlock()
 	for id, e := range engines {
 		g.opts.End(id, e.Queue)
-		e.Depose()
+		e.StepDown()
 	}
 }

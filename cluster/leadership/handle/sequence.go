@@ -7,8 +7,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 )
 
-// stream is the publications of this node to a queue that are not answered. It is guarded by Queue.mu.
-type stream struct {
+// senderSequence is the publications of this node to a queue that are not answered. It is guarded by Queue.mu.
+type senderSequence struct {
 	last  uint64         // number of the last message
 	open  []*publication // by number, from off on; the first one is not answered
 	off   int
@@ -29,8 +29,8 @@ type publication struct {
 	refused  bool // it has waited too long: its numbers are not used
 	// sent is how it was given to a leader that has not answered, nil if it was not.
 	sent *attempt
-	// lineage is that of the last leader that may have it, see queue.Queue.Lineage.
-	lineage uint64
+	// engineID is that of the last leader that may have it, see queue.Queue.Lineage.
+	engineID uint64
 	// holds is how a leader has it, or has answered it, that says when the publisher gets its budget back; nil: at once. given is what that has.
 	holds *attempt
 	given int
@@ -70,7 +70,7 @@ func (q *Queue) forward() {
 	q.letters = nil
 	q.mu.Unlock()
 	for _, p := range list {
-		q.opts.Letters(q, p)
+		q.opts.ForwardDeadLetters(q, p)
 	}
 }
 
@@ -99,7 +99,7 @@ func (q *Queue) publish(p *queue.Publication) {
 	}
 	own := &publication{q: q, client: p, block: p.Block, size: p.Block.Size(), since: time.Now()}
 	own.block.Records = append(block.GetArena(len(p.Block.Records)), p.Block.Records...)
-	s := &q.stream
+	s := &q.senderSequence
 	own.first = s.last + 1
 	s.last += uint64(n)
 	s.open = append(s.open, own)
@@ -109,7 +109,7 @@ func (q *Queue) publish(p *queue.Publication) {
 		a = own.attempt(p.Block, s.missing(len(s.open)-1))
 		a.pub.Inline = p.Inline && far(h)
 	} else {
-		q.stir()
+		q.proposeNoop()
 		q.watch()
 	}
 	q.mu.Unlock()
@@ -141,7 +141,7 @@ func (q *Queue) pass(p *queue.Publication) {
 		q.users.Add(1) // the engine gets it before the queue moves away
 		defer q.leave()
 	}
-	forward := ended == nil && !here && p.DeadLetters && p.Origin == nil && !p.Again && q.opts.Letters != nil
+	forward := ended == nil && !here && p.DeadLetters && p.Origin == nil && !p.Again && q.opts.ForwardDeadLetters != nil
 	if forward {
 		q.letters = append(q.letters, p)
 	}
@@ -157,7 +157,7 @@ func (q *Queue) pass(p *queue.Publication) {
 
 // missing returns how many numbers right before the publication at index i the leader need not wait for: they are not used, or were answered, maybe
 // by the leader before, for answers come out of order. mu is held.
-func (s *stream) missing(i int) (n uint64) {
+func (s *senderSequence) missing(i int) (n uint64) {
 	for i--; i >= s.off && s.open[i].answered; i-- {
 		n += uint64(s.open[i].block.Count)
 	}
@@ -166,10 +166,10 @@ func (s *stream) missing(i int) (n uint64) {
 
 // attempt makes p ready for a leader. records are its, and may be changed by it. mu is held.
 func (p *publication) attempt(b block.Block, missing uint64) *attempt {
-	a := &attempt{of: p, batch: queue.Batch{Last: uint64(b.Count - 1)}, before: p.lineage}
+	a := &attempt{of: p, batch: queue.Batch{Last: uint64(b.Count - 1)}, before: p.engineID}
 	a.batch.Complete = a.complete
 	a.batch.Add()
-	o := &p.q.stream
+	o := &p.q.senderSequence
 	a.origin = queue.Origin{Publisher: true, Queue: p.q.opts.Node, Run: p.q.run, First: p.first, Open: o.open[o.off].first, Missing: missing}
 	a.pub = queue.Publication{Block: b, Batch: &a.batch, Origin: &a.origin}
 	if p.client.Flow != nil {
@@ -178,12 +178,12 @@ func (p *publication) attempt(b block.Block, missing uint64) *attempt {
 	if p.sent == nil {
 		o.onWay++
 	}
-	p.sent, p.holds, p.lineage = a, a, p.q.lineage
+	p.sent, p.holds, p.engineID = a, a, p.q.engineID
 	return a
 }
 
 // arrived notes that a leader has answered p, or does not have it. mu is held.
-func (s *stream) arrived(p *publication) {
+func (s *senderSequence) arrived(p *publication) {
 	if p.sent != nil {
 		p.sent = nil
 		s.onWay--
@@ -191,12 +191,12 @@ func (s *stream) arrived(p *publication) {
 }
 
 // lost takes out what a leader of another lineage has got and not answered: whether that had taken it nobody knows any more. mu is held.
-func (s *stream) lost(lineage uint64) (list []*publication) {
-	if lineage == 0 {
+func (s *senderSequence) lost(engineID uint64) (list []*publication) {
+	if engineID == 0 {
 		return nil
 	}
 	for _, p := range s.open[s.off:] {
-		if !p.answered && p.lineage != 0 && p.lineage != lineage {
+		if !p.answered && p.engineID != 0 && p.engineID != engineID {
 			p.answered, p.refused, p.holds = true, true, nil
 			s.arrived(p)
 			list = append(list, p)
@@ -243,12 +243,12 @@ func (p *publication) due() int {
 func (a *attempt) complete(b *queue.Batch) {
 	p, q := a.of, a.of.q
 	q.mu.Lock()
-	final := p.lineage != 0 && b.Unstored() && !b.Lost() // the log of a classic queue refuses it
+	final := p.engineID != 0 && b.Unstored() && !b.Lost() // the log of a classic queue refuses it
 	if (b.Lost() || b.Unstored()) && !final {
 		if p.sent == a && !p.answered {
-			q.stream.arrived(p)
+			q.senderSequence.arrived(p)
 			if !b.Unstored() {
-				p.lineage = a.before // the leader does not have it, unless it has taken it at an earlier attempt
+				p.engineID = a.before // the leader does not have it, unless it has taken it at an earlier attempt
 			}
 			q.sendSoon()
 			q.signal()
@@ -261,9 +261,9 @@ func (a *attempt) complete(b *queue.Batch) {
 		return
 	}
 	p.answered, p.holds = true, a
-	q.stream.pause = 0
-	q.stream.arrived(p)
-	q.stream.trim()
+	q.senderSequence.pause = 0
+	q.senderSequence.arrived(p)
+	q.senderSequence.trim()
 	q.straighten()
 	q.signal()
 	q.mu.Unlock()
@@ -275,7 +275,7 @@ func (a *attempt) complete(b *queue.Batch) {
 }
 
 // trim forgets what is answered, and the numbers that are not used before all that is not. mu is held.
-func (s *stream) trim() {
+func (s *senderSequence) trim() {
 	for s.off < len(s.open) && s.open[s.off].answered {
 		s.open[s.off] = nil
 		s.off++
@@ -343,7 +343,7 @@ func (p *publication) finish(why error) {
 }
 
 // takeAll empties the stream and returns what is not answered. mu is held.
-func (s *stream) takeAll() (list []*publication) {
+func (s *senderSequence) takeAll() (list []*publication) {
 	for _, p := range s.open[s.off:] {
 		if !p.answered {
 			p.answered, p.holds = true, nil
@@ -360,14 +360,14 @@ func (s *stream) takeAll() (list []*publication) {
 func (q *Queue) send(h Leader, all bool) {
 	q.mu.Lock()
 	var list []*attempt
-	for i := q.stream.off; i < len(q.stream.open); i++ {
-		p := q.stream.open[i]
+	for i := q.senderSequence.off; i < len(q.senderSequence.open); i++ {
+		p := q.senderSequence.open[i]
 		if p.answered || p.sent != nil && !all {
 			continue
 		}
 		b := p.block
 		b.Records = append(block.GetArena(len(b.Records)), b.Records...)
-		list = append(list, p.attempt(b, q.stream.missing(i)))
+		list = append(list, p.attempt(b, q.senderSequence.missing(i)))
 	}
 	q.mu.Unlock()
 	for _, a := range list {
@@ -388,8 +388,8 @@ func (q *Queue) sendSoon() {
 	}
 	q.resending = true
 	q.watch() // it may be none any more, without this node knowing
-	q.stream.pause = min(max(2*q.stream.pause, firstPause), lastPause)
-	time.AfterFunc(q.stream.pause, func() {
+	q.senderSequence.pause = min(max(2*q.senderSequence.pause, firstPause), lastPause)
+	time.AfterFunc(q.senderSequence.pause, func() {
 		q.order.Lock()
 		defer q.order.Unlock()
 		q.mu.Lock()
@@ -404,7 +404,7 @@ func (q *Queue) sendSoon() {
 
 // watch has publications refused, and settlements answered, that have waited too long for a leader. mu is held.
 func (q *Queue) watch() {
-	s := &q.stream
+	s := &q.senderSequence
 	if s.timer != nil {
 		return
 	}
@@ -423,7 +423,7 @@ func (q *Queue) watch() {
 
 func (q *Queue) refuseLate() {
 	q.mu.Lock()
-	s := &q.stream
+	s := &q.senderSequence
 	s.timer = nil
 	if q.open && !q.resending {
 		q.mu.Unlock()

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Estate is what the engine of a queue that has moved leaves to the clients of its node, see Handoff.Complete. Others know what they have.
-type Estate struct {
+// HandoffState is what the engine of a queue that has moved leaves to the clients of its node, see Handoff.Complete. Others know what they have.
+type HandoffState struct {
 	// Consumers are those that are not Tracked, in the order in which they came. Held says what they have.
 	Consumers []*Consumer
 	// Loose are deliveries of such consumers that were cancelled.
@@ -74,9 +74,9 @@ func (bl *backlog) held(c *Consumer) []Range {
 	return bl.withOthers(c.had)
 }
 
-// estate returns what the queue leaves to the clients of its node, but for what waits.
-func (cs *consumers) estate() *Estate {
-	e := &Estate{}
+// handoffState returns what the queue leaves to the clients of its node, but for what waits.
+func (cs *consumers) handoffState() *HandoffState {
+	e := &HandoffState{}
 	for _, c := range cs.list {
 		if !c.Tracked {
 			c.Held, c.Served = cs.q.backlog.held(c), c == cs.active

@@ -8,16 +8,16 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// ErrDeposed fails operations once their reign is over. It leaves open whether what was under way has been stored.
-var ErrDeposed = errors.New("this node does not lead the group any more")
+// ErrSteppedDown fails operations once their reign is over. It leaves open whether what was under way has been stored.
+var ErrSteppedDown = errors.New("this node does not lead the group any more")
 
-// Reign is the time in which this node leads the group, and the log of the queue engines that run in it: it implements [block.Log]. Done
+// LeaderLog is the time in which this node leads the group, and the log of the queue engines that run in it: it implements [block.Log]. Done
 // means that a majority of the members, this one among them, has synced the operation. An engine lives for one reign: nothing that it had
 // in hand is proposed in another.
 //
 // When it is over everything fails with ErrDeposed: an engine delivers no message above the last
 // mark that is stored, so it runs dry by itself.
-type Reign struct {
+type LeaderLog struct {
 	g *Group
 	// id is the index of the entry with which it began, term that of Raft.
 	id, term uint64
@@ -29,38 +29,38 @@ type Reign struct {
 	done chan struct{} // closed when it is over
 }
 
-var _ block.Log = (*Reign)(nil)
+var _ block.Log = (*LeaderLog)(nil)
 
-func newReign(g *Group, term uint64) *Reign {
-	return &Reign{g: g, term: term, wake: make(chan struct{}, 1), done: make(chan struct{})}
+func newLeaderLog(g *Group, term uint64) *LeaderLog {
+	return &LeaderLog{g: g, term: term, wake: make(chan struct{}, 1), done: make(chan struct{})}
 }
 
 // ID is a number that is greater than that of all earlier reigns of the group.
-func (r *Reign) ID() uint64 { return r.id }
+func (r *LeaderLog) ID() uint64 { return r.id }
 
 // Term is Raft's. Later reigns have a greater one, or the same.
-func (r *Reign) Term() uint64 { return r.term }
+func (r *LeaderLog) Term() uint64 { return r.term }
 
 // Over is closed when the reign is over, as far as this node knows.
-func (r *Reign) Over() <-chan struct{} { return r.done }
+func (r *LeaderLog) Over() <-chan struct{} { return r.done }
 
 // Recovered returns what an engine begins with. All that was committed before this reign is in it.
-func (r *Reign) Recovered(queue uint64) *block.Recovered { return r.g.member.recovered(queue) }
+func (r *LeaderLog) Recovered(queue uint64) *block.Recovered { return r.g.member.recovered(queue) }
 
 // Queues returns the queues that the group has.
-func (r *Reign) Queues() []uint64 { return r.g.Queues() }
+func (r *LeaderLog) Queues() []uint64 { return r.g.Queues() }
 
 // State returns the state of that name that was committed for a queue, "" if there is none.
-func (r *Reign) State(queue, name uint64) string { return r.g.State(queue, name) }
+func (r *LeaderLog) State(queue, name uint64) string { return r.g.State(queue, name) }
 
-// Stir adds an entry that changes nothing. With it the other members learn that those before are committed.
-func (r *Reign) Stir() { r.DropQueue(0) } // there is none
+// ProposeNoop adds an entry that changes nothing. With it the other members learn that those before are committed.
+func (r *LeaderLog) ProposeNoop() { r.DropQueue(0) } // there is none
 
 // Pauses returns a number that grows whenever this process has stood still for so long that there may be another leader. It does not wait.
-func (r *Reign) Pauses() uint32 { return r.g.pauses.count() }
+func (r *LeaderLog) Pauses() uint32 { return r.g.pauses.count() }
 
 // Submit implements block.Log. What is written only to free memory goes to this node's store.
-func (r *Reign) Submit(op *block.Op) {
+func (r *LeaderLog) Submit(op *block.Op) {
 	switch op.Kind {
 	case block.OpPut:
 		if op.Desc.Spill {
@@ -86,14 +86,14 @@ func (r *Reign) Submit(op *block.Op) {
 	r.mu.Unlock()
 	if over {
 		if op.Owner == nil || op.Owner.Claim(op) {
-			finish(op, ErrDeposed)
+			finish(op, ErrSteppedDown)
 		}
 		return
 	}
 	r.wakeProposer()
 }
 
-func (r *Reign) wakeProposer() {
+func (r *LeaderLog) wakeProposer() {
 	select {
 	case r.wake <- struct{}{}:
 	default:
@@ -101,7 +101,7 @@ func (r *Reign) wakeProposer() {
 }
 
 // Load implements block.Log.
-func (r *Reign) Load(queue uint64, d block.Desc) ([]byte, error) {
+func (r *LeaderLog) Load(queue uint64, d block.Desc) ([]byte, error) {
 	if d.Spill {
 		return r.g.member.store.Load(queue, d)
 	}
@@ -115,11 +115,11 @@ func (r *Reign) Load(queue uint64, d block.Desc) ([]byte, error) {
 }
 
 // DropQueue implements block.Log: the queue is deleted on all members.
-func (r *Reign) DropQueue(queue uint64) {
+func (r *LeaderLog) DropQueue(queue uint64) {
 	r.Submit(&block.Op{Kind: opDropQueue, Queue: queue})
 }
 
-func (r *Reign) take() []*block.Op {
+func (r *LeaderLog) take() []*block.Op {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	ops := r.ops
@@ -128,7 +128,7 @@ func (r *Reign) take() []*block.Op {
 }
 
 // end ends the reign. The proposer answers what was submitted before.
-func (r *Reign) end() {
+func (r *LeaderLog) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.over {
