@@ -1,4 +1,4 @@
-// Package invariant is for branches that are never taken unless there is a bug, and that would drop something in silence.
+// Package invariant reports states that only a bug can cause.
 package invariant
 
 import (
