@@ -23,6 +23,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testlog"
+	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -126,12 +127,7 @@ func (r *rig) amqp() (*amqp.Connection, *amqp.Channel) {
 	return conn, ch
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testmust.Succeed
 
 // wantCode checks the code of an error and, if fields are given, the fields that it names.
 func wantCode(t testing.TB, err error, code codes.Code, fields ...string) {

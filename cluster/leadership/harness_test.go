@@ -18,6 +18,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store"
+	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -241,12 +242,7 @@ func (n *testNode) stop() {
 	_ = n.cluster.Close(ctx, ctx)
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testmust.Succeed
 
 // publish gives a queue messages and waits until it has them.
 func publish(t *testing.T, h queue.Handle, count int) {

@@ -13,18 +13,14 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // Names as users choose them.
 var strange = []string{`<img src=x onerror="document.title='broken'">`, "طلبات.جديدة (2)", strings.Repeat("long-name.", 25) + "12345"}
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testmust.Succeed
 
 func dial(t *testing.T, address, name string) *amqp.Connection {
 	t.Helper()

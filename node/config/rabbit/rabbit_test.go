@@ -14,6 +14,7 @@ import (
 
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testdir"
+	"github.com/brokerd/brokerd/test/kit/testmust"
 )
 
 // given has the variables of a host, in capitals, and its files, relative to /etc/rabbitmq.
@@ -24,12 +25,7 @@ const volume = "../../var/lib/rabbitmq/"
 func conf(lines string) given    { return given{"rabbitmq.conf": strings.ReplaceAll(lines, ";", "\n")} }
 func advanced(text string) given { return given{"advanced.config": text} }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testmust.Succeed
 
 func (g given) host(t *testing.T) Host {
 	h := Host{Name: "b.example", Root: testdir.New(t)}
