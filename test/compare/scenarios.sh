@@ -46,6 +46,7 @@ declare -A nats=(
 need_rabbit
 ulimit -n "$(ulimit -Hn)" # for 10,000 connections
 
+commit=$(git rev-parse --short HEAD)
 build
 scenarios=$("$work/brokerctl" perf scenario --help)
 for name in "${names[@]}"; do
@@ -197,9 +198,10 @@ figures() {
 
 table() {
 	cat <<-END
-		RabbitMQ $rabbit_version, $(nproc) cores with the load generator on them, medians of $runs runs of $seconds s. Rates are messages a second: received ones, or
-		confirmed or published ones where nobody consumes. ± is half the range of the runs. The last three columns are brokerd / RabbitMQ; CPU and memory
-		include declaring, filling and deleting. A run breaks off after $limit s.
+		Commit \`$commit\` and RabbitMQ $rabbit_version on $(nproc) cores ($(sed -n '/^model name/{s/.*: //p;q}' /proc/cpuinfo)), which also run the load generator.
+		Rates are messages received per second, or published if there is no consumer: medians of $runs runs of
+		$seconds s, ± half their range. The last three columns are brokerd / RabbitMQ and include set-up and
+		clean-up. A run "failed" if it ended with an error or took more than $limit s.
 
 		| load | brokerd | RabbitMQ | ratio | disk | nats-server | p99 ms | cores | MiB |
 		| --- | --- | --- | --- | --- | --- | --- | --- | --- |
@@ -214,7 +216,7 @@ table() {
 			function pair(format, v) { return cell(format, v[1]) " / " cell(format, v[2]) }
 			{ rate[NR] = $1; p99[NR] = $4 / 1000; cores[NR] = $5; memory[NR] = $6 }
 			$1 { text[NR] = sprintf("%s ±%.0f%%", grouped(int($1)), 50 * ($3 - $2) / $1) }
-			$7 { text[NR] = text[NR] ($1 ? ", then " : "") "broke off" }
+			$7 { text[NR] = text[NR] ($1 ? ", then " : "") "failed" }
 			END {
 				printf "| %s | %s | %s | %s | %s | %s | %s | %s | %s |\n", name, text[1], text[2], cell("%.1f", rate[2] ? rate[1] / rate[2] : 0),
 					text[3], text[4], pair("%.1f", p99), pair("%.2f", cores), pair("%d", memory)
@@ -240,7 +242,7 @@ plot() {
 				y += name[i] == name[i - 1] ? 16 : 24
 				if (name[i] != name[i - 1]) printf "<text x=\"10\" y=\"%d\">%s</text>\n", y, name[i]
 				printf "<rect x=\"170\" y=\"%d\" width=\"%.1f\" height=\"14\" fill=\"%s\"/>\n", y - 12, length_, fill[broker[i]]
-				printf "<text x=\"%.1f\" y=\"%d\">%s %s</text>\n", 176 + length_, y, broker[i], rate[i] ? sprintf("%d/s", rate[i]) : "broke off"
+				printf "<text x=\"%.1f\" y=\"%d\">%s %s</text>\n", 176 + length_, y, broker[i], rate[i] ? sprintf("%d/s", rate[i]) : "failed"
 			}
 			print "</svg>"
 		}'
