@@ -1,5 +1,9 @@
-// Package node is the composition root: it builds a running node from a configuration, and takes it down in order. It holds no
-// logic of its own but the watch over memory and disk (see alarms.go).
+// Package node assembles a running broker from a configuration. [Start] opens the data directory,
+// the message store, the cluster and the listeners, in that order, and [Node.Shutdown] closes them
+// gracefully. The package also raises the memory and disk alarms, and carries out an operator's
+// commands to stop, reset or join, which replace one Node with another in the same process.
+//
+// cmd/brokerd and tests call it. No message passes through it.
 package node
 
 import (

@@ -1,8 +1,9 @@
-// Command brokerd runs a node of the broker. It reads the configuration, sets up the log and the signals, and hands over to
-// node.
+// Command brokerd runs one node of the broker. It reads the configuration, sets up logging and
+// signal handling, and calls package node.
 //
-// Exit codes follow sysexits: 64 for a wrong command line, 78 for a wrong configuration or wrong definitions, 73 for a data directory that cannot
-// be used, also because the cluster has removed its node, 74 for other input or output errors (an address in use, a failing disk), 1 for everything else.
+// Exit codes follow sysexits: 64 for an invalid command line; 78 for invalid configuration or
+// definitions; 73 for an unusable data directory, including that of a node removed from its
+// cluster; 74 for other I/O errors, such as an address in use; 1 for anything else.
 package main
 
 import (

@@ -1,8 +1,9 @@
-// Package config reads brokerd's configuration: built-in defaults, a YAML file, BROKERD_* environment variables and command
-// line flags, each overriding the one before. All keys with their types, defaults and ranges are one table ([Keys]); the
-// reference in docs/configuration.md and the example file deploy/brokerd.yaml are generated from it.
+// Package config reads brokerd's configuration from built-in defaults, a YAML file, BROKERD_*
+// environment variables and command-line flags. Each source overrides the one before it. One table,
+// [Keys], defines every setting with its type, default and range; docs/configuration.md and
+// deploy/brokerd.yaml are generated from it.
 //
-// Nothing is guessed: a key, variable or value that is not understood makes [Load] fail with one [Error] per problem, and the
-// broker does not start. cmd/brokerd calls Load; everybody else is handed the finished [Config] and only reads it, so that
-// it needs no lock. The package knows nothing of the broker's other packages.
+// An unknown key or an invalid value makes [Load] fail with one [Error] per problem, and the broker
+// does not start. cmd/brokerd calls Load. Other code only reads the resulting [Config], which
+// therefore needs no lock.
 package config

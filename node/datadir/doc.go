@@ -1,6 +1,7 @@
-// Package datadir opens the data directory of a node: it creates and marks a new one, refuses what is not one of ours, and
-// keeps it locked so that no two processes write to it. node opens it before anything else and closes it last; what
-// is inside, apart from the two files of this package, belongs to the store and the replicated state.
+// Package datadir opens a node's data directory. It creates and marks a new directory, refuses one
+// that brokerd did not create, and holds a lock so that only one process writes to it. Package node
+// opens the directory first and closes it last. The message store and the Raft logs manage their
+// own files inside it.
 //
-// A [Dir] is safe for concurrent use except for Close.
+// A [Dir] is safe for concurrent use, except for Close.
 package datadir
