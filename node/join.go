@@ -120,6 +120,15 @@ func setMetadataAside(d *datadir.Dir) error {
 	return errors.Join(durable.SyncDir(dir), os.RemoveAll(messagesDir(dir)), os.RemoveAll(rosterFile(dir)), d.NoteRun(0))
 }
 
+// admitted reports whether a join failed after the cluster had made this node a member.
+func admitted(dir string) bool {
+	if _, err := os.Stat(asideDir(dir)); err != nil {
+		return false
+	}
+	empty, err := meta.Empty(metadataDir(dir))
+	return err == nil && !empty
+}
+
 // settleMetadata decides which metadata count, if there are others aside.
 func settleMetadata(d *datadir.Dir) error {
 	if err := finishErase(d); err != nil {

@@ -113,6 +113,8 @@ func (s *standby) join(ctx context.Context, address string) (*Node, error) {
 		return nil, errors.New("it has no listener for other nodes: set cluster.listen")
 	case len(s.members) > 1:
 		return nil, fmt.Errorf("it is in a cluster of %d nodes already: reset it first", len(s.members))
+	case admitted(s.cfg.DataDir):
+		return nil, errors.New("a cluster admitted it during the last attempt: start it, or reset it first")
 	case s.backlog != "":
 		return nil, fmt.Errorf("%s has messages, which a join would delete: consume them, or reset the node first", s.backlog)
 	}
@@ -121,7 +123,7 @@ func (s *standby) join(ctx context.Context, address string) (*Node, error) {
 
 // reset takes the node out of its cluster, unless forced, and deletes its data.
 func (s *standby) reset(ctx context.Context, force bool) error {
-	if len(s.members) > 1 && !force {
+	if !force && (len(s.members) > 1 || admitted(s.cfg.DataDir)) {
 		if err := s.leave(ctx); err != nil {
 			return fmt.Errorf("it cannot leave its cluster, so nothing is deleted (force_reset does not ask the cluster): %w", err)
 		}
