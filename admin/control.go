@@ -104,7 +104,9 @@ func (s *Standby) listNodes(context.Context, *adminv1.ListNodesRequest) (*adminv
 	for _, n := range s.Nodes {
 		n = proto.CloneOf(n)
 		n.State, n.Leader = adminv1.NodeState_NODE_STATE_UNREACHABLE, false
-		if n.GetAsked() {
+		if n.GetAsked() && s.Reason != "" {
+			n.State = adminv1.NodeState_NODE_STATE_JOINING
+		} else if n.GetAsked() {
 			n.State = adminv1.NodeState_NODE_STATE_STOPPED
 		}
 		out.Nodes = append(out.Nodes, n)

@@ -153,6 +153,8 @@ cluster:
 #  initial: []
 ## If set, the first node of cluster.initial that can be reached founds the cluster after this time, even alone. It is for nodes that are started only when the one before is healthy, so a member that waits for a majority after a restart also answers ping. New nodes that cannot reach each other for this long found separate clusters.
 #  initial_wait: "0"
+## Number of running nodes that the health check reached-target-cluster-size expects, if that is more than cluster.initial lists.
+#  target_size: 0
 ## Shared by all nodes of a cluster, who prove to each other that they know it without sending it.
 #  secret: ""
 ## The secret that cluster.secret replaces, none if there was none. Set it only while the nodes are changed one after the other: those that have it are taken for members, too.

@@ -133,6 +133,7 @@ class Image(unittest.TestCase):
             c.exec("sh", "-ec", "rabbitmqctl status; rabbitmq-diagnostics check_running; rabbitmq-diagnostics -q check_port_connectivity;"
                    "rabbitmqctl -n rabbit@mq1 node_health_check; brokerctl health", user=user)
         c.publish("guest", "guest")
+        c.exec("sh", "-ec", "rabbitmqadmin declare queue name=jobs; rabbitmqadmin list queues name | grep jobs")
         self.assertIn("page.js", c.get(15672, "/"))
         self.assertEqual(json.loads(c.get(15672, "/api/overview"))["node"], "rabbit@mq1")
         self.assertRaisesRegex(urllib.error.HTTPError, "404", c.get, 15692, "/api/overview")
@@ -210,9 +211,9 @@ class Image(unittest.TestCase):
         code, log = Container(files={CONF: "auth_backends.1 = ldap"}).end()
         self.assertEqual((code, "auth_backends.1" in log), (78, True))
 
-    def member(self, host):
+    def member(self, host, *options):
         nodes = "".join(f"cluster_formation.classic_config.nodes.{i} = rabbit@{name}\n" for i, name in enumerate(HOSTS, 1))
-        return Container(host=host, ERLANG_COOKIE="shared", files={CONF: nodes + "load_definitions = /d.json", "/d.json": DEFINITIONS})
+        return Container(*options, host=host, ERLANG_COOKIE="shared", files={CONF: nodes + "load_definitions = /d.json", "/d.json": DEFINITIONS})
 
     def one_broker(self, nodes, *login, **options):
         for c in nodes:
@@ -221,8 +222,9 @@ class Image(unittest.TestCase):
         for length, c in enumerate(nodes, 1):
             self.assertEqual(c.publish(*login, **options), length)
 
-    def test_cluster_started_together(self):
-        nodes = [self.member(host) for host in HOSTS]
+    def test_cluster_started_together_on_one_volume(self):
+        volume = f"--volume={directory({})}:/var/lib/rabbitmq"
+        nodes = [self.member(host, volume) for host in HOSTS]
         self.one_broker(nodes, "shop", "pw", queue="orders")
 
     def test_cluster_in_which_each_waits_for_the_one_before(self):
@@ -233,6 +235,8 @@ class Image(unittest.TestCase):
         for c in nodes:  # the first has no majority, and must answer all the same
             podman("start", c.name)
             c.exec("timeout", "30", "sh", "-c", "until rabbitmq-diagnostics -q ping 2>&1; do sleep 0.2; done")
+            if c is nodes[0]:
+                c.exec("sh", "-c", "rabbitmq-diagnostics is_booting --formatter json | grep true")
         nodes[0].exec("rabbitmqctl", "await_startup", "--timeout", "60")
         self.assertEqual(nodes[0].publish("shop", "pw", queue="orders"), 4)
 

@@ -69,7 +69,7 @@ func (n *Node) openHTTP(ctx context.Context) error {
 func (n *Node) openAPI() {
 	c := n.cfg
 	n.api.Store(api.New(api.Options{Broker: n.broker, AMQP: n.server, Admin: n.admin, Host: host{n}, Product: c.AMQP.Product, Version: c.AMQP.Version,
-		NotReady: n.notReady, InitialNodes: len(c.Cluster.Initial), PathPrefix: c.HTTP.PathPrefix, NodeTags: c.Node.Tags,
+		NotReady: n.notReady, TargetSize: max(len(c.Cluster.Initial), c.Cluster.TargetSize), PathPrefix: c.HTTP.PathPrefix, NodeTags: c.Node.Tags,
 		MaxBody: c.HTTP.MaxBody, Origins: c.HTTP.Origins, Insecure: c.HTTP.Insecure, Secret: c.Cluster.Secret, Logger: n.log}))
 }
 

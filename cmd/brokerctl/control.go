@@ -96,12 +96,14 @@ func (c *call) self() (self *adminv1.Node, others []*adminv1.Node, _ error) {
 func (c *call) probe() (name string, stopped bool, _ error) {
 	s, err := c.nodes().GetNodeStatus(c.ctx, &adminv1.GetNodeStatusRequest{Node: c.node})
 	if client.ExitCode(err) == client.ExitUnavailable {
-		if self, _, err := c.self(); err == nil && self.GetState() == adminv1.NodeState_NODE_STATE_STOPPED {
+		if self, _, err := c.self(); err == nil && (self.GetState() == adminv1.NodeState_NODE_STATE_STOPPED || booting(self)) {
 			return self.GetName(), true, nil
 		}
 	}
 	return s.GetNode().GetName(), false, err
 }
+
+func booting(n *adminv1.Node) bool { return n.GetState() == adminv1.NodeState_NODE_STATE_JOINING }
 
 // rabbitControl are the commands of rabbitmqctl that stop, start, reset and cluster a node.
 func (a *app) rabbitControl() []*cobra.Command {

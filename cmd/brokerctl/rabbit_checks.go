@@ -3,6 +3,7 @@ package main
 import (
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -31,7 +32,7 @@ func (a *app) rabbitChecks() []*cobra.Command {
 	return []*cobra.Command{
 		initialized("check_if_metadata_store_is_initialized", "has the node loaded the metadata?", 0),
 		initialized("check_if_metadata_store_is_initialized_with_data", "has it loaded metadata with a virtual host?", 1),
-		check("has_reached_target_cluster_size", "do as many nodes run as cluster.initial lists?", "Checking the size of the cluster ...", (*call).complete),
+		check("has_reached_target_cluster_size", "do as many nodes run as cluster.initial or cluster.target_size names?", "Checking the size of the cluster ...", (*call).complete),
 		check("check_if_new_quorum_queue_replicas_have_finished_initial_sync", "do all copies on the node vote?",
 			"Checking the copies of quorum queues on the node ...", (*call).promoted),
 		a.rabbit(rabbitVerb{use: leaderless + " [PATTERN]", short: "do all quorum queues have a leader?", example: "brokerctl " + leaderless,
@@ -67,11 +68,16 @@ func (c *call) complete() error {
 	if err != nil {
 		return err
 	}
+	size, err := c.setting("cluster.target_size")
+	if err != nil {
+		return err
+	}
+	target, _ := strconv.Atoi(size) // an older node has no such setting
 	nodes, err := c.members()
 	if err != nil {
 		return err
 	}
-	if n, want := running(nodes), uint64(strings.Count(initial, ",")+1); n < want {
+	if n, want := running(nodes), uint64(max(target, strings.Count(initial, ",")+1)); n < want {
 		return client.Problemf(client.ExitUnavailable, "%d of %d nodes run", n, want)
 	}
 	return c.passed("The cluster has reached its target size")

@@ -21,6 +21,9 @@ func (a *app) rabbitHealth() []*cobra.Command {
 			case err != nil:
 				return err
 			case stopped:
+				if self, _, err := c.self(); err == nil && booting(self) {
+					return c.answer(!ifRunning, "RabbitMQ on node %s is booting", rabbitNodeName(node))
+				}
 				return c.answer(false, "RabbitMQ on node %s is not running", rabbitNodeName(node))
 			}
 			return c.answer(ifRunning, "RabbitMQ on node %s is fully booted and running", rabbitNodeName(node))
@@ -28,7 +31,7 @@ func (a *app) rabbitHealth() []*cobra.Command {
 	}
 	return []*cobra.Command{
 		question("is_running", "does the node serve clients?", true),
-		question("is_booting", "is the node still starting? One that answers is not", false),
+		question("is_booting", "is the node still waiting for a majority of its cluster?", false),
 		a.change("alarms", "cluster status", "brokerctl alarms", "Asking the nodes to report any known resource alarms ...", nil, func(c *call, _ []string) error {
 			s, err := c.cluster().GetClusterStatus(c.ctx, &adminv1.GetClusterStatusRequest{})
 			if err != nil {

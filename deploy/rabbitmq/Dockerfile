@@ -1,7 +1,9 @@
 # brokerd in place of rabbitmq:*-management; see docs/rabbitmq-mode.md. "make image" builds it.
-# BASE needs bash and setpriv, which Debian and Ubuntu have.
+# BASE is Debian or Ubuntu.
 ARG BASE=debian:bookworm-slim
 FROM ${BASE}
+COPY deploy/rabbitmq/install-admin.sh /tmp/
+RUN sh /tmp/install-admin.sh && rm /tmp/install-admin.sh
 ARG TARGETARCH=amd64
 ADD dist/brokerd_*_linux_${TARGETARCH}.tar.gz /opt/rabbitmq/sbin/
 COPY deploy/rabbitmq/docker-entrypoint.sh /usr/local/bin/

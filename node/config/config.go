@@ -192,6 +192,7 @@ type Cluster struct {
 	TLS            ClusterTLS
 	LeaderLocator  LeaderLocator // where queues go that do not say it
 	FailureTimeout time.Duration // after which a silent node loses the lead of its Raft groups
+	TargetSize     int           // running nodes that a health check expects
 	InitialWait    time.Duration // until a part of Initial founds the cluster; 0: a majority does
 	FoundingWait   time.Duration // for a cluster that looks for a member at this address
 	NodeTimeout    time.Duration // after which an unreachable node counts as down

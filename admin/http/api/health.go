@@ -152,7 +152,7 @@ func checkReady(c *call) (any, error) {
 
 // checkClusterSize fails while fewer nodes can be reached than the cluster is founded with.
 func checkClusterSize(c *call) (any, error) {
-	online, target := 0, c.api.InitialNodes
+	online, target := 0, c.api.TargetSize
 	for _, n := range c.api.Broker.Cluster().Nodes() {
 		if n.Reachable {
 			online++

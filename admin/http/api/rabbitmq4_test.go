@@ -74,7 +74,10 @@ func TestProbesDuringAnAlarm(t *testing.T) {
 func TestTargetClusterSize(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	t.Run("first start", func(t *testing.T) { start(t, func(c *config.Config) { c.DataDir = dir }) })
+	t.Run("first start", func(t *testing.T) {
+		start(t, func(c *config.Config) { c.DataDir, c.Cluster.TargetSize = dir, 3 }).
+			expect(step{"GET", "/api/health/checks/reached-target-cluster-size", "", 503, `"online":1,"target":3`})
+	})
 	var silent []string
 	for range 2 {
 		l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")

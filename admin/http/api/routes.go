@@ -156,7 +156,7 @@ var sharedRoutes = []route{
 	{"GET", "health/checks/is-in-service", anybody, probe(checkInService), "503 if this node is drained or cannot serve", false},
 	{"GET", "health/checks/below-node-connection-limit", anybody, probe(checkConnectionLimit), "503 if it has no room for a connection", false},
 	{"GET", "health/checks/ready-to-serve-clients", anybody, probe(checkReady), "503 in both cases", false},
-	{"GET", "health/checks/reached-target-cluster-size", anybody, checkClusterSize, "503 if fewer nodes are online than cluster.initial names", false},
+	{"GET", "health/checks/reached-target-cluster-size", anybody, checkClusterSize, "503 if fewer nodes are online than cluster.initial or cluster.target_size names", false},
 	{"GET", "health/checks/metadata-store/initialized", management, checkMetadata, "503 until this node has the metadata", false},
 	{"GET", "health/checks/metadata-store/initialized/with-data", management, checkMetadataWithData, "and a virtual host in it", false},
 	{"GET", "health/checks/certificate-expiration/:within/:unit", management, checkCertificates, "503 if a certificate ends within so many days, weeks, months or years", false},

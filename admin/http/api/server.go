@@ -26,8 +26,8 @@ type Options struct {
 	Host   admin.Host      // must not be nil
 	// NotReady says why the node does not serve clients, "" if it does. It must not be nil.
 	NotReady func() string
-	// InitialNodes is the number of nodes that the configuration founds the cluster with.
-	InitialNodes int
+	// TargetSize is the number of nodes that the health check expects to be running.
+	TargetSize int
 	// NodeTags are the labels of this node, each as KEY=VALUE.
 	NodeTags []string
 	// PathPrefix is the path at which browsers see the page, "" for the root.

@@ -29,13 +29,13 @@ func (t *translator) nodeName() (full, host string) {
 func (t *translator) node() {
 	name, host := t.nodeName()
 	t.set("node.name", name, t.variable("RABBITMQ_NODENAME"))
-	t.set("data_dir", t.dataDir(), nil)
 
 	hosts, list := t.peers()
 	listed := slices.Contains(hosts, host)
 	if !listed {
 		hosts = append(hosts, host)
 	}
+	t.set("data_dir", t.dataDir(len(hosts) > 1), nil)
 	cookie, port, ip := t.cookie(), t.distPort(), t.take("distribution.listener.interface")
 	if cookie.or("") == "" {
 		t.set("cluster.listen", "", nil)

@@ -16,7 +16,7 @@ const ownDir = "brokerd"
 func (h Host) DataDir() string {
 	t := newTranslator(h)
 	t.readEnvFile() // the node reports its problems
-	return t.variable("BROKERD_DATA_DIR").or(t.dataDir())
+	return t.variable("BROKERD_DATA_DIR").or(t.dataDir(false))
 }
 
 func (t *translator) home() string { return filepath.Join(t.host.Root, "/var/lib/rabbitmq") }
@@ -29,11 +29,12 @@ func (t *translator) mnesia() (base, node string) {
 }
 
 // dataDir returns a directory inside whichever of RabbitMQ's directories may be a volume. If it can,
-// it leaves the node name out: a container that is created again often has another host name.
-func (t *translator) dataDir() string {
+// it leaves the node name out: a container that is created again often has another host name. The
+// nodes of a configured cluster have fixed names and may share a volume, so each gets its own.
+func (t *translator) dataDir(clustered bool) string {
 	base, node := t.mnesia()
 	shared := filepath.Join(base, ownDir)
-	if t.variable("RABBITMQ_MNESIA_DIR") != nil || exists(node) && !exists(shared) {
+	if t.variable("RABBITMQ_MNESIA_DIR") != nil || (clustered || exists(node)) && !exists(shared) {
 		return filepath.Join(node, ownDir)
 	}
 	return shared
