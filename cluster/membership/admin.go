@@ -12,18 +12,18 @@ import (
 // NodeStatus is a node of the cluster as this one sees it.
 type NodeStatus struct {
 	meta.Node
-	Self      bool // it is the one that answers
+	Self      bool // it is this node
 	Member    bool // it takes part in the metadata group
-	Voter     bool // its vote counts; from the sixth member on they have none
+	Voter     bool // it is a voter of that group; see meta.MaxVoters
 	Leader    bool // it leads the metadata group
 	Reachable bool
-	Since     time.Time // since when it is (not) reachable, zero for this node
+	Since     time.Time // when Reachable last changed; zero for this node
 	Applied   uint64    // index of the metadata that it is known to have applied
-	Queues    int       // that it leads
-	Alarms    []string  // what it is short of
+	Queues    int       // number of classic queues that it leads
+	Alarms    []string  // its resource alarms
 }
 
-// Nodes returns all nodes of the cluster, by id. It does not wait.
+// Nodes returns all nodes of the cluster, by id. It does not block.
 func (c *Cluster) Nodes() []NodeStatus {
 	s := c.State()
 	members, err := c.meta.Members()
@@ -51,7 +51,7 @@ func (c *Cluster) Nodes() []NodeStatus {
 	return list
 }
 
-// ErrNodeAlive says that a node is to be removed without its help although it can be reached.
+// ErrNodeAlive is returned by RemoveNode for a node that is reachable.
 var ErrNodeAlive = errors.New("node is running")
 
 // FindNode returns the node with a display name or id. The error is a *meta.NameError.
@@ -68,9 +68,9 @@ func (c *Cluster) FindNode(name string) (*meta.Node, error) {
 	return nil, &meta.NameError{Err: meta.ErrNoNode, Name: name}
 }
 
-// RemoveNode removes a node that will not come back, by display name or id. With force the durable queues that it leads go with it,
-// and their messages; without, it is refused while there are any (meta.ErrNodeInUse). Errors: ErrNodeAlive, *meta.NameError, and
-// those of meta.
+// RemoveNode removes a permanently lost node, given by display name or id. If the node holds the
+// only copy of durable queues, it fails with meta.ErrNodeInUse; force deletes those queues and
+// their messages instead. Other errors: ErrNodeAlive, *meta.NameError, and those of package meta.
 func (c *Cluster) RemoveNode(ctx context.Context, name string, force bool) error {
 	n, err := c.FindNode(name)
 	if err != nil {
@@ -87,7 +87,7 @@ func (c *Cluster) RemoveNode(ctx context.Context, name string, force bool) error
 	return err
 }
 
-// neededOf returns what a node leads and nobody could take over.
+// neededOf returns the durable queues and exchange stores of which node holds the only copy.
 func (c *Cluster) neededOf(node string) (needed Holdings) {
 	s := c.State()
 	for q := range s.AllQueues() {
@@ -113,7 +113,7 @@ func (e *neededError) Error() string {
 
 func (e *neededError) Unwrap() error { return meta.ErrNodeInUse }
 
-// Forget takes n out of the metadata, and then out of the group that keeps them.
+// Forget removes n from the metadata, and then from the metadata's Raft group.
 func (c *Cluster) Forget(ctx context.Context, n *meta.Node, force bool) error {
 	c.keepExchanges(ctx, n.Name)
 	if _, err := c.Propose(ctx, meta.RemoveNode{Node: n.Name, Force: force, KeepExchanges: c.renewsStores(n.Name)}); err != nil {
@@ -125,8 +125,9 @@ func (c *Cluster) Forget(ctx context.Context, n *meta.Node, force bool) error {
 	return nil
 }
 
-// TransferLeader makes another node the leader of the metadata: to, by id, or any if that is empty. It returns when this node knows
-// which. It is called on the leader. Errors: meta.ErrNotLeader, meta.ErrNoSuccessor, meta.ErrTimeout.
+// TransferLeader transfers the metadata leadership from this node to the node with id to, or to any
+// voter if to is empty. It returns once the new leader is known. Errors: meta.ErrNotLeader,
+// meta.ErrNoSuccessor, meta.ErrTimeout.
 func (c *Cluster) TransferLeader(ctx context.Context, to string) error {
 	return c.meta.TransferLeadership(ctx, to)
 }

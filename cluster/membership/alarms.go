@@ -6,7 +6,7 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// SetAlarms says which resources this node is short of ("memory", "disk"), to all nodes of the cluster.
+// SetAlarms sets this node's resource alarms ("memory", "disk") and broadcasts them.
 func (c *Cluster) SetAlarms(names []string) {
 	n := c.nodes
 	n.mu.Lock()
@@ -16,7 +16,7 @@ func (c *Cluster) SetAlarms(names []string) {
 	n.tellAlarms()
 }
 
-// sendAlarms tells other nodes what this one is short of. It does not wait for them.
+// sendAlarms sends this node's alarms to other nodes without waiting for them.
 func (n *nodes) sendAlarms(to ...string) {
 	n.telling.Lock()
 	defer n.telling.Unlock()
@@ -28,7 +28,8 @@ func (n *nodes) sendAlarms(to ...string) {
 	}
 }
 
-// tellAlarms tells the server what any node is short of: messages that are published here may go to queues there.
+// reportAlarms passes the alarms of all nodes to Options.Alarmed, because a message published here
+// may be routed to any node.
 func (n *nodes) tellAlarms() {
 	if n.cluster.opts.Alarmed == nil {
 		return
@@ -45,7 +46,7 @@ func (n *nodes) tellAlarms() {
 	n.cluster.opts.Alarmed(slices.Compact(all))
 }
 
-// Alarms returns what each node is short of, by node id.
+// Alarms returns the active resource alarms by node id.
 func (c *Cluster) Alarms() map[string][]string {
 	n := c.nodes
 	n.mu.Lock()

@@ -15,63 +15,72 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// Options make a Cluster.
+// Options configure a Cluster.
 type Options struct {
-	// NodeID names this node for ever.
+	// NodeID is this node's permanent id.
 	NodeID string
-	// Meta configures the metadata group. OnApplied belongs to the Cluster.
+	// Meta configures the metadata group. The Cluster sets OnApplied.
 	Meta meta.Options
 	// Tasks run in the background until the node closes.
 	Tasks *tasks.Tasks
-	// Network connects this node with others; nil for a node that stays alone. The Cluster serves and closes it.
+	// Network connects this node to others; it is nil for a standalone node. The Cluster serves and
+	// closes it.
 	Network *network.Network
 	// Formation says how a node without metadata finds its cluster.
 	Formation Formation
-	// Node is what the other nodes are told of this one: DisplayName, AMQP, Admin, HTTP, Release. See Cluster.Describe.
+	// Node describes this node to the others: DisplayName, AMQP, Admin, HTTP and Release. See
+	// Cluster.Describe.
 	Node meta.Node
-	// LastRun and NoteRun are as in Options of package cluster.
+	// LastRun is the last run recorded in the data directory, or 0. NoteRun records a run there
+	// before it starts, and may be nil.
 	LastRun uint64
 	NoteRun func(run uint64) error
-	// RosterFile and Needed are as in Options of package cluster, ReplicaMark is groups.Options.Mark.
+	// RosterFile stores the ids of the cluster and of the other nodes, in case the metadata is
+	// lost. ReplicaMark is groups.Options.Mark. Needed returns why a node cannot be removed safely,
+	// or ""; it may be nil.
 	RosterFile, ReplicaMark string
 	Needed                  func(ctx context.Context, node string) string
 	// CommitTimeout bounds a change of the metadata.
 	CommitTimeout time.Duration
-	// NodeTimeout is after how long without a link a node counts as down.
+	// NodeTimeout is how long a node may be without a link before it is declared down.
 	NodeTimeout time.Duration
-	// Removed is told that the cluster has removed this node while it was cut off, with ErrRemoved. It may be called again, and must not wait. May
-	// be nil.
+	// Removed is called with ErrRemoved, possibly more than once, if the cluster removed this node
+	// during a partition. It must not block, and may be nil.
 	Removed func(error)
-	// Alarmed is told what the nodes of the cluster are short of whenever that may have changed: sorted, empty for nothing. It must not wait. May
-	// be nil.
+	// Alarmed is called with the sorted alarms of all nodes whenever they may have changed. It must
+	// not block, and may be nil.
 	Alarmed func(names []string)
-	// Linked is told that a link to another node is up or lost. It must not wait. May be nil.
+	// Linked is called when a link to another node comes up or is lost. It must not block, and may
+	// be nil.
 	Linked func(node string, up bool)
-	// Noticed gets what another node says about anything but the membership. It must not wait. May be nil.
+	// Noticed receives the notices that this package does not handle. It must not block, and may be
+	// nil.
 	Noticed func(node string, notice *peerv1.Notice)
-	// NamesActors says whether anybody wants to know who has changed the metadata. May be nil: nobody.
+	// NamesActors reports whether changes should record the user who made them. If it is nil they
+	// do not.
 	NamesActors func() bool
 	Logger      *slog.Logger
 }
 
 // Links carry notices to the other nodes.
 type Links interface {
-	// Connect keeps a link to a node until Disconnect, which waits for those who use it.
+	// Connect maintains a link to a node until Disconnect, which waits for the link's users.
 	Connect(node string)
 	Disconnect(node string)
-	// Serves says whether a node has a link to this one.
+	// Serves reports whether a node has a link to this one.
 	Serves(node string) bool
-	// Notify returns false if the notice cannot be sent now. It does not wait.
+	// Notify returns false if the notice cannot be sent now. It does not block.
 	Notify(node string, notice *peerv1.Notice) bool
 	Close()
 }
 
-// Cluster is the cluster as this node sees it: its members, their metadata, and who can be reached. All methods are safe for concurrent use.
+// Cluster is this node's view of the members, the metadata, and which nodes are reachable. All
+// methods are safe for concurrent use.
 type Cluster struct {
 	opts    Options
 	log     *slog.Logger
 	tasks   *tasks.Tasks
-	network *network.Network // nil: there are no other nodes
+	network *network.Network // nil for a standalone node
 	links   Links            // nil without network; set by Open
 	nodes   *nodes
 	id      atomic.Pointer[string]     // of the cluster
@@ -79,20 +88,21 @@ type Cluster struct {
 	missed  uint64                     // see Missed; set by Open
 
 	onSilent  func(node string) // see OnSilent; may be nil
-	recalled  roster            // as Open has found it
+	recalled  roster            // as read by Open
 	refetched bool              // Open has set the metadata aside
 	saving    sync.Mutex        // guards the roster's file and rosterSum
 	rosterSum uint32            // checksum of that file
 
 	meta *meta.Group
-	// opened is closed once meta is there: the listener must answer before, so that nodes that start together find each other.
+	// opened is closed once meta is set. The listener must answer earlier, so that nodes that start
+	// together find each other.
 	opened chan struct{}
 
 	// current is the state that this node acts on; see SetState.
 	current atomic.Pointer[meta.State]
 
 	mu   sync.Mutex // guards self
-	self meta.Node  // what the others are told of this node
+	self meta.Node  // this node's description for the others
 }
 
 // New returns the Cluster of a node that is not open yet: only ID, State and Reachable may be used, and its services answer UNAVAILABLE.
@@ -124,7 +134,7 @@ func (c *Cluster) Open(ctx context.Context, links Links) error {
 	return nil
 }
 
-// Watch begins to look after the other nodes. State must be set.
+// Watch starts monitoring the other nodes. SetState must have been called.
 func (c *Cluster) Watch() {
 	c.Follow(c.State())
 	if c.network != nil {
@@ -133,8 +143,9 @@ func (c *Cluster) Watch() {
 	}
 }
 
-// Close ends the metadata group, the links and the listener. The node must have closed everything that uses them. ctx bounds how long that
-// may take, and others how long the metadata wait for other nodes: what is cut off then is no error.
+// Close shuts down the metadata group, the links and the listener. Their users must already be
+// closed. ctx bounds the whole call. others bounds the wait for other nodes, and its expiry is not
+// an error.
 func (c *Cluster) Close(ctx, others context.Context) error {
 	var err error
 	if c.meta != nil {
@@ -152,22 +163,22 @@ func (c *Cluster) Close(ctx, others context.Context) error {
 	return errors.Join(err, c.network.Close(ctx))
 }
 
-// Opened is closed once there is a metadata group.
+// Opened returns a channel that is closed once the metadata group is open.
 func (c *Cluster) Opened() <-chan struct{} { return c.opened }
 
-// Meta returns the metadata group, nil before Open has it.
+// Meta returns the metadata group, or nil if it is not open yet.
 func (c *Cluster) Meta() *meta.Group { return c.meta }
 
-// Network returns what connects this node with others, nil for a node that stays alone.
+// Network returns Options.Network, which is nil for a standalone node.
 func (c *Cluster) Network() *network.Network { return c.network }
 
-// State returns the latest state that took effect on this node. It never waits.
+// State returns the latest state that took effect on this node. It never blocks.
 func (c *Cluster) State() *meta.State { return c.current.Load() }
 
-// SetState says that s has taken effect on this node.
+// SetState records that s has taken effect on this node.
 func (c *Cluster) SetState(s *meta.State) { c.current.Store(s) }
 
-// ID returns the id of the cluster, "" while this node is in none. It never waits.
+// ID returns the id of the cluster, "" while this node is in none. It never blocks.
 func (c *Cluster) ID() string {
 	if id := c.id.Load(); id != nil {
 		return *id
@@ -178,7 +189,7 @@ func (c *Cluster) ID() string {
 // NodeID returns the id of this node.
 func (c *Cluster) NodeID() string { return c.opts.NodeID }
 
-// NodeName returns what people call a node.
+// NodeName returns a node's display name, or its id if it has none.
 func (c *Cluster) NodeName(id string) string {
 	if s := c.State(); s != nil {
 		if n := s.Node(id); n != nil && n.DisplayName != "" {
@@ -188,7 +199,7 @@ func (c *Cluster) NodeName(id string) string {
 	return id
 }
 
-// describe says what the other nodes are told of this one.
+// describe returns this node's description for the metadata.
 func (c *Cluster) describe() meta.Node {
 	c.mu.Lock()
 	n := c.self
@@ -205,7 +216,8 @@ func (c *Cluster) describe() meta.Node {
 	return n
 }
 
-// Describe tells the other nodes where this one serves clients and administrators; edit changes what was told so far.
+// Describe applies edit to this node's description, such as its listener addresses, and commits the
+// result to the metadata.
 func (c *Cluster) Describe(ctx context.Context, edit func(*meta.Node)) error {
 	c.mu.Lock()
 	edit(&c.self)
@@ -213,7 +225,7 @@ func (c *Cluster) Describe(ctx context.Context, edit func(*meta.Node)) error {
 	return c.register(ctx)
 }
 
-// register puts what this node says of itself into the metadata, unless it is there.
+// register commits this node's description unless the metadata already holds it.
 func (c *Cluster) register(ctx context.Context) error {
 	self := c.describe()
 	if known := c.meta.State().Node(self.Name); known != nil {

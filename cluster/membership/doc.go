@@ -1,58 +1,53 @@
-// Package membership says who belongs to the cluster, who can be reached, and who leads the metadata.
+// Package membership tracks which nodes belong to the cluster and which of them are reachable.
 //
-// A [Cluster] is the cluster as one of its nodes sees it. [Cluster.Open] finds the cluster that the node is configured for, or makes one, becomes a
-// member of the group that keeps the metadata (cluster/meta), and begins a run of the node. From then on the node and the others tell each other
-// by notices how far they are with the metadata, whom they reach, and what they are short of. The node that leads the metadata ends the runs of
-// nodes that have died, finishes removals, and hands the leadership to a node that reaches more of the others.
+// A [Cluster] is one node's view of the cluster. [Cluster.Open] joins the configured cluster or
+// creates one, and starts this node's member of the Raft group that replicates the metadata
+// (package cluster/meta). It then starts a run: a numbered period that lasts until the node stops
+// or is declared down, and that owns the node's exclusive and transient queues. A node is
+// identified by a random id in its data directory; its name and address may change.
 //
-// Everything that changes the metadata does so by a Cluster: [Cluster.Propose] returns once every node that can be reached acts on the change,
-// so that a client may rely on it anywhere.
+// Packages cluster and cluster/leadership call this package. It handles no messages and no clients.
+// Its caller supplies a persistent connection to each other node, called a link ([Links]). Over the
+// links the nodes exchange notices: one-way reports of their applied metadata index, the nodes that
+// they reach, and their memory and disk alarms. An alarm on any node blocks publishers on all.
+// Notices about queues are passed to the caller unread.
 //
-// Packages cluster and cluster/leadership call it. It knows no queues and no clients: it carries notices about them without reading them, and what
-// a state means for them is for its callers, who say by [Cluster.SetState] that it has taken effect. The links to the other nodes are given to it.
+// # Changing the metadata
 //
-// Concurrency: a Cluster is safe for concurrent use. [Cluster.Follow], [Cluster.Ended], [Cluster.Linked] and [Cluster.Noticed] never wait, since
-// they are called while a state takes effect, or by the goroutines of links.
+// Any node can call [Cluster.Propose]; a follower forwards the change to the leader over gRPC.
+// Propose then waits, for at most two seconds, until every reachable running node has applied the
+// change, so that a client can use it on any node at once.
 //
-// A node is its id, which was made at random with its data directory. Names and addresses are for people and for the network: they may change.
-// Raft knows members by id alone, and cluster/network finds out where one is, from its last handshake or from the metadata.
+// Callers cover the two remaining cases. Before an answer that changes nothing, such as "the queue
+// already exists", they call [Cluster.WaitApplied], because the change behind it may still be in
+// flight. Before they answer NOT_FOUND they call [Cluster.CatchUp], because this node may have
+// missed a change. A node without a majority keeps serving its classic queues and the names that it
+// knows, and fails changes after cluster.commit_timeout.
 //
-// # A change
+// # Choosing the metadata leader
 //
-//  1. Every node can propose. A follower hands its batch of commands to the leader over gRPC and answers its clients once it has applied them itself.
-//  2. Before a client is told that something is done, the node also waits until every node that it has a link to, and that may have clients, has
-//     applied it: each tells the others how far it is. So what is declared on one node can be used on another at once.
-//  3. The same goes for an answer that changes nothing: that a queue or binding is there already, or is not there (any more), may come from a change that
-//     is still under way.
-//  4. A name that a node does not find it asks the leader for before it says NOT_FOUND, which covers nodes without a link. A node that is cut off still
-//     finds what it knows.
+// Raft keeps a leader while a majority follows it, even if one node cannot reach it and so can
+// neither make nor receive changes. The leader therefore transfers leadership to a voter that has
+// reached more nodes than itself for one second. It also does so when its disk is nearly full.
 //
-// # Who leads the metadata
+// # Failures
 //
-// Raft keeps a leader as long as a majority hears it, and a node that does not hear it gets no changes and can make none. So nodes tell each other to whom
-// they have links, and the leader makes way for a node that reaches more of the others than it does, once that has been so for a second. One link that
-// is cut hinders nobody then. It also makes way when its disk is nearly full, and if it is full all the same another node stands for election at once.
+// A node is silent when its heartbeats have stopped (package cluster/network): it hangs or is
+// partitioned. If a majority of a Raft group's voters find the leader silent or disconnected
+// ([Cluster.Lost]), they elect another at once. A false alarm costs only an election. Queues with a
+// single copy are given up more slowly:
 //
-// # A node that is silent
+//  1. The link is lost: immediately if the process dies, otherwise after five seconds of silence.
+//     Package cluster/leadership decides what that means for publishers and consumers.
+//  2. After a further cluster.node_timeout (five seconds by default) the metadata leader declares
+//     the node down. That ends its run and deletes its exclusive and transient queues. A new leader
+//     restarts this timer.
+//  3. A node that was only partitioned learns of this when it reconnects. It closes the connections
+//     that owned exclusive queues, and starts a new run.
 //
-// The failure detector (cluster/network) notices a node that hangs or is cut off before the link to
-// it is lost. When a majority of a Raft group's voters agree on that ([Cluster.Lost]), they elect
-// another leader at once. A wrong verdict costs an election and nothing else: what only that node
-// has is given up no earlier than described below.
+// # Concurrency
 //
-// # A node that cannot be reached
-//
-//  1. The link is lost at once if the node's process dies, or after five seconds of silence. Then publications over it that were not answered are refused
-//     (nack), and consumers of its queues are cancelled; those of clients that do not understand basic.cancel come back by themselves. The node's own
-//     queues requeue what was delivered over the link, as redelivered, because they cannot know what clients have seen.
-//  2. An auto-delete queue that has lost its last consumer so waits ten seconds, in case it comes back. A client that declares a queue of that node, or wants
-//     to consume it, waits until the node is back or counts as down.
-//  3. When the link has been lost for cluster.node_timeout the leader of the metadata ends the node's run: its exclusive and transient queues are deleted. So
-//     with the default of five seconds a node whose process dies counts as down after five seconds, one that hangs after ten. A new leader of the metadata
-//     counts from when it began to lead.
-//  4. A node that was only cut off learns of that when it is back, closes the connections that had exclusive queues, and begins another run.
-//
-// A minority goes on with the queues that it leads, and refuses changes of the metadata after cluster.commit_timeout.
-//
-// Publishers are blocked on all nodes when one of them is short of memory or disk.
+// A Cluster is safe for concurrent use. [Cluster.Follow], [Cluster.Ended], [Cluster.Linked] and
+// [Cluster.Noticed] never wait for another node, because they run on the goroutines that apply
+// metadata or read from links.
 package membership

@@ -13,30 +13,32 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// Formation says how a node without metadata finds its cluster. Without either list it makes one of its own.
+// Formation configures how a node without metadata finds its cluster. If both lists are empty, the
+// node creates a new cluster.
 type Formation struct {
-	// Join are addresses of members of a running cluster.
+	// Join lists addresses of members of a running cluster.
 	Join []string
-	// Initial are the addresses of all first members of a new cluster, this node's among them, the same on all of them.
+	// Initial lists the addresses of all initial members of a new cluster, including this node. It
+	// must be the same on all of them.
 	Initial []string
 	// InitialWait, unless 0, is the time after which a minority of Initial founds the cluster.
 	InitialWait time.Duration
-	// Wait is how long a node without either list listens for a cluster that it has belonged to.
+	// Wait is how long a node with neither list waits to be contacted by its former cluster.
 	Wait time.Duration
 }
 
-// ErrFormation says that a node cannot become part of the cluster that it is configured for.
+// ErrFormation means that a node cannot join or create the configured cluster.
 var ErrFormation = errors.New("cluster formation")
 
 // formation finds the cluster that a node belongs to. It knows nothing of the metadata.
 type formation struct {
 	Formation
-	network *network.Network // nil for a node that stays alone
+	network *network.Network // nil for a standalone node
 	log     *slog.Logger
 }
 
-// begin decides how a node without metadata begins: with a cluster of its own, or as a member of the one that it returns addresses
-// of.
+// begin returns the addresses that a node without metadata should join, or nil if it should create
+// a cluster.
 func (f *formation) begin(ctx context.Context) (join []string, err error) {
 	switch {
 	case f.network == nil:
@@ -49,13 +51,14 @@ func (f *formation) begin(ctx context.Context) (join []string, err error) {
 	return f.awaitCallers(ctx, f.Wait)
 }
 
-// makeInitial finds out whether this node makes the cluster. Only the first of the list does, and only when it sees more than half
-// of the list and none of that is in a cluster: so it does not make a second one when it comes back with an empty disk. As
-// listeners answer before, the order of starts does not matter. A node that is not in the list
-// waits until the cluster is there, and joins it.
+// makeInitial decides whether this node creates the cluster. Only the first node of the list does,
+// and only when it reaches a majority of the list and none of those is in a cluster. So it does not
+// create a second cluster when it returns with an empty disk. Listeners already answer at this
+// stage, so the start order does not matter. All other nodes, listed or not, wait for the cluster
+// and join it.
 //
-// With InitialWait the first node that can be reached founds the cluster instead. It waits that
-// long even if it sees all others: one of them may have decided to found just before it came.
+// With InitialWait the first reachable node creates the cluster instead. It waits that long even if
+// it reaches all others, because one of them may just have decided to create it.
 func (f *formation) makeInitial(ctx context.Context, list []string) (join []string, err error) {
 	began, said := time.Now(), time.Now()
 	for wait := tasks.FirstPause; ; wait = min(2*wait, maxJoinPause) {
@@ -102,8 +105,8 @@ const (
 	voteTimeout   = 5 * time.Second
 )
 
-// check looks whether what the node is configured to join is the cluster own, which it belongs to. Addresses where nobody answers do not
-// count: the node needs no one of them any more.
+// check fails if an address in Join belongs to a cluster other than own. It ignores addresses that
+// do not answer, because a member no longer needs them.
 func (f *formation) check(ctx context.Context, own string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -123,8 +126,8 @@ func (f *formation) check(ctx context.Context, own string) error {
 	return nil
 }
 
-// lookAround has the network learn who answers at the configured addresses. Nodes that have all moved while none of them ran would not
-// find each other otherwise.
+// probeConfigured probes the configured addresses to update the address book. Without it, nodes
+// that all changed their addresses while stopped would not find each other.
 func (f *formation) lookAround(ctx context.Context) {
 	if f.network == nil {
 		return

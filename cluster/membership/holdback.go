@@ -6,9 +6,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// holdbackTransport is a Raft transport that holds back entries for a member that cannot be reached until it can. Raft itself would try and
-// fail, and wait after each failure twice as long as before, up to ten seconds: so long would a node that comes back after a while
-// have to wait for what it has missed. Heartbeats go as ever; they have short pauses of their own, and tell Raft who is there.
+// holdbackTransport blocks AppendEntries to an unreachable member until it is reachable again.
+// Otherwise Raft would back off exponentially, and a returning node would wait up to ten seconds
+// for the entries that it missed. Heartbeats pass: their backoff is short, and Raft needs their
+// results.
 type holdbackTransport struct {
 	raft.Transport
 	nodes *nodes
@@ -45,8 +46,9 @@ func (p *holdbackTransport) Close() error {
 	return nil
 }
 
-// awaitUp waits while node is a member that cannot be reached, until done is closed, this node is about to stop, or it leads no more.
-// Raft waits for those who wait here before it closes its transport, and with them for the heartbeats that they are in charge of.
+// awaitUp blocks while node is an unreachable member. It returns early if done is closed, or if
+// this node is stopping or no longer leads: Raft waits for the calling goroutine, and for the
+// heartbeats that it owns, before it closes the transport.
 func (n *nodes) awaitUp(node string, done <-chan struct{}) {
 	look := time.NewTicker(leadsStill)
 	defer look.Stop()
@@ -74,7 +76,7 @@ func (n *nodes) awaitUp(node string, done <-chan struct{}) {
 
 const leadsStill = 500 * time.Millisecond
 
-// ledByOthers says whether this node certainly does not lead the metadata.
+// ledByOthers reports whether this node certainly does not lead the metadata.
 func (n *nodes) ledByOthers() bool {
 	select {
 	case <-n.cluster.opened:

@@ -8,7 +8,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// Holdings are the queues that a node leads, and the exchanges whose messages go by way of it or wait there.
+// Holdings summarizes, for error texts, the queues and exchange stores on a node.
 type Holdings struct {
 	Queues    int
 	exchanges []string
@@ -26,10 +26,10 @@ func (h *Holdings) Add(q *meta.Queue) {
 	}
 }
 
-// HasExchanges says whether an exchange is among them.
+// HasExchanges reports whether an exchange was added.
 func (h *Holdings) HasExchanges() bool { return len(h.exchanges) > 0 }
 
-// Empty says whether there is nothing.
+// Empty reports whether nothing was added.
 func (h *Holdings) Empty() bool { return h.Queues == 0 && !h.HasExchanges() }
 
 // Text counts the queues, which are of a kind such as "durable queue", and names the first exchanges.
@@ -51,8 +51,8 @@ func (h *Holdings) Text(kind string) string {
 	return strings.Join(parts, " and ")
 }
 
-// renewsStores returns meta.RemoveNode.KeepExchanges: whether the node has the only copy of a
-// durable store, and all nodes know how an exchange goes on without it.
+// renewsStores returns the value for meta.RemoveNode.KeepExchanges: true if node holds the only
+// copy of a durable store and all nodes support that field.
 func (c *Cluster) renewsStores(node string) bool {
 	s := c.State()
 	for q := range s.AllQueues() {
@@ -63,7 +63,7 @@ func (c *Cluster) renewsStores(node string) bool {
 	return false
 }
 
-// OnlyCopy names what is lost with the only copy of q.
+// OnlyCopy describes the data that is lost with the only copy of q.
 func OnlyCopy(q *meta.Queue) string {
 	if exchange, store := q.StoreOf(); store {
 		return fmt.Sprintf("the %s of exchange '%s' in vhost '%s'", q.Holds(), exchange, q.VHost)
@@ -74,7 +74,7 @@ func OnlyCopy(q *meta.Queue) string {
 // shownCopies bounds the names that OnlyCopies returns.
 const shownCopies = 10
 
-// OnlyCopies is OnlyCopy for the first of several queues. It counts the rest.
+// OnlyCopies describes the first few queues as OnlyCopy does, and counts the rest.
 func OnlyCopies(queues []*meta.Queue) string {
 	var names []string
 	for _, q := range queues[:min(len(queues), shownCopies)] {

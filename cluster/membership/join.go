@@ -15,15 +15,16 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// join asks members of a cluster to take in this node, self, until one of them does, or one refuses for good. It returns the id of the
-// cluster. The list may have this node's own address, so that it can be the same on all nodes.
+// join asks the nodes at addresses to admit self, until one accepts or refuses permanently. It
+// returns the cluster id. The list may include this node's own address, so that all nodes can share
+// it.
 func (f *formation) join(ctx context.Context, addresses []string, self meta.Node) (cluster string, err error) {
 	request := &peerv1.JoinRequest{
 		Node: self.Name, Name: self.DisplayName, Address: self.Address, Release: self.Release,
 		CommandVersion: self.CommandVersion, Protocol: self.Protocol,
 	}
 	var last error
-	var reason string // that was logged last
+	var reason string // the last one logged
 	said := time.Now()
 	for wait := tasks.FirstPause; ; wait = min(2*wait, maxJoinPause) {
 		others := false
@@ -63,7 +64,7 @@ const (
 	maxJoinPause = time.Second
 	// sayAgain is the time between two log lines about the same wait.
 	sayAgain = 10 * time.Second
-	// joinAttempt bounds one request to be taken in.
+	// joinAttempt bounds one join request.
 	joinAttempt = 10 * time.Second
 )
 
@@ -92,7 +93,7 @@ func (f *formation) joinVia(ctx context.Context, address string, request *peerv1
 	return r.GetClusterId(), nil
 }
 
-// final says whether another attempt to join cannot end better.
+// final reports whether a join error is permanent.
 func final(err error) bool {
 	for _, f := range []error{
 		network.ErrWrongSecret, network.ErrTLS, network.ErrForeignCluster, network.ErrVersion, network.ErrSelf,
@@ -109,7 +110,7 @@ func final(err error) bool {
 	return false
 }
 
-// plain returns the error that another node gave without what gRPC writes around it.
+// plain strips the gRPC status prefix from a remote error.
 func plain(err error) error {
 	if s, ok := status.FromError(err); ok {
 		return errors.New(s.Message())

@@ -11,8 +11,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/network"
 )
 
-// MayJoin says why this node, which runs alone, cannot become a member of the cluster of whoever is at address; nil if it can be
-// tried. Errors: ErrFormation, with the reason.
+// MayJoin checks whether this single node may try to join the cluster of the node at address.
+// Errors: ErrFormation, with the reason.
 func (c *Cluster) MayJoin(ctx context.Context, address string) error {
 	if c.network == nil {
 		return fmt.Errorf("%w: this node has no listener for other nodes: set cluster.listen and start it again", ErrFormation)
@@ -31,7 +31,7 @@ func (c *Cluster) MayJoin(ctx context.Context, address string) error {
 	defer cancel()
 	id, err := c.network.Probe(probe, address)
 	switch {
-	case errors.Is(err, network.ErrForeignCluster): // as it should be: this node is a cluster of its own
+	case errors.Is(err, network.ErrForeignCluster): // expected: this node is its own cluster
 		return nil
 	case err != nil:
 		return fmt.Errorf("%w: %s: %w", ErrFormation, address, err)
@@ -39,11 +39,12 @@ func (c *Cluster) MayJoin(ctx context.Context, address string) error {
 	return fmt.Errorf("%w: node %s at %s is in no cluster yet: try again once it has started", ErrFormation, cmp.Or(id.Name, id.Node), address)
 }
 
-// ownPrefix starts the names that only the broker gives.
+// ownPrefix starts the names that are reserved for the broker.
 const ownPrefix = "amq."
 
-// Unoccupied returns nil if this node has nothing that would be lost with its metadata: only what its first start made, and queues of
-// connections, which go with them. Otherwise ErrFormation names what there is.
+// Unoccupied returns nil if this node's metadata can be discarded, because it holds only the
+// defaults and exclusive queues. Otherwise it returns an ErrFormation that lists what would be
+// lost.
 func (c *Cluster) Unoccupied() error {
 	s, o := c.State(), &c.opts.Meta
 	var found inventory
@@ -77,7 +78,7 @@ func (c *Cluster) Unoccupied() error {
 		ErrFormation, found)
 }
 
-// inventory are names of what a node has, by kind in the order in which they were found.
+// inventory collects entity names by kind, in insertion order.
 type inventory struct {
 	kinds []string
 	names map[string][]string

@@ -13,23 +13,25 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// nodes is what this node knows of the others beside the metadata: who can be reached, how far they are, and what they are short of.
+// nodes holds the unreplicated knowledge of the other nodes: reachability, applied index and
+// alarms.
 type nodes struct {
 	cluster      *Cluster
 	reachChanged chan struct{} // capacity 1; see wakeWatcher
 
 	mu     sync.Mutex
 	others map[string]*other
-	// moved is closed, and replaced, when something changes that a waiter may wait for.
+	// moved is closed and replaced to wake waiters after a change.
 	moved chan struct{}
 	own   []string // alarms of this node
 
-	// announcing is held while the others are told how far this node is, so that the last word is the latest. It guards attaching: how many queues have
-	// another leader by a change of the metadata that has not everything yet, see BeginAttach.
+	// announcing serializes Applied notices, so that the last one sent is the newest. It guards
+	// attaching, which counts the unfinished BeginAttach calls by metadata index.
 	announcing sync.Mutex
 	attaching  map[uint64]int
 
-	// telling is held while others are told of alarms, so that the last they hear is the latest. It is locked before mu.
+	// telling serializes reports of alarms and reachability, so that the last one sent is the
+	// newest. It is locked before mu.
 	telling sync.Mutex
 }
 
@@ -37,14 +39,14 @@ type nodes struct {
 type other struct {
 	up      bool
 	since   time.Time // when up changed last; for a lost link, plus its grace
-	applied uint64    // index of the metadata that it said to have applied
+	applied uint64    // the metadata index that it last reported
 	advance time.Time // when applied changed last
-	// stuck says that changes of the metadata have waited in vain for the node, and that it has not applied anything since.
+	// stuck means that waitApplied timed out on the node, and that it has applied nothing since.
 	stuck bool
-	// unsettled is as in peerv1.Applied.
+	// unsettled is the index of the node's oldest unfinished BeginAttach, or 0.
 	unsettled uint64
 	alarms    []string
-	reaches   []string // with whom it said to have links in both directions
+	reaches   []string // the bidirectional peers that it last reported
 	// silent is the verdict of the failure detector. While it holds, linkEnds is when the link times out.
 	silent   bool
 	linkEnds time.Time
@@ -55,7 +57,7 @@ func newNodes(c *Cluster) *nodes {
 		reachChanged: make(chan struct{}, 1)}
 }
 
-// change calls edit and wakes those who wait. edit may return false for nothing changed.
+// change calls edit under the lock, and wakes all waiters if it returns true.
 func (n *nodes) change(edit func() bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -65,7 +67,7 @@ func (n *nodes) change(edit func() bool) {
 	}
 }
 
-// Follow keeps links to the nodes of a state, and to no others. It does not wait.
+// Follow maintains links to exactly the nodes in s. It does not wait for them.
 func (c *Cluster) Follow(s *meta.State) {
 	n := c.nodes
 	c.saveRoster(s)
@@ -102,7 +104,7 @@ func (c *Cluster) Follow(s *meta.State) {
 		c.links.Connect(name)
 	}
 	if len(disconnect) > 0 {
-		// Ending a link waits for those who use it, and this is called while a state takes effect.
+		// Disconnect waits for the link's users, which must not block the apply goroutine.
 		c.tasks.Spawn(func() {
 			for _, name := range disconnect {
 				known, _ := c.network.Identity(name)
@@ -115,7 +117,7 @@ func (c *Cluster) Follow(s *meta.State) {
 	}
 }
 
-// Linked takes note of a link to another node that is up, or lost. It does not wait.
+// Linked records that the link to a node came up or was lost. It does not block.
 func (c *Cluster) Linked(node string, up bool) {
 	n := c.nodes
 	n.change(func() bool {
@@ -149,7 +151,7 @@ func (c *Cluster) Linked(node string, up bool) {
 func (n *nodes) tellLoss(node, name string) {
 	select {
 	case <-n.cluster.tasks.Leaving():
-		return // this node leaves the others
+		return // this node is shutting down
 	default:
 	}
 	if s := n.cluster.State(); s != nil {
@@ -164,7 +166,7 @@ func (n *nodes) tellLoss(node, name string) {
 	n.cluster.log.Warn("node cannot be reached", "node", name)
 }
 
-// Noticed takes what another node says. It does not wait.
+// Noticed handles a notice from another node. It does not block.
 func (c *Cluster) Noticed(node string, notice *peerv1.Notice) {
 	n := c.nodes
 	switch {
@@ -220,7 +222,7 @@ func (c *Cluster) Noticed(node string, notice *peerv1.Notice) {
 	}
 }
 
-// Member says whether a node is another member of the cluster.
+// Member reports whether a node is another member of the cluster.
 func (c *Cluster) Member(node string) bool {
 	c.nodes.mu.Lock()
 	defer c.nodes.mu.Unlock()
@@ -247,7 +249,8 @@ func (n *nodes) reached() (up []string) {
 	return up
 }
 
-// WaitBack waits until there is a link to a node, or none for as long as limit, or done says that it does not matter any more.
+// WaitBack waits until the link to a node is up, the link has been down for limit, done returns
+// true, or ctx ends.
 func (c *Cluster) WaitBack(ctx context.Context, node string, limit time.Duration, done func() bool) {
 	n := c.nodes
 	for ctx.Err() == nil {
@@ -271,7 +274,7 @@ func (c *Cluster) WaitBack(ctx context.Context, node string, limit time.Duration
 	}
 }
 
-// Reachable says whether a node can be used from here: it is this one, or a link to it is up.
+// Reachable reports whether node is this node, or the link to it is up.
 func (c *Cluster) Reachable(node string) bool {
 	if node == c.opts.NodeID {
 		return true
@@ -283,7 +286,7 @@ func (c *Cluster) Reachable(node string) bool {
 	return o != nil && o.up
 }
 
-// Alone says whether this node is the whole cluster: nobody can take over what it leads, and nobody misses it but its clients.
+// Alone reports whether this node is the only one in the cluster.
 func (c *Cluster) Alone() bool {
 	for n := range c.State().Nodes() {
 		if n.Name != c.opts.NodeID {
@@ -293,13 +296,14 @@ func (c *Cluster) Alone() bool {
 	return true
 }
 
-// Draining says whether a node is being drained, or was and has not returned into service.
+// Draining reports whether a node is draining or drained.
 func (c *Cluster) Draining(node string) bool {
 	n := c.State().Node(node)
 	return n != nil && n.Draining
 }
 
-// away returns for how long another node has not been reachable, but no longer than since a time; 0 if it is.
+// away returns how long a node has been unreachable, counted from since at the earliest. It returns
+// 0 for a reachable node.
 func (n *nodes) away(node string, since time.Time) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -19,7 +19,7 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// openMeta brings up the metadata group: as it was, as a group of its own, or as a member of a group that it joins.
+// openMeta reopens, creates or joins the metadata group.
 func (c *Cluster) openMeta(ctx context.Context) error {
 	o := &c.opts
 	mo := o.Meta
@@ -83,8 +83,9 @@ func (c *Cluster) openMeta(ctx context.Context) error {
 	return c.rememberCluster()
 }
 
-// awaitLeader waits until the group has a leader and this node has what the leader has. Without a majority of the members that is
-// as long as it takes, unless the cluster has one and this node is no longer a member of it: that tells nobody who is not.
+// awaitLeader waits until the group has a leader and this node has caught up with it. Without a
+// majority it waits indefinitely. Between attempts it asks whether this node was removed, because a
+// leader does not contact former members.
 func (c *Cluster) awaitLeader(ctx context.Context, form *formation) error {
 	said := time.Now()
 	for {
@@ -113,7 +114,7 @@ func (c *Cluster) awaitLeader(ctx context.Context, form *formation) error {
 	}
 }
 
-// missing lists the other members that do not answer, with the addresses at which they are looked for.
+// missing lists the members that do not answer, with the addresses that were tried.
 func (c *Cluster) missing(ctx context.Context) []string {
 	members, err := c.knownMembers()
 	if err != nil || c.network == nil {
@@ -128,7 +129,7 @@ func (c *Cluster) missing(ctx context.Context) []string {
 			continue
 		}
 		probes.Go(func() {
-			known, _ := c.network.Identity(m.ID) // nobody has told the metadata yet
+			known, _ := c.network.Identity(m.ID) // the metadata is not available yet
 			addresses := c.network.Addresses(m.ID)
 			for _, address := range addresses {
 				if id, err := c.network.Probe(ctx, address); err == nil && id.Node == m.ID {
@@ -142,8 +143,9 @@ func (c *Cluster) missing(ctx context.Context) []string {
 	return slices.DeleteFunc(list, func(node string) bool { return node == "" })
 }
 
-// awaitVote waits until this node, which has joined and caught up, has a vote, if it is to have one: once it serves clients, they may
-// rely on what the cluster survives. A cluster that is short of that already cannot give it, so it does not wait for long.
+// awaitVote waits until this newly joined node is a voter, if the group needs one, so that the
+// cluster has its full fault tolerance when the node starts serving. A degraded cluster cannot
+// promote it, so the wait is short.
 func (c *Cluster) awaitVote(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, voteTimeout)
 	defer cancel()
@@ -178,8 +180,9 @@ func (c *Cluster) awaitVote(ctx context.Context) {
 	}
 }
 
-// clusterFile, beside the metadata, has the id of the cluster. The metadata has it, too, but a member only knows that once it has
-// a leader, and until then nobody must take it for a node without a cluster.
+// clusterFile returns the path of the file that caches the cluster id. A member may be unable to
+// read the id from the metadata until there is a leader, and meanwhile must not appear to be in no
+// cluster.
 func clusterFile(dir string) string { return filepath.Join(dir, "cluster") }
 
 func (c *Cluster) recallCluster(empty bool) error {
@@ -198,13 +201,14 @@ func (c *Cluster) recallCluster(empty bool) error {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	text := strings.TrimSpace(string(id))
-	if b, err := hex.DecodeString(text); err == nil && len(b) == 16 { // else rememberCluster mends it
+	// else rememberCluster repairs it
+	if b, err := hex.DecodeString(text); err == nil && len(b) == 16 {
 		c.id.Store(&text)
 	}
 	return nil
 }
 
-// rememberCluster writes the id of the cluster to clusterFile. A node that joined has it from the answer, and not in the file yet.
+// rememberCluster adopts the cluster id from the metadata and writes it to clusterFile.
 func (c *Cluster) rememberCluster() error {
 	id := c.meta.State().ClusterID()
 	if id == "" {
@@ -229,8 +233,9 @@ func writeClusterFile(name, id string) error {
 	return nil
 }
 
-// Recover makes the node with the metadata in o.Dir, which does not run, a cluster of its own with all that it knows and the queues that
-// it leads; see [meta.Recover]. The other nodes stay in the metadata until they are removed.
+// Recover turns the stopped node whose metadata is in o.Dir into a cluster of its own, which keeps
+// its metadata and its queues; see [meta.Recover]. The other nodes stay in the metadata until they
+// are removed.
 func Recover(o meta.Options, rosterFile string) (*meta.State, error) {
 	s, err := meta.Recover(o)
 	if err == nil { // it names the former cluster

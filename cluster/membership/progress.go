@@ -8,10 +8,11 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// Nodes tell each other how far they have applied the metadata, so that a client who is told of a change may rely on it at any node.
+// Nodes report their applied metadata index to each other, so that a change that was acknowledged
+// to a client is visible on every node.
 
-// announce tells the other nodes how far this one is. The latest word is all that counts, so one that is lost in between does no
-// harm: the next link begins with it.
+// announce broadcasts this node's applied index. A lost notice is harmless: only the latest
+// matters, and every new link starts with it.
 func (n *nodes) announce(index, term uint64) {
 	up := n.reached()
 	n.announcing.Lock()
@@ -21,7 +22,8 @@ func (n *nodes) announce(index, term uint64) {
 	}
 }
 
-// tell tells one node what this one is short of, whom it reaches, and how far it is.
+// sendStatus sends this node's alarms, reachable peers and applied index to a node. greets asks for
+// the same in return.
 func (n *nodes) tell(node string, greets bool) {
 	n.sendAlarms(node)
 	n.sendReach()
@@ -36,7 +38,8 @@ func (n *nodes) tell(node string, greets bool) {
 		Greets: greets}})
 }
 
-// unsettled returns the index of the first change of a queue's leader that has not everything yet, 0 for none. announcing is held.
+// unsettled returns the index of the oldest unfinished BeginAttach, or 0. The caller holds
+// announcing.
 func (n *nodes) unsettled() (first uint64) {
 	for index := range n.attaching {
 		if first == 0 || index < first {
@@ -46,7 +49,8 @@ func (n *nodes) unsettled() (first uint64) {
 	return first
 }
 
-// BeginAttach notes that a queue has another leader, by the change of the metadata at index, which is to get what clients of this node have of it.
+// BeginAttach records that the metadata change at index gave a queue a new leader, to which this
+// node must re-attach its consumers and unconfirmed publishes.
 func (c *Cluster) BeginAttach(index uint64) {
 	n := c.nodes
 	n.announcing.Lock()
@@ -54,7 +58,7 @@ func (c *Cluster) BeginAttach(index uint64) {
 	n.announcing.Unlock()
 }
 
-// EndAttach notes that it has that, and tells the others.
+// EndAttach completes a BeginAttach and notifies the other nodes.
 func (c *Cluster) EndAttach(index uint64) {
 	n := c.nodes
 	n.announcing.Lock()
@@ -66,8 +70,8 @@ func (c *Cluster) EndAttach(index uint64) {
 	n.announce(n.cluster.meta.State().Index(), 0)
 }
 
-// WaitAttached waits until all nodes that can be reached know of the change of a queue's leader at index, and that has from them what their clients
-// have of the queue. It returns false if ctx ends first.
+// WaitAttached waits until all reachable nodes have applied the leader change at index and
+// re-attached their clients. It returns false if ctx ends first.
 func (c *Cluster) WaitAttached(ctx context.Context, index uint64) bool {
 	n := c.nodes
 	for {
@@ -92,7 +96,8 @@ func (c *Cluster) WaitAttached(ctx context.Context, index uint64) bool {
 	}
 }
 
-// Steady reports whether all other members have been reachable for so long, or down.
+// Steady reports whether every other member is either reachable or declared down, and no link has
+// changed within d.
 func (c *Cluster) Steady(d time.Duration) bool {
 	n, state := c.nodes, c.State()
 	n.mu.Lock()
@@ -118,9 +123,9 @@ func (c *Cluster) Behind() bool {
 	return false
 }
 
-// waitApplied waits until every node that can be reached has applied what this one has up to index, at most for applyTimeout and half of the time
-// that a change may take: a node that is late for longer is about to count as unreachable, or cannot write to its disk. One that stands
-// still is not waited for again until it moves, so that it does not hold up each change.
+// waitApplied waits until every reachable node has applied index, but no longer than applyTimeout
+// or half of CommitTimeout. A slower node is about to become unreachable, or cannot write to its
+// disk. It is then skipped until it makes progress, so that it does not delay every change.
 func (n *nodes) waitApplied(ctx context.Context, index uint64) {
 	if n.cluster.network == nil {
 		return
@@ -156,8 +161,8 @@ func (n *nodes) waitApplied(ctx context.Context, index uint64) {
 
 const applyTimeout = 2 * time.Second
 
-// mayServe says whether a node may have clients: not from the end of a run until the next one has begun. It does not begin to serve before it
-// has applied that, and everything before it.
+// mayServe reports whether a node may have clients. Between runs it has none, and it serves again
+// only after it has applied the start of its next run and everything before.
 func mayServe(s *meta.State, node string) bool {
 	if s == nil {
 		return true
@@ -166,7 +171,7 @@ func mayServe(s *meta.State, node string) bool {
 	return m != nil && m.Incarnation > 0 && !m.Ended
 }
 
-// giveUp marks those as stuck that waitApplied has waited for in vain, for as long as limit.
+// giveUp marks the nodes as stuck that are below index and have made no progress for limit.
 func (n *nodes) giveUp(index uint64, limit time.Duration) {
 	state := n.cluster.State()
 	n.change(func() (some bool) {
@@ -175,6 +180,6 @@ func (n *nodes) giveUp(index uint64, limit time.Duration) {
 				o.stuck, some = true, true
 			}
 		}
-		return some // others wait for them, too
+		return some // wakes the other waiters
 	})
 }

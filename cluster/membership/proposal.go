@@ -12,12 +12,12 @@ import (
 
 type actorKey struct{}
 
-// WithActor returns a context for changes in the name of user, which their events will show.
+// WithActor returns a context that attributes changes, and their events, to user.
 func WithActor(ctx context.Context, user string) context.Context {
 	return context.WithValue(ctx, actorKey{}, user)
 }
 
-// ActorOf returns the user that WithActor has named, empty for none.
+// ActorOf returns the user set by WithActor, or "".
 func ActorOf(ctx context.Context) string {
 	actor, _ := ctx.Value(actorKey{}).(string)
 	return actor
@@ -39,12 +39,13 @@ func (c *Cluster) ProposeAs(ctx context.Context, actor string, change meta.Comma
 	if err != nil {
 		return r, c.nodes.explain(err)
 	}
-	c.nodes.waitApplied(ctx, r.Index) // whoever is told that it is done may use it on another node at once
+	c.nodes.waitApplied(ctx, r.Index) // the client may use the change on another node at once
 	return r, nil
 }
 
-// ProposeUntilDone commits a change of the broker itself. If the first attempt fails, the others go on in the background until one succeeds or
-// the node closes; the change must be harmless when repeated. what is for the log.
+// ProposeUntilDone commits an idempotent change on behalf of the broker. If the first attempt
+// fails, it retries in the background until it succeeds or the node closes. what describes the
+// change in the log.
 func (c *Cluster) ProposeUntilDone(what string, change meta.Command) {
 	_, err := c.ProposeAs(c.tasks.Context(), "", change)
 	if err == nil || c.tasks.Context().Err() != nil {
@@ -60,8 +61,9 @@ func (c *Cluster) ProposeUntilDone(what string, change meta.Command) {
 	})
 }
 
-// ProposeWithRetry commits a change, which must be harmless when repeated, however often the leader of the metadata changes or is lost
-// meanwhile. The error says that ctx has ended, or that the change will never be applied. what is for the log.
+// ProposeWithRetry commits an idempotent change, and retries across leader changes. An error means
+// that ctx has ended or that the change will never be applied. what describes the change in the
+// log.
 func (c *Cluster) ProposeWithRetry(ctx context.Context, what string, change meta.Command) (meta.Result, error) {
 	return proposeWithRetry(ctx, c.log.With("change", what), func() (meta.Result, error) {
 		attempt, cancel := context.WithTimeout(ctx, c.opts.CommitTimeout)
@@ -70,13 +72,15 @@ func (c *Cluster) ProposeWithRetry(ctx context.Context, what string, change meta
 	})
 }
 
-// CatchUp brings this node up to what the cluster had agreed on before the call. The error says so if there is no majority of the members.
+// CatchUp waits until this node has applied everything committed before the call. If no majority is
+// reachable, the error names the missing nodes.
 func (c *Cluster) CatchUp(ctx context.Context) error { return c.nodes.explain(c.meta.ReadIndex(ctx)) }
 
-// WaitApplied waits until every node that can be reached has applied the metadata up to index, but for no node that stands still.
+// WaitApplied waits until every reachable node has applied the metadata up to index. It gives up on
+// nodes that make no progress.
 func (c *Cluster) WaitApplied(ctx context.Context, index uint64) { c.nodes.waitApplied(ctx, index) }
 
-// proposeWithRetry proposes until it is known what has become of it, or ctx ends.
+// proposeWithRetry calls propose until the outcome is known or ctx ends.
 func proposeWithRetry(ctx context.Context, log *slog.Logger, propose func() (meta.Result, error)) (meta.Result, error) {
 	for wait := tasks.FirstPause; ; wait = tasks.NextPause(wait) {
 		r, err := propose()

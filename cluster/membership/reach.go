@@ -12,22 +12,22 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// A node to which the leader of the metadata has no link gets no changes, and one that has none to the leader can make none, although both
-// may have links with a third one: Raft keeps a leader that a majority hears. So the leader makes way for a node that has links in both
-// directions with more others than it does. Where nobody has them with all, as in a ring with two links cut, some nodes stay without
-// changes until a link is back. A leader whose disk is nearly full makes way, too.
+// Raft keeps a leader that a majority follows, even if some node has no link with it and so can
+// neither make nor receive changes. The metadata leader therefore hands over to a node that has
+// bidirectional links with more members. If no node reaches all, as in a ring with two links cut,
+// some nodes stay behind until a link returns. A leader whose disk is nearly full hands over too.
 
-// Raft gives a leader that is not heard a few seconds, because it may only be slow. When links or the failure detector say that nobody reaches it, another one
-// takes over at once.
+// Raft waits a few seconds for an unresponsive leader, which may only be slow. When the links or
+// the failure detector show that it is gone, another node takes over at once.
 
 // reachPatience is how long another node must have been the better leader. Nodes notice the same loss at different times.
 const reachPatience = time.Second
 
-// debounce finds out whether something has been so for a while.
+// debounce detects that a condition has held for some time.
 type debounce struct{ since time.Time }
 
-// lasts is told how it is now, and says whether it has been so for d. Then it begins anew, so that what follows from it comes again only
-// after another d.
+// lasts takes the current value of the condition, and reports whether it has held for d. It then
+// resets, so it returns true at most once per d.
 func (v *debounce) lasts(so bool, d time.Duration) bool {
 	switch now := time.Now(); {
 	case !so:
@@ -77,7 +77,7 @@ func (w *watcher) better() string {
 			continue
 		}
 		if len(both) == 0 && m.Voter && len(o.reaches) > 0 && (heard == "" || draining(heard)) {
-			heard = m.ID // nobody has a link to this node any more, and what they said before is all that it knows
+			heard = m.ID // no inbound link is left, so rely on the last reports
 		}
 		if slices.Contains(both, m.ID) {
 			known[m.ID] = o.reaches
@@ -98,7 +98,7 @@ func (w *watcher) better() string {
 // diskAlarm is how SetAlarms names a disk that is nearly full.
 const diskAlarm = "disk"
 
-// leaderUnreachable says whether the leader of the metadata is gone, see Lost. It returns the other voters that say so.
+// leaderUnreachable calls Lost for the metadata leader.
 func (w *watcher) leaderUnreachable() (others []string, leader string, gone bool) {
 	c := w.cluster
 	members, err := c.meta.Members()
@@ -115,8 +115,9 @@ func (w *watcher) leaderUnreachable() (others []string, leader string, gone bool
 	return others, leader, gone
 }
 
-// Lost says whether a node that leads a Raft group is gone: a majority of the voters have links with this node, itself among them, and none has
-// one with the leader. A link to a silent node does not count. It returns the others of them.
+// Lost reports whether the leader of a Raft group is gone: this node and the voters linked to it
+// form a majority, and none of them has a link to the leader. Links to silent nodes do not count.
+// others lists those voters, without this node.
 func (c *Cluster) Lost(leader string, voters []string) (others []string, gone bool) {
 	n := c.nodes
 	if leader == c.opts.NodeID || !slices.Contains(voters, c.opts.NodeID) {
@@ -138,7 +139,7 @@ func (c *Cluster) Lost(leader string, voters []string) (others []string, gone bo
 	return others, 2*(len(others)+1) > len(voters)
 }
 
-// succeed has this node lead the metadata instead of one that is gone, if it is the one that should.
+// succeed starts an election to replace a lost metadata leader, if this node is the best candidate.
 func (w *watcher) succeed(lost string, others []string) {
 	c := w.cluster
 	ctx, cancel := context.WithTimeout(c.tasks.Staying(), reachPatience)
@@ -146,7 +147,7 @@ func (w *watcher) succeed(lost string, others []string) {
 	c.meta.Succeed(ctx, lost, others)
 }
 
-// reach is with whom nodes have links in both directions, as they have told.
+// reach maps each node to the bidirectional peers that it reported.
 type reach map[string][]string
 
 // links counts the members with which a node has links.
@@ -159,8 +160,8 @@ func (r reach) links(node string, members []meta.Member) (n int) {
 	return n
 }
 
-// better returns the voter that reaches most members, if it reaches more than the leader does, and the leader it. One that is being
-// drained, and may stop at any moment, is the last choice.
+// better returns the best-connected voter that the leader reaches, if it has more links than the
+// leader. Draining nodes, which may stop at any moment, are the last choice.
 func (r reach) better(leader string, members []meta.Member, draining func(node string) bool) (best string) {
 	least := r.links(leader, members)
 	most := least
@@ -176,8 +177,8 @@ func (r reach) better(leader string, members []meta.Member, draining func(node s
 	return best
 }
 
-// relief returns a voter to take over from a leader whose disk is about to be full, when it could commit nothing any more: one that is fit and
-// reaches as many members, "" for none.
+// relief returns a voter to replace a leader whose disk is nearly full, or "". The voter must be
+// fit and have at least as many links.
 func (r reach) relief(leader string, members []meta.Member, fit func(node string) bool) string {
 	for _, m := range members {
 		if m.Voter && slices.Contains(r[leader], m.ID) && fit(m.ID) && r.links(m.ID, members) >= r.links(leader, members) {
@@ -199,11 +200,11 @@ func (w *watcher) transferLeadership(to string) {
 	c.log.Info("the leadership of the metadata went to a node that reaches more others, or has more room on its disk", "node", c.NodeName(to))
 }
 
-// checkStanding gives up if the cluster has removed this node while it was cut off.
+// checkStanding calls Options.Removed if the cluster removed this node during a partition.
 func (w *watcher) checkStanding() {
 	c := w.cluster
 	if len(c.nodes.reached()) == 0 {
-		return // nobody could tell
+		return // no node to ask
 	}
 	ctx, cancel := context.WithTimeout(c.tasks.Staying(), standingTimeout)
 	defer cancel()
@@ -212,8 +213,7 @@ func (w *watcher) checkStanding() {
 	}
 }
 
-// explain adds to the error of a change of the metadata, or of a question to their leader, that a majority of the members cannot be reached, if
-// that is so: the time was up, but this is why.
+// explain adds the names of the unreachable voters to a timeout error if no majority is reachable.
 func (n *nodes) explain(err error) error {
 	if !errors.Is(err, meta.ErrTimeout) {
 		return err
@@ -224,7 +224,7 @@ func (n *nodes) explain(err error) error {
 	return err
 }
 
-// missing returns the names of the members that cannot be reached if those that can are no majority.
+// missing returns the names of the unreachable voters if the rest are not a majority.
 func (n *nodes) missing() []string {
 	c := n.cluster
 	members, err := c.meta.Members()
@@ -239,7 +239,7 @@ func (n *nodes) missing() []string {
 	return missing
 }
 
-// cutOff returns the voters that a node has no link to, if it has none to a majority.
+// cutOff returns the voters to which node has no link, or nil if it reaches a majority.
 func cutOff(members []meta.Member, node string, links []string) (missing []string) {
 	voters := 0
 	for _, m := range members {
@@ -257,7 +257,7 @@ func cutOff(members []meta.Member, node string, links []string) (missing []strin
 	return missing
 }
 
-// Leaderless says why the metadata group has no leader, so that nothing can be declared or deleted; "" if it has one.
+// Leaderless returns why the metadata group has no leader, or "" if it has one.
 func (c *Cluster) Leaderless() string {
 	if c.meta.Leader() != "" {
 		return ""

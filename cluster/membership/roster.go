@@ -95,9 +95,9 @@ const loneRemedy = "no other node is known that has it: a node that is alone nee
 // callWait is how long a node that has lost all record of its peers waits for one of them to call.
 const callWait = 5 * time.Second
 
-// refetch sets damaged metadata aside if other nodes have it; erased says that nothing is left of it.
-// Like any node this one acts on no state before awaitLeader, and that state is at least as new as
-// the lost one.
+// refetch sets damaged metadata aside if other nodes have a copy. erased means that the directory
+// is empty. The node acts on no state before awaitLeader returns, and that state is at least as new
+// as the lost one.
 func (c *Cluster) refetch(ctx context.Context, form *formation, damage error, erased bool) error {
 	if c.network != nil && c.recalled.Checksum == 0 && len(c.peers()) == 0 {
 		form.lookAround(ctx)
@@ -120,7 +120,7 @@ func (c *Cluster) refetch(ctx context.Context, form *formation, damage error, er
 	return meta.SetAside(dir)
 }
 
-// MetadataDamage is [meta.Group.Damage], including what the start has found.
+// MetadataDamage is like [meta.Group.Damage], but includes damage found at startup.
 func (c *Cluster) MetadataDamage() (found int64, left error) {
 	if found, left = c.meta.Damage(); c.refetched {
 		found++

@@ -8,17 +8,18 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// A run of a node is the time from its start to its end. What goes with a node, such as exclusive and transient queues, belongs to a run, so
-// that the cluster can delete it by ending that.
+// A run lasts from a node's start until it stops or is declared down. Exclusive and transient
+// queues belong to a run, so the cluster can delete them by ending it.
 
-// Run returns the current run of this node, which what it makes belongs to.
+// Run returns this node's current run.
 func (c *Cluster) Run() meta.Owner { return *c.owner.Load() }
 
-// Missed returns how many runs the node has had, before this process, that its data does not know of: more than 0 says that it is an older copy.
+// Missed returns the number of earlier runs of which the data directory has no record. If it is not
+// 0, the directory is a stale copy.
 func (c *Cluster) Missed() uint64 { return c.missed }
 
-// beginRun begins the next run of this node, which comes after last, the number of the one that it had in this process, 0 for none. Errors:
-// ErrRemoved if it had one and the cluster does not know the node any more.
+// beginRun starts this node's next run. last is the previous run of this process, or 0. It returns
+// ErrRemoved if there was one and the cluster no longer lists the node.
 func (c *Cluster) beginRun(ctx context.Context, last uint64) error {
 	c.keepExchanges(ctx, c.opts.NodeID)
 	for {
@@ -26,7 +27,8 @@ func (c *Cluster) beginRun(ctx context.Context, last uint64) error {
 		if last > 0 && s.Node(c.opts.NodeID) == nil {
 			return ErrRemoved
 		}
-		start := meta.StartNode{Node: c.opts.NodeID, Run: max(last, RunOf(s, c.opts.NodeID)) + 1} // the first one would make the node a new one
+		// Never fall back to run 1, which would register a removed node again.
+		start := meta.StartNode{Node: c.opts.NodeID, Run: max(last, RunOf(s, c.opts.NodeID)) + 1}
 		if c.opts.NoteRun != nil {
 			if err := c.opts.NoteRun(start.Run); err != nil {
 				return err
@@ -38,7 +40,7 @@ func (c *Cluster) beginRun(ctx context.Context, last uint64) error {
 			r, err = c.ProposeWithRetry(ctx, "start of this node", start)
 		}
 		if errors.Is(err, meta.ErrOwnerEnded) {
-			continue // the cluster has ended the run meanwhile, and this node knows that by now
+			continue // the cluster ended the run meanwhile, and the state now shows it
 		}
 		if err == nil {
 			if last == 0 && c.opts.LastRun > 0 && r.Incarnation > c.opts.LastRun+1 {
@@ -51,12 +53,13 @@ func (c *Cluster) beginRun(ctx context.Context, last uint64) error {
 	}
 }
 
-// EndRun gives up what this run owns, and if there is time for that, waits until the other nodes know.
+// EndRun ends the current run, which deletes what it owns. If wait is true, it waits until the
+// other nodes have applied that.
 func (c *Cluster) EndRun(ctx context.Context, calm bool) {
 	if c.State().Node(c.opts.NodeID) == nil {
 		return // it was removed, and owns nothing any more
 	}
-	// That must not use up the time for what follows: nodes that are stopped together end up without a majority.
+	// Leave time for the rest of the shutdown: nodes that stop together lose their majority.
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
 	c.keepExchanges(ctx, c.opts.NodeID)
@@ -70,7 +73,8 @@ func (c *Cluster) EndRun(ctx context.Context, calm bool) {
 	}
 }
 
-// keepExchanges has another node own the exchanges that would go with a node whose run is about to end, or was cut off. If there is none they go.
+// keepExchanges reassigns the transient exchanges of a node whose run is ending, if another node is
+// running.
 func (c *Cluster) keepExchanges(ctx context.Context, node string) {
 	if !c.meta.State().Leaves(node) {
 		return
@@ -85,8 +89,9 @@ func (c *Cluster) keepExchanges(ctx context.Context, node string) {
 // endTimeout bounds the last change of a node that stops.
 const endTimeout = 2 * time.Second
 
-// InRun commits a change that makes something which goes with the run of a node. If the cluster has ended that, it tries again in the next one:
-// a node that was taken for dead begins it at once, and its clients may be back before. propose says which run it took.
+// InRun commits a change that creates something owned by a run. If the cluster has ended that run,
+// InRun retries in the next one: clients may return before a node that was declared down has
+// started it. propose returns the run that it used.
 func (c *Cluster) InRun(propose func() (meta.Owner, meta.Result, error)) (meta.Result, error) {
 	ctx, cancel := context.WithTimeout(c.tasks.Staying(), c.opts.CommitTimeout)
 	defer cancel()
@@ -98,7 +103,7 @@ func (c *Cluster) InRun(propose func() (meta.Owner, meta.Result, error)) (meta.R
 	}
 }
 
-// awaitRun waits until this node is in another run than over. It returns false if ctx ends first.
+// awaitRun waits until this node's run differs from over. It returns false if ctx ends first.
 func (c *Cluster) awaitRun(ctx context.Context, over meta.Owner) bool {
 	for ctx.Err() == nil {
 		c.nodes.mu.Lock()
@@ -115,8 +120,8 @@ func (c *Cluster) awaitRun(ctx context.Context, over meta.Owner) bool {
 	return false
 }
 
-// Ended says whether the cluster has ended the current run of this node, which n describes, while it lives on: what that owned is gone. Another
-// run begins then, in the background. It does not wait.
+// Ended reports whether n shows that the cluster has ended this node's current run, and deleted
+// what it owned. If so, it starts another run in the background. It does not block.
 func (c *Cluster) Ended(n *meta.Node) bool {
 	run := c.Run()
 	if n.Name != c.opts.NodeID || n.Incarnation != run.Incarnation || !n.Ended {
@@ -130,7 +135,8 @@ func (c *Cluster) Ended(n *meta.Node) bool {
 func (c *Cluster) revive(ended meta.Owner) {
 	c.log.Warn("the cluster took this node for dead; its exclusive and transient queues are gone", "run", ended.Incarnation)
 	err := c.beginRun(c.tasks.Staying(), ended.Incarnation)
-	if err != nil && !errors.Is(err, ErrRemoved) && c.tasks.Staying().Err() == nil { // whether it was removed is for checkStanding to say
+	// checkStanding reports a removal.
+	if err != nil && !errors.Is(err, ErrRemoved) && c.tasks.Staying().Err() == nil {
 		c.log.Error("a new run of this node could not begin; it gets no exclusive and transient queues", "error", err)
 	}
 }

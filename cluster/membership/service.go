@@ -15,7 +15,7 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// membershipService answers the other nodes: it carries their metadata requests to the group and lets new ones in.
+// membershipService serves forwarded metadata requests and join requests of other nodes.
 type membershipService struct {
 	peerv1.UnimplementedMembershipServiceServer
 	cluster *Cluster
@@ -44,8 +44,8 @@ func (m *membershipService) Forward(ctx context.Context, r *peerv1.ForwardReques
 	return &peerv1.ForwardResponse{Response: response}, nil
 }
 
-// Standing implements peerv1.MembershipServiceServer. It speaks for the cluster, not for this node's copy of the metadata, which may
-// be behind: a node that is told that it is no member gives up.
+// Standing implements peerv1.MembershipServiceServer. It uses a linearizable read, because a node
+// shuts down when told that it is not a member.
 func (m *membershipService) Standing(ctx context.Context, _ *peerv1.StandingRequest) (*peerv1.StandingResponse, error) {
 	g, err := m.group()
 	if err != nil {
@@ -62,7 +62,7 @@ func (m *membershipService) Standing(ctx context.Context, _ *peerv1.StandingRequ
 	return &peerv1.StandingResponse{Member: s.Node(caller.Node) != nil, ClusterId: s.ClusterID(), Index: s.Index()}, nil
 }
 
-// Join implements peerv1.MembershipServiceServer. It may be repeated: what is done already stays as it is.
+// Join implements peerv1.MembershipServiceServer. It is idempotent.
 func (m *membershipService) Join(ctx context.Context, r *peerv1.JoinRequest) (*peerv1.JoinResponse, error) {
 	g, err := m.group()
 	if err != nil {
@@ -104,7 +104,8 @@ func (m *membershipService) Join(ctx context.Context, r *peerv1.JoinRequest) (*p
 		return nil, status.Errorf(codes.Unavailable, "the cluster cannot take a node now: %v", err)
 	}
 	if err := g.Join(ctx, node.Name); err != nil {
-		// It stays announced: it tries again, or the cluster forgets it (neverJoined). To remove it from here could hit it once it has come.
+		// The node stays registered until it retries or neverJoined finds it. A removal from here
+		// could race with a successful retry.
 		return nil, status.Errorf(codes.Unavailable, "the cluster cannot take a node now: %v", err)
 	}
 	m.cluster.log.Info("node joined the cluster", "node", node.DisplayName, "id", node.Name, "address", node.Address)
@@ -118,7 +119,7 @@ func peersOf(s *meta.State) (list []*peerv1.Peer) {
 	return list
 }
 
-// forwardBy returns what implements meta.Options.Forward.
+// forwardBy returns an implementation of meta.Options.Forward.
 func forwardBy(n *network.Network) func(ctx context.Context, leader string, request []byte) ([]byte, error) {
 	return func(ctx context.Context, leader string, request []byte) ([]byte, error) {
 		conn, err := n.Conn(leader)
@@ -137,8 +138,8 @@ func forwardBy(n *network.Network) func(ctx context.Context, leader string, requ
 	}
 }
 
-// sendMark becomes true when a call is about to be sent: gRPC asks for its credentials, which it does not need, once it has a
-// connection to send it on, and not before.
+// sendMark records that a call may have been sent. It poses as per-call credentials, which gRPC
+// requests only once it has a connection for the call.
 type sendMark struct{ atomic.Bool }
 
 // GetRequestMetadata implements credentials.PerRPCCredentials.

@@ -6,10 +6,10 @@ import (
 	"github.com/brokerd/brokerd/cluster/network"
 )
 
-// linkTimeout is after how long a link to a silent node is lost by itself (see package peer).
+// linkTimeout is how long a link to a silent node lasts (see package peer).
 const linkTimeout = 5 * time.Second
 
-// FailureTimeout returns after how long without a beat another node is silent.
+// FailureTimeout returns how long a node's heartbeats must be missing for it to be silent.
 func (c *Cluster) FailureTimeout() time.Duration {
 	if c.network == nil {
 		return network.DefaultFailureTimeout
@@ -36,8 +36,8 @@ func (c *Cluster) DropSilent(node string) {
 	}
 }
 
-// Grace returns how long the link to a silent node would still last without DropSilent. What has no
-// other copy waits that much longer for the node, so that a short hang costs it nothing.
+// Grace returns how long the link to a silent node would still last without DropSilent. Queues with
+// a single copy wait that much longer for the node, so that they survive a short hang.
 func (c *Cluster) Grace(node string) time.Duration {
 	c.nodes.mu.Lock()
 	defer c.nodes.mu.Unlock()
@@ -57,7 +57,7 @@ func (o *other) grace() time.Duration {
 // answers reports whether the link to the node is up and the node is not silent.
 func (o *other) answers() bool { return o.up && !o.silent }
 
-// Relays returns the nodes that this one reaches only through another, each with that other one.
+// Relays maps each node that is reachable only through a relay to that relay.
 func (c *Cluster) Relays() map[string]string {
 	if c.network == nil {
 		return nil
@@ -65,8 +65,8 @@ func (c *Cluster) Relays() map[string]string {
 	return c.network.Relays()
 }
 
-// watchMembers has the failure detector watch the members of the metadata group. It is for a node
-// that starts: that has no state yet, and may need a relay to get one.
+// watchMembers points the failure detector at the Raft members. A starting node has no state yet,
+// and may need a relay to get one.
 func (c *Cluster) watchMembers() {
 	members, err := c.meta.Members()
 	if err != nil || c.network == nil {
@@ -115,7 +115,7 @@ func (n *nodes) followDetector() {
 	}
 }
 
-// wakeWatcher has the watcher check at once whether the leader of the metadata is gone.
+// wakeWatcher makes the watcher check immediately whether the metadata leader is gone.
 func (n *nodes) wakeWatcher() {
 	select {
 	case n.reachChanged <- struct{}{}:

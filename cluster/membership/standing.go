@@ -10,13 +10,14 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// checkStanding returns ErrRemoved if a member of the cluster says that this node is none. Members that cannot be reached, or do not
-// know because they have no leader either, do not count.
+// checkStanding returns ErrRemoved if a member reports that this node is not in the cluster. It
+// ignores members that are unreachable or have no leader.
 func (c *Cluster) checkStanding(ctx context.Context) error {
 	if c.network == nil {
 		return nil
 	}
-	// The log has the members even while its entries are not known to be committed, and the metadata are as empty as in the beginning.
+	// Raft knows its configuration even while nothing is known to be committed and the state is
+	// still empty.
 	members, err := c.knownMembers()
 	if err != nil {
 		return fmt.Errorf("members of the metadata group: %w", err)
@@ -50,8 +51,8 @@ func (c *Cluster) checkStanding(ctx context.Context) error {
 	return nil
 }
 
-// standingTimeout bounds the question whether this node is a member.
+// standingTimeout bounds checkStanding.
 const standingTimeout = 2 * time.Second
 
-// ErrRemoved says that the cluster removed this node while it was away.
+// ErrRemoved means that the cluster removed this node while it was unreachable.
 var ErrRemoved = errors.New("this node was removed from its cluster")

@@ -11,12 +11,13 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// A node that returns with an empty data directory has a new id. The cluster removes its former self
-// and takes it in as a new member, so no Raft group counts on anything that it has forgotten. The old
-// volume may only be unmounted, and is useless after the removal. So the removal must cost nothing.
+// A node that returns with an empty data directory has a new id. The cluster removes the old id and
+// admits the node as a new member, so no Raft group relies on data that it has lost. The old volume
+// may only be unmounted, and is useless after the removal. So the removal is allowed only if it
+// loses no data.
 
-// makeWayFor removes the node that has the name of one that joins, if that is its former self. The
-// error is a gRPC status that says why not; after UNAVAILABLE the joining node asks again.
+// makeWayFor removes the old id of a node that rejoins with the same name and address. The error is
+// a gRPC status; after UNAVAILABLE the joining node retries.
 func (c *Cluster) makeWayFor(ctx context.Context, node meta.Node) error {
 	var old *meta.Node
 	for n := range c.meta.State().Nodes() {

@@ -10,20 +10,21 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// watcher looks after the other nodes on behalf of this one, and of the cluster while this node leads the metadata.
+// watcher monitors the other nodes and the metadata leader.
 type watcher struct{ cluster *Cluster }
 
-// watch looks whether this node still belongs to the cluster while it knows of no leader, and succeeds one that is gone. While it leads the
-// metadata itself, it ends the runs of nodes that cannot be reached for longer than the node timeout, so that what they own goes, finishes
-// removals, forgets nodes that never came, and makes way for a node that reaches more others. It returns when the node closes.
+// watch runs until the node closes. On a follower it replaces a lost leader, and checks whether
+// this node was removed while there is none. On the leader it declares unreachable nodes down,
+// completes interrupted removals, removes nodes that never finished joining, and hands over to a
+// better-connected node.
 func (w *watcher) watch() {
 	c, n := w.cluster, w.cluster.nodes
 	tick := clock.NewTicker(min(max(c.opts.NodeTimeout/10, 50*time.Millisecond), leadsStill))
 	defer tick.Stop()
-	var leading time.Time   // since when
+	var leading time.Time   // when this node became the leader
 	var succeeded time.Time // when this node last tried to succeed a leader
 	var orphaned, surpassed, abandoned, gone debounce
-	lost := false // it was said that there is no leader
+	lost := false // the lack of a leader has been logged
 	var told []string
 	for {
 		select {
@@ -32,10 +33,12 @@ func (w *watcher) watch() {
 		case <-tick.C():
 		case <-n.reachChanged:
 		}
-		if !slices.Equal(n.bidirectionalPeers(), told) { // links to this node come and go without a word
+		// inbound links change without notification
+		if !slices.Equal(n.bidirectionalPeers(), told) {
 			told = n.sendReach()
 		}
-		// A lost link waits until all nodes have told of theirs. Silence has lasted long enough for that.
+		// After a lost link, wait for the other nodes' reports. Silence has already lasted long
+		// enough.
 		others, leader, is := w.leaderUnreachable()
 		if (gone.lasts(is, leadsStill/2) || is && c.Silent(leader)) && time.Since(succeeded) > leadsStill/2 {
 			w.succeed(leader, others)
@@ -59,7 +62,8 @@ func (w *watcher) watch() {
 			abandoned.lasts(false, 0)
 			continue
 		}
-		if left := w.leftovers(); abandoned.lasts(len(left) > 0, c.opts.CommitTimeout) { // whoever removes them does it himself, if he can
+		// Give the node that started a removal time to complete it.
+		if left := w.leftovers(); abandoned.lasts(len(left) > 0, c.opts.CommitTimeout) {
 			w.removeRaftMembers(left)
 		}
 		if better := w.better(); surpassed.lasts(better != "", reachPatience) {
@@ -82,7 +86,7 @@ func (w *watcher) watch() {
 	}
 }
 
-// down returns the runs that are to be ended; leading is since when this node has the right to do so.
+// down returns the runs of the nodes that have been unreachable for NodeTimeout since leading.
 func (w *watcher) down(leading time.Time) (runs []meta.Owner) {
 	c := w.cluster
 	for n := range c.State().Nodes() {
@@ -94,14 +98,15 @@ func (w *watcher) down(leading time.Time) (runs []meta.Owner) {
 	return runs
 }
 
-// leftovers returns the members of the metadata group that were removed from the cluster. They are that for a moment in every removal.
+// leftovers returns the Raft members that the metadata no longer lists. Every removal passes
+// through this state briefly.
 func (w *watcher) leftovers() (list []string) {
 	c := w.cluster
 	members, err := c.meta.Members()
 	if err != nil {
 		return nil
 	}
-	s := c.meta.State() // nodes are in it before they are members
+	s := c.meta.State() // a node is registered before it becomes a member
 	for _, m := range members {
 		if m.ID != c.opts.NodeID && s.Node(m.ID) == nil {
 			list = append(list, m.ID)
@@ -110,7 +115,7 @@ func (w *watcher) leftovers() (list []string) {
 	return list
 }
 
-// removeRaftMembers does the second half of Forget for nodes of which somebody who was cut off did only the first. The leader of the metadata calls it.
+// removeRaftMembers completes interrupted calls of Forget. Only the metadata leader calls it.
 func (w *watcher) removeRaftMembers(list []string) {
 	c := w.cluster
 	for _, id := range list {
@@ -122,11 +127,12 @@ func (w *watcher) removeRaftMembers(list []string) {
 	}
 }
 
-// comeTimeouts is how many node timeouts a node that was let into the cluster may stay away before it has ever served.
+// joinTimeouts is the number of node timeouts for which an admitted node may be unreachable before
+// its first run.
 const comeTimeouts = 12
 
-// neverJoined returns the nodes that were let into the cluster and never came: whoever started them has given up, or nobody can reach them.
-// They own nothing, and nobody counts on their votes. leading is since when this node has the right to judge.
+// neverJoined returns the nodes that were admitted, but never started a run and stay unreachable.
+// They own nothing and are not voters. Time counts from leading at the earliest.
 func (w *watcher) neverJoined(leading time.Time) (list []*meta.Node) {
 	c := w.cluster
 	members, err := c.meta.Members()

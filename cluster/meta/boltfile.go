@@ -28,16 +28,16 @@ const (
 
 var native = binary.NativeEndian
 
-// boltFile reads one bbolt file that nobody writes to meanwhile.
+// boltFile reads a bbolt file. The file must not be written concurrently.
 type boltFile struct {
 	file                  io.ReaderAt
 	pageSize, pages, txid uint64
-	root                  []byte          // the bucket of all buckets
-	seen                  map[uint64]bool // pages
+	root                  []byte          // the root bucket
+	seen                  map[uint64]bool // ids of the pages read so far
 }
 
-// openBoltFile reads the meta pages, and demands that both are intact. Each has its content in one
-// sector, so a power cut does not tear it.
+// openBoltFile reads the meta pages, both of which must be intact. Each fits in one sector, so a
+// power cut cannot tear it.
 func openBoltFile(file io.ReaderAt, size int64) (*boltFile, error) {
 	f := &boltFile{file: file, seen: map[uint64]bool{0: true, 1: true}}
 	for id := range uint64(2) {

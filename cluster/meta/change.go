@@ -1,7 +1,7 @@
 package meta
 
-// Entity is one thing in the state: *VHost, *User, *Permission, *TopicPermission, *Exchange, *Queue, *Binding, *Policy,
-// *Parameter, *Node or *ReplicaGroup.
+// Entity is an object in the state: *VHost, *User, *Permission, *TopicPermission, *Exchange,
+// *Queue, *Binding, *Policy, *Parameter, *Node or *ReplicaGroup.
 type Entity interface{ entity() }
 
 func (*VHost) entity()           {}
@@ -21,7 +21,7 @@ func (*ReplicaGroup) entity()    {}
 type Change struct {
 	Before Entity // nil: created
 	After  Entity // nil: deleted
-	Actor  string // the user in whose name the command was proposed that caused it, see Group.ProposeAs
+	Actor  string // the user who caused the change; see Group.ProposeAs
 }
 
 // Entity returns the new value, or the last one if it was deleted.
@@ -32,8 +32,8 @@ func (c Change) Entity() Entity {
 	return c.Before
 }
 
-// Created says that the entity is new.
+// Created reports whether the entity is new.
 func (c Change) Created() bool { return c.Before == nil }
 
-// Deleted says that the entity is gone.
+// Deleted reports whether the entity was deleted.
 func (c Change) Deleted() bool { return c.After == nil }

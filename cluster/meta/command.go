@@ -6,8 +6,7 @@ import (
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
-// Command is a change to the state: one of the structs in this package that Propose accepts. A command succeeds as a whole or
-// is refused without a trace.
+// Command is a change to the state. It is atomic: a rejected command changes nothing.
 type Command interface {
 	// apply makes the change. It depends on nothing but the command and t.
 	apply(t *txn) (Result, error)
@@ -18,21 +17,22 @@ type Command interface {
 type Result struct {
 	// Index is the Raft index at which the command was applied; State().Index() is at least that on this node.
 	Index uint64
-	// Created says that a Put, Set, Declare, Bind, Initialize or EnsureClusterID made something that was not there.
+	// Created is true if a Put, Set, Declare, Bind, Initialize or EnsureClusterID command created
+	// something.
 	Created bool
 	// Exchange is the exchange of DeclareExchange: the new one, or the existing one whatever its properties.
 	Exchange *Exchange
-	// Queue is the queue of DeclareQueue: the new one with its ID, or the existing one whatever its properties. For those that
-	// change a queue it is that as it is now.
+	// Queue is the new or existing queue after DeclareQueue, and the updated queue after MoveQueue,
+	// ConvertQueue or ReturnQueue.
 	Queue *Queue
-	// Group is the replica group of DeclareReplicaGroup and ChangeReplicaGroup as it is now.
+	// Group is the replica group after DeclareReplicaGroup or ChangeReplicaGroup.
 	Group *ReplicaGroup
 	// Incarnation is the number of the run that StartNode began, from 1.
 	Incarnation uint64
 }
 
-// Initialize fills a state that was never initialized: a vhost, a user and its permission, and the id of the cluster. Later
-// ones do nothing.
+// Initialize creates the first vhost, user and permission, and sets the cluster id. It is a no-op
+// on an initialized state.
 type Initialize struct {
 	ClusterID  string // optional, see EnsureClusterID
 	VHost      VHost
@@ -43,7 +43,7 @@ type Initialize struct {
 // PutVHost creates a vhost with its pre-declared exchanges, or replaces the properties of an existing one.
 type PutVHost struct{ VHost VHost }
 
-// SettlePolicies chooses how the policies of a vhost apply unless that was chosen before. Errors: ErrNoVHost.
+// SettlePolicies sets a vhost's PolicyChoice if it is still PoliciesUnsettled. Errors: ErrNoVHost.
 type SettlePolicies struct {
 	VHost    string
 	Policies PolicyChoice

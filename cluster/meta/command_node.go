@@ -2,36 +2,41 @@ package meta
 
 import "fmt"
 
-// PutNode announces a node, or replaces what is known of it, except for Incarnation and Ended, which the runs decide. Errors:
-// ErrNodeNameTaken when another node has the DisplayName.
+// PutNode registers a node or updates its description. It ignores Incarnation and Ended, which
+// StartNode and EndOwner maintain. Errors: ErrNodeNameTaken if another node has the DisplayName.
 //
-// A node that joins is announced before it becomes a member, so that the leader knows what it can apply.
+// A joining node is registered before it becomes a Raft member, so that the leader knows which
+// commands it can apply.
 type PutNode struct{ Node Node }
 
-// SetDraining says whether a node is being emptied. Errors: ErrNoNode.
+// SetDraining sets Node.Draining. Errors: ErrNoNode.
 type SetDraining struct {
 	Node     string
 	Draining bool
 }
 
-// RemoveNode forgets a node, and drops what any run of it owns and the transient queues that it leads. Errors: ErrNoNode;
-// ErrNodeInUse with the number of durable queues and stores of exchanges that it leads, unless Force is set: then those are
-// dropped too, a store with its exchange. The sequencers of durable exchanges have no messages: another node leads them from then on.
-// In replica groups another node takes its place if there is one; a group of which it is the only member counts as led by it.
+// RemoveNode deletes a node, everything that its runs own, and the transient queues that it leads.
+// Another node takes its place in replica groups, if one is available, and takes over the
+// sequencers of durable exchanges, which hold no messages.
+//
+// If the node holds the only copy of durable queues or exchange stores, the command fails with
+// ErrNodeInUse and their number. Force deletes them instead, each store with its exchange. Other
+// errors: ErrNoNode.
 type RemoveNode struct {
 	Node  string
 	Force bool
-	// KeepExchanges has a durable exchange stay when its store is dropped. It keeps its bindings,
-	// and gets an empty store on another node.
+	// KeepExchanges preserves a durable exchange whose store is deleted. The exchange keeps its
+	// bindings, and gets an empty store on another node.
 	KeepExchanges bool
 }
 
-// MoveQueue makes To the leader of the queue with this id, which may be the store of an exchange, if From is it still. A queue
-// that goes with From's run without being a connection's goes with To's run then. Errors: ErrNoQueue, ErrQueueMoved, ErrNoNode,
-// and ErrOwnerEnded when the queue would have to go with a run of To that is over.
+// MoveQueue changes the leader of a queue or exchange store from From to To. If the run of From
+// owns the queue and it is not exclusive, the run of To becomes the owner. Errors: ErrNoQueue,
+// ErrQueueMoved, ErrNoNode, and ErrOwnerEnded if that run of To has ended.
 //
-// FromRun and ToRun are the incarnations of the nodes that prepared the move, 0 for any. If one of them has another by now the answer is
-// ErrOwnerEnded: what was prepared is gone. So a command that was lost on its way does no harm after a restart.
+// FromRun and ToRun are the runs that prepared the move, or 0 for any. If either node has
+// restarted, the prepared data is gone and the command fails with ErrOwnerEnded. A delayed command
+// is therefore harmless.
 type MoveQueue struct {
 	ID             uint64
 	From, To       string
@@ -41,30 +46,33 @@ type MoveQueue struct {
 // EnsureClusterID gives the cluster an id unless it has one.
 type EnsureClusterID struct{ ID string }
 
-// StartNode begins a run of a node: the result is its incarnation. What earlier runs own is dropped, with all cascades, but for what
-// KeepExchanges says. Run is the number of the run, one more than the last; if it has begun already nothing changes, so that the command can
-// be repeated, and does no harm when it comes late. Run 0 stands for the next one, whichever that is: that can do harm, and is for clusters
-// with a node that knows no better.
-// Errors: ErrOwnerEnded when the run is over, or another one is due.
+// StartNode starts a run of a node, and returns its number in Result.Incarnation. It deletes what
+// earlier runs own, except as described at KeepExchanges.
+//
+// Run is the last run's number plus one. If that run has already started, nothing changes, so a
+// repeated or delayed command is harmless. Run 0 means the next run and is not idempotent; it
+// exists for clusters with a node below command version 3. Errors: ErrOwnerEnded if the run has
+// ended or is not the next one.
 type StartNode struct {
 	Node string
 	Run  uint64
 }
 
-// EndOwner drops what a connection owns: its exclusive queues. Connection 0 stands for the whole run: everything that it owns
-// is dropped, and it can own nothing any more. Ending what has ended is no error.
+// EndOwner deletes the exclusive queues of a connection. If Connection is 0 it ends the whole run,
+// which loses everything it owns and can own nothing more. It is idempotent.
 type EndOwner struct {
 	Owner      Owner
 	Connection uint64
 }
 
-// KeepExchanges has the exchanges that go with any run of a node go with the run of another one instead, since clients of all nodes use them.
-// From then on that is so whenever a run ends. Those that have messages or memory on their node stay with that, and so do all if no other
-// node runs.
+// KeepExchanges reassigns the transient exchanges of a node to another running node, because
+// clients of all nodes use them. Once it has been applied, the same happens whenever a run ends.
+// Exchanges with a store or a sequencer are not reassigned, and none are if no other node is
+// running.
 type KeepExchanges struct{ Node string }
 
-// Leaves says whether KeepExchanges is needed before a run of a node ends: it never was, and there are such exchanges, another node, and none that does not know
-// the command.
+// NeedsKeepExchanges reports whether KeepExchanges must be proposed before a run of node ends:
+// reassignment is not automatic yet, all nodes support it, and it would move an exchange.
 func (s *State) Leaves(node string) bool {
 	if s.version >= versionOfKeeping || s.checkVersion(versionOfKeeping) != nil {
 		return false
@@ -83,10 +91,11 @@ func (s *State) Leaves(node string) bool {
 
 func (n *Node) runs() bool { return n.Incarnation != 0 && !n.Ended }
 
-// movable says whether nothing of an exchange is on a node.
+// movable reports whether x keeps no data on a particular node.
 func (x *Exchange) movable() bool { return x.Leader == "" && x.Sequencer == "" }
 
-// bequeath gives exchanges that a node owns, by keys with this prefix, to another one that runs, as KeepExchanges says.
+// reassignExchanges moves the exchanges of node whose owner keys start with prefix to another
+// running node; see KeepExchanges.
 func (t *txn) bequeath(node string, prefix []byte) {
 	var heir *Node
 	for _, n := range under(t.nodes, nil) {
@@ -106,7 +115,7 @@ func (t *txn) bequeath(node string, prefix []byte) {
 	}
 }
 
-// dropOwned drops what a node owns, by keys with this prefix, because its run is over.
+// dropOwned deletes the entities of an ended run, whose owner keys start with prefix.
 func (t *txn) dropOwned(node string, prefix []byte) {
 	if t.version >= versionOfKeeping {
 		t.bequeath(node, prefix)
@@ -201,8 +210,9 @@ func (c RemoveNode) apply(t *txn) (Result, error) {
 	return Result{}, nil
 }
 
-// successor returns the node to take over what is left of another one: the one that leads the fewest queues of those that run and are
-// not being emptied, or else of all. It is "" if there is no other node.
+// successor picks the node that takes over from a removed one. It prefers nodes that are running
+// and not draining, and then the one that leads the fewest queues. It returns "" if there is no
+// other node.
 func (t *txn) successor(of string) (best string) {
 	var fits bool
 	var least int
@@ -276,7 +286,7 @@ func (c StartNode) apply(t *txn) (Result, error) {
 	default:
 		return Result{}, &NameError{Err: ErrOwnerEnded, Name: c.Node}
 	}
-	// All that is there belongs to an earlier run, for only the current one may own anything.
+	// Everything that the node owns belongs to an earlier run.
 	t.dropOwned(c.Node, key(c.Node))
 	n.Incarnation, n.Ended = n.Incarnation+1, false
 	put(t, t.nodes, key(c.Node), &n)

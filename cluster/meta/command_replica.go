@@ -6,8 +6,9 @@ import (
 	"slices"
 )
 
-// DeclareReplicaGroup makes a replica group unless there is one with the same Preferred and Size; then the result is that one, whatever its
-// members unless Exact is set. Errors: ErrNoNode, ErrInvalidArgument when Preferred is no member, or a member is named twice.
+// DeclareReplicaGroup returns the replica group with this Preferred and Size, and creates it if
+// necessary. With Exact, an existing group must also have the same Members. Errors: ErrNoNode, and
+// ErrInvalidArgument if Preferred is not a member or a member is listed twice.
 type DeclareReplicaGroup struct {
 	Members   []string
 	Preferred string
@@ -15,42 +16,48 @@ type DeclareReplicaGroup struct {
 	Exact     bool
 }
 
-// ChangeReplicaGroup gives a replica group other members if it has those of From still, in any order. Errors: ErrNoReplicaGroup,
-// ErrReplicaGroupChanged, ErrNoNode, ErrInvalidArgument when there is no member, one is named twice, or Preferred is none.
+// ChangeReplicaGroup sets the members of a replica group if they still equal From, in any order.
+// Errors: ErrNoReplicaGroup, ErrReplicaGroupChanged, ErrNoNode, and ErrInvalidArgument if Members
+// is empty, has duplicates, or lacks Preferred.
 type ChangeReplicaGroup struct {
 	ID            uint64
 	From, Members []string
-	// Size is how many members it is to have from now on, and Preferred the one that is to lead. 0 and "" leave them as they are.
+	// Size and Preferred replace the group's values unless they are zero.
 	Size      int
 	Preferred string
 }
 
-// ConvertQueue makes a durable classic queue a quorum queue of a group, which has its messages, if From leads it still, in the same run. Errors:
-// ErrNoQueue, ErrQueueMoved, ErrOwnerEnded, ErrNoReplicaGroup, ErrInvalidArgument for a queue that cannot be one.
+// ConvertQueue turns a durable classic queue into a quorum queue of Group, which must already hold
+// its messages. From must still lead the queue, in run FromRun. Errors: ErrNoQueue, ErrQueueMoved,
+// ErrOwnerEnded, ErrNoReplicaGroup, and ErrInvalidArgument if the queue is not eligible.
 type ConvertQueue struct {
 	ID      uint64
 	From    string
 	FromRun uint64
 	Group   uint64
-	Attempt uint64 // that of the queue, which changes with its type
-	// Noted says that the log of the group has a note of what consumers may have had. Programs that do not know such notes must not lead the queue.
+	Attempt uint64 // must equal Queue.Attempt
+	// Noted means that the group's log records which messages consumers may have received. Releases
+	// that cannot read that record must not lead the queue.
 	Noted bool
 	// Store must be set if, and only if, the queue belongs to an exchange. It keeps TypeStore.
 	Store bool
 }
 
-// ReturnQueue makes a quorum queue of a group a classic one, which To leads and has all messages of, if To is in the same run still and nobody has begun
-// another attempt. Without To it begins one, whose number is the Attempt of the result: what was proposed for those before takes no effect
-// any more. Errors: ErrNoQueue, ErrQueueMoved if it is none of the group, or the attempt is not the last one, ErrNoNode, ErrOwnerEnded.
+// ReturnQueue turns a quorum queue back into a classic queue, in two steps. With an empty To it
+// starts an attempt, numbered by the Attempt of the resulting queue, and invalidates all earlier
+// ones. With To set it completes that attempt: To, which must hold all messages and still be in run
+// ToRun, becomes the leader. Errors: ErrNoQueue, ErrNoNode, ErrOwnerEnded, and ErrQueueMoved if the
+// queue is not in Group or the attempt is not the latest.
 type ReturnQueue struct {
 	ID, Group, Attempt uint64
 	To                 string
 	ToRun              uint64
 }
 
-// RegroupQueue has a quorum queue of the group From and of this Generation belong to the group To, which has its messages, unless somebody has begun another
-// attempt since (see ReturnQueue). From goes with its last queue. If To is From the queue stays, and whatever attempt there is ends. Either way it is of the
-// next generation then. Errors: ErrNoQueue, ErrQueueMoved, ErrNoReplicaGroup.
+// RegroupQueue moves a quorum queue from group From to group To, which must already hold its
+// messages. Generation and Attempt (see ReturnQueue) must match the queue's. From is deleted if it
+// becomes empty. If To equals From, the command cancels any attempt instead. Either way the queue's
+// Generation increases. Errors: ErrNoQueue, ErrQueueMoved, ErrNoReplicaGroup.
 type RegroupQueue struct {
 	ID, From, To        uint64
 	Generation, Attempt uint64
@@ -68,7 +75,7 @@ func needReplicaGroup(t *txn, id uint64) (*ReplicaGroup, error) {
 	return g, nil
 }
 
-// needMembers returns the members of a replica group in their order.
+// needMembers validates the members of a replica group and returns them sorted.
 func needMembers(t *txn, members []string) ([]string, error) {
 	sorted := slices.Sorted(slices.Values(members))
 	if len(sorted) == 0 || len(slices.Compact(slices.Clone(sorted))) != len(sorted) {
@@ -166,7 +173,7 @@ func (c ReturnQueue) apply(t *txn) (Result, error) {
 			return Result{}, &NameError{Err: ErrOwnerEnded, Name: c.To}
 		}
 		q.place(c.To, 0)
-		q.Attempt += 1 << returnShift // and what is proposed again, because its answer was lost, takes no effect later
+		q.Attempt += 1 << returnShift // counts the return and invalidates delayed duplicates
 	}
 	t.replaceQueue(old, &q)
 	t.followStore(&q)
@@ -199,7 +206,7 @@ func (c DropReplicaGroup) apply(t *txn) (Result, error) {
 
 func (t *txn) putReplicaGroup(g *ReplicaGroup) { put(t, t.replicaGroups, idKey(nil, g.ID), g) }
 
-// changeReplicaGroup gives a group other members, which are sorted.
+// changeReplicaGroup sets the members of a group. They must be sorted.
 func (t *txn) changeReplicaGroup(old *ReplicaGroup, members []string) *ReplicaGroup {
 	if slices.Equal(old.Members, members) {
 		return old
@@ -207,20 +214,21 @@ func (t *txn) changeReplicaGroup(old *ReplicaGroup, members []string) *ReplicaGr
 	g := *old
 	g.Members = members
 	if slices.ContainsFunc(g.Founders, func(f string) bool { return !slices.Contains(members, f) }) {
-		g.Founders = nil // one that comes back must not begin the log anew
+		g.Founders = nil // a founder that rejoins must not bootstrap the log again
 	}
 	g.Preferred = PreferredOf(members, g.Preferred)
 	t.putReplicaGroup(&g)
 	return &g
 }
 
-// PreferredOf returns which of members, which are sorted, is to lead in the place of former: that itself, or else the next one.
+// PreferredOf returns the preferred leader among the sorted members: former if it is one of them,
+// otherwise the next in cyclic order.
 func PreferredOf(members []string, former string) string {
 	i, _ := slices.BinarySearch(members, former)
 	return members[i%len(members)]
 }
 
-// onlyCopy says whether the queue is a quorum queue that no other node has.
+// onlyCopy reports whether the queue is a quorum queue that no other node has.
 func (t *txn) onlyCopy(q *Queue, node string) bool {
 	if q.Group == 0 {
 		return false
@@ -229,11 +237,12 @@ func (t *txn) onlyCopy(q *Queue, node string) bool {
 	return ok && g.aloneOn(node)
 }
 
-// aloneOn says whether the node is the only member.
+// aloneOn reports whether the node is the only member.
 func (g *ReplicaGroup) aloneOn(node string) bool { return len(g.Members) == 1 && g.Members[0] == node }
 
-// leaveReplicaGroups has other nodes take the place of one that is removed. Groups that it was alone in have no queues any more, and go. So do
-// those without queues that it was to lead: its successor has one of its own.
+// leaveReplicaGroups replaces a removed node in all replica groups. It deletes the groups of which
+// the node was the only member; their queues are already gone. It also deletes empty groups that
+// preferred the node as leader, because its successor has its own group.
 func (t *txn) leaveReplicaGroups(node string) {
 	nodes := under(t.nodes, nil)
 	for _, g := range under(t.replicaGroups, nil) {
@@ -252,8 +261,9 @@ func (t *txn) leaveReplicaGroups(node string) {
 	}
 }
 
-// complete adds nodes to the members of a replica group until it has its size, if there are enough, and sorts them: those that follow first in the
-// order of the ids, and after the last one those before it. Nodes that are being emptied are left out, and those that are stopped come last.
+// complete adds nodes to members until there are size of them or no candidate is left, and sorts
+// the result. It picks nodes in cyclic id order from first on, skips draining nodes, and uses
+// stopped nodes last.
 func complete(members []string, size int, nodes []*Node, first string) []string {
 	after, _ := slices.BinarySearchFunc(nodes, first, func(n *Node, id string) int { return cmp.Compare(n.Name, id) })
 	ring := slices.Concat(nodes[after:], nodes[:after])
@@ -268,8 +278,8 @@ func complete(members []string, size int, nodes []*Node, first string) []string 
 	return members
 }
 
-// ReplicaMembers returns what the members of a replica group are to be that has some: those, and as many more as its size asks for, if there are
-// enough nodes. They are the ones that follow preferred in the order of the ids; those that are being emptied are left out.
+// ReplicaMembers extends members to size nodes, as far as possible. It adds the nodes that follow
+// preferred in id order, and skips draining ones.
 func (s *State) ReplicaMembers(preferred string, size int, members ...string) []string {
 	if len(members) == 0 {
 		members = []string{preferred}

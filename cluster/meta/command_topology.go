@@ -2,9 +2,9 @@ package meta
 
 import "bytes"
 
-// DeclareExchange creates an exchange unless there is one of this name; then the result is that one and nothing changes, and
-// the caller compares. Only if it is the same and has no Sequencer, because it is from before exchanges had any, it gets the one of the
-// command. Errors: ErrNoVHost, ErrOwnerEnded, ErrNoReplicaGroup.
+// DeclareExchange creates an exchange, or returns the existing one for the caller to compare. An
+// existing exchange changes in one case only: if it is equivalent but predates sequencers, it gets
+// the command's Sequencer. Errors: ErrNoVHost, ErrOwnerEnded, ErrNoReplicaGroup.
 type DeclareExchange struct {
 	Exchange Exchange
 	// Group is the replica group for the store and the sequencer of a durable exchange, 0 for none.
@@ -18,23 +18,24 @@ type DeleteExchange struct {
 	IfUnused    bool
 }
 
-// DeclareQueue creates a queue unless there is one of this name; then the result is that one and nothing changes, and the
-// caller compares. Queue.ID is ignored: a new queue gets an id that no queue ever had. Errors: ErrNoVHost, ErrOwnerEnded, ErrNoReplicaGroup.
+// DeclareQueue creates a queue, or returns the existing one for the caller to compare. Queue.ID is
+// ignored: a new queue gets an id that was never used. Errors: ErrNoVHost, ErrOwnerEnded,
+// ErrNoReplicaGroup.
 type DeclareQueue struct{ Queue Queue }
 
-// DeleteQueue deletes the queue of this name if it still has this id, with its bindings, so that a late delete does not hit
-// a queue that was declared anew. Errors: ErrNoQueue.
+// DeleteQueue deletes a queue and its bindings. ID must match, so that a delayed command does not
+// delete a redeclared queue. Errors: ErrNoQueue.
 type DeleteQueue struct {
 	VHost, Name string
 	ID          uint64
 }
 
-// Bind creates a binding; one that exists is no error. Errors: ErrNoVHost, ErrNoExchange, ErrNoQueue in a *NameError that
-// says which end is missing, the source first.
+// Bind creates a binding unless it exists. Errors: ErrNoVHost, ErrNoExchange or ErrNoQueue, in a
+// *NameError that names the missing end. The source is checked first.
 type Bind struct{ Binding Binding }
 
-// Unbind deletes a binding; one that does not exist is no error. An auto-delete exchange that loses the last binding of which it
-// is the source goes with it, and so on.
+// Unbind deletes a binding if it exists. An auto-delete exchange that loses its last outgoing
+// binding is deleted too, which may cascade.
 type Unbind struct{ Binding Binding }
 
 // needRunning refuses an owner that is not the current run of its node: what it declared would never be dropped.

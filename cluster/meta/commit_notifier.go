@@ -10,15 +10,15 @@ import (
 	"github.com/brokerd/brokerd/internal/raftpulse"
 )
 
-// A follower learns that an entry is committed from the next thing that the leader sends, which at low load is an empty message
-// some CommitTimeout later. The follower that forwarded a proposal, or asked for a read index, knows it at once from the
-// leader's answer. commitNotifier tells Raft so: as the message that the leader would have sent next, without entries.
+// commitNotifier lets a follower apply a committed entry without waiting for the leader's next
+// message, which at low load comes up to CommitTimeout later. A follower that forwarded a proposal
+// or a read learns of the commit from the response. commitNotifier then injects the empty
+// AppendEntries request that the leader would have sent. It wraps the transport, because Raft
+// accepts messages in no other way.
 //
-// Why this is safe: the message says that the entry of this index and term is committed, which is a fact, and names that entry as
-// the previous one, so that Raft checks that its own log has it. Then it has all entries before it as well, and may apply them.
-// The message bears the term and leader that Raft has at the time: should they have changed since, it is ignored as an old one.
-//
-// commitNotifier stands between Raft and its transport, because a transport has no other way in.
+// This is safe because the request names the committed entry, by index and term, as the previous
+// entry. Raft accepts it only if its log holds that entry, and thus all earlier ones. The request
+// carries Raft's current term and leader; if they change in the meantime, Raft rejects it as stale.
 type commitNotifier struct {
 	raft.Transport
 	state  func() *State
@@ -29,18 +29,19 @@ type commitNotifier struct {
 	wg     sync.WaitGroup
 	once   sync.Once
 	raft   atomic.Pointer[raft.Raft] // nil until start
-	stored atomic.Uint64             // the last entry that was stored, which Raft's LastIndex shows a moment later
+	stored atomic.Uint64             // last stored index; Raft's LastIndex lags slightly behind it
 
 	mu          sync.Mutex
 	index, term uint64 // the greatest entry that callers wait for
 	until       time.Time
 
-	// requests counts the requests to followers. followed has of each of them the last one to which it has said that this node leads.
+	// requests numbers the AppendEntries requests. followed holds, for each follower, the number of
+	// the last request that it accepted.
 	requests uint64
 	followed map[raft.ServerID]uint64
 }
 
-// Within notifyTimeout the leader's own messages will have arrived.
+// notifyTimeout is when a notification expires. The leader's own messages have arrived by then.
 const notifyTimeout = 500 * time.Millisecond
 
 // newCommitNotifier starts to pass on the messages of a transport.
@@ -83,7 +84,7 @@ func (n *commitNotifier) nextRequest() uint64 {
 	return n.requests
 }
 
-// followedSince counts those of the given members that have said in answer to a later request than that of this number that this node leads.
+// followedSince counts the members that have accepted a request numbered higher than request.
 func (n *commitNotifier) followedSince(request uint64, members []string) (count int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -118,7 +119,7 @@ func (n *commitNotifier) Close() (err error) {
 	return err
 }
 
-// forwardRPCs gives Raft what other members send, without the entries that it would refuse for no reason, see skipApplied.
+// forwardRPCs passes incoming messages to Raft, filtered by the gate and by skipApplied.
 func (n *commitNotifier) forwardRPCs() {
 	for {
 		select {
@@ -142,11 +143,12 @@ func (n *commitNotifier) forwardRPCs() {
 	}
 }
 
-// Committed says that the entry of this index and term is committed, because another member has applied it (Options.OnApplied): this
-// one can do so, too, without waiting for word from the leader. It does not wait.
+// Committed tells this member that the entry with this index and term is committed, because another
+// member has applied it (Options.OnApplied). This member can then apply it without waiting for the
+// leader. Committed does not block.
 func (g *Group) Committed(index, term uint64) { g.commits.notify(index, term) }
 
-// notify says that callers wait for the entry of this index and term, which is committed.
+// notify records a committed entry that callers are waiting for.
 func (n *commitNotifier) notify(index, term uint64) {
 	if term == 0 {
 		return
@@ -214,15 +216,15 @@ func (l notifyingLog) StoreLogs(entries []*raft.Log) error {
 	return nil
 }
 
-// timeoutNow is the message with which a leader hands over: who gets it stands for election at once.
+// timeoutNow makes its receiver start an election immediately.
 var timeoutNow = raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 
-// electOther has another member stand for election.
+// electOther makes another member start an election.
 func (n *commitNotifier) electOther(id string) error {
 	return n.TimeoutNow(raft.ServerID(id), raft.ServerAddress(id), &timeoutNow, new(raft.TimeoutNowResponse))
 }
 
-// elect has this member stand for election.
+// elect makes this member start an election.
 func (n *commitNotifier) elect() {
 	if n.gate.barred() != nil {
 		return
@@ -236,9 +238,10 @@ func (n *commitNotifier) elect() {
 	})
 }
 
-// sendCommit tells Raft of one commit and waits until it was dealt with.
+// sendCommit injects one commit notification and waits until Raft has processed it.
 func (n *commitNotifier) sendCommit(r *raft.Raft, index, term uint64) {
-	// The term first: a leader that is read later is of this term or a later one, and in the latter case the message is too old.
+	// Read the term first. If the leader read next belongs to a later term, Raft rejects the
+	// request as stale.
 	current := r.CurrentTerm()
 	address, id := r.LeaderWithID()
 	if id == "" || address == n.LocalAddr() {

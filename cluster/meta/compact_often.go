@@ -2,8 +2,7 @@
 
 package meta
 
-// With these figures a member that was away for a moment needs a snapshot, which happens after very many changes otherwise. They are for
-// test/chaos.
+// These small limits make a member need a snapshot after even a short outage. test/chaos uses them.
 const (
 	compactCommands = 200
 	compactBytes    = 1 << 20

@@ -1,39 +1,50 @@
-// Package meta is the replicated metadata of the broker: vhosts, users, permissions, exchanges, queues, bindings, policies,
-// parameters, the nodes, which of them have copies of the same queues, and which run of which node owns what. One Raft group holds it; a single node is a group of one member.
+// Package meta replicates the broker's metadata: vhosts, users, permissions, exchanges, queues,
+// bindings, policies, parameters, the nodes, and which nodes hold each queue. It stores no
+// messages. All nodes belong to one Raft group, and a single node is a group of one. Package
+// cluster/membership opens this node's member, a [Group].
 //
-// [Open] starts the group. A change is a [Command] given to [Group.Propose], which returns once the change is committed and
-// applied on this node; commands that are proposed at the same time share one entry of the Raft log, so that a thousand
-// clients declaring at once cost a few syncs. Reading is [Group.State]: an immutable [State] that any number of goroutines
-// may use without a lock for as long as they like. Options.OnApply hears of every new state together with the [Change] list
-// that led to it, before the proposers do; cluster/routing compiles its snapshots there.
+// # Reading and writing
 //
-// All members are alike to the caller. What only the leader can do, the others have it do by way of Options.Forward, which
-// carries bytes to the leader's [Group.HandleForward]: batches of commands, the question for the index that a reader must have
-// applied ([Group.ReadIndex]), members that [Group.Join] or [Group.Leave]. What certainly did not happen is tried again until the
-// caller's time is up; what may have happened never is. The leader gives votes to members that have caught up, to [MaxVoters] in all.
+// [Group.State] returns an immutable [State] without blocking. It may lag behind the leader; call
+// [Group.ReadIndex] first for a linearizable read.
 //
-// Commands have versions, see [CommandVersion], so that nodes of different releases can be members of one group.
+// [Group.Propose] takes a [Command] and returns once it is committed and applied on this node.
+// Concurrent commands share a log entry, so a thousand simultaneous declarations cost a few syncs.
+// Options.OnApply receives each new State and its [Change] list before readers and proposers see
+// it; the routing tables are updated there.
 //
-// The state machine is deterministic: what a command does depends on the state and the command alone, never on a clock, a
-// random number or the order of a map. Cascades (bindings of a deleted queue, auto-delete exchanges that lost their last
-// binding, everything in a vhost) are computed there, so that all members agree on them.
+// Callers may use any member. Followers forward commands, reads and membership changes through
+// Options.Forward to the leader's [Group.HandleForward]. A command that certainly had no effect is
+// retried until the caller's deadline. A command with an unknown outcome is never retried.
 //
-// What the package never does: it knows no AMQP reply texts, checks no permissions and no equivalence of redeclarations (a
-// declare of an existing name returns the existing entity), and protects no names: the cluster package does that before it
-// proposes.
+// # The state machine
 //
-// Concurrency: a State and everything in it is read-only. Group is safe for concurrent use. The Raft library applies from one
-// goroutine, which owns the state machine; the only shared word is the pointer to the current State.
+// The effect of a command depends only on the command and the state, never on a clock, a random
+// number or map order. Cascading deletions, such as those of a queue's bindings, are part of the
+// command. Commands are versioned ([CommandVersion]), so that different releases can share a group.
+//
+// A run, or incarnation, is the time from a node's start until it stops or is declared down.
+// Exclusive and transient queues belong to a run ([Owner]), and are deleted when it ends.
+//
+// The package checks no permissions and no reserved names, and knows no AMQP reply texts. Declaring
+// an existing name returns the existing entity, whatever its properties. Package cluster makes
+// those checks.
+//
+// # Elections
+//
+// The leader promotes members that have caught up, to at most [MaxVoters] voters. The election
+// timeout defaults to two seconds, because a node that is short of CPU time may answer late.
+// [Group.Succeed] starts an election sooner when the leader is known to be gone.
 //
 // # Damage
 //
-// [Open] verifies every record of the log and the snapshot, and refuses damaged files. After
-// [SetAside] the member fetches the metadata from the others, behind a fence (internal/raftfence). A
-// running member that finds damage writes its files anew from memory.
+// [Open] verifies the whole log and the snapshot, and rejects damaged files. After [SetAside] the
+// member fetches the metadata from the others, and its vote is restricted until it has caught up
+// (package internal/raftfence). A running member that finds damage rewrites its files from memory.
 //
-// # Time
+// # Concurrency
 //
-// Raft tells its followers of a commit only with the next message. Here a member that knows of one by other means tells Raft so (commit_notifier.go), so that
-// nobody waits for a heartbeat. Leader and followers have two seconds of patience with each other before there is an election, since a node with little
-// processor time may answer late; but a leader to which none of a majority has a link any more is succeeded within a second.
+// A Group is safe for concurrent use. A State and its entities are read-only, and may be kept
+// indefinitely. Raft applies commands on one goroutine, which publishes each State through an
+// atomic pointer.
 package meta

@@ -4,5 +4,5 @@ package meta
 
 import "context"
 
-// proposeEarly is for a bug that is planted on purpose (see the build tag): it does nothing.
+// proposeEarly is the hook for a planted bug (see the build tag). Here it does nothing.
 func (g *Group) proposeEarly(context.Context, Command) (r Result, done bool, err error) { return }

@@ -10,8 +10,8 @@ import (
 // committing marks the context of a proposal that was answered early.
 type committing struct{}
 
-// proposeEarly is a bug that is planted on purpose, which test/chaos must find: changes of exchanges and bindings are answered
-// by what this node knows, and committed afterwards, if at all.
+// proposeEarly is a planted bug that test/chaos must find: changes of exchanges and bindings are
+// answered from the local state, and committed afterwards, if at all.
 func (g *Group) proposeEarly(ctx context.Context, c Command) (r Result, done bool, err error) {
 	if ctx.Value(committing{}) != nil {
 		return r, false, nil

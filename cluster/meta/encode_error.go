@@ -7,7 +7,7 @@ import (
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
-// wireErrors are the errors that keep their identity on the way from the leader to a proposer on another node.
+// wireErrors are the sentinels that errors.Is still matches after forwarding.
 var wireErrors = map[metav1.ForwardError_Code]error{
 	metav1.ForwardError_CODE_NOT_LEADER:       ErrNotLeader,
 	metav1.ForwardError_CODE_LEADERSHIP_LOST:  ErrLeadershipLost,
@@ -35,7 +35,7 @@ var wireErrors = map[metav1.ForwardError_Code]error{
 	metav1.ForwardError_CODE_REPLICA_GROUP_CHANGED: ErrReplicaGroupChanged,
 }
 
-// remoteError is an error that another member reported: its text, and the sentinel that it was.
+// remoteError is an error reported by another member, with its text and its sentinel.
 type remoteError struct {
 	err  error
 	text string
@@ -44,10 +44,10 @@ type remoteError struct {
 func (e *remoteError) Error() string { return e.text }
 func (e *remoteError) Unwrap() error { return e.err }
 
-// errUnknownCode stands for an error of which this version has no sentinel.
+// errUnknownCode stands for an error code that this release does not know.
 var errUnknownCode = errors.New("error of the metadata leader")
 
-// encodeError returns nil for nil. What is no sentinel arrives as a text.
+// encodeError encodes err, which may be nil. An error without a sentinel keeps only its text.
 func encodeError(err error) *metav1.ForwardError {
 	if err == nil {
 		return nil
@@ -57,7 +57,7 @@ func encodeError(err error) *metav1.ForwardError {
 	if errors.As(err, &named) {
 		m.Named, m.Vhost, m.Name, m.Count = true, []byte(named.VHost), []byte(named.Name), uint64(named.Count)
 	}
-	// An error that is several sentinels at once goes by the lowest code, which says most about the group.
+	// If several sentinels match, the lowest code wins: it says most about the group.
 	for code, sentinel := range wireErrors {
 		if errors.Is(err, sentinel) && (m.Code == 0 || code < m.Code) {
 			m.Code = code

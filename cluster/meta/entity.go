@@ -24,16 +24,16 @@ type VHost struct {
 type PolicyChoice uint8
 
 const (
-	// PoliciesUnsettled is that of vhosts from before there was a choice. They merge until SettlePolicies decides. A PutVHost that has it
-	// leaves the choice as it is.
+	// PoliciesUnsettled marks vhosts that predate the choice. They merge policies until
+	// SettlePolicies decides. In a PutVHost it leaves the choice unchanged.
 	PoliciesUnsettled PolicyChoice = iota
-	// PoliciesFirst lets the one with the highest priority apply. New vhosts have it.
+	// PoliciesFirst applies only the policy with the highest priority. It is the default.
 	PoliciesFirst
-	// PoliciesMerged lets all of them apply, merged key by key.
+	// PoliciesMerged applies all matching policies, merged key by key.
 	PoliciesMerged
 )
 
-// MergesPolicies says whether all policies that match apply.
+// MergesPolicies reports whether all policies that match apply.
 func (v *VHost) MergesPolicies() bool { return v.Policies != PoliciesFirst }
 
 // User is a broker user. PasswordHash is empty when password login is refused.
@@ -64,10 +64,11 @@ type Exchange struct {
 	AutoDelete  bool
 	Internal    bool
 	Arguments   []byte
-	// Owner is set for exchanges that go when a node's incarnation ends (not durable).
+	// Owner is the run that owns a transient exchange. It is zero for a durable one.
 	Owner Owner
-	// Leader is the id of the node that leads the store of the exchange (see StoreName), "" for an exchange without one.
-	// While a store is replicated, Leader and Sequencer only say that it exists: see State.Stores.
+	// Leader is the id of the node that leads the exchange's store (see StoreName), or "" if it has
+	// none. For a replicated store, Leader and Sequencer only indicate that it exists; see
+	// State.Stores.
 	Leader string
 	// Sequencer is the id of the node that leads the sequencer of the exchange (see SequencerName), "" for an exchange without one.
 	Sequencer string
@@ -77,23 +78,24 @@ type Exchange struct {
 const (
 	TypeClassic = "classic" // one leader, which has the only copy
 	TypeQuorum  = "quorum"  // copies on the members of a ReplicaGroup
-	// TypeStore is that of the queues that belong to exchanges. Clients do not see them.
+	// TypeStore marks the internal queues of exchanges, which clients do not see.
 	TypeStore = "exchange-store"
 )
 
-// Prefixes of the names of those queues: storePrefix if messages wait there until they are due, historyPrefix if they are kept for
-// queues to come, sequencerPrefix if they only go through, so that repetitions are dropped. Clients cannot give such names.
+// Name prefixes of the internal queues: for delayed messages, for recent history, and for
+// deduplication. Clients cannot declare such names.
 const (
 	storePrefix     = "amq.delayed."
 	historyPrefix   = "amq.history."
 	sequencerPrefix = "amq.guard."
 )
 
-// typeRecentHistory is the type of the exchanges that keep messages for queues to come.
+// typeRecentHistory is the exchange type that replays recent messages to newly bound queues.
 const typeRecentHistory = "x-recent-history"
 
-// StoreName returns the name of the queue in which x keeps messages, if it has a Leader. It is made and deleted together with the
-// exchange, and as durable.
+// StoreName returns the name of the store of x: the internal queue that holds its delayed messages
+// or its history. The store exists if Leader is set, and shares the exchange's lifetime and
+// durability.
 func (x *Exchange) StoreName() string {
 	if x.Type == typeRecentHistory {
 		return historyPrefix + x.Name
@@ -101,8 +103,9 @@ func (x *Exchange) StoreName() string {
 	return storePrefix + x.Name
 }
 
-// SequencerName returns the name of the queue by way of which messages reach x, if it has a Sequencer. It is made and deleted together with
-// the exchange, and as durable.
+// SequencerName returns the name of the sequencer of x: the internal queue that drops duplicates
+// before x routes them. It exists if Sequencer is set, and shares the exchange's lifetime and
+// durability.
 func (x *Exchange) SequencerName() string { return sequencerPrefix + x.Name }
 
 // Queue is a declared queue.
@@ -114,20 +117,20 @@ type Queue struct {
 	AutoDelete  bool
 	Exclusive   bool
 	Arguments   []byte
-	Leader      string // node id; "" if Group says who leads
+	Leader      string // node id; "" if Group is set
 	Group       uint64 // id of the ReplicaGroup of a quorum queue or a replicated store, otherwise 0
-	Attempt     uint64 // goes up with each attempt to take a quorum queue out of its group, see ReturnQueue and Returns
-	Generation  uint64 // goes up with each RegroupQueue
-	// Owner is set for queues that go when a node's incarnation ends (not durable, or exclusive).
+	Attempt     uint64 // increases with each attempt to leave Group; see ReturnQueue
+	Generation  uint64 // increases with each RegroupQueue
+	// Owner is the run with which a transient or exclusive queue is deleted. It is zero otherwise.
 	Owner Owner
 	// Connection identifies the owning connection of an exclusive queue within Owner, 0 for none.
 	Connection uint64
 }
 
-// returnShift is where in Queue.Attempt the number of attempts begins that have succeeded.
+// returnShift is the bit of Queue.Attempt at which the count of completed returns starts.
 const returnShift = 32
 
-// Returns is how often a quorum queue has become a classic one.
+// Returns reports how often q was converted from a quorum queue to a classic queue.
 func (q *Queue) Returns() uint64 { return q.Attempt >> returnShift }
 
 // StoreOf returns the exchange of which q is the store or the sequencer; ok is false for all other queues.
@@ -148,13 +151,13 @@ func (q *Queue) Sequences() bool {
 	return q.Type == TypeStore && strings.HasPrefix(q.Name, sequencerPrefix)
 }
 
-// KeepsHistory reports whether q is the store of an exchange that keeps messages for queues to come. Its Arguments are those of
-// the exchange.
+// KeepsHistory reports whether q is the store of a recent-history exchange. Its Arguments are those
+// of the exchange.
 func (q *Queue) KeepsHistory() bool {
 	return q.Type == TypeStore && strings.HasPrefix(q.Name, historyPrefix)
 }
 
-// store returns the queue in which x keeps messages, without an id, nil if it needs none.
+// store returns a new store for x, without an id, or nil if x needs none.
 func (x *Exchange) store() *Queue {
 	if x.Leader == "" {
 		return nil
@@ -166,7 +169,7 @@ func (x *Exchange) store() *Queue {
 	return q
 }
 
-// sequencer returns the queue by way of which messages reach x, without an id, nil if it needs none.
+// sequencer returns a new sequencer for x, without an id, or nil if x needs none.
 func (x *Exchange) sequencer() *Queue {
 	if x.Sequencer == "" {
 		return nil
@@ -181,37 +184,37 @@ type Owner struct {
 	Incarnation uint64
 }
 
-// Node is a node of the cluster: how to reach it, what it can do, and its latest run. A node that was started but never
-// announced by PutNode has only a name and a run.
+// Node describes a node's addresses, versions and latest run. A node that was started but never
+// registered by PutNode has only a name and a run.
 type Node struct {
 	Name           string   // the node id: never changes, and is the key
-	DisplayName    string   // what people call it; unique unless empty
+	DisplayName    string   // the name shown to operators; unique unless empty
 	Address        string   // of its cluster listener, host:port
 	AMQP           []string // addresses of its AMQP listeners
 	Admin          string   // address of its admin listener
 	HTTP           string   // address of its HTTP listener
 	Release        string   // version of the program
-	Protocol       uint32   // greatest version of the protocol between nodes that it speaks
-	CommandVersion uint32   // greatest version of commands that it can apply; 0 if it is not known
-	Draining       bool     // it is to get no new queues and clients
+	Protocol       uint32   // highest inter-node protocol version that it supports
+	CommandVersion uint32   // highest command version that it can apply; 0 if unknown
+	Draining       bool     // it accepts no new queues or clients
 	Incarnation    uint64   // number of the latest run, from 1; 0: never started
-	Ended          bool     // that run is over
+	Ended          bool     // the latest run has ended
 }
 
-// ReplicaGroup is a number of nodes that have the same quorum queues, with the same content. Members is what it is to be: who is one already,
-// and who leads, the members know.
+// ReplicaGroup is the desired configuration of a Raft group that replicates quorum queues. Only the
+// group itself knows its actual members and leader.
 type ReplicaGroup struct {
 	ID        uint64   // from 1, never used again
 	Members   []string // node ids, ascending, at least one
-	Preferred string   // the member that is to lead when all are well
-	Size      int      // number of members to have, as far as there are nodes
-	Founders  []string // its first members, who begin its log; others are added to that
+	Preferred string   // the member that should lead when all are healthy
+	Size      int      // desired number of members, if there are enough nodes
+	Founders  []string // initial members, which bootstrap the log; nil once one has left
 }
 
-// DestinationKind says what a binding leads to.
+// DestinationKind is the type of a binding's destination.
 type DestinationKind uint8
 
-// What a binding leads to.
+// The kinds of destination.
 const (
 	ToQueue DestinationKind = iota
 	ToExchange
@@ -227,7 +230,7 @@ type Binding struct {
 	Arguments       []byte
 }
 
-// Policy, operator policies and runtime parameters are stored for later use.
+// Policy is a policy or an operator policy. Package cluster/policy interprets it.
 type Policy struct {
 	VHost, Name string
 	Operator    bool
@@ -248,11 +251,11 @@ const (
 	HashArgon2id = "brokerd_argon2id"
 	HashSHA256   = "rabbit_password_hashing_sha256"
 	HashSHA512   = "rabbit_password_hashing_sha512"
-	// HashMD5 is what RabbitMQ had before 3.6. It is only for users that come from there.
+	// HashMD5 was used by RabbitMQ before 3.6. It is only for imported users.
 	HashMD5 = "rabbit_password_hashing_md5"
 )
 
-// SameDescription says whether n and o agree in everything that PutNode sets.
+// SameDescription reports whether n and o agree in everything that PutNode sets.
 func (n *Node) SameDescription(o *Node) bool {
 	a, b := *n, *o
 	a.Incarnation, a.Ended, a.AMQP = 0, false, nil

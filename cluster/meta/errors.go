@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// What a command can be refused for. The error that Propose returns wraps one of them in a *NameError.
+// Reasons for rejecting a command. Propose wraps all but ErrInvalidArgument in a *NameError.
 var (
 	ErrNoVHost         = errors.New("no such vhost")
 	ErrNoUser          = errors.New("no such user")
@@ -15,34 +15,35 @@ var (
 	ErrNoParameter     = errors.New("no such parameter")
 	ErrExchangeInUse   = errors.New("exchange in use")          // DeleteExchange with IfUnused
 	ErrVHostProtected  = errors.New("vhost is protected")       // DeleteVHost
-	ErrOwnerEnded      = errors.New("owner is no longer there") // declared for a run of a node that is over, not the latest, or never began
+	ErrOwnerEnded      = errors.New("owner is no longer there") // the run is not the current one
 	ErrNoNode          = errors.New("no such node")
-	ErrNodeInUse       = errors.New("node leads durable queues") // RemoveNode without Force; NameError.Count is their number
+	ErrNodeInUse       = errors.New("node leads durable queues") // RemoveNode without Force
 	ErrNodeNameTaken   = errors.New("another node has this name")
 	ErrQueueMoved      = errors.New("queue has another leader") // MoveQueue
-	ErrInvalidArgument = errors.New("invalid argument")         // an empty name where one is needed
+	ErrInvalidArgument = errors.New("invalid argument")         // such as an empty name
 
 	ErrNoReplicaGroup      = errors.New("no such replica group")
 	ErrReplicaGroupChanged = errors.New("replica group has other members") // ChangeReplicaGroup
 )
 
-// What can go wrong with a proposal as such.
+// Errors of the group itself.
 var (
 	// ErrNotLeader: this node does not lead the group, and cannot forward to the leader; nothing was done.
 	ErrNotLeader = errors.New("not the leader of the metadata group")
-	// ErrLeadershipLost: the leader changed while the command was under way; whether it was applied is not known.
+	// ErrLeadershipLost: the leader changed while the command was in flight; its outcome is
+	// unknown.
 	ErrLeadershipLost = errors.New("leadership of the metadata group was lost")
-	// ErrNoLeader: the time was up and there was no leader, or it could not be reached; the command was not applied. Always comes
-	// with ErrTimeout.
+	// ErrNoLeader: no leader was reachable before the deadline; the command was not applied. It
+	// always comes with ErrTimeout.
 	ErrNoLeader = errors.New("metadata group has no leader")
 	// ErrNotSent is what Options.Forward wraps when a request certainly did not reach the leader.
 	ErrNotSent = errors.New("request was not sent")
 	// ErrTooNew: a node is too old to apply the command; it was not applied.
 	ErrTooNew = errors.New("command is too new")
-	// ErrNoSuccessor: there is no other voter, or none can be reached, to lead instead of this node.
+	// ErrNoSuccessor: no other voter is available to take over leadership.
 	ErrNoSuccessor = errors.New("no other member can lead the metadata group")
-	// ErrTimeout: the time was up; whether the command was applied is not known, unless the error is ErrNoLeader too. Wraps the
-	// cause.
+	// ErrTimeout: the deadline passed. The outcome is unknown unless the error is also ErrNoLeader.
+	// The error wraps the context's cause.
 	ErrTimeout = errors.New("metadata change timed out")
 	// ErrTooLarge: the command is longer than MaxCommandLen; it was not applied.
 	ErrTooLarge = errors.New("metadata command too large")
@@ -62,7 +63,7 @@ var (
 // NameError says which entity a command was refused for. It unwraps to one of the sentinels.
 type NameError struct {
 	Err   error  // a sentinel, ErrNoExchange for instance
-	VHost string // empty where the entity is in none
+	VHost string // empty for entities outside vhosts
 	Name  string
 	Count int // ErrNodeInUse: durable queues that the node leads; otherwise 0
 }

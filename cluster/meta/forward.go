@@ -14,16 +14,16 @@ import (
 // forwardTimeout bounds a request to another member. It ends earlier when the leader changes.
 const forwardTimeout = 10 * time.Second
 
-// MaxForwardLen is the greatest length in bytes of what goes through Options.Forward, in either direction.
+// MaxForwardLen is the maximum size in bytes of a request or response of Options.Forward.
 const MaxForwardLen = 2*MaxCommandLen + 2*maxBatchBytes
 
-// maxAnswerEntities bounds the entities that an answer repeats, in bytes (one may exceed it). What does not fit is left out, and
-// the proposer takes it from its own state.
+// maxAnswerEntities bounds the bytes of entities in a response; the last entity may exceed it.
+// Further ones are omitted, and the proposer looks them up in its own state.
 const maxAnswerEntities = MaxCommandLen
 
-// HandleForward answers a request that another member's Options.Forward carried here. What becomes of the request is told in the
-// response; an error means that there was no request in it (ErrInvalidArgument) or that this version does not know its kind
-// (ErrIncompatible). The response belongs to the caller.
+// HandleForward serves a request from another member's Options.Forward. The response, which the
+// caller owns, carries the outcome. An error means that the request is malformed
+// (ErrInvalidArgument) or of an unknown kind (ErrIncompatible).
 func (g *Group) HandleForward(ctx context.Context, request []byte) ([]byte, error) {
 	var m metav1.ForwardRequest
 	if err := proto.Unmarshal(request, &m); err != nil {
@@ -35,7 +35,7 @@ func (g *Group) HandleForward(ctx context.Context, request []byte) ([]byte, erro
 	return proto.Marshal(g.handle(ctx, &m))
 }
 
-// handle does what a request asks of this member.
+// handle serves a decoded request.
 func (g *Group) handle(ctx context.Context, m *metav1.ForwardRequest) *metav1.ForwardResponse {
 	switch k := m.GetKind().(type) {
 	case *metav1.ForwardRequest_Commands:
@@ -55,7 +55,7 @@ func (g *Group) handle(ctx context.Context, m *metav1.ForwardRequest) *metav1.Fo
 	}
 }
 
-// handleCommands proposes what another member was asked to propose; it shares log entries with what comes from elsewhere.
+// handleCommands proposes forwarded commands. They share log entries with other proposals.
 func (g *Group) handleCommands(ctx context.Context, commands []*metav1.ForwardCommand) *metav1.ForwardResponse {
 	if len(commands) > maxBatchCommands {
 		err := fmt.Errorf("%w: %d commands in one request, at most %d", ErrInvalidArgument, len(commands), maxBatchCommands)
@@ -108,7 +108,7 @@ func (g *Group) checkForwarded(p *proposal) error {
 	if err != nil {
 		return err
 	}
-	// A member of the future may know better, one of the past cannot.
+	// A newer sender may require a higher version, but an older one must not lower it.
 	p.version = max(p.version, versionOf(c))
 	return nil
 }
@@ -133,8 +133,8 @@ func (g *Group) ask(ctx context.Context, id string, m *metav1.ForwardRequest) (*
 	return response, nil
 }
 
-// askLeader has the leader, which may be this node, deal with a request. retry says that it may be tried again: there is no
-// leader, or the request certainly had no effect.
+// askLeader sends a request to the leader, which may be this node. retry is true if there is no
+// leader or the request certainly had no effect.
 func (g *Group) askLeader(ctx context.Context, m *metav1.ForwardRequest) (r *metav1.ForwardResponse, retry bool, err error) {
 	if g.term.Load() != nil {
 		r = g.handle(ctx, m)
@@ -158,7 +158,7 @@ func (g *Group) askLeader(ctx context.Context, m *metav1.ForwardRequest) (r *met
 	return r, false, nil
 }
 
-// bound returns a context of ctx that also ends when other does.
+// bound derives a context from ctx that also ends when other does.
 func bound(ctx, other context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })

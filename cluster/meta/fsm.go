@@ -13,23 +13,24 @@ import (
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
-// outcome is what became of one command of a log entry. The response of raft.Apply is a []outcome in the order of the
-// commands, or an error if the entry could not be applied.
+// outcome is the result of one command. The response of raft.Apply is a []outcome in command order,
+// or an error if the entry could not be applied.
 type outcome struct {
 	result Result
 	term   uint64 // of the entry
 	err    error
 
-	// retry says that the command was certainly not applied, for a reason that may pass: err tells it.
+	// retry means that the command was certainly not applied, and that err may be temporary.
 	retry bool
-	// elided says that the result lacks its entity, because the answer of the leader was full.
+	// elided means that the leader's response had no room for the result's entity.
 	elided bool
 }
 
-// fsm applies the log. Raft calls its methods from one goroutine at a time; state may be read by anyone.
+// fsm applies the log. Raft calls its methods from one goroutine at a time; any goroutine may read
+// state.
 type fsm struct {
 	log       *slog.Logger
-	version   uint32                   // greatest version of commands that is applied
+	version   uint32                   // highest command version that this member applies
 	onApplied func(index, term uint64) // may be nil
 	onApply   func(old, new *State, changes []Change)
 	state     atomic.Pointer[State]
@@ -41,10 +42,10 @@ type fsm struct {
 	stopped    chan struct{} // closed when broken is set
 	restoreErr error         // of the last Restore; Open reads it when Raft did not start
 
-	// Work that a restart would have to repeat, counted since the last snapshot; behind compact is told.
+	// commands and bytes measure the log since the last snapshot, which a restart must replay.
 	commands, bytes int
-	compact         chan struct{} // capacity 1
-	filled          chan struct{} // capacity 1: the directory holds something of a group
+	compact         chan struct{} // capacity 1: a snapshot is due
+	filled          chan struct{} // capacity 1: the directory now holds metadata
 }
 
 func newFSM(log *slog.Logger, onApply func(old, new *State, changes []Change)) *fsm {
@@ -56,7 +57,7 @@ func newFSM(log *slog.Logger, onApply func(old, new *State, changes []Change)) *
 	return f
 }
 
-// failure returns why nothing is applied any more, nil if all is well.
+// failure returns why the member has stopped applying entries, or nil.
 func (f *fsm) failure() error {
 	if p := f.broken.Load(); p != nil {
 		return *p
@@ -122,7 +123,8 @@ func applyAll(t *txn, l *raft.Log, commands []actedCommand) []outcome {
 	return outcomes
 }
 
-// publish makes new the state. The listener goes first: whatever a reader finds in the state, the listener has dealt with.
+// publish makes new the current state. onApply runs first, so it has processed everything that a
+// reader can see.
 func (f *fsm) publish(old, new *State, changes []Change) {
 	if f.onApply != nil && (len(changes) > 0 || old == nil) {
 		f.onApply(old, new, changes)
@@ -139,7 +141,7 @@ func (f *fsm) publish(old, new *State, changes []Change) {
 	}
 }
 
-// signal fills a channel of capacity 1; one that is full says so already.
+// signal sends on a channel of capacity 1, unless a signal is already pending.
 func signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -147,13 +149,14 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// actedCommand is a command and the user in whose name it was proposed.
+// actedCommand is a command and the user who proposed it.
 type actedCommand struct {
 	Command
 	actor string
 }
 
-// decodeBatch returns the commands of a log entry, and its version. What is beyond version or not known is ErrIncompatible.
+// decodeBatch returns the commands and the version of a log entry. It fails with ErrIncompatible
+// for an unknown command or an entry newer than version.
 func decodeBatch(data []byte, version uint32) ([]actedCommand, uint32, error) {
 	data, err := unseal(data)
 	if err != nil {

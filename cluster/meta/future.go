@@ -9,11 +9,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// futures are the questions to Raft that are not answered yet. Raft forgets what it has just given to the state machine when it is
-// shut down, so that must not happen while something is unanswered, if it can be helped.
+// futures tracks unresolved Raft futures. At shutdown Raft never resolves those whose entries it
+// has just passed to the state machine, so Shutdown waits for them first.
 type futures struct {
 	mu     sync.Mutex
-	closed bool           // no more are asked
+	closed bool           // add fails from now on
 	open   sync.WaitGroup // grows only while not closed
 }
 
@@ -33,7 +33,7 @@ func (fs *futures) close() {
 	fs.closed = true
 }
 
-// awaitFuture asks Raft something and waits for the answer, but no longer than ctx.
+// awaitFuture calls ask and waits until its future resolves or ctx ends.
 func (g *Group) awaitFuture(ctx context.Context, ask func() raft.Future) error {
 	if !g.futures.add() {
 		return ErrShutdown

@@ -34,19 +34,19 @@ type Group struct {
 	damage    atomic.Pointer[error] // see Damage
 	damages   atomic.Int64
 
-	// ctx ends when what runs in the background must end.
+	// ctx is cancelled to stop background work.
 	ctx    context.Context
 	cancel context.CancelFunc
 
 	proposals chan *proposal // to the collector
-	batches   sync.WaitGroup // under way; the collector's
+	batches   sync.WaitGroup // batches in flight; the collector waits for them
 	leaders   leaders
 	leads     chan bool // from Raft to watch: leadership gained and lost
 	reads     reads
 	announce  chan struct{} // capacity 1: OnLeader may be due
 	review    chan struct{} // capacity 1: the members changed
 
-	termMu sync.Mutex // held while term is set, so that none that has ended is
+	termMu sync.Mutex // serializes writes to term, so that no ended term is stored
 	term   atomic.Pointer[leaderTerm]
 
 	stop       chan struct{}  // closed by Shutdown: no more proposals, no more snapshots
@@ -57,7 +57,7 @@ type Group struct {
 	gone       chan struct{}  // closed when Raft is shut down
 	futures    futures
 	shutdown   sync.Once
-	closed     error // of the one shutdown
+	closed     error // the result of Shutdown
 }
 
 // Open starts this node's member of the group. A sole member is the leader, has applied its whole log and holds the default
@@ -119,7 +119,7 @@ func Open(o Options) (*Group, error) {
 	if err := g.ready(ctx); err != nil {
 		return nil, errors.Join(err, g.Shutdown(context.Background()))
 	}
-	// The directory of a node that waits for an invitation stays unmarked until something comes.
+	// The directory of a joining node stays unmarked until it receives metadata.
 	if g.raft.LastIndex() > 0 {
 		if err := markUsed(o.Dir); err != nil {
 			return nil, errors.Join(fmt.Errorf("metadata directory: %w", err), g.Shutdown(context.Background()))
@@ -136,8 +136,8 @@ func closeTransport(t raft.Transport) error {
 	return nil
 }
 
-// syncDirs makes the entries of dir, and dir's own in its parent, durable. A parent that may not be read is left to the
-// operator who made dir in it.
+// syncDirs syncs dir and its parent. It skips an unreadable parent, in which an operator must have
+// created dir.
 func syncDirs(dir string) error {
 	for _, name := range []string{dir, filepath.Dir(dir)} {
 		d, err := os.Open(name)
@@ -173,7 +173,8 @@ func (g *Group) startRaft() error {
 
 // bootstrap makes this node the sole member of a new group, or one of several, unless the directory has content.
 func bootstrap(config *raft.Config, db *logStore, snapshots raft.SnapshotStore, transport raft.Transport, members []string) error {
-	// A crash within an earlier bootstrap leaves a term and no log. No client was promised anything then: begin again.
+	// A crash during an earlier bootstrap leaves a term and no log. Nothing was acknowledged then,
+	// so start over.
 	last, err := db.LastIndex()
 	if err != nil {
 		return err
@@ -209,7 +210,7 @@ func bootstrap(config *raft.Config, db *logStore, snapshots raft.SnapshotStore, 
 
 // ready waits until a sole member leads and has applied its log, and initializes a new group.
 func (g *Group) ready(ctx context.Context) error {
-	if g.fence.Raised() { // its log may name the members of long ago
+	if g.fence.Raised() { // its log may hold an outdated configuration
 		return nil
 	}
 	future := g.raft.GetConfiguration()
@@ -217,7 +218,7 @@ func (g *Group) ready(ctx context.Context) error {
 		return fmt.Errorf("configuration of the metadata group: %w", err)
 	}
 	servers := future.Configuration().Servers
-	member := len(servers) == 0 // waits for an invitation
+	member := len(servers) == 0 // waiting to be added
 	for _, s := range servers {
 		member = member || s.ID == raft.ServerID(g.opts.NodeID)
 	}
@@ -249,7 +250,8 @@ func (g *Group) ready(ctx context.Context) error {
 	return nil
 }
 
-// initialize gives a new group its first vhost and user, and one without an id its id. Only the leader calls it.
+// initialize creates the first vhost and user, and the cluster id, if they are missing. Only the
+// leader calls it.
 func (g *Group) initialize() error {
 	o, s := &g.opts, g.State()
 	cluster := ""
@@ -259,7 +261,7 @@ func (g *Group) initialize() error {
 		}
 	}
 	if s.Initialized() {
-		// While there is a node that is too old, the cluster has no id; the first leader after its upgrade sees to it.
+		// If a node is too old for a cluster id, the first leader after its upgrade sets one.
 		if cluster == "" || s.checkVersion(versionOf(EnsureClusterID{})) != nil {
 			return nil
 		}
@@ -288,10 +290,11 @@ func newClusterID() string {
 	return hex.EncodeToString(b[:])
 }
 
-// State returns the latest state that this node has applied. It never waits.
+// State returns the latest state that this node has applied. It never blocks.
 func (g *Group) State() *State { return g.fsm.state.Load() }
 
-// IsLeader says whether this node leads the group, as far as it knows, and has applied all that was committed before it did.
+// IsLeader reports whether this node considers itself the leader, and has applied all entries of
+// earlier leaders.
 func (g *Group) IsLeader() bool { return g.term.Load() != nil }
 
 // Leader returns the node id of the leader as far as this node knows, empty for none.
@@ -309,13 +312,14 @@ func (g *Group) Barrier(ctx context.Context) error {
 // transferTimeout is how long a leader that is shut down tries to find a successor.
 const transferTimeout = 2 * time.Second
 
-// answerTimeout is how long Shutdown waits for Raft to answer what it was asked. That takes no longer than it takes a leader to
-// notice that it is cut off.
+// answerTimeout bounds how long Shutdown waits for Raft's futures. They resolve at the latest when
+// a partitioned leader's lease expires.
 const answerTimeout = 5 * time.Second
 
-// Shutdown ends the member: what is under way is finished, later proposals get ErrShutdown. A leader hands over to another voter
-// first, if one can be asked and answers within 2 s. If ctx ends first, the rest is cut off and the error is ErrTimeout. Nothing that was answered
-// is lost either way. Later calls return what the first one returned.
+// Shutdown stops the member gracefully. Proposals in flight complete, and later ones fail with
+// ErrShutdown. A leader first tries for 2 s to transfer leadership. If ctx ends first, Shutdown
+// aborts the rest and returns ErrTimeout. Acknowledged changes are never lost. Later calls return
+// the first call's result.
 func (g *Group) Shutdown(ctx context.Context) error {
 	g.shutdown.Do(func() {
 		close(g.stop)

@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A member verifies all its files before it uses them. Metadata that is not as it was written must
-// not be served: queues that it does not know would lose their messages.
+// A member verifies all its files before it uses them. It must not serve damaged metadata, because
+// the node deletes the messages of queues that the metadata does not list.
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -33,7 +33,8 @@ func unseal(entry []byte) ([]byte, error) {
 	return entry[:n], nil
 }
 
-// usedMark is a file that says that the directory has held metadata: from then on an empty log is damage, no new node.
+// usedMark names a file that marks a directory as having held metadata. An empty log beside it
+// means damage, not a new node.
 const usedMark = "in-use"
 
 func markUsed(dir string) error {
@@ -50,7 +51,7 @@ func markUsed(dir string) error {
 // indexRun is a run of log entries without a gap.
 type indexRun struct{ first, last uint64 }
 
-// logContent is what a log has.
+// logContent summarizes a verified log file.
 type logContent struct {
 	runs   []indexRun
 	stable map[string][]byte // without the digest
@@ -185,11 +186,12 @@ func readError(path string, err error) error {
 	return damaged(path, err.Error())
 }
 
-// Gone returns the error for a directory that is empty, though the node has had metadata. It wraps ErrDamaged.
+// Gone returns the error for a directory that should hold metadata but is empty. It wraps
+// ErrDamaged.
 func Gone(dir string) error { return damaged(dir, "is empty, but the node has run with it") }
 
-// Empty verifies the files in dir, and says whether it has no metadata yet: its node never was in a
-// group, or was not let into one. Errors: ErrDamaged, and those of the file system.
+// Empty verifies the files in dir, and reports whether it has never held metadata. Errors:
+// ErrDamaged and file system errors.
 func Empty(dir string) (bool, error) {
 	_, empty, err := checkDir(dir)
 	return empty, err

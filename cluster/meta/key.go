@@ -11,7 +11,7 @@ import (
 // so tuples sort as their parts do, and the first parts of a key are a prefix of the keys of exactly the tuples that start
 // with them.
 
-// keySpace is the length in bytes of the buffers in which look-ups build their keys without allocating; longer keys are right too.
+// keySpace is the size of the stack buffers in which lookups build keys. Longer keys allocate.
 const keySpace = 192
 
 // appendKey appends the parts of a key to buf.
@@ -60,7 +60,7 @@ func (k DestinationKind) key() string {
 
 // sourceKey and destinationKey are the two keys of a binding: sorted by where it comes from, and by where it leads.
 
-// Key returns bytes by which bindings sort as State.Bindings yields them. No two bindings have the same.
+// Key returns a unique key that sorts bindings in the order of State.Bindings.
 func (b *Binding) Key() []byte { return b.sourceKey() }
 
 func (b *Binding) sourceKey() []byte {

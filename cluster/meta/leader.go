@@ -10,17 +10,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// leader is who leads as far as this node knows. It never changes; another one takes its place.
+// leader is this node's view of who leads. It is immutable, and replaced on every change.
 type leader struct {
 	id      string          // "" for none
-	ctx     context.Context // ends with the knowledge
+	ctx     context.Context // cancelled when the view is replaced
 	cancel  context.CancelCauseFunc
-	changed chan struct{} // closed with it
+	changed chan struct{} // closed when the view is replaced
 }
 
 var errLeaderChanged = errors.New("the leader of the metadata group changed")
 
-// answerGrace is how long a former leader may take to answer what it was asked before. One that hands over does so at once.
+// answerGrace is how long a former leader may take to answer requests in flight. After a graceful
+// transfer it answers immediately.
 const answerGrace = time.Second
 
 // answerContext returns a context for a request to the leader that must not be repeated if its answer is lost. It ends a while after l.ctx, and with
@@ -36,7 +37,7 @@ func (l *leader) answerContext() (context.Context, context.CancelFunc) {
 	return ctx, func() { stop(); cancel(nil) }
 }
 
-// leaders follows Raft's opinion.
+// leaders tracks the leader that Raft reports.
 type leaders struct {
 	mu  sync.Mutex // held while now is replaced
 	now atomic.Pointer[leader]
@@ -54,7 +55,7 @@ func newLeader(id string) *leader {
 	return l
 }
 
-// refresh asks Raft.
+// refresh updates the view from Raft and returns it.
 func (ls *leaders) refresh(r *raft.Raft) *leader {
 	_, id := r.LeaderWithID()
 	if l := ls.now.Load(); l.id == string(id) {
@@ -63,7 +64,8 @@ func (ls *leaders) refresh(r *raft.Raft) *leader {
 	return ls.replace(func(old *leader) bool { return old.id != string(id) }, string(id))
 }
 
-// renew wakes all who wait for a change, although the leader is the same: it is this node, which is ready only now.
+// renew wakes all waiters although the leader is unchanged: it is this node, which has just become
+// ready.
 func (ls *leaders) renew(id string) { ls.replace(func(*leader) bool { return true }, id) }
 
 func (ls *leaders) replace(due func(old *leader) bool, id string) *leader {
@@ -86,19 +88,21 @@ func (ls *leaders) end() {
 	ls.now.Load().cancel(ErrShutdown)
 }
 
-// leaderTerm is one time in which this node leads and knows everything that its predecessors committed.
+// leaderTerm is a period in which this node leads. It is stored in Group.term once the node has
+// applied all entries of earlier leaders.
 type leaderTerm struct {
 	term   uint64
-	ctx    context.Context // ends with it
+	ctx    context.Context // cancelled when leadership is lost
 	cancel context.CancelFunc
 	done   chan struct{} // closed when its goroutine is gone
 
 	resigned atomic.Bool // see Group.resign
 }
 
-// watch hears what Raft says about leadership. It never waits for anything else, because Raft waits for it.
+// watch receives Raft's leadership notifications. It must not block on anything else, because Raft
+// waits for it.
 func (g *Group) watch() {
-	observations := make(chan raft.Observation, 16) // what does not fit is found by the next refresh
+	observations := make(chan raft.Observation, 16) // the next refresh makes up for dropped ones
 	observer := raft.NewObserver(observations, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
 		return ok
@@ -148,7 +152,7 @@ func (g *Group) endTerm(t *leaderTerm) {
 	signal(g.announce)
 }
 
-// lead is what this node does while it leads.
+// lead performs the leader's duties until t ends.
 func (g *Group) lead(t *leaderTerm) {
 	if !g.takeOver(t) || !g.setUp(t) {
 		return
@@ -163,11 +167,12 @@ func (g *Group) lead(t *leaderTerm) {
 	g.reconcile(t)
 }
 
-// takeOver waits until this node has applied all that was committed before it led. It returns false if that is no longer of
-// interest.
+// takeOver waits until this node has applied all entries of earlier leaders. It returns false if t
+// ends first.
 func (g *Group) takeOver(t *leaderTerm) bool {
 	for pause := minPause; ; pause = min(2*pause, maxPause) {
-		// The term is this one if it was the same before and after, because a barrier succeeds only for a leader.
+		// A barrier succeeds only on a leader, so this node leads the term if that did not change
+		// meanwhile.
 		t.term = g.raft.CurrentTerm()
 		err := g.Barrier(context.Background())
 		if err == nil && t.term == g.raft.CurrentTerm() && g.fsm.failure() == nil {
@@ -186,7 +191,8 @@ func (g *Group) takeOver(t *leaderTerm) bool {
 	}
 }
 
-// setUp initializes a new group before clients can propose anything. It returns false if this node leads no more.
+// setUp initializes a new group before clients can propose anything. It returns false if t ends
+// first.
 func (g *Group) setUp(t *leaderTerm) bool {
 	for pause := minPause; ; pause = min(2*pause, time.Second) {
 		err := g.initialize()

@@ -37,8 +37,8 @@ type logStore struct {
 	damage  atomic.Pointer[error] // found while the store is open, and not yet repaired
 	suspect chan struct{}         // capacity 1: a read has met damage
 
-	// mu is held while the file is written or verified. The fields below it have what the file
-	// should have, so that it can be written anew.
+	// mu is held while the file is written or verified. The fields below describe the file's
+	// expected contents, so that it can be rewritten.
 	mu     sync.Mutex
 	txid   uint64
 	sum    uint64
@@ -48,7 +48,7 @@ type logStore struct {
 
 func logPath(dir string) string { return filepath.Join(dir, "raft.db") }
 
-// lockTimeout is how long another process may take to let go of the log.
+// lockTimeout bounds the wait for another process to unlock the log.
 const lockTimeout = time.Second
 
 // openLog opens or creates a log. c is what checkFile has found in it.
@@ -68,7 +68,7 @@ func openLog(path string, c logContent) (*logStore, error) {
 		s.last = c.runs[n-1].last
 	}
 	s.db.Store(db)
-	// A synced file is lost in a power cut if the directory does not know of it yet.
+	// A power cut loses even a synced file unless its directory is synced.
 	if err := errors.Join(s.update(func(w *logWrite) error { return w.logs.SetSequence(1) }), syncDirs(filepath.Dir(path))); err != nil {
 		return nil, errors.Join(fmt.Errorf("metadata log %s: %w", path, err), db.Close())
 	}
@@ -109,7 +109,7 @@ func recordSum(key, value []byte) uint64 {
 
 func bigEndian(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
-// logWrite is a transaction that keeps the digest.
+// logWrite is a transaction that maintains the digest.
 type logWrite struct {
 	logs, stable *bbolt.Bucket
 	sum          uint64

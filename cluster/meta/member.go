@@ -20,7 +20,7 @@ import (
 // safer. Those beyond it follow without a vote, and take the place of a voter that is removed.
 const MaxVoters = 5
 
-// memberTimeout bounds a change of the membership by the leader, and a question to a member.
+// memberTimeout bounds a membership change on the leader, and a status request to a member.
 const memberTimeout = 2 * time.Second
 
 // Member is one member of the group.
@@ -44,7 +44,7 @@ func (g *Group) Members() ([]Member, error) {
 	return members, nil
 }
 
-// servers returns the members, and the index of the log entry that made them so.
+// servers returns the Raft configuration and its log index.
 func (g *Group) servers() ([]raft.Server, uint64, error) {
 	f := g.raft.GetConfiguration()
 	if err := f.Error(); err != nil {
@@ -64,13 +64,16 @@ func (g *Group) voters() (ids []string) {
 	return ids
 }
 
-// Join makes the node id a member, unless it is one; it works on any member. The new one has no vote until it has caught up, and
-// only if there are fewer than MaxVoters. To join again, once it has caught up, brings it the vote sooner. It should be announced by PutNode before, and its transport must be reachable by its
-// id. Errors: as ReadIndex; it may have happened, now or later, in spite of ErrTimeout.
+// Join adds node id to the group. It is idempotent and works on any member. The new member becomes
+// a voter once it has caught up, if there are fewer than MaxVoters; calling Join again makes the
+// leader check that immediately. The node should be registered by PutNode first, and must be
+// reachable by its id. Errors are those of ReadIndex. After ErrTimeout the change may still take
+// effect.
 func (g *Group) Join(ctx context.Context, id string) error { return g.member(ctx, id, false) }
 
-// Leave removes the node id from the members, unless it is none; it works on any member. A leader that is to leave hands over
-// first. Errors: ErrNoSuccessor when no other member could lead, otherwise as Join.
+// Leave removes node id from the group. It is idempotent and works on any member. A leader
+// transfers leadership before it leaves. Errors: ErrNoSuccessor if no other member can lead, and
+// those of Join.
 func (g *Group) Leave(ctx context.Context, id string) error { return g.member(ctx, id, true) }
 
 func (g *Group) member(ctx context.Context, id string, remove bool) error {
@@ -87,8 +90,8 @@ func (g *Group) member(ctx context.Context, id string, remove bool) error {
 	}
 }
 
-// askAll sends a request for the leader to all other members, and reports whether one has done it.
-// A node that has been removed, and has missed the answer, hears of no leader any more.
+// askAll tries a request on each other member, and reports whether one served it. A removed node
+// that missed the response needs this, because it no longer learns who leads.
 func (g *Group) askAll(ctx context.Context, m *metav1.ForwardRequest) bool {
 	servers, _, err := g.servers()
 	return err == nil && g.opts.Forward != nil && slices.ContainsFunc(servers, func(s raft.Server) bool {
@@ -100,7 +103,8 @@ func (g *Group) askAll(ctx context.Context, m *metav1.ForwardRequest) bool {
 	})
 }
 
-// retryAfter waits before a request that may be repeated without harm is repeated. Its error is for the caller.
+// retryAfter waits before an idempotent request is retried. It returns an error if the caller must
+// give up.
 func (g *Group) retryAfter(ctx context.Context, changed <-chan struct{}, pause time.Duration, retry bool, err error) error {
 	for _, final := range []error{ErrNotLeader, ErrIncompatible, ErrInvalidArgument, ErrNoSuccessor, ErrShutdown} {
 		if !retry && errors.Is(err, final) {
@@ -143,11 +147,11 @@ func (g *Group) changeMember(ctx context.Context, id string, remove bool) error 
 	return err
 }
 
-// reconcile gives votes as long as this node leads.
+// reconcile promotes non-voters while this node leads.
 func (g *Group) reconcile(t *leaderTerm) {
 	tick := clock.NewTicker(g.opts.ElectionTimeout)
 	defer tick.Stop()
-	applied := g.State().Index() // at the last tick: who has caught up has applied that much by now
+	applied := g.State().Index() // as of the last tick; a member at this index is caught up
 	for {
 		for g.promote(t.ctx, applied) {
 		}
@@ -161,7 +165,8 @@ func (g *Group) reconcile(t *leaderTerm) {
 	}
 }
 
-// promote gives one member that has applied that much a vote, if one is due. It returns whether it did.
+// promote makes one member that has reached index applied a voter, if the group needs another. It
+// reports whether it did.
 func (g *Group) promote(ctx context.Context, applied uint64) bool {
 	servers, index, err := g.servers()
 	if err != nil || ctx.Err() != nil {
@@ -182,7 +187,7 @@ func (g *Group) promote(ctx context.Context, applied uint64) bool {
 		if p.applied < applied {
 			continue
 		}
-		// The index keeps one that left meanwhile from coming back.
+		// The configuration index prevents re-adding a member that has just left.
 		err := g.awaitFuture(ctx, func() raft.Future {
 			return g.raft.AddVoter(raft.ServerID(p.id), raft.ServerAddress(p.id), index, memberTimeout)
 		})
@@ -194,15 +199,15 @@ func (g *Group) promote(ctx context.Context, applied uint64) bool {
 	return false
 }
 
-// progress is how far a member is.
+// progress is a member's position in the log.
 type progress struct {
 	id      string
 	last    uint64 // end of its log
 	applied uint64 // index of its state
 }
 
-// probe asks members how far they are, and returns those that answer in time, the one that is farthest first. Without
-// Options.Forward no member can be asked, and all count as up to date.
+// probe returns the progress of the members that answer in time, longest log first. Without
+// Options.Forward all members count as caught up.
 func (g *Group) probe(ctx context.Context, ids []string) []progress {
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()
@@ -226,9 +231,9 @@ func (g *Group) probe(ctx context.Context, ids []string) []progress {
 	return answers
 }
 
-// TransferLeadership makes the member to the leader, or, if that is empty, another voter that can be reached, the one with the longest log
-// first, and those that are being drained last. It returns when this node knows of a new leader. Errors: ErrNotLeader, ErrNoSuccessor,
-// ErrTimeout.
+// TransferLeadership transfers leadership to member to. If to is empty it picks a reachable voter,
+// preferring nodes that are not draining and then the longest log. It returns when this node knows
+// the new leader. Errors: ErrNotLeader, ErrNoSuccessor, ErrTimeout.
 func (g *Group) TransferLeadership(ctx context.Context, to string) error {
 	if g.term.Load() == nil {
 		return ErrNotLeader
@@ -274,8 +279,8 @@ func (g *Group) handOver(ctx context.Context, to string) error {
 	return fmt.Errorf("%w: %w", ErrNoSuccessor, errs)
 }
 
-// resign has another voter stand for election at once, when Raft has this node lead no more because its disk is full: for seconds the others
-// would wait for word from it.
+// resign makes another voter start an election after a full disk has made this node step down. The
+// others would otherwise wait for their election timeout.
 func (g *Group) resign(t *leaderTerm) {
 	if t.resigned.Swap(true) {
 		return
@@ -283,7 +288,7 @@ func (g *Group) resign(t *leaderTerm) {
 	ctx, cancel := context.WithTimeout(g.ctx, transferTimeout)
 	defer cancel()
 	others := slices.DeleteFunc(g.voters(), func(id string) bool { return id == g.opts.NodeID })
-	for _, next := range g.probe(ctx, others) { // the one with the longest log first, as the others vote for no lesser one
+	for _, next := range g.probe(ctx, others) { // longest log first, since a shorter one may lose
 		if g.commits.electOther(next.id) == nil {
 			return
 		}
@@ -306,8 +311,9 @@ func (g *Group) awaitOther(ctx context.Context) error {
 	}
 }
 
-// Succeed has this member stand for election without waiting for the leader lost any longer, which is gone for certain, unless one of the
-// voters others has a longer log, or one as long and a lesser id. When all of them call it, one of them stands.
+// Succeed starts an election immediately, because the leader lost is known to be gone. It does
+// nothing if a voter in others has a longer log, or an equally long one and a lower id. So if all
+// voters call it, one becomes a candidate.
 func (g *Group) Succeed(ctx context.Context, lost string, others []string) {
 	last := g.raft.LastIndex()
 	for _, p := range g.probe(ctx, others) {

@@ -14,39 +14,42 @@ import (
 type Options struct {
 	// Dir holds the Raft log and snapshots; it is created. One process may have it open.
 	Dir string
-	// NodeID names this member for ever; it must not change while Dir exists. It is the member's address in the group too: the
-	// Transport finds out where it is.
+	// NodeID identifies this member, and must not change while Dir exists. It is also the member's
+	// Raft address, which the Transport resolves.
 	NodeID string
-	// Logger takes the group's log lines; slog.Default() if nil.
+	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 	// Bootstrap makes an empty Dir the first and only member of a new group, or one of its first Members. It has no effect on a
 	// Dir with content.
 	Bootstrap bool
-	// Members are the ids of all first members of a new group, this one among them, if they are several; all of them must be
-	// bootstrapped with the same Members. The first MaxVoters vote.
+	// Members lists the initial members of a new group, including this one, if there are several.
+	// All must be bootstrapped with the same list. The first MaxVoters in id order are voters.
 	Members []string
 	// ClusterID becomes the id of a new cluster; a random one if empty.
 	ClusterID string
-	// Version caps the version of commands that this member applies and proposes, as if it were that of an older release. 0 stands
-	// for CommandVersion.
+	// Version caps the command version that this member applies and proposes, to emulate an older
+	// release. The default is CommandVersion.
 	Version uint32
 	// Transport connects the members by their ids, LocalAddr included; the group closes it. If nil the group can have no other
 	// members.
 	Transport raft.Transport
-	// Forward carries a request, of at most MaxForwardLen bytes, to the HandleForward of another member, which is mostly the
-	// leader, and returns its response. An error that wraps ErrNotSent means that the request certainly did not get there, all
-	// others that it may have. It must return when ctx ends. If nil only the leader can propose.
+	// Forward sends a request of at most MaxForwardLen bytes to another member's HandleForward, and
+	// returns the response. An error that wraps ErrNotSent means that the request certainly did not
+	// arrive; after any other error it may have. Forward must return when ctx ends. If it is nil,
+	// only the leader can propose.
 	Forward func(ctx context.Context, member string, request []byte) (response []byte, err error)
-	// Reachable says whether a member answers, for the text of errors; optional.
+	// Reachable reports whether a member is reachable. It is used in error texts, and may be nil.
 	Reachable func(member string) bool
 	// OnLeader is called when this node gains or loses leadership, in turn, from one goroutine of the group. When it gains it, it
 	// has applied all that was committed before. It may call methods of the Group but Shutdown. While it runs nothing waits for
 	// it but the next call.
 	OnLeader func(leads bool)
-	// ElectionTimeout is how long a member waits for its leader before it stands for election, and a leader for a majority before it steps
-	// down; 0 stands for 2 s. A sole member does not wait, and see Group.Succeed.
+	// ElectionTimeout is how long a follower waits for the leader before it starts an election, and
+	// how long a leader waits for a majority before it steps down. The default is 2 s. A sole
+	// member does not wait; see also Group.Succeed.
 	ElectionTimeout time.Duration
-	// Joining says that the node may have been stopped while it joined the group for the first time: it may have a part of the log that does not name it yet.
+	// Joining means that the node may have been stopped during its first join, so its log may not
+	// list it as a member yet.
 	Joining bool
 	// Peers returns the ids of the other nodes, which a member asks after SetAside. It may be nil.
 	Peers func() []string
@@ -61,17 +64,17 @@ type Options struct {
 	// the apply goroutine: it must not call methods of the Group, and while it runs nothing else is applied.
 	OnApply func(old, new *State, changes []Change)
 
-	// OnApplied is called after OnApply, once State shows what the group has applied up to index; term is that of its last entry, 0 if
-	// it is not known. Also for what changed nothing. It must not wait. See Group.Committed.
+	// OnApplied is called once State reflects the entry at index, even if that entry changed
+	// nothing. term is the entry's term, or 0 if unknown. It must not block. See Group.Committed.
 	OnApplied func(index, term uint64)
 
 	// DefaultRights are those of DefaultUser; nil for an administrator with full permissions.
 	DefaultRights *Rights
-	// DefaultVHost, DefaultUser and DefaultPassword are made once, when a new group starts: "/", "guest" and "guest" if
-	// empty. The user gets the tag administrator and all permissions in the vhost.
+	// DefaultVHost, DefaultUser and DefaultPassword describe the vhost and the user that a new
+	// group creates. They default to "/", "guest" and "guest".
 	DefaultVHost, DefaultUser, DefaultPassword string
 
-	// cutWhole has a snapshot take the place of the whole log.
+	// noTrailingLogs makes a snapshot replace the whole log. Only tests set it.
 	cutWhole bool
 }
 
@@ -123,11 +126,13 @@ func (o Options) raftConfig() *raft.Config {
 	c.Logger = raftLog{to: o.Logger.With("group", "meta")}
 	c.HeartbeatTimeout = o.ElectionTimeout
 	c.ElectionTimeout = o.ElectionTimeout
-	// Where there is little CPU time an answer may take half a second. A leader that steps down for that does harm: it takes seconds until
-	// there is another, which has no more time. What it says is right in any case, for it asks the others (Group.ReadIndex).
+	// A node that is short of CPU time may take half a second to answer. Stepping down for that
+	// costs seconds, and the next leader is no faster. A long lease is safe because reads do not
+	// rely on it (Group.ReadIndex).
 	c.LeaderLeaseTimeout = o.ElectionTimeout
-	// A member whose clients wait for a change has it from commitNotifier; the leader need not hurry to tell the others, which costs all of them CPU when
-	// nothing happens. But by these messages it finds out that a member which has started again needs a new connection.
+	// commitNotifier informs followers whose clients are waiting, so the leader's empty messages
+	// can be rare, which saves CPU time when idle. They still reveal that a restarted member needs
+	// a new connection.
 	c.CommitTimeout = max(o.ElectionTimeout/8, time.Millisecond)
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true

@@ -27,8 +27,9 @@ const (
 // proposeTimeout bounds how long Raft may take to accept an entry; being committed may take longer.
 const proposeTimeout = 10 * time.Second
 
-// maxInFlight is how many batches may be under way at once, to Raft or to the leader. While one is being synced the next is
-// already there, so that the disk need not wait for the network; more would only make the batches smaller.
+// maxInFlight bounds the batches in flight to Raft or to the leader. The next batch arrives while
+// one is being synced, so the disk does not wait for the network. More would only make the batches
+// smaller.
 const maxInFlight = 4
 
 // While there is no leader, proposals are tried again after pauses from minPause to maxPause, and when the leader changes.
@@ -37,34 +38,35 @@ const (
 	maxPause = 100 * time.Millisecond
 )
 
-// proposal is a command on its way to the log.
+// proposal is a command in flight.
 type proposal struct {
 	ctx       context.Context // of the proposer
 	data      []byte          // encoded Command
-	version   uint32          // least version that can apply it
-	forwarded bool            // by another member: it goes no further than this one
+	version   uint32          // lowest command version that can apply it
+	forwarded bool            // it came from another member, and is not forwarded again
 	done      chan outcome    // capacity 1
 
-	// claimed is set once, by the collector, which sends the command on then, or by the proposer, who has no more time: then the
-	// command certainly stays where it is.
+	// claimed is set once: by the collector before it sends the command, or by the proposer on
+	// timeout, in which case the command is never sent.
 	claimed atomic.Bool
 }
 
-// claim says whether the caller is the first to claim the proposal.
+// claim reports whether the caller is the first to claim the proposal.
 func (p *proposal) claim() bool { return p.claimed.CompareAndSwap(false, true) }
 
-// Propose commits a command and returns its result once it is applied on this node, so that State and whatever OnApply feeds
-// show it. It works on every member: the leader gets the command through Options.Forward. While there is no leader it waits until
-// ctx ends. A command that is refused returns a *NameError or ErrInvalidArgument and changes nothing.
+// Propose commits a command and returns its result once this node has applied it, so that State and
+// OnApply reflect it. It works on every member, and waits for a leader until ctx ends. A rejected
+// command returns a *NameError or ErrInvalidArgument, and changes nothing.
 //
-// Errors of the group that mean that the command was not applied: ErrTooLarge, ErrTooNew, ErrNoLeader (with ErrTimeout),
-// ErrNotLeader (without Options.Forward). It may have been applied, now or later, in spite of these: ErrLeadershipLost,
-// ErrTimeout (ctx ended; it wraps the cause), ErrShutdown, ErrIncompatible.
+// The command was not applied after ErrTooLarge, ErrTooNew, ErrNoLeader (with ErrTimeout) or
+// ErrNotLeader (without Options.Forward). Its outcome is unknown, and it may still be applied
+// later, after ErrLeadershipLost, ErrTimeout, ErrShutdown or ErrIncompatible.
 func (g *Group) Propose(ctx context.Context, c Command) (Result, error) {
 	return g.ProposeAs(ctx, "", c)
 }
 
-// ProposeAs is Propose for a user, whose name every member finds in the Changes that the command causes; empty for the broker itself.
+// ProposeAs is like Propose, but sets Change.Actor on every member. An empty actor stands for the
+// broker itself.
 func (g *Group) ProposeAs(ctx context.Context, actor string, c Command) (Result, error) {
 	if r, done, err := g.proposeEarly(ctx, c); done {
 		return r, err
@@ -110,7 +112,7 @@ func (g *Group) ProposeAs(ctx context.Context, actor string, c Command) (Result,
 	}
 }
 
-// proposeAlone commits a command past the collector, on the leader.
+// proposeAlone commits a command on the leader, bypassing the collector.
 func (g *Group) proposeAlone(c Command) error {
 	data, err := proto.Marshal(c.encode())
 	if err != nil {
@@ -166,7 +168,7 @@ func (g *Group) enqueue(p *proposal) error {
 	}
 }
 
-// wait returns what became of a proposal that was enqueued.
+// wait returns the outcome of an enqueued proposal.
 func (g *Group) wait(p *proposal) outcome {
 	select {
 	case o := <-p.done:
@@ -178,7 +180,7 @@ func (g *Group) wait(p *proposal) outcome {
 		return outcome{err: fmt.Errorf("%w: it is under way: %w", ErrTimeout, context.Cause(p.ctx))}
 	case <-g.collected:
 	}
-	// The collector is gone. It may have answered on its way out; if not, it never came to this proposal.
+	// The collector has exited. It either answered the proposal or never sent it.
 	select {
 	case o := <-p.done:
 		return o
@@ -187,7 +189,8 @@ func (g *Group) wait(p *proposal) outcome {
 	}
 }
 
-// pause waits before something is tried again that did not work because of err. Its error says why it must not be tried again.
+// pause waits before retrying an attempt that failed with err. It returns an error if the caller
+// must give up.
 func (g *Group) pause(ctx context.Context, changed <-chan struct{}, d time.Duration, err error) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -203,7 +206,8 @@ func (g *Group) pause(ctx context.Context, changed <-chan struct{}, d time.Durat
 	}
 }
 
-// timedOut is the error for what was certainly not done before ctx ended. The last attempt failed with err, nil for none.
+// timedOut returns the error for a request that certainly had no effect before ctx ended. err is
+// the last attempt's error, or nil.
 func (g *Group) timedOut(ctx context.Context, err error) error {
 	if err == nil && g.leaders.current().id != "" {
 		return fmt.Errorf("%w: %w", ErrTimeout, context.Cause(ctx))
@@ -211,7 +215,7 @@ func (g *Group) timedOut(ctx context.Context, err error) error {
 	return fmt.Errorf("%w: %w: %s: %w", ErrTimeout, ErrNoLeader, g.whyNoLeader(err), context.Cause(ctx))
 }
 
-// whyNoLeader tells what this node knows of the cause.
+// whyNoLeader explains why no leader is available.
 func (g *Group) whyNoLeader(err error) string {
 	if l := g.leaders.current(); l.id != "" && l.id != g.opts.NodeID {
 		return fmt.Sprintf("leader %q: %v", l.id, err)
@@ -229,8 +233,8 @@ func (g *Group) whyNoLeader(err error) string {
 	return fmt.Sprintf("%d of %d members reachable", reachable, voters)
 }
 
-// collect turns what is proposed into batches. While maxInFlight are under way what is proposed waits for the next one, so the
-// batches grow with the load, and a lone proposal does not wait for company.
+// collect groups proposals into batches. Proposals wait only while maxInFlight batches are in
+// flight, so batches grow with the load and a lone proposal is not delayed.
 func (g *Group) collect() {
 	defer close(g.collected)
 	defer g.batches.Wait()
@@ -277,7 +281,7 @@ func (g *Group) waiting() *proposal {
 	}
 }
 
-// batch is a number of proposals that go together. Each of them is answered exactly once.
+// batch is a list of proposals that are sent together. Each is answered exactly once.
 type batch struct {
 	proposals []*proposal
 	bytes     int
@@ -293,7 +297,7 @@ func (b *batch) add(p *proposal) {
 	b.bytes += len(p.data)
 }
 
-// keep leaves in the batch what refuse accepts, and answers the others.
+// keep answers and removes the proposals for which refuse returns an error.
 func (b *batch) keep(refuse func(p *proposal) outcome) {
 	kept := b.proposals[:0]
 	for _, p := range b.proposals {
@@ -312,7 +316,8 @@ func (b *batch) fail(o outcome) {
 	}
 }
 
-// dispatch sends a batch on its way, to Raft if this node leads, otherwise to the leader, and calls release when it is through.
+// dispatch sends a batch to Raft if this node leads, and to the leader otherwise. It calls release
+// when the batch is answered.
 func (g *Group) dispatch(b batch, release func()) {
 	if t := g.term.Load(); t != nil {
 		s := g.State()
@@ -339,7 +344,8 @@ func (g *Group) dispatch(b batch, release func()) {
 		switch {
 		case p.forwarded:
 			return outcome{err: ErrNotLeader, retry: true}
-		case l.id == "" || l.id == g.opts.NodeID: // or it leads, but does not know yet what its predecessors committed
+		case l.id == "" || l.id == g.opts.NodeID:
+			// no leader, or this node is not ready to lead yet
 			return outcome{err: ErrNoLeader, retry: true}
 		case g.opts.Forward == nil:
 			return outcome{err: fmt.Errorf("%w: %q does", ErrNotLeader, l.id)}
@@ -358,8 +364,8 @@ func (g *Group) dispatch(b batch, release func()) {
 	})
 }
 
-// awaitBatch waits until Raft is through with the entry of a batch, and answers the proposals. t is the term that the entry belongs to, nil if
-// that has not begun.
+// awaitBatch waits for the entry of a batch and answers its proposals. t is nil while the leader is
+// still initializing.
 func (g *Group) awaitBatch(b *batch, t *leaderTerm, future raft.ApplyFuture) {
 	err := g.awaitFuture(context.Background(), func() raft.Future { return future })
 	var outcomes []outcome
@@ -372,8 +378,9 @@ func (g *Group) awaitBatch(b *batch, t *leaderTerm, future raft.ApplyFuture) {
 		}
 	}
 	if full := errors.Is(err, syscall.ENOSPC); err != nil {
-		// Raft refused to take the entry. On a full disk nothing of it was written, and this node leads no more: members that forwarded their
-		// commands give them to the next leader. Its own clients are told, for it could not apply what the others agree on.
+		// On a full disk the entry was not written and this node has stepped down. Other members
+		// retry their commands with the next leader. Local clients get the error, because this node
+		// could not apply their commands anyway.
 		for _, p := range b.proposals {
 			p.done <- outcome{err: err, retry: errors.Is(err, ErrNotLeader) || full && p.forwarded}
 		}
@@ -387,13 +394,14 @@ func (g *Group) awaitBatch(b *batch, t *leaderTerm, future raft.ApplyFuture) {
 	}
 }
 
-// forward has the leader deal with a batch, and answers the proposals.
+// forward sends a batch to the leader and answers its proposals.
 func (g *Group) forward(l *leader, b batch) {
 	commands := make([]*metav1.ForwardCommand, len(b.proposals))
 	for i, p := range b.proposals {
 		commands[i] = &metav1.ForwardCommand{Command: p.data, Version: p.version}
 	}
-	// When the leader changes the answer may never come, but that of one that has handed over is on its way.
+	// After a leader change the response may never come, but after a graceful transfer it is in
+	// flight.
 	ctx, cancel := l.answerContext()
 	defer cancel()
 	response, err := g.ask(ctx, l.id, &metav1.ForwardRequest{
@@ -419,8 +427,8 @@ func (g *Group) forward(l *leader, b batch) {
 	}
 }
 
-// appendBatch appends a metav1.Batch of commands that are encoded already, by the proposers in parallel: a repeated message
-// field is nothing but each element behind its tag and length.
+// appendBatch appends a metav1.Batch of commands that the proposers have already encoded in
+// parallel. A repeated protobuf field is just each element preceded by its tag and length.
 func appendBatch(buf []byte, batch []*proposal) []byte {
 	const versionField, commandsField = 1, 2
 	buf = protowire.AppendTag(buf, versionField, protowire.VarintType)

@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// raftLog gives the Raft library's errors to slog: a disk that fails, for example. Its warnings, which tell of the normal course of
-// elections and of members that catch up, and its errors about other members, whose links are watched elsewhere, are for debugging.
-// The rest, which it writes at every step, is dropped.
+// raftLog adapts the Raft library's logger to slog. Local errors, such as a failing disk, are
+// logged as errors. Warnings describe normal elections and catch-up, and errors about other members
+// are reported elsewhere, so both go to the debug level. Lower levels are dropped.
 type raftLog struct {
 	to   *slog.Logger
 	name string

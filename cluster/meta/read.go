@@ -12,10 +12,10 @@ import (
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
-// readTimeout bounds one question to the leader. One that is lost on the way must not hold up the next ones.
+// readTimeout bounds one read-index request, so that a lost one does not block the next.
 const readTimeout = 2 * time.Second
 
-// reads shares one question to the leader among all who call while an earlier one is under way.
+// reads batches ReadIndex calls: all that arrive while a request is in flight share the next one.
 type reads struct {
 	mu      sync.Mutex
 	running bool
@@ -23,7 +23,7 @@ type reads struct {
 	next    *readRound // starts when the present one is done
 }
 
-// readRound is one question to the leader. Its fields are set before done is closed.
+// readRound is one read-index request. Its fields are set before done is closed.
 type readRound struct {
 	done        chan struct{}
 	index, term uint64
@@ -50,7 +50,7 @@ func (rs *reads) join(g *Group) *readRound {
 	return rs.next
 }
 
-// close lets no more rounds begin.
+// close prevents further rounds.
 func (rs *reads) close() {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -73,7 +73,7 @@ func (rs *reads) run(g *Group) {
 		var m *metav1.ForwardResponse
 		m, r.retry, r.err = g.askLeader(ctx, &metav1.ForwardRequest{Kind: &metav1.ForwardRequest_Read{Read: &metav1.ForwardRead{}}})
 		if r.err != nil && (ctx.Err() != nil || errors.Is(r.err, ErrTimeout)) {
-			r.retry = true // a question changes nothing, so it can be asked again
+			r.retry = true // a read is always safe to retry
 		}
 		cancel()
 		r.index, r.term = m.GetIndex(), m.GetTerm()
@@ -81,10 +81,10 @@ func (rs *reads) run(g *Group) {
 	}
 }
 
-// ReadIndex returns once this node has applied every change that any member had applied before the call: what State does not
-// show then is not there. It costs a round trip to the leader, which callers at the same time share, and nothing is written.
-// Errors: ErrNoLeader with ErrTimeout when there was no leader until ctx ended, ErrTimeout, ErrNotLeader without Options.Forward,
-// ErrIncompatible, ErrShutdown.
+// ReadIndex waits until this node has applied every change that any member had applied before the
+// call. It writes nothing, and costs one round trip to the leader, which concurrent callers share.
+// Errors: ErrTimeout (with ErrNoLeader if there was no leader), ErrNotLeader without
+// Options.Forward, ErrIncompatible, ErrShutdown.
 func (g *Group) ReadIndex(ctx context.Context) error {
 	for pause := minPause; ; pause = min(2*pause, maxPause) {
 		changed := g.leaders.current().changed
@@ -118,9 +118,9 @@ func (g *Group) leaderIndex(ctx context.Context) (index, term uint64, err error)
 	if t == nil {
 		return 0, 0, ErrNotLeader
 	}
-	// Whatever another member has applied is committed here: it heard so from this leader, or from a predecessor, all of whose
-	// commands this one had before it led. Applied here it need not be. If this member still leads afterwards, no other leader had
-	// committed anything by then.
+	// Anything that another member has applied is within this leader's commit index, though perhaps
+	// not applied here yet: the member learned of it from this leader or from a predecessor. If
+	// this node still leads afterwards, no newer leader has committed anything.
 	last, err := g.lastCommitted()
 	if err == nil {
 		err = g.await(ctx, last, 0)
@@ -138,15 +138,16 @@ func (g *Group) leaderIndex(ctx context.Context) (index, term uint64, err error)
 	return s.index, s.term, nil
 }
 
-// verifyLeader returns nil if a majority follows this node still. Raft also takes the answers to what it had asked before: a process that was
-// stopped for a while finds them when it goes on, and another member may lead by then. So they must be those to later requests.
+// verifyLeader returns nil if a majority still follows this node. Raft's VerifyLeader also counts
+// responses to earlier requests, which a suspended process may read after another leader was
+// elected. So only responses to requests sent after the call count here.
 func (g *Group) verifyLeader(ctx context.Context) error {
 	for now, try := g.commits.nextRequest(), 0; ; try++ {
 		if err := g.awaitFuture(ctx, func() raft.Future { return g.raft.VerifyLeader() }); err != nil {
 			return err
 		}
 		voters := g.voters()
-		if 1+g.commits.followedSince(now, voters) > len(voters)/2 { // itself, and it is not among those that it asks
+		if 1+g.commits.followedSince(now, voters) > len(voters)/2 { // 1 for this node
 			return nil
 		}
 		// One old answer is normal. The pause only keeps a change of members from causing a busy loop.
@@ -156,14 +157,14 @@ func (g *Group) verifyLeader(ctx context.Context) error {
 	}
 }
 
-// lastCommitted returns the index of the last command that is committed; 0 stands for one that is applied. The entries behind the
-// state are few: those that are being applied, and what Raft has written for itself since the last command.
+// lastCommitted returns the index of the last committed command, or 0 if it is already applied. The
+// scan is short: it covers only the entries being applied and Raft's internal entries.
 func (g *Group) lastCommitted() (uint64, error) {
 	applied := g.State().Index()
 	for index := g.raft.CommitIndex(); index > applied; index-- {
 		var entry raft.Log
 		switch err := g.db.GetLog(index, &entry); {
-		case errors.Is(err, raft.ErrLogNotFound): // a snapshot has taken its place
+		case errors.Is(err, raft.ErrLogNotFound): // compacted
 			return 0, nil
 		case err != nil:
 			return 0, fmt.Errorf("metadata log entry %d: %w", index, err)
@@ -174,8 +175,8 @@ func (g *Group) lastCommitted() (uint64, error) {
 	return 0, nil
 }
 
-// Progress returns this member's Raft term, its last entry, the last one that it knows to be
-// committed, the last one applied, and the last one cut off its log.
+// Progress returns this member's Raft term and the indexes of the last entry that is stored, known
+// to be committed, applied, and removed by compaction.
 func (g *Group) Progress() (term, last, committed, applied, cut uint64) {
 	if first, err := g.db.FirstIndex(); err == nil && first > 0 {
 		cut = first - 1

@@ -9,10 +9,10 @@ import (
 	"github.com/brokerd/brokerd/internal/raftfence"
 )
 
-// Recover makes the member in o.Dir, which no process has open, the only one of a new group that begins with everything it knows. That is
-// the way out when a majority of the group is lost for ever. Entries that the majority never agreed on may become part of it. The group has
-// another cluster id than before, so that members of the old one that live on after all keep out. It returns the state with which the
-// new group begins. Errors are those of Open, and ErrInvalidArgument for a directory without metadata.
+// Recover turns the stopped member in o.Dir into the only member of a new group, after a majority
+// is permanently lost. It keeps all entries, including uncommitted ones, and returns the resulting
+// state. The group gets a new cluster id, so that surviving members of the old one cannot connect.
+// Errors: those of Open, and ErrInvalidArgument for a directory without metadata.
 func Recover(o Options) (_ *State, err error) {
 	if o, err = o.withDefaults(); err != nil {
 		return nil, err

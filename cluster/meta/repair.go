@@ -41,11 +41,11 @@ func SetAside(dir string) error {
 	return errors.Join(os.Rename(log.path, logPath(dir)), syncDirs(dir))
 }
 
-// Fenced returns what a member that has lost its data waits for, and nil once it has caught up.
+// Fenced returns why a member that lost its data is still restricted, or nil once it has caught up.
 func (g *Group) Fenced() error { return g.fence.Err() }
 
-// Stopped is closed when the member has met metadata that it cannot apply. It takes no part in the
-// group from then on, and Failure says why.
+// Stopped returns a channel that is closed when the member meets metadata that it cannot apply. The
+// member then takes no part in the group, and Failure returns the reason.
 func (g *Group) Stopped() <-chan struct{} { return g.fsm.stopped }
 
 // Failure is nil until Stopped is closed.

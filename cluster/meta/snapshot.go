@@ -14,10 +14,10 @@ import (
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
-// errTruncated reports a snapshot that does not end as it should.
+// errTruncated reports an incomplete snapshot.
 var errTruncated = errors.New("metadata snapshot is damaged")
 
-// snapshot is a State on its way to disk or to another node. It implements raft.FSMSnapshot.
+// snapshot implements raft.FSMSnapshot for a State.
 type snapshot struct{ state *State }
 
 // Persist implements raft.FSMSnapshot.
@@ -105,8 +105,8 @@ func writeSnapshot(to io.Writer, s *State) error {
 	return w.w.Flush()
 }
 
-// readSnapshot builds a State, indexes included, from what writeSnapshot wrote.
-// The snapshot of a state that took commands of a greater version than version is ErrIncompatible.
+// readSnapshot rebuilds a State and its indexes from the output of writeSnapshot. It fails with
+// ErrIncompatible if the snapshot is newer than version.
 func readSnapshot(from io.Reader, version uint32) (*State, error) {
 	r := bufio.NewReaderSize(from, 256<<10)
 	opts := protodelim.UnmarshalOptions{MaxSize: 2 * MaxCommandLen}

@@ -135,7 +135,8 @@ type recordedSink struct {
 
 func (s recordedSink) Close() error { return s.close() }
 
-// Open implements raft.SnapshotStore. A leader must not send members that a damaged file names.
+// Open implements raft.SnapshotStore. It verifies the snapshot first, so that a leader never sends
+// a damaged configuration.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if _, err := s.verify(); err != nil {
 		signal(s.log.suspect)

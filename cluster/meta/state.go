@@ -13,7 +13,7 @@ type State struct {
 	lastQueue   uint64 // greatest queue id ever assigned
 	lastGroup   uint64 // greatest id of a replica group ever assigned
 	term        uint64 // of the entry at index; 0 if the state comes from a snapshot
-	version     uint32 // greatest version of a command that led here; a member of a lower one could not have followed
+	version     uint32 // highest version of any command applied so far
 	initialized bool   // Initialize was applied
 	clusterID   string // "" if the cluster was not given one
 
@@ -30,10 +30,11 @@ type State struct {
 	policies         *iradix.Tree[*Policy]          // vhost, kind, name
 	parameters       *iradix.Tree[*Parameter]       // vhost, component, name
 	nodes            *iradix.Tree[*Node]            // name
-	led              *iradix.Tree[int]              // name of a node: number of queues of which it is the Leader, never 0
-	stores           *iradix.Tree[int]              // how many of these belong to exchanges, never 0
-	replicaGroups    *iradix.Tree[*ReplicaGroup]    // id
-	grouped          *iradix.Tree[int]              // id of a replica group: number of its queues, never 0
+	// node id -> number of queues that it leads, never 0
+	led           *iradix.Tree[int]
+	stores        *iradix.Tree[int]           // like led, but only the queues of TypeStore
+	replicaGroups *iradix.Tree[*ReplicaGroup] // id
+	grouped       *iradix.Tree[int]           // id of a replica group: number of its queues, never 0
 }
 
 func newState() *State {
@@ -59,17 +60,17 @@ func newState() *State {
 	}
 }
 
-// Index returns the Raft index of the last entry with commands that is in the state. Entries that Raft makes for itself do
-// not count, so it may stay below Raft's commit index for ever.
+// Index returns the Raft index of the last applied entry with commands. Raft's internal entries do
+// not count, so it may stay below the commit index indefinitely.
 func (s *State) Index() uint64 { return s.index }
 
-// Deleted reports whether there was a queue with this id.
+// Deleted reports whether a queue with this id existed and was deleted.
 func (s *State) Deleted(id uint64) bool { return id <= s.lastQueue && s.QueueByID(id) == nil }
 
-// Initialized says whether the state ever got its first vhost and user.
+// Initialized reports whether Initialize was applied.
 func (s *State) Initialized() bool { return s.initialized }
 
-// ClusterID returns the id that the cluster got when it was made, empty if it has none yet.
+// ClusterID returns the id of the cluster, or "" if it has none yet.
 func (s *State) ClusterID() string { return s.clusterID }
 
 func get[T any](t *iradix.Tree[T], parts ...string) T {
@@ -92,19 +93,19 @@ func walk[T any](t *iradix.Tree[T], prefix []byte) iter.Seq[T] {
 	}
 }
 
-// VHost returns a vhost, nil if there is none.
+// VHost returns a vhost, or nil if there is none.
 func (s *State) VHost(name string) *VHost { return get(s.vhosts, name) }
 
 // VHosts yields all vhosts.
 func (s *State) VHosts() iter.Seq[*VHost] { return walk(s.vhosts, nil) }
 
-// User returns a user, nil if there is none.
+// User returns a user, or nil if there is none.
 func (s *State) User(name string) *User { return get(s.users, name) }
 
 // Users yields all users.
 func (s *State) Users() iter.Seq[*User] { return walk(s.users, nil) }
 
-// Permission returns what user may do in vhost, nil if there is no entry.
+// Permission returns what user may do in vhost, or nil if there is no entry.
 func (s *State) Permission(user, vhost string) *Permission { return get(s.permissions, vhost, user) }
 
 // Permissions yields all permissions by vhost and user.
@@ -115,7 +116,7 @@ func (s *State) PermissionsIn(vhost string) iter.Seq[*Permission] {
 	return walk(s.permissions, key(vhost))
 }
 
-// TopicPermission returns the restriction of user on an exchange, nil if there is none.
+// TopicPermission returns the restriction of user on an exchange, or nil if there is none.
 func (s *State) TopicPermission(user, vhost, exchange string) *TopicPermission {
 	return get(s.topicPermissions, vhost, user, exchange)
 }
@@ -128,7 +129,7 @@ func (s *State) TopicPermissionsIn(vhost string) iter.Seq[*TopicPermission] {
 	return walk(s.topicPermissions, key(vhost))
 }
 
-// Exchange returns an exchange, nil if there is none.
+// Exchange returns an exchange, or nil if there is none.
 func (s *State) Exchange(vhost, name string) *Exchange { return get(s.exchanges, vhost, name) }
 
 // Exchanges yields all exchanges.
@@ -140,7 +141,7 @@ func (s *State) ExchangesIn(vhost string) iter.Seq[*Exchange] { return walk(s.ex
 // NumExchanges returns the number of exchanges in all vhosts.
 func (s *State) NumExchanges() int { return s.exchanges.Len() }
 
-// Queue returns a queue, nil if there is none. It does not find the stores of exchanges.
+// Queue returns a queue, or nil if there is none. It does not find the stores of exchanges.
 func (s *State) Queue(vhost, name string) *Queue {
 	if q := get(s.queues, vhost, name); q != nil && q.Type != TypeStore {
 		return q
@@ -164,7 +165,7 @@ func (s *State) Queues() iter.Seq[*Queue] { return visible(walk(s.queues, nil)) 
 // QueuesIn yields the queues of a vhost but the stores of exchanges.
 func (s *State) QueuesIn(vhost string) iter.Seq[*Queue] { return visible(walk(s.queues, key(vhost))) }
 
-// SameQueues says whether s has the very queues of an older or newer state. It costs nothing.
+// SameQueues reports, in constant time, whether no queue changed between the two states.
 func (s *State) SameQueues(as *State) bool { return s.queues.Root() == as.queues.Root() }
 
 // AllQueues yields all queues, with the stores of exchanges.
@@ -184,7 +185,7 @@ func visible(all iter.Seq[*Queue]) iter.Seq[*Queue] {
 // NumQueues returns the number of queues in all vhosts, with the stores of exchanges.
 func (s *State) NumQueues() int { return s.queues.Len() }
 
-// Binding returns the stored binding with the identity of b, nil if there is none.
+// Binding returns the stored binding with the identity of b, or nil if there is none.
 func (s *State) Binding(b *Binding) *Binding {
 	v, _ := s.bindings.Get(b.sourceKey())
 	return v
@@ -209,7 +210,7 @@ func (s *State) BindingsTo(vhost string, kind DestinationKind, destination strin
 // NumBindings returns the number of bindings in all vhosts.
 func (s *State) NumBindings() int { return s.bindings.Len() }
 
-// Policy returns a policy, or an operator policy, nil if there is none.
+// Policy returns a policy, or an operator policy, or nil if there is none.
 func (s *State) Policy(vhost, name string, operator bool) *Policy {
 	return get(s.policies, vhost, policyKind(operator), name)
 }
@@ -220,7 +221,7 @@ func (s *State) Policies() iter.Seq[*Policy] { return walk(s.policies, nil) }
 // PoliciesIn yields the policies of a vhost, operator policies first.
 func (s *State) PoliciesIn(vhost string) iter.Seq[*Policy] { return walk(s.policies, key(vhost)) }
 
-// Parameter returns a runtime parameter, nil if there is none. The vhost of a global one is empty.
+// Parameter returns a runtime parameter, or nil if there is none. The vhost of a global one is empty.
 func (s *State) Parameter(vhost, component, name string) *Parameter {
 	return get(s.parameters, vhost, component, name)
 }
@@ -245,7 +246,7 @@ func (s *State) QueuesLedBy(node string) int { return get(s.led, node) - get(s.s
 // AllQueuesLedBy is QueuesLedBy with the stores of exchanges. It costs one look-up.
 func (s *State) AllQueuesLedBy(node string) int { return get(s.led, node) }
 
-// ReplicaGroup returns a replica group, nil if there is none with this id.
+// ReplicaGroup returns a replica group, or nil if there is none with this id.
 func (s *State) ReplicaGroup(id uint64) *ReplicaGroup {
 	var buf [8]byte
 	g, _ := s.replicaGroups.Get(idKey(buf[:0], id))
@@ -262,7 +263,7 @@ func (s *State) QueuesInGroup(id uint64) int {
 	return n
 }
 
-// OnlyOn says whether no other node than this has what is in the queue.
+// OnlyOn reports whether node holds the only copy of q.
 func (s *State) OnlyOn(q *Queue, node string) bool {
 	if q.Group == 0 {
 		return q.Leader == node
@@ -271,7 +272,7 @@ func (s *State) OnlyOn(q *Queue, node string) bool {
 	return g != nil && g.aloneOn(node)
 }
 
-// QueuesPreferring returns the number of quorum queues that a node is to lead.
+// QueuesPreferring returns the number of quorum queues whose preferred leader is node.
 func (s *State) QueuesPreferring(node string) (n int) {
 	for g := range s.ReplicaGroups() {
 		if g.Preferred == node {

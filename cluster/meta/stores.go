@@ -3,8 +3,8 @@ package meta
 // versionOfStores is the version since which the stores of exchanges can belong to replica groups.
 const versionOfStores = 11
 
-// CheckStores returns ErrTooNew, with the node that stands in the way, unless all nodes can
-// replicate the stores of exchanges.
+// CheckStores returns ErrTooNew, naming an outdated node, unless all nodes can replicate the stores
+// of exchanges.
 func (s *State) CheckStores() error { return s.checkVersion(versionOfStores) }
 
 // Stores returns the queues that hold the state of x: its store, its sequencer, both or none.
@@ -35,7 +35,7 @@ func (s *State) OnlyCopies(node string) []*Queue {
 	return append(stores, queues...)
 }
 
-// Holds says in words for operators what q, which is of TypeStore, keeps for its exchange.
+// Holds describes, for operators, the contents of a queue of TypeStore.
 func (q *Queue) Holds() string {
 	switch {
 	case q.Sequences():
@@ -54,7 +54,7 @@ func (q *Queue) StorageType() string {
 	return TypeClassic
 }
 
-// place gives q either a leader or a replica group, and the type that goes with that.
+// place assigns q to either a leader or a replica group, and sets its type accordingly.
 func (q *Queue) place(leader string, group uint64) {
 	q.Leader, q.Group = leader, group
 	if q.Type != TypeStore {
@@ -62,8 +62,8 @@ func (q *Queue) place(leader string, group uint64) {
 	}
 }
 
-// renewStore replaces a store whose only copy is lost by an empty one on another node. The new
-// store has a new id, so that nothing in flight for the old one is taken for its own.
+// renewStore replaces a store whose only copy is lost with an empty one on another node. The new
+// store has a new id, so that it accepts no requests in flight for the old one.
 func (t *txn) renewStore(old *Queue, node string) {
 	t.takeQueue(old)
 	q := &Queue{VHost: old.VHost, Name: old.Name, Type: TypeStore, Durable: true, Arguments: old.Arguments, Leader: node}

@@ -4,10 +4,10 @@ import (
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 )
 
-// txn is a State under change: the maps of the next State and the list of what was done to them. One goroutine uses it. A
-// command checks everything before it changes anything, so a refused command leaves no trace.
+// txn builds the next State and records the changes. One goroutine uses it. A command validates
+// everything before it changes anything, so no rollback is needed.
 //
-// While a map of a txn is iterated it must not be changed: collect, then change.
+// A map must not be changed during iteration: collect first, then change.
 type txn struct {
 	lastQueue   uint64
 	lastGroup   uint64
@@ -120,7 +120,7 @@ func anyUnder[T any](t *iradix.Txn[T], prefix []byte) bool {
 	return ok
 }
 
-// put stores v, which replaces what had the key.
+// put inserts or replaces the entity with key k, and records the change.
 func put[T Entity](t *txn, m *iradix.Txn[T], k []byte, v T) (created bool) {
 	old, replaced := m.Insert(k, v)
 	if replaced {
@@ -131,7 +131,7 @@ func put[T Entity](t *txn, m *iradix.Txn[T], k []byte, v T) (created bool) {
 	return !replaced
 }
 
-// remove deletes what has the key and says whether there was something.
+// remove deletes the entity with key k, records the change, and reports whether it existed.
 func remove[T Entity](t *txn, m *iradix.Txn[T], k []byte) bool {
 	old, ok := m.Delete(k)
 	if ok {
@@ -140,7 +140,7 @@ func remove[T Entity](t *txn, m *iradix.Txn[T], k []byte) bool {
 	return ok
 }
 
-// putQueue and putExchange store one, with its indexes; replaceQueue and replaceExchange are for those that are there already.
+// putQueue and putExchange insert a new entity and index it.
 
 func (t *txn) putQueue(q *Queue) {
 	put(t, t.queues, key(q.VHost, q.Name), q)
@@ -188,8 +188,8 @@ func (t *txn) replaceExchange(old, next *Exchange) {
 	t.putExchange(next)
 }
 
-// lead makes a node the leader of a queue, which owner owns from then on, and returns the queue as it is now. What an exchange says of its
-// own queues follows.
+// lead sets the leader and the owner of a queue, and returns the updated queue. For a store it
+// updates the exchange too.
 func (t *txn) lead(old *Queue, node string, owner Owner) *Queue {
 	q := *old
 	q.Leader, q.Owner = node, owner
@@ -198,7 +198,7 @@ func (t *txn) lead(old *Queue, node string, owner Owner) *Queue {
 	return &q
 }
 
-// count adds n to the numbers that have q: of its leader, or of its replica group.
+// count adds n to the queue count of the leader or the replica group of q.
 func (t *txn) count(q *Queue, n int) {
 	if q.Group != 0 {
 		increase(t.grouped, idKey(nil, q.Group), n)
@@ -210,7 +210,7 @@ func (t *txn) count(q *Queue, n int) {
 	}
 }
 
-// increase adds n to a number, which goes when it is 0.
+// increase adds n to a counter, and deletes the counter at 0.
 func increase(counts *iradix.Txn[int], k []byte, n int) {
 	old, _ := counts.Get(k)
 	if n += old; n == 0 {
@@ -256,9 +256,9 @@ func (t *txn) takeBinding(b *Binding) bool {
 	return true
 }
 
-// drop deletes queues and exchanges with everything that goes with them: the bindings at either end, the auto-delete
-// exchanges that thereby lose the last binding of which they are the source, an exchange's own queues and their exchange, and so on.
-// Those already gone are skipped.
+// drop deletes queues and exchanges, skipping those already gone. It cascades to their bindings, to
+// auto-delete exchanges that lose their last outgoing binding, and between an exchange and its
+// internal queues.
 func (t *txn) drop(victims ...Entity) {
 	for len(victims) > 0 {
 		e := victims[0]
@@ -304,7 +304,8 @@ func (t *txn) drop(victims ...Entity) {
 	}
 }
 
-// unbound returns the exchange if it must go because it just lost a binding of which it was the source, nil if it stays.
+// unbound returns the exchange if losing an outgoing binding has made it due for auto-deletion, and
+// nil otherwise.
 func (t *txn) unbound(vhost, source string) *Exchange {
 	x, ok := find(t.exchanges, vhost, source)
 	if !ok || !x.AutoDelete || anyUnder(t.bindings, key(vhost, source)) {

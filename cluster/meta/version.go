@@ -45,7 +45,7 @@ const versionOfDropping = 11
 // versionOfKeeping is the version since which transient exchanges outlive the node on which they were declared.
 const versionOfKeeping = 8
 
-// versionOfNotes is the version since which the log of a group may say which messages of a queue consumers may have had.
+// versionOfNotes is the version that introduced ConvertQueue.Noted.
 const versionOfNotes = 9
 
 // versionOfRegrouping is the version since which a quorum queue can go to another group.
@@ -139,25 +139,26 @@ func versionOfPatterns(patterns ...string) uint32 {
 	return 1
 }
 
-// CanChoosePolicies says whether all nodes know that vhosts choose how policies apply.
+// CanChoosePolicies reports whether all nodes support VHost.Policies.
 func (s *State) CanChoosePolicies() bool { return s.checkVersion(versionOfChoice) == nil }
 
-// CheckReplicas returns ErrTooNew, with the node that stands in the way, unless all nodes know queues with several copies.
+// CheckReplicas returns ErrTooNew, naming an outdated node, unless all nodes support quorum queues.
 func (s *State) CheckReplicas() error { return s.checkVersion(versionOfReplicas) }
 
-// CheckReturns returns ErrTooNew, with the node that stands in the way, unless all nodes know that quorum queues can become classic ones.
+// CheckReturns returns ErrTooNew, naming an outdated node, unless all nodes support ReturnQueue.
 func (s *State) CheckReturns() error { return s.checkVersion(versionOfReturns) }
 
-// KnowsDropping says whether all nodes know DropReplicaGroup.
+// KnowsDropping reports whether all nodes know DropReplicaGroup.
 func (s *State) KnowsDropping() bool { return s.checkVersion(versionOfDropping) == nil }
 
-// KnowsNotes says whether all nodes know ConvertQueue.Noted.
+// KnowsNotes reports whether all nodes know ConvertQueue.Noted.
 func (s *State) KnowsNotes() bool { return s.checkVersion(versionOfNotes) == nil }
 
-// KnowsRegrouping says whether all nodes know RegroupQueue.
+// KnowsRegrouping reports whether all nodes know RegroupQueue.
 func (s *State) KnowsRegrouping() bool { return s.checkVersion(versionOfRegrouping) == nil }
 
-// checkVersion returns ErrTooNew, with the node that stands in the way, for a command that some registered node could not apply.
+// checkVersion returns ErrTooNew, naming an outdated node, unless all registered nodes can apply
+// commands of this version.
 func (s *State) checkVersion(version uint32) error {
 	if version <= 1 {
 		return nil
@@ -178,14 +179,15 @@ func tooNew(version uint32, node string, its uint32) error {
 // versionOfHiddenKeys is the version since which records of messages may have hidden keys.
 const versionOfHiddenKeys = 4
 
-// HidesKeys says whether all nodes know records with hidden keys, and the metadata keep programs that do not from starting with them: those
-// would take the keys for a part of the message. The same programs do not know the field types L and U in headers.
+// HidesKeys reports whether message records may contain hidden keys, and headers the field types L
+// and U. All nodes must support them, and the metadata must already be too new for older releases,
+// which would mistake the keys for part of the message.
 func (s *State) HidesKeys() bool {
 	if s.checkVersion(versionOfHiddenKeys) != nil {
 		return false
 	}
 	for v := range s.VHosts() {
-		if v.Policies != PoliciesUnsettled { // which is of the same version
+		if v.Policies != PoliciesUnsettled { // introduced by the same version
 			return true
 		}
 	}

@@ -6,20 +6,20 @@ import (
 	"sync"
 )
 
-// indexWaiters wakes goroutines that wait for a state of at least some index. Waiters of one index share a channel, so that waking is
-// as cheap as there are few indexes waited for. The zero value is ready for use.
+// indexWaiters wakes goroutines that wait for the state to reach an index. Waiters for the same
+// index share a channel. The zero value is ready for use.
 type indexWaiters struct {
 	mu      sync.Mutex
 	byIndex map[uint64]*indexWaiter
 }
 
 type indexWaiter struct {
-	reached chan struct{} // closed when the index has been reached, or nothing will be any more
-	n       int           // who wait
+	reached chan struct{} // closed when the index is reached or the fsm fails
+	n       int           // number of waiters
 }
 
-// add registers a goroutine that waits. It must look at the state again afterwards, for the index may have been reached just before, and
-// call remove in the end.
+// add registers a waiter. The caller must then recheck the state, which may just have reached the
+// index, and must eventually call remove.
 func (w *indexWaiters) add(index uint64) *indexWaiter {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -58,12 +58,12 @@ func (w *indexWaiters) wake(index uint64) {
 
 func (w *indexWaiters) wakeAll() { w.wake(^uint64(0)) }
 
-// Await returns once this node has applied the change of this index, which another member has applied. Errors: ErrTimeout,
+// Await waits until this node has applied the committed entry at index. Errors: ErrTimeout,
 // ErrIncompatible, ErrShutdown.
 func (g *Group) Await(ctx context.Context, index uint64) error { return g.await(ctx, index, 0) }
 
-// await returns once this node has applied the entry of this index and term, which is committed. The term may be 0 for not
-// known; then it may take a moment longer.
+// await is like Await. If term is not 0, it does not need the leader's next message; see
+// commitNotifier.
 func (g *Group) await(ctx context.Context, index, term uint64) error {
 	for g.State().Index() < index {
 		if err := g.awaitOnce(ctx, index, term); err != nil {

@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	maxHandshakes     = 64   // under way at once
-	maxHandshakesFrom = 48   // with the same address, so that one cannot keep the others out
+	maxHandshakes     = 64   // in progress at once
+	maxHandshakesFrom = 48   // from one address, so that it cannot lock out the others
 	maxConns          = 4096 // after the handshake
 	acceptPause       = 50 * time.Millisecond
 )
 
-// acceptAll takes connections until the listener is closed.
+// acceptAll accepts connections until the listener is closed.
 func (n *Network) acceptAll() {
 	defer n.running.Done()
 	for {
@@ -31,13 +31,13 @@ func (n *Network) acceptAll() {
 			}
 			select {
 			case <-n.life.Done():
-			case <-time.After(acceptPause): // out of files, most likely
+			case <-time.After(acceptPause): // probably out of file descriptors
 			}
 			continue
 		}
 		from := hostOf(raw.RemoteAddr())
 		if !n.beginHandshake(from) {
-			_ = raw.Close() // the caller notices, and there is nothing to lose
+			_ = raw.Close() // nothing was written
 			if n.limiter.allow("busy " + from) {
 				n.log.Warn("connection refused: too many cluster handshakes at once", "from", from, "limit", maxHandshakes, "limit_per_address", maxHandshakesFrom)
 			}
@@ -59,7 +59,7 @@ func hostOf(a net.Addr) string {
 	return a.String()
 }
 
-// beginHandshake takes one of the places for handshakes.
+// beginHandshake reserves a handshake slot, and reports whether one was free.
 func (n *Network) beginHandshake(from string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -71,7 +71,7 @@ func (n *Network) beginHandshake(from string) bool {
 	return true
 }
 
-// endHandshake gives it back.
+// endHandshake releases the slot.
 func (n *Network) endHandshake(from string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -81,7 +81,7 @@ func (n *Network) endHandshake(from string) {
 	}
 }
 
-// serveHandshake does TLS and the handshake with a caller and hands the connection to the part of the node that it is for.
+// serveHandshake authenticates an accepted connection and passes it to the handler for its kind.
 func (n *Network) serveHandshake(raw net.Conn, from string) {
 	ctx, cancel := context.WithTimeout(n.life, handshakeTimeout)
 	defer cancel()
@@ -92,7 +92,7 @@ func (n *Network) serveHandshake(raw net.Conn, from string) {
 		err = ctx.Err()
 	}
 	if err == nil && k != kindProbe {
-		// The part of the node that takes it closes it.
+		// The handler closes the connection.
 		if err = n.deliver(c, k); err == nil {
 			return
 		}
@@ -106,14 +106,14 @@ func (n *Network) serveHandshake(raw net.Conn, from string) {
 	}
 	level := slog.LevelWarn
 	if errors.Is(err, io.EOF) || errors.Is(err, ErrNotReady) || errors.Is(err, ErrSelf) {
-		level = slog.LevelDebug // a port scan; a node that starts, or looks for itself in a list
+		level = slog.LevelDebug // a port scan, a starting node, or a node probing itself
 	}
 	if n.limiter.allow("from " + from + level.String()) {
 		n.log.Log(context.Background(), level, "cluster connection refused", "from", raw.RemoteAddr().String(), "error", err)
 	}
 }
 
-// identify finds out who calls.
+// identify performs TLS and the handshake on an accepted connection.
 func (n *Network) identify(ctx context.Context, raw net.Conn) (*conn, kind, error) {
 	deadline, _ := ctx.Deadline()
 	if err := errors.Join(tune(raw), raw.SetDeadline(deadline)); err != nil {
@@ -141,7 +141,7 @@ func (n *Network) identify(ctx context.Context, raw net.Conn) (*conn, kind, erro
 	return e, k, err
 }
 
-// admit says whether a stream of the kind can be had now.
+// admit decides whether a connection of kind k can be accepted now.
 func (n *Network) admit(k kind) code {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -155,7 +155,7 @@ func (n *Network) admit(k kind) code {
 	return codeNotReady
 }
 
-// deliver hands over a connection.
+// deliver passes a connection to the handler for its kind.
 func (n *Network) deliver(c *conn, k kind) error {
 	switch k {
 	case kindGRPC:
@@ -181,9 +181,9 @@ func (n *Network) deliver(c *conn, k kind) error {
 	m := n.members[group]
 	n.mu.Unlock()
 	if m == nil {
-		return ErrNotReady // it has ended since
+		return ErrNotReady // the group has no transport here
 	}
-	// The goroutine that serves it belongs to the Raft library, which closes it last of all.
+	// Raft owns the serving goroutine, whose last action is to close the connection.
 	n.running.Add(1)
 	c.onClose = n.running.Done
 	if err := m.stream.in.deliver(c); err != nil {
@@ -209,17 +209,17 @@ func readPreamble(c *conn) (uint64, error) {
 	return binary.BigEndian.Uint64(b[:]), err
 }
 
-// connQueue passes accepted connections to one taker.
+// connQueue passes accepted connections to one consumer.
 type connQueue struct {
 	conns chan *conn
-	done  chan struct{} // closed when they are not taken any more
+	done  chan struct{} // closed when the consumer stops
 }
 
 func newConnQueue() *connQueue {
 	return &connQueue{conns: make(chan *conn), done: make(chan struct{})}
 }
 
-// deliver waits for the taker. ErrNotReady if there will be none.
+// deliver blocks until the consumer takes c. It returns ErrNotReady if the consumer has stopped.
 func (h *connQueue) deliver(c *conn) error {
 	select {
 	case h.conns <- c:
@@ -229,7 +229,7 @@ func (h *connQueue) deliver(c *conn) error {
 	}
 }
 
-// take waits for a connection. net.ErrClosed if there will be none.
+// take waits for a connection. It returns net.ErrClosed once done is closed.
 func (h *connQueue) take() (net.Conn, error) {
 	select {
 	case c := <-h.conns:

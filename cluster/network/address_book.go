@@ -18,18 +18,18 @@ const (
 	bookFormat   = 1
 	bookNodes    = 1024    // nodes in the book
 	bookBytes    = 4 << 20 // of the file
-	bookPerNode  = 2       // addresses of a node: the one it announced last and the one before, or the one that it was found at
+	bookPerNode  = 2       // the last announced address, and the previous or dialed one
 	bookFilePerm = 0o600
 )
 
-// nodeAddresses is what the address book holds of a node.
+// nodeAddresses is a node's entry in the address book.
 type nodeAddresses struct {
 	Name      string   `json:"name,omitempty"`
 	Addresses []string `json:"addresses"` // the best first; between 1 and bookPerNode
 }
 
-// addressBook knows where the nodes are. It outlives the process in a file, because a node that restarts must find the others, even if
-// all but one have moved.
+// addressBook maps node ids to addresses. It is saved to a file, because a restarted node must find
+// the others even if all but one have moved.
 type addressBook struct {
 	self string // own id, never in the book
 	file string // "" for none
@@ -37,10 +37,10 @@ type addressBook struct {
 
 	mu         sync.Mutex
 	entries    map[string]nodeAddresses
-	introduced map[string]Identity // by the last handshake since the start; subset of entries
+	introduced map[string]Identity // from handshakes of this process; a subset of entries
 }
 
-// addressFile is the file.
+// addressFile is the JSON format of the address book.
 type addressFile struct {
 	Format   int                      `json:"format"`
 	Nodes    map[string]nodeAddresses `json:"nodes"`
@@ -53,7 +53,8 @@ func newAddressFile(nodes map[string]nodeAddresses) addressFile {
 	return f
 }
 
-// openAddressBook reads the file. One that is damaged is kept under another name and not used: addresses can be learned again.
+// openAddressBook reads the file. A damaged file is renamed and ignored, since addresses can be
+// learned again.
 func openAddressBook(self, file string, log *slog.Logger) (*addressBook, error) {
 	b := &addressBook{self: self, file: file, log: log, entries: map[string]nodeAddresses{}, introduced: map[string]Identity{}}
 	if file == "" {
@@ -115,8 +116,8 @@ func (b *addressBook) decode(content []byte) error {
 	return nil
 }
 
-// recordHandshake notes what a node said in a handshake, and the address at which it was found ("" if it called). It tells whether the
-// node's addresses have changed.
+// recordHandshake stores a node's identity and the address at which it was dialed ("" for an
+// inbound connection). It reports whether the node's addresses changed.
 func (b *addressBook) recordHandshake(id Identity, found string) (moved bool) {
 	if id.Node == b.self {
 		return false
@@ -134,8 +135,8 @@ func (b *addressBook) recordHandshake(id Identity, found string) (moved bool) {
 	return moved
 }
 
-// learn notes what another node says of a node. An address that is known already keeps its place: what the node itself
-// announced later counts more.
+// learn stores a second-hand address. A known address keeps its rank, because the node's own
+// announcements take precedence.
 func (b *addressBook) learn(id Identity) (moved bool) {
 	if id.Node == b.self {
 		return false
@@ -156,7 +157,7 @@ func (b *addressBook) learn(id Identity) (moved bool) {
 	return b.put(id.Node, old, nodeAddresses{name, addresses})
 }
 
-// candidates keeps the first addresses that can be called, each once.
+// candidates returns the first bookPerNode distinct valid addresses.
 func candidates(all []string) []string {
 	var kept []string
 	for _, a := range all {
@@ -167,7 +168,7 @@ func candidates(all []string) []string {
 	return kept
 }
 
-// room tells whether one more node fits.
+// room reports whether one more node fits.
 func (b *addressBook) room(node string) bool {
 	if len(b.entries) < bookNodes {
 		return true
@@ -176,7 +177,7 @@ func (b *addressBook) room(node string) bool {
 	return false
 }
 
-// put stores a changed entry. The caller holds the lock; it is held while the file is written, so that states reach it in order.
+// put stores an entry. The caller holds mu, which also keeps the file writes in order.
 func (b *addressBook) put(node string, old, e nodeAddresses) (moved bool) {
 	if len(e.Addresses) == 0 {
 		return false
@@ -200,7 +201,7 @@ func (b *addressBook) forget(node string) {
 	}
 }
 
-// addresses returns where a node may be, the best first. The caller only reads it.
+// addresses returns a node's addresses, best first. The caller must not modify the slice.
 func (b *addressBook) addresses(node string) []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -237,7 +238,7 @@ func (b *addressBook) known() []Identity {
 	return all
 }
 
-// save replaces the file. A failure costs nothing but the knowledge after a restart, so it is logged and work goes on.
+// save replaces the file. A failure matters only after a restart, so it is just logged.
 func (b *addressBook) save() {
 	if b.file == "" {
 		return

@@ -13,10 +13,11 @@ import (
 	"github.com/brokerd/brokerd/internal/textfile"
 )
 
-// TLSOptions names PEM files. They are read again when they have changed, so that certificates can be renewed without a restart.
-// The certificate must be good for both client and server; names in it do not matter, because nodes may move.
+// TLSOptions names PEM files. They are reloaded when they change, so certificates can be renewed
+// without a restart. The certificate must be valid for both client and server authentication. Its
+// names are not checked, because nodes may move.
 type TLSOptions struct {
-	CAFile   string // the authorities; every holder of a certificate of theirs is a member, so they must sign for this cluster only
+	CAFile   string // trusted authorities; they must sign for this cluster only
 	CertFile string // this node's certificate, followed by its intermediates
 	KeyFile  string // the key of the certificate
 }
@@ -28,14 +29,14 @@ func (o TLSOptions) files() [3][2]string {
 	}
 }
 
-// certificates keeps what is in the files.
+// certificates caches the contents of the files.
 type certificates struct {
 	options TLSOptions
 	log     *slog.Logger
 
 	mu     sync.Mutex
-	stamps [3]fileStamp // of the files when they were read last, successfully or not
-	loaded loadedFiles  // of the last success
+	stamps [3]fileStamp // at the last load attempt
+	loaded loadedFiles  // from the last successful load
 }
 
 // loadedFiles is one consistent state of the files. It is read-only.
@@ -63,8 +64,8 @@ func newCertificates(o TLSOptions, log *slog.Logger) (*certificates, error) {
 	return c, nil
 }
 
-// current returns what is in the files now. While they cannot be used, which is normal in the middle of a renewal, it is what
-// was in them before.
+// current reloads the files if they changed. While they are unusable, which is normal during a
+// renewal, it returns their previous contents.
 func (c *certificates) current() loadedFiles {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,7 +82,7 @@ func (c *certificates) current() loadedFiles {
 			return l
 		}
 	} else if c.stamps == ([3]fileStamp{}) {
-		return c.loaded // said before
+		return c.loaded // already logged
 	} else {
 		c.stamps = [3]fileStamp{}
 	}
@@ -131,8 +132,8 @@ func (o TLSOptions) load() (loadedFiles, error) {
 	return l, nil
 }
 
-// verifyChain checks the chain of a node against the authorities, without regard to names. It must be good for both ends of a
-// connection: those of users, which the same authority may have signed, are good for clients only.
+// verifyChain verifies a node's chain, ignoring names. It requires both server and client usage,
+// which excludes user certificates from the same authority.
 func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
 	if len(chain) == 0 {
 		return errors.New("no certificate")
@@ -158,7 +159,7 @@ func (c *certificates) config() *tls.Config {
 		Certificates:           []tls.Certificate{l.pair},
 		ClientAuth:             tls.RequireAnyClientCert,
 		SessionTicketsDisabled: true, // every connection shows a certificate that is valid now
-		// The name in the certificate is not what a node is known by, so the standard check, which wants one, is replaced.
+		// Nodes are not identified by host name, so VerifyConnection replaces the standard check.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			return verifyChain(s.PeerCertificates, l.roots)

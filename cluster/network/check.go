@@ -2,7 +2,7 @@ package network
 
 import "log/slog"
 
-// Check reads the files as a start does. The error names the one that is no good.
+// Check loads and validates the files as Listen does. The error names the offending file.
 func (o TLSOptions) Check() error {
 	_, err := newCertificates(o, slog.New(slog.DiscardHandler))
 	return err

@@ -19,28 +19,28 @@ const (
 	userTimeout      = 5 * time.Second
 )
 
-// keepAlive finds out within 5 s that the other machine is gone, although nothing is sent.
+// keepAlive detects a dead peer on an idle connection within 5 s.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3}
 
-// conn is a connection after its handshake. Who was given it closes it.
+// conn is a connection that has completed its handshake. Its receiver must close it.
 type conn struct {
-	net.Conn // raw, or TLS on it
+	net.Conn // raw, or TLS over raw
 	raw      net.Conn
 	network  *Network
 	peer     Identity
-	cluster  string // own cluster at the handshake
+	cluster  string // this node's cluster id at the time of the handshake
 	secure   bool   // encrypted
 
 	// Set by dialNode under Network.mu; zero for other connections.
 	route *route
 	kind  kind
 
-	read    atomic.Uint64 // bytes so far: a link that is asked for a sign of life and reads nothing is dead
+	read    atomic.Uint64 // total bytes read; grpcLink.watch uses it to detect a dead peer
 	once    sync.Once
 	onClose func() // called once, by Close; may be nil
 }
 
-// Read counts what comes.
+// Read implements net.Conn and counts the bytes.
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.read.Add(uint64(n))
@@ -55,8 +55,8 @@ func (c *conn) SyscallConn() (syscall.RawConn, error) {
 	return nil, errors.ErrUnsupported
 }
 
-// Close closes the connection at once: what is still to be sent goes, a TLS alert does not, because a hanging link would have
-// to be waited for.
+// Close closes the socket immediately. Buffered data is still sent, but no TLS alert, which could
+// block on a hung connection.
 func (c *conn) Close() error {
 	err := c.kill()
 	c.once.Do(func() {
@@ -67,7 +67,7 @@ func (c *conn) Close() error {
 	return err
 }
 
-// kill ends the connection under its owner, who notices and closes it.
+// kill closes the socket. The owner sees an error and must still call Close.
 func (c *conn) kill() error {
 	c.network.drop(c)
 	return c.raw.Close()
@@ -82,7 +82,7 @@ func tune(c net.Conn) error {
 	return errors.Join(t.SetNoDelay(true), t.SetKeepAliveConfig(keepAlive), setUserTimeout(t, userTimeout))
 }
 
-// prefixed is a connection of which the first byte was read ahead.
+// prefixed is a connection whose first byte was already read.
 type prefixed struct {
 	net.Conn
 	first []byte
@@ -100,7 +100,8 @@ func (p *prefixed) Read(b []byte) (int, error) {
 // tlsRecord begins a TLS handshake.
 const tlsRecord = 0x16
 
-// secureAccepted does the TLS part of a connection that was accepted. It answers in plain if one side has TLS and the other not.
+// secureAccepted performs TLS on an accepted connection. If only one side uses TLS, it sends a
+// plaintext refusal.
 func (n *Network) secureAccepted(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	var first [1]byte
 	if _, err := io.ReadFull(raw, first[:]); err != nil {
@@ -126,7 +127,7 @@ func (n *Network) secureAccepted(ctx context.Context, raw net.Conn) (net.Conn, e
 	return t, nil
 }
 
-// secureDialed does the TLS part of a connection that was made, unless it is to be a plain one.
+// secureDialed performs TLS on a dialed connection, unless plain is set or TLS is off.
 func (n *Network) secureDialed(ctx context.Context, raw net.Conn, plain bool) (net.Conn, error) {
 	if n.certificates == nil || plain {
 		return raw, nil
@@ -138,7 +139,7 @@ func (n *Network) secureDialed(ctx context.Context, raw net.Conn, plain bool) (n
 	return t, nil
 }
 
-// tlsError makes ErrTLS of what is a matter of TLS, and leaves errors of the connection alone.
+// tlsError wraps TLS failures in ErrTLS, and returns I/O errors unchanged.
 func tlsError(err error) error {
 	var op *net.OpError
 	var header tls.RecordHeaderError
@@ -153,14 +154,14 @@ func tlsError(err error) error {
 	return fmt.Errorf("%w: %w", ErrTLS, err)
 }
 
-// isConnError tells errors of the connection from those of what came over it.
+// isConnError reports whether err is an I/O error rather than a protocol error.
 func isConnError(err error) bool {
 	var nerr net.Error
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) ||
 		errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.As(err, &nerr)
 }
 
-// handshakeError says of an error of the connection that it came during the handshake.
+// handshakeError wraps an I/O error in ErrHandshake.
 func handshakeError(err error) error {
 	var op *net.OpError
 	var nerr net.Error
@@ -168,7 +169,7 @@ func handshakeError(err error) error {
 	case err == nil:
 		return nil
 	case errors.As(err, &op) && op.Op == "remote error":
-		return tlsError(err) // TLS 1.3 tells the dialer only now what the listener thinks of its certificate
+		return tlsError(err) // TLS 1.3 reports a rejected client certificate only now
 	case errors.As(err, &nerr) && nerr.Timeout():
 		return fmt.Errorf("%w: no answer in time: %w", ErrHandshake, err)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
@@ -189,7 +190,7 @@ func closeRefused(raw net.Conn) {
 	if err := raw.SetReadDeadline(time.Now().Add(closeTimeout)); err != nil {
 		return
 	}
-	_, _ = io.CopyN(io.Discard, raw, 16<<10) // its end, whichever, is what is waited for
+	_, _ = io.CopyN(io.Discard, raw, 16<<10) // any outcome ends the wait
 }
 
 // newHandshake returns this side of a handshake over c.
@@ -219,7 +220,7 @@ func (n *Network) newHandshake(c net.Conn) (*handshake, error) {
 	return p, nil
 }
 
-// established makes the connection known. It fails after Close.
+// established registers a connection. It fails after Close.
 func (n *Network) established(c, raw net.Conn, p *handshake, peer Identity) (*conn, error) {
 	_, secure := c.(*tls.Conn)
 	e := &conn{Conn: c, raw: raw, network: n, peer: peer, cluster: p.id.Cluster, secure: secure}

@@ -23,7 +23,7 @@ type inbound struct {
 	net.Conn
 	silent  func() bool // the verdict of the failure detector on the sender
 	pending bool        // a request has begun and is not answered yet
-	err     error       // ends all further reads: Raft tries to drain a snapshot that has failed
+	err     error       // sticky, because Raft tries to drain a failed snapshot
 }
 
 // Read fails when the sender is silent, or a request has stalled. It counts steps instead of

@@ -17,12 +17,12 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// The failure detector has one direct connection to each watched node, which carries nothing but
-// that node's beats. Beats wait for no disk and behind no other traffic.
+// The failure detector has one direct connection to each watched node, which carries only that
+// node's heartbeats (beats). They never wait for a disk or for other traffic.
 //
-// The watcher begins with the period that it wants, as uint64 nanoseconds. Each beat is a line: a
+// The watcher first sends the period that it wants, as uint64 nanoseconds. Each beat is a line: a
 // report in JSON, or empty if the report is unchanged. A release without the detector refuses the
-// connection with ErrNotReady. Its node is never silent and takes no part in relaying.
+// connection with ErrNotReady. Such a node is never silent and takes no part in relaying.
 
 // DefaultFailureTimeout is the default of Options.FailureTimeout.
 const DefaultFailureTimeout = 1500 * time.Millisecond
@@ -31,7 +31,7 @@ const (
 	beatsPerTimeout = 3
 	minBeatPeriod   = 10 * time.Millisecond
 	maxReport       = bookNodes * 2 * maxID // bytes
-	// refusedPause is the time until a node that sends no beats is asked again, unless it calls.
+	// refusedPause is the delay before redialing a node that refused, unless it connects first.
 	refusedPause = time.Minute
 )
 
@@ -68,7 +68,8 @@ func (d *detector) update(edit func() bool) {
 	}
 }
 
-// alive notes a handshake with a node, by any route. called says that the node began it.
+// alive records a successful handshake with a node, by any route. called is true if the node
+// dialed.
 func (d *detector) alive(node string, called bool) {
 	d.update(func() (wasSilent bool) {
 		w := d.nodes[node]
@@ -127,7 +128,7 @@ func (n *Network) Changed() <-chan struct{} {
 	return d.changed
 }
 
-// Watch has the failure detector watch these nodes and no others. It ignores this node's own id.
+// Watch sets the nodes that the failure detector watches. It ignores this node's own id.
 func (n *Network) Watch(nodes []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

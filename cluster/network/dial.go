@@ -11,8 +11,8 @@ import (
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
-// dialMode is how a connection is made while cluster.secret or cluster.tls is being changed from node to node. The zero value is the only one
-// at other times.
+// dialMode selects the credentials for a dial during a rolling change of cluster.secret or
+// cluster.tls. At other times only the zero value is used.
 type dialMode struct {
 	plain  bool // without TLS
 	secret int  // index in Network.secrets
@@ -35,7 +35,7 @@ func (n *Network) dialModes(address string) (list []dialMode) {
 	return list
 }
 
-// noteDialMode notes by which mode the node at an address was reached.
+// noteDialMode records the mode that worked for an address.
 func (n *Network) noteDialMode(address string, m dialMode) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -46,8 +46,8 @@ func (n *Network) noteDialMode(address string, m dialMode) {
 	}
 }
 
-// connect makes a connection to the node at address, whichever it is, or to the node want if that is not "". With an error after which the
-// identity is proven (see handshake.dial), it returns that, too. via is as for dialRaw.
+// connect connects to address. Unless want is "", the node there must have that id. The identity is
+// also returned with some errors; see handshake.dial. via is as for dialRaw.
 func (n *Network) connect(ctx context.Context, address string, k kind, want, via string) (*conn, Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, n.options.DialTimeout)
 	defer cancel()
@@ -143,7 +143,7 @@ func (n *Network) handshake(ctx context.Context, raw net.Conn, address string, k
 	return e, id, err
 }
 
-// dialNode makes a connection to a node by its current route. Failures that last are logged.
+// dialNode connects to a node by its current route, and logs persistent failures.
 func (n *Network) dialNode(ctx context.Context, node string, k kind) (*conn, error) {
 	for {
 		r := n.detector.route(node)
@@ -196,7 +196,7 @@ func (n *Network) dialVia(ctx context.Context, node string, k kind, via string) 
 	deadline, _ := ctx.Deadline()
 	var errs []error
 	for i, address := range addresses {
-		// Each address has an equal part of the time that is left: the first may swallow what is sent to it.
+		// Split the remaining time evenly, because the first address may drop all packets.
 		part := time.Until(deadline) / time.Duration(len(addresses)-i)
 		attempt, cancel := context.WithTimeout(ctx, part)
 		c, _, err := n.connect(attempt, address, k, node, via)
@@ -209,9 +209,9 @@ func (n *Network) dialVia(ctx context.Context, node string, k kind, via string) 
 	return nil, errors.Join(errs...)
 }
 
-// Probe asks the node at address (host:port) who it is. The answer is authenticated, and its address is in the book
-// afterwards. Errors: ErrWrongSecret, ErrTLS, ErrVersion, ErrForeignCluster, ErrSelf, ErrCopy, ErrInsecure, ErrHandshake, ErrClosed,
-// and those of connecting. It takes at most Options.DialTimeout.
+// Probe returns the authenticated identity of the node at address (host:port), and adds it to the
+// address book. It takes at most Options.DialTimeout. Errors: ErrWrongSecret, ErrTLS, ErrVersion,
+// ErrForeignCluster, ErrSelf, ErrCopy, ErrInsecure, ErrHandshake, ErrClosed, and dial errors.
 func (n *Network) Probe(ctx context.Context, address string) (Identity, error) {
 	c, id, err := n.connect(ctx, address, kindProbe, "", "")
 	if err != nil {

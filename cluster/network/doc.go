@@ -1,45 +1,50 @@
-// Package network carries everything that the nodes of a cluster say to each other. One listener per node takes authenticated
-// connections; each of them is a stream of Raft messages, a gRPC connection, or a stream of bytes for the caller of
-// [Network.OnStream]. The package knows nothing of queues or metadata.
+// Package network provides authenticated connections between the nodes of a cluster, and detects
+// nodes that stop responding. It knows nothing of queues or metadata.
 //
-// node calls [Listen], gives [Network.Transport] to the Raft group, registers its services with [Network.Server] and
-// calls [Network.Serve]. From then on [Network.Conn] gives one shared gRPC connection per node, and [Caller] says inside a
-// service who asks. Nodes are named by their id everywhere: the package keeps a book of their addresses, fed by every handshake
-// and by [Network.Learn], so that a node may move.
+// Each node has one listener. A connection carries Raft messages ([Network.Transport]), gRPC
+// ([Network.Conn], [Network.Server]) or a raw byte stream ([Network.Dial], [Network.OnStream]).
+// Package node calls [Listen]; the cluster packages register their services and then call
+// [Network.Serve].
+//
+// Callers name nodes by id. An address book on disk maps ids to addresses. Every handshake updates
+// it, as does [Network.Learn], so a node may change its address.
 //
 // # Authentication
 //
-// A connection begins with mutual TLS 1.3, if [Options].TLS is set, and then with a handshake of our own, in which both sides
-// say who they are, which protocols they speak and which cluster they are in. If there is a shared secret, each side sends 32
-// random bytes and proves that it knows the secret by an HMAC-SHA256 over its role and everything that both have said. Thus no
-// proof serves for the other direction, for another connection, or for identities or protocol ranges that were changed on
-// the way, and the secret itself never leaves the node. Inside TLS the proof covers the TLS session too.
+// A connection starts with mutual TLS 1.3, if configured. In the handshake that follows, each side
+// sends its node id, cluster id, protocol versions and 32 random bytes. Each then proves that it
+// knows the shared secret, with an HMAC-SHA256 over its role, both introductions and the TLS
+// session. A proof cannot be reflected, replayed, or used with altered introductions, and the
+// secret is never sent.
 //
-// With a secret alone, a connection is authenticated when it is set up, and no more: it is not encrypted, and an attacker who
-// controls the path can read and change what follows. Who records a handshake can try guesses at the secret, so it should be
-// random (openssl rand -hex 32). Networks that are not trusted need TLS. With TLS alone, every holder of a certificate of the
-// configured authority is a member: it must sign for this cluster only. With neither, the listener must be on a loopback
-// address, and no other address is called; all users of the machine are trusted then.
+//   - A secret alone authenticates only the handshake. An attacker on the path can read and change
+//     the traffic after it, so untrusted networks need TLS. A recorded handshake allows offline
+//     guessing, so the secret should be random (openssl rand -hex 32).
+//   - With TLS alone, every holder of a certificate from the configured authority is trusted. That
+//     authority must sign for this cluster only.
+//   - With neither, the package listens on and talks to loopback addresses only, and trusts all
+//     users of the machine.
 //
-// Why the other side refuses is only said where it gives nothing away: before the proof, that the protocols or the secrets do
-// not match; after it, the rest. A reason that comes before the proof, or without a secret, may be forged by an attacker on the
-// path: treat [ErrForeignCluster] and its kin as a reason to log and to retry, never to give something up.
+// Before the proof, a refusal reveals only a mismatch of protocol, TLS or secret. An attacker on
+// the path can forge such a refusal, and any refusal if there is no secret. Callers should log
+// errors like [ErrForeignCluster] and retry, and must never discard data because of them.
 //
 // # Failures
 //
-// One failure detector watches each node named by [Network.Watch], on behalf of all Raft groups. A
-// node whose beats stop is [Network.Silent]. If it still answers through a third node, only the link
-// is cut: all connections to it are then made through that node, until the link is steady again.
-// TLS and the handshake run from end to end, so a relay is trusted no more than any other path.
+// Each node passed to [Network.Watch] sends heartbeats on a dedicated connection. If they stop,
+// [Network.Silent] reports it; all Raft groups share this verdict. If the node still answers
+// through a third node, all connections to it are relayed through that node until the direct path
+// is stable again. TLS and the handshake run end to end, so a relay needs no extra trust.
 //
-// A read of a Raft request fails when the sender is silent, or after 10 s without progress.
+// Reading a Raft request fails when its sender is silent, or after 10 s without progress. A hung
+// gRPC connection is detected within about 6 s by a ping every second, and reconnects
+// automatically. On Linux the kernel also closes any connection whose data is unacknowledged for 5
+// s.
 //
-// A link that hangs without a word is closed within some 6 s: gRPC connections that are silent are asked for a sign of life every second, and
-// on Linux the kernel gives up sent data that was not acknowledged for 5 s. gRPC connections come back by themselves.
+// # Limits
 //
-// # Bounds
-//
-// Handshakes have 5 s; at most 64 are under way, 48 with one address; 4096 connections may be open. The book keeps 1024 nodes.
+// A handshake may take 5 s. At most 64 run at once, 48 of them from one address. At most 4096
+// connections are open, and the address book holds 1024 nodes.
 //
 // # Concurrency
 //

@@ -19,22 +19,22 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// Blocks have some 64 KiB: a stream may have 16 of them under way, a connection four times as many.
+// The flow-control windows allow 16 messages of 64 KiB in flight per stream, and 64 per connection.
 const (
 	maxMessage   = 64 << 20 // bytes of one message, unless a call sets another limit
 	streamWindow = 1 << 20
 	connWindow   = 4 << 20
 	ioBuffer     = 128 << 10
-	maxStreams   = 1 << 14 // that one node has open here
+	maxStreams   = 1 << 14 // concurrent streams per connection
 )
 
 const (
-	beatEvery   = time.Second // how often an open link is asked for a sign of life, or every other time if it gives one without being asked
-	beatsMissed = 4           // without an answer or any other byte until the link is closed
+	beatEvery   = time.Second // ping interval; doubled while other data arrives
+	beatsMissed = 4           // pings without any inbound byte before the link is closed
 	backoffMax  = time.Second
 )
 
-// newServer returns the server for the calls of other nodes. A client that is silent although it is asked is gone after 5 s.
+// newServer returns the gRPC server for other nodes. It drops an unresponsive client after 5 s.
 func newServer() *grpc.Server {
 	s := grpc.NewServer(
 		grpc.Creds(doneHandshake{}),
@@ -51,7 +51,7 @@ func newServer() *grpc.Server {
 	return s
 }
 
-// pulse is the service that answers whether a link is alive. gRPC's own pings come too rarely for that: 10 s apart at best.
+// pulse is the ping service. gRPC's own client pings are at least 10 s apart, which is too slow.
 var pulse = grpc.ServiceDesc{
 	ServiceName: "brokerd.network.v1.Pulse",
 	Methods: []grpc.MethodDesc{{
@@ -79,10 +79,10 @@ func (l grpcListener) Close() error {
 // Addr implements net.Listener.
 func (l grpcListener) Addr() net.Addr { return l.n.listener.Addr() }
 
-// doneHandshake are the credentials of connections that have done their handshake before gRPC sees them.
+// doneHandshake provides gRPC credentials for connections that are already authenticated.
 type doneHandshake struct{}
 
-// authInfo carries who the other side is.
+// authInfo carries the peer's identity.
 type authInfo struct {
 	credentials.CommonAuthInfo
 	id Identity
@@ -121,11 +121,11 @@ func (doneHandshake) Info() credentials.ProtocolInfo {
 // Clone implements credentials.TransportCredentials.
 func (h doneHandshake) Clone() credentials.TransportCredentials { return h }
 
-// OverrideServerName implements credentials.TransportCredentials; nodes are not known by names of servers.
+// OverrideServerName implements credentials.TransportCredentials. Server names are not used.
 func (doneHandshake) OverrideServerName(string) error { return nil }
 
-// Caller returns, inside a gRPC handler, which node calls. Its Cluster is that of the time when the connection was made; see
-// Network.Renew. false if the call came another way.
+// Caller returns the calling node inside a gRPC handler, or false if the call did not come through
+// a Network. Identity.Cluster dates from the handshake; see Network.Renew.
 func Caller(ctx context.Context) (Identity, bool) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -144,10 +144,10 @@ type grpcLink struct {
 	done   chan struct{} // closed when watch is gone
 }
 
-// Conn returns the gRPC connection to a node, of which there is one for all users; they must not close it. It connects at the
-// first call, and again by itself, at least every second, wherever the book says that the node is; calls fail with Unavailable
-// meanwhile, or wait if they say so (grpc.WaitForReady). The other end is proven to be that node. Errors: ErrUnknownNode if no
-// address of it is known, ErrSelf, ErrClosed. After Forget, calls on it fail with Canceled.
+// Conn returns the shared, authenticated gRPC connection to a node. Callers must not close it. It
+// connects on first use, and reconnects at least once a second using the address book. Meanwhile
+// calls fail with Unavailable, unless they use grpc.WaitForReady. After Forget they fail with
+// Canceled. Errors: ErrUnknownNode, ErrSelf, ErrClosed.
 func (n *Network) Conn(node string) (*grpc.ClientConn, error) {
 	if node == n.options.Node {
 		return nil, fmt.Errorf("%w: %s is this node", ErrSelf, node)
@@ -203,7 +203,7 @@ func (l *grpcLink) close() error {
 	l.cancel()
 	<-l.done
 	err := l.client.Close()
-	// The connection's own goroutines end on their own after Close; they are not left to wait for a hanging link.
+	// Close the socket too, so that gRPC's goroutines do not block on a hung connection.
 	if c := l.conn.Load(); c != nil {
 		if kerr := c.kill(); !errors.Is(kerr, net.ErrClosed) {
 			err = errors.Join(err, kerr)
@@ -212,14 +212,14 @@ func (l *grpcLink) close() error {
 	return err
 }
 
-// watch closes the link's connection when it has been silent for too long, and connects again without waiting for a call. It
-// looks every so often.
+// watch pings the node at the given interval. It closes an unresponsive connection, and reconnects
+// without waiting for a call.
 func (l *grpcLink) watch(ctx context.Context, every time.Duration) {
 	defer close(l.done)
 	tick := clock.NewTicker(every)
 	defer tick.Stop()
 	var last *conn
-	var read uint64 // bytes that last had at the previous beat
+	var read uint64 // last.read at the previous ping
 	missed := 0
 	asked := false
 	for {
@@ -238,12 +238,13 @@ func (l *grpcLink) watch(ctx context.Context, every time.Duration) {
 		default:
 			continue
 		}
-		if c := l.conn.Load(); asked && c == last && c.read.Load() != read { // it speaks without being asked
+		// other data has arrived
+		if c := l.conn.Load(); asked && c == last && c.read.Load() != read {
 			read, missed, asked = c.read.Load(), 0, false
 			continue
 		}
-		asked = true // the other side wants to hear something, too
-		// Beats are counted, not time: a process that was stopped for a while must not blame the link for it.
+		asked = true // skip at most one ping: the server expects traffic too
+		// Count pings rather than time, so that a pause of this process is not blamed on the link.
 		err := l.beat(ctx, every)
 		c := l.conn.Load()
 		now := c.read.Load()
@@ -252,13 +253,13 @@ func (l *grpcLink) watch(ctx context.Context, every time.Duration) {
 			continue
 		}
 		if missed++; missed >= beatsMissed {
-			_ = c.kill() // of a dead connection
+			_ = c.kill() // it is dead anyway
 			missed = 0
 		}
 	}
 }
 
-// beat asks the other side for an answer and waits for it no longer than the given time.
+// beat sends one ping and waits at most wait for the response.
 func (l *grpcLink) beat(ctx context.Context, wait time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()

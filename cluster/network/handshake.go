@@ -15,15 +15,15 @@ type handshake struct {
 	id       Identity
 	versions versions
 	secret   secret
-	others   []secret      // that accept takes as well; the one that the dialer has replaces secret
-	binding  []byte        // names the TLS session; nil without TLS
+	others   []secret      // also accepted from a dialer; a match replaces secret
+	binding  []byte        // identifies the TLS session; nil without TLS
 	run      [runSize]byte // of this process
 }
 
 // secret is a cluster.secret.
 type secret struct {
 	given bool
-	key   []byte // from the secret; of the empty one if there is none
+	key   []byte // derived from the secret, which may be empty
 }
 
 // deriveSecrets returns the secrets that o names, at least one.
@@ -41,15 +41,16 @@ func deriveSecrets(o Options) (list []secret, err error) {
 	return list, nil
 }
 
-// deriveKey makes the key of the proofs out of the shared secret, so that the secret's bytes are used for nothing else.
+// deriveKey derives the HMAC key, so that the shared secret is never used directly.
 func deriveKey(secret []byte) ([]byte, error) {
 	return hkdf.Key(sha256.New, secret, nil, "brokerd cluster handshake 1", sha256.Size)
 }
 
-// transcript is what both sides have said: the messages as they went over the wire, and the TLS session below.
+// transcript is the hash of both hello messages and the TLS session binding.
 type transcript [sha256.Size]byte
 
-// newTranscript needs no lengths between its parts: messages carry theirs, and the binding has always the same.
+// newTranscript needs no separators: the messages include their lengths, and the binding has a
+// fixed size.
 func newTranscript(dialer, listener, binding []byte) transcript {
 	h := sha256.New()
 	h.Write(dialer)
@@ -58,14 +59,14 @@ func newTranscript(dialer, listener, binding []byte) transcript {
 	return transcript(h.Sum(nil))
 }
 
-// The roles that a proof is for. They keep a proof from being sent back to its maker.
+// Each proof includes a role, so that it cannot be reflected to its sender.
 const (
 	roleDialer   = "brokerd dialer proof"
 	roleListener = "brokerd listener verdict"
 	roleFinal    = "brokerd dialer final"
 )
 
-// proof shows that its maker knows the key, means this handshake, and says c.
+// proof authenticates code c for this role and transcript.
 func (p *handshake) proof(role string, c code, t transcript) []byte {
 	return p.secret.proof(role, c, t)
 }
@@ -85,9 +86,9 @@ func (p *handshake) hello(k kind, want string) (*hello, []byte) {
 	return h, message(typeHello, h.encode())
 }
 
-// dial is the handshake of the side that made the connection: it asks for a stream of kind k from the node want ("" for any).
-// It returns who the other side is. With ErrForeignCluster, ErrWrongNode, ErrSelf, ErrCopy, ErrNotReady and ErrBusy, the identity is
-// there and proven, too.
+// dial performs the dialer's side. It requests a connection of kind k to node want ("" for any),
+// and returns the peer's identity. The identity is also valid and authenticated with
+// ErrForeignCluster, ErrWrongNode, ErrSelf, ErrCopy, ErrNotReady and ErrBusy.
 func (p *handshake) dial(rw io.ReadWriter, k kind, want string) (Identity, error) {
 	mine, sent := p.hello(k, want)
 	if _, err := rw.Write(sent); err != nil {
@@ -115,8 +116,9 @@ func (p *handshake) dial(rw io.ReadWriter, k kind, want string) (Identity, error
 	return theirs.id, p.explain(own, theirs, mine.want, k)
 }
 
-// accept is the handshake of the side that was called. It asks admit whether the kind of stream can be had: codeOK, codeNotReady
-// or codeBusy. It returns who called, and what for. As with dial, the identity is there with some errors, too.
+// accept performs the listener's side, and returns the dialer's identity and the requested kind.
+// admit returns codeOK, codeNotReady or codeBusy for that kind. As with dial, the identity is also
+// valid with some errors.
 func (p *handshake) accept(rw io.ReadWriter, admit func(kind) code) (Identity, kind, error) {
 	theirs, received, err := p.readHello(rw)
 	if err != nil {
@@ -153,8 +155,7 @@ func (p *handshake) accept(rw io.ReadWriter, admit func(kind) code) (Identity, k
 	return theirs.id, theirs.kind, p.explain(own, theirs, theirs.want, theirs.kind)
 }
 
-// checkIdentities says what a dialer that wants to reach a certain node and the listener make of each other, so that both sides come to
-// the same.
+// checkIdentities decides whether two nodes may connect. Both sides compute the same result.
 func checkIdentities(dialer, listener Identity, want string) code {
 	switch {
 	case dialer.Node == listener.Node:
@@ -196,8 +197,8 @@ func (p *handshake) statement(role string, c code, t transcript) []byte {
 	return append([]byte{byte(c)}, p.proof(role, c, t)...)
 }
 
-// verify reads a message that ends with a proof, and returns what it says. A wrong proof is told to the other side: it knows
-// best what it has sent.
+// verify reads a message that ends with a proof, and returns its code. It reports a wrong proof to
+// the peer, which reveals nothing that the peer did not send.
 func (p *handshake) verify(rw io.ReadWriter, typ byte, role string, t transcript, theirs *hello) (code, error) {
 	payload, err := p.expect(rw, typ, theirs)
 	if err != nil {
@@ -225,8 +226,8 @@ func (p *handshake) verify(rw io.ReadWriter, typ byte, role string, t transcript
 	return 0, err
 }
 
-// expect reads a message of the given type. A refusal in its place is turned into its error; theirs is nil as long as the other
-// side has not said who it is.
+// expect reads a message of type typ, and converts a refusal to its error. theirs is nil until the
+// peer's hello has arrived.
 func (p *handshake) expect(r io.Reader, typ byte, theirs *hello) ([]byte, error) {
 	got, payload, err := readMessage(r)
 	if err != nil {
@@ -278,7 +279,7 @@ func (p *handshake) explain(c code, theirs *hello, want string, k kind) error {
 	case codeForeignCluster:
 		return fmt.Errorf("%w: node %s is in cluster %q, this one in %q", ErrForeignCluster, theirs.id.label(), theirs.id.Cluster, p.id.Cluster)
 	case codeWrongNode:
-		if theirs.want != "" { // only a dialer wants
+		if theirs.want != "" { // only a dialer sets want
 			return fmt.Errorf("%w: %s looked for node %s here, this is %s", ErrWrongNode, theirs.id.label(), theirs.want, p.id.label())
 		}
 		return fmt.Errorf("%w: looked for node %s, found %s", ErrWrongNode, want, theirs.id.label())

@@ -6,18 +6,18 @@ import (
 	"unicode/utf8"
 )
 
-// Identity is who a node says it is in a handshake. Node is never empty there.
+// Identity is a node's description of itself in a handshake, where Node is never empty.
 type Identity struct {
 	Node     string // id of the node, made with its data directory; at most 64 bytes
-	Name     string // for people; at most 255 bytes
+	Name     string // display name; at most 255 bytes
 	Cluster  string // id of its cluster, "" while in none; at most 64 bytes
 	Address  string // host:port at which its cluster listener is reached; at most 255 bytes
 	Release  string // of the software; at most 64 bytes
-	Protocol uint32 // highest protocol between nodes that it speaks; two nodes use the lower of theirs
+	Protocol uint32 // highest supported protocol version; two nodes use the lower of theirs
 }
 
-// The protocols between nodes that this release speaks. A change that an older node cannot follow raises maxProtocol; what the
-// handshake itself looks like never changes but by additions at the end of a message.
+// The range of inter-node protocol versions that this release supports. An incompatible change
+// raises maxProtocol. The handshake itself changes only by appending fields to its messages.
 const (
 	minProtocol = 3
 	maxProtocol = 3
@@ -34,7 +34,7 @@ const (
 	maxRelease = 64
 )
 
-// check tells whether the identity can be sent and shown: bounded, printable UTF-8.
+// check verifies that all fields are printable UTF-8 and within their limits.
 func (id Identity) check() error {
 	if id.Node == "" {
 		return fmt.Errorf("the node id is empty")

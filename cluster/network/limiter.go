@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// How often the same thing is logged, and about how many things the limiter remembers it.
+// The minimum interval between log lines with the same key, and the number of keys tracked.
 const (
 	logInterval = time.Minute
 	logKeys     = 256
 )
 
-// failingFor is how long something must have failed before it is worth a word: a node that is started again takes less.
+// failingFor is how long a failure must persist before it is logged. A node restart takes less.
 const failingFor = 15 * time.Second
 
 // limiter lets one message per key and minute through.
@@ -20,7 +20,7 @@ type limiter struct {
 
 	mu      sync.Mutex
 	last    map[string]time.Time // at most logKeys
-	failing map[string]time.Time // since when, by key; at most logKeys
+	failing map[string]time.Time // start of the current series of failures; at most logKeys
 }
 
 // failed notes a failure and tells whether it may be logged now.
@@ -35,14 +35,14 @@ func (l *limiter) failed(key string) bool {
 	return ok && now.Sub(since) >= failingFor && l.allow(key)
 }
 
-// worked ends a row of failures.
+// worked ends a series of failures.
 func (l *limiter) worked(key string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.failing, key)
 }
 
-// allow tells whether a message about key may be logged now.
+// allow reports whether a message about key may be logged now.
 func (l *limiter) allow(key string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -57,7 +57,7 @@ func (l *limiter) allow(key string) bool {
 			}
 		}
 		if len(l.last) >= logKeys {
-			return false // so many at once are one event, and it has been logged many times
+			return false // so many keys have a common cause, which is already logged
 		}
 	}
 	l.last[key] = now

@@ -16,14 +16,14 @@ const (
 
 // The types of messages, in the order in which they are sent.
 const (
-	typeHello   = 1 // both: who I am
+	typeHello   = 1 // both: identity and nonce
 	typeProof   = 2 // dialer: proof
-	typeVerdict = 3 // listener: what it thinks of the dialer, and its own proof
-	typeFinal   = 4 // dialer: what it thinks of the listener, with proof
-	typeRefusal = 9 // either, instead of any other message and without proof: why this ends here
+	typeVerdict = 3 // listener: its code, with proof
+	typeFinal   = 4 // dialer: its code, with proof
+	typeRefusal = 9 // either side, at any point: a code without proof; ends the handshake
 )
 
-// code is what one side thinks of the other.
+// code is one side's decision: acceptance, or the reason for a refusal.
 type code byte
 
 const (
@@ -39,7 +39,7 @@ const (
 	codeNotReady
 )
 
-// kind is what a connection is for.
+// kind is the purpose of a connection.
 type kind byte
 
 const (
@@ -47,9 +47,9 @@ const (
 	kindRaft   kind = 2
 	kindGRPC   kind = 3
 	kindStream kind = 4
-	kindGroup  kind = 5 // Raft of a group of replicated queues, whose id comes first
-	kindBeats  kind = 6 // of the failure detector
-	kindRelay  kind = 7 // to be passed on to a third node
+	kindGroup  kind = 5 // Raft for a replica group; starts with the group id
+	kindBeats  kind = 6 // heartbeats for the failure detector
+	kindRelay  kind = 7 // relayed to a third node
 )
 
 func (k kind) String() string {
@@ -97,7 +97,7 @@ type hello struct {
 	nonce    [nonceSize]byte
 	id       Identity
 	want     string        // dialer: the id of the node that it means to reach, "" for any
-	run      [runSize]byte // made at random by each process; zero from releases that do not send it
+	run      [runSize]byte // random per process; zero from releases that do not send it
 }
 
 const flagSecret = 1
@@ -111,8 +111,8 @@ func message(typ byte, payload []byte) []byte {
 	return append(b, payload...)
 }
 
-// readMessage reads one message; it reads no byte beyond it. The error is ErrHandshake for what is none of ours, otherwise that
-// of the connection.
+// readMessage reads exactly one message. It returns ErrHandshake for malformed data, and I/O errors
+// unchanged.
 func readMessage(r io.Reader) (typ byte, payload []byte, err error) {
 	var head [headerSize]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {

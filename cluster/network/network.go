@@ -22,8 +22,8 @@ import (
 type Network struct {
 	options      Options // without the secrets
 	advertised   string
-	secrets      []secret      // that others may have; the first one is this node's
-	run          [runSize]byte // tells this process from one with a copy of its data directory
+	secrets      []secret      // accepted from peers; the first is the current one
+	run          [runSize]byte // distinguishes processes that have the same node id
 	insecure     bool          // see Options.insecure
 	certificates *certificates // nil without TLS
 	listener     net.Listener
@@ -34,21 +34,21 @@ type Network struct {
 
 	server     *grpc.Server
 	grpcIn     *connQueue // to the server
-	grpcClosed sync.Once  // of grpcIn.done
+	grpcClosed sync.Once  // closes grpcIn.done
 	onStream   func(node string, c net.Conn)
 
 	life    context.Context // ends with Close
 	stop    context.CancelFunc
-	running sync.WaitGroup // goroutines of this package, and those of Raft that serve accepted connections
+	running sync.WaitGroup // own goroutines, and Raft's for accepted connections
 
 	mu             sync.Mutex
 	serving        bool
 	closed         bool
-	conns          map[*conn]struct{}     // after the handshake; accepted ones at most maxConns
-	handshakes     int                    // of accepted connections, under way; at most maxHandshakes
+	conns          map[*conn]struct{}     // established connections; see maxConns
+	handshakes     int                    // inbound handshakes in progress; at most maxHandshakes
 	handshakesFrom map[string]int         // the same by address
-	workingModes   map[string]dialMode    // by address, where it is not the first one that worked
-	members        map[uint64]*raftMember // of Raft groups that this node has now; 0 is the metadata
+	workingModes   map[string]dialMode    // last successful mode by address, unless it is zero
+	members        map[uint64]*raftMember // open Raft transports by group id; 0 is the metadata
 	links          map[string]*grpcLink   // by node
 }
 
@@ -97,7 +97,7 @@ func Listen(o Options) (*Network, error) {
 	return n, nil
 }
 
-// checkListener decides whether the listener may be used, and what address is told to the others.
+// checkListener rejects an insecure listener, and returns the address to advertise.
 func (n *Network) checkListener(o Options) (string, error) {
 	if n.insecure {
 		if !socket.IsLoopback(n.listener.Addr()) {
@@ -113,7 +113,7 @@ func (n *Network) checkListener(o Options) (string, error) {
 // Addr returns the address of the listener.
 func (n *Network) Addr() net.Addr { return n.listener.Addr() }
 
-// Advertised returns the address at which the others are told to reach this node, host:port.
+// Advertised returns the host:port that this node announces to the others.
 func (n *Network) Advertised() string { return n.advertised }
 
 // Certificate returns the certificate that this node shows to the others now, nil without TLS.
@@ -124,10 +124,11 @@ func (n *Network) Certificate() *x509.Certificate {
 	return n.certificates.current().pair.Leaf
 }
 
-// Server returns the gRPC server of this node. Services are registered with it before Serve; nothing else is done with it.
+// Server returns this node's gRPC server. Callers may only register services, and only before
+// Serve.
 func (n *Network) Server() *grpc.Server { return n.server }
 
-// Serve begins to take connections, once.
+// Serve starts accepting connections. Further calls do nothing.
 func (n *Network) Serve() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -145,9 +146,9 @@ func (n *Network) Serve() {
 	}()
 }
 
-// Close ends all connections, the streams, gRPC connections and the Raft transport included, and waits for the goroutines behind them
-// until ctx is done. Calls that others make to this node and those that it makes fail; a caller that wants to end them in order
-// does so before. Every call of Close after the first returns ErrClosed.
+// Close closes all connections and Raft transports, and waits for their goroutines until ctx ends.
+// Calls in flight fail in both directions, so a graceful shutdown must finish them first. Further
+// calls of Close return ErrClosed.
 func (n *Network) Close(ctx context.Context) error {
 	n.mu.Lock()
 	if n.closed {
@@ -191,14 +192,14 @@ func (n *Network) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Renew ends the connections that were made while this node was in another cluster than now, or in none. Call it after the
-// answer of Options.ClusterID has changed: who is connected was let in under the old one. Connections that are still wanted come back.
+// Renew closes the connections that were admitted under a different cluster id, or none. Call it
+// when the result of Options.ClusterID changes. Their users reconnect.
 func (n *Network) Renew() {
 	now := n.options.ClusterID()
 	n.killIf(func(c *conn) bool { return c.cluster != now })
 }
 
-// recordHandshake notes what a node said in a handshake.
+// recordHandshake updates the failure detector and the address book after a handshake.
 func (n *Network) recordHandshake(id Identity, found string) {
 	n.detector.alive(id.Node, found == "")
 	if n.book.recordHandshake(id, found) {
@@ -206,7 +207,7 @@ func (n *Network) recordHandshake(id Identity, found string) {
 	}
 }
 
-// moved makes a link that waits to connect again try at once.
+// moved resets the reconnect backoff of the gRPC connection to a node.
 func (n *Network) moved(node string) {
 	n.mu.Lock()
 	l := n.links[node]
@@ -216,10 +217,10 @@ func (n *Network) moved(node string) {
 	}
 }
 
-// Learn notes the name and address of a node as another node knows them; Node and Address are needed. A new address is tried
-// first, before the one that was known; one that is in the book already keeps its place, so that hearsay of an old address does
-// not push aside what the node announced since. Errors: ErrOption for what cannot be an identity or an address. Learning of
-// this node itself does nothing.
+// Learn adds a second-hand name and address to the address book; Node and Address are required. A
+// new address is tried first. A known address keeps its rank, so that stale information does not
+// displace the node's own announcement. Learn ignores this node's own id. Errors: ErrOption for an
+// invalid identity or address.
 func (n *Network) Learn(id Identity) error {
 	if err := errors.Join(id.check(), checkAddress(id.Address)); err != nil {
 		return fmt.Errorf("%w: node %q: %w", ErrOption, id.Node, err)
@@ -230,7 +231,8 @@ func (n *Network) Learn(id Identity) error {
 	return nil
 }
 
-// Forget drops a node from the book and ends the gRPC connection to it. It comes back into the book when it calls.
+// Forget removes a node from the address book and closes the gRPC connection to it. The node is
+// added again if it connects.
 func (n *Network) Forget(node string) {
 	n.book.forget(node)
 	n.mu.Lock()
@@ -251,11 +253,11 @@ func (n *Network) Address(node string) (string, bool) {
 	return id.Address, ok
 }
 
-// Addresses returns where a node is called, the best first. The caller only reads it.
+// Addresses returns a node's addresses, best first. The caller must not modify the slice.
 func (n *Network) Addresses(node string) []string { return n.book.addresses(node) }
 
-// Identity returns what is known of another node. Cluster, Release and Protocol are those of its last handshake with this node
-// since the start, and empty before. false if no address of it is known.
+// Identity returns what is known of another node, or false if it is not in the address book.
+// Cluster, Release and Protocol are empty until its first handshake with this process.
 func (n *Network) Identity(node string) (Identity, bool) { return n.book.identity(node) }
 
 // Known returns what is known of all other nodes, as Identity does, by node id.

@@ -12,43 +12,47 @@ import (
 const (
 	defaultListen      = "127.0.0.1:7672"
 	defaultDialTimeout = 3 * time.Second
-	shortSecret        = 16 // bytes; a shorter secret is guessed from a recorded handshake
+	shortSecret        = 16 // bytes; a shorter one may be guessed from a handshake
 )
 
-// Options say how a node takes part in the network of its cluster.
+// Options configure a Network.
 type Options struct {
 	Node    string // id of this node; required, see Identity
-	Name    string // for people
+	Name    string // display name
 	Release string // of this software
 
-	// ClusterID returns the id of the cluster that the node is in, "" while in none. It is called for each handshake, must not
-	// wait, and may be called from several goroutines at once. nil is the same as always "".
+	// ClusterID returns the node's cluster id, or "" if it has none yet. It is called for each
+	// handshake, possibly concurrently, and must not block. It may be nil.
 	ClusterID func() string
 
-	Listen    string // host:port, port 0 for any free one; "" is 127.0.0.1:7672
-	Advertise string // host:port or host at which the others reach the listener; "" takes the listen address, or one of this machine if that is unspecified
+	Listen string // host:port, port 0 for any free one; "" is 127.0.0.1:7672
+	// Advertise is the host or host:port at which other nodes reach the listener. The default is
+	// the listen address, or an address of this machine if that is a wildcard.
+	Advertise string
 
-	Secret []byte      // nil or empty for none; not kept
+	Secret []byte      // empty for none; not retained
 	TLS    *TLSOptions // nil for none
 
-	// While one of them is being changed from node to node, the others have what they had before. FormerSecret is taken and tried as well,
-	// unless it is nil; an empty one stands for nodes without a secret. TLSOptional takes and tries links without TLS.
+	// These allow a rolling change of Secret or TLS. FormerSecret, unless nil, is also accepted and
+	// tried; if empty, it matches nodes without a secret. TLSOptional also accepts and tries
+	// connections without TLS.
 	FormerSecret []byte
 	TLSOptional  bool
 
-	// BookFile is where the addresses of the others are kept, in the data directory. "" keeps them in memory only. It must not
-	// be shared with another Network.
+	// BookFile is the path of the address book, or "" to keep it in memory only. It must not be
+	// shared with another Network.
 	BookFile string
 
-	// FailureTimeout is after how long without a beat a watched node is silent; 0 is DefaultFailureTimeout.
+	// FailureTimeout is how long a watched node's heartbeats must be missing for it to be silent.
+	// The default is DefaultFailureTimeout.
 	FailureTimeout time.Duration
 
-	DialTimeout time.Duration // for connecting and handshake together; 0 is 3 s, more than 5 s is 5 s
+	DialTimeout time.Duration // includes the handshake; default 3 s, at most 5 s
 	Logger      *slog.Logger  // nil is slog.Default()
 
 	// Only tests set these.
 	versions versions      // protocols to speak; zero is what this release speaks
-	beat     time.Duration // between two signs of life of a link; 0 is beatEvery
+	beat     time.Duration // gRPC ping interval; the default is beatEvery
 }
 
 func (o Options) withDefaults() Options {
@@ -77,12 +81,12 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// insecure says that nodes are let in of which nothing is authenticated.
+// insecure reports whether unauthenticated nodes are accepted.
 func (o Options) insecure() bool {
 	return (len(o.Secret) == 0 || o.FormerSecret != nil && len(o.FormerSecret) == 0) && (o.TLS == nil || o.TLSOptional)
 }
 
-// advertised returns the address that the others are told, for a listener at the given address.
+// advertised returns the address to announce for a listener.
 func (o Options) advertised(listener net.Addr) (string, error) {
 	at, ok := listener.(*net.TCPAddr)
 	if !ok {
@@ -112,8 +116,8 @@ func (o Options) advertised(listener net.Addr) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-// localHost returns the address from which this machine calls others, or else its name. Nothing is sent: connecting a datagram
-// socket to an address of documentation (RFC 5737, RFC 3849) only looks up the route.
+// localHost returns this machine's outbound IP address, or else its host name. It sends nothing:
+// connecting a UDP socket to a documentation address (RFC 5737, RFC 3849) only looks up the route.
 func localHost() (string, error) {
 	for _, far := range []string{"192.0.2.1:9", "[2001:db8::1]:9"} {
 		c, err := net.Dial("udp", far)
@@ -128,7 +132,7 @@ func localHost() (string, error) {
 	return os.Hostname()
 }
 
-// checkAddress tells whether a node can be called there.
+// checkAddress verifies that address is a host:port that can be dialed.
 func checkAddress(address string) error {
 	if len(address) > maxAddress {
 		return fmt.Errorf("address of %d bytes, more than %d", len(address), maxAddress)

@@ -6,30 +6,33 @@ import (
 	"time"
 )
 
-// patient is a connection whose deadlines follow what gets on: Raft gives each message the same time, and with many entries in one a slow line takes
-// longer than that. While a message is written its deadline counts from the last part that the socket has taken, and an answer has as much more time as
-// the line may need for what the socket holds.
+// progressConn extends its deadlines while data flows. Raft gives every request the same timeout,
+// which is too short for a large batch on a slow network. Here the write deadline counts from the
+// last chunk that the socket accepted, and the read deadline allows for the data that may still be
+// in the socket's buffer.
 type patient struct {
 	net.Conn
 
 	mu    sync.Mutex
-	limit time.Duration // how far the deadline for writing was away when it was set; 0: there is none
-	both  bool          // it is one for reading as well
-	held  int64         // bytes that the socket may have held at the time at
+	limit time.Duration // the write timeout as originally set; 0 for none
+	both  bool          // limit applies to reads too
+	held  int64         // estimated bytes in the socket's buffer at time at
 	at    time.Time
 }
 
 const (
-	// patientPart is how many bytes the socket is given at a time. Less than that gets no more time.
+	// writeChunk is the size of one write to the socket. Less buffered data earns no extra time.
 	patientPart = 256 << 10
-	// patientRate is the bytes in a second that a line carries at least, and patientHeld what a socket holds at most.
+	// minRate is the lowest assumed bandwidth in bytes per second, and maxBuffered the largest
+	// assumed socket buffer.
 	patientRate = 256 << 10
 	patientHeld = 4 << 20
 	// patientLongest bounds the time without progress. Raft would give a large snapshot hours.
 	patientLongest = time.Minute
 )
 
-// slack notes that the socket was given n more bytes, and returns the time for what it may hold now. mu is held.
+// slack records n more written bytes, and returns the time needed to drain the socket's buffer. The
+// caller holds mu.
 func (c *patient) slack(n int) time.Duration {
 	now := time.Now()
 	c.held = max(c.held-int64(min(now.Sub(c.at), time.Minute)*patientRate/time.Second), 0)
@@ -40,7 +43,7 @@ func (c *patient) slack(n int) time.Duration {
 	return time.Duration(c.held) * time.Second / patientRate
 }
 
-// begin notes a new deadline, and returns it within patientLongest.
+// begin records a new deadline, and returns it capped at maxStall from now.
 func (c *patient) begin(t time.Time, both bool) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raftTransport is Raft's own transport, but for what its pipelines do with answers, and for elections.
+// raftTransport wraps Raft's transport to retry election messages and to buffer pipeline responses.
 type raftTransport struct{ *raft.NetworkTransport }
 
 // AppendEntriesPipeline implements raft.Transport.
@@ -36,8 +36,8 @@ func (t raftTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, m *ra
 	return overLive(func() error { return t.NetworkTransport.TimeoutNow(id, to, m, answer) })
 }
 
-// overLive sends a message again while it meets connections that were kept from before the other node was started again, or from a former route.
-// Raft itself would wait for the next election, and clients with it. Each of these messages may come twice.
+// retryStale resends an idempotent message while it fails on pooled connections that predate a
+// restart or a route change. Raft itself would wait for the next election, and so would clients.
 func overLive(send func() error) (err error) {
 	for range raftPool + 1 {
 		err = send()
@@ -48,9 +48,9 @@ func overLive(send func() error) (err error) {
 	return err
 }
 
-// pipeline takes the answers of a member as they come. Raft stops to take them when one of them is a refusal, and ends the pipeline then. But it may
-// be sending more at that moment, and the pipeline below has that wait until somebody takes the answer before: for ever, so that the member
-// gets nothing more, and this node's member does not end.
+// pipeline buffers a follower's responses. After a rejection Raft stops reading responses and
+// closes the pipeline. But a concurrent send blocks until the previous response is read, so without
+// the buffer replication to that follower, and this member's shutdown, would hang for ever.
 type pipeline struct {
 	raft.AppendPipeline
 	answers chan raft.AppendFuture
@@ -63,12 +63,12 @@ func newPipeline(p raft.AppendPipeline) *pipeline {
 	return own
 }
 
-// pass hands on answers until the pipeline is closed.
+// pass forwards responses until the pipeline is closed.
 func (p *pipeline) pass() {
 	var waiting []raft.AppendFuture
 	for {
 		var next raft.AppendFuture
-		var to chan raft.AppendFuture // nil: there is nothing to hand on
+		var to chan raft.AppendFuture // nil while nothing is waiting
 		if len(waiting) > 0 {
 			next, to = waiting[0], p.answers
 		}

@@ -15,19 +15,19 @@ import (
 )
 
 const (
-	raftPool    = 3               // idle connections kept per node: the heartbeat's, the replication's, the vote's
-	raftTimeout = 5 * time.Second // for one message to be answered; snapshots have up to patientLongest
+	raftPool    = 3               // idle connections per node: heartbeats, entries, votes
+	raftTimeout = 5 * time.Second // per request; snapshots get up to maxStall
 )
 
-// raftMember is the end of this node's Raft transport.
+// raftMember is the transport of this node's member of one Raft group.
 type raftMember struct {
 	transport raftTransport
 	stream    *raftStream
 }
 
-// Transport returns the transport of this node's member of the metadata's Raft group. Server addresses are node ids; where the nodes are is looked up
-// in the book whenever a connection is made. It is the same until it is closed, which raft.Raft does when it shuts down; then
-// the next call makes a new one. While there is none, other members are refused with ErrNotReady.
+// Transport returns the Raft transport of the metadata group. Its server addresses are node ids,
+// which each dial resolves through the address book. Calls return the same transport until it is
+// closed, as Raft does at shutdown. While none is open, other members are refused with ErrNotReady.
 func (n *Network) Transport() raft.Transport { return n.GroupTransport(0) }
 
 // GroupTransport is Transport for another Raft group, whose id is not 0.
@@ -56,7 +56,8 @@ func (n *Network) GroupTransport(group uint64) raft.Transport {
 	return m.transport
 }
 
-// debugLog takes the lines of Raft's transport. What they tell is told by Raft itself or by the links, once and in better words.
+// debugLog logs the output of Raft's transport at debug level. Its errors are also reported
+// elsewhere.
 type debugLog struct{ log *slog.Logger }
 
 func (d debugLog) Write(b []byte) (int, error) {
@@ -69,12 +70,12 @@ type raftStream struct {
 	network *Network
 	group   uint64
 	in      *connQueue
-	life    context.Context // ends when the stream is closed, and so does whatever dials
+	life    context.Context // cancelled by Close, which aborts dials
 	end     context.CancelFunc
 
 	mu     sync.Mutex
 	closed bool
-	conns  map[*conn]struct{} // that this transport made or took
+	conns  map[*conn]struct{} // dialed and accepted
 }
 
 // nodeAddr is a node id in the place of an address.
@@ -120,7 +121,7 @@ func (s *raftStream) Dial(node raft.ServerAddress, timeout time.Duration) (net.C
 	return s.keep(c), nil
 }
 
-// keep notes a connection, so that it ends with the transport.
+// keep registers a connection, so that it is closed with the transport.
 func (s *raftStream) keep(c *conn) net.Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -132,7 +133,7 @@ func (s *raftStream) keep(c *conn) net.Conn {
 	return &raftConn{patient{Conn: c}, c, s}
 }
 
-// raftConn is a connection that leaves its stream when it is closed.
+// raftConn is a connection that unregisters itself on Close.
 type raftConn struct {
 	patient
 	conn   *conn
@@ -168,7 +169,7 @@ func (s *raftStream) Close() error {
 	n.mu.Unlock()
 	close(s.in.done)
 	for c := range conns {
-		_ = c.kill() // whose end it is anyway
+		_ = c.kill() // its owner sees the error
 	}
 	return nil
 }

@@ -37,7 +37,7 @@ func (n *Network) relay(c *conn) {
 		n.log.Debug("connection not relayed", "from", c.peer.label(), "error", err)
 		return
 	}
-	end := func() { _, _ = c.Close(), target.Close() } // the two ends report what this means for them
+	end := func() { _, _ = c.Close(), target.Close() } // the endpoints report any failure
 	defer context.AfterFunc(n.life, end)()
 	pass := func(to, from net.Conn) {
 		defer end()

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// steadyTimeouts is for how many failure timeouts a direct link must work before it replaces a
-// relay. Each change of the route closes connections, so a flapping link must not cause many.
+// steadyTimeouts is the number of failure timeouts for which a direct link must work before it
+// replaces a relay. Each route change closes connections, so a flapping link must not cause many.
 const steadyTimeouts = 6
 
 // route is how connections to a node are made. It is immutable.
@@ -23,7 +23,7 @@ func newRoute(via string) *route {
 	return r
 }
 
-// route returns the current route to a node. That to a node which is not watched is direct.
+// route returns the current route to a node. Unwatched nodes are dialed directly.
 func (d *detector) route(node string) *route {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -50,7 +50,7 @@ func (d *detector) paths(self string, w *watched) (direct bool, relays []string)
 	return linked(w), relays
 }
 
-// Relays returns the nodes that this one reaches only through another, each with that other one.
+// Relays maps each node that is reachable only through a relay to that relay.
 func (n *Network) Relays() map[string]string {
 	n.detector.mu.Lock()
 	defer n.detector.mu.Unlock()

@@ -7,5 +7,5 @@ import (
 	"time"
 )
 
-// setUserTimeout is only known on Linux. Elsewhere keepalive probes and the signs of life of gRPC do the work alone.
+// setUserTimeout does nothing outside Linux, where TCP keepalives and gRPC pings must suffice.
 func setUserTimeout(*net.TCPConn, time.Duration) error { return nil }

@@ -5,13 +5,14 @@ import (
 	"net"
 )
 
-// OnStream has fn serve the connections that other nodes make with Dial. node is who calls, proven as by every handshake. Each
-// connection has a goroutine of its own and is closed when fn returns. OnStream is called once, before Serve.
+// OnStream sets the handler for connections that other nodes open with Dial. node is the dialer's
+// authenticated id. fn runs on its own goroutine, and the connection is closed when it returns.
+// OnStream must be called once, before Serve.
 func (n *Network) OnStream(fn func(node string, c net.Conn)) { n.onStream = fn }
 
-// Dial connects to a node for a stream of bytes of the caller's own making, which the node's OnStream serves. Errors: ErrUnknownNode,
-// ErrSelf, ErrClosed, ErrNotReady, and those of connecting. It takes at most Options.DialTimeout. The connection is closed by the
-// caller, or by Close.
+// Dial opens a raw byte stream to a node's OnStream handler, within Options.DialTimeout. The caller
+// closes it, as does Network.Close. Errors: ErrUnknownNode, ErrSelf, ErrClosed, ErrNotReady, and
+// dial errors.
 func (n *Network) Dial(ctx context.Context, node string) (net.Conn, error) {
 	c, err := n.dialNode(ctx, node, kindStream)
 	if err != nil {

@@ -10,8 +10,9 @@ import (
 )
 
 // sendAhead lets a leader send entries while its own disk writes them, so that a commit takes the
-// time of one sync instead of two. Raft believes that they are stored, and counts the leader towards
-// the majority. Three gates keep that belief inside Raft until the write has ended:
+// time of one sync instead of two. Raft assumes that the entries are stored, and counts the leader
+// towards the majority. Three gates keep that assumption from having any effect until the write
+// ends:
 //
 //   - The member applies no such entry (member.ApplyBatch).
 //   - Followers are not told that it is committed (bounded).
@@ -27,7 +28,7 @@ type aheadWrite struct {
 	journal.Pending
 }
 
-// store begins to write entries. The write before has ended.
+// store starts writing entries. The previous write must have ended.
 func (a *sendAhead) store(log *journal.Log, entries []*raft.Log) error {
 	pending, err := log.Begin(entries)
 	if err != nil {

@@ -9,10 +9,11 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// What still lives in entries that are to be deleted is copied to the node's store before. Records are never stored there twice, not even
-// for a moment: the store takes blocks that overlap for the leftovers of a merge, and keeps the longer one. So only records in entries are
-// copied, those that follow each other in one block of the store, and what is left of a copy that did not come to its end is deleted,
-// durably, before the next one.
+// Compaction copies live records from the log to the node's store before it deletes their entries.
+// The store must never hold a record twice, even briefly: at startup it treats overlapping blocks
+// as leftovers of a merge and keeps only the longer one. So only records that are still in the log
+// are copied, each consecutive run as one block, and an unfinished copy is durably deleted before
+// the next one starts.
 
 // copied is a run of records that was copied to the store.
 type copied struct {
@@ -22,8 +23,8 @@ type copied struct {
 	to    piece
 }
 
-// copyOld copies what s has in entries before the given index to the node's store, durably, and puts the new places into s and into the
-// member's state.
+// copyOld durably copies to the node's store the blocks of s that have records in entries below
+// index before. It records their new locations in s and in the member's state.
 func (m *member) copyOld(s *state, before uint64) error {
 	w := newStoreWriter(m.store)
 	m.pressure.credit.Store(0)
@@ -48,8 +49,8 @@ func (m *member) copyOld(s *state, before uint64) error {
 	return nil
 }
 
-// copyBlock copies the records of b that are in the log. It changes b, which nobody else has. What is damaged is lost on this member: the
-// log must not grow for ever because of it.
+// copyBlock copies the records of b that are in the log. It modifies b, which must not be shared.
+// This member gives up records that it cannot read, because damage must not block compaction.
 func (m *member) copyBlock(w *storeWriter, queue uint64, b *storedBlock) (done []copied) {
 	var pieces []piece
 	base := b.desc.Base
@@ -82,7 +83,8 @@ func (m *member) copyBlock(w *storeWriter, queue uint64, b *storedBlock) (done [
 	return done
 }
 
-// replace puts the new places of records into the member's state. It returns what was deleted meanwhile.
+// replace records the new locations in the member's state. It returns the copies of blocks that
+// were deleted in the meantime.
 func (m *member) replace(done []copied) (rest []remains) {
 	type place struct {
 		index uint64
@@ -132,12 +134,12 @@ func (m *member) replace(done []copied) (rest []remains) {
 	return rest
 }
 
-// sweep deletes what the node's store has of the group's queues and the state does not know, durably. stored is what the store has found at
-// its start.
+// sweep durably deletes the stored blocks that the state does not refer to. stored is what the
+// node's store recovered for the group's queues at startup.
 func (m *member) sweep(stored map[uint64]*block.Recovered) error {
 	w := newStoreWriter(m.store)
 	for id, r := range stored {
-		if m.state.queues[id] == nil && len(r.Blocks) > 0 { // a crash came within Group.Delete
+		if m.state.queues[id] == nil && len(r.Blocks) > 0 { // a crash interrupted Group.Delete
 			w.written = append(w.written, remains{id, r.Blocks})
 		}
 	}
@@ -160,23 +162,24 @@ func (m *member) sweep(stored map[uint64]*block.Recovered) error {
 }
 
 const (
-	// maxWriting is how many bytes are on their way to the store.
+	// maxWriting bounds the bytes in flight to the store.
 	maxWriting = 4 << 20
-	// syncEvery is how many bytes are written at most before they are synced. If all were synced at the end, the syncs of the journal, on which
-	// publishers wait, would have to wait for them on the same disk.
+	// syncEvery bounds the bytes written between two syncs. One large sync at the end would delay
+	// the journal's syncs on the same disk, and publishers wait for those.
 	syncEvery = 4 << 20
 )
 
-// storeWriter puts blocks into the node's store. It implements block.OpOwner.
+// storeWriter writes to a block.Log with a bounded number of bytes in flight, and can undo its
+// puts. It implements block.OpOwner.
 type storeWriter struct {
 	store   block.Log
 	written []remains
-	hurry   bool // syncs do not keep the pace of lazy ops
-	dirty   int  // bytes submitted since the last sync was
+	hurry   bool // sync at once instead of lazily
+	dirty   int  // bytes submitted since the last sync
 
 	mu      sync.Mutex
 	idle    sync.Cond
-	writing int // bytes
+	writing int // bytes in flight
 	ops     int
 	err     error
 }

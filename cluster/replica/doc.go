@@ -1,39 +1,62 @@
-// Package replica carries the logs of replicated queues: a [Group] is this node's member of a Raft group, which has the logs of many queues.
+// Package replica replicates the contents of quorum queues with Raft.
 //
-// The node that leads a group has a [Reign]. That is the block.Log of the queue engines (amqp/queue) that run there: an operation is done
-// when a majority of the members, the leader among them, has synced it. Each member applies the entries, so that a new leader can start the
-// engines from what it knows ([Reign.Recovered]). Followers have no engines.
+// One Raft group carries many queues, and a [Group] is this node's member of one such group.
+// Package cluster/leadership/groups opens the members and decides which nodes have one. This
+// package knows nothing of clients, routing or the cluster's metadata.
 //
-// # The pure core
+// # Writing
 //
-// entry.go has the format of entries, state.go what they do. Neither knows of clocks, goroutines, files or Raft's workings: given the same
-// entries all members come to the same state. An entry counts only if it was made in the term in which it was appended, by the leader that
-// all members know from its first entry, right behind the one before. So nothing comes of what an engine proposed whose place another one
-// has taken, and a lost entry takes those behind it along.
+// The logic of a queue, called its engine (package amqp/queue), runs only on the group's leader. An
+// engine stores messages in blocks, which are batches of encoded messages (records) with
+// consecutive offsets. It submits operations such as "store this block" and "delete this block" to
+// a [LeaderLog], which packs the operations of all queues into Raft entries. An operation completes
+// when a majority of the members, including the leader, has synced its entry.
 //
-// # Where the bytes are
+// Every member applies the entries to an in-memory index. For each queue the index holds the
+// blocks, which of their messages are settled, the delivered mark (an upper bound on the offsets
+// that consumers may have received), and small values that the engine stores under numeric names,
+// such as deduplication keys. A new leader starts its engines from this index
+// ([LeaderLog.Recovered]).
 //
-// Entries are in the node's journal (store/journal), which is written once. A block remembers where in the log its records are. When the
-// log is cut, what is still alive in the part that goes is copied to the node's store before, as blocks of their own, and synced once. What
-// is consumed before is never written again. The log is cut by its length alone, so that an old message pins nothing but itself.
+// # Epochs
 //
-// Engines merge small blocks. An entry says so in some bytes, without the records.
+// A leader first commits an empty entry, whose log index is called the epoch. Its later entries
+// carry its Raft term, that epoch and a sequence number. Members ignore an entry if Raft appended
+// it in another term, if its epoch is not the current one, or if it is out of sequence. A late
+// proposal of a replaced engine therefore has no effect, and neither has any entry after a lost
+// one. This logic (entry.go, state.go) is deterministic and does no I/O. In tests, invariants.go
+// checks the index whenever it changes.
 //
-// A [Mirror] has another group get what this member has of a queue.
+// # Storage
+//
+// The Raft logs of all groups on a node share one write-ahead log, the journal (package
+// store/journal). The index points at the records inside the entries, so a message that is consumed
+// soon is written only once. When a log grows too long, the member compacts it: it copies the
+// remaining blocks of the oldest entries to the node's message store (package store), saves the
+// index as a snapshot, and deletes those entries. An old message thus never keeps the log from
+// shrinking. Merging small blocks changes the index and does not write them again.
+//
+// A follower that needs deleted entries receives the index and all blocks from the leader
+// (transfer.go). A [Mirror] copies one queue to another group.
 //
 // # Damage
 //
-// A member whose log may have lost its end is fenced ([Distrust], package fence) until it has caught
-// up. A member that cannot read a block gives up the lead, and replaces its copy once the leader has
-// verified its own (scrub.go). A member that does not understand an entry stops ([ErrHalted]).
+// A member that may have lost the end of its log cannot lead, and its vote is restricted, until it
+// has caught up ([Distrust], package internal/raftfence). A member that cannot read a block
+// transfers leadership, and replaces its copy once the leader has verified its own (scrub.go). A
+// member that cannot decode an entry stops ([ErrHalted]).
 //
-// # What is still plain
+// # Concurrency
 //
-//   - Followers answer one request after the other. Only a leader overlaps its write with other
-//     work (ahead.go).
-//   - The description of all blocks is copied when the log is cut, and written as a whole: 60 bytes a block. States (keys for
-//     deduplication) are in memory.
-//   - A member that is further behind than the log gets all messages, while its group's other work waits. Those that its store has are not
-//     written again.
-//   - A large message that was cut off by the end of a reign stays in the log until that is cut.
+// Group and LeaderLog are safe for concurrent use. Each LeaderLog has one goroutine that builds
+// entries and one that reports their results in order. Raft applies entries on a third.
+//
+// # Limitations
+//
+//   - A follower syncs one request at a time. Only the leader overlaps its write with other work.
+//   - Each compaction copies and writes the whole index, about 60 bytes per block.
+//   - A follower that needs a snapshot receives all messages and applies nothing meanwhile. It does
+//     not rewrite the blocks that its store already holds.
+//   - If an epoch ends in the middle of a message that spans several entries, the parts stay in the
+//     log until the next compaction.
 package replica

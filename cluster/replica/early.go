@@ -4,5 +4,5 @@ package replica
 
 import "github.com/brokerd/brokerd/amqp/block"
 
-// confirmEarly is for a bug that is planted on purpose (see the build tag): it does nothing.
+// confirmEarly is the hook for a planted bug (see the build tag). Here it does nothing.
 func (p *proposer) confirmEarly([]*block.Op) bool { return false }

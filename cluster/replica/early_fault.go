@@ -4,7 +4,8 @@ package replica
 
 import "github.com/brokerd/brokerd/amqp/block"
 
-// confirmEarly is a bug that is planted on purpose, which the tests must find: operations are done before a majority has them.
+// confirmEarly is a planted bug that the tests must find: operations complete before a majority has
+// stored them.
 func (p *proposer) confirmEarly(ops []*block.Op) bool {
 	for _, op := range ops {
 		finish(op, nil)

@@ -8,30 +8,31 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// version is the first byte of an entry. Members ignore entries of a version that they do not know.
+// version is the first byte of an entry. A member halts at an unknown version.
 const version = 1
 
-// header is what every entry begins with.
+// header starts every entry. See state.accepts for how it is used.
 type header struct {
-	// term is the one in which the leader made the entry. It may be appended in a later one: then it does not count.
+	// term is the Raft term in which the leader built the entry.
 	term uint64
-	// epoch is the index of the entry with which the leader began, 0 in that entry itself.
+	// epoch is the log index of the entry that started the epoch, or 0 in that entry itself.
 	epoch uint64
-	// number counts the entries of a reign from 1. One that does not follow the last one does not count.
+	// number is the entry's sequence number within the epoch, starting at 1.
 	number uint64
-	// time is the group's, in Unix milliseconds.
+	// time is the leader's clock in Unix milliseconds.
 	time int64
 }
 
-// opKind says what an op of an entry does.
+// opKind is the type of an op.
 type opKind uint8
 
 const (
-	// opPut stores a block: its description, and its last piece.
+	// opPut stores a block. It carries the descriptor and the last, usually the only, piece.
 	opPut opKind = 1 + iota
-	// opPart is a piece of a block that is too large for one entry. The put makes it exist.
+	// opPart carries a leading piece of a block that is too large for one entry. The block exists
+	// only once the opPut follows.
 	opPart
-	// opJoin makes one block of several that follow each other, and of records between them that are not stored yet.
+	// opJoin merges neighbouring blocks, and carries the records that fill the gaps between them.
 	opJoin
 	// opDelete deletes blocks.
 	opDelete
@@ -39,9 +40,9 @@ const (
 	opGone
 	// opMark sets the delivered mark.
 	opMark
-	// opState deletes states, and sets one if it has a length.
+	// opState deletes state values, and then sets one unless its data is empty.
 	opState
-	// opDrop deletes all of a queue.
+	// opDrop deletes a queue.
 	opDrop
 )
 
@@ -50,26 +51,27 @@ type op struct {
 	kind  opKind
 	queue uint64
 	desc  block.Desc
-	// data is the bytes of a put, a part or a state, at position pos of the entry.
+	// data is the payload of an opPut, opPart or opState.
 	data span
-	// joined is what a join is made of, by ascending offsets.
+	// joined lists the inputs of an opJoin by ascending offset.
 	joined []joined
-	remove []block.Desc // of a delete: Base and Count; of a state: Base and Size
+	remove []block.Desc // opDelete uses Base and Count; opState uses Base and Size
 	gone   []uint64
 	mark   uint64
 }
 
-// joined is a stored block, if its data is empty, or records that come with the entry.
+// joined is one input of an opJoin: an existing block if data is empty, otherwise records that the
+// entry carries.
 type joined struct {
 	base  uint64
 	count uint32
 	data  span
 }
 
-// span is bytes of an entry.
+// span is a range of bytes within an entry.
 type span struct {
 	pos, size, crc uint32
-	bytes          []byte // valid as long as the entry is
+	bytes          []byte // aliases the entry
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -105,7 +107,7 @@ func (e *encoder) desc(d block.Desc) {
 	e.buf = binary.AppendVarint(e.buf, d.MinDeadline)
 }
 
-// data writes bytes that are given in parts, with their checksum.
+// data writes the concatenation of parts, preceded by its length and checksum.
 func (e *encoder) data(parts ...[]byte) {
 	n, crc := 0, uint32(0)
 	for _, p := range parts {
@@ -119,10 +121,10 @@ func (e *encoder) data(parts ...[]byte) {
 	}
 }
 
-// errEntry says that bytes are no entry.
+// errEntry reports a malformed entry or snapshot.
 var errEntry = errors.New("entry makes no sense")
 
-// decoder reads what encoder has written. After an error all is zero.
+// decoder reads what encoder wrote. After an error its methods return zero values.
 type decoder struct {
 	buf []byte
 	pos int
@@ -163,7 +165,7 @@ func (d *decoder) small() uint32 {
 	return uint32(n)
 }
 
-// count reads how many things follow, each of which takes a byte at least.
+// count reads the length of a list whose elements occupy at least one byte each.
 func (d *decoder) count() int {
 	n := d.number()
 	if n > uint64(len(d.buf)-d.pos) {
@@ -259,7 +261,7 @@ func (d *decoder) op() (o op) {
 	return o
 }
 
-// encode writes op, and what goes with it, with data as the last piece of its records.
+// encode writes o and the operations in o.With. For a put, data is the last piece of its records.
 func (e *encoder) encode(o *block.Op, data ...[]byte) {
 	switch o.Kind {
 	case block.OpPut:
@@ -325,8 +327,8 @@ func (e *encoder) encode(o *block.Op, data ...[]byte) {
 // opDropQueue is the kind of the op that stands for block.Log's DropQueue.
 const opDropQueue block.OpKind = 250
 
-// split returns what the block of an OpReplace is made of: the blocks that it replaces, and the records between them. Those are consumed, and
-// were never stored.
+// split returns the inputs of an OpReplace: the blocks that it replaces, and the records between
+// them, which are already consumed and not stored.
 func split(o *block.Op) (parts []joined) {
 	end := o.Desc.Base + uint64(o.Desc.Count)
 	at, pos := o.Desc.Base, 0

@@ -19,34 +19,38 @@ import (
 	"github.com/brokerd/brokerd/store/journal"
 )
 
-// Options make a Group.
+// Options configure a Group.
 type Options struct {
-	// ID is the group's, which is never used again for another one.
+	// ID identifies the group. It is never reused.
 	ID uint64
 	// Node is this member's id.
 	Node string
-	// Members are those of a new group, this one included. They do not count once there is a log.
+	// Members are the initial members of a new group, including this one. An existing log overrides
+	// them.
 	Members []raft.Server
-	// Alone makes this member the only one, as the others are lost for ever for the greater part. Of those that are left it has the latest entry.
+	// Alone makes this member the only one, to recover from the permanent loss of a majority. It
+	// must have the most up-to-date log of the survivors.
 	Alone bool
 	// Transport carries Raft's messages of this group alone. The group closes it.
 	Transport raft.Transport
-	// Journal has the log of the group, and Snapshots small files that say what the log before was.
+	// Journal holds the group's log, and Snapshots its snapshot files.
 	Journal   *journal.Journal
 	Snapshots journal.Disk
-	// Store is the node's: it takes what lives longer than the log, and what engines write out to free memory. Stored is what it has found at its
-	// start of the group's queues.
+	// Store is the node's message store. It receives the blocks that outlive their log entries, and
+	// those that engines spill to free memory. Stored is what it recovered for the group's queues
+	// at startup.
 	Store  block.Log
 	Stored map[uint64]*block.Recovered
-	// KeepLog is how many bytes of the log stay, for members that were away. Between one and two times as many are there, and less if other groups write
-	// more: the journal does not grow beyond four times as many for any group. 256 MiB by default.
+	// KeepLog is the number of log bytes that compaction retains for lagging members; the default
+	// is 256 MiB. The log varies between one and two times that size. It is shorter if other groups
+	// write more, because no group may pin more than four times KeepLog of the journal.
 	KeepLog int64
-	// Timeout is how long a member waits for word from the leader before it stands for election: 2 s by default. A leader that reaches no
-	// majority steps down after three quarters of it.
+	// Timeout is Raft's heartbeat and election timeout; the default is 2 s. A leader that reaches
+	// no majority steps down after three quarters of it.
 	Timeout time.Duration
-	// OnLead is called when this node has begun to lead the group, and must not block. It may be nil.
+	// OnLead is called when this node starts an epoch as leader. It must not block, and may be nil.
 	OnLead func(*LeaderLog)
-	// Peers returns the nodes that are to be members, whatever the log says; by default Members.
+	// Peers returns the intended members, regardless of the log. The default returns Members.
 	Peers func() []string
 	// RecoveryWait is raftfence.Options.Patience.
 	RecoveryWait time.Duration
@@ -57,7 +61,8 @@ type Options struct {
 	// Neither may block; both may be nil.
 	OnDamage      func()
 	OnReplaceable func(*Group)
-	// repeat is how often a leader tells members that have everything how far all is committed: every second by default.
+	// commitTimeout is how often a leader resends the commit index to followers that are caught up;
+	// the default is 1 s.
 	repeat time.Duration
 	// Now is the clock, in Unix milliseconds; nil for the system's.
 	Now    func() int64
@@ -95,7 +100,8 @@ func (o *Options) setDefaults() {
 	}
 }
 
-// maxSent is how many entries one message to a member may have. Both ends hold it in memory: up to 16 MiB.
+// maxSent bounds the entries in one AppendEntries request to 16 MiB, which both ends hold in
+// memory.
 const maxSent = 16 << 20 / maxEntry
 
 // raftConfig returns Raft's settings. A short CommitTimeout sends empty messages all the time.
@@ -123,12 +129,12 @@ type Group struct {
 	fence     *raftfence.Fence
 	log       *journal.Log
 	snapshots *snapshots
-	transport raft.WithClose  // of raft
-	heard     chan<- raft.RPC // by raft
+	transport raft.WithClose
+	heard     chan<- raft.RPC
 
-	leads      chan bool     // from Raft
-	full       chan struct{} // see push
-	ended      chan struct{} // capacity 1: a reign is over
+	leads      chan bool     // leadership changes, from Raft
+	full       chan struct{} // capacity 1: a follower was sent a full batch; see push
+	ended      chan struct{} // capacity 1: a failed entry ended the epoch
 	stop       chan struct{}
 	background sync.WaitGroup
 	close      sync.Once
@@ -139,11 +145,11 @@ type Group struct {
 
 	mu        sync.Mutex
 	closing   bool
-	leaderLog *LeaderLog    // nil: this node does not lead
-	changed   chan struct{} // closed when reign changes
+	leaderLog *LeaderLog    // nil unless this node leads
+	changed   chan struct{} // closed and replaced when leaderLog changes
 }
 
-// Open starts this node's member. It deletes from the node's store what the group's queues do not need.
+// Open starts this node's member. It deletes stored blocks that the group's queues no longer use.
 func Open(o Options) (*Group, error) {
 	o.setDefaults()
 	g := &Group{opts: o, log: o.Journal.Log(o.ID), leads: make(chan bool, 16), full: make(chan struct{}, 1), ended: make(chan struct{}, 1),
@@ -163,7 +169,7 @@ func Open(o Options) (*Group, error) {
 		fenced := g.fence.Raised()
 		g.fence.Run(g.raft, g.stop)
 		if m := g.Members(); len(m) == 1 && m[0] == (Member{o.Node, true}) {
-			g.Stand() // there is nobody to wait for
+			g.Stand() // the only voter need not wait for the election timeout
 		}
 		g.scrub(fenced || o.ScrubInterval > 0)
 	})
@@ -171,7 +177,8 @@ func Open(o Options) (*Group, error) {
 	return g, nil
 }
 
-// Delete deletes everything that the member has on disk. It is closed, and the group can do without it.
+// Delete deletes all of the member's data from disk. The member must be closed, and the group must
+// no longer need it.
 func (g *Group) Delete() error {
 	if err := Forget(g.opts.Journal, g.opts.Snapshots, g.opts.ID); err != nil {
 		return err
@@ -179,7 +186,7 @@ func (g *Group) Delete() error {
 	return g.deleteBlocks()
 }
 
-// deleteBlocks durably deletes what the closed member has in the node's store.
+// deleteBlocks durably deletes the closed member's blocks from the node's store.
 func (g *Group) deleteBlocks() error {
 	w := newStoreWriter(g.opts.Store)
 	for id, q := range g.member.state.queues {
@@ -188,9 +195,9 @@ func (g *Group) deleteBlocks() error {
 	return w.undo()
 }
 
-// Forget deletes what a group has in the journal and in snapshots. Nobody has it open.
+// Forget deletes a group's log and snapshots. The group must not be open.
 func Forget(j *journal.Journal, snapshots journal.Disk, group uint64) error {
-	if err := j.Drop(group); err != nil { // first: see Group.open
+	if err := j.Drop(group); err != nil { // first: see Group.restore
 		return fmt.Errorf("replica: deleting the log of group %d: %w", group, err)
 	}
 	if err := removeSnapshots(snapshots, group); err != nil {
@@ -238,15 +245,16 @@ func (g *Group) open() error {
 	return nil
 }
 
-// blank says that the member has nothing, not even the first entry.
+// blank reports whether the member has neither a log entry nor a snapshot.
 func (g *Group) blank() bool {
 	last, _ := g.log.LastIndex()
 	return last == 0 && g.snapshots.end.Load() == nil
 }
 
-// bootstrap writes the first entry of a new group, which says who its members are.
+// bootstrap writes the first entry of a new group, which lists its members.
 func (g *Group) bootstrap(config *raft.Config, snapshots raft.SnapshotStore) error {
-	// A crash within an earlier attempt leaves the first term and no log. Nothing was promised to anybody then.
+	// A crash during an earlier attempt leaves term 1 and no log. The member has acknowledged
+	// nothing then, so it can start over.
 	if last, _ := g.log.LastIndex(); last == 0 {
 		if n, err := g.log.GetUint64(keyTerm); err == nil && n == 1 {
 			if err := g.log.SetUint64(keyTerm, 0); err != nil {
@@ -261,7 +269,8 @@ func (g *Group) bootstrap(config *raft.Config, snapshots raft.SnapshotStore) err
 	return raft.BootstrapCluster(config, g.log, g.log, snapshots, g.opts.Transport, raft.Configuration{Servers: g.opts.Members})
 }
 
-// LeaderLog returns the present reign, once this node leads the group and has applied everything that was committed before.
+// LeaderLog waits until this node leads the group and has applied all entries of earlier leaders,
+// and returns the current leader log.
 func (g *Group) LeaderLog(ctx context.Context) (*LeaderLog, error) {
 	for {
 		g.mu.Lock()
@@ -280,7 +289,8 @@ func (g *Group) LeaderLog(ctx context.Context) (*LeaderLog, error) {
 	}
 }
 
-// Queues returns the queues of which the group has something. The caller drops those that are deleted: see Reign.DropQueue.
+// Queues returns the ids of the queues that have data in the group. The caller must drop those that
+// no longer exist; see [LeaderLog.DropQueue].
 func (g *Group) Queues() (list []uint64) {
 	g.member.mu.RLock()
 	defer g.member.mu.RUnlock()
@@ -290,7 +300,7 @@ func (g *Group) Queues() (list []uint64) {
 	return list
 }
 
-// State returns the state of that name that this member has of a queue, "" if there is none.
+// State returns this member's copy of a queue's named state value, or "" if there is none.
 func (g *Group) State(queue, name uint64) string {
 	g.member.mu.RLock()
 	defer g.member.mu.RUnlock()
@@ -300,7 +310,8 @@ func (g *Group) State(queue, name uint64) string {
 	return ""
 }
 
-// Close ends the member. The journal stays open. A leader that reaches no majority takes as long as it needs to notice that.
+// Close shuts the member down and leaves the journal open. On a leader without a majority it blocks
+// until the leader's lease expires.
 func (g *Group) Close() error {
 	g.close.Do(func() {
 		close(g.stop)
@@ -312,27 +323,30 @@ func (g *Group) Close() error {
 		g.succeed(old, nil)
 		var err error
 		if g.raft.State() != raft.Leader {
-			// The leader may be sending this member all that the group has. Raft would wait for the end of that, only to forget it.
+			// Abort any incoming snapshot transfer. Raft would wait for it and then discard it.
 			err = g.transport.Close()
 		}
-		// Raft forgets what it has just given to the state machine when it is shut down, and never answers. So everything is answered before.
+		// At shutdown Raft never resolves the futures of entries that it has just passed to the
+		// state machine. So wait for all futures first.
 		g.background.Wait()
 		ended := g.raft.Shutdown()
-		// Raft would close the transport when its senders have ended, which may wait for the answer of a member that hangs.
+		// Raft closes the transport only after its senders end, and they may be waiting for a hung
+		// member.
 		g.closed = errors.Join(err, g.transport.Close(), ended.Error())
 		_ = g.member.ahead.waitAll() // the log may be opened again; the journal reports a failure
 	})
 	return g.closed
 }
 
-// announce makes r the present reign.
+// announce makes r the current leader log and calls OnLead.
 func (g *Group) announce(r *LeaderLog) {
 	if g.succeed(nil, r) && g.opts.OnLead != nil {
 		g.opts.OnLead(r)
 	}
 }
 
-// succeed puts next in the place of old, if that is the present reign, and ends old. If it does not, next is over as well.
+// swapLeaderLog replaces old with next if old is current, and reports whether it did. It always
+// ends old, and ends next if the swap fails. Either may be nil.
 func (g *Group) succeed(old, next *LeaderLog) bool {
 	g.mu.Lock()
 	ok := g.leaderLog == old && (next == nil || !g.closing)
@@ -351,7 +365,8 @@ func (g *Group) succeed(old, next *LeaderLog) bool {
 	return ok
 }
 
-// stepDown ends a reign in which an entry failed. If this node still leads, another one begins.
+// stepDown ends the epoch of r after an entry failed. If this node is still Raft's leader, it
+// starts another epoch.
 func (g *Group) stepDown(r *LeaderLog) {
 	g.succeed(r, nil)
 	select {
@@ -360,10 +375,10 @@ func (g *Group) stepDown(r *LeaderLog) {
 	}
 }
 
-// leadPause is the time between two attempts to begin a reign.
+// leadPause is the delay between two attempts to start an epoch.
 const leadPause = 50 * time.Millisecond
 
-// lead begins a reign whenever Raft has made this node the leader.
+// lead starts an epoch whenever this node is Raft's leader and has no leader log.
 func (g *Group) lead() {
 	leader := false
 	var again <-chan time.Time
@@ -394,7 +409,7 @@ func (g *Group) lead() {
 	}
 }
 
-// begin begins a reign: with an entry that has nothing in it, and that this node has applied.
+// begin starts an epoch by committing and applying an empty entry. It reports whether it succeeded.
 func (g *Group) begin() bool {
 	r := newLeaderLog(g, g.raft.CurrentTerm())
 	var e encoder
@@ -414,27 +429,28 @@ func (g *Group) begin() bool {
 	return true
 }
 
-// push has Raft's senders go on. One that is woken sends a message, and sleeps until there is another entry or CommitTimeout is over, even if its member needs
-// more than a message may have. So that gets another entry, which does not count, as it is of no term. It is not for the proposer, whose entries may all wait
-// for this very member.
+// push keeps a lagging follower supplied. Raft sends one batch per wake-up, and then sleeps until
+// the next entry or CommitTimeout. So after a full batch push appends a no-op, which members ignore
+// because its term is 0. The proposer cannot do this: all its slots may be waiting for that
+// follower.
 func (g *Group) push() {
 	var e encoder
 	e.begin(header{})
 	for {
 		select {
 		case <-g.full:
-			_ = g.raft.Apply(e.buf, time.Second) // no matter whether this node still leads
+			_ = g.raft.Apply(e.buf, time.Second) // harmless if this node no longer leads
 		case <-g.stop:
 			return
 		}
 	}
 }
 
-// compactEvery is how often the length of the log is looked at.
+// compactEvery is how often compact checks the length of the log.
 const compactEvery = time.Second
 
-// compact takes a snapshot when the log has twice the length that stays, or the journal since its first
-// entry has reached spanCut. Raft then deletes its beginning.
+// compact takes a snapshot when the log reaches twice KeepLog, or pins spanCut of the journal. Raft
+// then deletes the oldest entries.
 func (g *Group) compact() {
 	tick := clock.NewTicker(min(compactEvery, g.opts.Timeout/4))
 	defer tick.Stop()
@@ -460,12 +476,14 @@ func (g *Group) compact() {
 	}
 }
 
-// moveShare is how many times as much as a log that cannot be cut others have to write, before that is written again.
+// moveShare bounds the write amplification of relocateLog: a log is rewritten only after the
+// journal has grown by this multiple of its size.
 const moveShare = 4
 
-// moveOn has a log that stands still written again at the end of the journal, which would else keep all that other groups write. That is for a
-// group without majority: what it has not applied cannot be cut. It takes and returns the span of the log after the last attempt, so that
-// attempts that fail cost no more than those that succeed.
+// relocateLog rewrites a stalled log at the end of the journal. A group without a majority cannot
+// compact its unapplied entries, which would pin everything that other groups write later. tried
+// and the result are the log's span after the last attempt, so that failed attempts are no more
+// frequent than successful ones.
 func (g *Group) moveOn(tried int64) int64 {
 	if span := g.log.Span(); span < max(spanCut*g.opts.KeepLog/4, tried)+moveShare*g.log.Bytes() {
 		return min(tried, span)
@@ -476,15 +494,16 @@ func (g *Group) moveOn(tried int64) int64 {
 	return g.log.Span()
 }
 
-// cutAgain takes the last snapshot once more, so that less of the log stays. Raft does not as long as this node has applied nothing since its start, which may
-// be for ever if the group is idle, or has no majority.
+// cutAgain retakes the last snapshot to shorten the log. Raft refuses to take one until this node
+// has applied an entry since startup, which may never happen in a group that is idle or has no
+// majority.
 func (g *Group) cutAgain() error {
 	s := g.snapshots
 	s.mu.Lock()
 	there, last := s.name != "", s.last
 	s.mu.Unlock()
 	first, err := g.log.FirstIndex()
-	if err != nil || !there || first == 0 || first > last.Index { // what is behind it was not applied, and is needed
+	if err != nil || !there || first == 0 || first > last.Index { // later entries are unapplied
 		return err
 	}
 	taken, err := g.member.Snapshot()
@@ -497,7 +516,8 @@ func (g *Group) cutAgain() error {
 	return g.log.DeleteRange(first, last.Index)
 }
 
-// proposeNoop adds an entry that changes nothing, if this member leads: then all can take a snapshot of a group that is idle.
+// proposeNoop appends a no-op if this member leads, so that all members of an idle group can take a
+// snapshot.
 func (g *Group) proposeNoop() {
 	g.mu.Lock()
 	r := g.leaderLog

@@ -24,7 +24,7 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// planted says whether the package was built with a bug, which the test must find then.
+// planted reports whether the package was built with a bug, which the test must find then.
 func planted(tag string) bool {
 	info, _ := debug.ReadBuildInfo()
 	for _, s := range info.Settings {
@@ -91,7 +91,7 @@ func (w *world) do(op *block.Op) {
 	})
 }
 
-// try says whether op was stored. If the reign ends, it may have been all the same.
+// try reports whether op was stored. If the reign ends, it may have been all the same.
 func try(r *LeaderLog, op *block.Op) bool {
 	again := *op
 	select {
@@ -109,7 +109,7 @@ func put(base, n uint64, size int) *block.Op {
 		Size: uint32(b.Size()), Bodies: uint32(b.Bodies)}}
 }
 
-// has says whether a new engine would find the block of op.
+// has reports whether a new engine would find the block of op.
 func has(r *LeaderLog, op *block.Op) bool {
 	return slices.Contains(r.Recovered(queueID).Blocks, op.Desc)
 }

@@ -78,7 +78,7 @@ func (h *history) serve(n *node, r *LeaderLog) {
 	})
 }
 
-// over says whether the reign has ended: then the engine refuses everything.
+// over reports whether the reign has ended: then the engine refuses everything.
 func (e *engine) over() bool {
 	select {
 	case <-e.leaderLog.Over():

@@ -2,5 +2,6 @@
 
 package replica
 
-// With this figure a log has its full length after seconds, so that what grows beyond it is seen. It is for TestSoak of test/e2e.
+// keepLog is small here, so that a log reaches its full length within seconds and TestSoak
+// (test/e2e) sees any growth beyond it.
 const keepLog = 4 << 20

@@ -8,25 +8,26 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// ErrSteppedDown fails operations once their reign is over. It leaves open whether what was under way has been stored.
+// ErrSteppedDown fails operations whose epoch has ended. An operation that was in flight may still
+// be committed.
 var ErrSteppedDown = errors.New("this node does not lead the group any more")
 
-// LeaderLog is the time in which this node leads the group, and the log of the queue engines that run in it: it implements [block.Log]. Done
-// means that a majority of the members, this one among them, has synced the operation. An engine lives for one reign: nothing that it had
-// in hand is proposed in another.
+// LeaderLog is the [block.Log] of the queue engines on this node for one epoch. An operation
+// completes when a majority of the members, including this one, has synced it. An engine must not
+// outlive its LeaderLog: its pending operations are never proposed in another epoch.
 //
-// When it is over everything fails with ErrDeposed: an engine delivers no message above the last
-// mark that is stored, so it runs dry by itself.
+// After the epoch ends, operations fail with ErrSteppedDown. The engine then cannot raise its
+// delivered mark, so it stops delivering even if nothing else tells it to.
 type LeaderLog struct {
 	g *Group
-	// id is the index of the entry with which it began, term that of Raft.
+	// id is the epoch, and term the Raft term in which it started.
 	id, term uint64
 
 	mu   sync.Mutex
-	ops  []*block.Op // submitted
+	ops  []*block.Op // submitted, not yet collected by the proposer
 	over bool
-	wake chan struct{} // capacity 1
-	done chan struct{} // closed when it is over
+	wake chan struct{} // capacity 1: wakes the proposer
+	done chan struct{} // closed when over is set
 }
 
 var _ block.Log = (*LeaderLog)(nil)
@@ -35,31 +36,34 @@ func newLeaderLog(g *Group, term uint64) *LeaderLog {
 	return &LeaderLog{g: g, term: term, wake: make(chan struct{}, 1), done: make(chan struct{})}
 }
 
-// ID is a number that is greater than that of all earlier reigns of the group.
+// ID returns the epoch, which is greater than all earlier epochs of the group.
 func (r *LeaderLog) ID() uint64 { return r.id }
 
-// Term is Raft's. Later reigns have a greater one, or the same.
+// Term returns the Raft term. One term may contain several epochs.
 func (r *LeaderLog) Term() uint64 { return r.term }
 
-// Over is closed when the reign is over, as far as this node knows.
+// Over returns a channel that is closed when this node learns that the epoch has ended.
 func (r *LeaderLog) Over() <-chan struct{} { return r.done }
 
-// Recovered returns what an engine begins with. All that was committed before this reign is in it.
+// Recovered returns the data from which a queue's engine starts. It includes everything committed
+// before this epoch.
 func (r *LeaderLog) Recovered(queue uint64) *block.Recovered { return r.g.member.recovered(queue) }
 
-// Queues returns the queues that the group has.
+// Queues returns the ids of the queues that have data in the group.
 func (r *LeaderLog) Queues() []uint64 { return r.g.Queues() }
 
-// State returns the state of that name that was committed for a queue, "" if there is none.
+// State returns the committed value of a queue's named state, or "" if there is none.
 func (r *LeaderLog) State(queue, name uint64) string { return r.g.State(queue, name) }
 
-// ProposeNoop adds an entry that changes nothing. With it the other members learn that those before are committed.
-func (r *LeaderLog) ProposeNoop() { r.DropQueue(0) } // there is none
+// ProposeNoop appends a no-op, from which followers learn that earlier entries are committed.
+func (r *LeaderLog) ProposeNoop() { r.DropQueue(0) } // no queue has id 0
 
-// Pauses returns a number that grows whenever this process has stood still for so long that there may be another leader. It does not wait.
+// Pauses returns a counter that increases whenever this process was suspended for long enough that
+// another leader may have been elected. It does not block.
 func (r *LeaderLog) Pauses() uint32 { return r.g.pauses.count() }
 
-// Submit implements block.Log. What is written only to free memory goes to this node's store.
+// Submit implements block.Log. Spilled blocks, which are written only to free memory, go to this
+// node's store and are not replicated.
 func (r *LeaderLog) Submit(op *block.Op) {
 	switch op.Kind {
 	case block.OpPut:
@@ -107,9 +111,10 @@ func (r *LeaderLog) Load(queue uint64, d block.Desc) ([]byte, error) {
 	}
 	records, err := r.g.member.load(queue, d)
 	if errors.Is(err, block.ErrCorrupt) && r.g.member.find(queue, d) != nil && r.g.hasOthers() {
-		// The engine would give up the messages, on all members. Others have them, and are to lead.
+		// On block.ErrCorrupt the engine would delete the messages on all members. Hide that error,
+		// and let a member with an intact copy lead.
 		go r.g.yield(err)
-		return nil, fmt.Errorf("this member cannot read what it has, and hands over the lead: %v", err) // not as block.ErrCorrupt
+		return nil, fmt.Errorf("this member cannot read what it has, and hands over the lead: %v", err)
 	}
 	return records, err
 }
@@ -127,7 +132,7 @@ func (r *LeaderLog) take() []*block.Op {
 	return ops
 }
 
-// end ends the reign. The proposer answers what was submitted before.
+// end ends the epoch. The proposer still answers the operations submitted so far.
 func (r *LeaderLog) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -137,7 +142,7 @@ func (r *LeaderLog) end() {
 	}
 }
 
-// finish tells the owner of a claimed op.
+// finish reports the result of a claimed op to its owner.
 func finish(op *block.Op, err error) {
 	if op.Owner != nil {
 		op.Owner.Done(op, err)

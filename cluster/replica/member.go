@@ -16,19 +16,21 @@ import (
 	"github.com/brokerd/brokerd/store/journal"
 )
 
-// member is this node's copy of the group's queues. Raft applies entries from one goroutine; everybody else reads.
+// member is the Raft state machine: this node's copy of the group's queues. Raft applies entries on
+// one goroutine, while others read concurrently.
 type member struct {
-	closing atomic.Bool // transfers end
+	closing atomic.Bool // aborts copies and snapshot transfers
 	halted  sharedError // wraps ErrHalted, or the error of a write that was sent ahead
-	// damaged is called, if it is set, when something cannot be read that another member waits for.
+	// damaged, once set, is called when a block or entry cannot be read.
 	damaged atomic.Pointer[func(error)]
 
 	log    *journal.Log
-	store  block.Log // of the node
+	store  block.Log // the node's message store
 	logger *slog.Logger
 
-	// copying is held by who moves records from the log to the store: Persist, and who receives a transfer. It is held for reading by who
-	// sends one. applying is held while entries are applied, and by who receives a transfer. They are taken in this order, and before mu.
+	// copying is write-locked while records move to the store, by compaction or an incoming
+	// transfer, and read-locked during an outgoing transfer. applying is held while entries are
+	// applied and during an incoming transfer. The lock order is copying, applying, mu.
 	copying  sync.RWMutex
 	applying sync.Mutex
 
@@ -41,7 +43,7 @@ type member struct {
 
 var _ raft.BatchingFSM = (*member)(nil)
 
-// report says that something cannot be read that another member waits for.
+// report passes a read error to the damaged callback, unless the error is transient.
 func (m *member) report(err error) {
 	if errors.Is(err, errPassing) {
 		return
@@ -54,7 +56,7 @@ func (m *member) report(err error) {
 // Apply implements raft.FSM.
 func (m *member) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch implements raft.BatchingFSM. The results say whether the entries count.
+// ApplyBatch implements raft.BatchingFSM. The result of an entry is true if it took effect.
 func (m *member) ApplyBatch(list []*raft.Log) []any {
 	if err := m.ahead.wait(list[len(list)-1].Index); err != nil {
 		m.halted.set(err)
@@ -65,7 +67,7 @@ func (m *member) ApplyBatch(list []*raft.Log) []any {
 	var rest []remains
 	m.mu.Lock()
 	for i, l := range list {
-		if l.Index <= m.state.index || m.halted.get() != nil { // a snapshot from the leader may have it
+		if l.Index <= m.state.index || m.halted.get() != nil { // a snapshot may include it
 			continue
 		}
 		if l.Type == raft.LogConfiguration {
@@ -86,10 +88,10 @@ func (m *member) ApplyBatch(list []*raft.Log) []any {
 	return results
 }
 
-// removeBatch is how many blocks are deleted at once, so that what others write meanwhile does not wait for long.
+// removeBatch bounds the blocks deleted by one operation, so that other writes do not wait long.
 const removeBatch = 256
 
-// remove deletes from the node's store what nobody needs any more.
+// remove deletes garbage from the node's store in the background.
 func (m *member) remove(rest []remains) {
 	for _, r := range rest {
 		for part := range slices.Chunk(r.blocks, removeBatch) {
@@ -98,8 +100,9 @@ func (m *member) remove(rest []remains) {
 	}
 }
 
-// whole returns a copy of the state that has the bytes of blocks that have come in part only. It must not wait until they are complete: their
-// leader may be gone, and the entry that says so may need the very member that the copy is for. The caller holds copying.
+// cloneWithParts returns a copy of the state that includes the bytes of incomplete blocks. It
+// cannot wait for them to complete: their leader may be gone, and the entry that discards them may
+// need the acknowledgement of the follower that this copy is for. The caller holds copying.
 func (m *member) whole() (*state, error) {
 	m.mu.RLock()
 	s := m.state.clone()
@@ -116,10 +119,12 @@ func (m *member) whole() (*state, error) {
 	return s, nil
 }
 
-// Restore implements raft.FSM. Raft calls it when a snapshot has come from the leader. That has taken effect by then, see install.
+// Restore implements raft.FSM. It does nothing, because sink.Close has already installed the
+// leader's snapshot.
 func (m *member) Restore(io.ReadCloser) error { return nil }
 
-// install puts the state that came from the leader in the place of the present one. The caller holds copying and applying.
+// install replaces the state with one received from the leader. The caller holds copying and
+// applying.
 func (m *member) install(next *state) {
 	var rest []remains
 	m.mu.Lock()
@@ -134,7 +139,7 @@ func (m *member) install(next *state) {
 	}
 	m.state = next
 	m.mu.Unlock()
-	m.log.Keep(next.index + 1) // Raft deletes the log now, but goes on to believe that it ends where it did
+	m.log.Keep(next.index + 1) // Raft now deletes the log, but keeps its cached last index
 	m.remove(rest)
 }
 
@@ -144,8 +149,8 @@ func (m *member) recovered(queue uint64) *block.Recovered {
 	return m.state.recovered(queue)
 }
 
-// find returns the pieces of a block, nil if there is no such block. A block that came in a transfer
-// as deleted has none.
+// find returns the pieces of a block, or nil if there is no such block. The result is empty but not
+// nil for a block that a transfer marked as deleted.
 func (m *member) find(queue uint64, d block.Desc) []piece {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -160,7 +165,7 @@ func (m *member) find(queue uint64, d block.Desc) []piece {
 	return nil
 }
 
-// uses says whether the state still has the records of b in the same place.
+// uses reports whether the state still refers to the records of b at the same location.
 func (m *member) uses(b owned) bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -178,7 +183,7 @@ func (s *state) uses(b owned) bool {
 	return false
 }
 
-// foresee returns the state after all entries of the log that can be read, committed or not.
+// replayLog returns the state that results from all readable log entries, committed or not.
 func (m *member) foresee() *state {
 	m.mu.RLock()
 	s := m.state.clone()
@@ -195,10 +200,11 @@ func (m *member) foresee() *state {
 	return s
 }
 
-// errPassing says that the node's store may have a block the next time.
+// errTransient marks a read from the node's store that may succeed on retry.
 var errPassing = errors.New("cannot be read for the moment")
 
-// load reads the records of a block. The error wraps block.ErrCorrupt if there is no such block, or it is damaged, and not if it may be there the next time.
+// load reads the records of a block. The error wraps block.ErrCorrupt if the block is missing or
+// damaged, but not if the failure is transient.
 func (m *member) load(queue uint64, d block.Desc) ([]byte, error) {
 	pieces := m.find(queue, d)
 	for {
@@ -221,7 +227,7 @@ func (m *member) load(queue uint64, d block.Desc) ([]byte, error) {
 	}
 }
 
-// read returns the records in pieces, the first of which has the given offset.
+// read returns the records in pieces. base is the offset of the first record.
 func (m *member) read(queue, base uint64, pieces []piece) ([]byte, error) {
 	size := 0
 	for _, p := range pieces {

@@ -11,11 +11,12 @@ import (
 // Member is a node that has a copy of the group's queues.
 type Member struct {
 	Node string
-	// Voter says that it counts for the majority. A new member does not before it has caught up.
+	// Voter is true if the member counts towards the majority. A new member becomes a voter once it
+	// has caught up.
 	Voter bool
 }
 
-// Members returns the members that the group has by this node's log.
+// Members returns the latest configuration in this node's log, which may be uncommitted.
 func (g *Group) Members() (list []Member) {
 	for _, s := range g.raft.GetConfiguration().Configuration().Servers {
 		list = append(list, Member{string(s.ID), s.Suffrage == raft.Voter})
@@ -23,7 +24,7 @@ func (g *Group) Members() (list []Member) {
 	return list
 }
 
-// Removed says whether the group has agreed, for certain, that a node is no member.
+// Removed reports whether the last applied configuration excludes node.
 func (g *Group) Removed(node string) bool {
 	g.member.mu.RLock()
 	defer g.member.mu.RUnlock()
@@ -38,12 +39,13 @@ func (g *Group) Applied() uint64 {
 	return g.member.state.index
 }
 
-// changeTimeout bounds how long a change of the members may wait for those before it.
+// changeTimeout bounds how long a membership change waits for earlier ones.
 const changeTimeout = 10 * time.Second
 
-// Change brings the members as near to those wanted as is possible now, and returns whether they are the same. New ones come before others go, and
-// get their votes one right after the other when level says that all have caught up: between two of them there may be an even number of votes, of
-// which no half can do without the other. It is for the leader.
+// Change moves the membership as close to want as is possible now, and reports whether it is
+// reached. Only the leader may call it. It adds members before it removes any. It promotes the new
+// members for which caughtUp is true back to back, because an even number of voters in between
+// cannot survive an even split.
 func (g *Group) Change(want []string, level func(node string) bool) (done bool, err error) {
 	for changed := true; changed; {
 		if done, changed, err = g.changeOne(want, level); err != nil {
@@ -53,7 +55,7 @@ func (g *Group) Change(want []string, level func(node string) bool) (done bool, 
 	return done, nil
 }
 
-// changeOne is a step of Change. changed says that there may be another one.
+// changeOne performs one step of Change. If changed is true, another step may be possible.
 func (g *Group) changeOne(want []string, level func(node string) bool) (done, changed bool, err error) {
 	f := g.raft.GetConfiguration()
 	if err := f.Error(); err != nil {
@@ -86,10 +88,11 @@ func (g *Group) changeOne(want []string, level func(node string) bool) (done, ch
 		if slices.Contains(want, string(s.ID)) {
 			continue
 		}
-		if string(s.ID) == g.opts.Node { // another one removes it
+		if string(s.ID) == g.opts.Node { // the next leader removes this member
 			return false, false, g.Transfer("")
 		}
-		if g.Fault() != nil || len(have) == 2 && !g.scrubber.vouch() { // its copy may be the only sound one
+		// The copy of s may be the only intact one.
+		if g.Fault() != nil || len(have) == 2 && !g.scrubber.vouch() {
 			return false, false, nil
 		}
 		return step("removing "+string(s.ID), g.raft.RemoveServer(s.ID, f.Index(), changeTimeout))
@@ -103,23 +106,24 @@ func (g *Group) Leader() string {
 	return string(id)
 }
 
-// Stand has this member stand for election at once.
+// Stand makes this member start an election immediately.
 func (g *Group) Stand() { g.hear(&raft.TimeoutNowRequest{RPCHeader: anonymous}) }
 
-// StandAgain is Stand for a member that is a candidate in this term and has not found enough others who want it. That
-// takes no notice of Stand and Elect, and would ask again after seconds. For any other member it does nothing.
+// StandAgain restarts the election if this member is still a candidate in term. A candidate ignores
+// Stand and Elect, and would retry only after its election timeout.
 func (g *Group) StandAgain(term uint64) {
 	if g.raft.State() != raft.Candidate || g.raft.CurrentTerm() != term {
 		return
 	}
-	// A candidate gives up for one of a later term, and has no vote for one without entries.
+	// A vote request of a later term turns the candidate into a follower. It does not grant the
+	// vote, because the request shows an empty log.
 	g.hear(&raft.RequestVoteRequest{RPCHeader: anonymous, Term: term + 1}, &raft.TimeoutNowRequest{RPCHeader: anonymous})
 }
 
 // anonymous is the header of messages that no member has sent.
 var anonymous = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 
-// hear gives Raft messages in this order, as if another member had sent them.
+// inject passes messages to Raft, in the given order, as if another member had sent them.
 func (g *Group) hear(commands ...any) {
 	if g.unfit() != nil {
 		return // it would only raise its term
@@ -135,20 +139,21 @@ func (g *Group) hear(commands ...any) {
 	})
 }
 
-// Elect has another member stand for election at once, because the leader is gone for certain.
+// Elect makes another member start an election immediately. Call it when the leader is known to be
+// gone.
 func (g *Group) Elect(node string) error {
 	m := raft.TimeoutNowRequest{RPCHeader: anonymous}
 	return g.opts.Transport.TimeoutNow(raft.ServerID(node), raft.ServerAddress(node), &m, new(raft.TimeoutNowResponse))
 }
 
-// Transfer gives the lead to another member: to node, or if that is empty to one that is level.
+// Transfer transfers leadership to node, or to the most up-to-date voter if node is empty.
 func (g *Group) Transfer(node string) error {
 	g.mu.Lock()
 	if g.closing {
 		g.mu.Unlock()
 		return errClosing
 	}
-	g.background.Add(1) // Raft never answers what comes while it is shut down
+	g.background.Add(1) // Raft never answers a request that arrives during shutdown
 	g.mu.Unlock()
 	defer g.background.Done()
 	defer g.pulse.Transferring()()
@@ -158,19 +163,21 @@ func (g *Group) Transfer(node string) error {
 	return g.raft.LeadershipTransferToServer(raft.ServerID(node), raft.ServerAddress(node)).Error()
 }
 
-// hasOthers says whether another member has a vote, so that it may have all that this one has.
+// hasOthers reports whether the group has another voter, and thus possibly another full copy.
 func (g *Group) hasOthers() bool {
 	return slices.ContainsFunc(g.Members(), func(m Member) bool { return m.Voter && m.Node != g.opts.Node })
 }
 
-// yieldSoon is yield for who cannot wait, and for a member that may be the only one.
+// yieldSoon records damage, and calls yield in the background if this member leads and another one
+// could.
 func (g *Group) yieldSoon(why error) {
 	if g.noteDamage(why); !g.yielding.Load() && g.hasOthers() && g.raft.State() == raft.Leader {
 		go g.yield(why)
 	}
 }
 
-// yield has another member lead because this one cannot read what it has. One attempt at a time: who needs it asks again.
+// yield transfers leadership because this member cannot read its data. Only one attempt runs at a
+// time; the next failed read starts another.
 func (g *Group) yield(why error) {
 	g.noteDamage(why)
 	if !g.yielding.CompareAndSwap(false, true) {

@@ -8,15 +8,16 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// Mirror brings what a group that this node leads has of a queue in line with what this node's member of another group has, again and again. Offsets, marks and
-// states stay what they are, so the next engine cannot tell this from a change of the leader. It is for one goroutine.
+// Mirror incrementally copies a queue from this node's member of one group to another group that
+// this node leads. It preserves offsets, the delivered mark and state values, so the next engine
+// sees only a change of leader. It is not safe for concurrent use.
 type Mirror struct {
 	from  *Group
 	to    *LeaderLog
 	queue uint64
-	skip  uint64 // the name of a state
+	skip  uint64 // name of a state value that is not copied
 
-	// What to has.
+	// The contents of the target.
 	blocks map[uint64]mirrored // by Base
 	states map[uint64]string
 }
@@ -27,19 +28,21 @@ type mirrored struct {
 	gone []uint64
 }
 
-// NewMirror deletes what to has of the queue. The state of the name skip is never copied.
+// NewMirror deletes any data of the queue in to, and returns a Mirror that copies everything except
+// the state value named skip.
 func NewMirror(from *Group, to *LeaderLog, queue, skip uint64) *Mirror {
 	to.DropQueue(queue)
 	return &Mirror{from: from, to: to, queue: queue, skip: skip, blocks: map[uint64]mirrored{}, states: map[uint64]string{}}
 }
 
-// Update copies what has changed since the last time, and returns when that is committed, with the bytes of its records. still says that the queue does not change
-// any more: otherwise blocks are left out that are gone when their turn comes. After an error the mirror is of no use. Errors: ErrDeposed, that of ctx, and
-// those of reading a block.
+// Update copies the changes since the last call, waits until they are committed, and returns the
+// size of the copied records. paused means that the source no longer changes; otherwise Update
+// skips blocks that are deleted while it runs. After an error the Mirror is unusable. Errors:
+// ErrSteppedDown, the cause of ctx, and read errors.
 func (m *Mirror) Update(ctx context.Context, still bool) (bytes int64, err error) {
 	now := m.from.member.recovered(m.queue)
 	w := newStoreWriter(m.to)
-	m.deleteOthers(w, now.Blocks) // first: blocks that were merged overlap with what has become of them
+	m.deleteOthers(w, now.Blocks) // first: a merged block overlaps its inputs
 	for _, d := range now.Blocks {
 		have, ok := m.blocks[d.Base]
 		if !ok {
@@ -64,7 +67,7 @@ func (m *Mirror) Update(ctx context.Context, still bool) (bytes int64, err error
 	return bytes, w.sync()
 }
 
-// load reads a block, unless that is of no use any more.
+// load reads a block from the source, unless ctx or the target's epoch has ended.
 func (m *Mirror) load(ctx context.Context, d block.Desc) ([]byte, error) {
 	select {
 	case <-m.to.Over():

@@ -8,16 +8,17 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// pauses counts the times that this process has stood still for long, as under SIGSTOP or in swap. Raft has a leader step down before the others elect
-// one, but only by a timer: after a pause, engines may run before that does.
+// pauses counts long suspensions of this process, such as by SIGSTOP or swapping. Raft relies on a
+// timer to make a leader step down before the others elect a new one, and after a suspension the
+// engines may run before that timer fires.
 type pauses struct {
 	long  time.Duration
-	awake atomic.Int64 // when the process was seen running last, see clock.Steady
+	awake atomic.Int64 // clock.Steady of the last call to running
 	n     atomic.Uint32
-	mu    sync.Mutex // for changes of both
+	mu    sync.Mutex // serializes writes to awake and n
 }
 
-// count returns the number of pauses, with one that has just ended.
+// count returns the number of pauses, including one that has just ended.
 func (p *pauses) count() uint32 {
 	if time.Duration(clock.Steady(time.Now())-p.awake.Load()) > p.long {
 		p.running()
@@ -25,13 +26,13 @@ func (p *pauses) count() uint32 {
 	return p.n.Load()
 }
 
-// running notes that the process runs. It is to be called more often than long.
+// running records that the process is running. It must be called at intervals shorter than long.
 func (p *pauses) running() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := clock.Steady(time.Now())
 	if time.Duration(now-p.awake.Load()) > p.long {
-		p.n.Add(1) // first: who sees the new time sees this
+		p.n.Add(1) // first: a reader that sees the new time must see the new count
 	}
 	p.awake.Store(now)
 }

@@ -7,11 +7,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Limits of the journal since a group's first entry, in quarters of Options.KeepLog. They leave room
-// below 16 quarters for what is written during a cut, and for the journal's partly used files.
+// Limits on a log's span, which is the size of the journal from the log's first entry on, in
+// quarters of Options.KeepLog. They leave room below 16 quarters for writes during a compaction and
+// for partly used journal files.
 const (
-	spanKept    = 5  // stays after a cut
-	spanCut     = 9  // starts a cut
+	spanKept    = 5  // retained by a compaction
+	spanCut     = 9  // starts a compaction
 	spanPressed = 11 // see pressure
 )
 
@@ -33,7 +34,7 @@ func (p *pressure) copied(bytes int) bool {
 	return true
 }
 
-// longestHold bounds one wait of Raft's main goroutine, which also has elections to see to.
+// longestHold bounds one wait of Raft's main goroutine, which also handles elections.
 const longestHold = 200 * time.Millisecond
 
 // admit waits until entries may be stored.

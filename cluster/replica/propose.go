@@ -11,37 +11,43 @@ import (
 )
 
 const (
-	// maxEntry is the length from which an entry takes nothing more. It was measured together with maxProposals, see docs/performance.md.
+	// maxEntry is the size at which an entry is full. It was tuned together with maxProposals. With
+	// 1 KiB messages and a confirm window of 1,000, three entries of 496 KiB are 10% faster than
+	// four of 256 KiB (60 pairs of runs). With 16-byte messages they are equal, and with a window
+	// of 200 they are 5% slower, which is within the noise (30 pairs each).
 	maxEntry = 496 << 10
-	// maxPart is the length of the parts that a larger block goes in.
+	// maxPart is the size of the parts into which a larger block is split.
 	maxPart = 256 << 10
-	// maxProposals is how many entries are on their way at once. What comes meanwhile shares an entry, and so a sync on each member.
+	// maxProposals bounds the entries in flight. Operations that arrive meanwhile share the next
+	// entry, and thus one sync on each member.
 	maxProposals = 3
 	// pipelineBytes must be ready for an entry to follow one that is in flight. Less waits for that
 	// entry's commit, because a small entry costs as much as a large one.
 	pipelineBytes = 64 << 10
-	// lazyPause is how long lazy operations wait for company.
+	// lazyPause is how long lazy operations wait to share an entry with an urgent one.
 	lazyPause = 100 * time.Millisecond
 	// untilWoken is a wait that a submission or a commit ends.
 	untilWoken = time.Hour
 )
 
-// proposer makes entries of what the queues of a reign have ready, on a goroutine of its own.
+// proposer packs the operations submitted to a LeaderLog into Raft entries. The goroutine of run
+// owns its fields, and shares only sent, slots and held with that of answer.
 type proposer struct {
 	r       *LeaderLog
 	entry   encoder
-	number  uint64      // of the entry at hand
-	length  int         // of the one before, in bytes
-	ops     []*block.Op // that end in it
-	pending []*block.Op // submitted, not looked at
-	urgent  bool        // one of them does not wait for company
-	since   time.Time   // when they began to come
+	number  uint64      // sequence number of entry
+	length  int         // size of the previous entry in bytes
+	ops     []*block.Op // operations that complete with entry
+	pending []*block.Op // collected, not yet encoded
+	urgent  bool        // a pending operation is not lazy
+	since   time.Time   // when pending became non-empty
 	sent    chan proposal
-	slots   chan struct{} // has one for each entry on its way
+	slots   chan struct{} // semaphore: one token per entry in flight
 	held    atomic.Bool   // operations may be waiting for a commit
 }
 
-// proposal is an entry on its way. Without a future it is operations that are done when those before are, or that come too late.
+// proposal is an entry in flight. If future is nil, ops need no entry and complete after the
+// earlier proposals; if late is set too, they fail because the epoch has ended.
 type proposal struct {
 	future raft.ApplyFuture
 	ops    []*block.Op
@@ -54,7 +60,7 @@ func newProposer(r *LeaderLog) *proposer {
 	return p
 }
 
-// run proposes until the reign is over.
+// run proposes entries until the epoch ends.
 func (p *proposer) run() {
 	p.r.g.background.Go(p.answer)
 	defer close(p.sent)
@@ -84,7 +90,7 @@ func (p *proposer) run() {
 		}
 	}
 	p.collect()
-	p.sent <- proposal{ops: claim(p.pending), late: true} // behind those on their way
+	p.sent <- proposal{ops: claim(p.pending), late: true} // answered after those in flight
 }
 
 func (p *proposer) collect() {
@@ -97,7 +103,8 @@ func (p *proposer) collect() {
 	}
 }
 
-// due returns how long the next entry has to wait.
+// due returns how long the next entry must wait. No timer delays a confirm: an urgent operation is
+// proposed at once if nothing is in flight, and batches form only while a commit is running.
 func (p *proposer) due(now time.Time) time.Duration {
 	switch {
 	case len(p.pending) == 0:
@@ -128,7 +135,7 @@ func claim(ops []*block.Op) (claimed []*block.Op) {
 
 // build makes one entry of the first pending operations, or several if there is a large block.
 func (p *proposer) build() {
-	p.slots <- struct{}{} // first: meanwhile blocks grow
+	p.slots <- struct{}{} // first, so that blocks can grow during the wait
 	p.collect()
 	p.entry.buf = slices.Grow(p.entry.buf, p.expected())
 	for len(p.pending) > 0 && len(p.entry.buf) < maxEntry {
@@ -148,10 +155,11 @@ func (p *proposer) build() {
 	p.send()
 }
 
-// opOverhead is about how many bytes an operation takes in an entry beside its records, with the state that goes with it.
+// opOverhead estimates the encoded size of an operation and its state value, without records.
 const opOverhead = 64
 
-// expected returns about how long the next entry will be. Blocks may have grown since they were submitted, so it is no less than the last one.
+// expected estimates the size of the next entry. Blocks may have grown since they were submitted,
+// so the estimate is at least the size of the previous entry.
 func (p *proposer) expected() (n int) {
 	for _, op := range p.pending {
 		if n += opOverhead + int(op.Desc.Size); n >= maxEntry {
@@ -185,7 +193,7 @@ func cut(b []byte, n int) (first, rest []byte) {
 	return b[:n], b[n:]
 }
 
-// next sends the entry at hand and begins another one.
+// next proposes the current entry and acquires a slot for another.
 func (p *proposer) next() {
 	p.send()
 	p.slots <- struct{}{}
@@ -194,15 +202,15 @@ func (p *proposer) next() {
 func (p *proposer) begin() {
 	p.number++
 	p.length = len(p.entry.buf)
-	p.entry = encoder{buf: make([]byte, 0, headerLen)} // Raft keeps the last one
+	p.entry = encoder{buf: make([]byte, 0, headerLen)} // Raft retains the previous buffer
 	p.entry.begin(header{term: p.r.term, epoch: p.r.id, number: p.number, time: p.r.g.opts.Now()})
 }
 
-// send proposes the entry at hand.
+// send proposes the current entry.
 func (p *proposer) send() {
 	ops := p.ops
 	p.ops = nil
-	if len(p.entry.buf) == headerLen { // barriers alone
+	if len(p.entry.buf) == headerLen { // only barriers
 		if <-p.slots; len(ops) > 0 {
 			p.sent <- proposal{ops: ops}
 		}
@@ -215,7 +223,8 @@ func (p *proposer) send() {
 	p.begin()
 }
 
-// answer tells the owners of operations what became of them, in order. The first entry that fails ends the reign: those behind it do not count.
+// answer reports results to the owners of operations, in submission order. The first failed entry
+// ends the epoch, because members ignore all entries after a gap.
 func (p *proposer) answer() {
 	var err error
 	for s := range p.sent {

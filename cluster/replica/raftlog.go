@@ -9,9 +9,10 @@ import (
 	"github.com/brokerd/brokerd/store/journal"
 )
 
-// raftLog is a member's log as Raft sees it. That compares what it gets with the entry before. The log may begin behind the last entry of the
-// snapshot, or still be what it was before that came from the leader, and what follows may be wrong: then the two members agree on that entry
-// alone. So it seems to be there, without its content.
+// raftLog adapts a member's log to raft.LogStore. Raft checks incoming entries against the term of
+// the preceding one. The last entry of the snapshot may be the only one on which leader and
+// follower agree, yet the log may start after it, or predate the snapshot. So raftLog always
+// presents that entry, with its term but without data.
 type raftLog struct {
 	*journal.Log
 	snapshots *snapshots
@@ -19,7 +20,7 @@ type raftLog struct {
 	sendsAhead func() bool
 }
 
-// termOnly is the type of an entry without its content. No member stores such.
+// termOnly is the type of such an entry without data. It is never stored.
 const termOnly raft.LogType = 255
 
 // GetLog implements raft.LogStore.

@@ -11,12 +11,12 @@ import (
 	"github.com/brokerd/brokerd/store/journal"
 )
 
-// ErrHalted says that a member has met an entry that it does not understand. It applies,
-// acknowledges and votes for nothing any more.
+// ErrHalted means that a member could not decode an entry. It no longer applies or acknowledges
+// entries, and does not vote.
 var ErrHalted = errors.New("this member has stopped at a log entry that it does not understand")
 
-// Distrust fences the members of the given groups, and of all that j has, if j reports a loss or is
-// a stale copy. It is called before any of them is opened.
+// Distrust fences the given groups and all groups in j (see package raftfence) if j may have lost
+// data or is a stale copy. It must be called before any of them is opened.
 func Distrust(j *journal.Journal, stale bool, groups ...uint64) error {
 	var cause raftfence.Cause
 	switch {
@@ -45,14 +45,15 @@ func Distrust(j *journal.Journal, stale bool, groups ...uint64) error {
 
 var keyTerm = []byte("CurrentTerm")
 
-// errBadSnapshot says that the state at the beginning of the log is gone.
+// errBadSnapshot means that the snapshot on which the log builds is missing or unreadable.
 var errBadSnapshot = fmt.Errorf("%w: its snapshot is missing or cannot be read", journal.ErrDamaged)
 
-// restore reads the member's snapshot. Without one that fits the log, the member starts anew,
-// unless it is the only one.
+// restore reads the member's snapshot. If no snapshot matches the log, the member discards its data
+// and fetches a new copy, unless it is the only member.
 func (g *Group) restore() (*snapshots, *state, error) {
 	o := &g.opts
-	if _, err := g.log.GetUint64(keyTerm); err != nil { // there never was a log, or a crash came within Forget
+	// a new member, or a crash interrupted Forget
+	if _, err := g.log.GetUint64(keyTerm); err != nil {
 		if err := removeSnapshots(o.Snapshots, o.ID); err != nil {
 			return nil, nil, err
 		}
@@ -102,8 +103,8 @@ func (g *Group) Discard() error {
 	return g.deleteBlocks()
 }
 
-// Fault returns why this member's copy does not count, and nil if it does. Errors: ErrHalted, those
-// of raftfence.Fence.Err, and what cannot be read.
+// Fault returns why this member's copy is unusable, or nil. Errors: ErrHalted, those of
+// raftfence.Fence.Err, and read errors.
 func (g *Group) Fault() error {
 	return cmp.Or(g.member.halted.get(), g.fence.Err(), g.scrubber.damage.get())
 }
@@ -123,7 +124,8 @@ func (g *Group) admit(m *raft.RPC) bool {
 		return false
 	}
 	err := g.member.halted.get()
-	// A member that was removed and added again has forgotten its log. A fence knows better.
+	// A member that was removed and added again has forgotten its log, and must not vote. A raised
+	// fence applies its own, more precise rule.
 	if asksForVote(m.Command) && g.blank() && !g.fence.Raised() {
 		err = errBlank
 	}

@@ -11,8 +11,8 @@ import (
 const (
 	// scrubRate is how many bytes a second a background pass reads.
 	scrubRate = 8 << 20
-	// verifiedFor is how long a pass counts when a damaged member asks for one, and how long a
-	// damaged member waits before it looks again: the damaged block may have been consumed.
+	// verifiedFor is how long a clean pass remains valid. It is also how long a damaged member
+	// waits before it checks again, since the damaged block may have been consumed.
 	verifiedFor = 30 * time.Second
 	// repairEvery is how often a damaged member looks for an intact leader.
 	repairEvery = 250 * time.Millisecond
@@ -21,8 +21,8 @@ const (
 // scrubber is the state of Group.scrub.
 type scrubber struct {
 	wake     chan struct{} // capacity 1: requests a pass without pacing
-	damage   sharedError   // what cannot be read
-	resave   atomic.Bool   // the snapshot file is damaged, and Group.compact is to write another
+	damage   sharedError   // the last read error; nil after a clean pass
+	resave   atomic.Bool   // Group.compact must replace a damaged snapshot file
 	verified atomic.Pointer[time.Time]
 }
 
@@ -33,7 +33,8 @@ func (s *scrubber) hurry() {
 	}
 }
 
-// vouch reports whether a recent pass has found no damage, and asks for one if there was none.
+// recentlyVerified reports whether a recent pass found no damage. It requests a pass if there is no
+// recent one.
 func (s *scrubber) vouch() bool {
 	if s.damage.get() != nil {
 		return false
@@ -84,7 +85,7 @@ func sleep(d time.Duration, stop <-chan struct{}) bool {
 // scrub reads all live blocks after the start if due, every ScrubInterval, and on request.
 func (g *Group) scrub(due bool) {
 	s, urgent := &g.scrubber, false
-	// Until the log is replayed, the state has blocks that the store has deleted long ago.
+	// Until the log is replayed, the state refers to blocks that the store has already deleted.
 	for last := g.raft.LastIndex(); g.Applied() < min(last, g.raft.LastIndex()); {
 		if !sleep(repairEvery, g.stop) {
 			return
@@ -143,7 +144,7 @@ func (m *member) verify(queue uint64, d block.Desc) error {
 	return nil
 }
 
-// noteDamage notes that this member cannot read something that it should have.
+// noteDamage records a read error. The first one is logged and triggers a pass.
 func (g *Group) noteDamage(why error) {
 	if old := g.scrubber.damage.p.Swap(&why); old == nil || *old == nil {
 		g.opts.Logger.Error("this node's copy of a group of quorum queues is damaged", "group", g.opts.ID, "error", why)
@@ -153,8 +154,8 @@ func (g *Group) noteDamage(why error) {
 	}
 }
 
-// repair tries for some time to have the damaged copy replaced. That needs a leader which has just
-// verified its own: this copy may be the only one of what is damaged there.
+// repair tries for up to verifiedFor to get the damaged copy replaced. The leader must have just
+// verified its own copy: otherwise this member may hold the only intact copy of another block.
 func (g *Group) repair() {
 	for began := time.Now(); time.Since(began) < verifiedFor && sleep(repairEvery, g.stop); {
 		leader := g.Leader()
@@ -170,7 +171,7 @@ func (g *Group) repair() {
 	}
 }
 
-// verified is fence.Fence.Verified, but Close does not have to wait for a member that hangs.
+// verified calls Fence.Verified without making Close wait for a hung member.
 func (g *Group) verified(node string) bool {
 	answer := make(chan bool, 1)
 	go func() { answer <- g.fence.Verified(node) }() // ends with the transport

@@ -2,5 +2,5 @@
 
 package replica
 
-// serveEarly is for a bug that is planted on purpose (see the build tag): it does nothing.
+// serveEarly is the hook for a planted bug (see the build tag). Here it does nothing.
 func (g *Group) serveEarly(*LeaderLog) bool { return false }

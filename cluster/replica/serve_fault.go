@@ -2,7 +2,8 @@
 
 package replica
 
-// serveEarly is a bug that is planted on purpose, which the tests must find: a new leader serves before it has applied its log.
+// serveEarly is a planted bug that the tests must find: a new leader serves before it has applied
+// its log.
 func (g *Group) serveEarly(r *LeaderLog) bool {
 	g.announce(r)
 	return true

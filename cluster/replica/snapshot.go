@@ -17,24 +17,27 @@ import (
 	"github.com/brokerd/brokerd/store/journal"
 )
 
-// snapshots is where the state of a member is kept, so that its log can be cut. It implements raft.SnapshotStore.
+// snapshots saves a member's state so that its log can be compacted. It implements
+// raft.SnapshotStore.
 //
-// A snapshot on disk is a description: which blocks there are, and where their records are in the log or in the node's store. What a member
-// gets that is too far behind is the present state of the leader, made when it is asked for, with all records.
+// A snapshot file lists the blocks and their locations in the log or the node's store, but not
+// their records. So a lagging follower is not sent that file. It receives a transfer: the leader's
+// current state with all records, generated on demand.
 type snapshots struct {
 	disk   journal.Disk
-	prefix string // of the names of this group's files
+	prefix string // of this group's file names
 	member *member
-	keep   int64 // bytes of the log that stay
+	keep   int64 // Options.KeepLog
 
 	mu   sync.Mutex
-	name string // of the file; empty: there is none
+	name string // of the current file; empty if there is none
 	last raft.SnapshotMeta
-	// follow is the index of the last transfer, behind which the log stays until lent: the member that got it needs the rest.
+	// Entries after index retainAfter are kept until retainUntil, because the receiver of a
+	// transfer needs them next.
 	follow uint64
 	lent   time.Time
 
-	end atomic.Pointer[raft.Log] // its last entry, without content
+	end atomic.Pointer[raft.Log] // the snapshot's last entry, without data
 }
 
 var _ raft.SnapshotStore = (*snapshots)(nil)
@@ -60,7 +63,7 @@ func openSnapshots(disk journal.Disk, group uint64, keep int64) (*snapshots, *st
 		return s, newState(), nil
 	}
 	s.name = names[len(names)-1]
-	for _, n := range names[:len(names)-1] { // a crash came before it was removed
+	for _, n := range names[:len(names)-1] { // left over from a crash
 		if err := disk.Remove(n); err != nil {
 			return nil, nil, err
 		}
@@ -73,7 +76,7 @@ func openSnapshots(disk journal.Disk, group uint64, keep int64) (*snapshots, *st
 	return s, state, nil
 }
 
-// read returns the state in the file. The error wraps errBadSnapshot if that is damaged.
+// read decodes the current file. The error wraps errBadSnapshot if it is missing or damaged.
 func (s *snapshots) read() (st *state, err error) {
 	f, err := s.disk.Open(s.name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -120,8 +123,8 @@ func (s *snapshots) setLast(st *state) {
 	s.end.Store(&raft.Log{Index: st.index, Term: st.term, Type: termOnly})
 }
 
-// keySnapshot names the index of the last snapshot in the log's states. It shows that the file is
-// missing when the log is empty.
+// keySnapshot is the stable-store key for the index of the last snapshot. It reveals a missing file
+// even when the log is empty.
 var keySnapshot = []byte("Snapshot")
 
 // verify reads the file of the last snapshot.
@@ -135,10 +138,10 @@ func (s *snapshots) verify() error {
 	return err
 }
 
-// errOlder says that a newer snapshot has come meanwhile.
+// errOlder means that a newer snapshot was saved in the meantime.
 var errOlder = errors.New("there is a newer snapshot")
 
-// save makes s the state that the next start begins with.
+// save durably replaces the snapshot file with st.
 func (s *snapshots) save(st *state) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -177,7 +180,8 @@ func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
 	return []*raft.SnapshotMeta{&last}, nil
 }
 
-// Open implements raft.SnapshotStore. Raft sends what it returns to a member, or, if a snapshot was received, only closes it after Restore.
+// Open implements raft.SnapshotStore. It returns a transfer for a follower. For a snapshot that was
+// just received it returns an empty reader, which Raft passes to Restore.
 func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if id == idReceived {
 		s.mu.Lock()
@@ -199,10 +203,11 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return &meta, out, nil
 }
 
-// lendSlack is how much longer the log stays after a transfer than that has taken.
+// retainSlack is added to the time for which retain keeps the log.
 const lendSlack = 10 * time.Second
 
-// lend keeps the log behind a transfer that has taken so long: what has come meanwhile takes no longer to be sent.
+// retain keeps the entries after a transfer's index for as long again as the transfer took, which
+// is enough to send those that arrived meanwhile.
 func (s *snapshots) lend(index uint64, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -216,7 +221,7 @@ func (s *snapshots) lend(index uint64, took time.Duration) {
 	}
 }
 
-// needed returns the lowest of index and what is lent.
+// needed returns index, or the first retained entry if that is lower.
 func (s *snapshots) needed(index uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -226,7 +231,7 @@ func (s *snapshots) needed(index uint64) uint64 {
 	return min(index, s.follow+1)
 }
 
-// older reports whether there is a later state than that at index.
+// older reports whether index precedes the saved snapshot.
 func (s *snapshots) older(index uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -239,11 +244,11 @@ func (s *snapshots) Create(_ raft.SnapshotVersion, index, term uint64, members r
 	return &sink{to: s, meta: raft.SnapshotMeta{Index: index, Term: term, Configuration: members, ConfigurationIndex: membersAt}}, nil
 }
 
-// sink takes a snapshot: the state by way of image.Persist, or what a leader sends by Write.
+// sink receives a snapshot, either from fsmSnapshot.Persist or from the leader through Write.
 type sink struct {
 	to       *snapshots
 	meta     raft.SnapshotMeta
-	incoming *incoming // nil for a snapshot of this member
+	incoming *incoming // nil for a local snapshot
 }
 
 // ID implements raft.SnapshotSink.
@@ -265,7 +270,7 @@ func (s *sink) Write(b []byte) (int, error) {
 	return s.incoming.w.Write(b)
 }
 
-// Close implements raft.SnapshotSink. What has come from a leader takes effect.
+// Close implements raft.SnapshotSink. It saves and installs a snapshot received from the leader.
 func (s *sink) Close() error {
 	if s.incoming == nil {
 		return nil
@@ -290,7 +295,7 @@ func (s *sink) Cancel() error {
 	return nil
 }
 
-// image is the state at some index, to be saved. It implements raft.FSMSnapshot.
+// fsmSnapshot is a copy of the state that is about to be saved. It implements raft.FSMSnapshot.
 type image struct {
 	m     *member
 	state *state
@@ -303,7 +308,8 @@ func (m *member) Snapshot() (raft.FSMSnapshot, error) {
 	return &image{m, m.state.clone()}, m.halted.get() // Raft counts skipped entries as applied
 }
 
-// Persist implements raft.FSMSnapshot. Afterwards the log can go, but for its last bytes.
+// Persist implements raft.FSMSnapshot. Afterwards all but the retained tail of the log may be
+// deleted.
 func (i *image) Persist(to raft.SnapshotSink) error {
 	s, ok := to.(*sink)
 	if !ok {
@@ -312,7 +318,7 @@ func (i *image) Persist(to raft.SnapshotSink) error {
 	i.m.copying.Lock()
 	defer i.m.copying.Unlock()
 	if s.to.older(s.meta.Index) {
-		return errOlder // and the log does not have what the image speaks of
+		return errOlder // the entries that this state refers to are gone
 	}
 	st := i.state
 	st.index, st.term, st.members, st.membersAt = s.meta.Index, s.meta.Term, s.meta.Configuration, s.meta.ConfigurationIndex
@@ -337,5 +343,5 @@ func (i *image) Persist(to raft.SnapshotSink) error {
 // Release implements raft.FSMSnapshot.
 func (i *image) Release() {}
 
-// never is for settings of Raft that would have it take snapshots by itself.
+// never disables Raft's own snapshot threshold.
 const never = math.MaxUint64

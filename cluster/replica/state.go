@@ -11,47 +11,49 @@ import (
 	"github.com/brokerd/brokerd/internal/few"
 )
 
-// state is what the entries up to index have made of the queues of a group. It is the same on all members, but for where the bytes of the
-// blocks are.
+// state is the result of applying a group's entries up to index. It is the same on all members,
+// except for the locations of records. See invariants.go for the rules that it obeys.
 type state struct {
 	index, term uint64 // of the last entry applied
 	members     raft.Configuration
-	membersAt   uint64 // index of the entry that says so
+	membersAt   uint64 // index of the entry that set members
 
-	epoch  uint64 // index of the entry with which the present leader began
-	number uint64 // of its last entry
-	time   int64  // group time of the last entry, Unix milliseconds; never goes back
+	epoch  uint64 // index of the entry that started the current epoch
+	number uint64 // sequence number of the last accepted entry in that epoch
+	time   int64  // greatest header.time accepted, in Unix milliseconds
 
 	queues map[uint64]*queueState
 }
 
-// queueState is a queue of the group.
+// queueState is the replicated state of one queue.
 type queueState struct {
 	blocks few.Map[uint64, *storedBlock] // by Base; they do not overlap
 	mark   uint64
 	states few.Map[uint64, string] // values by Base
-	parts  []piece                 // of a block that is still to come
+	parts  []piece                 // leading pieces of a block whose opPut has not arrived yet
 }
 
-// storedBlock is a block that exists for all members. Its pieces are replaced, never changed, so that they can be read without a lock.
+// storedBlock is a committed block. Its slices are replaced but never modified, so a reader may use
+// them after releasing the lock.
 type storedBlock struct {
 	desc   block.Desc
 	pieces []piece
 	gone   []uint64
 }
 
-// piece is where some records of a block are.
+// piece locates a contiguous part of a block's records.
 type piece struct {
-	index uint64 // of the entry; 0: the node's store has them as a block of their own
-	pos   uint32 // in the entry
+	index uint64 // of the entry; 0 if the piece is a separate block in the node's store
+	pos   uint32 // byte offset within the entry
 	size  uint32
-	crc   uint32 // with index
+	crc   uint32 // CRC-32C; unused if index is 0
 	count uint32 // records that end in the piece
-	// bytes are what the entry has, if it came with a transfer before the rest of its block did: this node's log has no such entry.
+	// bytes holds the data if the piece arrived in a transfer while its block was incomplete. This
+	// node's log does not contain its entry.
 	bytes []byte
 }
 
-// firstMark is the lowest delivered mark. An engine that finds no messages counts on it (amqp/queue).
+// firstMark is the lowest delivered mark. An engine that recovers no messages relies on it.
 const firstMark = 4 << 10
 
 func newState() *state { return &state{queues: map[uint64]*queueState{}} }
@@ -65,8 +67,8 @@ func (s *state) queue(id uint64) *queueState {
 	return q
 }
 
-// remains is what the node's store has and nobody needs any more, see apply. Blocks are named one by one, as the queue may come back under the same id: a
-// conversion that was cut off is tried again.
+// garbage lists unreferenced blocks in the node's store. They are deleted individually, not by
+// queue, because a queue id may return when an interrupted conversion is retried.
 type remains struct {
 	queue  uint64
 	blocks []block.Desc
@@ -79,8 +81,9 @@ func appendRemains(rest []remains, queue uint64, blocks []block.Desc) []remains 
 	return append(rest, remains{queue, blocks})
 }
 
-// accepts says whether an entry counts that was appended in the given term: it must come from the leader of that term, right behind the one
-// that this made before. What an engine of an earlier reign has proposed would have offsets that a later one has given away.
+// accepts reports whether an entry that Raft appended in term takes effect. It must have been built
+// in that term, and either start an epoch or be the next entry of the current one. An entry from an
+// earlier epoch could use offsets that a later engine has assigned again.
 func (s *state) accepts(h header, term uint64) bool {
 	if h.term != term {
 		return false
@@ -88,10 +91,11 @@ func (s *state) accepts(h header, term uint64) bool {
 	return h.epoch == 0 || h.epoch == s.epoch && h.number == s.number+1
 }
 
-// opLists has room for the ops of entries, of which there are thousands in one when many queues are in use.
+// opLists pools the slices of decoded ops. With many active queues an entry has thousands.
 var opLists = sync.Pool{New: func() any { return new([]op) }}
 
-// apply takes in an entry, or ignores it. It returns what can be deleted from the node's store. An error leaves s unchanged.
+// apply applies an entry, or ignores it if ok is false. It returns the blocks to delete from the
+// node's store. An error leaves s unchanged.
 func (s *state) apply(index, term uint64, data []byte) (ok bool, rest []remains, err error) {
 	room := opLists.Get().(*[]op)
 	h, ops, err := decodeEntry(data, *room)
@@ -110,7 +114,7 @@ func (s *state) apply(index, term uint64, data []byte) (ok bool, rest []remains,
 	if s.number = h.number; h.epoch == 0 {
 		s.epoch, s.number = index, 0
 		for _, q := range s.queues {
-			q.parts = nil // their leader is gone
+			q.parts = nil // their block will never be completed
 		}
 	}
 	for i := range ops {
@@ -177,7 +181,7 @@ func (s *state) applyOp(index uint64, o *op, rest []remains) []remains {
 	return rest
 }
 
-// has says whether all blocks that are to be joined exist.
+// has reports whether all blocks that a join refers to exist.
 func (q *queueState) has(list []joined) bool {
 	for _, j := range list {
 		if b := q.blocks.Get(j.base); j.data.size == 0 && (b == nil || b.desc.Count != j.count) {
@@ -187,12 +191,13 @@ func (q *queueState) has(list []joined) bool {
 	return true
 }
 
-// storeDesc describes records as the node's store has them. That does not know of transient ones, nor of deadlines.
+// storeDesc returns the descriptor of records in the node's store, where all count as persistent
+// and none has a deadline.
 func storeDesc(base uint64, count, size uint32) block.Desc {
 	return block.Desc{Base: base, Count: count, Persistent: count, Size: size}
 }
 
-// inStore appends what the node's store has of b.
+// inStore appends the pieces of b that are in the node's store.
 func (b *storedBlock) inStore(list []block.Desc) []block.Desc {
 	base := b.desc.Base
 	for _, p := range b.pieces {
@@ -204,7 +209,7 @@ func (b *storedBlock) inStore(list []block.Desc) []block.Desc {
 	return list
 }
 
-// inStore returns what the node's store has of q.
+// inStore returns the pieces of q that are in the node's store.
 func (q *queueState) inStore() (list []block.Desc) {
 	for _, b := range q.blocks.All() {
 		list = b.inStore(list)
@@ -212,8 +217,8 @@ func (q *queueState) inStore() (list []block.Desc) {
 	return list
 }
 
-// recovered returns what an engine begins with. Even a queue of which there is nothing has a mark, so that the engine gives no offset that
-// an earlier one may have given, and has a mark committed before it delivers anything.
+// recovered returns the data from which an engine starts. Even an unknown queue has a delivered
+// mark, so that the engine reuses no offset and commits a mark before its first delivery.
 func (s *state) recovered(queue uint64) *block.Recovered {
 	r := &block.Recovered{Gone: map[uint64][]uint64{}, Mark: firstMark}
 	q := s.queues[queue]
@@ -244,7 +249,7 @@ func (q *queueState) sorted() []*storedBlock {
 	return list
 }
 
-// clone returns a copy that no entry changes. Slices are shared, as they are replaced and never written to.
+// clone returns a copy that later entries do not affect. It shares the immutable slices of blocks.
 func (s *state) clone() *state {
 	c := *s
 	c.queues = make(map[uint64]*queueState, len(s.queues))

@@ -8,10 +8,12 @@ import (
 	"github.com/brokerd/brokerd/internal/raftfence"
 )
 
-// takeOver makes this member the only one of its group, behind everything that it has, committed or not.
+// takeOver makes this member the only one of its group, and keeps all its entries, committed or
+// not.
 //
-// It writes what a leader would that has removed all others, in a term of its own. Nobody can have led in that: a member that had would have
-// later entries than this one, which is to have the latest of all that are left.
+// It appends a configuration entry in a new term, as a leader would that had removed all others. No
+// survivor can have led in that term: it would have later entries, and this member must have the
+// most up-to-date log.
 func (g *Group) takeOver() error {
 	last, err := g.log.LastIndex()
 	if err != nil {
@@ -21,7 +23,8 @@ func (g *Group) takeOver() error {
 	if err != nil {
 		return fmt.Errorf("there is nothing to take over: %w", err)
 	}
-	if last < g.member.state.index { // the next entry replaces the log, in which the snapshot has records
+	// The next entry replaces the log, but the snapshot still refers to records in it.
+	if last < g.member.state.index {
 		st := g.member.state.clone()
 		if err := g.member.copyOld(st, last+1); err != nil {
 			return err
@@ -43,7 +46,7 @@ func (g *Group) takeOver() error {
 	return raftfence.Lower(g.log)
 }
 
-// LastTerm returns the term of the last entry that this member has, 0 if that cannot be read.
+// LastTerm returns the term of this member's last entry, or 0 if the entry cannot be read.
 func (g *Group) LastTerm() uint64 {
 	var l raft.Log
 	if err := (&raftLog{Log: g.log, snapshots: g.snapshots}).GetLog(g.raft.LastIndex(), &l); err != nil {

@@ -12,8 +12,12 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// A transfer is uint64 length of the encoded state, the state, and for each of its blocks, by queue and offset: uint8 1, or 0 if it was
-// deleted meanwhile, uint32 CRC-32C of the records, the records, or as many zeros.
+// A transfer is a snapshot on the wire. It starts with the encoded state, preceded by its length as
+// a uint64. Each block follows, ordered by queue and offset:
+//
+//	uint8   1, or 0 if the block was deleted meanwhile
+//	uint32  CRC-32C of the records
+//	        the records, or as many zero bytes
 const (
 	transferHead = 8
 	blockHead    = 5
@@ -38,14 +42,15 @@ func (s *state) all() (list []owned) {
 	return list
 }
 
-// outgoing is a transfer to a member that is too far behind. Until Close the log is not cut, so that the records stay where the state says.
+// outgoing generates a transfer for a lagging follower. It blocks compaction until Close, so that
+// the locations in its state stay valid.
 type outgoing struct {
 	m      *member
 	size   int64
 	rest   []byte // to be read next
 	blocks []owned
 	ahead  *state // see deleted; nil until it is needed
-	closed func() // called by Close if all was read; nil: nobody asks
+	closed func() // called by Close after a complete transfer; may be nil
 }
 
 func newOutgoing(m *member, s *state) *outgoing {
@@ -58,7 +63,7 @@ func newOutgoing(m *member, s *state) *outgoing {
 	return o
 }
 
-// errClosing ends transfers: Raft waits for them when it is shut down, however long they take.
+// errClosing aborts transfers, for which Raft's shutdown would wait indefinitely.
 var errClosing = errors.New("the member is being closed")
 
 func (o *outgoing) Read(b []byte) (int, error) {
@@ -73,7 +78,7 @@ func (o *outgoing) Read(b []byte) (int, error) {
 		o.blocks = o.blocks[1:]
 		o.rest = make([]byte, blockHead+int(next.desc.Size))
 		records, err := o.m.read(next.queue, next.desc.Base, next.pieces)
-		if err != nil && !o.deleted(next) { // damaged, which must not spread
+		if err != nil && !o.deleted(next) { // damage must not spread
 			o.m.report(err)
 			return 0, err
 		}
@@ -88,8 +93,8 @@ func (o *outgoing) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// deleted says whether a later entry deletes a block that cannot be read. The member may have
-// applied that entry before a restart, and need this very transfer to commit it again.
+// deleted reports whether a later entry deletes an unreadable block. The member may have applied
+// that entry before a restart, and may need this transfer to commit it again.
 func (o *outgoing) deleted(b owned) bool {
 	if !o.m.uses(b) {
 		return true
@@ -108,7 +113,7 @@ func (o *outgoing) Close() error {
 	return nil
 }
 
-// incoming receives a transfer. Records go to the node's store, as far as that has not got them.
+// incoming receives a transfer, and writes the records that the node's store lacks.
 type incoming struct {
 	m    *member
 	w    *io.PipeWriter
@@ -118,7 +123,7 @@ type incoming struct {
 	err   error
 }
 
-// newIncoming begins a transfer. Until release nothing else changes what the member has.
+// newIncoming starts receiving a transfer. It blocks all other changes of the state until release.
 func newIncoming(m *member) *incoming {
 	m.copying.Lock()
 	m.applying.Lock()
@@ -132,7 +137,8 @@ func newIncoming(m *member) *incoming {
 	return i
 }
 
-// finish ends the transfer, with an error if not everything has come.
+// finish ends the input with err, and returns the received state. It fails if the transfer is
+// incomplete.
 func (i *incoming) finish(err error) (*state, error) {
 	i.w.CloseWithError(err)
 	<-i.done
@@ -144,7 +150,7 @@ func (i *incoming) release() {
 	i.m.copying.Unlock()
 }
 
-// errTransfer says that what came makes no sense.
+// errTransfer reports a checksum mismatch in a transfer.
 var errTransfer = errors.New("transfer of a group's state is damaged")
 
 func (m *member) receive(r io.Reader) (*state, error) {
@@ -184,7 +190,7 @@ func (m *member) receive(r io.Reader) (*state, error) {
 	return s, nil
 }
 
-// inStore returns what the node's store has of each queue, by offset.
+// inStore returns each queue's pieces in the node's store, sorted by offset.
 func (m *member) inStore() map[uint64][]block.Desc {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -195,8 +201,9 @@ func (m *member) inStore() map[uint64][]block.Desc {
 	return list
 }
 
-// complete puts those records of b into the store that it has not got, and returns the pieces. have is what the store has of the queue:
-// blocks only become parts of larger ones, so each of them is in b or outside.
+// complete stores the missing records of b and returns its pieces. have lists the queue's pieces
+// that are already stored. Blocks are merged but never split, so each lies entirely inside or
+// outside b.
 func (w *storeWriter) complete(b owned, records []byte, have []block.Desc) (pieces []piece) {
 	at, pos, end := b.desc.Base, 0, b.desc.Base+uint64(b.desc.Count)
 	fill := func(to uint64) {

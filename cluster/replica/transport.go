@@ -9,15 +9,13 @@ import (
 	"github.com/brokerd/brokerd/internal/raftpulse"
 )
 
-// transport sends what a leader says. A member commits all that it has, up to where Raft's leader says that entries are committed. But behind
-// those that it gets it may have others, of a former leader. So it is told of no more than it is sure to have after the message.
+// transport wraps a member's Raft transport:
 //
-// It passes on what others say, so that the member itself can have its turn between, see Group.Stand.
-//
-// A member in trouble sends no entries and asks for no votes: its heartbeats would keep the others
-// from electing a leader that works. Raft sees only the messages that admit lets pass.
-//
-// It notes when a member gets as much as one message may have, since there is more then, see Group.push.
+//   - It caps the commit index in outgoing requests; see bounded.
+//   - It sends neither entries nor vote requests while the member is unfit to lead. Its heartbeats
+//     would keep the others from electing a working leader.
+//   - It filters incoming messages through admit, and lets Group.inject add local ones.
+//   - It signals when a follower is sent a full batch; see Group.push.
 type transport struct {
 	raft.Transport
 	trouble func() error
@@ -44,7 +42,7 @@ func (t transport) SetHeartbeatHandler(fastPath func(raft.RPC)) {
 	})
 }
 
-// start names the Raft that uses the transport.
+// start sets the Raft instance that uses the transport.
 func (t transport) start(r *raft.Raft) { t.member.Store(r) }
 
 func (t transport) leads() bool {
@@ -104,7 +102,7 @@ func (t transport) Close() error {
 	return nil
 }
 
-// votingTransport is for one that can ask who would vote for a member, before that stands for election.
+// votingTransport is a transport that supports pre-votes.
 type votingTransport struct {
 	transport
 	raft.WithPreVote
@@ -118,7 +116,7 @@ func (t votingTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress,
 	return t.WithPreVote.RequestPreVote(id, to, m, answer)
 }
 
-// newTransport returns what Raft is to use, and what is heard by that.
+// newTransport wraps a transport and starts forwarding its incoming messages.
 func newTransport(of raft.Transport, trouble func() error, admit func(*raft.RPC) bool, durable func() uint64, full chan struct{}) (raft.Transport, chan<- raft.RPC) {
 	t := transport{of, trouble, admit, durable, full, make(chan raft.RPC), make(chan struct{}), make(chan struct{}), new(sync.Once), new(atomic.Pointer[raft.Raft])}
 	go t.pass()
@@ -149,7 +147,9 @@ func (p pipeline) AppendEntries(m *raft.AppendEntriesRequest, answer *raft.Appen
 	return f, err
 }
 
-// bounded returns m with no more committed than what it speaks of, and than this member has synced.
+// bounded caps the commit index of m at its last entry and at the leader's durable index. A
+// follower commits its whole log up to that index, but beyond m it may hold stale entries of a
+// former leader.
 func bounded(m *raft.AppendEntriesRequest, durable uint64) *raft.AppendEntriesRequest {
 	last := min(m.PrevLogEntry+uint64(len(m.Entries)), durable)
 	if m.LeaderCommitIndex <= last {

@@ -2,5 +2,5 @@
 
 package replica
 
-// trustTail is for a bug that is planted on purpose (see the build tag).
+// trustTail enables a planted bug (see the build tag).
 const trustTail = false

@@ -2,6 +2,6 @@
 
 package replica
 
-// trustTail is a bug that is planted on purpose, which the tests must find: a member that has lost
-// the end of its journal votes and leads as if it had not.
+// trustTail is a planted bug that the tests must find: a member that has lost the end of its
+// journal still votes and leads.
 const trustTail = true

@@ -11,14 +11,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Options make a Fence.
+// Options configure a Fence.
 type Options struct {
 	// Node is this member's id. Ids are also the addresses of members.
 	Node  string
 	Store raft.StableStore
-	// Transport carries the survey. It must not be one that refuses to send vote requests.
+	// Transport carries the survey, so it must send vote requests even while the fence is raised.
 	Transport raft.Transport
-	// Peers returns the nodes that may be members, whatever the log says. It may be nil.
+	// Peers returns the nodes that may be members, regardless of the log. It may be nil.
 	Peers func() []string
 	// Patience is how long an Unsure member surveys before it trusts its own log; 0 is for ever.
 	Patience time.Duration
@@ -44,7 +44,7 @@ var (
 	ErrMajorityLost = errors.New("a majority of the members has lost data")
 )
 
-// New returns the fence of a member, in the state that its store has.
+// New loads a member's fence from its store.
 func New(o Options) (*Fence, error) {
 	r, err := load(o.Store)
 	if err != nil {
@@ -81,8 +81,8 @@ func (f *Fence) change(to func(*record)) error {
 	return err
 }
 
-// Pledge durably notes where the log ends, so that the caller may delete it. Run has returned, Raft
-// is shut down, and the term and the vote stay in the store.
+// Pledge durably records the last log entry, so that the caller may delete the log. Run must have
+// returned and Raft must be shut down. The term and the vote must stay in the store.
 func (f *Fence) Pledge() error {
 	end := endOf(f.raft.Load())
 	return f.change(func(r *record) { r.Pledged = later(r.Pledged, end) })
@@ -106,14 +106,14 @@ func (f *Fence) Admit(m *raft.RPC) bool {
 		return true
 	}
 	if m.Reader != nil {
-		_, _ = io.Copy(io.Discard, m.Reader) // the sender of a snapshot reads the answer only after that
+		_, _ = io.Copy(io.Discard, m.Reader) // a snapshot's sender reads no response until then
 	}
 	m.Respond(answer, err)
 	return false
 }
 
-// welcome lets a fenced member vote for a candidate that Raft would not know, because what is left
-// of the log has an old configuration. It returns an answer, or nil if Raft is to give one.
+// admitCandidate lets a fenced member vote for a candidate that is missing from the outdated
+// configuration in its log. It returns a response, or nil to let Raft respond.
 func (f *Fence) welcome(m *raft.RPC) any {
 	switch c := m.Command.(type) {
 	case *raft.RequestVoteRequest:
@@ -162,8 +162,9 @@ func (r *record) refuse(command any) (any, error) {
 	return nil, nil
 }
 
-// Stable returns the store for Raft. It keeps a fenced member from voting for itself, which takes no
-// message: a part of its log may name it as the only voter.
+// Stable returns the stable store that Raft must use. It keeps a fenced member from voting for
+// itself. A truncated log may name the member as the only voter, and it would then win without
+// sending a message.
 func (f *Fence) Stable() raft.StableStore { return stable{f.opts.Store, f} }
 
 type stable struct {
@@ -185,11 +186,11 @@ func (s stable) SetUint64(key []byte, n uint64) error {
 	return s.StableStore.SetUint64(key, n)
 }
 
-// pollEvery is the pause between two surveys, and between two looks at the end of the log.
+// pollEvery is the interval between surveys, and between checks of the last log entry.
 const pollEvery = 100 * time.Millisecond
 
-// Run has the fence answer surveys for r. It returns once the fence is down or stop is closed. A
-// question in flight outlives it until the transport is closed.
+// Run attaches the fence to r, and performs the survey and the catch-up. It returns once the fence
+// is lowered or stop is closed. A request in flight may outlive it until the transport is closed.
 func (f *Fence) Run(r *raft.Raft, stop <-chan struct{}) {
 	f.raft.Store(r)
 	for began := time.Now(); f.Raised(); {
@@ -223,7 +224,7 @@ func (f *Fence) step(r *raft.Raft, began time.Time, stop <-chan struct{}) error 
 	return f.change(func(s *record) { *s = record{Term: s.Term} })
 }
 
-// settle makes a survey, and stores its result if that is conclusive or the member is impatient.
+// settle runs a survey, and stores the result if it is conclusive or Options.Patience has expired.
 func (f *Fence) settle(r *raft.Raft, impatient bool, stop <-chan struct{}) error {
 	var peers []string
 	if f.opts.Peers != nil {

@@ -14,7 +14,8 @@ type Cause uint8
 const (
 	// Unsure means that nothing shows a loss, but the member cannot rule one out.
 	Unsure Cause = 1 + iota
-	// Stale means that the member may run on an older copy of its data. It never runs out of patience.
+	// Stale means that the member may run on an older copy of its data. Options.Patience does not
+	// apply.
 	Stale
 	// Lost means that the member has lost data that was durable.
 	Lost

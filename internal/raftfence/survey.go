@@ -27,7 +27,7 @@ type report struct {
 	Verified bool // only in answer to askVerified
 }
 
-// endOf returns the position by which r votes.
+// endOf returns the last entry of r, in its log or its snapshot.
 func endOf(r *raft.Raft) position {
 	stats := r.Stats()
 	at := func(prefix string) position {

@@ -12,12 +12,12 @@ import (
 //
 // fastPath changes the term and the role on the transport's goroutine, without a lock
 // (hashicorp/raft #695). It can overwrite a later term in which the member has just voted, and the
-// member then acknowledges the entries of a deposed leader. The guard leaves every change to Raft's
+// member then acknowledges the entries of a former leader. The guard leaves every change to Raft's
 // main goroutine.
 //
 // While that goroutine is busy, the guard answers heartbeats that need no new term, so that a slow
-// disk does not cost the leader its lease. The answer is true: Raft raises the term before it
-// grants a vote. Raft does not miss these heartbeats, because it notes contact with the leader
+// disk does not cost the leader its lease. The answer is correct, because Raft raises the term
+// before it grants a vote. Raft does not miss these heartbeats: it records contact with the leader
 // when it has stored the entries or the snapshot that kept it busy.
 func Guard(fastPath func(raft.RPC), member *atomic.Pointer[raft.Raft], inbox chan<- raft.RPC, stop <-chan struct{}) func(raft.RPC) {
 	if unguarded {

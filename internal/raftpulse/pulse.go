@@ -1,7 +1,16 @@
-// Package raftpulse has the leaders of idle Raft groups send their heartbeats together. Raft has a timer of random length for each member of each group, and
-// a node wakes up for each of them, which costs more than the message. With a pulse it wakes up once for all, at a moment when it does so anyway.
-// A pulse also ends a transfer of the lead that Raft never would, and [Guard] keeps a heartbeat
-// from setting a member's term back.
+// Package raftpulse adjusts how hashicorp/raft sends and receives heartbeats. Packages cluster/meta
+// and cluster/replica use it for every Raft group.
+//
+// A Raft leader runs a randomized heartbeat timer for each follower. On an idle node with several
+// groups, waking up for these timers costs more CPU time than the messages do. A [Pulse] instead
+// triggers an idle leader's heartbeats from a tick that the whole process shares, so the node wakes
+// once for all groups. It leaves the leader's lease unchanged.
+//
+// The package also works around two bugs of the library. A Pulse clears a leadership transfer that
+// would stay in progress for ever, and [Guard] keeps an incoming heartbeat from lowering a member's
+// term.
+//
+// A Pulse is safe for concurrent use. Its owner calls [Pulse.Run] on a goroutine of its own.
 package raftpulse
 
 import (
@@ -15,36 +24,41 @@ import (
 )
 
 const (
-	// beats is how many heartbeats an idle leader sends in a HeartbeatTimeout.
+	// beats is the number of heartbeats that an idle leader sends per HeartbeatTimeout: two a
+	// second by default. An idle node spends its CPU time on such wake-ups, so it hardly matters
+	// how many queues the groups carry.
 	beats = 4
-	// shortestPause is the part of a HeartbeatTimeout that Raft waits at least between two heartbeats of its own; it waits twice as long at most.
+	// Raft's own heartbeats are between one and two times HeartbeatTimeout/shortestPause apart.
 	shortestPause = 10
-	// troubleLasts is for how many HeartbeatTimeouts a heartbeat that has failed counts. That is longer than it takes the next one to fail.
+	// troubleLasts is the number of HeartbeatTimeouts for which a group is not idle after a failed
+	// heartbeat. It is longer than the next heartbeat takes to fail.
 	troubleLasts = 5
 )
 
-// Pulse is that of one member. While the member leads, gets no entries and reaches all others, Raft's timeouts are so long that a beat comes just before
-// its own timers would end. Those still send if Raft is too busy to take a beat. At any other time Raft has the timeouts that it was made with: they say
-// when a follower stands for election, and how soon a member that was away is tried again. The leader's lease is never changed.
+// Pulse drives the heartbeats of one member. While the member leads, appends nothing and reaches
+// all followers, Pulse lengthens Raft's timeouts so that each tick comes just before Raft's own
+// timers. Those still fire if Raft is too busy to handle a tick. At all other times the configured
+// timeouts apply, because they determine when a follower starts an election and how soon an
+// unreachable member is retried.
 type Pulse struct {
 	raft        *raft.Raft
 	usual, idle timeouts
 
 	mu        sync.Mutex // held while the timeouts are changed
-	transfers int        // under way
+	transfers int        // leadership transfers in progress
 }
 
-// timeouts are those of Raft that can be changed while it runs.
+// timeouts are the Raft timeouts that can be reloaded at run time.
 type timeouts struct{ heartbeat, election time.Duration }
 
-// New returns the pulse of r, whose configuration nobody else may reload.
+// New returns a Pulse for r. No other code may reload the configuration of r.
 func New(r *raft.Raft) *Pulse {
 	c := r.ReloadableConfig()
 	long := c.HeartbeatTimeout / beats * shortestPause
 	return &Pulse{raft: r, usual: timeouts{c.HeartbeatTimeout, c.ElectionTimeout}, idle: timeouts{long, max(c.ElectionTimeout, long)}}
 }
 
-// Run beats until stop is closed.
+// Run triggers heartbeats until stop is closed.
 func (p *Pulse) Run(stop <-chan struct{}) {
 	var failed atomic.Bool
 	failures := raft.NewObserver(nil, false, func(o *raft.Observation) bool {
@@ -74,8 +88,9 @@ func (p *Pulse) Run(stop <-chan struct{}) {
 	}
 }
 
-// beat sends the heartbeats of an idle leader. Raft does that at once when its timeout gets shorter, by however little. VerifyLeader would, too, but a late
-// answer to that can depose the leader of a later term.
+// beat makes an idle leader send its heartbeats. Raft does so whenever its timeout is reduced, by
+// however little. VerifyLeader would work too, but a late response to it can make the leader of a
+// later term step down.
 func (p *Pulse) beat(idle bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -93,5 +108,5 @@ func (p *Pulse) beat(idle bool) {
 func (p *Pulse) use(t timeouts) {
 	c := p.raft.ReloadableConfig()
 	c.HeartbeatTimeout, c.ElectionTimeout = t.heartbeat, t.election
-	_ = p.raft.ReloadConfig(c) // which refuses only what is shorter than the first ones
+	_ = p.raft.ReloadConfig(c) // fails only for timeouts shorter than the original ones
 }

@@ -2,5 +2,5 @@
 
 package raftpulse
 
-// unguarded is for a bug that is planted on purpose (see the build tag).
+// unguarded enables a planted bug (see the build tag).
 const unguarded = false

@@ -2,6 +2,6 @@
 
 package raftpulse
 
-// unguarded is a bug that is planted on purpose, which the tests must find: heartbeats race with
-// Raft's main goroutine and can set the term back.
+// unguarded is a planted bug that the tests must find: heartbeats race with Raft's main goroutine
+// and can lower the term.
 const unguarded = true

@@ -7,8 +7,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Transferring is called before the lead is given to another member, and done after. The group takes nothing meanwhile, and Raft waits for a member that
-// hangs as long as its timeouts say.
+// Transferring must be called before a leadership transfer, and done after it. It restores the
+// configured timeouts, which bound how long a hung successor keeps the group from accepting
+// entries.
 func (p *Pulse) Transferring() (done func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -21,12 +22,13 @@ func (p *Pulse) Transferring() (done func()) {
 	}
 }
 
-// forgetTransfer tells r that no transfer of the lead is under way.
+// forgetTransfer clears the flag of r that marks a leadership transfer in progress.
 //
-// hashicorp/raft 1.7.3 may believe for ever that one is, and then refuses all entries whenever the member leads. A transfer asks the sender to the
-// successor to hurry, through a channel with room for one request, and waits for room without an end. If an earlier transfer has left its request there and
-// the member loses the lead, that sender is gone. Nothing that is exported resets the mark. It only keeps new entries from delaying a transfer, so it
-// does no harm to reset it too early.
+// hashicorp/raft 1.7.3 can leave the flag set for ever, and then rejects all entries whenever the
+// member leads. A transfer signals the successor's replication goroutine through a channel of
+// capacity 1, without a timeout. If an earlier transfer has filled the channel and the member loses
+// leadership, that goroutine is gone and the send blocks. No exported method clears the flag. It
+// only keeps new entries from delaying a transfer, so clearing it early is harmless.
 func forgetTransfer(r *raft.Raft) {
 	mark := reflect.ValueOf(r).Elem().FieldByName("leaderState").FieldByName("leadershipTransferInProgress")
 	atomic.StoreInt32((*int32)(mark.Addr().UnsafePointer()), 0)
