@@ -13,7 +13,7 @@ func (c *Cluster) SetAlarms(names []string) {
 	n.own = slices.Clone(names)
 	n.mu.Unlock()
 	n.sendAlarms(n.reached()...)
-	n.tellAlarms()
+	n.reportAlarms()
 }
 
 // sendAlarms sends this node's alarms to other nodes without waiting for them.
@@ -30,7 +30,7 @@ func (n *nodes) sendAlarms(to ...string) {
 
 // reportAlarms passes the alarms of all nodes to Options.Alarmed, because a message published here
 // may be routed to any node.
-func (n *nodes) tellAlarms() {
+func (n *nodes) reportAlarms() {
 	if n.cluster.opts.Alarmed == nil {
 		return
 	}

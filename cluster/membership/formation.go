@@ -60,7 +60,7 @@ func (f *formation) begin(ctx context.Context) (join []string, err error) {
 // With InitialWait the first reachable node creates the cluster instead. It waits that long even if
 // it reaches all others, because one of them may just have decided to create it.
 func (f *formation) makeInitial(ctx context.Context, list []string) (join []string, err error) {
-	began, said := time.Now(), time.Now()
+	began, logged := time.Now(), time.Now()
 	for wait := tasks.FirstPause; ; wait = min(2*wait, maxJoinPause) {
 		seen, self, first, missing := 0, false, false, []string(nil)
 		waited := time.Since(began) >= f.InitialWait
@@ -85,8 +85,8 @@ func (f *formation) makeInitial(ctx context.Context, list []string) (join []stri
 		if first && waited && (f.InitialWait > 0 || seen > len(list)/2) {
 			return f.awaitCallers(ctx, 0)
 		}
-		if time.Since(said) > sayAgain {
-			said = time.Now()
+		if time.Since(logged) > logInterval {
+			logged = time.Now()
 			f.log.Warn("waiting for the first members of the cluster", "initial", list, "missing", missing,
 				"this_node", f.network.Advertised(), "is_listed", self)
 		}
@@ -128,7 +128,7 @@ func (f *formation) check(ctx context.Context, own string) error {
 
 // probeConfigured probes the configured addresses to update the address book. Without it, nodes
 // that all changed their addresses while stopped would not find each other.
-func (f *formation) lookAround(ctx context.Context) {
+func (f *formation) probeConfigured(ctx context.Context) {
 	if f.network == nil {
 		return
 	}

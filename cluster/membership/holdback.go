@@ -50,7 +50,7 @@ func (p *holdbackTransport) Close() error {
 // this node is stopping or no longer leads: Raft waits for the calling goroutine, and for the
 // heartbeats that it owns, before it closes the transport.
 func (n *nodes) awaitUp(node string, done <-chan struct{}) {
-	look := time.NewTicker(leadsStill)
+	look := time.NewTicker(leaderPoll)
 	defer look.Stop()
 	for {
 		n.mu.Lock()
@@ -74,7 +74,7 @@ func (n *nodes) awaitUp(node string, done <-chan struct{}) {
 	}
 }
 
-const leadsStill = 500 * time.Millisecond
+const leaderPoll = 500 * time.Millisecond
 
 // ledByOthers reports whether this node certainly does not lead the metadata.
 func (n *nodes) ledByOthers() bool {

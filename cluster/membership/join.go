@@ -25,7 +25,7 @@ func (f *formation) join(ctx context.Context, addresses []string, self meta.Node
 	}
 	var last error
 	var reason string // the last one logged
-	said := time.Now()
+	logged := time.Now()
 	for wait := tasks.FirstPause; ; wait = min(2*wait, maxJoinPause) {
 		others := false
 		for _, address := range addresses {
@@ -47,9 +47,9 @@ func (f *formation) join(ctx context.Context, addresses []string, self meta.Node
 		if !others {
 			return "", fmt.Errorf("%w: a node joins by the address of a member of the cluster", last)
 		}
-		if time.Since(said) > sayAgain || last.Error() != reason && wait == maxJoinPause {
+		if time.Since(logged) > logInterval || last.Error() != reason && wait == maxJoinPause {
 			reason = last.Error()
-			said = time.Now()
+			logged = time.Now()
 			f.log.Warn("still trying to join the cluster", "members", addresses, "error", last)
 		}
 		select {
@@ -62,8 +62,8 @@ func (f *formation) join(ctx context.Context, addresses []string, self meta.Node
 
 const (
 	maxJoinPause = time.Second
-	// sayAgain is the time between two log lines about the same wait.
-	sayAgain = 10 * time.Second
+	// logInterval is the time between two log lines about the same wait.
+	logInterval = 10 * time.Second
 	// joinAttempt bounds one join request.
 	joinAttempt = 10 * time.Second
 )

@@ -112,7 +112,7 @@ func (c *Cluster) Follow(s *meta.State) {
 				c.links.Disconnect(name)
 				c.network.Forget(name)
 			}
-			n.tellAlarms()
+			n.reportAlarms()
 		})
 	}
 }
@@ -136,19 +136,19 @@ func (c *Cluster) Linked(node string, up bool) {
 	name := c.NodeName(node)
 	if up {
 		c.log.Info("node is reached", "node", name)
-		n.tell(node, true)
+		n.sendStatus(node, true)
 	} else {
 		n.sendReach()
-		n.tellLoss(node, name)
-		n.tellAlarms()
+		n.logLoss(node, name)
+		n.reportAlarms()
 	}
 	if c.opts.Linked != nil {
 		c.opts.Linked(node, up)
 	}
 }
 
-// tellLoss logs that a node cannot be reached any more.
-func (n *nodes) tellLoss(node, name string) {
+// logLoss logs that a node cannot be reached any more.
+func (n *nodes) logLoss(node, name string) {
 	select {
 	case <-n.cluster.tasks.Leaving():
 		return // this node is shutting down
@@ -173,7 +173,7 @@ func (c *Cluster) Noticed(node string, notice *peerv1.Notice) {
 	case notice.GetApplied() != nil:
 		a := notice.GetApplied()
 		if a.GetGreets() && c.links != nil {
-			n.tell(node, false)
+			n.sendStatus(node, false)
 		}
 		n.change(func() bool {
 			o := n.others[node]
@@ -205,7 +205,7 @@ func (c *Cluster) Noticed(node string, notice *peerv1.Notice) {
 		} else if news {
 			c.log.Info("resource alarm of another node over", "node", c.NodeName(node))
 		}
-		n.tellAlarms()
+		n.reportAlarms()
 	case notice.GetReach() != nil:
 		n.change(func() bool {
 			if o := n.others[node]; o != nil {

@@ -87,7 +87,7 @@ func (c *Cluster) openMeta(ctx context.Context) error {
 // majority it waits indefinitely. Between attempts it asks whether this node was removed, because a
 // leader does not contact former members.
 func (c *Cluster) awaitLeader(ctx context.Context, form *formation) error {
-	said := time.Now()
+	logged := time.Now()
 	for {
 		attempt, cancel := context.WithTimeout(ctx, leaderAttempt)
 		err := c.meta.ReadIndex(attempt)
@@ -98,12 +98,12 @@ func (c *Cluster) awaitLeader(ctx context.Context, form *formation) error {
 		if ctx.Err() != nil || errors.Is(err, meta.ErrShutdown) || errors.Is(err, meta.ErrIncompatible) {
 			return fmt.Errorf("cluster: waiting for the leader of the metadata: %w", err)
 		}
-		form.lookAround(ctx)
+		form.probeConfigured(ctx)
 		if err := c.checkStanding(ctx); err != nil {
 			return fmt.Errorf("cluster: %w", err)
 		}
-		if time.Since(said) >= sayAgain {
-			said = time.Now()
+		if time.Since(logged) >= logInterval {
+			logged = time.Now()
 			c.log.Warn("waiting for a majority of the cluster", "missing", strings.Join(c.missing(ctx), ", "), "error", cmp.Or(c.meta.Fenced(), err), "advice",
 				"if they have moved, name the address of one in cluster.join; if a majority is gone for good, stop this node and see brokerd recover")
 		}

@@ -24,7 +24,7 @@ func (n *nodes) announce(index, term uint64) {
 
 // sendStatus sends this node's alarms, reachable peers and applied index to a node. greets asks for
 // the same in return.
-func (n *nodes) tell(node string, greets bool) {
+func (n *nodes) sendStatus(node string, greets bool) {
 	n.sendAlarms(node)
 	n.sendReach()
 	select {

@@ -28,9 +28,9 @@ type debounce struct{ since time.Time }
 
 // lasts takes the current value of the condition, and reports whether it has held for d. It then
 // resets, so it returns true at most once per d.
-func (v *debounce) lasts(so bool, d time.Duration) bool {
+func (v *debounce) lasts(holds bool, d time.Duration) bool {
 	switch now := time.Now(); {
-	case !so:
+	case !holds:
 		v.since = time.Time{}
 	case v.since.IsZero():
 		v.since = now

@@ -27,15 +27,15 @@ func TestBetterLeader(t *testing.T) {
 	} {
 		var members []meta.Member
 		known, drained := reach{}, ""
-		for i, said := range strings.Fields(c.links) {
+		for i, logged := range strings.Fields(c.links) {
 			id := string(rune('a' + i))
 			members = append(members, meta.Member{ID: id, Voter: i < meta.MaxVoters, Leader: i == 0})
 			var drains bool
-			if said, drains = strings.CutPrefix(said, "!"); drains {
+			if logged, drains = strings.CutPrefix(logged, "!"); drains {
 				drained += id
 			}
-			if said != "-" {
-				known[id] = strings.Split(said, "")
+			if logged != "-" {
+				known[id] = strings.Split(logged, "")
 			}
 		}
 		if got := known.better("a", members, func(node string) bool { return strings.Contains(drained, node) }); got != c.want {

@@ -100,7 +100,7 @@ const callWait = 5 * time.Second
 // as the lost one.
 func (c *Cluster) refetch(ctx context.Context, form *formation, damage error, erased bool) error {
 	if c.network != nil && c.recalled.Checksum == 0 && len(c.peers()) == 0 {
-		form.lookAround(ctx)
+		form.probeConfigured(ctx)
 		if _, err := form.awaitCallers(ctx, callWait); err != nil {
 			return err
 		}

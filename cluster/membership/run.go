@@ -55,7 +55,7 @@ func (c *Cluster) beginRun(ctx context.Context, last uint64) error {
 
 // EndRun ends the current run, which deletes what it owns. If wait is true, it waits until the
 // other nodes have applied that.
-func (c *Cluster) EndRun(ctx context.Context, calm bool) {
+func (c *Cluster) EndRun(ctx context.Context, wait bool) {
 	if c.State().Node(c.opts.NodeID) == nil {
 		return // it was removed, and owns nothing any more
 	}
@@ -68,7 +68,7 @@ func (c *Cluster) EndRun(ctx context.Context, calm bool) {
 		c.log.Warn("what this node owned stays until its next start", "node", c.opts.NodeID, "error", err)
 		return
 	}
-	if calm {
+	if wait {
 		c.nodes.waitApplied(ctx, end.Index) // so that the others know why the links go down
 	}
 }
@@ -76,7 +76,7 @@ func (c *Cluster) EndRun(ctx context.Context, calm bool) {
 // keepExchanges reassigns the transient exchanges of a node whose run is ending, if another node is
 // running.
 func (c *Cluster) keepExchanges(ctx context.Context, node string) {
-	if !c.meta.State().Leaves(node) {
+	if !c.meta.State().NeedsKeepExchanges(node) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.opts.CommitTimeout)

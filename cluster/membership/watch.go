@@ -19,7 +19,7 @@ type watcher struct{ cluster *Cluster }
 // better-connected node.
 func (w *watcher) watch() {
 	c, n := w.cluster, w.cluster.nodes
-	tick := clock.NewTicker(min(max(c.opts.NodeTimeout/10, 50*time.Millisecond), leadsStill))
+	tick := clock.NewTicker(min(max(c.opts.NodeTimeout/10, 50*time.Millisecond), leaderPoll))
 	defer tick.Stop()
 	var leading time.Time   // when this node became the leader
 	var succeeded time.Time // when this node last tried to succeed a leader
@@ -40,7 +40,7 @@ func (w *watcher) watch() {
 		// After a lost link, wait for the other nodes' reports. Silence has already lasted long
 		// enough.
 		others, leader, is := w.leaderUnreachable()
-		if (gone.lasts(is, leadsStill/2) || is && c.Silent(leader)) && time.Since(succeeded) > leadsStill/2 {
+		if (gone.lasts(is, leaderPoll/2) || is && c.Silent(leader)) && time.Since(succeeded) > leaderPoll/2 {
 			w.succeed(leader, others)
 			succeeded = time.Now()
 		}
@@ -129,7 +129,7 @@ func (w *watcher) removeRaftMembers(list []string) {
 
 // joinTimeouts is the number of node timeouts for which an admitted node may be unreachable before
 // its first run.
-const comeTimeouts = 12
+const joinTimeouts = 12
 
 // neverJoined returns the nodes that were admitted, but never started a run and stay unreachable.
 // They own nothing and are not voters. Time counts from leading at the earliest.
@@ -141,7 +141,7 @@ func (w *watcher) neverJoined(leading time.Time) (list []*meta.Node) {
 	}
 	for n := range c.State().Nodes() {
 		votes := slices.ContainsFunc(members, func(m meta.Member) bool { return m.ID == n.Name && m.Voter })
-		if n.Incarnation == 0 && !votes && c.nodes.away(n.Name, leading) > comeTimeouts*c.opts.NodeTimeout {
+		if n.Incarnation == 0 && !votes && c.nodes.away(n.Name, leading) > joinTimeouts*c.opts.NodeTimeout {
 			list = append(list, n)
 		}
 	}

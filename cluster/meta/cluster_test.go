@@ -57,7 +57,7 @@ func newCluster(t *testing.T, n int) *network {
 	return newClusterWith(t, n, nil)
 }
 
-func cutWhole(o *Options) { o.cutWhole = true }
+func noTrailingLogs(o *Options) { o.noTrailingLogs = true }
 
 func newClusterWith(t *testing.T, n int, opts func(*Options)) *network {
 	t.Helper()
@@ -444,7 +444,7 @@ func TestUnknownOutcomeIsNotRetried(t *testing.T) {
 
 func TestLaggingMemberGetsSnapshotAndRestarts(t *testing.T) {
 	t.Parallel()
-	net := newClusterWith(t, 3, cutWhole)
+	net := newClusterWith(t, 3, noTrailingLogs)
 	g := net.follower()
 	id := g.opts.NodeID
 	propose(t, g, queue("before"))

@@ -73,7 +73,7 @@ type KeepExchanges struct{ Node string }
 
 // NeedsKeepExchanges reports whether KeepExchanges must be proposed before a run of node ends:
 // reassignment is not automatic yet, all nodes support it, and it would move an exchange.
-func (s *State) Leaves(node string) bool {
+func (s *State) NeedsKeepExchanges(node string) bool {
 	if s.version >= versionOfKeeping || s.checkVersion(versionOfKeeping) != nil {
 		return false
 	}
@@ -96,20 +96,20 @@ func (x *Exchange) movable() bool { return x.Leader == "" && x.Sequencer == "" }
 
 // reassignExchanges moves the exchanges of node whose owner keys start with prefix to another
 // running node; see KeepExchanges.
-func (t *txn) bequeath(node string, prefix []byte) {
-	var heir *Node
+func (t *txn) reassignExchanges(node string, prefix []byte) {
+	var successor *Node
 	for _, n := range under(t.nodes, nil) {
-		if n.Name != node && n.runs() && (heir == nil || heir.Draining && !n.Draining) {
-			heir = n
+		if n.Name != node && n.runs() && (successor == nil || successor.Draining && !n.Draining) {
+			successor = n
 		}
 	}
-	if heir == nil {
+	if successor == nil {
 		return
 	}
 	for _, e := range under(t.owned, prefix) {
 		if x, ok := e.(*Exchange); ok && x.movable() {
 			next := *x
-			next.Owner = Owner{Node: heir.Name, Incarnation: heir.Incarnation}
+			next.Owner = Owner{Node: successor.Name, Incarnation: successor.Incarnation}
 			t.replaceExchange(x, &next)
 		}
 	}
@@ -118,13 +118,13 @@ func (t *txn) bequeath(node string, prefix []byte) {
 // dropOwned deletes the entities of an ended run, whose owner keys start with prefix.
 func (t *txn) dropOwned(node string, prefix []byte) {
 	if t.version >= versionOfKeeping {
-		t.bequeath(node, prefix)
+		t.reassignExchanges(node, prefix)
 	}
 	t.drop(under(t.owned, prefix)...)
 }
 
 func (c KeepExchanges) apply(t *txn) (Result, error) {
-	t.bequeath(c.Node, key(c.Node))
+	t.reassignExchanges(c.Node, key(c.Node))
 	return Result{}, nil
 }
 
@@ -173,19 +173,19 @@ func (c RemoveNode) apply(t *txn) (Result, error) {
 	var led []Entity
 	var inherited []*Queue
 	durable := 0
-	heir := t.successor(c.Node)
+	successor := t.successor(c.Node)
 	for _, q := range under(t.queues, nil) {
 		if q.Leader != c.Node && !t.onlyCopy(q, c.Node) {
 			continue
 		}
-		if q.Sequences() && q.Durable && heir != "" {
+		if q.Sequences() && q.Durable && successor != "" {
 			inherited = append(inherited, q)
 			continue
 		}
 		if q.Durable && q.Owner.Node != c.Node {
 			durable++
 		}
-		if c.KeepExchanges && q.Type == TypeStore && q.Durable && heir != "" {
+		if c.KeepExchanges && q.Type == TypeStore && q.Durable && successor != "" {
 			inherited = append(inherited, q)
 		} else {
 			led = append(led, q)
@@ -200,9 +200,9 @@ func (c RemoveNode) apply(t *txn) (Result, error) {
 		switch _, ok := find(t.queues, q.VHost, q.Name); {
 		case !ok:
 		case q.Sequences() && q.Group == 0:
-			t.lead(q, heir, q.Owner)
+			t.lead(q, successor, q.Owner)
 		default:
-			t.renewStore(q, heir)
+			t.renewStore(q, successor)
 		}
 	}
 	t.leaveReplicaGroups(c.Node)

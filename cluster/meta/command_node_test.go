@@ -125,10 +125,10 @@ func TestKeepExchanges(t *testing.T) {
 	run := Owner{"n2", 1}
 	m.ok(StartNode{Node: "n2"}, queue("here"), DeclareExchange{Exchange: Exchange{VHost: "/", Name: "x", Type: "fanout", Owner: run}},
 		DeclareExchange{Exchange: Exchange{VHost: "/", Name: "late", Leader: "n2", Owner: run}}, Bind{toQueue("x", "here", "")})
-	if s := m.state(); !s.Leaves("n2") || s.Leaves("n1") {
+	if s := m.state(); !s.NeedsKeepExchanges("n2") || s.NeedsKeepExchanges("n1") {
 		t.Error("n2 has an exchange that others use, and n1 has none")
 	}
-	if alone := newMachine(t); alone.ok(DeclareExchange{Exchange: Exchange{VHost: "/", Name: "x", Type: "fanout", Owner: Owner{"n1", 1}}}).Exchange == nil || alone.state().Leaves("n1") {
+	if alone := newMachine(t); alone.ok(DeclareExchange{Exchange: Exchange{VHost: "/", Name: "x", Type: "fanout", Owner: Owner{"n1", 1}}}).Exchange == nil || alone.state().NeedsKeepExchanges("n1") {
 		t.Error("there is nobody to keep the exchange")
 	}
 	m.ok(StartNode{Node: "n3"}, SetDraining{"n1", true}, KeepExchanges{Node: "n2"}, EndOwner{Owner: run}, StartNode{Node: "n3"}, EndOwner{Owner: Owner{"n3", 2}})

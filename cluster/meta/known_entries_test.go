@@ -12,7 +12,7 @@ import (
 // TestEntriesAgainBehindSnapshot sends a member the entries behind its snapshot a second time, as a leader does whose link was lost with the answer.
 func TestEntriesAgainBehindSnapshot(t *testing.T) {
 	t.Parallel()
-	net := newClusterWith(t, 3, cutWhole)
+	net := newClusterWith(t, 3, noTrailingLogs)
 	id := net.follower().opts.NodeID
 	net.stop(id)
 	lead := net.leader()

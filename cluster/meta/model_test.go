@@ -125,15 +125,15 @@ func firstError(errs ...error) error {
 
 // keep gives exchanges that a node owns, and that have nothing there, to another one that runs.
 func (m *model) keep(node string, goes func(Owner) bool) {
-	var heir Node
+	var successor Node
 	for _, name := range slices.Sorted(maps.Keys(m.nodes)) {
-		if n := m.nodes[name]; name != node && n.Incarnation > 0 && !n.Ended && (heir.Name == "" || heir.Draining && !n.Draining) {
-			heir = n
+		if n := m.nodes[name]; name != node && n.Incarnation > 0 && !n.Ended && (successor.Name == "" || successor.Draining && !n.Draining) {
+			successor = n
 		}
 	}
 	for k, x := range m.exchanges {
-		if heir.Name != "" && x.Owner != (Owner{}) && goes(x.Owner) && x.Leader == "" && x.Sequencer == "" {
-			x.Owner = Owner{heir.Name, heir.Incarnation}
+		if successor.Name != "" && x.Owner != (Owner{}) && goes(x.Owner) && x.Leader == "" && x.Sequencer == "" {
+			x.Owner = Owner{successor.Name, successor.Incarnation}
 			m.exchanges[k] = x
 		}
 	}

@@ -75,7 +75,7 @@ type Options struct {
 	DefaultVHost, DefaultUser, DefaultPassword string
 
 	// noTrailingLogs makes a snapshot replace the whole log. Only tests set it.
-	cutWhole bool
+	noTrailingLogs bool
 }
 
 // withDefaults returns o with everything set, or an error that says what is missing.
@@ -141,7 +141,7 @@ func (o Options) raftConfig() *raft.Config {
 	c.SnapshotInterval = 2 * time.Minute
 	c.SnapshotThreshold = 4 * compactCommands
 	c.TrailingLogs = trailingLogs
-	if o.cutWhole {
+	if o.noTrailingLogs {
 		c.TrailingLogs = 0
 	}
 	return c

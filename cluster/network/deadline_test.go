@@ -50,18 +50,18 @@ func TestLongDeadlineFollowsProgress(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
 		go func() { _, _ = io.Copy(io.Discard, far) }()
-		c := &patient{Conn: near}
+		c := &progressConn{Conn: near}
 		err := c.SetDeadline(time.Now().Add(5 * time.Hour))
 		for i := 0; i < 5 && err == nil; i++ {
-			time.Sleep(patientLongest / 2)
+			time.Sleep(maxStall / 2)
 			_, err = c.Write([]byte{1})
 		}
 		if err != nil {
 			t.Fatalf("a slow snapshot: %v", err)
 		}
 		began := time.Now()
-		if _, err := c.Read(make([]byte, 1)); !os.IsTimeout(err) || time.Since(began) != patientLongest {
-			t.Errorf("no answer: %v after %v, want a timeout after %v", err, time.Since(began), patientLongest)
+		if _, err := c.Read(make([]byte, 1)); !os.IsTimeout(err) || time.Since(began) != maxStall {
+			t.Errorf("no answer: %v after %v, want a timeout after %v", err, time.Since(began), maxStall)
 		}
 	})
 }

@@ -31,7 +31,7 @@ func ends(t *testing.T) (near, far net.Conn) {
 func TestDeadlinesFollowProgress(t *testing.T) {
 	const limit, size = 200 * time.Millisecond, 24 << 20
 	near, far := ends(t)
-	c := &patient{Conn: near}
+	c := &progressConn{Conn: near}
 	answered := make(chan error, 1)
 	go func() {
 		for left := int64(size); left > 0; {

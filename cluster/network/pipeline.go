@@ -23,22 +23,22 @@ func (t raftTransport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAdd
 
 // RequestVote implements raft.Transport.
 func (t raftTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, m *raft.RequestVoteRequest, answer *raft.RequestVoteResponse) error {
-	return overLive(func() error { return t.NetworkTransport.RequestVote(id, to, m, answer) })
+	return retryStale(func() error { return t.NetworkTransport.RequestVote(id, to, m, answer) })
 }
 
 // RequestPreVote implements raft.WithPreVote.
 func (t raftTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, m *raft.RequestPreVoteRequest, answer *raft.RequestPreVoteResponse) error {
-	return overLive(func() error { return t.NetworkTransport.RequestPreVote(id, to, m, answer) })
+	return retryStale(func() error { return t.NetworkTransport.RequestPreVote(id, to, m, answer) })
 }
 
 // TimeoutNow implements raft.Transport.
 func (t raftTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, m *raft.TimeoutNowRequest, answer *raft.TimeoutNowResponse) error {
-	return overLive(func() error { return t.NetworkTransport.TimeoutNow(id, to, m, answer) })
+	return retryStale(func() error { return t.NetworkTransport.TimeoutNow(id, to, m, answer) })
 }
 
 // retryStale resends an idempotent message while it fails on pooled connections that predate a
 // restart or a route change. Raft itself would wait for the next election, and so would clients.
-func overLive(send func() error) (err error) {
+func retryStale(send func() error) (err error) {
 	for range raftPool + 1 {
 		err = send()
 		if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, syscall.EPIPE) && !errors.Is(err, net.ErrClosed) {

@@ -130,12 +130,12 @@ func (s *raftStream) keep(c *conn) net.Conn {
 		return c
 	}
 	s.conns[c] = struct{}{}
-	return &raftConn{patient{Conn: c}, c, s}
+	return &raftConn{progressConn{Conn: c}, c, s}
 }
 
 // raftConn is a connection that unregisters itself on Close.
 type raftConn struct {
-	patient
+	progressConn
 	conn   *conn
 	stream *raftStream
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// deafLine has the heartbeats for one member wait until the line is closed, once hangs is set.
-type deafLine struct {
+// hangingTransport has the heartbeats for one member wait until the line is closed, once hangs is set.
+type hangingTransport struct {
 	*raft.InmemTransport
 	to             raft.ServerID
 	hangs, waiting *atomic.Bool
@@ -19,7 +19,7 @@ type deafLine struct {
 	once           *sync.Once
 }
 
-func (l deafLine) AppendEntries(id raft.ServerID, to raft.ServerAddress, m *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
+func (l hangingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, m *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
 	if id == l.to && l.hangs.Load() {
 		l.waiting.Store(true)
 		<-l.closed
@@ -27,7 +27,7 @@ func (l deafLine) AppendEntries(id raft.ServerID, to raft.ServerAddress, m *raft
 	return l.InmemTransport.AppendEntries(id, to, m, answer)
 }
 
-func (l deafLine) Close() error {
+func (l hangingTransport) Close() error {
 	l.once.Do(func() { close(l.closed) })
 	return l.InmemTransport.Close()
 }
@@ -42,7 +42,7 @@ func TestCloseDoesNotWaitForAnswers(t *testing.T) {
 	}
 	deaf, hangs, waiting := w.nodes[0], new(atomic.Bool), new(atomic.Bool)
 	w.line = func(of *raft.InmemTransport) raft.Transport {
-		l := deafLine{of, raft.ServerID(deaf.id), hangs, waiting, make(chan struct{}), new(sync.Once)}
+		l := hangingTransport{of, raft.ServerID(deaf.id), hangs, waiting, make(chan struct{}), new(sync.Once)}
 		t.Cleanup(func() { _ = l.Close() }) // or a test that fails would not end
 		return l
 	}

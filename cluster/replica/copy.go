@@ -85,7 +85,7 @@ func (m *member) copyBlock(w *storeWriter, queue uint64, b *storedBlock) (done [
 
 // replace records the new locations in the member's state. It returns the copies of blocks that
 // were deleted in the meantime.
-func (m *member) replace(done []copied) (rest []remains) {
+func (m *member) replace(done []copied) (unused []garbage) {
 	type place struct {
 		index uint64
 		pos   uint32
@@ -129,9 +129,9 @@ func (m *member) replace(done []copied) (rest []remains) {
 		for _, c := range places {
 			gone = append(gone, storeDesc(c.base, c.to.count, c.to.size))
 		}
-		rest = appendRemains(rest, id, gone)
+		unused = appendGarbage(unused, id, gone)
 	}
-	return rest
+	return unused
 }
 
 // sweep durably deletes the stored blocks that the state does not refer to. stored is what the
@@ -140,7 +140,7 @@ func (m *member) sweep(stored map[uint64]*block.Recovered) error {
 	w := newStoreWriter(m.store)
 	for id, r := range stored {
 		if m.state.queues[id] == nil && len(r.Blocks) > 0 { // a crash interrupted Group.Delete
-			w.written = append(w.written, remains{id, r.Blocks})
+			w.written = append(w.written, garbage{id, r.Blocks})
 		}
 	}
 	for id, q := range m.state.queues {
@@ -153,7 +153,7 @@ func (m *member) sweep(stored map[uint64]*block.Recovered) error {
 		if r := stored[id]; r != nil {
 			for _, d := range r.Blocks {
 				if known[d.Base] != d.Count {
-					w.written = append(w.written, remains{id, []block.Desc{d}})
+					w.written = append(w.written, garbage{id, []block.Desc{d}})
 				}
 			}
 		}
@@ -173,7 +173,7 @@ const (
 // puts. It implements block.OpOwner.
 type storeWriter struct {
 	store   block.Log
-	written []remains
+	written []garbage
 	hurry   bool // sync at once instead of lazily
 	dirty   int  // bytes submitted since the last sync
 
@@ -203,7 +203,7 @@ func (w *storeWriter) submit(op *block.Op) {
 }
 
 func (w *storeWriter) put(queue uint64, d block.Desc, records []byte) {
-	w.written = append(w.written, remains{queue, []block.Desc{d}})
+	w.written = append(w.written, garbage{queue, []block.Desc{d}})
 	w.submit(&block.Op{Kind: block.OpPut, Queue: queue, Desc: d, Records: records, Lazy: true})
 	if w.dirty += len(records); w.dirty >= syncEvery {
 		w.dirty = 0

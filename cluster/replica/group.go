@@ -63,7 +63,7 @@ type Options struct {
 	OnReplaceable func(*Group)
 	// commitTimeout is how often a leader resends the commit index to followers that are caught up;
 	// the default is 1 s.
-	repeat time.Duration
+	commitTimeout time.Duration
 	// Now is the clock, in Unix milliseconds; nil for the system's.
 	Now    func() int64
 	Logger *slog.Logger
@@ -76,8 +76,8 @@ func (o *Options) setDefaults() {
 	if o.Timeout == 0 {
 		o.Timeout = 2 * time.Second
 	}
-	if o.repeat == 0 {
-		o.repeat = time.Second
+	if o.commitTimeout == 0 {
+		o.commitTimeout = time.Second
 	}
 	if o.Peers == nil {
 		var ids []string
@@ -111,7 +111,7 @@ func (o *Options) raftConfig(leads chan bool) *raft.Config {
 	c.Logger = hclog.FromStandardLogger(slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
 		&hclog.LoggerOptions{Name: fmt.Sprintf("group %d", o.ID), Level: hclog.Warn})
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = o.Timeout, o.Timeout, o.Timeout*3/4
-	c.CommitTimeout = o.repeat
+	c.CommitTimeout = o.commitTimeout
 	c.MaxAppendEntries = maxSent
 	c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = never, time.Hour, 0 // see compact
 	c.NoSnapshotRestoreOnStart = true
@@ -190,7 +190,7 @@ func (g *Group) Delete() error {
 func (g *Group) deleteBlocks() error {
 	w := newStoreWriter(g.opts.Store)
 	for id, q := range g.member.state.queues {
-		w.written = appendRemains(w.written, id, q.inStore())
+		w.written = appendGarbage(w.written, id, q.inStore())
 	}
 	return w.undo()
 }
@@ -228,7 +228,7 @@ func (g *Group) open() error {
 		}
 	}
 	g.fence, err = raftfence.New(raftfence.Options{Node: o.Node, Store: g.log, Transport: o.Transport, Peers: o.Peers, Patience: o.RecoveryWait,
-		Verified: g.scrubber.vouch, Logger: o.Logger.With("group", o.ID)})
+		Verified: g.scrubber.recentlyVerified, Logger: o.Logger.With("group", o.ID)})
 	if err != nil {
 		return err
 	}
@@ -320,7 +320,7 @@ func (g *Group) Close() error {
 		g.closing = true
 		old := g.leaderLog
 		g.mu.Unlock()
-		g.succeed(old, nil)
+		g.swapLeaderLog(old, nil)
 		var err error
 		if g.raft.State() != raft.Leader {
 			// Abort any incoming snapshot transfer. Raft would wait for it and then discard it.
@@ -340,14 +340,14 @@ func (g *Group) Close() error {
 
 // announce makes r the current leader log and calls OnLead.
 func (g *Group) announce(r *LeaderLog) {
-	if g.succeed(nil, r) && g.opts.OnLead != nil {
+	if g.swapLeaderLog(nil, r) && g.opts.OnLead != nil {
 		g.opts.OnLead(r)
 	}
 }
 
 // swapLeaderLog replaces old with next if old is current, and reports whether it did. It always
 // ends old, and ends next if the swap fails. Either may be nil.
-func (g *Group) succeed(old, next *LeaderLog) bool {
+func (g *Group) swapLeaderLog(old, next *LeaderLog) bool {
 	g.mu.Lock()
 	ok := g.leaderLog == old && (next == nil || !g.closing)
 	if ok {
@@ -368,7 +368,7 @@ func (g *Group) succeed(old, next *LeaderLog) bool {
 // stepDown ends the epoch of r after an entry failed. If this node is still Raft's leader, it
 // starts another epoch.
 func (g *Group) stepDown(r *LeaderLog) {
-	g.succeed(r, nil)
+	g.swapLeaderLog(r, nil)
 	select {
 	case g.ended <- struct{}{}:
 	default:
@@ -393,7 +393,7 @@ func (g *Group) lead() {
 			g.mu.Lock()
 			old := g.leaderLog
 			g.mu.Unlock()
-			g.succeed(old, nil)
+			g.swapLeaderLog(old, nil)
 		case <-g.ended:
 		case <-again:
 		case <-g.stop:
@@ -417,7 +417,7 @@ func (g *Group) begin() bool {
 	future := g.raft.Apply(e.buf, 0)
 	early := g.serveEarly(r)
 	if future.Error() != nil || future.Response() != true {
-		g.succeed(r, nil)
+		g.swapLeaderLog(r, nil)
 		return false
 	}
 	r.id = future.Index()
@@ -472,7 +472,7 @@ func (g *Group) compact() {
 		if err != nil && !errors.Is(err, raft.ErrRaftShutdown) && !errors.Is(err, errClosing) && g.member.halted.get() == nil {
 			g.opts.Logger.Warn("the log of a group of replicated queues could not be cut, trying again", "group", g.opts.ID, "error", err)
 		}
-		tried = g.moveOn(tried)
+		tried = g.relocateLog(tried)
 	}
 }
 
@@ -484,7 +484,7 @@ const moveShare = 4
 // compact its unapplied entries, which would pin everything that other groups write later. tried
 // and the result are the log's span after the last attempt, so that failed attempts are no more
 // frequent than successful ones.
-func (g *Group) moveOn(tried int64) int64 {
+func (g *Group) relocateLog(tried int64) int64 {
 	if span := g.log.Span(); span < max(spanCut*g.opts.KeepLog/4, tried)+moveShare*g.log.Bytes() {
 		return min(tried, span)
 	}
@@ -507,7 +507,7 @@ func (g *Group) cutAgain() error {
 		return err
 	}
 	taken, err := g.member.Snapshot()
-	if err != nil || taken.(*image).state.index != last.Index {
+	if err != nil || taken.(*fsmSnapshot).state.index != last.Index {
 		return err
 	}
 	if err := taken.Persist(&sink{to: s, meta: last}); err != nil {

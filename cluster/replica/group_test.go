@@ -296,8 +296,8 @@ func TestNewLeaderHasAll(t *testing.T) {
 	}
 }
 
-// normal returns a state without what is different on each member.
-func normal(n *node) []byte {
+// portableState returns a state without what is different on each member.
+func portableState(n *node) []byte {
 	n.group.member.mu.RLock()
 	s := n.group.member.state.clone()
 	n.group.member.mu.RUnlock()
@@ -316,8 +316,8 @@ func normal(n *node) []byte {
 func (w *world) same() {
 	w.t.Helper()
 	testwait.Within(w.t, patience, "all members to have the same state", func() bool {
-		first := normal(w.nodes[0])
-		return bytes.Equal(first, normal(w.nodes[1])) && bytes.Equal(first, normal(w.nodes[2]))
+		first := portableState(w.nodes[0])
+		return bytes.Equal(first, portableState(w.nodes[1])) && bytes.Equal(first, portableState(w.nodes[2]))
 	})
 }
 

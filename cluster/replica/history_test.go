@@ -55,7 +55,7 @@ type engine struct {
 // queueID is the queue of all tests.
 const queueID = 5
 
-// serve runs the queue for one reign. It is World.onReign.
+// serve runs the queue for one reign. It is World.onLead.
 func (h *history) serve(n *node, r *LeaderLog) {
 	e := &engine{h: h, leaderLog: r, wake: make(chan struct{}, 1), rnd: rand.New(rand.NewPCG(r.Term(), 7))}
 	recovered := r.Recovered(queueID)
@@ -237,7 +237,7 @@ func TestHistory(t *testing.T) {
 			t.Parallel()
 			h := newHistory()
 			w := newWorld(t, seed, 200<<10, h.serve)
-			w.wary = true
+			w.distrust = true
 			stop, done := make(chan struct{}), make(chan struct{})
 			go func() { h.publish(seed, stop); close(done) }()
 			for range 6 {

@@ -45,7 +45,7 @@ var _ raft.BatchingFSM = (*member)(nil)
 
 // report passes a read error to the damaged callback, unless the error is transient.
 func (m *member) report(err error) {
-	if errors.Is(err, errPassing) {
+	if errors.Is(err, errTransient) {
 		return
 	}
 	if tell := m.damaged.Load(); tell != nil {
@@ -64,7 +64,7 @@ func (m *member) ApplyBatch(list []*raft.Log) []any {
 	m.applying.Lock()
 	defer m.applying.Unlock()
 	results := make([]any, len(list))
-	var rest []remains
+	var unused []garbage
 	m.mu.Lock()
 	for i, l := range list {
 		if l.Index <= m.state.index || m.halted.get() != nil { // a snapshot may include it
@@ -81,10 +81,10 @@ func (m *member) ApplyBatch(list []*raft.Log) []any {
 			m.logger.Error("this node takes no more part in a group of quorum queues", "error", m.halted.get())
 		}
 		results[i] = ok
-		rest = append(rest, r...)
+		unused = append(unused, r...)
 	}
 	m.mu.Unlock()
-	m.remove(rest)
+	m.remove(unused)
 	return results
 }
 
@@ -92,8 +92,8 @@ func (m *member) ApplyBatch(list []*raft.Log) []any {
 const removeBatch = 256
 
 // remove deletes garbage from the node's store in the background.
-func (m *member) remove(rest []remains) {
-	for _, r := range rest {
+func (m *member) remove(unused []garbage) {
+	for _, r := range unused {
 		for part := range slices.Chunk(r.blocks, removeBatch) {
 			m.store.Submit(&block.Op{Kind: block.OpDelete, Queue: r.queue, Remove: part, Lazy: true})
 		}
@@ -103,7 +103,7 @@ func (m *member) remove(rest []remains) {
 // cloneWithParts returns a copy of the state that includes the bytes of incomplete blocks. It
 // cannot wait for them to complete: their leader may be gone, and the entry that discards them may
 // need the acknowledgement of the follower that this copy is for. The caller holds copying.
-func (m *member) whole() (*state, error) {
+func (m *member) cloneWithParts() (*state, error) {
 	m.mu.RLock()
 	s := m.state.clone()
 	m.mu.RUnlock()
@@ -126,7 +126,7 @@ func (m *member) Restore(io.ReadCloser) error { return nil }
 // install replaces the state with one received from the leader. The caller holds copying and
 // applying.
 func (m *member) install(next *state) {
-	var rest []remains
+	var unused []garbage
 	m.mu.Lock()
 	for id, q := range m.state.queues {
 		keep := map[block.Desc]bool{}
@@ -135,12 +135,12 @@ func (m *member) install(next *state) {
 				keep[d] = true
 			}
 		}
-		rest = appendRemains(rest, id, slices.DeleteFunc(q.inStore(), func(d block.Desc) bool { return keep[d] }))
+		unused = appendGarbage(unused, id, slices.DeleteFunc(q.inStore(), func(d block.Desc) bool { return keep[d] }))
 	}
 	m.state = next
 	m.mu.Unlock()
 	m.log.Keep(next.index + 1) // Raft now deletes the log, but keeps its cached last index
-	m.remove(rest)
+	m.remove(unused)
 }
 
 func (m *member) recovered(queue uint64) *block.Recovered {
@@ -166,13 +166,13 @@ func (m *member) find(queue uint64, d block.Desc) []piece {
 }
 
 // uses reports whether the state still refers to the records of b at the same location.
-func (m *member) uses(b owned) bool {
+func (m *member) uses(b queueBlock) bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.state.uses(b)
 }
 
-func (s *state) uses(b owned) bool {
+func (s *state) uses(b queueBlock) bool {
 	if q := s.queues[b.queue]; q != nil {
 		for base, now := range q.blocks.All() {
 			if base <= b.desc.Base && b.desc.Base-base < uint64(now.desc.Count) {
@@ -184,7 +184,7 @@ func (s *state) uses(b owned) bool {
 }
 
 // replayLog returns the state that results from all readable log entries, committed or not.
-func (m *member) foresee() *state {
+func (m *member) replayLog() *state {
 	m.mu.RLock()
 	s := m.state.clone()
 	m.mu.RUnlock()
@@ -201,7 +201,7 @@ func (m *member) foresee() *state {
 }
 
 // errTransient marks a read from the node's store that may succeed on retry.
-var errPassing = errors.New("cannot be read for the moment")
+var errTransient = errors.New("cannot be read for the moment")
 
 // load reads the records of a block. The error wraps block.ErrCorrupt if the block is missing or
 // damaged, but not if the failure is transient.
@@ -220,7 +220,7 @@ func (m *member) load(queue uint64, d block.Desc) ([]byte, error) {
 		if err == nil {
 			err = fmt.Errorf("%d bytes, want %d", len(records), d.Size)
 		}
-		if errors.Is(err, errPassing) {
+		if errors.Is(err, errTransient) {
 			return nil, err
 		}
 		return nil, fmt.Errorf("replica: queue %d, offset %d: %w: %w", queue, d.Base, block.ErrCorrupt, err)
@@ -242,7 +242,7 @@ func (m *member) read(queue, base uint64, pieces []piece) ([]byte, error) {
 		} else if p.index == 0 {
 			stored, err := m.store.Load(queue, storeDesc(base, p.count, p.size))
 			if err != nil && !errors.Is(err, block.ErrCorrupt) {
-				return nil, fmt.Errorf("%w: %w", errPassing, err)
+				return nil, fmt.Errorf("%w: %w", errTransient, err)
 			}
 			if err != nil {
 				return nil, err

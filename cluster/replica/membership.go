@@ -46,9 +46,9 @@ const changeTimeout = 10 * time.Second
 // reached. Only the leader may call it. It adds members before it removes any. It promotes the new
 // members for which caughtUp is true back to back, because an even number of voters in between
 // cannot survive an even split.
-func (g *Group) Change(want []string, level func(node string) bool) (done bool, err error) {
+func (g *Group) Change(want []string, caughtUp func(node string) bool) (done bool, err error) {
 	for changed := true; changed; {
-		if done, changed, err = g.changeOne(want, level); err != nil {
+		if done, changed, err = g.changeOne(want, caughtUp); err != nil {
 			return false, fmt.Errorf("replica: group %d: %w", g.opts.ID, err)
 		}
 	}
@@ -56,7 +56,7 @@ func (g *Group) Change(want []string, level func(node string) bool) (done bool, 
 }
 
 // changeOne performs one step of Change. If changed is true, another step may be possible.
-func (g *Group) changeOne(want []string, level func(node string) bool) (done, changed bool, err error) {
+func (g *Group) changeOne(want []string, caughtUp func(node string) bool) (done, changed bool, err error) {
 	f := g.raft.GetConfiguration()
 	if err := f.Error(); err != nil {
 		return false, false, err
@@ -75,7 +75,7 @@ func (g *Group) changeOne(want []string, level func(node string) bool) (done, ch
 		switch {
 		case i < 0:
 			return step("adding "+node, g.raft.AddNonvoter(id, address, f.Index(), changeTimeout))
-		case have[i].Suffrage != raft.Voter && level(node):
+		case have[i].Suffrage != raft.Voter && caughtUp(node):
 			return step("giving a vote to "+node, g.raft.AddVoter(id, address, f.Index(), changeTimeout))
 		case have[i].Suffrage != raft.Voter:
 			waiting = true
@@ -92,7 +92,7 @@ func (g *Group) changeOne(want []string, level func(node string) bool) (done, ch
 			return false, false, g.Transfer("")
 		}
 		// The copy of s may be the only intact one.
-		if g.Fault() != nil || len(have) == 2 && !g.scrubber.vouch() {
+		if g.Fault() != nil || len(have) == 2 && !g.scrubber.recentlyVerified() {
 			return false, false, nil
 		}
 		return step("removing "+string(s.ID), g.raft.RemoveServer(s.ID, f.Index(), changeTimeout))
@@ -107,7 +107,7 @@ func (g *Group) Leader() string {
 }
 
 // Stand makes this member start an election immediately.
-func (g *Group) Stand() { g.hear(&raft.TimeoutNowRequest{RPCHeader: anonymous}) }
+func (g *Group) Stand() { g.inject(&raft.TimeoutNowRequest{RPCHeader: anonymous}) }
 
 // StandAgain restarts the election if this member is still a candidate in term. A candidate ignores
 // Stand and Elect, and would retry only after its election timeout.
@@ -117,14 +117,14 @@ func (g *Group) StandAgain(term uint64) {
 	}
 	// A vote request of a later term turns the candidate into a follower. It does not grant the
 	// vote, because the request shows an empty log.
-	g.hear(&raft.RequestVoteRequest{RPCHeader: anonymous, Term: term + 1}, &raft.TimeoutNowRequest{RPCHeader: anonymous})
+	g.inject(&raft.RequestVoteRequest{RPCHeader: anonymous, Term: term + 1}, &raft.TimeoutNowRequest{RPCHeader: anonymous})
 }
 
 // anonymous is the header of messages that no member has sent.
 var anonymous = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 
 // inject passes messages to Raft, in the given order, as if another member had sent them.
-func (g *Group) hear(commands ...any) {
+func (g *Group) inject(commands ...any) {
 	if g.unfit() != nil {
 		return // it would only raise its term
 	}

@@ -39,7 +39,7 @@ func NewMirror(from *Group, to *LeaderLog, queue, skip uint64) *Mirror {
 // size of the copied records. paused means that the source no longer changes; otherwise Update
 // skips blocks that are deleted while it runs. After an error the Mirror is unusable. Errors:
 // ErrSteppedDown, the cause of ctx, and read errors.
-func (m *Mirror) Update(ctx context.Context, still bool) (bytes int64, err error) {
+func (m *Mirror) Update(ctx context.Context, paused bool) (bytes int64, err error) {
 	now := m.from.member.recovered(m.queue)
 	w := newStoreWriter(m.to)
 	m.deleteOthers(w, now.Blocks) // first: a merged block overlaps its inputs
@@ -47,7 +47,7 @@ func (m *Mirror) Update(ctx context.Context, still bool) (bytes int64, err error
 		have, ok := m.blocks[d.Base]
 		if !ok {
 			records, err := m.load(ctx, d)
-			if errors.Is(err, block.ErrCorrupt) && !still && m.from.member.find(m.queue, d) == nil {
+			if errors.Is(err, block.ErrCorrupt) && !paused && m.from.member.find(m.queue, d) == nil {
 				continue
 			}
 			if err != nil {

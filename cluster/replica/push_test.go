@@ -10,14 +10,14 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// slowLine holds up the entries for one member as long as gate is locked. Heartbeats go on.
-type slowLine struct {
+// gatedTransport holds up the entries for one member as long as gate is locked. Heartbeats go on.
+type gatedTransport struct {
 	*raft.InmemTransport
 	gate *sync.RWMutex
 	to   raft.ServerID
 }
 
-func (l slowLine) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
+func (l gatedTransport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
 	p, err := l.InmemTransport.AppendEntriesPipeline(id, to)
 	if err != nil || id != l.to {
 		return p, err
@@ -45,8 +45,8 @@ func TestQuietTail(t *testing.T) {
 		w.stop(n)
 	}
 	slow, gate := w.nodes[0], new(sync.RWMutex)
-	w.repeat = time.Hour
-	w.line = func(of *raft.InmemTransport) raft.Transport { return slowLine{of, gate, raft.ServerID(slow.id)} }
+	w.commitTimeout = time.Hour
+	w.line = func(of *raft.InmemTransport) raft.Transport { return gatedTransport{of, gate, raft.ServerID(slow.id)} }
 	for _, n := range w.nodes {
 		w.start(n)
 	}

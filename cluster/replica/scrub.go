@@ -35,7 +35,7 @@ func (s *scrubber) hurry() {
 
 // recentlyVerified reports whether a recent pass found no damage. It requests a pass if there is no
 // recent one.
-func (s *scrubber) vouch() bool {
+func (s *scrubber) recentlyVerified() bool {
 	if s.damage.get() != nil {
 		return false
 	}

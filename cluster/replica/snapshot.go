@@ -34,8 +34,8 @@ type snapshots struct {
 	last raft.SnapshotMeta
 	// Entries after index retainAfter are kept until retainUntil, because the receiver of a
 	// transfer needs them next.
-	follow uint64
-	lent   time.Time
+	retainAfter uint64
+	retainUntil time.Time
 
 	end atomic.Pointer[raft.Log] // the snapshot's last entry, without data
 }
@@ -190,7 +190,7 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 		return &last, io.NopCloser(strings.NewReader("")), nil
 	}
 	s.member.copying.RLock() // until the transfer is closed
-	state, err := s.member.whole()
+	state, err := s.member.cloneWithParts()
 	if err != nil {
 		s.member.copying.RUnlock()
 		return nil, nil, err
@@ -199,25 +199,25 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	out := newOutgoing(s.member, state)
 	meta.Size = out.size
 	began := time.Now()
-	out.closed = func() { s.lend(state.index, time.Since(began)) }
+	out.closed = func() { s.retain(state.index, time.Since(began)) }
 	return &meta, out, nil
 }
 
 // retainSlack is added to the time for which retain keeps the log.
-const lendSlack = 10 * time.Second
+const retainSlack = 10 * time.Second
 
 // retain keeps the entries after a transfer's index for as long again as the transfer took, which
 // is enough to send those that arrived meanwhile.
-func (s *snapshots) lend(index uint64, took time.Duration) {
+func (s *snapshots) retain(index uint64, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	if now.Before(s.lent) {
-		index = min(index, s.follow)
+	if now.Before(s.retainUntil) {
+		index = min(index, s.retainAfter)
 	}
-	s.follow = index
-	if until := now.Add(took + lendSlack); until.After(s.lent) {
-		s.lent = until
+	s.retainAfter = index
+	if until := now.Add(took + retainSlack); until.After(s.retainUntil) {
+		s.retainUntil = until
 	}
 }
 
@@ -225,10 +225,10 @@ func (s *snapshots) lend(index uint64, took time.Duration) {
 func (s *snapshots) needed(index uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if time.Now().After(s.lent) {
+	if time.Now().After(s.retainUntil) {
 		return index
 	}
-	return min(index, s.follow+1)
+	return min(index, s.retainAfter+1)
 }
 
 // older reports whether index precedes the saved snapshot.
@@ -296,7 +296,7 @@ func (s *sink) Cancel() error {
 }
 
 // fsmSnapshot is a copy of the state that is about to be saved. It implements raft.FSMSnapshot.
-type image struct {
+type fsmSnapshot struct {
 	m     *member
 	state *state
 }
@@ -305,12 +305,12 @@ type image struct {
 func (m *member) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return &image{m, m.state.clone()}, m.halted.get() // Raft counts skipped entries as applied
+	return &fsmSnapshot{m, m.state.clone()}, m.halted.get() // Raft counts skipped entries as applied
 }
 
 // Persist implements raft.FSMSnapshot. Afterwards all but the retained tail of the log may be
 // deleted.
-func (i *image) Persist(to raft.SnapshotSink) error {
+func (i *fsmSnapshot) Persist(to raft.SnapshotSink) error {
 	s, ok := to.(*sink)
 	if !ok {
 		return errors.New("not a sink of this package")
@@ -341,7 +341,7 @@ func (i *image) Persist(to raft.SnapshotSink) error {
 }
 
 // Release implements raft.FSMSnapshot.
-func (i *image) Release() {}
+func (i *fsmSnapshot) Release() {}
 
 // never disables Raft's own snapshot threshold.
 const never = math.MaxUint64

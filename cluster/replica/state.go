@@ -69,16 +69,16 @@ func (s *state) queue(id uint64) *queueState {
 
 // garbage lists unreferenced blocks in the node's store. They are deleted individually, not by
 // queue, because a queue id may return when an interrupted conversion is retried.
-type remains struct {
+type garbage struct {
 	queue  uint64
 	blocks []block.Desc
 }
 
-func appendRemains(rest []remains, queue uint64, blocks []block.Desc) []remains {
+func appendGarbage(unused []garbage, queue uint64, blocks []block.Desc) []garbage {
 	if len(blocks) == 0 {
-		return rest
+		return unused
 	}
-	return append(rest, remains{queue, blocks})
+	return append(unused, garbage{queue, blocks})
 }
 
 // accepts reports whether an entry that Raft appended in term takes effect. It must have been built
@@ -96,7 +96,7 @@ var opLists = sync.Pool{New: func() any { return new([]op) }}
 
 // apply applies an entry, or ignores it if ok is false. It returns the blocks to delete from the
 // node's store. An error leaves s unchanged.
-func (s *state) apply(index, term uint64, data []byte) (ok bool, rest []remains, err error) {
+func (s *state) apply(index, term uint64, data []byte) (ok bool, unused []garbage, err error) {
 	room := opLists.Get().(*[]op)
 	h, ops, err := decodeEntry(data, *room)
 	defer func() {
@@ -118,18 +118,18 @@ func (s *state) apply(index, term uint64, data []byte) (ok bool, rest []remains,
 		}
 	}
 	for i := range ops {
-		rest = s.applyOp(index, &ops[i], rest)
+		unused = s.applyOp(index, &ops[i], unused)
 	}
-	return true, rest, nil
+	return true, unused, nil
 }
 
-func (s *state) applyOp(index uint64, o *op, rest []remains) []remains {
+func (s *state) applyOp(index uint64, o *op, unused []garbage) []garbage {
 	if o.kind == opDrop {
 		if q := s.queues[o.queue]; q != nil {
 			delete(s.queues, o.queue)
-			rest = appendRemains(rest, o.queue, q.inStore())
+			unused = appendGarbage(unused, o.queue, q.inStore())
 		}
-		return rest
+		return unused
 	}
 	q := s.queue(o.queue)
 	at := func(d span, count uint32) piece {
@@ -163,7 +163,7 @@ func (s *state) applyOp(index uint64, o *op, rest []remains) []remains {
 				gone = b.inStore(gone)
 			}
 		}
-		rest = appendRemains(rest, o.queue, gone)
+		unused = appendGarbage(unused, o.queue, gone)
 	case opGone:
 		if b := q.blocks.Get(o.desc.Base); b != nil {
 			b.gone = o.gone
@@ -178,7 +178,7 @@ func (s *state) applyOp(index uint64, o *op, rest []remains) []remains {
 			q.states.Set(o.desc.Base, string(o.data.bytes))
 		}
 	}
-	return rest
+	return unused
 }
 
 // has reports whether all blocks that a join refers to exist.

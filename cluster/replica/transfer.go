@@ -23,20 +23,20 @@ const (
 	blockHead    = 5
 )
 
-// owned is a block and its queue.
-type owned struct {
+// queueBlock is a block and its queue.
+type queueBlock struct {
 	queue uint64
 	*storedBlock
 }
 
 // all returns the blocks of all queues in the order of a transfer.
-func (s *state) all() (list []owned) {
+func (s *state) all() (list []queueBlock) {
 	for id, q := range s.queues {
 		for _, b := range q.blocks.All() {
-			list = append(list, owned{id, b})
+			list = append(list, queueBlock{id, b})
 		}
 	}
-	slices.SortFunc(list, func(a, b owned) int {
+	slices.SortFunc(list, func(a, b queueBlock) int {
 		return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.desc.Base, b.desc.Base))
 	})
 	return list
@@ -48,7 +48,7 @@ type outgoing struct {
 	m      *member
 	size   int64
 	rest   []byte // to be read next
-	blocks []owned
+	blocks []queueBlock
 	ahead  *state // see deleted; nil until it is needed
 	closed func() // called by Close after a complete transfer; may be nil
 }
@@ -95,12 +95,12 @@ func (o *outgoing) Read(b []byte) (int, error) {
 
 // deleted reports whether a later entry deletes an unreadable block. The member may have applied
 // that entry before a restart, and may need this transfer to commit it again.
-func (o *outgoing) deleted(b owned) bool {
+func (o *outgoing) deleted(b queueBlock) bool {
 	if !o.m.uses(b) {
 		return true
 	}
 	if o.ahead == nil {
-		o.ahead = o.m.foresee()
+		o.ahead = o.m.replayLog()
 	}
 	return !o.ahead.uses(b)
 }
@@ -204,7 +204,7 @@ func (m *member) inStore() map[uint64][]block.Desc {
 // complete stores the missing records of b and returns its pieces. have lists the queue's pieces
 // that are already stored. Blocks are merged but never split, so each lies entirely inside or
 // outside b.
-func (w *storeWriter) complete(b owned, records []byte, have []block.Desc) (pieces []piece) {
+func (w *storeWriter) complete(b queueBlock, records []byte, have []block.Desc) (pieces []piece) {
 	at, pos, end := b.desc.Base, 0, b.desc.Base+uint64(b.desc.Count)
 	fill := func(to uint64) {
 		from, start := pos, at

@@ -18,7 +18,7 @@ import (
 //   - It signals when a follower is sent a full batch; see Group.push.
 type transport struct {
 	raft.Transport
-	trouble func() error
+	unfit   func() error
 	admit   func(*raft.RPC) bool
 	durable func() uint64 // see sendAhead
 	full    chan struct{} // capacity 1
@@ -71,14 +71,14 @@ func (t transport) pass() {
 
 // RequestVote implements raft.Transport.
 func (t transport) RequestVote(id raft.ServerID, to raft.ServerAddress, m *raft.RequestVoteRequest, answer *raft.RequestVoteResponse) error {
-	if err := t.trouble(); err != nil {
+	if err := t.unfit(); err != nil {
 		return err
 	}
 	return t.Transport.RequestVote(id, to, m, answer)
 }
 
 func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, m *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
-	if err := t.trouble(); err != nil {
+	if err := t.unfit(); err != nil {
 		return err
 	}
 	return t.Transport.AppendEntries(id, to, bounded(m, t.durable()), answer)
@@ -89,7 +89,7 @@ func (t transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress
 	if err != nil {
 		return nil, err
 	}
-	return pipeline{p, t.trouble, t.durable, t.full}, nil
+	return pipeline{p, t.unfit, t.durable, t.full}, nil
 }
 
 // Close implements raft.WithClose.
@@ -110,15 +110,15 @@ type votingTransport struct {
 
 // RequestPreVote implements raft.WithPreVote.
 func (t votingTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, m *raft.RequestPreVoteRequest, answer *raft.RequestPreVoteResponse) error {
-	if err := t.trouble(); err != nil {
+	if err := t.unfit(); err != nil {
 		return err
 	}
 	return t.WithPreVote.RequestPreVote(id, to, m, answer)
 }
 
 // newTransport wraps a transport and starts forwarding its incoming messages.
-func newTransport(of raft.Transport, trouble func() error, admit func(*raft.RPC) bool, durable func() uint64, full chan struct{}) (raft.Transport, chan<- raft.RPC) {
-	t := transport{of, trouble, admit, durable, full, make(chan raft.RPC), make(chan struct{}), make(chan struct{}), new(sync.Once), new(atomic.Pointer[raft.Raft])}
+func newTransport(of raft.Transport, unfit func() error, admit func(*raft.RPC) bool, durable func() uint64, full chan struct{}) (raft.Transport, chan<- raft.RPC) {
+	t := transport{of, unfit, admit, durable, full, make(chan raft.RPC), make(chan struct{}), make(chan struct{}), new(sync.Once), new(atomic.Pointer[raft.Raft])}
 	go t.pass()
 	if v, ok := of.(raft.WithPreVote); ok {
 		return votingTransport{t, v}, t.heard
@@ -128,13 +128,13 @@ func newTransport(of raft.Transport, trouble func() error, admit func(*raft.RPC)
 
 type pipeline struct {
 	raft.AppendPipeline
-	trouble func() error
+	unfit   func() error
 	durable func() uint64
 	full    chan struct{}
 }
 
 func (p pipeline) AppendEntries(m *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if err := p.trouble(); err != nil {
+	if err := p.unfit(); err != nil {
 		return nil, err
 	}
 	f, err := p.AppendPipeline.AppendEntries(bounded(m, p.durable()), answer)

@@ -72,15 +72,15 @@ func TestLogStaysForTransfers(t *testing.T) {
 	if got := s.needed(100); got != 100 {
 		t.Errorf("the log can go up to %d, want 100", got)
 	}
-	s.lend(40, time.Minute)
+	s.retain(40, time.Minute)
 	if got := s.needed(100); got != 41 {
 		t.Errorf("the log can go up to %d after a transfer of what was there at 40, want 41", got)
 	}
-	s.lend(90, 0)
+	s.retain(90, 0)
 	if got := s.needed(100); got != 41 {
 		t.Errorf("the log can go up to %d after another one of what was there at 90, want 41", got)
 	}
-	s.lent = time.Now().Add(-time.Second)
+	s.retainUntil = time.Now().Add(-time.Second)
 	if got := s.needed(100); got != 100 {
 		t.Errorf("the log can go up to %d later, want 100", got)
 	}

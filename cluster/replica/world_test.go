@@ -169,19 +169,19 @@ type node struct {
 
 // world is a group of three nodes.
 type world struct {
-	t       testing.TB
-	r       *rand.Rand
-	nodes   [3]*node
-	onReign func(n *node, r *LeaderLog)
-	keep    int64
-	wary    bool                                      // members are fenced after a power cut, as in a node
-	repeat  time.Duration                             // Options.repeat of nodes that start
-	line    func(*raft.InmemTransport) raft.Transport // what they have instead of their transport; nil: that
-	caller  *raft.InmemTransport                      // of the test
+	t             testing.TB
+	r             *rand.Rand
+	nodes         [3]*node
+	onLead        func(n *node, r *LeaderLog)
+	keep          int64
+	distrust      bool                                      // members are fenced after a power cut, as in a node
+	commitTimeout time.Duration                             // Options.commitTimeout of nodes that start
+	line          func(*raft.InmemTransport) raft.Transport // what they have instead of their transport; nil: that
+	caller        *raft.InmemTransport                      // of the test
 }
 
-func newWorld(t testing.TB, seed uint64, keep int64, onReign func(*node, *LeaderLog)) *world {
-	w := &world{t: t, r: rand.New(rand.NewPCG(seed, 0)), onReign: onReign, keep: keep}
+func newWorld(t testing.TB, seed uint64, keep int64, onLead func(*node, *LeaderLog)) *world {
+	w := &world{t: t, r: rand.New(rand.NewPCG(seed, 0)), onLead: onLead, keep: keep}
 	_, w.caller = raft.NewInmemTransport("test")
 	for i := range w.nodes {
 		d := disktest.New()
@@ -205,7 +205,7 @@ func (w *world) start(n *node) {
 	var err error
 	n.journal, err = journal.Open(journal.Options{Disk: n.disk.Dir("journal"), FileSize: 1 << 20, Cache: 64 << 10, Logger: logger})
 	must(w.t, err)
-	if w.wary || n.journal.Loss() == journal.Lost {
+	if w.distrust || n.journal.Loss() == journal.Lost {
 		must(w.t, Distrust(n.journal, false, 1))
 	}
 	_, n.trans = raft.NewInmemTransport(raft.ServerAddress(n.id))
@@ -218,11 +218,11 @@ func (w *world) start(n *node) {
 	if w.line != nil {
 		line = w.line(n.trans)
 	}
-	group, err := Open(Options{ID: 1, Node: n.id, Members: members, Transport: line, repeat: w.repeat, Journal: n.journal, Snapshots: n.disk.Dir("snapshots"),
+	group, err := Open(Options{ID: 1, Node: n.id, Members: members, Transport: line, commitTimeout: w.commitTimeout, Journal: n.journal, Snapshots: n.disk.Dir("snapshots"),
 		Alone: n.takesOver, RecoveryWait: time.Second, OnReplaceable: func(*Group) { n.replaceable.Store(true) },
 		Store: n.store, Stored: stored, KeepLog: w.keep, Timeout: time.Second, Logger: logger, OnLead: func(r *LeaderLog) {
-			if w.onReign != nil {
-				w.onReign(n, r)
+			if w.onLead != nil {
+				w.onLead(n, r)
 			}
 		}})
 	must(w.t, err)

@@ -32,9 +32,9 @@ type Fence struct {
 	opts Options
 	raft atomic.Pointer[raft.Raft] // nil before Run
 
-	mu       sync.Mutex // serializes changes of state
-	state    atomic.Pointer[record]
-	hopeless atomic.Bool // the last survey found that a majority has lost data
+	mu           sync.Mutex // serializes changes of state
+	state        atomic.Pointer[record]
+	majorityLost atomic.Bool // the last survey found that a majority has lost data
 }
 
 // The states of a raised fence, as [Fence.Err] returns them.
@@ -63,7 +63,7 @@ func (f *Fence) Err() error {
 	switch r := f.state.Load(); {
 	case !r.raised():
 		return nil
-	case f.hopeless.Load():
+	case f.majorityLost.Load():
 		return ErrMajorityLost
 	case r.surveying():
 		return ErrSurveying
@@ -100,7 +100,7 @@ func (f *Fence) Admit(m *raft.RPC) bool {
 	state := f.state.Load()
 	answer, err := state.refuse(m.Command)
 	if answer == nil && err == nil && state.raised() {
-		answer = f.welcome(m)
+		answer = f.admitCandidate(m)
 	}
 	if answer == nil && err == nil {
 		return true
@@ -114,7 +114,7 @@ func (f *Fence) Admit(m *raft.RPC) bool {
 
 // admitCandidate lets a fenced member vote for a candidate that is missing from the outdated
 // configuration in its log. It returns a response, or nil to let Raft respond.
-func (f *Fence) welcome(m *raft.RPC) any {
+func (f *Fence) admitCandidate(m *raft.RPC) any {
 	switch c := m.Command.(type) {
 	case *raft.RequestVoteRequest:
 		nameless := *c
@@ -215,7 +215,7 @@ func (f *Fence) step(r *raft.Raft, began time.Time, stop <-chan struct{}) error 
 			return err
 		}
 	} else {
-		f.hopeless.Store(false)
+		f.majorityLost.Store(false)
 	}
 	if s := f.state.Load(); s.surveying() || endOf(r).before(s.owed()) {
 		return nil
@@ -231,7 +231,7 @@ func (f *Fence) settle(r *raft.Raft, impatient bool, stop <-chan struct{}) error
 		peers = f.opts.Peers()
 	}
 	term, floor, err := bounds(f.opts.Node, peers, f.survey(r, peers, stop))
-	if lost := errors.Is(err, ErrMajorityLost); !f.hopeless.Swap(lost) && lost {
+	if lost := errors.Is(err, ErrMajorityLost); !f.majorityLost.Swap(lost) && lost {
 		f.opts.Logger.Error("a majority of the members has lost data, so the group waits for an operator")
 	}
 	if s := f.state.Load(); err != nil && !impatient || s.Surveyed && s.Floor == floor {
