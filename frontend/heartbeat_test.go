@@ -1,0 +1,59 @@
+package frontend
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/test/kit/testwait"
+)
+
+// TestClientThatDoesNotRead has a consumer send heartbeats and read nothing.
+func TestClientThatDoesNotRead(t *testing.T) {
+	s := startServer(t, Options{StallTimeout: time.Second, OutboxBytes: 64 << 20})
+	c := s.openWith(wire.ConnectionTuneOk{ChannelMax: 10, FrameMax: 131072, Heartbeat: 1}, nil)
+	c.channel(1)
+	c.send(1, &wire.QueueDeclare{Exclusive: true})
+	q := expect[*wire.QueueDeclareOk](c, 1).Queue
+	body := bytes.Repeat([]byte{1}, 1<<20)
+	for range 32 { // more than the buffers of both sockets take
+		c.raw(largeMessage(q, body, 131064))
+	}
+	c.send(1, &wire.BasicConsume{Queue: q, NoAck: true, ConsumerTag: "t"})
+	testwait.Until(t, "disconnected", func() bool {
+		_, _ = c.nc.Write(heartbeatFrame)
+		return len(s.Connections()) == 0
+	})
+	s.logs.mu.Lock()
+	defer s.logs.mu.Unlock()
+	if !bytes.Contains([]byte(s.logs.b.String()), []byte("client does not read what is sent to it")) {
+		t.Errorf("logged %s", s.logs.b.String())
+	}
+}
+
+// TestStall follows what is taken of a write, as it is seen every ten seconds with a limit of thirty.
+func TestStall(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		taken []int // -1: nothing is being written
+		want  bool
+	}{
+		{"nothing", []int{5, 5, 5, 5}, true},
+		{"a little", []int{5, 5, 5, 6, 6, 6}, false},
+		{"nothing after a little", []int{5, 6, 6, 6, 6}, true},
+		{"idle", []int{-1, -1, -1, -1, -1}, false},
+		{"idle in between", []int{5, 5, -1, 5, 5, 5}, false},
+	} {
+		var s stall
+		now := time.Unix(1, 0)
+		got := slices.ContainsFunc(c.taken, func(n int) bool {
+			now = now.Add(10 * time.Second)
+			return s.lasts(uint64(max(n, 0)), n >= 0, now, 30*time.Second)
+		})
+		if got != c.want {
+			t.Errorf("%s: %v", c.name, got)
+		}
+	}
+}

@@ -1,0 +1,142 @@
+package frontend
+
+import (
+	"bytes"
+	"strconv"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/amqp/wire"
+)
+
+// propsMemo is what is known about the last properties.
+type propsMemo struct {
+	raw       []byte // copy; as received
+	full      []byte // with the name of the channel's reply consumer
+	out       []byte // as stored: full without BCC
+	view      wire.PropertyView
+	failure   *wire.Error // raised when the message is complete
+	keys      [][]byte    // further routing keys (CC, BCC)
+	hidden    []byte      // those of BCC, for the records
+	deadline  int64       // milliseconds from now, -1: none
+	persist   bool
+	unchanged bool // the same as those of the message before
+}
+
+// header takes the content header. properties is only used during the call.
+func (p *publisher) header(bodySize uint64, properties []byte) error {
+	p.bodySize = bodySize
+	p.bodyGot = nil
+	m := &p.props
+	if m.raw != nil && bytes.Equal(properties, m.raw) {
+		m.unchanged = true
+		return nil
+	}
+	m.unchanged = false
+	m.raw = append(m.raw[:0], properties...)
+	if err := wire.ScanProperties(m.raw, &m.view); err != nil {
+		m.raw = nil
+		return err
+	}
+	p.learnProperties()
+	return nil
+}
+
+// forgetProperties makes the next properties be looked at anew: the channel's reply consumer has changed.
+func (p *publisher) forgetProperties() { p.props.raw = nil }
+
+// learnProperties fills the memo from its view. What is wrong is raised by finish, in its turn.
+func (p *publisher) learnProperties() {
+	m := &p.props
+	m.failure, m.keys, m.hidden, m.full, m.out, m.deadline = nil, nil, nil, m.raw, m.raw, -1
+	m.persist = m.view.DeliveryMode == 2
+	if m.failure = wire.CheckValues(m.view.Headers); m.failure != nil {
+		return
+	}
+	if m.view.Has(wire.FlagHeaders) && !p.c.access.HidesKeys() {
+		m.full = forOlderNodes(m.raw)
+		m.out = m.full
+	}
+	if m.view.Has(wire.FlagReplyTo) && string(m.view.ReplyTo) == replyQueue {
+		r := p.ch.del.reply
+		if r == nil {
+			m.failure = wire.Errorf(wire.PreconditionFailed, "fast reply consumer does not exist")
+			return
+		}
+		m.full = withReplyTo(m.full, &m.view, r.name)
+		m.out = m.full
+	}
+	if m.view.Has(wire.FlagExpiration) {
+		if m.deadline, m.failure = parseExpiration(m.view.Expiration); m.failure != nil {
+			return
+		}
+	}
+	if m.view.Has(wire.FlagHeaders) {
+		p.learnCopies()
+	}
+}
+
+// learnCopies takes the routing keys in the headers, and removes those that consumers must not see.
+func (p *publisher) learnCopies() {
+	m := &p.props
+	copies, failure := exchange.CopiesOf(m.view.Headers)
+	m.keys, m.failure = copies.Keys, failure
+	if failure != nil || !copies.HasBCC {
+		return
+	}
+	out, err := exchange.RemoveBCC(m.full)
+	if err != nil {
+		m.failure = wire.Errorf(wire.InternalError, "%v", err)
+		return
+	}
+	m.out = out
+	if p.c.access.HidesKeys() {
+		for _, key := range copies.Blind {
+			m.hidden = block.AppendHiddenKey(m.hidden, string(key))
+		}
+	}
+}
+
+// forOlderNodes returns properties whose headers nodes can read that know no other octets than RabbitMQ's: else they would drop the message when
+// they have to dead-letter or delay it.
+func forOlderNodes(raw []byte) []byte {
+	out := bytes.Clone(raw)
+	var view wire.PropertyView
+	if wire.ScanProperties(out, &view) != nil || !wire.Translate(view.Headers) {
+		return raw
+	}
+	return out
+}
+
+// parseExpiration reads the expiration property: milliseconds as decimal text (docs/behaviour.md 6.1), with RabbitMQ's error texts.
+func parseExpiration(text []byte) (int64, *wire.Error) {
+	invalid := func(why string) (int64, *wire.Error) {
+		return 0, wire.Errorf(wire.PreconditionFailed, "invalid expiration '%s': %s", text, why)
+	}
+	digits := text
+	if len(digits) > 0 && (digits[0] == '+' || digits[0] == '-') {
+		digits = digits[1:]
+	}
+	n := 0
+	for n < len(digits) && digits[n] >= '0' && digits[n] <= '9' {
+		n++
+	}
+	if n == 0 {
+		return invalid("no_integer")
+	}
+	if n < len(digits) {
+		return invalid("{leftover_string,\"" + string(digits[n:]) + "\"}")
+	}
+	value := string(bytes.TrimLeft(digits, "0"))
+	v, err := strconv.ParseInt("0"+value, 10, 64)
+	switch {
+	case text[0] == '-' && value != "":
+		return invalid("{value_negative,-" + value + "}")
+	case err != nil || v > maxExpiration:
+		return invalid("{value_too_large," + value + "}")
+	}
+	return v, nil
+}
+
+// maxExpiration is ten years in milliseconds.
+const maxExpiration = 315_360_000_000

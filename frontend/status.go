@@ -1,0 +1,302 @@
+package frontend
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wire"
+)
+
+// What the server has at the moment, for operators. Looking takes the lock of one connection or channel after the other, each for
+// the time of a few loads, and never one that the message path holds for long.
+
+// maxClientProperties bounds the client properties that are kept of a connection, in bytes. Longer ones are not shown.
+const maxClientProperties = 4 << 10
+
+// ConnectionState says how an open connection is.
+type ConnectionState uint8
+
+const (
+	ConnectionRunning ConnectionState = iota // it is read
+	ConnectionFlow                           // it is not read, because it publishes faster than queues take, or reads too slowly
+	ConnectionBlocked                        // it is not read, because of an alarm
+)
+
+// ConnectionStatus is an open connection with its figures.
+type ConnectionStatus struct {
+	Connection
+	State          ConnectionState
+	ChannelMax     uint16
+	Received, Sent uint64 // bytes
+	Reads, Writes  uint64 // in so many pieces
+	// ReceiveRate and SendRate are bytes per second, since the look before if that is a second ago or more.
+	ReceiveRate, SendRate float64
+	Counts                Counts
+
+	properties []byte
+}
+
+// ClientProperties returns what the client has told of itself, nil if that was too long to keep.
+func (s *ConnectionStatus) ClientProperties() wire.Table {
+	t, _ := wire.ParseTable(s.properties) // they were parsed before
+	return t
+}
+
+// ChannelStatus is an open channel with its figures.
+type ChannelStatus struct {
+	Connection    uint64 // id
+	Title         string // of the connection
+	User, VHost   string
+	Since         time.Time // when the connection was opened
+	Number        uint16
+	Consumers     int
+	Prefetch      int // of consumers to come, 0 for no limit
+	Global        int // prefetch of all consumers together, 0 for no limit
+	Unacked       uint64
+	Unconfirmed   uint64
+	Uncommitted   uint64
+	Confirms      bool // confirm mode
+	Transactional bool
+	Counts        Counts
+}
+
+// ConsumerStatus is a consumer with its figures.
+type ConsumerStatus struct {
+	Connection  uint64 // id
+	Title       string // of the connection
+	ClientName  string // what the client calls the connection, may be empty
+	User, VHost string
+	Channel     uint16
+	Tag, Queue  string
+	NoAck       bool
+	Exclusive   bool
+	Prefetch    int // 0 for no limit
+	Priority    int32
+	Unacked     uint64
+	Delivered   uint64
+	Timeout     time.Duration // for acknowledgements, 0 for no limit
+	Activity    queue.Activity
+	Arguments   wire.Table
+}
+
+// traffic remembers the figures of a connection at the last look, to tell rates. It is guarded by conn.mu.
+type traffic struct {
+	at             time.Time
+	received, sent uint64
+	rates          [2]float64
+}
+
+// rate returns bytes per second.
+func (t *traffic) rate(now, born time.Time, received, sent uint64) [2]float64 {
+	if t.at.IsZero() {
+		t.at = born
+	}
+	if passed := now.Sub(t.at); passed >= time.Second || t.at.Equal(born) && passed > 0 {
+		t.rates = [2]float64{float64(received-t.received) / passed.Seconds(), float64(sent-t.sent) / passed.Seconds()}
+		t.at, t.received, t.sent = now, received, sent
+	}
+	return t.rates
+}
+
+// openConns returns the connections that are open.
+func (s *Server) openConns() []*conn {
+	s.mu.Lock()
+	all := make([]*conn, 0, len(s.conns))
+	for c := range s.conns {
+		all = append(all, c)
+	}
+	s.mu.Unlock()
+	return slices.DeleteFunc(all, func(c *conn) bool { return !c.ready() })
+}
+
+// sent returns how many bytes were handed to the socket, and in how many pieces.
+func (o *outbox) sent() (bytes, writes uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.written, o.writes
+}
+
+// OpenConnection is a connection that was open when it was looked for.
+type OpenConnection struct {
+	Title string // see Connection.Title
+	conn  *conn
+}
+
+// OpenConnections returns the open connections for which match returns true, by title. That costs much less than their figures.
+func (s *Server) OpenConnections(match func(Connection) bool) []OpenConnection {
+	open := s.openConns()
+	list := make([]OpenConnection, 0, len(open))
+	for _, c := range open {
+		if d := c.describe(); match(d) {
+			list = append(list, OpenConnection{d.title, c})
+		}
+	}
+	slices.SortFunc(list, func(a, b OpenConnection) int {
+		return cmp.Or(strings.Compare(a.Title, b.Title), cmp.Compare(a.conn.id, b.conn.id))
+	})
+	return list
+}
+
+// Status returns the connection with its figures.
+func (o *OpenConnection) Status() ConnectionStatus {
+	c := o.conn
+	st := ConnectionStatus{Connection: c.describe(), ChannelMax: c.channelMax, properties: c.properties,
+		Received: c.received.Load(), Reads: c.reads.Load(), Counts: c.counts()}
+	st.Sent, st.Writes = c.out.sent()
+	switch {
+	case c.blocked.Load():
+		st.State = ConnectionBlocked
+	case c.paused.Load() > 0:
+		st.State = ConnectionFlow
+	}
+	c.mu.Lock()
+	rates := c.traffic.rate(time.Now(), c.born, st.Received, st.Sent)
+	c.mu.Unlock()
+	st.ReceiveRate, st.SendRate = rates[0], rates[1]
+	return st
+}
+
+// Traffic is what the clients of a virtual host have done since the server was made.
+type Traffic struct {
+	Counts
+	Received, Sent uint64 // bytes
+}
+
+func (t *Traffic) add(c *conn) {
+	sent, _ := c.out.sent()
+	t.sum(Traffic{c.counts(), c.received.Load(), sent})
+}
+
+func (t *Traffic) sum(o Traffic) {
+	t.Counts.add(o.Counts)
+	t.Received += o.Received
+	t.Sent += o.Sent
+}
+
+// VHostTraffic returns the traffic of all virtual hosts that have had any, by name. What was in those that do not exist any more is forgotten.
+func (s *Server) VHostTraffic(exists func(vhost string) bool) map[string]Traffic {
+	s.mu.Lock()
+	maps.DeleteFunc(s.past, func(vhost string, _ Traffic) bool { return !exists(vhost) })
+	sums := maps.Clone(s.past)
+	s.mu.Unlock()
+	if sums == nil {
+		sums = make(map[string]Traffic)
+	}
+	for _, c := range s.openConns() {
+		t := sums[c.vhost]
+		t.add(c)
+		sums[c.vhost] = t
+	}
+	return sums
+}
+
+// keepTraffic adds what a connection that has ended did. The caller holds s.mu.
+func (s *Server) keepTraffic(vhost string, last Traffic) {
+	t := s.past[vhost]
+	t.sum(last)
+	if s.past == nil {
+		s.past = make(map[string]Traffic)
+	}
+	s.past[vhost] = t
+}
+
+// channelsOf returns the open channels of a connection.
+func (c *conn) channelsOf() []*openChannel {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.listed)
+}
+
+// OpenChannel is a channel that was open when it was looked for.
+type OpenChannel struct {
+	Title  string // of the connection
+	Number uint16
+	conn   *conn
+	open   *openChannel
+}
+
+// OpenChannels returns the open channels of the connections for which match returns true, by title and number.
+func (s *Server) OpenChannels(match func(Connection) bool) []OpenChannel {
+	var list []OpenChannel
+	for _, c := range s.openConns() {
+		d := c.describe()
+		if !match(d) {
+			continue
+		}
+		for _, o := range c.channelsOf() {
+			list = append(list, OpenChannel{Title: d.title, Number: o.number, conn: c, open: o})
+		}
+	}
+	slices.SortFunc(list, func(a, b OpenChannel) int {
+		return cmp.Or(strings.Compare(a.Title, b.Title), cmp.Compare(a.conn.id, b.conn.id), cmp.Compare(a.Number, b.Number))
+	})
+	return list
+}
+
+// Status returns the channel with its figures.
+func (k *OpenChannel) Status() ChannelStatus {
+	c, o := k.conn, k.open
+	st := ChannelStatus{Connection: c.id, Title: k.Title, User: c.userName(), VHost: c.vhost, Since: c.born, Number: o.number, Counts: o.counts()}
+	switch txMode(o.figures.mode.Load()) {
+	case modeConfirm:
+		st.Confirms = true
+		st.Unconfirmed = max(o.figures.sequence.Load(), st.Counts.Confirmed) - st.Counts.Confirmed
+	case modeTx:
+		st.Transactional = true
+		st.Uncommitted = o.figures.uncommitted.Load()
+	}
+	o.del.mu.Lock()
+	defer o.del.mu.Unlock()
+	st.Consumers = len(o.del.consumers)
+	if o.del.reply != nil {
+		st.Consumers++
+	}
+	st.Prefetch, st.Global, st.Unacked = o.del.prefetch, o.del.limiter.limit, o.del.tally.unacked
+	return st
+}
+
+// ConsumerStatuses returns the consumers on the connections for which match returns true, in no particular order. Those that wait
+// for direct replies have no queue and are not among them.
+func (s *Server) ConsumerStatuses(match func(Connection) bool) []ConsumerStatus {
+	var list []ConsumerStatus
+	for _, c := range s.openConns() {
+		d := c.describe()
+		if !match(d) {
+			continue
+		}
+		title := d.title
+		for _, o := range c.channelsOf() {
+			first := len(list)
+			o.del.mu.Lock()
+			consumers := slices.Collect(maps.Values(o.del.consumers))
+			for _, k := range consumers {
+				st := ConsumerStatus{Connection: c.id, Title: title, User: c.userName(), VHost: c.vhost, Channel: o.number,
+					Tag: k.Tag, Queue: k.queue, NoAck: k.NoAck, Exclusive: k.Exclusive, Prefetch: k.Prefetch, Priority: k.Priority,
+					Unacked: k.unacked, Delivered: k.delivered, Activity: k.Activity(), ClientName: d.Name}
+				st.Arguments, _ = wire.ParseTable(k.arguments) // they were parsed before
+				list = append(list, st)
+			}
+			o.del.mu.Unlock()
+			for i, k := range consumers {
+				list[first+i].Timeout = o.del.timeoutOf(ackTimeoutKey{k.handle, k})
+			}
+		}
+	}
+	return list
+}
+
+// Consumers returns the number of consumers, without those that wait for direct replies.
+func (s *Server) Consumers() (n int) {
+	for _, c := range s.openConns() {
+		for _, o := range c.channelsOf() {
+			o.del.mu.Lock()
+			n += len(o.del.consumers)
+			o.del.mu.Unlock()
+		}
+	}
+	return n
+}

@@ -1,0 +1,218 @@
+package transport
+
+import (
+	"errors"
+	"runtime"
+	"runtime/pprof"
+	"time"
+
+	"github.com/brokerd/brokerd/internal/clock"
+)
+
+// The writer of an outbox is the goroutine that has set writing: one of its own, or, for a little output, the sender. A sender writes what the
+// socket takes at once, so that it never waits for the client; the rest is for a goroutine.
+
+// littleOutput is how many bytes a sender writes himself. Waking up another goroutine for them costs more.
+const littleOutput = 16 << 10
+
+// unlockAndWrite releases mu and starts a writer unless there is one.
+func (o *outbox) unlockAndWrite() {
+	start := o.begin()
+	o.mu.Unlock()
+	if start {
+		go o.write()
+	}
+}
+
+// unlockForFlush releases mu. The caller will call flush, so that only much output needs a writer already.
+func (o *outbox) unlockForFlush() {
+	start := o.pending > littleOutput && o.begin()
+	o.mu.Unlock()
+	if start {
+		go o.write()
+	}
+}
+
+// flush starts a writer unless there is one. With inline that may be the caller.
+func (o *outbox) flush(inline bool) {
+	o.mu.Lock()
+	inline = inline && o.direct != nil && o.pending <= littleOutput
+	start := o.begin()
+	o.mu.Unlock()
+	if !start {
+		return
+	}
+	if inline && o.takeAll() && len(o.taken) == 1 {
+		if o.writeTaken(false); len(o.taken) == 0 && o.retire() {
+			return
+		}
+	}
+	go o.gather()
+}
+
+// gather is write after others have had a chance to send something, too.
+func (o *outbox) gather() {
+	runtime.Gosched()
+	o.write()
+}
+
+// begin makes the caller the writer if there is something to write and no writer yet. mu is held.
+func (o *outbox) begin() bool {
+	if o.writing || o.pending == 0 || o.stopped {
+		return false
+	}
+	o.writing = true
+	return true
+}
+
+// retire ends the caller's being the writer. It returns false when there is more to write.
+func (o *outbox) retire() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.gathered() {
+		return false
+	}
+	if cap(o.taken) > keptSegments {
+		o.taken, o.parts = nil, nil
+	}
+	if cap(o.sealed) > keptSegments {
+		o.sealed = nil
+	}
+	o.writing = false
+	if o.idle != nil {
+		close(o.idle)
+		o.idle = nil
+	}
+	return true
+}
+
+// gathered reports whether there is something that was not taken. mu is held.
+func (o *outbox) gathered() bool { return o.chunk != nil || len(o.sealed) > 0 }
+
+// write is the writer goroutine. Something may be taken already.
+func (o *outbox) write() {
+	pprof.SetGoroutineLabels(writerLabels)
+	for {
+		for len(o.taken) > 0 || o.takeAll() {
+			o.writeTaken(true)
+		}
+		runtime.Gosched() // others may be about to send more: one chance for them
+		if o.retire() {
+			return
+		}
+	}
+}
+
+// takeAll moves everything that has gathered to taken. It returns false when there is nothing.
+func (o *outbox) takeAll() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.gathered() {
+		return false
+	}
+	if o.chunk != nil {
+		o.seal(true)
+	}
+	o.taken, o.sealed = o.sealed, o.taken[:0]
+	o.fresh = 0
+	return true
+}
+
+// writeTaken writes taken. Without wait that is a single segment, of which the rest stays that the socket does not take now.
+func (o *outbox) writeTaken(wait bool) {
+	size := 0
+	for _, s := range o.taken {
+		size += len(s.b)
+	}
+	n := size
+	if !o.broken.Load() {
+		var err error
+		begin := o.sample.begin()
+		if wait {
+			err = o.writeAll()
+		} else {
+			n, err = o.direct.TryWrite(o.taken[0].b)
+		}
+		o.sample.end(begin)
+		if o.stats != nil {
+			o.stats.bytesWritten.Add(uint64(n))
+			o.stats.writes.Add(1)
+		}
+		if err != nil {
+			n = size // what is left is dropped
+			o.fault()
+		} else {
+			o.lastNanos.Store(clock.Steady(time.Now()))
+		}
+	}
+	if n < size {
+		o.taken[0].b = o.taken[0].b[n:]
+	} else {
+		o.recycle()
+	}
+	o.wrote(n)
+}
+
+// recycle gives back the chunks and buffers of taken, which is empty then.
+func (o *outbox) recycle() {
+	for _, s := range o.taken {
+		if cap(s.chunk) == chunkSize {
+			chunks.Put((*[chunkSize]byte)(s.chunk[:chunkSize]))
+		}
+		s.buffer.Done()
+	}
+	clear(o.taken)
+	o.taken = o.taken[:0]
+}
+
+// wrote notes that n bytes are not pending any more, and tells consumers that wait for that.
+func (o *outbox) wrote(n int) {
+	o.mu.Lock()
+	o.pending -= n
+	o.written += uint64(n)
+	o.writes++
+	if len(o.taken) == 0 {
+		o.owed = o.fresh
+	}
+	var wake []*consumer
+	if len(o.held) > 0 && o.pending <= o.limit/2 {
+		wake = o.held
+		o.held = nil
+	}
+	o.mu.Unlock()
+	wakeAll(wake)
+}
+
+// writeAll writes taken with as few system calls as possible.
+func (o *outbox) writeAll() error {
+	if o.tls != nil {
+		return o.writeSecure()
+	}
+	if len(o.taken) == 1 {
+		_, err := o.nc.Write(o.taken[0].b)
+		return err
+	}
+	o.parts = o.parts[:0]
+	for _, s := range o.taken {
+		if len(s.b) > 0 {
+			o.parts = append(o.parts, s.b)
+		}
+	}
+	o.rest = o.parts
+	_, err := o.rest.WriteTo(o.nc)
+	clear(o.parts)
+	o.rest = nil
+	return err
+}
+
+// writeSecure is writeAll for TLS, where all segments become records before the socket sees them.
+func (o *outbox) writeSecure() error {
+	o.tls.cork()
+	var err error
+	for _, s := range o.taken {
+		if len(s.b) > 0 && err == nil {
+			_, err = o.nc.Write(s.b)
+		}
+	}
+	return errors.Join(err, o.tls.uncork())
+}

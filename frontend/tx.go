@@ -1,0 +1,142 @@
+package frontend
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/routing"
+)
+
+// The publishing side of transactions; that of acknowledgements is in acks.go. As in RabbitMQ a message is checked and routed when it is
+// published. Whether the queues are there, and from when on its time to live counts, is seen when the transaction is committed.
+
+// heldPublish is a message of the open transaction. Messages that follow each other share what they have in common.
+type heldPublish struct {
+	args       []byte           // of basic.publish
+	properties []byte           // as they were received
+	targets    []*routing.Queue // as they were then
+	sequencer  *routing.Queue   // of the exchange; nil: none
+	body       []byte           // owned by the transaction
+}
+
+// heldOverhead is about how much memory a held message needs beside its content, in bytes.
+const heldOverhead = 128
+
+// selectTx makes publishes wait for commit.
+func (p *publisher) selectTx() {
+	p.flush(false)
+	p.mode = modeTx
+	p.ch.del.selectTx()
+}
+
+// hold keeps the message that was just routed for commit.
+func (p *publisher) hold() {
+	r := &p.route
+	var last heldPublish
+	if n := len(p.held); n > 0 {
+		last = p.held[n-1]
+	}
+	h := heldPublish{args: last.args, properties: last.properties, targets: last.targets, sequencer: r.sequencer}
+	if !bytes.Equal(h.args, r.args) {
+		h.args = bytes.Clone(r.args)
+	}
+	if !bytes.Equal(h.properties, p.props.raw) {
+		h.properties = bytes.Clone(p.props.raw)
+	}
+	if !slices.Equal(h.targets, r.targets) {
+		h.targets = slices.Clone(r.targets)
+	}
+	if len(p.bodyGot) > 0 && len(p.own) > 0 && &p.own[0] == &p.bodyGot[0] {
+		h.body, p.own, p.buffer = p.bodyGot, nil, nil
+	} else {
+		h.body = bytes.Clone(p.bodyGot)
+	}
+	p.held = append(p.held, h)
+	// The queues get all their copies at once with the commit.
+	p.bytes += (heldOverhead + len(h.args) + len(h.properties) + len(h.body)) * max(1, len(h.targets))
+}
+
+// commit publishes and acknowledges what the transaction has gathered. Returns of unroutable messages are sent at once. done is
+// called once, from any goroutine, when the queues have everything for good. Its error is a 406 if a queue refused a message; the
+// others have theirs nevertheless (docs/behaviour.md 12.3).
+func (p *publisher) commit(done func(error)) {
+	if err := p.ch.del.apply(); err != nil {
+		done(err)
+		return
+	}
+	b := &queue.Batch{First: 1, Last: 1, Complete: func(b *queue.Batch) {
+		if len(b.Refused()) > 0 {
+			done(wire.Errorf(wire.PreconditionFailed, "partial tx completion"))
+			return
+		}
+		done(nil)
+	}}
+	b.Add()
+	p.putHeld(b)
+	p.ch.del.commit(b)
+	b.Done()
+}
+
+// putHeld publishes the messages of the transaction.
+func (p *publisher) putHeld(b *queue.Batch) {
+	held := p.held
+	p.held, p.bytes, p.vhost, p.now = nil, 0, nil, 0
+	for i := range held {
+		if p.vhost == nil {
+			if p.vhost = p.c.access.Routes(); p.vhost == nil {
+				break // the vhost is deleted, and the connection ends
+			}
+		}
+		p.putAgain(&held[i])
+		held[i] = heldPublish{}
+		if p.bytes >= maxPendingBytes {
+			p.push(b, false)
+			p.vhost = nil
+		}
+	}
+	p.push(b, false)
+	p.release()
+	p.vhost, p.now = nil, 0
+	p.report()
+}
+
+// putAgain puts a message as if it had just been published, to those of its targets that are there.
+func (p *publisher) putAgain(h *heldPublish) {
+	// Both were checked when the client sent them.
+	_ = p.begin(h.args)
+	_ = p.header(uint64(len(h.body)), h.properties)
+	p.bodyGot = h.body
+	if len(h.body) >= block.LargeBody {
+		p.own = h.body // for the queues to have it without a copy
+	}
+	r := &p.route
+	if x := p.vhost.Exchange(r.exchange); x != nil {
+		p.countFor(x)
+	}
+	r.vhost = nil // this route is for this message only
+	r.targets = r.targets[:0]
+	for _, q := range h.targets {
+		if !isReplyQueue(q.Def.Name) { // a consumer of replies is no queue, and loses them if it is gone
+			q = p.vhost.Present(q)
+		}
+		if q != nil {
+			r.targets = append(r.targets, q)
+		}
+	}
+	sequencer := h.sequencer
+	if sequencer != nil {
+		sequencer = p.vhost.Present(sequencer)
+	}
+	r.lead(sequencer)
+	p.put()
+}
+
+// rollback drops what the transaction has published and makes the deliveries that it acknowledged unacknowledged again.
+func (p *publisher) rollback() {
+	p.drop()
+	_ = p.ch.del.apply()
+	p.ch.del.rollback()
+}

@@ -1,0 +1,120 @@
+package frontend
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wire"
+)
+
+// datingQueue notes when messages arrived and expire.
+type datingQueue struct {
+	takingQueue
+	arrived, deadline []int64
+}
+
+func (q *datingQueue) Publish(p *queue.Publication) {
+	rest := p.Block.Records
+	for range p.Block.Count {
+		var rec block.Record
+		n, err := block.Parse(rest, p.Block.Tail, &rec)
+		check(err)
+		q.arrived, q.deadline = append(q.arrived, rec.Arrived), append(q.deadline, rec.Deadline)
+		rest = rest[min(n, len(rest)):]
+	}
+	q.takingQueue.Publish(p)
+}
+
+func (r *rig) commitTx(ch *channel) {
+	r.t.Helper()
+	done := false
+	ch.pub.commit(func(err error) {
+		r.must(err)
+		done = true
+	})
+	if !done {
+		r.t.Fatal("the commit has not ended")
+	}
+}
+
+// TestTxTimeToLive commits later than it publishes: a time to live begins with the commit.
+func TestTxTimeToLive(t *testing.T) {
+	r := newRig(t, &sink{})
+	q := &datingQueue{}
+	r.queue("q", q)
+	ch := r.open(1)
+	ch.pub.selectTx()
+	r.feed(publishWith(1, "", "q", "x", false, wire.Properties{Expiration: "1"}))
+	r.feed(publishWith(1, "", "q", "x", false, wire.Properties{}))
+	committed := time.Now().UnixMilli() + 2
+	for time.Now().UnixMilli() < committed {
+		time.Sleep(time.Millisecond)
+	}
+	r.commitTx(ch)
+	if len(q.arrived) != 2 || q.arrived[0] < committed || q.arrived[1] < committed || q.deadline[0] != q.arrived[0]+1 || q.deadline[1] != 0 {
+		t.Errorf("arrived at %d, to expire at %d, committed not before %d", q.arrived, q.deadline, committed)
+	}
+}
+
+// TestTxTargets changes the queues between publish and commit: messages go to those that have the names of their targets then, and
+// mandatory ones come back if there is none. New bindings are too late.
+func TestTxTargets(t *testing.T) {
+	s := &recorder{}
+	r := newRig(t, s)
+	r.exchange("x", "fanout")
+	for _, name := range []string{"stays", "again", "gone"} {
+		r.queue(name, &storingQueue{})
+		r.bind("x", name, "")
+	}
+	ch := r.open(1)
+	ch.pub.selectTx()
+	big := strings.Repeat("b", 200_000) // in several frames
+	r.feed(slices.Concat(publishWith(1, "", "gone", "back", true, wire.Properties{}), publish(1, "", "gone", "lost"),
+		publishWith(1, "x", "", "all", true, wire.Properties{}), publishWith(1, "", "again", big, false, wire.Properties{})))
+	queues := make(map[string]*storingQueue)
+	for _, name := range []string{"stays", "again", "gone"} {
+		r.builder.DeleteQueue("/", name)
+	}
+	for _, name := range []string{"stays", "again", "new"} {
+		queues[name] = &storingQueue{}
+		r.queue(name, queues[name])
+		r.bind("x", name, "")
+	}
+	r.commitTx(ch)
+	for name, want := range map[string][]string{"stays": {"all"}, "again": {"all", big}, "new": nil} {
+		got := queues[name].messages
+		if !slices.EqualFunc(got, want, func(m, body string) bool { return strings.HasSuffix(m, ` "`+body+`"`) }) {
+			t.Errorf("queue %s has %.200q", name, got)
+		}
+	}
+	r.c.out.close(flushTimeout)
+	if out := string(s.taken()); strings.Count(out, "NO_ROUTE") != 1 || !strings.Contains(out, "back") {
+		t.Errorf("the client got %q", out)
+	}
+	if c := (&openChannel{del: ch.del, figures: ch.pub.figures}).counts(); c.Published != 4 || c.Returned != 1 || c.Dropped != 1 {
+		t.Errorf("counted %+v", c)
+	}
+}
+
+// TestTxCountsCopies publishes to many queues: the limit of a transaction is for all that its commit gives them.
+func TestTxCountsCopies(t *testing.T) {
+	r := newRig(t, &sink{})
+	r.exchange("x", "fanout")
+	const queues, size = 50, 1000
+	for i := range queues {
+		name := strconv.Itoa(i)
+		r.queue(name, &takingQueue{})
+		r.bind("x", name, "")
+	}
+	ch := r.open(1)
+	ch.pub.selectTx()
+	r.feed(publish(1, "x", "", strings.Repeat("b", size)))
+	if got := ch.pub.bytes; got < queues*size {
+		t.Errorf("%d bytes count for %d copies of %d", got, queues, size)
+	}
+}
