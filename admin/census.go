@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 )
 
 const (
@@ -20,9 +20,9 @@ type census struct {
 	queues                           uint64
 	ready, unacked, delayed, letters uint64
 	consumers                        uint64
-	quorumMemory                     uint64                     // bytes of messages
-	vhosts                           map[string]*vhostStats     // by name as text
-	traffic                          map[string]amqp091.Traffic // by vhost
+	quorumMemory                     uint64                      // bytes of messages
+	vhosts                           map[string]*vhostStats      // by name as text
+	traffic                          map[string]frontend.Traffic // by vhost
 }
 
 // latest keeps the last census.

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -33,16 +33,16 @@ func (a *api) ListChannels(ctx context.Context, r *adminv1.ListChannelsRequest) 
 		return &adminv1.ListChannelsResponse{}, nil
 	}
 	match := wanted(r.GetVhost(), user, "")
-	all := a.AMQP.OpenChannels(func(c amqp091.Connection) bool {
+	all := a.AMQP.OpenChannels(func(c frontend.Connection) bool {
 		title := text(c.Title())
 		return match(c) && f.match(title) && (r.GetConnection() == "" || title == r.GetConnection())
 	})
-	show := func(c *amqp091.OpenChannel) *adminv1.Channel {
+	show := func(c *frontend.OpenChannel) *adminv1.Channel {
 		st := c.Status()
 		return a.channelOf(&st)
 	}
-	l := openList[amqp091.OpenChannel, *adminv1.Channel]{
-		key: func(c *amqp091.OpenChannel) string { return keyOf(c.Title, number(uint32(c.Number))) }, sketch: show, show: show,
+	l := openList[frontend.OpenChannel, *adminv1.Channel]{
+		key: func(c *frontend.OpenChannel) string { return keyOf(c.Title, number(uint32(c.Number))) }, sketch: show, show: show,
 	}
 	out := &adminv1.ListChannelsResponse{}
 	lone := r.GetLocalOnly() || len(a.peers()) == 0
@@ -71,7 +71,7 @@ func (a *api) ListChannels(ctx context.Context, r *adminv1.ListChannelsRequest) 
 	return out, f.err
 }
 
-func (a *api) channelOf(c *amqp091.ChannelStatus) *adminv1.Channel {
+func (a *api) channelOf(c *frontend.ChannelStatus) *adminv1.Channel {
 	rates, active := a.meter.look(lookKey{c.Connection, c.Number}, c.Since, &c.Counts)
 	return &adminv1.Channel{
 		Connection: text(c.Title), Number: uint32(c.Number), Node: a.nodeName(a.Broker.NodeID()), Vhost: text(c.VHost), User: text(c.User),

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -23,8 +23,8 @@ func (a *api) ownUser(ctx context.Context, need tag) string {
 }
 
 // wanted returns what connections a list is about.
-func wanted(vhost, user, own string) func(amqp091.Connection) bool {
-	return func(c amqp091.Connection) bool {
+func wanted(vhost, user, own string) func(frontend.Connection) bool {
+	return func(c frontend.Connection) bool {
 		return (vhost == "" || c.VHost == vhost) && (user == "" || c.User == user) && (own == "" || c.User == own)
 	}
 }
@@ -57,14 +57,14 @@ func (a *api) ListConnections(ctx context.Context, r *adminv1.ListConnectionsReq
 		return &adminv1.ListConnectionsResponse{}, nil
 	}
 	match := wanted(r.GetVhost(), user, "")
-	all := a.AMQP.OpenConnections(func(c amqp091.Connection) bool {
+	all := a.AMQP.OpenConnections(func(c frontend.Connection) bool {
 		return match(c) && (f.match(c.Title()) || f.expr != nil && f.prefix == "" && f.match(c.Name))
 	})
 	out := &adminv1.ListConnectionsResponse{}
-	l := openList[amqp091.OpenConnection, *adminv1.Connection]{
-		key:    func(c *amqp091.OpenConnection) string { return keyOf(c.Title) },
-		sketch: func(c *amqp091.OpenConnection) *adminv1.Connection { return a.sketchConnection(c) },
-		show: func(c *amqp091.OpenConnection) *adminv1.Connection {
+	l := openList[frontend.OpenConnection, *adminv1.Connection]{
+		key:    func(c *frontend.OpenConnection) string { return keyOf(c.Title) },
+		sketch: func(c *frontend.OpenConnection) *adminv1.Connection { return a.sketchConnection(c) },
+		show: func(c *frontend.OpenConnection) *adminv1.Connection {
 			st := c.Status()
 			return a.connectionOf(&st)
 		},
@@ -94,7 +94,7 @@ func (a *api) ListConnections(ctx context.Context, r *adminv1.ListConnectionsReq
 }
 
 // sketchConnection returns what connections are ordered by.
-func (a *api) sketchConnection(c *amqp091.OpenConnection) *adminv1.Connection {
+func (a *api) sketchConnection(c *frontend.OpenConnection) *adminv1.Connection {
 	st := c.Status()
 	return &adminv1.Connection{Vhost: st.VHost, User: st.User, Channels: uint32(max(st.Channels, 0)), Connected: timestamppb.New(st.Since),
 		ReceivedBytes: st.Received, SentBytes: st.Sent, ReceiveRate: st.ReceiveRate, SendRate: st.SendRate, State: connectionStates[st.State],
@@ -102,13 +102,13 @@ func (a *api) sketchConnection(c *amqp091.OpenConnection) *adminv1.Connection {
 		FrameMax: st.FrameMax, HeartbeatSeconds: uint32(st.Heartbeat / time.Second)}
 }
 
-var connectionStates = map[amqp091.ConnectionState]adminv1.ConnectionState{
-	amqp091.ConnectionRunning: adminv1.ConnectionState_CONNECTION_STATE_RUNNING,
-	amqp091.ConnectionFlow:    adminv1.ConnectionState_CONNECTION_STATE_FLOW,
-	amqp091.ConnectionBlocked: adminv1.ConnectionState_CONNECTION_STATE_BLOCKED,
+var connectionStates = map[frontend.ConnectionState]adminv1.ConnectionState{
+	frontend.ConnectionRunning: adminv1.ConnectionState_CONNECTION_STATE_RUNNING,
+	frontend.ConnectionFlow:    adminv1.ConnectionState_CONNECTION_STATE_FLOW,
+	frontend.ConnectionBlocked: adminv1.ConnectionState_CONNECTION_STATE_BLOCKED,
 }
 
-func (a *api) connectionOf(c *amqp091.ConnectionStatus) *adminv1.Connection {
+func (a *api) connectionOf(c *frontend.ConnectionStatus) *adminv1.Connection {
 	rates, _ := a.meter.look(lookKey{connection: c.ID}, c.Since, &c.Counts)
 	return &adminv1.Connection{
 		Name: text(c.Title()), Node: a.nodeName(a.Broker.NodeID()), Id: c.ID, Vhost: text(c.VHost), User: text(c.User), PeerAddress: c.Peer,
@@ -120,7 +120,7 @@ func (a *api) connectionOf(c *amqp091.ConnectionStatus) *adminv1.Connection {
 	}
 }
 
-func countsOf(c amqp091.Counts) *adminv1.MessageCounts {
+func countsOf(c frontend.Counts) *adminv1.MessageCounts {
 	n := countedOf(&c)
 	if shown := n.show(); shown != nil {
 		return shown
@@ -136,7 +136,7 @@ func errNoConnection(name string) error {
 // GetConnection implements adminv1.ConnectionServiceServer.
 func (a *api) GetConnection(ctx context.Context, r *adminv1.GetConnectionRequest) (*adminv1.GetConnectionResponse, error) {
 	own := a.ownUser(ctx, monitoring)
-	list := a.AMQP.OpenConnections(func(c amqp091.Connection) bool {
+	list := a.AMQP.OpenConnections(func(c frontend.Connection) bool {
 		return (own == "" || c.User == own) && text(c.Title()) == r.GetName()
 	})
 	if len(list) > 0 {
@@ -205,7 +205,7 @@ func (a *api) CloseConnection(ctx context.Context, r *adminv1.CloseConnectionReq
 			return nil, status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s to close connections of other users", own, administrator)
 		}
 	}
-	if a.AMQP.CloseConnections(reason, func(c amqp091.Connection) bool { return text(c.Title()) == r.GetName() }) > 0 {
+	if a.AMQP.CloseConnections(reason, func(c frontend.Connection) bool { return text(c.Title()) == r.GetName() }) > 0 {
 		return &adminv1.CloseConnectionResponse{}, nil
 	}
 	if r.GetLocalOnly() {

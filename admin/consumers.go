@@ -6,7 +6,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -25,7 +25,7 @@ func (a *api) ListConsumers(ctx context.Context, r *adminv1.ListConsumersRequest
 	}
 	sees := a.visible(a.callerOf(ctx), monitoring)
 	var all []*adminv1.Consumer
-	for _, c := range a.AMQP.ConsumerStatuses(func(c amqp091.Connection) bool {
+	for _, c := range a.AMQP.ConsumerStatuses(func(c frontend.Connection) bool {
 		return (r.GetVhost() == "" || c.VHost == r.GetVhost()) && (r.GetConnection() == "" || text(c.Title()) == r.GetConnection()) && sees(c.VHost)
 	}) {
 		if (r.GetQueue() == "" || c.Queue == r.GetQueue()) && f.match(c.Queue) {
@@ -66,7 +66,7 @@ func (a *api) ListConsumers(ctx context.Context, r *adminv1.ListConsumersRequest
 	return out, f.err
 }
 
-func (a *api) consumerOf(c *amqp091.ConsumerStatus) *adminv1.Consumer {
+func (a *api) consumerOf(c *frontend.ConsumerStatus) *adminv1.Consumer {
 	return &adminv1.Consumer{
 		TimeoutMs: uint64(c.Timeout.Milliseconds()),
 		Tag:       text(c.Tag), Queue: text(c.Queue), Vhost: text(c.VHost), Connection: text(c.Title), Channel: uint32(c.Channel),

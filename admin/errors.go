@@ -17,7 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 )
 
 // violation is INVALID_ARGUMENT for one field, named as in the request.
@@ -135,7 +135,7 @@ var statusCodes = []struct {
 	{queue.ErrInUse, codes.FailedPrecondition},
 	{queue.ErrNotEmpty, codes.FailedPrecondition},
 	{queue.ErrExclusiveUse, codes.FailedPrecondition},
-	{amqp091.ErrBlocked, codes.Unavailable},
+	{frontend.ErrBlocked, codes.Unavailable},
 	// Others wrap these when their time was up, and say more.
 	{context.DeadlineExceeded, codes.DeadlineExceeded},
 	{context.Canceled, codes.Canceled},

@@ -9,7 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -222,7 +222,7 @@ func (m *meter) ofNode(history bool) (*adminv1.MessageRates, []*adminv1.Sample) 
 }
 
 // look returns the rates of a connection or channel since the look before, or since it was opened, and when it was last seen to do something.
-func (m *meter) look(key lookKey, since time.Time, counts *amqp091.Counts) (*adminv1.MessageRates, time.Time) {
+func (m *meter) look(key lookKey, since time.Time, counts *frontend.Counts) (*adminv1.MessageRates, time.Time) {
 	now, n := time.Now(), countedOf(counts)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -241,12 +241,12 @@ func (m *meter) look(key lookKey, since time.Time, counts *amqp091.Counts) (*adm
 	return l.rates, l.active
 }
 
-func countedOf(c *amqp091.Counts) counted {
+func countedOf(c *frontend.Counts) counted {
 	return counted{c.Published, c.Confirmed, c.Returned, c.Dropped, c.Delivered, c.Got, c.Acknowledged, c.Rejected, c.DeliveredNoAck, c.GotNoAck,
 		c.GotNothing, c.Redelivered}
 }
 
-func countedOfStats(s *amqp091.Stats) counted {
+func countedOfStats(s *frontend.Stats) counted {
 	return counted{s.Received, s.Confirmed + s.Refused, s.Returned, s.Dropped, s.DeliveredManualAck + s.DeliveredAutoAck, s.GotManualAck + s.GotAutoAck,
 		s.Acknowledged, s.Rejected, s.DeliveredAutoAck, s.GotAutoAck, s.GetEmpty, s.Redelivered, s.Routed}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/store"
 	"github.com/brokerd/brokerd/test/kit/testlog"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -93,12 +93,12 @@ func TestLook(t *testing.T) {
 	m := newMeter(nil)
 	key := lookKey{1, 2}
 	opened := time.Now().Add(-10 * time.Second)
-	rates, active := m.look(key, opened, &amqp091.Counts{Published: 100})
+	rates, active := m.look(key, opened, &frontend.Counts{Published: 100})
 	if r := rates.GetPublished(); r < 5 || r > 10 || time.Since(active) > 5*time.Second {
 		t.Errorf("100 messages in 10 s: %v per second, active %v", r, active)
 	}
 	m.looks[key].at = m.looks[key].at.Add(-time.Minute)
-	if rates, again := m.look(key, opened, &amqp091.Counts{Published: 100}); rates != nil || !again.Equal(active) {
+	if rates, again := m.look(key, opened, &frontend.Counts{Published: 100}); rates != nil || !again.Equal(active) {
 		t.Errorf("nothing since: %v, active %v", rates, again)
 	}
 }

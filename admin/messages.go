@@ -7,7 +7,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -26,8 +26,8 @@ func (a *api) PublishMessage(ctx context.Context, r *adminv1.PublishMessageReque
 	if err != nil {
 		return nil, err
 	}
-	routed, confirmed, err := a.AMQP.Publish(ctx, access, &cluster.User{Name: a.callerOf(ctx).name}, r.GetVhost(), amqp091.Message{
-		Exchange: r.GetExchange(), RoutingKey: r.GetRoutingKey(), Properties: properties, Body: r.GetBody()})
+	routed, confirmed, err := a.AMQP.Publish(ctx, access, &cluster.User{Name: a.callerOf(ctx).name}, r.GetVhost(), frontend.Message{
+		Exchange: r.GetExchange(), RoutingKey: r.GetRoutingKey(), Properties: properties.Append(nil), Body: r.GetBody()})
 	if err != nil {
 		return nil, toStatus(err)
 	}

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/memoryuse"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -37,7 +37,7 @@ func (a *api) GetNodeStatus(ctx context.Context, r *adminv1.GetNodeStatusRequest
 }
 
 // sizesOf counts the messages in each bucket of a cumulative histogram.
-func sizesOf(sizes *amqp091.Sizes) map[uint64]uint64 {
+func sizesOf(sizes *frontend.Sizes) map[uint64]uint64 {
 	total, _, below := sizes.Buckets()
 	counts, smaller := make(map[uint64]uint64), uint64(0)
 	for _, bound := range slices.Sorted(maps.Keys(below)) {
@@ -90,13 +90,13 @@ func usageOf(u *Usage) *adminv1.NodeUsage {
 }
 
 // churnOf shows what has come and gone.
-func churnOf(st *amqp091.Stats, f cluster.Stats) *adminv1.Churn {
+func churnOf(st *frontend.Stats, f cluster.Stats) *adminv1.Churn {
 	return &adminv1.Churn{ConnectionsOpened: st.ConnectionsOpened, ConnectionsClosed: st.ConnectionsClosed, ChannelsOpened: st.ChannelsOpened,
 		ChannelsClosed: st.ChannelsClosed, QueuesDeclared: st.QueuesDeclared, QueuesCreated: f.QueuesCreated, QueuesDeleted: f.QueuesDeleted}
 }
 
 // totalsOf shows the counters of a server.
-func totalsOf(st *amqp091.Stats) *adminv1.MessageCounts {
+func totalsOf(st *frontend.Stats) *adminv1.MessageCounts {
 	n := countedOfStats(st)
 	if shown := n.show(); shown != nil {
 		return shown

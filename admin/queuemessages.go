@@ -14,7 +14,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -326,7 +326,7 @@ func (d *redrive) next(ctx context.Context) (more bool, err error) {
 	case err != nil:
 		d.keep(p.First, err.Error())
 		var amqp *wire.Error
-		if !errors.As(err, &amqp) || errors.Is(err, amqp091.ErrBlocked) {
+		if !errors.As(err, &amqp) || errors.Is(err, frontend.ErrBlocked) {
 			return false, err
 		}
 	case !routed:
@@ -345,12 +345,12 @@ var deathHeaders = []string{"x-death", "x-first-death-exchange", "x-first-death-
 	"x-last-death-exchange", "x-last-death-queue", "x-last-death-reason"}
 
 // origin makes the message that goes back to where rec came from before its first death; reason says why there is none.
-func (d *redrive) origin(rec *block.Record) (m amqp091.Message, reason string) {
+func (d *redrive) origin(rec *block.Record) (m frontend.Message, reason string) {
 	p, err := wire.ParseProperties(rec.Properties)
 	if err != nil {
 		return m, "damaged: " + err.Error()
 	}
-	m = amqp091.Message{Exchange: string(rec.Exchange), RoutingKey: string(rec.RoutingKey), Body: rec.Body}
+	m = frontend.Message{Exchange: string(rec.Exchange), RoutingKey: string(rec.RoutingKey), Body: rec.Body}
 	deaths, dead := p.Headers.Get("x-death")
 	if d.request.Exchange != nil {
 		m.Exchange = d.request.GetExchange()
@@ -370,7 +370,7 @@ func (d *redrive) origin(rec *block.Record) (m amqp091.Message, reason string) {
 		p.Clear(wire.FlagHeaders)
 	}
 	p.Clear(wire.FlagUserID) // of the first publisher, whom nobody impersonates
-	m.Properties = p
+	m.Properties = p.Append(nil)
 	return m, ""
 }
 

@@ -21,7 +21,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/socket"
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 	descriptors "github.com/brokerd/brokerd/internal/socket"
 	netsocket "github.com/brokerd/brokerd/internal/socket"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -29,9 +29,9 @@ import (
 
 // Options make a Server.
 type Options struct {
-	Broker *cluster.Broker // must not be nil
-	AMQP   *amqp091.Server // must not be nil
-	Host   Host            // must not be nil
+	Broker *cluster.Broker  // must not be nil
+	AMQP   *frontend.Server // must not be nil
+	Host   Host             // must not be nil
 	// Peers returns connections to the other nodes of the cluster, by id, over which their PeerServices are reached. nil: alone.
 	Peers func() map[string]grpc.ClientConnInterface
 	// Join makes this node a member of the cluster of the node at address and returns the ids of all members. The node begins anew for

@@ -11,17 +11,17 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/dlx"
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-var traceSteps = map[amqp091.TraceStep]adminv1.TraceStep{
-	amqp091.TracePublish: adminv1.TraceStep_TRACE_STEP_PUBLISH,
-	amqp091.TraceRoute:   adminv1.TraceStep_TRACE_STEP_ROUTE,
-	amqp091.TraceEnqueue: adminv1.TraceStep_TRACE_STEP_ENQUEUE,
-	amqp091.TraceCommit:  adminv1.TraceStep_TRACE_STEP_COMMIT,
-	amqp091.TraceDeliver: adminv1.TraceStep_TRACE_STEP_DELIVER,
-	amqp091.TraceAck:     adminv1.TraceStep_TRACE_STEP_ACK,
+var traceSteps = map[frontend.TraceStep]adminv1.TraceStep{
+	frontend.TracePublish: adminv1.TraceStep_TRACE_STEP_PUBLISH,
+	frontend.TraceRoute:   adminv1.TraceStep_TRACE_STEP_ROUTE,
+	frontend.TraceEnqueue: adminv1.TraceStep_TRACE_STEP_ENQUEUE,
+	frontend.TraceCommit:  adminv1.TraceStep_TRACE_STEP_COMMIT,
+	frontend.TraceDeliver: adminv1.TraceStep_TRACE_STEP_DELIVER,
+	frontend.TraceAck:     adminv1.TraceStep_TRACE_STEP_ACK,
 }
 
 // TraceMessages implements adminv1.MessageServiceServer. Each node tells the steps of its clients and of the queues that it leads.
@@ -43,7 +43,7 @@ func (a *api) TraceMessages(r *adminv1.TraceMessagesRequest, stream grpc.ServerS
 			filter.match(routingKey, properties, nil)
 	}
 	node := a.nodeName(a.Broker.NodeID())
-	stop := a.AMQP.Follow(&amqp091.Tracer{Match: match, Emit: func(m amqp091.Traced) {
+	stop := a.AMQP.Follow(&frontend.Tracer{Match: match, Emit: func(m frontend.Traced) {
 		if q := r.GetQueue(); q == "" || m.Queue == q || m.Queue == "" && slices.Contains(m.Queues, q) {
 			f.put(tracedOf(node, &m))
 		}
@@ -67,14 +67,14 @@ func (a *api) TraceMessages(r *adminv1.TraceMessagesRequest, stream grpc.ServerS
 	return f.serve(ctx, stream.Send)
 }
 
-func tracedOf(node string, m *amqp091.Traced) *adminv1.TraceMessagesResponse {
+func tracedOf(node string, m *frontend.Traced) *adminv1.TraceMessagesResponse {
 	out := &adminv1.TraceMessagesResponse{
 		Time: timestamppb.New(m.Time), Step: traceSteps[m.Step], Node: node, Vhost: text(m.VHost), Exchange: text(m.Exchange),
 		RoutingKey: text(m.RoutingKey), Queue: text(m.Queue), MessageId: text(m.MessageID), CorrelationId: text(m.CorrelationID),
 		Connection: text(m.Connection), Channel: uint32(m.Channel), User: text(m.User), BodySize: uint64(m.BodySize),
 		Headers: fieldsOf(m.Headers), Redelivered: m.Redelivered,
 	}
-	if m.Step == amqp091.TraceRoute {
+	if m.Step == frontend.TraceRoute {
 		out.Queues = texts(m.Queues)
 	}
 	return out

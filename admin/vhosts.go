@@ -11,7 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -196,7 +196,7 @@ func (a *api) DeleteVHost(ctx context.Context, r *adminv1.DeleteVHostRequest) (*
 }
 
 // all matches every connection.
-func allConnections(amqp091.Connection) bool { return true }
+func allConnections(frontend.Connection) bool { return true }
 
 // inVHost yields what is in one vhost, or in all.
 func inVHost[T any](vhost string, one func(string) iter.Seq[T], all func() iter.Seq[T]) iter.Seq[T] {

@@ -16,7 +16,7 @@ type ackRun struct {
 // heldAck is an acknowledgement that waits for tx.commit.
 type heldAck struct {
 	handle   queue.Handle
-	consumer *consumer
+	consumer *Consumer
 	outcome  queue.Outcome
 	lo, hi   uint64 // delivery tags
 	offset   uint64 // of lo
@@ -24,33 +24,15 @@ type heldAck struct {
 
 // ack, nack and reject gather what the client sends; flush, or the next method that may wait, carries it out.
 
-func (d *deliveries) ack(tag uint64, multiple bool) error {
-	return d.gather(tag, multiple, queue.Ack, wire.KeyBasicAck)
-}
-
 // A client that requeues with basic.nack has nothing against the message, one that does it with basic.reject has: queues with retries may tell them
 // apart (docs/behaviour.md 11.19).
-
-func (d *deliveries) nack(tag uint64, multiple, requeue bool) error {
-	return d.gather(tag, multiple, outcome(requeue, queue.Release), wire.KeyBasicNack)
-}
-
-func (d *deliveries) reject(tag uint64, requeue bool) error {
-	return d.gather(tag, false, outcome(requeue, queue.Requeue), wire.KeyBasicReject)
-}
-
-// outcome returns how if the message is to be requeued.
-func outcome(requeue bool, how queue.Outcome) queue.Outcome {
-	if requeue {
-		return how
-	}
-	return queue.Drop
-}
 
 // maxAckRuns bounds what gather keeps.
 const maxAckRuns = 1024
 
-func (d *deliveries) gather(tag uint64, multiple bool, o queue.Outcome, k wire.MethodKey) error {
+// Settle records the client's outcome for a delivery; with multiple, for all up to tag, and for all
+// if tag is 0. It takes effect with Apply or Channel.Flush. Errors name the method k, which may be 0.
+func (d *Deliveries) Settle(tag uint64, multiple bool, o queue.Outcome, k wire.MethodKey) error {
 	if n := len(d.acks); n > 0 && !multiple && tag != 0 {
 		if l := &d.acks[n-1]; !l.multiple && l.hi+1 == tag && l.outcome == o && l.method == k {
 			l.hi = tag
@@ -59,14 +41,14 @@ func (d *deliveries) gather(tag uint64, multiple bool, o queue.Outcome, k wire.M
 	}
 	d.acks = append(d.acks, ackRun{lo: tag, hi: tag, multiple: multiple, outcome: o, method: k})
 	if len(d.acks) >= maxAckRuns {
-		return d.apply()
+		return d.Apply()
 	}
 	return nil
 }
 
-// apply carries out the gathered acknowledgements. The error is a 406 for a tag that is not outstanding; what came after it
+// Apply carries out the gathered acknowledgements. The error is a 406 for a tag that is not outstanding; what came after it
 // is dropped.
-func (d *deliveries) apply() error {
+func (d *Deliveries) Apply() error {
 	if len(d.acks) == 0 {
 		return nil
 	}
@@ -89,7 +71,7 @@ func (d *deliveries) apply() error {
 }
 
 // applyRun settles one run; n is how many deliveries of consumers the queues will hear of. mu is held.
-func (d *deliveries) applyRun(a ackRun) (int, error) {
+func (d *Deliveries) applyRun(a ackRun) (int, error) {
 	lo, hi := a.lo, a.hi
 	unknown := func(tag uint64) error {
 		return wire.Errorf(wire.PreconditionFailed, "unknown delivery tag %d", tag).WithMethod(a.method)
@@ -116,7 +98,7 @@ func (d *deliveries) applyRun(a ackRun) (int, error) {
 
 // settleRange settles what is outstanding in [lo, hi], or notes that for commit when held is set. n is how many deliveries of
 // consumers the queues will hear of. mu is held.
-func (d *deliveries) settleRange(lo, hi uint64, o queue.Outcome, held bool) (n int) {
+func (d *Deliveries) settleRange(lo, hi uint64, o queue.Outcome, held bool) (n int) {
 	d.unacked.settle(lo, hi, func(e *delivery, lo, hi uint64) {
 		d.tally.settled(e.consumer, hi-lo+1)
 		h := heldAck{e.handle, e.consumer, o, lo, hi, e.offset + lo - e.first}
@@ -140,7 +122,7 @@ func (h *heldAck) count() int {
 
 // release makes room for n more deliveries and forgets settled ones, unless a transaction may bring them back. It returns the
 // consumers to wake. mu is held.
-func (d *deliveries) release(n int) []*consumer {
+func (d *Deliveries) release(n int) []*Consumer {
 	if len(d.held) == 0 {
 		d.unacked.compact()
 	}
@@ -152,7 +134,7 @@ const joinable = 16
 
 // add puts a settlement in line for its queue, joining it to a recent one if they belong together: in which order different
 // messages are settled makes no difference.
-func (d *deliveries) add(h heldAck) {
+func (d *Deliveries) add(h heldAck) {
 	r := h.offsets()
 	var by *queue.Consumer
 	if h.consumer != nil {
@@ -185,14 +167,14 @@ func (h *heldAck) offsets() queue.Range {
 
 // flush carries out what was gathered and pushes it to the queues. An error closes the channel. With inline the caller has time to run
 // a queue.
-func (d *deliveries) flush(inline bool) {
-	if err := d.apply(); err != nil {
-		d.ch.fail(err)
+func (d *Deliveries) flush(inline bool) {
+	if err := d.Apply(); err != nil {
+		d.ch.owner.Fail(err)
 	}
 	d.push(inline && len(d.settled) == 1)
 }
 
-func (d *deliveries) push(inline bool) {
+func (d *Deliveries) push(inline bool) {
 	if len(d.settled) == 0 {
 		return
 	}
@@ -215,11 +197,11 @@ func (d *deliveries) push(inline bool) {
 		d.settled[i] = nil
 	}
 	d.settled = d.settled[:0]
-	d.c.srv.stats.settled(classic, quorum, rejected)
+	d.c.stats.settled(classic, quorum, rejected)
 }
 
-// recover requeues everything unsettled, at once in a transaction, too; what that has acknowledged stays acknowledged. how is Abandon or Release.
-func (d *deliveries) recover(how queue.Outcome) {
+// Recover requeues everything unsettled, at once in a transaction, too; what that has acknowledged stays acknowledged. how is Abandon or Release.
+func (d *Deliveries) Recover(how queue.Outcome) {
 	d.flush(false)
 	d.mu.Lock()
 	wake := d.release(d.settleRange(1, d.nextTag-1, how, false))
@@ -228,12 +210,12 @@ func (d *deliveries) recover(how queue.Outcome) {
 	wakeAll(wake)
 }
 
-// selectTx makes acknowledgements wait for commit.
-func (d *deliveries) selectTx() { d.tx = true }
+// SelectTx makes acknowledgements wait for commit.
+func (d *Deliveries) SelectTx() { d.tx = true }
 
 // commit carries out the acknowledgements of the transaction. Each queue that has some is counted in b until it has them for
 // good.
-func (d *deliveries) commit(b *queue.Batch) {
+func (d *Deliveries) commit(b *queue.Batch) {
 	d.mu.Lock()
 	freed := 0
 	for _, h := range d.held {
@@ -263,7 +245,7 @@ func (d *deliveries) commit(b *queue.Batch) {
 }
 
 // rollback makes the deliveries of the transaction's acknowledgements unacknowledged again.
-func (d *deliveries) rollback() {
+func (d *Deliveries) rollback() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, h := range d.held {

@@ -10,11 +10,12 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 )
 
 // ledgerQueue notes what happens to its offsets.
 type ledgerQueue struct {
-	takingQueue
+	testfront.TakingQueue
 	id       int
 	next     uint64
 	outcomes map[uint64]queue.Outcome
@@ -68,21 +69,22 @@ func TestAcksModel(t *testing.T) {
 		outcome queue.Outcome
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		r := newRig(discardCleanup{t}, &sink{})
-		defer r.c.out.close(flushTimeout)
+		r := newRig(discardCleanup{t}, &testfront.Sink{})
+		defer r.c.Out.Close(flushTimeout)
 		ch := r.open(1)
-		d := ch.del
+		d := ch.Deliveries
 		tx := rapid.Bool().Draw(t, "tx")
 		if tx {
-			ch.pub.selectTx()
+			ch.pub.SelectTx()
+			d.SelectTx()
 		}
-		var consumers []*consumer
+		var consumers []*Consumer
 		var queues []*ledgerQueue
 		for i := range 2 {
 			q := &ledgerQueue{id: i, outcomes: make(map[uint64]queue.Outcome), consumer: make(map[uint64]*queue.Consumer)}
 			queues = append(queues, q)
 			for j := range 2 {
-				c := &consumer{handle: q, del: d, announced: true}
+				c := &Consumer{handle: q, del: d, announced: true}
 				c.Consumer = queue.Consumer{Tag: fmt.Sprint(i, j), NoAck: i == 1 && j == 1, Receiver: c}
 				consumers = append(consumers, c)
 			}
@@ -103,7 +105,7 @@ func TestAcksModel(t *testing.T) {
 			want[s.q.id][s.offset] = o
 		}
 		all := make(map[uint64]settledTag)
-		deliver := func(q *ledgerQueue, c *consumer, n int) {
+		deliver := func(q *ledgerQueue, c *Consumer, n int) {
 			for i := range n {
 				off := q.next - uint64(n) + uint64(i)
 				if c == nil || !c.NoAck {
@@ -161,7 +163,8 @@ func TestAcksModel(t *testing.T) {
 				deliver(q, c, n)
 			case 2:
 				q := rapid.SampledFrom(queues).Draw(t, "queue")
-				if err := d.get(q, "q", false); err != nil {
+				r.Queue("q", q)
+				if _, err := d.Get("q", false, func(Delivery, int) {}); err != nil {
 					t.Fatal(err)
 				}
 				deliver(q, nil, 1)
@@ -177,19 +180,8 @@ func TestAcksModel(t *testing.T) {
 						}
 					}
 					multiple := rapid.IntRange(0, 3).Draw(t, "multiple") == 0
-					o := rapid.SampledFrom([]queue.Outcome{queue.Ack, queue.Requeue, queue.Drop}).Draw(t, "outcome")
-					var err error
-					switch {
-					case o == queue.Ack:
-						err = d.ack(tag, multiple)
-					case multiple || rapid.Bool().Draw(t, "nack"):
-						if err = d.nack(tag, multiple, o == queue.Requeue); o == queue.Requeue {
-							o = queue.Release
-						}
-					default:
-						err = d.reject(tag, o == queue.Requeue)
-					}
-					if err != nil {
+					o := rapid.SampledFrom([]queue.Outcome{queue.Ack, queue.Requeue, queue.Release, queue.Drop}).Draw(t, "outcome")
+					if err := d.Settle(tag, multiple, o, 0); err != nil {
 						t.Fatal(err)
 					}
 					if wantErr != "" {
@@ -215,7 +207,7 @@ func TestAcksModel(t *testing.T) {
 						settle(tag, o, tx)
 					}
 				}
-				err := d.apply()
+				err := d.Apply()
 				d.push(false)
 				text := ""
 				if e, ok := errors.AsType[*wire.Error](err); ok {
@@ -228,13 +220,13 @@ func TestAcksModel(t *testing.T) {
 			case 7:
 				switch k := rapid.IntRange(0, 2).Draw(t, "end"); {
 				case k == 0:
-					d.recover(queue.Release)
+					d.Recover(queue.Release)
 					for tag := range open {
 						settle(tag, queue.Release, false)
 					}
 				case tx && k == 1:
 					done := false
-					ch.pub.commit(func(err error) { done = err == nil })
+					ch.pub.Commit(func(err error) { done = err == nil })
 					if !done {
 						t.Fatal("not committed")
 					}
@@ -243,7 +235,7 @@ func TestAcksModel(t *testing.T) {
 					}
 					held = nil
 				case tx:
-					ch.pub.rollback()
+					ch.pub.Rollback()
 					for _, h := range held {
 						open[h.tag] = all[h.tag]
 					}

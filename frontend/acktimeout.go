@@ -83,18 +83,18 @@ func (w *ackWatch) age(tag uint64, now time.Time) time.Duration {
 // ackTimeoutKey is deliveries with one timeout: those of a consumer, or those of basic.get from a queue if there is none.
 type ackTimeoutKey struct {
 	handle   queue.Handle
-	consumer *consumer
+	consumer *Consumer
 }
 
 // timeoutOf returns what is in effect now, 0 for no limit. mu should not be held.
-func (d *deliveries) timeoutOf(p ackTimeoutKey) time.Duration {
+func (d *Deliveries) timeoutOf(p ackTimeoutKey) time.Duration {
 	ms := int64(queue.None)
 	if p.consumer != nil {
 		ms = p.consumer.timeout
 	}
 	if ms < 0 {
 		var ok bool
-		if ms, ok = d.c.access.ConsumerTimeout(p.handle.ID()); !ok {
+		if ms, ok = d.c.Access.ConsumerTimeout(p.handle.ID()); !ok {
 			return max(0, d.c.opts.ConsumerTimeout)
 		}
 	}
@@ -103,7 +103,7 @@ func (d *deliveries) timeoutOf(p ackTimeoutKey) time.Duration {
 
 // track notes a delivery that has to be acknowledged, and is to be looked at so often. mu is held, and nextTag is behind the
 // delivery.
-func (d *deliveries) track(e delivery, every time.Duration) {
+func (d *Deliveries) track(e delivery, every time.Duration) {
 	d.unacked.add(e)
 	d.tally.tracked(e.consumer, uint64(e.n))
 	w := &d.watch
@@ -120,7 +120,7 @@ func (d *deliveries) track(e delivery, every time.Duration) {
 }
 
 // waitingFor returns the oldest delivery tag for each key that has one, and the oldest of all, 0 for none. mu is held.
-func (d *deliveries) waitingFor() (tags map[ackTimeoutKey]uint64, oldest uint64) {
+func (d *Deliveries) waitingFor() (tags map[ackTimeoutKey]uint64, oldest uint64) {
 	tags = make(map[ackTimeoutKey]uint64)
 	d.unacked.oldest(func(e *delivery, tag uint64) bool {
 		if oldest == 0 {
@@ -135,7 +135,7 @@ func (d *deliveries) waitingFor() (tags map[ackTimeoutKey]uint64, oldest uint64)
 }
 
 // checkAcks closes the channel if its client takes too long to acknowledge.
-func (d *deliveries) checkAcks() {
+func (d *Deliveries) checkAcks() {
 	d.mu.Lock()
 	tags, _ := d.waitingFor()
 	d.mu.Unlock()
@@ -163,7 +163,7 @@ func (d *deliveries) checkAcks() {
 		}
 		if timeout > 0 && d.watch.age(tag, now) >= timeout {
 			d.stopWatch()
-			d.ch.fail(wire.Errorf(wire.PreconditionFailed, "delivery acknowledgement on channel %d timed out. Timeout value used: %d ms. "+
+			d.ch.owner.Fail(wire.Errorf(wire.PreconditionFailed, "delivery acknowledgement on channel %d timed out. Timeout value used: %d ms. "+
 				"This timeout value can be configured, see consumers doc guide to learn more", d.ch.id, timeout.Milliseconds()))
 			return
 		}
@@ -178,7 +178,7 @@ func (d *deliveries) checkAcks() {
 }
 
 // stopWatch ends the watch. mu is held.
-func (d *deliveries) stopWatch() {
+func (d *Deliveries) stopWatch() {
 	if d.watch.timer != nil {
 		d.watch.timer.Stop()
 		d.watch = ackWatch{}

@@ -3,13 +3,16 @@ package frontend
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"pgregory.net/rapid"
 
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -23,7 +26,7 @@ func TestAckWatchModel(t *testing.T) {
 		var u unacked
 		sent := map[uint64]int{} // when
 		next := uint64(1)
-		h := &takingQueue{}
+		h := &testfront.TakingQueue{}
 		for now := range 300 {
 			at := start.Add(time.Duration(now))
 			if n := rapid.SampledFrom([]int{0, 0, 1, 5}).Draw(t, "deliveries"); n > 0 {
@@ -80,37 +83,37 @@ func TestConsumerTimeout(t *testing.T) {
 	s := startServer(t, Options{ConsumerTimeout: timeout})
 	for _, get := range []bool{false, true} {
 		t.Run(fmt.Sprintf("get %v", get), func(t *testing.T) {
-			c := s.openChannel()
-			c.t = t
-			c.channel(2)
-			c.send(2, &wire.QueueDeclare{Exclusive: true})
-			q := expect[*wire.QueueDeclareOk](c, 2).Queue
-			c.raw(append(publish(2, "", q, "1"), publish(2, "", q, "2")...))
-			c.sync(2) // what another channel gets in the same read chunk may come before
+			c := s.OpenChannel()
+			c.T = t
+			c.Channel(2)
+			c.Send(2, &wire.QueueDeclare{Exclusive: true})
+			q := testfront.Expect[*wire.QueueDeclareOk](c, 2).Queue
+			c.Raw(append(testfront.Publish(2, "", q, "1"), testfront.Publish(2, "", q, "2")...))
+			c.Sync(2) // what another channel gets in the same read chunk may come before
 			begin := time.Now()
 			if get {
 				for range 2 {
-					c.send(1, &wire.BasicGet{Queue: q})
-					expect[*wire.BasicGetOk](c, 1)
-					c.content(1)
+					c.Send(1, &wire.BasicGet{Queue: q})
+					testfront.Expect[*wire.BasicGetOk](c, 1)
+					c.Content(1)
 				}
 			} else {
-				c.send(1, &wire.BasicConsume{Queue: q})
-				expect[*wire.BasicConsumeOk](c, 1)
+				c.Send(1, &wire.BasicConsume{Queue: q})
+				testfront.Expect[*wire.BasicConsumeOk](c, 1)
 				for range 2 {
-					expect[*wire.BasicDeliver](c, 1)
-					c.content(1)
+					testfront.Expect[*wire.BasicDeliver](c, 1)
+					c.Content(1)
 				}
 			}
-			c.send(1, &wire.BasicAck{DeliveryTag: 2})
-			c.expectClose(1, "PRECONDITION_FAILED - delivery acknowledgement on channel 1 timed out. Timeout value used: 200 ms. "+
+			c.Send(1, &wire.BasicAck{DeliveryTag: 2})
+			c.ExpectClose(1, "PRECONDITION_FAILED - delivery acknowledgement on channel 1 timed out. Timeout value used: 200 ms. "+
 				"This timeout value can be configured, see consumers doc guide to learn more", 0)
 			if took := time.Since(begin); took < timeout {
 				t.Errorf("closed after %v", took)
 			}
-			c.send(1, &wire.ChannelCloseOk{})
-			c.send(2, &wire.BasicGet{Queue: q, NoAck: true})
-			if m := expect[*wire.BasicGetOk](c, 2); !m.Redelivered || m.MessageCount != 0 {
+			c.Send(1, &wire.ChannelCloseOk{})
+			c.Send(2, &wire.BasicGet{Queue: q, NoAck: true})
+			if m := testfront.Expect[*wire.BasicGetOk](c, 2); !m.Redelivered || m.MessageCount != 0 {
 				t.Errorf("got %+v", m)
 			}
 		})
@@ -161,20 +164,20 @@ func TestConsumerTimeoutSources(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := startServer(t, Options{ConsumerTimeout: c.node})
-			cl := s.openChannel()
+			cl := s.OpenChannel()
 			q := "patience " + c.name
-			cl.send(1, &wire.QueueDeclare{Queue: q, Exclusive: true, Arguments: c.queue})
-			expect[*wire.QueueDeclareOk](cl, 1)
-			cl.raw(publish(1, "", q, "1"))
+			cl.Send(1, &wire.QueueDeclare{Queue: q, Exclusive: true, Arguments: c.queue})
+			testfront.Expect[*wire.QueueDeclareOk](cl, 1)
+			cl.Raw(testfront.Publish(1, "", q, "1"))
 			if c.get {
-				cl.send(1, &wire.BasicGet{Queue: q})
-				expect[*wire.BasicGetOk](cl, 1)
+				cl.Send(1, &wire.BasicGet{Queue: q})
+				testfront.Expect[*wire.BasicGetOk](cl, 1)
 			} else {
-				cl.send(1, &wire.BasicConsume{Queue: q, Arguments: c.consume})
-				expect[*wire.BasicConsumeOk](cl, 1)
-				expect[*wire.BasicDeliver](cl, 1)
+				cl.Send(1, &wire.BasicConsume{Queue: q, Arguments: c.consume})
+				testfront.Expect[*wire.BasicConsumeOk](cl, 1)
+				testfront.Expect[*wire.BasicDeliver](cl, 1)
 			}
-			cl.content(1)
+			cl.Content(1)
 			if c.policy != "" {
 				_, err := node.PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: q, Pattern: "^" + q + "$", ApplyTo: "queues",
 					Definition: []byte(c.policy)})
@@ -182,20 +185,20 @@ func TestConsumerTimeoutSources(t *testing.T) {
 				defer func() { check(node.DeletePolicy(context.Background(), "/", q, false)) }()
 			}
 			if c.want == 0 { // another consumer tells when the node's time is over
-				cl.channel(2)
-				cl.send(2, &wire.QueueDeclare{Exclusive: true})
-				clock := expect[*wire.QueueDeclareOk](cl, 2).Queue
-				cl.raw(publish(2, "", clock, "2"))
-				cl.send(2, &wire.BasicConsume{Queue: clock, Arguments: timeout(int(2 * c.node / time.Millisecond))})
-				expect[*wire.BasicConsumeOk](cl, 2)
-				expect[*wire.BasicDeliver](cl, 2)
-				cl.content(2)
-				expect[*wire.ChannelClose](cl, 2)
-				cl.send(2, &wire.ChannelCloseOk{})
-				cl.sync(1)
+				cl.Channel(2)
+				cl.Send(2, &wire.QueueDeclare{Exclusive: true})
+				clock := testfront.Expect[*wire.QueueDeclareOk](cl, 2).Queue
+				cl.Raw(testfront.Publish(2, "", clock, "2"))
+				cl.Send(2, &wire.BasicConsume{Queue: clock, Arguments: timeout(int(2 * c.node / time.Millisecond))})
+				testfront.Expect[*wire.BasicConsumeOk](cl, 2)
+				testfront.Expect[*wire.BasicDeliver](cl, 2)
+				cl.Content(2)
+				testfront.Expect[*wire.ChannelClose](cl, 2)
+				cl.Send(2, &wire.ChannelCloseOk{})
+				cl.Sync(1)
 				return
 			}
-			cl.expectClose(1, fmt.Sprintf("PRECONDITION_FAILED - delivery acknowledgement on channel 1 timed out. Timeout value used: %d ms. "+
+			cl.ExpectClose(1, fmt.Sprintf("PRECONDITION_FAILED - delivery acknowledgement on channel 1 timed out. Timeout value used: %d ms. "+
 				"This timeout value can be configured, see consumers doc guide to learn more", c.want), 0)
 		})
 	}
@@ -203,13 +206,13 @@ func TestConsumerTimeoutSources(t *testing.T) {
 
 // TestConsumerTimeoutShortens has a patient consumer watched, and then an impatient one on the same channel.
 func TestConsumerTimeoutShortens(t *testing.T) {
-	r := newRig(t, &recorder{})
-	d := r.open(1).del
+	r := newRig(t, &testfront.Recorder{})
+	d := r.open(1).Deliveries
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i, every := range []time.Duration{maxAckCheck, maxAckCheck / 2, maxAckCheck} {
 		d.nextTag++
-		d.track(delivery{first: d.nextTag - 1, n: 1, left: 1, handle: &takingQueue{}}, every)
+		d.track(delivery{first: d.nextTag - 1, n: 1, left: 1, handle: &testfront.TakingQueue{}}, every)
 		if want := []time.Duration{maxAckCheck, maxAckCheck / 2, maxAckCheck / 2}[i]; d.watch.every != want {
 			t.Errorf("looks every %v, want %v", d.watch.every, want)
 		}
@@ -219,10 +222,12 @@ func TestConsumerTimeoutShortens(t *testing.T) {
 
 // TestConsumerTimeoutIsOver acknowledges in time: the watch ends by itself, and nothing happens to the channel.
 func TestConsumerTimeoutIsOver(t *testing.T) {
-	r := newRig(t, &recorder{})
+	r := newRig(t, &testfront.Recorder{})
 	r.c.opts.ConsumerTimeout = 20 * time.Millisecond
 	ch := r.open(1)
-	d := ch.del
+	owner := &failureNote{Owner: ch.owner}
+	ch.owner = owner
+	d := ch.Deliveries
 	watching := func() bool {
 		d.mu.Lock()
 		defer d.mu.Unlock()
@@ -231,24 +236,32 @@ func TestConsumerTimeoutIsOver(t *testing.T) {
 	for range 2 {
 		d.mu.Lock()
 		d.nextTag++
-		d.track(delivery{first: d.nextTag - 1, n: 1, left: 1, handle: &takingQueue{}}, minAckCheck)
+		d.track(delivery{first: d.nextTag - 1, n: 1, left: 1, handle: &testfront.TakingQueue{}}, minAckCheck)
 		d.mu.Unlock()
 		if !watching() {
 			t.Fatal("not watched")
 		}
-		check(d.ack(0, true))
-		check(d.apply())
+		check(d.Settle(0, true, queue.Ack, 0))
+		check(d.Apply())
 		testwait.Until(t, "over", func() bool { return !watching() })
 	}
-	if e := ch.failure.Load(); e != nil {
+	if e := owner.err.Load(); e != nil {
 		t.Errorf("channel failed: %v", e)
 	}
 	d.mu.Lock()
 	d.nextTag++
-	d.track(delivery{first: d.nextTag - 1, n: 1, left: 1, handle: &takingQueue{}}, minAckCheck)
+	d.track(delivery{first: d.nextTag - 1, n: 1, left: 1, handle: &testfront.TakingQueue{}}, minAckCheck)
 	d.mu.Unlock()
 	d.close()
 	if watching() {
 		t.Error("watched though closed")
 	}
 }
+
+// failureNote records the failure of a channel.
+type failureNote struct {
+	Owner
+	err atomic.Value
+}
+
+func (f *failureNote) Fail(err error) { f.err.Store(err) }

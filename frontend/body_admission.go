@@ -31,13 +31,13 @@ type bodyAdmission struct {
 
 // admittedBody is one of them.
 type admittedBody struct {
-	c     *conn
+	c     *Conn
 	size  int64
 	begun atomic.Bool // there is memory for it
 }
 
 // enter notes a body of c, unless it has to wait for those of others. Those of the same connection cannot go on before it does.
-func (l *bodyAdmission) enter(c *conn, size int64) (a *admittedBody, left <-chan struct{}) {
+func (l *bodyAdmission) enter(c *Conn, size int64) (a *admittedBody, left <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	others := int64(0)
@@ -57,7 +57,7 @@ func (l *bodyAdmission) enter(c *conn, size int64) (a *admittedBody, left <-chan
 }
 
 // add notes a body. mu is held.
-func (l *bodyAdmission) add(c *conn, size int64) *admittedBody {
+func (l *bodyAdmission) add(c *Conn, size int64) *admittedBody {
 	if l.open == nil {
 		l.open = make(map[*admittedBody]struct{})
 	}
@@ -77,12 +77,12 @@ func (l *bodyAdmission) leave(a *admittedBody) {
 }
 
 // admit returns when the body that a header has announced may be read.
-func (p *publisher) admit(size int64) {
+func (p *Publisher) admit(size int64) {
 	l := &p.c.srv.bodies
 	a, left := l.enter(p.c, size)
 	if a == nil {
 		p.suspend()
-		defer p.c.resume()
+		defer p.c.Resume()
 	}
 	for deadline := time.Now().Add(arrivalPatience); a == nil; a, left = l.enter(p.c, size) {
 		again := time.NewTimer(arrivalPause / 4) // another client may have paused by then
@@ -92,7 +92,7 @@ func (p *publisher) admit(size int64) {
 		case <-p.c.interrupt:
 		}
 		again.Stop()
-		if p.c.interrupted() || time.Now().After(deadline) {
+		if p.c.Interrupted() || time.Now().After(deadline) {
 			l.mu.Lock()
 			a = l.add(p.c, size)
 			l.mu.Unlock()

@@ -4,19 +4,19 @@ import (
 	"bytes"
 	"math"
 	"sync"
-	"syscall"
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestArrivals has bodies of three connections come at a time.
 func TestArrivals(t *testing.T) {
 	l := &bodyAdmission{limit: 100}
-	busy, idle, next := &conn{}, &conn{}, &conn{}
+	busy, idle, next := &Conn{}, &Conn{}, &Conn{}
 	busy.lastRead.Store(math.MaxInt64)
-	enter := func(c *conn, size int64) *admittedBody {
+	enter := func(c *Conn, size int64) *admittedBody {
 		a, left := l.enter(c, size)
 		if (a == nil) == (left == nil) {
 			t.Fatalf("got %v and %v", a, left)
@@ -52,17 +52,17 @@ func TestManyLargeBodies(t *testing.T) {
 	body := bytes.Repeat([]byte{1}, 2<<20)
 	var wg sync.WaitGroup
 	for range 6 {
-		c := s.openChannel()
-		c.send(1, &wire.ConfirmSelect{})
-		expect[*wire.ConfirmSelectOk](c, 1)
+		c := s.OpenChannel()
+		c.Send(1, &wire.ConfirmSelect{})
+		testfront.Expect[*wire.ConfirmSelectOk](c, 1)
 		wg.Go(func() {
 			for range 3 {
-				c.raw(largeMessage("nowhere", body, 100_000))
+				c.Raw(largeMessage("nowhere", body, 100_000))
 			}
 		})
 		defer func() {
 			for tag := range uint64(3) {
-				if ack := expect[*wire.BasicAck](c, 1); ack.DeliveryTag != tag+1 {
+				if ack := testfront.Expect[*wire.BasicAck](c, 1); ack.DeliveryTag != tag+1 {
 					t.Errorf("got %+v", ack)
 				}
 			}
@@ -74,24 +74,4 @@ func TestManyLargeBodies(t *testing.T) {
 		defer s.bodies.mu.Unlock()
 		return len(s.bodies.open) == 0
 	})
-}
-
-// TestWithoutIPv6 is about addresses that a machine without IPv6 does not have.
-func TestWithoutIPv6(t *testing.T) {
-	for _, c := range []struct {
-		address string
-		err     error
-		want    bool
-	}{
-		{"[::1]:5672", syscall.EADDRNOTAVAIL, true},
-		{"[::1]:5672", syscall.EAFNOSUPPORT, true},
-		{"[::1]:5672", syscall.EADDRINUSE, false},
-		{"[::1]:5672", nil, false},
-		{"[2001:db8::1]:5672", syscall.EADDRNOTAVAIL, false},
-		{"127.0.0.1:5672", syscall.EADDRNOTAVAIL, false},
-	} {
-		if got := lacksIPv6(c.address, c.err); got != c.want {
-			t.Errorf("%s, %v: got %v", c.address, c.err, got)
-		}
-	}
 }

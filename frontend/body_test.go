@@ -10,13 +10,14 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // largeMessage returns the frames of a message whose body comes in parts of the given size.
 func largeMessage(key string, body []byte, part int) []byte {
 	b := wire.AppendPublish(nil, 1, "", key, false)
-	b = wire.AppendContentHeader(b, 1, basicClass, uint64(len(body)), nil)
+	b = wire.AppendContentHeader(b, 1, wire.ClassBasic, uint64(len(body)), nil)
 	return wire.AppendBody(b, 1, body, uint32(part+wire.FrameOverhead))
 }
 
@@ -28,7 +29,7 @@ func TestLargeBodies(t *testing.T) {
 	for name, plain := range map[string]bool{"socket": false, "stream": true} {
 		t.Run(name, func(t *testing.T) {
 			s := startServer(t, Options{})
-			var c *client
+			var c *testfront.Client
 			if plain {
 				l, err := net.Listen("tcp", "127.0.0.1:0")
 				check(err)
@@ -38,15 +39,15 @@ func TestLargeBodies(t *testing.T) {
 				defer nc.Close()
 				served, err := l.Accept()
 				check(err)
-				s.ServeConn(plainConn{served})
-				c = &client{t: t, nc: nc, patience: 30 * time.Second}
-				c.shake(usualTune, allCapabilities)
+				s.ServeConn(AMQP, nil, plainConn{served})
+				c = &testfront.Client{T: t, Conn: nc, Patience: 30 * time.Second}
+				c.Shake(testfront.UsualTune, testfront.AllCapabilities)
 			} else {
-				c = s.open()
+				c = s.Open()
 			}
-			c.channel(1)
-			c.send(1, &wire.QueueDeclare{Exclusive: true})
-			q := expect[*wire.QueueDeclareOk](c, 1).Queue
+			c.Channel(1)
+			c.Send(1, &wire.QueueDeclare{Exclusive: true})
+			q := testfront.Expect[*wire.QueueDeclareOk](c, 1).Queue
 			random := rand.New(rand.NewPCG(1, 2))
 			var want [][]byte
 			var frames []byte
@@ -62,17 +63,17 @@ func TestLargeBodies(t *testing.T) {
 			}
 			for rest := frames; len(rest) > 0; {
 				n := min(len(rest), 1+int(random.Uint32N(200_000)))
-				c.raw(rest[:n])
+				c.Raw(rest[:n])
 				rest = rest[n:]
 			}
 			for i, body := range want {
-				c.send(1, &wire.BasicGet{Queue: q, NoAck: true})
-				expect[*wire.BasicGetOk](c, 1)
-				if _, got := c.content(1); got != string(body) {
+				c.Send(1, &wire.BasicGet{Queue: q, NoAck: true})
+				testfront.Expect[*wire.BasicGetOk](c, 1)
+				if _, got := c.Content(1); got != string(body) {
 					t.Fatalf("message %d of %d bytes came as %d bytes, or changed", i, len(body), len(got))
 				}
 			}
-			c.sync(1)
+			c.Sync(1)
 			if n := s.claims.bytes.Load(); n != 0 {
 				t.Errorf("%d bytes claimed in the end", n)
 			}
@@ -84,13 +85,13 @@ const halfPart = 100_000
 
 // halfMessage sends a message with two body frames of halfPart bytes until within the first one and returns the rest of it once the
 // server waits for that.
-func (s *testServer) halfMessage(c *client) (rest []byte) {
-	c.t.Helper()
+func (s *testServer) halfMessage(c *testfront.Client) (rest []byte) {
+	c.T.Helper()
 	b := largeMessage("nowhere", bytes.Repeat([]byte{7}, 2*halfPart), halfPart)
-	c.raw(b[:halfPart/2])
+	c.Raw(b[:halfPart/2])
 	rest = b[halfPart/2:]
-	testwait.Until(c.t, "reading a body", func() bool {
-		c.raw(rest[:1]) // a channel that was busy begins with the next read
+	testwait.Until(c.T, "reading a body", func() bool {
+		c.Raw(rest[:1]) // a channel that was busy begins with the next read
 		rest = rest[1:]
 		return s.claims.bytes.Load() > 0
 	})
@@ -99,52 +100,52 @@ func (s *testServer) halfMessage(c *client) (rest []byte) {
 
 func TestLargeBodyWithoutEnd(t *testing.T) {
 	s := startServer(t, Options{})
-	c := s.openChannel()
+	c := s.OpenChannel()
 	rest := s.halfMessage(c)
 	rest[len(rest)-1-wire.FrameOverhead-halfPart] = 1
-	c.raw(rest)
-	c.expectClose(0, "FRAME_ERROR - type 3, first 16 octets = <<7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7>>: {invalid_frame_end_marker,1}", 0)
-	c.send(0, &wire.ConnectionCloseOk{})
-	c.expectEnd()
+	c.Raw(rest)
+	c.ExpectClose(0, "FRAME_ERROR - type 3, first 16 octets = <<7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7>>: {invalid_frame_end_marker,1}", 0)
+	c.Send(0, &wire.ConnectionCloseOk{})
+	c.ExpectEnd()
 }
 
 // TestConnectionEndsWithinBody closes the connection from outside: the rest of the frame is not taken for other frames.
 func TestConnectionEndsWithinBody(t *testing.T) {
 	s := startServer(t, Options{})
-	c := s.openChannel()
+	c := s.OpenChannel()
 	rest := s.halfMessage(c)
 	s.CloseConnections("enough", func(Connection) bool { return true })
-	c.expectClose(0, "CONNECTION_FORCED - enough", 0)
-	c.raw(rest)
-	c.send(0, &wire.ConnectionCloseOk{})
-	c.expectEnd()
+	c.ExpectClose(0, "CONNECTION_FORCED - enough", 0)
+	c.Raw(rest)
+	c.Send(0, &wire.ConnectionCloseOk{})
+	c.ExpectEnd()
 }
 
 // TestChannelEndsWithinBody lets a channel time out while the rest of a frame is awaited: only the message is lost.
 func TestChannelEndsWithinBody(t *testing.T) {
 	const q = "times out within a body"
 	s := startServer(t, Options{ConsumerTimeout: 10 * time.Second}) // and looks every second whether there is another one
-	c := s.openChannel()
-	c.send(1, &wire.QueueDeclare{Queue: q, Exclusive: true})
-	expect[*wire.QueueDeclareOk](c, 1)
-	c.raw(publish(1, "", q, "x"))
-	c.send(1, &wire.BasicGet{Queue: q})
-	expect[*wire.BasicGetOk](c, 1)
-	c.content(1)
+	c := s.OpenChannel()
+	c.Send(1, &wire.QueueDeclare{Queue: q, Exclusive: true})
+	testfront.Expect[*wire.QueueDeclareOk](c, 1)
+	c.Raw(testfront.Publish(1, "", q, "x"))
+	c.Send(1, &wire.BasicGet{Queue: q})
+	testfront.Expect[*wire.BasicGetOk](c, 1)
+	c.Content(1)
 	rest := s.halfMessage(c)
 	_, err := node.PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: q, Pattern: q, ApplyTo: "queues", Definition: []byte(`{"consumer-timeout":1}`)})
 	check(err)
 	defer func() { check(node.DeletePolicy(context.Background(), "/", q, false)) }()
-	expect[*wire.ChannelClose](c, 1)
-	c.raw(rest)
-	c.send(1, &wire.ChannelCloseOk{})
-	c.channel(1)
+	testfront.Expect[*wire.ChannelClose](c, 1)
+	c.Raw(rest)
+	c.Send(1, &wire.ChannelCloseOk{})
+	c.Channel(1)
 	body := bytes.Repeat([]byte{9}, 200_000)
-	c.raw(largeMessage(q, body, 131_064))
+	c.Raw(largeMessage(q, body, 131_064))
 	for _, want := range []string{"x", string(body)} {
-		c.send(1, &wire.BasicGet{Queue: q, NoAck: true})
-		expect[*wire.BasicGetOk](c, 1)
-		if _, got := c.content(1); got != want {
+		c.Send(1, &wire.BasicGet{Queue: q, NoAck: true})
+		testfront.Expect[*wire.BasicGetOk](c, 1)
+		if _, got := c.Content(1); got != want {
 			t.Errorf("got %d bytes, want %d", len(got), len(want))
 		}
 	}
@@ -152,20 +153,18 @@ func TestChannelEndsWithinBody(t *testing.T) {
 
 // TestClaimsAreBounded announces more than there may be memory for, on many channels: what does not come costs little.
 func TestClaimsAreBounded(t *testing.T) {
-	r := newRig(t, &sink{})
+	r := newRig(t, &testfront.Sink{})
 	const channels, size, part = 100, 16 << 20, 20_000
 	memory := func() (n int) {
-		for _, ch := range r.c.channels {
-			if ch.state == channelOpen {
-				n += cap(ch.pub.own)
-			}
+		for _, ch := range r.c.listed {
+			n += cap(ch.publishers[0].own)
 		}
 		return n
 	}
 	for id := uint16(1); id <= channels; id++ {
 		r.open(id)
 		b := wire.AppendPublish(nil, id, "", "q", false)
-		b = wire.AppendContentHeader(b, id, basicClass, size, nil)
+		b = wire.AppendContentHeader(b, id, wire.ClassBasic, size, nil)
 		r.feed(wire.AppendBody(b, id, make([]byte, part), 0))
 	}
 	if n := memory(); n > claimLimit+channels*3*part {
@@ -182,9 +181,7 @@ func TestClaimsAreBounded(t *testing.T) {
 	if n := memory(); n > claimLimit+channels*6*3*part {
 		t.Errorf("%d bytes for %d that came", n, channels*6*part)
 	}
-	for _, ch := range r.c.channels {
-		ch.release()
-	}
+	r.c.client.Release()
 	if n := r.c.srv.claims.bytes.Load(); n != 0 {
 		t.Errorf("%d bytes claimed in the end", n)
 	}

@@ -1,6 +1,8 @@
 package frontend
 
 import (
+	"errors"
+
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
@@ -71,4 +73,31 @@ type Access interface {
 	Announce(details func() wire.Table)
 	// Close deletes the connection's exclusive queues; it returns when they are gone. It is called once.
 	Close()
+}
+
+// DeclareQueue is Access.DeclareQueue with stats. For the name of a reply consumer it only reports
+// whether that exists: responders ask this way whether the requester is still there.
+func (c *Conn) DeclareQueue(s cluster.QueueSpec) (cluster.QueueInfo, error) {
+	if isReplyQueue(s.Name) {
+		if s.Name != ReplyQueue && !c.srv.replies.has(s.Name, c.VHost) {
+			return cluster.QueueInfo{}, wire.Errorf(wire.NotFound, "no queue '%s' in vhost '%s'", s.Name, c.VHost)
+		}
+		return cluster.QueueInfo{Name: s.Name, Consumers: 1}, nil
+	}
+	info, err := c.Access.DeclareQueue(s)
+	if err == nil {
+		c.stats.queuesDeclared.Add(1)
+	}
+	return info, err
+}
+
+// RetryLocked calls f, and once more if f met an exclusive queue while connections were ending.
+// A client that reconnects at once then does not trip over its own old queues.
+func (c *Conn) RetryLocked(f func() error) error {
+	ended := c.srv.ended.Load()
+	err := f()
+	if e, ok := errors.AsType[*wire.Error](err); ok && e.Code == wire.ResourceLocked && c.srv.waitForEnding(ended, c.interrupt) {
+		return f()
+	}
+	return err
 }

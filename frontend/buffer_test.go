@@ -39,7 +39,7 @@ func TestMemoryOfBodiesIsNotReusedEarly(t *testing.T) {
 	s := startServer(t, Options{})
 	var conns []*amqp.Connection
 	open := func() *amqp.Channel {
-		c, err := amqp.Dial("amqp://guest:guest@" + s.Addrs()[0].String())
+		c, err := amqp.Dial("amqp://guest:guest@" + s.Addr)
 		check(err)
 		conns = append(conns, c)
 		ch, err := c.Channel()

@@ -1,164 +1,111 @@
 package frontend
 
-import (
-	"slices"
-	"sync/atomic"
+import "slices"
 
-	"github.com/brokerd/brokerd/amqp/queue"
-)
+// Channel is a scope of delivery tags with any number of publishers: a channel of AMQP 0-9-1, a
+// session of AMQP 1.0, or the whole connection in a protocol without either. One goroutine at a
+// time may use a Channel with its Deliveries and Publishers.
+type Channel struct {
+	Deliveries *Deliveries
 
-// Counts are messages since a channel or connection was opened.
-type Counts struct {
-	Published    uint64 // by the client
-	Confirmed    uint64 // publishes answered with ack or nack
-	Returned     uint64 // unroutable and mandatory
-	Dropped      uint64 // unroutable
-	Delivered    uint64 // to consumers
-	Got          uint64 // with basic.get
-	Acknowledged uint64
-	Rejected     uint64 // or requeued by the client
-
-	DeliveredNoAck uint64 // of Delivered, those that need no acknowledgement
-	GotNoAck       uint64 // of Got, the same
-	GotNothing     uint64 // answers to basic.get without a message
-	Redelivered    uint64 // of Delivered and Got, those that had been delivered before
+	c     *Conn
+	id    uint16
+	owner Owner
+	// Status reports read these under c.mu. The slice is replaced, never changed in place.
+	publishers []*Publisher
+	past       Counts // of closed publishers
 }
 
-func (c *Counts) add(o Counts) {
-	c.Published += o.Published
-	c.Confirmed += o.Confirmed
-	c.Returned += o.Returned
-	c.Dropped += o.Dropped
-	c.Delivered += o.Delivered
-	c.Got += o.Got
-	c.Acknowledged += o.Acknowledged
-	c.Rejected += o.Rejected
-	c.DeliveredNoAck += o.DeliveredNoAck
-	c.GotNoAck += o.GotNoAck
-	c.GotNothing += o.GotNothing
-	c.Redelivered += o.Redelivered
-}
-
-// publishStats are a publisher's figures for status reports. The publisher writes them once in each read chunk.
-type publishStats struct {
-	published, returned, dropped, sequence, uncommitted atomic.Uint64
-
-	mode     atomic.Int32 // txMode
-	confirms atomic.Pointer[confirms]
-}
-
-// add adds what was published since the last report.
-func (f *publishStats) add(t *publishCounts) {
-	f.published.Add(t.received)
-	if t.returned > 0 {
-		f.returned.Add(t.returned)
+// OpenChannel opens a channel that operators see under number. It fails with 530 at a channel limit.
+func (c *Conn) OpenChannel(number uint16, owner Owner) (*Channel, error) {
+	if err := c.Access.OpenChannel(); err != nil {
+		return nil, err
 	}
-	if t.dropped > 0 {
-		f.dropped.Add(t.dropped)
-	}
-}
-
-// show is called by the publisher's owner.
-func (f *publishStats) show(p *publisher) {
-	if f.mode.Load() != int32(p.mode) {
-		f.confirms.Store(p.confirms)
-		f.mode.Store(int32(p.mode))
-	}
-	switch p.mode {
-	case modeConfirm:
-		f.sequence.Store(p.seq)
-	case modeTx:
-		f.uncommitted.Store(p.gathered)
-	}
-}
-
-// answered returns how many publishes were confirmed.
-func (f *publishStats) answered() uint64 {
-	c := f.confirms.Load()
-	if c == nil {
-		return 0
-	}
+	ch := c.newChannel(number, owner)
+	c.openChannels.Add(1)
+	c.stats.channelsOpened.Add(1)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.confirmed
+	c.listed = append(c.listed, ch)
+	return ch, nil
 }
 
-// deliverTally is what the consuming side of a channel counts. It is guarded by deliveries.mu.
-type deliverTally struct {
-	delivered, got, acknowledged, rejected            uint64
-	deliveredNoAck, gotNoAck, gotNothing, redelivered uint64
-	unacked                                           uint64
+func (c *Conn) newChannel(number uint16, owner Owner) *Channel {
+	ch := &Channel{c: c, id: number, owner: owner}
+	ch.Deliveries = &Deliveries{c: c, ch: ch, nextTag: 1, consumers: make(map[string]*Consumer)}
+	return ch
 }
 
-// tracked notes n deliveries that wait for an acknowledgement; c is nil for basic.get.
-func (t *deliverTally) tracked(c *consumer, n uint64) {
-	t.unacked += n
-	if c != nil {
-		c.unacked += n
+// Channels returns the number of channels that are not closed.
+func (c *Conn) Channels() int { return int(c.openChannels.Load()) }
+
+// NewPublisher adds a publisher with sequence numbers of its own.
+func (ch *Channel) NewPublisher(to Confirmer) *Publisher {
+	p := &Publisher{c: ch.c, ch: ch, confirmer: to, epoch: 1, chunk: 1, stats: new(publishStats)}
+	ch.c.mu.Lock()
+	defer ch.c.mu.Unlock()
+	ch.publishers = append(slices.Clip(ch.publishers), p)
+	return p
+}
+
+// remove forgets a closed publisher but keeps its counts.
+func (ch *Channel) remove(p *Publisher) {
+	final := p.stats.counts()
+	ch.c.mu.Lock()
+	defer ch.c.mu.Unlock()
+	ch.past.add(final)
+	ch.publishers = slices.DeleteFunc(slices.Clone(ch.publishers), func(o *Publisher) bool { return o == p })
+}
+
+// Flush pushes the gathered messages and acknowledgements to their queues. It blocks while the
+// connection is over its limits. With inline the caller may run an idle queue itself.
+func (ch *Channel) Flush(inline bool) {
+	d := ch.Deliveries
+	for _, p := range ch.publishers {
+		if len(d.settled) > 0 && p.mayRepeat() {
+			d.push(false)
+		}
+		p.flush(inline)
 	}
+	d.flush(inline)
 }
 
-// settled notes that n of them wait no more.
-func (t *deliverTally) settled(c *consumer, n uint64) {
-	t.unacked -= n
-	if c != nil {
-		c.unacked -= n
+// Stop closes the publishers, cancels the consumers and requeues unsettled deliveries. It waits for
+// the queues. Only Close may follow.
+func (ch *Channel) Stop() {
+	for _, p := range ch.publishers {
+		p.Close()
 	}
-}
-
-func (t *deliverTally) outcome(o queue.Outcome, n uint64) {
-	if o == queue.Ack {
-		t.acknowledged += n
-		return
-	}
-	t.rejected += n
-}
-
-// openChannel is an open channel for status reports, which use it from any goroutine.
-type openChannel struct {
-	ch      *channel // for comparison only
-	number  uint16
-	del     *deliveries
-	figures *publishStats
-}
-
-// counts returns what the channel has counted.
-func (o *openChannel) counts() Counts {
-	f := o.figures
-	c := Counts{Published: f.published.Load(), Returned: f.returned.Load(), Dropped: f.dropped.Load(), Confirmed: f.answered()}
-	o.del.mu.Lock()
-	defer o.del.mu.Unlock()
-	t := &o.del.tally
-	c.Delivered, c.Got, c.Acknowledged, c.Rejected = t.delivered, t.got, t.acknowledged, t.rejected
-	c.DeliveredNoAck, c.GotNoAck, c.GotNothing, c.Redelivered = t.deliveredNoAck, t.gotNoAck, t.gotNothing, t.redelivered
-	return c
-}
-
-// list adds a channel that was opened to the status reports. Its owner calls it.
-func (c *conn) list(ch *channel) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.listed = append(c.listed, &openChannel{ch: ch, number: ch.id, del: ch.del, figures: ch.pub.figures})
-}
-
-// unlist is the counterpart of list; what the channel has counted stays counted for the connection. The lock of a channel's
-// deliveries is never taken while mu is held.
-func (c *conn) unlist(ch *channel) {
-	ch.pub.report()
-	final := (&openChannel{del: ch.del, figures: ch.pub.figures}).counts()
+	ch.Deliveries.close()
+	c, final := ch.c, ch.counts()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.past.add(final)
-	c.listed = slices.DeleteFunc(c.listed, func(o *openChannel) bool { return o.ch == ch })
+	c.listed = slices.DeleteFunc(c.listed, func(o *Channel) bool { return o == ch })
 }
 
-// counts returns what the connection has counted.
-func (c *conn) counts() Counts {
-	c.mu.Lock()
-	n, open := c.past, slices.Clone(c.listed)
-	c.mu.Unlock()
-	for _, o := range open {
-		n.add(o.counts())
+// Close makes a stopped channel no longer count against the channel limits.
+func (ch *Channel) Close() {
+	ch.c.openChannels.Add(-1)
+	ch.c.stats.channelsClosed.Add(1)
+	ch.c.Access.CloseChannel()
+}
+
+// publishing returns the publishers and the counts of the closed ones. Any goroutine may call it.
+func (ch *Channel) publishing() ([]*Publisher, Counts) {
+	ch.c.mu.Lock()
+	defer ch.c.mu.Unlock()
+	return ch.publishers, ch.past
+}
+
+// counts returns the channel's message counts. Any goroutine may call it.
+func (ch *Channel) counts() Counts {
+	publishers, c := ch.publishing()
+	for _, p := range publishers {
+		c.add(p.stats.counts())
 	}
-	return n
+	ch.Deliveries.mu.Lock()
+	defer ch.Deliveries.mu.Unlock()
+	c.add(ch.Deliveries.tally.Counts)
+	return c
 }

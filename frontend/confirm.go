@@ -5,15 +5,15 @@ import (
 	"sync"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend/transport"
 )
 
 // confirms answers the publishes of a channel in confirm mode. The batches of the channel complete in any order and on any
 // goroutine; they are answered in order, so that an answer can cover a run of batches with one basic.ack.
 type confirms struct {
-	out     *outbox
-	channel uint16
-	stats   *stats
+	out   *transport.Outbox
+	to    Confirmer
+	stats *stats
 
 	mu      sync.Mutex
 	batches []awaited // not answered yet, from off on
@@ -47,11 +47,11 @@ func (f *confirms) complete(b *queue.Batch) {
 	if f.stopped || f.batches[f.off].Batch != b {
 		return
 	}
-	f.out.mu.Lock()
+	f.out.Lock()
 	for f.off < len(f.batches) && f.batches[f.off].Completed {
 		f.answer()
 	}
-	f.out.unlockAndWrite()
+	f.out.UnlockAndWrite()
 	switch {
 	case f.off == len(f.batches):
 		f.batches, f.off = f.batches[:0], 0
@@ -80,12 +80,7 @@ func (f *confirms) answer() {
 		f.stats.refused.Add(uint64(len(refused)))
 	}
 	f.stats.confirmed.Add(last - first + 1 - uint64(len(refused)))
-	f.out.appendOwed(func(p []byte) []byte {
-		for ; singly && len(refused) == 0 && first < last; first++ {
-			p = wire.AppendAck(p, f.channel, first, false)
-		}
-		return appendConfirms(p, f.channel, first, last, refused)
-	})
+	f.to.Confirm(first, last, refused, singly)
 }
 
 // stop drops what is not answered: the channel is closing.
@@ -94,32 +89,4 @@ func (f *confirms) stop() {
 	f.stopped = true
 	f.batches, f.off = nil, 0
 	f.mu.Unlock()
-}
-
-// appendConfirms appends the frames that answer all publishes [first, last]: nacks for the refused ones, acks for the others.
-// Everything before first is answered already.
-func appendConfirms(b []byte, channel uint16, first, last uint64, refused []uint64) []byte {
-	slices.Sort(refused)
-	for first <= last {
-		for len(refused) > 0 && refused[0] < first {
-			refused = refused[1:]
-		}
-		if len(refused) == 0 || refused[0] > first {
-			to := last
-			if len(refused) > 0 && refused[0] <= last {
-				to = refused[0] - 1
-			}
-			b = wire.AppendAck(b, channel, to, to > first)
-			first = to + 1
-			continue
-		}
-		to := first
-		for len(refused) > 0 && refused[0] <= to+1 && refused[0] <= last {
-			to = max(to, refused[0])
-			refused = refused[1:]
-		}
-		b = wire.AppendNack(b, channel, to, true, true)
-		first = to + 1
-	}
-	return b
 }

@@ -1,7 +1,6 @@
 package frontend
 
 import (
-	"crypto/tls"
 	"errors"
 	"io"
 	"log/slog"
@@ -9,166 +8,150 @@ import (
 	"runtime/pprof"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
-	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/clock"
-	"github.com/brokerd/brokerd/internal/socket"
 )
 
-// conn is one client connection. Its reader, the goroutine in serve, owns everything that is not marked otherwise. Once the
-// connection is open the fields set by the handshake do not change and may be read by all.
-type conn struct {
-	srv  *Server
-	opts *Options
-	id   uint64   // unique on this run of the node
-	nc   net.Conn // the socket: deadlines are set and connections are broken here, below TLS
-	in   *input
-	out  *outbox // safe for all
-	log  *slog.Logger
-	born time.Time
+// Conn is one client connection, of any protocol. Its reader goroutine owns all fields unless noted.
+type Conn struct {
+	transport.Conn
+	Log *slog.Logger
 
-	proxied   bool       // a trusted proxy announces the client
-	tls       *tls.Conn  // nil: plain
-	tlsBuffer *tlsBuffer // below tls
+	// The handshake sets these. Afterwards they are read-only, and any goroutine may read them.
+	Access     Access        // set by Open
+	VHost      string        // set by Open
+	Name       string        // the client's own name for the connection; may be empty
+	FrameMax   uint32        // set by the protocol, if it has such a limit
+	ChannelMax uint16        // likewise
+	Heartbeat  time.Duration // set by StartMonitor; 0 for none
+	user       *cluster.User // set by Login
+	mechanism  string        // of SASL
+	properties []byte        // the client's, encoded; nil if too long to keep
 
-	// Set by the handshake.
-	peer, local net.Addr               // of the client's connection, which may be one to a proxy
-	titled      atomic.Pointer[string] // see title; nil until somebody asks for it, which is never before both addresses are known
-	loopback    bool                   // the client is on this machine
-	tlsSession  *tlsSession            // nil: plain
-	mechanism   string                 // of SASL
-	user        *cluster.User
-	vhost       string
-	access      Access
-	caps        capabilities
-	name        string // connection_name of the client, for display
-	properties  []byte // of the client, encoded; nil if they were too long to keep
-	frameMax    uint32
-	channelMax  uint16
-	heartbeat   time.Duration // 0: none
+	// Direct, while not empty, receives the next bytes from the socket in place of In and shrinks
+	// accordingly. Client.Parse sets it to read a large body without a copy.
+	Direct []byte
 
-	channels map[uint16]*channel
-	last     *channel // of the frame before, so that a run of frames of one channel needs no lookup
-	direct   directFrame
-	dirty    []*channel    // channels that handled frames since the last flush
-	counted  bool          // as an open connection
-	sample   sampler       // of dispatching
-	reported uint64        // of in.total, what is in the server's counters
-	due      time.Duration // since born: when publishing to queues that are behind may go on, see publisher_share.go
+	srv      *Server
+	opts     *Options
+	names    *Names
+	stats    *stats // of the protocol
+	client   Client
+	id       uint64 // unique until the node restarts
+	born     time.Time
+	counted  bool              // against Options.MaxConnections
+	sample   transport.Sampler // of Parse and Flush
+	reported uint64            // the part of In.Total that the stats include
+	due      time.Duration     // since born: when the pause of takeTurn ends
 
-	flow         flow        // safe for all
-	gave         atomic.Bool // something was published without confirms since the reader has looked
+	// These are safe for concurrent use.
+	flow         flow
+	titled       atomic.Pointer[string] // caches title
+	gave         atomic.Bool            // messages without confirms were pushed since takeTurn last ran
 	openChannels atomic.Int32
-	lastRead     atomic.Int64  // as clock.Steady has it
+	lastRead     atomic.Int64  // by clock.Steady
 	received     atomic.Uint64 // bytes
-	reads        atomic.Uint64 // in so many pieces
-	paused       atomic.Int32  // how many hold up the reader or a channel: while any does, silence means nothing
-	blocked      atomic.Bool   // by an alarm
-	blockDue     atomic.Bool   // something was published during an alarm
+	reads        atomic.Uint64
+	paused       atomic.Int32  // calls of Suspend without their Resume
+	blocked      atomic.Bool   // the reader waits for the end of an alarm
+	blockDue     atomic.Bool   // the client has published during an alarm
+	interrupt    chan struct{} // closed when cause is set
 
-	// interrupt is closed when cause is set. Whatever waits on behalf of the connection waits for this, too.
-	interrupt chan struct{}
-
-	mu        sync.Mutex
-	isOpen    bool           // the handshake is complete
-	cause     error          // why the connection ends, when that does not come from its reader
-	attention []*channel     // failed or closed channels the reader should look at
-	listed    []*openChannel // channels that are open, for status reports
-	past      Counts         // of the channels that were closed
-	monitor   *time.Timer
-	stall     stall // of the monitor
+	mu        sync.Mutex  // guards the rest; never held while taking Deliveries.mu
+	isOpen    bool        // the handshake is complete
+	cause     error       // passed to End
+	attention []func()    // passed to RunOnReader
+	listed    []*Channel  // open channels
+	past      Counts      // of closed channels
+	monitor   *time.Timer // nil when stopped
+	stall     stall
 	traffic   traffic
 }
 
-// capabilities are what a client says it understands.
-type capabilities struct {
-	consumerCancelNotify       bool
-	connectionBlocked          bool
-	authenticationFailureClose bool
-	basicNack                  bool
-}
-
 var (
-	// errClosedByClient: the client sent connection.close.
-	errClosedByClient = errors.New("closed by client")
-	// errAborted: the connection is given up without a word to the client.
+	// ErrClosedByClient is the cause of a connection that the client closed gracefully.
+	ErrClosedByClient = errors.New("closed by client")
+	// ErrWrongProtocol is the cause of a connection whose client speaks another protocol.
+	ErrWrongProtocol = errors.New("unsupported protocol")
+	// ErrEnding is returned for work that End has interrupted. Conn.Cause tells why.
+	ErrEnding = errors.New("connection is ending")
+	// errAborted is the cause of a connection that is dropped without telling the client.
 	errAborted = errors.New("aborted")
 )
 
-// newConn returns a connection on nc, with TLS if secure is not nil.
-func newConn(srv *Server, nc net.Conn, id uint64, secure *tls.Config) *conn {
-	c := &conn{
-		srv:       srv,
-		opts:      srv.opts,
+func (s *Server) newConn(t transport.Conn, id uint64, names *Names) *Conn {
+	return &Conn{
+		Conn:      t,
+		Log:       s.log.With("connection", id, "peer", t.Peer.String()),
+		srv:       s,
+		opts:      s.opts,
+		names:     names,
+		stats:     s.statsOf(names),
 		id:        id,
-		nc:        nc,
-		proxied:   srv.opts.trusts(nc.RemoteAddr()),
-		peer:      nc.RemoteAddr(),
-		local:     nc.LocalAddr(),
-		loopback:  socket.IsLoopback(nc.RemoteAddr()),
-		log:       srv.log.With("connection", id, "peer", nc.RemoteAddr().String()),
 		born:      time.Now(),
-		frameMax:  initialFrameMax,
-		channels:  make(map[uint16]*channel),
-		flow:      flow{limit: srv.opts.InflightBytes},
+		sample:    transport.NewSampler(&s.dispatchLatency, id),
+		flow:      flow{limit: s.opts.InflightBytes},
 		interrupt: make(chan struct{}),
 	}
-	frameMax := func() uint32 { return c.frameMax }
-	if secure == nil {
-		c.in = newInput(nc)
-		c.out = newOutbox(nc, frameMax, srv.opts.OutboxBytes)
-	} else {
-		c.tlsBuffer = newTLSBuffer(nc)
-		c.tls = tls.Server(c.tlsBuffer, secure)
-		c.in = newSecureInput(c.tls, c.tlsBuffer)
-		c.out = newOutbox(c.tls, frameMax, srv.opts.OutboxBytes)
-		c.out.tls, c.out.raw = c.tlsBuffer, c.tlsBuffer.raw
-	}
-	c.in.sample = newSampler(&srv.stats.readLatency, id)
-	c.out.stats, c.out.sample = &srv.stats, newSampler(&srv.stats.writeLatency, id)
-	c.sample = newSampler(&srv.stats.dispatchLatency, id)
-	return c
 }
 
+// Options returns the server's options with defaults applied. The caller must not change them.
+func (c *Conn) Options() *Options { return c.opts }
+
 // serve runs the connection to its end and releases everything it has.
-func (c *conn) serve() {
+func (c *Conn) serve(handshake, read func() error) {
 	pprof.SetGoroutineLabels(readerLabels)
-	err := c.handshake()
+	err := handshake()
 	if err == nil {
 		c.srv.handshakeDone()
-		c.srv.stats.connectionsOpened.Add(1)
-		err = c.read()
-		c.in.turns.Rest()
+		c.stats.connectionsOpened.Add(1)
+		err = read()
+		c.In.Turns.Rest()
 		// Channels that wait for the client to read need not hope for long.
-		hurry := time.AfterFunc(c.opts.CloseTimeout, func() { c.end(errAborted) })
-		c.flush()
+		hurry := time.AfterFunc(c.opts.CloseTimeout, func() { c.End(errAborted) })
+		c.client.Flush()
 		c.finish(err)
-		c.srv.stats.connectionsClosed.Add(1)
+		c.stats.connectionsClosed.Add(1)
 		hurry.Stop()
 		return
 	}
-	c.srv.stats.handshakesFailed.Add(1)
+	c.stats.handshakesFailed.Add(1)
 	c.finish(err)
 	c.srv.handshakeDone() // only now, as a refused client is kept waiting
 }
 
+// finish releases all that the connection holds before it says goodbye, so that a client that
+// reconnects at once finds its exclusive queues gone.
+func (c *Conn) finish(cause error) {
+	c.stopMonitor()
+	c.logEnd(cause)
+	c.reportRead()
+	c.srv.closing(c)
+	c.client.Release()
+	if c.Access != nil {
+		c.Access.Close()
+	}
+	c.srv.closed(c)
+	c.client.Goodbye(cause)
+	c.Close()
+}
+
 // read handles frames until the connection ends and returns why.
-func (c *conn) read() error {
+func (c *Conn) read() error {
 	for {
 		// The client may have sent frames right behind its connection.open.
-		begin := c.sample.begin()
-		need, err := c.chunk()
+		begin := c.sample.Begin()
+		need, err := c.client.Parse()
 		if err != nil {
 			return err
 		}
-		if c.spreads() {
-			need = max(need, largeInput)
-		}
-		c.flush()
-		c.sample.end(begin)
-		c.srv.stats.reads.Add(1)
+		c.client.Flush()
+		c.sample.End(begin)
+		c.stats.reads.Add(1)
 		c.reportRead()
 		if c.blockDue.Load() {
 			c.waitForAlarm()
@@ -180,29 +163,29 @@ func (c *conn) read() error {
 }
 
 // reportRead counts the bytes that were read since the last call.
-func (c *conn) reportRead() {
-	c.srv.stats.bytesRead.Add(c.in.total - c.reported)
-	c.reported = c.in.total
+func (c *Conn) reportRead() {
+	c.stats.bytesRead.Add(c.In.Total - c.reported)
+	c.reported = c.In.Total
 }
 
 // receive waits for more bytes, need unread ones or those of the direct frame, and does meanwhile what other goroutines ask for.
-func (c *conn) receive(need int) error {
+func (c *Conn) receive(need int) error {
 	for {
 		if err := c.attend(); err != nil {
 			return err
 		}
 		var err error
-		if len(c.direct.rest) > 0 {
+		if len(c.Direct) > 0 {
 			var n int
-			n, err = c.in.readTo(c.direct.rest)
-			c.direct.rest = c.direct.rest[n:]
+			n, err = c.In.ReadTo(c.Direct)
+			c.Direct = c.Direct[n:]
 		} else {
-			err = c.in.fill(need)
+			err = c.In.Fill(need)
 		}
 		if err == nil {
 			now := time.Now()
 			c.lastRead.Store(clock.Steady(now))
-			c.received.Store(c.in.total)
+			c.received.Store(c.In.Total)
 			c.reads.Store(c.reads.Load() + 1)
 			c.takeTurn(now)
 			return nil
@@ -216,216 +199,54 @@ func (c *conn) receive(need int) error {
 	}
 }
 
-// chunk handles the frames in the read buffer and returns how long the incomplete one behind them will be.
-func (c *conn) chunk() (need int, err error) {
-	if c.direct.ch != nil {
-		if len(c.direct.rest) > 0 {
-			return 0, nil
-		}
-		if err := c.endDirect(); err != nil {
-			return 0, err
-		}
-	}
-	data := c.in.unread()
-	handled := 0
-	for {
-		rest := data[handled:]
-		f, n, err := wire.ParseFrame(rest, c.frameMax)
-		if n == 0 {
-			if err == nil && c.startDirect(rest) {
-				c.in.consume(len(data))
-				return 0, nil
-			}
-			// A frame that is wrong stays unread: finish skips it by its length.
-			c.in.consume(handled)
-			return frameNeed(rest), err
-		}
-		handled += n
-		if err := c.frame(f, rest[:n]); err != nil {
-			c.in.consume(handled)
-			return 0, err
-		}
-	}
-}
-
-// frameNeed returns the length of the frame that starts with b, as far as it can be told.
-func frameNeed(b []byte) int {
-	if len(b) < wire.FrameHeaderLen {
-		return wire.FrameOverhead
-	}
-	_, _, size := wire.ParseFrameHeader(b)
-	return int(size) + wire.FrameOverhead
-}
-
-// frame handles one frame; whole is the frame with its header and end. An error ends the connection.
-func (c *conn) frame(f wire.Frame, whole []byte) error {
-	if f.Channel == 0 {
-		return c.control(f)
-	}
-	ch := c.last
-	if ch == nil || ch.id != f.Channel {
-		if ch = c.channels[f.Channel]; ch == nil {
-			ch = newChannel(c, f.Channel)
-			c.channels[f.Channel] = ch
-		}
-		c.last = ch
-	}
-	if ch.busy.Load() && ch.keep(whole) {
-		return nil
-	}
-	c.touch(ch)
-	wait, err := ch.frame(f)
-	return c.handled(ch, wait, err)
-}
-
-// touch has ch flushed at the end of the read chunk.
-func (c *conn) touch(ch *channel) {
-	if !ch.dirty {
-		ch.dirty = true
-		c.dirty = append(c.dirty, ch)
-	}
-}
-
-// handled does what a frame of ch left to be done: a method that may wait, or an error. It returns an error that ends the connection.
-func (c *conn) handled(ch *channel, wait wire.Method, err error) error {
-	if wait == nil && err == nil {
-		return nil
-	}
-	if err != nil {
-		soft, ok := softError(err)
-		if !ok {
-			return c.classify(err)
-		}
-		ch.note(wait)
-		ch.start(nil, soft)
-		return nil
-	}
-	ch.start(wait, nil)
-	return nil
-}
-
-// control handles a frame of channel 0.
-func (c *conn) control(f wire.Frame) error {
-	switch f.Type {
-	case wire.FrameHeartbeat:
-		return nil
-	case wire.FrameMethod:
-	default:
-		return unexpectedFrame(f)
-	}
-	m, err := parseMethod(f.Payload)
-	if err != nil {
-		return err
-	}
-	switch m.(type) {
-	case *wire.ConnectionClose:
-		return errClosedByClient
-	case *wire.ConnectionUpdateSecret:
-		// Passwords are checked at login only, so there is nothing to renew.
-		c.out.sendMethod(0, &wire.ConnectionUpdateSecretOk{})
-		return nil
-	}
-	return wire.Errorf(wire.ChannelError, "unexpected method in connection state running").WithMethod(m.Key())
-}
-
-// manyQueues is the number of queues from which on it pays to read more at once: each of them then gets more messages at a time.
-const manyQueues = 16
-
-// spreads reports whether a client has more to publish than was read, and to many queues.
-func (c *conn) spreads() bool {
-	if !c.in.full() {
-		return false
-	}
-	n := 0
-	for _, ch := range c.dirty {
-		if !ch.busy.Load() && ch.state == channelOpen { // otherwise pub is not the reader's
-			n += len(ch.pub.pending)
-		}
-	}
-	return n >= manyQueues
-}
-
-// flush ends a read chunk: what channels gathered goes to their queues.
-func (c *conn) flush() {
-	for i, ch := range c.dirty {
-		ch.dirty = false
-		c.dirty[i] = nil
-		// A busy channel was flushed before its goroutine began, and by that since.
-		if !ch.busy.Load() {
-			ch.flush(len(c.dirty) == 1)
-		}
-	}
-	c.dirty = c.dirty[:0]
-}
-
-// giveAll gives what channels have published to its queues. The reader calls it before it waits in the middle of a read chunk.
-func (c *conn) giveAll() {
-	for _, ch := range c.dirty {
-		if ch != nil && !ch.busy.Load() && ch.state == channelOpen {
-			ch.pub.give(false)
-		}
-	}
-}
-
 // attend looks after what other goroutines asked the reader for and returns why the connection must end, if it must.
-func (c *conn) attend() error {
+func (c *Conn) attend() error {
 	c.mu.Lock()
 	cause, list := c.cause, c.attention
 	c.attention = nil
 	if cause == nil && len(list) > 0 {
 		// A call of wake from here on sets it again.
-		_ = c.nc.SetReadDeadline(time.Time{})
+		c.SetReadDeadline(time.Time{})
 	}
 	c.mu.Unlock()
 	if cause != nil {
 		return cause
 	}
-	for _, ch := range list {
-		c.settle(ch)
+	for _, f := range list {
+		f()
 	}
 	return nil
 }
 
-// settle closes a failed channel, or forgets a closed one.
-func (c *conn) settle(ch *channel) {
-	if ch.busy.Load() {
-		return // its goroutine sees to it, or asks again
-	}
-	if e := ch.failure.Load(); e != nil && ch.state == channelOpen {
-		ch.start(nil, e)
-		return
-	}
-	if ch.state == channelClosed && c.channels[ch.id] == ch {
-		delete(c.channels, ch.id)
-		if c.last == ch {
-			c.last = nil
-		}
-	}
-}
-
-// ask makes the reader look at ch, at once when wake is set.
-func (c *conn) ask(ch *channel, wake bool) {
+// RunOnReader makes the reader look at ch, at once when wake is set.
+func (c *Conn) RunOnReader(f func(), wake bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.attention = append(c.attention, ch)
+	c.attention = append(c.attention, f)
 	if wake && c.cause == nil {
-		_ = c.nc.SetReadDeadline(past)
+		c.WakeReader()
 	}
 }
 
-// past is a read deadline that wakes up the reader.
-var past = time.Unix(1, 0)
+// Ending is closed by End. Every wait on behalf of the connection must also wait for it.
+func (c *Conn) Ending() <-chan struct{} { return c.interrupt }
 
-// fail ends the connection with connection.close, unless it is ending already. It never waits.
-func (c *conn) fail(e *wire.Error) { c.end(e) }
-
-// abort ends the connection without a word to the client, even if it waits for the client's part of closing. It never waits.
-func (c *conn) abort() {
-	c.end(errAborted)
-	_ = c.nc.Close()
+// Cause returns the error that was passed to End, or nil.
+func (c *Conn) Cause() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.cause
 }
 
-func (c *conn) end(cause error) {
+// abort ends the connection without a word to the client, even if it waits for the client's part of closing. It never waits.
+func (c *Conn) abort() {
+	c.End(errAborted)
+	c.Break()
+}
+
+// End makes the reader end the connection and pass cause to Client.Goodbye. The first cause wins.
+// Any goroutine may call it; it never blocks.
+func (c *Conn) End(cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.cause != nil {
@@ -433,11 +254,11 @@ func (c *conn) end(cause error) {
 	}
 	c.cause = cause
 	close(c.interrupt)
-	_ = c.nc.SetReadDeadline(past)
+	c.WakeReader()
 }
 
-// interrupted reports whether the connection is being ended from outside its reader.
-func (c *conn) interrupted() bool {
+// Interrupted reports whether the connection is being ended from outside its reader.
+func (c *Conn) Interrupted() bool {
 	select {
 	case <-c.interrupt:
 		return true
@@ -447,7 +268,7 @@ func (c *conn) interrupted() bool {
 }
 
 // published tells the connection that a message is being published on it, which matters during an alarm.
-func (c *conn) published() {
+func (c *Conn) published() {
 	if c.srv.alarm.Load() != nil {
 		c.blockDue.Store(true)
 	}
@@ -455,34 +276,31 @@ func (c *conn) published() {
 
 // waitForAlarm stops reading until the alarm is over. The rest of the read chunk was handled, so at most one buffer of messages
 // gets in after an alarm.
-func (c *conn) waitForAlarm() {
+func (c *Conn) waitForAlarm() {
 	c.blockDue.Store(false)
 	alarm := c.srv.alarm.Load()
 	if alarm == nil {
 		return
 	}
-	if c.caps.connectionBlocked {
-		c.out.sendMethod(0, &wire.ConnectionBlocked{Reason: alarm.reason})
-	}
-	c.log.Info("publishing connection blocked", "reason", alarm.reason)
+	c.client.Blocked(alarm.reason)
+	c.Log.Info("publishing connection blocked", "reason", alarm.reason)
 	c.blocked.Store(true)
-	c.in.park() // it may be a long time
-	c.suspend()
+	c.In.Park() // it may be a long time
+	c.Suspend()
 	select {
 	case <-alarm.cleared:
-		if c.caps.connectionBlocked {
-			c.out.sendMethod(0, &wire.ConnectionUnblocked{})
-		}
+		c.client.Blocked("")
 	case <-c.interrupt:
 	}
-	c.resume()
+	c.Resume()
 	c.blocked.Store(false)
 }
 
-// suspend says that the connection is being held up, so that the peer's heartbeats may wait unread in the socket. resume ends that.
-func (c *conn) suspend() { c.paused.Add(1) }
+// Suspend says that the connection is being held up, so that the peer's heartbeats may wait unread in the socket. resume ends that.
+func (c *Conn) Suspend() { c.paused.Add(1) }
 
-func (c *conn) resume() {
+// Resume undoes one Suspend.
+func (c *Conn) Resume() {
 	c.lastRead.Store(clock.Steady(time.Now()))
 	c.paused.Add(-1)
 }
@@ -495,4 +313,29 @@ func isTimeout(err error) bool {
 // isDisconnect reports whether err is just the end of the byte stream.
 func isDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, io.ErrClosedPipe) || isReset(err)
+}
+
+// logEnd writes one line about the end of the connection. Clients that come and go are not worth a line in production.
+func (c *Conn) logEnd(err error) {
+	log := c.Log.With("user", c.UserName(), "vhost", c.VHost, "name", c.Name, "duration", time.Since(c.born).Round(time.Millisecond))
+	switch {
+	case errors.Is(err, ErrClosedByClient), errors.Is(err, errAborted), errors.Is(err, ErrWrongProtocol), c.user == nil && isDisconnect(err):
+		log.Debug("connection ended", "cause", err)
+	case isDisconnect(err):
+		log.Warn("client closed the connection without connection.close", "cause", err)
+	default:
+		log.Warn("connection closed", "cause", err)
+	}
+}
+
+// UserName returns the name of the user, empty before the login.
+func (c *Conn) UserName() string {
+	if c.user == nil {
+		return ""
+	}
+	return c.user.Name
+}
+
+func isReset(err error) bool {
+	return errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }

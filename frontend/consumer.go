@@ -13,12 +13,12 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 )
 
-// consumer is a basic.consume of a channel.
-type consumer struct {
+// Consumer is a basic.consume of a channel.
+type Consumer struct {
 	queue.Consumer
 	handle    queue.Handle
 	queue     string // its name
-	del       *deliveries
+	del       *Deliveries
 	quorum    bool          // the type of the queue when the consumer began
 	timeout   int64         // for acknowledgements in milliseconds, as the client asked; queue.None if it did not
 	every     time.Duration // how often its acknowledgements are looked at, at most; guarded by deliveries.mu
@@ -30,14 +30,15 @@ type consumer struct {
 	delivered, unacked uint64
 }
 
-func (c *consumer) wake() { c.handle.Wake(&c.Consumer) }
+// Wake implements transport.Waker.
+func (c *Consumer) Wake() { c.handle.Wake(&c.Consumer) }
 
 // Reserve, Unreserve, Deliver and Cancelled make a consumer the queue.Receiver of itself.
 
 // Reserve implements queue.Receiver.
-func (c *consumer) Reserve(_ *queue.Consumer, n int) int {
-	out := c.del.c.out
-	if out.broken.Load() || !out.hasRoom(c) {
+func (c *Consumer) Reserve(_ *queue.Consumer, n int) int {
+	out := c.del.c.Out
+	if out.Broken() || !out.Admit(c) {
 		return 0 // what is sent to a broken connection would be lost if it needs no acknowledgement
 	}
 	c.del.mu.Lock()
@@ -48,13 +49,13 @@ func (c *consumer) Reserve(_ *queue.Consumer, n int) int {
 	granted, again := c.del.limiter.reserve(c, n)
 	c.del.mu.Unlock()
 	if again {
-		c.wake()
+		c.Wake()
 	}
 	return granted
 }
 
 // Unreserve implements queue.Receiver.
-func (c *consumer) Unreserve(_ *queue.Consumer, n int) {
+func (c *Consumer) Unreserve(_ *queue.Consumer, n int) {
 	if c.NoAck {
 		return
 	}
@@ -66,7 +67,7 @@ func (c *consumer) Unreserve(_ *queue.Consumer, n int) {
 
 // Deliver implements queue.Receiver: it gives the messages their delivery tags, notes them as unacknowledged and queues the
 // frames, all under the channel's lock, so that tags are in order on the wire.
-func (c *consumer) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
+func (c *Consumer) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	d := c.del
 	if v := d.c.firehose(); v != nil {
 		d.trace(v, c.queue, pieces)
@@ -74,11 +75,11 @@ func (c *consumer) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	if list := d.c.srv.tracers.Load(); list != nil {
 		d.follow(*list, c.handle, c.queue, c.NoAck, pieces)
 	}
-	out := d.c.out
+	out := d.c.Out
 	n, again := 0, 0
 	d.mu.Lock()
 	d.announce(c)
-	out.mu.Lock()
+	out.Lock()
 	for i := range pieces {
 		p := &pieces[i]
 		n += p.Count
@@ -88,41 +89,43 @@ func (c *consumer) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 		first := d.nextTag
 		d.nextTag += uint64(p.Count)
 		c.delivered += uint64(p.Count)
-		d.tally.delivered += uint64(p.Count)
+		d.tally.Delivered += uint64(p.Count)
 		if !c.NoAck {
 			d.track(delivery{first: first, n: uint32(p.Count), left: uint32(p.Count), offset: p.First,
 				handle: c.handle, consumer: c}, c.every)
 		}
-		out.queuePiece(d.ch.id, c.Tag, first, p)
+		if !out.Stopped() {
+			d.ch.owner.Send(c, first, p)
+		}
 	}
-	out.unlockForFlush()
-	d.tally.redelivered += uint64(again)
+	out.UnlockForFlush()
+	d.tally.Redelivered += uint64(again)
 	if c.NoAck {
-		d.tally.deliveredNoAck += uint64(n)
+		d.tally.DeliveredNoAck += uint64(n)
 	}
 	d.mu.Unlock()
-	d.c.srv.stats.of(c.quorum).delivered(n, again, c.NoAck)
+	d.c.stats.of(c.quorum).delivered(n, again, c.NoAck)
 }
 
 // Flush implements queue.Receiver.
-func (c *consumer) Flush(_ *queue.Consumer, inline bool) {
+func (c *Consumer) Flush(_ *queue.Consumer, inline bool) {
 	c.del.publishTraced()
-	c.del.c.out.flush(inline)
+	c.del.c.Out.Flush(inline)
 }
 
 // Cancelled implements queue.Receiver.
-func (c *consumer) Cancelled(*queue.Consumer) { c.del.cancelled(c) }
+func (c *Consumer) Cancelled(*queue.Consumer) { c.del.cancelled(c) }
 
-func wakeAll(list []*consumer) {
+func wakeAll(list []*Consumer) {
 	for _, c := range list {
-		c.wake()
+		c.Wake()
 	}
 }
 
-// deliveries is the consuming side of a channel: its consumers, its unacknowledged deliveries, its prefetch limits.
-type deliveries struct {
-	c  *conn
-	ch *channel
+// Deliveries is the consuming side of a channel: its consumers, its unacknowledged deliveries, its prefetch limits.
+type Deliveries struct {
+	c  *Conn
+	ch *Channel
 	// shared is limiter.limit for the queues of other nodes.
 	shared queue.SharedPrefetch
 
@@ -131,10 +134,10 @@ type deliveries struct {
 	unacked   unacked
 	watch     ackWatch
 	limiter   limiter
-	consumers map[string]*consumer
+	consumers map[string]*Consumer
 	reply     *replyConsumer // nil: none; changed by the channel's owner only
 	holding   bool           // a method that may cancel consumers is being answered
-	cancels   []string
+	cancels   []*Consumer
 	tally     deliverTally
 	copies    []tracedCopy // see trace
 	copied    atomic.Bool  // there are some
@@ -148,67 +151,83 @@ type deliveries struct {
 	held     []heldAck // acknowledgements of the open transaction
 }
 
-func newDeliveries(c *conn, ch *channel) *deliveries {
-	return &deliveries{c: c, ch: ch, nextTag: 1, consumers: make(map[string]*consumer)}
-}
-
-// qos sets the prefetch limit: of the whole channel, at once, or of consumers that are started later. 0 means no limit. It answers with qos-ok, ahead of
+// SetPrefetch sets the prefetch limit: of the whole channel, at once, or of consumers that are started later. 0 means no limit. It answers with qos-ok, ahead of
 // the first delivery that the limit allows.
-func (d *deliveries) qos(count uint16, global bool) {
+func (d *Deliveries) SetPrefetch(count uint16, global bool, answer func()) {
 	if global {
 		defer d.shared.Set(uint32(count))
 	}
-	var wake []*consumer
+	var wake []*Consumer
 	d.mu.Lock()
 	if global {
 		wake = d.limiter.set(int(count))
 	} else {
 		d.prefetch = int(count)
 	}
-	d.ch.send(&wire.BasicQosOk{})
+	answer()
 	d.mu.Unlock()
 	wakeAll(wake)
 }
 
-// consume starts a consumer and answers with consume-ok, ahead of the first delivery. name is the queue's, for error texts.
-func (d *deliveries) consume(h queue.Handle, name string, m *wire.BasicConsume, args cluster.ConsumeArguments) (tag string, err error) {
-	tag = m.ConsumerTag
-	if tag == "" {
-		tag = newConsumerTag()
+// Subscription describes a consumer to start.
+type Subscription struct {
+	Tag       string     // unique in the channel; empty for a generated one
+	NoAck     bool       // deliveries are settled when they are sent
+	Exclusive bool       // the queue may have no other consumer
+	Arguments wire.Table // as in basic.consume
+	Silent    bool       // Sender.Started is not called
+	Patient   bool       // the client cannot be told of a cancellation, so wait for an unreachable queue
+}
+
+func (s *Subscription) tag() string {
+	if s.Tag == "" {
+		return "amq.ctag-" + randomName()
 	}
-	c := &consumer{handle: h, queue: name, del: d, quorum: d.c.access.IsQuorum(h.ID()), timeout: args.Timeout, arguments: m.Arguments.Encode()}
+	return s.Tag
+}
+
+// Consume checks access to the named queue and starts a consumer. It waits for the queue.
+func (d *Deliveries) Consume(name string, m Subscription) error {
+	h, err := d.c.Access.QueueForRead(name)
+	if err != nil {
+		return err
+	}
+	args, err := cluster.CheckConsumeArguments(name, d.c.VHost, m.Arguments)
+	if err != nil {
+		return err
+	}
+	tag := m.tag()
+	c := &Consumer{handle: h, queue: name, del: d, quorum: d.c.Access.IsQuorum(h.ID()), timeout: args.Timeout, arguments: m.Arguments.Encode()}
 	c.every = ackCheckInterval(d.timeoutOf(ackTimeoutKey{h, c}))
 	c.Consumer = queue.Consumer{Tag: tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: args.Priority, Prefetch: d.prefetch, Receiver: c,
-		Shared: &d.shared, Patient: !d.c.caps.consumerCancelNotify}
+		Shared: &d.shared, Patient: m.Patient}
 	d.mu.Lock()
-	if old := d.consumers[tag]; old != nil && d.c.access.Exists(old.handle.ID()) || d.reply != nil && d.reply.tag == tag {
+	if old := d.consumers[tag]; old != nil && d.c.Access.Exists(old.handle.ID()) || d.reply != nil && d.reply.consumer.Tag == tag {
 		d.mu.Unlock()
-		return "", errTagInUse(tag)
+		return errTagInUse(tag)
 	}
-	c.announced = m.NoWait
+	c.announced = m.Silent
 	d.consumers[tag] = c
 	d.mu.Unlock()
 	if err := h.Consume(&c.Consumer); err != nil {
 		d.forget(c)
-		return "", d.c.access.QueueError(err, name)
+		return d.c.Access.QueueError(err, name)
 	}
 	d.mu.Lock()
 	d.announce(c)
 	d.mu.Unlock()
-	return tag, nil
+	return nil
 }
-
-func newConsumerTag() string { return "amq.ctag-" + randomName() }
 
 func errTagInUse(tag string) error {
 	return wire.Errorf(wire.NotAllowed, "attempt to reuse consumer tag '%s'", tag)
 }
 
 // announce sends consume-ok unless it was sent. mu is held.
-func (d *deliveries) announce(c *consumer) {
+func (d *Deliveries) announce(c *Consumer) {
 	if !c.announced {
 		c.announced = true
-		d.c.out.sendMethod(d.ch.id, &wire.BasicConsumeOk{ConsumerTag: c.Tag})
+		d.ch.owner.Started(c)
 	}
 }
 
@@ -219,9 +238,9 @@ func randomName() string {
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }
 
-// cancel ends a consumer and answers with cancel-ok, after its last delivery. Unknown tags are fine. It waits for the queue.
-func (d *deliveries) cancel(tag string, noWait bool) {
-	if d.reply != nil && d.reply.tag == tag {
+// Cancel ends a consumer and answers with cancel-ok, after its last delivery. Unknown tags are fine. It waits for the queue.
+func (d *Deliveries) Cancel(tag string) {
+	if d.reply != nil && d.reply.consumer.Tag == tag {
 		d.endReplies()
 	}
 	d.mu.Lock()
@@ -234,13 +253,10 @@ func (d *deliveries) cancel(tag string, noWait bool) {
 		_, _ = c.handle.Status()
 		c.handle.Cancel(&c.Consumer)
 	}
-	if !noWait {
-		d.c.out.sendMethod(d.ch.id, &wire.BasicCancelOk{ConsumerTag: tag})
-	}
 }
 
 // cancelled handles the end of a consumer whose queue is deleted, or cannot be reached: clients that understand it are told.
-func (d *deliveries) cancelled(c *consumer) {
+func (d *Deliveries) cancelled(c *Consumer) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.consumers[c.Tag] != c {
@@ -248,18 +264,15 @@ func (d *deliveries) cancelled(c *consumer) {
 	}
 	d.announce(c) // the queue may be gone before consume has come to that
 	delete(d.consumers, c.Tag)
-	if !d.c.caps.consumerCancelNotify {
-		return
-	}
 	if d.holding {
-		d.cancels = append(d.cancels, c.Tag)
+		d.cancels = append(d.cancels, c)
 		return
 	}
-	d.c.out.sendMethod(d.ch.id, &wire.BasicCancel{ConsumerTag: c.Tag, NoWait: true})
+	d.ch.owner.Cancelled(c)
 }
 
 // forget frees the tag of c.
-func (d *deliveries) forget(c *consumer) {
+func (d *Deliveries) forget(c *Consumer) {
 	d.mu.Lock()
 	if d.consumers[c.Tag] == c {
 		delete(d.consumers, c.Tag)
@@ -267,40 +280,55 @@ func (d *deliveries) forget(c *consumer) {
 	d.mu.Unlock()
 }
 
-// hold keeps back basic.cancel until resume, so that it follows the answer to the method that caused it (queue.delete).
-func (d *deliveries) hold() {
+// HoldCancels keeps back basic.cancel until resume, so that it follows the answer to the method that caused it (queue.delete).
+func (d *Deliveries) HoldCancels() {
 	d.mu.Lock()
 	d.holding = true
 	d.mu.Unlock()
 }
 
-func (d *deliveries) resume() {
+// ResumeCancels reports the cancellations that HoldCancels has delayed.
+func (d *Deliveries) ResumeCancels() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.holding = false
-	for _, tag := range d.cancels {
-		d.c.out.sendMethod(d.ch.id, &wire.BasicCancel{ConsumerTag: tag, NoWait: true})
+	for _, c := range d.cancels {
+		d.ch.owner.Cancelled(c)
 	}
 	d.cancels = nil
 }
 
-// get answers basic.get. It waits for the queue.
-func (d *deliveries) get(h queue.Handle, name string, noAck bool) error {
+// Delivery is a single delivered message.
+type Delivery struct {
+	block.Record
+	Tag         uint64
+	Redelivered bool
+	Failures    uint32 // x-delivery-count; 0 if the queue does not count
+	// Buffer backs a large body, or is nil. Calling its Done lets the memory be reused early.
+	Buffer *block.Buffer
+}
+
+// Get takes one message from the named queue and passes it to send, which is called like
+// Sender.Send. It returns false if the queue is empty. It waits for the queue.
+func (d *Deliveries) Get(name string, noAck bool, send func(m Delivery, remaining int)) (bool, error) {
+	h, err := d.c.Access.QueueForRead(name)
+	if err != nil {
+		return false, err
+	}
 	p, remaining, ok, err := h.Get(noAck)
 	if err != nil {
-		return d.c.access.QueueError(err, name)
+		return false, d.c.Access.QueueError(err, name)
 	}
 	if !ok {
 		d.statsOfGet(h).getEmpty.Add(1)
 		d.mu.Lock()
-		d.tally.gotNothing++
+		d.tally.GotNothing++
 		d.mu.Unlock()
-		d.c.out.answer(d.ch.id, &wire.BasicGetEmpty{})
-		return nil
+		return false, nil
 	}
 	var r block.Record
 	if _, err := block.Parse(p.Records, p.Tail, &r); err != nil {
-		return err
+		return false, err
 	}
 	d.statsOfGet(h).got(noAck, p.Redelivered)
 	if v := d.c.firehose(); v != nil {
@@ -311,37 +339,31 @@ func (d *deliveries) get(h queue.Handle, name string, noAck bool) error {
 		d.follow(*list, h, name, noAck, []queue.Piece{p})
 	}
 	every := ackCheckInterval(d.timeoutOf(ackTimeoutKey{handle: h}))
-	defer d.c.out.flush(true) // after d.mu is released
+	defer d.c.Out.Flush(true) // after d.mu is released
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	tag := d.nextTag
 	d.nextTag++
-	d.tally.got++
+	d.tally.Got++
 	if p.Redelivered {
-		d.tally.redelivered++
+		d.tally.Redelivered++
 	}
 	if noAck {
-		d.tally.gotNoAck++
+		d.tally.GotNoAck++
 	} else {
 		d.track(delivery{first: tag, n: 1, left: 1, offset: p.First, handle: h}, every)
 	}
-	out := d.c.out
-	out.mu.Lock()
-	out.appendFrames(func(b []byte) []byte {
-		return wire.AppendGetOk(b, d.ch.id, tag, p.Redelivered, r.Exchange, r.RoutingKey, uint32(remaining))
-	})
-	if !out.stopped {
-		if p.Failures > 0 {
-			out.count(&r, p.Failures)
-		}
-		out.appendContent(d.ch.id, r.Properties, r.Body, p.Buffer)
+	out := d.c.Out
+	out.Lock()
+	if !out.Stopped() {
+		send(Delivery{Record: r, Tag: tag, Redelivered: p.Redelivered, Failures: p.Failures, Buffer: p.Buffer}, remaining)
 	}
-	out.unlockForFlush()
-	return nil
+	out.UnlockForFlush()
+	return true, nil
 }
 
 // close cancels all consumers and requeues what is not settled. It waits for the queues.
-func (d *deliveries) close() {
+func (d *Deliveries) close() {
 	if d.tx {
 		d.rollback()
 		d.tx = false
@@ -349,7 +371,7 @@ func (d *deliveries) close() {
 	d.endReplies()
 	d.mu.Lock()
 	d.stopWatch()
-	list := make([]*consumer, 0, len(d.consumers))
+	list := make([]*Consumer, 0, len(d.consumers))
 	for _, c := range d.consumers {
 		list = append(list, c)
 	}
@@ -360,10 +382,10 @@ func (d *deliveries) close() {
 	}
 	d.acks = d.acks[:0]
 	d.mu.Lock()
-	rejected := d.tally.rejected
+	rejected := d.tally.Rejected
 	d.mu.Unlock()
-	d.recover(queue.Abandon)
+	d.Recover(queue.Abandon)
 	d.mu.Lock()
-	d.tally.rejected = rejected // the client did not ask for that
+	d.tally.Rejected = rejected // the client did not ask for that
 	d.mu.Unlock()
 }

@@ -13,7 +13,7 @@ import (
 // TestDelayedExchange publishes through an x-delayed-message exchange as clients do, in confirm mode and with mandatory set.
 func TestDelayedExchange(t *testing.T) {
 	s := startServer(t, Options{})
-	conn, err := amqp.Dial("amqp://guest:guest@" + s.Addrs()[0].String())
+	conn, err := amqp.Dial("amqp://guest:guest@" + s.Addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +85,7 @@ func TestDelayedExchange(t *testing.T) {
 // TestClockSetBack publishes messages with a delay and with a time to live, before and after the machine's clock is set back by a day.
 func TestClockSetBack(t *testing.T) {
 	s := startServer(t, Options{})
-	conn, err := amqp.Dial("amqp://guest:guest@" + s.Addrs()[0].String())
+	conn, err := amqp.Dial("amqp://guest:guest@" + s.Addr)
 	check(err)
 	defer conn.Close()
 	ch, err := conn.Channel()

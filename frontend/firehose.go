@@ -31,8 +31,8 @@ type tracedMessage struct {
 }
 
 // firehose returns the routing state of the vhost if tracing is on, else nil.
-func (c *conn) firehose() *routing.VHost {
-	if v := c.access.Routes(); v != nil && v.Def.Tracing {
+func (c *Conn) firehose() *routing.VHost {
+	if v := c.Access.Routes(); v != nil && v.Def.Tracing {
 		return v
 	}
 	return nil
@@ -51,7 +51,7 @@ func publishCopies(list []tracedCopy) {
 }
 
 // copies makes the copies of a message. Copies are not traced themselves.
-func (c *conn) copies(v *routing.VHost, s *tracedMessage) (list []tracedCopy) {
+func (c *Conn) copies(v *routing.VHost, s *tracedMessage) (list []tracedCopy) {
 	x := v.Exchange(traceExchange)
 	if x == nil || x.Bindings() == 0 || string(s.exchange) == traceExchange {
 		return nil
@@ -87,7 +87,7 @@ func (c *conn) copies(v *routing.VHost, s *tracedMessage) (list []tracedCopy) {
 const maxRoutingKey = 255 // bytes
 
 // traceHeaders returns the headers of a copy, by RabbitMQ's names.
-func (c *conn) traceHeaders(s *tracedMessage) wire.Table {
+func (c *Conn) traceHeaders(s *tracedMessage) wire.Table {
 	keys := wire.ArrayValue(wire.String(string(s.routingKey)))
 	for _, k := range s.further {
 		keys.Array = append(keys.Array, wire.String(string(k)))
@@ -97,10 +97,10 @@ func (c *conn) traceHeaders(s *tracedMessage) wire.Table {
 		{Name: "routing_keys", Value: keys},
 		{Name: "properties", Value: wire.TableValue(propertyTable(s.properties))},
 		{Name: "node", Value: wire.String(c.opts.NodeID)},
-		{Name: "vhost", Value: wire.String(c.vhost)},
+		{Name: "vhost", Value: wire.String(c.VHost)},
 		{Name: "connection", Value: wire.String(c.title())},
 		{Name: "channel", Value: wire.Int32(int32(s.channel))},
-		{Name: "user", Value: wire.String(c.userName())},
+		{Name: "user", Value: wire.String(c.UserName())},
 	}, s.more...)
 }
 
@@ -140,7 +140,7 @@ func propertyTable(raw []byte) wire.Table {
 }
 
 // trace copies the message that was just published.
-func (p *publisher) trace() {
+func (p *Publisher) trace() {
 	r := &p.route
 	routed := wire.ArrayValue()
 	for _, q := range r.targets {
@@ -160,7 +160,7 @@ func (p *publisher) trace() {
 
 // trace copies messages that are delivered from a queue. Whoever delivers them may hold what a publication to that queue waits for, so the copies wait for
 // publishTraced.
-func (d *deliveries) trace(v *routing.VHost, queueName string, pieces []queue.Piece) {
+func (d *Deliveries) trace(v *routing.VHost, queueName string, pieces []queue.Piece) {
 	var list []tracedCopy
 	defer func() {
 		if len(list) > 0 {
@@ -206,7 +206,7 @@ func (d *deliveries) trace(v *routing.VHost, queueName string, pieces []queue.Pi
 }
 
 // publishTraced publishes the copies of what was delivered.
-func (d *deliveries) publishTraced() {
+func (d *Deliveries) publishTraced() {
 	if !d.copied.Load() {
 		return
 	}

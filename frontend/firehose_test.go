@@ -7,20 +7,21 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 )
 
 // openIn opens a connection to a vhost, with channel 1.
-func (s *testServer) openIn(vhost string) *client {
-	s.t.Helper()
-	c := s.dial()
-	c.raw([]byte(wire.ProtocolHeader))
-	expect[*wire.ConnectionStart](c, 0)
-	c.send(0, startOk())
-	expect[*wire.ConnectionTune](c, 0)
-	c.send(0, &usualTune)
-	c.send(0, &wire.ConnectionOpen{VirtualHost: vhost})
-	expect[*wire.ConnectionOpenOk](c, 0)
-	c.channel(1)
+func (s *testServer) openIn(vhost string) *testfront.Client {
+	s.T.Helper()
+	c := s.Dial()
+	c.Raw([]byte(wire.ProtocolHeader))
+	testfront.Expect[*wire.ConnectionStart](c, 0)
+	c.Send(0, testfront.StartOk())
+	testfront.Expect[*wire.ConnectionTune](c, 0)
+	c.Send(0, &testfront.UsualTune)
+	c.Send(0, &wire.ConnectionOpen{VirtualHost: vhost})
+	testfront.Expect[*wire.ConnectionOpenOk](c, 0)
+	c.Channel(1)
 	return c
 }
 
@@ -36,20 +37,20 @@ func TestFirehose(t *testing.T) {
 	check(err)
 	s := startServer(t, Options{NodeID: "node-1"})
 	c, watcher := s.openIn("traced"), s.openIn("traced")
-	watcher.send(1, &wire.QueueDeclare{Queue: "traces", Exclusive: true})
-	expect[*wire.QueueDeclareOk](watcher, 1)
-	watcher.send(1, &wire.QueueBind{Queue: "traces", Exchange: traceExchange, RoutingKey: "#"})
-	expect[*wire.QueueBindOk](watcher, 1)
-	watcher.send(1, &wire.BasicConsume{Queue: "traces", NoAck: true})
-	expect[*wire.BasicConsumeOk](watcher, 1)
-	c.send(1, &wire.QueueDeclare{Queue: "q", Exclusive: true})
-	expect[*wire.QueueDeclareOk](c, 1)
+	watcher.Send(1, &wire.QueueDeclare{Queue: "traces", Exclusive: true})
+	testfront.Expect[*wire.QueueDeclareOk](watcher, 1)
+	watcher.Send(1, &wire.QueueBind{Queue: "traces", Exchange: traceExchange, RoutingKey: "#"})
+	testfront.Expect[*wire.QueueBindOk](watcher, 1)
+	watcher.Send(1, &wire.BasicConsume{Queue: "traces", NoAck: true})
+	testfront.Expect[*wire.BasicConsumeOk](watcher, 1)
+	c.Send(1, &wire.QueueDeclare{Queue: "q", Exclusive: true})
+	testfront.Expect[*wire.QueueDeclareOk](c, 1)
 
-	name := c.nc.LocalAddr().String() + " -> " + c.nc.RemoteAddr().String()
+	name := c.Conn.LocalAddr().String() + " -> " + c.Conn.RemoteAddr().String()
 	saw := func(key, body string, exchange string, keys []string, properties wire.Table, last wire.Field) {
 		t.Helper()
-		m := expect[*wire.BasicDeliver](watcher, 1)
-		p, got := watcher.content(1)
+		m := testfront.Expect[*wire.BasicDeliver](watcher, 1)
+		p, got := watcher.Content(1)
 		if m.Exchange != traceExchange || m.RoutingKey != key || got != body {
 			t.Fatalf("saw %s of %s with %.30q, want %s with %.30q", m.RoutingKey, m.Exchange, got, key, body)
 		}
@@ -68,10 +69,10 @@ func TestFirehose(t *testing.T) {
 	}
 	redelivered := func(n int32) wire.Field { return wire.Field{Name: "redelivered", Value: wire.Int32(n)} }
 
-	c.raw(publish(1, "", "q", "not seen"))
-	c.send(1, &wire.BasicGet{Queue: "q", NoAck: true})
-	expect[*wire.BasicGetOk](c, 1)
-	c.content(1)
+	c.Raw(testfront.Publish(1, "", "q", "not seen"))
+	c.Send(1, &wire.BasicGet{Queue: "q", NoAck: true})
+	testfront.Expect[*wire.BasicGetOk](c, 1)
+	c.Content(1)
 
 	setTracing(true)
 	for _, body := range []string{"small", strings.Repeat("large", 50_000)} {
@@ -82,28 +83,28 @@ func TestFirehose(t *testing.T) {
 			{Name: "delivery_mode", Value: wire.Int32(2)}, {Name: "priority", Value: wire.Int32(1)},
 			{Name: "correlation_id", Value: wire.String("c")}, {Name: "timestamp", Value: wire.Int64(9)},
 		}
-		c.raw(publishWith(1, "", "q", body, false, all))
+		c.Raw(testfront.PublishWith(1, "", "q", body, false, all))
 		saw("publish.", body, "", []string{"q", "other"}, table, routed("q"))
-		c.send(1, &wire.BasicGet{Queue: "q"})
-		tag := expect[*wire.BasicGetOk](c, 1).DeliveryTag
-		c.content(1)
+		c.Send(1, &wire.BasicGet{Queue: "q"})
+		tag := testfront.Expect[*wire.BasicGetOk](c, 1).DeliveryTag
+		c.Content(1)
 		saw("deliver.q", body, "", []string{"q", "other"}, table, redelivered(0))
-		c.send(1, &wire.BasicReject{DeliveryTag: tag, Requeue: true})
-		c.send(1, &wire.BasicConsume{Queue: "q", ConsumerTag: "t", NoAck: true})
-		expect[*wire.BasicConsumeOk](c, 1)
-		expect[*wire.BasicDeliver](c, 1)
-		c.content(1)
+		c.Send(1, &wire.BasicReject{DeliveryTag: tag, Requeue: true})
+		c.Send(1, &wire.BasicConsume{Queue: "q", ConsumerTag: "t", NoAck: true})
+		testfront.Expect[*wire.BasicConsumeOk](c, 1)
+		testfront.Expect[*wire.BasicDeliver](c, 1)
+		c.Content(1)
 		saw("deliver.q", body, "", []string{"q", "other"}, table, redelivered(1))
-		c.send(1, &wire.BasicCancel{ConsumerTag: "t"})
-		expect[*wire.BasicCancelOk](c, 1)
+		c.Send(1, &wire.BasicCancel{ConsumerTag: "t"})
+		testfront.Expect[*wire.BasicCancelOk](c, 1)
 	}
-	c.raw(publish(1, "amq.fanout", "nobody", "unrouted"))
+	c.Raw(testfront.Publish(1, "amq.fanout", "nobody", "unrouted"))
 	saw("publish.amq.fanout", "unrouted", "amq.fanout", []string{"nobody"}, wire.Table{}, routed())
 
 	setTracing(false)
-	c.raw(publish(1, "amq.fanout", "nobody", "not seen"))
-	c.sync(1)
-	watcher.sync(1)
+	c.Raw(testfront.Publish(1, "amq.fanout", "nobody", "not seen"))
+	c.Sync(1)
+	watcher.Sync(1)
 }
 
 // BenchmarkFirehoseOff is what a delivery pays for the firehose while it is off.
@@ -113,7 +114,7 @@ func BenchmarkFirehoseOff(b *testing.B) {
 	a, err := node.Open(user, "/", 1<<40)
 	check(err)
 	defer a.Close()
-	c := &conn{access: a}
+	c := &Conn{Access: a}
 	b.ReportAllocs()
 	for b.Loop() {
 		if c.firehose() != nil {

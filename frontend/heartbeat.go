@@ -4,20 +4,20 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/internal/clock"
-	"github.com/brokerd/brokerd/internal/socket"
 )
 
 // idleCheck is how often a connection without heartbeats is looked at, in case writing to it failed.
 const idleCheck = 30 * time.Second
 
-// startMonitor begins to watch the connection: it sends a heartbeat when nothing was written for half the agreed interval, and
+// StartMonitor begins to watch the connection: it sends a heartbeat when nothing was written for half the agreed interval, and
 // ends the connection when nothing was read for two intervals, or when the client has not taken anything of what is written to it for
 // longer than Options.StallTimeout: its heartbeats say that it lives, but its messages would wait for ever. It uses a timer, not a goroutine,
 // as idle connections are many.
-func (c *conn) startMonitor() {
+func (c *Conn) StartMonitor(heartbeat time.Duration) {
+	c.Heartbeat = heartbeat
 	tick := idleCheck
-	if c.heartbeat > 0 {
-		tick = c.heartbeat / 2
+	if c.Heartbeat > 0 {
+		tick = c.Heartbeat / 2
 	}
 	c.lastRead.Store(clock.Steady(time.Now()))
 	c.mu.Lock()
@@ -26,7 +26,7 @@ func (c *conn) startMonitor() {
 }
 
 // stopMonitor ends the watch; a check that runs at the moment changes nothing any more.
-func (c *conn) stopMonitor() {
+func (c *Conn) stopMonitor() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.monitor != nil {
@@ -35,31 +35,29 @@ func (c *conn) stopMonitor() {
 	}
 }
 
-func (c *conn) check(tick time.Duration) {
-	select {
-	case <-c.out.fail():
+func (c *Conn) check(tick time.Duration) {
+	if c.Out.Broken() {
 		c.abort()
 		return
-	default:
 	}
 	now := time.Now()
-	if c.heartbeat > 0 {
+	if c.Heartbeat > 0 {
 		if c.paused.Load() > 0 {
 			c.lastRead.Store(clock.Steady(now)) // the peer is not to blame
 		}
-		if silent := time.Duration(clock.Steady(now) - c.lastRead.Load()); silent > 2*c.heartbeat {
-			c.log.Warn("missed heartbeats from client", "timeout", 2*c.heartbeat)
+		if silent := time.Duration(clock.Steady(now) - c.lastRead.Load()); silent > 2*c.Heartbeat {
+			c.Log.Warn("missed heartbeats from client", "timeout", 2*c.Heartbeat)
 			c.abort()
 			return
 		}
-		if taken, waits := c.out.progress(); c.stall.lasts(taken, waits, now, c.opts.StallTimeout) {
-			c.log.Warn("client does not read what is sent to it", "timeout", c.opts.StallTimeout)
+		if taken, waits := c.Out.Progress(); c.stall.lasts(taken, waits, now, c.opts.StallTimeout) {
+			c.Log.Warn("client does not read what is sent to it", "timeout", c.opts.StallTimeout)
 			c.abort()
 			return
 		}
 		// Timers are late rather than early, so a heartbeat written by the last check is a bit less than a tick old.
-		if c.out.sinceWrite(now) > tick/2 {
-			c.out.sendHeartbeat()
+		if c.Out.SinceWrite(now) > tick/2 {
+			c.client.SendHeartbeat()
 		}
 	}
 	c.mu.Lock()
@@ -83,15 +81,4 @@ func (s *stall) lasts(taken uint64, waits bool, now time.Time, limit time.Durati
 		return false
 	}
 	return now.Sub(s.since) >= limit
-}
-
-// progress returns how many bytes the client has taken, and whether a write is under way.
-func (o *outbox) progress() (taken uint64, waits bool) {
-	o.mu.Lock()
-	taken, waits = o.written, o.writing
-	o.mu.Unlock()
-	if acked, ok := socket.Acked(o.raw); ok {
-		taken = acked // also of a long write that goes on slowly
-	}
-	return taken, waits
 }

@@ -7,29 +7,28 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestClientThatDoesNotRead has a consumer send heartbeats and read nothing.
 func TestClientThatDoesNotRead(t *testing.T) {
 	s := startServer(t, Options{StallTimeout: time.Second, OutboxBytes: 64 << 20})
-	c := s.openWith(wire.ConnectionTuneOk{ChannelMax: 10, FrameMax: 131072, Heartbeat: 1}, nil)
-	c.channel(1)
-	c.send(1, &wire.QueueDeclare{Exclusive: true})
-	q := expect[*wire.QueueDeclareOk](c, 1).Queue
+	c := s.OpenWith(wire.ConnectionTuneOk{ChannelMax: 10, FrameMax: 131072, Heartbeat: 1}, nil)
+	c.Channel(1)
+	c.Send(1, &wire.QueueDeclare{Exclusive: true})
+	q := testfront.Expect[*wire.QueueDeclareOk](c, 1).Queue
 	body := bytes.Repeat([]byte{1}, 1<<20)
 	for range 32 { // more than the buffers of both sockets take
-		c.raw(largeMessage(q, body, 131064))
+		c.Raw(largeMessage(q, body, 131064))
 	}
-	c.send(1, &wire.BasicConsume{Queue: q, NoAck: true, ConsumerTag: "t"})
+	c.Send(1, &wire.BasicConsume{Queue: q, NoAck: true, ConsumerTag: "t"})
 	testwait.Until(t, "disconnected", func() bool {
-		_, _ = c.nc.Write(heartbeatFrame)
+		_, _ = c.Conn.Write(wire.AppendHeartbeat(nil))
 		return len(s.Connections()) == 0
 	})
-	s.logs.mu.Lock()
-	defer s.logs.mu.Unlock()
-	if !bytes.Contains([]byte(s.logs.b.String()), []byte("client does not read what is sent to it")) {
-		t.Errorf("logged %s", s.logs.b.String())
+	if !bytes.Contains([]byte(s.logs.String()), []byte("client does not read what is sent to it")) {
+		t.Errorf("logged %s", s.logs.String())
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 type limiter struct {
 	limit   int // 0: none
 	used    int
-	held    []*consumer // to be woken when there is room
+	held    []*Consumer // to be woken when there is room
 	awaited int         // consumers that were woken and have not come yet, at most
 	turns   uint64      // times that a woken consumer got something
 }
@@ -25,7 +25,7 @@ type place struct {
 
 // reserve takes up to n and returns how many. When they are fewer, c is remembered, or again is set: then c got its share and may
 // ask for what the others leave.
-func (l *limiter) reserve(c *consumer, n int) (granted int, again bool) {
+func (l *limiter) reserve(c *Consumer, n int) (granted int, again bool) {
 	if l.limit == 0 {
 		l.used += n
 		return n, false
@@ -52,7 +52,7 @@ func (l *limiter) reserve(c *consumer, n int) (granted int, again bool) {
 
 // pass returns how many of n a consumer without acknowledgements may have. They do not count, but when others have used up the limit it
 // gets nothing either, and is remembered.
-func (l *limiter) pass(c *consumer, n int) int {
+func (l *limiter) pass(c *Consumer, n int) int {
 	l.awaited = max(0, l.awaited-1)
 	c.place.woken = false
 	if l.limit == 0 || l.used < l.limit {
@@ -63,25 +63,25 @@ func (l *limiter) pass(c *consumer, n int) int {
 }
 
 // release gives n back and returns the consumers that may go on.
-func (l *limiter) release(n int) []*consumer {
+func (l *limiter) release(n int) []*Consumer {
 	l.used -= n
 	return l.freed()
 }
 
 // set changes the limit and returns the consumers that may go on.
-func (l *limiter) set(limit int) []*consumer {
+func (l *limiter) set(limit int) []*Consumer {
 	l.limit = limit
 	return l.freed()
 }
 
-func (l *limiter) freed() []*consumer {
+func (l *limiter) freed() []*Consumer {
 	if len(l.held) == 0 || (l.limit > 0 && l.used >= l.limit) {
 		return nil
 	}
 	held := l.held
 	l.held = nil
 	l.awaited = len(held)
-	slices.SortStableFunc(held, func(a, b *consumer) int { return cmp.Compare(a.place.turn, b.place.turn) })
+	slices.SortStableFunc(held, func(a, b *Consumer) int { return cmp.Compare(a.place.turn, b.place.turn) })
 	for _, c := range held {
 		c.place.woken = true
 	}

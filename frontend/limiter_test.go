@@ -13,13 +13,13 @@ func TestLimiterModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		limit := rapid.IntRange(0, 20).Draw(t, "limit")
 		l := &limiter{limit: limit}
-		consumers := make([]*consumer, rapid.IntRange(1, 5).Draw(t, "consumers"))
-		due := []*consumer{} // woken, or new
+		consumers := make([]*Consumer, rapid.IntRange(1, 5).Draw(t, "consumers"))
+		due := []*Consumer{} // woken, or new
 		for i := range consumers {
-			consumers[i] = &consumer{}
+			consumers[i] = &Consumer{}
 			due = append(due, consumers[i])
 		}
-		got := make(map[*consumer]int)
+		got := make(map[*Consumer]int)
 		used := 0
 		settle := func(n int) {
 			used -= n
@@ -67,7 +67,7 @@ func TestLimiterModel(t *testing.T) {
 // TestLimiterWithoutAcks has a consumer without acknowledgements beside one that uses up the limit.
 func TestLimiterWithoutAcks(t *testing.T) {
 	l := &limiter{}
-	acks, none := &consumer{}, &consumer{}
+	acks, none := &Consumer{}, &Consumer{}
 	if n := l.pass(none, 100); n != 100 {
 		t.Errorf("%d of 100 granted without a limit", n)
 	}
@@ -80,7 +80,7 @@ func TestLimiterWithoutAcks(t *testing.T) {
 	if n := l.pass(none, 100); n != 0 {
 		t.Errorf("%d granted when the limit is used up", n)
 	}
-	if woken := l.release(1); !slices.Equal(woken, []*consumer{none}) {
+	if woken := l.release(1); !slices.Equal(woken, []*Consumer{none}) {
 		t.Errorf("woken: %v", woken)
 	}
 	if n := l.pass(none, 100); n != 100 {
@@ -92,8 +92,8 @@ func TestLimiterWithoutAcks(t *testing.T) {
 func TestLimiterIsFair(t *testing.T) {
 	const rounds = 20_000
 	l := &limiter{limit: 3}
-	consumers := []*consumer{{}, {}, {}, {}}
-	got := make(map[*consumer]int)
+	consumers := []*Consumer{{}, {}, {}, {}}
+	got := make(map[*Consumer]int)
 	due := slices.Clone(consumers)
 	for range rounds {
 		for len(due) > 0 {

@@ -1,64 +1,272 @@
 package frontend
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"net"
-	"time"
+	"fmt"
+	"sync"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/frontend/transport"
 )
 
-// Message is a message that an operator publishes.
+// localNames are RabbitMQ's names for clients inside the node. Their messages have 0-9-1 properties
+// and count for that protocol.
+var localNames = Names{Label: "amqp091", Title: "Direct 0-9-1", Term: "{'Direct',{0,9,1}}"}
+
+// Message is a message that is published from inside the node.
 type Message struct {
 	Exchange, RoutingKey string // at most 255 bytes each
-	Properties           wire.Properties
+	Mandatory            bool   // pass it to Confirmer.Return if it reaches no queue
+	Properties           []byte // encoded by wire.Properties.Append
 	Body                 []byte
 }
 
-// ErrBlocked is returned by Publish during an alarm.
-var ErrBlocked = errors.New("publishers are blocked")
+var (
+	// ErrBlocked is returned by Server.Publish during an alarm.
+	ErrBlocked = errors.New("publishers are blocked")
+	// ErrRefusing is returned by Server.Local while the server accepts no connections.
+	ErrRefusing = errors.New("connections are refused")
+)
 
-// Publish publishes a message in the name of user as if a client did, with all its checks, and waits for the confirm or until ctx
-// ends. routed says whether any queue gets it, confirmed whether all of them took it. Errors are those that close a client's
-// channel, ErrBlocked, and that of ctx, after which the message may still be taken.
+// Local is a connection without a socket, with one channel in confirm mode. Permissions, limits,
+// alarms and stats apply to it as to any other, and operators can list and close it. Once it has
+// ended, its methods return the cause. One goroutine at a time may call Publish, and one Receive;
+// the other methods are safe for concurrent use.
+type Local struct {
+	c      *Conn
+	closed chan struct{} // closed when the connection has released all that it held
+
+	mu  sync.Mutex // held while using ch and pub
+	ch  *Channel   // nil until the channel is open
+	pub *Publisher
+
+	// inbox holds the deliveries that Receive has not returned. The outbox's lock guards it, and its
+	// bytes are charged to the outbox, so queues stop delivering at Options.OutboxBytes.
+	inbox   []taggedPiece
+	arrived chan struct{} // signals that inbox has grown
+	current taggedPiece   // the rest of the piece that Receive took last
+}
+
+// taggedPiece is a run of deliveries whose tags count up from tag.
+type taggedPiece struct {
+	queue.Piece
+	tag uint64
+}
+
+func (s *Server) newLocal(user *cluster.User, id uint64, peer, local string) *Local {
+	c := s.newConn(transport.NewLocal(peer, local, s.opts.OutboxBytes), id, &localNames)
+	c.user = user
+	return &Local{c: c, closed: make(chan struct{}), arrived: make(chan struct{}, 1)}
+}
+
+// Local opens a connection to vhost for an authenticated user. Operators see it under name. The
+// caller must Close it. confirmer may be nil if nothing is published.
+func (s *Server) Local(user *cluster.User, vhost, name string, confirmer Confirmer) (*Local, error) {
+	id := s.nextID.Add(1)
+	l := s.newLocal(user, id, fmt.Sprint("local.", id), s.opts.NodeID)
+	c := l.c
+	c.Name, c.client = name, localClient{l, vhost, confirmer}
+	opened := make(chan struct{})
+	wait := func() error {
+		close(opened)
+		<-c.interrupt
+		return c.Cause()
+	}
+	if !s.start(c, c.handshake, wait) {
+		return nil, ErrRefusing
+	}
+	select {
+	case <-opened:
+		return l, nil
+	case <-l.closed:
+		return nil, c.Cause()
+	}
+}
+
+// Do calls f, which may declare, bind and delete through the connection. The connection releases
+// nothing before f returns. f must not call l.
+func (l *Local) Do(f func(*Conn) error) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.c.Interrupted() {
+		return l.c.Cause()
+	}
+	return f(l.c)
+}
+
+// Publish copies the messages to their queues as one batch and returns how many it accepted. These
+// get the next sequence numbers, which start at 1. It does not wait for confirms, but blocks during
+// an alarm and while too much is in flight. A refused message does not end the connection.
+func (l *Local) Publish(messages ...Message) (n int, err error) {
+	l.c.waitForAlarm() // without mu: acknowledgements may be what ends the alarm
+	err = l.Do(func(*Conn) error {
+		defer l.ch.Flush(false)
+		for ; n < len(messages); n++ {
+			if err := l.pub.publish(&messages[n]); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if errors.Is(err, ErrEnding) {
+		err = l.c.Cause()
+	}
+	return n, err
+}
+
+func (p *Publisher) publish(m *Message) error {
+	if err := p.Route(nil, []byte(m.Exchange), []byte(m.RoutingKey), m.Mandatory); err != nil {
+		return err
+	}
+	if err := p.Properties(uint64(len(m.Body)), m.Properties); err != nil {
+		return err
+	}
+	p.Body(m.Body)
+	return p.Finish()
+}
+
+// Consume starts a consumer with at most prefetch unsettled deliveries, 0 for no limit. The
+// connection ends with 404 if the queue cancels it.
+func (l *Local) Consume(queue string, prefetch uint16, s Subscription) error {
+	return l.Do(func(*Conn) error {
+		l.ch.Deliveries.SetPrefetch(prefetch, false, func() {})
+		return l.ch.Deliveries.Consume(queue, s)
+	})
+}
+
+// Receive waits for the next delivery. Its bytes are shared with the queue and must not be changed.
+func (l *Local) Receive(ctx context.Context) (Delivery, error) {
+	p := &l.current
+	for l.c.Interrupted() || p.Count == 0 && !l.nextPiece() {
+		select {
+		case <-l.arrived:
+		case <-l.c.interrupt:
+			return Delivery{}, l.c.Cause()
+		case <-ctx.Done():
+			return Delivery{}, ctx.Err()
+		}
+	}
+	d := Delivery{Tag: p.tag, Redelivered: p.Redelivered, Failures: p.Failures, Buffer: p.Buffer}
+	n, err := block.Parse(p.Records, p.Tail, &d.Record)
+	p.Records = p.Records[min(n, len(p.Records)):]
+	p.tag++
+	if p.Count--; p.Count == 0 {
+		l.c.Out.Release(p.Bytes)
+		*p = taggedPiece{}
+	}
+	return d, err
+}
+
+// nextPiece moves the head of inbox to current. It returns false if inbox is empty.
+func (l *Local) nextPiece() bool {
+	l.c.Out.Lock()
+	defer l.c.Out.UnlockForFlush()
+	if len(l.inbox) == 0 {
+		return false
+	}
+	l.current, l.inbox[0] = l.inbox[0], taggedPiece{}
+	l.inbox = l.inbox[1:]
+	return true
+}
+
+// Settle settles a delivery, or with multiple all up to tag. An unknown tag is refused with 406.
+func (l *Local) Settle(tag uint64, multiple bool, o queue.Outcome) error {
+	return l.Do(func(*Conn) error {
+		d := l.ch.Deliveries
+		defer d.push(false)
+		return cmp.Or(d.Settle(tag, multiple, o, 0), d.Apply())
+	})
+}
+
+// Closed is closed when the connection has ended. No confirm comes after that.
+func (l *Local) Closed() <-chan struct{} { return l.closed }
+
+// Close ends the connection and waits until its unsettled deliveries are requeued.
+func (l *Local) Close() {
+	l.c.End(ErrClosedByClient)
+	<-l.closed
+}
+
+// localClient is the Client and Owner of a Local. It has no bytes to read or write.
+type localClient struct {
+	*Local
+	vhost     string
+	confirmer Confirmer
+}
+
+func (l localClient) Handshake() (err error) {
+	if err := l.c.Open(l.vhost); err != nil {
+		return err
+	}
+	if l.ch, err = l.c.OpenChannel(1, l); err != nil {
+		return err
+	}
+	l.pub = l.ch.NewPublisher(l.confirmer)
+	l.pub.SelectConfirm()
+	return nil
+}
+
+func (l localClient) Release() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.ch != nil {
+		l.ch.Stop()
+		l.ch.Close()
+	}
+}
+
+func (l localClient) Goodbye(cause error) {
+	l.c.End(cause)
+	close(l.closed)
+}
+
+func (l localClient) Send(_ *Consumer, firstTag uint64, p *queue.Piece) {
+	l.c.Out.Charge(p.Bytes)
+	l.inbox = append(l.inbox, taggedPiece{*p, firstTag})
+	select {
+	case l.arrived <- struct{}{}:
+	default:
+	}
+}
+
+func (l localClient) Cancelled(c *Consumer) {
+	l.Fail(wire.Errorf(wire.NotFound, "queue '%s' in vhost '%s' has cancelled its consumer", c.queue, l.vhost))
+}
+
+func (l localClient) Fail(err error)    { l.c.End(err) }
+func (localClient) Parse() (int, error) { return 0, nil }
+func (localClient) Flush()              {}
+func (localClient) Blocked(string)      {}
+func (localClient) SendHeartbeat()      {}
+func (localClient) Started(*Consumer)   {}
+func (localClient) Waiting()            {}
+
+// Publish publishes one message for an operator, with all checks, and waits for its confirm. It
+// uses the caller's access and counts as no connection, so it also works on a drained or full node.
+// routed reports whether any queue got the message, confirmed whether all accepted it. The error is
+// a *wire.Error, ErrBlocked, or that of ctx, after which the message may still arrive.
 func (s *Server) Publish(ctx context.Context, access Access, user *cluster.User, vhost string, m Message) (routed, confirmed bool, err error) {
 	if s.alarm.Load() != nil {
 		return false, false, ErrBlocked
 	}
-	c := newConn(s, noSocket{}, s.nextID.Add(1), nil)
-	c.user, c.vhost, c.access = user, vhost, access
-	c.frameMax = s.opts.FrameMax
-	ch := newChannel(c, 1)
-	ch.pub, ch.del = newPublisher(c, ch), newDeliveries(c, ch)
-	ch.state = channelOpen
-	defer c.out.close(0)
-	defer ch.pub.abort()
-	ch.pub.selectConfirm()
+	l := s.newLocal(user, s.nextID.Add(1), "admin", "admin")
+	l.c.VHost, l.c.Access = vhost, access
+	p := l.c.newChannel(1, localClient{Local: l}).NewPublisher(noAnswers{})
+	defer p.Close()
+	p.SelectConfirm()
 	done := make(chan bool, 1)
-	ch.pub.complete = func(b *queue.Batch) { done <- len(b.Refused()) == 0 }
-
-	frame := wire.AppendMethod(nil, ch.id, &wire.BasicPublish{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Mandatory: true})
-	frame = wire.AppendContentHeader(frame, ch.id, basicClass, uint64(len(m.Body)), m.Properties.Append(nil))
-	for len(frame) > 0 {
-		f, n, err := wire.ParseFrame(frame, 0)
-		if err == nil {
-			_, err = ch.frame(f)
-		}
-		if err != nil {
-			return false, false, err
-		}
-		frame = frame[n:]
+	p.complete = func(b *queue.Batch) { done <- len(b.Refused()) == 0 }
+	m.Mandatory = true
+	if err := p.publish(&m); err != nil {
+		return false, false, err
 	}
-	if len(m.Body) > 0 {
-		if err := ch.body(m.Body); err != nil {
-			return false, false, err
-		}
-	}
-	ch.pub.flush(false)
-	routed = ch.pub.figures.returned.Load() == 0
+	p.flush(false)
+	routed = p.stats.returned.Load() == 0
 	defer func() {
 		t := Traffic{Counts: Counts{Published: 1}}
 		if confirmed {
@@ -79,19 +287,8 @@ func (s *Server) Publish(ctx context.Context, access Access, user *cluster.User,
 	}
 }
 
-// noSocket is the socket of a client that is not there.
-type noSocket struct{}
+// noAnswers is a Confirmer that ignores everything.
+type noAnswers struct{}
 
-type noAddr struct{}
-
-func (noAddr) Network() string { return "admin" }
-func (noAddr) String() string  { return "admin" }
-
-func (noSocket) Read([]byte) (int, error)         { return 0, net.ErrClosed }
-func (noSocket) Write(b []byte) (int, error)      { return len(b), nil }
-func (noSocket) Close() error                     { return nil }
-func (noSocket) LocalAddr() net.Addr              { return noAddr{} }
-func (noSocket) RemoteAddr() net.Addr             { return noAddr{} }
-func (noSocket) SetDeadline(time.Time) error      { return nil }
-func (noSocket) SetReadDeadline(time.Time) error  { return nil }
-func (noSocket) SetWriteDeadline(time.Time) error { return nil }
+func (noAnswers) Confirm(uint64, uint64, []uint64, bool) {}
+func (noAnswers) Return(uint64, block.Record)            {}

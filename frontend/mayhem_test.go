@@ -46,14 +46,14 @@ const (
 func mayhemQueue(i int) string { return fmt.Sprintf("mayhem.%d", i) }
 
 func (m *mayhem) dial() *amqp.Connection {
-	c, err := amqp.DialConfig("amqp://guest:guest@"+m.server.Addrs()[0].String(), amqp.Config{FrameSize: 20_000, Heartbeat: time.Minute})
+	c, err := amqp.DialConfig("amqp://guest:guest@"+m.server.Addr, amqp.Config{FrameSize: 20_000, Heartbeat: time.Minute})
 	if err != nil {
 		panic(err)
 	}
 	return c
 }
 
-// publisher publishes on channels that it closes after a while, now and then before everything is confirmed.
+// Publisher publishes on channels that it closes after a while, now and then before everything is confirmed.
 func (m *mayhem) publisher(rng *rand.Rand, id, total int) {
 	conn := m.dial()
 	defer conn.Close()
@@ -198,7 +198,7 @@ func (m *mayhem) state() (quiet, done bool) {
 	return m.quiet, m.failed || m.quiet && m.confirmed == 0
 }
 
-// consumer consumes on channels that it closes after a while, and settles deliveries in all ways and any order.
+// Consumer consumes on channels that it closes after a while, and settles deliveries in all ways and any order.
 func (m *mayhem) consumer(rng *rand.Rand) {
 	conn := m.dial()
 	defer conn.Close()

@@ -23,9 +23,8 @@ import (
 //
 // The methods that the channel's owner calls may be called for nil: then there were no such replies.
 type outgoingReplies struct {
-	c       *conn
-	channel uint16
-	figures *publishStats
+	c   *Conn
+	pub *Publisher
 
 	mu        sync.Mutex
 	lines     map[string][]waitingReply // by node. As long as an entry is there, even an empty one, a goroutine sees to it
@@ -46,6 +45,7 @@ type remoteReply struct {
 
 // mandatoryReply is a mandatory message that may have to go back to the client.
 type mandatoryReply struct {
+	seq        uint64           // in confirm mode
 	properties []byte           // as they were received
 	into       *routing.Traffic // of the exchange; may be nil
 	requesters int              // that the message may go to
@@ -75,12 +75,12 @@ const (
 )
 
 // remoteReply returns what stands for a reply consumer on another node, whether it is there or not.
-func (p *publisher) remoteReply(node, name string) *routing.Queue {
+func (p *Publisher) remoteReply(node, name string) *routing.Queue {
 	if p.outgoing == nil {
-		p.outgoing = &outgoingReplies{c: p.c, channel: p.ch.id, figures: p.figures, lines: make(map[string][]waitingReply)}
+		p.outgoing = &outgoingReplies{c: p.c, pub: p, lines: make(map[string][]waitingReply)}
 	}
 	c := &remoteReply{from: p.outgoing, node: node, name: []byte(name)}
-	return &routing.Queue{Def: &meta.Queue{VHost: p.c.vhost, Name: name}, Handle: c}
+	return &routing.Queue{Def: &meta.Queue{VHost: p.c.VHost, Name: name}, Handle: c}
 }
 
 func isRemoteReply(q *routing.Queue) bool {
@@ -89,14 +89,14 @@ func isRemoteReply(q *routing.Queue) bool {
 }
 
 // awaitReturn has the message, which must be pushed next, go back to the client in its turn, unless one of its requesters is there.
-func (p *publisher) awaitReturn() {
+func (p *Publisher) awaitReturn() {
 	r, o := &p.route, p.outgoing
 	if !r.undecided { // it has none
 		r.to = append(slices.Clip(r.to), p.remoteReply("", ""))
 		r.undecided = true
 		r.vhost, r.epoch = nil, 0 // this route is for this message only
 	}
-	m := &mandatoryReply{properties: bytes.Clone(p.props.raw), into: p.into}
+	m := &mandatoryReply{seq: p.seq, properties: bytes.Clone(p.props.raw), into: p.into}
 	for _, q := range r.to {
 		if c, ok := q.Handle.(*remoteReply); ok {
 			c.mandatory = m
@@ -109,7 +109,8 @@ func (p *publisher) awaitReturn() {
 }
 
 // waiting reports whether something may still have to go back to the client.
-func (o *outgoingReplies) waiting() bool {
+func (p *Publisher) ReturnsPending() bool {
+	o := p.outgoing
 	if o == nil {
 		return false
 	}
@@ -119,7 +120,8 @@ func (o *outgoingReplies) waiting() bool {
 }
 
 // wait waits until everything that has to go back to the client has done so. It returns false when the connection is being ended.
-func (o *outgoingReplies) wait() bool {
+func (p *Publisher) WaitForReturns() bool {
+	o := p.outgoing
 	if o == nil {
 		return true
 	}
@@ -179,7 +181,7 @@ func (r *remoteReply) Publish(p *queue.Publication) {
 // send hands the message to the requester's node. It returns false if that cannot be reached.
 func (w *waitingReply) send() bool {
 	c, b := w.to.from.c, &w.message.Block
-	return c.srv.replies.send(w.to.node, c.vhost, w.to.name, b.Records, b.Tail)
+	return c.srv.replies.send(w.to.node, c.VHost, w.to.name, b.Records, b.Tail)
 }
 
 // finish tells the publisher that nothing more happens to the messages.
@@ -246,7 +248,7 @@ func (o *outgoingReplies) find(node string, list []waitingReply) (there map[stri
 	if node == "" || len(names) == 0 {
 		return there
 	}
-	for i, found := range o.c.srv.replies.ask(node, o.c.vhost, names) {
+	for i, found := range o.c.srv.replies.ask(node, o.c.VHost, names) {
 		there[string(names[i])] = found
 	}
 	return there
@@ -264,10 +266,10 @@ func (o *outgoingReplies) decide(m *mandatoryReply, w waitingReply, sent bool) {
 	if !all {
 		return
 	}
-	stats := &o.c.srv.stats
+	stats := o.c.stats
 	if m.sent == 0 {
 		stats.returned.Add(1)
-		o.figures.returned.Add(1)
+		o.pub.stats.returned.Add(1)
 	} else {
 		stats.routed.Add(uint64(m.sent))
 		if m.into != nil {
@@ -314,7 +316,6 @@ func (o *outgoingReplies) giveBack(m *mandatoryReply) {
 		invariant.Broken("a message is not returned", err) // the publisher has just made it
 		return
 	}
-	o.c.out.sendOwed(func(f []byte) []byte {
-		return o.c.appendReturn(f, o.channel, r.Exchange, r.RoutingKey, m.properties, r.Body)
-	})
+	r.Properties = m.properties
+	o.pub.giveBack(m.seq, r)
 }

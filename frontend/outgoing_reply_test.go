@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -99,78 +100,78 @@ var (
 )
 
 // reply publishes a reply on channel 1.
-func (c *client) reply(name, body string, mandatory bool) {
-	c.t.Helper()
-	c.raw(publishWith(1, "", name, body, mandatory, wire.Properties{CorrelationID: body}))
+func reply(c *testfront.Client, name, body string, mandatory bool) {
+	c.T.Helper()
+	c.Raw(testfront.PublishWith(1, "", name, body, mandatory, wire.Properties{CorrelationID: body}))
 }
 
 // expectReturned reads basic.return for a message that reply has published.
-func (c *client) expectReturned(name, body string) {
-	c.t.Helper()
-	r := expect[*wire.BasicReturn](c, 1)
-	p, got := c.content(1)
+func expectReturned(c *testfront.Client, name, body string) {
+	c.T.Helper()
+	r := testfront.Expect[*wire.BasicReturn](c, 1)
+	p, got := c.Content(1)
 	if r.ReplyCode != wire.NoRoute || r.ReplyText != "NO_ROUTE" || r.Exchange != "" || r.RoutingKey != name || got != body || p.CorrelationID != body {
-		c.t.Fatalf("returned %+v %+v %q, want %q for %q", r, p, got, body, name)
+		c.T.Fatalf("returned %+v %+v %q, want %q for %q", r, p, got, body, name)
 	}
 }
 
-func (c *client) expectAck(tag uint64) {
-	c.t.Helper()
-	if a := expect[*wire.BasicAck](c, 1); a.DeliveryTag != tag {
-		c.t.Fatalf("confirm %+v, want %d", a, tag)
+func expectAck(c *testfront.Client, tag uint64) {
+	c.T.Helper()
+	if a := testfront.Expect[*wire.BasicAck](c, 1); a.DeliveryTag != tag {
+		c.T.Fatalf("confirm %+v, want %d", a, tag)
 	}
 }
 
 // TestSlowRequesterNode publishes a mandatory reply to a node that does not answer: everything else of the connection goes on.
 func TestSlowRequesterNode(t *testing.T) {
 	s, n := startWithOther(t, goneName)
-	c := s.openChannel()
-	c.send(1, &wire.QueueDeclare{Exclusive: true})
-	q := expect[*wire.QueueDeclareOk](c, 1).Queue
-	c.send(1, &wire.ConfirmSelect{})
-	expect[*wire.ConfirmSelectOk](c, 1)
-	c.channel(2)
-	c.raw(publish(1, "", q, "before"))
-	c.expectAck(1)
-	c.reply(goneName, "late", true)
-	c.raw(publish(1, "", q, "after"))
+	c := s.OpenChannel()
+	c.Send(1, &wire.QueueDeclare{Exclusive: true})
+	q := testfront.Expect[*wire.QueueDeclareOk](c, 1).Queue
+	c.Send(1, &wire.ConfirmSelect{})
+	testfront.Expect[*wire.ConfirmSelectOk](c, 1)
+	c.Channel(2)
+	c.Raw(testfront.Publish(1, "", q, "before"))
+	expectAck(c, 1)
+	reply(c, goneName, "late", true)
+	c.Raw(testfront.Publish(1, "", q, "after"))
 	<-n.questions
 	for _, want := range []string{"before", "after"} {
 		testwait.Until(t, want, func() bool {
-			c.send(2, &wire.BasicGet{Queue: q, NoAck: true})
-			f, err := c.frame()
+			c.Send(2, &wire.BasicGet{Queue: q, NoAck: true})
+			f, err := c.Frame()
 			if err != nil {
 				t.Fatalf("another channel is not answered: %v", err)
 			}
 			if key, _ := wire.ParseMethodKey(f.Payload); key == wire.KeyBasicGetEmpty {
 				return false
 			}
-			if _, body := c.content(2); body != want {
+			if _, body := c.Content(2); body != want {
 				t.Errorf("got %q, want %q", body, want)
 			}
 			return true
 		})
 	}
 	n.end()
-	c.expectReturned(goneName, "late")
-	c.expectAck(2)
-	c.expectAck(3)
+	expectReturned(c, goneName, "late")
+	expectAck(c, 2)
+	expectAck(c, 3)
 	n.expect(t)
 }
 
 // TestReplyOrder has replies wait for the answer whether their requester is there. Others to the same node must not overtake them.
 func TestReplyOrder(t *testing.T) {
 	s, n := startWithOther(t)
-	c := s.openChannel()
+	c := s.OpenChannel()
 	var want []string
 	for i := range 20 {
 		want = append(want, fmt.Sprint(i))
-		c.reply(thereName, want[i], i%3 == 0)
+		reply(c, thereName, want[i], i%3 == 0)
 		if i == 0 {
 			<-n.questions
 		}
 	}
-	c.syncReader()
+	syncReader(c)
 	n.answer <- struct{}{} // one question was for the first reply only
 	n.expect(t, "0")
 	if q := <-n.questions; !slices.Equal(q, []string{thereName}) {
@@ -178,43 +179,43 @@ func TestReplyOrder(t *testing.T) {
 	}
 	n.end()
 	n.expect(t, want...)
-	c.sync(1)
+	c.Sync(1)
 }
 
 // TestReturnsKeepTheirOrder publishes messages that have to go back behind one of which that is not known yet, and then does something that is answered.
 func TestReturnsKeepTheirOrder(t *testing.T) {
-	for what, then := range map[string]struct{ do, expect func(c *client) }{
+	for what, then := range map[string]struct{ do, expect func(c *testfront.Client) }{
 		"basic.qos": {
-			func(c *client) { c.send(1, &wire.BasicQos{}) },
-			func(c *client) { expect[*wire.BasicQosOk](c, 1) },
+			func(c *testfront.Client) { c.Send(1, &wire.BasicQos{}) },
+			func(c *testfront.Client) { testfront.Expect[*wire.BasicQosOk](c, 1) },
 		},
 		"queue.declare": {
-			func(c *client) { c.send(1, &wire.QueueDeclare{Exclusive: true}) },
-			func(c *client) { expect[*wire.QueueDeclareOk](c, 1) },
+			func(c *testfront.Client) { c.Send(1, &wire.QueueDeclare{Exclusive: true}) },
+			func(c *testfront.Client) { testfront.Expect[*wire.QueueDeclareOk](c, 1) },
 		},
 		"channel.close": {
-			func(c *client) { c.send(1, &wire.ChannelClose{}) },
-			func(c *client) { expect[*wire.ChannelCloseOk](c, 1) },
+			func(c *testfront.Client) { c.Send(1, &wire.ChannelClose{}) },
+			func(c *testfront.Client) { testfront.Expect[*wire.ChannelCloseOk](c, 1) },
 		},
 		"channel error": {
-			func(c *client) { c.send(1, &wire.BasicAck{DeliveryTag: 9}) },
-			func(c *client) { expect[*wire.ChannelClose](c, 1) },
+			func(c *testfront.Client) { c.Send(1, &wire.BasicAck{DeliveryTag: 9}) },
+			func(c *testfront.Client) { testfront.Expect[*wire.ChannelClose](c, 1) },
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
 			s, n := startWithOther(t, goneName)
-			c := s.openChannel()
-			c.channel(2)
-			c.reply(goneName, "1", true)
-			c.reply("nowhere", "2", true)
-			c.reply(thereName, "3", true)
-			c.reply("nowhere", "4", true)
+			c := s.OpenChannel()
+			c.Channel(2)
+			reply(c, goneName, "1", true)
+			reply(c, "nowhere", "2", true)
+			reply(c, thereName, "3", true)
+			reply(c, "nowhere", "4", true)
 			then.do(c)
-			c.sync(2) // the reader has handled all that
+			c.Sync(2) // the reader has handled all that
 			n.end()
-			c.expectReturned(goneName, "1")
-			c.expectReturned("nowhere", "2")
-			c.expectReturned("nowhere", "4")
+			expectReturned(c, goneName, "1")
+			expectReturned(c, "nowhere", "2")
+			expectReturned(c, "nowhere", "4")
 			then.expect(c)
 			n.expect(t, "3")
 		})
@@ -224,25 +225,25 @@ func TestReturnsKeepTheirOrder(t *testing.T) {
 // TestConfirmsBetweenReturns has messages go back that are decided in another order than they were published in.
 func TestConfirmsBetweenReturns(t *testing.T) {
 	s, n := startWithOther(t, goneName, elsewhereName)
-	c := s.openChannel()
-	c.send(1, &wire.ConfirmSelect{})
-	expect[*wire.ConfirmSelectOk](c, 1)
-	c.reply(goneName, "1", true)
-	c.reply(elsewhereName, "2", true)
-	c.reply("nowhere", "3", true)
-	c.reply(thereName, "4", true)
-	c.reply(goneName, "5", true)
+	c := s.OpenChannel()
+	c.Send(1, &wire.ConfirmSelect{})
+	testfront.Expect[*wire.ConfirmSelectOk](c, 1)
+	reply(c, goneName, "1", true)
+	reply(c, elsewhereName, "2", true)
+	reply(c, "nowhere", "3", true)
+	reply(c, thereName, "4", true)
+	reply(c, goneName, "5", true)
 	<-n.questions
 	<-n.questions
-	c.syncReader()
+	syncReader(c)
 	n.end()
 	for i, name := range []string{goneName, elsewhereName, "nowhere", thereName, goneName} {
 		if name != thereName {
-			c.expectReturned(name, fmt.Sprint(i+1))
+			expectReturned(c, name, fmt.Sprint(i+1))
 		}
-		c.expectAck(uint64(i + 1))
+		expectAck(c, uint64(i+1))
 	}
-	if returned, routed := s.stats.returned.Load(), s.stats.routed.Load(); returned != 4 || routed != 1 {
+	if returned, routed := s.Stats().Returned, s.Stats().Routed; returned != 4 || routed != 1 {
 		t.Errorf("%d messages counted as returned and %d as routed, want 4 and 1", returned, routed)
 	}
 }
@@ -250,18 +251,18 @@ func TestConfirmsBetweenReturns(t *testing.T) {
 func TestCommitReplies(t *testing.T) {
 	s, n := startWithOther(t, goneName)
 	n.end()
-	c := s.openChannel()
-	c.send(1, &wire.TxSelect{})
-	expect[*wire.TxSelectOk](c, 1)
-	c.reply(goneName, "1", true)
-	c.reply(thereName, "2", true)
-	c.reply("nowhere", "3", true)
-	c.sync(1)
+	c := s.OpenChannel()
+	c.Send(1, &wire.TxSelect{})
+	testfront.Expect[*wire.TxSelectOk](c, 1)
+	reply(c, goneName, "1", true)
+	reply(c, thereName, "2", true)
+	reply(c, "nowhere", "3", true)
+	c.Sync(1)
 	n.expect(t)
-	c.send(1, &wire.TxCommit{})
-	c.expectReturned(goneName, "1")
-	c.expectReturned("nowhere", "3")
-	expect[*wire.TxCommitOk](c, 1)
+	c.Send(1, &wire.TxCommit{})
+	expectReturned(c, goneName, "1")
+	expectReturned(c, "nowhere", "3")
+	testfront.Expect[*wire.TxCommitOk](c, 1)
 	n.expect(t, "2")
 }
 
@@ -271,16 +272,16 @@ func TestReplyToSeveral(t *testing.T) {
 	n.end()
 	c, local := s.requester()
 	for body, cc := range map[string][]string{"1": {thereName, thereName}, "2": {elsewhereName}, "3": {local}} {
-		c.raw(publishWith(1, "", goneName, body, true,
+		c.Raw(testfront.PublishWith(1, "", goneName, body, true,
 			wire.Properties{CorrelationID: body, Headers: wire.Table{{Name: "CC", Value: strings1(cc...)}}}))
 		switch body {
 		case "2":
-			c.expectReturned(goneName, body)
+			expectReturned(c, goneName, body)
 		case "3":
-			expect[*wire.BasicDeliver](c, 1)
-			c.content(1)
+			testfront.Expect[*wire.BasicDeliver](c, 1)
+			c.Content(1)
 		}
-		c.sync(1)
+		c.Sync(1)
 	}
 	testwait.Until(t, "the replies to go", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return len(n.got) == 2 })
 	n.mu.Lock()
@@ -296,10 +297,10 @@ func TestReplyOverBusyLink(t *testing.T) {
 	s, n := startWithOther(t)
 	n.refuses = 2
 	n.end()
-	c := s.openChannel()
-	c.reply(thereName, "1", true)
-	c.reply(thereName, "2", true)
-	c.sync(1)
+	c := s.OpenChannel()
+	reply(c, thereName, "1", true)
+	reply(c, thereName, "2", true)
+	c.Sync(1)
 	n.expect(t, "1", "2")
 }
 
@@ -307,43 +308,43 @@ func TestReplyOverBusyLink(t *testing.T) {
 // connection keeps nothing.
 func TestPublisherLeavesReplies(t *testing.T) {
 	s, n := startWithOther(t, goneName)
-	c := s.openChannel()
-	c.reply(thereName, "1", true)
-	c.reply(goneName, "2", true)
-	c.reply("nowhere", "3", true)
-	c.syncReader()
+	c := s.OpenChannel()
+	reply(c, thereName, "1", true)
+	reply(c, goneName, "2", true)
+	reply(c, "nowhere", "3", true)
+	syncReader(c)
 	s.mu.Lock()
-	var left *conn
+	var left *Conn
 	for left = range s.conns {
 	}
 	s.mu.Unlock()
-	c.send(0, &wire.ConnectionClose{})
-	expect[*wire.ConnectionCloseOk](c, 0)
+	c.Send(0, &wire.ConnectionClose{})
+	testfront.Expect[*wire.ConnectionCloseOk](c, 0)
 	n.end()
 	n.expect(t, "1")
 	testwait.Until(t, "nothing to be in flight", func() bool { left.flow.mu.Lock(); defer left.flow.mu.Unlock(); return left.flow.inFlight == 0 })
 }
 
 // syncReader makes sure that everything sent was read and pushed to its queues, though channels may have something left to do.
-func (c *client) syncReader() {
-	c.t.Helper()
+func syncReader(c *testfront.Client) {
+	c.T.Helper()
 	for range 2 { // what comes in one read is pushed before the next
-		c.send(0, &wire.ConnectionUpdateSecret{})
-		expect[*wire.ConnectionUpdateSecretOk](c, 0)
+		c.Send(0, &wire.ConnectionUpdateSecret{})
+		testfront.Expect[*wire.ConnectionUpdateSecretOk](c, 0)
 	}
 }
 
 // TestWaitingRepliesCount has small replies wait: the publisher is charged for the memory that they need.
 func TestWaitingRepliesCount(t *testing.T) {
 	n := &otherNode{questions: make(chan []string, 100), answer: make(chan struct{})}
-	r := newRig(t, new(sink))
+	r := newRig(t, new(testfront.Sink))
 	all := r.c.srv.replies
 	all.send, all.ask = n.send, n.find
 	ch := r.open(1)
 	const count = 100
 	body := strings.Repeat("x", 100)
 	for range count {
-		r.feed(publishWith(1, "", thereName, body, true, wire.Properties{}))
+		r.feed(testfront.PublishWith(1, "", thereName, body, true, wire.Properties{}))
 	}
 	inFlight := func() int { f := &r.c.flow; f.mu.Lock(); defer f.mu.Unlock(); return f.inFlight }
 	if got := inFlight(); got < count*(waitingOverhead+len(body)) {

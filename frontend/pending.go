@@ -4,7 +4,9 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // pendingBlock is a block that is being filled for a queue.
@@ -42,6 +44,145 @@ func (b *pendingBlock) list(n int) {
 
 // mayRepeat reports whether something is pending for a queue that drops repetitions. Such a queue must know first what has left it: the
 // client may have acknowledged a message and published it again.
-func (p *publisher) mayRepeat() bool {
+func (p *Publisher) mayRepeat() bool {
 	return slices.ContainsFunc(p.pending, func(b pendingBlock) bool { return b.queue.DropsRepetitions() })
+}
+
+// take encodes the message into the pending block of each target.
+func (p *Publisher) take() {
+	r := &p.route
+	if p.now == 0 {
+		p.now = clock.Now()
+	}
+	rec := block.Record{
+		Arrived:    p.now,
+		Exchange:   r.parsed.Exchange,
+		RoutingKey: r.parsed.RoutingKey,
+		HiddenKeys: p.props.hidden,
+		Properties: p.props.out,
+		Body:       p.bodyGot,
+	}
+	if p.props.persist {
+		rec.Flags = block.Persistent
+	}
+	if p.props.deadline >= 0 {
+		rec.Deadline = rec.Arrived + p.props.deadline
+	}
+	rec.Priority = p.props.view.Priority
+	if r.sequencer != p.sequencer {
+		p.part(r.sequencer)
+	}
+	if r.sequencer != nil {
+		rec.Properties = p.props.full
+	}
+	size := rec.Len()
+	if len(rec.Body) >= block.LargeBody {
+		if len(p.own) == len(rec.Body) && &p.own[0] == &rec.Body[0] {
+			p.own = nil // it belongs to the queues now
+		} else {
+			p.buffer = block.NewBuffer(len(rec.Body))
+			rec.Body = append(p.buffer.Bytes(), rec.Body...)
+		}
+	}
+	if r.epoch != p.epoch {
+		r.slots = r.slots[:0]
+		for _, q := range r.to {
+			r.slots = append(r.slots, p.slot(q))
+		}
+		r.epoch = p.epoch
+	}
+	large := len(rec.Body) >= block.LargeBody
+	for i, q := range r.to {
+		if q.Delays() {
+			p.takeDelayed(q, rec)
+			continue
+		}
+		at := r.slots[i]
+		b := &p.pending[at]
+		if b.block.Count > 0 && (large || b.block.Tail != nil || len(b.block.Records)+size > block.TargetLen) {
+			at = p.open(q)
+			r.slots[i] = at
+			b = &p.pending[at]
+		}
+		n := size
+		if large {
+			n -= len(rec.Body)
+			p.buffer.Hold()
+			b.buffer = p.buffer
+		}
+		b.block.Records = block.Grow(b.block.Records, n)
+		if p.mode == ModeConfirm {
+			b.note(p.seq)
+		}
+		deadline := rec.Deadline
+		if q.History() {
+			rec.Deadline = 0 // it counts from the arrival in a queue
+		}
+		b.block.Append(&rec)
+		rec.Deadline = deadline
+		p.bytes += size
+	}
+}
+
+// takeDelayed encodes the message for the store of an x-delayed-message exchange, where it expires when it is due. All its
+// properties are kept for then, those that only count in routing too.
+func (p *Publisher) takeDelayed(q *routing.Queue, rec block.Record) {
+	rec.Deadline = rec.Arrived + exchange.Delay(p.props.view.Headers)
+	rec.Properties = p.props.full
+	at := p.slot(q)
+	size, large := rec.Len(), len(rec.Body) >= block.LargeBody
+	if b := &p.pending[at].block; b.Count > 0 && (large || b.Tail != nil || len(b.Records)+size > block.TargetLen) {
+		at = p.open(q)
+	}
+	b := &p.pending[at]
+	if p.mode == ModeConfirm {
+		b.note(p.seq)
+	}
+	if large {
+		p.buffer.Hold() // for good: the store shares bodies with the queues that they go to, and nobody counts them there
+	}
+	b.block.Append(&rec)
+	p.bytes += size
+}
+
+// part keeps what is published from now on behind what is pending: it may come to the same queues by another way, past or through sequencer.
+func (p *Publisher) part(sequencer *routing.Queue) {
+	p.sequencer = sequencer
+	p.sealed = len(p.pending)
+	clear(p.byQueue)
+	p.epoch++
+}
+
+// slot returns the position of the block that is being filled for q.
+func (p *Publisher) slot(q *routing.Queue) int {
+	if len(p.pending) < manyTargets {
+		for i := len(p.pending) - 1; i >= p.sealed; i-- {
+			if p.pending[i].queue == q {
+				return i
+			}
+		}
+		return p.open(q)
+	}
+	if len(p.byQueue) == 0 {
+		if p.byQueue == nil {
+			p.byQueue = make(map[*routing.Queue]int)
+		}
+		for i := p.sealed; i < len(p.pending); i++ {
+			p.byQueue[p.pending[i].queue] = i
+		}
+	}
+	if i, ok := p.byQueue[q]; ok {
+		return i
+	}
+	return p.open(q)
+}
+
+// open starts a new block for q.
+func (p *Publisher) open(q *routing.Queue) int {
+	i := len(p.pending)
+	p.pending = append(p.pending, pendingBlock{queue: q})
+	if len(p.byQueue) > 0 {
+		p.byQueue[q] = i
+	}
+	return i
 }

@@ -23,8 +23,14 @@ type propsMemo struct {
 	unchanged bool // the same as those of the message before
 }
 
-// header takes the content header. properties is only used during the call.
-func (p *publisher) header(bodySize uint64, properties []byte) error {
+// Properties takes the content header. properties is only used during the call.
+func (p *Publisher) Properties(bodySize uint64, properties []byte) error {
+	if limit := p.c.opts.MaxMessageSize; bodySize > uint64(limit) {
+		return wire.Errorf(wire.PreconditionFailed, "message size %d is larger than configured max size %d", bodySize, limit)
+	}
+	if bodySize >= largeArrival {
+		p.admit(int64(bodySize))
+	}
 	p.bodySize = bodySize
 	p.bodyGot = nil
 	m := &p.props
@@ -36,6 +42,7 @@ func (p *publisher) header(bodySize uint64, properties []byte) error {
 	m.raw = append(m.raw[:0], properties...)
 	if err := wire.ScanProperties(m.raw, &m.view); err != nil {
 		m.raw = nil
+		p.release()
 		return err
 	}
 	p.learnProperties()
@@ -43,22 +50,26 @@ func (p *publisher) header(bodySize uint64, properties []byte) error {
 }
 
 // forgetProperties makes the next properties be looked at anew: the channel's reply consumer has changed.
-func (p *publisher) forgetProperties() { p.props.raw = nil }
+func (ch *Channel) forgetProperties() {
+	for _, p := range ch.publishers {
+		p.props.raw = nil
+	}
+}
 
 // learnProperties fills the memo from its view. What is wrong is raised by finish, in its turn.
-func (p *publisher) learnProperties() {
+func (p *Publisher) learnProperties() {
 	m := &p.props
 	m.failure, m.keys, m.hidden, m.full, m.out, m.deadline = nil, nil, nil, m.raw, m.raw, -1
 	m.persist = m.view.DeliveryMode == 2
 	if m.failure = wire.CheckValues(m.view.Headers); m.failure != nil {
 		return
 	}
-	if m.view.Has(wire.FlagHeaders) && !p.c.access.HidesKeys() {
+	if m.view.Has(wire.FlagHeaders) && !p.c.Access.HidesKeys() {
 		m.full = forOlderNodes(m.raw)
 		m.out = m.full
 	}
-	if m.view.Has(wire.FlagReplyTo) && string(m.view.ReplyTo) == replyQueue {
-		r := p.ch.del.reply
+	if m.view.Has(wire.FlagReplyTo) && string(m.view.ReplyTo) == ReplyQueue {
+		r := p.ch.Deliveries.reply
 		if r == nil {
 			m.failure = wire.Errorf(wire.PreconditionFailed, "fast reply consumer does not exist")
 			return
@@ -77,7 +88,7 @@ func (p *publisher) learnProperties() {
 }
 
 // learnCopies takes the routing keys in the headers, and removes those that consumers must not see.
-func (p *publisher) learnCopies() {
+func (p *Publisher) learnCopies() {
 	m := &p.props
 	copies, failure := exchange.CopiesOf(m.view.Headers)
 	m.keys, m.failure = copies.Keys, failure
@@ -90,7 +101,7 @@ func (p *publisher) learnCopies() {
 		return
 	}
 	m.out = out
-	if p.c.access.HidesKeys() {
+	if p.c.Access.HidesKeys() {
 		for _, key := range copies.Blind {
 			m.hidden = block.AppendHiddenKey(m.hidden, string(key))
 		}

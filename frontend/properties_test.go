@@ -1,8 +1,6 @@
 package frontend
 
-import (
-	"testing"
-)
+import "testing"
 
 func TestParseExpiration(t *testing.T) {
 	for _, tc := range []struct {

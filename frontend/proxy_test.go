@@ -11,6 +11,7 @@ import (
 	"github.com/pires/go-proxyproto"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -61,22 +62,22 @@ func TestProxyProtocol(t *testing.T) {
 				s := startTLS(t, trusting("10.0.0.0/8", "127.0.0.0/8"), tls.NoClientCert)
 				c := s.dialProxied(secure, test.header)
 				if !secure { // header and protocol header come together
-					c.raw(append(test.header, wire.ProtocolHeader...))
+					c.Raw(append(test.header, wire.ProtocolHeader...))
 				} else {
-					c.raw([]byte(wire.ProtocolHeader))
+					c.Raw([]byte(wire.ProtocolHeader))
 				}
-				expect[*wire.ConnectionStart](c, 0)
-				start := startOk()
+				testfront.Expect[*wire.ConnectionStart](c, 0)
+				start := testfront.StartOk()
 				start.Response = []byte("\x00" + test.user + "\x00" + test.user)
-				c.send(0, start)
+				c.Send(0, start)
 				if test.peer == "" {
-					c.expectClose(0, "ACCESS_REFUSED - Login was refused using authentication mechanism PLAIN. For details see the broker logfile.", 0)
+					c.ExpectClose(0, "ACCESS_REFUSED - Login was refused using authentication mechanism PLAIN. For details see the broker logfile.", 0)
 					return
 				}
-				expect[*wire.ConnectionTune](c, 0)
-				c.send(0, &usualTune)
-				c.send(0, &wire.ConnectionOpen{VirtualHost: "/"})
-				expect[*wire.ConnectionOpenOk](c, 0)
+				testfront.Expect[*wire.ConnectionTune](c, 0)
+				c.Send(0, &testfront.UsualTune)
+				c.Send(0, &wire.ConnectionOpen{VirtualHost: "/"})
+				testfront.Expect[*wire.ConnectionOpenOk](c, 0)
 				if d := s.only(); !strings.HasPrefix(d.Peer, test.peer) {
 					t.Errorf("connection %+v, want peer %s", d, test.peer)
 				}
@@ -101,32 +102,32 @@ func TestProxyElsewhere(t *testing.T) {
 	defer nc.Close()
 	served, err := l.Accept()
 	check(err)
-	s.ServeConn(remoteConn{served})
-	c := &client{t: t, nc: nc, patience: 30 * time.Second}
-	c.raw(append(announce(1, "127.0.0.1:1234"), wire.ProtocolHeader...))
-	expect[*wire.ConnectionStart](c, 0)
-	c.send(0, startOk())
-	c.expectClose(0, "ACCESS_REFUSED - Login was refused using authentication mechanism PLAIN. For details see the broker logfile.", 0)
+	s.ServeConn(AMQP, nil, remoteConn{served})
+	c := &testfront.Client{T: t, Conn: nc, Patience: 30 * time.Second}
+	c.Raw(append(announce(1, "127.0.0.1:1234"), wire.ProtocolHeader...))
+	testfront.Expect[*wire.ConnectionStart](c, 0)
+	c.Send(0, testfront.StartOk())
+	c.ExpectClose(0, "ACCESS_REFUSED - Login was refused using authentication mechanism PLAIN. For details see the broker logfile.", 0)
 }
 
 // dialProxied connects as a proxy; with TLS the header is sent ahead of it.
-func (s *testServer) dialProxied(secure bool, header []byte) *client {
-	s.t.Helper()
-	addrs := s.Addrs()
+func (s *testServer) dialProxied(secure bool, header []byte) *testfront.Client {
+	s.T.Helper()
+	addrs := s.Addrs("AMQP", false)
 	if secure {
-		addrs = s.TLSAddrs()
+		addrs = s.Addrs("AMQP", true)
 	}
 	nc, err := net.Dial("tcp", addrs[0].String())
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	if secure {
 		_, err := nc.Write(header)
 		check(err)
 		nc = tls.Client(nc, clientTLS(""))
 	}
-	s.t.Cleanup(func() { _ = nc.Close() })
-	return &client{t: s.t, nc: nc, patience: 30 * time.Second}
+	s.T.Cleanup(func() { _ = nc.Close() })
+	return &testfront.Client{T: s.T, Conn: nc, Patience: 30 * time.Second}
 }
 
 // TestProxyProtocolRefused has clients announce themselves without being trusted, and proxies send what is no header.
@@ -145,22 +146,20 @@ func TestProxyProtocolRefused(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			s := startServer(t, trusting(test.trusted...))
-			c := s.dial()
-			c.raw([]byte(test.sent))
+			c := s.Dial()
+			c.Raw([]byte(test.sent))
 			if len(test.trusted) == 0 || test.trusted[0] != "127.0.0.1/32" {
-				for len(c.buf) < len(wire.ProtocolHeader) {
-					check(c.fill())
+				for len(c.Buf) < len(wire.ProtocolHeader) {
+					check(c.Fill())
 				}
-				if string(c.buf) != wire.ProtocolHeader {
-					t.Errorf("answered with %q", c.buf)
+				if string(c.Buf) != wire.ProtocolHeader {
+					t.Errorf("answered with %q", c.Buf)
 				}
-				c.buf = nil
+				c.Buf = nil
 			}
-			c.expectEnd()
+			c.ExpectEnd()
 			testwait.Until(t, "logged", func() bool {
-				s.logs.mu.Lock()
-				defer s.logs.mu.Unlock()
-				return strings.Contains(s.logs.b.String(), test.log)
+				return strings.Contains(s.logs.String(), test.log)
 			})
 		})
 	}
@@ -171,5 +170,5 @@ func TestSilentProxy(t *testing.T) {
 	o := trusting("127.0.0.1/32")
 	o.HandshakeTimeout = 100 * time.Millisecond
 	s := startServer(t, o)
-	s.dial().expectEnd()
+	s.Dial().ExpectEnd()
 }

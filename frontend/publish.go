@@ -9,17 +9,17 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// publisher is the publishing side of a channel. The conn feeds it basic.publish, content header and body frames; finish checks
+// Publisher is the publishing side of a channel. The conn feeds it basic.publish, content header and body frames; finish checks
 // and routes the message and encodes it, once, into the pending block of each target queue; flush pushes the blocks.
 //
 // Most publishes repeat: the same exchange, routing key and properties. So what was found out about the last arguments and the
 // last properties is kept and used again when the bytes are equal and the routing state is the same.
-type publisher struct {
-	c  *conn
-	ch *channel
+type Publisher struct {
+	c         *Conn
+	ch        *Channel
+	confirmer Confirmer
 
 	// The message being received.
 	bodySize uint64
@@ -54,7 +54,7 @@ type publisher struct {
 
 	outgoing *outgoingReplies // nil: there were none
 
-	mode     txMode
+	mode     Mode
 	seq      uint64 // publish sequence number of the last message in confirm mode
 	confirms *confirms
 	complete func(*queue.Batch) // of confirms
@@ -62,13 +62,13 @@ type publisher struct {
 	held     []heldPublish      // the open transaction
 
 	gathered  uint64 // messages since the last push
-	figures   *publishStats
+	stats     *publishStats
 	following []followed // messages that are followed, since the last push
 }
 
 // routeMemo is what is known about the arguments of the last basic.publish.
 type routeMemo struct {
-	args      []byte // copy
+	raw       []byte // see SameRoute
 	parsed    wire.PublishArgs
 	vhost     *routing.VHost // routing state that the rest was found in; nil: not resolved
 	basis     exchange.Basis // of the route; ByChance only if it is not resolved
@@ -98,40 +98,48 @@ const (
 	manyTargets = 8
 )
 
-func newPublisher(c *conn, ch *channel) *publisher {
-	return &publisher{c: c, ch: ch, epoch: 1, chunk: 1, figures: new(publishStats)}
+// SameRoute begins a message with the previous message's route if raw equals the bytes that were
+// passed to Route for it. This saves parsing them. If it returns false, call Route.
+func (p *Publisher) SameRoute(raw []byte) bool {
+	if len(raw) == 0 || string(raw) != string(p.route.raw) {
+		return false
+	}
+	p.c.published()
+	return true
 }
 
-// begin takes the arguments of basic.publish, without the ids.
-func (p *publisher) begin(args []byte) error {
+// Route begins a message. raw is the protocol's encoding of the other arguments, for SameRoute, or
+// nil. All are copied. An exchange name or routing key of more than 255 bytes is refused with 406.
+func (p *Publisher) Route(raw, exchange, key []byte, mandatory bool) error {
+	if n := max(len(exchange), len(key)); n > maxRoutingKey {
+		return wire.Errorf(wire.PreconditionFailed, "exchange name or routing key of %d bytes is longer than %d", n, maxRoutingKey)
+	}
 	p.c.published()
 	r := &p.route
-	if r.args != nil && bytes.Equal(args, r.args) {
+	r.raw = append(r.raw[:0], raw...)
+	if r.exchange != string(exchange) {
+		r.exchange, r.checkedIn, r.foundIn = string(exchange), 0, nil
+		r.parsed.Exchange = append(r.parsed.Exchange[:0], exchange...)
+	} else if raw == nil && mandatory == r.parsed.Mandatory && bytes.Equal(key, r.parsed.RoutingKey) {
 		return nil
 	}
 	r.vhost, r.targets, r.topicIn = nil, r.targets[:0], 0
-	r.args = append(r.args[:0], args...)
-	parsed, err := wire.ParsePublish(r.args)
-	if err != nil {
-		r.args = nil
-		return err
-	}
-	r.parsed = parsed
-	if r.exchange != string(parsed.Exchange) {
-		r.exchange, r.checkedIn, r.foundIn = string(parsed.Exchange), 0, nil
-	}
-	if parsed.Immediate {
-		r.args = nil
-		return wire.Errorf(wire.NotImplemented, "immediate=true")
-	}
+	r.parsed.RoutingKey = append(r.parsed.RoutingKey[:0], key...)
+	r.parsed.Mandatory = mandatory
 	return nil
 }
 
-// finish checks, routes and takes the message whose body is complete. The checks are in the order of docs/behaviour.md 9.1; the size was
+// Mode returns how the publisher's messages are answered.
+func (p *Publisher) Mode() Mode { return p.mode }
+
+// PendingBlocks returns the number of blocks that the next Push passes to queues.
+func (p *Publisher) PendingBlocks() int { return len(p.pending) }
+
+// Finish checks, routes and takes the message whose body is complete. The checks are in the order of docs/behaviour.md 9.1; the size was
 // checked before.
-func (p *publisher) finish() error {
+func (p *Publisher) Finish() error {
 	defer p.release()
-	if p.mode != modeConfirm {
+	if p.mode != ModeConfirm {
 		return p.accept()
 	}
 	p.seq++
@@ -148,15 +156,15 @@ func (p *publisher) finish() error {
 	return err
 }
 
-func (p *publisher) accept() error {
+func (p *Publisher) accept() error {
 	r := &p.route
 	if p.vhost == nil {
-		if p.vhost = p.c.access.Routes(); p.vhost == nil {
-			return wire.Errorf(wire.ConnectionForced, "vhost '%s' is deleted", p.c.vhost)
+		if p.vhost = p.c.Access.Routes(); p.vhost == nil {
+			return wire.Errorf(wire.ConnectionForced, "vhost '%s' is deleted", p.c.VHost)
 		}
 	}
 	if r.checkedIn != p.chunk {
-		if err := p.c.access.CheckPublish(r.exchange); err != nil {
+		if err := p.c.Access.CheckPublish(r.exchange); err != nil {
 			return err
 		}
 		r.checkedIn = p.chunk
@@ -169,18 +177,18 @@ func (p *publisher) accept() error {
 		}
 		if x = r.found; x == nil {
 			// Another node may have declared it a moment ago.
-			if err := p.c.access.FindExchange(r.exchange); err != nil {
+			if err := p.c.Access.FindExchange(r.exchange); err != nil {
 				return err
 			}
-			if p.vhost = p.c.access.Routes(); p.vhost != nil {
+			if p.vhost = p.c.Access.Routes(); p.vhost != nil {
 				x = p.vhost.Exchange(r.exchange)
 			}
 			if x == nil {
-				return wire.Errorf(wire.NotFound, "no exchange '%s' in vhost '%s'", r.exchange, p.c.vhost)
+				return wire.Errorf(wire.NotFound, "no exchange '%s' in vhost '%s'", r.exchange, p.c.VHost)
 			}
 		}
 		if x.Internal() {
-			return wire.Errorf(wire.AccessRefused, "cannot publish to internal exchange '%s' in vhost '%s'", r.exchange, p.c.vhost)
+			return wire.Errorf(wire.AccessRefused, "cannot publish to internal exchange '%s' in vhost '%s'", r.exchange, p.c.VHost)
 		}
 		p.countFor(x)
 	}
@@ -191,7 +199,7 @@ func (p *publisher) accept() error {
 		return err
 	}
 	if p.props.view.Has(wire.FlagUserID) {
-		if err := p.c.access.CheckUserID(p.props.view.UserID); err != nil {
+		if err := p.c.Access.CheckUserID(p.props.view.UserID); err != nil {
 			return err
 		}
 	}
@@ -216,11 +224,11 @@ func (p *publisher) accept() error {
 		}
 	}
 	returned := r.unheard && r.parsed.Mandatory || r.undecided // or it may be
-	if returned && p.mode == modeConfirm && p.first < p.seq {
+	if returned && p.mode == ModeConfirm && p.first < p.seq {
 		// What came before is answered before the message comes back.
 		p.seq--
 		p.singly = true
-		p.give(false)
+		p.Push(false)
 		p.seq++
 		p.first = p.seq
 		return p.accept() // by what is there now
@@ -228,7 +236,7 @@ func (p *publisher) accept() error {
 	p.unreported.received++
 	p.sizes.add(p.bodySize)
 	p.gathered++
-	if p.mode == modeTx {
+	if p.mode == ModeTx {
 		p.hold()
 	} else {
 		p.put()
@@ -240,13 +248,13 @@ func (p *publisher) accept() error {
 		p.follow(*list)
 	}
 	switch {
-	case p.mode == modeTx && p.bytes > maxTxBytes:
+	case p.mode == ModeTx && p.bytes > maxTxBytes:
 		return wire.Errorf(wire.ResourceError, "transaction of more than %d bytes", maxTxBytes)
-	case p.mode != modeTx && (p.bytes >= maxPendingBytes || r.undecided), p.mode == modeConfirm && returned:
+	case p.mode != ModeTx && (p.bytes >= maxPendingBytes || r.undecided), p.mode == ModeConfirm && returned:
 		p.singly = returned
 		p.flush(false)
-		if p.c.interrupted() {
-			return errEnding // the rest of the read chunk may go to thousands of queues, and no client has got a confirm for it
+		if p.c.Interrupted() {
+			return ErrEnding // the rest of the read chunk may go to thousands of queues, and no client has got a confirm for it
 		}
 	}
 	return nil
@@ -264,17 +272,17 @@ func (r *routeMemo) lead(sequencer *routing.Queue) {
 }
 
 // put gives the message to its targets, or back to the client if that wants it and there are none.
-func (p *publisher) put() {
+func (p *Publisher) put() {
 	r := &p.route
 	if !r.undecided {
 		p.unreported.routed += uint64(len(r.targets))
 	}
 	switch {
-	case r.undecided, r.unheard && r.parsed.Mandatory && p.outgoing.waiting():
+	case r.undecided, r.unheard && r.parsed.Mandatory && p.ReturnsPending():
 		p.awaitReturn()
 	case r.unheard && r.parsed.Mandatory:
 		p.unreported.returned++
-		p.giveBack()
+		p.giveBack(p.seq, block.Record{Exchange: r.parsed.Exchange, RoutingKey: r.parsed.RoutingKey, Properties: p.props.raw, Body: p.bodyGot})
 	case len(r.targets) == 0:
 		p.unreported.dropped++
 	}
@@ -284,269 +292,62 @@ func (p *publisher) put() {
 }
 
 // checkTopics checks the topic permissions on all routing keys of the message.
-func (p *publisher) checkTopics() error {
+func (p *Publisher) checkTopics() error {
 	r := &p.route
 	if r.topicIn != p.chunk {
-		if err := p.c.access.CheckTopicWrite(r.exchange, r.parsed.RoutingKey); err != nil {
+		if err := p.c.Access.CheckTopicWrite(r.exchange, r.parsed.RoutingKey); err != nil {
 			return err
 		}
 		r.topicIn = p.chunk
 	}
 	for _, key := range p.props.keys {
-		if err := p.c.access.CheckTopicWrite(r.exchange, key); err != nil {
+		if err := p.c.Access.CheckTopicWrite(r.exchange, key); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// take encodes the message into the pending block of each target.
-func (p *publisher) take() {
-	r := &p.route
-	if p.now == 0 {
-		p.now = clock.Now()
-	}
-	rec := block.Record{
-		Arrived:    p.now,
-		Exchange:   r.parsed.Exchange,
-		RoutingKey: r.parsed.RoutingKey,
-		HiddenKeys: p.props.hidden,
-		Properties: p.props.out,
-		Body:       p.bodyGot,
-	}
-	if p.props.persist {
-		rec.Flags = block.Persistent
-	}
-	if p.props.deadline >= 0 {
-		rec.Deadline = rec.Arrived + p.props.deadline
-	}
-	rec.Priority = p.props.view.Priority
-	if r.sequencer != p.sequencer {
-		p.part(r.sequencer)
-	}
-	if r.sequencer != nil {
-		rec.Properties = p.props.full
-	}
-	size := rec.Len()
-	if len(rec.Body) >= block.LargeBody {
-		if len(p.own) == len(rec.Body) && &p.own[0] == &rec.Body[0] {
-			p.own = nil // it belongs to the queues now
-		} else {
-			p.buffer = block.NewBuffer(len(rec.Body))
-			rec.Body = append(p.buffer.Bytes(), rec.Body...)
-		}
-	}
-	if r.epoch != p.epoch {
-		r.slots = r.slots[:0]
-		for _, q := range r.to {
-			r.slots = append(r.slots, p.slot(q))
-		}
-		r.epoch = p.epoch
-	}
-	large := len(rec.Body) >= block.LargeBody
-	for i, q := range r.to {
-		if q.Delays() {
-			p.takeDelayed(q, rec)
-			continue
-		}
-		at := r.slots[i]
-		b := &p.pending[at]
-		if b.block.Count > 0 && (large || b.block.Tail != nil || len(b.block.Records)+size > block.TargetLen) {
-			at = p.open(q)
-			r.slots[i] = at
-			b = &p.pending[at]
-		}
-		n := size
-		if large {
-			n -= len(rec.Body)
-			p.buffer.Hold()
-			b.buffer = p.buffer
-		}
-		b.block.Records = block.Grow(b.block.Records, n)
-		if p.mode == modeConfirm {
-			b.note(p.seq)
-		}
-		deadline := rec.Deadline
-		if q.History() {
-			rec.Deadline = 0 // it counts from the arrival in a queue
-		}
-		b.block.Append(&rec)
-		rec.Deadline = deadline
-		p.bytes += size
-	}
-}
-
-// takeDelayed encodes the message for the store of an x-delayed-message exchange, where it expires when it is due. All its
-// properties are kept for then, those that only count in routing too.
-func (p *publisher) takeDelayed(q *routing.Queue, rec block.Record) {
-	rec.Deadline = rec.Arrived + exchange.Delay(p.props.view.Headers)
-	rec.Properties = p.props.full
-	at := p.slot(q)
-	size, large := rec.Len(), len(rec.Body) >= block.LargeBody
-	if b := &p.pending[at].block; b.Count > 0 && (large || b.Tail != nil || len(b.Records)+size > block.TargetLen) {
-		at = p.open(q)
-	}
-	b := &p.pending[at]
-	if p.mode == modeConfirm {
-		b.note(p.seq)
-	}
-	if large {
-		p.buffer.Hold() // for good: the store shares bodies with the queues that they go to, and nobody counts them there
-	}
-	b.block.Append(&rec)
-	p.bytes += size
-}
-
-// part keeps what is published from now on behind what is pending: it may come to the same queues by another way, past or through sequencer.
-func (p *publisher) part(sequencer *routing.Queue) {
-	p.sequencer = sequencer
-	p.sealed = len(p.pending)
-	clear(p.byQueue)
-	p.epoch++
-}
-
-// slot returns the position of the block that is being filled for q.
-func (p *publisher) slot(q *routing.Queue) int {
-	if len(p.pending) < manyTargets {
-		for i := len(p.pending) - 1; i >= p.sealed; i-- {
-			if p.pending[i].queue == q {
-				return i
-			}
-		}
-		return p.open(q)
-	}
-	if len(p.byQueue) == 0 {
-		if p.byQueue == nil {
-			p.byQueue = make(map[*routing.Queue]int)
-		}
-		for i := p.sealed; i < len(p.pending); i++ {
-			p.byQueue[p.pending[i].queue] = i
-		}
-	}
-	if i, ok := p.byQueue[q]; ok {
-		return i
-	}
-	return p.open(q)
-}
-
-// open starts a new block for q.
-func (p *publisher) open(q *routing.Queue) int {
-	i := len(p.pending)
-	p.pending = append(p.pending, pendingBlock{queue: q})
-	if len(p.byQueue) > 0 {
-		p.byQueue[q] = i
-	}
-	return i
-}
-
-// giveBack answers a mandatory message that no queue takes with basic.return.
-func (p *publisher) giveBack() {
-	p.c.out.sendOwed(func(b []byte) []byte {
-		return p.c.appendReturn(b, p.ch.id, p.route.parsed.Exchange, p.route.parsed.RoutingKey, p.props.raw, p.bodyGot)
-	})
-}
-
-// appendReturn appends the frames that give a message back that no queue takes.
-func (c *conn) appendReturn(b []byte, channel uint16, exchange, key, properties, body []byte) []byte {
-	b = wire.AppendReturn(b, channel, wire.NoRoute, "NO_ROUTE", exchange, key)
-	b = wire.AppendContentHeader(b, channel, basicClass, uint64(len(body)), properties)
-	return wire.AppendBody(b, channel, body, c.frameMax)
-}
-
-// publishCounts is what was published since the last report, so that counting costs no atomic operation per message.
-type publishCounts struct{ received, routed, dropped, returned uint64 }
-
-// countFor has what comes now counted for an exchange.
-func (p *publisher) countFor(x *routing.Exchange) {
-	if t := x.Traffic(); t != p.into {
-		p.attribute()
-		p.into = t
-	}
-}
-
-// attribute gives an exchange what was counted for it.
-func (p *publisher) attribute() {
-	if in := p.unreported.received - p.attributed.received; in > 0 && p.into != nil {
-		p.into.In.Add(in)
-	}
-	if out := p.unreported.routed - p.attributed.routed; out > 0 && p.into != nil {
-		p.into.Out.Add(out)
-	}
-	if n := p.unreported.returned - p.attributed.returned; n > 0 && p.into != nil {
-		p.into.Returned.Add(n)
-	}
-	if n := p.unreported.dropped - p.attributed.dropped; n > 0 && p.into != nil {
-		p.into.Dropped.Add(n)
-	}
-	p.attributed = p.unreported
-}
-
-// report adds the counts to the server's.
-func (p *publisher) report() {
-	t := &p.unreported
-	if *t == (publishCounts{}) {
-		return
-	}
-	p.attribute()
-	p.attributed = publishCounts{}
-	s := &p.c.srv.stats
-	if !p.active {
-		p.active = true
-		s.publishers.Add(1)
-	}
-	s.received.Add(t.received)
-	p.sizes.report(&s.sizes)
-	if p.mode == modeConfirm {
-		s.receivedConfirm.Add(t.received)
-	}
-	if t.routed > 0 {
-		s.routed.Add(t.routed)
-	}
-	if t.dropped > 0 {
-		s.dropped.Add(t.dropped)
-	}
-	if t.returned > 0 {
-		s.returned.Add(t.returned)
-	}
-	p.figures.add(t)
-	*t = publishCounts{}
+// giveBack returns an unroutable mandatory message to the client. Any goroutine may call it.
+func (p *Publisher) giveBack(seq uint64, r block.Record) {
+	p.c.Out.Lock()
+	p.confirmer.Return(seq, r)
+	p.c.Out.UnlockAndWrite()
 }
 
 // flush is give, and then waits while the connection has too much in flight, or while its client does not read what it is owed.
-func (p *publisher) flush(inline bool) {
-	p.give(inline)
-	if p.mode == modeTx {
+func (p *Publisher) flush(inline bool) {
+	p.Push(inline)
+	if p.mode == ModeTx {
 		return
 	}
 	if p.c.flow.full() {
 		p.suspend() // the peer's heartbeats wait in the socket
 		p.c.flow.wait(p.c.interrupt)
-		p.c.resume()
+		p.c.Resume()
 	}
-	if p.c.out.crowded() {
+	if p.c.Out.Crowded() {
 		p.suspend()
-		p.c.waitForRoom()
-		p.c.resume()
+		p.c.Out.WaitForRoom(p.c.interrupt)
+		p.c.Resume()
 	}
 }
 
 // suspend has the connection held up by this channel. If it is its reader that is about to wait, the other channels must not have
 // anything left: queues may wait for it, see routingEpoch.
-func (p *publisher) suspend() {
-	if !p.ch.busy.Load() {
-		p.c.giveAll()
-	}
-	p.c.suspend()
+func (p *Publisher) suspend() {
+	p.ch.owner.Waiting()
+	p.c.Suspend()
 }
 
-// give ends a read chunk: it pushes the pending blocks to their queues, unless they belong to a transaction. With inline the caller has
+// Push ends a read chunk: it pushes the pending blocks to their queues, unless they belong to a transaction. With inline the caller has
 // time to run a queue.
-func (p *publisher) give(inline bool) {
+func (p *Publisher) Push(inline bool) {
 	p.vhost, p.now = nil, 0
 	p.chunk++
 	p.report()
-	p.figures.show(p)
-	if p.mode == modeTx {
+	p.stats.show(p)
+	if p.mode == ModeTx {
 		return
 	}
 	p.push(nil, inline)
@@ -556,7 +357,7 @@ func (p *publisher) give(inline bool) {
 const littleInput = 8 << 10
 
 // push gives the pending blocks to their queues. tx is the batch to count for a transaction.
-func (p *publisher) push(tx *queue.Batch, inline bool) {
+func (p *Publisher) push(tx *queue.Batch, inline bool) {
 	inline = inline && len(p.pending) == 1 && p.pending[0].block.Size() <= littleInput
 	batch := tx
 	if p.first != 0 {
@@ -570,7 +371,7 @@ func (p *publisher) push(tx *queue.Batch, inline bool) {
 	if batch != nil {
 		batch.Add() // until everything is pushed
 	}
-	if p.mode == modePlain && len(p.pending) > 0 && !p.c.gave.Load() {
+	if p.mode == ModePlain && len(p.pending) > 0 && !p.c.gave.Load() {
 		p.c.gave.Store(true)
 	}
 	for i := range p.pending {
@@ -594,7 +395,7 @@ func (p *publisher) push(tx *queue.Batch, inline bool) {
 }
 
 // empty makes pending ready for the next messages; what was in it belongs to the queue now.
-func (p *publisher) empty() {
+func (p *Publisher) empty() {
 	if len(p.pending) > keptTargets {
 		p.pending, p.byQueue = nil, nil
 	}
@@ -605,18 +406,18 @@ func (p *publisher) empty() {
 	p.epoch++
 }
 
-// selectConfirm starts confirm mode.
-func (p *publisher) selectConfirm() {
-	if p.mode == modePlain {
+// SelectConfirm starts confirm mode.
+func (p *Publisher) SelectConfirm() {
+	if p.mode == ModePlain {
 		p.flush(false)
-		p.mode = modeConfirm
-		p.confirms = &confirms{out: p.c.out, channel: p.ch.id, stats: &p.c.srv.stats}
+		p.mode = ModeConfirm
+		p.confirms = &confirms{out: p.c.Out, to: p.confirmer, stats: p.c.stats}
 		p.complete = p.confirms.complete
 	}
 }
 
 // drop forgets what is pending.
-func (p *publisher) drop() {
+func (p *Publisher) drop() {
 	p.held = nil
 	p.following = nil
 	for i := range p.pending {
@@ -626,18 +427,33 @@ func (p *publisher) drop() {
 	p.empty()
 }
 
-// abort drops an incomplete message and an uncommitted transaction, and stops the confirms: the channel is closing.
-func (p *publisher) abort() {
+// Close drops an incomplete message and an uncommitted transaction, and stops the confirms: the channel is closing.
+func (p *Publisher) Close() {
 	p.report()
 	if p.active {
-		p.c.srv.stats.publishers.Add(-1)
+		p.c.stats.publishers.Add(-1)
 	}
 	p.drop()
 	p.buffer = nil // the reader may still fill it
 	p.release()
 	p.own = nil
+	p.StopConfirms()
+	p.outgoing.stop()
+	p.ch.remove(p)
+}
+
+// StopConfirms drops all confirms that are not sent yet, and all later ones.
+func (p *Publisher) StopConfirms() {
 	if p.confirms != nil {
 		p.confirms.stop()
 	}
-	p.outgoing.stop()
 }
+
+// Mode is what confirm.select or tx.select made of a channel.
+type Mode uint8
+
+const (
+	ModePlain Mode = iota
+	ModeConfirm
+	ModeTx
+)

@@ -3,9 +3,13 @@ package frontend
 import (
 	"bytes"
 	"fmt"
+	"io"
+	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -13,11 +17,14 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/test/kit/testfront"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // storingQueue keeps what is published to it and answers when it is told to.
 type storingQueue struct {
-	takingQueue
+	testfront.TakingQueue
 	messages []string // in order
 	seqs     []uint64
 	open     []*queue.Publication
@@ -85,42 +92,40 @@ func TestPublisherModel(t *testing.T) {
 		headersField(wire.Field{Name: "CC", Value: strings1("q1")}, wire.Field{Name: "BCC", Value: strings1("q0")}),
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		mode := rapid.SampledFrom([]txMode{modePlain, modeConfirm, modeTx}).Draw(t, "mode")
+		mode := rapid.SampledFrom([]Mode{ModePlain, ModeConfirm, ModeTx}).Draw(t, "mode")
 		type side struct {
 			r      *rig
-			ch     *channel
-			s      *recorder
+			ch     *rigChannel
+			s      *testfront.Recorder
 			queues map[string]*storingQueue
 		}
 		sides := make([]*side, 2)
 		for i := range sides {
-			x := &side{s: &recorder{}, queues: make(map[string]*storingQueue)}
+			x := &side{s: &testfront.Recorder{}, queues: make(map[string]*storingQueue)}
 			x.r = newRig(discardCleanup{t}, x.s)
-			defer x.r.c.out.close(flushTimeout)
+			defer x.r.c.Out.Close(flushTimeout)
 			for _, name := range names[:3] {
 				x.queues[name] = &storingQueue{patient: i == 0}
-				x.r.queue(name, x.queues[name])
+				x.r.Queue(name, x.queues[name])
 			}
 			for _, typ := range []string{"direct", "fanout", "topic", "headers"} {
-				x.r.exchange(typ, typ)
+				x.r.Exchange(typ, typ)
 			}
-			x.r.exchange("alternate", "direct", wire.Field{Name: "alternate-exchange", Value: wire.String("headers")})
-			x.r.bind("headers", "q0", "", wire.Field{Name: "a", Value: wire.Int32(1)})
-			x.r.bind("headers", "q1", "", wire.Field{Name: "a", Value: wire.Int32(2)})
+			x.r.Exchange("alternate", "direct", wire.Field{Name: "alternate-exchange", Value: wire.String("headers")})
+			x.r.Bind("headers", "q0", "", wire.Field{Name: "a", Value: wire.Int32(1)})
+			x.r.Bind("headers", "q1", "", wire.Field{Name: "a", Value: wire.Int32(2)})
 			x.ch = x.r.open(1)
-			x.r.c.out.close(flushTimeout) // what came so far does not count
-			x.r.c.out = newOutbox(x.s, func() uint32 { return 131072 }, 1<<20)
 			switch mode {
-			case modeConfirm:
-				x.ch.pub.selectConfirm()
-			case modeTx:
-				x.ch.pub.selectTx()
+			case ModeConfirm:
+				x.ch.pub.SelectConfirm()
+			case ModeTx:
+				x.ch.pub.SelectTx()
 			}
 			sides[i] = x
 		}
 		defer func() {
 			for _, x := range sides {
-				x.r.c.out.close(flushTimeout)
+				x.r.c.Out.Close(flushTimeout)
 			}
 		}()
 		published := uint64(0)
@@ -135,14 +140,14 @@ func TestPublisherModel(t *testing.T) {
 					switch {
 					case s.queues[q] == nil && add:
 						s.queues[q] = &storingQueue{patient: s == sides[0]}
-						s.r.queue(q, s.queues[q])
+						s.r.Queue(q, s.queues[q])
 					case s.queues[q] == nil:
 					case add:
-						s.r.must(s.r.builder.PutBinding(b))
+						s.r.Must(s.r.Builder.PutBinding(b))
 					default:
-						s.r.builder.DeleteBinding(b)
+						s.r.Builder.DeleteBinding(b)
 					}
-					s.r.commit()
+					s.r.Commit()
 				}
 			}
 			var chunk [][]byte
@@ -152,7 +157,7 @@ func TestPublisherModel(t *testing.T) {
 				props := rapid.SampledFrom(properties).Draw(t, "properties")
 				size := rapid.SampledFrom([]int{0, 10, 3000, 40_000, 140_000}).Draw(t, "size")
 				mandatory := rapid.Bool().Draw(t, "mandatory")
-				m := publishWith(1, x, key, strings.Repeat(fmt.Sprint(len(chunk)%10), size), mandatory, props)
+				m := testfront.PublishWith(1, x, key, strings.Repeat(fmt.Sprint(len(chunk)%10), size), mandatory, props)
 				for range rapid.IntRange(1, 3).Draw(t, "times") {
 					chunk = append(chunk, m)
 					published++
@@ -169,14 +174,14 @@ func TestPublisherModel(t *testing.T) {
 					q.answer(rapid.IntRange(0, len(q.open)-1).Draw(t, "which"))
 				}
 			}
-			if mode == modeTx && rapid.IntRange(0, 2).Draw(t, "end") == 0 {
+			if mode == ModeTx && rapid.IntRange(0, 2).Draw(t, "end") == 0 {
 				commit := rapid.Bool().Draw(t, "commit")
 				for _, s := range sides {
 					if !commit {
-						s.ch.pub.rollback()
+						s.ch.pub.Rollback()
 						continue
 					}
-					s.ch.pub.commit(func(err error) {
+					s.ch.pub.Commit(func(err error) {
 						if err != nil {
 							t.Errorf("commit: %v", err)
 						}
@@ -191,22 +196,22 @@ func TestPublisherModel(t *testing.T) {
 					q.answer(len(q.open) - 1)
 				}
 			}
-			s.r.c.out.close(flushTimeout)
-			var l confirmLedger
-			for rest := s.s.taken(); len(rest) > 0; {
+			s.r.c.Out.Close(flushTimeout)
+			var l testfront.ConfirmLedger
+			for rest := s.s.Taken(); len(rest) > 0; {
 				f, n, err := wire.ParseFrame(rest, 0)
 				if err != nil || n == 0 {
 					t.Fatalf("%d bytes: %v", len(rest), err)
 				}
 				if key, _ := wire.ParseMethodKey(f.Payload); f.Type == wire.FrameMethod && key == wire.KeyBasicAck {
-					l.frame(t, f, published)
+					l.Frame(t, f, published)
 				} else if f.Channel != 1 || key != wire.KeyChannelOpenOk {
 					returned[i] = append(returned[i], rest[:n]...)
 				}
 				rest = rest[n:]
 			}
-			if mode == modeConfirm && uint64(len(l.answers)) != published {
-				t.Fatalf("side %d: %d of %d confirmed", i, len(l.answers), published)
+			if mode == ModeConfirm && uint64(len(l.Answers)) != published {
+				t.Fatalf("side %d: %d of %d confirmed", i, len(l.Answers), published)
 			}
 			if s.r.c.flow.inFlight != 0 {
 				t.Fatalf("side %d: %d bytes in flight", i, s.r.c.flow.inFlight)
@@ -220,51 +225,26 @@ func TestPublisherModel(t *testing.T) {
 			if !slices.Equal(q.messages, other.messages) {
 				t.Fatalf("queue %s:\n%s\nwithout memory:\n%s", name, strings.Join(q.messages, "\n"), strings.Join(other.messages, "\n"))
 			}
-			if mode == modeConfirm && (!slices.Equal(q.seqs, other.seqs) || !slices.IsSorted(q.seqs)) {
+			if mode == ModeConfirm && (!slices.Equal(q.seqs, other.seqs) || !slices.IsSorted(q.seqs)) {
 				t.Fatalf("queue %s: sequence numbers %v, without memory %v", name, q.seqs, other.seqs)
 			}
 		}
 	})
 }
 
-// TestPublishPermissionChanges takes the permission away between two read chunks, in a transaction, too.
-func TestPublishPermissionChanges(t *testing.T) {
-	for _, tx := range []bool{false, true} {
-		r := newRig(t, &sink{})
-		q := &storingQueue{}
-		r.queue("q", q)
-		ch := r.open(1)
-		if tx {
-			ch.pub.selectTx()
-		}
-		r.feed(slices.Concat(publish(1, "", "q", "1"), publish(1, "", "q", "2")))
-		if r.checks != 1 {
-			t.Errorf("checked %d times in one chunk", r.checks)
-		}
-		r.mu.Lock()
-		r.denied[""] = true
-		r.mu.Unlock()
-		r.feed(publish(1, "", "q", "3"))
-		ch.wait()
-		if ch.state != channelClosing {
-			t.Errorf("tx %v: published without permission", tx)
-		}
-	}
-}
-
 // TestPublishRefusedFanOut has one queue of two refuse single messages of a chunk.
 func TestPublishRefusedFanOut(t *testing.T) {
-	s := &recorder{}
+	s := &testfront.Recorder{}
 	r := newRig(t, s)
 	a, b := &storingQueue{patient: true}, &storingQueue{patient: true}
-	r.queue("a", a)
-	r.queue("b", b)
-	r.exchange("x", "fanout")
-	r.bind("x", "a", "")
-	r.bind("x", "b", "")
+	r.Queue("a", a)
+	r.Queue("b", b)
+	r.Exchange("x", "fanout")
+	r.Bind("x", "a", "")
+	r.Bind("x", "b", "")
 	ch := r.open(1)
-	ch.pub.selectConfirm()
-	r.feed(slices.Concat(publish(1, "", "a", "1"), publish(1, "x", "", "2"), publish(1, "", "a", "3"), publish(1, "x", "", "4")))
+	ch.pub.SelectConfirm()
+	r.feed(slices.Concat(testfront.Publish(1, "", "a", "1"), testfront.Publish(1, "x", "", "2"), testfront.Publish(1, "", "a", "3"), testfront.Publish(1, "x", "", "4")))
 	if !slices.Equal(a.seqs, []uint64{1, 2, 3, 4}) || !slices.Equal(b.seqs, []uint64{2, 4}) {
 		t.Fatalf("sequence numbers %v and %v", a.seqs, b.seqs)
 	}
@@ -273,34 +253,31 @@ func TestPublishRefusedFanOut(t *testing.T) {
 	}
 	b.open[0].Batch.Refuse(4)
 	b.answer(0)
-	r.c.out.mu.Lock()
-	early := r.c.out.owed
-	r.c.out.mu.Unlock()
-	if early != 0 {
+	if r.c.srv.Stats().Confirmed != 0 {
 		t.Error("confirmed before both queues have the messages")
 	}
 	a.answer(0)
-	r.c.out.close(flushTimeout)
+	r.c.Out.Close(flushTimeout)
 	want := wire.AppendMethod(nil, 1, &wire.ChannelOpenOk{})
 	want = wire.AppendAck(want, 1, 3, true)
 	want = wire.AppendNack(want, 1, 4, true, true)
-	if got := s.taken(); !bytes.Equal(got, want) {
+	if got := s.Taken(); !bytes.Equal(got, want) {
 		t.Errorf("got  %x\nwant %x", got, want)
 	}
 }
 
 // TestBodyInParts sends bodies in parts of odd sizes and across read chunks; the record must not change when the buffers do.
 func TestBodyInParts(t *testing.T) {
-	r := newRig(t, &sink{})
+	r := newRig(t, &testfront.Sink{})
 	q := &storingQueue{patient: true}
-	r.queue("q", q)
+	r.Queue("q", q)
 	r.open(1)
 	var want []string
 	for i, size := range []int{1, 100, block.LargeBody - 1, block.LargeBody, block.LargeBody + 1, 300_000, 50, 700_000, 20} {
 		for _, part := range []int{1 + size/3, 4088, size} {
 			body := bytes.Repeat([]byte{byte('a' + i)}, size)
 			frames := wire.AppendPublish(nil, 1, "", "q", false)
-			frames = wire.AppendContentHeader(frames, 1, basicClass, uint64(size), nil)
+			frames = wire.AppendContentHeader(frames, 1, wire.ClassBasic, uint64(size), nil)
 			r.feed(frames)
 			for rest := body; len(rest) > 0; {
 				n := min(part, len(rest), 131064)
@@ -338,10 +315,10 @@ func TestFieldsForOlderNodes(t *testing.T) {
 		return append([]byte{0x20, 0, 0, 0, 0, byte(len(b))}, b...) // flags and length
 	}
 	for _, oldNode := range []bool{false, true} {
-		r := newRig(t, &sink{})
-		r.oldNode = oldNode
+		r := newRig(t, &testfront.Sink{})
+		r.OldNode = oldNode
 		q := &storingQueue{patient: true}
-		r.queue("q", q)
+		r.Queue("q", q)
 		r.open(1)
 		want := headers("L", "U")
 		if oldNode {
@@ -349,7 +326,7 @@ func TestFieldsForOlderNodes(t *testing.T) {
 		}
 		for range 2 { // the second time the properties are known
 			frames := wire.AppendPublish(nil, 1, "", "q", false)
-			frames = wire.AppendContentHeader(frames, 1, basicClass, 0, headers("L", "U"))
+			frames = wire.AppendContentHeader(frames, 1, wire.ClassBasic, 0, headers("L", "U"))
 			r.feed(frames)
 		}
 		message := fmt.Sprintf("0 0 -1 %q %q %x %q", "", "q", want, "")
@@ -361,15 +338,15 @@ func TestFieldsForOlderNodes(t *testing.T) {
 
 // TestTxBounds returns mandatory messages in a transaction without end.
 func TestTxBounds(t *testing.T) {
-	r := newRig(t, &sink{})
+	r := newRig(t, &testfront.Sink{})
 	ch := r.open(1)
-	ch.pub.selectTx()
+	ch.pub.SelectTx()
 	ch.pub.bytes = maxTxBytes - 1000
-	r.feed(publishWith(1, "", "nowhere", "x", true, wire.Properties{}))
+	r.feed(testfront.PublishWith(1, "", "nowhere", "x", true, wire.Properties{}))
 	if ch.pub.bytes <= maxTxBytes-1000 {
 		t.Error("a returned message does not count")
 	}
-	ch.pub.rollback()
+	ch.pub.Rollback()
 	if ch.pub.bytes != 0 || ch.pub.held != nil {
 		t.Error("rollback left something")
 	}
@@ -377,31 +354,66 @@ func TestTxBounds(t *testing.T) {
 
 // endingQueue has the connection ended from outside when it is given something.
 type endingQueue struct {
-	takingQueue
-	c *conn
+	testfront.TakingQueue
+	c *Conn
 }
 
 func (q *endingQueue) Publish(p *queue.Publication) {
-	q.c.fail(errEndedInTest)
-	q.takingQueue.Publish(p)
+	q.c.End(errEndedInTest)
+	q.TakingQueue.Publish(p)
 }
 
 var errEndedInTest = wire.Errorf(wire.ConnectionForced, "test")
 
 // TestEndWithinChunk ends a connection while a read chunk is handled: the rest of it is not routed any more.
 func TestEndWithinChunk(t *testing.T) {
-	r := newRig(t, &sink{})
+	r := newRig(t, &testfront.Sink{})
 	q := &endingQueue{c: r.c}
-	r.queue("q", q)
+	r.Queue("q", q)
 	r.open(1)
 	const size = 10_000
-	chunk := bytes.Repeat(publish(1, "", "q", strings.Repeat("x", size)), 10*maxPendingBytes/size)
-	r.c.in.buf, r.c.in.r, r.c.in.w = chunk, 0, len(chunk)
-	if _, err := r.c.chunk(); err != errEndedInTest {
+	chunk := bytes.Repeat(testfront.Publish(1, "", "q", strings.Repeat("x", size)), 10*maxPendingBytes/size)
+	r.c.In.Prepend(chunk)
+	if _, err := r.c.client.Parse(); err != errEndedInTest {
 		t.Errorf("ended with %v", err)
 	}
-	if most := maxPendingBytes/size + 1; q.messages == 0 || q.messages > most {
-		t.Errorf("%d messages were routed, want at most %d", q.messages, most)
+	if most := maxPendingBytes/size + 1; q.Messages == 0 || q.Messages > most {
+		t.Errorf("%d messages were routed, want at most %d", q.Messages, most)
 	}
-	r.c.in.buf = nil
+}
+
+// TestOutboxOwed lets a client publish what no client takes until it is owed too much.
+func TestOutboxOwed(t *testing.T) {
+	nc, peer := net.Pipe()
+	r := newRig(t, nc)
+	r.open(1)
+	returned := testfront.PublishWith(1, "", "nowhere", string(make([]byte, 100_000)), true, wire.Properties{})
+	const messages = 2 * transport.MaxOwed / 100_000
+	var fed atomic.Int64
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for range messages {
+			r.feed(returned)
+			fed.Add(1)
+		}
+	}()
+	testwait.Until(t, "held up", func() bool { return r.c.paused.Load() > 0 })
+	if n := fed.Load(); n < transport.MaxOwed/100_200-1 || n > transport.MaxOwed/100_000+1 {
+		t.Errorf("%d messages were returned to a client that does not read", n)
+	}
+	got := make(chan int64)
+	go func() {
+		n, _ := io.Copy(io.Discard, peer)
+		got <- n
+	}()
+	<-done
+	r.c.Out.Close(5 * time.Second)
+	if r.c.Out.Crowded() {
+		t.Error("the client has read everything and is still held up")
+	}
+	_ = nc.Close()
+	if n := <-got; n < messages*100_000 {
+		t.Errorf("got %d bytes", n)
+	}
 }

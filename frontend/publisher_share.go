@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
@@ -20,8 +21,8 @@ const (
 )
 
 // takeTurn is called by the reader when it has something to handle. It lets others go first if they need it.
-func (c *conn) takeTurn(now time.Time) {
-	took := c.in.turns.Next(now.Sub(c.born))
+func (c *Conn) takeTurn(now time.Time) {
+	took := c.In.Turns.Next(now.Sub(c.born))
 	gave := c.gave.Load()
 	if gave {
 		c.gave.Store(false)
@@ -29,24 +30,24 @@ func (c *conn) takeTurn(now time.Time) {
 	if took == 0 || !gave || !c.flow.behind.Load() || c.opts.PublisherShare >= 100 || !socket.Crowded() {
 		return
 	}
-	if pause := c.charge(min(took, maxWork*time.Duration(max(1, len(c.in.buf)/smallInput))), now.Sub(c.born)); pause > 0 {
+	if pause := c.charge(min(took, maxWork*time.Duration(max(1, c.In.Size()/transport.SmallInput))), now.Sub(c.born)); pause > 0 {
 		c.srv.pausing.Add(1)
-		c.suspend()
+		c.Suspend()
 		t := time.NewTimer(pause)
 		select {
 		case <-t.C:
 		case <-c.interrupt:
 			t.Stop()
 		}
-		c.resume()
+		c.Resume()
 		c.srv.pausing.Add(-1)
 	}
-	c.in.turns.Begin(time.Since(c.born)) // waiting is no work
+	c.In.Turns.Begin(time.Since(c.born)) // waiting is no work
 }
 
 // charge counts work for queues that are behind and returns how long to pause before the next. The connections that pause share alike, each
 // with a debt of its own, so that one that publishes little hardly waits.
-func (c *conn) charge(work, now time.Duration) time.Duration {
+func (c *Conn) charge(work, now time.Duration) time.Duration {
 	sharers := 1 + time.Duration(c.srv.pausing.Load())
 	cost := work * sharers * 100 / time.Duration(c.opts.PublisherShare*runtime.GOMAXPROCS(0))
 	c.due = max(c.due, now-shareSlack) + cost

@@ -4,6 +4,8 @@ import (
 	"runtime"
 	"testing"
 	"time"
+
+	"github.com/brokerd/brokerd/frontend/transport"
 )
 
 // Publishers that always have work get the share that is set, all together, and one that has little hardly waits.
@@ -15,7 +17,7 @@ func TestPublisherShare(t *testing.T) {
 			srv.pausing.Store(int32(publishers - 1)) // as the one that asks is not counted yet
 			busy := time.Duration(0)
 			for range publishers {
-				c := &conn{srv: srv, opts: &Options{PublisherShare: share}}
+				c := &Conn{srv: srv, opts: &Options{PublisherShare: share}}
 				for now := time.Duration(0); now < run; {
 					now += work
 					busy += work
@@ -26,7 +28,7 @@ func TestPublisherShare(t *testing.T) {
 			if got := 100 * float64(busy) / float64(all); got < 0.9*float64(share) || got > 1.1*float64(share) {
 				t.Errorf("%d publishers with a share of %d%% used %.2f%% of the processors", publishers, share, got)
 			}
-			c := &conn{srv: srv, opts: &Options{PublisherShare: share}}
+			c := &Conn{srv: srv, opts: &Options{PublisherShare: share}}
 			if pause := c.charge(100*time.Nanosecond, run); pause > 0 && publishers <= 10 {
 				t.Errorf("one that publishes little waits for %v beside %d with a share of %d%%", pause, publishers, share)
 			}
@@ -38,17 +40,17 @@ func TestPublisherShare(t *testing.T) {
 func TestPauseIsNoWork(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	const pause = time.Second
-	c := &conn{srv: &Server{}, opts: &Options{PublisherShare: 5}, in: &input{}, born: time.Now(), interrupt: make(chan struct{})}
-	defer c.in.turns.Rest()
+	c := &Conn{srv: &Server{}, opts: &Options{PublisherShare: 5}, Conn: transport.NewLocal("", "", 0), born: time.Now(), interrupt: make(chan struct{})}
+	defer c.In.Turns.Rest()
 	c.flow.Behind(true)
-	c.in.turns.Next(0)
+	c.In.Turns.Next(0)
 	c.gave.Store(true)
 	c.due = pause
 	c.takeTurn(c.born.Add(time.Millisecond))
 	if waited := time.Since(c.born); waited < pause {
 		t.Fatalf("went on after %v, want a pause of %v", waited, pause)
 	}
-	if took := c.in.turns.Next(time.Since(c.born)); took > pause/2 {
+	if took := c.In.Turns.Next(time.Since(c.born)); took > pause/2 {
 		t.Errorf("%v count as work after a pause of %v", took, pause)
 	}
 }

@@ -10,7 +10,7 @@ import (
 // TestExchangeDeduplication publishes what comes again, as clients do.
 func TestExchangeDeduplication(t *testing.T) {
 	s := startServer(t, Options{})
-	conn, err := amqp.Dial("amqp://guest:guest@" + s.Addrs()[0].String())
+	conn, err := amqp.Dial("amqp://guest:guest@" + s.Addr)
 	check(err)
 	defer conn.Close()
 	open := func() *amqp.Channel {

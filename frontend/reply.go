@@ -11,19 +11,19 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/internal/invariant"
+	"github.com/brokerd/brokerd/frontend/transport"
 )
 
-// Direct reply-to (docs/behaviour.md 16): a requester consumes from the pseudo queue replyQueue. The reply-to property of its requests
+// Direct reply-to (docs/behaviour.md 16): a requester consumes from the pseudo queue ReplyQueue. The reply-to property of its requests
 // becomes a name that cannot be guessed, and what is published to the default exchange with that name as its routing key goes
 // straight to the requester's outbox. There is no queue: a reply that finds no requester, or one that does not read, is lost.
 
 const (
-	// replyQueue is the queue name and the reply-to property that requesters use.
-	replyQueue = "amq.rabbitmq.reply-to"
+	// ReplyQueue is the queue name and the reply-to property that requesters use.
+	ReplyQueue = "amq.rabbitmq.reply-to"
 	// replyPrefix is what the names of reply consumers begin with; g1 is the version of what follows: the node's tag, a dot, and
 	// a random key. With the tag the node of a name can be told when there are several.
-	replyPrefix = replyQueue + ".g1"
+	replyPrefix = ReplyQueue + ".g1"
 	// replySuffix is what RabbitMQ's names end with, as the key is base64 with its padding there.
 	replySuffix = "=="
 )
@@ -84,7 +84,7 @@ func (s *Server) DeliverReply(vhost string, name, record, tail []byte) {
 func (r *replies) find(name []byte, vhost string) *replyConsumer {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	if c := r.byName[string(name)]; c != nil && c.del.c.vhost == vhost {
+	if c := r.byName[string(name)]; c != nil && c.del.c.VHost == vhost {
 		return c
 	}
 	return nil
@@ -105,7 +105,7 @@ func (r *replies) remove(c *replyConsumer) {
 // replyTargets adds to the route of a message to the default exchange the reply consumers that its routing keys name, each once, and says
 // whether the message has such a key: then its route is good for this message only, as consumers come and go. A consumer on another node is
 // taken for there; see outgoingReplies.
-func (p *publisher) replyTargets() (some bool) {
+func (p *Publisher) replyTargets() (some bool) {
 	all, r := p.c.srv.replies, &p.route
 	look := func(key []byte) {
 		if !isReplyName(key) {
@@ -115,7 +115,7 @@ func (p *publisher) replyTargets() (some bool) {
 		if slices.ContainsFunc(r.targets, func(q *routing.Queue) bool { return q.Def.Name == string(key) }) {
 			return
 		}
-		switch c := all.find(key, p.c.vhost); {
+		switch c := all.find(key, p.c.VHost); {
 		case c != nil:
 			r.targets = append(r.targets, &c.target)
 		case all.send != nil:
@@ -134,8 +134,9 @@ func (p *publisher) replyTargets() (some bool) {
 // replyConsumer is the consumer of a channel's replies. For publishers it is a queue.
 type replyConsumer struct {
 	queue.Handle // not used: of a queue's methods, publishers call Publish only
-	del          *deliveries
-	tag          string
+	del          *Deliveries
+	consumer     Consumer    // what the Sender sees; it has no queue
+	piece        queue.Piece // scratch space of deliver; guarded by del.mu
 	name         string
 	target       routing.Queue // in routes: its Handle is the consumer itself
 	lossy        bool          // it has lost messages; guarded by del.mu
@@ -145,7 +146,7 @@ type replyConsumer struct {
 func (r *replyConsumer) Publish(p *queue.Publication) {
 	size := p.Block.Size()
 	r.deliver(&p.Block)
-	if p.Block.Bodies < shareBody {
+	if p.Block.Bodies < transport.ShareBody {
 		block.PutArena(p.Block.Records) // else the outbox may refer to a body in it
 	}
 	if p.Batch != nil {
@@ -164,39 +165,25 @@ func (r *replyConsumer) deliver(b *block.Block) {
 	if d.reply != r {
 		return
 	}
-	out := d.c.out
-	out.mu.Lock()
-	records := b.Records
-	for range b.Count {
-		if out.stopped || out.broken.Load() {
-			break
-		}
-		if out.pending >= out.limit+maxOwed { // beside what consumers of the connection have
-			if !r.lossy {
-				r.lossy = true
-				d.c.log.Warn("direct replies are dropped, as their requester does not read", "user", d.c.userName(), "vhost", d.c.vhost, "name", d.c.name)
-			}
-			break
-		}
-		var rec block.Record
-		n, err := block.Parse(records, b.Tail, &rec)
-		if err != nil {
-			invariant.Broken("direct replies are not delivered", err) // a publisher has just made them
-			break
-		}
-		out.appendDeliver(d.ch.id, r.tag, d.nextTag, false, &rec, nil)
-		d.nextTag++
-		records = records[min(n, len(records)):]
+	out := d.c.Out
+	out.Lock()
+	defer out.UnlockAndWrite()
+	switch {
+	case out.Stopped() || out.Broken():
+	case !out.Overflows():
+		r.piece = queue.Piece{Records: b.Records, Tail: b.Tail, Count: b.Count, Bytes: b.Size()}
+		d.ch.owner.Send(&r.consumer, d.nextTag, &r.piece)
+		r.piece = queue.Piece{}
+		d.nextTag += uint64(b.Count)
+	case !r.lossy:
+		r.lossy = true
+		d.c.Log.Warn("direct replies are dropped, as their requester does not read", "user", d.c.UserName(), "vhost", d.c.VHost, "name", d.c.Name)
 	}
-	out.unlockAndWrite()
 }
 
-// consumeReplies starts the reply consumer of the channel and answers with consume-ok. It does not wait.
-func (d *deliveries) consumeReplies(m *wire.BasicConsume) error {
-	tag := m.ConsumerTag
-	if tag == "" {
-		tag = newConsumerTag()
-	}
+// ConsumeReplies starts the reply consumer of the channel and answers with consume-ok. It does not wait.
+func (d *Deliveries) ConsumeReplies(m Subscription) error {
+	tag := m.tag()
 	d.mu.Lock()
 	switch {
 	case d.consumers[tag] != nil:
@@ -210,39 +197,27 @@ func (d *deliveries) consumeReplies(m *wire.BasicConsume) error {
 		return wire.Errorf(wire.PreconditionFailed, "reply consumer already set")
 	}
 	all := d.c.srv.replies
-	r := &replyConsumer{del: d, tag: tag, name: all.prefix + randomName() + replySuffix}
-	r.target = routing.Queue{Def: &meta.Queue{VHost: d.c.vhost, Name: r.name}, Handle: r}
+	r := &replyConsumer{del: d, name: all.prefix + randomName() + replySuffix}
+	r.target = routing.Queue{Def: &meta.Queue{VHost: d.c.VHost, Name: r.name}, Handle: r}
 	d.reply = r
-	if !m.NoWait {
-		d.c.out.sendMethod(d.ch.id, &wire.BasicConsumeOk{ConsumerTag: tag})
-	}
+	r.consumer.Tag, r.consumer.NoAck, r.consumer.announced = tag, true, m.Silent
+	d.announce(&r.consumer)
 	d.mu.Unlock()
 	all.add(r) // only now, as consume-ok comes first
-	d.ch.pub.forgetProperties()
+	d.ch.forgetProperties()
 	return nil
 }
 
 // endReplies ends the reply consumer, if there is one. No more deliveries come once it returns.
-func (d *deliveries) endReplies() {
+func (d *Deliveries) endReplies() {
 	d.mu.Lock()
 	r := d.reply
 	d.reply = nil
 	d.mu.Unlock()
 	if r != nil {
 		d.c.srv.replies.remove(r)
-		d.ch.pub.forgetProperties()
+		d.ch.forgetProperties()
 	}
-}
-
-// declareReplies answers queue.declare, passive or not, of a name that begins with replyQueue: responders ask in that way whether
-// the requester is still there.
-func (ch *channel) declareReplies(name string, noWait bool) error {
-	if name != replyQueue && !ch.conn.srv.replies.has(name, ch.conn.vhost) {
-		return wire.Errorf(wire.NotFound, "no queue '%s' in vhost '%s'", name, ch.conn.vhost)
-	}
-	ch.lastQueue = name
-	ch.reply(noWait, &wire.QueueDeclareOk{Queue: name, ConsumerCount: 1})
-	return nil
 }
 
 // has says whether there is a reply consumer with that name. It asks the node that the name tells.
@@ -257,7 +232,7 @@ func (r *replies) has(name, vhost string) bool {
 	return node != "" && node != r.node && r.ask(node, vhost, [][]byte{[]byte(name)})[0]
 }
 
-func isReplyQueue(name string) bool { return strings.HasPrefix(name, replyQueue) }
+func isReplyQueue(name string) bool { return strings.HasPrefix(name, ReplyQueue) }
 
 // withReplyTo returns properties that have a reply-to with another value for it; everything else stays as the client sent it.
 func withReplyTo(raw []byte, view *wire.PropertyView, value string) []byte {

@@ -6,135 +6,116 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 )
 
-// content reads the content of the method before it.
-func (c *client) content(channel uint16) (p wire.Properties, body string) {
-	c.t.Helper()
-	f, err := c.frame()
-	check(err)
-	if f.Type != wire.FrameHeader || f.Channel != channel {
-		c.t.Fatalf("frame of type %d on channel %d where a content header is due", f.Type, f.Channel)
-	}
-	_, _, size, raw, err := wire.ParseContentHeader(f.Payload)
-	check(err)
-	p, err = wire.ParseProperties(raw)
-	check(err)
-	var b []byte
-	for uint64(len(b)) < size {
-		f, err := c.frame()
-		check(err)
-		b = append(b, f.Payload...)
-	}
-	return p, string(b)
-}
-
 // requester is a client with a reply consumer "t" on channel 1. It returns the name that its requests have as reply-to.
-func (s *testServer) requester() (c *client, name string) {
-	s.t.Helper()
-	c = s.openChannel()
-	c.send(1, &wire.BasicConsume{Queue: replyQueue, ConsumerTag: "t", NoAck: true})
-	expect[*wire.BasicConsumeOk](c, 1)
-	return c, c.request()
+func (s *testServer) requester() (c *testfront.Client, name string) {
+	s.T.Helper()
+	c = s.OpenChannel()
+	c.Send(1, &wire.BasicConsume{Queue: ReplyQueue, ConsumerTag: "t", NoAck: true})
+	testfront.Expect[*wire.BasicConsumeOk](c, 1)
+	return c, request(c)
 }
 
 // request sends a request and returns its reply-to.
-func (c *client) request() string {
-	c.t.Helper()
-	c.send(1, &wire.QueueDeclare{Exclusive: true})
-	q := expect[*wire.QueueDeclareOk](c, 1).Queue
-	c.raw(publishWith(1, "", q, "request", false, wire.Properties{CorrelationID: "c1", ReplyTo: replyQueue}))
-	c.send(1, &wire.BasicGet{Queue: q, NoAck: true})
-	expect[*wire.BasicGetOk](c, 1)
-	p, body := c.content(1)
+func request(c *testfront.Client) string {
+	c.T.Helper()
+	c.Send(1, &wire.QueueDeclare{Exclusive: true})
+	q := testfront.Expect[*wire.QueueDeclareOk](c, 1).Queue
+	c.Raw(testfront.PublishWith(1, "", q, "request", false, wire.Properties{CorrelationID: "c1", ReplyTo: ReplyQueue}))
+	c.Send(1, &wire.BasicGet{Queue: q, NoAck: true})
+	testfront.Expect[*wire.BasicGetOk](c, 1)
+	p, body := c.Content(1)
 	if !strings.HasPrefix(p.ReplyTo, replyPrefix) || p.CorrelationID != "c1" || body != "request" {
-		c.t.Fatalf("request came as %+v %q", p, body)
+		c.T.Fatalf("request came as %+v %q", p, body)
 	}
 	return p.ReplyTo
 }
 
-func (c *client) expectReply(name, body string, tag uint64) {
-	c.t.Helper()
-	m := expect[*wire.BasicDeliver](c, 1)
-	p, got := c.content(1)
+func expectReply(c *testfront.Client, name, body string, tag uint64) {
+	c.T.Helper()
+	m := testfront.Expect[*wire.BasicDeliver](c, 1)
+	p, got := c.Content(1)
 	if m.ConsumerTag != "t" || m.DeliveryTag != tag || m.Exchange != "" || m.RoutingKey != name || m.Redelivered ||
 		got != body || p.CorrelationID != "c1" {
-		c.t.Fatalf("got %+v %+v %.40q", m, p, got)
+		c.T.Fatalf("got %+v %+v %.40q", m, p, got)
 	}
 }
 
 func TestReplies(t *testing.T) {
 	s := startServer(t, Options{})
 	a, name := s.requester()
-	b := s.openChannel()
-	b.send(1, &wire.ConfirmSelect{})
-	expect[*wire.ConfirmSelectOk](b, 1)
+	b := s.OpenChannel()
+	b.Send(1, &wire.ConfirmSelect{})
+	testfront.Expect[*wire.ConfirmSelectOk](b, 1)
 	reply := wire.Properties{CorrelationID: "c1"}
 	large := strings.Repeat("large ", 50_000)
-	for i, body := range []string{"answer", "", large, strings.Repeat("m", shareBody)} {
-		b.raw(publishWith(1, "", name, body, true, reply))
-		expect[*wire.BasicAck](b, 1)
-		a.expectReply(name, body, uint64(i+2)) // basic.get had the first tag
+	for i, body := range []string{"answer", "", large, strings.Repeat("m", transport.ShareBody)} {
+		b.Raw(testfront.PublishWith(1, "", name, body, true, reply))
+		testfront.Expect[*wire.BasicAck](b, 1)
+		expectReply(a, name, body, uint64(i+2)) // basic.get had the first tag
 	}
 	// By a carbon copy, to several, and in a transaction.
 	other, second := s.requester()
 	both := wire.Properties{CorrelationID: "c1", Headers: wire.Table{{Name: "CC", Value: strings1(name, second, second)}}}
-	b.raw(publishWith(1, "", name, "to both", true, both))
-	expect[*wire.BasicAck](b, 1)
-	a.expectReply(name, "to both", 6)
-	other.expectReply(name, "to both", 2)
-	b.channel(2)
-	b.send(2, &wire.TxSelect{})
-	expect[*wire.TxSelectOk](b, 2)
-	b.raw(publishWith(2, "", name, "committed", true, reply))
-	b.send(2, &wire.TxCommit{})
-	expect[*wire.TxCommitOk](b, 2)
-	a.expectReply(name, "committed", 7)
+	b.Raw(testfront.PublishWith(1, "", name, "to both", true, both))
+	testfront.Expect[*wire.BasicAck](b, 1)
+	expectReply(a, name, "to both", 6)
+	expectReply(other, name, "to both", 2)
+	b.Channel(2)
+	b.Send(2, &wire.TxSelect{})
+	testfront.Expect[*wire.TxSelectOk](b, 2)
+	b.Raw(testfront.PublishWith(2, "", name, "committed", true, reply))
+	b.Send(2, &wire.TxCommit{})
+	testfront.Expect[*wire.TxCommitOk](b, 2)
+	expectReply(a, name, "committed", 7)
 	// To oneself.
-	a.raw(publishWith(1, "", name, "self", true, reply))
-	a.expectReply(name, "self", 8)
-	a.sync(1)
-	b.sync(1)
+	a.Raw(testfront.PublishWith(1, "", name, "self", true, reply))
+	expectReply(a, name, "self", 8)
+	a.Sync(1)
+	b.Sync(1)
 }
 
 func TestReplyConsumerEnds(t *testing.T) {
-	for what, end := range map[string]func(c *client){
-		"cancel": func(c *client) {
-			c.send(1, &wire.BasicCancel{ConsumerTag: "t"})
-			expect[*wire.BasicCancelOk](c, 1)
+	for what, end := range map[string]func(c *testfront.Client){
+		"cancel": func(c *testfront.Client) {
+			c.Send(1, &wire.BasicCancel{ConsumerTag: "t"})
+			testfront.Expect[*wire.BasicCancelOk](c, 1)
 		},
-		"channel.close": func(c *client) {
-			c.send(1, &wire.ChannelClose{})
-			expect[*wire.ChannelCloseOk](c, 1)
+		"channel.close": func(c *testfront.Client) {
+			c.Send(1, &wire.ChannelClose{})
+			testfront.Expect[*wire.ChannelCloseOk](c, 1)
 		},
-		"channel error": func(c *client) {
-			c.send(1, &wire.BasicAck{DeliveryTag: 9})
-			expect[*wire.ChannelClose](c, 1)
+		"channel error": func(c *testfront.Client) {
+			c.Send(1, &wire.BasicAck{DeliveryTag: 9})
+			testfront.Expect[*wire.ChannelClose](c, 1)
 		},
-		"connection.close": func(c *client) {
-			c.send(0, &wire.ConnectionClose{})
-			expect[*wire.ConnectionCloseOk](c, 0)
+		"connection.close": func(c *testfront.Client) {
+			c.Send(0, &wire.ConnectionClose{})
+			testfront.Expect[*wire.ConnectionCloseOk](c, 0)
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
 			s := startServer(t, Options{})
 			a, name := s.requester()
-			b := s.openChannel()
-			b.send(1, &wire.QueueDeclare{Queue: name, Passive: true})
-			if ok := expect[*wire.QueueDeclareOk](b, 1); ok.Queue != name || ok.ConsumerCount != 1 || ok.MessageCount != 0 {
+			b := s.OpenChannel()
+			b.Send(1, &wire.QueueDeclare{Queue: name, Passive: true})
+			if ok := testfront.Expect[*wire.QueueDeclareOk](b, 1); ok.Queue != name || ok.ConsumerCount != 1 || ok.MessageCount != 0 {
 				t.Fatalf("got %+v", ok)
 			}
 			end(a)
 			if n := len(s.replies.byName); n != 0 {
 				t.Errorf("%d reply consumers are left", n)
 			}
-			b.raw(publishWith(1, "", name, "late", true, wire.Properties{}))
-			if r := expect[*wire.BasicReturn](b, 1); r.ReplyText != "NO_ROUTE" || r.RoutingKey != name {
+			b.Raw(testfront.PublishWith(1, "", name, "late", true, wire.Properties{}))
+			if r := testfront.Expect[*wire.BasicReturn](b, 1); r.ReplyText != "NO_ROUTE" || r.RoutingKey != name {
 				t.Errorf("returned as %+v", r)
 			}
-			b.content(1)
-			b.send(1, &wire.QueueDeclare{Queue: name})
-			b.expectClose(1, fmt.Sprintf("NOT_FOUND - no queue '%s' in vhost '/'", name), wire.KeyQueueDeclare)
+			b.Content(1)
+			b.Send(1, &wire.QueueDeclare{Queue: name})
+			b.ExpectClose(1, fmt.Sprintf("NOT_FOUND - no queue '%s' in vhost '/'", name), wire.KeyQueueDeclare)
 		})
 	}
 }
@@ -143,86 +124,86 @@ func TestReplyConsumerEnds(t *testing.T) {
 func TestReplyNamesAreNotReused(t *testing.T) {
 	s := startServer(t, Options{})
 	a, first := s.requester()
-	a.send(1, &wire.BasicCancel{ConsumerTag: "t"})
-	expect[*wire.BasicCancelOk](a, 1)
-	a.send(1, &wire.BasicConsume{Queue: replyQueue, NoAck: true})
-	if tag := expect[*wire.BasicConsumeOk](a, 1).ConsumerTag; !strings.HasPrefix(tag, "amq.ctag-") {
+	a.Send(1, &wire.BasicCancel{ConsumerTag: "t"})
+	testfront.Expect[*wire.BasicCancelOk](a, 1)
+	a.Send(1, &wire.BasicConsume{Queue: ReplyQueue, NoAck: true})
+	if tag := testfront.Expect[*wire.BasicConsumeOk](a, 1).ConsumerTag; !strings.HasPrefix(tag, "amq.ctag-") {
 		t.Errorf("consumer tag %q", tag)
 	}
-	if second := a.request(); second == first {
+	if second := request(a); second == first {
 		t.Error("the name of a cancelled consumer is used again")
 	}
 }
 
 func TestReplyErrors(t *testing.T) {
 	const none = replyPrefix + "bm9uZQ.none"
-	consume := func(tag string, noAck bool) func(*client) {
-		return func(c *client) {
-			c.send(1, &wire.BasicConsume{Queue: replyQueue, ConsumerTag: tag, NoAck: noAck, NoWait: true})
+	consume := func(tag string, noAck bool) func(*testfront.Client) {
+		return func(c *testfront.Client) {
+			c.Send(1, &wire.BasicConsume{Queue: ReplyQueue, ConsumerTag: tag, NoAck: noAck, NoWait: true})
 		}
 	}
 	for _, tc := range []struct {
 		what   string
-		do     []func(*client)
+		do     []func(*testfront.Client)
 		text   string
 		method wire.MethodKey
 	}{
-		{"with acknowledgements", []func(*client){consume("t", false)},
+		{"with acknowledgements", []func(*testfront.Client){consume("t", false)},
 			"PRECONDITION_FAILED - reply consumer cannot acknowledge", wire.KeyBasicConsume},
-		{"second consumer", []func(*client){consume("t", true), consume("u", true)},
+		{"second consumer", []func(*testfront.Client){consume("t", true), consume("u", true)},
 			"PRECONDITION_FAILED - reply consumer already set", wire.KeyBasicConsume},
-		{"no consumer", []func(*client){func(c *client) {
-			c.raw(publishWith(1, "amq.direct", "x", "r", false, wire.Properties{ReplyTo: replyQueue, Expiration: "no"}))
+		{"no consumer", []func(*testfront.Client){func(c *testfront.Client) {
+			c.Raw(testfront.PublishWith(1, "amq.direct", "x", "r", false, wire.Properties{ReplyTo: ReplyQueue, Expiration: "no"}))
 		}}, "PRECONDITION_FAILED - fast reply consumer does not exist", wire.KeyBasicPublish},
-		{"cancelled consumer, properties seen before", []func(*client){consume("t", true), func(c *client) {
-			m := publishWith(1, "amq.direct", "x", "r", false, wire.Properties{ReplyTo: replyQueue})
-			c.raw(m)
-			c.send(1, &wire.BasicCancel{ConsumerTag: "t", NoWait: true})
-			c.raw(m)
+		{"cancelled consumer, properties seen before", []func(*testfront.Client){consume("t", true), func(c *testfront.Client) {
+			m := testfront.PublishWith(1, "amq.direct", "x", "r", false, wire.Properties{ReplyTo: ReplyQueue})
+			c.Raw(m)
+			c.Send(1, &wire.BasicCancel{ConsumerTag: "t", NoWait: true})
+			c.Raw(m)
 		}}, "PRECONDITION_FAILED - fast reply consumer does not exist", wire.KeyBasicPublish},
-		{"get", []func(*client){func(c *client) { c.send(1, &wire.BasicGet{Queue: replyQueue}) }},
+		{"get", []func(*testfront.Client){func(c *testfront.Client) { c.Send(1, &wire.BasicGet{Queue: ReplyQueue}) }},
 			"NOT_FOUND - no queue 'amq.rabbitmq.reply-to' in vhost '/'", wire.KeyBasicGet},
-		{"bind", []func(*client){func(c *client) { c.send(1, &wire.QueueBind{Queue: replyQueue, Exchange: "amq.direct"}) }},
+		{"bind", []func(*testfront.Client){func(c *testfront.Client) { c.Send(1, &wire.QueueBind{Queue: ReplyQueue, Exchange: "amq.direct"}) }},
 			"NOT_FOUND - no queue 'amq.rabbitmq.reply-to' in vhost '/'", wire.KeyQueueBind},
-		{"declare a made-up name", []func(*client){func(c *client) { c.send(1, &wire.QueueDeclare{Queue: none}) }},
+		{"declare a made-up name", []func(*testfront.Client){func(c *testfront.Client) { c.Send(1, &wire.QueueDeclare{Queue: none}) }},
 			"NOT_FOUND - no queue '" + none + "' in vhost '/'", wire.KeyQueueDeclare},
 	} {
 		t.Run(tc.what, func(t *testing.T) {
-			c := startServer(t, Options{}).openChannel()
+			c := startServer(t, Options{}).OpenChannel()
 			for _, do := range tc.do {
 				do(c)
 			}
-			c.expectClose(1, tc.text, tc.method)
+			c.ExpectClose(1, tc.text, tc.method)
 		})
 	}
-	c := startServer(t, Options{}).openChannel()
+	c := startServer(t, Options{}).OpenChannel()
 	for _, passive := range []bool{true, false} {
-		c.send(1, &wire.QueueDeclare{Queue: replyQueue, Passive: passive})
-		if ok := expect[*wire.QueueDeclareOk](c, 1); ok.Queue != replyQueue || ok.ConsumerCount != 1 {
+		c.Send(1, &wire.QueueDeclare{Queue: ReplyQueue, Passive: passive})
+		if ok := testfront.Expect[*wire.QueueDeclareOk](c, 1); ok.Queue != ReplyQueue || ok.ConsumerCount != 1 {
 			t.Errorf("passive %v: %+v", passive, ok)
 		}
 	}
 	consume("t", true)(c)
-	c.send(1, &wire.BasicConsume{Queue: replyQueue, ConsumerTag: "t"})
-	c.expectClose(1, "PRECONDITION_FAILED - reply consumer cannot acknowledge", wire.KeyBasicConsume)
-	c.send(1, &wire.ChannelCloseOk{})
-	c.channel(1)
+	c.Send(1, &wire.BasicConsume{Queue: ReplyQueue, ConsumerTag: "t"})
+	c.ExpectClose(1, "PRECONDITION_FAILED - reply consumer cannot acknowledge", wire.KeyBasicConsume)
+	c.Send(1, &wire.ChannelCloseOk{})
+	c.Channel(1)
 	consume("t", true)(c)
-	c.send(1, &wire.QueueDeclare{Exclusive: true})
-	q := expect[*wire.QueueDeclareOk](c, 1).Queue
-	c.send(1, &wire.BasicConsume{Queue: q, ConsumerTag: "t"})
-	c.expectClose(0, "NOT_ALLOWED - attempt to reuse consumer tag 't'", wire.KeyBasicConsume)
+	c.Send(1, &wire.QueueDeclare{Exclusive: true})
+	q := testfront.Expect[*wire.QueueDeclareOk](c, 1).Queue
+	c.Send(1, &wire.BasicConsume{Queue: q, ConsumerTag: "t"})
+	c.ExpectClose(0, "NOT_ALLOWED - attempt to reuse consumer tag 't'", wire.KeyBasicConsume)
 }
 
 // stalled is a socket that does not take anything until it is opened.
 type stalled struct {
-	sink
+	testfront.Sink
 	open chan struct{}
 }
 
 func (s *stalled) Write(b []byte) (int, error) {
 	<-s.open
-	return s.sink.Write(b)
+	return s.Sink.Write(b)
 }
 
 // TestRepliesToSlowRequester publishes replies to a client that does not read: they must not pile up.
@@ -231,16 +212,14 @@ func TestRepliesToSlowRequester(t *testing.T) {
 	r := newRig(t, s)
 	defer close(s.open)
 	a, b := r.open(1), r.open(2)
-	check(a.del.consumeReplies(&wire.BasicConsume{ConsumerTag: "t", NoAck: true}))
+	check(a.Deliveries.ConsumeReplies(Subscription{Tag: "t", NoAck: true}))
 	body := strings.Repeat("x", 100_000)
-	for range (2*maxOwed + r.c.out.limit) / len(body) {
-		r.feed(publishWith(2, "", a.del.reply.name, body, false, wire.Properties{}))
+	for range (2*transport.MaxOwed + r.c.opts.OutboxBytes) / len(body) {
+		r.feed(testfront.PublishWith(2, "", a.Deliveries.reply.name, body, false, wire.Properties{}))
 	}
-	out := r.c.out
-	out.mu.Lock()
-	defer out.mu.Unlock()
-	if limit := out.limit + maxOwed; out.pending < limit || out.pending > limit+2*len(body) {
-		t.Errorf("%d bytes wait, the limit is %d", out.pending, limit)
+	pending := int(a.Deliveries.nextTag-1) * len(body)
+	if limit := r.c.opts.OutboxBytes + transport.MaxOwed; pending < limit-len(body) || pending > limit+len(body) {
+		t.Errorf("%d bytes of replies wait, want about %d", pending, limit)
 	}
 	if n := b.pub.c.flow.inFlight; n != 0 {
 		t.Errorf("%d bytes in flight", n)
@@ -261,7 +240,7 @@ func TestReplyToKeepsProperties(t *testing.T) {
 				p.Clear(f)
 			}
 		}
-		p.ReplyTo = replyQueue
+		p.ReplyTo = ReplyQueue
 		raw := p.Append(nil)
 		var view wire.PropertyView
 		check(wire.ScanProperties(raw, &view))

@@ -3,37 +3,60 @@ package frontend
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 )
 
-// mechanisms are offered in connection.start.
-func (c *conn) mechanisms() string {
+// Mechanisms are offered in connection.start.
+func (c *Conn) Mechanisms() []string {
 	all := []string{"AMQPLAIN", "PLAIN", "EXTERNAL", "ANONYMOUS"} // some clients take the first they know
-	return strings.Join(slices.DeleteFunc(all, func(m string) bool { return !c.allows(m) }), " ")
+	return slices.DeleteFunc(all, func(m string) bool { return !c.allows(m) })
 }
 
 // allows reports whether this client may use a mechanism.
-func (c *conn) allows(mechanism string) bool {
+func (c *Conn) allows(mechanism string) bool {
 	enabled := c.opts.Mechanisms == nil || slices.Contains(c.opts.Mechanisms, mechanism)
 	return enabled && (mechanism != "EXTERNAL" || c.hasCertificate()) && (mechanism != "ANONYMOUS" || c.opts.AnonymousUser != "")
 }
 
 // hasCertificate reports whether the client has shown a certificate, which was found good.
-func (c *conn) hasCertificate() bool { return c.tlsSession != nil && c.tlsSession.certificate != nil }
+func (c *Conn) hasCertificate() bool { return c.TLS != nil && c.TLS.Certificate != nil }
+
+// ErrLoginRefused is returned for wrong credentials. The details go to the log only.
+var ErrLoginRefused = errors.New("login refused")
+
+// malformedLogin is the error for an unknown mechanism or an unreadable response.
+type malformedLogin struct{ error }
+
+// Login authenticates the client with a SASL response. The error is ErrLoginRefused,
+// cluster.ErrLoginDelayed if the client should retry, or says why the response is malformed.
+func (c *Conn) Login(mechanism string, response []byte) error {
+	user, name, err := c.authenticate(mechanism, response)
+	if _, malformed := errors.AsType[malformedLogin](err); malformed || errors.Is(err, cluster.ErrLoginDelayed) {
+		return err
+	}
+	if err != nil {
+		c.stats.loginsRefused.Add(1)
+		c.Log.Warn("login refused", "user", name, "mechanism", mechanism, "cause", err)
+		return ErrLoginRefused
+	}
+	c.stats.loginsAccepted.Add(1)
+	c.user, c.mechanism = user, mechanism
+	return nil
+}
 
 // authenticate finds the user that a response of start-ok stands for. name is the one that was claimed, as far as it is known. A
 // *refusal says that the response is not understood.
-func (c *conn) authenticate(mechanism string, response []byte) (user *cluster.User, name string, err error) {
+func (c *Conn) authenticate(mechanism string, response []byte) (user *cluster.User, name string, err error) {
 	if mechanism == "EXTERNAL" && c.allows(mechanism) {
 		// The response would be an identity to act as, which can only be that of the certificate here.
-		if name, err = c.opts.UserFrom.user(c.tlsSession.certificate); err != nil {
+		if name, err = c.opts.UserFrom.User(c.TLS.Certificate); err != nil {
 			return nil, "", err
 		}
-		user, err = c.srv.broker.AuthenticateExternal(name, c.loopback)
+		user, err = c.srv.broker.AuthenticateExternal(name, c.Loopback)
 		return user, name, err
 	}
 	name, password, known, err := credentials(mechanism, response)
@@ -41,15 +64,15 @@ func (c *conn) authenticate(mechanism string, response []byte) (user *cluster.Us
 		name, password, known = c.opts.AnonymousUser, c.opts.AnonymousPass, true
 	}
 	if !known || !c.allows(mechanism) {
-		return nil, "", refuse("unknown authentication mechanism '%s'", mechanism)
+		return nil, "", malformedLogin{fmt.Errorf("unknown authentication mechanism '%s'", mechanism)}
 	}
 	if errors.Is(err, errOtherIdentity) {
 		return nil, name, err
 	}
 	if err != nil {
-		return nil, "", refuse("%s login: %w", mechanism, silent(err))
+		return nil, "", malformedLogin{fmt.Errorf("%s login: %w", mechanism, err)}
 	}
-	user, err = c.srv.broker.Authenticate(name, password, c.loopback)
+	user, err = c.srv.broker.Authenticate(name, password, c.Loopback)
 	return user, name, err
 }
 

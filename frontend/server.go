@@ -2,8 +2,10 @@ package frontend
 
 import (
 	"context"
+	"crypto/tls"
 	"log/slog"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -11,6 +13,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend/transport"
 )
 
 // Server accepts AMQP connections and serves them. All methods are safe for concurrent use.
@@ -23,7 +26,13 @@ type Server struct {
 	claims  claims
 	bodies  bodyAdmission
 	tracers atomic.Pointer[[]*Tracer] // nil: none; the list does not change
-	stats   stats
+
+	listeners       transport.Listeners
+	protocols       sync.Map // *stats by Names.Label
+	io              transport.Stats
+	dispatchLatency transport.Histogram
+	sizes           Sizes
+
 	pausing atomic.Int32 // publishers that pause for the sake of consumers, see publisher_share.go
 
 	nextID atomic.Uint64
@@ -31,10 +40,9 @@ type Server struct {
 	ended  atomic.Uint64 // connections that have given back what they held
 
 	mu         sync.Mutex
-	listeners  []listener
-	conns      map[*conn]struct{}
+	conns      map[*Conn]struct{}
 	handshakes int                     // of conns
-	ending     map[*conn]chan struct{} // connections that give back what they hold; closed when they have
+	ending     map[*Conn]chan struct{} // connections that give back what they hold; closed when they have
 	stopping   bool
 	refusing   bool               // new connections, see Refuse
 	past       map[string]Traffic // of connections that have ended, by virtual host
@@ -53,8 +61,57 @@ func New(o Options, broker Broker, log *slog.Logger) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Server{opts: opts, broker: broker, log: log, conns: make(map[*conn]struct{}),
-		ending: make(map[*conn]chan struct{}), replies: newReplies(opts), bodies: bodyAdmission{limit: opts.ArrivingBytes}}, nil
+	s := &Server{opts: opts, broker: broker, log: log, conns: make(map[*Conn]struct{}),
+		ending: make(map[*Conn]chan struct{}), replies: newReplies(opts), bodies: bodyAdmission{limit: opts.ArrivingBytes},
+		listeners: transport.Listeners{TCP: opts.TCP, SpareDescriptors: opts.SpareDescriptors, Log: log}}
+	s.statsOf(&localNames)
+	return s, nil
+}
+
+// Listen serves p on the addresses, over TLS if secure is not nil. See [transport.Listeners.Listen].
+func (s *Server) Listen(ctx context.Context, p Protocol, secure *tls.Config, addresses ...string) error {
+	s.statsOf(p.Names()) // so that its metrics exist before its first client
+	serve := func(nc net.Conn) { s.ServeConn(p, secure, nc) }
+	return s.listeners.Listen(ctx, transport.Service{Name: p.Names().Service, Secure: secure != nil, Serve: serve}, addresses)
+}
+
+// Addrs returns the plain or the TLS addresses of a service (see Names), also during Refuse.
+func (s *Server) Addrs(service string, secure bool) []net.Addr {
+	return s.listeners.Addrs(service, secure)
+}
+
+// ServeConn takes ownership of an accepted socket and serves p on it. It does not block.
+func (s *Server) ServeConn(p Protocol, secure *tls.Config, nc net.Conn) {
+	id := s.nextID.Add(1)
+	c := s.newConn(transport.NewConn(nc, secure, s.opts.OutboxBytes, &s.io, id), id, p.Names())
+	c.client = p.NewClient(c)
+	if !s.start(c, c.handshake, c.read) {
+		c.Break()
+	}
+}
+
+// start registers c and starts its reader. It returns false if the server accepts no connection now.
+func (s *Server) start(c *Conn, handshake, read func() error) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stopping || s.refusing || s.handshakes >= s.opts.MaxHandshakes {
+		s.log.Debug("connection refused", "peer", c.Peer.String(), "handshakes", s.handshakes)
+		return false
+	}
+	s.handshakes++
+	s.conns[c] = struct{}{}
+	s.running.Go(func() {
+		c.serve(handshake, read)
+		var last Traffic
+		last.add(c)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.conns, c)
+		if c.VHost != "" {
+			s.keepTraffic(c.VHost, last)
+		}
+	})
+	return true
 }
 
 // Shutdown stops accepting, closes all connections with 320 "broker forced connection closure with reason '<reason>'" and waits
@@ -63,10 +120,10 @@ func New(o Options, broker Broker, log *slog.Logger) (*Server, error) {
 func (s *Server) Shutdown(ctx context.Context, reason string) error {
 	s.mu.Lock()
 	s.stopping = true
-	s.closeListeners()
 	s.mu.Unlock()
+	s.listeners.Close()
 	s.forceClose(wire.Errorf(wire.ConnectionForced, "broker forced connection closure with reason '%s'", reason),
-		func(*conn) bool { return true })
+		func(*Conn) bool { return true })
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -89,7 +146,7 @@ func (s *Server) Shutdown(ctx context.Context, reason string) error {
 // CloseConnections closes the connections that match with 320 and the given explanation, such as "vhost 'v' is deleted". It
 // does not wait for them to end; it returns how many there are. match must not call the server.
 func (s *Server) CloseConnections(explanation string, match func(Connection) bool) int {
-	return s.forceClose(wire.Errorf(wire.ConnectionForced, "%s", explanation), func(c *conn) bool { return match(c.describe()) })
+	return s.forceClose(wire.Errorf(wire.ConnectionForced, "%s", explanation), func(c *Conn) bool { return match(c.describe()) })
 }
 
 // Refuse closes the listeners, so that clients, and whatever balances them, go elsewhere at once, or opens them again. Connections that are
@@ -101,11 +158,10 @@ func (s *Server) Refuse(refuse bool) {
 		return
 	}
 	s.refusing = refuse
+	s.listeners.Refuse(refuse)
 	if !refuse {
-		s.reopen()
 		return
 	}
-	s.closeListeners()
 	for c := range s.conns {
 		c.mu.Lock()
 		shaking := !c.isOpen && c.cause == nil
@@ -123,7 +179,7 @@ func (s *Server) Refusing() bool {
 	return s.refusing
 }
 
-func (s *Server) forceClose(e *wire.Error, match func(*conn) bool) int {
+func (s *Server) forceClose(e *wire.Error, match func(*Conn) bool) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := 0
@@ -132,7 +188,7 @@ func (s *Server) forceClose(e *wire.Error, match func(*conn) bool) int {
 		switch {
 		case open && match(c):
 			n++
-			c.fail(e)
+			c.End(e)
 		case !open && s.stopping:
 			c.abort() // not open yet, or on its way out
 		}
@@ -168,6 +224,7 @@ func (s *Server) Unblocked() {
 // Connection describes an open connection.
 type Connection struct {
 	ID            uint64
+	Protocol      *Names
 	Peer          string // address of the client, as a trusted proxy has announced it if there is one
 	Local         string // address that the client has connected to
 	User, VHost   string
@@ -202,23 +259,23 @@ func (s *Server) Connections() []Connection {
 }
 
 // ready reports whether the handshake is complete and the connection is not ending.
-func (c *conn) ready() bool {
+func (c *Conn) ready() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.isOpen && c.cause == nil
 }
 
 // describe must only be called when ready has returned true.
-func (c *conn) describe() Connection {
+func (c *Conn) describe() Connection {
 	title := c.title()
 	peer, local, _ := strings.Cut(title, titleArrow)
 	d := Connection{
-		ID: c.id, Peer: peer, Local: local, title: title, Mechanism: c.mechanism, User: c.user.Name, VHost: c.vhost, Name: c.name,
-		Channels: int(c.openChannels.Load()), Since: c.born, FrameMax: c.frameMax, Heartbeat: c.heartbeat,
-		BlockedByNode: c.blocked.Load(), Certificate: c.tlsSession.subject(),
+		ID: c.id, Protocol: c.names, Peer: peer, Local: local, title: title, Mechanism: c.mechanism, User: c.user.Name, VHost: c.VHost, Name: c.Name,
+		Channels: int(c.openChannels.Load()), Since: c.born, FrameMax: c.FrameMax, Heartbeat: c.Heartbeat,
+		BlockedByNode: c.blocked.Load(), Certificate: c.TLS.Subject(),
 	}
-	if c.tlsSession != nil {
-		d.TLSVersion, d.TLSCipher = c.tlsSession.version, c.tlsSession.cipher
+	if c.TLS != nil {
+		d.TLSVersion, d.TLSCipher = c.TLS.Version, c.TLS.Cipher
 	}
 	return d
 }
@@ -240,14 +297,14 @@ func (s *Server) handshakeDone() {
 }
 
 // closing notes that c begins to give back what it holds.
-func (s *Server) closing(c *conn) {
+func (s *Server) closing(c *Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ending[c] = make(chan struct{})
 }
 
 // closed is the counterpart of admit and closing: c holds nothing any more, though it may still be waiting for its client.
-func (s *Server) closed(c *conn) {
+func (s *Server) closed(c *Conn) {
 	if c.counted {
 		c.counted = false
 		s.open.Add(-1)

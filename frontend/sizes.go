@@ -83,4 +83,4 @@ func (s *Sizes) Buckets() (count, sum uint64, below map[float64]uint64) {
 }
 
 // Sizes returns the sizes of published messages, which go on being counted.
-func (s *Server) Sizes() *Sizes { return &s.stats.sizes }
+func (s *Server) Sizes() *Sizes { return &s.sizes }

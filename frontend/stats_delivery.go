@@ -51,20 +51,20 @@ type queueType struct {
 
 // statsOfGet returns the counters for a basic.get, and notes the type for its acknowledgement. It
 // asks each time, because a queue can be converted.
-func (d *deliveries) statsOfGet(h queue.Handle) *deliveryStats {
-	d.lastGet = queueType{h.ID(), d.c.access.IsQuorum(h.ID())}
-	return d.c.srv.stats.of(d.lastGet.quorum)
+func (d *Deliveries) statsOfGet(h queue.Handle) *deliveryStats {
+	d.lastGet = queueType{h.ID(), d.c.Access.IsQuorum(h.ID())}
+	return d.c.stats.of(d.lastGet.quorum)
 }
 
 // settlesQuorum reports whether s counts for quorum queues.
-func (d *deliveries) settlesQuorum(s *queue.Settlement) bool {
+func (d *Deliveries) settlesQuorum(s *queue.Settlement) bool {
 	if s.Consumer != nil {
-		if c, ok := s.Consumer.Receiver.(*consumer); ok {
+		if c, ok := s.Consumer.Receiver.(*Consumer); ok {
 			return c.quorum
 		}
 	}
 	if id := s.Handle.ID(); id != d.lastGet.id {
-		return d.c.access.IsQuorum(id)
+		return d.c.Access.IsQuorum(id)
 	}
 	return d.lastGet.quorum
 }

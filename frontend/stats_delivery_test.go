@@ -25,7 +25,7 @@ func (numberedQueue) Settle(*queue.Settlement) {}
 func TestAcknowledgedByQueueType(t *testing.T) {
 	t.Parallel()
 	access, srv := &oddQuorum{}, &Server{}
-	d := newDeliveries(&conn{srv: srv, access: access}, nil)
+	d := (&Conn{srv: srv, stats: srv.statsOf(&localNames), Access: access}).newChannel(1, nil).Deliveries
 	d.statsOfGet(numberedQueue{id: 1})
 	for id := uint64(1); id <= 3; id++ {
 		d.settled = append(d.settled, &queue.Settlement{Handle: numberedQueue{id: id}, Ranges: []queue.Range{{First: 1, Last: id}}})

@@ -103,27 +103,20 @@ func (t *traffic) rate(now, born time.Time, received, sent uint64) [2]float64 {
 }
 
 // openConns returns the connections that are open.
-func (s *Server) openConns() []*conn {
+func (s *Server) openConns() []*Conn {
 	s.mu.Lock()
-	all := make([]*conn, 0, len(s.conns))
+	all := make([]*Conn, 0, len(s.conns))
 	for c := range s.conns {
 		all = append(all, c)
 	}
 	s.mu.Unlock()
-	return slices.DeleteFunc(all, func(c *conn) bool { return !c.ready() })
-}
-
-// sent returns how many bytes were handed to the socket, and in how many pieces.
-func (o *outbox) sent() (bytes, writes uint64) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.written, o.writes
+	return slices.DeleteFunc(all, func(c *Conn) bool { return !c.ready() })
 }
 
 // OpenConnection is a connection that was open when it was looked for.
 type OpenConnection struct {
 	Title string // see Connection.Title
-	conn  *conn
+	conn  *Conn
 }
 
 // OpenConnections returns the open connections for which match returns true, by title. That costs much less than their figures.
@@ -144,9 +137,9 @@ func (s *Server) OpenConnections(match func(Connection) bool) []OpenConnection {
 // Status returns the connection with its figures.
 func (o *OpenConnection) Status() ConnectionStatus {
 	c := o.conn
-	st := ConnectionStatus{Connection: c.describe(), ChannelMax: c.channelMax, properties: c.properties,
+	st := ConnectionStatus{Connection: c.describe(), ChannelMax: c.ChannelMax, properties: c.properties,
 		Received: c.received.Load(), Reads: c.reads.Load(), Counts: c.counts()}
-	st.Sent, st.Writes = c.out.sent()
+	st.Sent, st.Writes = c.Out.Sent()
 	switch {
 	case c.blocked.Load():
 		st.State = ConnectionBlocked
@@ -166,8 +159,8 @@ type Traffic struct {
 	Received, Sent uint64 // bytes
 }
 
-func (t *Traffic) add(c *conn) {
-	sent, _ := c.out.sent()
+func (t *Traffic) add(c *Conn) {
+	sent, _ := c.Out.Sent()
 	t.sum(Traffic{c.counts(), c.received.Load(), sent})
 }
 
@@ -187,9 +180,9 @@ func (s *Server) VHostTraffic(exists func(vhost string) bool) map[string]Traffic
 		sums = make(map[string]Traffic)
 	}
 	for _, c := range s.openConns() {
-		t := sums[c.vhost]
+		t := sums[c.VHost]
 		t.add(c)
-		sums[c.vhost] = t
+		sums[c.VHost] = t
 	}
 	return sums
 }
@@ -205,7 +198,7 @@ func (s *Server) keepTraffic(vhost string, last Traffic) {
 }
 
 // channelsOf returns the open channels of a connection.
-func (c *conn) channelsOf() []*openChannel {
+func (c *Conn) channelsOf() []*Channel {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.listed)
@@ -215,8 +208,8 @@ func (c *conn) channelsOf() []*openChannel {
 type OpenChannel struct {
 	Title  string // of the connection
 	Number uint16
-	conn   *conn
-	open   *openChannel
+	conn   *Conn
+	open   *Channel
 }
 
 // OpenChannels returns the open channels of the connections for which match returns true, by title and number.
@@ -228,7 +221,7 @@ func (s *Server) OpenChannels(match func(Connection) bool) []OpenChannel {
 			continue
 		}
 		for _, o := range c.channelsOf() {
-			list = append(list, OpenChannel{Title: d.title, Number: o.number, conn: c, open: o})
+			list = append(list, OpenChannel{Title: d.title, Number: o.id, conn: c, open: o})
 		}
 	}
 	slices.SortFunc(list, func(a, b OpenChannel) int {
@@ -240,22 +233,26 @@ func (s *Server) OpenChannels(match func(Connection) bool) []OpenChannel {
 // Status returns the channel with its figures.
 func (k *OpenChannel) Status() ChannelStatus {
 	c, o := k.conn, k.open
-	st := ChannelStatus{Connection: c.id, Title: k.Title, User: c.userName(), VHost: c.vhost, Since: c.born, Number: o.number, Counts: o.counts()}
-	switch txMode(o.figures.mode.Load()) {
-	case modeConfirm:
-		st.Confirms = true
-		st.Unconfirmed = max(o.figures.sequence.Load(), st.Counts.Confirmed) - st.Counts.Confirmed
-	case modeTx:
-		st.Transactional = true
-		st.Uncommitted = o.figures.uncommitted.Load()
+	st := ChannelStatus{Connection: c.id, Title: k.Title, User: c.UserName(), VHost: c.VHost, Since: c.born, Number: o.id, Counts: o.counts()}
+	publishers, _ := o.publishing()
+	for _, p := range publishers {
+		switch Mode(p.stats.mode.Load()) {
+		case ModeConfirm:
+			answered := p.stats.answered()
+			st.Confirms = true
+			st.Unconfirmed += max(p.stats.sequence.Load(), answered) - answered
+		case ModeTx:
+			st.Transactional = true
+			st.Uncommitted += p.stats.uncommitted.Load()
+		}
 	}
-	o.del.mu.Lock()
-	defer o.del.mu.Unlock()
-	st.Consumers = len(o.del.consumers)
-	if o.del.reply != nil {
+	o.Deliveries.mu.Lock()
+	defer o.Deliveries.mu.Unlock()
+	st.Consumers = len(o.Deliveries.consumers)
+	if o.Deliveries.reply != nil {
 		st.Consumers++
 	}
-	st.Prefetch, st.Global, st.Unacked = o.del.prefetch, o.del.limiter.limit, o.del.tally.unacked
+	st.Prefetch, st.Global, st.Unacked = o.Deliveries.prefetch, o.Deliveries.limiter.limit, o.Deliveries.tally.unacked
 	return st
 }
 
@@ -271,18 +268,18 @@ func (s *Server) ConsumerStatuses(match func(Connection) bool) []ConsumerStatus 
 		title := d.title
 		for _, o := range c.channelsOf() {
 			first := len(list)
-			o.del.mu.Lock()
-			consumers := slices.Collect(maps.Values(o.del.consumers))
+			o.Deliveries.mu.Lock()
+			consumers := slices.Collect(maps.Values(o.Deliveries.consumers))
 			for _, k := range consumers {
-				st := ConsumerStatus{Connection: c.id, Title: title, User: c.userName(), VHost: c.vhost, Channel: o.number,
+				st := ConsumerStatus{Connection: c.id, Title: title, User: c.UserName(), VHost: c.VHost, Channel: o.id,
 					Tag: k.Tag, Queue: k.queue, NoAck: k.NoAck, Exclusive: k.Exclusive, Prefetch: k.Prefetch, Priority: k.Priority,
 					Unacked: k.unacked, Delivered: k.delivered, Activity: k.Activity(), ClientName: d.Name}
 				st.Arguments, _ = wire.ParseTable(k.arguments) // they were parsed before
 				list = append(list, st)
 			}
-			o.del.mu.Unlock()
+			o.Deliveries.mu.Unlock()
 			for i, k := range consumers {
-				list[first+i].Timeout = o.del.timeoutOf(ackTimeoutKey{k.handle, k})
+				list[first+i].Timeout = o.Deliveries.timeoutOf(ackTimeoutKey{k.handle, k})
 			}
 		}
 	}
@@ -293,9 +290,9 @@ func (s *Server) ConsumerStatuses(match func(Connection) bool) []ConsumerStatus 
 func (s *Server) Consumers() (n int) {
 	for _, c := range s.openConns() {
 		for _, o := range c.channelsOf() {
-			o.del.mu.Lock()
-			n += len(o.del.consumers)
-			o.del.mu.Unlock()
+			o.Deliveries.mu.Lock()
+			n += len(o.Deliveries.consumers)
+			o.Deliveries.mu.Unlock()
 		}
 	}
 	return n

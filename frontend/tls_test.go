@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
-	"errors"
 	"net"
 	"net/url"
 	"os"
@@ -19,8 +18,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/certs"
-	"github.com/brokerd/brokerd/internal/socket"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -39,7 +39,7 @@ func startTLS(t *testing.T, o Options, auth tls.ClientAuthType) *testServer {
 	c := made()
 	src, err := certs.Load(certs.Options{Field: "amqp.tls", Cert: c.Nodes[0].Cert, Key: c.Nodes[0].Key, CA: c.CA, ClientAuth: auth})
 	check(err)
-	if err := s.ListenTLS(t.Context(), src.Config(), "127.0.0.1:0"); err != nil {
+	if err := s.Listen(t.Context(), AMQP, src.Config(), "127.0.0.1:0"); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -62,21 +62,21 @@ func clientTLS(user string) *tls.Config {
 	return config
 }
 
-func (s *testServer) dialTLS(config *tls.Config) *client {
-	s.t.Helper()
-	nc, err := tls.Dial("tcp", s.TLSAddrs()[0].String(), config)
+func (s *testServer) dialTLS(config *tls.Config) *testfront.Client {
+	s.T.Helper()
+	nc, err := tls.Dial("tcp", s.Addrs("AMQP", true)[0].String(), config)
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
-	s.t.Cleanup(func() { _ = nc.Close() })
-	return &client{t: s.t, nc: nc, patience: 30 * time.Second}
+	s.T.Cleanup(func() { _ = nc.Close() })
+	return &testfront.Client{T: s.T, Conn: nc, Patience: 30 * time.Second}
 }
 
 // only returns the one connection there is. A client may know that it is open a moment before the server lists it.
 func (s *testServer) only() Connection {
-	s.t.Helper()
+	s.T.Helper()
 	var list []Connection
-	testwait.Until(s.t, "one connection", func() bool {
+	testwait.Until(s.T, "one connection", func() bool {
 		list = s.Connections()
 		return len(list) == 1
 	})
@@ -91,38 +91,38 @@ func TestTLS(t *testing.T) {
 			config := clientTLS("")
 			config.MaxVersion = version
 			c := s.dialTLS(config)
-			c.shake(usualTune, allCapabilities)
+			c.Shake(testfront.UsualTune, testfront.AllCapabilities)
 			if d := s.only(); d.TLSVersion != name || d.TLSCipher == "" || d.Certificate != "" || d.Mechanism != "PLAIN" {
 				t.Errorf("connection: %+v", d)
 			}
-			c.channel(1)
-			c.send(1, &wire.QueueDeclare{Exclusive: true})
-			q := expect[*wire.QueueDeclareOk](c, 1).Queue
-			c.send(1, &wire.BasicConsume{Queue: q, NoAck: true})
-			expect[*wire.BasicConsumeOk](c, 1)
+			c.Channel(1)
+			c.Send(1, &wire.QueueDeclare{Exclusive: true})
+			q := testfront.Expect[*wire.QueueDeclareOk](c, 1).Queue
+			c.Send(1, &wire.BasicConsume{Queue: q, NoAck: true})
+			testfront.Expect[*wire.BasicConsumeOk](c, 1)
 			var frames []byte
 			var bodies []string
 			for i, size := range []int{0, 1, 100, 5_000, 16_000, 70_000, 300_000, 1_000_000, 10, 0} {
 				body := strings.Repeat(string(rune('a'+i)), size)
 				bodies = append(bodies, body)
-				frames = append(frames, publish(1, "", q, body)...)
+				frames = append(frames, testfront.Publish(1, "", q, body)...)
 			}
 			go func() {
 				for size := 1; len(frames) > 0; size = size*3 + 1 {
 					n := min(size, len(frames))
-					_, _ = c.nc.Write(frames[:n])
+					_, _ = c.Conn.Write(frames[:n])
 					frames = frames[n:]
 				}
 			}()
 			for i, want := range bodies {
-				expect[*wire.BasicDeliver](c, 1)
-				if _, got := c.content(1); got != want {
+				testfront.Expect[*wire.BasicDeliver](c, 1)
+				if _, got := c.Content(1); got != want {
 					t.Fatalf("body %d has %d bytes, want %d", i, len(got), len(want))
 				}
 			}
-			c.sync(1)
+			c.Sync(1)
 			// A client that leaves without a word is noticed by the end of TLS.
-			check(c.nc.Close())
+			check(c.Conn.Close())
 			testwait.Until(t, "gone", func() bool { return len(s.Connections()) == 0 })
 		})
 	}
@@ -133,7 +133,7 @@ func TestExternal(t *testing.T) {
 	newUser(t, "certified")
 	s := startTLS(t, Options{}, tls.VerifyClientCertIfGiven)
 	dial := func(user string) error {
-		conn, err := amqp.DialConfig("amqps://"+s.TLSAddrs()[0].String(), amqp.Config{
+		conn, err := amqp.DialConfig("amqps://"+s.Addrs("AMQP", true)[0].String(), amqp.Config{
 			SASL: []amqp.Authentication{&amqp.ExternalAuth{}}, TLSClientConfig: clientTLS(user)})
 		if err != nil {
 			return err
@@ -177,20 +177,20 @@ func TestExternal(t *testing.T) {
 // TestExternalWithoutCertificate names the mechanism although it was not offered.
 func TestExternalWithoutCertificate(t *testing.T) {
 	s := startTLS(t, Options{}, tls.VerifyClientCertIfGiven)
-	plain, secure := s.dial(), s.dialTLS(clientTLS(""))
-	for _, c := range []*client{plain, secure} {
-		c.raw([]byte(wire.ProtocolHeader))
-		if m := expect[*wire.ConnectionStart](c, 0); m.Mechanisms != "AMQPLAIN PLAIN" {
+	plain, secure := s.Dial(), s.dialTLS(clientTLS(""))
+	for _, c := range []*testfront.Client{plain, secure} {
+		c.Raw([]byte(wire.ProtocolHeader))
+		if m := testfront.Expect[*wire.ConnectionStart](c, 0); m.Mechanisms != "AMQPLAIN PLAIN" {
 			t.Errorf("mechanisms %q", m.Mechanisms)
 		}
-		start := startOk()
+		start := testfront.StartOk()
 		start.Mechanism, start.Response = "EXTERNAL", []byte("guest")
-		c.send(0, start)
-		c.expectEnd()
+		c.Send(0, start)
+		c.ExpectEnd()
 	}
 	c := s.dialTLS(clientTLS("guest"))
-	c.raw([]byte(wire.ProtocolHeader))
-	if m := expect[*wire.ConnectionStart](c, 0); m.Mechanisms != "AMQPLAIN PLAIN EXTERNAL" {
+	c.Raw([]byte(wire.ProtocolHeader))
+	if m := testfront.Expect[*wire.ConnectionStart](c, 0); m.Mechanisms != "AMQPLAIN PLAIN EXTERNAL" {
 		t.Errorf("mechanisms %q", m.Mechanisms)
 	}
 }
@@ -202,11 +202,11 @@ func TestUserFrom(t *testing.T) {
 	check(err)
 	full := &x509.Certificate{Subject: name, RawSubject: subject, DNSNames: []string{"dns", "other"},
 		EmailAddresses: []string{"e@mail"}, URIs: []*url.URL{uri}}
-	for from, want := range map[UserFrom]string{UserFromCN: "common", UserFromDN: "CN=common,O=org", UserFromDNS: "dns", UserFromEmail: "e@mail", UserFromURI: uri.String()} {
-		if got, err := from.user(full); got != want || err != nil {
+	for from, want := range map[transport.UserFrom]string{transport.UserFromCN: "common", transport.UserFromDN: "CN=common,O=org", transport.UserFromDNS: "dns", transport.UserFromEmail: "e@mail", transport.UserFromURI: uri.String()} {
+		if got, err := from.User(full); got != want || err != nil {
 			t.Errorf("%s: got %q, %v; want %q", from, got, err, want)
 		}
-		if got, err := from.user(&x509.Certificate{}); err == nil {
+		if got, err := from.User(&x509.Certificate{}); err == nil {
 			t.Errorf("%s: got %q of an empty certificate", from, got)
 		}
 	}
@@ -221,7 +221,7 @@ func TestClientCertificateRequired(t *testing.T) {
 	old := clientTLS("guest")
 	old.MinVersion, old.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
 	for name, config := range map[string]*tls.Config{"none": clientTLS(""), "old": old} {
-		nc, err := tls.Dial("tcp", s.TLSAddrs()[0].String(), config)
+		nc, err := tls.Dial("tcp", s.Addrs("AMQP", true)[0].String(), config)
 		if err == nil { // with TLS 1.3 a client learns it when it reads
 			_, err = nc.Read(make([]byte, 1))
 			_ = nc.Close()
@@ -230,20 +230,18 @@ func TestClientCertificateRequired(t *testing.T) {
 			t.Errorf("%s: accepted", name)
 		}
 	}
-	nc, err := net.Dial("tcp", s.TLSAddrs()[0].String())
+	nc, err := net.Dial("tcp", s.Addrs("AMQP", true)[0].String())
 	check(err)
-	c := &client{t: t, nc: nc, patience: 30 * time.Second}
-	c.raw([]byte(wire.ProtocolHeader))
+	c := &testfront.Client{T: t, Conn: nc, Patience: 30 * time.Second}
+	c.Raw([]byte(wire.ProtocolHeader))
 	for err == nil { // TLS may say goodbye in its own way
 		_, err = nc.Read(make([]byte, 64))
 	}
 	testwait.Until(t, "logged", func() bool {
-		s.logs.mu.Lock()
-		defer s.logs.mu.Unlock()
-		return strings.Contains(s.logs.b.String(), "client does not speak TLS on this port, but AMQP")
+		return strings.Contains(s.logs.String(), "client does not speak TLS on this port, but AMQP")
 	})
 	_ = nc.Close()
-	s.dialTLS(clientTLS("guest")).shake(usualTune, allCapabilities)
+	s.dialTLS(clientTLS("guest")).Shake(testfront.UsualTune, testfront.AllCapabilities)
 }
 
 // TestSilentTLSClient has clients connect that never begin TLS: they keep no other client waiting, count as handshakes, and are dropped.
@@ -251,12 +249,12 @@ func TestSilentTLSClient(t *testing.T) {
 	s := startTLS(t, Options{HandshakeTimeout: 300 * time.Millisecond, MaxHandshakes: 3}, tls.NoClientCert)
 	var silent []net.Conn
 	for range 2 {
-		nc, err := net.Dial("tcp", s.TLSAddrs()[0].String())
+		nc, err := net.Dial("tcp", s.Addrs("AMQP", true)[0].String())
 		check(err)
 		defer nc.Close()
 		silent = append(silent, nc)
 	}
-	s.dialTLS(clientTLS("")).shake(usualTune, allCapabilities)
+	s.dialTLS(clientTLS("")).Shake(testfront.UsualTune, testfront.AllCapabilities)
 	for _, nc := range silent {
 		check(nc.SetReadDeadline(time.Now().Add(5 * time.Second)))
 		if n, err := nc.Read(make([]byte, 1)); n != 0 || isTimeout(err) {
@@ -282,21 +280,21 @@ func TestReloadKeepsConnections(t *testing.T) {
 		defer mu.Unlock()
 		return current.Config().GetConfigForClient(nil)
 	}
-	check(s.ListenTLS(t.Context(), config, "127.0.0.1:0"))
+	check(s.Listen(t.Context(), AMQP, config, "127.0.0.1:0"))
 	insecure := &tls.Config{InsecureSkipVerify: true}
 	before := s.dialTLS(insecure)
-	before.shake(usualTune, allCapabilities)
+	before.Shake(testfront.UsualTune, testfront.AllCapabilities)
 	mu.Lock()
 	current = other
 	mu.Unlock()
 	after := s.dialTLS(insecure)
-	after.shake(usualTune, allCapabilities)
-	a, b := before.nc.(*tls.Conn).ConnectionState().PeerCertificates[0], after.nc.(*tls.Conn).ConnectionState().PeerCertificates[0]
+	after.Shake(testfront.UsualTune, testfront.AllCapabilities)
+	a, b := before.Conn.(*tls.Conn).ConnectionState().PeerCertificates[0], after.Conn.(*tls.Conn).ConnectionState().PeerCertificates[0]
 	if bytes.Equal(a.Raw, b.Raw) {
 		t.Error("new clients see the old certificate")
 	}
-	before.channel(1)
-	before.sync(1)
+	before.Channel(1)
+	before.Sync(1)
 }
 
 func newServedPair(t *testing.T) *certs.Source {
@@ -310,95 +308,4 @@ func newServedPairOf(p certs.Pair) *certs.Source {
 	src, err := certs.Load(certs.Options{Field: "amqp.tls", Cert: p.Cert, Key: p.Key})
 	check(err)
 	return src
-}
-
-// TestRecordsAreGathered writes many segments through TLS and counts what the socket sees.
-func TestRecordsAreGathered(t *testing.T) {
-	here, there := net.Pipe()
-	defer here.Close()
-	defer there.Close()
-	counted := &writeCounter{Conn: here}
-	r := newTLSBuffer(counted)
-	go func() {
-		b := make([]byte, 1<<20)
-		for {
-			if _, err := there.Read(b); err != nil {
-				return
-			}
-		}
-	}()
-	r.cork()
-	for range 100 {
-		if _, err := r.Write(make([]byte, 600)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	check(r.uncork())
-	if counted.writes != 1 || r.out != nil {
-		t.Errorf("%d writes, buffer kept: %v; want 1 write", counted.writes, r.out != nil)
-	}
-	_, err := r.Write([]byte("alert"))
-	check(err)
-	if counted.writes != 2 {
-		t.Errorf("%d writes, want the second at once", counted.writes)
-	}
-}
-
-type writeCounter struct {
-	net.Conn
-	writes int
-}
-
-func (c *writeCounter) Write(b []byte) (int, error) {
-	c.writes++
-	return c.Conn.Write(b)
-}
-
-// TestIdleTLSHoldsNoBuffer does what happens to the input of a TLS connection that waits with part of a frame unread.
-func TestIdleTLSHoldsNoBuffer(t *testing.T) {
-	if !socket.Usable {
-		t.Skip("sockets cannot be read directly here")
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	check(err)
-	defer l.Close()
-	peer := make(chan *tls.Conn, 1)
-	go func() {
-		nc, err := tls.Dial("tcp", l.Addr().String(), clientTLS(""))
-		check(err)
-		peer <- nc
-	}()
-	nc, err := l.Accept()
-	check(err)
-	defer nc.Close()
-	r := newTLSBuffer(nc)
-	secure := tls.Server(r, newServedPairOf(made().Nodes[0]).Config())
-	in := newSecureInput(secure, r)
-	check(secure.Handshake())
-	r.polling()
-	client := <-peer
-	defer client.Close()
-	unread := ""
-	for _, part := range []string{"part", " of", " a frame"} {
-		_, err := client.Write([]byte(part))
-		check(err)
-		unread += part
-		for len(in.unread()) < len(unread) {
-			check(in.fill(8))
-		}
-		// What the next fill does before it waits:
-		in.acquire()
-		if _, err := in.nc.Read(in.free()); !errors.Is(err, errNoRecord) {
-			t.Fatalf("got %v, want no record", err)
-		}
-		in.park()
-		read := true
-		check(r.raw.Control(func(fd uintptr) { read = r.tryRead(fd) }))
-		if read || in.buf != nil || r.buf != nil {
-			t.Fatalf("read %v, buffers held: %v, %v", read, in.buf != nil, r.buf != nil)
-		}
-		if got := string(in.unread()); got != unread {
-			t.Fatalf("unread %q, want %q", got, unread)
-		}
-	}
 }

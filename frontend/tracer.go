@@ -85,9 +85,9 @@ func (s *Server) Follow(t *Tracer) (stop func()) {
 }
 
 // traced returns what is known of a message, without a step.
-func (c *conn) traced(channel uint16, exchange, routingKey, properties []byte, bodySize int) Traced {
-	m := Traced{Time: time.Now(), VHost: c.vhost, Exchange: string(exchange), RoutingKey: string(routingKey), Connection: c.title(),
-		Channel: channel, User: c.userName(), BodySize: bodySize}
+func (c *Conn) traced(channel uint16, exchange, routingKey, properties []byte, bodySize int) Traced {
+	m := Traced{Time: time.Now(), VHost: c.VHost, Exchange: string(exchange), RoutingKey: string(routingKey), Connection: c.title(),
+		Channel: channel, User: c.UserName(), BodySize: bodySize}
 	if p, err := wire.ParseProperties(properties); err == nil {
 		m.MessageID, m.CorrelationID, m.Headers = p.MessageID, p.CorrelationID, p.Headers
 	}
@@ -103,10 +103,10 @@ type followed struct {
 }
 
 // follow tells the tracers of the message that was just published.
-func (p *publisher) follow(list []*Tracer) {
+func (p *Publisher) follow(list []*Tracer) {
 	r := &p.route
 	for _, t := range list {
-		if !t.Match(p.c.vhost, r.parsed.Exchange, r.parsed.RoutingKey, p.props.out) {
+		if !t.Match(p.c.VHost, r.parsed.Exchange, r.parsed.RoutingKey, p.props.out) {
 			continue
 		}
 		m := p.c.traced(p.ch.id, r.parsed.Exchange, r.parsed.RoutingKey, p.props.out, len(p.bodyGot))
@@ -127,7 +127,7 @@ func (p *publisher) follow(list []*Tracer) {
 
 // followTo tells the tracers of the messages that are about to be pushed, and has them told when the batch is done, which it returns:
 // outer, or one of its own if that is nil. single says that sequence numbers do not tell its messages apart.
-func (p *publisher) followTo(outer *queue.Batch, single bool) *queue.Batch {
+func (p *Publisher) followTo(outer *queue.Batch, single bool) *queue.Batch {
 	list := p.following
 	p.following = nil
 	tell := func(step TraceStep, skip func(seq uint64) bool) {
@@ -160,7 +160,7 @@ func (p *publisher) followTo(outer *queue.Batch, single bool) *queue.Batch {
 }
 
 // follow tells the tracers of deliveries from a queue.
-func (d *deliveries) follow(list []*Tracer, h queue.Handle, name string, noAck bool, pieces []queue.Piece) {
+func (d *Deliveries) follow(list []*Tracer, h queue.Handle, name string, noAck bool, pieces []queue.Piece) {
 	for i := range pieces {
 		p := &pieces[i]
 		records := p.Records
@@ -173,7 +173,7 @@ func (d *deliveries) follow(list []*Tracer, h queue.Handle, name string, noAck b
 			}
 			records = records[min(size, len(records)):]
 			for _, t := range list {
-				if !t.Match(d.c.vhost, r.Exchange, r.RoutingKey, r.Properties) {
+				if !t.Match(d.c.VHost, r.Exchange, r.RoutingKey, r.Properties) {
 					continue
 				}
 				m := d.c.traced(d.ch.id, r.Exchange, r.RoutingKey, r.Properties, len(r.Body))

@@ -15,7 +15,9 @@ import (
 
 // heldPublish is a message of the open transaction. Messages that follow each other share what they have in common.
 type heldPublish struct {
-	args       []byte           // of basic.publish
+	exchange   string
+	key        []byte
+	mandatory  bool
 	properties []byte           // as they were received
 	targets    []*routing.Queue // as they were then
 	sequencer  *routing.Queue   // of the exchange; nil: none
@@ -23,25 +25,25 @@ type heldPublish struct {
 }
 
 // heldOverhead is about how much memory a held message needs beside its content, in bytes.
-const heldOverhead = 128
+const heldOverhead = 133
 
-// selectTx makes publishes wait for commit.
-func (p *publisher) selectTx() {
+// SelectTx makes publishes wait for commit.
+func (p *Publisher) SelectTx() {
 	p.flush(false)
-	p.mode = modeTx
-	p.ch.del.selectTx()
+	p.mode = ModeTx
 }
 
 // hold keeps the message that was just routed for commit.
-func (p *publisher) hold() {
+func (p *Publisher) hold() {
 	r := &p.route
 	var last heldPublish
 	if n := len(p.held); n > 0 {
 		last = p.held[n-1]
 	}
-	h := heldPublish{args: last.args, properties: last.properties, targets: last.targets, sequencer: r.sequencer}
-	if !bytes.Equal(h.args, r.args) {
-		h.args = bytes.Clone(r.args)
+	h := heldPublish{exchange: r.exchange, key: last.key, mandatory: r.parsed.Mandatory,
+		properties: last.properties, targets: last.targets, sequencer: r.sequencer}
+	if !bytes.Equal(h.key, r.parsed.RoutingKey) {
+		h.key = bytes.Clone(r.parsed.RoutingKey)
 	}
 	if !bytes.Equal(h.properties, p.props.raw) {
 		h.properties = bytes.Clone(p.props.raw)
@@ -56,14 +58,14 @@ func (p *publisher) hold() {
 	}
 	p.held = append(p.held, h)
 	// The queues get all their copies at once with the commit.
-	p.bytes += (heldOverhead + len(h.args) + len(h.properties) + len(h.body)) * max(1, len(h.targets))
+	p.bytes += (heldOverhead + len(h.exchange) + len(h.key) + len(h.properties) + len(h.body)) * max(1, len(h.targets))
 }
 
-// commit publishes and acknowledges what the transaction has gathered. Returns of unroutable messages are sent at once. done is
+// Commit publishes and acknowledges what the transaction has gathered. Returns of unroutable messages are sent at once. done is
 // called once, from any goroutine, when the queues have everything for good. Its error is a 406 if a queue refused a message; the
 // others have theirs nevertheless (docs/behaviour.md 12.3).
-func (p *publisher) commit(done func(error)) {
-	if err := p.ch.del.apply(); err != nil {
+func (p *Publisher) Commit(done func(error)) {
+	if err := p.ch.Deliveries.Apply(); err != nil {
 		done(err)
 		return
 	}
@@ -76,17 +78,17 @@ func (p *publisher) commit(done func(error)) {
 	}}
 	b.Add()
 	p.putHeld(b)
-	p.ch.del.commit(b)
+	p.ch.Deliveries.commit(b)
 	b.Done()
 }
 
 // putHeld publishes the messages of the transaction.
-func (p *publisher) putHeld(b *queue.Batch) {
+func (p *Publisher) putHeld(b *queue.Batch) {
 	held := p.held
 	p.held, p.bytes, p.vhost, p.now = nil, 0, nil, 0
 	for i := range held {
 		if p.vhost == nil {
-			if p.vhost = p.c.access.Routes(); p.vhost == nil {
+			if p.vhost = p.c.Access.Routes(); p.vhost == nil {
 				break // the vhost is deleted, and the connection ends
 			}
 		}
@@ -104,10 +106,10 @@ func (p *publisher) putHeld(b *queue.Batch) {
 }
 
 // putAgain puts a message as if it had just been published, to those of its targets that are there.
-func (p *publisher) putAgain(h *heldPublish) {
+func (p *Publisher) putAgain(h *heldPublish) {
 	// Both were checked when the client sent them.
-	_ = p.begin(h.args)
-	_ = p.header(uint64(len(h.body)), h.properties)
+	_ = p.Route(nil, []byte(h.exchange), h.key, h.mandatory)
+	_ = p.Properties(0, h.properties) // the body needs no second admission
 	p.bodyGot = h.body
 	if len(h.body) >= block.LargeBody {
 		p.own = h.body // for the queues to have it without a copy
@@ -134,9 +136,9 @@ func (p *publisher) putAgain(h *heldPublish) {
 	p.put()
 }
 
-// rollback drops what the transaction has published and makes the deliveries that it acknowledged unacknowledged again.
-func (p *publisher) rollback() {
+// Rollback drops what the transaction has published and makes the deliveries that it acknowledged unacknowledged again.
+func (p *Publisher) Rollback() {
 	p.drop()
-	_ = p.ch.del.apply()
-	p.ch.del.rollback()
+	_ = p.ch.Deliveries.Apply()
+	p.ch.Deliveries.rollback()
 }

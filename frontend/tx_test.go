@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,11 +11,12 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 )
 
 // datingQueue notes when messages arrived and expire.
 type datingQueue struct {
-	takingQueue
+	testfront.TakingQueue
 	arrived, deadline []int64
 }
 
@@ -27,30 +29,29 @@ func (q *datingQueue) Publish(p *queue.Publication) {
 		q.arrived, q.deadline = append(q.arrived, rec.Arrived), append(q.deadline, rec.Deadline)
 		rest = rest[min(n, len(rest)):]
 	}
-	q.takingQueue.Publish(p)
+	q.TakingQueue.Publish(p)
 }
 
-func (r *rig) commitTx(ch *channel) {
-	r.t.Helper()
+func (r *rig) commitTx(ch *rigChannel) {
 	done := false
-	ch.pub.commit(func(err error) {
-		r.must(err)
+	ch.pub.Commit(func(err error) {
+		r.Must(err)
 		done = true
 	})
 	if !done {
-		r.t.Fatal("the commit has not ended")
+		r.Must(errors.New("the commit has not ended"))
 	}
 }
 
 // TestTxTimeToLive commits later than it publishes: a time to live begins with the commit.
 func TestTxTimeToLive(t *testing.T) {
-	r := newRig(t, &sink{})
+	r := newRig(t, &testfront.Sink{})
 	q := &datingQueue{}
-	r.queue("q", q)
+	r.Queue("q", q)
 	ch := r.open(1)
-	ch.pub.selectTx()
-	r.feed(publishWith(1, "", "q", "x", false, wire.Properties{Expiration: "1"}))
-	r.feed(publishWith(1, "", "q", "x", false, wire.Properties{}))
+	ch.pub.SelectTx()
+	r.feed(testfront.PublishWith(1, "", "q", "x", false, wire.Properties{Expiration: "1"}))
+	r.feed(testfront.PublishWith(1, "", "q", "x", false, wire.Properties{}))
 	committed := time.Now().UnixMilli() + 2
 	for time.Now().UnixMilli() < committed {
 		time.Sleep(time.Millisecond)
@@ -64,26 +65,26 @@ func TestTxTimeToLive(t *testing.T) {
 // TestTxTargets changes the queues between publish and commit: messages go to those that have the names of their targets then, and
 // mandatory ones come back if there is none. New bindings are too late.
 func TestTxTargets(t *testing.T) {
-	s := &recorder{}
+	s := &testfront.Recorder{}
 	r := newRig(t, s)
-	r.exchange("x", "fanout")
+	r.Exchange("x", "fanout")
 	for _, name := range []string{"stays", "again", "gone"} {
-		r.queue(name, &storingQueue{})
-		r.bind("x", name, "")
+		r.Queue(name, &storingQueue{})
+		r.Bind("x", name, "")
 	}
 	ch := r.open(1)
-	ch.pub.selectTx()
+	ch.pub.SelectTx()
 	big := strings.Repeat("b", 200_000) // in several frames
-	r.feed(slices.Concat(publishWith(1, "", "gone", "back", true, wire.Properties{}), publish(1, "", "gone", "lost"),
-		publishWith(1, "x", "", "all", true, wire.Properties{}), publishWith(1, "", "again", big, false, wire.Properties{})))
+	r.feed(slices.Concat(testfront.PublishWith(1, "", "gone", "back", true, wire.Properties{}), testfront.Publish(1, "", "gone", "lost"),
+		testfront.PublishWith(1, "x", "", "all", true, wire.Properties{}), testfront.PublishWith(1, "", "again", big, false, wire.Properties{})))
 	queues := make(map[string]*storingQueue)
 	for _, name := range []string{"stays", "again", "gone"} {
-		r.builder.DeleteQueue("/", name)
+		r.Builder.DeleteQueue("/", name)
 	}
 	for _, name := range []string{"stays", "again", "new"} {
 		queues[name] = &storingQueue{}
-		r.queue(name, queues[name])
-		r.bind("x", name, "")
+		r.Queue(name, queues[name])
+		r.Bind("x", name, "")
 	}
 	r.commitTx(ch)
 	for name, want := range map[string][]string{"stays": {"all"}, "again": {"all", big}, "new": nil} {
@@ -92,28 +93,28 @@ func TestTxTargets(t *testing.T) {
 			t.Errorf("queue %s has %.200q", name, got)
 		}
 	}
-	r.c.out.close(flushTimeout)
-	if out := string(s.taken()); strings.Count(out, "NO_ROUTE") != 1 || !strings.Contains(out, "back") {
+	r.c.Out.Close(flushTimeout)
+	if out := string(s.Taken()); strings.Count(out, "NO_ROUTE") != 1 || !strings.Contains(out, "back") {
 		t.Errorf("the client got %q", out)
 	}
-	if c := (&openChannel{del: ch.del, figures: ch.pub.figures}).counts(); c.Published != 4 || c.Returned != 1 || c.Dropped != 1 {
+	if c := ch.counts(); c.Published != 4 || c.Returned != 1 || c.Dropped != 1 {
 		t.Errorf("counted %+v", c)
 	}
 }
 
 // TestTxCountsCopies publishes to many queues: the limit of a transaction is for all that its commit gives them.
 func TestTxCountsCopies(t *testing.T) {
-	r := newRig(t, &sink{})
-	r.exchange("x", "fanout")
+	r := newRig(t, &testfront.Sink{})
+	r.Exchange("x", "fanout")
 	const queues, size = 50, 1000
 	for i := range queues {
 		name := strconv.Itoa(i)
-		r.queue(name, &takingQueue{})
-		r.bind("x", name, "")
+		r.Queue(name, &testfront.TakingQueue{})
+		r.Bind("x", name, "")
 	}
 	ch := r.open(1)
-	ch.pub.selectTx()
-	r.feed(publish(1, "x", "", strings.Repeat("b", size)))
+	ch.pub.SelectTx()
+	r.feed(testfront.Publish(1, "x", "", strings.Repeat("b", size)))
 	if got := ch.pub.bytes; got < queues*size {
 		t.Errorf("%d bytes count for %d copies of %d", got, queues, size)
 	}

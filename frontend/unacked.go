@@ -14,7 +14,7 @@ type delivery struct {
 	left     uint32 // not settled
 	offset   uint64
 	handle   queue.Handle
-	consumer *consumer // nil for basic.get
+	consumer *Consumer // nil for basic.get
 	settled  []uint64  // bitmap, nil while nothing or everything is settled
 }
 

@@ -14,8 +14,8 @@ func TestUnackedModel(t *testing.T) {
 		next, offset := uint64(1), uint64(0)
 		type run struct{ lo, hi uint64 }
 		var undoable []run
-		consumers := []*consumer{{}, {}}
-		who := make(map[uint64]*consumer)
+		consumers := []*Consumer{{}, {}}
+		who := make(map[uint64]*Consumer)
 		tagRange := func(t *rapid.T) (lo, hi uint64) {
 			lo = rapid.Uint64Range(1, next+2).Draw(t, "lo")
 			return lo, lo + rapid.Uint64Range(0, 70).Draw(t, "more")

@@ -7,6 +7,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -25,7 +26,9 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/certs"
 	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/socket"
@@ -45,11 +48,12 @@ type Node struct {
 	store   *store.Store
 	links   *network.Network // to other nodes, nil for a node that stays alone
 	broker  *cluster.Broker
-	server  *amqp091.Server
+	server  *frontend.Server
+	amqp    *amqp091.Protocol
 	memory  *queue.Memory
 	fatal   chan error // capacity 2, for removed and watchDisk
 	inbox   inbox
-	serving atomic.Pointer[amqp091.Server] // server, for those who may come before it
+	serving atomic.Pointer[frontend.Server] // server, for those who may come before it
 	// clustered is broker, for those who may come before it is open.
 	clustered atomic.Pointer[cluster.Broker]
 
@@ -190,12 +194,15 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 	if links != nil {
 		o.SendReply, o.FindReplies = n.broker.SendReply, n.broker.FindReplies
 	}
-	if n.server, err = amqp091.New(o, served{n.broker}, log); err != nil {
+	if n.amqp, err = amqp091.New(amqpOptions(cfg)); err != nil {
+		return nil, err
+	}
+	if n.server, err = frontend.New(o, served{n.broker}, log); err != nil {
 		return nil, err
 	}
 	n.serving.Store(n.server)
 	n.watch.Go(n.watchResources)
-	if err := n.server.Listen(ctx, cfg.AMQP.Listen...); err != nil {
+	if err := n.server.Listen(ctx, n.amqp, nil, cfg.AMQP.Listen...); err != nil {
 		return nil, err
 	}
 	if err := n.listenTLS(ctx); err != nil {
@@ -215,8 +222,8 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 // served is the cluster as the server sees it: Access is an interface there.
 type served struct{ *cluster.Broker }
 
-// Open implements amqp091.Broker.
-func (s served) Open(user *cluster.User, vhost string, connection uint64) (amqp091.Access, error) {
+// Open implements frontend.Broker.
+func (s served) Open(user *cluster.User, vhost string, connection uint64) (frontend.Access, error) {
 	a, err := s.Broker.Open(user, vhost, connection)
 	if err != nil {
 		return nil, err
@@ -228,7 +235,7 @@ func (s served) Open(user *cluster.User, vhost string, connection uint64) (amqp0
 // connections either.
 func (n *Node) closeConnections(match func(id uint64, vhost, user string) bool, reason string) {
 	if s := n.serving.Load(); s != nil {
-		s.CloseConnections(reason, func(c amqp091.Connection) bool { return match(c.ID, c.VHost, c.User) })
+		s.CloseConnections(reason, func(c frontend.Connection) bool { return match(c.ID, c.VHost, c.User) })
 	}
 }
 
@@ -250,7 +257,7 @@ func (n *Node) listenTLS(ctx context.Context) error {
 		return err
 	}
 	n.certs = source
-	return n.server.ListenTLS(ctx, source.Config(), t.Listen...)
+	return n.server.Listen(ctx, n.amqp, source.Config(), t.Listen...)
 }
 
 var (
@@ -263,7 +270,7 @@ var (
 )
 
 // TLSAddrs returns the addresses on which AMQP over TLS is served.
-func (n *Node) TLSAddrs() []string { return texts(n.server.TLSAddrs()) }
+func (n *Node) TLSAddrs() []string { return texts(n.server.Addrs(amqp091.Service, true)) }
 
 func texts(addrs []net.Addr) []string {
 	var list []string
@@ -274,7 +281,7 @@ func texts(addrs []net.Addr) []string {
 }
 
 // Addrs returns the addresses on which AMQP is served.
-func (n *Node) Addrs() []string { return texts(n.server.Addrs()) }
+func (n *Node) Addrs() []string { return texts(n.server.Addrs(amqp091.Service, false)) }
 
 // Uptime returns the time since the node began to start.
 func (n *Node) Uptime() time.Duration { return time.Since(n.began) }
@@ -282,16 +289,17 @@ func (n *Node) Uptime() time.Duration { return time.Since(n.began) }
 // Broker returns the cluster's face on this node, for what is not done over AMQP.
 func (n *Node) Broker() *cluster.Broker { return n.broker }
 
-// serverOptions translates the configuration: there 0 can mean off, in the options it means the default.
-func serverOptions(cfg *config.Config) amqp091.Options {
+// amqpOptions translates the settings of the 0-9-1 handshake. A heartbeat of 0 means none.
+func amqpOptions(cfg *config.Config) amqp091.Options {
 	a := &cfg.AMQP
-	o := amqp091.Options{
-		Product:          a.Product,
-		Version:          a.Version,
-		Release:          Release,
-		ChannelMax:       a.ChannelMax,
-		FrameMax:         a.FrameMax,
-		Heartbeat:        a.Heartbeat,
+	return amqp091.Options{Product: a.Product, Version: a.Version, Release: Release,
+		ChannelMax: a.ChannelMax, FrameMax: a.FrameMax, Heartbeat: cmp.Or(a.Heartbeat, -1)}
+}
+
+// serverOptions translates the configuration: there 0 can mean off, in the options it means the default.
+func serverOptions(cfg *config.Config) frontend.Options {
+	a := &cfg.AMQP
+	o := frontend.Options{
 		HandshakeTimeout: a.HandshakeTimeout,
 		ConsumerTimeout:  a.ConsumerTimeout,
 		MaxConnections:   a.MaxConnections,
@@ -302,11 +310,11 @@ func serverOptions(cfg *config.Config) amqp091.Options {
 		InflightBytes:    int(a.InflightBytes),
 		PublisherShare:   a.PublisherShare,
 		Mechanisms:       a.Mechanisms,
-		UserFrom:         amqp091.UserFrom(a.TLS.UserFrom),
+		UserFrom:         transport.UserFrom(a.TLS.UserFrom),
 		AnonymousUser:    a.AnonymousUser,
 		AnonymousPass:    a.AnonymousPass,
 		ProxyTrusted:     a.ProxyTrusted,
-		TCP: amqp091.TCPOptions{
+		TCP: transport.TCPOptions{
 			Delay:         !a.TCP.NoDelay,
 			ReceiveBuffer: a.TCP.RcvBuf,
 			SendBuffer:    a.TCP.SndBuf,
@@ -318,9 +326,6 @@ func serverOptions(cfg *config.Config) amqp091.Options {
 	}
 	if o.ConsumerTimeout == 0 {
 		o.ConsumerTimeout = -1
-	}
-	if o.Heartbeat == 0 {
-		o.Heartbeat = -1
 	}
 	if o.TCP.KeepAlive == 0 {
 		o.TCP.KeepAlive = -1

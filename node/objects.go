@@ -8,13 +8,13 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 )
 
 // objects implements metrics.Objects.
 type objects struct {
 	*cluster.Broker
-	*amqp091.Server
+	*frontend.Server
 	admin *admin.Server
 }
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 )
 
 var perExchange = []series[cluster.ExchangeTraffic]{
@@ -18,60 +18,60 @@ var perExchange = []series[cluster.ExchangeTraffic]{
 		func(x *cluster.ExchangeTraffic) float64 { return float64(x.Dropped) }},
 }
 
-var perConnection = []series[amqp091.ConnectionStatus]{
+var perConnection = []series[frontend.ConnectionStatus]{
 	{"connection_coarse_metrics", "connection_incoming_bytes_total", "Bytes read from the client.",
-		func(c *amqp091.ConnectionStatus) float64 { return float64(c.Received) }},
+		func(c *frontend.ConnectionStatus) float64 { return float64(c.Received) }},
 	{"connection_coarse_metrics", "connection_outgoing_bytes_total", "Bytes written to the client.",
-		func(c *amqp091.ConnectionStatus) float64 { return float64(c.Sent) }},
+		func(c *frontend.ConnectionStatus) float64 { return float64(c.Sent) }},
 
 	{"connection_metrics", "connection_incoming_packets_total", "Reads that brought frames.",
-		func(c *amqp091.ConnectionStatus) float64 { return float64(c.Reads) }},
+		func(c *frontend.ConnectionStatus) float64 { return float64(c.Reads) }},
 	{"connection_metrics", "connection_outgoing_packets_total", "Writes of frames.",
-		func(c *amqp091.ConnectionStatus) float64 { return float64(c.Writes) }},
+		func(c *frontend.ConnectionStatus) float64 { return float64(c.Writes) }},
 	{"connection_metrics", "connection_channels", "Open channels.",
-		func(c *amqp091.ConnectionStatus) float64 { return float64(c.Channels) }},
+		func(c *frontend.ConnectionStatus) float64 { return float64(c.Channels) }},
 }
 
 // channelGauges are also added up for /metrics.
-var channelGauges = []series[amqp091.ChannelStatus]{
+var channelGauges = []series[frontend.ChannelStatus]{
 	{"channel_metrics", "channel_consumers", "Consumers on channels.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Consumers) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Consumers) }},
 	{"channel_metrics", "channel_messages_unacked", "Messages delivered and not acknowledged yet.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Unacked) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Unacked) }},
 	{"channel_metrics", "channel_messages_unconfirmed", "Messages published and not confirmed yet.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Unconfirmed) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Unconfirmed) }},
 	{"channel_metrics", "channel_messages_uncommitted", "Messages published in open transactions.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Uncommitted) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Uncommitted) }},
 	{"channel_metrics", "consumer_prefetch", "Prefetch limit for each new consumer.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Prefetch) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Prefetch) }},
 	{"channel_metrics", "channel_prefetch", "Prefetch limit for all consumers of a channel.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Global) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Global) }},
 }
 
-var channelCounters = []series[amqp091.ChannelStatus]{
+var channelCounters = []series[frontend.ChannelStatus]{
 	{"channel_exchange_metrics", "channel_messages_published_total", "Messages published.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Counts.Published) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.Published) }},
 	{"channel_exchange_metrics", "channel_messages_confirmed_total", "Messages confirmed to the publisher.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Counts.Confirmed) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.Confirmed) }},
 	{"channel_exchange_metrics", "channel_messages_unroutable_returned_total", "Messages that no queue took and that were returned.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Counts.Returned) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.Returned) }},
 	{"channel_exchange_metrics", "channel_messages_unroutable_dropped_total", "Messages that no queue took and that were dropped.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Counts.Dropped) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.Dropped) }},
 
 	{"channel_queue_metrics", "channel_get_ack_total", "Messages delivered by basic.get, to be acknowledged.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Counts.Got - c.Counts.GotNoAck) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.Got - c.Counts.GotNoAck) }},
 	{"channel_queue_metrics", "channel_get_total", "Messages delivered by basic.get without acknowledgement.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Counts.GotNoAck) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.GotNoAck) }},
 	{"channel_queue_metrics", "channel_get_empty_total", "Times that basic.get found nothing.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Counts.GotNothing) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.GotNothing) }},
 	{"channel_queue_metrics", "channel_messages_delivered_ack_total", "Messages delivered to consumers that acknowledge.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Counts.Delivered - c.Counts.DeliveredNoAck) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.Delivered - c.Counts.DeliveredNoAck) }},
 	{"channel_queue_metrics", "channel_messages_delivered_total", "Messages delivered to consumers that do not acknowledge.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Counts.DeliveredNoAck) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.DeliveredNoAck) }},
 	{"channel_queue_metrics", "channel_messages_redelivered_total", "Messages delivered again.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Counts.Redelivered) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.Redelivered) }},
 	{"channel_queue_metrics", "channel_messages_acked_total", "Messages acknowledged by consumers.",
-		func(c *amqp091.ChannelStatus) float64 { return float64(c.Counts.Acknowledged) }},
+		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.Acknowledged) }},
 }
 
 // clientLabel has the form of the Erlang process id by which RabbitMQ labels both connections and
@@ -87,7 +87,7 @@ func (v *view) writeClients() (leftOut int) {
 		return 0
 	}
 	source := v.node.Objects
-	match := func(c amqp091.Connection) bool { return v.wantsVHost(c.VHost) }
+	match := func(c frontend.Connection) bool { return v.wantsVHost(c.VHost) }
 	leftOut = writeTable(v, perExchange, func(add func(cluster.ExchangeTraffic, ...string)) {
 		for _, x := range slices.SortedFunc(source.ExchangeTraffic(), func(a, b cluster.ExchangeTraffic) int {
 			return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name))
@@ -97,7 +97,7 @@ func (v *view) writeClients() (leftOut int) {
 			}
 		}
 	})
-	leftOut += writeTable(v, perConnection, func(add func(amqp091.ConnectionStatus, ...string)) {
+	leftOut += writeTable(v, perConnection, func(add func(frontend.ConnectionStatus, ...string)) {
 		for _, open := range source.OpenConnections(match) {
 			c := open.Status()
 			add(c, "channel", clientLabel(c.ID, 0))
@@ -107,7 +107,7 @@ func (v *view) writeClients() (leftOut int) {
 	if v.standalone || !v.all { // dashboards add up the counters of these names in /metrics
 		perChannel = slices.Concat(channelGauges, channelCounters)
 	}
-	return leftOut + writeTable(v, perChannel, func(add func(amqp091.ChannelStatus, ...string)) {
+	return leftOut + writeTable(v, perChannel, func(add func(frontend.ChannelStatus, ...string)) {
 		for _, open := range source.OpenChannels(match) {
 			c := open.Status()
 			add(c, "channel", clientLabel(c.Connection, c.Number), "vhost", c.VHost)
@@ -127,8 +127,8 @@ func channelFamilies() (list []family) {
 // sumChannels fills in s.channelSums.
 func (s *Snapshot) sumChannels() {
 	s.channelSums = make([]float64, len(channelGauges))
-	var c amqp091.ChannelStatus
-	for _, open := range s.Objects.OpenChannels(func(amqp091.Connection) bool { return true }) {
+	var c frontend.ChannelStatus
+	for _, open := range s.Objects.OpenChannels(func(frontend.Connection) bool { return true }) {
 		c = open.Status()
 		for i, g := range channelGauges {
 			s.channelSums[i] += g.value(&c)

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend/transport"
 )
 
 // maxScrapes bounds the scrapes at a time; more are answered with 503.
@@ -112,7 +112,7 @@ func (c *nodeCollector) Collect(to chan<- prometheus.Metric) {
 	l := &s.Latencies
 	for _, h := range []struct {
 		desc *prometheus.Desc
-		of   *amqp091.Histogram
+		of   *transport.Histogram
 	}{{c.read, l.Read}, {c.write, l.Write}, {c.dispatch, l.Dispatch}} {
 		count, sum, below := h.of.Buckets()
 		to <- prometheus.MustNewConstHistogram(h.desc, count, sum.Seconds(), below)

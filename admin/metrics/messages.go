@@ -5,7 +5,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/deadletter"
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 )
 
 // messageCounter is a counter that RabbitMQ has several times: as a global counter, and as the sum
@@ -27,19 +27,19 @@ func (c messageCounter[T]) sums(value func(*Snapshot) float64, kinds ...string) 
 	return list
 }
 
-var publishCounters = []messageCounter[amqp091.Stats]{
+var publishCounters = []messageCounter[frontend.Stats]{
 	{"received", "messages_published", "Messages published by clients.",
-		func(s *amqp091.Stats) uint64 { return s.Received }},
+		func(s *frontend.Stats) uint64 { return s.Received }},
 	{"received_confirm", "", "Messages published by clients on channels in confirm mode.",
-		func(s *amqp091.Stats) uint64 { return s.ReceivedConfirm }},
+		func(s *frontend.Stats) uint64 { return s.ReceivedConfirm }},
 	{"routed", "", "Copies of messages that were given to queues.",
-		func(s *amqp091.Stats) uint64 { return s.Routed }},
+		func(s *frontend.Stats) uint64 { return s.Routed }},
 	{"unroutable_dropped", "messages_unroutable_dropped", "Messages that no queue took and that were dropped.",
-		func(s *amqp091.Stats) uint64 { return s.Dropped }},
+		func(s *frontend.Stats) uint64 { return s.Dropped }},
 	{"unroutable_returned", "messages_unroutable_returned", "Messages that no queue took and that were returned.",
-		func(s *amqp091.Stats) uint64 { return s.Returned }},
+		func(s *frontend.Stats) uint64 { return s.Returned }},
 	{"confirmed", "messages_confirmed", "Messages confirmed to publishers.",
-		func(s *amqp091.Stats) uint64 { return s.Confirmed }},
+		func(s *frontend.Stats) uint64 { return s.Confirmed }},
 }
 
 func publishFamilies() []family {
@@ -58,25 +58,25 @@ func publishFamilies() []family {
 	return list
 }
 
-var deliveryCounters = []messageCounter[amqp091.DeliveryStats]{
+var deliveryCounters = []messageCounter[frontend.DeliveryStats]{
 	{"delivered", "", "Messages delivered to consumers or by basic.get.",
-		func(s *amqp091.DeliveryStats) uint64 {
+		func(s *frontend.DeliveryStats) uint64 {
 			return s.DeliveredManualAck + s.DeliveredAutoAck + s.GotManualAck + s.GotAutoAck
 		}},
 	{"delivered_consume_manual_ack", "messages_delivered_ack", "Messages delivered to consumers that acknowledge.",
-		func(s *amqp091.DeliveryStats) uint64 { return s.DeliveredManualAck }},
+		func(s *frontend.DeliveryStats) uint64 { return s.DeliveredManualAck }},
 	{"delivered_consume_auto_ack", "messages_delivered", "Messages delivered to consumers that do not acknowledge.",
-		func(s *amqp091.DeliveryStats) uint64 { return s.DeliveredAutoAck }},
+		func(s *frontend.DeliveryStats) uint64 { return s.DeliveredAutoAck }},
 	{"delivered_get_manual_ack", "get_ack", "Messages delivered by basic.get, to be acknowledged.",
-		func(s *amqp091.DeliveryStats) uint64 { return s.GotManualAck }},
+		func(s *frontend.DeliveryStats) uint64 { return s.GotManualAck }},
 	{"delivered_get_auto_ack", "get", "Messages delivered by basic.get without acknowledgement.",
-		func(s *amqp091.DeliveryStats) uint64 { return s.GotAutoAck }},
+		func(s *frontend.DeliveryStats) uint64 { return s.GotAutoAck }},
 	{"get_empty", "get_empty", "Times that basic.get found nothing.",
-		func(s *amqp091.DeliveryStats) uint64 { return s.GetEmpty }},
+		func(s *frontend.DeliveryStats) uint64 { return s.GetEmpty }},
 	{"redelivered", "messages_redelivered", "Messages delivered again.",
-		func(s *amqp091.DeliveryStats) uint64 { return s.Redelivered }},
+		func(s *frontend.DeliveryStats) uint64 { return s.Redelivered }},
 	{"acknowledged", "messages_acked", "Messages acknowledged by consumers.",
-		func(s *amqp091.DeliveryStats) uint64 { return s.Acknowledged }},
+		func(s *frontend.DeliveryStats) uint64 { return s.Acknowledged }},
 }
 
 func deliveryFamilies() (list []family) {

@@ -21,7 +21,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/store"
 )
 
@@ -40,13 +41,13 @@ func world(n int) Source {
 			}
 		}
 	}
-	var h amqp091.Histogram
+	var h transport.Histogram
 	h.Observe(3 * time.Microsecond)
-	latencies := amqp091.Latencies{Read: &h, Write: &h, Dispatch: &h}
+	latencies := frontend.Latencies{Read: &h, Write: &h, Dispatch: &h}
 	return Source{Snapshot: func() *Snapshot {
 		return &Snapshot{
 			Node: "n1", Cluster: "c\xff", ClusterID: "id", Release: "brokerd 1", Compatible: "4.1.0", Ready: true,
-			Server: amqp091.Stats{Connections: 7, Received: 100}, Latencies: latencies, Sizes: new(amqp091.Sizes), Uptime: time.Minute,
+			Server: frontend.Stats{Connections: 7, Received: 100}, Latencies: latencies, Sizes: new(frontend.Sizes), Uptime: time.Minute,
 			Broker: cluster.Stats{DeadLettered: map[deadletter.Reason]uint64{deadletter.Expired: 5}},
 			Store:  store.Stats{Free: 1 << 30}, Queues: Sum(queues()), CertificateExpires: time.Unix(2e9, 0),
 			Quorum:          groups.Stats{Groups: 3, Led: 1, Lag: groups.Lag{Entries: 7, Time: 1500 * time.Millisecond}, Standing: replica.Standing{Committed: 40}},
@@ -66,8 +67,10 @@ func (onlyQueues) ConsumerCapacity(uint64, int) float64              { return 0.
 func (onlyQueues) QueueTotals(uint64) queue.Totals                   { return queue.Totals{} }
 func (onlyQueues) QueueContents(uint64) queue.Contents               { return queue.Contents{} }
 
-func (onlyQueues) OpenConnections(func(amqp091.Connection) bool) []amqp091.OpenConnection { return nil }
-func (onlyQueues) OpenChannels(func(amqp091.Connection) bool) []amqp091.OpenChannel       { return nil }
+func (onlyQueues) OpenConnections(func(frontend.Connection) bool) []frontend.OpenConnection {
+	return nil
+}
+func (onlyQueues) OpenChannels(func(frontend.Connection) bool) []frontend.OpenChannel { return nil }
 
 func (onlyQueues) Copies() iter.Seq2[*meta.Queue, replica.Standing] {
 	return func(func(*meta.Queue, replica.Standing) bool) {}

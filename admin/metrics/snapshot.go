@@ -11,7 +11,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/memoryuse"
 	"github.com/brokerd/brokerd/store"
 )
@@ -34,8 +34,8 @@ type Objects interface {
 	// Copies yields the quorum queues of which this node is a member, by name.
 	Copies() iter.Seq2[*meta.Queue, replica.Standing]
 	ExchangeTraffic() iter.Seq[cluster.ExchangeTraffic]
-	OpenConnections(match func(amqp091.Connection) bool) []amqp091.OpenConnection
-	OpenChannels(match func(amqp091.Connection) bool) []amqp091.OpenChannel
+	OpenConnections(match func(frontend.Connection) bool) []frontend.OpenConnection
+	OpenChannels(match func(frontend.Connection) bool) []frontend.OpenChannel
 }
 
 // Snapshot is the figures of a node at one moment. Sizes are bytes.
@@ -44,9 +44,9 @@ type Snapshot struct {
 	Release, Compatible      string // own version, and RabbitMQ's that clients are told
 	Ready                    bool   // the node serves
 
-	Server    amqp091.Stats
-	Latencies amqp091.Latencies
-	Sizes     *amqp091.Sizes
+	Server    frontend.Stats
+	Latencies frontend.Latencies
+	Sizes     *frontend.Sizes
 	Uptime    time.Duration
 	Broker    cluster.Stats
 	Store     store.Stats

@@ -9,21 +9,23 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 )
 
 // benchClient is a connection with channel 1 to a server of its own.
-func benchClient(b *testing.B) (net.Conn, *Server) {
+func benchClient(b *testing.B) (net.Conn, *frontend.Server) {
 	b.Helper()
-	s, err := New(Options{}, testBroker{node, &gate{}}, slog.New(slog.DiscardHandler))
+	s, err := frontend.New(frontend.Options{}, testBroker{node, &gate{}}, slog.New(slog.DiscardHandler))
 	check(err)
-	check(s.Listen(context.Background(), "127.0.0.1:0"))
-	nc, err := net.Dial("tcp", s.Addrs()[0].String())
+	check(s.Listen(context.Background(), protocol, nil, "127.0.0.1:0"))
+	nc, err := net.Dial("tcp", s.Addrs(Service, false)[0].String())
 	check(err)
 	b.Cleanup(func() {
 		_ = nc.Close()
 		check(s.Shutdown(context.Background(), "end"))
 	})
-	p := wire.AppendMethod([]byte(wire.ProtocolHeader), 0, startOk())
+	p := wire.AppendMethod([]byte(wire.ProtocolHeader), 0, testfront.StartOk())
 	p = wire.AppendMethod(p, 0, &wire.ConnectionTuneOk{ChannelMax: 10, FrameMax: 131072})
 	p = wire.AppendMethod(p, 0, &wire.ConnectionOpen{VirtualHost: "/"})
 	p = wire.AppendMethod(p, 1, &wire.ChannelOpen{})
@@ -55,7 +57,7 @@ func BenchmarkPublish(b *testing.B) {
 	awaitQos(nc)
 	before := s.Stats().Reads
 	const run = 1000
-	messages := bytes.Repeat(publish(1, "amq.fanout", "key", "0123456789abcdef"), run)
+	messages := bytes.Repeat(testfront.Publish(1, "amq.fanout", "key", "0123456789abcdef"), run)
 	b.SetBytes(int64(len(messages) / run))
 	b.ReportAllocs()
 	b.ResetTimer()

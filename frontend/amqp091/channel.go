@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend"
 )
 
 // maxBacklog is how many bytes of frames a busy channel keeps. When they are used up, the whole connection waits for it.
@@ -16,15 +17,6 @@ const (
 	channelClosed  channelState = iota // only channel.open is allowed
 	channelOpen                        //
 	channelClosing                     // the server sent channel.close and waits for close-ok
-)
-
-// txMode is what confirm.select or tx.select made of a channel.
-type txMode uint8
-
-const (
-	modePlain txMode = iota
-	modeConfirm
-	modeTx
 )
 
 // channel is the state of one channel number of a connection.
@@ -49,9 +41,9 @@ type channel struct {
 
 	// The rest is the owner's.
 	state     channelState
-	mode      txMode
-	pub       *publisher
-	del       *deliveries
+	shared    *frontend.Channel // nil while the channel is closed
+	pub       *frontend.Publisher
+	del       *frontend.Deliveries
 	content   content
 	lastQueue string // what an empty queue name stands for
 	left      bool   // the client has closed it, see note
@@ -61,12 +53,12 @@ func newChannel(c *conn, id uint16) *channel {
 	return &channel{conn: c, id: id, room: make(chan struct{}, 1)}
 }
 
-// fail closes the channel, or the connection if err is a hard error. It may be called by any goroutine and never waits. Errors
+// Fail closes the channel, or the connection if err is a hard error. It may be called by any goroutine and never waits. Errors
 // other than *wire.Error are internal errors.
-func (ch *channel) fail(err error) {
+func (ch *channel) Fail(err error) {
 	e := ch.conn.internal(err)
 	if e.Hard() {
-		ch.conn.fail(e)
+		ch.conn.End(e)
 		return
 	}
 	if ch.failure.CompareAndSwap(nil, e) {
@@ -96,12 +88,12 @@ func (ch *channel) keep(frame []byte) bool {
 	for ch.busy.Load() && len(ch.backlog) > 0 && len(ch.backlog)+len(frame) > maxBacklog {
 		ch.mu.Unlock()
 		ch.conn.giveAll()
-		ch.conn.suspend() // the peer's heartbeats are in the socket and cannot be seen
+		ch.conn.Suspend() // the peer's heartbeats are in the socket and cannot be seen
 		select {
 		case <-ch.room:
 		case <-ch.done:
 		}
-		ch.conn.resume()
+		ch.conn.Resume()
 		ch.mu.Lock()
 	}
 	if !ch.busy.Load() {
@@ -154,10 +146,10 @@ func (ch *channel) run(m wire.Method, e *wire.Error) {
 
 // replay handles frames that were kept. They are dropped when the connection is being ended.
 func (ch *channel) replay(frames []byte) {
-	for len(frames) > 0 && !ch.conn.interrupted() {
+	for len(frames) > 0 && !ch.conn.Interrupted() {
 		f, n, err := wire.ParseFrame(frames, 0)
 		if n == 0 {
-			ch.conn.end(err) // cannot be: the reader parsed it before
+			ch.conn.End(err) // cannot be: the reader parsed it before
 			return
 		}
 		frames = frames[n:]
@@ -174,21 +166,15 @@ func (ch *channel) replay(frames []byte) {
 
 // attempt executes a method that may wait.
 func (ch *channel) attempt(m wire.Method) {
-	if ch.conn.interrupted() || ch.state != channelOpen {
+	if ch.conn.Interrupted() || ch.state != channelOpen {
 		return
 	}
 	ch.flush(false) // what was published before must be in its queues
-	if !ch.pub.outgoing.wait() || ch.failure.Load() != nil || !ch.conn.waitForRoom() {
+	if !ch.pub.WaitForReturns() || ch.failure.Load() != nil || !ch.conn.Out.WaitForRoom(ch.conn.Ending()) {
 		ch.note(m)
 		return // run closes the channel; or the connection is ending
 	}
-	ended := ch.conn.srv.ended.Load()
-	err := ch.execute(m)
-	if isLocked(err) && ch.conn.srv.waitForEnding(ended, ch.conn.interrupt) {
-		// A client that lost its connection and is back before its exclusive queues are gone does not have to see that.
-		err = ch.execute(m)
-	}
-	if err != nil {
+	if err := ch.conn.RetryLocked(func() error { return ch.execute(m) }); err != nil {
 		ch.raise(named(err, m.Key()))
 	}
 }
@@ -207,33 +193,33 @@ func (ch *channel) raise(err error) {
 		ch.closeWith(e)
 		return
 	}
-	ch.conn.end(ch.conn.classify(err))
+	ch.conn.End(ch.conn.classify(err))
 }
 
 // flush pushes what was published and settled to the queues. With inline the caller has time to run one of them.
 func (ch *channel) flush(inline bool) {
 	if ch.state == channelOpen {
-		if len(ch.del.settled) > 0 && ch.pub.mayRepeat() {
-			ch.del.push(false)
-		}
-		ch.pub.flush(inline)
-		ch.del.flush(inline)
+		ch.shared.Flush(inline)
+	}
+}
+
+// Waiting implements frontend.Owner. A busy channel waits on its own goroutine, not on the reader.
+func (ch *channel) Waiting() {
+	if !ch.busy.Load() {
+		ch.conn.giveAll()
 	}
 }
 
 // open answers channel.open. The error is that of Access.OpenChannel.
 func (ch *channel) open() error {
-	if err := ch.conn.access.OpenChannel(); err != nil {
+	shared, err := ch.conn.OpenChannel(ch.id, ch)
+	if err != nil {
 		return err
 	}
 	ch.failure.Store(nil)
-	ch.pub = newPublisher(ch.conn, ch)
-	ch.del = newDeliveries(ch.conn, ch)
-	ch.mode, ch.lastQueue, ch.content, ch.left = modePlain, "", content{}, false
+	ch.shared, ch.pub, ch.del = shared, shared.NewPublisher(ch), shared.Deliveries
+	ch.lastQueue, ch.content, ch.left = "", content{}, false
 	ch.state = channelOpen
-	ch.conn.list(ch)
-	ch.conn.openChannels.Add(1)
-	ch.conn.srv.stats.channelsOpened.Add(1)
 	ch.send(&wire.ChannelOpenOk{})
 	return nil
 }
@@ -243,16 +229,14 @@ func (ch *channel) closeWith(e *wire.Error) {
 	if ch.state != channelOpen {
 		return
 	}
-	ch.pub.outgoing.wait() // returns come before channel.close
-	log := ch.conn.log.Warn
+	ch.pub.WaitForReturns() // returns come before channel.close
+	log := ch.conn.Log.Warn
 	if e.Code == wire.NotFound && (e.Method == wire.KeyQueueDeclare || e.Method == wire.KeyExchangeDeclare) {
-		log = ch.conn.log.Info // the client has asked whether something exists, and no is an answer
+		log = ch.conn.Log.Info // the client has asked whether something exists, and no is an answer
 	}
-	log("channel closed", "channel", ch.id, "user", ch.conn.userName(), "vhost", ch.conn.vhost,
-		"name", ch.conn.name, "cause", e)
-	if f := ch.pub.confirms; f != nil {
-		f.stop() // the message that failed is part of the batch that is about to be pushed
-	}
+	log("channel closed", "channel", ch.id, "user", ch.conn.UserName(), "vhost", ch.conn.VHost,
+		"name", ch.conn.Name, "cause", e)
+	ch.pub.StopConfirms() // the failed message is part of the batch that is about to be pushed
 	ch.flush(false)
 	ch.end()
 	ch.state = channelClosing
@@ -265,9 +249,8 @@ func (ch *channel) closeWith(e *wire.Error) {
 // closed makes the number free again.
 func (ch *channel) closed() {
 	ch.state = channelClosed
-	ch.conn.openChannels.Add(-1)
-	ch.conn.srv.stats.channelsClosed.Add(1)
-	ch.conn.access.CloseChannel()
+	ch.shared.Close()
+	ch.shared = nil
 }
 
 // release gives back what the channel holds when its connection ends.
@@ -282,10 +265,8 @@ func (ch *channel) release() {
 
 // end drops incomplete and uncommitted work, cancels the consumers and requeues what is not settled. It waits for the queues.
 func (ch *channel) end() {
-	ch.pub.abort()
-	ch.del.close()
-	ch.conn.unlist(ch)
+	ch.shared.Stop()
 	ch.pub, ch.del, ch.lastQueue, ch.content = nil, nil, "", content{}
 }
 
-func (ch *channel) send(m wire.Method) { ch.conn.out.sendMethod(ch.id, m) }
+func (ch *channel) send(m wire.Method) { ch.conn.send(ch.id, m) }

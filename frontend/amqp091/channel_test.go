@@ -6,110 +6,112 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 )
 
 const noMissing = "NOT_FOUND - no queue 'missing' in vhost '/'"
 
 // failChannel makes the server close channel 1.
-func failChannel(c *client) {
-	c.t.Helper()
-	c.send(1, &wire.QueueDeclare{Queue: "missing", Passive: true})
-	c.expectClose(1, noMissing, wire.KeyQueueDeclare)
+func failChannel(c *testfront.Client) {
+	c.T.Helper()
+	c.Send(1, &wire.QueueDeclare{Queue: "missing", Passive: true})
+	c.ExpectClose(1, noMissing, wire.KeyQueueDeclare)
 }
 
 func TestChannelStates(t *testing.T) {
-	s := startServer(t, Options{})
+	s := startServer(t, frontend.Options{})
 	const second = "CHANNEL_ERROR - second 'channel.open' seen"
-	for name, run := range map[string]func(c *client){
-		"closed by the client, opened again": func(c *client) {
-			c.send(1, &wire.ChannelClose{ReplyCode: 200})
-			expect[*wire.ChannelCloseOk](c, 1)
-			c.channel(1)
-			c.sync(1)
+	for name, run := range map[string]func(c *testfront.Client){
+		"closed by the client, opened again": func(c *testfront.Client) {
+			c.Send(1, &wire.ChannelClose{ReplyCode: 200})
+			testfront.Expect[*wire.ChannelCloseOk](c, 1)
+			c.Channel(1)
+			c.Sync(1)
 		},
-		"closed and opened in one go": func(c *client) {
+		"closed and opened in one go": func(c *testfront.Client) {
 			b := wire.AppendMethod(nil, 1, &wire.ChannelClose{ReplyCode: 200})
 			b = wire.AppendMethod(b, 1, &wire.ChannelOpen{})
-			c.raw(wire.AppendMethod(b, 1, &wire.BasicQos{}))
-			expect[*wire.ChannelCloseOk](c, 1)
-			expect[*wire.ChannelOpenOk](c, 1)
-			expect[*wire.BasicQosOk](c, 1)
+			c.Raw(wire.AppendMethod(b, 1, &wire.BasicQos{}))
+			testfront.Expect[*wire.ChannelCloseOk](c, 1)
+			testfront.Expect[*wire.ChannelOpenOk](c, 1)
+			testfront.Expect[*wire.BasicQosOk](c, 1)
 		},
-		"closed by the server, opened after close-ok": func(c *client) {
+		"closed by the server, opened after close-ok": func(c *testfront.Client) {
 			failChannel(c)
-			c.send(1, &wire.QueueDeclare{Exclusive: true})
-			c.raw(publish(1, "", "q", "body"))
-			c.send(1, &wire.ChannelCloseOk{})
-			c.channel(1)
-			c.sync(1)
+			c.Send(1, &wire.QueueDeclare{Exclusive: true})
+			c.Raw(testfront.Publish(1, "", "q", "body"))
+			c.Send(1, &wire.ChannelCloseOk{})
+			c.Channel(1)
+			c.Sync(1)
 		},
-		"closed by the server, opened without close-ok": func(c *client) {
+		"closed by the server, opened without close-ok": func(c *testfront.Client) {
 			failChannel(c)
-			c.send(1, &wire.ChannelOpen{})
-			c.expectClose(0, second, wire.KeyChannelOpen)
+			c.Send(1, &wire.ChannelOpen{})
+			c.ExpectClose(0, second, wire.KeyChannelOpen)
 		},
-		"closed by both": func(c *client) {
+		"closed by both": func(c *testfront.Client) {
 			failChannel(c)
-			c.send(1, &wire.ChannelClose{ReplyCode: 200})
-			expect[*wire.ChannelCloseOk](c, 1)
-			c.send(1, &wire.ChannelOpen{})
-			c.expectClose(0, second, wire.KeyChannelOpen)
+			c.Send(1, &wire.ChannelClose{ReplyCode: 200})
+			testfront.Expect[*wire.ChannelCloseOk](c, 1)
+			c.Send(1, &wire.ChannelOpen{})
+			c.ExpectClose(0, second, wire.KeyChannelOpen)
 		},
-		"closed by the client behind a mistake": func(c *client) {
+		"closed by the client behind a mistake": func(c *testfront.Client) {
 			b := wire.AppendMethod(nil, 1, &wire.BasicAck{DeliveryTag: 7})
-			c.raw(wire.AppendMethod(b, 1, &wire.ChannelClose{ReplyCode: 200}))
-			c.expectClose(1, "PRECONDITION_FAILED - unknown delivery tag 7", wire.KeyBasicAck)
-			expect[*wire.ChannelCloseOk](c, 1)
-			c.send(1, &wire.ChannelCloseOk{})
-			c.channel(1)
-			c.sync(1)
+			c.Raw(wire.AppendMethod(b, 1, &wire.ChannelClose{ReplyCode: 200}))
+			c.ExpectClose(1, "PRECONDITION_FAILED - unknown delivery tag 7", wire.KeyBasicAck)
+			testfront.Expect[*wire.ChannelCloseOk](c, 1)
+			c.Send(1, &wire.ChannelCloseOk{})
+			c.Channel(1)
+			c.Sync(1)
 		},
-		"closed by the client behind two mistakes": func(c *client) {
+		"closed by the client behind two mistakes": func(c *testfront.Client) {
 			b := wire.AppendMethod(nil, 1, &wire.QueueDeclare{Queue: "missing", Passive: true})
 			b = wire.AppendMethod(b, 1, &wire.BasicAck{DeliveryTag: 7})
-			c.raw(wire.AppendMethod(b, 1, &wire.ChannelClose{ReplyCode: 200}))
-			c.expectClose(1, noMissing, wire.KeyQueueDeclare)
-			expect[*wire.ChannelCloseOk](c, 1)
+			c.Raw(wire.AppendMethod(b, 1, &wire.ChannelClose{ReplyCode: 200}))
+			c.ExpectClose(1, noMissing, wire.KeyQueueDeclare)
+			testfront.Expect[*wire.ChannelCloseOk](c, 1)
 		},
-		"opened twice": func(c *client) {
-			c.send(1, &wire.ChannelOpen{})
-			c.expectClose(0, second, wire.KeyChannelOpen)
+		"opened twice": func(c *testfront.Client) {
+			c.Send(1, &wire.ChannelOpen{})
+			c.ExpectClose(0, second, wire.KeyChannelOpen)
 		},
-		"used after close": func(c *client) {
-			c.send(1, &wire.ChannelClose{ReplyCode: 200})
-			expect[*wire.ChannelCloseOk](c, 1)
-			c.send(1, &wire.BasicQos{})
-			c.expectClose(0, "CHANNEL_ERROR - expected 'channel.open'", wire.KeyBasicQos)
+		"used after close": func(c *testfront.Client) {
+			c.Send(1, &wire.ChannelClose{ReplyCode: 200})
+			testfront.Expect[*wire.ChannelCloseOk](c, 1)
+			c.Send(1, &wire.BasicQos{})
+			c.ExpectClose(0, "CHANNEL_ERROR - expected 'channel.open'", wire.KeyBasicQos)
 		},
-		"other channels go on": func(c *client) {
-			c.channel(2)
+		"other channels go on": func(c *testfront.Client) {
+			c.Channel(2)
 			failChannel(c)
-			c.sync(2)
+			c.Sync(2)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := s.openChannel()
-			c.t = t
+			c := s.OpenChannel()
+			c.T = t
 			run(c)
 		})
 	}
 }
 
 func TestChannelMax(t *testing.T) {
-	s := startServer(t, Options{})
-	c := s.openWith(wire.ConnectionTuneOk{ChannelMax: 2, FrameMax: 131072}, nil)
-	c.channel(65535) // the number does not matter, the count does
-	c.channel(2)
-	c.send(2, &wire.ChannelClose{ReplyCode: 200})
-	expect[*wire.ChannelCloseOk](c, 2)
-	c.channel(3)
-	c.send(4, &wire.ChannelOpen{})
-	c.expectClose(0, "NOT_ALLOWED - number of channels opened (2) has reached the negotiated channel_max (2)", 0)
+	s := startServer(t, frontend.Options{})
+	c := s.OpenWith(wire.ConnectionTuneOk{ChannelMax: 2, FrameMax: 131072}, nil)
+	c.Channel(65535) // the number does not matter, the count does
+	c.Channel(2)
+	c.Send(2, &wire.ChannelClose{ReplyCode: 200})
+	testfront.Expect[*wire.ChannelCloseOk](c, 2)
+	c.Channel(3)
+	c.Send(4, &wire.ChannelOpen{})
+	c.ExpectClose(0, "NOT_ALLOWED - number of channels opened (2) has reached the negotiated channel_max (2)", 0)
 }
 
 // TestConnectionErrors sends something on a connection with channel 1 and expects connection.close.
 func TestConnectionErrors(t *testing.T) {
-	s := startServer(t, Options{})
+	s := startServer(t, frontend.Options{})
 	const unexpectedMethod = "CHANNEL_ERROR - unexpected method in connection state running"
 	const unimplemented = "COMMAND_INVALID - unimplemented method"
 	for _, tc := range []struct {
@@ -132,19 +134,19 @@ func TestConnectionErrors(t *testing.T) {
 		{1, &wire.BasicPublish{Immediate: true}, "NOT_IMPLEMENTED - immediate=true"},
 	} {
 		t.Run(strings.ReplaceAll(tc.m.Key().String(), ".", " "), func(t *testing.T) {
-			c := s.openChannel()
-			c.t = t
-			c.send(tc.channel, tc.m)
-			c.expectClose(0, tc.text, tc.m.Key())
-			c.send(0, &wire.ConnectionCloseOk{})
-			c.expectEnd()
+			c := s.OpenChannel()
+			c.T = t
+			c.Send(tc.channel, tc.m)
+			c.ExpectClose(0, tc.text, tc.m.Key())
+			c.Send(0, &wire.ConnectionCloseOk{})
+			c.ExpectEnd()
 		})
 	}
 }
 
 // TestChannelErrors sends a method on channel 1 and expects channel.close.
 func TestChannelErrors(t *testing.T) {
-	s := startServer(t, Options{})
+	s := startServer(t, frontend.Options{})
 	const noneDeclared = "NOT_FOUND - no previously declared queue"
 	for _, tc := range []struct {
 		m    wire.Method
@@ -171,91 +173,91 @@ func TestChannelErrors(t *testing.T) {
 		{&wire.TxRollback{}, "PRECONDITION_FAILED - channel is not transactional"},
 	} {
 		t.Run(strings.ReplaceAll(tc.m.Key().String(), ".", " "), func(t *testing.T) {
-			c := s.openChannel()
-			c.t = t
-			c.send(1, tc.m)
-			c.expectClose(1, tc.text, tc.m.Key())
-			c.send(1, &wire.ChannelCloseOk{})
-			c.channel(1)
+			c := s.OpenChannel()
+			c.T = t
+			c.Send(1, tc.m)
+			c.ExpectClose(1, tc.text, tc.m.Key())
+			c.Send(1, &wire.ChannelCloseOk{})
+			c.Channel(1)
 		})
 	}
 }
 
 func TestModes(t *testing.T) {
-	s := startServer(t, Options{})
-	c := s.openChannel()
-	c.send(1, &wire.ConfirmSelect{})
-	expect[*wire.ConfirmSelectOk](c, 1)
-	c.send(1, &wire.ConfirmSelect{NoWait: true})
-	c.send(1, &wire.TxSelect{})
-	c.expectClose(1, "PRECONDITION_FAILED - cannot switch from confirm to tx mode", wire.KeyTxSelect)
+	s := startServer(t, frontend.Options{})
+	c := s.OpenChannel()
+	c.Send(1, &wire.ConfirmSelect{})
+	testfront.Expect[*wire.ConfirmSelectOk](c, 1)
+	c.Send(1, &wire.ConfirmSelect{NoWait: true})
+	c.Send(1, &wire.TxSelect{})
+	c.ExpectClose(1, "PRECONDITION_FAILED - cannot switch from confirm to tx mode", wire.KeyTxSelect)
 
-	c = s.openChannel()
-	c.send(1, &wire.TxSelect{})
-	expect[*wire.TxSelectOk](c, 1)
-	c.send(1, &wire.TxRollback{})
-	expect[*wire.TxRollbackOk](c, 1)
-	c.send(1, &wire.ConfirmSelect{})
-	c.expectClose(1, "PRECONDITION_FAILED - cannot switch from tx to confirm mode", wire.KeyConfirmSelect)
+	c = s.OpenChannel()
+	c.Send(1, &wire.TxSelect{})
+	testfront.Expect[*wire.TxSelectOk](c, 1)
+	c.Send(1, &wire.TxRollback{})
+	testfront.Expect[*wire.TxRollbackOk](c, 1)
+	c.Send(1, &wire.ConfirmSelect{})
+	c.ExpectClose(1, "PRECONDITION_FAILED - cannot switch from tx to confirm mode", wire.KeyConfirmSelect)
 }
 
 func TestSmallMethods(t *testing.T) {
-	s := startServer(t, Options{})
-	c := s.openChannel()
-	c.send(1, &wire.AccessRequest{Realm: "/data"})
-	if m := expect[*wire.AccessRequestOk](c, 1); m.Ticket != 1 {
+	s := startServer(t, frontend.Options{})
+	c := s.OpenChannel()
+	c.Send(1, &wire.AccessRequest{Realm: "/data"})
+	if m := testfront.Expect[*wire.AccessRequestOk](c, 1); m.Ticket != 1 {
 		t.Errorf("ticket %d", m.Ticket)
 	}
-	c.send(1, &wire.ChannelFlow{Active: true})
-	if m := expect[*wire.ChannelFlowOk](c, 1); !m.Active {
+	c.Send(1, &wire.ChannelFlow{Active: true})
+	if m := testfront.Expect[*wire.ChannelFlowOk](c, 1); !m.Active {
 		t.Error("flow-ok is not active")
 	}
-	c.send(1, &wire.BasicCancelOk{ConsumerTag: "t"})
-	c.send(1, &wire.BasicCancel{ConsumerTag: "nope"})
-	if m := expect[*wire.BasicCancelOk](c, 1); m.ConsumerTag != "nope" {
+	c.Send(1, &wire.BasicCancelOk{ConsumerTag: "t"})
+	c.Send(1, &wire.BasicCancel{ConsumerTag: "nope"})
+	if m := testfront.Expect[*wire.BasicCancelOk](c, 1); m.ConsumerTag != "nope" {
 		t.Errorf("cancel-ok for %q", m.ConsumerTag)
 	}
-	c.send(0, &wire.ConnectionUpdateSecret{NewSecret: []byte("abc"), Reason: "r"})
-	expect[*wire.ConnectionUpdateSecretOk](c, 0)
+	c.Send(0, &wire.ConnectionUpdateSecret{NewSecret: []byte("abc"), Reason: "r"})
+	testfront.Expect[*wire.ConnectionUpdateSecretOk](c, 0)
 }
 
 // TestQueueMethods follows a message through declare, bind, publish, get and delete, with the last declared queue's name.
 func TestQueueMethods(t *testing.T) {
-	s := startServer(t, Options{})
-	c := s.openChannel()
-	c.send(1, &wire.QueueDeclare{Exclusive: true})
-	name := expect[*wire.QueueDeclareOk](c, 1).Queue
+	s := startServer(t, frontend.Options{})
+	c := s.OpenChannel()
+	c.Send(1, &wire.QueueDeclare{Exclusive: true})
+	name := testfront.Expect[*wire.QueueDeclareOk](c, 1).Queue
 	if !strings.HasPrefix(name, "amq.gen-") {
 		t.Errorf("name %q", name)
 	}
-	c.send(1, &wire.QueueBind{Exchange: "amq.direct"})
-	expect[*wire.QueueBindOk](c, 1)
-	c.raw(publish(1, "amq.direct", name, "hello"))
-	c.send(1, &wire.BasicGet{})
-	m := expect[*wire.BasicGetOk](c, 1)
+	c.Send(1, &wire.QueueBind{Exchange: "amq.direct"})
+	testfront.Expect[*wire.QueueBindOk](c, 1)
+	c.Raw(testfront.Publish(1, "amq.direct", name, "hello"))
+	c.Send(1, &wire.BasicGet{})
+	m := testfront.Expect[*wire.BasicGetOk](c, 1)
 	if m.Exchange != "amq.direct" || m.RoutingKey != name || m.DeliveryTag != 1 || m.MessageCount != 0 {
 		t.Errorf("get-ok %+v", m)
 	}
 	for _, typ := range []byte{wire.FrameHeader, wire.FrameBody} {
-		if f, err := c.frame(); err != nil || f.Type != typ {
+		if f, err := c.Frame(); err != nil || f.Type != typ {
 			t.Fatalf("frame of type %d, %v; want type %d", f.Type, err, typ)
 		} else if typ == wire.FrameBody && string(f.Payload) != "hello" {
 			t.Errorf("body %q", f.Payload)
 		}
 	}
-	c.send(1, &wire.QueuePurge{})
-	if m := expect[*wire.QueuePurgeOk](c, 1); m.MessageCount != 0 {
+	c.Send(1, &wire.QueuePurge{})
+	if m := testfront.Expect[*wire.QueuePurgeOk](c, 1); m.MessageCount != 0 {
 		t.Errorf("purged %d", m.MessageCount)
 	}
-	c.send(1, &wire.QueueUnbind{Exchange: "amq.direct"})
-	expect[*wire.QueueUnbindOk](c, 1)
-	c.send(1, &wire.QueueDeclare{Queue: "line\r\nbreak", Exclusive: true})
-	if m := expect[*wire.QueueDeclareOk](c, 1); m.Queue != "linebreak" {
+	c.Send(1, &wire.QueueUnbind{Exchange: "amq.direct"})
+	testfront.Expect[*wire.QueueUnbindOk](c, 1)
+	c.Send(1, &wire.QueueDeclare{Queue: "line\r\nbreak", Exclusive: true})
+	if m := testfront.Expect[*wire.QueueDeclareOk](c, 1); m.Queue != "linebreak" {
 		t.Errorf("declared %q", m.Queue)
 	}
-	c.send(1, &wire.QueueDelete{Queue: name, NoWait: true})
-	c.send(1, &wire.QueueDelete{})
-	expect[*wire.QueueDeleteOk](c, 1)
+	c.Send(1, &wire.QueueDelete{Queue: name, NoWait: true})
+	c.Send(1, &wire.QueueDelete{})
+	testfront.Expect[*wire.QueueDeleteOk](c, 1)
 }
 
 func TestConsumerArguments(t *testing.T) {

@@ -1,6 +1,11 @@
 package amqp091
 
-import "github.com/brokerd/brokerd/amqp/wire"
+import (
+	"fmt"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend"
+)
 
 // expectation is the kind of frame that a channel is waiting for.
 type expectation uint8
@@ -42,17 +47,13 @@ func (ch *channel) header(payload []byte) error {
 		return wire.Errorf(wire.UnexpectedFrame, "expected content header for class %d, got one for class %d instead",
 			k.method.Class(), class).WithMethod(k.method)
 	}
-	if limit := ch.conn.opts.MaxMessageSize; !k.discard && size > uint64(limit) {
-		k.discard = true
-		k.failure = wire.Errorf(wire.PreconditionFailed, "message size %d is larger than configured max size %d", size, limit).
-			WithMethod(k.method)
-	}
 	if !k.discard {
-		if err := ch.pub.header(size, properties); err != nil {
-			return err
-		}
-		if size >= largeArrival {
-			ch.pub.admit(int64(size))
+		if err := ch.pub.Properties(size, properties); err != nil {
+			tooLarge, ok := softError(err)
+			if !ok {
+				return err
+			}
+			k.discard, k.failure = true, tooLarge.WithMethod(k.method)
 		}
 	}
 	k.remaining = size
@@ -75,7 +76,7 @@ func (ch *channel) body(b []byte) error {
 		return nil
 	}
 	if !k.discard {
-		ch.pub.body(b)
+		ch.pub.Body(b)
 	}
 	return ch.arrived(uint64(len(b)))
 }
@@ -100,7 +101,7 @@ func (ch *channel) endContent() error {
 	if discard {
 		return nil
 	}
-	return named(ch.pub.finish(), wire.KeyBasicPublish)
+	return named(ch.pub.Finish(), wire.KeyBasicPublish)
 }
 
 // misplaced is the error for a frame that does not follow the one before it.
@@ -114,4 +115,58 @@ func (ch *channel) misplaced() *wire.Error {
 		return wire.Errorf(wire.UnexpectedFrame, "expected content body, got non content body frame instead").WithMethod(k.method)
 	}
 	return wire.Errorf(wire.UnexpectedFrame, "expected method frame, got non method frame instead")
+}
+
+// directRead is the number of missing bytes from which a body frame is read straight into the body.
+const directRead = 16 << 10
+
+// directFrame is a body frame the rest of which is read straight into the body. Meanwhile nothing else of the connection is read.
+type directFrame struct {
+	ch    *channel // nil: there is none
+	pub   *frontend.Publisher
+	frame []byte // its payload and end octet, inside the body; Conn.Direct is the unread part
+}
+
+// startDirect begins to read the frame at the start of b, which is not all there, straight into its body. It returns false if that
+// cannot or need not be done. b is copied.
+func (c *conn) startDirect(b []byte) bool {
+	if len(b) < wire.FrameHeaderLen {
+		return false
+	}
+	typ, id, size := wire.ParseFrameHeader(b)
+	b = b[wire.FrameHeaderLen:]
+	if typ != wire.FrameBody || int(size)-len(b) < directRead {
+		return false
+	}
+	ch := c.channels[id]
+	if ch == nil || ch.busy.Load() || ch.state != channelOpen || !ch.content.wants(uint64(size)) {
+		return false
+	}
+	frame := ch.pub.BodyRoom(int(size))
+	c.direct = directFrame{ch: ch, pub: ch.pub, frame: frame}
+	c.Direct = frame[copy(frame, b):]
+	return true
+}
+
+// wants reports whether the payload of a body frame with the given size is a part of the message, rather than dropped.
+func (k *content) wants(size uint64) bool {
+	return k.expect == expectBody && !k.discard && !k.overrun && size <= k.remaining
+}
+
+// endDirect takes the frame that was read.
+func (c *conn) endDirect() error {
+	f := c.direct
+	c.direct, c.Direct = directFrame{}, nil
+	end := len(f.frame) - 1
+	if f.frame[end] != wire.FrameEnd {
+		return wire.MalformedFrame(wire.FrameBody, f.frame[:end], fmt.Sprintf("{invalid_frame_end_marker,%d}", f.frame[end]))
+	}
+	ch := f.ch
+	if ch.busy.Load() || ch.state != channelOpen || ch.pub != f.pub {
+		return nil // the channel was closed meanwhile because of something else, and drops what still comes
+	}
+	f.pub.BodyFilled(end)
+	c.touch(ch)
+	c.In.Sparse = true
+	return c.handled(ch, nil, ch.arrived(uint64(end)))
 }

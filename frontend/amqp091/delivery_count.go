@@ -15,15 +15,15 @@ const (
 )
 
 // count sets x-delivery-count in r, whose properties are valid until the next call. mu is held.
-func (o *outbox) count(r *block.Record, n uint32) {
+func (c *conn) count(r *block.Record, n uint32) {
 	var view wire.PropertyView
 	if err := wire.ScanProperties(r.Properties, &view); err != nil {
 		invariant.Broken("a delivery has no x-delivery-count", err) // checked when the message came in
 		return
 	}
-	r.Properties = appendCounted(o.counted[:0], r.Properties, n)
+	r.Properties = appendCounted(c.counted[:0], r.Properties, n)
 	if cap(r.Properties) <= maxCounted {
-		o.counted = r.Properties
+		c.counted = r.Properties
 	}
 }
 

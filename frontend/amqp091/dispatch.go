@@ -1,6 +1,9 @@
 package amqp091
 
-import "github.com/brokerd/brokerd/amqp/wire"
+import (
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wire"
+)
 
 // frame handles a frame of this channel. It returns a method that may wait, which the caller must have executed by the channel's
 // goroutine. Only the owner calls it.
@@ -35,30 +38,39 @@ func (ch *channel) dispatch(payload []byte) (wait wire.Method, err error) {
 	switch key {
 	case wire.KeyBasicPublish:
 		// What follows an acknowledgement that closes the channel is not published.
-		if err := ch.del.apply(); err != nil {
+		if err := ch.del.Apply(); err != nil {
 			return nil, err
 		}
-		if err := ch.pub.begin(payload[methodIDs:]); err != nil {
-			return nil, named(err, key)
+		if args := payload[methodIDs:]; !ch.pub.SameRoute(args) {
+			m, err := wire.ParsePublish(args)
+			if m.Immediate {
+				err = wire.Errorf(wire.NotImplemented, "immediate=true")
+			}
+			if err == nil {
+				err = ch.pub.Route(args, m.Exchange, m.RoutingKey, m.Mandatory)
+			}
+			if err != nil {
+				return nil, named(err, key)
+			}
 		}
 		ch.beginContent(key, nil)
 		return nil, nil
 	case wire.KeyBasicAck:
 		tag, multiple, err := wire.ParseAck(payload[methodIDs:])
 		if err == nil {
-			err = ch.del.ack(tag, multiple)
+			err = ch.del.Settle(tag, multiple, queue.Ack, key)
 		}
 		return nil, named(err, key)
 	case wire.KeyBasicNack:
 		tag, multiple, requeue, err := wire.ParseNack(payload[methodIDs:])
 		if err == nil {
-			err = ch.del.nack(tag, multiple, requeue)
+			err = ch.del.Settle(tag, multiple, outcome(requeue, queue.Release), key)
 		}
 		return nil, named(err, key)
 	case wire.KeyBasicReject:
 		tag, requeue, err := wire.ParseReject(payload[methodIDs:])
 		if err == nil {
-			err = ch.del.reject(tag, requeue)
+			err = ch.del.Settle(tag, false, outcome(requeue, queue.Requeue), key)
 		}
 		return nil, named(err, key)
 
@@ -68,18 +80,18 @@ func (ch *channel) dispatch(payload []byte) (wait wire.Method, err error) {
 		wire.KeyTxCommit, wire.KeyTxRollback, wire.KeyChannelClose:
 		m, err := parseMethod(payload)
 		if err == nil {
-			err = ch.del.apply()
+			err = ch.del.Apply()
 		}
 		return m, err
 	}
 	m, err := parseMethod(payload)
 	if err == nil {
-		err = ch.del.apply()
+		err = ch.del.Apply()
 	}
 	if err != nil {
 		return nil, err
 	}
-	if !ch.conn.hasRoom() || ch.pub.outgoing.waiting() {
+	if !ch.conn.Out.HasRoom() || ch.pub.ReturnsPending() {
 		return m, nil // its answer has to wait, so the channel's goroutine does
 	}
 	return nil, named(ch.immediate(m), key)
@@ -124,7 +136,8 @@ func (ch *channel) execute(m wire.Method) error {
 	case *wire.BasicConsume:
 		return ch.basicConsume(m)
 	case *wire.BasicCancel:
-		ch.del.cancel(m.ConsumerTag, m.NoWait)
+		ch.del.Cancel(m.ConsumerTag)
+		ch.reply(m.NoWait, &wire.BasicCancelOk{ConsumerTag: m.ConsumerTag})
 		return nil
 	case *wire.QueueDeclare:
 		return ch.queueDeclare(m)
@@ -180,9 +193,9 @@ func (ch *channel) frameNotOpen(f wire.Frame) error {
 		}
 		return nil // was sent before the client knew
 	}
-	if n := ch.conn.openChannels.Load(); n >= int32(ch.conn.channelMax) {
+	if n := ch.conn.Channels(); n >= int(ch.conn.ChannelMax) {
 		return wire.Errorf(wire.NotAllowed, "number of channels opened (%d) has reached the negotiated channel_max (%d)",
-			n, ch.conn.channelMax)
+			n, ch.conn.ChannelMax)
 	}
 	if f.Type != wire.FrameMethod {
 		return ch.misplaced()
@@ -194,4 +207,13 @@ func (ch *channel) frameNotOpen(f wire.Frame) error {
 		return wire.Errorf(wire.ChannelError, "expected 'channel.open'").WithMethod(key)
 	}
 	return named(ch.open(), key)
+}
+
+// outcome returns how if the message is to be requeued. Queues with retries count basic.reject as a
+// failed delivery, but not basic.nack (docs/behaviour.md 11.19).
+func outcome(requeue bool, how queue.Outcome) queue.Outcome {
+	if requeue {
+		return how
+	}
+	return queue.Drop
 }

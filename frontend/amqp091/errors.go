@@ -6,13 +6,11 @@ import (
 	"strings"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend"
 )
 
 // errUnreadable: the client sent something after which RabbitMQ just closes the socket.
 var errUnreadable = errors.New("unreadable method")
-
-// errEnding: the connection is being ended from outside its reader, which says why.
-var errEnding = errors.New("connection is ending")
 
 // errInternal is what a client is told when something failed that should not.
 var errInternal = &wire.Error{Code: wire.InternalError, Text: wire.InternalError.String()}
@@ -39,18 +37,12 @@ func softError(err error) (*wire.Error, bool) {
 	return e, true
 }
 
-// isLocked reports whether err is the refusal of another connection's exclusive queue.
-func isLocked(err error) bool {
-	e, ok := errors.AsType[*wire.Error](err)
-	return ok && e.Code == wire.ResourceLocked
-}
-
 // internal turns err into an AMQP error. Anything that is not one is logged and becomes an internal error.
 func (c *conn) internal(err error) *wire.Error {
 	if e, ok := errors.AsType[*wire.Error](err); ok {
 		return e
 	}
-	c.log.Error("internal error", "user", c.userName(), "vhost", c.vhost, "cause", err)
+	c.Log.Error("internal error", "user", c.UserName(), "vhost", c.VHost, "cause", err)
 	return errInternal
 }
 
@@ -59,10 +51,8 @@ func (c *conn) classify(err error) error {
 	if errors.Is(err, errUnreadable) {
 		return err
 	}
-	if errors.Is(err, errEnding) {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		return c.cause
+	if errors.Is(err, frontend.ErrEnding) {
+		return c.Cause()
 	}
 	return c.internal(err)
 }

@@ -3,10 +3,10 @@ package amqp091
 import (
 	"errors"
 	"fmt"
-	"syscall"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend"
 )
 
 // refusal is an error of the handshake that the client is not told: the connection is closed after a pause.
@@ -17,80 +17,55 @@ func (r *refusal) Unwrap() error { return r.err }
 
 func refuse(format string, args ...any) error { return &refusal{fmt.Errorf(format, args...)} }
 
-// errGreeted: the client sent another protocol header and was told ours.
-var errGreeted = errors.New("unsupported protocol")
-
-// finish ends the connection for the given reason: it gives back everything the connection holds, and only then takes leave of
-// the client, so that a client that reconnects after that finds exclusive queues gone.
-func (c *conn) finish(err error) {
-	c.stopMonitor()
-	c.logEnd(err)
-	c.reportRead()
-	c.teardown()
-	timeout := c.opts.CloseTimeout
-	if c.heartbeat > 0 {
-		timeout = min(timeout, c.heartbeat)
+// Goodbye implements frontend.Client.
+func (c *conn) Goodbye(err error) {
+	timeout := c.Options().CloseTimeout
+	if c.Heartbeat > 0 {
+		timeout = min(timeout, c.Heartbeat)
 	}
 	wireErr, isWire := errors.AsType[*wire.Error](err)
 	var refused *refusal
 	switch {
-	case errors.Is(err, errClosedByClient):
-		c.out.sendMethod(0, &wire.ConnectionCloseOk{})
+	case errors.Is(err, frontend.ErrClosedByClient):
+		c.send(0, &wire.ConnectionCloseOk{})
 		c.linger(timeout, false)
 	case errors.As(err, &refused):
 		if isWire {
 			c.sendClose(wireErr)
-			c.linger(c.opts.LoginDelay, true)
+			c.linger(c.Options().LoginDelay, true)
 		} else {
-			c.pause(c.opts.LoginDelay)
+			c.pause(c.Options().LoginDelay)
 		}
 	case isWire:
 		c.sendClose(wireErr)
 		c.linger(timeout, true)
 	}
-	c.out.close(flushTimeout)
-	if c.tls != nil {
-		_ = c.tls.Close() // says goodbye, which plain TCP does by itself
-		c.tlsBuffer.release()
-	}
-	_ = c.nc.Close()
-	c.in.release()
 }
 
-// flushTimeout bounds the wait for the last bytes to be written.
-const flushTimeout = time.Second
-
 func (c *conn) sendClose(e *wire.Error) {
-	c.out.sendMethod(0, &wire.ConnectionClose{
+	c.send(0, &wire.ConnectionClose{
 		ReplyCode: e.Code, ReplyText: e.Text, ClassID: e.Method.Class(), MethodID: e.Method.Method(),
 	})
 }
 
-// teardown closes all channels and deletes exclusive queues.
-func (c *conn) teardown() {
-	c.srv.closing(c)
+// Release implements frontend.Client.
+func (c *conn) Release() {
 	for _, ch := range c.channels {
 		ch.wait()
 		ch.release()
 	}
 	c.channels, c.last, c.dirty = nil, nil, nil
-	if c.access != nil {
-		c.access.Close()
-	}
-	c.srv.closed(c)
 }
 
 // linger reads and drops what the client still sends until it closes the socket, or until connection.close-ok when closeOk is
 // set, but at most for timeout. Closing a socket at once could destroy what was written to it.
 func (c *conn) linger(timeout time.Duration, closeOk bool) {
-	c.mu.Lock()
 	// The connection may have been ended from outside: that is what is being done. From here on only abort ends it earlier.
-	_ = c.nc.SetReadDeadline(time.Now().Add(timeout))
-	c.mu.Unlock()
-	skip := len(c.direct.rest) // bytes of a frame that are still to come
+	c.SetReadDeadline(time.Now().Add(timeout))
+	skip := len(c.Direct) // bytes of a frame that are still to come
 	need := wire.FrameOverhead
 	for {
-		data := c.in.unread()
+		data := c.In.Unread()
 		used := 0
 		for {
 			n := min(skip, len(data)-used)
@@ -116,11 +91,11 @@ func (c *conn) linger(timeout time.Duration, closeOk bool) {
 					return
 				}
 			case wire.KeyConnectionClose:
-				c.out.sendMethod(0, &wire.ConnectionCloseOk{}) // both sides closed at the same time
+				c.send(0, &wire.ConnectionCloseOk{}) // both sides closed at the same time
 			}
 		}
-		c.in.consume(used)
-		if err := c.in.fill(need); err != nil {
+		c.In.Consume(used)
+		if err := c.In.Fill(need); err != nil {
 			return
 		}
 		need = wire.FrameOverhead
@@ -136,30 +111,6 @@ func (c *conn) pause(d time.Duration) {
 	defer t.Stop()
 	select {
 	case <-t.C:
-	case <-c.interrupt:
+	case <-c.Ending():
 	}
-}
-
-// logEnd writes one line about the end of the connection. Clients that come and go are not worth a line in production.
-func (c *conn) logEnd(err error) {
-	log := c.log.With("user", c.userName(), "vhost", c.vhost, "name", c.name, "duration", time.Since(c.born).Round(time.Millisecond))
-	switch {
-	case errors.Is(err, errClosedByClient), errors.Is(err, errAborted), errors.Is(err, errGreeted), c.user == nil && isDisconnect(err):
-		log.Debug("connection ended", "cause", err)
-	case isDisconnect(err):
-		log.Warn("client closed the connection without connection.close", "cause", err)
-	default:
-		log.Warn("connection closed", "cause", err)
-	}
-}
-
-func (c *conn) userName() string {
-	if c.user == nil {
-		return ""
-	}
-	return c.user.Name
-}
-
-func isReset(err error) bool {
-	return errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 )
 
 func rawFrame(typ byte, channel uint16, payload string) []byte {
@@ -21,7 +23,7 @@ func contentHeader(size uint64, class, weight uint16, properties string) []byte 
 
 // TestFrames sends bytes on a connection with channel 1 and looks at the outcome.
 func TestFrames(t *testing.T) {
-	s := startServer(t, Options{})
+	s := startServer(t, frontend.Options{})
 	begin := wire.AppendPublish(nil, 1, "", "nowhere", false)
 	qos := wire.AppendMethod(nil, 1, &wire.BasicQos{})
 	badEnd := bytes.Clone(qos)
@@ -83,22 +85,22 @@ func TestFrames(t *testing.T) {
 		{"heartbeat", [][]byte{rawFrame(wire.FrameHeartbeat, 0, ""), qos}, "ok", 0},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			c := s.openChannel()
-			c.t = t
-			c.channel(2)
-			c.raw(bytes.Join(tc.input, nil))
+			c := s.OpenChannel()
+			c.T = t
+			c.Channel(2)
+			c.Raw(bytes.Join(tc.input, nil))
 			switch tc.text {
 			case "":
-				c.expectEnd()
+				c.ExpectEnd()
 			case "ok":
-				expect[*wire.BasicQosOk](c, 1)
+				testfront.Expect[*wire.BasicQosOk](c, 1)
 			case "nothing":
-				c.sync(2)
+				c.Sync(2)
 			default:
-				c.expectClose(0, tc.text, tc.method)
+				c.ExpectClose(0, tc.text, tc.method)
 				// What is still on its way must not disturb the leave-taking.
-				c.raw(bytes.Join([][]byte{publish(2, "", "x", "y"), wire.AppendMethod(nil, 0, &wire.ConnectionCloseOk{})}, nil))
-				c.expectEnd()
+				c.Raw(bytes.Join([][]byte{testfront.Publish(2, "", "x", "y"), wire.AppendMethod(nil, 0, &wire.ConnectionCloseOk{})}, nil))
+				c.ExpectEnd()
 			}
 		})
 	}
@@ -106,58 +108,58 @@ func TestFrames(t *testing.T) {
 
 // TestFramesByteByByte cuts a message at every position.
 func TestFramesByteByByte(t *testing.T) {
-	s := startServer(t, Options{})
-	c := s.openChannel()
-	c.send(1, &wire.QueueDeclare{Exclusive: true})
-	name := expect[*wire.QueueDeclareOk](c, 1).Queue
-	for _, b := range publish(1, "", name, "body") {
-		c.raw([]byte{b})
+	s := startServer(t, frontend.Options{})
+	c := s.OpenChannel()
+	c.Send(1, &wire.QueueDeclare{Exclusive: true})
+	name := testfront.Expect[*wire.QueueDeclareOk](c, 1).Queue
+	for _, b := range testfront.Publish(1, "", name, "body") {
+		c.Raw([]byte{b})
 	}
 	for _, b := range wire.AppendMethod(nil, 1, &wire.BasicGet{Queue: name, NoAck: true}) {
-		c.raw([]byte{b})
+		c.Raw([]byte{b})
 	}
-	expect[*wire.BasicGetOk](c, 1)
+	testfront.Expect[*wire.BasicGetOk](c, 1)
 }
 
 func TestMessageTooLarge(t *testing.T) {
-	s := startServer(t, Options{MaxMessageSize: 1000})
-	c := s.openChannel()
-	c.send(1, &wire.QueueDeclare{Exclusive: true})
-	name := expect[*wire.QueueDeclareOk](c, 1).Queue
-	c.raw(publish(1, "", name, string(make([]byte, 1000))))
-	c.sync(1)
-	c.raw(wire.AppendPublish(nil, 1, "", name, false))
-	c.raw(contentHeader(1001, 60, 0, ""))
-	c.raw(rawFrame(wire.FrameBody, 1, string(make([]byte, 1000))))
-	c.channel(2) // the error comes after the body
-	c.raw(rawFrame(wire.FrameBody, 1, "x"))
-	c.expectClose(1, "PRECONDITION_FAILED - message size 1001 is larger than configured max size 1000", wire.KeyBasicPublish)
+	s := startServer(t, frontend.Options{MaxMessageSize: 1000})
+	c := s.OpenChannel()
+	c.Send(1, &wire.QueueDeclare{Exclusive: true})
+	name := testfront.Expect[*wire.QueueDeclareOk](c, 1).Queue
+	c.Raw(testfront.Publish(1, "", name, string(make([]byte, 1000))))
+	c.Sync(1)
+	c.Raw(wire.AppendPublish(nil, 1, "", name, false))
+	c.Raw(contentHeader(1001, 60, 0, ""))
+	c.Raw(rawFrame(wire.FrameBody, 1, string(make([]byte, 1000))))
+	c.Channel(2) // the error comes after the body
+	c.Raw(rawFrame(wire.FrameBody, 1, "x"))
+	c.ExpectClose(1, "PRECONDITION_FAILED - message size 1001 is larger than configured max size 1000", wire.KeyBasicPublish)
 }
 
 func TestInterleavedPublishes(t *testing.T) {
-	s := startServer(t, Options{})
-	c := s.openChannel()
-	c.channel(2)
-	c.send(1, &wire.QueueDeclare{Exclusive: true})
-	name := expect[*wire.QueueDeclareOk](c, 1).Queue
-	one, two := publish(1, "", name, "ab"), publish(2, "", name, "AB")
+	s := startServer(t, frontend.Options{})
+	c := s.OpenChannel()
+	c.Channel(2)
+	c.Send(1, &wire.QueueDeclare{Exclusive: true})
+	name := testfront.Expect[*wire.QueueDeclareOk](c, 1).Queue
+	one, two := testfront.Publish(1, "", name, "ab"), testfront.Publish(2, "", name, "AB")
 	for _, b := range [][]byte{one, two} {
 		_, n, err := wire.ParseFrame(b, 0)
 		check(err)
-		c.raw(b[:n])
+		c.Raw(b[:n])
 	}
 	for _, b := range [][]byte{one, two} {
 		_, n, _ := wire.ParseFrame(b, 0)
-		c.raw(b[n:])
+		c.Raw(b[n:])
 	}
-	c.sync(2)
+	c.Sync(2)
 	bodies := map[string]bool{}
 	for range 2 {
-		c.send(1, &wire.BasicGet{Queue: name, NoAck: true})
-		expect[*wire.BasicGetOk](c, 1)
-		_, err := c.frame()
+		c.Send(1, &wire.BasicGet{Queue: name, NoAck: true})
+		testfront.Expect[*wire.BasicGetOk](c, 1)
+		_, err := c.Frame()
 		check(err)
-		f, err := c.frame()
+		f, err := c.Frame()
 		check(err)
 		bodies[string(f.Payload)] = true
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -20,7 +22,7 @@ func (loopbackPipe) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127
 // FuzzConnection sends bytes to a connection: from the start, or behind a handshake with channel 1 open, as they are or cut
 // into well-formed frames. Whatever comes, the server must not panic and the connection must end with its client.
 func FuzzConnection(f *testing.F) {
-	handshake := wire.AppendMethod([]byte(wire.ProtocolHeader), 0, startOk())
+	handshake := wire.AppendMethod([]byte(wire.ProtocolHeader), 0, testfront.StartOk())
 	handshake = wire.AppendMethod(handshake, 0, &wire.ConnectionTuneOk{ChannelMax: 10, FrameMax: 131072})
 	handshake = wire.AppendMethod(handshake, 0, &wire.ConnectionOpen{VirtualHost: "/"})
 	handshake = wire.AppendMethod(handshake, 1, &wire.ChannelOpen{})
@@ -38,17 +40,19 @@ func FuzzConnection(f *testing.F) {
 		all = wire.AppendMethod(all, 1, m)
 		f.Add(byte(asIs), wire.AppendMethod(nil, 1, m))
 	}
-	all = append(all, publish(1, "amq.headers", "k", "body")...)
+	all = append(all, testfront.Publish(1, "amq.headers", "k", "body")...)
 	f.Add(byte(asIs), all)
 	f.Add(byte(framed), []byte("\x01\x01\x04\x00\x3c\x00\x28\x02\x01\x02ab\x03\x01\x01x"))
 
-	s, err := New(Options{LoginDelay: time.Millisecond, CloseTimeout: time.Millisecond, HandshakeTimeout: 50 * time.Millisecond},
+	s, err := frontend.New(frontend.Options{LoginDelay: time.Millisecond, CloseTimeout: time.Millisecond, HandshakeTimeout: 50 * time.Millisecond},
 		testBroker{node, &gate{}}, slog.New(slog.DiscardHandler))
 	check(err)
 	f.Cleanup(func() { check(s.Shutdown(context.Background(), "end")) })
+	gone := func() uint64 { return s.Stats().ConnectionsClosed + s.Stats().HandshakesFailed }
 	f.Fuzz(func(t *testing.T, mode byte, data []byte) {
 		near, far := net.Pipe()
-		s.ServeConn(loopbackPipe{far})
+		before := gone()
+		s.ServeConn(protocol, nil, loopbackPipe{far})
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
@@ -65,9 +69,7 @@ func FuzzConnection(f *testing.F) {
 		_ = near.Close()
 		<-ended
 		testwait.Until(t, "ended", func() bool {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			return len(s.conns) == 0
+			return gone() > before
 		})
 	})
 }

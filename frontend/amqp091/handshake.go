@@ -1,127 +1,47 @@
 package amqp091
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"net"
-	"strconv"
+	"strings"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/frontend/transport"
 )
 
 // initialFrameMax bounds frames until frame-max is negotiated. Tokens in credentials can be longer than the 4096 bytes that AMQP
 // grants.
 const initialFrameMax = 8192
 
-// handshake brings the connection from its protocol header to connection.open-ok. A *refusal closes the socket after a pause,
-// another *wire.Error is sent to the client, anything else closes the socket at once.
-func (c *conn) handshake() error {
-	if err := c.nc.SetReadDeadline(time.Now().Add(c.opts.HandshakeTimeout)); err != nil {
+// Handshake implements frontend.Client: it runs from the protocol header to connection.open-ok.
+// A *refusal closes the socket after a pause, any other *wire.Error is sent to the client, and
+// every other error closes the socket at once.
+func (c *conn) Handshake() error {
+	if err := c.protocolHeader(); err != nil {
 		return err
 	}
-	if c.interrupted() { // the deadline may have replaced the one that end has set
-		return errAborted
-	}
-	if c.proxied {
-		if err := c.proxyHeader(); err != nil {
-			return err
-		}
-	}
-	if c.tls != nil {
-		if err := c.secure(); err != nil {
-			return err
-		}
-	}
-	version, err := c.protocolHeader()
-	if err != nil {
-		return err
-	}
-	if err := c.login(version); err != nil {
+	if err := c.login(); err != nil {
 		return err
 	}
 	if err := c.tune(); err != nil {
 		return err
 	}
-	if err := c.openVHost(); err != nil {
-		return err
-	}
-	if err := c.opened(); err != nil {
-		return err
-	}
-	// The deletion of a vhost or user ends this connection, too, from now on. It may have come too late for that.
-	if err := c.access.Revoked(); err != nil {
-		return err
-	}
-	c.access.Announce(c.announcement)
-	return nil
-}
-
-// opened notes that the handshake is complete.
-func (c *conn) opened() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.cause != nil {
-		return c.cause
-	}
-	c.isOpen = true
-	return c.nc.SetReadDeadline(time.Time{})
-}
-
-// title names the connection to people, as RabbitMQ does.
-func (c *conn) title() string {
-	if t := c.titled.Load(); t != nil {
-		return *t
-	}
-	t := c.peer.String() + titleArrow + c.local.String()
-	c.titled.Store(&t)
-	return t
-}
-
-// titleArrow stands between the addresses of a title.
-const titleArrow = " -> "
-
-// announcement is what the event of an open connection says beside user and vhost, by RabbitMQ's names.
-func (c *conn) announcement() wire.Table {
-	peer, local := c.peer.String(), c.local.String()
-	t := wire.Table{
-		{Name: "name", Value: wire.String(c.title())},
-		{Name: "protocol", Value: wire.String("{0,9,1}")},
-		{Name: "channel_max", Value: wire.Int64(int64(c.channelMax))},
-		{Name: "frame_max", Value: wire.Int64(int64(c.frameMax))},
-		{Name: "timeout", Value: wire.Int64(int64(c.heartbeat / time.Second))},
-	}
-	t = append(t, wire.Field{Name: "ssl", Value: wire.Bool(c.tlsSession != nil)},
-		wire.Field{Name: "auth_mechanism", Value: wire.String(c.mechanism)})
-	if c.tlsSession != nil {
-		t = append(t, wire.Field{Name: "ssl_protocol", Value: wire.String(c.tlsSession.version)},
-			wire.Field{Name: "ssl_cipher", Value: wire.String(c.tlsSession.cipher)},
-			wire.Field{Name: "peer_cert_subject", Value: wire.String(c.tlsSession.subject())})
-	}
-	if c.name != "" {
-		t = append(t, wire.Field{Name: "user_provided_name", Value: wire.String(c.name)})
-	}
-	for _, end := range []struct{ prefix, address string }{{"peer_", peer}, {"", local}} {
-		if host, port, err := net.SplitHostPort(end.address); err == nil {
-			n, _ := strconv.ParseInt(port, 10, 64)
-			t = append(t, wire.Field{Name: end.prefix + "host", Value: wire.String(host)},
-				wire.Field{Name: end.prefix + "port", Value: wire.Int64(n)})
-		}
-	}
-	return t
+	return c.openVHost()
 }
 
 // protocolHeader reads the protocol header and answers it with connection.start, or with the header of the version that is
-// spoken here. It returns the version that the client asked for.
-func (c *conn) protocolHeader() (version [2]byte, err error) {
-	for len(c.in.unread()) < len(wire.ProtocolHeader) {
-		if err := c.in.fill(len(wire.ProtocolHeader)); err != nil {
-			return version, err
+// spoken here.
+func (c *conn) protocolHeader() error {
+	var version [2]byte
+	for len(c.In.Unread()) < len(wire.ProtocolHeader) {
+		if err := c.In.Fill(len(wire.ProtocolHeader)); err != nil {
+			return err
 		}
 	}
-	header := c.in.unread()[:len(wire.ProtocolHeader)]
+	header := c.In.Unread()[:len(wire.ProtocolHeader)]
 	switch string(header) {
 	case wire.ProtocolHeader, "AMQP\x01\x01\x00\x09":
 		version = [2]byte{0, 9}
@@ -129,56 +49,35 @@ func (c *conn) protocolHeader() (version [2]byte, err error) {
 		// RabbitMQ greets clients of AMQP 0-8 in kind. They get this far, and as long as they use what 0-9-1 did not change.
 		version = [2]byte{8, 0}
 	default:
-		c.log.Warn("client does not speak AMQP 0-9-1", "header", fmt.Sprintf("%q", header), "looks like", foreign(header))
-		c.out.sendRaw([]byte(wire.ProtocolHeader))
-		return version, errGreeted
+		c.Log.Warn("client does not speak AMQP 0-9-1", "header", fmt.Sprintf("%q", header), "looks like", transport.GuessProtocol(header))
+		c.Out.Send([]byte(wire.ProtocolHeader))
+		return frontend.ErrWrongProtocol
 	}
-	c.in.consume(len(wire.ProtocolHeader))
-	c.out.answer(0, &wire.ConnectionStart{
+	c.In.Consume(len(wire.ProtocolHeader))
+	c.answer(0, &wire.ConnectionStart{
 		VersionMajor: version[0], VersionMinor: version[1],
-		ServerProperties: c.opts.serverProperties(c.srv.broker.ClusterName(), version == [2]byte{0, 9}),
-		Mechanisms:       c.mechanisms(),
+		ServerProperties: c.protocol.opts.serverProperties(c.ClusterName(), version == [2]byte{0, 9}),
+		Mechanisms:       strings.Join(c.Mechanisms(), " "),
 		Locales:          "en_US",
 	})
-	return version, nil
-}
-
-// foreign names the protocols that are often sent to the AMQP port by mistake.
-func foreign(header []byte) string {
-	switch {
-	case bytes.HasPrefix(header, []byte("GET ")), bytes.HasPrefix(header, []byte("POST ")), bytes.HasPrefix(header, []byte("HEAD ")):
-		return "HTTP"
-	case header[0] == 0x16 && header[1] == 3:
-		return "TLS"
-	case bytes.HasPrefix(header, []byte("PRI * HT")):
-		return "gRPC, which is for admin.listen"
-	case bytes.HasPrefix(header, []byte("BRKD")):
-		return "another node, whose cluster.join or cluster.initial should name the address of cluster.listen"
-	case bytes.HasPrefix(header, []byte("AMQP\x03\x01")), bytes.HasPrefix(header, []byte("AMQP\x00\x01")):
-		return "AMQP 1.0"
-	case bytes.HasPrefix(header, []byte("AMQP")):
-		return "AMQP"
-	case bytes.HasPrefix(header, []byte("PROXY")), bytes.HasPrefix(header, []byte("\r\n\r\n\x00")):
-		return "PROXY protocol from an address that is not trusted"
-	}
-	return "unknown"
+	return nil
 }
 
 // next reads one frame, heartbeats aside. Its payload is valid until the next read.
 func (c *conn) next() (wire.Frame, error) {
 	for {
-		data := c.in.unread()
-		f, n, err := wire.ParseFrame(data, c.frameMax)
+		data := c.In.Unread()
+		f, n, err := wire.ParseFrame(data, c.FrameMax)
 		if err != nil {
 			return f, err
 		}
 		if n == 0 {
-			if err := c.in.fill(frameNeed(data)); err != nil {
+			if err := c.In.Fill(frameNeed(data)); err != nil {
 				return f, err
 			}
 			continue
 		}
-		c.in.consume(n)
+		c.In.Consume(n)
 		if f.Type == wire.FrameHeartbeat && f.Channel == 0 {
 			continue
 		}
@@ -219,38 +118,24 @@ func expectBeforeLogin[M wire.Method](c *conn) (M, error) {
 func silent(err error) error { return errors.New(err.Error()) }
 
 // login answers connection.start-ok: it authenticates the client.
-func (c *conn) login(version [2]byte) error {
+func (c *conn) login() error {
 	m, err := expectBeforeLogin[*wire.ConnectionStartOk](c)
 	if err != nil {
 		return err
 	}
 	c.caps = clientCapabilities(m.ClientProperties)
-	if name, ok := m.ClientProperties.Get("connection_name"); ok {
-		c.name = name.Str
-	}
-	if encoded := m.ClientProperties.Encode(); len(encoded) <= maxClientProperties {
-		c.properties = encoded
-	}
-	c.mechanism = m.Mechanism
-	var user string
-	if c.user, user, err = c.authenticate(m.Mechanism, m.Response); err != nil {
-		if refused, ok := errors.AsType[*refusal](err); ok {
-			return refused
-		}
-		if errors.Is(err, cluster.ErrLoginDelayed) {
-			return err // the client comes back, which it might not after a refusal
-		}
-		c.srv.stats.loginsRefused.Add(1)
-		c.log.Warn("login refused", "user", user, "mechanism", m.Mechanism, "cause", err)
-		if !c.caps.authenticationFailureClose {
-			return refuse("login refused")
-		}
+	c.SetProperties(m.ClientProperties)
+	switch err := c.Login(m.Mechanism, m.Response); {
+	case errors.Is(err, cluster.ErrLoginDelayed):
+		return err // the client retries, which it might not do after a refusal
+	case errors.Is(err, frontend.ErrLoginRefused) && c.caps.authenticationFailureClose:
 		return &refusal{wire.Errorf(wire.AccessRefused,
 			"Login was refused using authentication mechanism %s. For details see the broker logfile.", m.Mechanism)}
+	case err != nil:
+		return &refusal{silent(err)}
 	}
-	c.srv.stats.loginsAccepted.Add(1)
-	c.out.answer(0, &wire.ConnectionTune{
-		ChannelMax: c.opts.ChannelMax, FrameMax: c.opts.FrameMax, Heartbeat: c.opts.heartbeatSeconds(),
+	c.answer(0, &wire.ConnectionTune{
+		ChannelMax: c.protocol.opts.ChannelMax, FrameMax: c.protocol.opts.FrameMax, Heartbeat: c.protocol.opts.heartbeatSeconds(),
 	})
 	return nil
 }
@@ -275,15 +160,14 @@ func (c *conn) tune() error {
 	if err != nil {
 		return err
 	}
-	if err := negotiated("channel_max", uint32(m.ChannelMax), 1, uint32(c.opts.ChannelMax)); err != nil {
+	if err := negotiated("channel_max", uint32(m.ChannelMax), 1, uint32(c.protocol.opts.ChannelMax)); err != nil {
 		return err
 	}
-	if err := negotiated("frame_max", m.FrameMax, wire.FrameMinSize, c.opts.FrameMax); err != nil {
+	if err := negotiated("frame_max", m.FrameMax, wire.FrameMinSize, c.protocol.opts.FrameMax); err != nil {
 		return err
 	}
-	c.channelMax, c.frameMax = m.ChannelMax, m.FrameMax
-	c.heartbeat = time.Duration(m.Heartbeat) * time.Second
-	c.startMonitor()
+	c.ChannelMax, c.FrameMax = m.ChannelMax, m.FrameMax
+	c.StartMonitor(time.Duration(m.Heartbeat) * time.Second)
 	return nil
 }
 
@@ -310,21 +194,13 @@ func (c *conn) openVHost() error {
 	case *wire.ConnectionOpen:
 		open = m
 	case *wire.ConnectionClose:
-		return errClosedByClient
+		return frontend.ErrClosedByClient
 	default:
 		return wire.Errorf(wire.ChannelError, "unexpected method in connection state opening").WithMethod(m.Key())
 	}
-	c.counted = c.srv.admit()
-	if !c.counted {
-		return wire.Errorf(wire.NotAllowed, "connection refused: node connection limit (%d) is reached", c.opts.MaxConnections).
-			WithMethod(open.Key())
-	}
-	access, err := c.srv.broker.Open(c.user, open.VirtualHost, c.id)
-	if err != nil {
+	if err := c.Open(open.VirtualHost); err != nil {
 		return named(c.internal(err), open.Key())
 	}
-	c.access, c.vhost = access, open.VirtualHost
-	c.out.sendMethod(0, &wire.ConnectionOpenOk{})
-	c.log.Debug("connection open", "user", c.user.Name, "vhost", c.vhost, "name", c.name)
+	c.send(0, &wire.ConnectionOpenOk{})
 	return nil
 }

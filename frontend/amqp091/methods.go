@@ -6,6 +6,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/frontend"
 )
 
 // lineBreaks removes what RabbitMQ removes from the names of queues and exchanges.
@@ -37,7 +38,7 @@ func (ch *channel) reply(noWait bool, m wire.Method) {
 }
 
 func (ch *channel) exchangeDeclare(m *wire.ExchangeDeclare) error {
-	err := ch.conn.access.DeclareExchange(cluster.ExchangeSpec{
+	err := ch.conn.Access.DeclareExchange(cluster.ExchangeSpec{
 		Name: cleanName(m.Exchange), Type: m.Type,
 		Passive: m.Passive, Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal,
 		Arguments: m.Arguments,
@@ -55,7 +56,7 @@ func (ch *channel) exchangeDeclare(m *wire.ExchangeDeclare) error {
 }
 
 func (ch *channel) exchangeDelete(m *wire.ExchangeDelete) error {
-	if err := ch.conn.access.DeleteExchange(cleanName(m.Exchange), m.IfUnused); err != nil {
+	if err := ch.conn.Access.DeleteExchange(cleanName(m.Exchange), m.IfUnused); err != nil {
 		return err
 	}
 	ch.reply(m.NoWait, &wire.ExchangeDeleteOk{})
@@ -63,7 +64,7 @@ func (ch *channel) exchangeDelete(m *wire.ExchangeDelete) error {
 }
 
 func (ch *channel) exchangeBind(m *wire.ExchangeBind) error {
-	if err := ch.conn.access.BindExchange(cluster.BindingSpec{
+	if err := ch.conn.Access.BindExchange(cluster.BindingSpec{
 		Source: cleanName(m.Source), Destination: cleanName(m.Destination), RoutingKey: m.RoutingKey, Arguments: m.Arguments,
 	}); err != nil {
 		return err
@@ -73,7 +74,7 @@ func (ch *channel) exchangeBind(m *wire.ExchangeBind) error {
 }
 
 func (ch *channel) exchangeUnbind(m *wire.ExchangeUnbind) error {
-	if err := ch.conn.access.UnbindExchange(cluster.BindingSpec{
+	if err := ch.conn.Access.UnbindExchange(cluster.BindingSpec{
 		Source: cleanName(m.Source), Destination: cleanName(m.Destination), RoutingKey: m.RoutingKey, Arguments: m.Arguments,
 	}); err != nil {
 		return err
@@ -83,19 +84,14 @@ func (ch *channel) exchangeUnbind(m *wire.ExchangeUnbind) error {
 }
 
 func (ch *channel) queueDeclare(m *wire.QueueDeclare) error {
-	name := cleanName(m.Queue)
-	if isReplyQueue(name) {
-		return ch.declareReplies(name, m.NoWait)
-	}
-	info, err := ch.conn.access.DeclareQueue(cluster.QueueSpec{
-		Name:    name,
+	info, err := ch.conn.DeclareQueue(cluster.QueueSpec{
+		Name:    cleanName(m.Queue),
 		Passive: m.Passive, Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete,
 		Arguments: m.Arguments,
 	})
 	if err != nil {
 		return err
 	}
-	ch.conn.srv.stats.queuesDeclared.Add(1)
 	ch.lastQueue = info.Name
 	ch.reply(m.NoWait, &wire.QueueDeclareOk{
 		Queue: info.Name, MessageCount: uint32(info.Messages), ConsumerCount: uint32(info.Consumers),
@@ -108,7 +104,7 @@ func (ch *channel) queueBind(m *wire.QueueBind) error {
 	if err != nil {
 		return err
 	}
-	if err := ch.conn.access.BindQueue(b); err != nil {
+	if err := ch.conn.Access.BindQueue(b); err != nil {
 		return err
 	}
 	ch.reply(m.NoWait, &wire.QueueBindOk{})
@@ -120,7 +116,7 @@ func (ch *channel) queueUnbind(m *wire.QueueUnbind) error {
 	if err != nil {
 		return err
 	}
-	if err := ch.conn.access.UnbindQueue(b); err != nil {
+	if err := ch.conn.Access.UnbindQueue(b); err != nil {
 		return err
 	}
 	ch.send(&wire.QueueUnbindOk{})
@@ -145,7 +141,7 @@ func (ch *channel) queuePurge(m *wire.QueuePurge) error {
 	if err != nil {
 		return err
 	}
-	n, err := ch.conn.access.PurgeQueue(name)
+	n, err := ch.conn.Access.PurgeQueue(name)
 	if err != nil {
 		return err
 	}
@@ -158,9 +154,9 @@ func (ch *channel) queueDelete(m *wire.QueueDelete) error {
 	if err != nil {
 		return err
 	}
-	ch.del.hold() // basic.cancel for our own consumers comes after delete-ok
-	defer ch.del.resume()
-	n, err := ch.conn.access.DeleteQueue(name, m.IfUnused, m.IfEmpty)
+	ch.del.HoldCancels() // basic.cancel for our own consumers comes after delete-ok
+	defer ch.del.ResumeCancels()
+	n, err := ch.conn.Access.DeleteQueue(name, m.IfUnused, m.IfEmpty)
 	if err != nil {
 		return err
 	}
@@ -177,28 +173,27 @@ func (ch *channel) channelFlow(m *wire.ChannelFlow) error {
 }
 
 func (ch *channel) confirmSelect(m *wire.ConfirmSelect) error {
-	switch ch.mode {
-	case modeTx:
+	switch ch.pub.Mode() {
+	case frontend.ModeTx:
 		return wire.Errorf(wire.PreconditionFailed, "cannot switch from tx to confirm mode")
-	case modePlain:
+	case frontend.ModePlain:
 		// What was published before has no sequence number.
 		ch.flush(false)
-		ch.mode = modeConfirm
-		ch.pub.selectConfirm()
+		ch.pub.SelectConfirm()
 	}
 	ch.reply(m.NoWait, &wire.ConfirmSelectOk{})
 	return nil
 }
 
 func (ch *channel) txSelect() error {
-	switch ch.mode {
-	case modeConfirm:
+	switch ch.pub.Mode() {
+	case frontend.ModeConfirm:
 		return wire.Errorf(wire.PreconditionFailed, "cannot switch from confirm to tx mode")
-	case modePlain:
+	case frontend.ModePlain:
 		// What was published and settled before is not part of the transaction.
 		ch.flush(false)
-		ch.mode = modeTx
-		ch.pub.selectTx()
+		ch.del.SelectTx()
+		ch.pub.SelectTx()
 	}
 	ch.send(&wire.TxSelectOk{})
 	return nil
@@ -207,28 +202,28 @@ func (ch *channel) txSelect() error {
 var errNotTransactional = wire.Errorf(wire.PreconditionFailed, "channel is not transactional")
 
 func (ch *channel) txCommit() error {
-	if ch.mode != modeTx {
+	if ch.pub.Mode() != frontend.ModeTx {
 		return errNotTransactional
 	}
 	done := make(chan error, 1)
-	ch.pub.commit(func(err error) { done <- err })
+	ch.pub.Commit(func(err error) { done <- err })
 	select {
 	case err := <-done:
 		if err != nil {
 			return err
 		}
-	case <-ch.conn.interrupt:
+	case <-ch.conn.Ending():
 		return nil // the client has gone
 	}
-	ch.conn.out.answer(ch.id, &wire.TxCommitOk{})
+	ch.conn.answer(ch.id, &wire.TxCommitOk{})
 	return nil
 }
 
 func (ch *channel) txRollback() error {
-	if ch.mode != modeTx {
+	if ch.pub.Mode() != frontend.ModeTx {
 		return errNotTransactional
 	}
-	ch.pub.rollback()
+	ch.pub.Rollback()
 	ch.send(&wire.TxRollbackOk{})
 	return nil
 }

@@ -3,14 +3,14 @@ package amqp091
 import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/frontend"
 )
 
 func (ch *channel) basicQos(m *wire.BasicQos) error {
 	if m.PrefetchSize != 0 {
 		return wire.Errorf(wire.NotImplemented, "prefetch_size!=0 (%d)", m.PrefetchSize)
 	}
-	ch.del.qos(m.PrefetchCount, m.Global)
+	ch.del.SetPrefetch(m.PrefetchCount, m.Global, func() { ch.send(&wire.BasicQosOk{}) })
 	return nil
 }
 
@@ -19,31 +19,24 @@ func (ch *channel) basicGet(m *wire.BasicGet) error {
 	if err != nil {
 		return err
 	}
-	h, err := ch.conn.access.QueueForRead(name)
-	if err != nil {
-		return err
+	ok, err := ch.del.Get(name, m.NoAck, ch.sendGot)
+	if err == nil && !ok {
+		ch.conn.answer(ch.id, &wire.BasicGetEmpty{})
 	}
-	return ch.del.get(h, name, m.NoAck)
+	return err
 }
 
 func (ch *channel) basicConsume(m *wire.BasicConsume) error {
-	if m.Queue == replyQueue {
-		return ch.del.consumeReplies(m)
+	s := frontend.Subscription{Tag: m.ConsumerTag, NoAck: m.NoAck, Exclusive: m.Exclusive, Arguments: m.Arguments,
+		Silent: m.NoWait, Patient: !ch.conn.caps.consumerCancelNotify}
+	if m.Queue == frontend.ReplyQueue {
+		return ch.del.ConsumeReplies(s)
 	}
 	name, err := ch.queueName(m.Queue)
 	if err != nil {
 		return err
 	}
-	h, err := ch.conn.access.QueueForRead(name)
-	if err != nil {
-		return err
-	}
-	args, err := cluster.CheckConsumeArguments(name, ch.conn.vhost, m.Arguments)
-	if err != nil {
-		return err
-	}
-	_, err = ch.del.consume(h, name, m, args)
-	return err
+	return ch.del.Consume(name, s)
 }
 
 func (ch *channel) basicRecover(requeue, reply bool) error {
@@ -54,6 +47,6 @@ func (ch *channel) basicRecover(requeue, reply bool) error {
 		// Before any of the messages is delivered again.
 		ch.send(&wire.BasicRecoverOk{})
 	}
-	ch.del.recover(queue.Release)
+	ch.del.Recover(queue.Release)
 	return nil
 }

@@ -2,41 +2,15 @@ package amqp091
 
 import (
 	"fmt"
-	"net"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"time"
 
-	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 )
 
-// sink is a socket that takes everything.
-type sink struct {
-	net.Conn
-	bytes atomic.Int64
-}
-
-func (s *sink) Write(b []byte) (int, error) {
-	s.bytes.Add(int64(len(b)))
-	return len(b), nil
-}
-func (s *sink) RemoteAddr() net.Addr             { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)} }
-func (s *sink) LocalAddr() net.Addr              { return s.RemoteAddr() }
-func (s *sink) SetReadDeadline(time.Time) error  { return nil }
-func (s *sink) SetWriteDeadline(time.Time) error { return nil }
-func (s *sink) Close() error                     { return nil }
-
 const body16 = "0123456789abcdef"
-
-// publishWith returns the frames of a message with properties.
-func publishWith(channel uint16, exchange, key, body string, mandatory bool, props wire.Properties) []byte {
-	b := wire.AppendPublish(nil, channel, exchange, key, mandatory)
-	b = wire.AppendContentHeader(b, channel, basicClass, uint64(len(body)), props.Append(nil))
-	return wire.AppendBody(b, channel, []byte(body), 131072)
-}
 
 // paths are the ways of a small message from the read buffer to the inbox of its queue: whether the arguments and properties are
 // the same as before, so that the memo is hit, or not.
@@ -45,31 +19,31 @@ var paths = []struct {
 	confirm bool
 	message func(i int) []byte
 }{
-	{"hit", false, func(int) []byte { return publish(1, "", "q", body16) }},
-	{"hit, confirms", true, func(int) []byte { return publish(1, "", "q", body16) }},
-	{"8 keys", false, func(i int) []byte { return publish(1, "", fmt.Sprintf("q%d", i%8), body16) }},
-	{"8 keys, confirms", true, func(i int) []byte { return publish(1, "", fmt.Sprintf("q%d", i%8), body16) }},
-	{"8 keys, topic", false, func(i int) []byte { return publish(1, "amq.topic", fmt.Sprintf("k.%d", i%8), body16) }},
+	{"hit", false, func(int) []byte { return testfront.Publish(1, "", "q", body16) }},
+	{"hit, confirms", true, func(int) []byte { return testfront.Publish(1, "", "q", body16) }},
+	{"8 keys", false, func(i int) []byte { return testfront.Publish(1, "", fmt.Sprintf("q%d", i%8), body16) }},
+	{"8 keys, confirms", true, func(i int) []byte { return testfront.Publish(1, "", fmt.Sprintf("q%d", i%8), body16) }},
+	{"8 keys, topic", false, func(i int) []byte { return testfront.Publish(1, "amq.topic", fmt.Sprintf("k.%d", i%8), body16) }},
 	{"other properties", false, func(i int) []byte {
-		return publishWith(1, "", "q", body16, false, wire.Properties{DeliveryMode: 2, ContentType: "text/plain",
+		return testfront.PublishWith(1, "", "q", body16, false, wire.Properties{DeliveryMode: 2, ContentType: "text/plain",
 			MessageID: fmt.Sprintf("%08d", i), Timestamp: uint64(1e9 + i)})
 	}},
 }
 
 // publishPath returns a function that handles one read chunk of n messages.
 func publishPath(tb testing.TB, confirm bool, message func(int) []byte) (run func(), n int) {
-	r := newRig(tb, &sink{})
-	h := &takingQueue{}
-	r.queue("q", h)
-	r.exchange("amq.topic", "topic")
+	r := newRig(tb, &testfront.Sink{})
+	h := &testfront.TakingQueue{}
+	r.Queue("q", h)
+	r.Exchange("amq.topic", "topic")
 	for i := range 8 {
 		name := fmt.Sprintf("q%d", i)
-		r.queue(name, h)
-		r.bind("amq.topic", name, fmt.Sprintf("k.%d", i))
+		r.Queue(name, h)
+		r.Bind("amq.topic", name, fmt.Sprintf("k.%d", i))
 	}
 	ch := r.open(1)
 	if confirm {
-		ch.pub.selectConfirm()
+		ch.pub.SelectConfirm()
 	}
 	var chunk []byte
 	for ; len(chunk) < 60<<10; n++ {
@@ -112,24 +86,17 @@ func BenchmarkPublishPath(b *testing.B) {
 
 // deliverPath returns a function that delivers n small messages and, unless noAck is set, acknowledges them.
 func deliverPath(tb testing.TB, noAck bool, body string, n int) (run func()) {
-	r := newRig(tb, &sink{})
+	r := newRig(tb, &testfront.Sink{})
 	ch := r.open(1)
-	c := &consumer{handle: &takingQueue{}, del: ch.del, announced: true}
-	c.Consumer = queue.Consumer{Tag: "ctag1.0123456789abcdef", NoAck: noAck, Receiver: c}
-	rec := block.Record{RoutingKey: []byte("q"), Properties: []byte{0, 0}, Body: []byte(body)}
-	var b block.Block
-	for range n {
-		b.Append(&rec)
-	}
-	pieces := []queue.Piece{{Records: b.Records, Tail: b.Tail, Count: n, Bytes: b.Size()}}
+	c, pieces := r.consume(ch, "ctag1.0123456789abcdef", noAck), piece(body, n)
 	return func() {
 		pieces[0].First += uint64(n)
-		c.Deliver(&c.Consumer, pieces)
+		c.Receiver.Deliver(c, pieces)
 		if !noAck {
-			check(ch.del.ack(0, true))
-			ch.del.flush(false)
+			check(ch.del.Settle(0, true, queue.Ack, wire.KeyBasicAck))
+			ch.flush(false)
 		}
-		r.c.waitForRoom()
+		r.c.Out.WaitForRoom(nil)
 	}
 }
 
@@ -168,19 +135,17 @@ func BenchmarkDeliverPath(b *testing.B) {
 // BenchmarkAckPath measures single acknowledgements, from the read buffer to the inbox of the queue.
 func BenchmarkAckPath(b *testing.B) {
 	const n = 1000
-	r := newRig(b, &sink{})
-	d := r.open(1).del
-	c := &consumer{handle: &takingQueue{}, del: d, announced: true}
-	c.Consumer = queue.Consumer{Tag: "t", Receiver: c}
+	r := newRig(b, &testfront.Sink{})
+	c, pieces, tag := r.consume(r.open(1), "t", false), piece("", n), uint64(1)
+	r.c.Out.Close(flushTimeout) // deliveries are tracked but not encoded
 	var frames []byte
 	b.ReportAllocs()
 	for i := 0; i < b.N; i += n {
 		b.StopTimer()
-		tag := d.nextTag
-		d.unacked.add(delivery{first: tag, n: n, left: n, offset: tag, handle: c.handle, consumer: c})
-		d.nextTag += n
+		pieces[0].First = tag
+		c.Receiver.Deliver(c, pieces)
 		frames = frames[:0]
-		for ; tag < d.nextTag; tag++ {
+		for end := tag + n; tag < end; tag++ {
 			frames = wire.AppendAck(frames, 1, tag, false)
 		}
 		b.StartTimer()

@@ -12,21 +12,24 @@ import (
 
 // Sizes of read buffers in bytes. Frames up to the default frame-max leave room for another one in a large buffer.
 const (
-	smallInput = 64 << 10
-	largeInput = 256 << 10
+	SmallInput = 64 << 10
+	LargeInput = 256 << 10
 	// maxParked is the longest partial frame that an idle connection keeps outside a read buffer. A longer one keeps the
 	// buffer, as copying it back and forth would cost more than it saves.
 	maxParked = 4 << 10
+	// sparseRead bounds the read that follows a ReadTo. Large frames rarely come alone, so it fetches
+	// the next header and little of the next body, which would have to be copied.
+	sparseRead = 4 << 10
 )
 
 var (
-	smallInputs = sync.Pool{New: func() any { return new([smallInput]byte) }}
-	largeInputs = sync.Pool{New: func() any { return new([largeInput]byte) }}
+	smallInputs = sync.Pool{New: func() any { return new([SmallInput]byte) }}
+	largeInputs = sync.Pool{New: func() any { return new([LargeInput]byte) }}
 )
 
-// input is the receiving side of a connection: a pooled buffer that is filled by large reads and given back while there is
+// Input is the receiving side of a connection: a pooled buffer that is filled by large reads and given back while there is
 // nothing to read. It is used by one goroutine at a time, the reader.
-type input struct {
+type Input struct {
 	nc    net.Conn
 	raw   syscall.RawConn // nil when nc cannot be read directly
 	plain io.Reader       // nc for then
@@ -37,47 +40,51 @@ type input struct {
 	r, w   int    // buf[r:w] is unread
 	parked []byte // the unread bytes while buf is nil
 
-	sample sampler // of reads
-	turns  socket.Turns
+	sample Sampler // of reads
+	// Turns measures the reader's work and makes it yield to other connections.
+	Turns socket.Turns
 
 	need   int    // unread bytes to make room for; set by fill
 	direct []byte // where to read to instead of buf; set by readTo
 	got    int    // bytes that were read to direct
-	sparse bool   // the next fill reads sparseRead bytes at most
-	total  uint64 // bytes that were read
+	Sparse bool   // the next fill reads sparseRead bytes at most
+	Total  uint64 // bytes that were read
 	err    error
 }
 
-func newInput(nc net.Conn) *input {
-	in := &input{nc: nc, raw: socket.Raw(nc)}
-	in.plain = socket.Reader(nc, nil, &in.turns)
+func newInput(nc net.Conn) *Input {
+	in := &Input{nc: nc, raw: socket.Raw(nc)}
+	in.plain = socket.Reader(nc, nil, &in.Turns)
 	in.ready = in.tryRead // one closure for all reads
 	return in
 }
 
 // newSecureInput returns the receiving side of a TLS connection above r.
-func newSecureInput(nc net.Conn, r *tlsBuffer) *input {
-	in := &input{nc: nc, tls: r}
-	r.turns = &in.turns
+func newSecureInput(nc net.Conn, r *tlsBuffer) *Input {
+	in := &Input{nc: nc, tls: r}
+	r.turns = &in.Turns
 	return in
 }
 
-// prepend hands over what was read from the socket before, at most maxParked bytes. It is copied.
-func (in *input) prepend(b []byte) { in.parked = append([]byte(nil), b...) }
+// Prepend makes b the unread bytes and takes ownership of it. It must precede the first Fill.
+func (in *Input) Prepend(b []byte) { in.parked = b }
 
-// unread returns what was read and not yet consumed, valid until the next call of fill or release.
-func (in *input) unread() []byte {
+// Size returns the size of the read buffer in bytes, 0 while none is held.
+func (in *Input) Size() int { return len(in.buf) }
+
+// Unread returns what was read and not yet consumed, valid until the next call of fill or release.
+func (in *Input) Unread() []byte {
 	if in.buf == nil {
 		return in.parked
 	}
 	return in.buf[in.r:in.w]
 }
 
-// full reports whether the last fill has used all the room that there was.
-func (in *input) full() bool { return in.buf != nil && in.w == len(in.buf) }
+// Full reports whether the last fill has used all the room that there was.
+func (in *Input) Full() bool { return in.buf != nil && in.w == len(in.buf) }
 
-// consume drops the first n unread bytes.
-func (in *input) consume(n int) {
+// Consume drops the first n unread bytes.
+func (in *Input) Consume(n int) {
 	if in.buf == nil {
 		in.parked = in.parked[n:]
 		return
@@ -85,8 +92,8 @@ func (in *input) consume(n int) {
 	in.r += n
 }
 
-// fill waits for more bytes and reads as many as there are and fit. There is room for at least need unread bytes afterwards.
-func (in *input) fill(need int) error {
+// Fill waits for more bytes and reads as many as there are and fit. There is room for at least need unread bytes afterwards.
+func (in *Input) Fill(need int) error {
 	in.need, in.direct, in.err = need, nil, nil
 	if in.raw != nil {
 		if err := in.raw.Read(in.ready); err != nil {
@@ -100,8 +107,8 @@ func (in *input) fill(need int) error {
 	in.acquire()
 	n, err := in.plain.Read(in.free())
 	in.w += n
-	in.total += uint64(n)
-	in.sparse = false
+	in.Total += uint64(n)
+	in.Sparse = false
 	if n > 0 {
 		return nil // an error comes again
 	}
@@ -109,21 +116,21 @@ func (in *input) fill(need int) error {
 }
 
 // fillSecure is fill for TLS: it reads records as long as there are some, and waits without a buffer.
-func (in *input) fillSecure() error {
+func (in *Input) fillSecure() error {
 	for got := 0; ; {
 		in.acquire()
 		room := in.free()
 		n, err := in.nc.Read(room)
 		in.w += n
-		in.total += uint64(n)
+		in.Total += uint64(n)
 		got += n
 		switch {
-		case got > 0 && (err != nil || n == len(room) || in.sparse):
-			in.sparse = false
+		case got > 0 && (err != nil || n == len(room) || in.Sparse):
+			in.Sparse = false
 			return nil // an error comes again
 		case err == nil:
 		case errors.Is(err, errNoRecord):
-			in.park()
+			in.Park()
 			if err := in.tls.wait(); err != nil {
 				return err
 			}
@@ -134,11 +141,11 @@ func (in *input) fillSecure() error {
 }
 
 // readSecureTo is readTo for TLS.
-func (in *input) readSecureTo(b []byte) (int, error) {
+func (in *Input) readSecureTo(b []byte) (int, error) {
 	for got := 0; ; {
 		n, err := in.nc.Read(b[got:])
 		got += n
-		in.total += uint64(n)
+		in.Total += uint64(n)
 		switch {
 		case got == len(b), got > 0 && err != nil:
 			return got, nil
@@ -153,9 +160,9 @@ func (in *input) readSecureTo(b []byte) (int, error) {
 	}
 }
 
-// readTo waits for bytes that belong to b, before which there is nothing unread, and reads as many as there are and fit. It returns how many they
+// ReadTo waits for bytes that belong to b, before which there is nothing unread, and reads as many as there are and fit. It returns how many they
 // are. Some of what comes behind them may be unread then.
-func (in *input) readTo(b []byte) (int, error) {
+func (in *Input) ReadTo(b []byte) (int, error) {
 	if in.tls != nil {
 		return in.readSecureTo(b)
 	}
@@ -164,7 +171,7 @@ func (in *input) readTo(b []byte) (int, error) {
 		if n > 0 {
 			err = nil // it comes again
 		}
-		in.total += uint64(n)
+		in.Total += uint64(n)
 		return n, err
 	}
 	in.need, in.direct, in.got, in.err = 0, b, 0, nil
@@ -177,19 +184,19 @@ func (in *input) readTo(b []byte) (int, error) {
 }
 
 // free returns what fill may read to.
-func (in *input) free() []byte {
+func (in *Input) free() []byte {
 	b := in.buf[in.w:]
-	if in.sparse {
+	if in.Sparse {
 		b = b[:min(len(b), max(sparseRead, in.need))]
 	}
 	return b
 }
 
 // tryRead is called by the poller, at once and then whenever the socket may have become readable. It returns false to wait.
-func (in *input) tryRead(fd uintptr) bool {
+func (in *Input) tryRead(fd uintptr) bool {
 	in.acquire()
 	b := in.free()
-	begin := in.sample.begin()
+	begin := in.sample.Begin()
 	var n int
 	var again bool
 	var err error
@@ -199,16 +206,16 @@ func (in *input) tryRead(fd uintptr) bool {
 		n, again, err = socket.ReadBoth(fd, in.direct, b[:min(len(b), sparseRead)])
 	}
 	if again {
-		in.turns.Rest()
-		in.park()
+		in.Turns.Rest()
+		in.Park()
 		return false
 	}
-	in.total += uint64(n)
+	in.Total += uint64(n)
 	in.got = min(n, len(in.direct))
 	in.w += n - in.got
-	in.sparse = false
+	in.Sparse = false
 	in.err = err
-	in.sample.end(begin)
+	in.sample.End(begin)
 	if n == 0 && err == nil {
 		in.err = io.EOF
 	}
@@ -216,8 +223,8 @@ func (in *input) tryRead(fd uintptr) bool {
 }
 
 // acquire provides a buffer with room for at least one more byte and for in.need unread bytes in all.
-func (in *input) acquire() {
-	have := in.unread()
+func (in *Input) acquire() {
+	have := in.Unread()
 	if in.buf != nil && in.r == in.w {
 		in.r, in.w = 0, 0
 	}
@@ -232,10 +239,10 @@ func (in *input) acquire() {
 	}
 	var next []byte
 	switch {
-	case need <= smallInput:
-		next = smallInputs.Get().(*[smallInput]byte)[:]
-	case need <= largeInput:
-		next = largeInputs.Get().(*[largeInput]byte)[:]
+	case need <= SmallInput:
+		next = smallInputs.Get().(*[SmallInput]byte)[:]
+	case need <= LargeInput:
+		next = largeInputs.Get().(*[LargeInput]byte)[:]
 	default:
 		next = make([]byte, need)
 	}
@@ -244,9 +251,9 @@ func (in *input) acquire() {
 	in.buf, in.r, in.w = next, 0, n
 }
 
-// park gives the buffer back unless a long partial frame is in it.
-func (in *input) park() {
-	have := in.unread()
+// Park gives the buffer back unless a long partial frame is in it.
+func (in *Input) Park() {
+	have := in.Unread()
 	if in.buf == nil || len(have) > maxParked {
 		return
 	}
@@ -259,12 +266,12 @@ func (in *input) park() {
 }
 
 // release gives the buffer back and forgets what is unread.
-func (in *input) release() {
+func (in *Input) release() {
 	switch len(in.buf) {
-	case smallInput:
-		smallInputs.Put((*[smallInput]byte)(in.buf))
-	case largeInput:
-		largeInputs.Put((*[largeInput]byte)(in.buf))
+	case SmallInput:
+		smallInputs.Put((*[SmallInput]byte)(in.buf))
+	case LargeInput:
+		largeInputs.Put((*[LargeInput]byte)(in.buf))
 	}
 	in.buf, in.parked, in.r, in.w = nil, nil, 0, 0
 }

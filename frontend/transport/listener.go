@@ -2,46 +2,79 @@ package transport
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
+	"sync"
 	"syscall"
 	"time"
 
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
-// Listen opens a listener for each address (host:port, IPv6 hosts in brackets, an empty host for all addresses of both families)
-// and starts to accept. It opens all of them or none, but for those of the IPv6 loopback where the machine has no IPv6, if there are
-// others.
-func (s *Server) Listen(ctx context.Context, addresses ...string) error {
-	return s.listen(ctx, nil, addresses)
+// Listeners is the set of a node's listening sockets. Set the exported fields before first use.
+// All methods are safe for concurrent use.
+type Listeners struct {
+	TCP TCPOptions
+	// SpareDescriptors is the number of file descriptors that clients may not use up.
+	SpareDescriptors int
+	Log              *slog.Logger
+
+	mu        sync.Mutex
+	listeners []listener
+	refusing  bool           // see Refuse
+	stopping  bool           // Close was called
+	running   sync.WaitGroup // accept and retry loops; added to under mu while not stopping
 }
 
-// ListenTLS is Listen for AMQP over TLS. It uses config as it is; config's callbacks are called by the goroutines of connections.
-func (s *Server) ListenTLS(ctx context.Context, config *tls.Config, addresses ...string) error {
-	return s.listen(ctx, config, addresses)
+// Service is what a listener is for.
+type Service struct {
+	Name   string         // for the log and for Addrs, such as "AMQP"
+	Secure bool           // clients use TLS
+	Serve  func(net.Conn) // takes ownership of a socket; must not block
 }
 
-func (s *Server) listen(ctx context.Context, secure *tls.Config, addresses []string) error {
+// Refuse closes the sockets, or reopens them on the same addresses.
+func (s *Listeners) Refuse(refuse bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.refusing = refuse; refuse {
+		s.closeListeners()
+	} else {
+		s.reopen()
+	}
+}
+
+// Close closes the sockets for good and waits for the accept loops.
+func (s *Listeners) Close() {
+	s.mu.Lock()
+	s.stopping = true
+	s.closeListeners()
+	s.mu.Unlock()
+	s.running.Wait()
+}
+
+// Listen starts to accept on each address: host:port, with an empty host for all interfaces. It
+// opens all or none, but skips the IPv6 loopback on a machine without IPv6 if other addresses remain.
+func (s *Listeners) Listen(ctx context.Context, service Service, addresses []string) error {
 	var opened []net.Listener
 	for i, a := range addresses {
 		l, err := s.socket(ctx, a)
 		if lacksIPv6(a, err) && len(opened)+len(addresses)-i > 1 {
-			s.log.Info("not listening on the IPv6 loopback, which this machine does not have", "address", a)
+			s.Log.Info("not listening on the IPv6 loopback, which this machine does not have", "address", a)
 			continue
 		}
 		if err != nil {
 			for _, l := range opened {
 				_ = l.Close()
 			}
-			return fmt.Errorf("listen for AMQP: %w", err)
+			return fmt.Errorf("listen for %s: %w", service.Name, err)
 		}
 		opened = append(opened, l)
 	}
 	for _, l := range opened {
-		if err := s.serve(listener{Listener: l, secure: secure}); err != nil {
+		if err := s.serve(listener{Listener: l, Service: service}); err != nil {
 			return err
 		}
 	}
@@ -54,41 +87,38 @@ func lacksIPv6(address string, err error) bool {
 	return host == net.IPv6loopback.String() && (errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.EAFNOSUPPORT))
 }
 
-func (s *Server) socket(ctx context.Context, address string) (net.Listener, error) {
-	lc := net.ListenConfig{KeepAlive: -1, Control: s.opts.TCP.control} // keepalive is set by tune
+func (s *Listeners) socket(ctx context.Context, address string) (net.Listener, error) {
+	lc := net.ListenConfig{KeepAlive: -1, Control: s.TCP.control} // keepalive is set by tune
 	l, err := lc.Listen(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
 	var told time.Time
-	return socket.KeepSpare(l, s.opts.SpareDescriptors, func(nc net.Conn) {
+	return socket.KeepSpare(l, s.SpareDescriptors, func(nc net.Conn) {
 		if time.Since(told) > time.Minute {
 			told = time.Now()
-			s.log.Error("connections are refused: file descriptors are nearly used up, raise their limit (LimitNOFILE, ulimit -n)",
+			s.Log.Error("connections are refused: file descriptors are nearly used up, raise their limit (LimitNOFILE, ulimit -n)",
 				"address", address, "peer", nc.RemoteAddr().String())
 		}
 	}), nil
 }
 
-// errStopped is returned for listeners that come too late.
-var errStopped = errors.New("server is stopped")
-
-// Serve starts to accept on l, which belongs to the server from then on. It does not wait.
-func (s *Server) Serve(l net.Listener) error { return s.serve(listener{Listener: l}) }
+// ErrStopped is returned for listeners that come too late.
+var ErrStopped = errors.New("server is stopped")
 
 // listener is where connections come from.
 type listener struct {
 	net.Listener
-	secure *tls.Config // nil: plain
-	closed bool        // because of Refuse
+	Service
+	closed bool // because of Refuse
 }
 
-func (s *Server) serve(l listener) error {
+func (s *Listeners) serve(l listener) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stopping {
 		_ = l.Close()
-		return errStopped
+		return ErrStopped
 	}
 	if l.closed = s.refusing; l.closed {
 		_ = l.Close()
@@ -100,13 +130,13 @@ func (s *Server) serve(l listener) error {
 }
 
 // startAccept begins to accept on l. mu is held, and the server is not stopping.
-func (s *Server) startAccept(l listener) {
+func (s *Listeners) startAccept(l listener) {
 	s.running.Go(func() { s.accept(l) })
-	s.log.Info("listening for AMQP", "address", l.Addr().String(), "tls", l.secure != nil)
+	s.Log.Info("listening for "+l.Name, "address", l.Addr().String(), "tls", l.Secure)
 }
 
 // closeListeners ends accepting. mu is held.
-func (s *Server) closeListeners() {
+func (s *Listeners) closeListeners() {
 	for i := range s.listeners {
 		_ = s.listeners[i].Close()
 		s.listeners[i].closed = true
@@ -117,13 +147,13 @@ func (s *Server) closeListeners() {
 const reopenPause = time.Second
 
 // reopen listens again on the addresses of the listeners that are closed. mu is held.
-func (s *Server) reopen() {
+func (s *Listeners) reopen() {
 	for i := range s.listeners {
 		if s.stopping {
 			return
 		}
 		if err := s.reopenOne(i); err != nil {
-			s.log.Error("cannot listen for AMQP again, trying on", "address", s.listeners[i].Addr().String(), "error", err)
+			s.Log.Error("cannot listen for "+s.listeners[i].Name+" again, trying on", "address", s.listeners[i].Addr().String(), "error", err)
 			s.running.Go(func() {
 				for done := false; !done && s.sleep(reopenPause); {
 					s.mu.Lock()
@@ -136,7 +166,7 @@ func (s *Server) reopen() {
 }
 
 // reopenOne opens a listener unless it is open. mu is held.
-func (s *Server) reopenOne(i int) error {
+func (s *Listeners) reopenOne(i int) error {
 	l := &s.listeners[i]
 	if !l.closed {
 		return nil
@@ -150,18 +180,13 @@ func (s *Server) reopenOne(i int) error {
 	return nil
 }
 
-// Addrs returns the addresses of the listeners for plain AMQP, also while they are closed because of Refuse.
-func (s *Server) Addrs() []net.Addr { return s.addrs(false) }
-
-// TLSAddrs returns the addresses of the listeners for AMQP over TLS.
-func (s *Server) TLSAddrs() []net.Addr { return s.addrs(true) }
-
-func (s *Server) addrs(secure bool) []net.Addr {
+// Addrs returns the addresses of a service, also while Refuse keeps them closed.
+func (s *Listeners) Addrs(name string, secure bool) []net.Addr {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var addrs []net.Addr
 	for _, l := range s.listeners {
-		if (l.secure != nil) == secure {
+		if l.Name == name && l.Secure == secure {
 			addrs = append(addrs, l.Addr())
 		}
 	}
@@ -171,7 +196,7 @@ func (s *Server) addrs(secure bool) []net.Addr {
 // maxAcceptPause bounds the pause after a failed accept, as when file descriptors have run out.
 const maxAcceptPause = time.Second
 
-func (s *Server) accept(l listener) {
+func (s *Listeners) accept(l listener) {
 	pause := time.Duration(0)
 	for {
 		nc, err := l.Accept()
@@ -180,24 +205,24 @@ func (s *Server) accept(l listener) {
 			return
 		case err != nil:
 			pause = min(max(2*pause, 5*time.Millisecond), maxAcceptPause)
-			s.log.Error("cannot accept a connection", "address", l.Addr().String(), "cause", err, "pause", pause)
+			s.Log.Error("cannot accept a connection", "address", l.Addr().String(), "cause", err, "pause", pause)
 			if !s.sleep(pause) {
 				return
 			}
 			continue
 		}
 		pause = 0
-		if err := s.opts.TCP.tune(nc, l.Addr().String()); err != nil {
-			s.log.Debug("socket gone before it was served", "peer", nc.RemoteAddr().String(), "cause", err)
+		if err := s.TCP.tune(nc, l.Addr().String()); err != nil {
+			s.Log.Debug("socket gone before it was served", "peer", nc.RemoteAddr().String(), "cause", err)
 			_ = nc.Close()
 			continue
 		}
-		s.take(nc, l.secure)
+		l.Serve(nc)
 	}
 }
 
 // sleep waits for d in short steps; it returns false when the server stops.
-func (s *Server) sleep(d time.Duration) bool {
+func (s *Listeners) sleep(d time.Duration) bool {
 	const step = 50 * time.Millisecond
 	for ; ; d -= step {
 		s.mu.Lock()
@@ -208,41 +233,4 @@ func (s *Server) sleep(d time.Duration) bool {
 		}
 		time.Sleep(min(d, step))
 	}
-}
-
-// ServeConn serves a connection that was accepted elsewhere, and closes it in the end. It does not wait.
-func (s *Server) ServeConn(nc net.Conn) { s.take(nc, nil) }
-
-func (s *Server) take(nc net.Conn, secure *tls.Config) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.stopping || s.refusing || s.handshakes >= s.opts.MaxHandshakes {
-		s.log.Debug("connection refused", "peer", nc.RemoteAddr().String(), "handshakes", s.handshakes)
-		_ = nc.Close()
-		return
-	}
-	s.handshakes++
-	c := newConn(s, nc, s.nextID.Add(1), secure)
-	s.conns[c] = struct{}{}
-	s.running.Go(func() {
-		c.serve()
-		var last Traffic
-		last.add(c)
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		delete(s.conns, c)
-		if c.vhost != "" {
-			s.keepTraffic(c.vhost, last)
-		}
-	})
-}
-
-// control sets the buffer sizes of a listener. Accepted sockets inherit them, and only then does TCP announce a window to match.
-func (o *TCPOptions) control(_, address string, rc syscall.RawConn) error {
-	receive, send := o.buffers(address)
-	var err error
-	if cerr := rc.Control(func(fd uintptr) { err = setBuffers(fd, receive, send) }); cerr != nil {
-		return cerr
-	}
-	return err
 }

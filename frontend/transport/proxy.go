@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"net"
@@ -16,16 +17,16 @@ import (
 // version 1 has, which must come in one piece.
 const proxyBuffer = 512
 
-// trusts reports whether a connection from addr begins with a header of the PROXY protocol. From all others such a header is as
+// IsProxy reports whether a connection from addr begins with a header of the PROXY protocol. From all others such a header is as
 // wrong as any other protocol.
-func (o *Options) trusts(addr net.Addr) bool {
+func IsProxy(addr net.Addr, trusted []netip.Prefix) bool {
 	t, ok := addr.(*net.TCPAddr)
-	if !ok || len(o.ProxyTrusted) == 0 {
+	if !ok {
 		return false
 	}
 	ip, _ := netip.AddrFromSlice(t.IP)
 	ip = ip.Unmap()
-	for _, p := range o.ProxyTrusted {
+	for _, p := range trusted {
 		if p.Contains(ip) {
 			return true
 		}
@@ -33,30 +34,29 @@ func (o *Options) trusts(addr net.Addr) bool {
 	return false
 }
 
-// proxyHeader reads the header with which a trusted proxy announces its client. The read deadline is set already. What the proxy
+// ReadProxyHeader reads the header with which a trusted proxy announces its client. The read deadline is set already. What the proxy
 // sent behind the header is left for the next layer.
-func (c *conn) proxyHeader() error {
-	r := bufio.NewReaderSize(c.nc, proxyBuffer)
+func (c *Conn) ReadProxyHeader() error {
+	r := bufio.NewReaderSize(c.Socket, proxyBuffer)
 	h, err := proxyproto.Read(r)
 	if errors.Is(err, proxyproto.ErrNoProxyProtocol) {
 		return fmt.Errorf("proxy %v sent no header of the PROXY protocol, which amqp.proxy_protocol.trusted demands of it",
-			c.nc.RemoteAddr())
+			c.Socket.RemoteAddr())
 	}
 	if err != nil {
-		return fmt.Errorf("header of the PROXY protocol from %v: %w", c.nc.RemoteAddr(), err)
+		return fmt.Errorf("header of the PROXY protocol from %v: %w", c.Socket.RemoteAddr(), err)
 	}
 	rest, _ := r.Peek(r.Buffered())
 	if c.tls != nil {
-		c.tlsBuffer.prepend(rest)
+		c.tlsBuffer.ahead = bytes.Clone(rest)
 	} else {
-		c.in.prepend(rest)
+		c.In.Prepend(bytes.Clone(rest))
 	}
 	// A proxy that speaks for itself, or for a client of which it does not know the address, is no user on this machine.
-	c.loopback = false
+	c.Loopback = false
 	if src, dst, ok := h.TCPAddrs(); ok && h.Command.IsProxy() {
 		// What is loopback to a proxy elsewhere is that machine's.
-		c.peer, c.local, c.loopback = src, dst, socket.IsLoopback(src) && socket.IsLoopback(c.nc.RemoteAddr())
+		c.Peer, c.Local, c.Loopback = src, dst, socket.IsLoopback(src) && socket.IsLoopback(c.Socket.RemoteAddr())
 	}
-	c.log = c.srv.log.With("connection", c.id, "peer", c.peer.String(), "proxy", c.nc.RemoteAddr().String())
 	return nil
 }

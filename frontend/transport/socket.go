@@ -1,7 +1,10 @@
 package transport
 
 import (
+	"cmp"
 	"net"
+	"syscall"
+	"time"
 
 	"github.com/brokerd/brokerd/internal/socket"
 )
@@ -14,7 +17,7 @@ const nearBuffer = 256 << 10
 func (o *TCPOptions) buffers(address string) (receive, send int) {
 	receive, send = o.ReceiveBuffer, o.SendBuffer
 	if socket.IsLoopbackAddress(address) {
-		setDefault(&receive, nearBuffer)
+		receive = cmp.Or(receive, nearBuffer)
 	}
 	return receive, send
 }
@@ -41,9 +44,27 @@ func (o *TCPOptions) tune(nc net.Conn, address string) error {
 	} else {
 		_ = boundUnsent(tc) // a system that cannot do that serves its clients all the same
 	}
-	return tc.SetKeepAliveConfig(net.KeepAliveConfig{
-		Enable:   o.KeepAlive > 0,
-		Idle:     o.KeepAlive,
-		Interval: o.KeepAlive,
-	})
+	idle := cmp.Or(o.KeepAlive, 30*time.Second)
+	return tc.SetKeepAliveConfig(net.KeepAliveConfig{Enable: idle > 0, Idle: idle, Interval: idle})
+}
+
+// TCPOptions tunes sockets. The zero value of a field stands for its default.
+type TCPOptions struct {
+	// Delay leaves Nagle's algorithm on; the default is TCP_NODELAY.
+	Delay bool
+	// ReceiveBuffer and SendBuffer are SO_RCVBUF and SO_SNDBUF in bytes. Default: the system adapts them to the distance of each client, which it
+	// does only as long as nobody sets them. On loopback addresses the receive buffer has 256 KiB.
+	ReceiveBuffer, SendBuffer int
+	// KeepAlive is the idle time before the first keepalive probe and between probes; negative turns them off. Default: 30 s.
+	KeepAlive time.Duration
+}
+
+// control sets the buffer sizes of a listener. Accepted sockets inherit them, and only then does TCP announce a window to match.
+func (o *TCPOptions) control(_, address string, rc syscall.RawConn) error {
+	receive, send := o.buffers(address)
+	var err error
+	if cerr := rc.Control(func(fd uintptr) { err = setBuffers(fd, receive, send) }); cerr != nil {
+		return cerr
+	}
+	return err
 }

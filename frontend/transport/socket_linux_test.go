@@ -1,7 +1,9 @@
 package transport
 
 import (
+	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"strconv"
@@ -11,7 +13,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/brokerd/brokerd/internal/socket"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -26,14 +27,7 @@ func option(nc net.Conn, level, option int) (v int) {
 
 // TestSocketOptions reads back from an accepted socket what was asked for.
 func TestSocketOptions(t *testing.T) {
-	s := startServer(t, Options{TCP: TCPOptions{ReceiveBuffer: 100 << 10, SendBuffer: 150 << 10}})
-	s.open()
-	var nc net.Conn
-	s.mu.Lock()
-	for c := range s.conns {
-		nc = c.nc
-	}
-	s.mu.Unlock()
+	nc := accepted(t, TCPOptions{ReceiveBuffer: 100 << 10, SendBuffer: 150 << 10})
 	// Linux doubles the sizes for its own bookkeeping and caps them first.
 	size := func(asked int, capFile string) int {
 		b, err := os.ReadFile(capFile)
@@ -88,36 +82,26 @@ func TestSystemAdaptsBuffers(t *testing.T) {
 
 // TestLocalSendBuffer leaves the send buffer of a client on this machine to the system, which makes it large enough for whole bodies.
 func TestLocalSendBuffer(t *testing.T) {
-	s := startServer(t, Options{})
-	s.open()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for c := range s.conns {
-		if got := option(c.nc, syscall.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT); got != maxUnsent {
-			t.Errorf("TCP_NOTSENT_LOWAT = %d, want %d as for all buffers without a fixed size", got, maxUnsent)
-		}
+	nc := accepted(t, TCPOptions{})
+	if got := option(nc, syscall.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT); got != maxUnsent {
+		t.Errorf("TCP_NOTSENT_LOWAT = %d, want %d as for all buffers without a fixed size", got, maxUnsent)
 	}
 }
 
 func TestSocketOptionsOff(t *testing.T) {
-	s := startServer(t, Options{TCP: TCPOptions{Delay: true, KeepAlive: -1}})
-	s.open()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for c := range s.conns {
-		rc, err := c.nc.(*net.TCPConn).SyscallConn()
-		check(err)
-		check(rc.Control(func(fd uintptr) {
-			for name, option := range map[string][2]int{
-				"TCP_NODELAY":  {syscall.IPPROTO_TCP, syscall.TCP_NODELAY},
-				"SO_KEEPALIVE": {syscall.SOL_SOCKET, syscall.SO_KEEPALIVE},
-			} {
-				if v, err := syscall.GetsockoptInt(int(fd), option[0], option[1]); v != 0 || err != nil {
-					t.Errorf("%s = %d, %v", name, v, err)
-				}
+	nc := accepted(t, TCPOptions{Delay: true, KeepAlive: -1})
+	rc, err := nc.(*net.TCPConn).SyscallConn()
+	check(err)
+	check(rc.Control(func(fd uintptr) {
+		for name, option := range map[string][2]int{
+			"TCP_NODELAY":  {syscall.IPPROTO_TCP, syscall.TCP_NODELAY},
+			"SO_KEEPALIVE": {syscall.SOL_SOCKET, syscall.SO_KEEPALIVE},
+		} {
+			if v, err := syscall.GetsockoptInt(int(fd), option[0], option[1]); v != 0 || err != nil {
+				t.Errorf("%s = %d, %v", name, v, err)
 			}
-		}))
-	}
+		}
+	}))
 }
 
 // TestIdleInputHoldsNoBuffer does what the poller does to an input that waits, with nothing and with part of a frame unread.
@@ -142,7 +126,7 @@ func TestIdleInputHoldsNoBuffer(t *testing.T) {
 	for n, part := range []string{"part", " of a ", "frame"} {
 		_, err := peer.Write([]byte(part))
 		check(err)
-		check(in.fill(8))
+		check(in.Fill(8))
 		if in.buf == nil {
 			t.Fatal("no buffer for what was read")
 		}
@@ -150,44 +134,32 @@ func TestIdleInputHoldsNoBuffer(t *testing.T) {
 			t.Fatalf("buffer held after part %d", n)
 		}
 	}
-	if got := string(in.unread()); got != "part of a frame" {
+	if got := string(in.Unread()); got != "part of a frame" {
 		t.Fatalf("unread: %q", got)
 	}
-	in.consume(10)
-	long := strings.Repeat("x", smallInput)
+	in.Consume(10)
+	long := strings.Repeat("x", SmallInput)
 	go func() { _, _ = peer.Write([]byte(long)) }()
-	for len(in.unread()) < 5+len(long) {
-		check(in.fill(5 + len(long)))
+	for len(in.Unread()) < 5+len(long) {
+		check(in.Fill(5 + len(long)))
 	}
-	if got := string(in.unread()); got != "frame"+long {
+	if got := string(in.Unread()); got != "frame"+long {
 		t.Fatalf("%d bytes unread, want %d", len(got), 5+len(long))
 	}
-	if attempt() || len(in.buf) != largeInput {
+	if attempt() || len(in.buf) != LargeInput {
 		t.Error("a long partial frame was not left in its buffer")
 	}
 	in.release()
 }
 
-func TestListenOnIPv6(t *testing.T) {
-	l, err := net.Listen("tcp", "[::1]:0")
-	if err != nil {
-		t.Skip("no IPv6 here")
-	}
-	_ = l.Close()
-	s := startServer(t, Options{})
-	if err := s.Listen(t.Context(), "[::1]:0", "127.0.0.1:0"); err != nil {
-		t.Fatal(err)
-	}
-	if n := len(s.Addrs()); n != 3 {
-		t.Fatalf("%d listeners", n)
-	}
-	nc, err := net.Dial("tcp", s.Addrs()[1].String())
+// accepted returns the server's end of a connection to a listener with the given options.
+func accepted(t *testing.T, o TCPOptions) net.Conn {
+	l, sockets := &Listeners{TCP: o, Log: slog.New(slog.DiscardHandler)}, make(chan net.Conn, 1)
+	defer l.Close()
+	check(l.Listen(t.Context(), Service{Serve: func(nc net.Conn) { sockets <- nc }}, []string{"127.0.0.1:0"}))
+	client, err := net.Dial("tcp", l.Addrs("", false)[0].String())
 	check(err)
-	defer nc.Close()
-	if !socket.IsLoopback(nc.RemoteAddr()) {
-		t.Error("::1 is not seen as loopback")
-	}
-	if err := s.Listen(t.Context(), "127.0.0.1:0", s.Addrs()[0].String()); err == nil {
-		t.Error("a taken address is accepted")
-	}
+	nc := <-sockets
+	t.Cleanup(func() { check(errors.Join(client.Close(), nc.Close())) })
+	return nc
 }

@@ -1,12 +1,14 @@
 package transport
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -26,8 +28,13 @@ const (
 	UserFromURI   UserFrom = "uri"   // subject alternative name of type URI
 )
 
-// user returns the name of the user that a certificate stands for.
-func (f UserFrom) user(cert *x509.Certificate) (string, error) {
+// Valid reports whether f is one of the constants above.
+func (f UserFrom) Valid() bool {
+	return slices.Contains([]UserFrom{UserFromCN, UserFromDN, UserFromDNS, UserFromEmail, UserFromURI}, f)
+}
+
+// User returns the name of the user that a certificate stands for.
+func (f UserFrom) User(cert *x509.Certificate) (string, error) {
 	var name, kind string
 	switch f {
 	case UserFromDN:
@@ -56,39 +63,42 @@ func (f UserFrom) user(cert *x509.Certificate) (string, error) {
 	return name, nil
 }
 
-// tlsSession is what is known of a connection's TLS after its handshake.
-type tlsSession struct {
-	version, cipher string
+// TLSSession is what is known of a connection's TLS after its handshake.
+type TLSSession struct {
+	Version, Cipher string
 	// certificate is the client's, verified; nil when it has shown none.
-	certificate *x509.Certificate
+	Certificate *x509.Certificate
 }
 
-// secure performs the TLS handshake. The read deadline is set already.
-func (c *conn) secure() error {
-	if err := c.nc.SetWriteDeadline(time.Now().Add(c.opts.HandshakeTimeout)); err != nil {
+// HandshakeTLS performs the TLS handshake. The read deadline is set already.
+func (c *Conn) HandshakeTLS(timeout time.Duration) error {
+	if c.tls == nil {
+		return nil
+	}
+	if err := c.Socket.SetWriteDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}
 	if err := c.tls.Handshake(); err != nil {
 		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok {
-			return fmt.Errorf("TLS handshake: client does not speak TLS on this port, but %s", foreign(plain.RecordHeader[:]))
+			return fmt.Errorf("TLS handshake: client does not speak TLS on this port, but %s", GuessProtocol(plain.RecordHeader[:]))
 		}
 		return fmt.Errorf("TLS handshake: %w", err)
 	}
 	c.tlsBuffer.polling()
 	s := c.tls.ConnectionState()
-	c.tlsSession = &tlsSession{version: tls.VersionName(s.Version), cipher: tls.CipherSuiteName(s.CipherSuite)}
+	c.TLS = &TLSSession{Version: tls.VersionName(s.Version), Cipher: tls.CipherSuiteName(s.CipherSuite)}
 	if len(s.VerifiedChains) > 0 {
-		c.tlsSession.certificate = s.PeerCertificates[0]
+		c.TLS.Certificate = s.PeerCertificates[0]
 	}
-	return c.nc.SetWriteDeadline(time.Time{})
+	return c.Socket.SetWriteDeadline(time.Time{})
 }
 
-// subject returns the subject of the client's certificate, empty if there is none.
-func (s *tlsSession) subject() string {
-	if s == nil || s.certificate == nil {
+// Subject returns the subject of the client's certificate, empty if there is none.
+func (s *TLSSession) Subject() string {
+	if s == nil || s.Certificate == nil {
 		return ""
 	}
-	return s.certificate.Subject.String()
+	return s.Certificate.Subject.String()
 }
 
 // tlsBuffer lies between TLS and the socket and gives TLS what plain connections have: large reads into buffers that an idle
@@ -117,9 +127,6 @@ func newTLSBuffer(nc net.Conn) *tlsBuffer {
 	r.ready = r.tryRead
 	return r
 }
-
-// prepend hands over what was read from the socket before TLS begins. It is copied.
-func (r *tlsBuffer) prepend(b []byte) { r.ahead = append([]byte(nil), b...) }
 
 // polling ends the handshake: from now on Read does not wait.
 func (r *tlsBuffer) polling() { r.polled = true }
@@ -192,7 +199,7 @@ func (r *tlsBuffer) tryRead(fd uintptr) bool {
 
 func (r *tlsBuffer) acquire() {
 	if r.buf == nil {
-		r.buf = smallInputs.Get().(*[smallInput]byte)[:]
+		r.buf = smallInputs.Get().(*[SmallInput]byte)[:]
 	}
 	r.r, r.w = 0, 0
 }
@@ -200,7 +207,7 @@ func (r *tlsBuffer) acquire() {
 // release gives the buffer back.
 func (r *tlsBuffer) release() {
 	if r.buf != nil {
-		smallInputs.Put((*[smallInput]byte)(r.buf))
+		smallInputs.Put((*[SmallInput]byte)(r.buf))
 	}
 	r.buf, r.r, r.w = nil, 0, 0
 }
@@ -213,7 +220,7 @@ func (r *tlsBuffer) Write(b []byte) (int, error) {
 		return r.Conn.Write(b)
 	}
 	if r.out == nil {
-		r.out = chunks.Get().(*[chunkSize]byte)[:0]
+		r.out = chunks.Get().(*[ChunkSize]byte)[:0]
 	}
 	if len(r.out)+len(b) > cap(r.out) {
 		if err := r.writeOut(); err != nil {
@@ -236,8 +243,8 @@ func (r *tlsBuffer) uncork() error {
 	defer r.mu.Unlock()
 	r.corked = false
 	err := r.writeOut()
-	if cap(r.out) == chunkSize {
-		chunks.Put((*[chunkSize]byte)(r.out[:chunkSize]))
+	if cap(r.out) == ChunkSize {
+		chunks.Put((*[ChunkSize]byte)(r.out[:ChunkSize]))
 	}
 	r.out = nil
 	return err
@@ -251,4 +258,25 @@ func (r *tlsBuffer) writeOut() error {
 	_, err := r.Conn.Write(r.out)
 	r.out = r.out[:0]
 	return err
+}
+
+// GuessProtocol names the protocols that are often sent to the AMQP port by mistake.
+func GuessProtocol(header []byte) string {
+	switch {
+	case bytes.HasPrefix(header, []byte("GET ")), bytes.HasPrefix(header, []byte("POST ")), bytes.HasPrefix(header, []byte("HEAD ")):
+		return "HTTP"
+	case header[0] == 0x16 && header[1] == 3:
+		return "TLS"
+	case bytes.HasPrefix(header, []byte("PRI * HT")):
+		return "gRPC, which is for admin.listen"
+	case bytes.HasPrefix(header, []byte("BRKD")):
+		return "another node, whose cluster.join or cluster.initial should name the address of cluster.listen"
+	case bytes.HasPrefix(header, []byte("AMQP\x03\x01")), bytes.HasPrefix(header, []byte("AMQP\x00\x01")):
+		return "AMQP 1.0"
+	case bytes.HasPrefix(header, []byte("AMQP")):
+		return "AMQP"
+	case bytes.HasPrefix(header, []byte("PROXY")), bytes.HasPrefix(header, []byte("\r\n\r\n\x00")):
+		return "PROXY protocol from an address that is not trusted"
+	}
+	return "unknown"
 }

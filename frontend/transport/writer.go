@@ -15,8 +15,11 @@ import (
 // littleOutput is how many bytes a sender writes himself. Waking up another goroutine for them costs more.
 const littleOutput = 16 << 10
 
-// unlockAndWrite releases mu and starts a writer unless there is one.
-func (o *outbox) unlockAndWrite() {
+// Lock begins a run of appends that stay together on the wire.
+func (o *Outbox) Lock() { o.mu.Lock() }
+
+// UnlockAndWrite releases mu and starts a writer unless there is one.
+func (o *Outbox) UnlockAndWrite() {
 	start := o.begin()
 	o.mu.Unlock()
 	if start {
@@ -24,8 +27,8 @@ func (o *outbox) unlockAndWrite() {
 	}
 }
 
-// unlockForFlush releases mu. The caller will call flush, so that only much output needs a writer already.
-func (o *outbox) unlockForFlush() {
+// UnlockForFlush releases mu. The caller will call flush, so that only much output needs a writer already.
+func (o *Outbox) UnlockForFlush() {
 	start := o.pending > littleOutput && o.begin()
 	o.mu.Unlock()
 	if start {
@@ -33,8 +36,8 @@ func (o *outbox) unlockForFlush() {
 	}
 }
 
-// flush starts a writer unless there is one. With inline that may be the caller.
-func (o *outbox) flush(inline bool) {
+// Flush starts a writer unless there is one. With inline that may be the caller.
+func (o *Outbox) Flush(inline bool) {
 	o.mu.Lock()
 	inline = inline && o.direct != nil && o.pending <= littleOutput
 	start := o.begin()
@@ -51,14 +54,14 @@ func (o *outbox) flush(inline bool) {
 }
 
 // gather is write after others have had a chance to send something, too.
-func (o *outbox) gather() {
+func (o *Outbox) gather() {
 	runtime.Gosched()
 	o.write()
 }
 
 // begin makes the caller the writer if there is something to write and no writer yet. mu is held.
-func (o *outbox) begin() bool {
-	if o.writing || o.pending == 0 || o.stopped {
+func (o *Outbox) begin() bool {
+	if o.writing || o.pending == 0 || o.stopped || o.nc == nil {
 		return false
 	}
 	o.writing = true
@@ -66,7 +69,7 @@ func (o *outbox) begin() bool {
 }
 
 // retire ends the caller's being the writer. It returns false when there is more to write.
-func (o *outbox) retire() bool {
+func (o *Outbox) retire() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.gathered() {
@@ -87,10 +90,10 @@ func (o *outbox) retire() bool {
 }
 
 // gathered reports whether there is something that was not taken. mu is held.
-func (o *outbox) gathered() bool { return o.chunk != nil || len(o.sealed) > 0 }
+func (o *Outbox) gathered() bool { return o.chunk != nil || len(o.sealed) > 0 }
 
 // write is the writer goroutine. Something may be taken already.
-func (o *outbox) write() {
+func (o *Outbox) write() {
 	pprof.SetGoroutineLabels(writerLabels)
 	for {
 		for len(o.taken) > 0 || o.takeAll() {
@@ -104,7 +107,7 @@ func (o *outbox) write() {
 }
 
 // takeAll moves everything that has gathered to taken. It returns false when there is nothing.
-func (o *outbox) takeAll() bool {
+func (o *Outbox) takeAll() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !o.gathered() {
@@ -119,7 +122,7 @@ func (o *outbox) takeAll() bool {
 }
 
 // writeTaken writes taken. Without wait that is a single segment, of which the rest stays that the socket does not take now.
-func (o *outbox) writeTaken(wait bool) {
+func (o *Outbox) writeTaken(wait bool) {
 	size := 0
 	for _, s := range o.taken {
 		size += len(s.b)
@@ -127,20 +130,20 @@ func (o *outbox) writeTaken(wait bool) {
 	n := size
 	if !o.broken.Load() {
 		var err error
-		begin := o.sample.begin()
+		begin := o.sample.Begin()
 		if wait {
 			err = o.writeAll()
 		} else {
 			n, err = o.direct.TryWrite(o.taken[0].b)
 		}
-		o.sample.end(begin)
+		o.sample.End(begin)
 		if o.stats != nil {
-			o.stats.bytesWritten.Add(uint64(n))
-			o.stats.writes.Add(1)
+			o.stats.BytesWritten.Add(uint64(n))
+			o.stats.Writes.Add(1)
 		}
 		if err != nil {
 			n = size // what is left is dropped
-			o.fault()
+			o.broken.Store(true)
 		} else {
 			o.lastNanos.Store(clock.Steady(time.Now()))
 		}
@@ -150,14 +153,14 @@ func (o *outbox) writeTaken(wait bool) {
 	} else {
 		o.recycle()
 	}
-	o.wrote(n)
+	o.Release(n)
 }
 
 // recycle gives back the chunks and buffers of taken, which is empty then.
-func (o *outbox) recycle() {
+func (o *Outbox) recycle() {
 	for _, s := range o.taken {
-		if cap(s.chunk) == chunkSize {
-			chunks.Put((*[chunkSize]byte)(s.chunk[:chunkSize]))
+		if cap(s.chunk) == ChunkSize {
+			chunks.Put((*[ChunkSize]byte)(s.chunk[:ChunkSize]))
 		}
 		s.buffer.Done()
 	}
@@ -165,8 +168,8 @@ func (o *outbox) recycle() {
 	o.taken = o.taken[:0]
 }
 
-// wrote notes that n bytes are not pending any more, and tells consumers that wait for that.
-func (o *outbox) wrote(n int) {
+// Release notes that n bytes are not pending any more, and tells consumers that wait for that.
+func (o *Outbox) Release(n int) {
 	o.mu.Lock()
 	o.pending -= n
 	o.written += uint64(n)
@@ -174,17 +177,19 @@ func (o *outbox) wrote(n int) {
 	if len(o.taken) == 0 {
 		o.owed = o.fresh
 	}
-	var wake []*consumer
+	var wake []Waker
 	if len(o.held) > 0 && o.pending <= o.limit/2 {
 		wake = o.held
 		o.held = nil
 	}
 	o.mu.Unlock()
-	wakeAll(wake)
+	for _, w := range wake {
+		w.Wake()
+	}
 }
 
 // writeAll writes taken with as few system calls as possible.
-func (o *outbox) writeAll() error {
+func (o *Outbox) writeAll() error {
 	if o.tls != nil {
 		return o.writeSecure()
 	}
@@ -206,7 +211,7 @@ func (o *outbox) writeAll() error {
 }
 
 // writeSecure is writeAll for TLS, where all segments become records before the socket sees them.
-func (o *outbox) writeSecure() error {
+func (o *Outbox) writeSecure() error {
 	o.tls.cork()
 	var err error
 	for _, s := range o.taken {

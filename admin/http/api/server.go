@@ -15,15 +15,15 @@ import (
 
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend"
 )
 
 // Options make an API.
 type Options struct {
-	Broker *cluster.Broker // must not be nil
-	AMQP   *amqp091.Server // must not be nil
-	Admin  *admin.Server   // must not be nil
-	Host   admin.Host      // must not be nil
+	Broker *cluster.Broker  // must not be nil
+	AMQP   *frontend.Server // must not be nil
+	Admin  *admin.Server    // must not be nil
+	Host   admin.Host       // must not be nil
 	// NotReady says why the node does not serve clients, "" if it does. It must not be nil.
 	NotReady func() string
 	// TargetSize is the number of nodes that the health check expects to be running.

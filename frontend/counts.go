@@ -1,0 +1,189 @@
+package frontend
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/routing"
+)
+
+// Counts are messages since a channel or connection was opened.
+type Counts struct {
+	Published    uint64 // by the client
+	Confirmed    uint64 // publishes answered with ack or nack
+	Returned     uint64 // unroutable and mandatory
+	Dropped      uint64 // unroutable
+	Delivered    uint64 // to consumers
+	Got          uint64 // with basic.get
+	Acknowledged uint64
+	Rejected     uint64 // or requeued by the client
+
+	DeliveredNoAck uint64 // of Delivered, those that need no acknowledgement
+	GotNoAck       uint64 // of Got, the same
+	GotNothing     uint64 // answers to basic.get without a message
+	Redelivered    uint64 // of Delivered and Got, those that had been delivered before
+}
+
+func (c *Counts) add(o Counts) {
+	c.Published += o.Published
+	c.Confirmed += o.Confirmed
+	c.Returned += o.Returned
+	c.Dropped += o.Dropped
+	c.Delivered += o.Delivered
+	c.Got += o.Got
+	c.Acknowledged += o.Acknowledged
+	c.Rejected += o.Rejected
+	c.DeliveredNoAck += o.DeliveredNoAck
+	c.GotNoAck += o.GotNoAck
+	c.GotNothing += o.GotNothing
+	c.Redelivered += o.Redelivered
+}
+
+// publishStats are a publisher's figures for status reports. The publisher writes them once in each read chunk.
+type publishStats struct {
+	published, returned, dropped, sequence, uncommitted atomic.Uint64
+
+	mode     atomic.Int32 // Mode
+	confirms atomic.Pointer[confirms]
+}
+
+// add adds what was published since the last report.
+func (f *publishStats) add(t *publishCounts) {
+	f.published.Add(t.received)
+	if t.returned > 0 {
+		f.returned.Add(t.returned)
+	}
+	if t.dropped > 0 {
+		f.dropped.Add(t.dropped)
+	}
+}
+
+// show is called by the publisher's owner.
+func (f *publishStats) show(p *Publisher) {
+	if f.mode.Load() != int32(p.mode) {
+		f.confirms.Store(p.confirms)
+		f.mode.Store(int32(p.mode))
+	}
+	switch p.mode {
+	case ModeConfirm:
+		f.sequence.Store(p.seq)
+	case ModeTx:
+		f.uncommitted.Store(p.gathered)
+	}
+}
+
+// answered returns how many publishes were confirmed.
+func (f *publishStats) answered() uint64 {
+	c := f.confirms.Load()
+	if c == nil {
+		return 0
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.confirmed
+}
+
+// deliverTally is what the consuming side of a channel counts. It is guarded by deliveries.mu.
+type deliverTally struct {
+	Counts
+	unacked uint64
+}
+
+// tracked notes n deliveries that wait for an acknowledgement; c is nil for basic.get.
+func (t *deliverTally) tracked(c *Consumer, n uint64) {
+	t.unacked += n
+	if c != nil {
+		c.unacked += n
+	}
+}
+
+// settled notes that n of them wait no more.
+func (t *deliverTally) settled(c *Consumer, n uint64) {
+	t.unacked -= n
+	if c != nil {
+		c.unacked -= n
+	}
+}
+
+func (t *deliverTally) outcome(o queue.Outcome, n uint64) {
+	if o == queue.Ack {
+		t.Acknowledged += n
+		return
+	}
+	t.Rejected += n
+}
+
+// counts returns what the connection has counted.
+func (c *Conn) counts() Counts {
+	c.mu.Lock()
+	n, open := c.past, slices.Clone(c.listed)
+	c.mu.Unlock()
+	for _, o := range open {
+		n.add(o.counts())
+	}
+	return n
+}
+
+func (f *publishStats) counts() Counts {
+	return Counts{Published: f.published.Load(), Returned: f.returned.Load(), Dropped: f.dropped.Load(), Confirmed: f.answered()}
+}
+
+// publishCounts is what was published since the last report, so that counting costs no atomic operation per message.
+type publishCounts struct{ received, routed, dropped, returned uint64 }
+
+// countFor has what comes now counted for an exchange.
+func (p *Publisher) countFor(x *routing.Exchange) {
+	if t := x.Traffic(); t != p.into {
+		p.attribute()
+		p.into = t
+	}
+}
+
+// attribute gives an exchange what was counted for it.
+func (p *Publisher) attribute() {
+	if in := p.unreported.received - p.attributed.received; in > 0 && p.into != nil {
+		p.into.In.Add(in)
+	}
+	if out := p.unreported.routed - p.attributed.routed; out > 0 && p.into != nil {
+		p.into.Out.Add(out)
+	}
+	if n := p.unreported.returned - p.attributed.returned; n > 0 && p.into != nil {
+		p.into.Returned.Add(n)
+	}
+	if n := p.unreported.dropped - p.attributed.dropped; n > 0 && p.into != nil {
+		p.into.Dropped.Add(n)
+	}
+	p.attributed = p.unreported
+}
+
+// report adds the counts to the server's.
+func (p *Publisher) report() {
+	t := &p.unreported
+	if *t == (publishCounts{}) {
+		return
+	}
+	p.attribute()
+	p.attributed = publishCounts{}
+	s := p.c.stats
+	if !p.active {
+		p.active = true
+		s.publishers.Add(1)
+	}
+	s.received.Add(t.received)
+	p.sizes.report(&p.c.srv.sizes)
+	if p.mode == ModeConfirm {
+		s.receivedConfirm.Add(t.received)
+	}
+	if t.routed > 0 {
+		s.routed.Add(t.routed)
+	}
+	if t.dropped > 0 {
+		s.dropped.Add(t.dropped)
+	}
+	if t.returned > 0 {
+		s.returned.Add(t.returned)
+	}
+	p.stats.add(t)
+	*t = publishCounts{}
+}

@@ -1,0 +1,121 @@
+package frontend
+
+import (
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend/transport"
+)
+
+// handshake runs the PROXY, TLS and protocol handshakes within Options.HandshakeTimeout.
+func (c *Conn) handshake() error {
+	c.SetReadDeadline(time.Now().Add(c.opts.HandshakeTimeout))
+	if c.Interrupted() { // the deadline may have replaced the one that end has set
+		return errAborted
+	}
+	if proxy := c.Peer; transport.IsProxy(proxy, c.opts.ProxyTrusted) {
+		if err := c.ReadProxyHeader(); err != nil {
+			return err
+		}
+		c.Log = c.srv.log.With("connection", c.id, "peer", c.Peer.String(), "proxy", proxy.String())
+	}
+	if err := c.HandshakeTLS(c.opts.HandshakeTimeout); err != nil {
+		return err
+	}
+	if err := c.client.Handshake(); err != nil {
+		return err
+	}
+	if err := c.opened(); err != nil {
+		return err
+	}
+	// The deletion of a vhost or user ends this connection, too, from now on. It may have come too late for that.
+	if err := c.Access.Revoked(); err != nil {
+		return err
+	}
+	c.Access.Announce(c.announcement)
+	return nil
+}
+
+// ClusterName returns the name that handshakes announce.
+func (c *Conn) ClusterName() string { return c.srv.broker.ClusterName() }
+
+// SetProperties records what the client says about itself, for operators.
+func (c *Conn) SetProperties(t wire.Table) {
+	if name, ok := t.Get("connection_name"); ok {
+		c.Name = name.Str
+	}
+	if encoded := t.Encode(); len(encoded) <= maxClientProperties {
+		c.properties = encoded
+	}
+}
+
+// Open checks the connection limits and the logged-in user's access to vhost, and sets Access.
+func (c *Conn) Open(vhost string) error {
+	if c.counted = c.srv.admit(); !c.counted {
+		return wire.Errorf(wire.NotAllowed, "connection refused: node connection limit (%d) is reached", c.opts.MaxConnections)
+	}
+	access, err := c.srv.broker.Open(c.user, vhost, c.id)
+	if err != nil {
+		return err
+	}
+	c.Access, c.VHost = access, vhost
+	c.Log.Debug("connection open", "user", c.UserName(), "vhost", vhost, "name", c.Name)
+	return nil
+}
+
+// opened notes that the handshake is complete.
+func (c *Conn) opened() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cause != nil {
+		return c.cause
+	}
+	c.isOpen = true
+	c.SetReadDeadline(time.Time{})
+	return nil
+}
+
+// title names the connection to people, as RabbitMQ does.
+func (c *Conn) title() string {
+	if t := c.titled.Load(); t != nil {
+		return *t
+	}
+	t := c.Peer.String() + titleArrow + c.Local.String()
+	c.titled.Store(&t)
+	return t
+}
+
+// titleArrow stands between the addresses of a title.
+const titleArrow = " -> "
+
+// announcement is what the event of an open connection says beside user and vhost, by RabbitMQ's names.
+func (c *Conn) announcement() wire.Table {
+	peer, local := c.Peer.String(), c.Local.String()
+	t := wire.Table{
+		{Name: "name", Value: wire.String(c.title())},
+		{Name: "protocol", Value: wire.String(c.names.Term)},
+		{Name: "channel_max", Value: wire.Int64(int64(c.ChannelMax))},
+		{Name: "frame_max", Value: wire.Int64(int64(c.FrameMax))},
+		{Name: "timeout", Value: wire.Int64(int64(c.Heartbeat / time.Second))},
+	}
+	t = append(t, wire.Field{Name: "ssl", Value: wire.Bool(c.TLS != nil)},
+		wire.Field{Name: "auth_mechanism", Value: wire.String(c.mechanism)})
+	if c.TLS != nil {
+		t = append(t, wire.Field{Name: "ssl_protocol", Value: wire.String(c.TLS.Version)},
+			wire.Field{Name: "ssl_cipher", Value: wire.String(c.TLS.Cipher)},
+			wire.Field{Name: "peer_cert_subject", Value: wire.String(c.TLS.Subject())})
+	}
+	if c.Name != "" {
+		t = append(t, wire.Field{Name: "user_provided_name", Value: wire.String(c.Name)})
+	}
+	for _, end := range []struct{ prefix, address string }{{"peer_", peer}, {"", local}} {
+		if host, port, err := net.SplitHostPort(end.address); err == nil {
+			n, _ := strconv.ParseInt(port, 10, 64)
+			t = append(t, wire.Field{Name: end.prefix + "host", Value: wire.String(host)},
+				wire.Field{Name: end.prefix + "port", Value: wire.Int64(n)})
+		}
+	}
+	return t
+}
