@@ -27,7 +27,7 @@ func (s *Server) check(c *caller, method string, request any) error {
 		return status.Errorf(codes.PermissionDenied, "nobody may use %s", method)
 	}
 	if !c.has(r.tag) {
-		return status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s for %s", c.name, r.tag, method)
+		return status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s for %s", c.user.Name, r.tag, method)
 	}
 	if err := checkDecoded(request); err != nil {
 		return err
@@ -37,8 +37,8 @@ func (s *Server) check(c *caller, method string, request any) error {
 		return nil
 	}
 	state := s.opts.Broker.State()
-	if r.free != "" && !c.has(r.free) && state.Permission(c.name, vhost) == nil {
-		return status.Errorf(codes.PermissionDenied, "access to vhost '%s' refused for user '%s'", vhost, c.name)
+	if r.free != "" && !c.has(r.free) && !c.user.AllowsVHost(vhost) {
+		return status.Errorf(codes.PermissionDenied, "access to vhost '%s' refused for user '%s'", vhost, c.user.Name)
 	}
 	if strings.HasPrefix(path.Base(method), "List") && state.VHost(vhost) == nil { // an empty list would say that nothing is in it
 		return toStatus(noVHost(vhost))

@@ -13,16 +13,18 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
 // caller is who asks.
 type caller struct {
-	name    string   // of the user; empty over the socket
-	tags    []string // at the time of the call
-	local   bool     // over the socket: the administrator of the machine
-	node    string   // name of the node that asks for its caller, which it has checked
+	// user is zero over the socket. In a call from another node it has no tags and no grants.
+	user auth.Identity
+	// ownOnly limits a call from another node to the connections of user.
+	ownOnly bool
+	local   bool   // over the socket: the administrator of the machine
+	node    string // name of the node that asks for its caller, which it has checked
 	address string
 	// ownPermissions says that an administrator may do to objects of a vhost what his permissions there allow, see Server.As.
 	ownPermissions bool
@@ -54,28 +56,28 @@ func (c *caller) has(t tag) bool {
 	if c.local || c.node != "" {
 		return true
 	}
-	return slices.ContainsFunc(includes[t], func(name string) bool { return slices.Contains(c.tags, name) })
+	return slices.ContainsFunc(includes[t], func(name string) bool { return slices.Contains(c.user.Tags, name) })
 }
 
-// as returns the user whose permissions count, nil for administrators, who may do everything.
-func (c *caller) as() *cluster.User {
+// as returns the identity whose permissions count. It is elevated for administrators.
+func (c *caller) as() *auth.Identity {
 	if c.has(administrator) && !c.ownPermissions {
-		return nil
+		return c.user.Elevate()
 	}
-	return &cluster.User{Name: c.name, Tags: c.tags}
+	return &c.user
 }
 
 // title names the caller in the log.
 func (c *caller) title() string {
 	switch {
-	case c.node != "" && c.name != "":
-		return c.name + " by way of " + c.node
+	case c.node != "" && c.user.Name != "":
+		return c.user.Name + " by way of " + c.node
 	case c.node != "":
 		return "local administrator of " + c.node
 	case c.local:
 		return "local administrator"
 	}
-	return c.name
+	return c.user.Name
 }
 
 type callerKey struct{}
@@ -90,7 +92,9 @@ func (a *api) callerOf(ctx context.Context) *caller {
 		return &caller{} // cannot be: the interceptors have put one into ctx. It may do nothing.
 	}
 	if md, ok := metadata.FromIncomingContext(ctx); ok {
-		c.name = first(md.Get(userHeader))
+		c.user.Name = first(md.Get(userHeader))
+		c.user.Backend = first(md.Get(ownerHeader))
+		c.ownOnly = len(md.Get(ownerHeader)) > 0
 		if n := first(md.Get(nodeHeader)); n != "" {
 			c.node = n
 		}
@@ -102,6 +106,8 @@ func (a *api) callerOf(ctx context.Context) *caller {
 const (
 	userHeader = "brokerd-user"
 	nodeHeader = "brokerd-node"
+	// ownerHeader limits the call to the user's own connections. Its value is the user's backend.
+	ownerHeader = "brokerd-owner"
 )
 
 func first(list []string) string {
@@ -130,15 +136,15 @@ func (s *Server) identify(ctx context.Context) (*caller, error) {
 		s.log.Warn("admin login refused", "address", c.address, "error", err)
 		return nil, err
 	}
-	c.name, c.tags = u.Name, u.Tags
+	c.user = *u
 	if !c.has(anyTag) {
-		return nil, status.Errorf(codes.PermissionDenied, "user '%s' has none of the tags %s", c.name, anyTag)
+		return nil, status.Errorf(codes.PermissionDenied, "user '%s' has none of the tags %s", c.user.Name, anyTag)
 	}
 	return c, nil
 }
 
 // login checks credentials, or else the client's certificate.
-func (s *Server) login(ctx context.Context, p *peer.Peer, loopback bool) (*cluster.User, error) {
+func (s *Server) login(ctx context.Context, p *peer.Peer, loopback bool) (*auth.Identity, error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	if given := md.Get("authorization"); len(given) > 0 {
 		user, password, ok := basic(given[0])
@@ -152,7 +158,7 @@ func (s *Server) login(ctx context.Context, p *peer.Peer, loopback bool) (*clust
 			return nil, status.FromContextError(ctx.Err()).Err()
 		}
 		u, err := s.opts.Broker.Authenticate(user, password, loopback)
-		if errors.Is(err, cluster.ErrLoginDelayed) {
+		if errors.Is(err, auth.ErrLoginDelayed) {
 			return nil, status.Error(codes.Unavailable, err.Error())
 		}
 		if err != nil {

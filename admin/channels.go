@@ -32,7 +32,7 @@ func (a *api) ListChannels(ctx context.Context, r *adminv1.ListChannelsRequest) 
 	if !any {
 		return &adminv1.ListChannelsResponse{}, nil
 	}
-	match := wanted(r.GetVhost(), user, "")
+	ctx, match := a.wanted(ctx, monitoring, r.GetVhost(), user)
 	all := a.AMQP.OpenChannels(func(c frontend.Connection) bool {
 		title := text(c.Title())
 		return match(c) && f.match(title) && (r.GetConnection() == "" || title == r.GetConnection())

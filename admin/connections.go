@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -17,15 +18,22 @@ import (
 // ownUser returns the user whose connections the caller sees, empty for all: those without the tag need see their own.
 func (a *api) ownUser(ctx context.Context, need tag) string {
 	if c := a.callerOf(ctx); !c.has(need) {
-		return c.name
+		return c.user.Name
 	}
 	return ""
 }
 
-// wanted returns what connections a list is about.
-func wanted(vhost, user, own string) func(frontend.Connection) bool {
-	return func(c frontend.Connection) bool {
-		return (vhost == "" || c.VHost == vhost) && (user == "" || c.User == user) && (own == "" || c.User == own)
+// wanted returns a filter for this node's connections by vhost and user name; an empty value matches
+// all. A caller without the tag need is also limited to the connections of its own identity, and the
+// returned context passes that limit on to other nodes.
+func (a *api) wanted(ctx context.Context, need tag, vhost, user string) (context.Context, func(frontend.Connection) bool) {
+	var own map[uint64]bool
+	if c := a.callerOf(ctx); c.ownOnly || !c.has(need) {
+		own = a.Broker.ConnectionsOf(&c.user)
+		ctx = metadata.AppendToOutgoingContext(ctx, ownerHeader, c.user.Backend)
+	}
+	return ctx, func(c frontend.Connection) bool {
+		return (vhost == "" || c.VHost == vhost) && (user == "" || c.User == user) && (own == nil || own[c.ID])
 	}
 }
 
@@ -56,7 +64,7 @@ func (a *api) ListConnections(ctx context.Context, r *adminv1.ListConnectionsReq
 	if !any {
 		return &adminv1.ListConnectionsResponse{}, nil
 	}
-	match := wanted(r.GetVhost(), user, "")
+	ctx, match := a.wanted(ctx, monitoring, r.GetVhost(), user)
 	all := a.AMQP.OpenConnections(func(c frontend.Connection) bool {
 		return match(c) && (f.match(c.Title()) || f.expr != nil && f.prefix == "" && f.match(c.Name))
 	})
@@ -136,8 +144,9 @@ func errNoConnection(name string) error {
 // GetConnection implements adminv1.ConnectionServiceServer.
 func (a *api) GetConnection(ctx context.Context, r *adminv1.GetConnectionRequest) (*adminv1.GetConnectionResponse, error) {
 	own := a.ownUser(ctx, monitoring)
+	ctx, match := a.wanted(ctx, monitoring, "", own)
 	list := a.AMQP.OpenConnections(func(c frontend.Connection) bool {
-		return (own == "" || c.User == own) && text(c.Title()) == r.GetName()
+		return match(c) && text(c.Title()) == r.GetName()
 	})
 	if len(list) > 0 {
 		st := list[0].Status()
@@ -205,7 +214,8 @@ func (a *api) CloseConnection(ctx context.Context, r *adminv1.CloseConnectionReq
 			return nil, status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s to close connections of other users", own, administrator)
 		}
 	}
-	if a.AMQP.CloseConnections(reason, func(c frontend.Connection) bool { return text(c.Title()) == r.GetName() }) > 0 {
+	ctx, match := a.wanted(ctx, administrator, "", "")
+	if a.AMQP.CloseConnections(reason, func(c frontend.Connection) bool { return match(c) && text(c.Title()) == r.GetName() }) > 0 {
 		return &adminv1.CloseConnectionResponse{}, nil
 	}
 	if r.GetLocalOnly() {
@@ -237,7 +247,8 @@ func (a *api) CloseConnections(ctx context.Context, r *adminv1.CloseConnectionsR
 		return nil, status.Errorf(codes.PermissionDenied, "the tag %s is needed to close connections of other users", administrator)
 	}
 	out := &adminv1.CloseConnectionsResponse{}
-	out.Closed = uint64(a.AMQP.CloseConnections(reason, wanted(r.GetVhost(), user, "")))
+	ctx, match := a.wanted(ctx, administrator, r.GetVhost(), user)
+	out.Closed = uint64(a.AMQP.CloseConnections(reason, match))
 	if r.GetLocalOnly() {
 		return out, nil
 	}

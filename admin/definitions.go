@@ -124,7 +124,7 @@ func (a *api) apply(ctx context.Context, data []byte, file, vhost string, skip b
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	o.Actor = a.callerOf(ctx).name
+	o.Actor = a.callerOf(ctx).user.Name
 	report, err := definitions.Apply(ctx, a.Broker, p, o)
 	if err != nil {
 		return nil, toStatus(err)

@@ -10,15 +10,15 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/auth"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // As returns the API for a listener of this process that speaks another protocol, in the name of a user whom it has authenticated. Calls are
 // checked and logged as if they came over the network, but for one thing, which is as in RabbitMQ's HTTP API: what administrators do to
 // exchanges, queues, bindings and messages needs permissions of their own in the virtual host. address says where the user is.
-func (s *Server) As(u *cluster.User, address string) grpc.ClientConnInterface {
-	return &inProcess{server: s, caller: &caller{name: u.Name, tags: u.Tags, address: address, ownPermissions: true}}
+func (s *Server) As(u *auth.Identity, address string) grpc.ClientConnInterface {
+	return &inProcess{server: s, caller: &caller{user: *u, address: address, ownPermissions: true}}
 }
 
 // inProcess calls the handlers of a Server without a connection.

@@ -82,7 +82,7 @@ func (a *api) ListUserLimits(ctx context.Context, r *adminv1.ListUserLimitsReque
 	c := a.callerOf(ctx)
 	list, next, total := take(p, func(yield func(string, *adminv1.UserLimits) bool) {
 		for u := range a.Broker.State().Users() {
-			if r.GetUser() != "" && u.Name != r.GetUser() || !f.match(u.Name) || u.Name != c.name && !c.has(monitoring) {
+			if r.GetUser() != "" && u.Name != r.GetUser() || !f.match(u.Name) || u.Name != c.user.Key() && !c.has(monitoring) {
 				continue
 			}
 			l := a.Broker.UserLimits(u.Name)

@@ -26,7 +26,7 @@ func (a *api) PublishMessage(ctx context.Context, r *adminv1.PublishMessageReque
 	if err != nil {
 		return nil, err
 	}
-	routed, confirmed, err := a.AMQP.Publish(ctx, access, &cluster.User{Name: a.callerOf(ctx).name}, r.GetVhost(), frontend.Message{
+	routed, confirmed, err := a.AMQP.Publish(ctx, access, a.callerOf(ctx).as(), r.GetVhost(), frontend.Message{
 		Exchange: r.GetExchange(), RoutingKey: r.GetRoutingKey(), Properties: properties.Append(nil), Body: r.GetBody()})
 	if err != nil {
 		return nil, toStatus(err)

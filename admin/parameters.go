@@ -51,7 +51,7 @@ func parameterOf(p *meta.Parameter) *adminv1.Parameter {
 // globalParameter refuses those who are no administrators.
 func (a *api) globalParameter(ctx context.Context, vhost string, need tag) error {
 	if c := a.callerOf(ctx); vhost == "" && !c.has(need) {
-		return status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s for global parameters", c.name, need)
+		return status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s for global parameters", c.user.Name, need)
 	}
 	return nil
 }

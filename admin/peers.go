@@ -60,7 +60,7 @@ func (a *api) names(ids []string) []string {
 
 // forPeer tells the other node for whom this one asks.
 func (a *api) forPeer(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, userHeader, a.callerOf(ctx).name, nodeHeader, a.nodeName(a.Broker.NodeID()))
+	return metadata.AppendToOutgoingContext(ctx, userHeader, a.callerOf(ctx).user.Name, nodeHeader, a.nodeName(a.Broker.NodeID()))
 }
 
 // peers returns connections to the other nodes, by id.

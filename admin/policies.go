@@ -71,7 +71,7 @@ func (a *api) GetPolicy(_ context.Context, r *adminv1.GetPolicyRequest) (*adminv
 // operatorPolicy refuses those who are no administrators.
 func (a *api) operatorPolicy(ctx context.Context, operator bool) error {
 	if c := a.callerOf(ctx); operator && !c.has(administrator) {
-		return status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s for operator policies", c.name, administrator)
+		return status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s for operator policies", c.user.Name, administrator)
 	}
 	return nil
 }

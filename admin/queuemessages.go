@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -222,7 +223,7 @@ func (a *api) RedriveMessages(r *adminv1.RedriveMessagesRequest, stream grpc.Ser
 	if err != nil {
 		return toStatus(access.QueueError(err, r.GetName()))
 	}
-	d := &redrive{api: a, access: access, request: r, filter: f, handle: h, user: &cluster.User{Name: a.callerOf(ctx).name}}
+	d := &redrive{api: a, access: access, request: r, filter: f, handle: h, user: a.callerOf(ctx).as()}
 	d.progress.Total = uint64(st.Ready)
 	if c := r.GetCount(); c > 0 {
 		d.progress.Total = min(d.progress.Total, c)
@@ -239,7 +240,7 @@ func (a *api) RedriveMessages(r *adminv1.RedriveMessagesRequest, stream grpc.Ser
 type redrive struct {
 	api      *api
 	access   *cluster.Access
-	user     *cluster.User
+	user     *auth.Identity
 	request  *adminv1.RedriveMessagesRequest
 	filter   *messageFilter
 	handle   queue.Handle

@@ -478,7 +478,7 @@ func (a *api) DeclareQueue(ctx context.Context, r *adminv1.DeclareQueueRequest) 
 	if conn, err := a.peer(q.GetLeader()); err != nil {
 		return nil, toStatus(err)
 	} else if conn != nil && a.Broker.State().Queue(q.GetVhost(), q.GetName()) == nil {
-		if a.callerOf(ctx).as() != nil {
+		if !a.callerOf(ctx).as().Elevated() {
 			return nil, status.Errorf(codes.PermissionDenied, "queue.leader: only administrators choose it")
 		}
 		return adminv1.NewQueueServiceClient(conn).DeclareQueue(a.forPeer(ctx), r)

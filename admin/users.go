@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -56,9 +57,12 @@ func (a *api) GetCurrentUser(ctx context.Context, _ *adminv1.GetCurrentUserReque
 	if c.local || c.node != "" {
 		return &adminv1.GetCurrentUserResponse{User: &adminv1.User{Tags: []string{string(administrator)}}, Local: true}, nil
 	}
-	u := a.Broker.State().User(c.name)
+	if c.user.Backend != auth.Internal {
+		return &adminv1.GetCurrentUserResponse{User: &adminv1.User{Name: text(c.user.Name), Tags: texts(c.user.Tags)}}, nil
+	}
+	u := c.user.Stored()
 	if u == nil {
-		return nil, status.Errorf(codes.Unauthenticated, "user '%s' was deleted", c.name)
+		return nil, status.Errorf(codes.Unauthenticated, "user '%s' was deleted", c.user.Name)
 	}
 	return &adminv1.GetCurrentUserResponse{User: userOf(u)}, nil
 }
@@ -101,8 +105,8 @@ func (a *api) PutUser(ctx context.Context, r *adminv1.PutUserRequest) (*adminv1.
 
 // DeleteUser implements adminv1.UserServiceServer.
 func (a *api) DeleteUser(ctx context.Context, r *adminv1.DeleteUserRequest) (*adminv1.DeleteUserResponse, error) {
-	if c := a.callerOf(ctx); c.name != "" && c.name == r.GetName() {
-		return nil, notHere("user '%s' cannot delete himself", c.name)
+	if c := a.callerOf(ctx); c.user.Name != "" && c.user.Key() == r.GetName() {
+		return nil, notHere("user '%s' cannot delete himself", c.user.Name)
 	}
 	return &adminv1.DeleteUserResponse{}, toStatus(a.Broker.DeleteUser(a.actor(ctx), r.GetName()))
 }
@@ -124,7 +128,7 @@ func (a *api) SetUserTags(ctx context.Context, r *adminv1.SetUserTagsRequest) (*
 // CheckPassword implements adminv1.UserServiceServer.
 func (a *api) CheckPassword(_ context.Context, r *adminv1.CheckPasswordRequest) (*adminv1.CheckPasswordResponse, error) {
 	_, err := a.Broker.Authenticate(r.GetName(), r.GetPassword(), true)
-	if errors.Is(err, cluster.ErrLoginDelayed) {
+	if errors.Is(err, auth.ErrLoginDelayed) {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	return &adminv1.CheckPasswordResponse{Valid: err == nil}, nil

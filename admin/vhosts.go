@@ -17,7 +17,7 @@ import (
 
 // sees says whether the caller may know what is in a vhost: he has permissions there, or the tag that needs none.
 func (a *api) sees(c *caller, vhost string, free tag) bool {
-	return c.has(free) || a.Broker.State().Permission(c.name, vhost) != nil
+	return c.has(free) || c.user.AllowsVHost(vhost)
 }
 
 // visible returns sees for one caller, with what was found out for the last vhost: lists go vhost by vhost.
@@ -44,7 +44,7 @@ func putMode(mode adminv1.PutMode, exists bool, kind, name string) error {
 
 // actor returns ctx in the name of the caller, which events show.
 func (a *api) actor(ctx context.Context) context.Context {
-	return membership.WithActor(ctx, a.callerOf(ctx).name)
+	return membership.WithActor(ctx, a.callerOf(ctx).user.Name)
 }
 
 // vhostStats are what vhosts have, by name.
@@ -137,7 +137,7 @@ func (a *api) GetVHost(ctx context.Context, r *adminv1.GetVHostRequest) (*adminv
 		return nil, &meta.NameError{Err: meta.ErrNoVHost, Name: r.GetName()}
 	}
 	if c := a.callerOf(ctx); !a.sees(c, v.Name, monitoring) {
-		return nil, status.Errorf(codes.PermissionDenied, "access to vhost '%s' refused for user '%s'", v.Name, c.name)
+		return nil, status.Errorf(codes.PermissionDenied, "access to vhost '%s' refused for user '%s'", v.Name, c.user.Name)
 	}
 	if r.GetLocalOnly() {
 		return &adminv1.GetVHostResponse{Vhost: a.vhost(v, a.census().figures()), Histories: histories(a.meter.vhostHistory(v.Name))}, nil
@@ -184,8 +184,8 @@ func (a *api) PutVHost(ctx context.Context, r *adminv1.PutVHostRequest) (*adminv
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	if c := a.callerOf(ctx); created && c.name != "" && a.Broker.State().User(c.name) != nil {
-		_, err = a.Broker.SetPermission(a.actor(ctx), meta.Permission{User: c.name, VHost: v.GetName(), Configure: ".*", Write: ".*", Read: ".*"})
+	if c := a.callerOf(ctx); created && c.user.Stored() != nil {
+		_, err = a.Broker.SetPermission(a.actor(ctx), meta.Permission{User: c.user.Name, VHost: v.GetName(), Configure: ".*", Write: ".*", Read: ".*"})
 	}
 	return &adminv1.PutVHostResponse{Created: created}, toStatus(err)
 }

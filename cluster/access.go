@@ -8,6 +8,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
@@ -28,15 +29,10 @@ func (c connection) owns(q *meta.Queue) bool {
 // use by the channels of the connection.
 type Access struct {
 	broker *Broker
-	user   User
+	user   *auth.Identity
 	vhost  string
 	conn   connection
-	grants grantCache
-	topics topicCache
-	// administrator is set for an Access that stands for the administrator of the cluster and not for a connection: it has all
-	// permissions, and exclusive queues are not locked for it. ctx, set only then, bounds its changes.
-	administrator bool
-	ctx           context.Context
+	ctx    context.Context // bounds an administrative operation; nil for a connection
 
 	channels int                        // open ones; guarded by usage.mu
 	revoked  atomic.Pointer[wire.Error] // why the connection must end, nil: it need not
@@ -50,33 +46,24 @@ type Access struct {
 
 // Open gives a connection access to a vhost, and counts it until Close. id is unique on this node and run, and not 0. Errors are
 // 530: the vhost does not exist, it or the user has too many connections, or the user has no permission entry in it.
-func (b *Broker) Open(user *User, vhost string, id uint64) (*Access, error) {
+func (b *Broker) Open(user *auth.Identity, vhost string, id uint64) (*Access, error) {
 	a := &Access{
 		broker: b,
-		user:   User{Name: user.Name, Tags: slices.Clone(user.Tags)},
+		user:   user,
 		vhost:  vhost,
 		conn:   connection{broker: b, id: id},
 		events: events.Connection{ID: id, Node: b.opts.NodeID, VHost: vhost, User: user.Name},
 	}
-	if s := b.State(); s.VHost(vhost) == nil || s.Permission(user.Name, vhost) == nil {
-		ctx, cancel := context.WithTimeout(b.tasks.Context(), b.opts.CommitTimeout)
-		_ = b.cluster.Meta().ReadIndex(ctx) // without an answer, what is known here counts
-		cancel()
+	if b.State().VHost(vhost) == nil || !user.AllowsVHost(vhost) {
+		b.readIndex(b.tasks.Context())
 	}
 	// A deletion of the vhost that this state does not show yet finds the connection among the open ones.
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	s := b.State()
-	if s.VHost(vhost) == nil {
+	if b.State().VHost(vhost) == nil {
 		return nil, errNotAllowed("vhost %s not found", vhost)
 	}
-	err := b.usage.connect(a, func() error {
-		if s.Permission(user.Name, vhost) == nil {
-			return errNotAllowed("access to vhost '%s' refused for user '%s'", vhost, user.Name)
-		}
-		return nil
-	})
-	if err != nil {
+	if err := b.usage.connect(a); err != nil {
 		return nil, err
 	}
 	return a, nil
@@ -119,7 +106,7 @@ func (a *Access) Routes() *routing.VHost { return a.broker.routing.Load().VHost(
 
 // CheckPublish checks the write permission on an exchange. It never waits.
 func (a *Access) CheckPublish(exchange string) error {
-	return a.check(opWrite, resource{kindExchange, exchange, a.vhost})
+	return a.check(auth.Write, resource{kindExchange, exchange, a.vhost})
 }
 
 // impersonator is the tag of users who may publish in the name of others.
@@ -128,25 +115,17 @@ const impersonator = "impersonator"
 // CheckUserID checks the user-id property of a message: it must be the user of the connection, unless that has at the moment the
 // tag impersonator (docs/behaviour.md 9.5). It never waits.
 func (a *Access) CheckUserID(userID []byte) error {
-	if string(userID) == a.user.Name || slices.Contains(a.tags(), impersonator) {
+	if string(userID) == a.user.Name || slices.Contains(a.user.CurrentTags(), impersonator) {
 		return nil
 	}
 	return errPrecondition("user_id property set to '%s' but authenticated user was '%s'", userID, a.user.Name)
-}
-
-// tags returns the user's tags: those in the state, or those of the login for a user who is not there.
-func (a *Access) tags() []string {
-	if u := a.broker.State().User(a.user.Name); u != nil {
-		return u.Tags
-	}
-	return a.user.Tags
 }
 
 // QueueForRead finds a queue for basic.consume and basic.get. Errors: 403 it may not be read, 404 it does not exist, 405 it
 // is another connection's exclusive queue.
 func (a *Access) QueueForRead(name string) (queue.Handle, error) {
 	r := resource{kindQueue, cleanName(name), a.vhost}
-	if err := a.check(opRead, r); err != nil {
+	if err := a.check(auth.Read, r); err != nil {
 		return nil, err
 	}
 	_, h, err := a.reach(r)
@@ -187,7 +166,7 @@ func (a *Access) awaitHome(r resource) {
 
 // checkExclusive returns 405 when q is another connection's.
 func (a *Access) checkExclusive(q *meta.Queue) error {
-	if q.Exclusive && !a.administrator && !a.conn.owns(q) {
+	if q.Exclusive && !a.user.Elevated() && !a.conn.owns(q) {
 		return errLocked(resource{kindQueue, q.Name, q.VHost})
 	}
 	return nil
@@ -231,3 +210,6 @@ func (a *Access) declareOwned(propose func() (meta.Result, error)) (meta.Result,
 	a.broker.owners.Store(a.conn.id, nil)
 	return propose()
 }
+
+// HidesKeys reports whether all nodes know records with hidden keys. It never waits.
+func (a *Access) HidesKeys() bool { return a.broker.State().HidesKeys() }

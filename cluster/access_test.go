@@ -2,10 +2,10 @@ package cluster
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
@@ -18,7 +18,7 @@ func TestOpenVHost(t *testing.T) {
 		{"guest", "", "NOT_ALLOWED - vhost  not found"},
 		{"xu", "/", "NOT_ALLOWED - access to vhost '/' refused for user 'xu'"},
 	} {
-		_, err := n.Open(&User{Name: c.user}, c.vhost, 1)
+		_, err := n.Open(n.identity(c.user), c.vhost, 1)
 		want(t, err, c.text)
 	}
 }
@@ -47,7 +47,7 @@ func TestAuthenticate(t *testing.T) {
 			if err != nil || u.Name != c.user || len(u.Tags) != 1 {
 				t.Errorf("%s/%s: %+v, %v", c.user, c.password, u, err)
 			}
-		} else if !errors.Is(err, ErrLoginRefused) || !strings.Contains(err.Error(), c.reason) {
+		} else if !errors.Is(err, auth.ErrLoginRefused) || !strings.Contains(err.Error(), c.reason) {
 			t.Errorf("%s/%s: %v, want %q", c.user, c.password, err, c.reason)
 		}
 	}
@@ -66,7 +66,7 @@ func TestAuthenticate(t *testing.T) {
 			if err != nil || u.Name != c.user || len(u.Tags) != 1 {
 				t.Errorf("%s by certificate: %+v, %v", c.user, u, err)
 			}
-		} else if !errors.Is(err, ErrLoginRefused) || !strings.Contains(err.Error(), c.reason) {
+		} else if !errors.Is(err, auth.ErrLoginRefused) || !strings.Contains(err.Error(), c.reason) {
 			t.Errorf("%s by certificate: %v, want %q", c.user, err, c.reason)
 		}
 	}
@@ -82,24 +82,6 @@ func TestAuthenticate(t *testing.T) {
 	n.propose(meta.DeleteUser{Name: "xu"})
 	if _, err := n.Authenticate("xu", "new", false); err == nil {
 		t.Error("a deleted user can log in")
-	}
-}
-
-func TestCredentialsAreBounded(t *testing.T) {
-	c := newCredentials()
-	for _, right := range []bool{true, false} {
-		c.check = func(*meta.User, string) bool { return right }
-		for i := range maxCredentials + 10 {
-			if got, err := c.verify("u", fmt.Sprint(right, i), nil); got != right || err != nil {
-				t.Fatal(got, err)
-			}
-		}
-	}
-	if len(c.right) != maxCredentials || len(c.wrong) != maxCredentials {
-		t.Errorf("%d right and %d wrong passwords", len(c.right), len(c.wrong))
-	}
-	if c.digest("ab", "c", nil) == c.digest("a", "bc", nil) {
-		t.Error("user and password run into each other")
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/internal/redact"
@@ -58,7 +59,7 @@ func CheckTopicPermission(p *meta.TopicPermission) error {
 	}
 	for _, f := range []struct{ name, expr string }{{"write", p.Write}, {"read", p.Read}} {
 		// With the names in place, because {username} alone is no expression.
-		if err := checkPattern("topic permission", f.name, expandTopic(f.expr, p.User, p.VHost)); err != nil {
+		if err := checkPattern("topic permission", f.name, auth.ExpandTopic(f.expr, p.User, p.VHost)); err != nil {
 			return err
 		}
 	}
@@ -127,7 +128,7 @@ func CheckExchange(vhost string, s *ExchangeSpec) error {
 	if err := checkExchangeType(s.Type); err != nil {
 		return err
 	}
-	return (&Access{vhost: vhost, administrator: true}).checkNewExchange(r, s)
+	return (&Access{vhost: vhost, user: auth.Identity{}.Elevate()}).checkNewExchange(r, s)
 }
 
 // CheckQueue checks a queue that is to be made.
@@ -139,7 +140,7 @@ func CheckQueue(vhost string, s *QueueSpec) error {
 	if reserved(s.Name) {
 		return errReserved(r)
 	}
-	return (&Access{vhost: vhost, administrator: true}).checkNewQueue(r, s)
+	return (&Access{vhost: vhost, user: auth.Identity{}.Elevate()}).checkNewQueue(r, s)
 }
 
 // CheckBinding checks a binding from x to a queue of the given type, or to an exchange if that is empty.

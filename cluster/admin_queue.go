@@ -10,30 +10,32 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 )
 
-// Act returns what user may do in a vhost without a connection, for one administrative operation that ctx bounds; nil stands for the
-// administrator, who may do everything. It is not counted and need not be closed. Errors: *meta.NameError for a vhost that does not
-// exist, 403 for a user without permissions in it.
-func (b *Broker) Act(ctx context.Context, user *User, vhost string) (*Access, error) {
-	a, err := b.administrator(ctx, vhost)
-	if err != nil || user == nil {
-		return a, err
+// Act returns an Access without a connection, for one administrative operation bounded by ctx. A nil
+// user may do everything, under the name of ctx's actor. The Access counts against no limit and need
+// not be closed. Errors: *meta.NameError if the vhost does not exist, 403 if user may not use it.
+func (b *Broker) Act(ctx context.Context, user *auth.Identity, vhost string) (*Access, error) {
+	if b.State().VHost(vhost) == nil {
+		return nil, &meta.NameError{Err: meta.ErrNoVHost, Name: vhost}
 	}
-	if b.State().Permission(user.Name, vhost) == nil {
+	if user == nil {
+		user = auth.Identity{Name: membership.ActorOf(ctx)}.Elevate()
+	}
+	if !user.AllowsVHost(vhost) {
 		return nil, errAccessRefused(fmt.Sprintf("access to vhost '%s' refused for user '%s'", vhost, user.Name))
 	}
-	a.administrator = false
-	a.user = *user
-	return a, nil
+	return &Access{broker: b, user: user, vhost: vhost, conn: connection{broker: b}, ctx: ctx}, nil
 }
 
 // Inspect finds a queue that a's user may read. engine is nil if another node leads it. Errors: 403, 404, 405.
 func (a *Access) Inspect(name string) (q *meta.Queue, engine *queue.Queue, err error) {
 	r := resource{kindQueue, cleanName(name), a.vhost}
-	if err := a.check(opRead, r); err != nil {
+	if err := a.check(auth.Read, r); err != nil {
 		return nil, nil, err
 	}
 	if q, _, err = a.reach(r); err != nil {

@@ -7,10 +7,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
-	"testing/synctest"
 
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
@@ -144,9 +143,10 @@ func TestArguments(t *testing.T) {
 func TestDeleteVHostEndsConnections(t *testing.T) {
 	n := startNode(t)
 	n.addVHost("v")
-	guest := &User{Name: "guest"}
+	guest := n.identity("guest")
 	a, err := n.Open(guest, "v", 1)
 	must(t, err)
+	n.conns++
 	other := n.connect()
 	_, err = a.DeclareQueue(QueueSpec{Name: "q", Durable: true})
 	must(t, err)
@@ -201,7 +201,7 @@ func TestSecrets(t *testing.T) {
 	ctx := t.Context()
 	login := func(password string) bool {
 		_, err := n.Authenticate("u", password, false)
-		if err != nil && !errors.Is(err, ErrLoginRefused) {
+		if err != nil && !errors.Is(err, auth.ErrLoginRefused) {
 			t.Fatal(err)
 		}
 		return err == nil
@@ -242,43 +242,6 @@ func TestSecrets(t *testing.T) {
 		t.Error(created, err)
 	}
 	check("put again", "drei", "eins")
-}
-
-// Ten thousand logins at once cost one hash, whether the password is right, wrong, or that of nobody.
-func TestLoginsShareHashes(t *testing.T) {
-	u := &meta.User{Name: "u", PasswordHash: []byte("hash")}
-	for _, c := range []struct {
-		name  string
-		user  *meta.User
-		right bool
-	}{{"right", u, true}, {"wrong", u, false}, {"unknown user", nil, false}} {
-		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				credentials := newCredentials()
-				hashes := 0
-				proceed := make(chan struct{})
-				credentials.check = func(*meta.User, string) bool {
-					hashes++
-					<-proceed
-					return c.right
-				}
-				var all sync.WaitGroup
-				for range 10_000 {
-					all.Go(func() {
-						if right, err := credentials.verify("u", "p", c.user); right != c.right || err != nil {
-							t.Errorf("%v, %v, want %v", right, err, c.right)
-						}
-					})
-				}
-				synctest.Wait() // one hashes, the others wait for it
-				close(proceed)
-				all.Wait()
-				if hashes != 1 {
-					t.Errorf("%d hashes", hashes)
-				}
-			})
-		})
-	}
 }
 
 func TestActor(t *testing.T) {

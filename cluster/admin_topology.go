@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 
-	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
@@ -11,27 +10,10 @@ import (
 // queues are not locked. Errors: *wire.Error with the texts that clients get, *meta.NameError for what is not there, where a client
 // would be told that all is well.
 
-// administrator returns what stands for the administrator in a vhost, for one operation. It is not a connection: it is not counted
-// and need not be closed.
-func (b *Broker) administrator(ctx context.Context, vhost string) (*Access, error) {
-	if b.State().VHost(vhost) == nil {
-		return nil, &meta.NameError{Err: meta.ErrNoVHost, Name: vhost}
-	}
-	actor := membership.ActorOf(ctx)
-	return &Access{
-		broker:        b,
-		user:          User{Name: actor},
-		vhost:         vhost,
-		conn:          connection{broker: b},
-		administrator: true,
-		ctx:           ctx,
-	}, nil
-}
-
 // DeclareExchange declares an exchange. If there is one with other properties, the error is 406. One that is not durable goes when
 // this node stops.
 func (b *Broker) DeclareExchange(ctx context.Context, vhost string, s ExchangeSpec) (created bool, err error) {
-	a, err := b.administrator(ctx, vhost)
+	a, err := b.Act(ctx, nil, vhost)
 	if err != nil {
 		return false, err
 	}
@@ -45,7 +27,7 @@ func (b *Broker) DeclareExchange(ctx context.Context, vhost string, s ExchangeSp
 
 // DeleteExchange deletes an exchange with its bindings.
 func (b *Broker) DeleteExchange(ctx context.Context, vhost, name string, ifUnused bool) error {
-	a, err := b.administrator(ctx, vhost)
+	a, err := b.Act(ctx, nil, vhost)
 	if err != nil {
 		return err
 	}
@@ -58,7 +40,7 @@ func (b *Broker) DeleteExchange(ctx context.Context, vhost, name string, ifUnuse
 // DeclareQueue declares a queue, which this node leads. If there is one with other properties, the error is 406, or 405 if it is
 // exclusive. One that is not durable goes when this node stops; exclusive ones are for connections, the error is 406.
 func (b *Broker) DeclareQueue(ctx context.Context, vhost string, s QueueSpec) (info QueueInfo, created bool, err error) {
-	a, err := b.administrator(ctx, vhost)
+	a, err := b.Act(ctx, nil, vhost)
 	if err != nil {
 		return QueueInfo{}, false, err
 	}
@@ -74,7 +56,7 @@ func (b *Broker) DeclareQueue(ctx context.Context, vhost string, s QueueSpec) (i
 
 // DeleteQueue deletes a queue and returns the number of ready messages that went with it.
 func (b *Broker) DeleteQueue(ctx context.Context, vhost, name string, ifUnused, ifEmpty bool) (messages int, err error) {
-	a, err := b.administrator(ctx, vhost)
+	a, err := b.Act(ctx, nil, vhost)
 	if err != nil {
 		return 0, err
 	}
@@ -86,7 +68,7 @@ func (b *Broker) DeleteQueue(ctx context.Context, vhost, name string, ifUnused, 
 
 // PurgeQueue removes the ready messages of a queue and returns their number.
 func (b *Broker) PurgeQueue(ctx context.Context, vhost, name string) (messages int, err error) {
-	a, err := b.administrator(ctx, vhost)
+	a, err := b.Act(ctx, nil, vhost)
 	if err != nil {
 		return 0, err
 	}
@@ -95,7 +77,7 @@ func (b *Broker) PurgeQueue(ctx context.Context, vhost, name string) (messages i
 
 // Bind makes a binding; one that is there is no error.
 func (b *Broker) Bind(ctx context.Context, binding meta.Binding) (created bool, err error) {
-	a, err := b.administrator(ctx, binding.VHost)
+	a, err := b.Act(ctx, nil, binding.VHost)
 	if err != nil {
 		return false, err
 	}
@@ -113,7 +95,7 @@ func (b *Broker) Bind(ctx context.Context, binding meta.Binding) (created bool, 
 // Unbind deletes a binding; one that is not there is no error. Its arguments are compared as they are stored, whatever the order of
 // the fields, so those of a binding in the State find exactly that one.
 func (b *Broker) Unbind(ctx context.Context, binding meta.Binding) (deleted bool, err error) {
-	a, err := b.administrator(ctx, binding.VHost)
+	a, err := b.Act(ctx, nil, binding.VHost)
 	if err != nil {
 		return false, err
 	}

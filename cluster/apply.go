@@ -13,13 +13,13 @@ import (
 func (b *Broker) apply(old, new *meta.State, changes []meta.Change) {
 	for _, v := range b.takeEffect(old, new, changes) {
 		if b.opts.CloseConnections != nil {
-			b.opts.CloseConnections(v.match, v.reason)
+			b.opts.CloseConnections(func(id uint64, _, _ string) bool { return v.ids[id] }, v.reason)
 		}
 	}
 }
 
 // takeEffect brings everything on this node in line with a new state. It returns which connections must end.
-func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending []victims) {
+func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending []revocation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.coming.Store(new)
@@ -41,7 +41,7 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 	if len(affected) > 0 {
 		b.types.policiesChanged()
 	}
-	forget, members := false, false
+	members := false
 	for _, c := range changes {
 		switch e := c.Entity().(type) {
 		case *meta.Queue:
@@ -55,33 +55,24 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 		case *meta.Node:
 			members = true
 			if !c.Deleted() && b.cluster.Ended(e) { // a node that is removed learns that from others
-				ending = append(ending, b.usage.endOwners())
+				ending = append(ending, b.usage.revokeOwners())
 			}
 		case *meta.User:
-			forget = forget || !c.Created()
 			if c.Deleted() {
-				ending = append(ending, b.usage.end(usersVictims(e.Name)))
+				ending = append(ending, b.usage.revokeUser(e.Name))
 			}
 		case *meta.VHost:
 			if c.Deleted() {
-				ending = append(ending, b.usage.end(vhostsVictims(e.Name)))
-			}
-		case *meta.TopicPermission:
-			if c.Created() {
-				b.topicPermissions.Add(1)
-			} else if c.Deleted() {
-				b.topicPermissions.Add(-1)
+				ending = append(ending, b.usage.revokeVHost(e.Name))
 			}
 		}
+		b.users.Follow(c)
 		b.usage.follow(c)
 		b.routes.change(c)
 	}
 	for vhost, matters := range affected {
 		b.policies.reconfigure(b.engines.all(), vhost, matters)
 		b.routes.applyPolicies(new, vhost, matters)
-	}
-	if forget {
-		b.credentials.forget()
 	}
 	if members {
 		b.cluster.Follow(new)
@@ -105,23 +96,22 @@ func (b *Broker) applyQueue(q *meta.Queue, deleted bool) {
 }
 
 // replace makes a state take effect that has no known difference to the one before. It returns which connections must end.
-func (b *Broker) replace(s *meta.State) (ending []victims) {
+func (b *Broker) replace(s *meta.State) (ending []revocation) {
 	before := b.State()
 	for v := range before.VHosts() {
 		if s.VHost(v.Name) == nil {
-			ending = append(ending, b.usage.end(vhostsVictims(v.Name)))
+			ending = append(ending, b.usage.revokeVHost(v.Name))
 		}
 	}
 	for u := range before.Users() {
 		if s.User(u.Name) == nil {
-			ending = append(ending, b.usage.end(usersVictims(u.Name)))
+			ending = append(ending, b.usage.revokeUser(u.Name))
 		}
 	}
 	if n := s.Node(b.opts.NodeID); n != nil && b.cluster.Ended(n) {
-		ending = append(ending, b.usage.endOwners())
+		ending = append(ending, b.usage.revokeOwners())
 	}
 	b.cluster.Follow(s)
-	b.credentials.forget()
 	for q := range before.AllQueues() {
 		if s.QueueByID(q.ID) == nil {
 			b.applyQueue(q, true)
@@ -149,40 +139,43 @@ func (b *Broker) replace(s *meta.State) (ending []victims) {
 
 // rebuild makes anew what is derived from the state, apart from the engines.
 func (b *Broker) rebuild(s *meta.State) {
-	b.topicPermissions.Store(countTopicPermissions(s))
+	b.users.Reset(s)
 	b.usage.rebuild(s)
 	b.routes.rebuild(s)
 	b.routes.publish()
 	b.events.RoutesChanged()
 }
 
-// victims are connections that must end because their vhost or user is gone, or their exclusive queues are.
-type victims struct {
-	match  func(id uint64, vhost, user string) bool
+// revocation lists connections that must be closed because their vhost, user or exclusive queues
+// have been deleted.
+type revocation struct {
+	ids    map[uint64]bool
 	reason string
 }
 
-func vhostsVictims(name string) victims {
-	return victims{
-		match:  func(_ uint64, vhost, _ string) bool { return vhost == name },
-		reason: fmt.Sprintf("vhost '%s' is deleted", name),
-	}
+// revoke marks the open connections that match, so that Access.Revoked also catches those that the
+// server has not registered yet. Broker.mu is held, so no connection is opened meanwhile.
+func (u *usage) revoke(reason string, match func(*Access) bool) revocation {
+	err := wire.Errorf(wire.ConnectionForced, "%s", reason)
+	return revocation{reason: reason, ids: u.connections(func(a *Access) bool {
+		if !match(a) {
+			return false
+		}
+		a.revoked.CompareAndSwap(nil, err)
+		return true
+	})}
 }
 
-func usersVictims(name string) victims {
-	return victims{
-		match:  func(_ uint64, _, user string) bool { return user == name },
-		reason: fmt.Sprintf("user '%s' is deleted", name),
-	}
+func (u *usage) revokeVHost(name string) revocation {
+	return u.revoke(fmt.Sprintf("vhost '%s' is deleted", name), func(a *Access) bool { return a.vhost == name })
 }
 
-// end marks the connections, so that those that the server does not know yet end as well.
-func (u *usage) end(v victims) victims {
-	u.revoke(wire.Errorf(wire.ConnectionForced, "%s", v.reason), v.match)
-	return v
+func (u *usage) revokeUser(name string) revocation {
+	return u.revoke(fmt.Sprintf("user '%s' is deleted", name), func(a *Access) bool { return a.user.Key() == name })
 }
 
-// endOwners ends the connections that had exclusive queues, because the cluster has ended the run of this node.
-func (u *usage) endOwners() victims {
-	return u.end(victims{match: u.owning(), reason: "the cluster took this node for dead and deleted exclusive queues"})
+// revokeOwners revokes the connections that may have declared exclusive queues.
+func (u *usage) revokeOwners() revocation {
+	return u.revoke("the cluster took this node for dead and deleted exclusive queues",
+		func(a *Access) bool { return a.owning.Load() })
 }

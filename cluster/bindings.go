@@ -5,6 +5,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
@@ -48,19 +49,19 @@ func (a *Access) checkEnds(b *meta.Binding) error {
 	if to.kind == kindQueue && strings.HasPrefix(to.name, replyToPrefix) {
 		return errAccessRefused("cannot bind or unbind to a volatile (direct reply-to) queue")
 	}
-	if err := a.check(opWrite, to); err != nil {
+	if err := a.check(auth.Write, to); err != nil {
 		return err
 	}
 	if b.Source == "" || to.kind == kindExchange && to.name == "" {
 		return errDefaultExchange
 	}
-	if err := a.check(opRead, resource{kindExchange, b.Source, a.vhost}); err != nil {
+	if err := a.check(auth.Read, resource{kindExchange, b.Source, a.vhost}); err != nil {
 		return err
 	}
-	if a.administrator || a.broker.topicPermissions.Load() == 0 {
+	if a.user.Elevated() || !a.user.RestrictsTopics() {
 		return nil
 	}
-	return a.checkTopic(opRead, b.Source, []byte(b.RoutingKey))
+	return a.checkTopic(auth.Read, b.Source, []byte(b.RoutingKey))
 }
 
 func (a *Access) bind(b *meta.Binding, args wire.Table) error {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/delayed"
 	"github.com/brokerd/brokerd/cluster/dlx"
 	"github.com/brokerd/brokerd/cluster/events"
@@ -112,7 +113,8 @@ type Broker struct {
 	engines     engines // of leaders
 	finder      finder
 	deleter     deleter
-	credentials *credentials
+	users       *auth.Users
+	backends    auth.Chain
 	usage       *usage
 	events      *events.Publisher
 	sender      *republish.Sender
@@ -120,13 +122,10 @@ type Broker struct {
 	delayed     delayed.Router
 	histories   history.Replayer
 	sequencer   sequencer.Sequencer
-	// topicPermissions is the number of topic permissions in the state. It is changed before the state is current, so that a
-	// permission that was set is not overlooked.
-	topicPermissions atomic.Int64
-	admin            nameLocks
-	stats            stats
-	owners           sync.Map // has the ids of open connections that may have exclusive queues
-	turns            queue.Turns
+	admin       nameLocks
+	stats       stats
+	owners      sync.Map // has the ids of open connections that may have exclusive queues
+	turns       queue.Turns
 
 	// mu is held while a new state takes effect, and read-locked by whoever needs the state and the engines to fit.
 	mu      sync.RWMutex
@@ -169,7 +168,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	if o.ReplicaDir == "" {
 		o.ReplicaDir = filepath.Join(o.Meta.Dir, "replicas")
 	}
-	b := &Broker{opts: o, log: o.Logger, credentials: newCredentials(), types: newTypeReview(), routed: make(chan struct{}),
+	b := &Broker{opts: o, log: o.Logger, types: newTypeReview(), routed: make(chan struct{}),
 		tasks: tasks.New()}
 	b.policies.log, b.policies.requeueToBack = b.log, b.opts.RequeueToBack
 	b.routes.broker = b
@@ -188,6 +187,8 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		Linked:  func(node string, up bool) { b.usage.linked(node, up) },
 		Noticed: b.noticed,
 	})
+	b.users = auth.NewUsers(b.cluster.State, b.readIndex)
+	b.backends.Append(b.users)
 	b.usage = newUsage(b.cluster)
 	b.leaders = leadership.New(leadership.Options{
 		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, ForwardDeadLetters: b.forwardLetters,

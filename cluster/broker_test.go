@@ -14,6 +14,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/store"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -40,7 +41,7 @@ type testNode struct {
 	opened func(*Broker)
 
 	closingMu sync.Mutex
-	closing   []string // reasons for which connections of vhost "v" or user "u" were closed
+	closing   []string // reasons for which connection 1 was closed
 }
 
 // logBuffer collects log lines.
@@ -86,7 +87,7 @@ func (n *testNode) start() {
 		CloseConnections: func(match func(id uint64, vhost, user string) bool, reason string) {
 			n.closingMu.Lock()
 			defer n.closingMu.Unlock()
-			if match(0, "v", "-") || match(0, "-", "u") {
+			if match(1, "", "") {
 				n.closing = append(n.closing, reason)
 			}
 		},
@@ -125,7 +126,7 @@ func (n *testNode) connect() *Access {
 func (n *testNode) connectAs(user string) *Access {
 	n.t.Helper()
 	n.conns++
-	a, err := n.Open(&User{Name: user}, "/", n.conns)
+	a, err := n.Open(n.identity(user), "/", n.conns)
 	if err != nil {
 		n.t.Fatalf("open: %v", err)
 	}
@@ -217,4 +218,13 @@ func TestTimeForOthers(t *testing.T) {
 	if deadline, _ := others.Deadline(); end.Sub(deadline).Round(10*time.Minute) != time.Hour {
 		t.Errorf("%v of three hours are kept, want one", end.Sub(deadline))
 	}
+}
+
+// identity logs an existing user in, without a password and without an event.
+func (b *Broker) identity(user string) *auth.Identity {
+	id, err := b.backends.Login(context.Background(), auth.Credentials{Name: user, Verified: true})
+	if err != nil {
+		panic(err)
+	}
+	return id
 }

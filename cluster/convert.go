@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -15,7 +16,7 @@ import (
 // are accepted as before. Errors: 404, 403, 406 for a queue that cannot be of that type, 541, and those of leadership.Leaders.Convert.
 func (a *Access) ConvertQueue(ctx context.Context, name, kind string) error {
 	r := resource{kindQueue, cleanName(name), a.vhost}
-	if err := a.check(opConfigure, r); err != nil {
+	if err := a.check(auth.Configure, r); err != nil {
 		return err
 	}
 	q, _, err := a.broker.finder.queue(r)

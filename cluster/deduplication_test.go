@@ -137,7 +137,7 @@ func TestSequencerIsUpToDate(t *testing.T) {
 	n := startLinked(t, "n1")
 	_, err := n.cluster.Propose(t.Context(), meta.PutNode{Node: meta.Node{Name: "n2"}})
 	must(t, err)
-	a, err := n.Open(&User{Name: "guest"}, "/", 1)
+	a, err := n.Open(n.identity("guest"), "/", 1)
 	must(t, err)
 	must(t, a.DeclareExchange(ExchangeSpec{Name: "x", Type: "fanout", Arguments: table("x-message-deduplication", true)}))
 	_, err = a.DeclareQueue(QueueSpec{Name: "q"})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
@@ -42,7 +43,7 @@ func (a *Access) DeclareExchange(s ExchangeSpec) error {
 	if err := checkNotDefault(s.Name); err != nil {
 		return err
 	}
-	if err := a.check(opConfigure, r); err != nil {
+	if err := a.check(auth.Configure, r); err != nil {
 		return err
 	}
 	if x := a.broker.State().Exchange(a.vhost, s.Name); x != nil {
@@ -96,10 +97,10 @@ func (a *Access) checkNewExchange(r resource, s *ExchangeSpec) error {
 	if v.Kind != wire.KindString {
 		return errInvalidType(v.Kind.String(), alternateExchange, r)
 	}
-	if err := a.check(opRead, r); err != nil {
+	if err := a.check(auth.Read, r); err != nil {
 		return err
 	}
-	return a.check(opWrite, resource{kindExchange, v.Str, a.vhost})
+	return a.check(auth.Write, resource{kindExchange, v.Str, a.vhost})
 }
 
 func (a *Access) newExchange(s *ExchangeSpec) meta.Exchange {
@@ -151,7 +152,7 @@ func (a *Access) DeleteExchange(name string, ifUnused bool) error {
 	if reserved(r.name) {
 		return errAccessRefused(fmt.Sprintf("deletion of system %s not allowed", r))
 	}
-	if err := a.check(opConfigure, r); err != nil {
+	if err := a.check(auth.Configure, r); err != nil {
 		return err
 	}
 	if x, err := a.broker.finder.exchange(r); x == nil {

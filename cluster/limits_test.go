@@ -21,7 +21,7 @@ func TestConnectionLimits(t *testing.T) {
 	open := func(user, vhost, text string) *Access {
 		t.Helper()
 		n.conns++
-		a, err := n.Open(&User{Name: user}, vhost, n.conns)
+		a, err := n.Open(n.identity(user), vhost, n.conns)
 		want(t, err, text)
 		return a
 	}

@@ -164,11 +164,3 @@ func (f *finder) look(r resource) (q *meta.Queue, h queue.Handle, departure <-ch
 	}
 	return q, f.engines.handle(q), nil
 }
-
-// user returns the user once this node knows what the cluster does: another node may have got it, or its password, a moment ago.
-func (f *finder) user(name string) *meta.User {
-	ctx, cancel := context.WithTimeout(f.tasks.Context(), f.timeout)
-	defer cancel()
-	_ = f.cluster.Meta().ReadIndex(ctx) // without an answer, what is known here counts
-	return f.cluster.State().User(name)
-}

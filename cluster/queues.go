@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
@@ -27,7 +28,7 @@ func (a *Access) DeclareQueue(s QueueSpec) (QueueInfo, error) {
 		}
 	}
 	r := resource{kindQueue, s.Name, a.vhost}
-	if err := a.check(opConfigure, r); err != nil {
+	if err := a.check(auth.Configure, r); err != nil {
 		return QueueInfo{}, err
 	}
 	a.awaitHome(r)
@@ -132,10 +133,10 @@ func (a *Access) checkNewQueue(r resource, s *QueueSpec) error {
 		if v.Kind != wire.KindString {
 			return errInvalidType(v.Kind.String(), argDeadLetter, r)
 		}
-		if err := a.check(opRead, r); err != nil {
+		if err := a.check(auth.Read, r); err != nil {
 			return err
 		}
-		if err := a.check(opWrite, resource{kindExchange, v.Str, a.vhost}); err != nil {
+		if err := a.check(auth.Write, resource{kindExchange, v.Str, a.vhost}); err != nil {
 			return err
 		}
 	}
@@ -211,7 +212,7 @@ func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, 
 // what does not exist succeeds with 0.
 func (a *Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (messages int, err error) {
 	r := resource{kindQueue, cleanName(name), a.vhost}
-	if err := a.check(opConfigure, r); err != nil {
+	if err := a.check(auth.Configure, r); err != nil {
 		return 0, err
 	}
 	q, h, err := a.broker.finder.queue(r)
@@ -228,7 +229,7 @@ func (a *Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (messages int,
 // PurgeQueue is queue.purge (docs/behaviour.md 5.15). It returns the number of ready messages that it removed.
 func (a *Access) PurgeQueue(name string) (messages int, err error) {
 	r := resource{kindQueue, cleanName(name), a.vhost}
-	if err := a.check(opRead, r); err != nil {
+	if err := a.check(auth.Read, r); err != nil {
 		return 0, err
 	}
 	_, h, err := a.reach(r)

@@ -454,7 +454,7 @@ func (r *lastWord) Cancelled(*queue.Consumer) { r.heard <- r.ask() }
 func TestConsumersKnowDeletion(t *testing.T) {
 	n := startNode(t)
 	n.addVHost("v")
-	a, err := n.Open(&User{Name: "guest"}, "v", 1)
+	a, err := n.Open(n.identity("guest"), "v", 1)
 	must(t, err)
 	const queues = 200
 	heard := make(chan bool, queues)

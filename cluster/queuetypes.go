@@ -144,7 +144,7 @@ func (b *Broker) convertByPolicy(q *meta.Queue) error {
 	if kind == now.StorageType() {
 		return nil
 	}
-	a, err := b.administrator(ctx, q.VHost)
+	a, err := b.Act(ctx, nil, q.VHost)
 	if err != nil {
 		return nil // the vhost is deleted
 	}

@@ -35,9 +35,3 @@ type QueueInfo struct {
 	Messages  int // ready
 	Consumers int
 }
-
-// User is an authenticated user.
-type User struct {
-	Name string
-	Tags []string
-}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 )
@@ -48,7 +49,7 @@ func (a *Access) storeType(effective policy.Effective, args wire.Table) string {
 // may be converted; another call does the rest.
 func (a *Access) ConvertExchange(ctx context.Context, name, kind string) error {
 	r := resource{kindExchange, cleanName(name), a.vhost}
-	if err := a.check(opConfigure, r); err != nil {
+	if err := a.check(auth.Configure, r); err != nil {
 		return err
 	}
 	x, err := a.broker.finder.exchange(r)

@@ -69,21 +69,8 @@ func TestTopicPermissions(t *testing.T) {
 	must(t, n.ClearTopicPermission(ctx, "a.b", "/", "amq.topic"))
 	write("amq.topic", "x", "")
 	must(t, n.ClearTopicPermissions(ctx, "a.b", "/"))
-	if got := n.topicPermissions.Load(); got != 0 {
-		t.Errorf("%d topic permissions are counted", got)
-	}
-}
-
-func TestTopicCacheIsBounded(t *testing.T) {
-	var c topicCache
-	for i := range 10 * maxTopicGrants {
-		p := &meta.TopicPermission{Exchange: fmt.Sprint(i), Write: ".*"}
-		if g := c.of(p); c.of(p) != g {
-			t.Fatal("compiled twice")
-		}
-		if n := len(*c.known.Load()); n > maxTopicGrants {
-			t.Fatalf("%d entries", n)
-		}
+	if n.identity("a.b").RestrictsTopics() {
+		t.Error("topic permissions are still counted")
 	}
 }
 

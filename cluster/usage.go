@@ -118,22 +118,22 @@ func (u *usage) rebuild(s *meta.State) {
 	}
 }
 
-// connect counts a connection. Errors are 530 when a limit is reached (docs/behaviour.md 1.14), or what permitted returns.
-func (u *usage) connect(a *Access, permitted func() error) error {
+// connect counts a connection. Errors are 530 when a limit is reached (docs/behaviour.md 1.14), or the user may not use the vhost.
+func (u *usage) connect(a *Access) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	vhost, user := look(u.vhosts, a.vhost), look(u.users, a.user.Name)
+	vhost, user := look(u.vhosts, a.vhost), look(u.users, a.user.Key())
 	if n, reached := vhost.limits.reached(MaxConnections, vhost.connections+u.others(ofVHosts, a.vhost).connections); reached {
 		return errNotAllowed("access to vhost '%s' refused for user '%s': connection limit (%d) is reached", a.vhost, a.user.Name, n)
 	}
-	if n, reached := user.limits.reached(MaxConnections, user.connections+u.others(ofUsers, a.user.Name).connections); reached {
+	if n, reached := user.limits.reached(MaxConnections, user.connections+u.others(ofUsers, a.user.Key()).connections); reached {
 		return errNotAllowed("connection refused for user '%s': user connection limit (%d) is reached", a.user.Name, n)
 	}
-	if err := permitted(); err != nil {
-		return err
+	if !a.user.AllowsVHost(a.vhost) {
+		return errNotAllowed("access to vhost '%s' refused for user '%s'", a.vhost, a.user.Name)
 	}
 	change(u.vhosts, a.vhost, func(c *account) { c.connections++ })
-	change(u.users, a.user.Name, func(c *account) { c.connections++ })
+	change(u.users, a.user.Key(), func(c *account) { c.connections++ })
 	u.open[a] = struct{}{}
 	u.tellLater()
 	return nil
@@ -148,7 +148,7 @@ func (u *usage) disconnect(a *Access) {
 	}
 	delete(u.open, a)
 	change(u.vhosts, a.vhost, func(c *account) { c.connections--; c.channels -= a.channels })
-	change(u.users, a.user.Name, func(c *account) { c.connections--; c.channels -= a.channels })
+	change(u.users, a.user.Key(), func(c *account) { c.connections--; c.channels -= a.channels })
 	a.channels = 0
 	u.tellLater()
 }
@@ -160,8 +160,8 @@ func (u *usage) openChannel(a *Access) error {
 	if _, open := u.open[a]; !open {
 		return wire.Errorf(wire.InternalError, "connection is closed")
 	}
-	user := look(u.users, a.user.Name)
-	if n, reached := user.limits.reached(MaxChannels, user.channels+u.others(ofUsers, a.user.Name).channels); reached {
+	user := look(u.users, a.user.Key())
+	if n, reached := user.limits.reached(MaxChannels, user.channels+u.others(ofUsers, a.user.Key()).channels); reached {
 		return errNotAllowed("number of channels opened for user '%s' has reached the maximum allowed user limit of %d",
 			a.user.Name, n)
 	}
@@ -183,7 +183,7 @@ func (u *usage) closeChannel(a *Access) bool {
 func (u *usage) countChannels(a *Access, n int) {
 	a.channels += n
 	change(u.vhosts, a.vhost, func(c *account) { c.channels += n })
-	change(u.users, a.user.Name, func(c *account) { c.channels += n })
+	change(u.users, a.user.Key(), func(c *account) { c.channels += n })
 	u.tellLater()
 }
 
@@ -238,28 +238,17 @@ func (u *usage) declared(vhost string) {
 	})
 }
 
-// revoke ends the open connections that match, with the given error.
-func (u *usage) revoke(reason *wire.Error, match func(id uint64, vhost, user string) bool) {
+// connections returns the IDs of the open connections that match. It calls match with mu held.
+func (u *usage) connections(match func(*Access) bool) map[uint64]bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	ids := make(map[uint64]bool)
 	for a := range u.open {
-		if match(a.conn.id, a.vhost, a.user.Name) {
-			a.revoked.CompareAndSwap(nil, reason)
+		if match(a) {
+			ids[a.conn.id] = true
 		}
 	}
-}
-
-// owning returns what says of a connection whether it has, or perhaps had, exclusive queues.
-func (u *usage) owning() func(id uint64, vhost, user string) bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	owners := make(map[uint64]bool)
-	for a := range u.open {
-		if a.owning.Load() {
-			owners[a.conn.id] = true
-		}
-	}
-	return func(id uint64, _, _ string) bool { return owners[id] }
+	return ids
 }
 
 // Usage is what a vhost or a user has. Connections and channels are those on this node, though limits count those of all.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -116,7 +117,7 @@ func (a revokedAccess) Revoked() error {
 
 type revokingBroker struct{ testBroker }
 
-func (b revokingBroker) Open(u *cluster.User, vhost string, id uint64) (Access, error) {
+func (b revokingBroker) Open(u *auth.Identity, vhost string, id uint64) (Access, error) {
 	a, err := b.testBroker.Open(u, vhost, id)
 	return revokedAccess{a}, err
 }

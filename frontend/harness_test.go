@@ -10,6 +10,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 )
@@ -51,7 +52,7 @@ type testBroker struct {
 	*cluster.Broker
 }
 
-func (b testBroker) Open(u *cluster.User, vhost string, id uint64) (Access, error) {
+func (b testBroker) Open(u *auth.Identity, vhost string, id uint64) (Access, error) {
 	a, err := b.Broker.Open(u, vhost, id)
 	if err != nil {
 		return nil, err

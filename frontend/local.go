@@ -10,7 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend/transport"
 )
 
@@ -58,7 +58,7 @@ type taggedPiece struct {
 	tag uint64
 }
 
-func (s *Server) newLocal(user *cluster.User, id uint64, peer, local string) *Local {
+func (s *Server) newLocal(user *auth.Identity, id uint64, peer, local string) *Local {
 	c := s.newConn(transport.NewLocal(peer, local, s.opts.OutboxBytes), id, &localNames)
 	c.user = user
 	return &Local{c: c, closed: make(chan struct{}), arrived: make(chan struct{}, 1)}
@@ -66,7 +66,7 @@ func (s *Server) newLocal(user *cluster.User, id uint64, peer, local string) *Lo
 
 // Local opens a connection to vhost for an authenticated user. Operators see it under name. The
 // caller must Close it. confirmer may be nil if nothing is published.
-func (s *Server) Local(user *cluster.User, vhost, name string, confirmer Confirmer) (*Local, error) {
+func (s *Server) Local(user *auth.Identity, vhost, name string, confirmer Confirmer) (*Local, error) {
 	id := s.nextID.Add(1)
 	l := s.newLocal(user, id, fmt.Sprint("local.", id), s.opts.NodeID)
 	c := l.c
@@ -250,7 +250,7 @@ func (localClient) Waiting()            {}
 // uses the caller's access and counts as no connection, so it also works on a drained or full node.
 // routed reports whether any queue got the message, confirmed whether all accepted it. The error is
 // a *wire.Error, ErrBlocked, or that of ctx, after which the message may still arrive.
-func (s *Server) Publish(ctx context.Context, access Access, user *cluster.User, vhost string, m Message) (routed, confirmed bool, err error) {
+func (s *Server) Publish(ctx context.Context, access Access, user *auth.Identity, vhost string, m Message) (routed, confirmed bool, err error) {
 	if s.alarm.Load() != nil {
 		return false, false, ErrBlocked
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/auth"
 )
 
 // Mechanisms are offered in connection.start.
@@ -32,10 +32,10 @@ var ErrLoginRefused = errors.New("login refused")
 type malformedLogin struct{ error }
 
 // Login authenticates the client with a SASL response. The error is ErrLoginRefused,
-// cluster.ErrLoginDelayed if the client should retry, or says why the response is malformed.
+// auth.ErrLoginDelayed if the client should retry, or says why the response is malformed.
 func (c *Conn) Login(mechanism string, response []byte) error {
 	user, name, err := c.authenticate(mechanism, response)
-	if _, malformed := errors.AsType[malformedLogin](err); malformed || errors.Is(err, cluster.ErrLoginDelayed) {
+	if _, malformed := errors.AsType[malformedLogin](err); malformed || errors.Is(err, auth.ErrLoginDelayed) {
 		return err
 	}
 	if err != nil {
@@ -50,7 +50,7 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 
 // authenticate finds the user that a response of start-ok stands for. name is the one that was claimed, as far as it is known. A
 // *refusal says that the response is not understood.
-func (c *Conn) authenticate(mechanism string, response []byte) (user *cluster.User, name string, err error) {
+func (c *Conn) authenticate(mechanism string, response []byte) (user *auth.Identity, name string, err error) {
 	if mechanism == "EXTERNAL" && c.allows(mechanism) {
 		// The response would be an identity to act as, which can only be that of the certificate here.
 		if name, err = c.opts.UserFrom.User(c.TLS.Certificate); err != nil {

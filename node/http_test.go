@@ -235,7 +235,7 @@ func TestTLSReload(t *testing.T) {
 // BenchmarkSnapshot measures the figures of a node with 10,000 queues.
 func BenchmarkSnapshot(b *testing.B) {
 	n := startNode(b, func(c *config.Config) { c.Log.Level = slog.LevelError })
-	a, err := n.Broker().Open(&cluster.User{Name: "guest"}, "/", 1)
+	a, err := n.Broker().Open(guestOf(n), "/", 1)
 	if err != nil {
 		b.Fatal(err)
 	}

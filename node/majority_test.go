@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -22,7 +21,7 @@ import (
 
 // operator is an administrator's connection to a node.
 func operator(n *Node) grpc.ClientConnInterface {
-	return n.admin.As(&cluster.User{Name: "guest", Tags: []string{"administrator"}}, "test")
+	return n.admin.As(guestOf(n), "test")
 }
 
 // drainWithin drains a node as an operator does, who waits for the majorities for as long as wait.

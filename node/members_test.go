@@ -228,7 +228,7 @@ func TestMinorityIsListed(t *testing.T) {
 	testwait.Until(t, "node 2 to have heard that both others have agreed on that", func() bool { return q.shown(2) == "" })
 	q.stop(1)
 	testwait.Until(t, "node 0 does not lead any more", func() bool { return !q.leads(0) })
-	client := q.nodes[2].admin.As(&cluster.User{Name: "guest", Tags: []string{"administrator"}}, "test")
+	client := q.nodes[2].admin.As(guestOf(q.nodes[2]), "test")
 	r, err := adminv1.NewQueueServiceClient(client).ListQueues(t.Context(), &adminv1.ListQueuesRequest{})
 	if err != nil || len(r.GetQueues()) != 1 {
 		t.Fatalf("listed %v, %v", r, err)

@@ -23,6 +23,7 @@ import (
 	"github.com/brokerd/brokerd/admin/http/api"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
@@ -223,7 +224,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 type served struct{ *cluster.Broker }
 
 // Open implements frontend.Broker.
-func (s served) Open(user *cluster.User, vhost string, connection uint64) (frontend.Access, error) {
+func (s served) Open(user *auth.Identity, vhost string, connection uint64) (frontend.Access, error) {
 	a, err := s.Broker.Open(user, vhost, connection)
 	if err != nil {
 		return nil, err

@@ -6,7 +6,6 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/brokerd/brokerd/cluster"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -27,7 +26,7 @@ func TestRecoverQuorumQueues(t *testing.T) {
 	q.start(2)
 	b := q.nodes[2].Broker()
 	testwait.Until(t, "the copy is open", func() bool { return len(b.Leaders().Replicas().Members(q.group)) == 3 })
-	client := adminv1.NewMemberServiceClient(q.nodes[2].admin.As(&cluster.User{Name: "guest", Tags: []string{"administrator"}}, "test"))
+	client := adminv1.NewMemberServiceClient(q.nodes[2].admin.As(guestOf(q.nodes[2]), "test"))
 	recovered := func() []*adminv1.RecoveredGroup {
 		t.Helper()
 		r, err := client.RecoverQueues(t.Context(), &adminv1.RecoverQueuesRequest{})

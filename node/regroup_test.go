@@ -10,7 +10,6 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -27,7 +26,7 @@ func newShared(t *testing.T) *quorum {
 // transfer asks node by to have node to lead a queue, again if it says that it may work later.
 func (q *quorum) transfer(by int, queue string, to int) (r *adminv1.TransferLeadershipResponse) {
 	q.t.Helper()
-	client := adminv1.NewMemberServiceClient(q.nodes[by].admin.As(&cluster.User{Name: "guest", Tags: []string{"administrator"}}, "test"))
+	client := adminv1.NewMemberServiceClient(q.nodes[by].admin.As(guestOf(q.nodes[by]), "test"))
 	testwait.Until(q.t, fmt.Sprintf("node %d to lead %s", to, queue), func() bool {
 		var err error
 		if r, err = client.TransferLeadership(q.t.Context(), &adminv1.TransferLeadershipRequest{Vhost: "/", Name: queue, Node: q.id(to)}); err != nil {

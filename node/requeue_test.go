@@ -7,7 +7,6 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -50,7 +49,7 @@ func TestRequeueAcrossLeaders(t *testing.T) {
 		expect(fmt.Sprint("poison ", n), true)
 	}
 	for _, n := range q.nodes[1:] {
-		doctor := adminv1.NewDiagnosticServiceClient(n.admin.As(&cluster.User{Name: "guest", Tags: []string{"administrator"}}, "test"))
+		doctor := adminv1.NewDiagnosticServiceClient(n.admin.As(guestOf(n), "test"))
 		r, err := doctor.Diagnose(t.Context(), &adminv1.DiagnoseRequest{Checks: []string{"looping_messages"}})
 		if f := r.GetFindings(); len(f) != 1 || f[0].GetObject() != "work" || !strings.HasSuffix(f[0].GetEvidence(), `"work" was requeued 21 times`) {
 			t.Errorf("doctor found %v, error %v, want the message that loops", f, err)

@@ -9,7 +9,6 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"google.golang.org/grpc"
 
-	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -28,7 +27,7 @@ var statefulExchanges = []string{"later", "once", "past"}
 
 func newStateful(t *testing.T, edit ...func(*config.Config)) *stateful {
 	c := &stateful{three: newThree(t, edit...)}
-	c.api = c.nodes[1].admin.As(&cluster.User{Name: "guest", Tags: []string{"administrator"}}, "test")
+	c.api = c.nodes[1].admin.As(guestOf(c.nodes[1]), "test")
 	home, ch := c.channel(t, 0), c.channel(t, 1)
 	home.exchange("later", "x-delayed-message", amqp.Table{"x-delayed-type": "fanout"})
 	home.exchange("once", "fanout", amqp.Table{"x-message-deduplication": true})

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/transport"
 )
@@ -126,7 +126,7 @@ func (c *conn) login() error {
 	c.caps = clientCapabilities(m.ClientProperties)
 	c.SetProperties(m.ClientProperties)
 	switch err := c.Login(m.Mechanism, m.Response); {
-	case errors.Is(err, cluster.ErrLoginDelayed):
+	case errors.Is(err, auth.ErrLoginDelayed):
 		return err // the client retries, which it might not do after a refusal
 	case errors.Is(err, frontend.ErrLoginRefused) && c.caps.authenticationFailureClose:
 		return &refusal{wire.Errorf(wire.AccessRefused,

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testnode"
@@ -58,7 +59,7 @@ type testBroker struct {
 	gate *gate
 }
 
-func (b testBroker) Open(u *cluster.User, vhost string, id uint64) (frontend.Access, error) {
+func (b testBroker) Open(u *auth.Identity, vhost string, id uint64) (frontend.Access, error) {
 	a, err := b.Broker.Open(u, vhost, id)
 	if err != nil {
 		return nil, err

@@ -14,7 +14,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
@@ -26,7 +26,7 @@ type call struct {
 	query   url.Values
 	params  map[string]string // of the path
 	route   *route
-	user    *cluster.User            // nil for nobody
+	user    *auth.Identity           // nil for nobody
 	admin   grpc.ClientConnInterface // for user
 	foreign bool                     // asked by a page of another origin, which may have the answer
 	samples int                      // that the answer has so far
@@ -123,7 +123,7 @@ func (c *call) options(p *pathRoutes) {
 func (c *call) work() (err error) {
 	done := func() {}
 	if c.user != nil {
-		if done, c.leave, err = c.api.shares.enter(c.ctx(), c.user.Name); err != nil {
+		if done, c.leave, err = c.api.shares.enter(c.ctx(), c.user.Key()); err != nil {
 			return err
 		}
 	}
@@ -218,7 +218,7 @@ func (c *call) authenticate(name, password string) error {
 		return c.ctx().Err()
 	}
 	u, err := c.api.Broker.Authenticate(name, password, onLoopback(c.r))
-	if errors.Is(err, cluster.ErrLoginDelayed) {
+	if errors.Is(err, auth.ErrLoginDelayed) {
 		return &problem{nethttp.StatusServiceUnavailable, "service_unavailable", err.Error()}
 	}
 	if err != nil {
@@ -241,7 +241,7 @@ func (c *call) isMonitor() bool       { return c.has("monitoring", "administrato
 
 // sees says whether the user may know what is in a virtual host: administrators always, others with permissions there.
 func (c *call) sees(vhost string) bool {
-	return c.isAdministrator() || c.state().Permission(c.user.Name, vhost) != nil
+	return c.isAdministrator() || c.user.AllowsVHost(vhost)
 }
 
 // viewer asks the admin API for what is in the virtual hosts that the user sees. Unlike the admin API itself, he needs permissions there to see
@@ -250,7 +250,9 @@ func (c *call) viewer() grpc.ClientConnInterface {
 	if c.isAdministrator() {
 		return c.api.observer
 	}
-	return c.api.Admin.As(&cluster.User{Name: c.user.Name, Tags: []string{"management"}}, c.r.RemoteAddr)
+	user := *c.user
+	user.Tags = []string{"management"}
+	return c.api.Admin.As(&user, c.r.RemoteAddr)
 }
 
 // permit checks whether the user may use the route.

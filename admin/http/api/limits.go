@@ -91,7 +91,7 @@ func listUserLimits(c *call) (any, error) {
 	}
 	var all []limited
 	for u := range c.state().Users() {
-		if named && u.Name != one || u.Name != c.user.Name && !c.isMonitor() {
+		if named && u.Name != one || u.Name != c.user.Key() && !c.isMonitor() {
 			continue
 		}
 		if l := c.api.Broker.UserLimits(u.Name); len(l) > 0 {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend"
 )
 
@@ -91,7 +92,7 @@ func New(o Options) *API {
 		o.Logger = slog.Default()
 	}
 	a := &API{Options: o, log: o.Logger, routes: newRouteTable(routes), calls: make(chan struct{}, maxCalls), logins: make(chan struct{}, maxLogins),
-		answers: semaphore.NewWeighted(maxAnswers), began: time.Now(), observer: o.Admin.As(&cluster.User{Tags: []string{"monitoring"}}, "http")}
+		answers: semaphore.NewWeighted(maxAnswers), began: time.Now(), observer: o.Admin.As(&auth.Identity{Tags: []string{"monitoring"}}, "http")}
 	a.sessionKey = sync.OnceValue(func() []byte { return newSessionKey(o.Secret) })
 	a.life, a.end = context.WithCancel(context.Background())
 	return a

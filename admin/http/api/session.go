@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/crypto/argon2"
 
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
@@ -74,7 +75,7 @@ func (c *call) resume() error {
 		return errNoLogin
 	}
 	user, err := c.api.Broker.AuthenticateExternal(u.Name, onLoopback(c.r))
-	if err != nil {
+	if err != nil || user.Backend != auth.Internal {
 		return errNoLogin
 	}
 	c.user, c.admin = user, c.api.Admin.As(user, c.r.RemoteAddr)
@@ -124,9 +125,9 @@ func postSession(c *call) (any, error) {
 	if !c.has("management", "policymaker", "monitoring", "administrator") {
 		return nil, errNotManagement
 	}
-	u := c.state().User(c.user.Name)
+	u := c.user.Stored()
 	if u == nil {
-		return nil, errLoginFailed // deleted this moment
+		return nil, errLoginFailed // just deleted, or from another backend: a cookie names a stored user
 	}
 	c.setCookie(c.api.session(u, time.Now().Add(sessionLife).Unix()))
 	return getSession(c)
@@ -144,12 +145,8 @@ func deleteSession(c *call) (any, error) {
 func getSession(c *call) (any, error) {
 	vhosts := []*object{}
 	for v := range c.vhosts() {
-		may := func(pattern string) bool { return pattern != "" && pattern != "^$" }
-		p := c.state().Permission(c.user.Name, v)
-		if p == nil {
-			p = &meta.Permission{}
-		}
-		vhosts = append(vhosts, obj("name", v, "configure", may(p.Configure), "write", may(p.Write), "read", may(p.Read)))
+		may := func(op auth.Operation) bool { return c.user.Grants.AllowsSome(op, v) }
+		vhosts = append(vhosts, obj("name", v, "configure", may(auth.Configure), "write", may(auth.Write), "read", may(auth.Read)))
 	}
 	return obj("name", c.user.Name, "tags", orEmpty(c.user.Tags), "vhosts", vhosts, "cluster", c.api.Broker.ClusterName(), "node", c.ownName(),
 		"version", c.api.Host.Usage().Release, "exchange_types", exchangeTypes()), nil

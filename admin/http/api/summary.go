@@ -3,6 +3,7 @@ package api
 import (
 	"strings"
 
+	"github.com/brokerd/brokerd/cluster/auth"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -14,7 +15,7 @@ func summarizeQueue(c *call) (any, error) {
 	}
 	o := showAttention(r.GetQueue())
 	o.add("settings", showSettings(r.GetSettings()))
-	o.add("access", c.showAccess())
+	o.add("access", c.showAccess("queue"))
 	if hasStats(r.GetQueue()) {
 		o.add("moving_to", orNull(r.GetQueue().GetMovingTo()))
 		o.add("messages_copied", r.GetQueue().GetMessagesCopied())
@@ -31,7 +32,7 @@ func summarizeExchange(c *call) (any, error) {
 	x := r.GetExchange()
 	in, out := flowThrough(x)
 	return obj("vhost", x.GetVhost(), "name", x.GetName(), "type", x.GetType(), "bindings", x.GetBindings(), "in", in, "out", out,
-		"settings", showSettings(r.GetSettings()), "access", c.showAccess(), "stores", showStores(x.GetStores())), nil
+		"settings", showSettings(r.GetSettings()), "access", c.showAccess("exchange"), "stores", showStores(x.GetStores())), nil
 }
 
 func showStores(stores []*adminv1.ExchangeStore) []*object {
@@ -64,11 +65,8 @@ func showSettings(settings []*adminv1.EffectiveSetting) []*object {
 	return list
 }
 
-// showAccess says what the user may do with the queue or exchange of the path.
-func (c *call) showAccess() *object {
-	configure, write, read := false, false, false
-	if access, err := c.api.Broker.Act(c.ctx(), c.user, c.params["vhost"]); err == nil { // an administrator may have no permissions there
-		configure, write, read = access.Allowed(c.params["name"])
-	}
-	return obj("configure", configure, "write", write, "read", read)
+// showAccess reports what the user may do with the path's resource; kind is "queue" or "exchange".
+func (c *call) showAccess(kind string) *object {
+	r := auth.Resource{Kind: kind, Name: c.params["name"], VHost: c.params["vhost"]}
+	return obj("configure", c.user.Allows(auth.Configure, r), "write", c.user.Allows(auth.Write, r), "read", c.user.Allows(auth.Read, r))
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/auth"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -23,8 +24,8 @@ var traceBeat = 10 * time.Second
 
 // trace tells what happens to messages as long as the client listens.
 func trace(c *call) (any, error) {
-	user := c.state().User(c.user.Name)
-	if user == nil {
+	user := c.user.Stored()
+	if user == nil && c.user.Backend == auth.Internal {
 		return nil, errLoginFailed // deleted this moment
 	}
 	f, err := c.fields("vhost")
@@ -88,8 +89,8 @@ func trace(c *call) (any, error) {
 		select {
 		case line, open = <-lines:
 		case <-beat.C:
-			now := c.state().User(user.Name)
-			open = now != nil && slices.Contains(now.Tags, "administrator") && bytes.Equal(now.PasswordHash, user.PasswordHash)
+			now := c.user.Stored()
+			open = user == nil || now != nil && slices.Contains(now.Tags, "administrator") && bytes.Equal(now.PasswordHash, user.PasswordHash)
 			line = []byte("\n")
 		}
 	}

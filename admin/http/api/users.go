@@ -4,12 +4,13 @@ import (
 	"encoding/base64"
 	"iter"
 
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 func whoami(c *call) (any, error) {
-	return obj("name", c.user.Name, "tags", orEmpty(c.user.Tags), "is_internal_user", true), nil
+	return obj("name", c.user.Name, "tags", orEmpty(c.user.Tags), "is_internal_user", c.user.Backend == auth.Internal), nil
 }
 
 // orEmpty returns a list that is not null in JSON.

@@ -1,25 +1,15 @@
-package cluster
+package auth
 
 import (
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
-	"fmt"
 	"hash/maphash"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
-)
-
-// Errors of Authenticate. The texts of those that wrap ErrLoginRefused are for the log only.
-var (
-	ErrLoginRefused = errors.New("login refused")
-	// ErrLoginDelayed says nothing about the password: so many are being verified that this one has not had its turn.
-	ErrLoginDelayed = errors.New("too many logins are waiting for their passwords to be verified")
 )
 
 const (
@@ -162,52 +152,4 @@ func (c *credentials) forget() {
 	defer c.mu.Unlock()
 	clear(c.right)
 	clear(c.wrong)
-}
-
-// Authenticate checks a password. loopback says that the client is on this machine, which users in Options.LoopbackUsers
-// must be. Errors wrap ErrLoginRefused and say why for the log, or are ErrLoginDelayed; a refusal takes as long for unknown users as
-// for wrong passwords. It may take tens of milliseconds, and up to maxLoginWait and more when many log in at once.
-func (b *Broker) Authenticate(user, password string, loopback bool) (*User, error) {
-	u := b.State().User(user)
-	right, err := b.credentials.verify(user, password, u)
-	if err == nil && !right {
-		// Unknown users take as long as wrong passwords.
-		if again := b.finder.user(user); again != u {
-			u = again
-			right, err = b.credentials.verify(user, password, u)
-		}
-	}
-	if err != nil {
-		return nil, err
-	}
-	return b.admit(user, u, right, loopback)
-}
-
-// AuthenticateExternal finds a user whose identity was proven by other means than a password, such as a certificate. It is under
-// the same rule about this machine as Authenticate. Errors wrap ErrLoginRefused and say why for the log. It waits only for the
-// cluster, when the user is not known here.
-func (b *Broker) AuthenticateExternal(user string, loopback bool) (*User, error) {
-	u := b.State().User(user)
-	if u == nil {
-		u = b.finder.user(user)
-	}
-	return b.admit(user, u, true, loopback)
-}
-
-// admit ends a login; u is what the state has under the name user, nil for nothing, and proven that it is him.
-func (b *Broker) admit(user string, u *meta.User, proven, loopback bool) (*User, error) {
-	var err error
-	switch {
-	case u == nil:
-		err = fmt.Errorf("%w: unknown user '%s'", ErrLoginRefused, user)
-	case !proven:
-		err = fmt.Errorf("%w: wrong password for user '%s'", ErrLoginRefused, user)
-	case !loopback && slices.Contains(b.opts.LoopbackUsers, user):
-		err = fmt.Errorf("%w: user '%s' can only connect via localhost", ErrLoginRefused, user)
-	}
-	b.events.Authenticated(user, err)
-	if err != nil {
-		return nil, err
-	}
-	return &User{Name: u.Name, Tags: slices.Clone(u.Tags)}, nil
 }

@@ -1,7 +1,8 @@
-package cluster
+package auth
 
 import (
 	"fmt"
+	"sync"
 	"testing"
 	"testing/synctest"
 
@@ -80,4 +81,59 @@ func TestGuessesWaitInLine(t *testing.T) {
 			t.Errorf("%d wrong passwords are known, 1 was verified", n)
 		}
 	})
+}
+
+func TestCredentialsAreBounded(t *testing.T) {
+	c := newCredentials()
+	for _, right := range []bool{true, false} {
+		c.check = func(*meta.User, string) bool { return right }
+		for i := range maxCredentials + 10 {
+			if got, err := c.verify("u", fmt.Sprint(right, i), nil); got != right || err != nil {
+				t.Fatal(got, err)
+			}
+		}
+	}
+	if len(c.right) != maxCredentials || len(c.wrong) != maxCredentials {
+		t.Errorf("%d right and %d wrong passwords", len(c.right), len(c.wrong))
+	}
+	if c.digest("ab", "c", nil) == c.digest("a", "bc", nil) {
+		t.Error("user and password run into each other")
+	}
+}
+
+// Ten thousand logins at once cost one hash, whether the password is right, wrong, or that of nobody.
+func TestLoginsShareHashes(t *testing.T) {
+	u := &meta.User{Name: "u", PasswordHash: []byte("hash")}
+	for _, c := range []struct {
+		name  string
+		user  *meta.User
+		right bool
+	}{{"right", u, true}, {"wrong", u, false}, {"unknown user", nil, false}} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				credentials := newCredentials()
+				hashes := 0
+				proceed := make(chan struct{})
+				credentials.check = func(*meta.User, string) bool {
+					hashes++
+					<-proceed
+					return c.right
+				}
+				var all sync.WaitGroup
+				for range 10_000 {
+					all.Go(func() {
+						if right, err := credentials.verify("u", "p", c.user); right != c.right || err != nil {
+							t.Errorf("%v, %v, want %v", right, err, c.right)
+						}
+					})
+				}
+				synctest.Wait() // one hashes, the others wait for it
+				close(proceed)
+				all.Wait()
+				if hashes != 1 {
+					t.Errorf("%d hashes", hashes)
+				}
+			})
+		})
+	}
 }

@@ -1,0 +1,88 @@
+package auth
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+)
+
+// Internal is the name of the [Users] backend.
+const Internal = "internal"
+
+// Users is the backend for the users and permissions in the cluster's metadata.
+type Users struct {
+	state       func() *meta.State
+	catchUp     func(context.Context)
+	credentials *credentials
+	// topicPermissions counts the topic permissions of all users. It is updated before a new state
+	// becomes current, so that no check misses a permission that the state contains.
+	topicPermissions atomic.Int64
+}
+
+// NewUsers returns the backend. state returns this node's current metadata without blocking. catchUp
+// waits, for a bounded time, until that includes everything the cluster has committed.
+func NewUsers(state func() *meta.State, catchUp func(context.Context)) *Users {
+	return &Users{state: state, catchUp: catchUp, credentials: newCredentials()}
+}
+
+// Name implements Backend.
+func (*Users) Name() string { return Internal }
+
+// Login implements Backend. Refusing an unknown user takes as long as refusing a wrong password.
+func (b *Users) Login(ctx context.Context, c Credentials) (*Identity, error) {
+	u := b.state().User(c.Name)
+	valid, err := b.verify(c, u)
+	if err == nil && !valid {
+		b.catchUp(ctx) // the user or password may just have been set through another node
+		if latest := b.state().User(c.Name); latest != u {
+			u = latest
+			valid, err = b.verify(c, u)
+		}
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case u == nil:
+		return nil, fmt.Errorf("%w: unknown user '%s'", ErrLoginRefused, c.Name)
+	case !valid:
+		return nil, fmt.Errorf("%w: wrong password for user '%s'", ErrLoginRefused, c.Name)
+	}
+	grants := &storedGrants{state: b.state, user: u.Name}
+	return &Identity{Name: u.Name, Tags: slices.Clone(u.Tags), Grants: grants, users: b}, nil
+}
+
+func (b *Users) verify(c Credentials, u *meta.User) (bool, error) {
+	if c.Verified {
+		return u != nil, nil
+	}
+	return b.credentials.verify(c.Name, c.Password, u)
+}
+
+// Follow must be called with every change of the metadata, before the new state becomes current.
+func (b *Users) Follow(c meta.Change) {
+	switch c.Entity().(type) {
+	case *meta.User:
+		if !c.Created() {
+			b.credentials.forget()
+		}
+	case *meta.TopicPermission:
+		if c.Created() {
+			b.topicPermissions.Add(1)
+		} else if c.Deleted() {
+			b.topicPermissions.Add(-1)
+		}
+	}
+}
+
+// Reset replaces Follow for a state that arrives whole: at startup, or from a Raft snapshot.
+func (b *Users) Reset(s *meta.State) {
+	b.credentials.forget()
+	var n int64
+	for range s.TopicPermissions() {
+		n++
+	}
+	b.topicPermissions.Store(n)
+}

@@ -1,0 +1,52 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/brokerd/brokerd/cluster/auth"
+)
+
+// Backends returns the authentication backends that all listeners share. The first one serves the
+// users in the metadata.
+func (b *Broker) Backends() *auth.Chain { return &b.backends }
+
+// Authenticate logs a client in by password. loopback reports whether the client is on this machine,
+// which Options.LoopbackUsers must be. Errors wrap auth.ErrLoginRefused or auth.ErrLoginDelayed. A
+// call can take tens of milliseconds, or many seconds when many clients log in at once.
+func (b *Broker) Authenticate(user, password string, loopback bool) (*auth.Identity, error) {
+	return b.login(auth.Credentials{Name: user, Password: password}, loopback)
+}
+
+// AuthenticateExternal is like Authenticate for a name that the caller has already verified, for
+// example by a client certificate.
+func (b *Broker) AuthenticateExternal(user string, loopback bool) (*auth.Identity, error) {
+	return b.login(auth.Credentials{Name: user, Verified: true}, loopback)
+}
+
+func (b *Broker) login(c auth.Credentials, loopback bool) (*auth.Identity, error) {
+	id, err := b.backends.Login(b.tasks.Context(), c)
+	if err == nil && !loopback && slices.Contains(b.opts.LoopbackUsers, id.Name) {
+		id, err = nil, fmt.Errorf("%w: user '%s' can only connect via localhost", auth.ErrLoginRefused, id.Name)
+	}
+	if !errors.Is(err, auth.ErrLoginDelayed) {
+		b.events.Authenticated(c.Name, err)
+	}
+	return id, err
+}
+
+// readIndex waits until this node has applied what the cluster has committed. If the cluster does not
+// answer within CommitTimeout, the caller proceeds with the local state.
+func (b *Broker) readIndex(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, b.opts.CommitTimeout)
+	defer cancel()
+	_ = b.cluster.Meta().ReadIndex(ctx)
+}
+
+// ConnectionsOf returns the IDs of the connections that user has open on this node.
+func (b *Broker) ConnectionsOf(user *auth.Identity) map[uint64]bool {
+	key := user.Key()
+	return b.usage.connections(func(a *Access) bool { return a.user.Key() == key })
+}
