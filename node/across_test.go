@@ -164,7 +164,7 @@ func (c *three) alarms(t *testing.T) {
 
 func (c *three) expiry(t *testing.T) {
 	a, b := c.channel(t, 0), c.channel(t, 1)
-	arguments := amqp.Table{"x-expires": int32(500)}
+	arguments := amqp.Table{"x-expires": int32(2000)} // time to subscribe on a busy machine
 	a.declare("used", arguments)
 	deliveries := b.consume("used", "user")
 	a.declare("unused", arguments)

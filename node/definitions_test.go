@@ -20,6 +20,7 @@ const loadedFile = `{
 
 // TestLoadDefinitions starts a node with definitions: first a file with a mistake, then a good one, then the good one again.
 func TestLoadDefinitions(t *testing.T) {
+	t.Parallel()
 	dir := testdir.New(t)
 	path := filepath.Join(dir, "definitions.json")
 	cfg := testnode.Config(filepath.Join(dir, "data"))

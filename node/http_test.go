@@ -69,6 +69,7 @@ func dial(t testing.TB, url string, config amqp.Config) *amqp.Connection {
 }
 
 func TestHTTP(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, nil)
 	if code, body := get(t, n, "/health/ready", "", ""); code != 200 {
 		t.Errorf("ready: %d %s", code, body)
@@ -122,6 +123,7 @@ func TestHTTP(t *testing.T) {
 }
 
 func TestHTTPPortInUse(t *testing.T) {
+	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -136,6 +138,7 @@ func TestHTTPPortInUse(t *testing.T) {
 
 // TestClusterCertificateIsShown makes sure that administrators see the certificate for other nodes before it runs out.
 func TestClusterCertificateIsShown(t *testing.T) {
+	t.Parallel()
 	c, err := certs.Create(certs.Request{Dir: t.TempDir(), Nodes: []string{"one"}, Valid: time.Hour})
 	if err != nil {
 		t.Fatal(err)
@@ -151,6 +154,7 @@ func TestClusterCertificateIsShown(t *testing.T) {
 
 // TestDiskAlarmComesFirst blocks publishers before the store has to refuse their messages, however little store.min_free is.
 func TestDiskAlarmComesFirst(t *testing.T) {
+	t.Parallel()
 	for set, want := range map[int64]int64{0: 0, 1 << 20: 64 << 20, 100 << 20: 100 << 20} {
 		n := startNode(t, func(cfg *config.Config) { cfg.Store.MinFree = set })
 		if got := (host{n}).Usage().DiskMin; got != want {
@@ -161,6 +165,7 @@ func TestDiskAlarmComesFirst(t *testing.T) {
 
 // TestTLSReload exchanges the files of a node that serves TLS to a client, which stays.
 func TestTLSReload(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	made := func(name string) *certs.Created {
 		c, err := certs.Create(certs.Request{Dir: filepath.Join(dir, name), Nodes: []string{name}, Clients: []string{"guest"},

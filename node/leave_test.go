@@ -80,6 +80,9 @@ func TestLeaveForced(t *testing.T) {
 	if err := c.nodes[0].Broker().Leaders().DrainInPlace(ctx); err != nil {
 		t.Log("drain:", err)
 	}
+	// The drain has passed the leadership of the metadata on. With it on either end of the link
+	// that is cut, an election could use up the short time that the first attempt gets.
+	c.lead(0)
 	leaving, heir := c.nodes[2], c.id(1)
 	cut := func() {
 		c.proxies[1].Cut()

@@ -1,3 +1,7 @@
+//go:build e2e || race
+
+// These tests keep all processors busy for half a minute, so a plain go test leaves them out.
+
 package node
 
 import (
@@ -298,14 +302,6 @@ func (x *traffic) finish() {
 	if len(x.faults) > 0 {
 		x.c.t.Errorf("%s: %d faults, first: %s", x.queue, len(x.faults), x.faults[0])
 	}
-}
-
-// rounds is how often things are done: fewer in short runs.
-func rounds(n int) int {
-	if testing.Short() {
-		return n / 4
-	}
-	return n
 }
 
 // TestMoveUnderLoad has a queue move at random while publishers and consumers on all nodes use it: nothing is lost, nothing comes

@@ -18,12 +18,18 @@ import (
 // Cost of a new password hash: the first of the settings that OWASP recommends for argon2id with one lane and 19 MiB; some
 // 20 ms of one core. The parameters stand in the hash, so they can be raised later without touching stored ones.
 const (
-	argonMemory  = 19 << 10 // KiB
 	argonPasses  = 2
 	argonLanes   = 1
 	argonSaltLen = 16
 	argonKeyLen  = 32
 )
+
+// argonMemory is the memory cost of a new password hash in KiB. Only UseCheapHashes changes it.
+var argonMemory uint32 = 19 << 10
+
+// UseCheapHashes makes new password hashes fast and weak. It is for TestMain in packages whose
+// tests start many nodes and do not depend on what a login costs.
+func UseCheapHashes() { argonMemory = 8 }
 
 // Limits on the parameters of a hash that comes from elsewhere (an import), so that a login cannot be made to cost more.
 const (

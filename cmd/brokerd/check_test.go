@@ -13,6 +13,7 @@ import (
 
 // TestCheckFiles checks configurations that name files: what a node would not start with is not valid.
 func TestCheckFiles(t *testing.T) {
+	t.Parallel()
 	dir := testdir.New(t)
 	made, err := certs.Create(certs.Request{Dir: dir, Nodes: []string{"n1"}, Hosts: []string{"localhost"}, Valid: 24 * 3600e9})
 	if err != nil {

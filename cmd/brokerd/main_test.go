@@ -25,6 +25,7 @@ import (
 var binary string
 
 func TestMain(m *testing.M) {
+	testwait.Overlap()
 	os.Exit(func() int {
 		file, remove, err := testproc.BuildShared(context.Background(), "brokerd") // TestUnwritable runs it as another user
 		if err != nil {
@@ -63,6 +64,7 @@ func finish(t *testing.T, cmd *exec.Cmd) (stdout, stderr string, code int) {
 }
 
 func TestCommands(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "brokerd.yaml")
 	wrong := filepath.Join(dir, "wrong.yaml")
@@ -176,6 +178,7 @@ func (b *broker) wait(t *testing.T) int {
 }
 
 func TestSignalsStop(t *testing.T) {
+	t.Parallel()
 	for _, s := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
 		t.Run(s.String(), func(t *testing.T) {
 			t.Parallel()

@@ -16,6 +16,8 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/test/kit/testdir"
 )
 
 // conformanceCase is a script, and what it needs.
@@ -54,6 +56,8 @@ func TestMain(m *testing.M) { os.Exit(testMain(m)) }
 
 func testMain(m *testing.M) int {
 	flag.Parse()
+	meta.UseCheapHashes()
+	testdir.PreferMemory()
 	// Most cases that are played at once only wait, so that the number of processors says nothing.
 	if err := flag.Set("test.parallel", "32"); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -164,9 +168,9 @@ func playOn(t *testing.T, spec *nodeSpec, cases []conformanceCase) {
 	}
 }
 
-// TestWaiting plays the cases that take their time, all at once, before the other tests. Its wrong passwords would wait behind the hashes of all
-// nodes that those start: a process with two cores makes one at a time.
+// TestWaiting plays the cases that take their time, all at once.
 func TestWaiting(t *testing.T) {
+	t.Parallel()
 	known := readList(t, list)
 	for _, c := range allCases() {
 		if c.alone {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"testing"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
@@ -42,6 +43,10 @@ func (g *Groups) openJournal() error {
 		return fmt.Errorf("groups: %w", err)
 	}
 	o := journal.Options{Disk: disk, LastRun: lastRun, Logger: g.opts.Logger}
+	if testing.Testing() {
+		// New files are filled with zeros, and a test process starts hundreds of nodes.
+		o.FileSize = 4 << 20
+	}
 	if hasOnlyCopy(s, g.node) {
 		o.BeforeCut = g.keepDamaged
 	}

@@ -27,6 +27,7 @@ func Config(dir string, edit ...func(*config.Config)) *config.Config {
 	cfg.DataDir, cfg.Cluster.FoundingWait = dir, 0
 	cfg.AMQP.Listen, cfg.Cluster.Listen = []string{"127.0.0.1:0"}, "127.0.0.1:0"
 	cfg.Admin.Listen, cfg.HTTP.Listen = "", ""
+	cfg.Store.Sync = config.SyncOS // a node in this process never sees a power cut
 	for _, e := range edit {
 		e(cfg)
 	}

@@ -6,16 +6,17 @@ import (
 	"strconv"
 )
 
-// overlapping is how many tests that mostly wait may run at once.
-const overlapping = 6
+// Overlap lets six parallel tests run at once, even with fewer processors. Call it from TestMain,
+// before flag.Parse, in packages whose tests wait for elections and timeouts. The flag -parallel
+// overrides it.
+func Overlap() { OverlapBy(6) }
 
-// Overlap has more parallel tests run at once than there are processors, unless -parallel says otherwise. It is for TestMain of packages whose tests wait for
-// elections and timeouts. With the race detector they keep the processors busy, and it changes nothing.
-func Overlap() {
+// OverlapBy is Overlap for n tests. The race detector needs more CPU time, so it gets half as many.
+func OverlapBy(n int) {
 	if raceEnabled {
-		return
+		n /= 2
 	}
-	if err := flag.Set("test.parallel", strconv.Itoa(max(overlapping, runtime.GOMAXPROCS(0)))); err != nil {
+	if err := flag.Set("test.parallel", strconv.Itoa(max(n, runtime.GOMAXPROCS(0)))); err != nil {
 		panic(err)
 	}
 }

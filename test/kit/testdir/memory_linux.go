@@ -1,0 +1,22 @@
+package testdir
+
+import (
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// PreferMemory puts the temporary directories of this process in /dev/shm, unless that has little
+// room or TMPDIR is set. A sync costs nothing there, and a busy disk cannot stall a Raft leader.
+// Call it from TestMain in packages whose tests are not about the disk.
+func PreferMemory() {
+	const dir, room = "/dev/shm", 4 << 30
+	var fs unix.Statfs_t
+	if os.Getenv("TMPDIR") != "" || unix.Access(dir, unix.W_OK) != nil ||
+		unix.Statfs(dir, &fs) != nil || fs.Bavail*uint64(fs.Bsize) < room {
+		return
+	}
+	if err := os.Setenv("TMPDIR", dir); err != nil {
+		panic(err)
+	}
+}
