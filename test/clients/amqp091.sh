@@ -29,4 +29,4 @@ unwanted=$(
 	IFS='|'
 	echo "${excluded[*]}"
 )
-GOFLAGS=-mod=mod GOWORK=off go test -count=1 -timeout 4m -v -tags integration -run "^($tests)\$" -skip "^($unwanted)\$" .
+GOFLAGS="-mod=mod -trimpath -vet=off" GOWORK=off go test -count=1 -timeout 4m -v -tags integration -run "^($tests)\$" -skip "^($unwanted)\$" .

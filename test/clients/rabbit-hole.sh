@@ -40,4 +40,4 @@ put cluster-name '{"name": "rabbitmq@localhost"}'
 
 skip=()
 for e in "${excluded[@]}"; do skip+=("--ginkgo.skip=$e"); done
-GOFLAGS=-mod=mod GOWORK=off go test -v -count=1 -timeout 4m . -args --ginkgo.v --ginkgo.no-color "${skip[@]}"
+GOFLAGS="-mod=mod -trimpath -vet=off" GOWORK=off go test -v -count=1 -timeout 4m . -args --ginkgo.v --ginkgo.no-color "${skip[@]}"

@@ -16,6 +16,7 @@ import (
 // TestAnsible runs Ansible's modules for RabbitMQ, which call RabbitMQ's tools: brokerctl under their names. What is as it shall be is
 // left alone the second time.
 func TestAnsible(t *testing.T) {
+	t.Parallel()
 	if out, err := run(t, patience, nil, "ansible-galaxy", "collection", "list", "community.rabbitmq"); err != nil || !strings.Contains(out, "community.rabbitmq") {
 		missing(t, "there is no community.rabbitmq (Debian: ansible): %v\n%s", err, out)
 	}

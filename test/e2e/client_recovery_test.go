@@ -74,8 +74,7 @@ func TestClientsRecover(t *testing.T) {
 	for _, w := range workers {
 		cancelled[w] = w.count("cancelled " + w.queue(drained))
 	}
-	const brokerctl = "github.com/brokerd/brokerd/cmd/brokerctl"
-	if out, err := run(t, time.Minute, nil, "go", "run", brokerctl, "--data-dir", drained.dir, "nodes", "drain", "--yes"); err != nil {
+	if out, err := drained.ctl("nodes", "drain", "--yes"); err != nil {
 		t.Fatalf("drain: %v\n%s", err, out)
 	}
 	shift.work(drained.name + " is drained")

@@ -61,6 +61,7 @@ func debianPython() string {
 
 // TestCelery runs workers of Celery, the common task queue for Python, which speaks AMQP with py-amqp.
 func TestCelery(t *testing.T) {
+	t.Parallel()
 	python := debianPython()
 	if out, err := run(t, patience, nil, python, "-c", "import celery, amqp"); err != nil {
 		missing(t, "%s has no celery (Debian: celery): %v\n%s", python, err, out)
@@ -77,6 +78,7 @@ func TestCelery(t *testing.T) {
 // TestAMQP091Suite runs the integration tests that the authors of amqp091-go wrote for RabbitMQ. The script says which are
 // left out, and why.
 func TestAMQP091Suite(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	out, err := run(t, 4*time.Minute, nil, "bash", client(t, "amqp091.sh"), b.url())
 	passed := strings.Count(out, "--- PASS: Test")
@@ -92,6 +94,7 @@ func TestAMQP091Suite(t *testing.T) {
 // TestRabbitHoleSuite runs the tests that the author of rabbit-hole wrote for RabbitMQ's management API. The script says which are left out, and
 // why.
 func TestRabbitHoleSuite(t *testing.T) {
+	t.Parallel()
 	http := testnet.FreeAddress(t)
 	b := startBroker(t, "--http-listen", http)
 	_, amqpPort, _ := strings.Cut(b.addr, ":")

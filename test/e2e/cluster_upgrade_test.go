@@ -32,9 +32,13 @@ type release struct {
 // TestClusterUpgrade builds each release and has this code take over from it in each supported way.
 func TestClusterUpgrade(t *testing.T) {
 	t.Parallel()
-	brokerctl := goBuild(t, ".", "brokerctl")
+	brokerctl, err := brokerctl()
+	if err != nil {
+		t.Fatal(err)
+	}
 	for revision := range strings.SplitSeq(*from, ",") {
 		t.Run(revision, func(t *testing.T) {
+			t.Parallel()
 			old := buildRevision(t, revision)
 			t.Run("rolling", func(t *testing.T) { startOld(t, old, 3).roll(brokerctl) })
 			t.Run("data after a stop", func(t *testing.T) { startOld(t, old, 1).reopen((*member).stop) })

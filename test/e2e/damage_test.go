@@ -40,6 +40,7 @@ var damageLine = regexp.MustCompile(`(?i)level=(WARN|ERROR).*(corrupt|damage|tor
 // TestDamagedFile damages one file of the stopped broker's messages at a time. It has to start, to say so in its log, to give
 // out no damaged message, and to serve the rest.
 func TestDamagedFile(t *testing.T) {
+	t.Parallel()
 	tests := []struct {
 		name   string
 		kill   bool // the files are as after a crash, else as after an orderly stop
@@ -180,6 +181,7 @@ func drainDamageQueues(t *testing.T, b *broker) int {
 
 // TestDamagedFileOfAnyKind damages every file in turn, on copies of one data directory: values, tables, logs. Whatever it is, the broker has to start, to serve what can be had, and to have said something if messages are gone.
 func TestDamagedFileOfAnyKind(t *testing.T) {
+	t.Parallel()
 	t.Logf("seed %d (repeat with -args -seed %d)", *seed, *seed)
 	r := rand.New(rand.NewPCG(*seed, 100))
 	for _, state := range []string{"crash", "stop"} {
@@ -217,6 +219,7 @@ var damages = []struct {
 // TestDamagedMetadata damages the database of the metadata. The broker may refuse to start, with one clear line; when it starts,
 // all queues have to be there.
 func TestDamagedMetadata(t *testing.T) {
+	t.Parallel()
 	origin := startBroker(t)
 	fillDamageQueues(t, origin, rand.New(rand.NewPCG(*seed, 200)))
 	origin.stop()

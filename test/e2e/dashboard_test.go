@@ -21,6 +21,7 @@ import (
 
 // TestDashboardAnswers has a Prometheus scrape a node that is used, and wants a number for every query of the dashboard.
 func TestDashboardAnswers(t *testing.T) {
+	t.Parallel()
 	prometheus, err := exec.LookPath("prometheus")
 	if err != nil {
 		missing(t, "prometheus is not installed: %v", err)

@@ -34,6 +34,7 @@ func compileGo(t *testing.T, path string) (command, env []string, err error) {
 
 // TestExamples runs the programs in examples/.
 func TestExamples(t *testing.T) {
+	t.Parallel()
 	for name, want := range exampleOutput {
 		t.Run(name, func(t *testing.T) {
 			for language, l := range exampleLanguages {

@@ -147,6 +147,7 @@ func (f *fullDisk) consume(n int) {
 // TestFullDisk fills the broker's disk, with its own messages and then to the last byte with a foreign file. It has to stop
 // taking messages, stay up, let consumers go on, and take messages again once there is room.
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct{ name, minFree string }{{"with alarm", "64MiB"}, {"without alarm", "0"}} {
 		t.Run(test.name, func(t *testing.T) {
 			disk := smallDisk(t, "size=384m")

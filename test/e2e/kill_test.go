@@ -17,6 +17,7 @@ var killQueues = []string{"direct-0", "direct-1", "fan-0", "fan-1", "fan-2"}
 // TestKill kills the broker with SIGKILL in the middle of publishing, consuming, and changing the topology, several times, and
 // checks after each start that it has kept what it had promised. At the end it does the same with an orderly restart.
 func TestKill(t *testing.T) {
+	t.Parallel()
 	t.Logf("seed %d (repeat with -args -seed %d)", *seed, *seed)
 	r := rand.New(rand.NewPCG(*seed, 1))
 	b := startBroker(t)

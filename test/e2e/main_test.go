@@ -13,6 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/test/kit/testproc"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 var (
@@ -27,6 +28,7 @@ var (
 var executable string
 
 func TestMain(m *testing.M) {
+	testwait.OverlapBy(4)
 	flag.Parse()
 	if *seed == 0 {
 		*seed = uint64(time.Now().UnixNano())

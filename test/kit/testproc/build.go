@@ -14,7 +14,11 @@ import (
 // source is another one. Debug information is left out, which halves the time to link.
 func Build(ctx context.Context, command, file string, flags ...string) error {
 	args := slices.Concat([]string{"build"}, flags, []string{"-ldflags=-w", "-o", file, "github.com/brokerd/brokerd/cmd/" + command})
-	out, err := exec.CommandContext(ctx, "go", args...).CombinedOutput()
+	build := exec.CommandContext(ctx, "go", args...)
+	if slices.Contains(flags, "-race") {
+		build.Env = append(os.Environ(), "CGO_ENABLED=1")
+	}
+	out, err := build.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("go build of %s: %w\n%s", command, err, out)
 	}
