@@ -1,2 +1,3 @@
-// Package build tests .ci/run, the script that every change has to pass, on small modules with planted failures.
+// Package build tests the repository rather than the broker: that imports follow the order of the
+// layers, and that .ci/run selects, retries and reports its sections correctly.
 package build

@@ -1,63 +1,66 @@
-// Package chaos is the fault test of a cluster. It runs three brokerd processes with clients on all of them, while a nemesis kills,
-// pauses and separates the nodes and slows the links between them, and at the same time moves queues, drains nodes and rebalances as an
-// operator would. Then it checks the history of everything that the clients did against the contracts of the broker.
+// Package chaos tests a cluster under faults. One round runs three brokerd processes with clients
+// on each. A fault injector, the nemesis, kills, pauses and partitions the nodes and slows their
+// network. It also moves queues, drains nodes and rebalances, as an operator would. Afterwards a
+// checker compares the history of all client operations with the broker's guarantees.
 //
-//	make chaos                                     a round of 50 s and the planted bugs, in some two minutes
-//	make chaos CHAOS='-duration 20m'               rounds with successive seeds until the time is over
-//	go test -timeout 0 -tags chaos -run TestChaos ./test/chaos -duration 8h -round 10m
-//	go test -v -timeout 0 -tags chaos -run TestChaos ./test/chaos -duration 200m -clusters 4
-//	                                               200 rounds, four at a time
-//	go test -tags chaos -run TestChaos ./test/chaos -seed 7 -duration 50s
-//	                                               the schedule of a run before
-//	go test -tags chaos -run TestChaos ./test/chaos -faults move,kill
-//	                                               some kinds of faults only
-//	go test -tags chaos -run TestChaos ./test/chaos -quorum
-//	                                               quorum queues alone for messages, and nodes that lose or damage their files
+//	make chaos                                     one round of 50 s, and the planted bugs
+//	make chaos CHAOS='-duration 20m'               rounds with successive seeds
+//	go test -v -timeout 0 -tags chaos -run TestChaos ./test/chaos FLAGS
 //
-// [NewPlan] makes the schedule of faults from a seed and nothing else. [Run] runs a round and writes its history, one [Op] per
-// line of JSON, beside the logs of the nodes; [Check] reads a history and knows nothing of how it came about, so it can be tested
-// with histories written by hand, and run again on one that was kept. A [Report] has the counts.
+// Useful flags are:
 //
-// Rounds with odd seeds have a broker (build tag compact_often, package cluster/meta) whose members need a snapshot of the metadata when
-// they were away for a moment, and whose quorum queues keep a short log (short_log, package
-// cluster/replica), so that their messages reach Badger.
+//	-duration 8h -round 10m      long rounds
+//	-duration 200m -clusters 4   200 rounds, four at a time
+//	-seed 7 -duration 50s        repeat the faults of an earlier round
+//	-faults move,kill            only these kinds of faults
+//	-quorum                      only quorum queues; nodes also lose or damage their files
+//
+// [NewPlan] derives the schedule of faults from a seed. [Run] runs a round and writes its history,
+// one [Op] per line of JSON, next to the nodes' logs. [Check] needs only a history, so it also
+// works on handwritten and saved ones. A [Report] summarizes a round.
+//
+// Rounds with odd seeds build the broker with two tags that make rare paths common. With
+// compact_often, a node needs a metadata snapshot after a short absence. With short_log, quorum
+// queues soon move messages from the Raft log to the message store.
 //
 // # What is checked
 //
-// Messages: none that was confirmed and not consumed is missing at the end, unless its queue was deleted, or it was transient and a
-// process has ended; none comes that was not published, or only in a transaction that was not committed; each has the body that it was
-// published with; none comes twice as a first delivery, nor as one when a client has had it, unless it was on its way over a link that was
-// lost; none comes again after its acknowledgement, unless that was lost with a link, a process or its connection, or was on its way
-// when the queue got another type, which one in a transaction never is; first deliveries to one consumer of what was confirmed are in the order in which each channel published it, for
-// each priority. What consumers reject, what gets too old and what is too much for its queue comes from the queue for dead letters, which
-// another node leads, at least once. Of consumers of which one is active at a time, no two take messages in turn.
+// Messages:
+//   - A confirmed message is never lost, unless its queue was deleted, or it was transient and a
+//     process ended.
+//   - Every delivered message was published with that body, and not in an uncommitted transaction.
+//   - A repeated delivery is marked as redelivered, unless the message was in flight between nodes
+//     that lost their connection.
+//   - An acknowledged message is not delivered again, unless the acknowledgement was lost with a
+//     connection or a process, or was in flight outside a transaction while the queue changed type.
+//   - A consumer's first deliveries of confirmed messages keep each channel's publishing order
+//     within a priority.
+//   - Rejected, expired and overflowing messages reach a dead-letter queue on another node at least
+//     once.
+//   - On a queue with a single active consumer, deliveries to two consumers do not interleave.
 //
-// Quorum queues, which serve the same purposes beside classic ones: no message is excused because it was transient, and
-// no fault of other nodes is seen by their clients. None gets a nack, or loses its consumer or channel.
+// Quorum queues also keep transient messages. Their clients do not notice faults of other nodes:
+// they get no nack, and keep their consumers and channels.
 //
-// Names: what clients saw of each queue, exchange and binding fits into one order of events (porcupine). At the end every node
-// is asked for every name. An operation without a known outcome may have taken effect at any time since, or never.
+// Operations on each queue, exchange and binding are linearizable (checked with porcupine). At the
+// end, every node is asked about each of them. An operation with an unknown outcome may take effect
+// at any later time, or never. A node that is or just was partitioned may still report a deleted
+// object, but never one that did not exist, and it never misses one that does.
 //
-// Queues that go by themselves: a transient queue is there as long as the run of its node, which a kill or a restart ends, and an
-// exclusive one as long as its connection; neither comes back, and at the end all are gone that had to go.
+// A transient queue lasts until its node's process ends, and an exclusive queue until its
+// connection ends. Neither reappears. No consumer remains after all clients have left.
 //
-// Consumers: none is left when all clients have gone.
-//
-// Health: at the end every node has a sound copy of each quorum queue and a vote, without any command
-// of an operator, but the removal of a wiped node that had classic queues. No node reports damage that the nemesis has not done.
-//
-// Processes: none ends but by the nemesis, and all stop in order at the end.
-//
-// # What a node may not know
-//
-// A node goes on with what it knows while it is cut off: it may still find a name that the others have deleted. So for a node
-// with a disturbed link, and a moment after, the checker lets it find names that exist no more. It never lets a node find what never
-// existed, nor miss what exists.
+// At the end, every node is a voter with an intact replica of each quorum queue. The only operator
+// action allowed for this is removing a wiped node that held classic queues. Nodes report damage or
+// exit only when the nemesis causes it, and finally all shut down gracefully.
 //
 // # Planted bugs
 //
-// The build tags fault_confirm_early (package store: confirms come before the write) and fault_apply_early (package cluster/meta:
-// declarations are answered before they are committed) make a broker that the test must find guilty (TestFindsPlanted), and so does
-// fault_commit_early of package cluster/replica (operations are done before a majority has them). A new leader that serves before it has applied its log
-// and a member that forgets its vote do harm within moments that a round seldom meets. The tests of cluster/replica find those.
+// Three build tags add bugs that the checker must detect (TestFindsPlanted):
+//   - fault_confirm_early (store) confirms a message before writing it.
+//   - fault_apply_early (cluster/meta) answers a declaration before committing it.
+//   - fault_commit_early (cluster/replica) completes an operation before a majority has it.
+//
+// Other planted bugs, such as a forgotten vote, matter only in moments that a round seldom hits.
+// The tests of cluster/replica find those.
 package chaos

@@ -1,16 +1,19 @@
-// Package e2e tests brokerd from outside: it builds the binary, runs it as a process in a temporary directory on a loopback
-// port, and speaks AMQP to it with independent clients (amqp091-go, pika, amqplib) or raw frames. It knows flags, the wire and
-// /proc, and nothing of the broker's inside, so a test here shows what a user would see.
-//
-// The tests have the build tag e2e and run with
+// Package e2e tests brokerd as a user sees it. It builds the program, runs it as a process on a
+// loopback port, and talks to it with independent client libraries or raw AMQP frames. Cluster
+// tests start several processes, connected by proxies that can cut, stall or slow their traffic.
 //
 //	go test -tags e2e ./test/e2e/
 //
-// in a few minutes. Flags after -args: -long for the full sizes, -rounds and -seed for the kill tests, -race-brokerd for a
-// broker with the race detector, -from for the commits that TestClusterUpgrade upgrades from, -soak
-// for how long TestSoak goes on. The tests run one after the other, since most of them measure the process. Those of clusters come last and some of them at the same time: each starts its own processes, with links
-// between them that it can cut, hang and slow.
+// Tests that measure a broker's time or memory run first, one at a time. The others run in
+// parallel. These flags can follow -args:
 //
-// Programs in other languages are in test/clients. .ci/run installs what they need; E2E_PYTHON and E2E_NODE name other interpreters,
-// NODE_PATH a place where amqplib is installed already. What is missing skips its test, unless CI=true.
+//	-long            use the full sizes and durations
+//	-rounds, -seed   the number of kills in TestKill, and the seed of all random choices
+//	-race-brokerd    build the broker with the race detector
+//	-from            the commits that TestClusterUpgrade upgrades from
+//	-soak            the duration of TestSoak, which is skipped otherwise
+//
+// Client programs in other languages are in test/clients, and .ci/run installs what they need.
+// E2E_PYTHON and E2E_NODE select the interpreters, and NODE_PATH an existing copy of amqplib. A
+// test whose client is missing is skipped, or fails if CI=true.
 package e2e

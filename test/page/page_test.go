@@ -1,6 +1,7 @@
 //go:build page
 
-// Package page uses the management page in a browser. Run it by .ci/run page, which installs what it needs.
+// Package page tests the management page in a browser. Run it with ".ci/run page", which installs
+// what it needs.
 package page
 
 import (

@@ -1,7 +1,8 @@
 //go:build linux
 
-// Command longline is a long line between two network namespaces: IP packets that go in at one end come out at the other one after a while. Unlike a
-// relay of connections it leaves TCP to the kernels at the ends, as with a distant client. It needs root and runs until it is killed.
+// Command longline simulates a distant client by delaying IP packets between two network
+// namespaces. Unlike a TCP proxy, it lets the TCP stacks at both ends see the delay. It needs root
+// and runs until it is killed.
 //
 //	longline DELAY NAMESPACE ADDRESS/BITS NAMESPACE ADDRESS/BITS
 package main

@@ -1,5 +1,6 @@
-// Command nats is the load for nats-server in the scripts beside it: as much is on its way as "brokerctl perf" has there. It prints the rate, of received
-// messages or of published ones if nobody consumes, and the latency in the same words.
+// Command nats generates load on nats-server for the scripts in test/compare. It keeps as many
+// messages in flight as "brokerctl perf" does, and prints rate and latency in the same format. The
+// rate counts received messages, or published ones if there is no consumer.
 package main
 
 import (

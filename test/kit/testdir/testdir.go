@@ -1,5 +1,5 @@
-// Package testdir gives tests directories whose paths break code that takes a path for a pattern,
-// a URL, a format string or words of a shell.
+// Package testdir provides temporary directories for tests. Their paths contain special characters,
+// which expose code that treats a path as a glob, a URL, a format string or shell words.
 package testdir
 
 import (

@@ -1,5 +1,5 @@
-// Package testdoc holds files to what the code says: documents that are generated from it, in whole or in part, and expected output. With
-// -update a test writes them instead. Nothing but tests uses it.
+// Package testdoc compares generated text with committed files: documents, parts of documents, and
+// expected output. With the flag -update, a test rewrites the files instead.
 package testdoc
 
 import (

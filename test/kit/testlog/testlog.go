@@ -1,4 +1,4 @@
-// Package testlog shows what nodes have logged when a test fails. Nothing else uses it.
+// Package testlog collects the log of a test's nodes and prints it if the test fails.
 package testlog
 
 import (

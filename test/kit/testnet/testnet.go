@@ -1,4 +1,5 @@
-// Package testnet has what tests need of the network. Nothing else uses it.
+// Package testnet provides tests with free loopback addresses, and with a TCP proxy that simulates
+// network faults.
 package testnet
 
 import (

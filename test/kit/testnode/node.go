@@ -1,5 +1,5 @@
-// Package testnode starts nodes inside the process of a test: whole ones, as node makes them, or a broker with its store alone.
-// Nothing else uses it. Nodes that are processes of their own are in test/kit/testproc.
+// Package testnode starts nodes inside the test process: either a complete node, or only a broker
+// and its store. Package testproc runs nodes as separate processes.
 package testnode
 
 import (

@@ -1,5 +1,5 @@
-// Package testproc builds the programs of this repository for tests, and runs brokers as processes that can be killed, paused and started
-// again. Nothing else uses it. Brokers inside the process of a test are in test/kit/testnode.
+// Package testproc builds this repository's programs for tests, and runs brokers as processes that
+// a test can kill, pause and restart. Package testnode runs nodes inside the test process.
 package testproc
 
 import (

@@ -1,6 +1,7 @@
-// Package testwait waits in tests for what goroutines and other processes do. Nothing else uses it.
+// Package testwait lets tests wait for goroutines and other processes.
 //
-// No test may depend on how busy the machine is: it waits for a condition, and [Patience] is only how long it takes until it fails.
+// A test must not depend on how busy the machine is. It waits for a condition instead of sleeping,
+// and [Patience] only limits how long a failing test takes.
 package testwait
 
 import "time"
