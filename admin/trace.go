@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/cluster/dlx"
+	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -49,7 +49,7 @@ func (a *api) TraceMessages(r *adminv1.TraceMessagesRequest, stream grpc.ServerS
 		}
 	}})
 	defer stop()
-	stopLetters := a.Broker.FollowDeadLetters(func(l *dlx.Letter) {
+	stopLetters := a.Broker.FollowDeadLetters(func(l *republish.Letter) {
 		if match(l.VHost, l.Exchange, l.RoutingKey, l.Properties) && (r.GetQueue() == "" || l.Queue == r.GetQueue()) {
 			f.put(letterOf(node, l))
 		}
@@ -80,7 +80,7 @@ func tracedOf(node string, m *frontend.Traced) *adminv1.TraceMessagesResponse {
 	return out
 }
 
-func letterOf(node string, l *dlx.Letter) *adminv1.TraceMessagesResponse {
+func letterOf(node string, l *republish.Letter) *adminv1.TraceMessagesResponse {
 	out := &adminv1.TraceMessagesResponse{
 		Time: timestamppb.New(time.Now()), Step: adminv1.TraceStep_TRACE_STEP_DEAD_LETTER, Node: node, Vhost: text(l.VHost),
 		Exchange: text(string(l.Exchange)), RoutingKey: text(string(l.RoutingKey)), Queue: text(l.Queue), BodySize: uint64(l.BodySize),

@@ -13,17 +13,13 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/auth"
-	"github.com/brokerd/brokerd/cluster/delayed"
-	"github.com/brokerd/brokerd/cluster/dlx"
 	"github.com/brokerd/brokerd/cluster/events"
-	"github.com/brokerd/brokerd/cluster/history"
 	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/cluster/sequencer"
 	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
@@ -118,10 +114,10 @@ type Broker struct {
 	usage       *usage
 	events      *events.Publisher
 	sender      *republish.Sender
-	deadLetters *dlx.Publisher
-	delayed     delayed.Router
-	histories   history.Replayer
-	sequencer   sequencer.Sequencer
+	deadLetters *republish.Publisher
+	delayed     republish.Router
+	histories   republish.Replayer
+	sequencer   republish.Sequencer
 	admin       nameLocks
 	stats       stats
 	owners      sync.Map // has the ids of open connections that may have exclusive queues

@@ -8,10 +8,10 @@ import (
 	"github.com/brokerd/brokerd/amqp/dedup"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/history"
 	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/cluster/republish"
 )
 
 // engine is a queue that this node leads.
@@ -60,7 +60,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 			b.sequencer.Forward(q.VHost, name, g, p, done)
 		}
 	case q.KeepsHistory():
-		o.Settings.MaxLength, o.Settings.MaxBytes = int64(exchange.HistoryLength(q.Arguments)), history.MaxBytes
+		o.Settings.MaxLength, o.Settings.MaxBytes = int64(exchange.HistoryLength(q.Arguments)), republish.MaxHistoryBytes
 	case store:
 		o.Delays, o.Settings.DeadLetters = true, true
 		o.DeadLetter = func(l *queue.DeadLetterBatch) { b.delayed.Route(q.VHost, name, l) }

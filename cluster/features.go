@@ -4,13 +4,9 @@ import (
 	"context"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/cluster/delayed"
-	"github.com/brokerd/brokerd/cluster/dlx"
-	"github.com/brokerd/brokerd/cluster/history"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/cluster/sequencer"
 )
 
 // openExchangeFeatures makes what exchanges do beside routing: they get dead letters, delay messages, keep a history, and drop repetitions.
@@ -23,10 +19,10 @@ func (b *Broker) openExchangeFeatures() {
 		Spawn:     b.tasks.Spawn,
 		Leaving:   b.tasks.Leaving(),
 	})
-	b.deadLetters = dlx.New(dlx.Options{Routes: b.firstRoutes, Sender: b.sender, Logger: b.log})
-	b.delayed = delayed.Router{Routes: b.firstRoutes, Sender: b.sender, Logger: b.log}
-	b.histories = history.Replayer{Routes: b.routing.Load, Sender: b.sender}
-	b.sequencer = sequencer.Sequencer{Routes: b.firstRoutes}
+	b.deadLetters = republish.New(republish.PublisherOptions{Routes: b.firstRoutes, Sender: b.sender, Logger: b.log})
+	b.delayed = republish.Router{Routes: b.firstRoutes, Sender: b.sender, Logger: b.log}
+	b.histories = republish.Replayer{Routes: b.routing.Load, Sender: b.sender}
+	b.sequencer = republish.Sequencer{Routes: b.firstRoutes}
 }
 
 // firstRoutes returns the current routes once there are those that the node started with: what queues give up before must not be dropped for
@@ -52,14 +48,14 @@ func (b *Broker) deadLetter(e *engine, l *queue.DeadLetterBatch) {
 }
 
 // letterSource returns the queue as one that gives up messages.
-func (e *engine) letterSource() dlx.Source {
+func (e *engine) letterSource() republish.Source {
 	set := e.settings.Load()
-	return dlx.Source{VHost: e.def.VHost, Queue: e.def.Name, Quorum: e.def.Group != 0, AtLeastOnce: set.KeepsDeadLetters(),
+	return republish.Source{VHost: e.def.VHost, Queue: e.def.Name, Quorum: e.def.Group != 0, AtLeastOnce: set.KeepsDeadLetters(),
 		Exchange: set.DeadLetterExchange, RoutingKey: set.DeadLetterRoutingKey}
 }
 
-// FollowDeadLetters has tell called for each dead letter of this node, see [dlx.Publisher.Follow].
-func (b *Broker) FollowDeadLetters(tell func(*dlx.Letter)) (stop func()) {
+// FollowDeadLetters has tell called for each dead letter of this node, see [republish.Publisher.Follow].
+func (b *Broker) FollowDeadLetters(tell func(*republish.Letter)) (stop func()) {
 	return b.deadLetters.Follow(tell)
 }
 

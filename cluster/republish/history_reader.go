@@ -1,4 +1,4 @@
-package history
+package republish
 
 import (
 	"cmp"
@@ -11,10 +11,10 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 )
 
-// read returns the messages of a history, which stay there. They are taken and given back, so that this works on whichever
+// readHistory returns the messages of a history, which stay there. They are taken and given back, so that this works on whichever
 // node the history is; the consumer is exclusive, so that readers keep each other out.
-func read(ctx context.Context, h queue.Handle) (history []queue.Piece, err error) {
-	r := &reader{want: unknown, news: make(chan struct{}, 1)}
+func readHistory(ctx context.Context, h queue.Handle) (history []queue.Piece, err error) {
+	r := &historyReader{want: unknown, news: make(chan struct{}, 1)}
 	r.Exclusive, r.Receiver = true, r
 	for err = h.Consume(&r.Consumer); errors.Is(err, queue.ErrExclusiveUse); err = h.Consume(&r.Consumer) {
 		select {
@@ -60,8 +60,8 @@ const (
 	unknown = 1 << 30
 )
 
-// reader takes the messages of a history.
-type reader struct {
+// historyReader takes the messages of a history.
+type historyReader struct {
 	queue.Consumer
 	news chan struct{} // has room for one; something has changed below
 
@@ -74,7 +74,7 @@ type reader struct {
 }
 
 // Reserve implements queue.Receiver.
-func (r *reader) Reserve(_ *queue.Consumer, n int) int {
+func (r *historyReader) Reserve(_ *queue.Consumer, n int) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n = max(0, min(n, r.want-r.granted))
@@ -83,14 +83,14 @@ func (r *reader) Reserve(_ *queue.Consumer, n int) int {
 }
 
 // Unreserve implements queue.Receiver.
-func (r *reader) Unreserve(_ *queue.Consumer, n int) {
+func (r *historyReader) Unreserve(_ *queue.Consumer, n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.granted -= n
 }
 
 // Deliver implements queue.Receiver.
-func (r *reader) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
+func (r *historyReader) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, p := range pieces {
@@ -101,17 +101,17 @@ func (r *reader) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 }
 
 // Flush implements queue.Receiver: Deliver leaves nothing behind.
-func (r *reader) Flush(*queue.Consumer, bool) {}
+func (r *historyReader) Flush(*queue.Consumer, bool) {}
 
 // Cancelled implements queue.Receiver.
-func (r *reader) Cancelled(*queue.Consumer) {
+func (r *historyReader) Cancelled(*queue.Consumer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.ended = true
 	r.signal()
 }
 
-func (r *reader) signal() {
+func (r *historyReader) signal() {
 	select {
 	case r.news <- struct{}{}:
 	default:
@@ -119,7 +119,7 @@ func (r *reader) signal() {
 }
 
 // take returns what came, if it is all of want messages, or an error if no more will come.
-func (r *reader) take(want int) (pieces []queue.Piece, done bool, err error) {
+func (r *historyReader) take(want int) (pieces []queue.Piece, done bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.want = min(r.want, want) // what comes in meanwhile is routed as well
@@ -135,7 +135,7 @@ func (r *reader) take(want int) (pieces []queue.Piece, done bool, err error) {
 }
 
 // giveBack returns everything to the history.
-func (r *reader) giveBack(h queue.Handle) {
+func (r *historyReader) giveBack(h queue.Handle) {
 	r.mu.Lock()
 	r.want = 0
 	r.mu.Unlock()

@@ -1,4 +1,4 @@
-package dlx
+package republish
 
 import (
 	"log/slog"
@@ -10,21 +10,17 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/test/kit/testmust"
 )
 
-var must = testmust.Succeed
-
-// fakeQueue has everything at once.
-type fakeQueue struct {
+// parsingQueue has everything at once.
+type parsingQueue struct {
 	queue.Handle
 	t   *testing.T
 	got []block.Record
 }
 
-func (q *fakeQueue) Publish(p *queue.Publication) {
+func (q *parsingQueue) Publish(p *queue.Publication) {
 	for rest := p.Block.Records; len(rest) > 0; {
 		var r block.Record
 		n, err := block.Parse(rest, p.Block.Tail, &r)
@@ -34,31 +30,31 @@ func (q *fakeQueue) Publish(p *queue.Publication) {
 	p.Batch.Done()
 }
 
-// rig has a direct exchange "dlx" that leads to the queue "dead" by the key "k".
-type rig struct {
+// deadLetterRig has a direct exchange "dlx" that leads to the queue "dead" by the key "k".
+type deadLetterRig struct {
 	*Publisher
-	dead fakeQueue
+	dead parsingQueue
 	log  strings.Builder
 	done int
 }
 
-func newRig(t *testing.T) *rig {
-	r := &rig{dead: fakeQueue{t: t}}
+func newDeadLetterRig(t *testing.T) *deadLetterRig {
+	r := &deadLetterRig{dead: parsingQueue{t: t}}
 	b := routing.NewBuilder()
 	b.PutVHost(&meta.VHost{Name: "/"})
 	must(t, b.PutExchange(&meta.Exchange{VHost: "/", Name: "dlx", Type: "direct"}))
 	must(t, b.PutQueue(&meta.Queue{VHost: "/", Name: "dead", ID: 1}, &r.dead))
 	must(t, b.PutBinding(meta.Binding{VHost: "/", Source: "dlx", Destination: "dead", RoutingKey: "k"}))
-	r.Publisher = New(Options{
+	r.Publisher = New(PublisherOptions{
 		Routes: func() *routing.Snapshot { return b.Commit() },
-		Sender: republish.NewSender(republish.Options{Stopping: func() bool { return false }}),
+		Sender: NewSender(Options{Stopping: func() bool { return false }}),
 		Logger: slog.New(slog.NewTextHandler(&r.log, nil)),
 	})
 	return r
 }
 
 // letters are messages that a queue gives up.
-func (r *rig) letters(reason deadletter.Reason, messages ...block.Record) *queue.DeadLetterBatch {
+func (r *deadLetterRig) letters(reason deadletter.Reason, messages ...block.Record) *queue.DeadLetterBatch {
 	l := &queue.DeadLetterBatch{Reason: reason, Done: func() { r.done++ }}
 	for i := range messages {
 		l.Records = append(l.Records, queue.DeadLetter{Record: block.AppendRecord(nil, &messages[i])})
@@ -66,21 +62,21 @@ func (r *rig) letters(reason deadletter.Reason, messages ...block.Record) *queue
 	return l
 }
 
-func message(key string) block.Record {
+func expiring(key string) block.Record {
 	return block.Record{Exchange: []byte("x"), RoutingKey: []byte(key), Deadline: 5, DeliveryCount: 2, Flags: block.Redelivered,
 		Properties: (&wire.Properties{DeliveryMode: 2, Expiration: "5"}).Append(nil)}
 }
 
-func TestPublish(t *testing.T) {
-	r := newRig(t)
+func TestDeadLetter(t *testing.T) {
+	r := newDeadLetterRig(t)
 	var seen []string
 	stop := r.Follow(func(l *Letter) {
 		seen = append(seen, l.Queue+" "+l.Reason+" "+string(l.Exchange)+" "+string(l.RoutingKey))
 	})
 	exchange, key := "dlx", "k"
-	r.Publish(Source{VHost: "/", Queue: "q", Exchange: &exchange}, r.letters(deadletter.Expired, message("k"), message("other")))
+	r.Publish(Source{VHost: "/", Queue: "q", Exchange: &exchange}, r.letters(deadletter.Expired, expiring("k"), expiring("other")))
 	stop()
-	r.Publish(Source{VHost: "/", Queue: "q", Exchange: &exchange, RoutingKey: &key}, r.letters(deadletter.Rejected, message("other")))
+	r.Publish(Source{VHost: "/", Queue: "q", Exchange: &exchange, RoutingKey: &key}, r.letters(deadletter.Rejected, expiring("other")))
 	if len(r.dead.got) != 2 || r.done != 2 {
 		t.Fatalf("%d dead letters, answered %d times, want 2 and 2", len(r.dead.got), r.done)
 	}
@@ -102,10 +98,10 @@ func TestPublish(t *testing.T) {
 
 // Without an exchange, or with one that does not exist, messages are dropped.
 func TestNoExchange(t *testing.T) {
-	r := newRig(t)
+	r := newDeadLetterRig(t)
 	missing := "missing"
 	for _, exchange := range []*string{nil, &missing} {
-		r.Publish(Source{VHost: "/", Queue: "q", Exchange: exchange}, r.letters(deadletter.Expired, message("k")))
+		r.Publish(Source{VHost: "/", Queue: "q", Exchange: exchange}, r.letters(deadletter.Expired, expiring("k")))
 	}
 	if c, _, _ := r.Counts(); r.done != 2 || len(r.dead.got) != 0 || c[deadletter.Expired] != 0 {
 		t.Errorf("answered %d times, %d dead letters, counted %v", r.done, len(r.dead.got), c)
@@ -114,10 +110,10 @@ func TestNoExchange(t *testing.T) {
 
 // A message that expires again in the queue that it expired in before is dropped, and the log says so.
 func TestCycle(t *testing.T) {
-	r := newRig(t)
+	r := newDeadLetterRig(t)
 	exchange := "dlx"
 	from := Source{VHost: "/", Queue: "dead", Exchange: &exchange}
-	r.Publish(from, r.letters(deadletter.Expired, message("k")))
+	r.Publish(from, r.letters(deadletter.Expired, expiring("k")))
 	if len(r.dead.got) != 0 || r.done != 1 || !strings.Contains(r.log.String(), "goes in a circle") {
 		t.Errorf("%d dead letters, answered %d times, log: %s", len(r.dead.got), r.done, r.log.String())
 	}

@@ -1,9 +1,4 @@
-// Package dlx publishes what queues give up to their dead-letter exchanges (docs/behaviour.md 7).
-//
-// The headers of dead letters are the matter of amqp/deadletter. A [Publisher] routes them and gives them to their queues, counts them, and tells
-// operators who follow them. The queue keeps the messages in the log until every target has them for good; what goes to just one moves in one
-// transaction. Without an exchange or a target they are dropped, unless their queue keeps them until there is one.
-package dlx
+package republish
 
 import (
 	"log/slog"
@@ -16,22 +11,21 @@ import (
 	"github.com/brokerd/brokerd/amqp/deadletter"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// Options are what a Publisher needs to know of the broker. All must be set.
-type Options struct {
+// PublisherOptions are what a Publisher needs to know of the broker. All must be set.
+type PublisherOptions struct {
 	// Routes returns the current routes.
 	Routes func() *routing.Snapshot
-	Sender *republish.Sender
+	Sender *Sender
 	Logger *slog.Logger
 }
 
 // Publisher publishes dead letters. It is safe for concurrent use and never waits.
 type Publisher struct {
-	opts                         Options
+	opts                         PublisherOptions
 	classic, quorum, atLeastOnce [deadletter.DeliveryLimit + 1]atomic.Uint64 // messages by reason
 
 	// followers are told of dead letters; nil if there are none. The list does not change, mu is held while it is replaced.
@@ -40,7 +34,7 @@ type Publisher struct {
 }
 
 // New returns a Publisher.
-func New(o Options) *Publisher { return &Publisher{opts: o} }
+func New(o PublisherOptions) *Publisher { return &Publisher{opts: o} }
 
 // Source is the queue that gives up messages.
 type Source struct {
@@ -95,7 +89,7 @@ func (p *Publisher) Publish(from Source, l *queue.DeadLetterBatch) {
 	former, changed := waited.(routes)
 	changed = changed && former != present
 	for i, letter := range l.Records {
-		d, err := read(from, l.Reason, letter, now)
+		d, err := newDeadMessage(from, l.Reason, letter, now)
 		if err != nil {
 			p.opts.Logger.Error("a message could not be dead-lettered", "vhost", from.VHost, "queue", from.Queue, "error", err)
 			continue
@@ -117,7 +111,7 @@ func (p *Publisher) Publish(from Source, l *queue.DeadLetterBatch) {
 					"vhost", from.VHost, "queue", from.Queue, "target", t.Def.Name)
 				continue
 			}
-			if !republish.Later(t, l, i) {
+			if !Later(t, l, i) {
 				out.Add(t, &d.record, i, len(targets) == 1)
 			}
 		}
@@ -152,7 +146,7 @@ func (r routes) targets(buf []*routing.Queue, d *deadMessage) []*routing.Queue {
 // leadOn reports whether there is a queue for one of the letters that have found none before.
 func (r routes) leadOn(from Source, samples []queue.Sample) bool {
 	return slices.ContainsFunc(samples, func(s queue.Sample) bool {
-		d, err := read(from, s.Reason, s.DeadLetter, time.Now())
+		d, err := newDeadMessage(from, s.Reason, s.DeadLetter, time.Now())
 		return err == nil && len(r.targets(nil, &d)) > 0
 	})
 }
@@ -184,8 +178,8 @@ type deadMessage struct {
 	headers []byte
 }
 
-// read makes a dead letter of a message.
-func read(from Source, reason deadletter.Reason, letter queue.DeadLetter, now time.Time) (d deadMessage, err error) {
+// newDeadMessage makes a dead letter of a message.
+func newDeadMessage(from Source, reason deadletter.Reason, letter queue.DeadLetter, now time.Time) (d deadMessage, err error) {
 	if _, err := block.Parse(letter.Record, letter.Tail, &d.was); err != nil {
 		return d, err
 	}

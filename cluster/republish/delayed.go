@@ -1,8 +1,4 @@
-// Package delayed lets the messages go on that x-delayed-message exchanges have kept back (docs/behaviour.md 3.16).
-//
-// Such an exchange keeps messages with a delay in a queue of its own, its store, as messages that expire when they are due. Publishers put them
-// there because the route leads there, and the store gives them up like dead letters. A [Router] routes them then.
-package delayed
+package republish
 
 import (
 	"log/slog"
@@ -12,7 +8,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/clock"
 )
@@ -21,7 +16,7 @@ import (
 type Router struct {
 	// Routes returns the current routes.
 	Routes func() *routing.Snapshot
-	Sender *republish.Sender
+	Sender *Sender
 	Logger *slog.Logger
 }
 
@@ -42,7 +37,7 @@ func (d *Router) Route(vhost, name string, l *queue.DeadLetterBatch) {
 	out := d.Sender.Outgoing(l)
 	for i, letter := range l.Records {
 		var r block.Record
-		var m republish.Message
+		var m Message
 		_, err := block.Parse(letter.Record, letter.Tail, &r)
 		if err == nil {
 			m, err = due(r.Properties)
@@ -58,7 +53,7 @@ func (d *Router) Route(vhost, name string, l *queue.DeadLetterBatch) {
 		}
 		targets, _ := v.RouteMessage(nil, x, m.Routing(r.RoutingKey))
 		for _, t := range targets {
-			if !republish.Later(t, l, i) {
+			if !Later(t, l, i) {
 				out.Add(t, &r, i, len(targets) == 1)
 			}
 		}
@@ -68,17 +63,17 @@ func (d *Router) Route(vhost, name string, l *queue.DeadLetterBatch) {
 
 // due returns a message that was delayed until now: its header x-delay becomes negative, as in RabbitMQ's plugin, so that it is not
 // delayed again.
-func due(stored []byte) (republish.Message, error) {
+func due(stored []byte) (Message, error) {
 	p, err := wire.ParseProperties(stored)
 	if err != nil {
-		return republish.Message{}, err
+		return Message{}, err
 	}
 	for i := range p.Headers {
 		if f := &p.Headers[i]; f.Name == exchange.DelayHeader {
 			f.Value = negative(f.Value)
 		}
 	}
-	return republish.Read(p.Append(nil))
+	return Read(p.Append(nil))
 }
 
 // negative returns the delay v, which is greater than 0, with its sign turned. Its type stays if it has negative numbers.

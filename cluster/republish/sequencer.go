@@ -1,21 +1,4 @@
-// Package sequencer drops what clients publish to an exchange again, and forwards the rest.
-//
-// An exchange with x-message-deduplication has a queue of its own that keeps no messages, its sequencer. Whatever clients publish to the
-// exchange, on any node, goes there, to the one node that leads it, and from there to the targets. So one place knows what was there before, and
-// publishers get their answers from the targets as if there were no sequencer. A [Sequencer] is what its engine calls for each publication.
-//
-//  1. The sequencer is led by the node on which the exchange was declared, at first. Publishers there do without the queue and call the targets
-//     themselves, so that their messages stay in order with those that they publish past the exchange.
-//  2. The keys of an exchange's messages, which go to several queues, are logged once all queues have the messages, and before the confirm. So no crash
-//     leaves a key without its message.
-//  3. As a queue it moves when its node is drained, with what it knows. Messages are refused while its node is down. A node that is removed leaves its
-//     sequencers to another one, which knows nothing of before. A replicated sequencer logs its
-//     keys in its group instead, and the next leader of the group goes on with them.
-//  4. The crash of its node leaves it open whether the messages that were on their way have arrived. They are not confirmed, and may come twice if
-//     they are published again.
-//
-// Only the exchange that a client publishes to looks for repetitions, not those that a message reaches from there, or as a dead letter.
-package sequencer
+package republish
 
 import (
 	"github.com/brokerd/brokerd/amqp/block"
@@ -23,7 +6,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/invariant"
@@ -59,7 +41,7 @@ type forwarding struct {
 	now      int64 // Unix milliseconds
 	vhost    *routing.VHost
 	exchange *routing.Exchange
-	out      republish.Outgoing
+	out      Outgoing
 
 	// The last route, which holds for all messages with the same routing key if basis is ByKeys and there are no further keys.
 	targets []*routing.Queue
@@ -78,7 +60,7 @@ func (f *forwarding) route() error {
 			return err
 		}
 		rest = rest[min(n, len(rest)):]
-		var m republish.Message
+		var m Message
 		if err := m.Scan(r.Properties); err != nil {
 			return err
 		}
@@ -125,7 +107,7 @@ func (f *forwarding) repeated(r *block.Record, view *wire.PropertyView, i uint64
 }
 
 // find sets targets to those of a message.
-func (f *forwarding) find(r *block.Record, m *republish.Message) {
+func (f *forwarding) find(r *block.Record, m *Message) {
 	if f.routed && f.basis == exchange.ByKeys && !m.HasCopies() && string(r.RoutingKey) == string(f.key) {
 		return
 	}

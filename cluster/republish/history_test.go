@@ -1,4 +1,4 @@
-package history
+package republish
 
 import (
 	"context"
@@ -46,10 +46,10 @@ func (h *fakeHistory) Settle(s *queue.Settlement) {
 }
 
 // A reader waits for its turn, takes the messages in order, and gives all of them back.
-func TestRead(t *testing.T) {
+func TestReadHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &fakeHistory{busy: 3, messages: 2}
-		pieces, err := read(t.Context(), h)
+		pieces, err := readHistory(t.Context(), h)
 		if err != nil || len(pieces) != 2 || pieces[0].First != 1 || pieces[1].First != 2 {
 			t.Errorf("read %+v: %v", pieces, err)
 		}
@@ -60,11 +60,11 @@ func TestRead(t *testing.T) {
 }
 
 // A reader that gets no turn gives up when its time is over.
-func TestReadTimeout(t *testing.T) {
+func TestReadHistoryTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := read(ctx, &fakeHistory{busy: 1 << 30}); !errors.Is(err, queue.ErrExclusiveUse) {
+		if _, err := readHistory(ctx, &fakeHistory{busy: 1 << 30}); !errors.Is(err, queue.ErrExclusiveUse) {
 			t.Errorf("error %v, want %v", err, queue.ErrExclusiveUse)
 		}
 	})

@@ -1,12 +1,4 @@
-// Package history gives new bindings of x-recent-history exchanges what the exchange has kept (docs/behaviour.md 3.17).
-//
-// Such an exchange keeps the latest messages in a queue of its own, its history, which is as durable as the exchange and drops its head.
-// Publishers put messages there because the route leads there, too. The node on which a client makes a binding has a [Replayer] put what is
-// there into what the binding leads to.
-//
-// Since the route leads to the history as well, a confirm covers it. A Replayer takes what is there with an exclusive consumer, which keeps others apart
-// on whichever node they are, publishes it to where the binding leads, and gives it back. Bindings that a start finds in the metadata bring nothing.
-package history
+package republish
 
 import (
 	"context"
@@ -16,19 +8,18 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// MaxBytes bounds the bodies that an x-recent-history exchange keeps, beside its length. They need not be in memory.
-const MaxBytes = 64 << 20
+// MaxHistoryBytes bounds the bodies that an x-recent-history exchange keeps, beside its length. They need not be in memory.
+const MaxHistoryBytes = 64 << 20
 
 // Replayer brings histories to new bindings. All fields must be set. It has no state, and is safe for concurrent use.
 type Replayer struct {
 	// Routes returns the current routes.
 	Routes func() *routing.Snapshot
-	Sender *republish.Sender
+	Sender *Sender
 }
 
 // Replay brings the history of the source of a new binding to where the binding leads, and waits until it is safe there, or ctx ends. A
@@ -42,7 +33,7 @@ func (h *Replayer) Replay(ctx context.Context, bind *meta.Binding) error {
 	if x == nil || x.History() == nil {
 		return nil // deleted since
 	}
-	pieces, err := read(ctx, x.History().Handle)
+	pieces, err := readHistory(ctx, x.History().Handle)
 	switch {
 	case errors.Is(err, queue.ErrGone):
 		return nil
@@ -50,7 +41,7 @@ func (h *Replayer) Replay(ctx context.Context, bind *meta.Binding) error {
 		return fmt.Errorf("bound, but the history of exchange '%s' cannot be read; unbind and bind again for it: %w", bind.Source, err)
 	}
 	done := make(chan struct{})
-	out := &republish.Outgoing{Batch: &queue.Batch{First: 1, Last: 1, Complete: func(*queue.Batch) { close(done) }}}
+	out := &Outgoing{Batch: &queue.Batch{First: 1, Last: 1, Complete: func(*queue.Batch) { close(done) }}}
 	now := clock.Now()
 	for _, piece := range pieces {
 		for rest := piece.Records; piece.Count > 0; piece.Count-- {
@@ -60,12 +51,12 @@ func (h *Replayer) Replay(ctx context.Context, bind *meta.Binding) error {
 				return err
 			}
 			rest = rest[min(n, len(rest)):]
-			m, err := republish.Read(r.Properties)
+			m, err := Read(r.Properties)
 			if err != nil {
 				return err
 			}
 			m.Renew(&r, now)
-			for _, q := range targets(vhost, bind, r.RoutingKey, &m) {
+			for _, q := range replayTargets(vhost, bind, r.RoutingKey, &m) {
 				out.Add(q, &r, 0, false)
 			}
 		}
@@ -79,8 +70,8 @@ func (h *Replayer) Replay(ctx context.Context, bind *meta.Binding) error {
 	}
 }
 
-// targets returns where a message of the history goes.
-func targets(vhost *routing.VHost, bind *meta.Binding, key []byte, m *republish.Message) []*routing.Queue {
+// replayTargets returns where a message of the history goes.
+func replayTargets(vhost *routing.VHost, bind *meta.Binding, key []byte, m *Message) []*routing.Queue {
 	if bind.DestinationKind == meta.ToQueue {
 		if q := vhost.Queue(bind.Destination); q != nil {
 			return []*routing.Queue{q}

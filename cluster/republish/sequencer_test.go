@@ -1,4 +1,4 @@
-package sequencer
+package republish
 
 import (
 	"fmt"
@@ -10,10 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/test/kit/testmust"
 )
-
-var must = testmust.Succeed
 
 // heldQueue keeps what is published until it is answered.
 type heldQueue struct {

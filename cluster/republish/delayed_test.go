@@ -1,4 +1,4 @@
-package delayed
+package republish
 
 import (
 	"bytes"
@@ -10,40 +10,18 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/test/kit/testmust"
 )
 
-var must = testmust.Succeed
-
-// fakeQueue has everything at once.
-type fakeQueue struct {
-	queue.Handle
-	got []block.Record
-}
-
-func (q *fakeQueue) Publish(p *queue.Publication) {
-	for rest := p.Block.Records; len(rest) > 0; {
-		var r block.Record
-		n, err := block.Parse(rest, p.Block.Tail, &r)
-		if err != nil {
-			panic(err)
-		}
-		q.got, rest = append(q.got, r), rest[n:]
-	}
-	p.Batch.Done()
-}
-
-func letter(headers ...wire.Field) queue.DeadLetter {
+func delayedMessage(headers ...wire.Field) queue.DeadLetter {
 	r := block.Record{RoutingKey: []byte("k"), Properties: (&wire.Properties{Headers: headers, Expiration: "10"}).Append(nil)}
 	var b block.Block
 	b.Append(&r)
 	return queue.DeadLetter{Record: b.Records}
 }
 
-func TestRoute(t *testing.T) {
-	var q fakeQueue
+func TestRouteDue(t *testing.T) {
+	q := parsingQueue{t: t}
 	b := routing.NewBuilder()
 	b.PutVHost(&meta.VHost{Name: "/"})
 	inner := wire.Table{{Name: exchange.DelayedTypeArgument, Value: wire.String("direct")}}
@@ -52,11 +30,11 @@ func TestRoute(t *testing.T) {
 	must(t, b.PutBinding(meta.Binding{VHost: "/", Source: "late", Destination: "q", RoutingKey: "k"}))
 	d := Router{
 		Routes: func() *routing.Snapshot { return b.Commit() },
-		Sender: republish.NewSender(republish.Options{Stopping: func() bool { return false }}),
+		Sender: NewSender(Options{Stopping: func() bool { return false }}),
 		Logger: slog.New(slog.DiscardHandler),
 	}
 	done := 0
-	l := &queue.DeadLetterBatch{Records: []queue.DeadLetter{letter(wire.Field{Name: "x-delay", Value: wire.Int32(20)}), letter()}, Done: func() { done++ }}
+	l := &queue.DeadLetterBatch{Records: []queue.DeadLetter{delayedMessage(wire.Field{Name: "x-delay", Value: wire.Int32(20)}), delayedMessage()}, Done: func() { done++ }}
 	d.Route("/", "late", l)
 	if done != 1 || len(q.got) != 2 {
 		t.Fatalf("done %d times with %d messages, want once with 2", done, len(q.got))
