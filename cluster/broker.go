@@ -102,26 +102,22 @@ type Options struct {
 
 // Broker is this node's part of the cluster. All methods are safe for concurrent use.
 type Broker struct {
-	opts        Options
-	log         *slog.Logger
-	cluster     *membership.Cluster
-	leaders     *leadership.Leaders
-	engines     engines // of leaders
-	finder      finder
-	deleter     deleter
-	users       *auth.Users
-	backends    auth.Chain
-	usage       *usage
-	events      *events.Publisher
-	sender      *republish.Sender
-	deadLetters *republish.Publisher
-	delayed     republish.Router
-	histories   republish.Replayer
-	sequencer   republish.Sequencer
-	admin       nameLocks
-	stats       stats
-	owners      sync.Map // has the ids of open connections that may have exclusive queues
-	turns       queue.Turns
+	opts     Options
+	log      *slog.Logger
+	cluster  *membership.Cluster
+	leaders  *leadership.Leaders
+	engines  engines // of leaders
+	finder   finder
+	deleter  deleter
+	users    *auth.Users
+	backends auth.Chain
+	usage    *usage
+	events   *events.Publisher
+	sender   *republish.Sender
+	admin    nameLocks
+	stats    stats
+	owners   sync.Map // has the ids of open connections that may have exclusive queues
+	turns    queue.Turns
 
 	// mu is held while a new state takes effect, and read-locked by whoever needs the state and the engines to fit.
 	mu      sync.RWMutex

@@ -51,19 +51,19 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.DeadLetter = func(l *queue.DeadLetterBatch) { b.deadLetter(e, l) }
 	o.WhenReachable = b.sender.WhenReachable
 	o.WhenChanged = func(to uint64, since any, pause time.Duration, again func(any)) {
-		b.deadLetters.WhenChanged(e.letterSource, to, since, pause, again)
+		b.sender.WhenChanged(e.letterSource, to, since, pause, again)
 	}
 	switch name, store := q.StoreOf(); {
 	case q.Sequences():
 		o.Deduplication = exchangeDeduplication(q.Arguments)
 		o.Forward = func(g *dedup.Sequencer, p *queue.Publication, done func()) {
-			b.sequencer.Forward(q.VHost, name, g, p, done)
+			b.sender.Forward(q.VHost, name, g, p, done)
 		}
 	case q.KeepsHistory():
 		o.Settings.MaxLength, o.Settings.MaxBytes = int64(exchange.HistoryLength(q.Arguments)), republish.MaxHistoryBytes
 	case store:
 		o.Delays, o.Settings.DeadLetters = true, true
-		o.DeadLetter = func(l *queue.DeadLetterBatch) { b.delayed.Route(q.VHost, name, l) }
+		o.DeadLetter = func(l *queue.DeadLetterBatch) { b.sender.RouteDue(q.VHost, name, l) }
 	}
 	e.queue = queue.New(o)
 	if convertible(q) {

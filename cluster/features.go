@@ -12,6 +12,8 @@ import (
 // openExchangeFeatures makes what exchanges do beside routing: they get dead letters, delay messages, keep a history, and drop repetitions.
 func (b *Broker) openExchangeFeatures() {
 	b.sender = republish.NewSender(republish.Options{
+		Logger:    b.log,
+		Routes:    b.firstRoutes,
 		State:     b.State,
 		LeaderOf:  b.leaders.LeaderOf,
 		Reachable: b.cluster.Reachable,
@@ -19,10 +21,6 @@ func (b *Broker) openExchangeFeatures() {
 		Spawn:     b.tasks.Spawn,
 		Leaving:   b.tasks.Leaving(),
 	})
-	b.deadLetters = republish.New(republish.PublisherOptions{Routes: b.firstRoutes, Sender: b.sender, Logger: b.log})
-	b.delayed = republish.Router{Routes: b.firstRoutes, Sender: b.sender, Logger: b.log}
-	b.histories = republish.Replayer{Routes: b.routing.Load, Sender: b.sender}
-	b.sequencer = republish.Sequencer{Routes: b.firstRoutes}
 }
 
 // firstRoutes returns the current routes once there are those that the node started with: what queues give up before must not be dropped for
@@ -37,14 +35,14 @@ func (a *Access) replayHistory(bind *meta.Binding) error {
 	b := a.broker
 	ctx, cancel := context.WithTimeout(b.tasks.Context(), b.opts.CommitTimeout)
 	defer cancel()
-	return b.histories.Replay(ctx, bind)
+	return b.sender.Replay(ctx, bind)
 }
 
 // deadLetter publishes what a queue gives up to its dead-letter exchange. It is called by the queue's runner and does not wait, but for the
 // start of the node.
 func (b *Broker) deadLetter(e *engine, l *queue.DeadLetterBatch) {
 	<-b.routed
-	b.deadLetters.Publish(e.letterSource(), l)
+	b.sender.DeadLetter(e.letterSource(), l)
 }
 
 // letterSource returns the queue as one that gives up messages.
@@ -54,9 +52,9 @@ func (e *engine) letterSource() republish.Source {
 		Exchange: set.DeadLetterExchange, RoutingKey: set.DeadLetterRoutingKey}
 }
 
-// FollowDeadLetters has tell called for each dead letter of this node, see [republish.Publisher.Follow].
+// FollowDeadLetters has tell called for each dead letter of this node, see [republish.Sender.Follow].
 func (b *Broker) FollowDeadLetters(tell func(*republish.Letter)) (stop func()) {
-	return b.deadLetters.Follow(tell)
+	return b.sender.Follow(tell)
 }
 
 // forwardLetters implements leadership.Options.Letters.

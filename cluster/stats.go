@@ -29,7 +29,7 @@ type stats struct {
 // Stats returns the counters. It takes no lock.
 func (b *Broker) Stats() Stats {
 	f := Stats{QueuesCreated: b.stats.created.Load(), QueuesDeleted: b.stats.deleted.Load()}
-	f.DeadLettered, f.QuorumDeadLettered, f.AtLeastOnce = b.deadLetters.Counts()
+	f.DeadLettered, f.QuorumDeadLettered, f.AtLeastOnce = b.sender.DeadLetterCounts()
 	return f
 }
 

@@ -32,7 +32,7 @@ func (q *parsingQueue) Publish(p *queue.Publication) {
 
 // deadLetterRig has a direct exchange "dlx" that leads to the queue "dead" by the key "k".
 type deadLetterRig struct {
-	*Publisher
+	*Sender
 	dead parsingQueue
 	log  strings.Builder
 	done int
@@ -45,10 +45,10 @@ func newDeadLetterRig(t *testing.T) *deadLetterRig {
 	must(t, b.PutExchange(&meta.Exchange{VHost: "/", Name: "dlx", Type: "direct"}))
 	must(t, b.PutQueue(&meta.Queue{VHost: "/", Name: "dead", ID: 1}, &r.dead))
 	must(t, b.PutBinding(meta.Binding{VHost: "/", Source: "dlx", Destination: "dead", RoutingKey: "k"}))
-	r.Publisher = New(PublisherOptions{
-		Routes: func() *routing.Snapshot { return b.Commit() },
-		Sender: NewSender(Options{Stopping: func() bool { return false }}),
-		Logger: slog.New(slog.NewTextHandler(&r.log, nil)),
+	r.Sender = NewSender(Options{
+		Routes:   func() *routing.Snapshot { return b.Commit() },
+		Stopping: func() bool { return false },
+		Logger:   slog.New(slog.NewTextHandler(&r.log, nil)),
 	})
 	return r
 }
@@ -74,9 +74,9 @@ func TestDeadLetter(t *testing.T) {
 		seen = append(seen, l.Queue+" "+l.Reason+" "+string(l.Exchange)+" "+string(l.RoutingKey))
 	})
 	exchange, key := "dlx", "k"
-	r.Publish(Source{VHost: "/", Queue: "q", Exchange: &exchange}, r.letters(deadletter.Expired, expiring("k"), expiring("other")))
+	r.DeadLetter(Source{VHost: "/", Queue: "q", Exchange: &exchange}, r.letters(deadletter.Expired, expiring("k"), expiring("other")))
 	stop()
-	r.Publish(Source{VHost: "/", Queue: "q", Exchange: &exchange, RoutingKey: &key}, r.letters(deadletter.Rejected, expiring("other")))
+	r.DeadLetter(Source{VHost: "/", Queue: "q", Exchange: &exchange, RoutingKey: &key}, r.letters(deadletter.Rejected, expiring("other")))
 	if len(r.dead.got) != 2 || r.done != 2 {
 		t.Fatalf("%d dead letters, answered %d times, want 2 and 2", len(r.dead.got), r.done)
 	}
@@ -91,7 +91,7 @@ func TestDeadLetter(t *testing.T) {
 	if got := strings.Join(seen, ", "); got != "q expired x k, q expired x other" {
 		t.Errorf("followers saw %s", got)
 	}
-	if c, _, _ := r.Counts(); c[deadletter.Expired] != 2 || c[deadletter.Rejected] != 1 || c[deadletter.MaxLen] != 0 {
+	if c, _, _ := r.DeadLetterCounts(); c[deadletter.Expired] != 2 || c[deadletter.Rejected] != 1 || c[deadletter.MaxLen] != 0 {
 		t.Errorf("counted %v", c)
 	}
 }
@@ -101,9 +101,9 @@ func TestNoExchange(t *testing.T) {
 	r := newDeadLetterRig(t)
 	missing := "missing"
 	for _, exchange := range []*string{nil, &missing} {
-		r.Publish(Source{VHost: "/", Queue: "q", Exchange: exchange}, r.letters(deadletter.Expired, expiring("k")))
+		r.DeadLetter(Source{VHost: "/", Queue: "q", Exchange: exchange}, r.letters(deadletter.Expired, expiring("k")))
 	}
-	if c, _, _ := r.Counts(); r.done != 2 || len(r.dead.got) != 0 || c[deadletter.Expired] != 0 {
+	if c, _, _ := r.DeadLetterCounts(); r.done != 2 || len(r.dead.got) != 0 || c[deadletter.Expired] != 0 {
 		t.Errorf("answered %d times, %d dead letters, counted %v", r.done, len(r.dead.got), c)
 	}
 }
@@ -113,7 +113,7 @@ func TestCycle(t *testing.T) {
 	r := newDeadLetterRig(t)
 	exchange := "dlx"
 	from := Source{VHost: "/", Queue: "dead", Exchange: &exchange}
-	r.Publish(from, r.letters(deadletter.Expired, expiring("k")))
+	r.DeadLetter(from, r.letters(deadletter.Expired, expiring("k")))
 	if len(r.dead.got) != 0 || r.done != 1 || !strings.Contains(r.log.String(), "goes in a circle") {
 		t.Errorf("%d dead letters, answered %d times, log: %s", len(r.dead.got), r.done, r.log.String())
 	}

@@ -28,14 +28,14 @@ func TestRouteDue(t *testing.T) {
 	must(t, b.PutExchange(&meta.Exchange{VHost: "/", Name: "late", Type: exchange.Delayed, Arguments: inner.Encode()}))
 	must(t, b.PutQueue(&meta.Queue{VHost: "/", Name: "q", ID: 1}, &q))
 	must(t, b.PutBinding(meta.Binding{VHost: "/", Source: "late", Destination: "q", RoutingKey: "k"}))
-	d := Router{
-		Routes: func() *routing.Snapshot { return b.Commit() },
-		Sender: NewSender(Options{Stopping: func() bool { return false }}),
-		Logger: slog.New(slog.DiscardHandler),
-	}
+	d := NewSender(Options{
+		Routes:   func() *routing.Snapshot { return b.Commit() },
+		Stopping: func() bool { return false },
+		Logger:   slog.New(slog.DiscardHandler),
+	})
 	done := 0
 	l := &queue.DeadLetterBatch{Records: []queue.DeadLetter{delayedMessage(wire.Field{Name: "x-delay", Value: wire.Int32(20)}), delayedMessage()}, Done: func() { done++ }}
-	d.Route("/", "late", l)
+	d.RouteDue("/", "late", l)
 	if done != 1 || len(q.got) != 2 {
 		t.Fatalf("done %d times with %d messages, want once with 2", done, len(q.got))
 	}
@@ -46,7 +46,7 @@ func TestRouteDue(t *testing.T) {
 			t.Errorf("message %d: x-delay %d, want %d; expires %d ms after its arrival, want 10", i, v.Int, want, q.got[i].Deadline-q.got[i].Arrived)
 		}
 	}
-	d.Route("/", "deleted", l)
+	d.RouteDue("/", "deleted", l)
 	if done != 2 || len(q.got) != 2 {
 		t.Errorf("messages of an exchange that was deleted: done %d times, %d messages", done, len(q.got))
 	}
@@ -66,7 +66,7 @@ func TestDelayIsTurned(t *testing.T) {
 		m, err := due(stored.Append(nil))
 		must(t, err)
 		want := wire.Properties{Headers: wire.Table{{Name: "x-delay", Value: c.want}, {Name: "a", Value: wire.Void()}}}
-		if !bytes.Equal(m.Properties, want.Append(nil)) || exchange.Delay(m.View.Headers) != 0 {
+		if !bytes.Equal(m.Properties, want.Append(nil)) || exchange.Delay(m.view.Headers) != 0 {
 			t.Errorf("%+v: got %q, want %q", c.sent, m.Properties, want.Append(nil))
 		}
 	}

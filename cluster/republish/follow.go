@@ -22,20 +22,20 @@ type Letter struct {
 
 // Follow has tell called for each dead letter until the returned function is called, by goroutines of queues, several at
 // a time. It must not wait.
-func (p *Publisher) Follow(tell func(*Letter)) (stop func()) {
+func (s *Sender) Follow(tell func(*Letter)) (stop func()) {
 	f := &tell
 	change := func(edit func([]*func(*Letter)) []*func(*Letter)) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
+		s.mu.Lock()
+		defer s.mu.Unlock()
 		var list []*func(*Letter)
-		if old := p.followers.Load(); old != nil {
+		if old := s.followers.Load(); old != nil {
 			list = slices.Clone(*old)
 		}
 		if list = edit(list); len(list) == 0 {
-			p.followers.Store(nil)
+			s.followers.Store(nil)
 			return
 		}
-		p.followers.Store(&list)
+		s.followers.Store(&list)
 	}
 	change(func(list []*func(*Letter)) []*func(*Letter) { return append(list, f) })
 	return func() {
@@ -46,8 +46,8 @@ func (p *Publisher) Follow(tell func(*Letter)) (stop func()) {
 }
 
 // notifyFollowers tells those who follow dead letters; r is the message as it was.
-func (p *Publisher) notifyFollowers(from Source, reason deadletter.Reason, r *block.Record, targets []*routing.Queue) {
-	list := p.followers.Load()
+func (s *Sender) notifyFollowers(from Source, reason deadletter.Reason, r *block.Record, targets []*routing.Queue) {
+	list := s.followers.Load()
 	if list == nil {
 		return
 	}

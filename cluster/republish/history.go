@@ -15,17 +15,10 @@ import (
 // MaxHistoryBytes bounds the bodies that an x-recent-history exchange keeps, beside its length. They need not be in memory.
 const MaxHistoryBytes = 64 << 20
 
-// Replayer brings histories to new bindings. All fields must be set. It has no state, and is safe for concurrent use.
-type Replayer struct {
-	// Routes returns the current routes.
-	Routes func() *routing.Snapshot
-	Sender *Sender
-}
-
 // Replay brings the history of the source of a new binding to where the binding leads, and waits until it is safe there, or ctx ends. A
 // message that a client publishes meanwhile may come twice.
-func (h *Replayer) Replay(ctx context.Context, bind *meta.Binding) error {
-	vhost := h.Routes().VHost(bind.VHost)
+func (s *Sender) Replay(ctx context.Context, bind *meta.Binding) error {
+	vhost := s.opts.Routes().VHost(bind.VHost)
 	if vhost == nil {
 		return nil
 	}
@@ -51,17 +44,17 @@ func (h *Replayer) Replay(ctx context.Context, bind *meta.Binding) error {
 				return err
 			}
 			rest = rest[min(n, len(rest)):]
-			m, err := Read(r.Properties)
+			m, err := readMessage(r.Properties)
 			if err != nil {
 				return err
 			}
-			m.Renew(&r, now)
+			m.renew(&r, now)
 			for _, q := range replayTargets(vhost, bind, r.RoutingKey, &m) {
 				out.Add(q, &r, 0, false)
 			}
 		}
 	}
-	h.Sender.Send(out, &queue.DeadLetterBatch{})
+	s.Send(out, &queue.DeadLetterBatch{})
 	select {
 	case <-done:
 		return nil
@@ -71,7 +64,7 @@ func (h *Replayer) Replay(ctx context.Context, bind *meta.Binding) error {
 }
 
 // replayTargets returns where a message of the history goes.
-func replayTargets(vhost *routing.VHost, bind *meta.Binding, key []byte, m *Message) []*routing.Queue {
+func replayTargets(vhost *routing.VHost, bind *meta.Binding, key []byte, m *message) []*routing.Queue {
 	if bind.DestinationKind == meta.ToQueue {
 		if q := vhost.Queue(bind.Destination); q != nil {
 			return []*routing.Queue{q}
@@ -82,6 +75,6 @@ func replayTargets(vhost *routing.VHost, bind *meta.Binding, key []byte, m *Mess
 	if x == nil {
 		return nil
 	}
-	to, _ := vhost.RouteMessage(nil, x, m.Routing(key))
+	to, _ := vhost.RouteMessage(nil, x, m.forRouting(key))
 	return to
 }

@@ -14,7 +14,7 @@ import (
 // readHistory returns the messages of a history, which stay there. They are taken and given back, so that this works on whichever
 // node the history is; the consumer is exclusive, so that readers keep each other out.
 func readHistory(ctx context.Context, h queue.Handle) (history []queue.Piece, err error) {
-	r := &historyReader{want: unknown, news: make(chan struct{}, 1)}
+	r := &historyReader{want: unknown, changed: make(chan struct{}, 1)}
 	r.Exclusive, r.Receiver = true, r
 	for err = h.Consume(&r.Consumer); errors.Is(err, queue.ErrExclusiveUse); err = h.Consume(&r.Consumer) {
 		select {
@@ -26,7 +26,7 @@ func readHistory(ctx context.Context, h queue.Handle) (history []queue.Piece, er
 	if err != nil {
 		return nil, err
 	}
-	defer r.giveBack(h)
+	defer r.release(h)
 	look := time.NewTicker(statusPause)
 	defer look.Stop()
 	for {
@@ -41,7 +41,7 @@ func readHistory(ctx context.Context, h queue.Handle) (history []queue.Piece, er
 				return history, err
 			}
 			select {
-			case <-r.news:
+			case <-r.changed:
 			case <-look.C:
 				looked = true
 			case <-ctx.Done():
@@ -63,7 +63,7 @@ const (
 // historyReader takes the messages of a history.
 type historyReader struct {
 	queue.Consumer
-	news chan struct{} // has room for one; something has changed below
+	changed chan struct{} // has room for one; something has changed below
 
 	mu      sync.Mutex
 	want    int
@@ -113,7 +113,7 @@ func (r *historyReader) Cancelled(*queue.Consumer) {
 
 func (r *historyReader) signal() {
 	select {
-	case r.news <- struct{}{}:
+	case r.changed <- struct{}{}:
 	default:
 	}
 }
@@ -134,8 +134,8 @@ func (r *historyReader) take(want int) (pieces []queue.Piece, done bool, err err
 	return nil, false, nil
 }
 
-// giveBack returns everything to the history.
-func (r *historyReader) giveBack(h queue.Handle) {
+// release returns everything to the history.
+func (r *historyReader) release(h queue.Handle) {
 	r.mu.Lock()
 	r.want = 0
 	r.mu.Unlock()

@@ -74,9 +74,9 @@ func TestRead(t *testing.T) {
 		return v
 	}
 	p := wire.Properties{Expiration: "50", MessageID: "m", Headers: wire.Table{{Name: "CC", Value: keys("a")}, {Name: "BCC", Value: keys("b")}}}
-	m, err := Read(p.Append(nil))
+	m, err := readMessage(p.Append(nil))
 	must(t, err)
-	routing := m.Routing([]byte("k"))
+	routing := m.forRouting([]byte("k"))
 	if len(routing.Extra) != 2 || string(routing.Extra[0]) != "a" || string(routing.Extra[1]) != "b" || string(routing.MessageID) != "m" {
 		t.Errorf("routed as %+v", routing)
 	}
@@ -85,7 +85,7 @@ func TestRead(t *testing.T) {
 	if len(left.Headers) != 1 || left.Headers[0].Name != "CC" || left.MessageID != "m" {
 		t.Errorf("goes on with %+v", left)
 	}
-	if d := m.Deadline(1000); d != 1050 {
+	if d := m.deadline(1000); d != 1050 {
 		t.Errorf("deadline %d, want 1050", d)
 	}
 }
@@ -193,7 +193,7 @@ func TestLaterKeepsOrder(t *testing.T) {
 				switch {
 				case l.To != 0:
 					got = append(got, string(r.Body))
-				case !Later(to.Load(), l, i):
+				case !sendLater(to.Load(), l, i):
 					got, direct = append(got, string(r.Body)), append(direct, string(r.Body))
 				}
 			}

@@ -1,10 +1,14 @@
 package republish
 
 import (
+	"log/slog"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/deadletter"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
@@ -13,6 +17,9 @@ import (
 
 // Options are what a Sender needs to know of the broker. All must be set.
 type Options struct {
+	Logger *slog.Logger
+	// Routes returns the current routing tables.
+	Routes func() *routing.Snapshot
 	// State returns the metadata that is in effect on this node.
 	State func() *meta.State
 	// LeaderOf returns the id of the node that leads a queue, "" if that is not known.
@@ -28,14 +35,22 @@ type Options struct {
 }
 
 // Sender gives messages to queues.
-type Sender struct{ opts Options }
+type Sender struct {
+	opts Options
+	// Dead letters by reason, for each kind of source queue. A message counts in one of the three.
+	classic, quorum, atLeastOnce [deadletter.DeliveryLimit + 1]atomic.Uint64
+
+	// followers holds the callbacks of Follow, nil if there are none. The list is copied on write.
+	followers atomic.Pointer[[]*func(*Letter)]
+	mu        sync.Mutex // serializes writers of followers
+}
 
 // NewSender returns a Sender.
-func NewSender(o Options) *Sender { return &Sender{o} }
+func NewSender(o Options) *Sender { return &Sender{opts: o} }
 
-// Addressee returns the queue that alone is to get l, nil if l is to be routed. If there is none any more, or this node does not know yet
+// fixedTarget returns the queue that alone is to get l, nil if l is to be routed. If there is none any more, or this node does not know yet
 // where it is, known is false, and l is answered.
-func (s *Sender) Addressee(vhost *routing.VHost, l *queue.DeadLetterBatch) (to *routing.Queue, known bool) {
+func (s *Sender) fixedTarget(vhost *routing.VHost, l *queue.DeadLetterBatch) (to *routing.Queue, known bool) {
 	if l.To == 0 {
 		return nil, true
 	}
@@ -58,15 +73,27 @@ func (s *Sender) Addressee(vhost *routing.VHost, l *queue.DeadLetterBatch) (to *
 
 // WhenReachable implements queue.Options.Reach: it calls again when the node of a queue can be reached, or the queue is gone.
 func (s *Sender) WhenReachable(id uint64, again func()) {
+	s.poll(tasks.FirstPause, func() bool {
+		q := s.opts.State().QueueByID(id)
+		retry := q == nil || s.opts.Reachable(s.opts.LeaderOf(q))
+		if retry {
+			again()
+		}
+		return retry
+	})
+}
+
+// poll calls done in a new goroutine until it returns true or the broker closes. The first call
+// comes after pause; the interval then doubles up to a second.
+func (s *Sender) poll(pause time.Duration, done func() bool) {
 	s.opts.Spawn(func() {
-		for wait := tasks.FirstPause; ; wait = min(2*wait, time.Second) {
+		for ; ; pause = min(2*pause, time.Second) {
 			select {
-			case <-time.After(wait):
+			case <-time.After(pause):
 			case <-s.opts.Leaving:
 				return
 			}
-			if q := s.opts.State().QueueByID(id); q == nil || s.opts.Reachable(s.opts.LeaderOf(q)) {
-				again()
+			if done() {
 				return
 			}
 		}
@@ -76,35 +103,16 @@ func (s *Sender) WhenReachable(id uint64, again func()) {
 // fullPause bounds the time after which a queue that has refused messages is asked again in any case.
 const fullPause = 10 * time.Second
 
-// WhenChanged calls again after pause, and not before look returns something else than since, which what it returned then. It looks about every
-// second. If always is set, it waits no longer than fullPause for that.
-func (s *Sender) WhenChanged(look func() any, since any, pause time.Duration, always bool, again func(seen any)) {
-	s.opts.Spawn(func() {
-		begin := time.Now()
-		for wait := pause; ; wait = min(2*wait, time.Second) {
-			select {
-			case <-time.After(wait):
-			case <-s.opts.Leaving:
-				return
-			}
-			if seen := look(); seen != since || always && time.Since(begin) >= fullPause {
-				again(seen)
-				return
-			}
-		}
-	})
-}
-
-// Room is what there is to be seen from outside of whether a queue takes messages: if it has refused some, it refuses more as long as that stays.
-type Room struct {
+// occupancy is what there is to be seen from outside of whether a queue takes messages: if it has refused some, it refuses more as long as that stays.
+type occupancy struct {
 	state    uint64 // index of the metadata, with the queue's settings
 	messages int
 }
 
-// Room returns that of the queue with the id to.
-func (s *Sender) Room(vhost *routing.VHost, to uint64) Room {
+// occupancy returns that of the queue with the id to.
+func (s *Sender) occupancy(vhost *routing.VHost, to uint64) occupancy {
 	state := s.opts.State()
-	r := Room{state: state.Index()}
+	r := occupancy{state: state.Index()}
 	q := state.QueueByID(to)
 	if vhost == nil || q == nil {
 		return r
@@ -137,9 +145,9 @@ func (s *Sender) Outgoing(l *queue.DeadLetterBatch) *Outgoing {
 	}}}
 }
 
-// Later puts l.Records[letter] in line for a queue if it cannot go there at once: another node leads the queue, or did until now and others wait
+// sendLater puts l.Records[letter] in line for a queue if it cannot go there at once: another node leads the queue, or did until now and others wait
 // for it still, or the two queues have different logs. It returns false if the letter is to be sent now. It must only be called while the queue that gives up l does so.
-func Later(to *routing.Queue, l *queue.DeadLetterBatch, letter int) bool {
+func sendLater(to *routing.Queue, l *queue.DeadLetterBatch, letter int) bool {
 	return (l.Apart() || !to.Local() || l.InLine(to.Def.ID)) && l.SendLater(to.Def.ID, letter)
 }
 

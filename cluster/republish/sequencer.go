@@ -11,18 +11,12 @@ import (
 	"github.com/brokerd/brokerd/internal/invariant"
 )
 
-// Sequencer forwards publications to the targets of exchanges. It has no state, and is safe for concurrent use.
-type Sequencer struct {
-	// Routes returns the current routes. It must be set.
-	Routes func() *routing.Snapshot
-}
-
 // Forward forwards p, which was published to an exchange, without what seen knows already, and calls done when all targets have answered. It is
 // called by the runner of the exchange's sequencer queue, and does not wait.
-func (s *Sequencer) Forward(vhost, name string, seen *dedup.Sequencer, p *queue.Publication, done func()) {
+func (s *Sender) Forward(vhost, name string, seen *dedup.Sequencer, p *queue.Publication, done func()) {
 	f := &forwarding{seen: seen, pub: p, claim: seen.Claim(), now: clock.Now()}
 	f.out.Batch = &queue.Batch{Last: uint64(max(p.Block.Count, 1) - 1), Complete: func(*queue.Batch) { f.settle(done) }}
-	if f.vhost = s.Routes().VHost(vhost); f.vhost != nil {
+	if f.vhost = s.opts.Routes().VHost(vhost); f.vhost != nil {
 		f.exchange = f.vhost.Exchange(name)
 	}
 	if f.exchange != nil { // else it was deleted, which counts as having taken the messages
@@ -60,14 +54,14 @@ func (f *forwarding) route() error {
 			return err
 		}
 		rest = rest[min(n, len(rest)):]
-		var m Message
-		if err := m.Scan(r.Properties); err != nil {
+		var m message
+		if err := m.scan(r.Properties); err != nil {
 			return err
 		}
-		if f.repeated(&r, &m.View, i) {
+		if f.repeated(&r, &m.view, i) {
 			continue
 		}
-		if err := m.ReadCopies(); err != nil {
+		if err := m.readCopies(); err != nil {
 			return err
 		}
 		f.find(&r, &m)
@@ -107,14 +101,14 @@ func (f *forwarding) repeated(r *block.Record, view *wire.PropertyView, i uint64
 }
 
 // find sets targets to those of a message.
-func (f *forwarding) find(r *block.Record, m *Message) {
-	if f.routed && f.basis == exchange.ByKeys && !m.HasCopies() && string(r.RoutingKey) == string(f.key) {
+func (f *forwarding) find(r *block.Record, m *message) {
+	if f.routed && f.basis == exchange.ByKeys && !m.hasCopies() && string(r.RoutingKey) == string(f.key) {
 		return
 	}
-	message := m.Routing(r.RoutingKey)
-	message.Anywhere = true
-	f.targets, f.basis = f.vhost.RouteMessage(f.targets[:0], f.exchange, message)
-	f.key, f.routed = r.RoutingKey, !m.HasCopies()
+	routed := m.forRouting(r.RoutingKey)
+	routed.Anywhere = true
+	f.targets, f.basis = f.vhost.RouteMessage(f.targets[:0], f.exchange, routed)
+	f.key, f.routed = r.RoutingKey, !m.hasCopies()
 }
 
 // send gives the messages to their queues.

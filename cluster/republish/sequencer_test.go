@@ -27,7 +27,7 @@ func TestRepetitionWaits(t *testing.T) {
 	must(t, builder.PutExchange(&meta.Exchange{VHost: "/", Name: "x", Type: "fanout"}))
 	must(t, builder.PutQueue(&meta.Queue{VHost: "/", Name: "q", ID: 1}, target))
 	must(t, builder.PutBinding(meta.Binding{VHost: "/", Source: "x", Destination: "q"}))
-	s := Sequencer{Routes: func() *routing.Snapshot { return builder.Commit() }}
+	s := NewSender(Options{Routes: builder.Commit})
 	seen := dedup.NewSequencer(dedup.Options{Header: "message_id"}, nil, 0, nil)
 	done := 0
 	publish := func(ids ...string) *queue.Batch {
@@ -64,7 +64,7 @@ func TestRepetitionWaits(t *testing.T) {
 // What waits for an exchange that was deleted is confirmed, as if no queue were bound.
 func TestDeletedExchange(t *testing.T) {
 	builder := routing.NewBuilder()
-	s := Sequencer{Routes: func() *routing.Snapshot { return builder.Commit() }}
+	s := NewSender(Options{Routes: builder.Commit})
 	done, batch := false, &queue.Batch{First: 1, Last: 1, Complete: func(b *queue.Batch) { b.Completed = true }}
 	batch.Add()
 	p := &queue.Publication{Batch: batch}
@@ -82,7 +82,7 @@ func TestBlindCopies(t *testing.T) {
 	must(t, builder.PutExchange(&meta.Exchange{VHost: "/", Name: "x", Type: "direct"}))
 	must(t, builder.PutQueue(&meta.Queue{VHost: "/", Name: "q", ID: 1}, target))
 	must(t, builder.PutBinding(meta.Binding{VHost: "/", Source: "x", Destination: "q", RoutingKey: "blind"}))
-	s := Sequencer{Routes: func() *routing.Snapshot { return builder.Commit() }}
+	s := NewSender(Options{Routes: builder.Commit})
 	bcc := wire.Field{Name: "BCC", Value: wire.ArrayValue(wire.String("blind"))}
 	p := &queue.Publication{}
 	p.Block.Append(&block.Record{RoutingKey: []byte("k"), Properties: (&wire.Properties{Headers: wire.Table{bcc}}).Append(nil)})
