@@ -2,8 +2,8 @@ package block
 
 import "sync"
 
-// Arenas are the byte slices that blocks are built in. Two sizes, so that a message to many queues does not take TargetLen
-// bytes for each.
+// An arena is a pooled byte slice in which a block is built. There are two sizes, so that a message
+// routed to many queues does not take TargetLen bytes for each.
 
 // SmallArena is the capacity in bytes that a block starts with.
 const SmallArena = 4 << 10
@@ -15,7 +15,7 @@ var (
 	headers = sync.Pool{New: func() any { return new([]byte) }}
 )
 
-// GetArena returns an empty slice with at least the capacity of a small arena, of a large one if n bytes will not fit that.
+// GetArena returns an empty slice with a capacity of at least n bytes, from a pool if possible.
 func GetArena(n int) []byte {
 	pool := &small
 	if n > SmallArena {
@@ -31,8 +31,8 @@ func GetArena(n int) []byte {
 	return b[:0]
 }
 
-// PutArena takes back a slice that came from GetArena and that nothing refers to any more. Other slices are left to the
-// garbage collector.
+// PutArena returns a slice from GetArena to its pool. Nothing may refer to it afterwards. Slices of
+// other capacities are left to the garbage collector.
 func PutArena(b []byte) {
 	var pool *sync.Pool
 	switch cap(b) {
@@ -48,7 +48,8 @@ func PutArena(b []byte) {
 	pool.Put(p)
 }
 
-// Grow returns buf with room for n more bytes. A small arena that is outgrown goes back to its pool.
+// Grow returns buf with room for n more bytes. A small arena that is outgrown goes back to its
+// pool.
 func Grow(buf []byte, n int) []byte {
 	if cap(buf)-len(buf) >= n {
 		return buf

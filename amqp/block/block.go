@@ -6,15 +6,17 @@ import (
 	"hash/crc32"
 )
 
-// TargetLen is the size in bytes that blocks are packed to. A record longer than this has a block of its own.
+// TargetLen is the size in bytes that blocks are packed to. A record longer than this has a block
+// of its own.
 const TargetLen = 64 << 10
 
-// LargeBody is the body size in bytes from which a body is not copied into blocks but shared as a Tail.
+// LargeBody is the smallest body, in bytes, that is shared as a Tail instead of being copied into
+// each block.
 const LargeBody = 32 << 10
 
-// Block is a run of records with consecutive offsets, not yet placed in a queue. Records holds Count encoded records. If
-// Tail is set, Count is 1 and the body of the only record is Tail instead of the end of Records, so that several queues can
-// share one large body. Whoever pushes a Block gives its slices away and must not write to them afterwards.
+// Block is a run of records that is not yet in a queue. Records holds Count encoded records. If
+// Tail is set, Count is 1 and Tail is that record's body, so that several queues can share one
+// large body. Publishing a Block transfers ownership of its slices.
 type Block struct {
 	Records []byte
 	Tail    []byte
@@ -29,7 +31,7 @@ type Block struct {
 // Size returns the number of bytes that the records take, shared bodies included.
 func (b *Block) Size() int { return len(b.Records) + len(b.Tail) }
 
-// Copy returns b with Records of its own. Tail is shared.
+// Copy returns b with a private copy of Records. Tail is shared.
 func (b *Block) Copy() Block {
 	c := *b
 	c.Records = append(GetArena(len(b.Records)), b.Records...)
@@ -57,17 +59,18 @@ func (b *Block) Append(r *Record) {
 	}
 }
 
-// Header is what stands before the records of a stored or sent block.
+// Header precedes the records of a stored or transmitted block.
 //
-// Layout, little endian: uint32 magic, uint32 CRC-32C of everything behind it (header and records), uint64 queue id, uint64
-// base offset, uint32 count, uint32 persistent count, int64 minimum deadline, uint32 length of the records, uint32 zero.
+// Layout, little endian: uint32 magic, uint32 CRC-32C of all following bytes, uint64 queue ID,
+// uint64 base offset, uint32 count, uint32 persistent count, int64 minimum deadline, uint32 length
+// of the records, uint32 zero.
 type Header struct {
 	Queue       uint64
 	Base        uint64
 	Count       uint32
 	Persistent  uint32
 	MinDeadline int64
-	Len         uint32 // bytes of records behind the header
+	Len         uint32 // bytes of records after the header
 }
 
 // HeaderLen is the encoded length of a Header in bytes.
@@ -77,8 +80,8 @@ const magic = 0x31424d41 // "AMB1"
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// AppendStored appends the stored form of a block: its header and the given record bytes (parts, in order).
-// h.Len is computed.
+// AppendStored appends the stored form of a block: its header and the given record bytes (parts, in
+// order). h.Len is computed.
 func AppendStored(buf []byte, h Header, parts ...[]byte) []byte {
 	start := len(buf)
 	n := 0
@@ -113,8 +116,8 @@ func StoredLen(b []byte) (int, error) {
 	return HeaderLen + int(n), nil
 }
 
-// ParseStored checks and splits the stored form of a block. records points into b. It walks the records, so that a block that
-// passes can be walked without further checks.
+// ParseStored checks and splits the stored form of a block. records points into b. It walks the
+// records, so that a block that passes can be walked without further checks.
 func ParseStored(b []byte) (h Header, records []byte, err error) {
 	if len(b) < HeaderLen || binary.LittleEndian.Uint32(b) != magic {
 		return h, nil, fmt.Errorf("%w: no block header in %d bytes", ErrCorrupt, len(b))

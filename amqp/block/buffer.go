@@ -8,62 +8,64 @@ import (
 	"github.com/brokerd/brokerd/internal/invariant"
 )
 
-// Buffer is the memory of a large body. It goes to another body when all who had it are done with it: fresh memory has to be cleared, given by the
-// machine and brought into the cache, which takes as long as receiving and sending the body.
+// Buffer is reference-counted memory for one large body. Buffers are reused because fresh memory
+// must be zeroed, faulted in and cached, which takes as long as receiving and sending the body.
 //
-// The maker of a Buffer has it, and whoever calls Hold or is given it. Who has it may keep its bytes until he calls Done; if he never does, the garbage
-// collector sees to it. All others may look at the bytes only during the call that shows them. The methods do nothing for a nil Buffer, which stands
-// for memory that the garbage collector always sees to.
+// NewBuffer and Hold take a reference; Done releases it. A Buffer whose references are not all
+// released is garbage-collected instead of reused. Code without a reference may read the bytes only
+// during the call that passes them. A nil Buffer stands for ordinary garbage-collected memory; Hold
+// and Done ignore it.
 type Buffer struct {
 	bytes []byte
-	had   atomic.Int32 // by how many
+	refs  atomic.Int32
 }
 
 const (
-	// spareBuffers bounds the bytes of the buffers that wait for another body.
+	// spareBuffers bounds the bytes in the free list.
 	spareBuffers = 16 << 20
-	// wasteful is the part of a buffer that a body may leave unused.
+	// A body may leave 1/wasteful of a reused buffer empty.
 	wasteful = 8
 	// pageLen is what the Go runtime rounds large sizes up to.
 	pageLen = 8 << 10
 )
 
-// buffers are those that wait for another body, the latest last: that is the one most likely to be in the cache.
+// buffers is the free list. The most recently freed buffer comes last and is reused first, because
+// it is the most likely to be cached.
 type buffers struct {
 	mu     sync.Mutex
 	spare  []*Buffer
 	bytes  int
-	unused int // the fewest that there were since the last trim
+	unused int // minimum length of spare since the last trim
 }
 
 var spare buffers
 
-// NewBuffer returns a Buffer for n bytes, whatever is in them.
+// NewBuffer returns a Buffer with one reference and room for n bytes, which are not zeroed.
 func NewBuffer(n int) *Buffer {
 	b := spare.take(n)
 	if b == nil {
 		b = &Buffer{bytes: make([]byte, (n+pageLen-1)/pageLen*pageLen)}
 	}
-	b.had.Store(1)
+	b.refs.Store(1)
 	return b
 }
 
 // Bytes returns an empty slice with the capacity of b.
 func (b *Buffer) Bytes() []byte { return b.bytes[:0] }
 
-// Hold counts one more who has b.
+// Hold takes a reference.
 func (b *Buffer) Hold() {
 	if b != nil {
-		b.had.Add(1)
+		b.refs.Add(1)
 	}
 }
 
-// Done says that one who had b refers to its bytes no more.
+// Done releases a reference. The caller must not use the bytes afterwards.
 func (b *Buffer) Done() {
 	if b == nil {
 		return
 	}
-	switch n := b.had.Add(-1); {
+	switch n := b.refs.Add(-1); {
 	case n == 0:
 		spare.put(b)
 	case n < 0:
@@ -71,7 +73,7 @@ func (b *Buffer) Done() {
 	}
 }
 
-// TrimBuffers gives the garbage collector the buffers that no body has needed since the last call.
+// TrimBuffers drops the free buffers that were not needed since the last call.
 func TrimBuffers() { spare.trim() }
 
 func (s *buffers) take(n int) *Buffer {
@@ -92,7 +94,7 @@ func (s *buffers) take(n int) *Buffer {
 
 func (s *buffers) put(b *Buffer) {
 	if raceEnabled {
-		clear(b.bytes) // tests see it if somebody still reads them
+		clear(b.bytes) // lets tests detect a use after Done
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

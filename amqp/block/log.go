@@ -1,15 +1,16 @@
 package block
 
-// Desc describes a block in the log without its content; it is what the log's key holds, so that recovery reads no values.
+// Desc describes a stored block. The log keeps it in the block's key, so that recovery need not
+// read values.
 type Desc struct {
 	Base       uint64 // offset of the first record
 	Count      uint32 // records
-	Persistent uint32 // records with the Persistent flag; the others are void after a restart
+	Persistent uint32 // records with the Persistent flag; a restart discards the others
 	Size       uint32 // bytes of the records
 	Bodies     uint32 // bytes of the bodies
 	// MinDeadline is the smallest deadline in the block, Unix milliseconds, 0 for none.
 	MinDeadline int64
-	// Spill marks a block that was written to free memory, not for durability: it is void after a restart.
+	// Spill marks a block that was written only to free memory. A restart discards it.
 	Spill bool
 }
 
@@ -25,21 +26,22 @@ const (
 	OpDelete
 	// OpGone stores the bitmap of settled records of the block Desc.
 	OpGone
-	// OpMark stores the queue's delivered mark: every record below it may have been delivered before.
+	// OpMark stores the queue's delivered mark: every record below it may have been delivered
+	// before.
 	OpMark
-	// OpState stores Records, if there are any, as the state Desc of the queue, and deletes the states in Remove, atomically if it is
-	// little. Of Desc only Base, which names the state, and Size count. The log does not look into states, and returns them
-	// when it is opened.
+	// OpState stores Records, if any, as the [State] named Desc.Base and deletes the states in
+	// Remove. A small op is atomic. Only Base and Size of Desc are used. States are opaque to the
+	// log, which returns them at recovery.
 	OpState
 	// OpBarrier stores nothing; it is done when everything submitted before it is durable.
 	OpBarrier
-	// OpSync is OpBarrier for a log that does not always make things durable: it does so now.
+	// OpSync is an OpBarrier that forces a sync even if the log's sync mode would not.
 	OpSync
 )
 
-// Op is one entry of a group commit. The submitter must not change it, nor the bytes it refers to, until Done; only the owner's
-// Claim may still set Desc and Records, so that a block grows until it is written. Before that the log may look at op, but
-// Desc.Size is a lower bound.
+// Op is one operation of a group commit. The submitter must not change it or the bytes it refers to
+// until Done. The exception is Owner.Claim, which may set Desc and Records so that a block can grow
+// until it is written. Before Claim, Desc.Size is a lower bound.
 type Op struct {
 	Kind    OpKind
 	Queue   uint64
@@ -49,38 +51,40 @@ type Op struct {
 	Remove  []Desc
 	Gone    []uint64 // OpGone: bit i of word i/64 is record Base+i
 	Mark    uint64
-	// Lazy ops wait for the next commit that happens anyway, at most for the log's lazy interval (some 100 ms). They are
-	// written but not synced on their own account.
+	// A Lazy op triggers neither a commit nor a sync. It joins the next commit, and waits at most
+	// the log's lazy interval (about 100 ms).
 	Lazy  bool
 	Owner OpOwner // may be nil
-	// With is stored in the same transaction as this op: both or none after a crash. The log does not look at their Owner, Lazy and
-	// With.
+	// With lists ops that are stored atomically with this one. Their Owner, Lazy and With are
+	// ignored.
 	With []*Op
 
 	Next *Op // owned by the log between Submit and Done
 }
 
-// Link returns where the log has the op behind this one, see internal/mpsc.
+// Link returns the address of Next, for internal/mpsc.
 func (op *Op) Link() **Op { return &op.Next }
 
-// OpOwner is told about an op. Both methods are called from the log's goroutines and must not block.
+// OpOwner receives the callbacks of an op. They run on the log's goroutines and must not block.
 type OpOwner interface {
-	// Claim is called once, right before the op is written, and may complete the op (see Op). If it returns false the op is dropped: it is not written, and
-	// Done is not called.
+	// Claim is called once, right before the op is written, and may complete the op (see Op). If it
+	// returns false the op is dropped: it is not written, and Done is not called.
 	Claim(op *Op) bool
-	// Done is called once the op is durable (as durable as the log's sync mode and Lazy promise), or with the error that
-	// prevented it; then nothing of the op was stored.
+	// Done is called once the op is durable (as durable as the log's sync mode and Lazy promise),
+	// or with the error that prevented it; then nothing of the op was stored.
 	Done(op *Op, err error)
 }
 
-// Log is the durable side of the queues of a node. The store implements it for one node; a replicated log can take its place.
+// Log is the storage of queues. Package store implements it on the local disk, and cluster/replica
+// on a Raft log.
 type Log interface {
-	// Submit hands op to the next group commit. It never blocks. Ops of one queue take effect in the order of submission.
+	// Submit hands op to the next group commit. It never blocks. Ops of one queue take effect in
+	// the order of submission.
 	Submit(op *Op)
-	// Load reads the records of a stored block and checks them (ParseStored). The result is the caller's. The error wraps
-	// ErrCorrupt when the stored bytes are damaged or missing.
+	// Load reads and verifies the records of a stored block. The caller owns the result. The error
+	// wraps ErrCorrupt if the bytes are damaged or missing.
 	Load(queue uint64, d Desc) ([]byte, error)
-	// DropQueue deletes everything of a queue in the background, after all ops submitted before.
+	// DropQueue deletes all data of a queue in the background, after the ops already submitted.
 	DropQueue(queue uint64)
 }
 
@@ -93,7 +97,7 @@ type Recovered struct {
 	States []State             // by Base
 }
 
-// State is something small that a queue keeps beside its messages, see OpState.
+// State is a small value that a queue stores beside its messages with OpState.
 type State struct {
 	Desc  Desc
 	Value []byte

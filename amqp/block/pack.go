@@ -5,14 +5,18 @@ import (
 	"encoding/binary"
 )
 
-// Records of one queue are much alike: mostly only the body and the time of arrival differ. Packed records leave out what a record has in common
-// with the one before. They cannot be walked, and are for memory only: the form may change with any version.
+// Consecutive records of a queue usually differ only in body and arrival time. The packed form
+// omits what a record shares with the previous one. It must be unpacked to be read, and is never
+// stored, so it may change between releases.
 //
-// Each record is: uvarint(length of the body << 1 | 1 if its head differs from that of the record before); then, if it does, the length of the head,
-// how many bytes it shares with that one, and the others; the time of arrival as the difference to that of the record before; and the body. The
-// head is all before the body. Its length field and time count as zero.
+// The head of a record is everything before its body. A packed record consists of:
+//
+//   - uvarint(body length << 1 | 1 if the head differs from the previous one);
+//   - if it differs: its length, the number of shared bytes, and the remaining bytes;
+//   - the arrival time, relative to the previous record;
+//   - the body.
 
-// Pack appends the packed form of records, which are whole, to buf.
+// Pack appends the packed form of records, which must include their bodies, to buf.
 func Pack(buf, records []byte) []byte {
 	var before []byte // head of the record before
 	arrived := int64(0)
@@ -38,10 +42,11 @@ func Pack(buf, records []byte) []byte {
 	return buf
 }
 
-// packedFrom is where the part of a head begins that is compared byte by byte: behind the length, the flags and the time of arrival.
+// packedFrom is where bytewise comparison of heads starts: after length, flags and arrival time.
 const packedFrom = 16
 
-// sameHead reports whether the heads differ in nothing but the length of the body and the time of arrival.
+// sameHead reports whether the heads differ in nothing but the length of the body and the time of
+// arrival.
 func sameHead(a, b []byte) bool {
 	return len(a) == len(b) && len(a) > 0 && binary.LittleEndian.Uint32(a[4:]) == binary.LittleEndian.Uint32(b[4:]) && bytes.Equal(a[packedFrom:], b[packedFrom:])
 }
@@ -55,7 +60,7 @@ func sharedHead(a, b []byte) (n int) {
 	return n
 }
 
-// Unpack returns the records that Pack has packed, which take size bytes.
+// Unpack reverses Pack. size is the length of the original records.
 func Unpack(packed []byte, size int) []byte {
 	records := make([]byte, 0, size)
 	before, headLen := 0, 0 // of the record before

@@ -24,7 +24,8 @@ import (
 // PrefixLen is the length of the fixed part of a record in bytes.
 const PrefixLen = 32
 
-// MaxRecordLen bounds the length of one record in bytes; a larger length in stored bytes means corruption.
+// MaxRecordLen bounds the length of one record in bytes; a larger length in stored bytes means
+// corruption.
 const MaxRecordLen = 1 << 30
 
 // Flags describe a record.
@@ -40,8 +41,8 @@ const (
 // ErrCorrupt is returned for bytes that are no record or no block.
 var ErrCorrupt = errors.New("corrupt block")
 
-// Record is one message. The slices of a parsed Record point into the block's memory and are valid, unchanged, as long as
-// the block is referenced.
+// Record is one message. The slices of a parsed Record point into the block's memory and are valid,
+// unchanged, as long as the block is referenced.
 type Record struct {
 	Flags         Flags
 	Priority      uint8
@@ -50,7 +51,7 @@ type Record struct {
 	Deadline      int64 // Unix milliseconds, 0: none
 	Exchange      []byte
 	RoutingKey    []byte
-	HiddenKeys    []byte // further routing keys that no client sees, see [AppendHiddenKey]
+	HiddenKeys    []byte // AMQP 0-9-1 properties, starting with the property flags
 	Properties    []byte // as in the content header, from the property flags on
 	Body          []byte
 }
@@ -60,13 +61,14 @@ func (r *Record) Len() int {
 	return PrefixLen + len(r.Exchange) + len(r.RoutingKey) + len(r.HiddenKeys) + len(r.Properties) + len(r.Body)
 }
 
-// AppendRecord appends r to buf and returns the extended slice. Exchange and RoutingKey must be at most 255 bytes.
+// AppendRecord appends r to buf and returns the extended slice. Exchange and RoutingKey must be at
+// most 255 bytes.
 func AppendRecord(buf []byte, r *Record) []byte {
 	return append(AppendRecordHead(buf, r, len(r.Body)), r.Body...)
 }
 
-// AppendRecordHead appends everything of r but its body, for a body of bodyLen bytes that the caller appends, or keeps
-// beside the block as its Tail.
+// AppendRecordHead appends everything of r but its body, for a body of bodyLen bytes that the
+// caller appends, or keeps beside the block as its Tail.
 func AppendRecordHead(buf []byte, r *Record, bodyLen int) []byte {
 	n := PrefixLen + len(r.Exchange) + len(r.RoutingKey) + len(r.HiddenKeys) + len(r.Properties) + bodyLen
 	var p [PrefixLen]byte
@@ -85,7 +87,8 @@ func AppendRecordHead(buf []byte, r *Record, bodyLen int) []byte {
 	return append(buf, r.Properties...)
 }
 
-// RecordLen returns the encoded length of the record at the start of b, which must hold at least 4 bytes.
+// RecordLen returns the encoded length of the record at the start of b, which must hold at least 4
+// bytes.
 func RecordLen(b []byte) int { return int(binary.LittleEndian.Uint32(b)) }
 
 // FlagsOf returns the flags of the record at the start of b, which must hold a valid record.
@@ -94,13 +97,15 @@ func FlagsOf(b []byte) Flags { return Flags(b[4]) }
 // DeadlineOf returns the deadline (Unix milliseconds, 0 for none) of the record at the start of b.
 func DeadlineOf(b []byte) int64 { return int64(binary.LittleEndian.Uint64(b[16:])) }
 
-// BodyLenOf returns the length of the body of the record at the start of b, which must hold a valid record prefix.
+// BodyLenOf returns the length of the body of the record at the start of b, which must hold a valid
+// record prefix.
 func BodyLenOf(b []byte) int {
 	return RecordLen(b) - PrefixLen - int(b[24]) - int(b[25]) - int(binary.LittleEndian.Uint16(b[26:])) - int(binary.LittleEndian.Uint32(b[28:]))
 }
 
-// Parse reads the record at the start of b into r and returns its length. When the record is longer than b, its body is
-// tail, which must then be exactly as long as the body (see [Block]). r points into b and tail.
+// Parse reads the record at the start of b into r and returns its length. When the record is longer
+// than b, its body is tail, which must then be exactly as long as the body (see [Block]). r points
+// into b and tail.
 func Parse(b, tail []byte, r *Record) (int, error) {
 	if len(b) < PrefixLen {
 		return 0, fmt.Errorf("%w: record of %d bytes", ErrCorrupt, len(b))
@@ -136,13 +141,16 @@ func ArrivedOf(b []byte) int64 { return int64(binary.LittleEndian.Uint64(b[8:]))
 // PriorityOf returns the priority of the record at the start of b.
 func PriorityOf(b []byte) uint8 { return b[5] }
 
-// SetDeadline changes the deadline of the record at the start of b, which nobody else may read meanwhile.
+// SetDeadline changes the deadline of the record at the start of b. The caller must have exclusive
+// access.
 func SetDeadline(b []byte, deadline int64) { binary.LittleEndian.PutUint64(b[16:], uint64(deadline)) }
 
-// SetPersistent marks the record at the start of b as one that must survive a restart. Nobody else may read it meanwhile.
+// SetPersistent sets the Persistent flag of the record at the start of b. The caller must have
+// exclusive access.
 func SetPersistent(b []byte) { b[4] |= byte(Persistent) }
 
-// ShiftTimes adds ms to the time of arrival and the deadline of the record at the start of b, for another clock.
+// ShiftTimes adds ms to the arrival time and deadline of the record at the start of b, to convert
+// them to another clock.
 func ShiftTimes(b []byte, ms int64) {
 	binary.LittleEndian.PutUint64(b[8:], uint64(ArrivedOf(b)+ms))
 	if d := DeadlineOf(b); d != 0 {
@@ -150,7 +158,8 @@ func ShiftTimes(b []byte, ms int64) {
 	}
 }
 
-// AppendHiddenKey appends a routing key of at most 255 bytes to the hidden keys of a record. Keys for which there is no room are left out.
+// AppendHiddenKey appends key to an encoded list of hidden keys. It skips a key that exceeds 255
+// bytes or would make the list exceed 65,535.
 func AppendHiddenKey(keys []byte, key string) []byte {
 	if len(key) > math.MaxUint8 || len(keys)+1+len(key) > math.MaxUint16 {
 		return keys
@@ -158,7 +167,7 @@ func AppendHiddenKey(keys []byte, key string) []byte {
 	return append(append(keys, byte(len(key))), key...)
 }
 
-// AppendHiddenKeys appends to list the hidden keys of r, which point into it.
+// AppendHiddenKeys appends the hidden keys of r to list, without copying their bytes.
 func (r *Record) AppendHiddenKeys(list [][]byte) [][]byte {
 	for rest := r.HiddenKeys; len(rest) > 0; {
 		n := min(1+int(rest[0]), len(rest))

@@ -5,11 +5,11 @@ import (
 	"unicode/utf8"
 )
 
-// argReader reads the arguments of one method in order. It remembers the first thing that is wrong and goes on with zero
-// values, so that decoders need no error handling.
+// argReader reads the arguments of one method in order. It remembers the first thing that is wrong
+// and goes on with zero values, so that decoders need no error handling.
 //
-// RabbitMQ matches the framing of all arguments first and looks into strings and tables afterwards; done keeps that
-// precedence.
+// RabbitMQ matches the framing of all arguments first and looks into strings and tables afterwards;
+// done keeps that precedence.
 type argReader struct {
 	args  []byte // all arguments
 	rest  []byte
@@ -85,7 +85,8 @@ func (r *argReader) shortstr() string {
 	return string(p)
 }
 
-// anyShortstr reads a short string of any bytes. RabbitMQ checks no strings in methods with content.
+// anyShortstr reads a short string of any bytes. RabbitMQ checks no strings in methods with
+// content.
 func (r *argReader) anyShortstr() string { return string(r.take(int(r.octet()))) }
 
 // long returns the bytes of a long string or table.

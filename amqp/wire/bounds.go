@@ -1,7 +1,7 @@
 package wire
 
-// Bounds of a table that a client or an operator sends. Every table that fits into a frame of the
-// default size is within them. They do not apply to stored tables, which may be older than they are.
+// Limits on a table that a client or an operator sends. Any table that fits in a frame of the
+// default size is within them. Stored tables are exempt, because they may predate the limits.
 const (
 	MaxTableLen = 1 << 20 // bytes, encoded
 	MaxValues   = 1 << 17 // fields and array elements at all depths

@@ -169,6 +169,8 @@ func TestDispatchVariantsAgree(t *testing.T) {
 	}
 }
 
+// BenchmarkDispatch shows that testing for the frequent methods first is no faster than one switch
+// over all methods.
 func BenchmarkDispatch(b *testing.B) {
 	for _, c := range []struct {
 		name string

@@ -77,8 +77,8 @@ func (c ReplyCode) String() string {
 	return fmt.Sprintf("REPLY_CODE_%d", uint16(c))
 }
 
-// Hard reports whether an error with this code closes the connection rather than one channel. Codes that AMQP does not define
-// are hard.
+// Hard reports whether an error with this code closes the connection rather than one channel. Codes
+// that AMQP does not define are hard.
 func (c ReplyCode) Hard() bool {
 	switch c {
 	case ReplySuccess, ContentTooLarge, NoRoute, NoConsumers, AccessRefused, NotFound, ResourceLocked, PreconditionFailed:
@@ -87,21 +87,25 @@ func (c ReplyCode) Hard() bool {
 	return true
 }
 
-// ErrUnknownMethod is wrapped by the error of [ParseMethod] for a class or method that AMQP 0-9-1 does not have.
+// ErrUnknownMethod is wrapped by the error of [ParseMethod] for a class or method that AMQP 0-9-1
+// does not have.
 var ErrUnknownMethod = errors.New("unknown method")
 
-// Error is an AMQP error: what goes into connection.close or channel.close. It is immutable and may be shared.
+// Error is an AMQP error: what goes into connection.close or channel.close. It is immutable and may
+// be shared.
 type Error struct {
 	Code ReplyCode
-	// Text is the complete reply text, such as "NOT_FOUND - no queue 'q' in vhost '/'", at most 255 bytes.
+	// Text is the complete reply text, such as "NOT_FOUND - no queue 'q' in vhost '/'", at most 255
+	// bytes.
 	Text string
 	// Method is the method that failed, 0 when the error is not caused by a method.
 	Method MethodKey
-	// Connection widens a soft error to the connection.
+	// Connection makes the error close the connection even if Code would only close a channel.
 	Connection bool
 }
 
-// Errorf returns an error whose text is the name of code, " - ", and the formatted explanation, cut to 255 bytes.
+// Errorf returns an error whose text is the name of code, " - ", and the formatted explanation, cut
+// to 255 bytes.
 func Errorf(code ReplyCode, format string, args ...any) *Error {
 	return &Error{Code: code, Text: cutText(code.String() + " - " + fmt.Sprintf(format, args...))}
 }
@@ -152,14 +156,15 @@ func cutText(s string) string {
 // errMalformedUTF8 has no method: RabbitMQ reports this error with class and method 0.
 var errMalformedUTF8 = Errorf(FrameError, "Malformed UTF-8 in shortstr")
 
-// cannotDecode is the error for a method whose arguments (without the 4 bytes of ids) do not fit its definition.
+// cannotDecode is the error for a method whose arguments (without the 4 bytes of ids) do not fit
+// its definition.
 func cannotDecode(k MethodKey, args []byte) *Error {
 	// The text is cut at 255 bytes anyway, so a large frame need not be printed whole.
 	return Errorf(FrameError, "cannot decode %s", appendOctets(nil, args[:min(len(args), maxShortstr)])).WithMethod(k)
 }
 
-// MalformedFrame is the error for a frame that is wrong as a frame, with RabbitMQ's text. reason is an Erlang term such as
-// "unknown_frame". At most the first 16 bytes of payload are shown.
+// MalformedFrame returns RabbitMQ's error for invalid framing. reason is an Erlang term such as
+// "unknown_frame". The text shows at most the first 16 bytes of payload.
 func MalformedFrame(typ byte, payload []byte, reason string) *Error {
 	which := "all"
 	if len(payload) > 16 {

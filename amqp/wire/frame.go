@@ -22,13 +22,13 @@ const (
 	FrameHeaderLen = 7    // type, channel, payload size
 	FrameOverhead  = 8    // header and end octet: a frame's size is its payload's plus this
 	FrameMinSize   = 4096 // smallest frame-max that may be negotiated
-	// FrameSlack is how much larger than allowed a payload may be. RabbitMQ tolerates it because some clients forget that
-	// frame-max includes the overhead.
+	// FrameSlack is how many bytes a frame may exceed frame-max. RabbitMQ tolerates this because
+	// some clients forget that frame-max includes the overhead.
 	FrameSlack = 8
 )
 
-// ParseFrameHeader returns the type, channel and payload size of the frame at the start of b, which must hold at least
-// FrameHeaderLen bytes. Nothing is checked.
+// ParseFrameHeader returns the type, channel and payload size of the frame at the start of b, which
+// must hold at least FrameHeaderLen bytes. Nothing is checked.
 func ParseFrameHeader(b []byte) (typ byte, channel uint16, size uint32) {
 	if len(b) >= 8 {
 		v := binary.BigEndian.Uint64(b)
@@ -44,10 +44,11 @@ type Frame struct {
 	Payload []byte
 }
 
-// ParseFrame reads the frame at the start of b and returns its length in bytes with header and end octet, or 0 when b does not
-// hold the whole frame yet. frameMax is the negotiated frame-max, 0 for no limit. An error (FRAME_ERROR, with RabbitMQ's text)
-// means that the stream cannot be read further: the frame is too large, which is told from its header alone, does not end with
-// FrameEnd, is of unknown type, or is a heartbeat with a payload.
+// ParseFrame reads the frame at the start of b and returns its length in bytes with header and end
+// octet, or 0 when b does not hold the whole frame yet. frameMax is the negotiated frame-max, 0 for
+// no limit. An error (FRAME_ERROR, with RabbitMQ's text) means that the stream cannot be read
+// further: the frame is too large, which is told from its header alone, does not end with FrameEnd,
+// is of unknown type, or is a heartbeat with a payload.
 func ParseFrame(b []byte, frameMax uint32) (f Frame, n int, err error) {
 	if len(b) < FrameHeaderLen {
 		return Frame{}, 0, nil
@@ -76,12 +77,14 @@ func ParseFrame(b []byte, frameMax uint32) (f Frame, n int, err error) {
 	return Frame{Type: typ, Channel: channel, Payload: payload}, end + 1, nil
 }
 
-// FrameTooLarge is the error for a frame with a payload of size bytes where frameMax is the agreed frame-max.
+// FrameTooLarge is the error for a frame with a payload of size bytes where frameMax is the agreed
+// frame-max.
 func FrameTooLarge(typ byte, size, frameMax uint32) *Error {
 	return MalformedFrame(typ, nil, fmt.Sprintf("{frame_too_large,%d,%d}", size, max(frameMax, FrameOverhead)-FrameOverhead))
 }
 
-// AppendFrameHeader appends the header of a frame. The caller appends size bytes of payload and FrameEnd.
+// AppendFrameHeader appends the header of a frame. The caller appends size bytes of payload and
+// FrameEnd.
 func AppendFrameHeader(b []byte, typ byte, channel uint16, size uint32) []byte {
 	return append(b, typ, byte(channel>>8), byte(channel), byte(size>>24), byte(size>>16), byte(size>>8), byte(size))
 }
@@ -91,7 +94,8 @@ func AppendHeartbeat(b []byte) []byte {
 	return append(b, FrameHeartbeat, 0, 0, 0, 0, 0, 0, FrameEnd)
 }
 
-// AppendMethod appends a whole method frame. Strings longer than 255 bytes in short string fields are cut.
+// AppendMethod appends a whole method frame. Strings longer than 255 bytes in short string fields
+// are cut.
 func AppendMethod(b []byte, channel uint16, m Method) []byte {
 	start := len(b)
 	b = AppendFrameHeader(b, FrameMethod, channel, 0)
@@ -101,8 +105,8 @@ func AppendMethod(b []byte, channel uint16, m Method) []byte {
 	return append(b, FrameEnd)
 }
 
-// ParseContentHeader splits the payload of a content header frame. properties points into payload and starts with the property
-// flags; it is not checked (see [ScanProperties]).
+// ParseContentHeader splits the payload of a content header frame. properties points into payload
+// and starts with the property flags; it is not checked (see [ScanProperties]).
 func ParseContentHeader(payload []byte) (class uint16, weight uint16, bodySize uint64, properties []byte, err error) {
 	if len(payload) < contentHeaderLen {
 		return 0, 0, 0, nil, MalformedFrame(FrameHeader, payload, "unknown_frame")
@@ -114,7 +118,8 @@ func ParseContentHeader(payload []byte) (class uint16, weight uint16, bodySize u
 // contentHeaderLen is the length of class, weight and body size.
 const contentHeaderLen = 12
 
-// AppendContentHeader appends a content header frame. properties is as in [ParseContentHeader]; nil stands for no properties.
+// AppendContentHeader appends a content header frame. properties is as in [ParseContentHeader]; nil
+// stands for no properties.
 func AppendContentHeader(b []byte, channel, class uint16, bodySize uint64, properties []byte) []byte {
 	if len(properties) == 0 {
 		properties = noProperties
@@ -128,8 +133,8 @@ func AppendContentHeader(b []byte, channel, class uint16, bodySize uint64, prope
 
 var noProperties = []byte{0, 0}
 
-// AppendBody appends body as body frames with payloads of at most frameMax-FrameOverhead bytes, at least 1; frameMax 0 means no
-// limit. An empty body has no frame.
+// AppendBody appends body as body frames with payloads of at most frameMax-FrameOverhead bytes, at
+// least 1; frameMax 0 means no limit. An empty body has no frame.
 func AppendBody(b []byte, channel uint16, body []byte, frameMax uint32) []byte {
 	limit := len(body)
 	if frameMax != 0 {

@@ -2,13 +2,14 @@ package wire
 
 import "encoding/binary"
 
-// PublishArgs are the arguments of basic.publish in place.
+// PublishArgs is a zero-copy view of the arguments of basic.publish.
 type PublishArgs struct {
 	Exchange, RoutingKey []byte // point into the frame; any bytes, not checked for UTF-8
 	Mandatory, Immediate bool
 }
 
-// ParsePublish reads the arguments of basic.publish, without the 4 bytes of ids. The error is a FRAME_ERROR.
+// ParsePublish reads the arguments of basic.publish, without the 4 bytes of ids. The error is a
+// FRAME_ERROR.
 func ParsePublish(args []byte) (PublishArgs, error) {
 	// Two octets of ticket, the length and bytes of exchange and routing key, one octet of bits.
 	if len(args) >= 5 {
@@ -29,7 +30,8 @@ func ParsePublish(args []byte) (PublishArgs, error) {
 	return PublishArgs{}, cannotDecode(KeyBasicPublish, args)
 }
 
-// ParseAck reads the arguments of basic.ack, without the 4 bytes of ids. The error is a FRAME_ERROR.
+// ParseAck reads the arguments of basic.ack, without the 4 bytes of ids. The error is a
+// FRAME_ERROR.
 func ParseAck(args []byte) (tag uint64, multiple bool, err error) {
 	if len(args) != 9 {
 		return 0, false, cannotDecode(KeyBasicAck, args)
@@ -37,7 +39,8 @@ func ParseAck(args []byte) (tag uint64, multiple bool, err error) {
 	return binary.BigEndian.Uint64(args), args[8]&1 != 0, nil
 }
 
-// ParseNack reads the arguments of basic.nack, without the 4 bytes of ids. The error is a FRAME_ERROR.
+// ParseNack reads the arguments of basic.nack, without the 4 bytes of ids. The error is a
+// FRAME_ERROR.
 func ParseNack(args []byte) (tag uint64, multiple, requeue bool, err error) {
 	if len(args) != 9 {
 		return 0, false, false, cannotDecode(KeyBasicNack, args)
@@ -45,7 +48,8 @@ func ParseNack(args []byte) (tag uint64, multiple, requeue bool, err error) {
 	return binary.BigEndian.Uint64(args), args[8]&1 != 0, args[8]&2 != 0, nil
 }
 
-// ParseReject reads the arguments of basic.reject, without the 4 bytes of ids. The error is a FRAME_ERROR.
+// ParseReject reads the arguments of basic.reject, without the 4 bytes of ids. The error is a
+// FRAME_ERROR.
 func ParseReject(args []byte) (tag uint64, requeue bool, err error) {
 	if len(args) != 9 {
 		return 0, false, cannotDecode(KeyBasicReject, args)
@@ -53,14 +57,15 @@ func ParseReject(args []byte) (tag uint64, requeue bool, err error) {
 	return binary.BigEndian.Uint64(args), args[8]&1 != 0, nil
 }
 
-// DeliverArgs are the arguments of basic.deliver in place.
+// DeliverArgs is a zero-copy view of the arguments of basic.deliver.
 type DeliverArgs struct {
 	ConsumerTag, Exchange, RoutingKey []byte // point into the frame
 	DeliveryTag                       uint64
 	Redelivered                       bool
 }
 
-// ParseDeliver reads the arguments of basic.deliver, without the 4 bytes of ids. The error is a FRAME_ERROR.
+// ParseDeliver reads the arguments of basic.deliver, without the 4 bytes of ids. The error is a
+// FRAME_ERROR.
 func ParseDeliver(args []byte) (DeliverArgs, error) {
 	if len(args) >= 12 {
 		tag := 1 + int(args[0]) // where the delivery tag starts; the length of the exchange is 9 bytes further
@@ -80,8 +85,8 @@ func ParseDeliver(args []byte) (DeliverArgs, error) {
 	return DeliverArgs{}, cannotDecode(KeyBasicDeliver, args)
 }
 
-// The encoders below append one whole frame each. Names longer than 255 bytes are a mistake of the caller, for nothing that
-// came off the wire is longer; they are cut at that length.
+// Each encoder below appends one whole frame. Names are truncated to 255 bytes; a name that was
+// read from the wire is never longer.
 
 // appendMethodHead appends the frame header and ids of a method with n bytes of arguments.
 func appendMethodHead(b []byte, channel uint16, k MethodKey, n int) []byte {

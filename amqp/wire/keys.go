@@ -97,7 +97,8 @@ const (
 	KeyTxRollbackOk MethodKey = ClassTx<<16 | 31
 )
 
-// ParseMethodKey returns the key at the start of a method frame's payload, false if the payload is too short to have one.
+// ParseMethodKey returns the key at the start of a method frame's payload, false if the payload is
+// too short to have one.
 func ParseMethodKey(payload []byte) (MethodKey, bool) {
 	if len(payload) < methodKeyLen {
 		return 0, false
@@ -118,7 +119,8 @@ func (k MethodKey) HasContent() bool {
 	return k == KeyBasicPublish || k == KeyBasicDeliver || k == KeyBasicGetOk || k == KeyBasicReturn
 }
 
-// String returns the method's name, such as "queue.declare-ok", or its numbers when there is no such method.
+// String returns the method's name, such as "queue.declare-ok", or its numbers when there is no
+// such method.
 func (k MethodKey) String() string {
 	if name, ok := methodNames[k]; ok {
 		return name

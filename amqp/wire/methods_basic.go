@@ -1,6 +1,7 @@
 package wire
 
-// BasicQos limits unacknowledged deliveries. PrefetchSize is in bytes, PrefetchCount in messages, 0 for no limit.
+// BasicQos limits unacknowledged deliveries. PrefetchSize is in bytes, PrefetchCount in messages, 0
+// for no limit.
 type BasicQos struct {
 	PrefetchSize  uint32
 	PrefetchCount uint16
@@ -115,7 +116,8 @@ func (m *BasicCancelOk) decode(r *argReader) {
 	m.ConsumerTag = r.shortstr()
 }
 
-// BasicPublish publishes a message; content follows. [ParsePublish] is the view without allocations.
+// BasicPublish publishes a message; content follows. [ParsePublish] is the view without
+// allocations.
 type BasicPublish struct {
 	Exchange, RoutingKey string
 	Mandatory, Immediate bool
@@ -139,7 +141,7 @@ func (m *BasicPublish) decode(r *argReader) {
 	r.bits(&m.Mandatory, &m.Immediate)
 }
 
-// BasicReturn gives an unroutable message back; content follows.
+// BasicReturn returns an unroutable message to its publisher; content follows.
 type BasicReturn struct {
 	ReplyCode                       ReplyCode
 	ReplyText, Exchange, RoutingKey string
@@ -163,7 +165,8 @@ func (m *BasicReturn) decode(r *argReader) {
 	m.RoutingKey = r.anyShortstr()
 }
 
-// BasicDeliver delivers a message to a consumer; content follows. [ParseDeliver] is the view without allocations.
+// BasicDeliver delivers a message to a consumer; content follows. [ParseDeliver] is the view
+// without allocations.
 type BasicDeliver struct {
 	ConsumerTag          string
 	DeliveryTag          uint64
@@ -256,7 +259,8 @@ func (*BasicGetEmpty) decode(r *argReader) {
 	r.shortstr() // reserved
 }
 
-// BasicAck acknowledges deliveries, or confirms publishes. With Multiple all tags up to DeliveryTag are meant.
+// BasicAck acknowledges deliveries or confirms publishes. Multiple covers all tags up to
+// DeliveryTag.
 type BasicAck struct {
 	DeliveryTag uint64
 	Multiple    bool
@@ -341,7 +345,8 @@ func (*BasicRecoverOk) AppendArgs(b []byte) []byte { return b }
 
 func (*BasicRecoverOk) decode(*argReader) {}
 
-// BasicNack refuses deliveries, or tells that publishes failed. With Multiple all tags up to DeliveryTag are meant.
+// BasicNack rejects deliveries or reports failed publishes. Multiple covers all tags up to
+// DeliveryTag.
 type BasicNack struct {
 	DeliveryTag       uint64
 	Multiple, Requeue bool

@@ -30,7 +30,7 @@ func (*ChannelOpenOk) decode(r *argReader) {
 	r.long() // reserved
 }
 
-// ChannelFlow asks the peer to stop or go on sending content.
+// ChannelFlow asks the peer to pause or resume sending content.
 type ChannelFlow struct {
 	Active bool
 }

@@ -1,6 +1,7 @@
 package wire
 
-// ConnectionStart opens the handshake: the server offers versions, mechanisms and locales, both lists separated by spaces.
+// ConnectionStart opens the handshake: the server offers versions, mechanisms and locales, both
+// lists separated by spaces.
 type ConnectionStart struct {
 	VersionMajor, VersionMinor byte
 	ServerProperties           Table
@@ -27,7 +28,8 @@ func (m *ConnectionStart) decode(r *argReader) {
 	m.Locales = r.longstr()
 }
 
-// ConnectionStartOk chooses a mechanism and a locale and carries the first response of the mechanism.
+// ConnectionStartOk chooses a mechanism and a locale and carries the first response of the
+// mechanism.
 type ConnectionStartOk struct {
 	ClientProperties Table
 	Mechanism        string
@@ -87,7 +89,8 @@ func (m *ConnectionSecureOk) decode(r *argReader) {
 	m.Response = r.longBytes()
 }
 
-// ConnectionTune proposes limits. Zero means no limit; Heartbeat is in seconds, 0 for none, FrameMax in bytes.
+// ConnectionTune proposes limits. Zero means no limit; Heartbeat is in seconds, 0 for none,
+// FrameMax in bytes.
 type ConnectionTune struct {
 	ChannelMax uint16
 	FrameMax   uint32
@@ -169,7 +172,8 @@ func (*ConnectionOpenOk) decode(r *argReader) {
 	r.shortstr() // reserved
 }
 
-// ConnectionClose closes the connection. ClassID and MethodID name the method that failed, 0 for none.
+// ConnectionClose closes the connection. ClassID and MethodID name the method that failed, 0 for
+// none.
 type ConnectionClose struct {
 	ReplyCode         ReplyCode
 	ReplyText         string

@@ -2,8 +2,8 @@ package wire
 
 import "math"
 
-// Whole returns the integer that v is where only the value of a number counts: an integer of any width, or a float or double without a
-// fraction. Clients write what they compute as doubles, such as a time of 2*1e3 milliseconds.
+// Whole returns v as an integer if it is an integer of any width, or a float or double without a
+// fraction. Some clients encode computed numbers, such as 2*1e3 milliseconds, as doubles.
 func (v Value) Whole() (n int64, ok bool) {
 	switch {
 	case v.IsInteger():

@@ -2,13 +2,14 @@ package wire
 
 import "fmt"
 
-// Method is a method with its arguments. All implementations are pointers to the structs of this package, so that a type
-// switch on a value type does not compile. Reserved and deprecated arguments (tickets) have no field: they are written as zero
-// and skipped when read.
+// Method is a method with its arguments. All implementations are pointers to the structs of this
+// package, so that a type switch on a value type does not compile. Reserved and deprecated
+// arguments (tickets) have no field: they are written as zero and skipped when read.
 type Method interface {
 	// Key identifies the method.
 	Key() MethodKey
-	// AppendArgs appends the encoded arguments, without class and method id. Short strings are cut to 255 bytes.
+	// AppendArgs appends the encoded arguments, without class and method id. Short strings are cut
+	// to 255 bytes.
 	AppendArgs(b []byte) []byte
 }
 
@@ -17,10 +18,12 @@ type decoder interface {
 	decode(r *argReader)
 }
 
-// ParseMethod decodes the payload of a method frame. Everything in the result is copied out of payload.
+// ParseMethod decodes the payload of a method frame. Everything in the result is copied out of
+// payload.
 //
-// Errors: one that wraps [ErrUnknownMethod]; FRAME_ERROR when the arguments do not fit the method or a name is not UTF-8;
-// SYNTAX_ERROR for a malformed table; PRECONDITION_FAILED for one that fails [CheckBounds].
+// Errors: one that wraps [ErrUnknownMethod]; FRAME_ERROR when the arguments do not fit the method
+// or a name is not UTF-8; SYNTAX_ERROR for a malformed table; PRECONDITION_FAILED for one that
+// fails [CheckBounds].
 func ParseMethod(payload []byte) (Method, error) {
 	k, ok := ParseMethodKey(payload)
 	if !ok {

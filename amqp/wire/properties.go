@@ -2,7 +2,7 @@ package wire
 
 import "encoding/binary"
 
-// PropertyFlag is a bit of the property flags that stand before the properties.
+// PropertyFlag is one bit of the flags word that precedes the properties.
 type PropertyFlag uint16
 
 // Flags of the basic class, in the order of the properties on the wire.
@@ -22,13 +22,13 @@ const (
 	FlagAppID
 	FlagClusterID
 
-	// flagMore announces a second word of flags. No property of the basic class needs one; RabbitMQ ignores the bit, but
-	// other clients would look for the word, so it must not be relayed.
+	// flagMore announces a second word of flags. No property of the basic class needs one; RabbitMQ
+	// ignores the bit, but other clients would look for the word, so it must not be relayed.
 	flagMore PropertyFlag = 1
 )
 
-// Properties are the properties of a message. A property is present when its flag is set or its field is not zero, so that
-// a present but empty property can be told from an absent one.
+// Properties are the properties of a message. A property is present when its flag is set or its
+// field is not zero, so that a present but empty property can be told from an absent one.
 type Properties struct {
 	Flags           PropertyFlag
 	ContentType     string
@@ -141,8 +141,8 @@ func (p *Properties) Append(b []byte) []byte {
 	return b
 }
 
-// ParseProperties decodes properties, which start with their flags. Everything is copied out of raw. The errors are those of
-// [ScanProperties].
+// ParseProperties decodes properties, which start with their flags. Everything is copied out of
+// raw. The errors are those of [ScanProperties].
 func ParseProperties(raw []byte) (Properties, error) {
 	var v PropertyView
 	if err := ScanProperties(raw, &v); err != nil {
@@ -167,8 +167,8 @@ func ParseProperties(raw []byte) (Properties, error) {
 	}, nil
 }
 
-// PropertyView are the properties of a message in place. The slices point into the scanned bytes; those of absent properties
-// are nil and numbers zero.
+// PropertyView is a zero-copy view of a message's properties. Its slices point into the scanned
+// bytes. Absent properties are nil or zero.
 type PropertyView struct {
 	Flags           PropertyFlag
 	DeliveryMode    uint8
@@ -193,9 +193,10 @@ func (v *PropertyView) Has(f PropertyFlag) bool { return v.Flags&f != 0 }
 // errProperties has RabbitMQ's whole text for properties that it cannot decode, and no method.
 var errProperties = &Error{Code: InternalError, Text: InternalError.String()}
 
-// ScanProperties finds the properties in raw, which starts with their flags, and stores them in v. All of raw is checked:
-// properties that are cut off or followed by further bytes, a second word of flags, or malformed headers are an INTERNAL_ERROR,
-// headers nested too deep a SYNTAX_ERROR; v is unspecified then. Nothing is allocated.
+// ScanProperties finds the properties in raw, which starts with their flags, and stores them in v.
+// All of raw is checked: properties that are cut off or followed by further bytes, a second word of
+// flags, or malformed headers are an INTERNAL_ERROR, headers nested too deep a SYNTAX_ERROR; v is
+// unspecified then. Nothing is allocated.
 func ScanProperties(raw []byte, v *PropertyView) error {
 	*v = PropertyView{}
 	if len(raw) < 2 {

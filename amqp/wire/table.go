@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// MaxDepth is how deep tables and arrays may be nested, the outermost included. RabbitMQ has no limit; a broker that recurses
-// needs one.
+// MaxDepth is how deep tables and arrays may be nested, the outermost included. RabbitMQ has no
+// limit; a broker that recurses needs one.
 const MaxDepth = 128
 
 // Field is one name and value of a table.
@@ -29,7 +29,8 @@ func (t Table) Get(name string) (Value, bool) {
 	return Value{}, false
 }
 
-// Set replaces the value of the first field with the given name, or appends a field. It returns the table like append does.
+// Set replaces the value of the first field with the given name, or appends a field. It returns the
+// table like append does.
 func (t Table) Set(name string, v Value) Table {
 	for i := range t {
 		if t[i].Name == name {
@@ -68,9 +69,9 @@ func patchLength(b []byte, start int) []byte {
 	return b
 }
 
-// ParseTable decodes the content of a table, without its length. Everything is copied out of b; a table without fields is nil.
-// The error is a SYNTAX_ERROR: unknown type, wrong length, or nested deeper than [MaxDepth]. Memory for the result is bounded
-// by some 100 times the length of b.
+// ParseTable decodes the content of a table, without its length. Everything is copied out of b; a
+// table without fields is nil. The error is a SYNTAX_ERROR: unknown type, wrong length, or nested
+// deeper than [MaxDepth]. Memory for the result is bounded by some 100 times the length of b.
 func ParseTable(b []byte) (Table, error) {
 	if err := checkFields(b, 1); err != nil {
 		return nil, err
@@ -114,9 +115,10 @@ func decodeArray(b []byte) []Value {
 	return a
 }
 
-// Canonical returns the content of a table with its fields sorted by name, so that tables which differ only in the order of
-// their fields become the same bytes. Fields of the same name keep their order, nested tables stay as they are. The result is
-// new memory, nil for an empty table; content that is malformed is copied as it is.
+// Canonical returns the content of a table with its fields sorted by name, so that tables which
+// differ only in the order of their fields become the same bytes. Fields of the same name keep
+// their order, nested tables stay as they are. The result is new memory, nil for an empty table;
+// content that is malformed is copied as it is.
 func Canonical(content []byte) []byte {
 	if len(content) == 0 {
 		return nil

@@ -2,7 +2,8 @@ package wire
 
 import "math"
 
-// Kind is the type of a field table value: the octet that stands before it on the wire, in RabbitMQ's dialect.
+// Kind is the type of a field table value: the octet that precedes it on the wire, in RabbitMQ's
+// dialect.
 type Kind byte
 
 // Kinds of values. The names give the width; RabbitMQ's own names come from [Kind.String].
@@ -26,9 +27,9 @@ const (
 	KindBinary    Kind = 'x'
 )
 
-// KindOf returns the kind that an octet in front of a value stands for. Clients that take their octets from the specification rather than
-// from RabbitMQ write L for a signed integer of 64 bits (py-amqp, and so Celery; librabbitmq) and U for one of 16 bits (php-amqplib, if
-// told to).
+// KindOf returns the Kind for a type octet. It also accepts two octets of the specification: L for
+// a signed 64-bit integer (py-amqp, Celery, librabbitmq) and U for a signed 16-bit integer (an
+// option of php-amqplib).
 func KindOf(octet byte) Kind {
 	switch octet {
 	case 'L':
@@ -89,13 +90,14 @@ func (k Kind) IsInteger() bool {
 	return false
 }
 
-// Value is one value of a field table. Kind says which of the other fields counts. A value
-// whose Kind is none of the constants, such as the zero Value, is encoded as void.
+// Value is one value of a field table. Kind selects the field that holds it. A Value with an
+// unknown Kind, such as the zero Value, is encoded as void.
 type Value struct {
 	Kind Kind
 	// Scale is the number of decimal places of a decimal.
 	Scale uint8
-	// Int holds integers, booleans (0 or 1), timestamps (the bits of a uint64) and the unscaled value of a decimal (uint32).
+	// Int holds integers, booleans (0 or 1), timestamps (the bits of a uint64) and the unscaled
+	// value of a decimal (uint32).
 	Int   int64
 	Float float64 // float and double
 	Str   string  // longstr and binary
@@ -135,15 +137,15 @@ func TableValue(t Table) Value { return Value{Kind: KindTable, Table: t} }
 // ArrayValue returns an array.
 func ArrayValue(v ...Value) Value { return Value{Kind: KindArray, Array: v} }
 
-// Void returns the value without a value.
+// Void returns the void (null) value.
 func Void() Value { return Value{Kind: KindVoid} }
 
 // IsInteger reports whether v is an integer of any width.
 func (v Value) IsInteger() bool { return v.Kind.IsInteger() }
 
-// Equal reports whether v and w are the same value of the same kind, where all integers are one kind and float and double
-// another: what RabbitMQ asks of the arguments of a repeated declaration. NaN equals NaN. Nested tables must have the same
-// fields in the same order.
+// Equal compares v and w as RabbitMQ compares the arguments of a repeated declaration. Kinds must
+// match, except that all integers count as one kind, and so do float and double. NaN equals NaN.
+// Nested tables must have the same fields in the same order.
 func (v Value) Equal(w Value) bool {
 	switch {
 	case v.IsInteger():

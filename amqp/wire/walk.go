@@ -12,16 +12,16 @@ var (
 	errTableDepth     = Errorf(SyntaxError, "field table is nested deeper than %d levels", MaxDepth)
 )
 
-// RawValue is an encoded value inside a table. Data points into the table: the value without its kind octet, and for strings,
-// byte arrays, tables and arrays also without the 4-byte length.
+// RawValue is an encoded value inside a table. Data points into the table: the value without its
+// kind octet, and for strings, byte arrays, tables and arrays also without the 4-byte length.
 type RawValue struct {
 	Kind Kind
 	Data []byte
 }
 
-// WalkTable calls visit for each field of a table's content (without its length) until visit returns false. It allocates
-// nothing. name and v point into content. Each field is checked completely, nested values included, before it is visited; the
-// fields behind one where visit stopped are not checked. The errors are those of [ParseTable].
+// WalkTable calls visit for each field of a table's content (without its length) until visit
+// returns false. It does not allocate; name and v point into content. Each field, with its nested
+// values, is validated just before it is visited. The errors are those of [ParseTable].
 func WalkTable(content []byte, visit func(name []byte, v RawValue) bool) error {
 	for len(content) > 0 {
 		if _, err := checkField(content, 1); err != nil {
@@ -91,7 +91,8 @@ func (v RawValue) Value() Value {
 	return out
 }
 
-// fixedLen returns the length of values of a kind without length prefix, -1 for kinds with one, -2 for unknown kinds.
+// fixedLen returns the length of values of a kind without length prefix, -1 for kinds with one, -2
+// for unknown kinds.
 func fixedLen(k Kind) int {
 	switch k {
 	case KindVoid:
@@ -134,8 +135,8 @@ func checkField(b []byte, depth int) (int, error) {
 	return n + m, err
 }
 
-// checkValue checks the value at the start of b, kind octet first, in a table or array at the given depth, and returns its
-// length with the kind octet.
+// checkValue checks the value at the start of b, kind octet first, in a table or array at the given
+// depth, and returns its length with the kind octet.
 func checkValue(b []byte, depth int) (int, error) {
 	k := KindOf(b[0])
 	n := fixedLen(k)
@@ -194,14 +195,15 @@ func nextValue(b []byte) (v RawValue, rest []byte) {
 	return RawValue{Kind: k, Data: b[start:end:end]}, b[end:]
 }
 
-// ValueLen returns the length of the value at the start of checked content, its kind octet and length included.
+// ValueLen returns the length of the value at the start of checked content, its kind octet and
+// length included.
 func ValueLen(b []byte) int {
 	_, rest := nextValue(b)
 	return len(b) - len(rest)
 }
 
-// Translate replaces the octets of checked table content that are not RabbitMQ's (see [KindOf]) by those that are, in place: releases that did
-// not know them can read it then. It reports whether there were any.
+// Translate rewrites the type octets L and U (see [KindOf]) in validated table content to
+// RabbitMQ's, in place, so that older releases can read it. It reports whether it changed anything.
 func Translate(content []byte) (any bool) {
 	if bytes.IndexByte(content, 'L') < 0 && bytes.IndexByte(content, 'U') < 0 {
 		return false

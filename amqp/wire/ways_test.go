@@ -6,10 +6,11 @@ import (
 	"testing"
 )
 
-// The benchmarks compare what the broker does with other ways of doing it; docs/performance.md has the decisions.
+// These benchmarks compare the broker's parsing with the alternatives that were rejected.
 
-// BenchmarkFrameHeader reads frame headers by one load of 8 bytes, as the broker does, and byte by byte. Vector instructions could replace no more than
-// that: where the next header is depends on the one before.
+// BenchmarkFrameHeader reads frame headers with one 8-byte load, as the broker does, and byte by
+// byte. Both take the same time. The parser uses no vector instructions because they could replace
+// only this load: the position of each header depends on the previous one.
 func BenchmarkFrameHeader(b *testing.B) {
 	frames := bytes.Repeat(benchPublish, 100)
 	for _, way := range []struct {
@@ -34,8 +35,10 @@ func BenchmarkFrameHeader(b *testing.B) {
 	}
 }
 
-// BenchmarkMethodCache gets the arguments of basic.publish by parsing them, by comparing them with those before, as the broker does, and from a
-// table of the last 256 by their hash. What is kept with them in the broker is the route as well.
+// BenchmarkMethodCache obtains the arguments of basic.publish by parsing, by comparing with the
+// previous publish, and from a hash table of the last 256. The broker compares with the previous
+// publish, which halves the cost and also yields the route. The table is slower, and would help
+// only where routing keys alternate.
 func BenchmarkMethodCache(b *testing.B) {
 	var payloads [8][]byte
 	for i := range payloads {

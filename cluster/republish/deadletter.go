@@ -11,17 +11,17 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// Source is the queue that gives up messages.
+// Source describes the queue that dead-letters messages.
 type Source struct {
 	VHost, Queue string
 	Quorum       bool
-	AtLeastOnce  bool // its strategy in effect
-	// Exchange is its dead-letter exchange, RoutingKey the key that its dead letters get; nil for none.
+	AtLeastOnce  bool // its effective dead-letter strategy is at-least-once
+	// Exchange and RoutingKey are its dead-letter exchange and routing key, nil if not set.
 	Exchange, RoutingKey *string
 }
 
-// Counts returns the messages that were on their way to a dead-letter exchange, by why they left their queue.
-// quorum is the share of quorum queues in all, atLeastOnce that of this strategy in quorum.
+// DeadLetterCounts returns how many messages were sent to dead-letter exchanges, by reason. all
+// includes quorum, and quorum includes atLeastOnce.
 func (s *Sender) DeadLetterCounts() (all, quorum, atLeastOnce map[deadletter.Reason]uint64) {
 	all, quorum, atLeastOnce = map[deadletter.Reason]uint64{}, map[deadletter.Reason]uint64{}, map[deadletter.Reason]uint64{}
 	for r := deadletter.Reason(1); int(r) < len(s.classic); r++ {
@@ -32,15 +32,16 @@ func (s *Sender) DeadLetterCounts() (all, quorum, atLeastOnce map[deadletter.Rea
 	return all, quorum, atLeastOnce
 }
 
-// Publish publishes what a queue gives up. What is for queues of other nodes the queue sends when it may go, by another call with l.To: it
-// goes there whatever has become of the exchange since it was routed.
+// DeadLetter routes l through the source's dead-letter exchange. Messages that cannot be sent at
+// once stay with the source queue, which passes them again with l.To set. They then go to that
+// queue even if the exchange has changed since they were routed.
 func (s *Sender) DeadLetter(from Source, l *queue.DeadLetterBatch) {
 	vhost := s.opts.Routes().VHost(from.VHost)
 	var x *routing.Exchange
 	if vhost != nil && from.Exchange != nil {
 		x = vhost.Exchange(*from.Exchange)
 	}
-	var present routes // which must not keep a snapshot alive for as long as the exchange is missing
+	var present routes // stays zero while the exchange is missing, so that it pins no snapshot
 	if x != nil {
 		present = routes{vhost, x}
 	}
@@ -104,13 +105,13 @@ func (s *Sender) DeadLetter(from Source, l *queue.DeadLetterBatch) {
 	s.Send(out, l)
 }
 
-// routes are those of a dead-letter exchange at one time. The zero value is for one that is missing.
+// routes is a dead-letter exchange in one routing snapshot. The zero value is a missing exchange.
 type routes struct {
 	vhost    *routing.VHost
 	exchange *routing.Exchange
 }
 
-// targets appends the queues of a letter to buf.
+// targets appends the queues that d is routed to.
 func (r routes) targets(buf []*routing.Queue, d *deadMessage) []*routing.Queue {
 	if r.exchange == nil {
 		return buf
@@ -118,7 +119,7 @@ func (r routes) targets(buf []*routing.Queue, d *deadMessage) []*routing.Queue {
 	return r.vhost.Route(buf, r.exchange, d.keys[0], d.keys[1:], d.headers)
 }
 
-// routesAny reports whether there is a queue for one of the letters that have found none before.
+// routesAny reports whether one of the samples, which were unroutable before, now has a target.
 func (r routes) routesAny(from Source, samples []queue.Sample) bool {
 	return slices.ContainsFunc(samples, func(s queue.Sample) bool {
 		d, err := newDeadMessage(from, s.Reason, s.DeadLetter, time.Now())
@@ -126,7 +127,9 @@ func (r routes) routesAny(from Source, samples []queue.Sample) bool {
 	})
 }
 
-// WhenChanged implements queue.Options.WhenChanged for the queue that from returns.
+// WhenChanged implements queue.Options.WhenChanged for the queue that from describes. After pause,
+// it polls the target queue to, or the routes if to is 0, and calls again once what it observes
+// differs from since. A target queue is retried after fullPause in any case.
 func (s *Sender) WhenChanged(from func() Source, to uint64, since any, pause time.Duration, again func(seen any)) {
 	look := func() any {
 		f := from()
@@ -137,7 +140,7 @@ func (s *Sender) WhenChanged(from func() Source, to uint64, since any, pause tim
 		case vhost != nil && f.Exchange != nil && vhost.Exchange(*f.Exchange) == nil:
 			return noExchange{}
 		}
-		return vhost // another one after each change of an exchange, a queue or a binding
+		return vhost // replaced on every change of an exchange, queue or binding
 	}
 	begin := time.Now()
 	s.poll(pause, func() bool {
@@ -150,14 +153,14 @@ func (s *Sender) WhenChanged(from func() Source, to uint64, since any, pause tim
 	})
 }
 
-// noExchange is what there is to be seen as long as a dead-letter exchange is missing.
+// noExchange is what WhenChanged observes while the dead-letter exchange is missing.
 type noExchange struct{}
 
 // deadMessage is a message that is being dead-lettered.
 type deadMessage struct {
-	was     block.Record // as it was in its queue
-	record  block.Record // as it goes on
-	keys    [][]byte     // to route it with
+	was     block.Record // the original
+	record  block.Record // the dead letter
+	keys    [][]byte     // routing keys
 	headers []byte
 }
 

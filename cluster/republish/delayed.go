@@ -10,8 +10,9 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// Route routes what the store of an exchange gives up, because it is due. It is called by the runner of the store and does not wait. The
-// store keeps the messages in the log until every target has them for good; if there is just one, they move in one transaction.
+// RouteDue routes the messages of the delayed exchange name that have become due. The exchange's
+// internal queue calls it, and keeps the messages until every target has accepted them. It does not
+// block.
 func (s *Sender) RouteDue(vhost, name string, l *queue.DeadLetterBatch) {
 	v := s.opts.Routes().VHost(vhost)
 	if v == nil || v.Exchange(name) == nil {
@@ -51,8 +52,8 @@ func (s *Sender) RouteDue(vhost, name string, l *queue.DeadLetterBatch) {
 	s.Send(out, l)
 }
 
-// due returns a message that was delayed until now: its header x-delay becomes negative, as in RabbitMQ's plugin, so that it is not
-// delayed again.
+// due negates the x-delay header, as RabbitMQ's plugin does, so that the message is not delayed
+// again.
 func due(stored []byte) (message, error) {
 	p, err := wire.ParseProperties(stored)
 	if err != nil {
@@ -66,12 +67,12 @@ func due(stored []byte) (message, error) {
 	return readMessage(p.Append(nil))
 }
 
-// negative returns the delay v, which is greater than 0, with its sign turned. Its type stays if it has negative numbers.
+// negative negates the positive delay v. Unsigned types become a long; the others are kept.
 func negative(v wire.Value) wire.Value {
 	if v.Kind == wire.KindString {
 		return wire.String("-" + strings.TrimPrefix(v.Str, "+"))
 	}
-	switch v.Kind { // the kinds whose negative fits
+	switch v.Kind {
 	case wire.KindFloat, wire.KindDouble:
 		v.Float = -v.Float
 		return v

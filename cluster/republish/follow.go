@@ -8,20 +8,20 @@ import (
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
-// Letter is a message that is being dead-lettered by a queue that this node leads, as it was in that queue. Its slices are
-// only valid during the call.
+// Letter describes a message that a queue on this node is dead-lettering, before its headers are
+// rewritten. The slices are valid only during the callback.
 type Letter struct {
 	VHost, Queue string
 	Reason       string
-	Exchange     []byte // it was published to
+	Exchange     []byte // the exchange that it was published to
 	RoutingKey   []byte
 	Properties   []byte
 	BodySize     int
-	Targets      []*routing.Queue // that it goes to
+	Targets      []*routing.Queue // the queues that receive the dead letter
 }
 
-// Follow has tell called for each dead letter until the returned function is called, by goroutines of queues, several at
-// a time. It must not wait.
+// Follow calls tell for each dead letter until stop is called. Queues call tell concurrently, and
+// it must not block.
 func (s *Sender) Follow(tell func(*Letter)) (stop func()) {
 	f := &tell
 	change := func(edit func([]*func(*Letter)) []*func(*Letter)) {
@@ -45,7 +45,7 @@ func (s *Sender) Follow(tell func(*Letter)) (stop func()) {
 	}
 }
 
-// notifyFollowers tells those who follow dead letters; r is the message as it was.
+// notifyFollowers passes the original message r to the callbacks of Follow.
 func (s *Sender) notifyFollowers(from Source, reason deadletter.Reason, r *block.Record, targets []*routing.Queue) {
 	list := s.followers.Load()
 	if list == nil {

@@ -12,11 +12,13 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// MaxHistoryBytes bounds the bodies that an x-recent-history exchange keeps, beside its length. They need not be in memory.
+// MaxHistoryBytes bounds the total body size that an x-recent-history exchange keeps, in memory or
+// on disk.
 const MaxHistoryBytes = 64 << 20
 
-// Replay brings the history of the source of a new binding to where the binding leads, and waits until it is safe there, or ctx ends. A
-// message that a client publishes meanwhile may come twice.
+// Replay copies the history of a new binding's source exchange to the binding's destination. It
+// waits until the targets have answered or ctx ends. A message that is published meanwhile may
+// arrive twice.
 func (s *Sender) Replay(ctx context.Context, bind *meta.Binding) error {
 	vhost := s.opts.Routes().VHost(bind.VHost)
 	if vhost == nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 )
 
-// readHistory returns the messages of a history, which stay there. They are taken and given back, so that this works on whichever
-// node the history is; the consumer is exclusive, so that readers keep each other out.
+// readHistory returns the messages of a history queue without removing them. It consumes and
+// returns them, which works on any node. The consumer is exclusive, so readers take turns.
 func readHistory(ctx context.Context, h queue.Handle) (history []queue.Piece, err error) {
 	r := &historyReader{want: unknown, changed: make(chan struct{}, 1)}
 	r.Exclusive, r.Receiver = true, r
@@ -30,7 +30,8 @@ func readHistory(ctx context.Context, h queue.Handle) (history []queue.Piece, er
 	look := time.NewTicker(statusPause)
 	defer look.Stop()
 	for {
-		// No other consumer takes any, so that those that wait and those that are out are all there is. Publishers may push some out.
+		// With no other consumer, ready plus unacknowledged is the whole history. Publishers may
+		// push old messages out meanwhile.
 		s, err := h.Status()
 		if err != nil {
 			return nil, err
@@ -52,18 +53,18 @@ func readHistory(ctx context.Context, h queue.Handle) (history []queue.Piece, er
 }
 
 const (
-	// readerPause is how long a reader of a history waits for another one before it tries again.
+	// readerPause is the retry interval while another reader holds the history.
 	readerPause = 2 * time.Millisecond
-	// statusPause is how often a reader looks whether there is less to come than there was.
+	// statusPause is how often a reader checks whether the history has shrunk.
 	statusPause = 50 * time.Millisecond
-	// unknown is the number of messages that a reader wants before it knows; nothing has so many.
+	// unknown is historyReader.want until the length of the history is known.
 	unknown = 1 << 30
 )
 
-// historyReader takes the messages of a history.
+// historyReader is the consumer that readHistory attaches.
 type historyReader struct {
 	queue.Consumer
-	changed chan struct{} // has room for one; something has changed below
+	changed chan struct{} // capacity 1; signals a change of the fields below
 
 	mu      sync.Mutex
 	want    int
@@ -100,7 +101,7 @@ func (r *historyReader) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	r.signal()
 }
 
-// Flush implements queue.Receiver: Deliver leaves nothing behind.
+// Flush implements queue.Receiver. Deliver buffers nothing.
 func (r *historyReader) Flush(*queue.Consumer, bool) {}
 
 // Cancelled implements queue.Receiver.
@@ -118,28 +119,30 @@ func (r *historyReader) signal() {
 	}
 }
 
-// take returns what came, if it is all of want messages, or an error if no more will come.
+// take returns the deliveries once there are want messages, or an error if the consumer was
+// cancelled.
 func (r *historyReader) take(want int) (pieces []queue.Piece, done bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.want = min(r.want, want) // what comes in meanwhile is routed as well
+	r.want = min(r.want, want) // later messages reach the new binding by routing
 	switch {
 	case r.ended:
 		return nil, true, queue.ErrUnavailable
 	case r.got >= r.want:
-		pieces = slices.Clone(r.pieces) // those that another reader gave back may have come late
+		// messages returned by another reader may arrive out of order
+		pieces = slices.Clone(r.pieces)
 		slices.SortFunc(pieces, func(a, b queue.Piece) int { return cmp.Compare(a.First, b.First) })
 		return pieces, true, nil
 	}
 	return nil, false, nil
 }
 
-// release returns everything to the history.
+// release cancels the consumer and returns its messages to the history.
 func (r *historyReader) release(h queue.Handle) {
 	r.mu.Lock()
 	r.want = 0
 	r.mu.Unlock()
-	h.Cancel(&r.Consumer) // nothing comes any more
+	h.Cancel(&r.Consumer) // no delivery follows
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.pieces) == 0 || r.ended {

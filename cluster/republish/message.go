@@ -8,14 +8,14 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// message is what routing needs of a stored message.
+// message holds the parts of a stored message that routing needs.
 type message struct {
-	Properties []byte            // with which the message goes on
-	view       wire.PropertyView // of Properties
-	keys       [][]byte          // those of CC and BCC
+	Properties []byte            // the properties to republish with
+	view       wire.PropertyView // points into Properties
+	keys       [][]byte          // routing keys from CC and BCC
 }
 
-// readMessage returns a message as it goes on, see Scan and ReadCopies.
+// readMessage combines scan and readCopies.
 func readMessage(properties []byte) (m message, err error) {
 	if err := m.scan(properties); err != nil {
 		return m, err
@@ -23,7 +23,7 @@ func readMessage(properties []byte) (m message, err error) {
 	return m, m.readCopies()
 }
 
-// scan makes m the message with these properties, without further routing keys. The properties were checked when the message was published.
+// scan resets m to the given properties, which were validated at publish.
 func (m *message) scan(properties []byte) error {
 	m.Properties, m.keys = properties, nil
 	return wire.ScanProperties(properties, &m.view)
@@ -44,10 +44,10 @@ func (m *message) readCopies() error {
 	return wire.ScanProperties(properties, &m.view)
 }
 
-// hasCopies reports whether the message has further routing keys.
+// hasCopies reports whether CC or BCC added routing keys.
 func (m *message) hasCopies() bool { return len(m.keys) > 0 }
 
-// forRouting returns m as exchanges look at it.
+// forRouting returns m in the form that exchanges match.
 func (m *message) forRouting(routingKey []byte) *exchange.Message {
 	return &exchange.Message{
 		Key:           routingKey,
@@ -59,8 +59,9 @@ func (m *message) forRouting(routingKey []byte) *exchange.Message {
 	}
 }
 
-// renew makes r, which has m's properties, a record that enters a queue at now. Its delivery mode
-// decides whether it is persistent: a replicated store has kept it in any case.
+// renew gives r the properties of m and makes it a record that enters a queue at now. The delivery
+// mode decides whether it is persistent. The old flag cannot: replicated queues set it on every
+// message, and a queue clears it on one that it refused.
 func (m *message) renew(r *block.Record, now int64) {
 	r.Properties, r.Arrived, r.Deadline = m.Properties, now, m.deadline(now)
 	r.Flags &^= block.Persistent | block.Redelivered
@@ -69,8 +70,8 @@ func (m *message) renew(r *block.Record, now int64) {
 	}
 }
 
-// deadline returns when the message expires if it comes into a queue at now, by its expiration property; 0 for never. Times are Unix
-// milliseconds.
+// deadline returns when the expiration property ends for a message enqueued at now, or 0 for never.
+// Times are Unix milliseconds.
 func (m *message) deadline(now int64) int64 {
 	if m.view.Has(wire.FlagExpiration) {
 		if ms, err := strconv.ParseInt(string(m.view.Expiration), 10, 64); err == nil && ms >= 0 {

@@ -8,30 +8,30 @@ import (
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
-// Outgoing are messages on their way to queues.
+// Outgoing collects messages into blocks for their target queues.
 type Outgoing struct {
 	// Batch is done when all queues have answered.
 	Batch *queue.Batch
 	// Parts are the blocks, in the order in which they are published.
 	Parts []Part
 
-	numbered bool // the letters in a part must follow each other
-	next     int  // index behind the last letter
+	numbered bool // the messages of a part must have consecutive indexes
+	next     int  // index after the last message added
 }
 
-// Part is a block of messages for one queue, which have the same priority.
+// Part is a block of messages of one priority for one queue.
 type Part struct {
 	To       *routing.Queue
 	Block    block.Block
-	Seqs     []uint64 // see queue.Publication.Seqs; for callers who need them
+	Seqs     []uint64 // see queue.Publication.Seqs; set by the caller if needed
 	priority uint8
-	first    int // index of the first letter, behind so many damaged ones
-	damaged  int
-	only     []int // indexes of the letters that go nowhere else
+	first    int   // index of the first message
+	damaged  int   // damaged messages skipped just before first
+	only     []int // indexes of the messages that have no other target
 }
 
-// Add puts a record into the block that is being filled for a queue. letter is the index of the message among those that its source gives
-// up, only says that it goes nowhere else. The Part is valid until the next call.
+// Add appends r to the current block for the queue to. letter is the message's index in the
+// source's batch, and only says that it has no other target. The Part is valid until the next call.
 func (o *Outgoing) Add(to *routing.Queue, r *block.Record, letter int, only bool) *Part {
 	if to.History() && r.Deadline != 0 {
 		lasting := *r
@@ -52,7 +52,7 @@ func (o *Outgoing) Add(to *routing.Queue, r *block.Record, letter int, only bool
 	return part
 }
 
-// part returns the block that r goes into: the last one for the queue, or a new one behind it.
+// part returns the queue's last part if r fits there, and otherwise a new one.
 func (o *Outgoing) part(to *routing.Queue, r *block.Record, letter int) *Part {
 	for i := len(o.Parts) - 1; i >= 0; i-- {
 		p := &o.Parts[i]
@@ -71,7 +71,8 @@ func (o *Outgoing) part(to *routing.Queue, r *block.Record, letter int) *Part {
 	return &o.Parts[len(o.Parts)-1]
 }
 
-// batch returns a batch for the part alone, which numbers its letters by their indexes and is counted down in whole.
+// batch returns a batch for this part alone. It numbers messages by their indexes and reports its
+// outcome to whole.
 func (p *Part) batch(whole *queue.Batch) *queue.Batch {
 	b := &queue.Batch{First: uint64(p.first), Last: uint64(p.first + p.Block.Count - 1), Complete: func(b *queue.Batch) {
 		if b.Lost() {

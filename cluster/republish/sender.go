@@ -15,7 +15,7 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// Options are what a Sender needs to know of the broker. All must be set.
+// Options connects a Sender to the broker. All fields must be set.
 type Options struct {
 	Logger *slog.Logger
 	// Routes returns the current routing tables.
@@ -26,7 +26,7 @@ type Options struct {
 	LeaderOf func(*meta.Queue) string
 	// Reachable reports whether a node can be reached.
 	Reachable func(node string) bool
-	// Stopping reports whether the engines of this node are being stopped.
+	// Stopping reports whether this node's queues are being stopped.
 	Stopping func() bool
 	// Spawn runs a task in a goroutine. It returns false if the broker is closing.
 	Spawn func(task func()) bool
@@ -34,7 +34,7 @@ type Options struct {
 	Leaving <-chan struct{}
 }
 
-// Sender gives messages to queues.
+// Sender routes messages that the broker holds and publishes them to queues on any node.
 type Sender struct {
 	opts Options
 	// Dead letters by reason, for each kind of source queue. A message counts in one of the three.
@@ -48,8 +48,8 @@ type Sender struct {
 // NewSender returns a Sender.
 func NewSender(o Options) *Sender { return &Sender{opts: o} }
 
-// fixedTarget returns the queue that alone is to get l, nil if l is to be routed. If there is none any more, or this node does not know yet
-// where it is, known is false, and l is answered.
+// fixedTarget returns the queue that l.To names, or nil if l must be routed. If that queue is
+// deleted or this node cannot locate it yet, fixedTarget answers l and known is false.
 func (s *Sender) fixedTarget(vhost *routing.VHost, l *queue.DeadLetterBatch) (to *routing.Queue, known bool) {
 	if l.To == 0 {
 		return nil, true
@@ -71,7 +71,8 @@ func (s *Sender) fixedTarget(vhost *routing.VHost, l *queue.DeadLetterBatch) (to
 	return to, true
 }
 
-// WhenReachable implements queue.Options.Reach: it calls again when the node of a queue can be reached, or the queue is gone.
+// WhenReachable implements queue.Options.WhenReachable. It calls again once the leader of the queue
+// id is reachable or the queue is deleted.
 func (s *Sender) WhenReachable(id uint64, again func()) {
 	s.poll(tasks.FirstPause, func() bool {
 		q := s.opts.State().QueueByID(id)
@@ -100,16 +101,17 @@ func (s *Sender) poll(pause time.Duration, done func() bool) {
 	})
 }
 
-// fullPause bounds the time after which a queue that has refused messages is asked again in any case.
+// fullPause is the longest wait before a queue that refused messages is tried again.
 const fullPause = 10 * time.Second
 
-// occupancy is what there is to be seen from outside of whether a queue takes messages: if it has refused some, it refuses more as long as that stays.
+// occupancy is the observable state that decides whether a queue accepts messages. A queue that
+// refused some is expected to refuse more until its occupancy changes.
 type occupancy struct {
-	state    uint64 // index of the metadata, with the queue's settings
+	state    uint64 // index of the metadata, which hold the queue's limits
 	messages int
 }
 
-// occupancy returns that of the queue with the id to.
+// occupancy returns the occupancy of the queue with the ID to.
 func (s *Sender) occupancy(vhost *routing.VHost, to uint64) occupancy {
 	state := s.opts.State()
 	r := occupancy{state: state.Index()}
@@ -125,8 +127,9 @@ func (s *Sender) occupancy(vhost *routing.VHost, to uint64) occupancy {
 	return r
 }
 
-// Outgoing returns an Outgoing without messages for what a queue gives up. When all targets have answered, the queue may forget the messages.
-// Not so if a target refused them because its log failed or the node is going down; then they stay in the log for its next start.
+// Outgoing returns an empty Outgoing that answers l when all targets have answered, so that the
+// source may forget the messages. If a target refused them because its log failed or the node is
+// stopping, they stay in the source's log for the next start.
 func (s *Sender) Outgoing(l *queue.DeadLetterBatch) *Outgoing {
 	return &Outgoing{numbered: l.To != 0, Batch: &queue.Batch{First: 1, Last: 1, Complete: func(batch *queue.Batch) {
 		switch {
@@ -135,7 +138,8 @@ func (s *Sender) Outgoing(l *queue.DeadLetterBatch) *Outgoing {
 		case l.Refused != nil && len(batch.Refused()) > 0 && !batch.Unstored() && !s.opts.Stopping():
 			refused := slices.Sorted(slices.Values(batch.Refused()))
 			l.Refused(slices.Compact(refused))
-		case l.Gone != nil && !batch.Unstored() && s.opts.State().QueueByID(l.To) == nil: // a deleted queue answers as if it had taken them
+		case l.Gone != nil && !batch.Unstored() && s.opts.State().QueueByID(l.To) == nil:
+			// A deleted queue answers as if it had accepted them.
 			l.Gone()
 		case !batch.Unstored() && (len(batch.Refused()) == 0 || !s.opts.Stopping()):
 			l.Done()
@@ -145,13 +149,15 @@ func (s *Sender) Outgoing(l *queue.DeadLetterBatch) *Outgoing {
 	}}}
 }
 
-// sendLater puts l.Records[letter] in line for a queue if it cannot go there at once: another node leads the queue, or did until now and others wait
-// for it still, or the two queues have different logs. It returns false if the letter is to be sent now. It must only be called while the queue that gives up l does so.
+// sendLater leaves l.Records[letter] with the source queue if it cannot go to the target at once:
+// the target is on another node, earlier messages still wait for it, or the two queues have
+// different logs. It returns false if the caller must send the message now. It may be called only
+// during the callback that passed l.
 func sendLater(to *routing.Queue, l *queue.DeadLetterBatch, letter int) bool {
 	return (l.Apart() || !to.Local() || l.InLine(to.Def.ID)) && l.SendLater(to.Def.ID, letter)
 }
 
-// Send publishes everything. Letters that go to one queue of this node only move there in one transaction.
+// Send publishes all parts of o. A message with a single, local target moves in one transaction.
 func (s *Sender) Send(o *Outgoing, l *queue.DeadLetterBatch) {
 	o.Batch.Add()
 	for i := range o.Parts {
@@ -171,8 +177,9 @@ func (s *Sender) Send(o *Outgoing, l *queue.DeadLetterBatch) {
 	o.Batch.Done()
 }
 
-// SendAway publishes messages to a queue that another node leads, again and again while that node cannot be reached, and then
-// counts whole down. When the broker closes before, the messages stay where they come from, for its next start.
+// SendAway publishes b to a queue on another node, retries while that node is unreachable, and then
+// calls whole.Done. If the broker closes first, the messages stay with their source for the next
+// start.
 func (s *Sender) SendAway(to queue.Handle, b block.Block, whole *queue.Batch) {
 	s.sendAway(to, b, whole, tasks.FirstPause)
 }

@@ -11,15 +11,15 @@ import (
 	"github.com/brokerd/brokerd/internal/invariant"
 )
 
-// Forward forwards p, which was published to an exchange, without what seen knows already, and calls done when all targets have answered. It is
-// called by the runner of the exchange's sequencer queue, and does not wait.
+// Forward routes p through the exchange name, without the duplicates that seen detects, and calls
+// done when all targets have answered. The exchange's sequencer queue calls it. It does not block.
 func (s *Sender) Forward(vhost, name string, seen *dedup.Sequencer, p *queue.Publication, done func()) {
 	f := &forwarding{seen: seen, pub: p, claim: seen.Claim(), now: clock.Now()}
 	f.out.Batch = &queue.Batch{Last: uint64(max(p.Block.Count, 1) - 1), Complete: func(*queue.Batch) { f.settle(done) }}
 	if f.vhost = s.opts.Routes().VHost(vhost); f.vhost != nil {
 		f.exchange = f.vhost.Exchange(name)
 	}
-	if f.exchange != nil { // else it was deleted, which counts as having taken the messages
+	if f.exchange != nil { // a deleted exchange counts as having accepted the messages
 		if err := f.route(); err != nil { // the publisher has checked them
 			invariant.Broken("messages of exchange "+name+" in vhost "+vhost+" are not routed", err)
 		}
@@ -27,7 +27,7 @@ func (s *Sender) Forward(vhost, name string, seen *dedup.Sequencer, p *queue.Pub
 	f.send()
 }
 
-// forwarding is a publication on its way to the targets. Its records are known by their index.
+// forwarding is a publication in flight to its targets. Records are identified by index.
 type forwarding struct {
 	seen     *dedup.Sequencer
 	pub      *queue.Publication
@@ -37,14 +37,15 @@ type forwarding struct {
 	exchange *routing.Exchange
 	out      Outgoing
 
-	// The last route, which holds for all messages with the same routing key if basis is ByKeys and there are no further keys.
+	// The last route. If basis is ByKeys, it is reused for messages with the same routing key and
+	// no CC or BCC.
 	targets []*routing.Queue
 	key     []byte
 	basis   exchange.Basis
 	routed  bool
 }
 
-// route puts what is new into out.
+// route adds every message that is not a duplicate to out.
 func (f *forwarding) route() error {
 	rest := f.pub.Block.Records
 	for i := range uint64(f.pub.Block.Count) {
@@ -72,7 +73,7 @@ func (f *forwarding) route() error {
 		all := r.Properties
 		for _, t := range f.targets {
 			if r.Properties = m.Properties; t.Delays() {
-				r.Properties = all // they are needed when it is due
+				r.Properties = all // BCC is needed when the message is due
 			}
 			part := f.out.Add(t, &r, 0, false)
 			part.Seqs = append(part.Seqs, i)
@@ -81,7 +82,8 @@ func (f *forwarding) route() error {
 	return nil
 }
 
-// repeated reports whether the message was there before. If it is not known yet whether that one is kept, the publisher waits for it.
+// repeated reports whether the message is a duplicate. If the original is still in flight, the
+// duplicate's confirm waits for it and shares its outcome.
 func (f *forwarding) repeated(r *block.Record, view *wire.PropertyView, i uint64) bool {
 	k, ok := f.seen.Options().KeyOf(view)
 	if !ok {
@@ -100,7 +102,7 @@ func (f *forwarding) repeated(r *block.Record, view *wire.PropertyView, i uint64
 	return !fresh
 }
 
-// find sets targets to those of a message.
+// find routes a message and sets f.targets.
 func (f *forwarding) find(r *block.Record, m *message) {
 	if f.routed && f.basis == exchange.ByKeys && !m.hasCopies() && string(r.RoutingKey) == string(f.key) {
 		return
@@ -111,10 +113,10 @@ func (f *forwarding) find(r *block.Record, m *message) {
 	f.key, f.routed = r.RoutingKey, !m.hasCopies()
 }
 
-// send gives the messages to their queues.
+// send publishes the collected blocks.
 func (f *forwarding) send() {
 	p, parts, batch := f.pub, f.out.Parts, f.out.Batch
-	if p.Flow != nil { // it is charged for what is made of p, as if the publisher had given that to the queues
+	if p.Flow != nil { // charge the publisher for the copies instead of p
 		bytes := p.Block.Size()
 		for i := range parts {
 			bytes -= parts[i].Block.Size()
@@ -132,7 +134,8 @@ func (f *forwarding) send() {
 	batch.Done()
 }
 
-// settle answers the publisher when all targets have answered, and the keys of the messages are logged.
+// settle answers the publisher when all targets have answered, and the keys of the messages are
+// logged.
 func (f *forwarding) settle(done func()) {
 	refused := f.out.Batch.Refused()
 	is := make(map[uint64]struct{}, len(refused))

@@ -1,9 +1,13 @@
-// Package clock tells the time by which messages arrive, expire and are due. They are stamped with Unix time, which is kept on disk and
-// understood by other nodes, but the clock of the machine can be set back, and a time to live must not become longer by that.
+// Package clock provides the time at which messages arrive, expire and become due. These stamps are
+// Unix time, because they are stored and sent to other nodes. But the system clock can be set back,
+// and that must not extend a time to live.
 //
-// So this clock never goes back. While the process runs it goes on with the monotonic time. It follows the clock of the machine forwards:
-// after the machine has slept, and when a wrong clock is put right, as deadlines from earlier runs count by that. A clock that was set back
-// is thus ahead of the machine's until that has caught up, or until the next start.
+// [Now] therefore never goes backwards. It advances with the monotonic clock, and follows forward
+// jumps of the system clock (after a suspend or a correction), because stored deadlines refer to
+// that clock. After the system clock is set back, Now stays ahead of it until it is set forward
+// again or the process restarts.
+//
+// The functions are safe for concurrent use.
 package clock
 
 import (
@@ -17,11 +21,11 @@ func Now() int64 {
 	return system.at(now.UnixNano()+turned.Load(), Steady(now)) / int64(time.Millisecond)
 }
 
-// Steady returns the nanoseconds from the start of the process to now, which time.Now has returned. It is for durations alone, and does
-// not know what the machine's clock says.
+// Steady returns the monotonic nanoseconds from process start to now, which must come from
+// time.Now. Use it for durations only.
 func Steady(now time.Time) int64 { return int64(now.Sub(start)) }
 
-// Turn sets the machine's clock forwards, or back if d is negative, as far as this package sees it. It is for tests.
+// Turn shifts the system clock by d, as this package sees it. It is for tests.
 func Turn(d time.Duration) { turned.Add(int64(d)) }
 
 var (
@@ -30,9 +34,10 @@ var (
 	system forwards
 )
 
-// forwards makes a clock that never goes back of one that may, and of a steady one. It is safe for concurrent use.
+// forwards combines a wall clock and a monotonic clock into one that never goes backwards. It is
+// safe for concurrent use.
 type forwards struct {
-	lead atomic.Int64 // how far the clock has been ahead of the steady one at most
+	lead atomic.Int64 // maximum of wall minus monotonic time so far
 }
 
 // at returns the time when the two clocks show wall and steady. All are nanoseconds.

@@ -2,12 +2,13 @@ package clock
 
 import "time"
 
-// Ticker is a time.Ticker that is in step with the others of its kind: it ticks when the machine's clock shows a multiple of its period. An idle node
-// then wakes up once for all that it looks after, and waking up costs more than the looks. It is for one goroutine.
+// Ticker ticks when the system clock reaches a multiple of its period, so all Tickers are aligned.
+// An idle node then wakes once for all its periodic checks; waking costs more than the checks do. A
+// Ticker belongs to one goroutine.
 type Ticker struct {
 	ticker *time.Ticker
 	period time.Duration
-	first  time.Time // of the ticks; zero when that is past
+	first  time.Time // time of the first tick; zero once it has passed
 }
 
 // NewTicker returns a Ticker. Its first tick comes within a period.
@@ -17,7 +18,7 @@ func NewTicker(period time.Duration) *Ticker {
 	return &Ticker{ticker: time.NewTicker(wait), period: period, first: now.Add(wait)}
 }
 
-// C returns the channel of the ticks. It must be called anew for each one.
+// C returns the tick channel. Call it again for every tick.
 func (t *Ticker) C() <-chan time.Time {
 	if !t.first.IsZero() && !time.Now().Before(t.first) {
 		t.first = time.Time{}
