@@ -404,7 +404,7 @@ func (r *restoring) restore(ctx context.Context, count uint32, records []byte) e
 			return status.Error(codes.InvalidArgument, err.Error())
 		}
 		records = records[n:]
-		if p.Block.Count > 0 && (len(m.Body) >= block.LargeBody || p.Block.Tail != nil) {
+		if !p.Block.Fits(&m) {
 			if err := r.publish(ctx, p); err != nil {
 				return err
 			}

@@ -41,6 +41,13 @@ func (b *Block) Copy() Block {
 // Reset empties b and keeps the capacity of Records.
 func (b *Block) Reset() { *b = Block{Records: b.Records[:0]} }
 
+// Fits reports whether r may be appended to b. An empty block accepts any record. Otherwise the
+// block must stay within TargetLen, and a large body needs a block of its own.
+func (b *Block) Fits(r *Record) bool {
+	return b.Count == 0 ||
+		len(r.Body) < LargeBody && b.Tail == nil && len(b.Records)+r.Len() <= TargetLen
+}
+
 // Append adds r. A body of LargeBody bytes or more is kept as Tail; b must be empty then.
 func (b *Block) Append(r *Record) {
 	if len(r.Body) >= LargeBody {

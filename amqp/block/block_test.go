@@ -284,3 +284,21 @@ func TestHiddenKeys(t *testing.T) {
 		t.Errorf("%d bytes of keys", n)
 	}
 }
+
+func TestFits(t *testing.T) {
+	const half = TargetLen/2 - PrefixLen
+	for _, c := range []struct {
+		first, second int // body sizes
+		want          bool
+	}{{half, half, true}, {half, half + 1, false}, {0, LargeBody, false}, {2 * TargetLen, 0, false}} {
+		var b Block
+		first := &Record{Body: make([]byte, c.first)}
+		if !b.Fits(first) {
+			t.Errorf("%d bytes do not fit an empty block", c.first)
+		}
+		b.Append(first)
+		if got := b.Fits(&Record{Body: make([]byte, c.second)}); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
+		}
+	}
+}

@@ -62,7 +62,7 @@ func (o *Outgoing) part(to *routing.Queue, r *block.Record, letter int) *Part {
 		if o.numbered && p.first+p.Block.Count != letter {
 			break // one in between was damaged
 		}
-		if len(r.Body) < block.LargeBody && p.Block.Tail == nil && p.Block.Size()+r.Len() <= block.TargetLen && p.priority == r.Priority {
+		if p.Block.Fits(r) && p.priority == r.Priority {
 			return p
 		}
 		break
