@@ -212,7 +212,7 @@ type blockWriter struct {
 }
 
 func (w *blockWriter) add(h block.Header, parts ...[]byte) error {
-	w.buf = block.AppendStored(w.buf, h, parts...)
+	w.buf = block.AppendExported(w.buf, h, parts...)
 	if len(w.buf) < backupChunk {
 		return nil
 	}
@@ -266,7 +266,7 @@ func (a *api) RestoreQueue(stream grpc.ClientStreamingServer[adminv1.RestoreQueu
 		}
 		return stream.SendAndClose(answer)
 	}
-	n, err := restoreQueue(ctx, engine, first, stream.Recv)
+	n, err := a.restoreQueue(ctx, engine, first, stream.Recv)
 	if engine.Deleted() || a.Broker.State().QueueByID(q.ID) == nil {
 		return status.Errorf(codes.NotFound, "queue '%s' in vhost '%s' was deleted meanwhile", first.GetName(), first.GetVhost())
 	}
@@ -318,7 +318,7 @@ func (r *requestReader) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-func restoreQueue(ctx context.Context, engine *queue.Queue, first *adminv1.RestoreQueueRequest, receive func() (*adminv1.RestoreQueueRequest, error)) (uint64, error) {
+func (a *api) restoreQueue(ctx context.Context, engine *queue.Queue, first *adminv1.RestoreQueueRequest, receive func() (*adminv1.RestoreQueueRequest, error)) (uint64, error) {
 	defer keepUsed(engine)()
 	done := make(chan struct{})
 	r := &restoring{engine: engine, parts: requestReader{next: first, receive: receive}, flow: restoreFlow{freed: make(chan struct{}, 1)}}
@@ -344,6 +344,9 @@ func restoreQueue(ctx context.Context, engine *queue.Queue, first *adminv1.Resto
 		}
 		if errors.Is(err, backup.ErrDamaged) {
 			return 0, status.Error(codes.InvalidArgument, err.Error())
+		}
+		if err == nil && block.HasEnvelopes(records) {
+			err = a.Broker.EnableEnvelopes(ctx)
 		}
 		if err == nil {
 			err = r.restore(ctx, h.Count, bytes.Clone(records)) // the queue keeps them

@@ -20,8 +20,11 @@ import (
 // ErrDamaged says that a backup, or what is read of it, is not as it was written.
 var ErrDamaged = errors.New("damaged")
 
-// Format is the version of the format that this package writes, and the greatest that it reads.
-const Format = 1
+// A backup has the lowest format that can hold it, so that older releases read it if they can.
+const (
+	formatPlain     = 1
+	formatEnvelopes = 2 // some records have an envelope
+)
 
 // Names of files in a backup.
 const (
@@ -116,8 +119,8 @@ func Open(dir string) (*Backup, error) {
 	if err := json.Unmarshal(data, &b.Info); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, infoFile, err)
 	}
-	if b.Info.Format < 1 || b.Info.Format > Format {
-		return nil, fmt.Errorf("%s has format %d, this program reads 1 to %d: use a newer one", dir, b.Info.Format, Format)
+	if b.Info.Format < formatPlain || b.Info.Format > formatEnvelopes {
+		return nil, fmt.Errorf("%s has format %d, this program reads 1 to %d: use a newer one", dir, b.Info.Format, formatEnvelopes)
 	}
 	return b, nil
 }

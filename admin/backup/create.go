@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -83,7 +84,7 @@ func create(ctx context.Context, conn grpc.ClientConnInterface, f *files, o Crea
 	random := make([]byte, 4)
 	_, _ = rand.Read(random) // it never fails
 	c := &creation{client: adminv1.NewBackupServiceClient(conn), opts: o, files: f, linked: make(map[string]bool), pace: pace{rate: o.Rate},
-		info: Info{Format: Format, ID: now.Format("20060102T150405Z") + "-" + hex.EncodeToString(random), Created: now, VHost: o.VHost}}
+		info: Info{Format: formatPlain, ID: now.Format("20060102T150405Z") + "-" + hex.EncodeToString(random), Created: now, VHost: o.VHost}}
 	err := c.settings(ctx, conn)
 	if err == nil {
 		err = c.run(ctx)
@@ -254,12 +255,15 @@ func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue) (*Queue, er
 	out := &Queue{ID: q.GetId(), VHost: q.GetVhost(), Name: q.GetName()}
 	copied := int64(0)
 	for blocks := NewBlocks(answers); ; {
-		stored, h, _, err := blocks.Next()
+		stored, h, records, err := blocks.Next()
 		if errors.Is(err, io.EOF) {
 			break
 		}
 		if err != nil {
 			return nil, err
+		}
+		if block.HasEnvelopes(records) {
+			c.info.Format = formatEnvelopes
 		}
 		if err := c.put(out, stored, h.Base, uint64(h.Count)); err != nil {
 			return nil, err
@@ -330,6 +334,7 @@ func (c *creation) reuse(q, before *Queue) error {
 			continue
 		}
 		old = append(old, p)
+		c.info.Format = max(c.info.Format, c.opts.Since.Info.Format)
 		if !c.linked[p.File] {
 			if err := c.files.link(c.opts.Since, p.File); err != nil {
 				return fmt.Errorf("%s of %s: %w", filepath.Base(p.File), c.opts.Since.dir, err)

@@ -27,4 +27,9 @@
 // backup is whole, and any can be deleted.
 //
 // Memory: a file of messages when it goes down a pipe, else a block; the runs of one queue; the line of each queue of the backup before.
+//
+// # Format 2
+//
+// A backup has format 2 only if its files may hold messages with an envelope (see block.Record).
+// The layout is the same. Older releases refuse such a backup, and each block with an envelope.
 package backup

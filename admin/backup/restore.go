@@ -264,7 +264,7 @@ type sending struct {
 
 func (s *sending) endBlock() {
 	if s.count > 0 {
-		s.blocks = block.AppendStored(s.blocks, block.Header{Count: s.count}, s.records)
+		s.blocks = block.AppendExported(s.blocks, block.Header{Count: s.count}, s.records)
 		s.records, s.count = s.records[:0], 0
 	}
 }

@@ -83,7 +83,16 @@ type Header struct {
 // HeaderLen is the encoded length of a Header in bytes.
 const HeaderLen = 48
 
-const magic = 0x31424d41 // "AMB1"
+const (
+	magic          = 0x31424d41 // "AMB1"
+	magicEnvelopes = 0x45424d41 // "AMBE", see AppendExported
+)
+
+// hasHeader reports whether b starts with a block header.
+func hasHeader(b []byte) bool {
+	return len(b) >= HeaderLen &&
+		(binary.LittleEndian.Uint32(b) == magic || binary.LittleEndian.Uint32(b) == magicEnvelopes)
+}
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -111,9 +120,21 @@ func AppendStored(buf []byte, h Header, parts ...[]byte) []byte {
 	return buf
 }
 
+// AppendExported is AppendStored for backups, which may be read by tools and nodes of any release.
+// A block with envelopes gets a different magic number, so that older releases reject it instead of
+// reading the envelopes as properties.
+func AppendExported(buf []byte, h Header, parts ...[]byte) []byte {
+	start := len(buf)
+	buf = AppendStored(buf, h, parts...)
+	if HasEnvelopes(buf[start+HeaderLen:]) {
+		binary.LittleEndian.PutUint32(buf[start:], magicEnvelopes)
+	}
+	return buf
+}
+
 // StoredLen returns the length of the stored block whose first HeaderLen bytes are b.
 func StoredLen(b []byte) (int, error) {
-	if len(b) < HeaderLen || binary.LittleEndian.Uint32(b) != magic {
+	if !hasHeader(b) {
 		return 0, fmt.Errorf("%w: no block header in %d bytes", ErrCorrupt, len(b))
 	}
 	n := binary.LittleEndian.Uint32(b[40:])
@@ -126,7 +147,7 @@ func StoredLen(b []byte) (int, error) {
 // ParseStored checks and splits the stored form of a block. records points into b. It walks the
 // records, so that a block that passes can be walked without further checks.
 func ParseStored(b []byte) (h Header, records []byte, err error) {
-	if len(b) < HeaderLen || binary.LittleEndian.Uint32(b) != magic {
+	if !hasHeader(b) {
 		return h, nil, fmt.Errorf("%w: no block header in %d bytes", ErrCorrupt, len(b))
 	}
 	if got, want := crc32.Checksum(b[8:], castagnoli), binary.LittleEndian.Uint32(b[4:]); got != want {

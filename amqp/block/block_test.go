@@ -26,6 +26,7 @@ func drawRecord(t *rapid.T) Record {
 		RoutingKey:    text(255, "key"),
 		HiddenKeys:    text(300, "hidden keys"),
 		Properties:    text(400, "properties"),
+		Envelope:      text(rapid.SampledFrom([]int{0, 300}).Draw(t, "longest envelope"), "envelope"),
 		Body:          text(500, "body"),
 	}
 }
@@ -33,7 +34,8 @@ func drawRecord(t *rapid.T) Record {
 func sameRecord(a, b *Record) bool {
 	return a.Flags == b.Flags && a.Priority == b.Priority && a.DeliveryCount == b.DeliveryCount && a.Arrived == b.Arrived &&
 		a.Deadline == b.Deadline && bytes.Equal(a.Exchange, b.Exchange) && bytes.Equal(a.RoutingKey, b.RoutingKey) &&
-		bytes.Equal(a.HiddenKeys, b.HiddenKeys) && bytes.Equal(a.Properties, b.Properties) && bytes.Equal(a.Body, b.Body)
+		bytes.Equal(a.HiddenKeys, b.HiddenKeys) && bytes.Equal(a.Properties, b.Properties) && bytes.Equal(a.Body, b.Body) &&
+		bytes.Equal(a.Envelope, b.Envelope)
 }
 
 func TestRecordRoundTrip(t *testing.T) {
@@ -44,7 +46,7 @@ func TestRecordRoundTrip(t *testing.T) {
 			BodyLenOf(buf) != len(r.Body) {
 			t.Fatalf("record of %d bytes, want %d; body of %d, want %d", len(buf), r.Len(), BodyLenOf(buf), len(r.Body))
 		}
-		var got Record
+		got := Record{Envelope: []byte("of the previous record")}
 		n, err := Parse(append(slices.Clone(buf), "behind"...), nil, &got)
 		if err != nil || n != len(buf) || !sameRecord(&got, &r) {
 			t.Fatalf("parsed %d bytes, %v: %+v, want %+v", n, err, got, r)
@@ -177,6 +179,9 @@ func FuzzParseStored(f *testing.F) {
 	f.Add(storedExample())
 	f.Add(AppendStored(nil, Header{}))
 	f.Add([]byte("AMB1"))
+	for _, area := range append(malformedAreas, "\x01\x00\x00\x00e", "\x01\x00\x00\x00e\x00\x00") {
+		f.Add(AppendStored(nil, Header{Count: 1}, withArea(area)))
+	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) >= HeaderLen { // let it come past the checksum
 			b = slices.Clone(b)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+
+	"github.com/brokerd/brokerd/internal/invariant"
 )
 
 // Layout of a record, little endian:
@@ -17,9 +19,12 @@ import (
 //	16 int64  deadline, Unix milliseconds, 0 for none
 //	24 uint8  length of the exchange name
 //	25 uint8  length of the routing key
-//	26 uint16 length of the hidden keys; nodes of the first release take them for a part of the properties, so they must not get any
-//	28 uint32 length of the property bytes
-//	32 exchange, routing key, hidden keys, properties, body
+//	26 uint16 length of the hidden keys (see meta.State.HidesKeys)
+//	28 uint32 length of the property area
+//	32 exchange, routing key, hidden keys, property area, body
+//
+// The property area holds the properties. With the enveloped flag, they are preceded by a uint32
+// length, which is not 0, and an envelope of that length.
 
 // PrefixLen is the length of the fixed part of a record in bytes.
 const PrefixLen = 32
@@ -27,6 +32,13 @@ const PrefixLen = 32
 // MaxRecordLen bounds the length of one record in bytes; a larger length in stored bytes means
 // corruption.
 const MaxRecordLen = 1 << 30
+
+// MaxNameLen is the longest exchange name or routing key that a record can hold, in bytes. Callers
+// must refuse longer ones; encoding one is reported as a bug.
+const MaxNameLen = math.MaxUint8
+
+// envelopePrefixLen is the size of the length that precedes an envelope.
+const envelopePrefixLen = 4
 
 // Flags describe a record.
 type Flags uint8
@@ -36,9 +48,12 @@ const (
 	Persistent Flags = 1 << iota
 	// Redelivered marks a record that was delivered before this copy of it was made.
 	Redelivered
+	// enveloped marks an encoded record with an envelope. It is derived from Record.Envelope and
+	// never appears in Record.Flags, so the two cannot disagree.
+	enveloped
 )
 
-// ErrCorrupt is returned for bytes that are no record or no block.
+// ErrCorrupt reports bytes that are not a valid record or block.
 var ErrCorrupt = errors.New("corrupt block")
 
 // Record is one message. The slices of a parsed Record point into the block's memory and are valid,
@@ -51,18 +66,29 @@ type Record struct {
 	Deadline      int64 // Unix milliseconds, 0: none
 	Exchange      []byte
 	RoutingKey    []byte
-	HiddenKeys    []byte // AMQP 0-9-1 properties, starting with the property flags
-	Properties    []byte // as in the content header, from the property flags on
+	HiddenKeys    []byte // BCC routing keys, which no consumer sees; see [AppendHiddenKey]
+	Properties    []byte // AMQP 0-9-1 properties, starting with the property flags
 	Body          []byte
+	// Envelope holds the parts of a message that AMQP 0-9-1 properties cannot express, for
+	// consumers of the publisher's protocol. It is empty for 0-9-1 messages. Only front ends
+	// interpret it; all other code copies it unchanged. Older releases would read it as properties,
+	// so it may be set only after cluster.Broker.EnableEnvelopes has succeeded.
+	Envelope []byte
 }
 
 // Len returns the length of r when encoded, its body included.
 func (r *Record) Len() int {
-	return PrefixLen + len(r.Exchange) + len(r.RoutingKey) + len(r.HiddenKeys) + len(r.Properties) + len(r.Body)
+	return PrefixLen + len(r.Exchange) + len(r.RoutingKey) + len(r.HiddenKeys) + r.propertyAreaLen() + len(r.Body)
 }
 
-// AppendRecord appends r to buf and returns the extended slice. Exchange and RoutingKey must be at
-// most 255 bytes.
+func (r *Record) propertyAreaLen() int {
+	if len(r.Envelope) == 0 {
+		return len(r.Properties)
+	}
+	return envelopePrefixLen + len(r.Envelope) + len(r.Properties)
+}
+
+// AppendRecord appends r to buf and returns the extended slice.
 func AppendRecord(buf []byte, r *Record) []byte {
 	return append(AppendRecordHead(buf, r, len(r.Body)), r.Body...)
 }
@@ -70,7 +96,12 @@ func AppendRecord(buf []byte, r *Record) []byte {
 // AppendRecordHead appends everything of r but its body, for a body of bodyLen bytes that the
 // caller appends, or keeps beside the block as its Tail.
 func AppendRecordHead(buf []byte, r *Record, bodyLen int) []byte {
-	n := PrefixLen + len(r.Exchange) + len(r.RoutingKey) + len(r.HiddenKeys) + len(r.Properties) + bodyLen
+	if len(r.Exchange)|len(r.RoutingKey) > MaxNameLen || len(r.HiddenKeys) > math.MaxUint16 {
+		invariant.Broken("a message has lost part of its routing keys", errNameTooLong)
+		return appendTruncated(buf, *r, bodyLen)
+	}
+	area := r.propertyAreaLen()
+	n := PrefixLen + len(r.Exchange) + len(r.RoutingKey) + len(r.HiddenKeys) + area + bodyLen
 	var p [PrefixLen]byte
 	binary.LittleEndian.PutUint32(p[0:], uint32(n))
 	p[4], p[5] = byte(r.Flags), r.Priority
@@ -79,12 +110,39 @@ func AppendRecordHead(buf []byte, r *Record, bodyLen int) []byte {
 	binary.LittleEndian.PutUint64(p[16:], uint64(r.Deadline))
 	p[24], p[25] = byte(len(r.Exchange)), byte(len(r.RoutingKey))
 	binary.LittleEndian.PutUint16(p[26:], uint16(len(r.HiddenKeys)))
-	binary.LittleEndian.PutUint32(p[28:], uint32(len(r.Properties)))
+	binary.LittleEndian.PutUint32(p[28:], uint32(area))
+	start := len(buf)
 	buf = append(buf, p[:]...)
 	buf = append(buf, r.Exchange...)
 	buf = append(buf, r.RoutingKey...)
 	buf = append(buf, r.HiddenKeys...)
+	if len(r.Envelope) > 0 {
+		buf[start+4] |= byte(enveloped)
+		buf = binary.LittleEndian.AppendUint32(buf, uint32(len(r.Envelope)))
+		buf = append(buf, r.Envelope...)
+	}
 	return append(buf, r.Properties...)
+}
+
+var errNameTooLong = errors.New("exchange name or routing key too long for a record")
+
+// appendTruncated encodes a record whose names overflow their length fields. It shortens the names,
+// so that properties and body can still be read.
+func appendTruncated(buf []byte, r Record, bodyLen int) []byte {
+	r.Exchange = r.Exchange[:min(len(r.Exchange), MaxNameLen)]
+	r.RoutingKey = r.RoutingKey[:min(len(r.RoutingKey), MaxNameLen)]
+	r.HiddenKeys = nil
+	return AppendRecordHead(buf, &r, bodyLen)
+}
+
+// HasEnvelopes reports whether any of the encoded records has an envelope.
+func HasEnvelopes(records []byte) bool {
+	for pos := 0; pos+PrefixLen <= len(records); pos += max(PrefixLen, RecordLen(records[pos:])) {
+		if Flags(records[pos+4])&enveloped != 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // RecordLen returns the encoded length of the record at the start of b, which must hold at least 4
@@ -92,7 +150,7 @@ func AppendRecordHead(buf []byte, r *Record, bodyLen int) []byte {
 func RecordLen(b []byte) int { return int(binary.LittleEndian.Uint32(b)) }
 
 // FlagsOf returns the flags of the record at the start of b, which must hold a valid record.
-func FlagsOf(b []byte) Flags { return Flags(b[4]) }
+func FlagsOf(b []byte) Flags { return Flags(b[4]) &^ enveloped }
 
 // DeadlineOf returns the deadline (Unix milliseconds, 0 for none) of the record at the start of b.
 func DeadlineOf(b []byte) int64 { return int64(binary.LittleEndian.Uint64(b[16:])) }
@@ -116,14 +174,17 @@ func Parse(b, tail []byte, r *Record) (int, error) {
 	if n > MaxRecordLen || pr > MaxRecordLen || head > n || head > len(b) {
 		return 0, fmt.Errorf("%w: record length %d, head %d, %d bytes left", ErrCorrupt, n, head, len(b))
 	}
-	r.Flags, r.Priority = Flags(b[4]), b[5]
+	r.Flags, r.Priority = FlagsOf(b), b[5]
 	r.DeliveryCount = binary.LittleEndian.Uint16(b[6:])
 	r.Arrived = int64(binary.LittleEndian.Uint64(b[8:]))
 	r.Deadline = int64(binary.LittleEndian.Uint64(b[16:]))
 	r.Exchange = b[PrefixLen : PrefixLen+ex : PrefixLen+ex]
 	r.RoutingKey = b[PrefixLen+ex : PrefixLen+ex+rk : PrefixLen+ex+rk]
 	r.HiddenKeys = b[PrefixLen+ex+rk : head-pr : head-pr]
-	r.Properties = b[head-pr : head : head]
+	r.Properties, r.Envelope = b[head-pr:head:head], nil
+	if Flags(b[4])&enveloped != 0 && !r.splitEnvelope() {
+		return 0, fmt.Errorf("%w: no envelope in a property area of %d bytes", ErrCorrupt, pr)
+	}
 	switch {
 	case n <= len(b):
 		r.Body = b[head:n:n]
@@ -133,6 +194,20 @@ func Parse(b, tail []byte, r *Record) (int, error) {
 		return 0, fmt.Errorf("%w: record of %d bytes in %d", ErrCorrupt, n, len(b))
 	}
 	return n, nil
+}
+
+// splitEnvelope moves the envelope out of r.Properties, which holds the whole property area. It
+// reports whether the area is well-formed.
+func (r *Record) splitEnvelope() bool {
+	if len(r.Properties) < envelopePrefixLen {
+		return false
+	}
+	n, rest := binary.LittleEndian.Uint32(r.Properties), r.Properties[envelopePrefixLen:]
+	if n == 0 || n > uint32(len(rest)) {
+		return false
+	}
+	r.Envelope, r.Properties = rest[:n:n], rest[n:]
+	return true
 }
 
 // ArrivedOf returns the time of arrival (Unix milliseconds) of the record at the start of b.
@@ -161,7 +236,7 @@ func ShiftTimes(b []byte, ms int64) {
 // AppendHiddenKey appends key to an encoded list of hidden keys. It skips a key that exceeds 255
 // bytes or would make the list exceed 65,535.
 func AppendHiddenKey(keys []byte, key string) []byte {
-	if len(key) > math.MaxUint8 || len(keys)+1+len(key) > math.MaxUint16 {
+	if len(key) > MaxNameLen || len(keys)+1+len(key) > math.MaxUint16 {
 		return keys
 	}
 	return append(append(keys, byte(len(key))), key...)

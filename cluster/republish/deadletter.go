@@ -188,7 +188,9 @@ func newDeadMessage(from Source, reason deadletter.Reason, letter queue.DeadLett
 	}
 	r.Exchange = nil
 	if from.Exchange != nil {
-		r.Exchange = []byte(*from.Exchange)
+		// A message that waited for its target is sent even if the setting has since changed to a
+		// name that no exchange can have.
+		r.Exchange = []byte(*from.Exchange)[:min(len(*from.Exchange), block.MaxNameLen)]
 	}
 	r.RoutingKey, r.DeliveryCount = keys[0], 0
 	d.record, d.keys, d.headers = r, keys, m.view.Headers

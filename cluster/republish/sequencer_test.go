@@ -85,7 +85,7 @@ func TestBlindCopies(t *testing.T) {
 	s := NewSender(Options{Routes: builder.Commit})
 	bcc := wire.Field{Name: "BCC", Value: wire.ArrayValue(wire.String("blind"))}
 	p := &queue.Publication{}
-	p.Block.Append(&block.Record{RoutingKey: []byte("k"), Properties: (&wire.Properties{Headers: wire.Table{bcc}}).Append(nil)})
+	p.Block.Append(&block.Record{Envelope: []byte("e"), RoutingKey: []byte("k"), Properties: (&wire.Properties{Headers: wire.Table{bcc}}).Append(nil)})
 	s.Forward("/", "x", dedup.NewSequencer(dedup.Options{Header: "message_id"}, nil, 0, nil), p, func() {})
 	if len(target.got) != 1 {
 		t.Fatalf("%d publications, want 1", len(target.got))
@@ -95,7 +95,7 @@ func TestBlindCopies(t *testing.T) {
 	must(t, err)
 	properties, err := wire.ParseProperties(r.Properties)
 	must(t, err)
-	if len(properties.Headers) > 0 {
-		t.Errorf("headers %v, want none", properties.Headers)
+	if len(properties.Headers) > 0 || string(r.Envelope) != "e" {
+		t.Errorf("headers %v and envelope %q, want none and e", properties.Headers, r.Envelope)
 	}
 }

@@ -1,0 +1,41 @@
+package meta
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+)
+
+// An upgrade alone leaves the way back open. Enabling envelopes waits for the last old node, and
+// closes it.
+func TestEnableEnvelopes(t *testing.T) {
+	t.Parallel()
+	const old = versionOfEnvelopes - 1
+	m := newMachine(t)
+	m.ok(PutNode{Node{Name: "n1", CommandVersion: old}})
+	if err := m.state().checkVersion(versionOf(EnableEnvelopes())); !errors.Is(err, ErrTooNew) {
+		t.Errorf("with an old node: %v, want %v", err, ErrTooNew)
+	}
+	for _, step := range []struct {
+		command   Command
+		oldReader error
+	}{
+		{PutNode{Node{Name: "n1", CommandVersion: CommandVersion}}, nil},
+		{EnableEnvelopes(), ErrIncompatible},
+	} {
+		m.ok(step.command)
+		var saved bytes.Buffer
+		if err := writeSnapshot(&saved, m.state()); err != nil {
+			t.Fatal(err)
+		}
+		_, _, entryErr := decodeBatch(logEntry(t, 1, step.command).Data, old)
+		_, snapshotErr := readSnapshot(bytes.NewReader(saved.Bytes()), old)
+		if !errors.Is(entryErr, step.oldReader) || !errors.Is(snapshotErr, step.oldReader) {
+			t.Errorf("%T: an old node gets %v and %v, want %v", step.command, entryErr, snapshotErr, step.oldReader)
+		}
+		restored, err := readSnapshot(&saved, CommandVersion)
+		if want := step.oldReader != nil; err != nil || restored.AllowsEnvelopes() != want {
+			t.Errorf("%T: AllowsEnvelopes is not %t: %v", step.command, want, err)
+		}
+	}
+}
