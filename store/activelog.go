@@ -26,16 +26,16 @@ type activeLog struct {
 
 	file  *os.File // nil until it is needed
 	end   int64    // an entry ends here
-	guess int64    // about where the last entry ends
+	guess int64    // estimated end of the last entry
 	ready int64    // zeros were written up to here
 	buf   [4 << 10]byte
 }
 
 const (
-	// smallWrite is the length of a transaction up to which zeros are written for later ones, too.
-	// These zeros reach the disk; those of a larger transaction are overwritten before the sync.
+	// smallWrite is the largest transaction for which zeros are also written for later ones. Those
+	// zeros reach the disk; the zeros for a larger transaction are overwritten before the sync.
 	smallWrite = 16 << 10
-	// writesAhead is for how many small transactions, of at least a page, zeros are written at once.
+	// writesAhead is how many small transactions, of at least a page each, one run of zeros covers.
 	writesAhead = 32
 )
 
@@ -70,7 +70,7 @@ func (l *activeLog) close() {
 	}
 }
 
-// follow goes on to the newest file. It is called after each transaction.
+// follow advances to the newest file. It is called after each transaction.
 func (l *activeLog) follow() error {
 	for {
 		_, err := os.Lstat(l.next)

@@ -128,8 +128,8 @@ func (c *committer) room(n int, size int64) {
 	}
 }
 
-// flush commits the transaction to Badger: afterwards its entries are readable, and survive the end of the process, but not
-// that of the machine. If it fails, all ops with entries in it fail.
+// flush commits the transaction to Badger. Its entries are then readable and survive a process
+// crash, but not a power cut. If it fails, all ops with entries in it fail.
 func (c *committer) flush() error {
 	if c.txn == nil {
 		return nil
@@ -155,12 +155,12 @@ func (c *committer) flush() error {
 			}
 		}
 	}
-	// The op being written may go on in the next transaction.
+	// The current op may continue in the next transaction.
 	c.first = max(0, len(c.group)-1)
 	return err
 }
 
-// account keeps the number of live bytes in the value log.
+// account updates the count of live bytes in the value log.
 func (c *committer) account(op *block.Op) {
 	for _, w := range op.With {
 		c.account(w)

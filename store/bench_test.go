@@ -55,6 +55,9 @@ func commitGroups(b *testing.B, opt Options, group, size int) {
 	b.ReportMetric(float64(cpuTime()-cpu)/float64(b.N*group), "cpu-ns/block")
 }
 
+// BenchmarkCommit measures group commits. No timer delays a commit: it starts at once if none is in
+// flight, and ops that arrive meanwhile share the next one. Large blocks are limited by the page
+// cache, through which Badger writes: each body is copied and its pages are mapped.
 func BenchmarkCommit(b *testing.B) {
 	for _, c := range []struct {
 		name        string
@@ -69,7 +72,16 @@ func BenchmarkCommit(b *testing.B) {
 	}
 }
 
-// BenchmarkOption has a run for each alternative that the defaults were chosen from.
+// BenchmarkOption runs the alternatives from which the defaults were chosen.
+//
+//   - MemTable: below 2 MiB, groups of many small blocks commit up to four times as slowly. Larger
+//     memtables are no faster and take more memory.
+//   - Inline: blocks of a few hundred bytes already commit about three times as fast in the value
+//     log as in the tree, and the gap grows with their size.
+//   - ValueFile (TestDiskBound with -store.flow): 16 to 64 MiB use the same disk space and CPU, but
+//     64 MiB keeps more memory mapped than 32 MiB.
+//   - releaseAfter (TestBacklog): releasing pages by bytes keeps less than half as much mapped as
+//     releasing them on a timer.
 func BenchmarkOption(b *testing.B) {
 	for _, kb := range []int64{512, 1024, 4096, 16384} {
 		b.Run(fmt.Sprintf("memtable=%dK/1000x100", kb), func(b *testing.B) {

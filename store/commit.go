@@ -12,27 +12,28 @@ import (
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
-// committer writes what was submitted, one group after the other, on its own goroutine; all its fields belong to that.
+// committer writes submitted ops, one group at a time. Its goroutine owns all fields.
 type committer struct {
 	s       *Store
 	pending opList
-	urgent  bool      // pending has an op that does not wait for company
-	since   time.Time // when the oldest of the pending lazy ops came
+	urgent  bool      // pending holds an op that is not lazy
+	since   time.Time // arrival of the oldest pending op
 	sync    *syncer
 
 	keyLog, valueLog *activeLog
-	replayed         bool // the start has replayed the value log
+	replayed         bool // Open has replayed the value log
 
-	// What was written since the last sync. inOrder says that something takes the place of what is gone in the same transaction: its key
-	// must not become durable before its value, or a power cut in between would leave neither.
+	// dirtyKeys and dirtyValues record unsynced writes to the two logs. valuesFirst is set if one
+	// of those writes replaces data that its transaction deletes. Its key must not become durable
+	// before its value, or a power cut would leave neither copy.
 	dirtyKeys, dirtyValues, inOrder bool
 	// needKeys says that the next sync must include the memtable's log, see replay.go.
 	needKeys   bool
 	keysSynced time.Time
 	toReplay   int64 // bytes that a power cut would leave for the replay
 
-	// gone has the blocks with a stored bitmap, so that deleting a block writes a second tombstone only if there is something
-	// to delete. A queue that is consumed in order has one or two of them.
+	// gone is the set of blocks with a stored bitmap of settled records. Deleting any other block
+	// needs no second tombstone. A queue that is consumed in order has one or two entries.
 	gone map[blockID]struct{}
 
 	arena    []byte // keys and values of the current group
@@ -49,13 +50,13 @@ type committer struct {
 
 type blockID struct{ queue, base uint64 }
 
-// result is an op that was claimed, and what became of it.
+// result is a claimed op and its outcome.
 type result struct {
 	op  *block.Op
 	err error
 }
 
-// syncs says whether op must be durable before Done. Spilled blocks are void after a restart anyway.
+// syncs reports whether op must be durable before Done. A restart discards spilled blocks anyway.
 func syncs(op *block.Op) bool {
 	if op.Lazy || op.Kind >= opInternal {
 		return false
@@ -105,7 +106,7 @@ func (c *committer) run(stop <-chan struct{}) {
 				c.commit()
 				c.collect()
 			}
-			_ = c.syncNow() // the store knows, see fail
+			_ = c.syncNow() // fail has recorded any error
 			c.close()
 			return
 		}
@@ -137,7 +138,8 @@ func (c *committer) commit() {
 	bytes, needSync := 0, false
 	puts, full := c.space()
 	for op := c.pending.first; op != nil; op = c.pending.first {
-		if len(c.group) > 0 && bytes+putBytes(op) > c.s.opt.MaxCommit { // as far as it has grown so far
+		// op may still grow in Claim
+		if len(c.group) > 0 && bytes+putBytes(op) > c.s.opt.MaxCommit {
 			break
 		}
 		c.pending.pop()
@@ -179,8 +181,8 @@ func (c *committer) commit() {
 	}
 }
 
-// putBytes returns what op, and what goes with it, takes of the space; deletions and marks do not count. Before the op is claimed it
-// is a lower bound.
+// putBytes returns the disk space that op and op.With need, ignoring deletions and marks. Before
+// Claim it is a lower bound.
 func putBytes(op *block.Op) (n int) {
 	if op.Kind == block.OpPut || op.Kind == block.OpReplace || op.Kind == block.OpState && len(op.Records) > 0 {
 		n = int(op.Desc.Size) + block.HeaderLen
@@ -191,7 +193,7 @@ func putBytes(op *block.Op) (n int) {
 	return n
 }
 
-// complete tells the owners, and frees a buffer that one large op has blown up.
+// complete calls Done for the group's ops, and drops the arena if a large op has inflated it.
 func (c *committer) complete(bytes int) {
 	st := &c.s.stats
 	st.commits.Add(1)
@@ -239,10 +241,10 @@ func (c *committer) syncGroup() error {
 	return c.syncValues()
 }
 
-// syncNow makes durable what was written since the last sync, in every mode. An error is final.
+// syncNow makes all writes durable, whatever the sync mode. An error is final.
 //
-// The value log goes first if anything in the memtable's log relies on it. So it does unless every op waited for a sync: what was
-// stored a moment ago may be the reason why something else was deleted.
+// The value log goes first if a key or deletion depends on it. In modes other than SyncAlways that
+// must be assumed: an op that completed without a sync may be the reason for a later deletion.
 func (c *committer) syncNow() error {
 	if !c.dirtyKeys && !c.dirtyValues || c.failed != nil {
 		return c.failed
@@ -285,8 +287,9 @@ func (c *committer) syncValues() error {
 	return nil
 }
 
-// syncWithRetry calls sync until it succeeds. It gives up, for good, when a sync has failed, or when the store is being closed. Anything else
-// means that a file could not be opened, and passes: the ops wait for it, because they cannot be said to have failed any more.
+// syncWithRetry calls sync until it succeeds. A failed fdatasync, or Close, ends the attempts and
+// breaks the store. Any other error means that a file could not be opened, which is temporary. The
+// ops must wait then: they are already written and cannot be reported as failed.
 func (c *committer) syncWithRetry(sync func() (files int, err error)) error {
 	for {
 		n, err := sync()
@@ -308,7 +311,7 @@ func (c *committer) syncWithRetry(sync func() (files int, err error)) error {
 
 const syncRetryPause = 50 * time.Millisecond
 
-// fail makes every later op fail, and returns the error of that.
+// fail makes every later op fail, and returns the error that they get.
 func (c *committer) fail(err error) error {
 	if c.failed == nil {
 		c.failed = fmt.Errorf("%w: %w", ErrBroken, err)

@@ -6,18 +6,19 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// compactor merges the tables that Badger makes of full memtables into the last level of the tree. Badger's own compactors would look for work 40
-// times a second, which is a third to two thirds of an idle node's CPU time; the committer knows when there is some.
+// compactor merges new tables into the last level of the tree. It replaces Badger's compactors,
+// which poll 40 times a second and would dominate the CPU time of an idle node.
 type compactor struct {
-	wake    chan struct{} // has room for one
+	wake    chan struct{} // capacity 1
 	stop    chan struct{}
 	stopped chan struct{}
 }
 
-// flushPause is the time that Badger is given to make a table of a memtable. One that takes longer is found at the next look.
+// flushPause is the time allowed for Badger to flush a memtable. A slower flush is found at the
+// next tick.
 const flushPause = 50 * time.Millisecond
 
-// start begins the work, which must go on as long as anything is written: writes stall when tables pile up.
+// start runs the compactor. It must outlive all writes, which stall when tables pile up.
 func (c *compactor) start(s *Store) {
 	c.wake, c.stop, c.stopped = make(chan struct{}, 1), make(chan struct{}), make(chan struct{})
 	go func() {
@@ -32,7 +33,7 @@ func (c *compactor) end() {
 	<-c.stopped
 }
 
-// expect says that a table is being made.
+// expect announces that a memtable is being flushed.
 func (c *compactor) expect() {
 	select {
 	case c.wake <- struct{}{}:
@@ -56,7 +57,7 @@ func (c *compactor) run(s *Store) {
 			}
 		}
 		if s.db.Levels()[0].NumTables > 0 {
-			_ = s.db.Flatten(1) // Badger has logged the error, and the tables stay for the next look
+			_ = s.db.Flatten(1) // Badger logs the error; the next tick retries
 		}
 	}
 }

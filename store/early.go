@@ -2,5 +2,5 @@
 
 package store
 
-// completeEarly is for a bug that is planted on purpose (see the build tag): it does nothing.
+// completeEarly does nothing unless the build tag fault_confirm_early injects a bug.
 func (c *committer) completeEarly(int) bool { return false }

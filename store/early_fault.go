@@ -4,11 +4,11 @@ package store
 
 import "time"
 
-// holdBack is how long what was confirmed already stays in memory: what the operating system was given survives the end
-// of the process, so the bug would not show otherwise.
+// holdBack delays the write of confirmed ops. Without it the bug would not show, because the page
+// cache survives a killed process.
 const holdBack = 150 * time.Millisecond
 
-// completeEarly is a bug that is planted on purpose, which test/chaos must find: a group is confirmed before it is written.
+// completeEarly injects a bug that test/chaos must find: a group is confirmed before it is written.
 func (c *committer) completeEarly(bytes int) bool {
 	c.complete(bytes)
 	time.Sleep(holdBack)

@@ -9,27 +9,29 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// faults is what the store knows of pages of its files that the disk could not deliver. On a disk that is reached over a network that may pass, so a block
-// counts as damaged only after some attempts.
+// faults tracks I/O errors on mapped pages. They can be temporary on network storage, so a block
+// counts as damaged only after several attempts.
 type faults struct {
-	// any says that there was one. Badger still holds the file then, so that a collection would wait for it for ever, and with it everybody who writes.
+	// any is set by the first fault. Badger then never releases the file's lock, so a garbage
+	// collection would block forever, and all writers with it.
 	any atomic.Bool
 
 	mu       sync.Mutex
 	attempts map[blockID]int
-	reported map[blockID]bool // as damaged
+	reported map[blockID]bool // blocks already reported as damaged
 }
 
-// maxFaults is how often a block may not be delivered until it counts as damaged. Queues ask again every second.
+// maxFaults is the number of failed reads after which a block counts as damaged. Queues retry every
+// second.
 const maxFaults = 10
 
 var (
 	errFault = errors.New("the disk does not deliver a page")
-	// errHeld is why no space comes back.
+	// errHeld reports that reclaiming has stopped after a fault.
 	errHeld = errors.New("the disk could not deliver a page: the space of deleted messages comes back after the next start")
 )
 
-// errorOf returns the error for what a read of mapped files has panicked with.
+// errorOf converts the panic of a read from a mapped file into an error.
 func (f *faults) errorOf(p any) error {
 	if fault, ok := p.(interface{ Addr() uintptr }); ok { // see debug.SetPanicOnFault
 		f.any.Store(true)
@@ -47,7 +49,7 @@ func (f *faults) forget(b blockID) {
 	}
 }
 
-// passes says that a block is to be asked for again.
+// shouldRetry counts a failed read and reports whether attempts remain.
 func (f *faults) passes(b blockID) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -12,12 +12,12 @@ type janitor struct {
 	mu    sync.Mutex
 	tasks []task // guarded by mu
 
-	wake    chan struct{} // has room for one
+	wake    chan struct{} // capacity 1
 	stop    chan struct{} // ends the pager, too
 	stopped chan struct{}
 }
 
-// task deletes something. After an error it is called again, and goes on.
+// task is a background deletion. After an error it is called again and resumes.
 type task func() error
 
 func (j *janitor) init() {
@@ -43,7 +43,7 @@ func (j *janitor) end() {
 	<-j.stopped
 }
 
-// add has t done soon.
+// add schedules t.
 func (j *janitor) add(t task) {
 	j.mu.Lock()
 	j.tasks = append(j.tasks, t)
@@ -74,7 +74,8 @@ func (j *janitor) run(s *Store) {
 	}
 }
 
-// work does the tasks. One that fails, as on a full disk, goes to the end, and the rest waits for the next look.
+// work runs the tasks. A failed task, as on a full disk, moves to the end of the list, and the rest
+// wait for the next tick.
 func (j *janitor) work() error {
 	for {
 		j.mu.Lock()

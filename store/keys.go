@@ -54,8 +54,8 @@ func parseDesc(b []byte) block.Desc {
 	}
 }
 
-// appendBlockKey appends the key of the block d. Epoch counts only for spilled blocks: it keeps those of this run apart from
-// those of earlier runs, which are void and may still be on their way out.
+// appendBlockKey appends the key of the block d. epoch is used only for spilled blocks. It
+// separates those of this run from obsolete ones of earlier runs, which may still await deletion.
 func appendBlockKey(buf []byte, epoch, queue uint64, d block.Desc) []byte {
 	if d.Spill {
 		buf = append(buf, prefixSpill)

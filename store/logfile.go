@@ -38,7 +38,7 @@ type logEntry struct {
 	key      []byte // without version
 	version  uint64
 	value    []byte
-	raw      []byte // all of it
+	raw      []byte // the whole encoded entry
 }
 
 // entryHeader has the lengths of an entry's header, key and value.
@@ -67,7 +67,8 @@ func parseEntryHeader(b []byte) (h entryHeader, ok bool) {
 	return entryHeader{int64(at), int64(lens[0]), int64(lens[1])}, ok
 }
 
-// parseLogEntry reads the entry at the start of b. sound is false if the checksum is wrong: then the fields may be.
+// parseLogEntry reads the entry at the start of b. If sound is false, the checksum is wrong and the
+// fields cannot be trusted.
 func parseLogEntry(b []byte) (e logEntry, sound, ok bool) {
 	h, ok := parseEntryHeader(b)
 	if !ok || int64(len(b)) < h.entryLen() {
@@ -135,8 +136,8 @@ func appendLogEntry(buf []byte, e logEntry, meta byte) []byte {
 	return binary.BigEndian.AppendUint32(buf, crc32.Checksum(buf[at:], castagnoli))
 }
 
-// withFile calls f with the content of a file up to its first hole, if the file exists. The content is mapped, and what the disk
-// cannot deliver is an error.
+// withFile maps a file up to its first hole and calls f with the content, if the file exists. An
+// I/O fault is returned as an error.
 func withFile(name string, f func(b []byte) error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	b, unmap, err := mapFile(name)

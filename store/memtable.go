@@ -6,14 +6,15 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-// memtable knows when Badger may take another memtable. Badger does so at the begin of a transaction, if it finds the one in use full;
-// then it makes a table of the former, and syncs that and its entry in the MANIFEST by itself. So all keys in it become
-// durable, whether their values are or not. The committer has the values synced before, and makes the change happen there and
-// then (see turn), since it cannot see how full Badger finds a memtable.
+// memtable estimates how full Badger's memtable is, which Badger does not expose. If a transaction
+// finds it full, Badger flushes it to a table and syncs that, which makes its keys durable whether
+// or not their values are. Before this can happen, the committer syncs the values and forces the
+// rotation itself.
 type memtable struct {
-	id   uint64 // number of the one that is counted
+	id   uint64 // file number of the current memtable
 	size int64
-	// tree and log are at least what Badger counts for the nodes of the memtable and for its log; full when one of them reaches size.
+	// tree and log are upper bounds on the bytes that Badger counts for the skip list and the
+	// write-ahead log. The memtable may be full when either reaches size.
 	tree, log int64
 }
 
@@ -33,14 +34,13 @@ func (m *memtable) add(n, bytes int64) {
 	m.log += logBytes(n, bytes)
 }
 
-// logBytes returns at least what such a transaction takes in the memtable's log.
+// logBytes returns an upper bound on the size of such a transaction in the memtable's log.
 func logBytes(n, bytes int64) int64 { return bytes + n*(pointerLen+logEntryBytes) + logCommit }
 
 // full says that the next transaction may find the memtable full.
 func (m *memtable) full() bool { return max(m.tree, m.log) >= m.size }
 
-// turned reports whether the memtable in use, which has the number id, is another one than at the last
-// call, and begins to count anew then.
+// rotated reports whether id is a new memtable, and resets the counts if so.
 func (m *memtable) turned(id uint64) bool {
 	if id == m.id {
 		return false
@@ -49,7 +49,7 @@ func (m *memtable) turned(id uint64) bool {
 	return true
 }
 
-// turn has Badger take another memtable, once the present one and its values are durable.
+// rotate syncs the current memtable and its values, and then forces Badger to start a new one.
 func (c *committer) turn() error {
 	if err := c.syncValues(); err != nil {
 		return err
@@ -68,7 +68,8 @@ func (c *committer) turn() error {
 	}
 	m := c.s.memtable
 	for range m.size/padKeyLen + 2 {
-		// A short entry has Badger look whether the memtable is full, a long one fills it. Both are tombstones, which no compaction keeps.
+		// A short entry makes Badger check whether the memtable is full; a long one fills it. Both
+		// are tombstones, which compaction drops.
 		for _, length := range []int{padKeyLenMin, padKeyLen} {
 			if err := c.pad(length); err != nil {
 				return err

@@ -12,19 +12,19 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// mover makes files of the value log dead that are mostly garbage, the oldest first, by writing their live blocks again. It
-// belongs to the janitor's goroutine.
+// mover empties value-log files that are mostly garbage, oldest first, by rewriting their live
+// blocks. It belongs to the janitor.
 type mover struct {
-	last string // the file that was looked at last
+	last string // the last file inspected
 }
 
 const (
-	moveFiles = 64      // looked at in one step, at most
-	moveRatio = 0.5     // of a file that may be live when its blocks are moved
-	moveBytes = 1 << 20 // written by one op, so that the commits of the queues are not held up
+	moveFiles = 64      // most files inspected in one step
+	moveRatio = 0.5     // largest live share of a file that is emptied
+	moveBytes = 1 << 20 // bytes in one op; small, so that the commits of queues are not delayed
 )
 
-// moving is the owner of an opMove: entries of the value log that were live when they were looked at.
+// moving owns an opMove. Its entries were live when their file was inspected.
 type moving struct {
 	rawDelete
 	entries []moved
@@ -39,8 +39,8 @@ type moved struct {
 
 func (m *moving) Claim(*block.Op) bool { return true }
 
-// step looks at some files, going on where the last step ended, and empties those that are mostly garbage, until budget bytes
-// are written.
+// step inspects the next files and empties those that are mostly garbage, until it has written
+// budget bytes.
 func (m *mover) step(s *Store, budget int64) error {
 	names, err := numbered(s.values, ".vlog")
 	if err != nil {
@@ -71,12 +71,12 @@ func (m *mover) step(s *Store, budget int64) error {
 	return nil
 }
 
-// inspection is what is found in a value-log file.
+// inspection describes the contents of a value-log file.
 type inspection struct {
 	live []moved
 	size int64 // bytes of the live entries
 	end  int64 // of the last entry
-	dead bool  // nothing is live, nothing is damaged, and nothing is behind the last entry
+	dead bool  // no live entry, no damage and no trailing bytes
 }
 
 // inspect finds out what is live in a value-log file that Badger no longer writes to. What is dead stays dead.
@@ -98,9 +98,9 @@ func (s *Store) inspect(name string) (in inspection, err error) {
 	return in, err
 }
 
-// empty moves the live entries of a file away if they are few enough and fit in the budget, and returns their bytes. A file
-// without any gives its space back at once: Badger does so only if it has counted its garbage, and a crash makes it
-// forget some.
+// empty moves the live entries out of a file if they are few and fit the budget, and returns their
+// size. It frees a file without live entries at once: Badger relies on its garbage counts, and a
+// crash loses some of them.
 func (m *mover) empty(s *Store, name string, budget int64) (bytes int64, err error) {
 	in, err := s.inspect(name)
 	switch {
@@ -117,7 +117,7 @@ func (m *mover) empty(s *Store, name string, budget int64) (bytes int64, err err
 	return s.moveEntries(in.live)
 }
 
-// moveEntries has the committer write entries again, and returns their bytes.
+// moveEntries rewrites entries through the committer and returns their size.
 func (s *Store) moveEntries(live []moved) (bytes int64, err error) {
 	for len(live) > 0 {
 		n, batch := 0, 0
@@ -155,8 +155,8 @@ func (s *Store) versionOf(key []byte) (uint64, error) {
 	return item.Version(), nil
 }
 
-// move writes the entries of op again that nobody has deleted or replaced meanwhile. The committer is the only writer, so
-// nothing comes between the look and the write.
+// move rewrites the entries of op that were not deleted or replaced meanwhile. The committer is the
+// only writer, so the check and the write are atomic.
 func (c *committer) move(op *moving) error {
 	for _, e := range op.entries {
 		v, err := c.s.versionOf(e.key)

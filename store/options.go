@@ -20,8 +20,9 @@ const (
 	SyncAlways SyncMode = "always"
 	// SyncInterval syncs every Options.Interval; a power cut loses what was confirmed since, and nothing older. A killed process loses nothing.
 	SyncInterval SyncMode = "interval"
-	// SyncOS leaves it to the operating system when data reaches the disk: a power cut loses what that has not written yet, normally half a
-	// minute. See the package's documentation for what that means for older messages. A killed process loses nothing.
+	// SyncOS leaves write-back to the operating system. A power cut normally loses the last half
+	// minute; the package comment describes the risk to older messages. A killed process loses
+	// nothing.
 	SyncOS SyncMode = "os"
 )
 
@@ -39,7 +40,7 @@ type Options struct {
 	// files that are mostly garbage, the rest for Badger to flush a memtable and compact. Deletions go on below the floor,
 	// down to a quarter of it.
 	MinFree int64
-	// LazyInterval is how long lazy ops wait for company: default 100 ms, at most 10 s.
+	// LazyInterval is how long lazy ops wait for another commit: default 100 ms, at most 10 s.
 	LazyInterval time.Duration
 	// MaxCommit is the number of bytes after which a group commit is closed: 64 KiB to 64 MiB, default 8 MiB. A single
 	// larger op has a commit of its own.
@@ -49,27 +50,27 @@ type Options struct {
 	MemTable int64
 	// ValueFile is the size of a value-log file in bytes: 16 MiB to 1 GiB, default 32 MiB. It is the unit of reclaim.
 	ValueFile int64
-	// Inline is the size in bytes from which a block goes to the value log instead of the LSM tree: 64 bytes to 64 KiB,
-	// default 256 bytes.
+	// Inline is the smallest value, in bytes, that goes to the value log instead of the tree: 64
+	// bytes to 64 KiB, default 256 bytes.
 	Inline int
 	// Slack is the number of garbage bytes in the value log that is left alone while the store is busy: default 192 MiB.
 	Slack int64
 	// Logger is slog.Default() by default.
 	Logger *slog.Logger
-	// OnCorrupt, if set, is called besides a log line for every block that was found damaged, with the id of its queue and
-	// its first offset. It is called from the goroutine that found it and must not block.
+	// OnCorrupt, if set, is called with the queue ID and first offset of each damaged block, which
+	// is also logged. It runs on the goroutine that found the damage and must not block.
 	OnCorrupt func(queue, base uint64, err error)
 	// Replicated, if set, reports whether the owner of a queue can fetch its blocks from other nodes.
 	// Damage to those is counted apart, and Scrub skips them.
 	Replicated func(queue uint64) bool
 
-	// look is how often the janitor looks at the disk, 1 s; tests make it shorter.
+	// tick is the period of the janitor and the compactor, 1 s; tests shorten it.
 	look time.Duration
 	// keysLag is how long commits may sync the value log alone, 100 ms; tests make it longer.
 	keysLag time.Duration
-	// datasync is the function of that name; tests note what it makes durable.
+	// datasync syncs a file; tests replace it to record what is durable.
 	datasync func(*os.File) error
-	// suffer is told of Badger's errors.
+	// reportTrouble receives Badger's errors.
 	suffer func(error)
 }
 
@@ -182,8 +183,8 @@ func (o *Options) badger(lsm, values string) badger.Options {
 // formatVersion is the version of the keys and values; Badger refuses to open a directory of another one.
 const formatVersion = 1
 
-// badgerLog passes Badger's warnings and errors on. Its informational lines are about its own tables and files and interest
-// nobody who operates a broker. Values that it cannot read are reported by Load, by queue and offset.
+// badgerLog forwards Badger's warnings and errors, and drops its informational lines. Unreadable
+// values are logged at debug level only, because Load reports them with queue and offset.
 type badgerLog struct {
 	l      *slog.Logger
 	suffer func(error) // may be nil

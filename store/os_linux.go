@@ -61,7 +61,7 @@ func mapFile(name string) (b []byte, unmap func(), err error) {
 	return b, func() { _ = unix.Munmap(b) }, nil
 }
 
-// punch gives the disk space of a file back from an offset on; reading there gives zeros.
+// punch deallocates a range of a file, which then reads as zeros.
 func punch(name string, from, to int64) error {
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {

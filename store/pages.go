@@ -12,7 +12,7 @@ const releaseAfter = 32 << 20
 // of the process until the kernel needs it; a backlog that passes through would show in full.
 type pager struct {
 	touched atomic.Int64  // bytes since the last release
-	due     chan struct{} // has room for one
+	due     chan struct{} // capacity 1
 	stopped chan struct{}
 }
 
@@ -28,7 +28,7 @@ func (p *pager) touch(n int) {
 	}
 }
 
-// start begins the work, which ends with stop.
+// start runs the pager until stop is closed.
 func (p *pager) start(s *Store, stop <-chan struct{}) {
 	p.due, p.stopped = make(chan struct{}, 1), make(chan struct{})
 	go func() {
@@ -44,11 +44,11 @@ func (p *pager) start(s *Store, stop <-chan struct{}) {
 	}()
 }
 
-// releasePages gives back the memory of value-log pages that reads and writes have mapped. The data stays in the page cache.
+// releasePages removes value-log pages from the resident set. The data stay in the page cache.
 //
-// No mapping may go away meanwhile. Badger maps only the newest file anew, when it is full, and that is left alone. It unmaps
-// a file when it removes it after a collection, which holds files for reading, or when the last iterator is closed after
-// one, and iterators hold it, too. Close waits for this goroutine first.
+// No mapping may disappear meanwhile. Badger remaps only the newest file, which is skipped. It
+// unmaps a file during garbage collection or when the last iterator closes; both hold s.files for
+// reading. Close waits for the pager first.
 func (s *Store) releasePages() {
 	s.files.Lock()
 	defer s.files.Unlock()

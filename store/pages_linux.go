@@ -10,12 +10,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// releasePages drops the page table entries of the shared file mappings of this process of files in dir
-// that pick accepts. The pages stay in the page cache, dirty or not, and the next access maps them again; so this is
-// harmless to whoever uses the mapping.
+// releasePages drops the page table entries of this process's shared mappings of the files in dir
+// that pick accepts. The pages stay in the page cache, dirty or not, and the next access maps them
+// again.
 //
-// The caller must see to it that no accepted mapping is removed meanwhile: the address range could be in use for something
-// else by the time the kernel is told, and private memory would be lost.
+// The caller must ensure that no accepted mapping is removed meanwhile. Its address range could be
+// reused for private memory, whose contents would be lost.
 func releasePages(dir string, pick func(path string) bool) error {
 	// The kernel lists absolute paths without symbolic links. pick gets them as the caller spells dir.
 	d, err := os.Open(dir)

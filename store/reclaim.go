@@ -14,29 +14,29 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// How space comes back
+// Reclaiming space
 //
-// A deleted block stays in its value-log file. Badger counts it as garbage of that file only when a compaction drops the
-// block's key, and a collection (RunValueLogGC) removes a file by what was counted. The janitor knows how much is garbage,
-// as the size of the files less the live bytes, and makes both happen when there is enough of it:
+// A deleted block stays in its value-log file. Badger counts it as garbage only when a compaction
+// drops its key, and garbage collection (RunValueLogGC) removes files by these counts. The janitor
+// computes the real garbage as file size minus live bytes. When there is too much:
 //
-//   - It has the memtable flushed by filling it up (see opPad): deletions that sit in a half-full memtable of a quiet node
-//     would otherwise never be compacted.
-//   - It collects dead files, in which everything is garbage. Blocks live about as long as their neighbours, so this is the
-//     normal case, and it copies nothing.
-//   - Only if that leaves too much it moves the live rest out of files that are mostly garbage (move.go), which makes
-//     them dead.
+//   - It forces a flush by padding the memtable (opPad). On a quiet node, deletions would otherwise
+//     never be compacted.
+//   - It collects dead files, which hold only garbage. This copies nothing and is the normal case,
+//     because neighbouring blocks have similar lifetimes.
+//   - If too much remains, it moves the live entries out of files that are mostly garbage
+//     (move.go).
 //
-// Badger can collect files with a live rest itself, but then it copies an entry whenever its key is in the tree with the
-// same version, even when a tombstone lies above; if a compaction drops the tombstone with the old entry before the copy is
-// flushed, the block is back from the dead. It also takes no notice of what is behind a damaged entry.
+// Badger must never collect a file with live entries. It copies any entry whose key and version are
+// in the tree, even below a tombstone. If a compaction drops that tombstone before the copy is
+// flushed, the deleted block reappears. It also ignores everything after a damaged entry.
 
 const (
-	padEvery   = 2 // steps between fillings, at least
+	padEvery   = 2 // minimum steps between paddings
 	stuckLimit = 3 // steps without progress after which live blocks are moved
 )
 
-// reclaim is the janitor's knowledge about the disk; it belongs to the janitor's goroutine.
+// reclaim is the janitor's state for reclaiming space.
 type reclaim struct {
 	s       *Store
 	written int64 // Stats.Bytes at the last step
@@ -46,7 +46,7 @@ type reclaim struct {
 	mover   mover
 }
 
-// step looks at the disk once and does what is due.
+// step measures the disk use and reclaims space if needed.
 func (r *reclaim) step() error {
 	s := r.s
 	used, err := s.diskUse()
@@ -83,7 +83,7 @@ func (r *reclaim) step() error {
 		}
 		r.deleted, r.padded = d, time.Now()
 		if s.FreeBytes() < s.opt.MinFree/2 {
-			return nil // the filling and the table made of it take space first
+			return nil // the padding and its table need space before they free any
 		}
 		return s.pad()
 	}
@@ -181,8 +181,8 @@ func (r *reclaim) collectOne() (bool, error) {
 	return err == nil, err
 }
 
-// settle makes durable what was written so far. It comes before a dead file gives its space back: its live blocks may have been written
-// again elsewhere a moment ago, and a power cut must not take both.
+// forceSync makes all writes so far durable. It must precede freeing a file: its live blocks may
+// just have been rewritten, and a power cut must not lose both copies.
 func (s *Store) settle() error {
 	r := &rawDelete{done: make(chan error, 1)}
 	s.Submit(&block.Op{Kind: block.OpSync, Owner: r})
@@ -199,7 +199,7 @@ func (s *Store) pad() error {
 	return <-r.done
 }
 
-// use is what the store takes on disk, in bytes.
+// use is the store's disk usage in bytes.
 type use struct{ all, values int64 }
 
 func (s *Store) diskUse() (u use, err error) {

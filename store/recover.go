@@ -11,8 +11,9 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// recover reads all keys. It fills s.recovered, s.live and c.gone, and returns the keys of what is void: blocks without a
-// persistent record, blocks that a longer one replaced, bitmaps without a block, damaged states.
+// recover reads all keys and fills s.recovered, s.live and c.gone. It returns the obsolete keys:
+// blocks without a persistent record, blocks that a longer one replaced, bitmaps without a block,
+// and damaged states.
 func (s *Store) recover(c *committer, clean bool) (void [][]byte, err error) {
 	s.recovered = map[uint64]*block.Recovered{}
 	get := func(queue uint64) *block.Recovered {
@@ -193,8 +194,8 @@ func (s *Store) eachKey(prefix, from []byte, f func(*badger.Item) error) error {
 	return nil
 }
 
-// Recovered returns what the log knew of each queue when it was opened, by queue id. Queues of which nothing was stored are
-// missing. The map and what it refers to belong to the caller after the first call; later calls return the same.
+// Recovered returns the state that Open found for each queue with stored data, by queue ID. The
+// caller owns the map; every call returns the same one.
 func (s *Store) Recovered() map[uint64]*block.Recovered {
 	s.crashed.Store(false)
 	return s.recovered

@@ -28,14 +28,14 @@ import (
 //	              in the table itself, are lost, and blocks may be restored that were consumed before.
 //	MANIFEST      it is written anew with all tables that are there.
 
-// damage collects what was found.
+// damage collects the findings of the checks in Open.
 type damage struct {
-	found  bool   // anything
-	index  bool   // keys are lost, so that blocks have to be looked for in the value log
+	found  bool   // any damage was found
+	index  bool   // keys are lost, so the value log must be searched for blocks
 	after  uint64 // with index: no key up to this version is lost
 	synced uint64 // the last version that is known to have been synced
 	marked bool   // the mark of the last sync is intact
-	turned bool   // Badger has taken another memtable since that sync
+	turned bool   // Badger has started a new memtable since that sync
 }
 
 // tornWrites is logged for holes that an ordinary power cut leaves.
@@ -44,7 +44,7 @@ const tornWrites = "store: writes after the last known sync are incomplete"
 // ErrBeyondRepair says that Badger cannot open the files even after their repair.
 var ErrBeyondRepair = errors.New("the files of messages are damaged beyond repair")
 
-// damageRemedy is what to do then.
+// damageRemedy is the advice that accompanies ErrBeyondRepair.
 const damageRemedy = "move the directory away, and restore the messages from a backup (brokerctl backup restore)"
 
 // openManaged is replaced by tests.

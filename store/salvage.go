@@ -11,11 +11,12 @@ import (
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
-// The salvage mark is a file that exists from before a lost table is forgotten until its blocks are restored, so that a start that is cut
-// off in between is made up for by the next one. It holds damage.after; an empty file means 0.
+// The salvage mark is a file that is created before lost keys are given up and removed once their
+// blocks are restored, so that the next start resumes an interrupted salvage. It holds
+// damage.after; an empty file means 0.
 const salvageName = "SALVAGE"
 
-// resumeSalvage notes in d if the last start was to restore blocks and did not come to the end.
+// resumeSalvage notes in d that the last start left a salvage unfinished, if it did.
 func (s *Store) resumeSalvage(d *damage) error {
 	b, err := os.ReadFile(filepath.Join(s.opt.Dir, salvageName))
 	if d.index = err == nil; len(b) == 8 {
@@ -40,9 +41,9 @@ func (s *Store) endSalvage() error {
 	return durable.SyncDir(s.opt.Dir)
 }
 
-// salvage puts every block of the value log back whose key is not in the tree in any version, not even as deleted. Among
-// them are blocks that were deleted so long ago that their tombstones are gone; they are delivered again. To lose
-// messages would be worse. Only versions greater than after are looked at.
+// salvage restores every block of the value log that is newer than version after and has neither a
+// key nor a tombstone in the tree. This includes deleted blocks whose tombstones were compacted
+// away. They are redelivered, which is better than losing messages.
 func (c *committer) salvage(after uint64) error {
 	s := c.s
 	restored, err := c.restore(0, func(e logEntry) bool {

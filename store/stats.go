@@ -13,16 +13,16 @@ type Stats struct {
 	Ops     int64 // ops completed, with or without success
 	Bytes   int64 // bytes of blocks written
 	Loads   int64 // blocks loaded
-	Corrupt int64 // damaged blocks met, without those of Options.Replicated
+	Corrupt int64 // damaged blocks found, excluding those of Options.Replicated
 	Damaged int64 // damaged places in files
 	Scrubs  int64 // complete passes of Scrub
 
-	CorruptCopies int64 // damaged blocks of Options.Replicated met
+	CorruptCopies int64 // damaged blocks of Options.Replicated found
 	KeysLost      bool  // Open found that keys are lost, so blocks of any queue may be missing
 	BadTable      bool  // Scrub found a damaged table, which only Open repairs
 
 	Live int64 // gauge: bytes of stored blocks in the value log
-	Disk int64 // gauge: bytes the directory takes on disk, as of the last look some seconds ago
+	Disk int64 // gauge: disk usage of the directory at the janitor's last tick
 	Free int64 // gauge: free bytes in the file system
 
 	GCRuns  int64 // value-log files reclaimed
@@ -66,8 +66,8 @@ func (s *Store) Stats() Stats {
 	return st
 }
 
-// FreeBytes returns the bytes that can still be written in the file system of the store. It asks the system; if that fails, it
-// returns what the last commit found.
+// FreeBytes returns the free space of the store's file system. If the system call fails, it returns
+// the value from the last commit.
 func (s *Store) FreeBytes() int64 {
 	free, err := durable.FreeBytes(s.opt.Dir)
 	if err != nil {

@@ -37,7 +37,7 @@ const filePerm = 0o666
 // maxKeyLen is the length of the longest key.
 const maxKeyLen = 1 + 1 + 16 + descLen + 4
 
-// Store is the log of a node. Its methods are safe for concurrent use.
+// Store is a node's on-disk [block.Log]. Its methods are safe for concurrent use.
 type Store struct {
 	opt      Options
 	db       *badger.DB
@@ -46,7 +46,7 @@ type Store struct {
 	epoch    uint64 // distinguishes the spilled blocks of this run
 	in       intake
 	version  atomic.Uint64 // of the last transaction
-	memtable *memtable     // the committer's
+	memtable *memtable     // owned by the committer
 	mark     syncMark
 
 	// Badger's limits for one transaction, with a margin for the anchor and the marker that it adds.
@@ -54,8 +54,8 @@ type Store struct {
 	maxBytes   int64
 
 	recovered map[uint64]*block.Recovered
-	// crashed says that the last run did not close the log in order, and that nobody has taken over the queues since: then it must
-	// not count as closed in order after this run either.
+	// crashed is set from an unclean start until Recovered is called. Close writes no clean mark
+	// while it is set, because the queues have not yet learned of the crash.
 	crashed atomic.Bool
 	live    atomic.Int64 // bytes of stored blocks in the value log
 
@@ -81,15 +81,14 @@ type Store struct {
 	broken   atomic.Pointer[error] // a sync failed
 	trouble  atomic.Pointer[trouble]
 	closing  sync.Once
-	done     chan struct{} // closed when everything is, after closeErr was set
+	done     chan struct{} // closed when Close has finished and closeErr is set
 	closeErr error
 }
 
-// Open opens the log in opt.Dir, creates it if there is none, and recovers what it knows about queues. The error names the
-// directory and the reason.
+// Open opens or creates the store in opt.Dir and recovers the state of the queues.
 //
-// Damaged files do not keep it from opening as long as anything can be read: what was lost is logged and reported to
-// Options.OnCorrupt where the block is known.
+// It repairs damaged files as far as possible. Losses are logged, and reported to Options.OnCorrupt
+// if the block is known.
 func Open(opt Options) (*Store, error) {
 	if err := opt.Validate(); err != nil {
 		return nil, err
@@ -158,7 +157,8 @@ func (s *Store) open() error {
 	return nil
 }
 
-// start makes the committer, restores blocks from the value log if their keys were lost, and reads what there is. void are keys to delete.
+// start creates the committer, restores blocks whose keys were lost, and recovers the queues. It
+// returns the obsolete keys in void.
 func (s *Store) start(clean bool, d damage) (_ *committer, void [][]byte, err error) {
 	c := &committer{s: s, gone: map[blockID]struct{}{}}
 	if c.keyLog, err = openActiveLog(s.opt.Dir, keyLogName); err != nil {
@@ -211,7 +211,7 @@ func (s *Store) Submit(op *block.Op) {
 	}
 }
 
-// refuse fails what nobody will write any more.
+// refuse fails the ops that were submitted after the committer ended.
 func (s *Store) refuse() {
 	for op := s.in.take(); op != nil; {
 		next := op.Next
@@ -222,10 +222,11 @@ func (s *Store) refuse() {
 	}
 }
 
-// Load reads the records of a stored block. The result is the caller's. An error wraps block.ErrCorrupt when the stored bytes
-// are damaged or missing; it was logged and reported then, unless they were deleted, or are
-// replicated and have no key. After others, which say that the disk does not deliver them for the
-// moment, the caller asks again.
+// Load reads the records of a stored block. The caller owns the result.
+//
+// The error wraps block.ErrCorrupt if the bytes are damaged or missing. That is logged and
+// reported, unless the block was deleted, or is replicated and has no key. Other errors but
+// ErrClosed are temporary I/O faults, and the caller should retry.
 func (s *Store) Load(queue uint64, d block.Desc) ([]byte, error) {
 	s.loading.RLock()
 	defer s.loading.RUnlock()
@@ -332,7 +333,8 @@ func (s *Store) readKey(buf, key []byte) ([]byte, error) {
 	return nil, err
 }
 
-// deleted tells whether d was deleted a moment ago, while somebody was about to read it. Later its key leaves no trace.
+// deleted reports whether d has a tombstone, as when a deletion races with a Load. Compaction
+// removes the tombstone later.
 func (s *Store) deleted(queue uint64, d block.Desc) bool {
 	txn := s.db.NewTransactionAt(math.MaxUint64, false)
 	defer txn.Discard()
@@ -379,9 +381,12 @@ func (s *Store) liveBytes(key []byte) int64 {
 	return 0
 }
 
-// Close ends the store: everything submitted is written, synced and completed, and the directory is marked as cleanly
-// closed, unless it was not before and nobody has asked for what was Recovered. It waits for Loads that are running; later ones, and ops submitted later, fail with ErrClosed. If ctx ends first,
-// Close returns its error and the rest goes on in the background. All calls return the same result.
+// Close writes, syncs and completes all submitted ops and waits for running Loads. Later ops and
+// Loads fail with ErrClosed. It marks the directory as cleanly closed, unless the previous run
+// crashed and Recovered was never called.
+//
+// If ctx ends first, Close returns its error and closing continues in the background. It may be
+// called repeatedly.
 func (s *Store) Close(ctx context.Context) error {
 	s.closing.Do(func() { go s.close() })
 	select {
@@ -413,7 +418,7 @@ func (s *Store) close() {
 	}
 }
 
-// The clean mark is a file that exists while the store is closed and was closed in order.
+// The clean mark is a file that exists from a graceful Close to the next Open.
 const cleanName = "CLEAN"
 
 var cleanText = []byte("brokerd store, closed in order\n")

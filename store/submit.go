@@ -13,14 +13,14 @@ const (
 	// opPad fills the memtable up, so that it is flushed and its deletions are compacted. The filling is tombstones of long
 	// keys, which no compaction keeps.
 	opPad
-	// opMove writes blocks again that are still as they were, see moving.
+	// opMove rewrites live entries of the value log; its owner is a *moving.
 	opMove
 )
 
-// rawDelete deletes keys as they stand. It is the owner of its op.
+// rawDelete owns an internal op, and holds the keys that an opRaw deletes.
 type rawDelete struct {
 	keys [][]byte
-	done chan error // has room for one
+	done chan error // capacity 1
 }
 
 func (r *rawDelete) Claim(*block.Op) bool        { return true }
@@ -28,14 +28,13 @@ func (r *rawDelete) Done(_ *block.Op, err error) { r.done <- err }
 func (r *rawDelete) op() *block.Op               { return &block.Op{Kind: opRaw, Owner: r} }
 func newRawDelete(keys [][]byte) *rawDelete      { return &rawDelete{keys: keys, done: make(chan error, 1)} }
 
-// intake has the ops that were submitted and not taken by the committer.
+// intake holds the submitted ops that the committer has not collected yet.
 type intake struct {
 	ops  mpsc.Queue[block.Op, *block.Op]
-	wake chan struct{} // has room for one
+	wake chan struct{} // capacity 1
 }
 
-// push adds op. It wakes the committer only for the first op: that wake-up is on its way for those behind it, and the committer always takes
-// everything.
+// push adds op. Only a push to an empty intake wakes the committer, which always takes all ops.
 func (q *intake) push(op *block.Op) {
 	if q.ops.Push(op) {
 		select {

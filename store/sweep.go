@@ -13,7 +13,8 @@ import (
 // queues are not held up by it.
 const sweepBatch = 256
 
-// opDrop is submitted by DropQueue; its completion says that everything before it was written.
+// dropped owns the op that DropQueue submits. Its completion shows that all earlier ops are
+// written.
 type dropped struct {
 	s     *Store
 	queue uint64
@@ -24,15 +25,17 @@ func (d *dropped) Done(*block.Op, error) {
 	d.s.janitor.add(func() error { return d.s.sweepQueue(d.queue) })
 }
 
-// DropQueue deletes everything of a queue in the background, after all ops submitted before. Nothing must be submitted for
-// the queue afterwards. If the node goes down before the end, DropUnknown does the rest at the next start.
+// DropQueue deletes all data of a queue in the background, after the ops already submitted. No op
+// may be submitted for the queue afterwards. If the node stops first, DropUnknown finishes the work
+// at the next start.
 func (s *Store) DropQueue(queue uint64) {
 	// Lazy: it needs a place in the order of ops, but no sync.
 	s.Submit(&block.Op{Kind: block.OpDelete, Queue: queue, Lazy: true, Owner: &dropped{s, queue}})
 }
 
-// DropUnknown deletes in the background everything of those recovered queues that known rejects, and removes them from
-// Recovered. It is called once, at start-up, before the queues are used. known is called on the caller's goroutine.
+// DropUnknown drops the recovered queues for which known returns false, and removes them from
+// Recovered. Call it once at startup, before the queues are used. known runs on the caller's
+// goroutine.
 func (s *Store) DropUnknown(known func(queue uint64) bool) {
 	for queue := range s.recovered {
 		if !known(queue) {
@@ -101,8 +104,8 @@ func (s *Store) sweep(prefix, end []byte) error {
 	}
 }
 
-// deleteKeys deletes keys through the committer and waits until they are. It gives up when the janitor is told to end. After an error
-// it returns those that are left.
+// deleteKeys deletes keys through the committer and waits for the result. It stops early when the
+// janitor stops. With an error it returns the remaining keys.
 func (s *Store) deleteKeys(keys [][]byte) (left [][]byte, err error) {
 	for len(keys) > 0 {
 		n := min(len(keys), sweepBatch)

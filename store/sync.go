@@ -12,18 +12,19 @@ import (
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
-// syncer makes durable what Badger wrote through its memory maps, by descriptors of its own. It belongs to the committer.
+// syncer syncs Badger's memory-mapped logs through its own file descriptors. It belongs to the
+// committer.
 //
-// Badger puts a memtable's log (*.mem) and the newest value-log file (*.vlog) in use one after the other. Between two syncs a
-// commit can rotate either, and data of that commit may be in the old file, so the old one is synced once more before it is
-// let go. A memtable log that is gone by the time it would be opened was flushed to a table, which Badger has synced, as is
-// the table's entry in the MANIFEST.
+// A commit can rotate the memtable's log (*.mem) or the value log (*.vlog) and leave data in the
+// old file, so that file is synced once more before it is closed. A memtable log that has already
+// disappeared was flushed to a table, which Badger has synced along with the MANIFEST.
 type syncer struct {
 	mem, values logs
 	datasync    func(*os.File) error
 }
 
-// logs are the files of one kind in one directory, which stays open: a process that has no descriptors left can go on storing.
+// logs tracks the log files of one kind. The directory stays open, so that commits continue when
+// the process runs out of descriptors.
 type logs struct {
 	dir    *os.File
 	ext    string

@@ -7,16 +7,17 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// trouble is what the store suffers from, and when that showed last.
+// trouble is a current, possibly temporary failure and the time when it last occurred.
 type trouble struct {
 	err  error
 	last time.Time
 }
 
-// healed is how many looks of the janitor must pass without a sign of trouble before it counts as over.
+// quietTicks is how many janitor ticks must pass without a failure before trouble is cleared.
 const healed = 3
 
-// suffer notes that something has failed that will be tried again, or that clients were refused for. Trouble that begins is logged.
+// reportTrouble records a failure that will be retried or for which an op was refused. Only the
+// first of a series is logged.
 func (s *Store) suffer(err error) {
 	if err == nil || errors.Is(err, errEnding) || errors.Is(err, ErrClosed) {
 		return
@@ -30,7 +31,7 @@ func (s *Store) suffer(err error) {
 	}
 }
 
-// heal ends trouble that has not shown for a while, if the store can write now.
+// clearTrouble ends trouble that has not recurred for quietTicks, if the store can write now.
 func (s *Store) heal() {
 	t := s.trouble.Load()
 	if t == nil || time.Since(t.last) < healed*s.opt.look || s.FreeBytes() < s.opt.MinFree || s.settle() != nil {
@@ -41,8 +42,8 @@ func (s *Store) heal() {
 	}
 }
 
-// Trouble returns what keeps the store from storing or from giving space back, nil if there is nothing. It wraps ErrBroken if only a
-// restart helps.
+// Trouble returns the error that keeps the store from writing or reclaiming space, or nil. It wraps
+// ErrBroken if only a restart helps.
 func (s *Store) Trouble() error {
 	if err := s.broken.Load(); err != nil {
 		return *err

@@ -2,13 +2,12 @@ package deadletter
 
 import "github.com/brokerd/brokerd/amqp/wire"
 
-// Cycle reports whether a dead message must not enter the named queue, because it was there before and came back without anybody
-// rejecting it: it would go round for ever. properties are those that [Letter] returned, so that its latest death, which was for
-// reason, counts as well; the copy for that queue is to be dropped.
+// Cycle reports whether sending a dead letter to queue would close a loop that contains no
+// rejection. The caller drops the copy for that queue. properties must come from [Letter], so that
+// they include the latest death, whose cause is reason.
 //
-// From the latest death back to the latest one in the queue none may be a rejection; a message that was just rejected, or has not
-// died in the queue, is in no cycle. Nor is one with an x-death that is not a list of deaths up to there, as only a client can
-// have made that.
+// Cycle walks x-death from the latest death back to the latest one in queue. It returns false if it
+// meets a rejection or a malformed entry, or if the message never died in queue.
 func Cycle(properties []byte, queue string, reason Reason) bool {
 	if reason == Rejected {
 		return false

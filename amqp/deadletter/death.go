@@ -13,7 +13,7 @@ type Reason uint8
 
 const (
 	Rejected      Reason = iota + 1 // basic.reject or basic.nack without requeue
-	Expired                         // its time to live is over
+	Expired                         // its time to live has ended
 	MaxLen                          // the queue is full
 	DeliveryLimit                   // returned too often
 )
@@ -36,12 +36,12 @@ func (r Reason) String() string {
 // Death is one entry of the x-death header: what happened to a message in one queue for one reason.
 type Death struct {
 	Queue  string
-	Reason string // that of a [Reason], unless a client made it up
+	Reason string // the text of a [Reason], unless a client wrote the entry
 	// Exchange and RoutingKeys are what the message was published with before its first death of this kind; CC included, BCC not.
 	Exchange    string
 	RoutingKeys []string
 	Count       int64  // deaths of this kind
-	Time        uint64 // of the first of them, Unix seconds
+	Time        uint64 // time of the first such death, Unix seconds
 	// OriginalExpiration is the expiration property that was taken off the message, empty for none.
 	OriginalExpiration string
 }
@@ -87,7 +87,7 @@ func Parse(headers []byte) ([]Death, error) {
 	return out, nil
 }
 
-// rawDeath is an entry of x-death in place.
+// rawDeath is a zero-copy view of an entry of x-death.
 type rawDeath struct {
 	all           []byte // the whole value, with its kind and length
 	fields        []byte // content of the table
@@ -122,7 +122,7 @@ func (d *rawDeath) decode() Death {
 // deathReader walks the content of an x-death array that is well-formed as a table value.
 type deathReader struct {
 	rest      []byte
-	malformed bool // next found something that is no death
+	malformed bool // next found an invalid entry
 }
 
 // next reads one entry. It returns false at the end and when the entry is malformed.

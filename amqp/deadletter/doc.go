@@ -1,13 +1,13 @@
-// Package deadletter says what becomes of a message that leaves a queue for a dead-letter exchange: [Letter] makes its new
-// properties, with the x-death header brought up to date, and the keys to route it with; [Cycle] says which target queues it must
-// not enter, because it would go round for ever. [Parse] reads the history back.
+// Package deadletter rewrites the properties of a message that leaves a queue for a dead-letter
+// exchange. Each such event is called a death and is recorded in the x-death header.
 //
-// The queue engine, or whoever routes for it, calls Letter once per message, routes the result through the dead-letter exchange,
-// and asks Cycle of each queue found. Everything works on encoded properties, as a record of amqp/block holds them. Headers that
-// have nothing to do with dead-lettering stay as they are, byte for byte and in their order.
+// cluster/republish calls [Letter] once for each message, to get its new properties and routing
+// keys. It then calls [Cycle] for each target queue, to drop messages that would loop forever. Both
+// work on encoded properties, and preserve unrelated headers byte for byte and in order.
 //
-// Header names, types, and the order of fields are those of RabbitMQ 4.2. As in RabbitMQ 3, the
-// history lives in the header alone, so a message that a client republishes keeps its history.
+// Header names, types and field order match RabbitMQ 4.2. As in RabbitMQ 3, the history is kept
+// only in the header, so it survives when a client republishes the message.
 //
-// The functions are pure: no I/O, no clock, no state. Client-made headers of any shape neither panic nor fail.
+// The functions do no I/O, read no clock and keep no state, so they are safe for concurrent use.
+// Letter and Cycle accept any x-death header that a client may have written.
 package deadletter

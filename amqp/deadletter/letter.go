@@ -9,9 +9,9 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// Options are the circumstances of a death.
+// Options describes a death.
 type Options struct {
-	Queue  string // that the message leaves
+	Queue  string // the queue that the message leaves
 	Reason Reason
 	Now    int64 // Unix seconds
 	// RoutingKey is the queue's dead-letter routing key, nil for none.
@@ -21,17 +21,18 @@ type Options struct {
 // maxKey is the longest routing key in bytes.
 const maxKey = 255
 
-// Letter returns the properties of a message after its death, and the keys to route it with: the first is its new routing key,
-// further ones come from its CC header. Those of BCC are not in the properties, but in the record. properties, exchange and routingKey are those of the message in the queue, as its record
-// has them.
+// Letter returns the properties and routing keys of a dead letter. The arguments describe the
+// message as it was queued. The first key is the new routing key; the others come from the CC
+// header. BCC keys are kept in the record, and the caller adds them.
 //
-// The death is added to x-death, or counted there when one of the same queue and reason is in it, and comes first. x-last-death-* name
-// it, and so do x-first-death-* if it is the first. An x-death that is not a list of deaths is replaced.
-// The property expiration is removed, so that the message does not expire again, and kept in x-death. The
-// header BCC is removed, and CC too if opt.RoutingKey is set.
+// The death becomes the first entry of x-death, or increments an entry with the same queue and
+// reason and moves it to the front. A malformed x-death is replaced. Letter sets x-last-death-*,
+// and x-first-death-* on the first death. The expiration property moves into x-death, so that the
+// message does not expire again. BCC is removed, and so is CC if opt.RoutingKey is set.
 //
-// A dead-letter routing key of more than 255 bytes is cut, and longer CC keys are passed over. out is new memory; keys point into
-// properties and routingKey. The error is that of [wire.ScanProperties]; properties that were checked at publish never have one.
+// A dead-letter routing key is truncated to 255 bytes, and longer CC keys are skipped. out is newly
+// allocated; keys may point into properties and routingKey. Errors come from [wire.ScanProperties]
+// and cannot occur for properties that were validated at publish.
 func Letter(properties, exchange, routingKey []byte, opt Options) (out []byte, keys [][]byte, err error) {
 	l := letter{Options: opt, exchange: exchange, routingKey: routingKey}
 	if err := wire.ScanProperties(properties, &l.view); err != nil {
@@ -41,18 +42,18 @@ func Letter(properties, exchange, routingKey []byte, opt Options) (out []byte, k
 	return l.append(make([]byte, 0, len(properties)+l.room()), properties), l.keys(), nil
 }
 
-// letter is the work of one call of Letter.
+// letter is the state of one call of Letter.
 type letter struct {
 	Options
 	exchange, routingKey []byte
 	view                 wire.PropertyView
 
 	copies  []byte // content of the CC array
-	hasPast bool   // the message has x-death, whatever it is
+	hasPast bool   // the message has an x-death header, valid or not
 	past    []byte // content of x-death if that is a list of deaths
 	before  int64  // deaths in past of the same queue and reason
 	latest  rawDeath
-	again   bool // latest is the most recent of those
+	again   bool // past has such a death, and latest is the most recent one
 }
 
 // readHeaders finds the headers that matter.
@@ -117,7 +118,7 @@ func (l *letter) keys() [][]byte {
 	return keys
 }
 
-// room returns at least how many bytes longer the properties become.
+// room returns an upper bound on the growth of the properties in bytes.
 func (l *letter) room() int {
 	const entry, first = 160, 100 // names and lengths in an entry of x-death, and in x-first-death-* with their reason
 	n := entry + len(l.Queue) + len(l.exchange) + len(l.routingKey) + len(l.copies) + len(l.view.Expiration)

@@ -1,18 +1,23 @@
-// Package dedup remembers which messages have been seen, so that a queue or an exchange can drop those that come again.
+// Package dedup remembers recent messages so that a queue or an exchange can drop duplicates.
 //
-// A message is identified by a value that its publisher gave it: a header, the message id or the correlation id. Of a value only a
-// [Key] is kept, a hash of 16 bytes. A [Window] holds the latest keys, bounded in number and in time; a repetition does not renew
-// it. A [Journal] keeps the keys of a window in the log, as small records of their own that are merged as they become many.
+// The publisher identifies a message by a header, its message ID or its correlation ID. Only a
+// 16-byte hash of that value, the [Key], is kept. A [Window] holds the most recent keys, limited by
+// count and age; a duplicate does not refresh its key. A [Journal] persists a Window in the queue's
+// storage.
 //
-// The queue engine owns a Window and a Journal per queue; its runner is the only one that uses them, and they have neither locks
-// nor clocks. A [Sequencer] is the same for an exchange, to which many channels publish at once.
+// A key must become durable together with its message or after it. Otherwise a crash could lose the
+// message and keep the key, and the publisher's retry would be dropped.
 //
-// The order that makes this safe: a key becomes durable together with its message or after it, never before. If it were before, a
-// crash in between would lose the message, because the publisher's second attempt would be dropped.
+// # What counts as a duplicate
 //
-// # What counts as seen
+// By default a queue compares a message with the latest 100,000 that it still holds. A queue with
+// x-cache-size or x-cache-ttl, and every exchange, compares it with the last x-cache-size messages
+// (default 100,000) of the last x-cache-ttl milliseconds, consumed or not. A message without an
+// identifying value always passes. Refused, returned and rolled-back messages are not remembered.
 //
-// A queue knows the messages that it holds, the latest 100,000 of them: once one has left it, its value is free again. A queue that sets x-cache-size or
-// x-cache-ttl, and every exchange, knows what it has had within the last x-cache-size messages (100,000 unless set) and x-cache-ttl milliseconds. A
-// message without a value always passes, and so does one that was refused, returned or rolled back before.
+// # Concurrency
+//
+// Window and Journal have no locks and read no clock; amqp/queue uses them from one goroutine at a
+// time. A [Sequencer] wraps both for an exchange, to which many channels publish at once, and is
+// safe for concurrent use.
 package dedup

@@ -10,12 +10,13 @@ import (
 // entryLen is the encoded length of an Entry: the key, and the time as a little-endian number.
 const entryLen = len(Key{}) + 8
 
-// Records with fewer entries than these are merged when they have become many, so that a window has about one record for
-// each manyEntries, and each entry is written three times at most.
+// Small records are merged in two stages, so that a window has about one record for every
+// manyEntries entries and each entry is written at most three times.
 const (
 	fewEntries  = 64
 	manyEntries = 4096
-	// fewRecords and manyRecords are how many records there may be with less than fewEntries and manyEntries.
+	// fewRecords and manyRecords are the numbers of records below fewEntries and manyEntries that
+	// trigger a merge.
 	fewRecords  = 64
 	manyRecords = 128
 )
@@ -50,9 +51,11 @@ func (w *Window) Keys() (pieces [][]byte) {
 	return pieces
 }
 
-// Journal is what the log holds of a window. It is not safe for concurrent use.
+// Journal tracks the stored copy of a Window: a list of records, each a block.State with some
+// entries. It builds ops and leaves their submission to the caller. It is not safe for concurrent
+// use.
 type Journal struct {
-	id      uint64 // in the log
+	id      uint64 // queue ID in the log
 	next    uint64
 	records []record // in the order in which they were stored
 }
@@ -66,7 +69,8 @@ type record struct {
 
 func (r *record) entries() int { return int(r.desc.Size) / entryLen }
 
-// NewJournal returns the journal of the queue id, and puts what the log holds of it into w. That is nil for a new queue.
+// NewJournal returns the journal of the queue id and loads the recovered states into w. states is
+// nil for a new queue.
 func NewJournal(id uint64, w *Window, states []block.State, now int64) *Journal {
 	// Names are not used again, not even by the next journal of the same id.
 	j := &Journal{id: id, next: uint64(now) << 20}
@@ -122,14 +126,15 @@ func (j *Journal) Reserve() uint64 {
 	return j.next - 1
 }
 
-// Op returns the op that stores entries, encoded, as the record name. They must not be changed any more. Once it is stored, Stored
-// is called with its Desc. Unlike the other methods, Op may be called from any goroutine.
+// Op returns the op that stores the encoded entries as the record name. It retains entries. Call
+// Stored when the op is done. Unlike the other methods, Op is safe for concurrent use.
 func (j *Journal) Op(name uint64, entries []byte) *block.Op {
 	return &block.Op{Kind: block.OpState, Queue: j.id, Desc: block.Desc{Base: name, Size: uint32(len(entries))}, Records: entries}
 }
 
-// Stored notes that a record is in the log. last is the highest number that its entries have in the window. Another op may be due
-// then, which may be submitted any time after: it has no owner, and if it fails there is only more in the log than need be.
+// Stored registers a durable record. last is the highest window number among its entries. It
+// returns a cleanup op or nil. The caller may submit that op at any time; a failure only leaves
+// extra records in the log.
 func (j *Journal) Stored(d block.Desc, entries []byte, last uint64, w *Window) *block.Op {
 	r := record{desc: d, last: last}
 	if r.entries() < manyEntries {
@@ -139,7 +144,7 @@ func (j *Journal) Stored(d block.Desc, entries []byte, last uint64, w *Window) *
 	return j.tidy(w.Oldest())
 }
 
-// tidy deletes the records of which nothing is in the window, and merges small ones.
+// tidy deletes the records whose entries have all left the window, and merges small ones.
 func (j *Journal) tidy(oldest uint64) *block.Op {
 	gone := 0
 	for gone < len(j.records) && j.records[gone].last < oldest {
@@ -171,7 +176,7 @@ func (j *Journal) tidy(oldest uint64) *block.Op {
 	return op
 }
 
-// mergeable returns a range of records to be merged, behind the first ones that go anyway.
+// mergeable returns a range of records to merge. It ignores the first gone records.
 func (j *Journal) mergeable(gone int) (from, to int) {
 	n := len(j.records)
 	if from = j.below(fewEntries, gone); n-from >= fewRecords {
@@ -187,7 +192,7 @@ func (j *Journal) mergeable(gone int) (from, to int) {
 	return from, to
 }
 
-// below returns where the records at the end begin that have fewer entries than limit.
+// below returns the start of the trailing records that have fewer than limit entries.
 func (j *Journal) below(limit, gone int) int {
 	i := len(j.records)
 	for i > gone && j.records[i-1].entries() < limit {

@@ -9,8 +9,8 @@ import (
 
 // Bounds of a window.
 const (
-	// DefaultSize is the number of messages to remember unless another one is set. A full window takes some 130 bytes of memory for
-	// each at most, and one that never fills only what it needs.
+	// DefaultSize is the default number of messages to remember. A window grows on demand, by at
+	// most about 130 bytes for each.
 	DefaultSize = 100_000
 	// MaxSize bounds the number of messages to remember.
 	MaxSize = 10_000_000
@@ -19,19 +19,19 @@ const (
 // Options say how messages are compared.
 type Options struct {
 	Size int   // messages to remember; DefaultSize if 0
-	TTL  int64 // milliseconds for which to remember them; 0 for as long as there is room
+	TTL  int64 // how long to remember them, in milliseconds; 0 for no time limit
 	// Header is the name of the header that identifies a message. "message_id" and "correlation_id" stand for the properties.
 	Header string
-	// Held has a queue know only the messages that it still holds, whenever they came, as far as there is room.
+	// Held makes a queue remember only the messages that it still holds, of any age, up to Size.
 	Held bool
 }
 
-// Key stands for the value that identifies a message. It is a cryptographic hash, so that nobody can make a message that is taken
-// for another one. The zero Key stands for no value.
+// Key is the hash of the value that identifies a message. The hash is cryptographic, so a publisher
+// cannot craft a value that matches another message. The zero Key means no value.
 type Key [16]byte
 
-// KeyOf returns the key of a message. ok is false for one without a value, or with an empty one: it is never a repetition.
-// Integers are the same whatever their width, and so are the two kinds of strings.
+// KeyOf returns the key of a message. ok is false if the value is missing or empty; such a message
+// is never a duplicate. Integers compare equal across widths, and strings equal byte arrays.
 func (o *Options) KeyOf(view *wire.PropertyView) (k Key, ok bool) {
 	switch o.Header {
 	case "message_id":

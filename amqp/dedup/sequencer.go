@@ -7,12 +7,12 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// Sequencer keeps repetitions from passing an exchange. It is safe for concurrent use.
+// Sequencer detects the duplicates published to an exchange. It is safe for concurrent use.
 //
-// Whoever routes messages takes their keys with a [Claim], and settles it when the queues have them for good. Only then the
-// keys of persistent messages are logged, and only after that the publisher gets its confirm: so what was confirmed stays known
-// after a crash, and what a crash took may come again. Until a claim is settled, nobody can tell whether its messages will be
-// kept, so the publishers of repetitions wait for it as well.
+// The caller reserves the keys of a batch in a [Claim], routes the messages, and settles the claim
+// when all queues have answered. The keys of persistent messages are logged next, and the publisher
+// is confirmed last. After a crash, confirmed messages are therefore still known, and lost ones can
+// be published again. A duplicate of an unsettled message waits for that message's outcome.
 type Sequencer struct {
 	opts Options
 	log  block.Log // nil: keys are kept in memory only
@@ -21,53 +21,55 @@ type Sequencer struct {
 	mu      sync.Mutex // guards the rest, and the claims
 	window  *Window
 	journal *Journal
-	holders map[Key]*Claim // of the keys whose claims are not settled
+	holders map[Key]*Claim // the unsettled claim that holds each key
 	ended   bool
 }
 
-// NewSequencer returns the sequencer of an exchange. If log is not nil, keys are kept there under the given id; states is what it holds from
-// before.
+// NewSequencer returns the sequencer of an exchange. If log is not nil, keys are stored there under
+// id. states are the keys recovered from it.
 func NewSequencer(o Options, log block.Log, id uint64, states []block.State) *Sequencer {
 	g := &Sequencer{opts: o, log: log, window: NewWindow(o), holders: make(map[Key]*Claim)}
 	g.journal = NewJournal(id, g.window, states, clock.Now())
 	return g
 }
 
-// KeepAll has the keys of transient messages logged too, as a quorum queue keeps such messages. It
-// must be called before the first claim.
+// KeepAll also logs the keys of transient messages, because quorum queues persist those. Call it
+// before the first claim.
 func (g *Sequencer) KeepAll() { g.all = true }
 
-// Options returns what the sequencer compares messages by.
+// Options returns the options that the sequencer was created with.
 func (g *Sequencer) Options() *Options { return &g.opts }
 
-// Keys returns what the sequencer knows, as [Window.Keys] does. No claim should be open.
+// Keys returns the remembered keys, as [Window.Keys] does. All claims should be settled.
 func (g *Sequencer) Keys() [][]byte {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.window.Keys()
 }
 
-// End has nothing more logged: the exchange is gone, or its sequencer is on another node by now. Claims may still be settled.
+// End stops logging, because the exchange was deleted or its sequencer has moved to another node.
+// Open claims may still be settled.
 func (g *Sequencer) End() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.ended = true
 }
 
-// Claim is the keys of messages that are routed together. Take is for one goroutine, before Settle.
+// Claim reserves the keys of messages that are routed together. One goroutine calls Take and then
+// Settle.
 type Claim struct {
 	sequencer *Sequencer
 	taken     []taken
 	waits     []wait
 	settled   bool
-	failed    map[Key]struct{} // of the settled claim
-	record    uint64           // what is being logged
+	failed    map[Key]struct{} // keys of messages that were not kept; final once settled
+	record    uint64           // name of the journal record that holds entries
 	entries   []byte
 }
 
 type taken struct {
 	key        Key
-	number     uint64 // in the window
+	number     uint64 // entry number in the window
 	seq        uint64
 	time       int64
 	persistent bool
@@ -81,8 +83,8 @@ type wait struct {
 // Claim returns a claim without keys. It must be settled.
 func (g *Sequencer) Claim() *Claim { return &Claim{sequencer: g} }
 
-// Take takes the key of the message seq at the time now, in Unix milliseconds. fresh is false for a repetition; holder is the claim
-// that has the key, this one perhaps, or nil if its message is safe.
+// Take reserves k for the message seq at now, in Unix milliseconds. For a duplicate, fresh is false
+// and holder is the original's claim, possibly c, or nil if that is already settled.
 func (c *Claim) Take(k Key, now int64, seq uint64, persistent bool) (holder *Claim, fresh bool) {
 	g := c.sequencer
 	g.mu.Lock()
@@ -95,7 +97,8 @@ func (c *Claim) Take(k Key, now int64, seq uint64, persistent bool) (holder *Cla
 	return nil, true
 }
 
-// Wait calls done once, maybe at once, when it is known whether the message that has k is kept. done must not block.
+// Wait calls done with the outcome of the message with key k, at once if the claim is settled. done
+// must not block.
 func (c *Claim) Wait(k Key, done func(kept bool)) {
 	g := c.sequencer
 	g.mu.Lock()
@@ -109,9 +112,9 @@ func (c *Claim) Wait(k Key, done func(kept bool)) {
 	done(!failed)
 }
 
-// Settle ends the claim: every message is kept but those that refused tells. done is called, if it is not nil, when the keys are
-// as safe as they get, with the numbers of the messages that must be taken as refused because they could not be logged. It does
-// not block.
+// Settle releases the keys of the messages for which refused returns true, and logs the others as
+// needed. It then calls done, if not nil, with the messages whose keys could not be logged; the
+// caller must treat those as refused. Settle does not block.
 func (c *Claim) Settle(refused func(seq uint64) bool, done func(failed []uint64)) {
 	g := c.sequencer
 	g.mu.Lock()
@@ -159,7 +162,7 @@ func (l *logging) Claim(*block.Op) bool {
 // Done implements block.OpOwner.
 func (l *logging) Done(_ *block.Op, err error) { l.claim.finish(err, l.done) }
 
-// finish makes the outcome known.
+// finish marks the claim as settled and notifies the waiters.
 func (c *Claim) finish(err error, done func(failed []uint64)) {
 	g := c.sequencer
 	var unlogged []uint64

@@ -1,25 +1,26 @@
 package dedup
 
-// Window is the keys that came last. Its times are Unix milliseconds; they should not decrease. It is not safe for concurrent use.
+// Window holds the most recent keys. Times are Unix milliseconds and should not decrease. It is not
+// safe for concurrent use.
 type Window struct {
 	size    int
 	ttl     int64
-	held    func(place int64) bool // see NewHeldWindow; nil for a window of time
-	numbers map[Key]uint64         // of the entry that counts for a key
-	// entries are in the order in which they were added; the first one has the number base. Those before off are gone. An entry
-	// whose number is not in numbers is void.
+	held    func(place int64) bool // nil unless created by NewHeldWindow
+	numbers map[Key]uint64         // number of each key's current entry
+	// entries[i] has the number base+i. Entries before off are evicted, and entries that numbers
+	// does not refer to are obsolete.
 	entries []Entry
 	off     int
 	base    uint64
 }
 
-// Entry is a key and when it came.
+// Entry is a key and its arrival time.
 type Entry struct {
 	Key  Key
-	Time int64 // Unix milliseconds; the place of the message in a window of those that are held
+	Time int64 // Unix milliseconds; with NewHeldWindow, the message's position in its queue
 }
 
-// Unplaced is the place of a message that has none yet. It counts as held.
+// Unplaced is the position of a message that is not enqueued yet. It counts as held.
 const Unplaced = -1
 
 // NewWindow returns an empty window.
@@ -31,15 +32,16 @@ func NewWindow(o Options) *Window {
 	return &Window{size: min(size, MaxSize), ttl: o.TTL, numbers: make(map[Key]uint64), base: 1} // number 0 is before all
 }
 
-// NewHeldWindow returns an empty window that knows a key only while held says that its message is where it was placed. In the place of
-// times it has places: Add takes Unplaced, and Place follows.
+// NewHeldWindow returns an empty window that remembers a key only while held reports its message as
+// still queued. Entries hold queue positions instead of times: call Add with Unplaced, and Place
+// once the position is known.
 func NewHeldWindow(o Options, held func(place int64) bool) *Window {
 	w := NewWindow(o)
 	w.held = held
 	return w
 }
 
-// Place says where the message is whose key Add has taken last.
+// Place sets the queue position of the message with key k.
 func (w *Window) Place(k Key, place int64) {
 	if n, ok := w.numbers[k]; ok {
 		w.entries[n-w.base].Time = place
@@ -82,16 +84,16 @@ func (w *Window) Each(visit func(Entry)) {
 	}
 }
 
-// Forget takes k out: its message was not taken after all.
+// Forget removes k, for example because its message was refused.
 func (w *Window) Forget(k Key) { delete(w.numbers, k) }
 
 // Oldest returns the least number that an entry in the window can have.
 func (w *Window) Oldest() uint64 { return w.base + uint64(w.off) }
 
-// Len returns the number of keys, those included that count no more and that nothing has pushed out yet.
+// Len returns the number of keys, including expired ones that are not evicted yet.
 func (w *Window) Len() int { return len(w.numbers) }
 
-// late tells whether an entry counts no more.
+// expired reports whether an entry is too old, or its message has left the queue.
 func (w *Window) late(added, now int64) bool {
 	if w.held != nil {
 		return added != Unplaced && !w.held(added)

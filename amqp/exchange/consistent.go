@@ -10,16 +10,19 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// consistent routes to one destination by a hash of the message. The key of a binding is its weight: a destination gets that part
-// of all hash values. When a destination comes or goes, only those messages move that go to it then, or went to it before.
+// consistent routes to one destination by a hash of the message. A binding's key is its weight,
+// which sets its share of the hash values. Adding or removing a destination changes the route only
+// for that destination's messages.
 //
-// The choice is by weighted rendezvous: each destination draws a number from the hash and its own identity, and the best one
-// wins. So it depends on nothing but the set of bindings. Jump hashing would not do: it numbers the destinations, and a node that
-// learned the bindings from a snapshot cannot know the numbers that the others gave them in the course of time.
+// It uses weighted rendezvous hashing: each destination derives a score from the hash and its
+// identity, and the best score wins. The result depends only on the set of bindings. Jump hashing
+// would need the order in which they were added, which a node restored from a snapshot does not
+// know.
 type consistent struct {
 	on hashOn
 	pool
-	// classes are the destinations by ascending weight. They are made by the first Match, see oneOf.choices.
+	// classes groups the destinations by ascending weight. The first Match builds it, see
+	// oneOf.choices.
 	classes atomic.Pointer[[]class]
 }
 
@@ -72,8 +75,9 @@ func (t *consistent) Match(buf []Destination, m *Message) []Destination {
 		best, _ := (*classes)[0].best(h)
 		return append(buf, best.to)
 	}
-	// If draws are evenly distributed between 0 and 1, -ln(draw)/weight is the time of an event with the rate weight, and which of
-	// several events is the first one is a matter of their rates. Within a class the largest draw is the first.
+	// For a uniform draw in (0, 1), -ln(draw)/weight is exponentially distributed with rate weight,
+	// so the minimum falls to each destination in proportion to its weight. Within a class, the
+	// largest draw gives the minimum.
 	var first *candidate
 	var at float64
 	for i := range *classes {
@@ -100,8 +104,8 @@ func (c *class) best(h uint64) (best *candidate, draw uint64) {
 	return best, draw
 }
 
-// classify makes classes. Of several bindings of a destination the one with the smallest weight counts, and the others are
-// ignored: unlike their order, all nodes know that.
+// classify builds the classes. A destination with several bindings gets the smallest weight,
+// because nodes agree on that but not on which binding came first.
 func (t *consistent) classify() *[]class {
 	members := t.sorted()
 	slices.SortStableFunc(members, func(a, b *member) int { return a.weights[0] - b.weights[0] })
@@ -118,7 +122,7 @@ func (t *consistent) classify() *[]class {
 	return &classes
 }
 
-// bindingWeight returns the weight that a key stands for. Keys that no check would let through count as the nearest weight, or 1.
+// bindingWeight parses a binding key. Numbers out of range are clamped, and other keys count as 1.
 func bindingWeight(key string) int {
 	n, err := strconv.ParseInt(key, 10, 64)
 	if err != nil && !errors.Is(err, strconv.ErrRange) {

@@ -17,13 +17,13 @@ const MaxKeyLen = 255
 
 // Copies are the routing keys that the headers of a message add to its own.
 type Copies struct {
-	Keys   [][]byte // of CC and BCC, in the order of the headers; they are copies
+	Keys   [][]byte // keys from CC and BCC in header order, newly allocated
 	Blind  [][]byte // those of BCC
 	HasBCC bool     // the message has the header BCC, which consumers must not see, see [RemoveBCC]
 }
 
-// CopiesOf reads the routing keys in a header table. Items of a header that are no routing keys are passed over; the error is the 406 for a
-// header that is no list.
+// CopiesOf reads the CC and BCC keys of a header table, and skips items that are not valid routing
+// keys. It returns PRECONDITION_FAILED if either header is not an array.
 func CopiesOf(headers []byte) (c Copies, err *wire.Error) {
 	_ = wire.WalkTable(headers, func(name []byte, v wire.RawValue) bool {
 		blind := string(name) == headerBCC

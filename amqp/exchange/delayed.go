@@ -12,7 +12,7 @@ import (
 // DelayedTypeArgument names the type that an x-delayed-message exchange routes like.
 const DelayedTypeArgument = "x-delayed-type"
 
-// DelayHeader is the header that says for how many milliseconds a message is kept back.
+// DelayHeader is the header that holds a message's delay in milliseconds.
 const DelayHeader = "x-delay"
 
 // maxDelay is the longest delay in milliseconds, ten years as for other times; longer ones count as that. RabbitMQ's plugin routes a message
@@ -23,8 +23,8 @@ func init() { // Lookup refers to types
 	types[Delayed] = &Type{Name: Delayed, table: newDelayed, ReadsArguments: true, Repeats: true, checkExchange: checkDelayedType}
 }
 
-// TypeOf returns the type whose rules hold for the bindings of an exchange, nil if there is none: that with the given name, or
-// the one that an x-delayed-message exchange with these arguments routes like.
+// TypeOf returns the type that governs an exchange's bindings: the named type, or the underlying
+// type of an x-delayed-message exchange. It returns nil for an unknown type.
 func TypeOf(name string, arguments []byte) *Type {
 	if name == Delayed {
 		return innerType(arguments)
@@ -61,9 +61,8 @@ func checkDelayedType(arguments wire.Table) error {
 	return inner.CheckExchange(arguments)
 }
 
-// Delay returns for how many milliseconds an x-delayed-message exchange keeps a message with these headers (the content of a field
-// table) back, 0 for one that it routes at once: without the header x-delay, or with one that is no number or not positive. Decimal digits
-// in a string count as an integer, and fractions are cut off.
+// Delay returns the x-delay in encoded headers, in milliseconds. It returns 0 if the header is
+// missing, not a number or not positive. Decimal strings are accepted, and fractions are truncated.
 func Delay(headers []byte) (ms int64) {
 	_ = wire.WalkTable(headers, func(name []byte, v wire.RawValue) bool {
 		if string(name) != DelayHeader {

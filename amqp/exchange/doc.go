@@ -1,17 +1,20 @@
-// Package exchange holds the routing tables of exchanges: pure values that say which destinations a routing key and headers
-// lead to. [Lookup] finds a [Type] by the name that exchange.declare carries; the Type makes empty tables and checks what clients
-// ask of exchanges and bindings.
+// Package exchange implements the routing tables of exchanges. A [Table] holds the bindings of one
+// exchange and maps a message to its destinations. [Lookup] returns the [Type] for a name from
+// exchange.declare; a Type creates empty tables and validates arguments and bindings.
 //
-// There are the four types of the specification, direct, fanout, topic and headers, and four that choose one destination, after
-// RabbitMQ's plugins of the same names: x-consistent-hash, x-modulus-hash, x-random and x-local-random. All nodes make the same
-// choice by hash, at any time, if they have the same bindings; it is not the one that RabbitMQ would make. x-delayed-message
-// routes like another type; [Delay] says for how long a message is to be kept back before. x-recent-history routes like fanout;
-// [HistoryLength] and [InHistory] say what is to be kept for queues that are bound later.
+// Besides direct, fanout, topic and headers, there are these types, named after RabbitMQ's:
 //
-// A [Table] is immutable. [Table.With] and [Table.Without] return a changed table that shares what they did not touch, at a cost
-// of O(log n) in the number of bindings. Any number of goroutines may match in one table; nothing is locked and, apart from the
-// growth of the caller's buffer and what a table that chooses prepares for its first match, nothing is allocated.
+//   - x-consistent-hash and x-modulus-hash choose one destination by a hash. All nodes with the
+//     same bindings make the same choice, though not the one that RabbitMQ would make.
+//   - x-random and x-local-random choose one destination at random.
+//   - x-delayed-message routes like another type. [Delay] returns how long to hold a message first.
+//   - x-recent-history routes like fanout. [HistoryLength] and [InHistory] say which messages to
+//     keep for later bindings.
 //
-// cluster/routing compiles tables into snapshots and gives destinations their meaning. This package knows neither queues nor
-// names of exchanges, follows no bindings between exchanges, and does no I/O.
+// cluster/routing builds the tables and interprets their destinations. This package stores no
+// messages, does not follow exchange-to-exchange bindings, and does no I/O.
+//
+// A Table is immutable. [Table.With] and [Table.Without] return a new table that shares structure
+// with the old one, in O(log n) time. Any number of goroutines may match concurrently, without
+// locks and normally without allocating.
 package exchange

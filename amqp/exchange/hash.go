@@ -7,9 +7,9 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// The hash of this file decides which queue a message goes to. It must be the same on all nodes and in all versions: with another
-// one, messages with one key would be in two queues, and a cluster would not agree while it is upgraded. It is not meant to
-// withstand someone who looks for collisions; all he gains is messages in one queue.
+// This hash selects a message's queue, so it must never change between releases. Otherwise messages
+// with one key would be split over two queues, and nodes would disagree during an upgrade. It need
+// not resist collisions, which only send messages to the same queue.
 
 // Odd numbers whose bits look random.
 const (
@@ -18,7 +18,7 @@ const (
 	hashSecond = 0xb7e151628aed2a6b // e
 )
 
-// hashBytes returns the hash of what h is the hash of, followed by b.
+// hashBytes extends the hash h with b.
 func hashBytes(h uint64, b []byte) uint64 {
 	h = fold(h ^ uint64(len(b)))
 	for ; len(b) >= 8; b = b[8:] {
@@ -32,13 +32,13 @@ func hashBytes(h uint64, b []byte) uint64 {
 	return h
 }
 
-// fold maps x so that all of its bits have a say in many bits of the result.
+// fold mixes x so that each input bit affects many output bits.
 func fold(x uint64) uint64 {
 	high, low := bits.Mul64(x^hashSecond, hashFactor)
 	return high ^ low
 }
 
-// scramble ends a hash: each bit of x has a say in each bit of the result, and no two numbers have the same result.
+// scramble finalizes a hash. It is a bijection in which each input bit affects every output bit.
 func scramble(x uint64) uint64 {
 	x = (x ^ x>>32) * hashFactor
 	x = (x ^ x>>29) * hashSecond

@@ -10,10 +10,11 @@ const (
 	xAlgorithmArgument   = "x-algorithm"
 )
 
-// hashOn says what of a message is hashed. The zero value is the routing key, without those of CC and BCC.
+// hashOn selects the part of a message to hash. The zero value selects the routing key, without CC
+// and BCC.
 type hashOn struct {
 	source hashSource
-	header string // of sourceHeader
+	header string // header name, for sourceHeader
 }
 
 type hashSource uint8
@@ -33,7 +34,7 @@ var hashProperties = map[string]hashSource{
 	"timestamp":      sourceTimestamp,
 }
 
-// hash returns the hash of m. All messages that lack what is asked for have the same.
+// hash returns the hash of m. All messages that lack the selected value share one hash.
 func (on hashOn) hash(m *Message) uint64 {
 	switch on.source {
 	case sourceHeader:
@@ -48,7 +49,7 @@ func (on hashOn) hash(m *Message) uint64 {
 	return scramble(hashBytes(hashStart, m.Key))
 }
 
-// readHashOn reads the arguments of an exchange. What checkHashOn refuses is as if it were not there.
+// readHashOn reads the arguments of an exchange and ignores invalid ones.
 func readHashOn(arguments []byte) (on hashOn) {
 	_ = wire.WalkTable(arguments, func(name []byte, v wire.RawValue) bool {
 		if v.Kind != wire.KindString {
@@ -79,7 +80,8 @@ func checkHashOn(arguments wire.Table) error {
 			return wire.Errorf(wire.PreconditionFailed, "invalid type '%s' for arg '%s'", v.Kind, name)
 		}
 		if name == xAlgorithmArgument {
-			// Both keep messages where they are as far as possible, which is all that a client can tell, so both are ours.
+			// Clients can observe only that routes stay stable, so rendezvous hashing serves for
+			// both.
 			if v.Str != "ring" && v.Str != "jump" {
 				return wire.Errorf(wire.PreconditionFailed, "Unsupported algorithm: %s", v.Str)
 			}

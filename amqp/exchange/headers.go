@@ -30,17 +30,17 @@ type pattern struct {
 	to     Destination
 	number uint64 // unique in the table
 	any    bool
-	// need has the mark of every criterion. A message can meet all criteria only if it has all of these marks. This decides most
-	// comparisons.
+	// need is a Bloom filter with one bit for each criterion, see mark. A message can meet all
+	// criteria only if it has all these bits, which decides most comparisons.
 	need     uint64
 	criteria []criterion
-	place    uint64 // where the index has it, if it wants all criteria
+	place    uint64 // its index bucket, if all criteria must match
 }
 
 // criterion is one binding argument.
 type criterion struct {
 	hash  uint64 // of name
-	place uint64 // see placeOf
+	place uint64 // see bucketOf
 	name  string
 	value wire.Value
 	raw   []byte // encoded value

@@ -16,13 +16,13 @@ type headerSet struct {
 	// fields are sorted by hash, those of the same hash in the order of the table: of several fields with the same name only the
 	// first counts.
 	fields []headerField
-	marks  uint64 // of all fields, see pattern.need
+	marks  uint64 // Bloom filter of all fields, see pattern.need
 }
 
 type headerField struct {
-	hash  uint64 // of name
-	place uint64 // see placeOf; hash if the value has none
-	index int    // in the table
+	hash  uint64 // hash of name
+	place uint64 // see bucketOf; equals hash if only the name is indexed
+	index int    // position in the table
 	name  []byte
 	value wire.RawValue
 }
@@ -60,7 +60,7 @@ func readHeaders(content []byte) *headerSet {
 	return m
 }
 
-// release gives m back. Nothing of it may be used afterwards.
+// release returns m to the pool. It must not be used afterwards.
 func (m *headerSet) release() {
 	if cap(m.fields) > keptFields {
 		return

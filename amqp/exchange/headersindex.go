@@ -7,25 +7,26 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// headersIndex finds the patterns that a message may match by the fields that it has. Every criterion has a place, and so has every
-// field of a message; a field that meets a criterion is at its place, or has the criterion's name where that counts alone.
+// headersIndex is an inverted index from header fields to the patterns that may match them. Each
+// criterion hashes to a bucket, by name and value or by name alone. Match looks up both buckets for
+// each field of a message.
 //
-// A pattern that wants all of its criteria is at one of their places: the one with the fewest patterns when it was added. So no place
-// grows as long as the bindings have something that tells them apart, whatever else they have in common. A pattern that wants any of
-// them is at all of their places.
+// An "all" pattern is listed under one criterion, the one whose bucket was smallest when the
+// pattern was added. Buckets thus stay small as long as some field distinguishes the bindings. An
+// "any" pattern is listed under all its criteria.
 type headersIndex struct {
-	places pmap.IDs[pmap.IDs[posting]] // by place, then by number of the pattern
-	always pmap.IDs[posting]           // patterns without criteria that want all of them
+	places pmap.IDs[pmap.IDs[posting]] // by bucket, then by pattern number
+	always pmap.IDs[posting]           // "all" patterns without criteria
 }
 
-// posting is a pattern at one of its places.
+// posting lists a pattern in one bucket.
 type posting struct {
-	need    uint64 // marks without which the pattern cannot match: none where any criterion is enough
+	need    uint64 // copy of pattern.need; 0 for an "any" pattern
 	pattern *pattern
 }
 
-// placeOf returns the place of a field whose name has this hash and that has this value. Equal values have the same place. ok is false
-// for kinds of which only the name counts, whose place is the hash itself.
+// bucketOf returns the bucket for a name's hash and a value. Equal values share a bucket. ok is
+// false for values that are indexed by name alone; their bucket is hash itself.
 func placeOf(hash uint64, v wire.RawValue) (place uint64, ok bool) {
 	const odd = 0x9e3779b97f4a7c15
 	switch v.Kind {
@@ -45,7 +46,7 @@ func placeOf(hash uint64, v wire.RawValue) (place uint64, ok bool) {
 	return (place ^ place>>29) + hash*odd, true
 }
 
-// mark returns the bit that stands for a place where patterns are compared with a message.
+// mark returns a bucket's bit in the Bloom filters.
 func mark(place uint64) uint64 { return 1 << (place >> 58) }
 
 func (x headersIndex) with(p *pattern) headersIndex {
@@ -128,7 +129,7 @@ func (x headersIndex) matchAt(place uint64, h *headerSet, buf []Destination) []D
 			return true
 		}
 		if e.pattern.any {
-			// It is at the places of its other criteria too: the first that is met counts.
+			// The pattern is in several buckets. Count it only for the first criterion that is met.
 			if c := h.firstMet(e.pattern); c == nil || c.place != place {
 				return true
 			}

@@ -17,7 +17,7 @@ const NoHistoryHeader = "x-recent-history-no-store"
 
 const (
 	defaultHistoryLength = 20
-	// maxHistoryLength bounds what a binding has to bring into a queue.
+	// maxHistoryLength bounds the messages that a new binding replays.
 	maxHistoryLength = 100_000
 )
 

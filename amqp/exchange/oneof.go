@@ -12,17 +12,17 @@ import (
 type oneOf struct {
 	lot *lot
 	pool
-	// choices are the destinations of all bindings, sorted. They are made by the first Match, so that many changes in a row cost
-	// little. It makes no difference if several goroutines make them at once: the results are alike, and each is complete before
-	// its pointer is here.
+	// choices holds the sorted destinations of all bindings. The first Match builds it, so that a
+	// series of changes is cheap. Concurrent builders produce equal lists, and each publishes only
+	// a complete one.
 	choices atomic.Pointer[[]Destination]
 }
 
-// lot is a way to choose.
+// strategy is a way to choose a destination.
 type lot struct {
 	basis Basis
 	local bool // among local destinations only
-	// cast returns a number below n, which is positive.
+	// pick returns a number in [0, n), for n > 0.
 	cast func(m *Message, n int) int
 }
 
@@ -84,7 +84,8 @@ func checkNoKey(key string, _ wire.Table) error {
 	return wire.Errorf(wire.PreconditionFailed, "Non empty binding '%s' key not permitted", key)
 }
 
-// checkClassic accepts classic queues. For RabbitMQ an exchange is a queue that is not there; types have the names of modules.
+// checkClassic accepts only classic queues. As in RabbitMQ, an exchange is reported as a missing
+// destination, and a queue type by its Erlang module name.
 func checkClassic(queueType string) error {
 	switch queueType {
 	case "classic":

@@ -22,10 +22,10 @@ const (
 
 // Destination is what a binding leads to. Two destinations with the same ID are the same.
 type Destination interface {
-	// ID is unique among all destinations in a table. IDs counted up make the cheapest tables.
+	// ID is unique within a table. Sequential IDs give the most compact tables.
 	ID() uint64
-	// Identity is unique among all destinations in a table, and the same in every process: nodes that choose by hash agree on
-	// nothing else.
+	// Identity is unique within a table and, unlike ID, equal on all nodes. Hashing exchanges use
+	// it.
 	Identity() string
 	// Local reports whether this node leads the destination, if it is a queue.
 	Local() bool
@@ -39,48 +39,51 @@ type Binding struct {
 	To        Destination
 }
 
-// Message is what a table may look at to find the destinations of a message.
+// Message holds the parts of a message that routing may use.
 type Message struct {
 	Key   []byte   // routing key
 	Extra [][]byte // further routing keys, those of CC and BCC
-	// Headers is the content of the header table, nil for none. Content that is malformed has no header.
+	// Headers is the encoded header table without its length, nil for none. A malformed table
+	// counts as empty.
 	Headers       []byte
 	CorrelationID []byte // nil or empty: absent
 	MessageID     []byte // nil or empty: absent
 	Timestamp     uint64 // Unix seconds; 0: absent
-	// Anywhere says that another node has found a local destination, so that x-local-random takes any if there is none here.
+	// Anywhere lets x-local-random fall back to a remote destination. It is set for messages that
+	// another node has already accepted.
 	Anywhere bool
 }
 
-// Basis is what a decision about a message rests on, beside the bindings. Each value includes those before it.
+// Basis says which inputs besides the bindings determine a route, and thus when a caller may reuse
+// it. Each value includes the previous ones.
 type Basis uint8
 
 const (
-	// ByKeys is a decision that is the same for all messages with the same routing keys.
+	// ByKeys routes depend only on the routing keys.
 	ByKeys Basis = iota
-	// ByMessage is a decision that is the same for all messages with the same keys and properties.
+	// ByMessage routes also depend on the properties.
 	ByMessage
-	// ByChance is a decision that may be another one the next time.
+	// ByChance routes may differ on every call.
 	ByChance
 )
 
 // Table is the immutable set of bindings of one exchange.
 //
-// A table counts bindings: With adds one and Without takes one away. A destination stays reachable as long as one binding leads
-// to it, so bindings of the same destination with different keys or arguments do not disturb each other. Whoever calls With
-// sees to it that the same binding is not added twice.
+// A destination stays reachable while at least one binding leads to it. A table counts bindings and
+// does not deduplicate them, so the caller must not add the same binding twice.
 type Table interface {
-	// With returns the table with b added. b should have passed the type's check; one that has not is never an error.
+	// With returns the table with b added. It tolerates a binding that Type.CheckBinding would
+	// refuse.
 	With(b Binding) Table
 	// Without returns the table without b, or the same table if b is not in it.
 	Without(b Binding) Table
 	// Len returns the number of bindings.
 	Len() int
-	// Match appends to buf the destinations of m. It keeps nothing of m. Unless the Basis is ByChance, the result and its order are
-	// the same for each call on the same table with the same message. If the type says Repeats, a destination may come more than
-	// once; with several keys it may in any case.
+	// Match appends the destinations of m to buf, and does not retain m. The result and its order
+	// are deterministic unless Basis is ByChance. A destination may appear more than once if
+	// Type.Repeats is set or m has several keys.
 	Match(buf []Destination, m *Message) []Destination
-	// Basis returns what Match looks at. It does not change with the bindings.
+	// Basis returns what Match depends on. It does not change with the bindings.
 	Basis() Basis
 }
 
@@ -98,8 +101,8 @@ type Type struct {
 	checkDestination func(queueType string) error
 }
 
-// New returns a table without bindings for an exchange with these arguments: the content of a field table, nil for none. They
-// should have passed CheckExchange; what is wrong with them is taken as absent. New keeps nothing of them.
+// New returns an empty table for an exchange with the given encoded arguments, nil for none. It
+// ignores invalid arguments and does not retain the slice.
 func (t *Type) New(arguments []byte) Table { return t.table(arguments) }
 
 // CheckExchange checks the arguments of an exchange that a client declares. The error is a *wire.Error with code 406 and, where it
@@ -120,8 +123,8 @@ func (t *Type) CheckBinding(key string, arguments wire.Table) error {
 	return t.checkBinding(key, arguments)
 }
 
-// CheckDestination checks what a new binding leads to: a queue of the given type ("classic", "quorum", "stream"), or an exchange
-// if that is empty. RabbitMQ looks at it after the key. The error is like that of CheckBinding.
+// CheckDestination validates the destination of a new binding: a queue of the given type, or an
+// exchange if queueType is empty. Call it after CheckBinding, to report errors in RabbitMQ's order.
 func (t *Type) CheckDestination(queueType string) error {
 	if t.checkDestination == nil {
 		return nil

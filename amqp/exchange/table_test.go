@@ -486,6 +486,8 @@ func benchmarkTable(typ string, n int) (Table, [][]byte, []byte) {
 	return tab, keys, h.Encode()
 }
 
+// BenchmarkMatch uses all bindings of a table in turn. Topic patterns are kept in a trie so that,
+// as with a direct exchange, a match does not visit the bindings that cannot apply.
 func BenchmarkMatch(b *testing.B) {
 	for _, c := range []struct {
 		typ string

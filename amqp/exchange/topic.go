@@ -16,7 +16,7 @@ type topic struct {
 	n    int
 }
 
-// topicNode stands for the words on the way from the root. It is immutable, and not empty.
+// topicNode is a node of the trie of pattern words. It is immutable and never empty.
 type topicNode struct {
 	here  *set // bindings that end here, nil for none
 	words pmap.Strings[*topicNode]

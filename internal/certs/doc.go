@@ -1,6 +1,7 @@
-// Package certs is about TLS certificates in files: [Source] serves those of a listener and reloads them when they change, and
-// [Create] makes a certificate authority and certificates for the nodes of a test cluster.
+// Package certs manages TLS certificate files. [Source] supplies a listener's certificates and
+// reloads them when they change. [Create] generates a certificate authority and node certificates
+// for a test cluster.
 //
-// node gives a Source to the listeners; brokerctl calls Create. The package knows nothing of AMQP or HTTP. A Source is
-// safe for concurrent use and has no goroutine: it looks at its files when a client comes.
+// The node passes a Source to its listeners, and brokerctl calls Create. A Source is safe for
+// concurrent use. It has no goroutine: it checks its files when a client connects.
 package certs

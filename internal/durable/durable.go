@@ -1,4 +1,5 @@
-// Package durable writes small files so that a crash or a power cut leaves the old content or the new one.
+// Package durable holds the file operations that the storage packages share: replacing a small file
+// atomically, syncing files and directories, and measuring free space. It keeps no state.
 package durable
 
 import (

@@ -1,5 +1,5 @@
-// Package few has a map for where there are thousands of maps, most with an entry or two. Go's own takes room for eight from the first entry on, and
-// never gives room back.
+// Package few provides a map for uses with thousands of instances that mostly hold one or two
+// entries. A built-in map allocates room for eight entries at once and never shrinks.
 package few
 
 import (
@@ -8,13 +8,13 @@ import (
 	"slices"
 )
 
-// maxListed is how many entries are found by looking at each.
+// maxListed is the largest map that is searched linearly.
 const maxListed = 8
 
 // Map maps keys to values, and takes no memory while it is empty. The zero value is ready for use. It is not safe for concurrent use.
 type Map[K comparable, V any] struct {
 	list []entry[K, V]
-	many map[K]V // in the place of list, from when that is outgrown until the map is empty
+	many map[K]V // replaces list once that overflows, until the map is empty again
 }
 
 type entry[K comparable, V any] struct {

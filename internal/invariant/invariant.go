@@ -13,11 +13,11 @@ var (
 	logger atomic.Pointer[slog.Logger]
 )
 
-// LogTo has reports logged by l. Until then slog's default logger has them.
+// LogTo sends reports to l instead of slog's default logger.
 func LogTo(l *slog.Logger) { logger.Store(l) }
 
-// Broken reports a bug: what is lost, and the error that shows it. In a test it panics; a broker logs it with the number of such reports since
-// it was started, and goes on.
+// Broken reports a bug: what is its consequence and err its evidence. It panics in tests. In a
+// broker it logs the report with a running count and returns.
 func Broken(what string, err error) {
 	if testing.Testing() {
 		panic(fmt.Sprintf("%s: %v", what, err))

@@ -1,11 +1,12 @@
-// Package mpsc is a lock-free queue with many producers and one consumer, which takes everything at once. It allocates nothing: items have
-// room for the link to the next one.
+// Package mpsc is a lock-free queue for many producers and one consumer, which removes all items at
+// once. Message queues and the store use it as their inbox. It never blocks, and it does not
+// allocate, because each item contains its own link.
 package mpsc
 
 import "sync/atomic"
 
-// Linked is a pointer to an item. Link returns where the item has its link, which belongs to the queue from Push until the consumer has gone on
-// to the next item.
+// Linked is a pointer to an item. Link returns the address of the item's next pointer, which
+// belongs to the queue from Push until the consumer has moved past the item.
 type Linked[T any] interface {
 	*T
 	Link() **T

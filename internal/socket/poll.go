@@ -7,8 +7,9 @@ import (
 	"syscall"
 )
 
-// gate lets goroutines pass once Go has polled the network: who has something to read by then is in line, too. It is a pipe, or what is like
-// one, that a goroutine writes to and then waits for, although there is something to read. Only a poll ends that.
+// gate blocks goroutines until the Go runtime has polled the network, which makes every goroutine
+// with pending input runnable. A goroutine writes to a pipe and then parks until it is readable;
+// only a poll can wake it.
 type gate struct {
 	open func() (loop, error)
 

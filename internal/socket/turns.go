@@ -16,11 +16,11 @@ const longRead = 50 * time.Microsecond
 // rushing counts the readers of the process that always find something to read.
 var rushing atomic.Int32
 
-// Crowded says that every processor may be busy with readers that always find something to read, so that nobody else has a turn in time.
+// Crowded reports whether readers that always have input may be occupying all processors.
 func Crowded() bool { return int(rushing.Load()) >= runtime.GOMAXPROCS(0) }
 
-// Turns is how long a reader goes on without waiting for its socket. It belongs to the reader's goroutine. The zero value is that of a reader
-// that has not begun.
+// Turns tracks how long a reader has run without waiting for its socket. It belongs to the reader's
+// goroutine. The zero value is ready for use.
 type Turns struct {
 	began   time.Duration // when the reader had something to handle, by its clock
 	busy    time.Duration // since it waited, or had the network polled

@@ -1,10 +1,10 @@
-// Package tasks runs what a node does besides answering calls, and ends it when the node closes.
+// Package tasks tracks a node's background goroutines and stops them at shutdown. A broker has one
+// [Tasks]. The cluster packages start goroutines through it and use its contexts to bound their
+// waits.
 //
-// A broker has one [Tasks]. The packages of the cluster start their goroutines with it, and take from it the contexts that bound what they
-// wait for. It knows nothing of what the tasks do.
+// Shutdown has two steps. [Tasks.Refuse] rejects new tasks and cancels [Tasks.Staying], so that
+// tasks which only wait for other nodes give up. [Tasks.Close] then waits for the remaining tasks
+// and cancels [Tasks.Context].
 //
-// A node closes in two steps. At first it only leaves: [Tasks.Staying] ends, so that whoever waits for another node gives up, while tasks that
-// have something to bring to an end go on. [Tasks.Close] waits for those, and then [Tasks.Context] ends, too.
-//
-// Concurrency: a Tasks is safe for concurrent use. Only Close waits.
+// A Tasks is safe for concurrent use.
 package tasks

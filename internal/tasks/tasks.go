@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Pauses between attempts at what must be done in the end.
+// Bounds of the exponential backoff between retries.
 const (
 	FirstPause = 50 * time.Millisecond
 	LastPause  = 5 * time.Second
@@ -27,7 +27,7 @@ type Tasks struct {
 	closing bool
 }
 
-// New returns a Tasks without any.
+// New returns an empty Tasks.
 func New() *Tasks {
 	t := new(Tasks)
 	t.staying, t.leave = context.WithCancel(context.Background())
@@ -58,7 +58,7 @@ func (t *Tasks) Spawn(task func()) bool {
 // Pause waits before the next attempt and returns the pause after that; ok is false when the node has closed.
 func (t *Tasks) Pause(d time.Duration) (next time.Duration, ok bool) { return pause(t.ctx, d) }
 
-// PauseStaying is Pause for what is of no use to a node that closes: ok is false as soon as it begins to.
+// PauseStaying is like Pause, but ok is false as soon as shutdown begins.
 func (t *Tasks) PauseStaying(d time.Duration) (next time.Duration, ok bool) {
 	return pause(t.staying, d)
 }
@@ -83,7 +83,7 @@ func (t *Tasks) Cancel() {
 	t.cancel()
 }
 
-// Refuse has no more tasks begin, and ends Staying. It returns false if it was called before.
+// Refuse rejects new tasks and cancels Staying. It returns false if it was called before.
 func (t *Tasks) Refuse() (first bool) {
 	t.mu.Lock()
 	first = !t.closing
@@ -93,8 +93,8 @@ func (t *Tasks) Refuse() (first bool) {
 	return first
 }
 
-// Close waits for the tasks under way. When ctx ends before they do, it calls cut, which must end what they wait for; calm is false then.
-// Refuse must have been called.
+// Close waits for the running tasks; Refuse must have been called. If ctx ends first, it calls cut,
+// which must unblock them. graceful is false if Cancel was called before they finished.
 func (t *Tasks) Close(ctx context.Context, cut func()) (calm bool) {
 	stop := context.AfterFunc(ctx, cut)
 	t.running.Wait()

@@ -1,4 +1,5 @@
-// Package textfile reads the text of files as people save them. It knows nothing of what is in them.
+// Package textfile decodes text files that people edit, which may start with a byte order mark or
+// be in UTF-16. It does not interpret the text.
 package textfile
 
 import (

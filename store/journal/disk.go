@@ -13,14 +13,14 @@ import (
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
-// Disk is where a journal has its files. [Dir] is the real one.
+// Disk holds the files of a journal. [Dir] implements it on the file system.
 type Disk interface {
 	// List returns the names of all files.
 	List() ([]string, error)
 	// Open opens a file for reading and writing. The error is fs.ErrNotExist if there is none.
 	Open(name string) (File, error)
-	// Create makes a file that begins with head and is filled with zeros up to size. It is durable when Create returns, and there is
-	// no such file if the power is cut before.
+	// Create atomically and durably creates a file that starts with head and is padded with zeros
+	// to size.
 	Create(name string, head []byte, size int64) (File, error)
 	Remove(name string) error
 	// Boot returns a number that changes whenever unsynced writes may have been lost, 0 if there is
@@ -31,7 +31,8 @@ type Disk interface {
 // File is a file of fixed length.
 type File interface {
 	io.ReaderAt
-	// WriteAt is for one caller at a time, who appends: what the file has behind the write may become zeros, up to the next multiple of 4 KiB.
+	// WriteAt is for appending, by one caller at a time. It may zero the bytes after the write, up
+	// to the next multiple of 4 KiB.
 	io.WriterAt
 	io.Closer
 	Size() (int64, error)
@@ -39,7 +40,8 @@ type File interface {
 	Sync() error
 }
 
-// Dir returns the files in a directory, which is created if it does not exist. Create fails if it would leave less than floor bytes in the file system.
+// Dir returns a Disk for a directory, which it creates if needed. Its Create fails if it would
+// leave fewer than floor bytes free.
 func Dir(path string, floor int64) (Disk, error) {
 	if err := os.MkdirAll(path, 0o750); err != nil {
 		return nil, err
@@ -59,7 +61,7 @@ func Dir(path string, floor int64) (Disk, error) {
 	return d, durable.SyncDir(filepath.Dir(path))
 }
 
-// Exists says whether a directory has files of a journal. It changes nothing.
+// Exists reports whether a directory holds journal files. It changes nothing.
 func Exists(path string) (bool, error) {
 	ids, err := fileIDs(dir{path: path})
 	if errors.Is(err, fs.ErrNotExist) {
@@ -73,7 +75,7 @@ type dir struct {
 	floor int64
 }
 
-// unfinished ends the names of files that Create is at work on.
+// unfinished is the suffix of a file that Create has not completed.
 const unfinished = ".new"
 
 func (d dir) List() (names []string, err error) {

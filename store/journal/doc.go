@@ -1,42 +1,43 @@
-// Package journal keeps the Raft logs of all groups of a node in one place: files that are written before and used again, with one
-// write and one sync for everything that is ready. A [Log] is the part of one group, and implements raft.LogStore and raft.StableStore.
+// Package journal stores the logs of all Raft groups that replicate a node's quorum queues in one
+// shared set of files, the journal. Entries of many groups thus share one write and one sync.
 //
-// cluster/replica opens one Journal per node and gives each group its Log. The package knows nothing of what the entries mean.
-//
-// # Goroutines
-//
-// All methods are safe for concurrent use. One goroutine, the writer, owns everything that is written. It takes what was submitted,
-// writes and syncs it, and then tells those who wait. While it does, the next group comes together.
+// A node opens one [Journal]. cluster/replica uses one [Log] for each Raft group, as its
+// raft.LogStore and raft.StableStore. The package never interprets entries.
 //
 // # Files
 //
-// A file has a header, which never changes, and records behind it. Space for a file is written and synced before it is used,
-// so that a sync has no metadata to write. A file begins with a checkpoint, which has the small states of all groups and says which files
-// are needed; its last record closes it. Files that no group needs are used again. Writes bypass the page cache where they can, see osFile.
+// Files have a fixed size. They are filled with zeros and synced before use, so that later syncs
+// write no file metadata, and they are reused when no log needs them. Writes bypass the page cache
+// where possible.
 //
-// The disk must write a sector of 512 bytes whole or not at all, and must not harm other sectors
-// when the power fails. An append rewrites the synced bytes of its first 4 KiB block unchanged, and
-// the header if that is the first block. What a disk destroys there all the same is found as damage.
+// A file holds a constant header and then checksummed records. The first record is a checkpoint: it
+// repeats every group's StableStore values and names the oldest file still needed. The last record
+// closes the file. Checksums are seeded with the journal's random ID, so a message body cannot
+// imitate a record.
+//
+// The disk must write a 512-byte sector atomically and must not harm other sectors when the power
+// fails. An append rewrites the synced bytes of its first 4 KiB unchanged. If a disk destroys them
+// anyway, that is detected as damage.
 //
 // # Damage
 //
-// A record has the number of its write, and where in the file that write began. One write is in
-// flight at a time. A start that finds a bad record takes it for a torn last write only if no record
-// of a later write follows, and the witness (witness.go) does not know it as synced. Anything else
-// is damage: Open keeps what was written before (salvage.go), and [Journal.Loss] reports it.
+// One write is in flight at a time, and each record carries the number and start position of its
+// write. A small separate file, the witness, records the last synced write. Open treats a bad
+// record as a torn last write only if no later write follows it and the witness does not cover it.
+// Anything else is damage: Open keeps the records before it, and [Journal.Loss] reports the loss.
 // [Journal.Scrub] finds damage while the journal is open.
 //
-// What users write cannot look like a record: checksums begin with the journal's id, which nobody else knows.
+// A failed write or sync is final, because the kernel may have dropped the pages. All writes fail
+// until the journal is reopened. Open repeats the last write, in case it is only in the page cache.
 //
-// A failed write or sync is final, because the kernel may have dropped what it could not write: everything fails until the journal is opened
-// again. Open writes the last write once more, in case only the page cache has it.
+// # Costs
 //
-// # Memory
+// The last 4 MiB of each log are cached, and each entry takes 24 bytes of index. Open reads and
+// verifies every file in use. One old entry keeps all later files in use ([Log.Span]) until it is
+// deleted or rewritten ([Log.Move]).
 //
-// The last 4 MiB of each log are in memory, older entries are read from the files. Each entry costs 24 bytes beside that.
+// # Concurrency
 //
-// # What is still plain
-//
-// A start reads all files that are needed, to check them, mostly from the disk. A group that keeps an entry keeps all
-// files since ([Log.Span]), until it has its entries written again ([Log.Move]).
+// All methods are safe for concurrent use. One goroutine writes and syncs all pending changes and
+// then wakes their callers. The next batch accumulates meanwhile.
 package journal

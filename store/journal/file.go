@@ -8,15 +8,16 @@ import (
 	"io"
 )
 
-// file is a file of the journal. Everything but f is the writer's.
+// file is one journal file. Only the writer changes its fields.
 type file struct {
 	f    File
 	name string
-	id   int // in the name
+	id   int // the number in name
 	size int64
-	// number is that of the write of its checkpoint; 0 if it has none that counts. Later files have greater ones.
+	// number is the write number of the file's checkpoint, or 0 for a free file. It increases from
+	// file to file.
 	number uint64
-	// place counts the files in the order in which they are used; it is one of Journal.begun.
+	// ordinal is the value of Journal.begun when the file came into use.
 	place int64
 	// damaged says that the file is removed as soon as no log needs it.
 	damaged bool

@@ -15,13 +15,14 @@ import (
 
 // Errors of a Journal.
 var (
-	// ErrDamaged says that something is lost that was durable.
+	// ErrDamaged reports that durable data were lost.
 	ErrDamaged = errors.New("journal is damaged")
-	// ErrBroken fails everything after a failed write or sync, until the journal is opened again.
+	// ErrBroken is returned for all writes after a failed write or sync, until the journal is
+	// reopened.
 	ErrBroken = errors.New("journal is no longer writable, and the node must be restarted")
-	// ErrClosed fails what comes after Close.
+	// ErrClosed is returned after Close.
 	ErrClosed = errors.New("journal is closed")
-	// ErrTooLarge fails entries that are longer than half a file.
+	// ErrTooLarge is returned for an entry longer than half a file.
 	ErrTooLarge = errors.New("entry is too large for the journal")
 )
 
@@ -30,7 +31,8 @@ type Options struct {
 	Disk Disk
 	// FileSize is the length of new files in bytes: 4 KiB to 1 GiB, default 64 MiB.
 	FileSize int64
-	// Cache is how many bytes of the latest entries of each log stay in memory, default 4 MiB: what goes to members that keep up.
+	// Cache is how many bytes of each log's newest entries stay in memory, default 4 MiB. Followers
+	// that keep up are served from it.
 	Cache int64
 	// LastRun is what Journal.Run returned last, 0 if there has been no journal. A journal that has
 	// not seen that run is Lost.
@@ -60,7 +62,7 @@ func (o *Options) setDefaults() error {
 	return nil
 }
 
-// Journal is the journal of a node.
+// Journal holds the Raft logs of a node.
 type Journal struct {
 	opt   Options
 	codec codec
@@ -72,26 +74,27 @@ type Journal struct {
 	ended chan struct{} // closed by the writer, after err was set
 	err   error
 
-	mu     sync.Mutex // never held while a Log's is taken
+	mu     sync.Mutex // guards jobs, logs and closed; never held while locking a Log
 	jobs   []*job
 	logs   map[uint64]*Log
 	closed bool
 
 	writes, bytes atomic.Int64
 	trouble       atomic.Pointer[error]
-	writing       atomic.Int64  // since when a write or sync is under way, by clock.Steady; 0: none is
+	writing       atomic.Int64  // clock.Steady at the start of the current write or sync, or 0
 	leaving       chan struct{} // closed by StopWaiting
 	left          sync.Once
-	begun         atomic.Int64 // files that were begun, those of the start included
+	begun         atomic.Int64 // files put into use, including those found by Open
 }
 
-// stuckTime is after how long the disk counts as one that does not answer.
+// stuckTime is how long a write may take before the disk counts as hung.
 const stuckTime = 5 * time.Second
 
-// errStuck is the trouble with such a disk.
+// errStuck is what Trouble returns for a hung disk.
 var errStuck = fmt.Errorf("the disk of the quorum queues has not answered for %v", stuckTime)
 
-// Trouble returns what keeps the journal from taking anything, nil if there is nothing. It wraps ErrBroken if only a restart helps.
+// Trouble returns the error that keeps the journal from writing, or nil. It wraps ErrBroken if only
+// a restart helps.
 func (j *Journal) Trouble() error {
 	if err := j.trouble.Load(); err != nil {
 		return *err
@@ -102,7 +105,8 @@ func (j *Journal) Trouble() error {
 	return nil
 }
 
-// StopWaiting has nobody wait any more for room on a full disk, because the journal is about to be closed: what would need it fails.
+// StopWaiting makes writes fail instead of waiting for space on a full disk. Call it when shutdown
+// begins.
 func (j *Journal) StopWaiting() { j.left.Do(func() { close(j.leaving) }) }
 
 // Stats are counters since the start.
@@ -140,7 +144,7 @@ func Open(opt Options) (*Journal, error) {
 	return j, nil
 }
 
-// Close writes what was submitted and ends the journal. Nothing must be read any more.
+// Close writes the pending changes and closes the files. The logs must not be read afterwards.
 func (j *Journal) Close() error {
 	j.mu.Lock()
 	if !j.closed {
@@ -152,7 +156,7 @@ func (j *Journal) Close() error {
 	return j.err
 }
 
-// Log returns the log of a group. There is one for each group, and it is empty at first.
+// Log returns the log of a group, and creates an empty one if needed.
 func (j *Journal) Log(group uint64) *Log {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -164,7 +168,7 @@ func (j *Journal) Log(group uint64) *Log {
 	return l
 }
 
-// Groups returns the groups of which there is something.
+// Groups returns the IDs of the groups that have a Log.
 func (j *Journal) Groups() (list []uint64) {
 	for _, l := range j.all() {
 		list = append(list, l.group)
@@ -172,7 +176,7 @@ func (j *Journal) Groups() (list []uint64) {
 	return list
 }
 
-// Drop deletes the log of a group, which nobody uses any more, and its states.
+// Drop deletes the entries and StableStore values of a group. Its Log must no longer be in use.
 func (j *Journal) Drop(group uint64) error {
 	return j.submit(&job{kind: kindDrop, log: j.Log(group)})
 }
@@ -193,20 +197,20 @@ func (j *Journal) all() (list []*Log) {
 	return list
 }
 
-// job is something to be written for one log. Jobs take effect in the order of submission.
+// job is a pending change to one log. Jobs take effect in the order of submission.
 type job struct {
 	kind    kind
 	log     *Log
 	entries []*raft.Log   // kindEntry, kindCopy
 	index   uint64        // kindHead, kindCut, kindMoved
-	after   uint64        // kindCopy, kindMoved: how many changes the log must have had
+	after   uint64        // kindCopy, kindMoved: the required value of Log.submitted
 	states  []state       // kindStates
-	done    chan struct{} // closed after err is set; nil if nobody waits
+	done    chan struct{} // closed after err is set; nil if no caller waits
 	err     error
-	places  []place // of entries, by the writer
+	places  []place // locations of entries, set by the writer
 }
 
-// Pending is a write that has begun.
+// Pending is a write in flight.
 type Pending struct{ job *job }
 
 // Wait returns when the write is durable or has failed. Any number of goroutines may call it.
@@ -215,13 +219,13 @@ func (p Pending) Wait() error {
 	return p.job.err
 }
 
-// begin has b written now.
+// begin queues b and wakes the writer.
 func (j *Journal) begin(b *job) (Pending, error) {
 	b.done = make(chan struct{})
 	return Pending{b}, j.push(b)
 }
 
-// submit has b written and waits until it is durable.
+// submit queues b and waits until it is durable.
 func (j *Journal) submit(b *job) error {
 	p, err := j.begin(b)
 	if err != nil {
@@ -230,7 +234,7 @@ func (j *Journal) submit(b *job) error {
 	return p.Wait()
 }
 
-// push has b written. If nobody waits for it, that is when something else is written anyway, or at Close.
+// push queues b. A job without a waiter does not wake the writer; it joins the next write.
 func (j *Journal) push(b *job) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()

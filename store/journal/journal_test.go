@@ -566,7 +566,8 @@ func TestDrop(t *testing.T) {
 	}
 }
 
-// BenchmarkStore stores entries of some sizes in a real directory, from as many logs at once.
+// BenchmarkStore appends entries to several logs at once, in a real directory. It shows why the
+// groups of a node share one journal: concurrent entries share a write and a sync.
 func BenchmarkStore(b *testing.B) {
 	for _, c := range []struct{ groups, size int }{{1, 1 << 10}, {1, 64 << 10}, {4, 1 << 10}, {16, 1 << 10}} {
 		b.Run(strings.ReplaceAll(fmt.Sprintf("groups=%d/bytes=%d", c.groups, c.size), " ", ""), func(b *testing.B) {

@@ -11,30 +11,30 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Log is the log of one group: what Raft calls its LogStore and its StableStore.
+// Log is the raft.LogStore and raft.StableStore of one Raft group.
 type Log struct {
 	j     *Journal
 	group uint64
 
 	mu sync.RWMutex
-	// places says where the entries are; the first one has the index first.
+	// places[i] locates the entry with index first+i.
 	first  uint64
 	places []place
-	bytes  int64 // of all places
-	// cached has the last entries in memory.
+	bytes  int64 // total size of the entries on disk
+	// cached holds the newest entries.
 	cached      []raft.Log
 	cachedBytes int64
 	states      map[string][]byte
-	voteTerm    []byte // of a vote whose candidate has not come yet
+	voteTerm    []byte // term of a vote, held until Raft sets its candidate
 
-	// submitted counts the jobs that change the entries, under the journal's lock, and changes those that have taken effect. copies has the places to
-	// which a Move has written so far.
+	// submitted counts the queued jobs that change entries, and is guarded by Journal.mu. changes
+	// counts those that were applied. copies locates the entries that a Move has rewritten so far.
 	submitted, changes uint64
 	copies             *Log
 
-	// kept is the first index that DeleteRange leaves when it deletes the beginning.
+	// kept is the first index that DeleteRange preserves when it deletes a prefix.
 	kept uint64
-	// skip is the entry that is read next by someone who needs only the types of entries, see SkipCommands. skipEnd is the last such.
+	// skip and skipEnd are the next and last index that SkipCommands applies to.
 	skip, skipEnd uint64
 }
 
@@ -44,7 +44,7 @@ var (
 	_ raft.StableStore       = (*Log)(nil)
 )
 
-// place is where an entry is.
+// place is the location of an entry on disk.
 type place struct {
 	file     *file
 	at, size uint32
@@ -84,14 +84,15 @@ func (l *Log) last() uint64 {
 	return l.first + uint64(len(l.places)) - 1
 }
 
-// Bytes returns what the entries take on disk.
+// Bytes returns the size of the entries on disk.
 func (l *Log) Bytes() int64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.bytes
 }
 
-// Span returns how many bytes the journal has written, by all groups, since the file with the first entry: all of that stays as long as the entry.
+// Span returns the size of the files that were started after the one with the log's first entry.
+// None of them can be reused while that entry exists.
 func (l *Log) Span() int64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -104,8 +105,8 @@ func (l *Log) Span() int64 {
 // span is Log.Span for the entry at p.
 func (p place) span(j *Journal) int64 { return (j.begun.Load() - p.file.place) * j.opt.FileSize }
 
-// Before returns the greatest index before which all entries can go, if the last n bytes are to stay, but none for which the journal would keep more
-// than span bytes.
+// Before returns the first index to keep so that the last n bytes of the log remain, or a later
+// index if that is needed to bring Span down to span.
 func (l *Log) Before(n, span int64) uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -119,8 +120,8 @@ func (l *Log) Before(n, span int64) uint64 {
 	return index
 }
 
-// Keep has DeleteRange leave the entries from index on when Raft deletes the beginning of the log; before the first call it leaves all. Raft
-// knows what it needs itself, but not who else reads the log.
+// Keep protects the entries from index on when Raft deletes a prefix of the log, because Raft does
+// not know the log's other readers. Before the first call all entries are protected.
 func (l *Log) Keep(index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -136,7 +137,7 @@ func (l *Log) GetLog(index uint64, to *raft.Log) error {
 	return l.read(index, to)
 }
 
-// skipped says whether an entry is a command of which the one who reads it needs no more, see SkipCommands.
+// skipped reports whether GetLog may omit the entry's data, see SkipCommands.
 func (l *Log) skipped(index uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -173,8 +174,8 @@ func (l *Log) read(index uint64, to *raft.Log) error {
 	})
 }
 
-// ReadData fills b with the data of an entry from position pos on. It does not check what it reads from disk; whoever calls it has a checksum
-// of b. Errors: raft.ErrLogNotFound, and those of the disk.
+// ReadData fills b with an entry's data, starting at pos. It does not verify the bytes, so the
+// caller needs its own checksum. It returns raft.ErrLogNotFound, ErrDamaged or an I/O error.
 func (l *Log) ReadData(index uint64, pos uint32, b []byte) error {
 	return l.use(index, func(e *raft.Log) error {
 		if end := uint64(pos) + uint64(len(b)); end > uint64(len(e.Data)) {
@@ -193,8 +194,8 @@ func (l *Log) ReadData(index uint64, pos uint32, b []byte) error {
 	})
 }
 
-// use calls one of two functions for an entry, without the lock. What onDisk reads counts only if the entry is still in that place afterwards: it may
-// have been moved or deleted meanwhile, and its file used again.
+// use calls inMemory or onDisk for an entry, without the lock. It repeats onDisk if the entry has
+// moved meanwhile, because the old file may have been reused.
 func (l *Log) use(index uint64, inMemory func(*raft.Log) error, onDisk func(place) error) (err error) {
 	for read := (place{}); ; {
 		p, e := l.find(index)
@@ -214,7 +215,7 @@ func (l *Log) use(index uint64, inMemory func(*raft.Log) error, onDisk func(plac
 	}
 }
 
-// find returns the place of an entry, which has no file if there is none, and the entry if it is in memory.
+// find returns the location of an entry, zero if it does not exist, and the entry if it is cached.
 func (l *Log) find(index uint64) (place, *raft.Log) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -228,9 +229,9 @@ func (l *Log) find(index uint64) (place, *raft.Log) {
 	return l.places[index-l.first], nil
 }
 
-// SkipCommands has the next one who reads all entries from index on, one after the other, get commands without their data: Raft does
-// that when it starts, to find changes of members, before it does anything else. The last entry is always whole, as Raft takes its term for
-// that of the log, by which it votes.
+// SkipCommands makes the next sequential scan from index return commands without reading their
+// data. Raft makes such a scan first when it starts, to find membership changes. The last entry is
+// always read in full, because Raft votes by its term.
 func (l *Log) SkipCommands(index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -243,8 +244,9 @@ func (l *Log) SkipCommands(index uint64) {
 // StoreLog implements raft.LogStore.
 func (l *Log) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
-// StoreLogs implements raft.LogStore: it returns when the entries are durable. Their data must not be changed any more. An entry that does
-// not follow the last one takes the place of all before it.
+// StoreLogs implements raft.LogStore. It returns when the entries are durable, and retains their
+// data. An entry with an existing index replaces the log from there on; one that would leave a gap
+// replaces the whole log.
 func (l *Log) StoreLogs(entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
@@ -256,7 +258,7 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 	return p.Wait()
 }
 
-// Begin is StoreLogs without the wait. The log has the entries once they are durable.
+// Begin is StoreLogs without the wait. The entries become visible once they are durable.
 func (l *Log) Begin(entries []*raft.Log) (Pending, error) {
 	for _, e := range entries {
 		if int64(recordHead+entryHead+len(e.Extensions)+len(e.Data)) > l.j.opt.FileSize/2 {
@@ -266,10 +268,11 @@ func (l *Log) Begin(entries []*raft.Log) (Pending, error) {
 	return l.j.begin(&job{kind: kindEntry, log: l, entries: entries})
 }
 
-// DeleteRange implements raft.LogStore. The range is at the beginning or at the end of the log. The end is deleted durably when it returns.
-// What is deleted at the beginning may come back after a crash, and stays as far as Keep says. If the range is all there is, it counts as
-// the beginning: entries that Raft replaces from the first one on stay until the new ones are stored, which take their place in the same
-// write, and those that are stored at the same time, behind the range, are not touched.
+// DeleteRange implements raft.LogStore. The range must be a prefix or a suffix. A suffix is deleted
+// durably. A prefix is deleted only as far as Keep allows, and may reappear after a crash.
+//
+// The whole log counts as a prefix. Entries that Raft replaces from the first one on thus stay
+// until one write stores their replacements, and entries appended concurrently are untouched.
 func (l *Log) DeleteRange(from, to uint64) error {
 	l.mu.RLock()
 	first, last, kept := l.first, l.last(), l.kept
@@ -286,7 +289,7 @@ func (l *Log) DeleteRange(from, to uint64) error {
 		return nil
 	}
 	head := &job{kind: kindHead, log: l, index: to}
-	if to > last { // of a group that is idle, perhaps, so that nothing else is written
+	if to > last { // the group may be idle, so no other write would carry this job
 		return l.j.submit(head)
 	}
 	return l.j.push(head)
@@ -378,13 +381,13 @@ func (l *Log) oldest() *file {
 	return l.places[0].file
 }
 
-// apply lets a job take effect that is durable.
+// apply updates the in-memory log for a durable job.
 func (l *Log) apply(b *job) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if b.kind.changesEntries() {
 		l.changes++
-		l.copies = nil // of a move that has to give up
+		l.copies = nil // any Move in progress will fail
 	}
 	switch b.kind {
 	case kindCopy:
@@ -432,7 +435,7 @@ func (l *Log) append(index uint64, p place) {
 // remember keeps the last entry in memory, and forgets old ones.
 func (l *Log) remember(e *raft.Log) {
 	kept := *e
-	if cap(e.Data) > 2*len(e.Data) { // the room would stay, too
+	if cap(e.Data) > 2*len(e.Data) { // do not retain the unused capacity
 		kept.Data = slices.Clone(e.Data)
 	}
 	l.cached = append(l.cached, kept)

@@ -6,15 +6,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ErrNotMoved says that Log.Move has given up, and the log is where it was.
+// ErrNotMoved reports that Log.Move was abandoned and had no effect.
 var ErrNotMoved = errors.New("the log has changed while it was moved, or is not needed any more")
 
-// moveStep is about how many bytes a move copies at a time, for which other logs wait.
+// moveStep is roughly how many bytes Move copies in one write, which delays other logs.
 const moveStep = 1 << 20
 
-// Move writes all entries once more, so that the files before are not needed for them any more. It is for a log that stands still and cannot be cut,
-// and gives up if that changes or stop is closed. The copies count from one last record on, so a crash leaves the log whole in one of the two places.
-// Only one Move of a log may run at a time. Errors: ErrNotMoved, and those of GetLog and StoreLogs.
+// Move rewrites all entries at the end of the journal, so that they no longer pin old files. It is
+// meant for an idle log that cannot be truncated, and returns ErrNotMoved if the log changes or
+// stop is closed. One final record switches to the copies, so a crash leaves the log complete in
+// either place. Only one Move of a log may run at a time.
 func (l *Log) Move(stop <-chan struct{}) error {
 	l.mu.RLock()
 	first, last, changes := l.first, l.last(), l.changes
@@ -53,8 +54,9 @@ func (l *Log) copied(index uint64, p place) {
 	l.copies.append(index, p)
 }
 
-// moved has the copies from first on be the entries. Those before are of a move that was given up. A start may find only the last ones, or none: the
-// others were deleted since, with their files. l.mu is held.
+// moved replaces the entries with their copies from first on. Earlier copies belong to an abandoned
+// Move. Recovery may find only the last copies, or none, if the others were deleted with their
+// files. l.mu is held.
 func (l *Log) moved(first uint64) {
 	c := l.copies
 	if c == nil {

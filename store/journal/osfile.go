@@ -9,9 +9,9 @@ import (
 	"unsafe"
 )
 
-// osFile is a file of a [Dir]. It is written past the page cache where the file system allows that: everything is synced at once and little is ever read, so
-// pages would only cost time, most of all when memory is short. It is read through the page cache, for what that reads ahead; Linux drops the pages that a
-// direct write has outdated.
+// osFile is a file of a [Dir]. Writes use direct I/O where possible: they are synced at once and
+// rarely read, so the page cache would only cost time, especially when memory is short. Reads use
+// the page cache for its read-ahead; Linux invalidates the pages that a direct write changes.
 type osFile struct {
 	f *os.File
 	// direct is the same file for direct writes, nil if there are none.
@@ -19,13 +19,13 @@ type osFile struct {
 		io.WriterAt
 		io.Closer
 	}
-	// tail is what the last write, which ended at end, has left in its last block.
+	// tail holds the partial last disk block of the previous write, which ended at end.
 	tail []byte
 	end  int64
 }
 
 const (
-	// blockLen is what the position, the length and the address of a direct write are multiples of.
+	// blockLen is the alignment of a direct write's position, length and memory address.
 	blockLen = 4 << 10
 	// maxDirect is the length of the longest direct write.
 	maxDirect = 1 << 20
@@ -68,7 +68,8 @@ func (o *osFile) WriteAt(b []byte, at int64) (int, error) {
 	return o.f.WriteAt(b, at)
 }
 
-// writeDirect writes the blocks that b lies in: the first one with what it had before b, the last one with zeros behind.
+// writeDirect extends b to whole disk blocks, with the existing bytes in front and zeros behind,
+// and writes them.
 func (o *osFile) writeDirect(b []byte, at int64) error {
 	buf := directBuffers.Get().(*[maxDirect]byte)
 	defer directBuffers.Put(buf)

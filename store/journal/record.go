@@ -28,13 +28,13 @@ const (
 	kindStates
 	// kindDrop deletes all of a group.
 	kindDrop
-	// kindCopy is an entry that the log has already, in an earlier file. It does not count before kindMoved.
+	// kindCopy is a copy of an earlier entry. It has no effect until kindMoved.
 	kindCopy
-	// kindMoved has the copies from an index on take the place of all entries of a group.
+	// kindMoved replaces all entries of a group with their copies from an index on.
 	kindMoved
 )
 
-// changesEntries says whether a log has other entries after such a record.
+// changesEntries reports whether a record of this kind adds or deletes entries.
 func (k kind) changesEntries() bool {
 	return k == kindEntry || k == kindHead || k == kindCut || k == kindDrop
 }
@@ -158,7 +158,7 @@ func appendStates(buf []byte, group uint64, list []state) []byte {
 	return buf
 }
 
-// state is something small that Raft keeps beside its log.
+// state is one key and value of a raft.StableStore.
 type state struct {
 	key   string
 	value []byte

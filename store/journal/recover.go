@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// recoverFiles reads what there is and returns a writer that goes on behind it.
+// recoverFiles replays the existing files and returns a writer that appends to them.
 func recoverFiles(j *Journal, v witness) (w *writer, err error) {
 	clear(j.logs)
 	w = &writer{j: j, id: v.ID, witness: v, write: 1, states: map[uint64]map[string][]byte{}, calm: time.NewTimer(calmTime)}
@@ -89,7 +89,7 @@ type tail struct {
 	closed     bool // it closes its file
 }
 
-// replay finds the files that are needed, and lets what is in them take effect.
+// replay finds the files in use and applies their records.
 func (w *writer) replay() (t tail, err error) {
 	before := map[*file]uint64{} // the number of the file before
 	var last *file
@@ -106,7 +106,7 @@ func (w *writer) replay() (t tail, err error) {
 			return t, s.err
 		}
 	}
-	highest := uint64(0) // write that left anything
+	highest := uint64(0) // the highest write number seen
 	if last != nil {
 		s := newScanner(w.j.codec, last)
 		for r, ok := s.next(); ok; r, ok = s.next() {
@@ -160,7 +160,7 @@ func (w *writer) replay() (t tail, err error) {
 	return t, nil
 }
 
-// replayFile lets the records of f take effect. Only the last file may end without a record that says so.
+// replayFile applies the records of f. Only the last file may lack a closing record.
 func (w *writer) replayFile(f *file, last, first bool) error {
 	s := newScanner(w.j.codec, f)
 	for {
@@ -220,8 +220,8 @@ func (w *writer) replayRecord(r record, p place) (ok bool) {
 	return false
 }
 
-// rewrite writes the last write once more, and has the next one begin behind it. If the sync of that write has failed, it may be in
-// the page cache alone, and look as if it were on disk.
+// rewrite repeats the last write and positions the writer after it. If that write's sync failed,
+// its bytes may be readable from the page cache without being on disk.
 func (w *writer) rewrite(t tail) error {
 	f := w.files[len(w.files)-1]
 	b := make([]byte, min(t.end, f.size)-t.start)
@@ -244,11 +244,11 @@ func (w *writer) rewrite(t tail) error {
 type scanner struct {
 	codec codec
 	f     *file
-	pos   int64  // of the next record
-	last  record // the one before; its body is gone
-	err   error  // of the disk
+	pos   int64  // position of the next record
+	last  record // the previous record, without its body
+	err   error  // an I/O error
 
-	buf []byte // from at on
+	buf []byte // file content starting at position at
 	at  int64
 }
 
@@ -289,7 +289,7 @@ func (s *scanner) parse(pos int64) (r record, n int, ok bool) {
 func (s *scanner) next() (r record, ok bool) {
 	r, n, ok := s.parse(s.pos)
 	if !ok || r.write < s.last.write {
-		return r, false // of the time before the file was used again
+		return r, false // invalid, or left from before the file was reused
 	}
 	if r.write == s.last.write && r.start != s.last.start || r.write > s.last.write && int64(r.start) != s.pos {
 		return r, false
@@ -299,13 +299,15 @@ func (s *scanner) next() (r record, ok bool) {
 	return r, true
 }
 
-// blank is what a file has where nothing was written yet, which is most of a new one. No record begins in its first blankLen bytes: none has the length 0.
+// blank matches unwritten space. No record starts in its first blankLen bytes, because no record
+// has length 0.
 var blank [blankLen + recordHead]byte
 
 const blankLen = 4 << 10
 
-// rest looks at what is behind the last record. If something belongs to a write that began later, what is at pos was durable, and is
-// damaged. highest becomes the number of the last write that has left anything.
+// rest scans the bytes after the last valid record. A record of a write that started later proves
+// that the bytes at pos were durable and are damaged. rest raises highest to the highest write
+// number seen.
 func (s *scanner) rest(highest *uint64) error {
 	*highest = max(*highest, s.last.write)
 	for pos := s.pos; pos+recordHead <= s.f.size; pos += 8 {

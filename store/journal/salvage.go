@@ -13,8 +13,8 @@ func isDamage(err error) bool { return errors.Is(err, ErrDamaged) || errors.Is(e
 // intact is the part of a file from its checkpoint up to the first damage.
 type intact struct {
 	*file
-	before, needed uint64 // numbers of files, as its records give them
-	end            int64  // of its records, without the one that closes it
+	before, needed uint64 // numbers of the previous file and of the oldest needed one
+	end            int64  // end of the records, excluding the closing one
 	closed         bool
 }
 

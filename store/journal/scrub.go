@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// Scrub reads the files that the next start would need, and returns how many it has newly found
-// damaged. It calls pace with the length of each record, and stops if that returns false.
+// Scrub verifies the files in use and returns how many it newly found damaged. It calls pace with
+// the length of each record, and skips the rest of a file if pace returns false.
 //
-// The journal gets rid of a damaged file by itself: it goes on in a new one, and [Log.Span] has the
-// owners of all logs cut or move what they have in earlier ones.
+// The journal retires a damaged file by itself. It starts a new file and inflates [Log.Span], so
+// that the owners of all logs truncate or move their older entries.
 func (j *Journal) Scrub(pace func(bytes int) bool) (damaged int, err error) {
 	var files []file
 	var id [idLen]byte

@@ -2,5 +2,5 @@
 
 package journal
 
-// forgetVote is for a bug that is planted on purpose (see the build tag): it does nothing.
+// forgetVote does nothing unless the build tag fault_forget_vote injects a bug.
 func (l *Log) forgetVote([]state) bool { return false }

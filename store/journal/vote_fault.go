@@ -2,7 +2,8 @@
 
 package journal
 
-// forgetVote is a bug that is planted on purpose, which the test of cluster/replica must find: a vote is kept in memory alone.
+// forgetVote injects a bug that the tests of cluster/replica must find: a vote is kept only in
+// memory.
 func (l *Log) forgetVote(list []state) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

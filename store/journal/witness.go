@@ -98,8 +98,8 @@ func (v *witness) replace(d Disk) (File, error) {
 	return d.Create(witnessName, v.encode(nil), witnessLen)
 }
 
-// beginRun compares the last write that was found with the witness, and has the witness go on from
-// there. That write is durable.
+// beginRun checks the last write found, which is durable, against the witness, and then resets the
+// witness to it.
 func (w *writer) beginRun(t tail) (err error) {
 	v, o := &w.witness, &w.j.opt
 	if v.Write > 0 && (v.ID != w.id || t.write < v.Write || t.write == v.Write && t.end < v.End) {
@@ -115,7 +115,7 @@ func (w *writer) beginRun(t tail) (err error) {
 	return err
 }
 
-// testify writes the witness, and syncs it now or within witnessTime.
+// saveWitness writes the witness, and syncs it now or within witnessTime.
 func (w *writer) testify(sync bool) {
 	if w.failed != nil {
 		return

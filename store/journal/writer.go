@@ -10,19 +10,19 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// writer writes what was submitted, on its own goroutine; all its fields belong to that.
+// writer writes the submitted jobs. Its goroutine owns all fields.
 type writer struct {
 	j     *Journal
 	id    [idLen]byte
-	names int // number in the name of the next new file
+	names int // highest number used in a file name
 
 	files []*file // in use, oldest first; records go to the last
 	free  []*file
-	made  chan made // a new file, which is being created if this is not nil
-	// calm fires when no file was begun for calmTime.
+	made  chan made // delivers the file that is being created; nil if there is none
+	// idle fires when no file was started for idleTime.
 	calm *time.Timer
-	// tend fires when the witness is to be synced and damaged files are to be looked at; nil if
-	// there is no need.
+	// tend fires when it is time to sync the witness and check retired files. It is nil if neither
+	// is needed.
 	tend <-chan time.Time
 
 	witness     witness
@@ -31,10 +31,11 @@ type writer struct {
 
 	pos   int64  // where the next write begins
 	write uint64 // its number
-	buf   []byte // what it has so far
-	// states has what was written of the states of each group; they are in the next checkpoint.
+	buf   []byte // its records so far
+	// states holds the StableStore values of each group, for the next checkpoint.
 	states map[uint64]map[string][]byte
-	// since is the file that was the last one when the jobs at hand began: their entries are in none before.
+	// since is the file that was current when this batch of jobs began. Their entries are in it or
+	// in later files.
 	since  *file
 	failed error // a write or sync failed: final
 }
@@ -44,7 +45,7 @@ type made struct {
 	err error
 }
 
-// maxWrite is the number of bytes after which a write is closed, though there is more.
+// maxWrite is the size at which a batch is split into several writes.
 const maxWrite = 4 << 20
 
 var endLen = recordLen(16)
@@ -97,7 +98,7 @@ func (w *writer) close() (err error) {
 	return err
 }
 
-// commit makes jobs durable, lets them take effect and answers those who wait.
+// commit makes jobs durable, applies them and wakes their callers.
 func (w *writer) commit(jobs []*job) {
 	if len(jobs) == 0 {
 		return
@@ -207,7 +208,8 @@ func (w *writer) fail(err error) {
 	}
 }
 
-// roll closes the last file and begins another one. The former says durably which files are needed before any other is written over.
+// roll closes the current file and starts another. The closing record names the oldest needed file,
+// and is durable before any older file is reused.
 func (w *writer) roll() {
 	last := w.files[len(w.files)-1]
 	var next *file
@@ -270,8 +272,8 @@ func (w *writer) oldest() *file {
 	return oldest
 }
 
-// How many files are kept that nobody needs. Logs are cut by many files at a time, and a new file in the place of one of those would be written twice, with
-// zeros first. That is worth less room the longer no file is begun: one goes for each calmTime.
+// Limits on the number of free files. Truncation frees many files at once, and reusing one saves
+// filling a new one with zeros. An idle journal removes one file every idleTime, down to idleFree.
 const (
 	busyFree = 8
 	calmFree = 2
@@ -294,7 +296,7 @@ func (w *writer) next() (*file, error) {
 			w.j.trouble.Store(nil)
 			return m.f, nil
 		}
-		if len(w.files) == 0 { // nobody waits for anything yet
+		if len(w.files) == 0 { // during Open, fail instead of waiting
 			return nil, m.err
 		}
 		if time.Since(told) > 10*time.Second {
@@ -316,7 +318,8 @@ func (w *writer) next() (*file, error) {
 // createPause is the time between two attempts to create a file.
 const createPause = 50 * time.Millisecond
 
-// prepare creates the next file when the last one is half full, so that nobody has to wait for it, and removes those that are too many.
+// prepare creates the next file once the current one is half full, so that no write waits for it.
+// It also removes surplus free files.
 func (w *writer) prepare() {
 	if w.made == nil && len(w.free) == 0 && w.failed == nil && w.pos > w.files[len(w.files)-1].size/2 {
 		w.create()
@@ -324,7 +327,7 @@ func (w *writer) prepare() {
 	w.trim(busyFree)
 }
 
-// rest gives back one free file, and comes again while there are more than calmFree.
+// rest removes one free file, and rearms the timer while more than idleFree remain.
 func (w *writer) rest() {
 	w.trim(max(len(w.free)-1, calmFree))
 	if len(w.free) > calmFree {

@@ -1,9 +1,11 @@
-// Package pmap holds persistent maps: a change returns a new map that shares all untouched parts with the old one, at a cost
-// of O(log n). Routing tables and snapshots are built of them, so that readers need no lock and a binding more costs the same
-// whether an exchange has ten or a hundred thousand.
+// Package pmap provides persistent (immutable) maps. An update returns a new map that shares
+// structure with the old one, in O(log n) time. Routing tables are built from them, so readers need
+// no lock and adding a binding never copies a whole table.
 //
-// [Strings] is keyed by names and words, [IDs] by unique numbers. Both are values whose zero value is the empty map; they are
-// safe for any number of concurrent readers and may be copied freely. Both are hash tries with 32 children per node (after
-// Bagwell's "Ideal Hash Trees"). Names come from clients, so their hash is keyed with a seed of the process: nobody outside can
-// craft names that collide. Iteration order is fixed for a given map, but for Strings it differs from process to process.
+// [Strings] has string keys and [IDs] has integer keys. Their zero values are empty maps. They may
+// be copied freely and read concurrently.
+//
+// Both are hash tries with 32 children per node (Bagwell, "Ideal Hash Trees"). Strings come from
+// clients, so they are hashed with a random seed that prevents crafted collisions. Iteration order
+// is fixed for a given map, but for Strings it differs between processes.
 package pmap

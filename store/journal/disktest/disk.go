@@ -1,4 +1,5 @@
-// Package disktest is a disk in memory whose power can be cut, for tests of the journal and of what is built on it.
+// Package disktest provides an in-memory journal.Disk that simulates power cuts, killed processes
+// and damaged files. It is for tests of the journal and its users, and is safe for concurrent use.
 package disktest
 
 import (
@@ -14,31 +15,31 @@ import (
 	"github.com/brokerd/brokerd/store/journal"
 )
 
-// Disk implements journal.Disk. What was written and not synced is lost when the power is cut, or a part of it.
+// Disk implements journal.Disk. A power cut loses an arbitrary part of the unsynced writes.
 type Disk struct {
 	mu    sync.Mutex
 	files map[string]*content
 	hook  func()
-	// FailSync and FailCreate, if set before the disk is used, may have a sync or the creation of a file fail. What was written stays
-	// readable after a failed sync. They must not use the disk.
+	// FailSync and FailCreate inject errors. Set them before the disk is used; they must not use
+	// it. Written data stay readable after a failed sync.
 	FailSync, FailCreate func() error
 	dead                 bool
 	cuts                 uint64
 }
 
-// content is what a file has: seen by who reads it, and on the platter.
+// content holds a file's bytes as readers see them and as they would survive a power cut.
 type content struct {
 	data, durable []byte
 	dirty         [][2]int // ranges of data that were written since the last sync
 }
 
-// ErrOff is the error of everything after the power was cut.
+// ErrOff is returned for changes after Off.
 var ErrOff = errors.New("the power is off")
 
 // New returns an empty disk.
 func New() *Disk { return &Disk{files: map[string]*content{}} }
 
-// OnChange has f called before and after everything that makes something durable, and after each write. It must not use the disk but for Cut.
+// OnChange calls f after each write, and before and after each durable change. f may call only Cut.
 func (d *Disk) OnChange(f func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -48,9 +49,9 @@ func (d *Disk) OnChange(f func()) {
 // sector is what a disk writes whole or not at all.
 const sector = 512
 
-// Cut returns the disk as it is when the power comes back after a cut at this moment. r decides, for each sector that was not synced,
-// whether it was written. d goes on as if nothing had happened. Other devices that lose their power at the same moment do so in others, and
-// change nothing but within Do.
+// Cut returns a copy of the disk as a power cut would leave it now; d is unaffected. r decides
+// which unsynced sectors survive. The functions in others run at the same instant, to cut the power
+// of other simulated devices, which must change only inside Do.
 func (d *Disk) Cut(r *rand.Rand, others ...func()) *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -129,7 +130,7 @@ func (d *Disk) Kill() *Disk {
 	return next
 }
 
-// Truncate shortens a file that nobody has open.
+// Truncate shortens a file that is not open.
 func (d *Disk) Truncate(name string, size int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -137,7 +138,7 @@ func (d *Disk) Truncate(name string, size int) {
 	c.data, c.durable, c.dirty = c.data[:size], c.durable[:size], nil
 }
 
-// Off has everything fail from now on, as it does for a process whose machine is gone.
+// Off makes all further changes fail, as if the machine had lost power.
 func (d *Disk) Off() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
