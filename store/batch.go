@@ -136,7 +136,7 @@ func (c *committer) flush() error {
 	}
 	err := errors.Join(c.failed, c.txnErr, c.setAnchor())
 	if err == nil && c.s.memtable.full() {
-		err = c.turn()
+		err = c.rotate()
 	}
 	if err == nil {
 		bytes := c.size - c.count*entryOverhead

@@ -26,7 +26,7 @@ type committer struct {
 	// dirtyKeys and dirtyValues record unsynced writes to the two logs. valuesFirst is set if one
 	// of those writes replaces data that its transaction deletes. Its key must not become durable
 	// before its value, or a power cut would leave neither copy.
-	dirtyKeys, dirtyValues, inOrder bool
+	dirtyKeys, dirtyValues, valuesFirst bool
 	// needKeys says that the next sync must include the memtable's log, see replay.go.
 	needKeys   bool
 	keysSynced time.Time
@@ -203,7 +203,7 @@ func (c *committer) complete(bytes int) {
 	for i, r := range c.group {
 		c.group[i] = result{}
 		if r.err != nil {
-			c.s.suffer(r.err)
+			c.s.reportTrouble(r.err)
 		} else {
 			c.account(r.op)
 		}
@@ -251,7 +251,7 @@ func (c *committer) syncNow() error {
 	}
 	sync := c.sync.syncKeys
 	if c.dirtyValues {
-		if c.inOrder || c.s.opt.Sync != SyncAlways {
+		if c.valuesFirst || c.s.opt.Sync != SyncAlways {
 			if err := c.syncValues(); err != nil {
 				return err
 			}
@@ -262,7 +262,7 @@ func (c *committer) syncNow() error {
 	if err := c.syncWithRetry(sync); err != nil {
 		return err
 	}
-	c.dirtyKeys, c.dirtyValues, c.inOrder = false, false, false
+	c.dirtyKeys, c.dirtyValues, c.valuesFirst = false, false, false
 	c.needKeys, c.keysSynced, c.toReplay = false, time.Now(), 0
 	c.markSynced()
 	return nil
@@ -300,7 +300,7 @@ func (c *committer) syncWithRetry(sync func() (files int, err error)) error {
 		if final := (*syncError)(nil); errors.As(err, &final) {
 			return c.fail(err)
 		}
-		c.s.suffer(err)
+		c.s.reportTrouble(err)
 		select {
 		case <-time.After(syncRetryPause):
 		case <-c.s.janitor.stop:
@@ -325,7 +325,7 @@ func (c *committer) fail(err error) error {
 // write puts the entries of op, and of the ops that go with it, into the current transaction. An error means that nothing of op is
 // written.
 func (c *committer) write(op *block.Op) error {
-	c.inOrder = c.inOrder || op.Kind == block.OpReplace || op.Kind == opMove || len(op.With) > 0
+	c.valuesFirst = c.valuesFirst || op.Kind == block.OpReplace || op.Kind == opMove || len(op.With) > 0
 	c.userMeta = 0
 	if !c.needKeys && c.replayable(op) {
 		c.userMeta = userMetaReplay
@@ -393,7 +393,7 @@ func (c *committer) writeOne(op *block.Op) error {
 		return c.syncNow()
 	case opPad:
 		_ = c.flush()
-		return c.turn()
+		return c.rotate()
 	default:
 		return fmt.Errorf("store: unknown op %d", op.Kind)
 	}

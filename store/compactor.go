@@ -42,7 +42,7 @@ func (c *compactor) expect() {
 }
 
 func (c *compactor) run(s *Store) {
-	tick := clock.NewTicker(s.opt.look)
+	tick := clock.NewTicker(s.opt.tick)
 	defer tick.Stop()
 	for {
 		select {

@@ -15,7 +15,7 @@ import (
 func TestNoDescriptors(t *testing.T) {
 	for _, mode := range []SyncMode{SyncAlways, SyncInterval, SyncOS} {
 		t.Run(string(mode), func(t *testing.T) {
-			s := openAt(t, Options{Dir: t.TempDir(), Sync: mode, Interval: time.Millisecond, MemTable: 512 << 10, look: 20 * time.Millisecond})
+			s := openAt(t, Options{Dir: t.TempDir(), Sync: mode, Interval: time.Millisecond, MemTable: 512 << 10, tick: 20 * time.Millisecond})
 			defer closeStore(t, s)
 			must(t, do(t, s, put(1, 0, 1, 1, 300)))
 			var limit unix.Rlimit

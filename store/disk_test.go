@@ -154,7 +154,7 @@ func TestBacklog(t *testing.T) {
 	if *long > 0 {
 		blocks = 12_000
 	}
-	s := openAt(t, Options{Dir: t.TempDir(), look: 100 * time.Millisecond})
+	s := openAt(t, Options{Dir: t.TempDir(), tick: 100 * time.Millisecond})
 	defer closeStore(t, s)
 	f := &flow{s: s, t: t, op: put(1, 0, 1, 1, 64<<10-45)}
 	anon0, file0 := rss()

@@ -50,7 +50,7 @@ func (f *faults) forget(b blockID) {
 }
 
 // shouldRetry counts a failed read and reports whether attempts remain.
-func (f *faults) passes(b blockID) bool {
+func (f *faults) shouldRetry(b blockID) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.attempts == nil {

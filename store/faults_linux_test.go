@@ -34,10 +34,10 @@ func TestPassingFault(t *testing.T) {
 		t.Errorf("a damaged length: %v", err)
 	}
 	attempts := 1
-	for f.passes(blockID{1, 2}) {
+	for f.shouldRetry(blockID{1, 2}) {
 		attempts++
 	}
-	if attempts != maxFaults || !f.passes(blockID{1, 3}) {
+	if attempts != maxFaults || !f.shouldRetry(blockID{1, 3}) {
 		t.Errorf("a block counts as damaged after %d attempts, want %d, and others are no better", attempts, maxFaults)
 	}
 }

@@ -55,7 +55,7 @@ func (j *janitor) add(t task) {
 }
 
 func (j *janitor) run(s *Store) {
-	tick := clock.NewTicker(s.opt.look)
+	tick := clock.NewTicker(s.opt.tick)
 	defer tick.Stop()
 	r := reclaim{s: s}
 	for {
@@ -63,12 +63,12 @@ func (j *janitor) run(s *Store) {
 		case <-j.stop:
 			return
 		case <-j.wake:
-			s.suffer(j.work())
+			s.reportTrouble(j.work())
 		case <-tick.C():
 			err := errors.Join(j.work(), r.step())
-			s.suffer(err)
+			s.reportTrouble(err)
 			if err == nil {
-				s.heal()
+				s.clearTrouble()
 			}
 		}
 	}

@@ -41,7 +41,7 @@ func logBytes(n, bytes int64) int64 { return bytes + n*(pointerLen+logEntryBytes
 func (m *memtable) full() bool { return max(m.tree, m.log) >= m.size }
 
 // rotated reports whether id is a new memtable, and resets the counts if so.
-func (m *memtable) turned(id uint64) bool {
+func (m *memtable) rotated(id uint64) bool {
 	if id == m.id {
 		return false
 	}
@@ -50,7 +50,7 @@ func (m *memtable) turned(id uint64) bool {
 }
 
 // rotate syncs the current memtable and its values, and then forces Badger to start a new one.
-func (c *committer) turn() error {
+func (c *committer) rotate() error {
 	if err := c.syncValues(); err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (c *committer) turn() error {
 			if err := c.pad(length); err != nil {
 				return err
 			}
-			if m.turned(c.keyLog.id) {
+			if m.rotated(c.keyLog.id) {
 				m.add(1, int64(length))
 				c.s.compactor.expect()
 				c.needKeys = true // for the mark of the last sync

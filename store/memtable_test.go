@@ -18,7 +18,7 @@ import (
 func TestMemtable(t *testing.T) {
 	for _, kind := range []string{"small", "inline", "values", "keys", "one by one"} {
 		t.Run(kind, func(t *testing.T) {
-			s := openAt(t, Options{Dir: t.TempDir(), Sync: SyncOS, MemTable: 512 << 10, look: time.Hour})
+			s := openAt(t, Options{Dir: t.TempDir(), Sync: SyncOS, MemTable: 512 << 10, tick: time.Hour})
 			defer closeStore(t, s)
 			size, group := map[string]int{"small": 1, "inline": 190, "values": 300}[kind], 50
 			if kind == "one by one" {

@@ -107,7 +107,7 @@ func (m *mover) empty(s *Store, name string, budget int64) (bytes int64, err err
 	case err != nil:
 		return 0, err
 	case in.dead:
-		if err := s.settle(); err != nil {
+		if err := s.forceSync(); err != nil {
 			return 0, err
 		}
 		return 0, punch(name, logHeaderLen, in.end)

@@ -65,13 +65,13 @@ type Options struct {
 	Replicated func(queue uint64) bool
 
 	// tick is the period of the janitor and the compactor, 1 s; tests shorten it.
-	look time.Duration
+	tick time.Duration
 	// keysLag is how long commits may sync the value log alone, 100 ms; tests make it longer.
 	keysLag time.Duration
 	// datasync syncs a file; tests replace it to record what is durable.
 	datasync func(*os.File) error
 	// reportTrouble receives Badger's errors.
-	suffer func(error)
+	reportTrouble func(error)
 }
 
 // partLen is the length of the parts that a longer value is split into. Badger refuses a value longer than a value-log file.
@@ -111,8 +111,8 @@ func (o *Options) setDefaults() {
 	if o.keysLag == 0 {
 		o.keysLag = 100 * time.Millisecond
 	}
-	if o.look == 0 {
-		o.look = time.Second
+	if o.tick == 0 {
+		o.tick = time.Second
 	}
 	if o.datasync == nil {
 		o.datasync = datasync
@@ -154,7 +154,7 @@ func (o Options) Validate() error {
 func (o *Options) badger(lsm, values string) badger.Options {
 	b := badger.DefaultOptions(lsm)
 	b.ValueDir = values
-	b.Logger = badgerLog{o.Logger, o.suffer}
+	b.Logger = badgerLog{o.Logger, o.reportTrouble}
 	b.SyncWrites = false // see syncer
 	b.DetectConflicts = false
 	b.MetricsEnabled = false
@@ -186,8 +186,8 @@ const formatVersion = 1
 // badgerLog forwards Badger's warnings and errors, and drops its informational lines. Unreadable
 // values are logged at debug level only, because Load reports them with queue and offset.
 type badgerLog struct {
-	l      *slog.Logger
-	suffer func(error) // may be nil
+	l             *slog.Logger
+	reportTrouble func(error) // may be nil
 }
 
 func (b badgerLog) Errorf(f string, a ...any) {
@@ -196,8 +196,8 @@ func (b badgerLog) Errorf(f string, a ...any) {
 		return
 	}
 	b.l.Error("badger: " + trimLine(f, a))
-	if b.suffer != nil {
-		b.suffer(errors.New(trimLine(f, a)))
+	if b.reportTrouble != nil {
+		b.reportTrouble(errors.New(trimLine(f, a)))
 	}
 }
 

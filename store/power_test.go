@@ -150,7 +150,7 @@ func TestPowerCut(t *testing.T) {
 		t.Run(string(mode), func(t *testing.T) {
 			t.Parallel()
 			p := &platter{ends: map[string]int64{}}
-			opt := Options{Dir: t.TempDir(), Sync: mode, Interval: time.Minute, MemTable: 512 << 10, look: time.Hour, datasync: p.sync}
+			opt := Options{Dir: t.TempDir(), Sync: mode, Interval: time.Minute, MemTable: 512 << 10, tick: time.Hour, datasync: p.sync}
 			s := openAt(t, opt)
 			old := make([][]*block.Op, len(replacements))
 			for i := range replacements {
@@ -159,7 +159,7 @@ func TestPowerCut(t *testing.T) {
 					must(t, do(t, s, op))
 				}
 			}
-			must(t, s.settle())
+			must(t, s.forceSync())
 
 			p.watch(t, opt.Dir)
 			for i, r := range replacements {
@@ -177,7 +177,7 @@ func TestPowerCut(t *testing.T) {
 			p.check(t, "when a memtable was flushed")
 
 			p.watch(t, opt.Dir)
-			must(t, s.settle())
+			must(t, s.forceSync())
 			p.rest(t, opt.Dir)
 			p.check(t, "when everything was synced")
 			closeStore(t, s)
@@ -292,7 +292,7 @@ func (p *platter) check(t *testing.T, when string) {
 // waits for a sync.
 func TestPowerCutWhileMoving(t *testing.T) {
 	p := &platter{ends: map[string]int64{}}
-	opt := Options{Dir: t.TempDir(), MinFree: 32 << 20, MaxCommit: 1 << 20, ValueFile: 16 << 20, Slack: 1 << 20, look: time.Hour,
+	opt := Options{Dir: t.TempDir(), MinFree: 32 << 20, MaxCommit: 1 << 20, ValueFile: 16 << 20, Slack: 1 << 20, tick: time.Hour,
 		datasync: p.sync}
 	s := openAt(t, opt)
 	defer closeStore(t, s)

@@ -78,7 +78,7 @@ func (r *reclaim) step() error {
 		return nil
 	}
 	if d := s.stats.deleted.Load(); d != r.deleted {
-		if time.Since(r.padded) < padEvery*s.opt.look {
+		if time.Since(r.padded) < padEvery*s.opt.tick {
 			return nil
 		}
 		r.deleted, r.padded = d, time.Now()
@@ -158,7 +158,7 @@ func (s *Store) vacate(name string) error {
 	if _, err := s.moveEntries(in.live); err != nil {
 		return err
 	}
-	if err := s.settle(); err != nil || in.end <= logHeaderLen {
+	if err := s.forceSync(); err != nil || in.end <= logHeaderLen {
 		return err
 	}
 	return punch(name, logHeaderLen, in.end)
@@ -183,7 +183,7 @@ func (r *reclaim) collectOne() (bool, error) {
 
 // forceSync makes all writes so far durable. It must precede freeing a file: its live blocks may
 // just have been rewritten, and a power cut must not lose both copies.
-func (s *Store) settle() error {
+func (s *Store) forceSync() error {
 	r := &rawDelete{done: make(chan error, 1)}
 	s.Submit(&block.Op{Kind: block.OpSync, Owner: r})
 	return <-r.done

@@ -30,12 +30,12 @@ import (
 
 // damage collects the findings of the checks in Open.
 type damage struct {
-	found  bool   // any damage was found
-	index  bool   // keys are lost, so the value log must be searched for blocks
-	after  uint64 // with index: no key up to this version is lost
-	synced uint64 // the last version that is known to have been synced
-	marked bool   // the mark of the last sync is intact
-	turned bool   // Badger has started a new memtable since that sync
+	found   bool   // any damage was found
+	index   bool   // keys are lost, so the value log must be searched for blocks
+	after   uint64 // with index: no key up to this version is lost
+	synced  uint64 // the last version that is known to have been synced
+	marked  bool   // the mark of the last sync is intact
+	rotated bool   // Badger has started a new memtable since that sync
 }
 
 // tornWrites is logged for holes that an ordinary power cut leaves.

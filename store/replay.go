@@ -102,7 +102,7 @@ func (c *committer) restore(first uint64, pick func(logEntry) bool) (n int, err 
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return fileID(name) < first || fileID(name) >= c.valueLog.id })
 	slices.SortFunc(names, byAge)
-	c.inOrder = true
+	c.valuesFirst = true
 	for _, name := range names {
 		if err := withFile(name, func(b []byte) (err error) {
 			scanLog(b, func(e logEntry) {

@@ -16,7 +16,7 @@ import (
 // openOnPlatter opens a store in which no key is synced because time has passed.
 func openOnPlatter(t *testing.T, dir string) (*Store, *platter) {
 	p := &platter{ends: map[string]int64{}}
-	s := openAt(t, Options{Dir: dir, ValueFile: 16 << 20, MinFree: 256 << 20, look: time.Hour, keysLag: time.Hour, datasync: p.sync})
+	s := openAt(t, Options{Dir: dir, ValueFile: 16 << 20, MinFree: 256 << 20, tick: time.Hour, keysLag: time.Hour, datasync: p.sync})
 	t.Cleanup(func() { closeStore(t, s) })
 	return s, p
 }
@@ -178,7 +178,7 @@ func TestPowerCutInReplay(t *testing.T) {
 	}
 	dir := p.cut(t, s.opt.Dir)
 	p.watch(t, dir)
-	again := openAt(t, Options{Dir: dir, look: time.Hour, datasync: p.sync})
+	again := openAt(t, Options{Dir: dir, tick: time.Hour, datasync: p.sync})
 	p.rest(t, dir)
 	closeStore(t, again)
 	for i, dir := range p.copies {

@@ -73,7 +73,7 @@ func (s *Store) scrubBlock(p *pace, key []byte) error {
 			return err
 		}
 		if !errors.Is(damage, block.ErrCorrupt) {
-			s.suffer(damage)
+			s.reportTrouble(damage)
 		}
 		s.corrupt(queue, d.Base, damage)
 	}

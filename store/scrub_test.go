@@ -39,7 +39,7 @@ func TestScrub(t *testing.T) {
 	must(t, do(t, s, put(3, 0, 1, 1, 2000)))
 	closeStore(t, s)
 
-	o.look = time.Hour // no compaction
+	o.tick = time.Hour // no compaction
 	s = openAt(t, o)
 	if got, err := s.Load(3, replicated.Desc); err != nil || string(got) != content(replicated) {
 		t.Errorf("load of the block that was put again: %v", err)
@@ -53,7 +53,7 @@ func TestScrub(t *testing.T) {
 // TestDamagedDiscards has DISCARD say that a file with live blocks behind a damaged one is garbage.
 func TestDamagedDiscards(t *testing.T) {
 	t.Parallel()
-	o := Options{Dir: t.TempDir(), look: 10 * time.Millisecond}
+	o := Options{Dir: t.TempDir(), tick: 10 * time.Millisecond}
 	s := openAt(t, o)
 	ops := fill(t, s, 20)
 	closeStore(t, s)

@@ -29,7 +29,7 @@ func smallDisk(t *testing.T, size int64) string {
 // full file system through a memory map would kill the process.
 func TestDiskFull(t *testing.T) {
 	disk := smallDisk(t, 160<<20)
-	opt := Options{Dir: filepath.Join(disk, "store"), MinFree: 32 << 20, ValueFile: 16 << 20, Slack: 1 << 20, look: 50 * time.Millisecond}
+	opt := Options{Dir: filepath.Join(disk, "store"), MinFree: 32 << 20, ValueFile: 16 << 20, Slack: 1 << 20, tick: 50 * time.Millisecond}
 	s := openAt(t, opt)
 	stored := map[uint64]*block.Op{}
 	next := uint64(0)
@@ -116,7 +116,7 @@ func TestDiskFull(t *testing.T) {
 // store says what is wrong.
 func TestDropOnFullDisk(t *testing.T) {
 	disk := smallDisk(t, 160<<20)
-	opt := Options{Dir: filepath.Join(disk, "store"), MinFree: 32 << 20, ValueFile: 16 << 20, Slack: 1 << 20, look: 20 * time.Millisecond}
+	opt := Options{Dir: filepath.Join(disk, "store"), MinFree: 32 << 20, ValueFile: 16 << 20, Slack: 1 << 20, tick: 20 * time.Millisecond}
 	s := openAt(t, opt)
 	defer closeStore(t, s)
 	for i := range uint64(600) {

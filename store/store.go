@@ -102,7 +102,7 @@ func Open(opt Options) (*Store, error) {
 		stopped: make(chan struct{}),
 		done:    make(chan struct{}),
 	}
-	s.opt.suffer = s.suffer
+	s.opt.reportTrouble = s.reportTrouble
 	if err := s.open(); err != nil {
 		return nil, fmt.Errorf("store: opening %s: %w", opt.Dir, err)
 	}
@@ -234,8 +234,8 @@ func (s *Store) Load(queue uint64, d block.Desc) ([]byte, error) {
 		return nil, ErrClosed
 	}
 	value, err := s.read(queue, d)
-	if errors.Is(err, errFault) && s.faults.passes(blockID{queue, d.Base}) {
-		s.suffer(err)
+	if errors.Is(err, errFault) && s.faults.shouldRetry(blockID{queue, d.Base}) {
+		s.reportTrouble(err)
 		return nil, fmt.Errorf("store: queue %d, offset %d: %w", queue, d.Base, err)
 	}
 	var records []byte

@@ -36,7 +36,7 @@ func (s *Store) readSyncMark(d *damage) error {
 	}
 	mems, err := numbered(s.opt.Dir, ".mem")
 	d.synced, d.marked = be.Uint64(b[2:]), true
-	d.turned = slices.ContainsFunc(mems, func(name string) bool { return fileID(name) >= be.Uint64(b[10:]) })
+	d.rotated = slices.ContainsFunc(mems, func(name string) bool { return fileID(name) >= be.Uint64(b[10:]) })
 	return err
 }
 
@@ -65,8 +65,8 @@ func (m *syncMark) close() error { return errors.Join(m.reset(), m.file.Close())
 
 // checkSynced compares what Badger has found with the mark, and starts the mark anew.
 func (s *Store) checkSynced(d *damage) error {
-	// After a turn, a compaction may have dropped the whole transaction if it had no anchor.
-	if found := s.db.MaxVersion(); found < d.synced && !d.turned {
+	// After a rotation, a compaction may have dropped the whole transaction if it had no anchor.
+	if found := s.db.MaxVersion(); found < d.synced && !d.rotated {
 		s.lostKeys(d, "the last synced writes are lost; blocks are restored from the value log", s.opt.Dir,
 			"transactions", d.synced-found)
 		if err := s.beginSalvage(d, found); err != nil {

@@ -14,11 +14,11 @@ type trouble struct {
 }
 
 // quietTicks is how many janitor ticks must pass without a failure before trouble is cleared.
-const healed = 3
+const quietTicks = 3
 
 // reportTrouble records a failure that will be retried or for which an op was refused. Only the
 // first of a series is logged.
-func (s *Store) suffer(err error) {
+func (s *Store) reportTrouble(err error) {
 	if err == nil || errors.Is(err, errEnding) || errors.Is(err, ErrClosed) {
 		return
 	}
@@ -32,9 +32,9 @@ func (s *Store) suffer(err error) {
 }
 
 // clearTrouble ends trouble that has not recurred for quietTicks, if the store can write now.
-func (s *Store) heal() {
+func (s *Store) clearTrouble() {
 	t := s.trouble.Load()
-	if t == nil || time.Since(t.last) < healed*s.opt.look || s.FreeBytes() < s.opt.MinFree || s.settle() != nil {
+	if t == nil || time.Since(t.last) < quietTicks*s.opt.tick || s.FreeBytes() < s.opt.MinFree || s.forceSync() != nil {
 		return
 	}
 	if s.trouble.CompareAndSwap(t, nil) {

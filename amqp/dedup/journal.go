@@ -99,7 +99,7 @@ func NewJournal(id uint64, w *Window, states []block.State, now int64) *Journal 
 		return 0
 	})
 	for _, e := range all {
-		if w.late(e.Time, now) {
+		if w.expired(e.Time, now) {
 			continue
 		}
 		if n, again := w.numbers[e.Key]; again { // it was forgotten, or too old, in between

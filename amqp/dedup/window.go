@@ -51,7 +51,7 @@ func (w *Window) Place(k Key, place int64) {
 // Known tells whether k is in the window at the time now.
 func (w *Window) Known(k Key, now int64) bool {
 	n, ok := w.numbers[k]
-	return ok && !w.late(w.entries[n-w.base].Time, now)
+	return ok && !w.expired(w.entries[n-w.base].Time, now)
 }
 
 // Add puts k, which is not known, into the window and returns the number of its entry. Numbers increase.
@@ -59,7 +59,7 @@ func (w *Window) Add(k Key, now int64) uint64 {
 	n := w.base + uint64(len(w.entries))
 	w.entries = append(w.entries, Entry{k, now})
 	w.numbers[k] = n
-	for w.off < len(w.entries) && (len(w.entries)-w.off > w.size || w.late(w.entries[w.off].Time, now)) {
+	for w.off < len(w.entries) && (len(w.entries)-w.off > w.size || w.expired(w.entries[w.off].Time, now)) {
 		first := w.entries[w.off].Key
 		if w.numbers[first] == w.base+uint64(w.off) {
 			delete(w.numbers, first)
@@ -94,7 +94,7 @@ func (w *Window) Oldest() uint64 { return w.base + uint64(w.off) }
 func (w *Window) Len() int { return len(w.numbers) }
 
 // expired reports whether an entry is too old, or its message has left the queue.
-func (w *Window) late(added, now int64) bool {
+func (w *Window) expired(added, now int64) bool {
 	if w.held != nil {
 		return added != Unplaced && !w.held(added)
 	}

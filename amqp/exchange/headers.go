@@ -34,16 +34,16 @@ type pattern struct {
 	// criteria only if it has all these bits, which decides most comparisons.
 	need     uint64
 	criteria []criterion
-	place    uint64 // its index bucket, if all criteria must match
+	bucket   uint64 // its index bucket, if all criteria must match
 }
 
 // criterion is one binding argument.
 type criterion struct {
-	hash  uint64 // of name
-	place uint64 // see bucketOf
-	name  string
-	value wire.Value
-	raw   []byte // encoded value
+	hash   uint64 // of name
+	bucket uint64 // see bucketOf
+	name   string
+	value  wire.Value
+	raw    []byte // encoded value
 }
 
 var headerSeed = maphash.MakeSeed()
@@ -142,11 +142,11 @@ func compile(b Binding) *pattern {
 			return true
 		}
 		c := criterion{hash: maphash.String(headerSeed, s), name: s, value: v.Value(), raw: append([]byte(nil), v.Data...)}
-		c.place = c.hash
-		if place, ok := placeOf(c.hash, v); ok {
-			c.place = place
+		c.bucket = c.hash
+		if bucket, ok := bucketOf(c.hash, v); ok {
+			c.bucket = bucket
 		}
-		p.need |= mark(c.place)
+		p.need |= mark(c.bucket)
 		p.criteria = append(p.criteria, c)
 		return true
 	})

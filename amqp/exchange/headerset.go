@@ -20,11 +20,11 @@ type headerSet struct {
 }
 
 type headerField struct {
-	hash  uint64 // hash of name
-	place uint64 // see bucketOf; equals hash if only the name is indexed
-	index int    // position in the table
-	name  []byte
-	value wire.RawValue
+	hash   uint64 // hash of name
+	bucket uint64 // see bucketOf; equals hash if only the name is indexed
+	index  int    // position in the table
+	name   []byte
+	value  wire.RawValue
 }
 
 // keptFields bounds the memory of a pooled headerSet.
@@ -39,10 +39,10 @@ func readHeaders(content []byte) *headerSet {
 	err := wire.WalkTable(content, func(name []byte, v wire.RawValue) bool {
 		f := headerField{hash: maphash.Bytes(headerSeed, name), index: len(m.fields), name: name, value: v}
 		m.marks |= mark(f.hash)
-		f.place = f.hash
-		if place, ok := placeOf(f.hash, v); ok {
-			f.place = place
-			m.marks |= mark(place)
+		f.bucket = f.hash
+		if bucket, ok := bucketOf(f.hash, v); ok {
+			f.bucket = bucket
+			m.marks |= mark(bucket)
 		}
 		sorted = sorted && (f.index == 0 || m.fields[f.index-1].hash <= f.hash)
 		m.fields = append(m.fields, f)

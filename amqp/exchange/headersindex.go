@@ -15,8 +15,8 @@ import (
 // pattern was added. Buckets thus stay small as long as some field distinguishes the bindings. An
 // "any" pattern is listed under all its criteria.
 type headersIndex struct {
-	places pmap.IDs[pmap.IDs[posting]] // by bucket, then by pattern number
-	always pmap.IDs[posting]           // "all" patterns without criteria
+	buckets pmap.IDs[pmap.IDs[posting]] // by bucket, then by pattern number
+	always  pmap.IDs[posting]           // "all" patterns without criteria
 }
 
 // posting lists a pattern in one bucket.
@@ -27,32 +27,32 @@ type posting struct {
 
 // bucketOf returns the bucket for a name's hash and a value. Equal values share a bucket. ok is
 // false for values that are indexed by name alone; their bucket is hash itself.
-func placeOf(hash uint64, v wire.RawValue) (place uint64, ok bool) {
+func bucketOf(hash uint64, v wire.RawValue) (bucket uint64, ok bool) {
 	const odd = 0x9e3779b97f4a7c15
 	switch v.Kind {
 	case wire.KindVoid, wire.KindTable, wire.KindArray:
 		return 0, false
 	case wire.KindString, wire.KindBinary:
-		place = maphash.Bytes(headerSeed, v.Data)
+		bucket = maphash.Bytes(headerSeed, v.Data)
 	default:
 		n, ok := number(v.Value())
 		if !ok {
 			return 0, false
 		}
-		place = uint64(n)
+		bucket = uint64(n)
 	}
 	// Round numbers differ in their upper bits only, the maps look at the lower ones first.
-	place = (place ^ place>>32) * odd
-	return (place ^ place>>29) + hash*odd, true
+	bucket = (bucket ^ bucket>>32) * odd
+	return (bucket ^ bucket>>29) + hash*odd, true
 }
 
 // mark returns a bucket's bit in the Bloom filters.
-func mark(place uint64) uint64 { return 1 << (place >> 58) }
+func mark(bucket uint64) uint64 { return 1 << (bucket >> 58) }
 
 func (x headersIndex) with(p *pattern) headersIndex {
 	if p.any {
 		for i := range p.criteria {
-			x.places = x.add(p.criteria[i].place, posting{0, p})
+			x.buckets = x.add(p.criteria[i].bucket, posting{0, p})
 		}
 		return x
 	}
@@ -62,25 +62,25 @@ func (x headersIndex) with(p *pattern) headersIndex {
 	}
 	fewest := -1
 	for i := range p.criteria {
-		place := p.criteria[i].place
-		here, _ := x.places.Get(place)
+		bucket := p.criteria[i].bucket
+		here, _ := x.buckets.Get(bucket)
 		if fewest < 0 || here.Len() < fewest {
-			fewest, p.place = here.Len(), place
+			fewest, p.bucket = here.Len(), bucket
 		}
 	}
-	x.places = x.add(p.place, posting{p.need, p})
+	x.buckets = x.add(p.bucket, posting{p.need, p})
 	return x
 }
 
-func (x headersIndex) add(place uint64, e posting) pmap.IDs[pmap.IDs[posting]] {
-	here, _ := x.places.Get(place)
-	return x.places.With(place, here.With(e.pattern.number, e))
+func (x headersIndex) add(bucket uint64, e posting) pmap.IDs[pmap.IDs[posting]] {
+	here, _ := x.buckets.Get(bucket)
+	return x.buckets.With(bucket, here.With(e.pattern.number, e))
 }
 
 func (x headersIndex) without(p *pattern) headersIndex {
 	if p.any {
 		for i := range p.criteria {
-			x.places = x.remove(p.criteria[i].place, p)
+			x.buckets = x.remove(p.criteria[i].bucket, p)
 		}
 		return x
 	}
@@ -88,16 +88,16 @@ func (x headersIndex) without(p *pattern) headersIndex {
 		x.always = x.always.Without(p.number)
 		return x
 	}
-	x.places = x.remove(p.place, p)
+	x.buckets = x.remove(p.bucket, p)
 	return x
 }
 
-func (x headersIndex) remove(place uint64, p *pattern) pmap.IDs[pmap.IDs[posting]] {
-	here, _ := x.places.Get(place)
+func (x headersIndex) remove(bucket uint64, p *pattern) pmap.IDs[pmap.IDs[posting]] {
+	here, _ := x.buckets.Get(bucket)
 	if here = here.Without(p.number); here.Len() == 0 {
-		return x.places.Without(place)
+		return x.buckets.Without(bucket)
 	}
-	return x.places.With(place, here)
+	return x.buckets.With(bucket, here)
 }
 
 // match appends the destinations of all patterns that the message matches, each pattern once.
@@ -111,16 +111,16 @@ func (x headersIndex) match(h *headerSet, buf []Destination) []Destination {
 			continue // only the first counts
 		}
 		f := &h.fields[i]
-		if f.place != f.hash {
-			buf = x.matchAt(f.place, h, buf)
+		if f.bucket != f.hash {
+			buf = x.matchAt(f.bucket, h, buf)
 		}
 		buf = x.matchAt(f.hash, h, buf)
 	}
 	return buf
 }
 
-func (x headersIndex) matchAt(place uint64, h *headerSet, buf []Destination) []Destination {
-	here, ok := x.places.Get(place)
+func (x headersIndex) matchAt(bucket uint64, h *headerSet, buf []Destination) []Destination {
+	here, ok := x.buckets.Get(bucket)
 	if !ok {
 		return buf
 	}
@@ -130,7 +130,7 @@ func (x headersIndex) matchAt(place uint64, h *headerSet, buf []Destination) []D
 		}
 		if e.pattern.any {
 			// The pattern is in several buckets. Count it only for the first criterion that is met.
-			if c := h.firstMet(e.pattern); c == nil || c.place != place {
+			if c := h.firstMet(e.pattern); c == nil || c.bucket != bucket {
 				return true
 			}
 		} else if !h.meetsAll(e.pattern) {

@@ -10,7 +10,7 @@ import (
 // oneOf routes to one destination, which it chooses among all bindings alike: a destination that is bound twice is chosen twice
 // as often. Keys and arguments of bindings do not matter.
 type oneOf struct {
-	lot *lot
+	strategy *strategy
 	pool
 	// choices holds the sorted destinations of all bindings. The first Match builds it, so that a
 	// series of changes is cheap. Concurrent builders produce equal lists, and each publishes only
@@ -19,35 +19,35 @@ type oneOf struct {
 }
 
 // strategy is a way to choose a destination.
-type lot struct {
+type strategy struct {
 	basis Basis
 	local bool // among local destinations only
 	// pick returns a number in [0, n), for n > 0.
-	cast func(m *Message, n int) int
+	pick func(m *Message, n int) int
 }
 
 var (
-	byModulus     = &lot{basis: ByKeys, cast: func(m *Message, n int) int { return int(hashKeys(m) % uint64(n)) }}
-	byChance      = &lot{basis: ByChance, cast: func(_ *Message, n int) int { return rand.IntN(n) }}
-	byLocalChance = &lot{basis: ByChance, cast: byChance.cast, local: true}
+	byModulus     = &strategy{basis: ByKeys, pick: func(m *Message, n int) int { return int(hashKeys(m) % uint64(n)) }}
+	byChance      = &strategy{basis: ByChance, pick: func(_ *Message, n int) int { return rand.IntN(n) }}
+	byLocalChance = &strategy{basis: ByChance, pick: byChance.pick, local: true}
 )
 
-func (t *oneOf) With(b Binding) Table { return &oneOf{lot: t.lot, pool: t.with(b.To, 0)} }
+func (t *oneOf) With(b Binding) Table { return &oneOf{strategy: t.strategy, pool: t.with(b.To, 0)} }
 
 func (t *oneOf) Without(b Binding) Table {
 	p, ok := t.without(b.To.ID(), 0)
 	if !ok {
 		return t
 	}
-	return &oneOf{lot: t.lot, pool: p}
+	return &oneOf{strategy: t.strategy, pool: p}
 }
 
-func (t *oneOf) Basis() Basis { return t.lot.basis }
+func (t *oneOf) Basis() Basis { return t.strategy.basis }
 
 func (t *oneOf) Match(buf []Destination, m *Message) []Destination {
 	choices := t.choices.Load()
 	if choices == nil {
-		choices = t.list(t.lot.local)
+		choices = t.list(t.strategy.local)
 		t.choices.Store(choices)
 	}
 	if len(*choices) == 0 && m.Anywhere {
@@ -59,7 +59,7 @@ func (t *oneOf) Match(buf []Destination, m *Message) []Destination {
 	case 1:
 		return append(buf, (*choices)[0])
 	default:
-		return append(buf, (*choices)[t.lot.cast(m, n)])
+		return append(buf, (*choices)[t.strategy.pick(m, n)])
 	}
 }
 

@@ -142,9 +142,9 @@ var types = map[string]*Type{
 	Headers: {Name: Headers, table: of(headers{}), checkBinding: checkXMatch, Repeats: true},
 	ConsistentHash: {Name: ConsistentHash, table: newConsistent, ReadsArguments: true,
 		checkExchange: checkHashOn, checkBinding: checkWeight},
-	ModulusHash: {Name: ModulusHash, table: of(&oneOf{lot: byModulus})},
-	Random:      {Name: Random, table: of(&oneOf{lot: byChance})},
-	LocalRandom: {Name: LocalRandom, table: of(&oneOf{lot: byLocalChance}),
+	ModulusHash: {Name: ModulusHash, table: of(&oneOf{strategy: byModulus})},
+	Random:      {Name: Random, table: of(&oneOf{strategy: byChance})},
+	LocalRandom: {Name: LocalRandom, table: of(&oneOf{strategy: byLocalChance}),
 		checkBinding: checkNoKey, checkDestination: checkClassic},
 	RecentHistory: {Name: RecentHistory, table: of(fanout{}), checkExchange: checkHistoryLength},
 }

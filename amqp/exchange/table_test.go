@@ -272,8 +272,8 @@ func TestHeadersIndexAgainstModel(t *testing.T) {
 		for _, b := range m.bindings {
 			tab = tab.Without(b.binding())
 		}
-		if x := tab.(headers).index; x.places.Len()+x.always.Len() != 0 {
-			t.Fatalf("%d places are left without bindings", x.places.Len()+x.always.Len())
+		if x := tab.(headers).index; x.buckets.Len()+x.always.Len() != 0 {
+			t.Fatalf("%d places are left without bindings", x.buckets.Len()+x.always.Len())
 		}
 	})
 }

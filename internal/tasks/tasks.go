@@ -95,11 +95,11 @@ func (t *Tasks) Refuse() (first bool) {
 
 // Close waits for the running tasks; Refuse must have been called. If ctx ends first, it calls cut,
 // which must unblock them. graceful is false if Cancel was called before they finished.
-func (t *Tasks) Close(ctx context.Context, cut func()) (calm bool) {
+func (t *Tasks) Close(ctx context.Context, cut func()) (graceful bool) {
 	stop := context.AfterFunc(ctx, cut)
 	t.running.Wait()
 	stop()
-	calm = t.ctx.Err() == nil
+	graceful = t.ctx.Err() == nil
 	t.cancel()
-	return calm
+	return graceful
 }

@@ -18,7 +18,7 @@ type file struct {
 	// file to file.
 	number uint64
 	// ordinal is the value of Journal.begun when the file came into use.
-	place int64
+	ordinal int64
 	// damaged says that the file is removed as soon as no log needs it.
 	damaged bool
 }

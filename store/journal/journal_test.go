@@ -459,7 +459,7 @@ func (d *countingDisk) Create(name string, head []byte, size int64) (journal.Fil
 }
 
 // TestFilesAreUsedAgain cuts a busy log by six files at a time. That needs no new files, and their room is given back when the log rests.
-// The sleeps are on synctest's clock, and take no real time: those of a busy log are shorter than calmTime, the pause is one calmTime, and the rest has one
+// The sleeps are on synctest's clock, and take no real time: those of a busy log are shorter than idleTime, the pause is one idleTime, and the rest has one
 // for each file that may be given back.
 func TestFilesAreUsedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -493,8 +493,8 @@ func TestFilesAreUsedAgain(t *testing.T) {
 			t.Errorf("%d files, and %d after a pause; want one less", len(busy), len(paused))
 		}
 		time.Sleep(time.Minute)
-		if calm, _ := d.List(); len(calm) > 7 || len(busy) <= 8 {
-			t.Errorf("%d files, and %d after a rest; want no more than 7 then: 4 in use, 2 free and the witness", len(busy), len(calm))
+		if idle, _ := d.List(); len(idle) > 7 || len(busy) <= 8 {
+			t.Errorf("%d files, and %d after a rest; want no more than 7 then: 4 in use, 2 free and the witness", len(busy), len(idle))
 		}
 	})
 }

@@ -15,7 +15,7 @@ import (
 // recoverFiles replays the existing files and returns a writer that appends to them.
 func recoverFiles(j *Journal, v witness) (w *writer, err error) {
 	clear(j.logs)
-	w = &writer{j: j, id: v.ID, witness: v, write: 1, states: map[uint64]map[string][]byte{}, calm: time.NewTimer(calmTime)}
+	w = &writer{j: j, id: v.ID, witness: v, write: 1, states: map[uint64]map[string][]byte{}, idle: time.NewTimer(idleTime)}
 	ids, err := fileIDs(j.opt.Disk)
 	if err != nil {
 		return nil, err
@@ -134,7 +134,7 @@ func (w *writer) replay() (t tail, err error) {
 	w.free = slices.DeleteFunc(w.free, func(f *file) bool { return slices.Contains(w.files, f) })
 	slices.SortFunc(w.files, func(a, b *file) int { return cmp.Compare(a.number, b.number) })
 	for _, f := range w.files {
-		f.place = w.j.begun.Add(1)
+		f.ordinal = w.j.begun.Add(1)
 	}
 	for _, f := range w.free {
 		f.number = 0

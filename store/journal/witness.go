@@ -116,7 +116,7 @@ func (w *writer) beginRun(t tail) (err error) {
 }
 
 // saveWitness writes the witness, and syncs it now or within witnessTime.
-func (w *writer) testify(sync bool) {
+func (w *writer) saveWitness(sync bool) {
 	if w.failed != nil {
 		return
 	}
@@ -143,6 +143,6 @@ func (j *Journal) Loss() Loss { return j.loss }
 func (j *Journal) ClearLoss() error {
 	return j.call(func(w *writer) {
 		w.witness.Loss = Whole
-		w.testify(true)
+		w.saveWitness(true)
 	})
 }

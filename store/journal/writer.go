@@ -20,7 +20,7 @@ type writer struct {
 	free  []*file
 	made  chan made // delivers the file that is being created; nil if there is none
 	// idle fires when no file was started for idleTime.
-	calm *time.Timer
+	idle *time.Timer
 	// tend fires when it is time to sync the witness and check retired files. It is nil if neither
 	// is needed.
 	tend <-chan time.Time
@@ -53,16 +53,16 @@ var endLen = recordLen(16)
 func (w *writer) run() {
 	j := w.j
 	defer close(j.ended)
-	defer w.calm.Stop()
+	defer w.idle.Stop()
 	for ended := false; !ended; {
 		select {
 		case <-j.wake:
-		case <-w.calm.C:
+		case <-w.idle.C:
 			w.rest()
 		case <-w.tend:
 			w.tend = nil
 			w.j.writing.Store(clock.Steady(time.Now()))
-			w.testify(true)
+			w.saveWitness(true)
 			w.j.writing.Store(0)
 			w.dropRetired()
 		case f := <-j.calls:
@@ -73,7 +73,7 @@ func (w *writer) run() {
 		w.commit(j.take())
 	}
 	w.witness.Closed = true
-	w.testify(true)
+	w.saveWitness(true)
 	j.err = errors.Join(w.failed, w.close())
 }
 
@@ -189,7 +189,7 @@ func (w *writer) flush() {
 			w.fail(fmt.Errorf("writing %s: %w", f.name, err))
 		}
 		w.witness.Write, w.witness.End = w.write, w.pos+int64(len(w.buf))
-		w.testify(false)
+		w.saveWitness(false)
 		w.j.writing.Store(0)
 	}
 	w.j.writes.Add(1)
@@ -245,9 +245,9 @@ func (w *writer) roll() {
 
 // begin makes f the last file. Its checkpoint is the first thing of the next write.
 func (w *writer) begin(f *file, before uint64) {
-	f.number, f.place = w.write, w.j.begun.Add(1)
+	f.number, f.ordinal = w.write, w.j.begun.Add(1)
 	w.files = append(w.files, f)
-	w.calm.Reset(calmTime)
+	w.idle.Reset(idleTime)
 	w.pos = fileHead
 	le := binary.LittleEndian
 	body := le.AppendUint64(le.AppendUint64(nil, w.files[0].number), before)
@@ -276,8 +276,8 @@ func (w *writer) oldest() *file {
 // filling a new one with zeros. An idle journal removes one file every idleTime, down to idleFree.
 const (
 	busyFree = 8
-	calmFree = 2
-	calmTime = 10 * time.Second
+	idleFree = 2
+	idleTime = 10 * time.Second
 )
 
 // next returns a file that is free. If none can be created, as on a full disk, everything waits until one can.
@@ -329,9 +329,9 @@ func (w *writer) prepare() {
 
 // rest removes one free file, and rearms the timer while more than idleFree remain.
 func (w *writer) rest() {
-	w.trim(max(len(w.free)-1, calmFree))
-	if len(w.free) > calmFree {
-		w.calm.Reset(calmTime)
+	w.trim(max(len(w.free)-1, idleFree))
+	if len(w.free) > idleFree {
+		w.idle.Reset(idleTime)
 	}
 }
 
