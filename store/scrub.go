@@ -6,28 +6,29 @@ import (
 	"io/fs"
 	"slices"
 	"syscall"
-	"time"
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/table"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// A scrub pauses for scrubPause after every scrubBytes, which makes 16 MiB/s at most. A block counts
-// as at least scrubMinBytes, for the look-up.
 const (
-	scrubBytes    = 1 << 20
-	scrubPause    = time.Second / 16
-	scrubMinBytes = 4 << 10
+	scrubRate     = 16 << 20 // bytes a second
+	scrubMinBytes = 4 << 10  // the least that a block counts as, for its look-up
 )
 
 // Scrub slowly verifies the tables, and all blocks but those of Options.Replicated, whose owner
 // verifies them. It reports damage to the log and in Stats; an error means that the pass is
 // incomplete. It must have returned before Close is called.
 func (s *Store) Scrub(ctx context.Context) error {
-	p := pace{ctx: ctx}
-	if sound, err := s.scrubTables(&p); err != nil || !sound {
+	pace := tasks.Pace(ctx.Done(), scrubRate, 0)
+	spend := func(bytes int) error {
+		pace(bytes)
+		return ctx.Err()
+	}
+	if sound, err := s.scrubTables(spend); err != nil || !sound {
 		return err // Badger does not survive all damage to a table that it reads
 	}
 	// Newer blocks are left to the next pass, so that this one ends while a backlog grows.
@@ -49,7 +50,7 @@ func (s *Store) Scrub(ctx context.Context) error {
 			return err
 		}
 		for _, key := range keys {
-			if err := s.scrubBlock(&p, key); err != nil {
+			if err := s.scrubBlock(spend, key); err != nil {
 				return err
 			}
 		}
@@ -58,10 +59,10 @@ func (s *Store) Scrub(ctx context.Context) error {
 	return nil
 }
 
-func (s *Store) scrubBlock(p *pace, key []byte) error {
+func (s *Store) scrubBlock(spend func(bytes int) error, key []byte) error {
 	_, queue, d, ok := parseBlockKey(key)
 	if !ok || s.opt.Replicated(queue) {
-		return p.spend(len(key))
+		return spend(len(key))
 	}
 	value, damage := s.read(queue, d)
 	s.pager.touch(len(value))
@@ -77,10 +78,10 @@ func (s *Store) scrubBlock(p *pace, key []byte) error {
 		}
 		s.corrupt(queue, d.Base, damage)
 	}
-	return p.spend(max(int(d.Size), scrubMinBytes))
+	return spend(max(int(d.Size), scrubMinBytes))
 }
 
-func (s *Store) scrubTables(p *pace) (sound bool, err error) {
+func (s *Store) scrubTables(spend func(bytes int) error) (sound bool, err error) {
 	for _, t := range s.db.Tables() {
 		name := table.NewFilename(t.ID, s.opt.Dir)
 		_, err := checkTable(name)
@@ -93,7 +94,7 @@ func (s *Store) scrubTables(p *pace) (sound bool, err error) {
 			}
 			return false, nil
 		}
-		if err := p.spend(int(t.OnDiskSize)); err != nil {
+		if err := spend(int(t.OnDiskSize)); err != nil {
 			return false, err
 		}
 	}
@@ -105,20 +106,4 @@ func (s *Store) scrubTables(p *pace) (sound bool, err error) {
 func isDamage(err error) bool {
 	var errno syscall.Errno
 	return !errors.As(err, &errno) || errno == syscall.EIO || errors.Is(err, fs.ErrNotExist)
-}
-
-// pace slows a scrub down.
-type pace struct {
-	ctx   context.Context
-	bytes int // since the last pause
-}
-
-func (p *pace) spend(bytes int) error {
-	for p.bytes += bytes; p.bytes >= scrubBytes; p.bytes -= scrubBytes {
-		select {
-		case <-p.ctx.Done():
-		case <-time.After(scrubPause):
-		}
-	}
-	return p.ctx.Err()
 }

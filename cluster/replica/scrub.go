@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -61,16 +62,8 @@ func (e *sharedError) get() error {
 // Pace returns a function that slows a background reader down to scrubRate. The reader calls it
 // with the number of bytes that it has read, and stops if it returns false.
 func Pace(stop <-chan struct{}) func(bytes int) bool {
-	const steps, leastRead = 8, 512
-	read := 0
-	return func(bytes int) bool {
-		if read += max(bytes, leastRead); read < scrubRate/steps {
-			return true
-		}
-		pause := time.Duration(read) * time.Second / scrubRate
-		read = 0
-		return sleep(pause, stop)
-	}
+	const minRead = 512
+	return tasks.Pace(stop, scrubRate, minRead)
 }
 
 func sleep(d time.Duration, stop <-chan struct{}) bool {
