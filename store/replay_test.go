@@ -56,6 +56,27 @@ func TestSmallCommitSyncsOneFile(t *testing.T) {
 	}
 }
 
+// A replay copies values, so at most 8 MiB, an eighth of the default MinFree, may depend on one.
+func TestReplayIsBounded(t *testing.T) {
+	t.Parallel()
+	p := &platter{ends: map[string]int64{}}
+	s := openAt(t, Options{Dir: t.TempDir(), tick: time.Hour, keysLag: time.Hour, datasync: p.sync})
+	defer closeStore(t, s)
+	var keysSynced []uint64
+	for base := range uint64(19) {
+		p.after = func(name string) {
+			if filepath.Ext(name) == ".mem" {
+				keysSynced = append(keysSynced, base)
+			}
+		}
+		must(t, do(t, s, put(1, base, 1, 1, 1<<20-1024)))
+	}
+	p.after = nil
+	if want := []uint64{0, 9, 18}; !slices.Equal(keysSynced, want) {
+		t.Errorf("keys were synced with blocks %v, want %v", keysSynced, want)
+	}
+}
+
 // TestPowerCutAfterConfirm cuts the power after puts of all sizes, over several memtables and value
 // files. Exactly the blocks that were stored and not deleted must be there.
 func TestPowerCutAfterConfirm(t *testing.T) {
