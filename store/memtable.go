@@ -4,6 +4,8 @@ import (
 	"errors"
 
 	"github.com/dgraph-io/badger/v4"
+
+	"github.com/brokerd/brokerd/internal/durable"
 )
 
 // memtable estimates how full Badger's memtable is, which Badger does not expose. If a transaction
@@ -60,7 +62,7 @@ func (c *committer) rotate() error {
 	}
 	// With the mark, a start can tell torn padding from damage.
 	c.markSynced()
-	if err := datasync(c.s.mark.file); err != nil {
+	if err := durable.SyncData(c.s.mark.file); err != nil {
 		c.s.note(err)
 	}
 	if err := c.syncWithRetry(c.sync.room); err != nil {

@@ -37,8 +37,6 @@ type moved struct {
 	size    int
 }
 
-func (m *moving) Claim(*block.Op) bool { return true }
-
 // step inspects the next files and empties those that are mostly garbage, until it has written
 // budget bytes.
 func (m *mover) step(s *Store, budget int64) error {
@@ -46,7 +44,6 @@ func (m *mover) step(s *Store, budget int64) error {
 	if err != nil {
 		return err
 	}
-	slices.SortFunc(names, byAge)
 	if len(names) < 3 {
 		return nil
 	}

@@ -25,9 +25,10 @@ func fileID(name string) uint64 {
 	return id
 }
 
-// numbered returns the paths of Badger's files with the extension ext in dir.
+// numbered returns the paths of Badger's files with the extension ext in dir, oldest first.
 func numbered(dir, ext string) ([]string, error) {
 	names, err := folder.Match(dir, "*"+ext)
+	slices.SortFunc(names, byAge)
 	return slices.DeleteFunc(names, func(name string) bool { return fileID(name) == 0 }), err
 }
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 	badgeroptions "github.com/dgraph-io/badger/v4/options"
+
+	"github.com/brokerd/brokerd/internal/durable"
 )
 
 // SyncMode says when a commit is made durable.
@@ -78,44 +81,22 @@ type Options struct {
 const partLen = 8 << 20
 
 func (o *Options) setDefaults() {
-	if o.Sync == "" {
-		o.Sync = SyncAlways
-	}
-	if o.Interval == 0 {
-		o.Interval = time.Second
-	}
-	if o.MinFree == 0 {
-		o.MinFree = 64 << 20
-	}
-	if o.LazyInterval == 0 {
-		o.LazyInterval = 100 * time.Millisecond
-	}
-	if o.MaxCommit == 0 {
-		o.MaxCommit = 8 << 20
-	}
-	if o.MemTable == 0 {
-		o.MemTable = 2 << 20
-	}
-	if o.ValueFile == 0 {
-		o.ValueFile = 32 << 20
-	}
-	if o.Inline == 0 {
-		o.Inline = 256
-	}
-	if o.Slack == 0 {
-		o.Slack = 192 << 20
-	}
+	o.Sync = cmp.Or(o.Sync, SyncAlways)
+	o.Interval = cmp.Or(o.Interval, time.Second)
+	o.MinFree = cmp.Or(o.MinFree, 64<<20)
+	o.LazyInterval = cmp.Or(o.LazyInterval, 100*time.Millisecond)
+	o.MaxCommit = cmp.Or(o.MaxCommit, 8<<20)
+	o.MemTable = cmp.Or(o.MemTable, 2<<20)
+	o.ValueFile = cmp.Or(o.ValueFile, 32<<20)
+	o.Inline = cmp.Or(o.Inline, 256)
+	o.Slack = cmp.Or(o.Slack, 192<<20)
 	if o.Replicated == nil {
 		o.Replicated = func(uint64) bool { return false }
 	}
-	if o.keysLag == 0 {
-		o.keysLag = 100 * time.Millisecond
-	}
-	if o.tick == 0 {
-		o.tick = time.Second
-	}
+	o.keysLag = cmp.Or(o.keysLag, 100*time.Millisecond)
+	o.tick = cmp.Or(o.tick, time.Second)
 	if o.datasync == nil {
-		o.datasync = datasync
+		o.datasync = durable.SyncData
 	}
 	if o.Logger == nil {
 		o.Logger = slog.Default()

@@ -9,16 +9,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// datasync makes the content of f durable. On Linux this covers what was written through a shared memory map.
-func datasync(f *os.File) error {
-	for {
-		err := unix.Fdatasync(int(f.Fd()))
-		if err != unix.EINTR {
-			return err
-		}
-	}
-}
-
 // allocated returns the bytes that a file takes on disk; Badger's newest files are sparse and much longer.
 func allocated(fi os.FileInfo) int64 {
 	if st, ok := fi.Sys().(*syscall.Stat_t); ok {

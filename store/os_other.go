@@ -4,8 +4,6 @@ package store
 
 import "os"
 
-func datasync(f *os.File) error { return f.Sync() }
-
 func allocated(fi os.FileInfo) int64 { return fi.Size() }
 
 // releasePages is only needed where mapped pages count as memory of the process.

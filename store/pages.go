@@ -52,19 +52,11 @@ func (p *pager) start(s *Store, stop <-chan struct{}) {
 func (s *Store) releasePages() {
 	s.files.Lock()
 	defer s.files.Unlock()
-	newest := ""
 	names, err := numbered(s.values, ".vlog")
-	if err != nil {
+	if err != nil || len(names) < 2 {
 		return
 	}
-	for _, n := range names {
-		if newer(n, newest) {
-			newest = n
-		}
-	}
-	if len(names) < 2 {
-		return
-	}
+	newest := names[len(names)-1]
 	if err := releasePages(s.values, func(name string) bool {
 		return strings.HasSuffix(name, ".vlog") && newer(newest, name)
 	}); err != nil {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/internal/folder"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -50,7 +51,7 @@ func (p *platter) sync(f *os.File) error {
 	if after != nil {
 		after(name)
 	}
-	return errors.Join(err, datasync(f))
+	return errors.Join(err, durable.SyncData(f))
 }
 
 // cut copies the store in dir to another directory as it is after a power cut: of the log files only what was synced, of the tables and

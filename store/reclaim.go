@@ -5,7 +5,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -118,7 +117,6 @@ func (r *reclaim) collect() (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	slices.SortFunc(files, byAge)
 	dead := 0
 	for _, name := range files[:max(0, len(files)-1)] {
 		select {
@@ -183,21 +181,13 @@ func (r *reclaim) collectOne() (bool, error) {
 
 // forceSync makes all writes so far durable. It must precede freeing a file: its live blocks may
 // just have been rewritten, and a power cut must not lose both copies.
-func (s *Store) forceSync() error {
-	r := &rawDelete{done: make(chan error, 1)}
-	s.Submit(&block.Op{Kind: block.OpSync, Owner: r})
-	return <-r.done
-}
+func (s *Store) forceSync() error { return s.await(block.OpSync) }
 
 // releaseVersions lets compactions drop everything that is deleted or replaced by now.
 func (s *Store) releaseVersions() { s.db.SetDiscardTs(s.version.Load()) }
 
 // pad fills the memtable up.
-func (s *Store) pad() error {
-	r := &rawDelete{done: make(chan error, 1)}
-	s.Submit(&block.Op{Kind: opPad, Owner: r})
-	return <-r.done
-}
+func (s *Store) pad() error { return s.await(opPad) }
 
 // use is the store's disk usage in bytes.
 type use struct{ all, values int64 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -139,13 +140,7 @@ func (s *Store) blockKeys(queue uint64, d block.Desc) [][]byte {
 // hasBlock tells whether a block begins at base. r.Blocks is sorted.
 func hasBlock(r *block.Recovered, base uint64) bool {
 	_, ok := slices.BinarySearchFunc(r.Blocks, base, func(d block.Desc, base uint64) int {
-		switch {
-		case d.Base < base:
-			return -1
-		case d.Base > base:
-			return 1
-		}
-		return 0
+		return cmp.Compare(d.Base, base)
 	})
 	return ok
 }

@@ -129,16 +129,10 @@ func (s *Store) repairLogs(d *damage) error {
 			return err
 		}
 	}
-	newest := ""
-	for _, name := range vlogs {
-		if newer(name, newest) {
-			newest = name
-		}
-	}
-	if newest == "" {
+	if len(vlogs) == 0 {
 		return nil
 	}
-	return s.guardValues(d, newest)
+	return s.guardValues(d, vlogs[len(vlogs)-1])
 }
 
 // repairHeader corrects the id of the encryption key in the header of a log, without which Badger

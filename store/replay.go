@@ -101,7 +101,6 @@ func (c *committer) restore(first uint64, pick func(logEntry) bool) (n int, err 
 		return 0, err
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return fileID(name) < first || fileID(name) >= c.valueLog.id })
-	slices.SortFunc(names, byAge)
 	c.valuesFirst = true
 	for _, name := range names {
 		if err := withFile(name, func(b []byte) (err error) {

@@ -25,8 +25,13 @@ type rawDelete struct {
 
 func (r *rawDelete) Claim(*block.Op) bool        { return true }
 func (r *rawDelete) Done(_ *block.Op, err error) { r.done <- err }
-func (r *rawDelete) op() *block.Op               { return &block.Op{Kind: opRaw, Owner: r} }
-func newRawDelete(keys [][]byte) *rawDelete      { return &rawDelete{keys: keys, done: make(chan error, 1)} }
+
+// await submits an op on behalf of the store itself and waits for its result.
+func (s *Store) await(kind block.OpKind, keys ...[]byte) error {
+	r := &rawDelete{keys: keys, done: make(chan error, 1)}
+	s.Submit(&block.Op{Kind: kind, Owner: r})
+	return <-r.done
+}
 
 // intake holds the submitted ops that the committer has not collected yet.
 type intake struct {

@@ -109,9 +109,7 @@ func (s *Store) sweep(prefix, end []byte) error {
 func (s *Store) deleteKeys(keys [][]byte) (left [][]byte, err error) {
 	for len(keys) > 0 {
 		n := min(len(keys), sweepBatch)
-		r := newRawDelete(keys[:n])
-		s.Submit(r.op())
-		if err := <-r.done; err != nil {
+		if err := s.await(opRaw, keys[:n]...); err != nil {
 			return keys, err
 		}
 		keys = keys[n:]

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -99,21 +100,12 @@ func (l *logs) track() error {
 
 // newer compares file names that are numbers.
 func newer(a, b string) bool {
-	if len(a) != len(b) {
-		return len(a) > len(b)
-	}
-	return a > b
+	return byAge(a, b) > 0
 }
 
 // byAge orders file names that are numbers.
 func byAge(a, b string) int {
-	switch {
-	case newer(a, b):
-		return 1
-	case newer(b, a):
-		return -1
-	}
-	return 0
+	return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b))
 }
 
 // syncValues makes the value log durable as it is now, and returns the number of files synced.

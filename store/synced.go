@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/brokerd/brokerd/internal/durable"
 )
 
 // A memtable log that has lost its end looks like one to which less was written. The file SYNCED
@@ -52,7 +54,7 @@ func (m *syncMark) open(dir string) (err error) {
 }
 
 // reset durably withdraws the claim. Badger numbers its memtables anew after a graceful shutdown.
-func (m *syncMark) reset() error { return errors.Join(m.write(0, 0), datasync(m.file)) }
+func (m *syncMark) reset() error { return errors.Join(m.write(0, 0), durable.SyncData(m.file)) }
 
 func (m *syncMark) write(version uint64, nextMemtable int) error {
 	be := binary.BigEndian

@@ -1,6 +1,7 @@
 package dedup
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -90,13 +91,7 @@ func NewJournal(id uint64, w *Window, states []block.State, now int64) *Journal 
 	}
 	// Records may have been stored in another order than that in which their messages came.
 	slices.SortStableFunc(all, func(a, b recovered) int {
-		switch {
-		case a.Time < b.Time:
-			return -1
-		case a.Time > b.Time:
-			return 1
-		}
-		return 0
+		return cmp.Compare(a.Time, b.Time)
 	})
 	for _, e := range all {
 		if w.expired(e.Time, now) {
@@ -109,13 +104,7 @@ func NewJournal(id uint64, w *Window, states []block.State, now int64) *Journal 
 		r.last = max(r.last, w.Add(e.Key, e.Time))
 	}
 	slices.SortStableFunc(j.records, func(a, b record) int {
-		switch {
-		case a.last < b.last:
-			return -1
-		case a.last > b.last:
-			return 1
-		}
-		return 0
+		return cmp.Compare(a.last, b.last)
 	})
 	return j
 }

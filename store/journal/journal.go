@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -44,12 +45,8 @@ type Options struct {
 }
 
 func (o *Options) setDefaults() error {
-	if o.FileSize == 0 {
-		o.FileSize = fileSize
-	}
-	if o.Cache == 0 {
-		o.Cache = cache
-	}
+	o.FileSize = cmp.Or(o.FileSize, fileSize)
+	o.Cache = cmp.Or(o.Cache, cache)
 	if o.BeforeCut == nil {
 		o.BeforeCut = func(string) {}
 	}

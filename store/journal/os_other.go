@@ -7,8 +7,6 @@ import (
 	"os"
 )
 
-func datasync(f *os.File) error { return f.Sync() }
-
 func openDirect(string) (*os.File, error) { return nil, errors.ErrUnsupported }
 
 func evict(*os.File) {}

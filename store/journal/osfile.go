@@ -7,6 +7,8 @@ import (
 	"sync"
 	"syscall"
 	"unsafe"
+
+	"github.com/brokerd/brokerd/internal/durable"
 )
 
 // osFile is a file of a [Dir]. Writes use direct I/O where possible: they are synced at once and
@@ -97,7 +99,7 @@ func (o *osFile) writeDirect(b []byte, at int64) error {
 }
 
 // Sync covers direct writes, too, which may be in the cache of the disk.
-func (o *osFile) Sync() error { return datasync(o.f) }
+func (o *osFile) Sync() error { return durable.SyncData(o.f) }
 
 func (o *osFile) Size() (int64, error) {
 	fi, err := o.f.Stat()
