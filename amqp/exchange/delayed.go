@@ -33,17 +33,12 @@ func TypeOf(name string, arguments []byte) *Type {
 }
 
 // innerType returns the type that an x-delayed-message exchange routes like, nil if the arguments name none.
-func innerType(arguments []byte) (inner *Type) {
-	_ = wire.WalkTable(arguments, func(name []byte, v wire.RawValue) bool {
-		if string(name) != DelayedTypeArgument {
-			return true
-		}
-		if v.Kind == wire.KindString && string(v.Data) != Delayed {
-			inner = Lookup(string(v.Data))
-		}
-		return false
-	})
-	return inner
+func innerType(arguments []byte) *Type {
+	v := fieldOf(arguments, DelayedTypeArgument)
+	if v.Kind != wire.KindString || string(v.Data) == Delayed {
+		return nil
+	}
+	return Lookup(string(v.Data))
 }
 
 func newDelayed(arguments []byte) Table {
@@ -64,23 +59,15 @@ func checkDelayedType(arguments wire.Table) error {
 // Delay returns the x-delay in encoded headers, in milliseconds. It returns 0 if the header is
 // missing, not a number or not positive. Decimal strings are accepted, and fractions are truncated.
 func Delay(headers []byte) (ms int64) {
-	_ = wire.WalkTable(headers, func(name []byte, v wire.RawValue) bool {
-		if string(name) != DelayHeader {
-			return true
+	switch v := fieldOf(headers, DelayHeader); v.Kind {
+	case wire.KindString:
+		ms, _ = strconv.ParseInt(string(v.Data), 10, 64) // saturates on overflow
+	case wire.KindFloat, wire.KindDouble:
+		if f := v.Value().Float; f > 0 { // not NaN
+			ms = int64(min(f, maxDelay))
 		}
-		var n int64
-		switch v.Kind {
-		case wire.KindString:
-			n, _ = strconv.ParseInt(string(v.Data), 10, 64) // one that is too large counts as the largest
-		case wire.KindFloat, wire.KindDouble:
-			if f := v.Value().Float; f > 0 { // not NaN
-				n = int64(min(f, maxDelay))
-			}
-		default:
-			n, _ = v.Int()
-		}
-		ms = max(0, min(n, maxDelay))
-		return false
-	})
-	return ms
+	default:
+		ms, _ = v.Int()
+	}
+	return max(0, min(ms, maxDelay))
 }

@@ -3,8 +3,6 @@ package exchange
 import (
 	"encoding/binary"
 	"math/bits"
-
-	"github.com/brokerd/brokerd/amqp/wire"
 )
 
 // This hash selects a message's queue, so it must never change between releases. Otherwise messages
@@ -57,20 +55,11 @@ func hashKeys(m *Message) uint64 {
 // hashHeader returns the hash of the first header with this name, and that of the empty string if there is none. Integers are
 // the same in all widths.
 func hashHeader(headers []byte, name string) uint64 {
-	h := scramble(hashBytes(hashStart, nil))
-	// Malformed headers end the walk, like no headers.
-	_ = wire.WalkTable(headers, func(field []byte, v wire.RawValue) bool {
-		if string(field) != name {
-			return true
-		}
-		if n, ok := v.Int(); ok {
-			h = hashNumber(uint64(n))
-		} else {
-			h = scramble(hashBytes(hashStart, v.Data))
-		}
-		return false
-	})
-	return h
+	v := fieldOf(headers, name)
+	if n, ok := v.Int(); ok {
+		return hashNumber(uint64(n))
+	}
+	return scramble(hashBytes(hashStart, v.Data))
 }
 
 func hashNumber(n uint64) uint64 {

@@ -127,15 +127,9 @@ func checkXMatch(_ string, arguments wire.Table) error {
 func compile(b Binding) *pattern {
 	p := &pattern{to: b.To}
 	withX := false
-	_ = wire.WalkTable(b.Arguments, func(name []byte, v wire.RawValue) bool {
-		if string(name) != xMatch {
-			return true
-		}
-		if v.Kind == wire.KindString {
-			p.any, withX, _ = parseXMatch(string(v.Data))
-		}
-		return false
-	})
+	if v := fieldOf(b.Arguments, xMatch); v.Kind == wire.KindString {
+		p.any, withX, _ = parseXMatch(string(v.Data))
+	}
 	_ = wire.WalkTable(b.Arguments, func(name []byte, v wire.RawValue) bool {
 		s := string(name)
 		if s == xMatch || !withX && strings.HasPrefix(s, "x-") {

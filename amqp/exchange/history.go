@@ -24,30 +24,17 @@ const (
 // HistoryLength returns how many messages an x-recent-history exchange with these arguments (the content of a field table) keeps, 1
 // to 100,000.
 func HistoryLength(arguments []byte) int {
-	length := int64(defaultHistoryLength)
-	_ = wire.WalkTable(arguments, func(name []byte, v wire.RawValue) bool {
-		if string(name) != HistoryLengthArgument {
-			return true
-		}
-		if n, ok := v.Whole(); ok && n > 0 && n <= maxHistoryLength {
-			length = n
-		}
-		return false
-	})
-	return int(length)
+	n, ok := fieldOf(arguments, HistoryLengthArgument).Whole()
+	if !ok || n <= 0 || n > maxHistoryLength {
+		return defaultHistoryLength
+	}
+	return int(n)
 }
 
 // InHistory reports whether an x-recent-history exchange keeps a message with these headers (the content of a field table).
 func InHistory(headers []byte) bool {
-	keep := true
-	_ = wire.WalkTable(headers, func(name []byte, v wire.RawValue) bool {
-		if string(name) != NoHistoryHeader {
-			return true
-		}
-		keep = v.Kind != wire.KindBool || v.Value().Int == 0
-		return false
-	})
-	return keep
+	skip, _ := fieldOf(headers, NoHistoryHeader).Bool()
+	return !skip
 }
 
 // checkHistoryLength refuses what RabbitMQ's plugin refuses, with its text, and lengths that would be a backlog, not a history.

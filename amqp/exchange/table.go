@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -154,10 +155,17 @@ func Lookup(name string) *Type { return types[name] }
 
 // Names returns the names of all types in alphabetical order.
 func Names() []string {
-	names := make([]string, 0, len(types))
-	for name := range types {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return names
+	return slices.Sorted(maps.Keys(types))
+}
+
+// fieldOf returns the first field with the given name in an encoded table. Its Kind is 0 if there
+// is none, or if the table is malformed before it.
+func fieldOf(table []byte, name string) (value wire.RawValue) {
+	_ = wire.WalkTable(table, func(field []byte, v wire.RawValue) bool {
+		if string(field) == name {
+			value = v
+		}
+		return value.Kind == 0
+	})
+	return value
 }
