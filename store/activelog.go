@@ -13,11 +13,11 @@ import (
 // activeLog follows the log file that Badger appends to, and writes zeros ahead of its end. It
 // belongs to the committer.
 //
-// Badger's logs are sparse files that it writes through a memory map. Without the zeros, the sync of
-// each new page changes the file's extents, and the kernel chooses the size of the page cache's
-// folios by its read-ahead. A folio is written back whole, so a commit of 1 KiB can write 500 KiB. A
-// write call creates folios of its own length instead: small ones for small commits, and large ones,
-// which take fewer page faults, for large commits.
+// Badger's logs are sparse files that it writes through a memory map. Without the zeros, the sync
+// of each new page changes the file's extents, and the kernel chooses the size of the page cache's
+// folios by its read-ahead. A folio is written back whole, so a commit of 1 KiB can write 500 KiB.
+// A write call creates folios of its own length instead: small ones for small commits, and large
+// ones, which take fewer page faults, for large commits.
 type activeLog struct {
 	dir    string
 	format string // of a file's name

@@ -10,16 +10,18 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// alloc takes n bytes from the group's arena. They stay valid until the next group even when the arena moves.
+// alloc takes n bytes from the group's arena. They stay valid until the next group even when the
+// arena moves.
 func (c *committer) alloc(n int) []byte {
 	at := len(c.arena)
 	c.arena = append(c.arena, make([]byte, n)...)
 	return c.arena[at : at+n : at+n]
 }
 
-// writeBlock writes the block of op and, with OpReplace, removes the replaced ones, in one transaction if they fit in one.
-// If they do not, the block goes first: recovery drops blocks that a longer one covers, so that a crash in between leaves
-// one or the other, never both and never none.
+// writeBlock writes the block of op and, with OpReplace, removes the replaced ones, in one
+// transaction if they fit in one. If they do not, the block goes first: recovery drops blocks that
+// a longer one covers, so that a crash in between leaves one or the other, never both and never
+// none.
 func (c *committer) writeBlock(op *block.Op) error {
 	d := op.Desc
 	if got := len(op.Records) + len(op.Tail); got != int(d.Size) {
@@ -113,10 +115,12 @@ func (c *committer) add(e *badger.Entry, inline int64) {
 	}
 }
 
-// entryOverhead is more than what Badger counts for an entry besides its key and inlined value: version, value pointer, meta.
+// entryOverhead is more than what Badger counts for an entry besides its key and inlined value:
+// version, value pointer, meta.
 const entryOverhead = 32
 
-// room makes sure that the transaction takes n more entries with size bytes of inlined values altogether.
+// room makes sure that the transaction takes n more entries with size bytes of inlined values
+// altogether.
 func (c *committer) room(n int, size int64) {
 	need := size + int64(n)*(entryOverhead+maxKeyLen)
 	if c.txn != nil && (c.count+int64(n) > int64(c.s.maxEntries) || c.size+need > c.s.maxBytes) {

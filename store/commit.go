@@ -75,7 +75,8 @@ func syncs(op *block.Op) bool {
 	return true
 }
 
-// run is the committer's goroutine. It ends when stop is closed, after everything submitted was written and synced.
+// run is the committer's goroutine. It ends when stop is closed, after everything submitted was
+// written and synced.
 func (c *committer) run(stop <-chan struct{}) {
 	lazy := time.NewTimer(time.Hour)
 	lazy.Stop()
@@ -132,7 +133,8 @@ func (c *committer) collect() {
 	}
 }
 
-// commit writes one group of pending ops, at most Options.MaxCommit bytes unless the first op is larger, and completes them.
+// commit writes one group of pending ops, at most Options.MaxCommit bytes unless the first op is
+// larger, and completes them.
 func (c *committer) commit() {
 	c.arena, c.group, c.first = c.arena[:0], c.group[:0], 0
 	bytes, needSync := 0, false
@@ -216,10 +218,12 @@ func (c *committer) complete(bytes int) {
 	}
 }
 
-// space returns the number of bytes that puts may take, and an error when not even deletions can be written.
+// space returns the number of bytes that puts may take, and an error when not even deletions can be
+// written.
 //
-// This is the guard against SIGBUS: Badger writes to holes of memory-mapped files, and a page that the file system cannot
-// provide kills the process. Other processes may take the space at the same moment; the floor is there for them, too.
+// This is the guard against SIGBUS: Badger writes to holes of memory-mapped files, and a page that
+// the file system cannot provide kills the process. Other processes may take the space at the same
+// moment; the floor is there for them, too.
 func (c *committer) space() (puts int64, full error) {
 	free, err := durable.FreeBytes(c.s.opt.Dir)
 	if err != nil {
@@ -322,8 +326,8 @@ func (c *committer) fail(err error) error {
 	return c.failed
 }
 
-// write puts the entries of op, and of the ops that go with it, into the current transaction. An error means that nothing of op is
-// written.
+// write puts the entries of op, and of the ops that go with it, into the current transaction. An
+// error means that nothing of op is written.
 func (c *committer) write(op *block.Op) error {
 	c.valuesFirst = c.valuesFirst || op.Kind == block.OpReplace || op.Kind == opMove || len(op.With) > 0
 	c.userMeta = 0
@@ -336,7 +340,8 @@ func (c *committer) write(op *block.Op) error {
 	if len(op.With) == 0 {
 		return c.writeOne(op)
 	}
-	// Room for all of them, so that they get into one transaction. If they are too many, op goes first.
+	// Room for all of them, so that they get into one transaction. If they are too many, op goes
+	// first.
 	n, size := partsOf(op.Desc)+len(op.Remove), int64(c.s.opt.Inline)
 	for _, w := range op.With {
 		n += 1 + 2*len(w.Remove)

@@ -11,8 +11,9 @@ import (
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
-// Badger counts the garbage of value-log files in the file DISCARD: a row of (file id 8, bytes 8), big endian, up to the first
-// id of zero. The store reads it to learn which files to look at; it never relies on it.
+// Badger counts the garbage of value-log files in the file DISCARD: a row of (file id 8, bytes 8),
+// big endian, up to the first id of zero. The store reads it to learn which files to look at; it
+// never relies on it.
 
 func (s *Store) discardName() string { return filepath.Join(s.values, "DISCARD") }
 
@@ -34,8 +35,8 @@ func (s *Store) discards() (map[uint64]int64, error) {
 	return counted, err
 }
 
-// trimDiscards drops files that are gone from DISCARD before Badger opens it. Badger keeps them for good, and sorts them all
-// whenever there is a new one.
+// trimDiscards drops files that are gone from DISCARD before Badger opens it. Badger keeps them for
+// good, and sorts them all whenever there is a new one.
 func (s *Store) trimDiscards(*damage) error {
 	counted, err := s.discards()
 	if err != nil {

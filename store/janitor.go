@@ -7,7 +7,8 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// janitor works in the background on one goroutine: it deletes dropped queues, and keeps the disk bounded (reclaim.go).
+// janitor works in the background on one goroutine: it deletes dropped queues, and keeps the disk
+// bounded (reclaim.go).
 type janitor struct {
 	mu    sync.Mutex
 	tasks []task // guarded by mu

@@ -17,8 +17,9 @@ import (
 //	'y'                                the anchor, see replay.go
 //	'z'                                padding, see janitor
 //
-// desc is base 8 | count 4 | persistent 4 | size 4 | bodies 4 | minimum deadline 8. A block's key is made from its Desc
-// alone, so that a deletion needs no lookup, and holds all of its Desc, so that recovery needs no values.
+// desc is base 8 | count 4 | persistent 4 | size 4 | bodies 4 | minimum deadline 8. A block's key
+// is made from its Desc alone, so that a deletion needs no lookup, and holds all of its Desc, so
+// that recovery needs no values.
 const (
 	prefixBlock  = 'b'
 	prefixGone   = 'g'

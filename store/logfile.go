@@ -15,11 +15,12 @@ import (
 //
 //	meta 1 | user meta 1 | uvarint key length | uvarint value length | uvarint expiry | key | value | CRC-32C 4 of all before
 //
-// A key ends with its version, stored as its complement. Badger reads such a file up to the first entry that it cannot read,
-// and cuts off the rest. The store reads them itself, to find out what is behind a damaged place before Badger opens
-// them, and which blocks of a file are live.
+// A key ends with its version, stored as its complement. Badger reads such a file up to the first
+// entry that it cannot read, and cuts off the rest. The store reads them itself, to find out what
+// is behind a damaged place before Badger opens them, and which blocks of a file are live.
 
-// logHeaderLen is the length of the header: id of an encryption key, 0 for none, and an initialization vector.
+// logHeaderLen is the length of the header: id of an encryption key, 0 for none, and an
+// initialization vector.
 const logHeaderLen = 20
 
 // Flags in the meta byte of a log entry.
@@ -90,8 +91,9 @@ func parseLogEntry(b []byte) (e logEntry, sound, ok bool) {
 // hole is a range of a log file that holds no entry.
 type hole struct{ from, to int }
 
-// scanLog calls f for every sound entry. It returns where the last one ends, and the damaged ranges between entries. What is
-// behind the last entry is not among them: it is the preallocated rest of the file, or what a crash left unfinished.
+// scanLog calls f for every sound entry. It returns where the last one ends, and the damaged ranges
+// between entries. What is behind the last entry is not among them: it is the preallocated rest of
+// the file, or what a crash left unfinished.
 func scanLog(b []byte, f func(e logEntry)) (end int, holes []hole) {
 	end = min(logHeaderLen, len(b))
 	for at := end; at < len(b); {
@@ -109,10 +111,12 @@ func scanLog(b []byte, f func(e logEntry)) (end int, holes []hole) {
 	return end, holes
 }
 
-// nextCandidate returns the next place at which an entry may begin, judged by the first byte of its key.
+// nextCandidate returns the next place at which an entry may begin, judged by the first byte of its
+// key.
 func nextCandidate(b []byte, at int) int {
 	for ; at+logEntryMin <= len(b); at++ {
-		// The lengths take at least three bytes; a key length up to 127 takes one, and a longer one belongs to padding.
+		// The lengths take at least three bytes; a key length up to 127 takes one, and a longer one
+		// belongs to padding.
 		if n := b[at+2]; n <= 8 || n >= 0x80 {
 			continue
 		}

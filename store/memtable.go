@@ -20,8 +20,9 @@ type memtable struct {
 	tree, log int64
 }
 
-// What Badger counts at most, in bytes, beside keys and values. Nodes of its skip list have towers of random height, each
-// level with a third of the probability of the one below. Two levels on average and 64 more are exceeded once in 2^64 memtables.
+// What Badger counts at most, in bytes, beside keys and values. Nodes of its skip list have towers
+// of random height, each level with a third of the probability of the one below. Two levels on
+// average and 64 more are exceeded once in 2^64 memtables.
 const (
 	treeBase      = 128 + 64*4            // the first node, and the towers' 64 levels
 	treeEntry     = 23 + 2*4 + 8 + 3      // node and padding, tower, version, meta

@@ -76,7 +76,8 @@ type inspection struct {
 	dead bool  // no live entry, no damage and no trailing bytes
 }
 
-// inspect finds out what is live in a value-log file that Badger no longer writes to. What is dead stays dead.
+// inspect finds out what is live in a value-log file that Badger no longer writes to. What is dead
+// stays dead.
 func (s *Store) inspect(name string) (in inspection, err error) {
 	err = withFile(name, func(b []byte) error {
 		var err error

@@ -21,7 +21,8 @@ type SyncMode string
 const (
 	// SyncAlways syncs before Done: a confirmed message survives a power cut.
 	SyncAlways SyncMode = "always"
-	// SyncInterval syncs every Options.Interval; a power cut loses what was confirmed since, and nothing older. A killed process loses nothing.
+	// SyncInterval syncs every Options.Interval; a power cut loses what was confirmed since, and
+	// nothing older. A killed process loses nothing.
 	SyncInterval SyncMode = "interval"
 	// SyncOS leaves write-back to the operating system. A power cut normally loses the last half
 	// minute; the package comment describes the risk to older messages. A killed process loses
@@ -37,34 +38,38 @@ type Options struct {
 	Sync SyncMode
 	// Interval is the time between syncs with SyncInterval: 1 ms to 1 min, default 1 s.
 	Interval time.Duration
-	// MinFree is the number of bytes that must be free in Dir's file system; a commit that would leave less fails its puts
-	// with ErrNoSpace. Badger writes through memory maps, where a full file system kills the process, so this is a hard
-	// floor, not a warning level: at least 32 MiB and ValueFile, default 64 MiB. Half of it is for moving live blocks out of
-	// files that are mostly garbage, the rest for Badger to flush a memtable and compact. Deletions go on below the floor,
-	// down to a quarter of it.
+	// MinFree is the number of bytes that must be free in Dir's file system; a commit that would
+	// leave less fails its puts with ErrNoSpace. Badger writes through memory maps, where a full
+	// file system kills the process, so this is a hard floor, not a warning level: at least 32 MiB
+	// and ValueFile, default 64 MiB. Half of it is for moving live blocks out of files that are
+	// mostly garbage, the rest for Badger to flush a memtable and compact. Deletions go on below
+	// the floor, down to a quarter of it.
 	MinFree int64
 	// LazyInterval is how long lazy ops wait for another commit: default 100 ms, at most 10 s.
 	LazyInterval time.Duration
-	// MaxCommit is the number of bytes after which a group commit is closed: 64 KiB to 64 MiB, default 8 MiB. A single
-	// larger op has a commit of its own.
+	// MaxCommit is the number of bytes after which a group commit is closed: 64 KiB to 64 MiB,
+	// default 8 MiB. A single larger op has a commit of its own.
 	MaxCommit int
-	// MemTable is the size of Badger's memtable in bytes: 512 KiB to 64 MiB, default 2 MiB. Garbage in the value log is found
-	// when a memtable that holds deletions is compacted, so a smaller one bounds the disk tighter.
+	// MemTable is the size of Badger's memtable in bytes: 512 KiB to 64 MiB, default 2 MiB. Garbage
+	// in the value log is found when a memtable that holds deletions is compacted, so a smaller one
+	// bounds the disk tighter.
 	MemTable int64
-	// ValueFile is the size of a value-log file in bytes: 16 MiB to 1 GiB, default 32 MiB. It is the unit of reclaim.
+	// ValueFile is the size of a value-log file in bytes: 16 MiB to 1 GiB, default 32 MiB. It is
+	// the unit of reclaim.
 	ValueFile int64
 	// Inline is the smallest value, in bytes, that goes to the value log instead of the tree: 64
 	// bytes to 64 KiB, default 256 bytes.
 	Inline int
-	// Slack is the number of garbage bytes in the value log that is left alone while the store is busy: default 192 MiB.
+	// Slack is the number of garbage bytes in the value log that is left alone while the store is
+	// busy: default 192 MiB.
 	Slack int64
 	// Logger is slog.Default() by default.
 	Logger *slog.Logger
 	// OnCorrupt, if set, is called with the queue ID and first offset of each damaged block, which
 	// is also logged. It runs on the goroutine that found the damage and must not block.
 	OnCorrupt func(queue, base uint64, err error)
-	// Replicated, if set, reports whether the owner of a queue can fetch its blocks from other nodes.
-	// Damage to those is counted apart, and Scrub skips them.
+	// Replicated, if set, reports whether the owner of a queue can fetch its blocks from other
+	// nodes. Damage to those is counted apart, and Scrub skips them.
 	Replicated func(queue uint64) bool
 
 	// tick is the period of the janitor and the compactor, 1 s; tests shorten it.
@@ -77,7 +82,8 @@ type Options struct {
 	reportTrouble func(error)
 }
 
-// partLen is the length of the parts that a longer value is split into. Badger refuses a value longer than a value-log file.
+// partLen is the length of the parts that a longer value is split into. Badger refuses a value
+// longer than a value-log file.
 const partLen = 8 << 20
 
 func (o *Options) setDefaults() {
@@ -142,7 +148,8 @@ func (o *Options) badger(lsm, values string) badger.Options {
 	b.NumVersionsToKeep = 1
 	b.Compression = badgeroptions.None
 	b.ChecksumVerificationMode = badgeroptions.NoVerification // see checkTable
-	// Without it Badger keeps the lock of a value log in which it finds a wrong length: the store could not drop that file, or be closed.
+	// Without it Badger keeps the lock of a value log in which it finds a wrong length: the store
+	// could not drop that file, or be closed.
 	b.VerifyValueChecksum = true
 	b.BlockCacheSize = 0 // only for compressed blocks
 	b.IndexCacheSize = 0 // 0: indexes stay in memory; they are some kilobytes
@@ -152,8 +159,9 @@ func (o *Options) badger(lsm, values string) badger.Options {
 	b.NumLevelZeroTables = 0 // with 1, Flatten would leave a table alone that is the only one of the tree
 	b.NumLevelZeroTablesStall = 8
 	b.BaseTableSize = 4 << 20
-	// With keys alone in the tree it never gets near this size, so that the last level is always the base level: a
-	// compaction meets all versions of a key at once and drops the deleted ones together with their tombstones.
+	// With keys alone in the tree it never gets near this size, so that the last level is always
+	// the base level: a compaction meets all versions of a key at once and drops the deleted ones
+	// together with their tombstones.
 	b.BaseLevelSize = 1 << 30
 	b.ValueThreshold = int64(o.Inline)
 	b.ValueLogFileSize = o.ValueFile
@@ -161,7 +169,8 @@ func (o *Options) badger(lsm, values string) badger.Options {
 	return b
 }
 
-// formatVersion is the version of the keys and values; Badger refuses to open a directory of another one.
+// formatVersion is the version of the keys and values; Badger refuses to open a directory of
+// another one.
 const formatVersion = 1
 
 // badgerLog forwards Badger's warnings and errors, and drops its informational lines. Unreadable

@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// allocated returns the bytes that a file takes on disk; Badger's newest files are sparse and much longer.
+// allocated returns the bytes that a file takes on disk; Badger's newest files are sparse and much
+// longer.
 func allocated(fi os.FileInfo) int64 {
 	if st, ok := fi.Sys().(*syscall.Stat_t); ok {
 		return st.Blocks * 512

@@ -8,8 +8,9 @@ import (
 // releaseAfter is how many bytes are read and written between two releases of pages.
 const releaseAfter = 32 << 20
 
-// pager keeps the resident memory small. Badger reads and writes the value log through memory maps, whose pages count as memory
-// of the process until the kernel needs it; a backlog that passes through would show in full.
+// pager keeps the resident memory small. Badger reads and writes the value log through memory maps,
+// whose pages count as memory of the process until the kernel needs it; a backlog that passes
+// through would show in full.
 type pager struct {
 	touched atomic.Int64  // bytes since the last release
 	due     chan struct{} // capacity 1

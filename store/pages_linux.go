@@ -17,7 +17,8 @@ import (
 // The caller must ensure that no accepted mapping is removed meanwhile. Its address range could be
 // reused for private memory, whose contents would be lost.
 func releasePages(dir string, pick func(path string) bool) error {
-	// The kernel lists absolute paths without symbolic links. pick gets them as the caller spells dir.
+	// The kernel lists absolute paths without symbolic links. pick gets them as the caller spells
+	// dir.
 	d, err := os.Open(dir)
 	if err != nil {
 		return err

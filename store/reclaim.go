@@ -95,15 +95,16 @@ func (r *reclaim) step() error {
 	return r.mover.step(s, min(s.opt.ValueFile, s.FreeBytes()-s.opt.MinFree/2))
 }
 
-// deadRatio is the share of garbage that makes a file of about full length dead: all but its header. What may be missing is
-// shorter than any entry, so that Badger has nothing to copy.
+// deadRatio is the share of garbage that makes a file of about full length dead: all but its
+// header. What may be missing is shorter than any entry, so that Badger has nothing to copy.
 func (s *Store) deadRatio() float64 { return 1 - 64/float64(s.opt.ValueFile) }
 
 // collect removes dead value-log files and returns their number.
 //
-// A collection reads all of the file, and must not run beside a write, because it looks at the memtable's version without
-// regard to the writer. So the janitor reads the file itself first, and makes it a hole when it is really dead: then the
-// collection finds the end at once, and the writes that it holds up do not notice.
+// A collection reads all of the file, and must not run beside a write, because it looks at the
+// memtable's version without regard to the writer. So the janitor reads the file itself first, and
+// makes it a hole when it is really dead: then the collection finds the end at once, and the writes
+// that it holds up do not notice.
 func (r *reclaim) collect() (n int, err error) {
 	s := r.s
 	if s.faults.any.Load() {

@@ -102,9 +102,10 @@ func (s *Store) recover(c *committer, clean bool) (void [][]byte, err error) {
 	return void, nil
 }
 
-// place adds d to r.Blocks. Keys come in the order of offsets, and with equal offsets the shorter block first, so that only
-// the end of the list can overlap with d. That happens when a merge was cut off by a crash (see writeBlock): the block that
-// covers the other stays. It returns the keys of the one that goes.
+// place adds d to r.Blocks. Keys come in the order of offsets, and with equal offsets the shorter
+// block first, so that only the end of the list can overlap with d. That happens when a merge was
+// cut off by a crash (see writeBlock): the block that covers the other stays. It returns the keys
+// of the one that goes.
 func (s *Store) place(r *block.Recovered, queue uint64, d block.Desc) (void [][]byte) {
 	for len(r.Blocks) > 0 {
 		last := r.Blocks[len(r.Blocks)-1]
@@ -145,8 +146,9 @@ func hasBlock(r *block.Recovered, base uint64) bool {
 	return ok
 }
 
-// voidTransient marks the transient records of a mixed block as settled. This is the only case in which start-up reads a
-// value. A damaged one is reported and keeps its place: the queue meets it again when it loads the block.
+// voidTransient marks the transient records of a mixed block as settled. This is the only case in
+// which start-up reads a value. A damaged one is reported and keeps its place: the queue meets it
+// again when it loads the block.
 func (s *Store) voidTransient(r *block.Recovered, queue uint64, d block.Desc) {
 	records, err := s.Load(queue, d)
 	if err != nil {
@@ -165,8 +167,8 @@ func (s *Store) voidTransient(r *block.Recovered, queue uint64, d block.Desc) {
 	r.Gone[d.Base] = bits
 }
 
-// eachKey calls f for every item whose key begins with prefix, from the key from on if it is not nil, without reading values
-// from the value log. The item is valid during the call.
+// eachKey calls f for every item whose key begins with prefix, from the key from on if it is not
+// nil, without reading values from the value log. The item is valid during the call.
 func (s *Store) eachKey(prefix, from []byte, f func(*badger.Item) error) error {
 	// Closing the last iterator removes value-log files that were collected meanwhile.
 	s.files.RLock()

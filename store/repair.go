@@ -16,9 +16,9 @@ import (
 
 // Damaged files
 //
-// Badger does not open a directory in which a file is damaged, ends the process over it, or silently cuts off what is behind
-// the damage. So the store looks at the files first and brings them into a form that Badger takes, losing as little as
-// possible:
+// Badger does not open a directory in which a file is damaged, ends the process over it, or
+// silently cuts off what is behind the damage. So the store looks at the files first and brings
+// them into a form that Badger takes, losing as little as possible:
 //
 //	value log     a damaged block is found when it is loaded. Badger would cut the newest file off at the first damaged
 //	              entry: an empty file behind it prevents that.
@@ -92,7 +92,8 @@ func (s *Store) syncValueFiles() error {
 	return err
 }
 
-// repairKeys removes a damaged registry of encryption keys. The store uses none, and Badger makes a new one.
+// repairKeys removes a damaged registry of encryption keys. The store uses none, and Badger makes a
+// new one.
 func (s *Store) repairKeys(d *damage) error {
 	name := filepath.Join(s.opt.Dir, badger.KeyRegistryFileName)
 	if _, err := os.Stat(name); errors.Is(err, os.ErrNotExist) {
@@ -167,7 +168,8 @@ func (s *Store) repairHeader(d *damage, name string) error {
 	return f.Sync()
 }
 
-// guardValues keeps Badger from cutting the newest value-log file off at a damaged entry when there are sound ones behind.
+// guardValues keeps Badger from cutting the newest value-log file off at a damaged entry when there
+// are sound ones behind.
 func (s *Store) guardValues(d *damage, name string) error {
 	end, damaged := 0, false
 	err := withFile(name, func(b []byte) error {
@@ -193,9 +195,10 @@ func (s *Store) guardValues(d *damage, name string) error {
 	return durable.Replace(filepath.Join(s.values, fmt.Sprintf(valueLogName, fileID(name)+1)), make([]byte, logHeaderLen), filePerm)
 }
 
-// repairTables sets damaged tables aside and makes the MANIFEST agree with the tables that are there. A table that is not in
-// the MANIFEST is normally what a crash left of an unfinished flush or compaction, and its content is elsewhere, too. But
-// when the MANIFEST has lost its end it is all there is, so it is taken in either way: at level 0 any tables may overlap.
+// repairTables sets damaged tables aside and makes the MANIFEST agree with the tables that are
+// there. A table that is not in the MANIFEST is normally what a crash left of an unfinished flush
+// or compaction, and its content is elsewhere, too. But when the MANIFEST has lost its end it is
+// all there is, so it is taken in either way: at level 0 any tables may overlap.
 func (s *Store) repairTables(d *damage) error {
 	levels, torn, err := s.readManifest()
 	rewrite := err != nil

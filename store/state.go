@@ -12,11 +12,11 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// States are small values that queues keep beside their messages. They are written with the messages that they belong to, and read
-// at start-up only.
+// States are small values that queues keep beside their messages. They are written with the
+// messages that they belong to, and read at start-up only.
 
-// writeState writes the state of op and removes others, in one transaction if they fit in one. If they do not, the new one goes
-// first, so that a crash in between leaves more states, never less.
+// writeState writes the state of op and removes others, in one transaction if they fit in one. If
+// they do not, the new one goes first, so that a crash in between leaves more states, never less.
 func (c *committer) writeState(op *block.Op) error {
 	n := len(op.Records)
 	if n > 0 && n != int(op.Desc.Size) || n+crc32.Size > partLen {
@@ -47,7 +47,8 @@ func (s *Store) stateBytes(d block.Desc) int64 {
 	return 0
 }
 
-// recoverStates reads the states of all queues. It returns the keys of damaged ones: what they held is forgotten.
+// recoverStates reads the states of all queues. It returns the keys of damaged ones: what they held
+// is forgotten.
 func (s *Store) recoverStates(get func(queue uint64) *block.Recovered) (void [][]byte, err error) {
 	type found struct {
 		queue uint64

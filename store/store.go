@@ -21,7 +21,8 @@ import (
 
 // Errors of a Store.
 var (
-	// ErrNoSpace fails an op that would take the file system below its floor of free bytes. Nothing of it is stored.
+	// ErrNoSpace fails an op that would take the file system below its floor of free bytes. Nothing
+	// of it is stored.
 	ErrNoSpace = errors.New("not enough free disk space")
 	// ErrClosed fails ops submitted after Close.
 	ErrClosed = errors.New("store is closed")
@@ -49,7 +50,8 @@ type Store struct {
 	memtable *memtable     // owned by the committer
 	mark     syncMark
 
-	// Badger's limits for one transaction, with a margin for the anchor and the marker that it adds.
+	// Badger's limits for one transaction, with a margin for the anchor and the marker that it
+	// adds.
 	maxEntries int
 	maxBytes   int64
 
@@ -59,8 +61,8 @@ type Store struct {
 	crashed atomic.Bool
 	live    atomic.Int64 // bytes of stored blocks in the value log
 
-	// files is held for reading while an iterator or a collection may remove value-log files, and for writing while pages
-	// of their memory maps are released.
+	// files is held for reading while an iterator or a collection may remove value-log files, and
+	// for writing while pages of their memory maps are released.
 	files   sync.RWMutex
 	janitor janitor
 	pager   pager
@@ -69,7 +71,8 @@ type Store struct {
 
 	// writing is held by the committer while it hands a transaction to Badger, and by a collection.
 	writing sync.Mutex
-	// loading is held for reading by Load, and for writing by Close: Badger must not be closed under a reader.
+	// loading is held for reading by Load, and for writing by Close: Badger must not be closed
+	// under a reader.
 	loading sync.RWMutex
 
 	faults   faults
@@ -196,7 +199,8 @@ func (s *Store) start(clean bool, d damage) (_ *committer, void [][]byte, err er
 	return c, void, err
 }
 
-// Submit hands op to the next group commit. It never blocks. Ops take effect in the order of submission.
+// Submit hands op to the next group commit. It never blocks. Ops take effect in the order of
+// submission.
 func (s *Store) Submit(op *block.Op) {
 	if s.closed.Load() {
 		if op.Owner != nil && op.Owner.Claim(op) {
@@ -205,7 +209,8 @@ func (s *Store) Submit(op *block.Op) {
 		return
 	}
 	s.in.push(op)
-	// Close sets drained before its last look at the intake: either it sees op there, or this sees drained.
+	// Close sets drained before its last look at the intake: either it sees op there, or this sees
+	// drained.
 	if s.drained.Load() {
 		s.refuse()
 	}
@@ -276,8 +281,8 @@ func check(queue uint64, d block.Desc, value []byte) ([]byte, error) {
 
 // read returns a copy of the value of d, all its parts together.
 //
-// Badger reads from a memory map and trusts what it finds there: a damaged length makes it panic, and a page that the disk
-// cannot deliver raises a fault. Both are turned into errors.
+// Badger reads from a memory map and trusts what it finds there: a damaged length makes it panic,
+// and a page that the disk cannot deliver raises a fault. Both are turned into errors.
 func (s *Store) read(queue uint64, d block.Desc) (value []byte, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -302,8 +307,8 @@ func (s *Store) read(queue uint64, d block.Desc) (value []byte, err error) {
 
 var errNotStored = fmt.Errorf("%w: not stored", block.ErrCorrupt)
 
-// readKey appends the value of key to buf. A collection may move the value, and remove its file, between the look-up of the
-// pointer and the use of it; then the next look-up finds the new place.
+// readKey appends the value of key to buf. A collection may move the value, and remove its file,
+// between the look-up of the pointer and the use of it; then the next look-up finds the new place.
 func (s *Store) readKey(buf, key []byte) ([]byte, error) {
 	var err error
 	for range 3 {
@@ -370,7 +375,8 @@ func (s *Store) valueBytes(d block.Desc) int64 {
 	return 0
 }
 
-// liveBytes returns how much of Store.live is the value of key. The spilled blocks of earlier runs are not in it.
+// liveBytes returns how much of Store.live is the value of key. The spilled blocks of earlier runs
+// are not in it.
 func (s *Store) liveBytes(key []byte) int64 {
 	if epoch, _, d, ok := parseBlockKey(key); ok && (!d.Spill || epoch == s.epoch) {
 		return s.valueBytes(d)

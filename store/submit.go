@@ -10,8 +10,8 @@ const (
 	opInternal block.OpKind = 200 + iota
 	// opRaw deletes the keys of its owner, a *rawDelete.
 	opRaw
-	// opPad fills the memtable up, so that it is flushed and its deletions are compacted. The filling is tombstones of long
-	// keys, which no compaction keeps.
+	// opPad fills the memtable up, so that it is flushed and its deletions are compacted. The
+	// filling is tombstones of long keys, which no compaction keeps.
 	opPad
 	// opMove rewrites live entries of the value log; its owner is a *moving.
 	opMove

@@ -9,8 +9,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// sweepBatch is how many keys one background deletion takes, so that it fits into one transaction and the commits of the
-// queues are not held up by it.
+// sweepBatch is how many keys one background deletion takes, so that it fits into one transaction
+// and the commits of the queues are not held up by it.
 const sweepBatch = 256
 
 // dropped owns the op that DropQueue submits. Its completion shows that all earlier ops are
@@ -77,8 +77,8 @@ func (s *Store) sweepSpilled() error {
 
 var errEnough = errors.New("batch is full")
 
-// sweep deletes all keys with the prefix that are less than end, if end is not nil, in batches, each after the one before is
-// written.
+// sweep deletes all keys with the prefix that are less than end, if end is not nil, in batches,
+// each after the one before is written.
 func (s *Store) sweep(prefix, end []byte) error {
 	from := prefix
 	for {
@@ -99,7 +99,8 @@ func (s *Store) sweep(prefix, end []byte) error {
 		if _, err := s.deleteKeys(keys); err != nil {
 			return err
 		}
-		// What was deleted is a row of tombstones now, which the next iteration should not walk again.
+		// What was deleted is a row of tombstones now, which the next iteration should not walk
+		// again.
 		from = append(keys[len(keys)-1], 0)
 	}
 }

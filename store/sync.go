@@ -34,7 +34,8 @@ type logs struct {
 	active *activeLog // spares listing the directory; may be nil
 }
 
-// syncError is a failed sync. The kernel may have dropped what it could not write, so no later success makes up for it.
+// syncError is a failed sync. The kernel may have dropped what it could not write, so no later
+// success makes up for it.
 type syncError struct {
 	file string
 	err  error
@@ -55,8 +56,9 @@ func newSyncer(lsm, values string, datasync func(*os.File) error) (*syncer, erro
 	return s, nil
 }
 
-// track looks for new files. Names are numbers of fixed width, so they sort by age, until a width overflows: then the longer
-// name is newer. After an error the next call finds the same files again.
+// track looks for new files. Names are numbers of fixed width, so they sort by age, until a width
+// overflows: then the longer name is newer. After an error the next call finds the same files
+// again.
 func (l *logs) track() error {
 	if l.active != nil && l.active.id == fileID(l.newest) {
 		return nil
@@ -149,7 +151,8 @@ func (s *syncer) syncBoth() (n int, err error) {
 	return n + r.n, errors.Join(err, r.err)
 }
 
-// room tells whether Badger can open the files that it needs for another memtable and a table. If it cannot, it ends the process.
+// room tells whether Badger can open the files that it needs for another memtable and a table. If
+// it cannot, it ends the process.
 func (s *syncer) room() (n int, err error) {
 	var files [8]*os.File
 	for i := range files {

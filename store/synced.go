@@ -13,8 +13,8 @@ import (
 
 // A memtable log that has lost its end looks like one to which less was written. The file SYNCED
 // tells them apart: it names the last transaction that was synced. It is written after that sync
-// and is synced only before the next memtable, so a power cut may leave it behind the log, but never
-// ahead.
+// and is synced only before the next memtable, so a power cut may leave it behind the log, but
+// never ahead.
 //
 //	format 2 | version 8 | number of the next memtable 8 | CRC-32C 4
 const (

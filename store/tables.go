@@ -18,8 +18,8 @@ import (
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
-// checkTable verifies all checksums of a table file (*.sst): of its index, and of every block. Badger cannot be asked to do
-// it, since it ends the process when a footer is damaged.
+// checkTable verifies all checksums of a table file (*.sst): of its index, and of every block.
+// Badger cannot be asked to do it, since it ends the process when a footer is damaged.
 // It returns the highest version in the table.
 func checkTable(name string) (version uint64, err error) {
 	defer func() {
@@ -67,7 +67,8 @@ func checkTable(name string) (version uint64, err error) {
 	return ti.MaxVersion(), nil
 }
 
-// cutChecksum splits off the checksum that ends a table or a block: the encoded checksum and its length.
+// cutChecksum splits off the checksum that ends a table or a block: the encoded checksum and its
+// length.
 func cutChecksum(b []byte) (content []byte, sum *pb.Checksum, err error) {
 	if len(b) < 4 {
 		return nil, nil, errors.New("too short")
@@ -84,8 +85,8 @@ func cutChecksum(b []byte) (content []byte, sum *pb.Checksum, err error) {
 	return b[:len(b)-n], sum, nil
 }
 
-// readManifest returns the level of each table in the MANIFEST, nil if there is none. torn says that its end is missing. err
-// says that it is damaged.
+// readManifest returns the level of each table in the MANIFEST, nil if there is none. torn says
+// that its end is missing. err says that it is damaged.
 func (s *Store) readManifest() (levels map[uint64]uint8, torn bool, err error) {
 	f, err := os.Open(filepath.Join(s.opt.Dir, badger.ManifestFilename))
 	if errors.Is(err, os.ErrNotExist) {
@@ -110,7 +111,8 @@ func (s *Store) readManifest() (levels map[uint64]uint8, torn bool, err error) {
 	return levels, end != fi.Size(), nil
 }
 
-// manifestVersion returns an error if the MANIFEST is one of another version of the store or of Badger.
+// manifestVersion returns an error if the MANIFEST is one of another version of the store or of
+// Badger.
 func (s *Store) manifestVersion() error {
 	b, err := os.ReadFile(filepath.Join(s.opt.Dir, badger.ManifestFilename))
 	if err != nil || len(b) < 8 || string(b[:4]) != "Bdgr" {
@@ -126,7 +128,8 @@ func (s *Store) manifestVersion() error {
 // manifestFormat is the version of Badger's MANIFEST.
 const manifestFormat = 8
 
-// writeManifest replaces the MANIFEST by one with the given tables: their creation, in the form of one set of changes.
+// writeManifest replaces the MANIFEST by one with the given tables: their creation, in the form of
+// one set of changes.
 func (s *Store) writeManifest(levels map[uint64]uint8) error {
 	var set pb.ManifestChangeSet
 	for id, level := range levels {

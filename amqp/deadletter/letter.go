@@ -159,7 +159,8 @@ func (l *letter) append(b, properties []byte) []byte {
 	return append(b, properties[expiration+shortstr(wire.FlagExpiration, v.Expiration):]...)
 }
 
-// Headers that Letter sets, in the order in which they are added: RabbitMQ sorts by name. deathAt is the place of x-death.
+// Headers that Letter sets, in the order in which they are added: RabbitMQ sorts by name. deathAt
+// is the place of x-death.
 const (
 	deathAt = iota
 	firstExchangeAt
@@ -195,7 +196,8 @@ func (l *letter) appendHeader(b []byte, at int) []byte {
 	return appendText(b, name, l.Reason.String())
 }
 
-// appendHeaders appends the content of the new header table. A header that is there already keeps its place.
+// appendHeaders appends the content of the new header table. A header that is there already keeps
+// its place.
 func (l *letter) appendHeaders(b []byte) []byte {
 	var done [headerCount]bool
 	for rest := l.view.Headers; len(rest) > 0; {

@@ -6,10 +6,11 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// Headers are taken apart and put together as bytes, so that what a client put there comes out unchanged. Everything here
-// expects content that the wire package has checked.
+// Headers are taken apart and put together as bytes, so that what a client put there comes out
+// unchanged. Everything here expects content that the wire package has checked.
 
-// lengthEnd is where the content of a value with a length begins: behind the kind octet and the length.
+// lengthEnd is where the content of a value with a length begins: behind the kind octet and the
+// length.
 const lengthEnd = 5
 
 // field is one field of a table in place.

@@ -20,7 +20,8 @@ const (
 type Options struct {
 	Size int   // messages to remember; DefaultSize if 0
 	TTL  int64 // how long to remember them, in milliseconds; 0 for no time limit
-	// Header is the name of the header that identifies a message. "message_id" and "correlation_id" stand for the properties.
+	// Header is the name of the header that identifies a message. "message_id" and "correlation_id"
+	// stand for the properties.
 	Header string
 	// Held makes a queue remember only the messages that it still holds, of any age, up to Size.
 	Held bool

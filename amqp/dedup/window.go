@@ -54,7 +54,8 @@ func (w *Window) Known(k Key, now int64) bool {
 	return ok && !w.expired(w.entries[n-w.base].Time, now)
 }
 
-// Add puts k, which is not known, into the window and returns the number of its entry. Numbers increase.
+// Add puts k, which is not known, into the window and returns the number of its entry. Numbers
+// increase.
 func (w *Window) Add(k Key, now int64) uint64 {
 	n := w.base + uint64(len(w.entries))
 	w.entries = append(w.entries, Entry{k, now})

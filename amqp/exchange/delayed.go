@@ -6,8 +6,9 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// An x-delayed-message exchange (docs/behaviour.md 3.16) routes like the type in its argument x-delayed-type, and its bindings are those
-// of that type. Messages with a header x-delay are kept back first; this package only says for how long.
+// An x-delayed-message exchange (docs/behaviour.md 3.16) routes like the type in its argument
+// x-delayed-type, and its bindings are those of that type. Messages with a header x-delay are kept
+// back first; this package only says for how long.
 
 // DelayedTypeArgument names the type that an x-delayed-message exchange routes like.
 const DelayedTypeArgument = "x-delayed-type"
@@ -15,8 +16,8 @@ const DelayedTypeArgument = "x-delayed-type"
 // DelayHeader is the header that holds a message's delay in milliseconds.
 const DelayHeader = "x-delay"
 
-// maxDelay is the longest delay in milliseconds, ten years as for other times; longer ones count as that. RabbitMQ's plugin routes a message
-// at once if its delay is above 2^32-1.
+// maxDelay is the longest delay in milliseconds, ten years as for other times; longer ones count as
+// that. RabbitMQ's plugin routes a message at once if its delay is above 2^32-1.
 const maxDelay = 315_360_000_000
 
 func init() { // Lookup refers to types
@@ -32,7 +33,8 @@ func TypeOf(name string, arguments []byte) *Type {
 	return Lookup(name)
 }
 
-// innerType returns the type that an x-delayed-message exchange routes like, nil if the arguments name none.
+// innerType returns the type that an x-delayed-message exchange routes like, nil if the arguments
+// name none.
 func innerType(arguments []byte) *Type {
 	v := fieldOf(arguments, DelayedTypeArgument)
 	if v.Kind != wire.KindString || string(v.Data) == Delayed {

@@ -52,8 +52,8 @@ func hashKeys(m *Message) uint64 {
 	return scramble(h)
 }
 
-// hashHeader returns the hash of the first header with this name, and that of the empty string if there is none. Integers are
-// the same in all widths.
+// hashHeader returns the hash of the first header with this name, and that of the empty string if
+// there is none. Integers are the same in all widths.
 func hashHeader(headers []byte, name string) uint64 {
 	v := fieldOf(headers, name)
 	if n, ok := v.Int(); ok {

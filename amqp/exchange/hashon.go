@@ -68,7 +68,8 @@ func readHashOn(arguments []byte) (on hashOn) {
 	return on
 }
 
-// checkHashOn checks the arguments of an exchange. RabbitMQ fails with an internal error where one is no string.
+// checkHashOn checks the arguments of an exchange. RabbitMQ fails with an internal error where one
+// is no string.
 func checkHashOn(arguments wire.Table) error {
 	var source string // the argument that says what is hashed
 	for _, name := range []string{hashHeaderArgument, xHashOnArgument, hashPropertyArgument, xAlgorithmArgument} {

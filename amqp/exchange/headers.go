@@ -9,9 +9,10 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// headers routes by the fields of the message's headers. The binding argument x-match says how many of the other arguments must
-// be met: "all" (also without x-match) and "any" leave out arguments whose names begin with "x-", "all-with-x" and "any-with-x"
-// leave out x-match alone. An argument of type void is met by any value.
+// headers routes by the fields of the message's headers. The binding argument x-match says how many
+// of the other arguments must be met: "all" (also without x-match) and "any" leave out arguments
+// whose names begin with "x-", "all-with-x" and "any-with-x" leave out x-match alone. An argument
+// of type void is met by any value.
 type headers struct {
 	bindings pmap.Strings[headersBinding] // by identity
 	index    headersIndex
@@ -122,8 +123,8 @@ func checkXMatch(_ string, arguments wire.Table) error {
 	return nil
 }
 
-// compile makes a pattern. Arguments that cannot be read are no criteria: errors are dropped here because arguments were decoded
-// once before they came into a Binding.
+// compile makes a pattern. Arguments that cannot be read are no criteria: errors are dropped here
+// because arguments were decoded once before they came into a Binding.
 func compile(b Binding) *pattern {
 	p := &pattern{to: b.To}
 	withX := false

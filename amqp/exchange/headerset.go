@@ -13,8 +13,8 @@ import (
 
 // headerSet is the headers of one message, prepared for many comparisons.
 type headerSet struct {
-	// fields are sorted by hash, those of the same hash in the order of the table: of several fields with the same name only the
-	// first counts.
+	// fields are sorted by hash, those of the same hash in the order of the table: of several
+	// fields with the same name only the first counts.
 	fields []headerField
 	marks  uint64 // Bloom filter of all fields, see pattern.need
 }
@@ -32,7 +32,8 @@ const keptFields = 1024
 
 var headerSets = sync.Pool{New: func() any { return new(headerSet) }}
 
-// readHeaders prepares the content of a field table; nil if it is malformed. The result refers to content until release.
+// readHeaders prepares the content of a field table; nil if it is malformed. The result refers to
+// content until release.
 func readHeaders(content []byte) *headerSet {
 	m := headerSets.Get().(*headerSet)
 	sorted := true
@@ -105,8 +106,8 @@ func (m *headerSet) has(c *criterion) bool {
 	return false
 }
 
-// equals reports whether v has the value of c. As in RabbitMQ, all kinds of numbers are one kind, timestamps among them, and so are strings
-// and byte arrays.
+// equals reports whether v has the value of c. As in RabbitMQ, all kinds of numbers are one kind,
+// timestamps among them, and so are strings and byte arrays.
 func (c *criterion) equals(v wire.RawValue) bool {
 	text := v.Kind == wire.KindString || v.Kind == wire.KindBinary
 	switch c.value.Kind {

@@ -6,8 +6,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// An x-recent-history exchange (docs/behaviour.md 3.17) routes like fanout, and keeps the latest messages for queues that are bound later;
-// this package only says how many, and which.
+// An x-recent-history exchange (docs/behaviour.md 3.17) routes like fanout, and keeps the latest
+// messages for queues that are bound later; this package only says how many, and which.
 
 // HistoryLengthArgument says how many messages an x-recent-history exchange keeps.
 const HistoryLengthArgument = "x-recent-history-length"
@@ -21,8 +21,8 @@ const (
 	maxHistoryLength = 100_000
 )
 
-// HistoryLength returns how many messages an x-recent-history exchange with these arguments (the content of a field table) keeps, 1
-// to 100,000.
+// HistoryLength returns how many messages an x-recent-history exchange with these arguments (the
+// content of a field table) keeps, 1 to 100,000.
 func HistoryLength(arguments []byte) int {
 	n, ok := fieldOf(arguments, HistoryLengthArgument).Whole()
 	if !ok || n <= 0 || n > maxHistoryLength {
@@ -31,13 +31,15 @@ func HistoryLength(arguments []byte) int {
 	return int(n)
 }
 
-// InHistory reports whether an x-recent-history exchange keeps a message with these headers (the content of a field table).
+// InHistory reports whether an x-recent-history exchange keeps a message with these headers (the
+// content of a field table).
 func InHistory(headers []byte) bool {
 	skip, _ := fieldOf(headers, NoHistoryHeader).Bool()
 	return !skip
 }
 
-// checkHistoryLength refuses what RabbitMQ's plugin refuses, with its text, and lengths that would be a backlog, not a history.
+// checkHistoryLength refuses what RabbitMQ's plugin refuses, with its text, and lengths that would
+// be a backlog, not a history.
 func checkHistoryLength(arguments wire.Table) error {
 	v, ok := arguments.Get(HistoryLengthArgument)
 	v = v.ByValue()

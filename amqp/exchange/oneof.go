@@ -7,8 +7,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// oneOf routes to one destination, which it chooses among all bindings alike: a destination that is bound twice is chosen twice
-// as often. Keys and arguments of bindings do not matter.
+// oneOf routes to one destination, which it chooses among all bindings alike: a destination that is
+// bound twice is chosen twice as often. Keys and arguments of bindings do not matter.
 type oneOf struct {
 	strategy *strategy
 	pool

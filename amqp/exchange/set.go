@@ -5,8 +5,9 @@ import "github.com/brokerd/brokerd/amqp/exchange/pmap"
 // smallSet is the number of destinations up to which a set is a slice.
 const smallSet = 8
 
-// set is a persistent set of destinations that counts how often each was added. The zero value is empty. Most keys lead to one
-// destination and most queues are bound once, so the slice comes first and counts are kept only beyond one.
+// set is a persistent set of destinations that counts how often each was added. The zero value is
+// empty. Most keys lead to one destination and most queues are bound once, so the slice comes first
+// and counts are kept only beyond one.
 type set struct {
 	small []Destination // in the order of their addition; nil if large is used
 	large pmap.IDs[Destination]

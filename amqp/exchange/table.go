@@ -35,7 +35,8 @@ type Destination interface {
 // Binding is one binding of the exchange that a table belongs to.
 type Binding struct {
 	Key string
-	// Arguments is the content of a field table (see wire.Canonical), nil for none. A table keeps it; it must not be changed.
+	// Arguments is the content of a field table (see wire.Canonical), nil for none. A table keeps
+	// it; it must not be changed.
 	Arguments []byte
 	To        Destination
 }
@@ -91,7 +92,8 @@ type Table interface {
 // Type describes an exchange type.
 type Type struct {
 	Name string
-	// Repeats says that Match may append the same destination several times, even with one routing key.
+	// Repeats says that Match may append the same destination several times, even with one routing
+	// key.
 	Repeats bool
 	// ReadsArguments says that New looks at the arguments.
 	ReadsArguments bool
@@ -106,8 +108,8 @@ type Type struct {
 // ignores invalid arguments and does not retain the slice.
 func (t *Type) New(arguments []byte) Table { return t.table(arguments) }
 
-// CheckExchange checks the arguments of an exchange that a client declares. The error is a *wire.Error with code 406 and, where it
-// has one, RabbitMQ's text.
+// CheckExchange checks the arguments of an exchange that a client declares. The error is a
+// *wire.Error with code 406 and, where it has one, RabbitMQ's text.
 func (t *Type) CheckExchange(arguments wire.Table) error {
 	if t.checkExchange == nil {
 		return nil
@@ -115,8 +117,8 @@ func (t *Type) CheckExchange(arguments wire.Table) error {
 	return t.checkExchange(arguments)
 }
 
-// CheckBinding checks the key and the arguments of a binding that a client asks for. The error is a *wire.Error with code 406 and
-// RabbitMQ's text.
+// CheckBinding checks the key and the arguments of a binding that a client asks for. The error is a
+// *wire.Error with code 406 and RabbitMQ's text.
 func (t *Type) CheckBinding(key string, arguments wire.Table) error {
 	if t.checkBinding == nil {
 		return nil

@@ -9,8 +9,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange/pmap"
 )
 
-// topic routes by patterns of words: "*" stands for one word, "#" for any number of words. The empty key has no words, and
-// otherwise words are what is between the dots, empty ones included.
+// topic routes by patterns of words: "*" stands for one word, "#" for any number of words. The
+// empty key has no words, and otherwise words are what is between the dots, empty ones included.
 type topic struct {
 	root *topicNode // nil if there are no bindings
 	n    int
@@ -38,7 +38,8 @@ func (t topic) Without(b Binding) Table {
 	return topic{root, t.n - 1}
 }
 
-// with returns n with a binding at the end of the remaining words of its key; end says that none remain.
+// with returns n with a binding at the end of the remaining words of its key; end says that none
+// remain.
 func (n *topicNode) with(key string, end bool, to Destination) *topicNode {
 	var c topicNode
 	if n != nil {
@@ -126,8 +127,9 @@ func (t topic) Match(buf []Destination, m *Message) []Destination {
 	return buf
 }
 
-// matchKey needs no more than one visit per node of the trie, however many "#" the patterns have: it walks down with the set of
-// all positions in the key at which the words so far may end, instead of trying one position after the other.
+// matchKey needs no more than one visit per node of the trie, however many "#" the patterns have:
+// it walks down with the set of all positions in the key at which the words so far may end, instead
+// of trying one position after the other.
 func (n *topicNode) matchKey(key []byte, buf []Destination) []Destination {
 	var k topicKey
 	if !k.split(key) {
@@ -177,7 +179,8 @@ func (k *topicKey) word(i int) []byte {
 	return k.key[start:k.end[i]]
 }
 
-// match appends what is reachable from n, where bit i of at says that the first i words of the key may lead to n.
+// match appends what is reachable from n, where bit i of at says that the first i words of the key
+// may lead to n.
 func (k *topicKey) match(n *topicNode, at uint64, buf []Destination) []Destination {
 	if n.here != nil && at>>k.n != 0 {
 		buf = n.here.appendTo(buf)
@@ -217,11 +220,12 @@ func (k *topicKey) match(n *topicNode, at uint64, buf []Destination) []Destinati
 	return buf
 }
 
-// matchLong matches keys that do not fit into a topicKey. It goes word by word with the nodes that the words so far lead to, and
-// allocates.
+// matchLong matches keys that do not fit into a topicKey. It goes word by word with the nodes that
+// the words so far lead to, and allocates.
 func matchLong(root *topicNode, key []byte, buf []Destination) []Destination {
-	// now holds the nodes that the words so far lead to and that were entered by the last word. loops holds the "#" nodes that
-	// were reached so far: they stay reachable with every further word.
+	// now holds the nodes that the words so far lead to and that were entered by the last word.
+	// loops holds the "#" nodes that were reached so far: they stay reachable with every further
+	// word.
 	var now, next, loops []*topicNode
 	seen := map[*topicNode]bool{}
 	enter := func(to []*topicNode, n *topicNode) []*topicNode {

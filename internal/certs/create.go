@@ -36,7 +36,8 @@ type Request struct {
 	Nodes   []string // each gets a certificate for servers and clients, with its name and all Hosts as alternative names
 	Clients []string // each gets a certificate for clients, with the user's name as common name
 	Hosts   []string // DNS names and IP addresses
-	// Valid is how long the certificates are good, from a minute ago on. A new authority is good for ten years, or as long if that is more.
+	// Valid is how long the certificates are good, from a minute ago on. A new authority is good
+	// for ten years, or as long if that is more.
 	Valid time.Duration
 }
 
@@ -51,9 +52,9 @@ type Created struct {
 // Pair is a certificate and its key.
 type Pair struct{ Name, Cert, Key string }
 
-// Create makes an authority and certificates for a cluster: ECDSA on P-256, keys in files that only their owner can read. If
-// the directory has an authority already, its key included, that one signs. No file is overwritten: if one is there, or anything
-// else fails, nothing is left behind.
+// Create makes an authority and certificates for a cluster: ECDSA on P-256, keys in files that only
+// their owner can read. If the directory has an authority already, its key included, that one
+// signs. No file is overwritten: if one is there, or anything else fails, nothing is left behind.
 func Create(r Request) (_ *Created, err error) {
 	if err := r.check(); err != nil {
 		return nil, err
@@ -110,7 +111,8 @@ func Create(r Request) (_ *Created, err error) {
 	return created, nil
 }
 
-// check refuses what would make files of other names than one would think, or certificates that are good for nothing.
+// check refuses what would make files of other names than one would think, or certificates that are
+// good for nothing.
 func (r *Request) check() error {
 	if len(r.Nodes)+len(r.Clients) == 0 {
 		return errors.New("no certificate asked for: name a node or a client")

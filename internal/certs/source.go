@@ -18,20 +18,25 @@ import (
 // checkInterval is how often the files are looked at, at most.
 const checkInterval = time.Second
 
-// maxFile bounds a certificate or key file in bytes; a file that is longer is certainly another one.
+// maxFile bounds a certificate or key file in bytes; a file that is longer is certainly another
+// one.
 const maxFile = 1 << 20
 
 // Options say which files a Source serves.
 type Options struct {
-	// Field is the configuration section that the files come from, such as "amqp.tls"; it is used in errors and in the log.
+	// Field is the configuration section that the files come from, such as "amqp.tls"; it is used
+	// in errors and in the log.
 	Field string
-	// Cert is the path of the certificate chain in PEM, leaf first; Key that of its private key. Both are needed.
+	// Cert is the path of the certificate chain in PEM, leaf first; Key that of its private key.
+	// Both are needed.
 	Cert, Key string
-	// CA is the path of the authorities in PEM that client certificates are verified against. It is needed if ClientAuth verifies.
+	// CA is the path of the authorities in PEM that client certificates are verified against. It is
+	// needed if ClientAuth verifies.
 	CA string
 	// ClientAuth says whether clients have to show a certificate.
 	ClientAuth tls.ClientAuthType
-	// MinVersion is the oldest version of TLS that is spoken; 0 for TLS 1.2, which is also the least.
+	// MinVersion is the oldest version of TLS that is spoken; 0 for TLS 1.2, which is also the
+	// least.
 	MinVersion uint16
 	// Logger is slog.Default() if nil.
 	Logger *slog.Logger
@@ -39,8 +44,8 @@ type Options struct {
 	now func() time.Time // time.Now if nil
 }
 
-// Source is the certificates of a listener. They are read again when the files have changed, for connections that come after
-// that; a change that is no good leaves the old ones in use.
+// Source is the certificates of a listener. They are read again when the files have changed, for
+// connections that come after that; a change that is no good leaves the old ones in use.
 type Source struct {
 	opts    Options
 	log     *slog.Logger
@@ -160,7 +165,8 @@ func (s *Source) use(l *loaded) {
 	}
 }
 
-// read reads the files. It compares contents, not times: files may be exchanged several times within the clock's grain.
+// read reads the files. It compares contents, not times: files may be exchanged several times
+// within the clock's grain.
 func (s *Source) read() (c contents, err error) {
 	for _, f := range []struct {
 		name, path string
@@ -198,9 +204,11 @@ func (s *Source) parse(c contents) (*loaded, error) {
 		Certificates: []tls.Certificate{pair},
 		MinVersion:   o.MinVersion,
 		ClientAuth:   o.ClientAuth,
-		// A resumed session would live on the certificate it began with, whatever the authorities are by then.
+		// A resumed session would live on the certificate it began with, whatever the authorities
+		// are by then.
 		SessionTicketsDisabled: true,
-		// Small first records are for browsers. A connection here lives long, and its writer fills records.
+		// Small first records are for browsers. A connection here lives long, and its writer fills
+		// records.
 		DynamicRecordSizingDisabled: true,
 	}
 	if o.CA != "" {

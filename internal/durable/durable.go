@@ -8,10 +8,12 @@ import (
 	"path/filepath"
 )
 
-// tempSuffix is behind the name of a file that is being written. One that a crash has left is overwritten by the next Replace.
+// tempSuffix is behind the name of a file that is being written. One that a crash has left is
+// overwritten by the next Replace.
 const tempSuffix = ".tmp"
 
-// Replace writes a file, or puts other content in its place. A new file has the mode perm. Only one goroutine at a time may replace a file.
+// Replace writes a file, or puts other content in its place. A new file has the mode perm. Only one
+// goroutine at a time may replace a file.
 func Replace(name string, content []byte, perm os.FileMode) error {
 	temp := name + tempSuffix
 	err := write(temp, content, perm)

@@ -15,7 +15,8 @@ func SyncData(f *os.File) error {
 	}
 }
 
-// FreeBytes returns the bytes that an unprivileged process can still write in the file system of dir.
+// FreeBytes returns the bytes that an unprivileged process can still write in the file system of
+// dir.
 func FreeBytes(dir string) (int64, error) {
 	var st unix.Statfs_t
 	for {

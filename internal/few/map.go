@@ -11,7 +11,8 @@ import (
 // maxListed is the largest map that is searched linearly.
 const maxListed = 8
 
-// Map maps keys to values, and takes no memory while it is empty. The zero value is ready for use. It is not safe for concurrent use.
+// Map maps keys to values, and takes no memory while it is empty. The zero value is ready for use.
+// It is not safe for concurrent use.
 type Map[K comparable, V any] struct {
 	list []entry[K, V]
 	many map[K]V // replaces list once that overflows, until the map is empty again

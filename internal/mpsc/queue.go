@@ -12,12 +12,13 @@ type Linked[T any] interface {
 	Link() **T
 }
 
-// Queue is a stack that the consumer turns round, so that it gets the items in the order in which their pushes took effect. Items of one
-// goroutine keep their order. The zero Queue is empty.
+// Queue is a stack that the consumer turns round, so that it gets the items in the order in which
+// their pushes took effect. Items of one goroutine keep their order. The zero Queue is empty.
 //
-// Why it is safe: a push publishes its item with a compare-and-swap on head, which orders the writes to the item before the swap that takes it.
-// The consumer removes everything in one swap and never a single item, so an item that comes back to the head between a producer's load and
-// its swap (ABA) is still the right successor.
+// Why it is safe: a push publishes its item with a compare-and-swap on head, which orders the
+// writes to the item before the swap that takes it. The consumer removes everything in one swap and
+// never a single item, so an item that comes back to the head between a producer's load and its
+// swap (ABA) is still the right successor.
 type Queue[T any, P Linked[T]] struct{ head atomic.Pointer[T] }
 
 // Push adds an item and reports whether it is the only one. It may be called by any goroutine.
@@ -34,10 +35,12 @@ func (q *Queue[T, P]) Push(item P) (only bool) {
 // Empty reports whether there is nothing to drain. It may be called by any goroutine.
 func (q *Queue[T, P]) Empty() bool { return q.head.Load() == nil }
 
-// Newest returns the item that was pushed last, nil if there is none. It stays in the queue, and may be gone when Newest returns.
+// Newest returns the item that was pushed last, nil if there is none. It stays in the queue, and
+// may be gone when Newest returns.
 func (q *Queue[T, P]) Newest() P { return q.head.Load() }
 
-// Drain removes everything and returns it, oldest first, nil for nothing. One goroutine at a time may call it.
+// Drain removes everything and returns it, oldest first, nil for nothing. One goroutine at a time
+// may call it.
 func (q *Queue[T, P]) Drain() P {
 	if q.Empty() {
 		return nil // a look does not take the cache line from the producers

@@ -12,7 +12,8 @@ import (
 const (
 	// patience bounds one attempt. The clock of regexp2 ticks every 100 ms, which adds to it.
 	patience = 50 * time.Millisecond
-	// A name that ran out of time is not tried again for retryAfter. At most maxSlow are remembered.
+	// A name that ran out of time is not tried again for retryAfter. At most maxSlow are
+	// remembered.
 	retryAfter = time.Minute
 	maxSlow    = 1024
 )

@@ -6,7 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Acked returns how many bytes the peer has acknowledged since the connection began. ok is false if that is not known.
+// Acked returns how many bytes the peer has acknowledged since the connection began. ok is false if
+// that is not known.
 func Acked(raw syscall.RawConn) (n uint64, ok bool) {
 	if raw == nil {
 		return 0, false

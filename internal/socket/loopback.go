@@ -2,7 +2,8 @@ package socket
 
 import "net"
 
-// IsLoopback reports whether an address of a connection or a listener is one that only this machine reaches.
+// IsLoopback reports whether an address of a connection or a listener is one that only this machine
+// reaches.
 func IsLoopback(a net.Addr) bool {
 	t, ok := a.(*net.TCPAddr)
 	return ok && t.IP.IsLoopback()

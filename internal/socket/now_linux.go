@@ -7,9 +7,9 @@ import (
 	"unsafe"
 )
 
-// Reading from and writing to a socket that does not block needs no help from Go's scheduler. The usual system calls announce
-// themselves to it, and each that ends a time in which the process slept wakes up the scheduler's watchdog thread, which costs more
-// than the call.
+// Reading from and writing to a socket that does not block needs no help from Go's scheduler. The
+// usual system calls announce themselves to it, and each that ends a time in which the process
+// slept wakes up the scheduler's watchdog thread, which costs more than the call.
 
 func readNow(fd uintptr, b []byte) (int, error) { return now(syscall.SYS_READ, fd, b) }
 

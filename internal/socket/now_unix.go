@@ -4,7 +4,8 @@ package socket
 
 import "syscall"
 
-// With the race detector these are used on Linux, too: it learns from them that what is read was written before.
+// With the race detector these are used on Linux, too: it learns from them that what is read was
+// written before.
 
 func readNow(fd uintptr, b []byte) (int, error) { return syscall.Read(int(fd), b) }
 

@@ -22,7 +22,8 @@ type transfer struct {
 	try func(fd uintptr) bool // one closure for all
 }
 
-// Raw returns access to the socket below c, nil if there is none or using it would bypass a layer: then c is no syscall.Conn.
+// Raw returns access to the socket below c, nil if there is none or using it would bypass a layer:
+// then c is no syscall.Conn.
 func Raw(c net.Conn) syscall.RawConn {
 	s, ok := c.(syscall.Conn)
 	if !ok || !Usable {
@@ -56,7 +57,8 @@ func New(c net.Conn) *Socket {
 	return s
 }
 
-// Reader returns a reader of c that tells turns when it waits; s is the socket below c, if it has one.
+// Reader returns a reader of c that tells turns when it waits; s is the socket below c, if it has
+// one.
 func Reader(c net.Conn, s *Socket, turns *Turns) io.Reader {
 	if s != nil {
 		s.turns = turns
@@ -87,7 +89,8 @@ func (s *Socket) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// TryWrite writes what the socket takes at once, which may be nothing, and returns how much that is.
+// TryWrite writes what the socket takes at once, which may be nothing, and returns how much that
+// is.
 func (s *Socket) TryWrite(b []byte) (int, error) { return s.w.do(s.raw.Write, b) }
 
 func (t *transfer) do(call func(func(uintptr) bool) error, b []byte) (int, error) {

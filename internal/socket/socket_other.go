@@ -4,7 +4,8 @@ package socket
 
 import "errors"
 
-// Usable is false elsewhere than on Unix: a read buffer is held while its connection is idle, and all is written by goroutines.
+// Usable is false elsewhere than on Unix: a read buffer is held while its connection is idle, and
+// all is written by goroutines.
 const Usable = false
 
 // Read is not there.

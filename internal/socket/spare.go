@@ -6,11 +6,12 @@ import (
 	"syscall"
 )
 
-// The system gives each new file or socket the lowest descriptor that is free. So the number of a new one tells how many are in use, and
-// a process in which connections keep out of the highest ones always has some left for files.
+// The system gives each new file or socket the lowest descriptor that is free. So the number of a
+// new one tells how many are in use, and a process in which connections keep out of the highest
+// ones always has some left for files.
 
-// Spare returns how many file descriptors connections of clients should leave to the rest of the process, 0 if there is no limit that is
-// known.
+// Spare returns how many file descriptors connections of clients should leave to the rest of the
+// process, 0 if there is no limit that is known.
 func Spare() int {
 	if limit := descriptorLimit(); limit > 0 {
 		return min(max(limit/8, min(limit/4, 32)), 512)
@@ -32,8 +33,8 @@ func Scarce(spare int) bool {
 	return int(f.Fd()) >= limit-spare
 }
 
-// KeepSpare returns a listener that closes connections at once which would leave fewer than spare descriptors, after it has called refused
-// with them.
+// KeepSpare returns a listener that closes connections at once which would leave fewer than spare
+// descriptors, after it has called refused with them.
 func KeepSpare(l net.Listener, spare int, refused func(net.Conn)) net.Listener {
 	if limit := descriptorLimit(); limit > spare && spare > 0 {
 		return &sparing{Listener: l, highest: uintptr(limit - spare), refused: refused}

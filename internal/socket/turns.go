@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// pollEvery is how long readers handle what they have read before they let the network be polled. Go polls it when a processor has nothing
-// to run, and otherwise every 10 ms only. Readers that always find something to read would have all others wait for that.
+// pollEvery is how long readers handle what they have read before they let the network be polled.
+// Go polls it when a processor has nothing to run, and otherwise every 10 ms only. Readers that
+// always find something to read would have all others wait for that.
 const pollEvery = 100 * time.Microsecond
 
 // longRead is longer than it takes to copy what a read buffer holds.
@@ -37,7 +38,8 @@ func (t *Turns) Rest() {
 	}
 }
 
-// Begin says that the reader has been held up since Next, and begins to handle what it has only now.
+// Begin says that the reader has been held up since Next, and begins to handle what it has only
+// now.
 func (t *Turns) Begin(now time.Duration) { t.began = now }
 
 // took is for readers that cannot tell whether they wait: a read took so long.
@@ -47,9 +49,10 @@ func (t *Turns) took(reading time.Duration) {
 	}
 }
 
-// Next says that the reader has something to handle again; now is by any clock that does not jump. It returns how long it was busy with what
-// it had before, 0 if it has waited since. If all processors are busy with such readers, it lets the others that have something to read by
-// now go first.
+// Next says that the reader has something to handle again; now is by any clock that does not jump.
+// It returns how long it was busy with what it had before, 0 if it has waited since. If all
+// processors are busy with such readers, it lets the others that have something to read by now go
+// first.
 func (t *Turns) Next(now time.Duration) (took time.Duration) {
 	took = now - t.began
 	t.began = now

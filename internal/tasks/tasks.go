@@ -44,7 +44,8 @@ func (t *Tasks) Staying() context.Context { return t.staying }
 // Leaving is closed when the node begins to close.
 func (t *Tasks) Leaving() <-chan struct{} { return t.staying.Done() }
 
-// Spawn runs task in a goroutine that Close waits for. It returns false, and runs nothing, when the node is closing.
+// Spawn runs task in a goroutine that Close waits for. It returns false, and runs nothing, when the
+// node is closing.
 func (t *Tasks) Spawn(task func()) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -55,7 +56,8 @@ func (t *Tasks) Spawn(task func()) bool {
 	return true
 }
 
-// Pause waits before the next attempt and returns the pause after that; ok is false when the node has closed.
+// Pause waits before the next attempt and returns the pause after that; ok is false when the node
+// has closed.
 func (t *Tasks) Pause(d time.Duration) (next time.Duration, ok bool) { return pause(t.ctx, d) }
 
 // PauseStaying is like Pause, but ok is false as soon as shutdown begins.

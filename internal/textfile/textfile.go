@@ -33,8 +33,9 @@ func KeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	return tls.X509KeyPair(cert, key)
 }
 
-// UTF8 returns the content of a file as UTF-8 without a byte order mark. PowerShell saves what it redirects as UTF-16, and so do some
-// editors, with a byte order mark or without one. What is read here begins with ASCII, so a zero byte beside the first one tells.
+// UTF8 returns the content of a file as UTF-8 without a byte order mark. PowerShell saves what it
+// redirects as UTF-16, and so do some editors, with a byte order mark or without one. What is read
+// here begins with ASCII, so a zero byte beside the first one tells.
 func UTF8(data []byte) []byte {
 	var order binary.ByteOrder
 	switch {

@@ -24,7 +24,8 @@ type file struct {
 }
 
 const (
-	// idLen and fileHead are the lengths of the journal's id and of the header of a file: uint64 magic, the id, zeros. Records follow.
+	// idLen and fileHead are the lengths of the journal's id and of the header of a file: uint64
+	// magic, the id, zeros. Records follow.
 	idLen    = 16
 	fileHead = 512
 	magic    = 0x314c4e524a524b42 // "BKRJRNL1"

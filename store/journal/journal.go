@@ -38,7 +38,8 @@ type Options struct {
 	// LastRun is what Journal.Run returned last, 0 if there has been no journal. A journal that has
 	// not seen that run is Lost.
 	LastRun uint64
-	// BeforeCut is called with the name of each file that Open replaces or removes because of damage.
+	// BeforeCut is called with the name of each file that Open replaces or removes because of
+	// damage.
 	BeforeCut func(name string)
 	// Logger is slog.Default() by default.
 	Logger *slog.Logger

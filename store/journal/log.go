@@ -339,11 +339,13 @@ func (l *Log) Get(key []byte) ([]byte, error) {
 	return slices.Clone(v), nil
 }
 
-// SetUint64 implements raft.StableStore. The term of a vote is written together with its candidate, which Raft sets next: a crash in between
-// would leave the new term with the candidate of an older one.
+// SetUint64 implements raft.StableStore. The term of a vote is written together with its candidate,
+// which Raft sets next: a crash in between would leave the new term with the candidate of an older
+// one.
 //
-// If the present term cannot be written, Raft ends the process. So a broken journal keeps it in memory alone. That is safe, because such a
-// member can neither vote nor store an entry any more, in that term or any other.
+// If the present term cannot be written, Raft ends the process. So a broken journal keeps it in
+// memory alone. That is safe, because such a member can neither vote nor store an entry any more,
+// in that term or any other.
 func (l *Log) SetUint64(key []byte, n uint64) error {
 	value := binary.LittleEndian.AppendUint64(nil, n)
 	if string(key) == keyVoteTerm {

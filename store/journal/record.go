@@ -12,11 +12,12 @@ import (
 type kind uint8
 
 const (
-	// kindCheckpoint is the first record of a file: uint64 number of the oldest file that is needed, uint64 number of the file before, and
-	// the states of all groups. A file's number is that of the write of its checkpoint.
+	// kindCheckpoint is the first record of a file: uint64 number of the oldest file that is
+	// needed, uint64 number of the file before, and the states of all groups. A file's number is
+	// that of the write of its checkpoint.
 	kindCheckpoint kind = 1 + iota
-	// kindEnd closes a file: uint64 number of the oldest file that is needed, uint64 number in the name of the next one. Files before the
-	// oldest one may have been written over since.
+	// kindEnd closes a file: uint64 number of the oldest file that is needed, uint64 number in the
+	// name of the next one. Files before the oldest one may have been written over since.
 	kindEnd
 	// kindEntry is an entry of a group's log.
 	kindEntry
@@ -89,7 +90,8 @@ func (c codec) append(buf []byte, k kind, write uint64, start uint32, parts ...[
 	return append(buf, head[:recordLen(len(r)-recordHead)-len(r)]...)
 }
 
-// parse reads the record at the start of b and returns the space that it takes. ok is false if there is none.
+// parse reads the record at the start of b and returns the space that it takes. ok is false if
+// there is none.
 func (c codec) parse(b []byte) (r record, n int, ok bool) {
 	if len(b) < recordHead {
 		return r, 0, false
@@ -104,8 +106,8 @@ func (c codec) parse(b []byte) (r record, n int, ok bool) {
 	return r, recordLen(len(r.body)), true
 }
 
-// An entry's body: uint64 group, index, term, time of its appending in Unix nanoseconds (0 for none), uint32 length of the extensions,
-// uint8 type, 3 zeros, extensions, data.
+// An entry's body: uint64 group, index, term, time of its appending in Unix nanoseconds (0 for
+// none), uint32 length of the extensions, uint8 type, 3 zeros, extensions, data.
 const entryHead = 40
 
 func appendEntryHead(buf []byte, group uint64, l *raft.Log) []byte {
@@ -143,8 +145,8 @@ func parseEntry(body []byte) (group uint64, l raft.Log, ok bool) {
 	return le.Uint64(body), l, l.Index > 0
 }
 
-// appendStates appends the states of a group: uint64 group, uint32 number, and for each uint32 length of the key and the key, uint32 length
-// of the value and the value.
+// appendStates appends the states of a group: uint64 group, uint32 number, and for each uint32
+// length of the key and the key, uint32 length of the value and the value.
 func appendStates(buf []byte, group uint64, list []state) []byte {
 	le := binary.LittleEndian
 	buf = le.AppendUint64(buf, group)

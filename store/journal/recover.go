@@ -254,7 +254,8 @@ type scanner struct {
 
 func newScanner(c codec, f *file) *scanner { return &scanner{codec: c, f: f, pos: fileHead} }
 
-// peek returns n bytes from pos on, or fewer if the file ends before. They are valid until the next call.
+// peek returns n bytes from pos on, or fewer if the file ends before. They are valid until the next
+// call.
 func (s *scanner) peek(pos int64, n int) []byte {
 	n = int(min(int64(n), s.f.size-pos))
 	if n <= 0 {

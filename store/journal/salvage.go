@@ -38,8 +38,8 @@ func inspect(c codec, f *file) (intact, error) {
 }
 
 // salvage cuts a damaged journal back to what was written before the first damage. That is a state
-// which the logs once had. Later records are of no use, because a lost one may have truncated a log.
-// If it is interrupted, the next start salvages again.
+// which the logs once had. Later records are of no use, because a lost one may have truncated a
+// log. If it is interrupted, the next start salvages again.
 func salvage(o *Options, v *witness) error {
 	var files []*file
 	closeAll := func() {

@@ -64,8 +64,8 @@ func (v *witness) encode(buf []byte) []byte {
 	return le.AppendUint32(buf, crc32.Checksum(buf, castagnoli))
 }
 
-// readWitness returns the witness, with the loss that it shows by itself. Run is 0 if there is none,
-// as in a new journal or one of an earlier release.
+// readWitness returns the witness, with the loss that it shows by itself. Run is 0 if there is
+// none, as in a new journal or one of an earlier release.
 func readWitness(o *Options) (v witness, err error) {
 	f, err := o.Disk.Open(witnessName)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -280,7 +280,8 @@ const (
 	idleTime = 10 * time.Second
 )
 
-// next returns a file that is free. If none can be created, as on a full disk, everything waits until one can.
+// next returns a file that is free. If none can be created, as on a full disk, everything waits
+// until one can.
 func (w *writer) next() (*file, error) {
 	for told := (time.Time{}); ; {
 		if len(w.free) > 0 {

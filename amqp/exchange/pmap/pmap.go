@@ -29,7 +29,8 @@ func (m Strings[V]) Get(key string) (V, bool) {
 
 // GetBytes is Get for a key in a buffer. It neither allocates nor keeps key.
 func (m Strings[V]) GetBytes(key []byte) (V, bool) {
-	// The string lives as long as this call, during which the caller does not write to key: nothing below stores it.
+	// The string lives as long as this call, during which the caller does not write to key: nothing
+	// below stores it.
 	return m.Get(unsafe.String(unsafe.SliceData(key), len(key)))
 }
 

@@ -8,12 +8,13 @@ const (
 	hashBits  = 64
 )
 
-// node is one level of a hash trie. A child slot, selected by five bits of the hash, is empty, a leaf, or a deeper node: its
-// bit is set in at most one of leafMap and kidMap, and leaves and kids hold the occupied slots in order. Below the last bits of
-// the hash a node is a bucket: leaves whose hashes are all equal, in no slot order, with both maps zero.
+// node is one level of a hash trie. A child slot, selected by five bits of the hash, is empty, a
+// leaf, or a deeper node: its bit is set in at most one of leafMap and kidMap, and leaves and kids
+// hold the occupied slots in order. Below the last bits of the hash a node is a bucket: leaves
+// whose hashes are all equal, in no slot order, with both maps zero.
 //
-// A node is never changed once it is reachable. No node but the root is empty or has a single leaf and nothing else, except a
-// chain of single kids above two leaves that differ only in later bits.
+// A node is never changed once it is reachable. No node but the root is empty or has a single leaf
+// and nothing else, except a chain of single kids above two leaves that differ only in later bits.
 type node[K comparable, V any] struct {
 	leafMap, kidMap uint32
 	leaves          []leaf[K, V]

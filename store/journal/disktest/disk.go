@@ -145,7 +145,8 @@ func (d *Disk) Off() {
 	d.dead = true
 }
 
-// Edit changes the content of a file, as a failing disk does. It reports whether there is such a file.
+// Edit changes the content of a file, as a failing disk does. It reports whether there is such a
+// file.
 func (d *Disk) Edit(name string, f func(data []byte)) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
