@@ -24,16 +24,17 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// arrivals are queues that come from other nodes. What has arrived is kept until the metadata say that this node leads the queue, or that
-// it never will by this attempt: the command that moves a queue names the runs of both nodes, so it does nothing once one of them
-// has begun another. If this node goes down before it leads the queue, its next start deletes what has arrived.
+// arrivals holds the queues that are being copied to this node. A copy is kept until the metadata
+// makes this node the leader, or shows that the attempt cannot succeed. meta.MoveQueue names the
+// runs (incarnations) of both nodes, so that is the case once either has restarted. If this node
+// stops before it leads the queue, Recover deletes the copy.
 type arrivals struct {
 	cluster *membership.Cluster
 	store   Log
 
 	mu      sync.Mutex
 	byQueue map[uint64]*arrival
-	stamp   uint64 // the last one
+	stamp   uint64 // highest stamp in use; see identityLen
 }
 
 // arrival is one attempt to move a queue here.
@@ -41,23 +42,24 @@ type arrival struct {
 	*queue.IncomingQueue
 	from    string
 	fromRun uint64
-	run     uint64    // of this node
-	name    uint64    // as the sender calls it
-	still   time.Time // since when the queue is held still there
-	busy    bool      // a part is coming; whoever takes it in abandons the arrival if it is over
-	ready   bool      // all of it is here
-	over    bool      // forgotten, or replaced by another attempt
-	taken   bool      // the queue has it
+	run     uint64    // this node's incarnation
+	name    uint64    // the sender's id for the attempt
+	still   time.Time // when the sender paused the queue
+	busy    bool      // a part is being received; finish cleans up if over is set
+	ready   bool      // the copy is complete
+	over    bool      // cancelled, or replaced by another attempt
+	taken   bool      // an engine owns the copy
 }
 
-// arrivedLog marks the ids under which the log has queues that came from other nodes. Queues do not have such ids.
+// arrivedLog is set in the log ids of queues that were copied here. No queue id has this bit.
 const arrivedLog = 1 << 62
 
-// newLogID returns an id that the log has never had anything under, because what it had of the same queue before may still be on its way out.
+// newLogID returns a fresh log id, because an earlier copy of the same queue may still be awaiting
+// deletion.
 func newLogID() uint64 { return rand.Uint64()>>2 | arrivedLog }
 
-// The identity of what the log has under such an id is the queue's id and a stamp. The greatest stamp counts: what has a lesser one
-// was there before the queue left.
+// identityLen is the size of the record stored with each copy: the queue id and a stamp. The copy
+// with the highest stamp is current. Others date from before the queue last left.
 
 const identityLen = 16
 
@@ -67,13 +69,13 @@ func (s *arrivals) identity(queue uint64) []byte {
 	return binary.BigEndian.AppendUint64(b, s.stamp)
 }
 
-// logs tells which ids of the log belong to which queue.
+// logs maps between log ids and queue ids.
 type logs struct {
-	queues map[uint64]uint64 // by id in the log
-	newest map[uint64]uint64 // id in the log, by queue
+	queues map[uint64]uint64 // queue id by log id
+	newest map[uint64]uint64 // current log id by queue id
 }
 
-// queueOf returns the queue of an id in the log.
+// queueOf returns the queue id for a log id.
 func (l *logs) queueOf(id uint64) uint64 {
 	if id&arrivedLog == 0 {
 		return id
@@ -81,7 +83,7 @@ func (l *logs) queueOf(id uint64) uint64 {
 	return l.queues[id]
 }
 
-// of returns the id in the log under which a queue is.
+// of returns the current log id of a queue.
 func (l *logs) of(queue uint64) uint64 {
 	if id, ok := l.newest[queue]; ok {
 		return id
@@ -89,7 +91,7 @@ func (l *logs) of(queue uint64) uint64 {
 	return queue
 }
 
-// identify finds out which queues have come from other nodes, and takes the identities out of their states.
+// identify builds the mapping from the identity records in recovered, and removes those records.
 func (s *arrivals) identify(recovered map[uint64]*block.Recovered) *logs {
 	l := &logs{queues: make(map[uint64]uint64), newest: make(map[uint64]uint64)}
 	stamps := make(map[uint64]uint64)
@@ -114,8 +116,8 @@ func (s *arrivals) identify(recovered map[uint64]*block.Recovered) *logs {
 	return l
 }
 
-// begin takes note of an attempt, or returns the one that a further part belongs to, nil if it is over. A new attempt replaces an earlier
-// one, which its sender has given up.
+// begin registers a new attempt, replacing any earlier one, which its sender has given up. For a
+// later part it returns the existing attempt, or nil if that is over.
 func (s *arrivals) begin(from string, m *peerv1.Begin) *arrival {
 	s.mu.Lock()
 	old := s.byQueue[m.GetQueue()]
@@ -141,7 +143,7 @@ func (s *arrivals) begin(from string, m *peerv1.Begin) *arrival {
 	return a
 }
 
-// empty returns what there is of a queue of which nothing has arrived.
+// empty returns an empty copy of q under a fresh log id.
 func (s *arrivals) empty(q *meta.Queue) *queue.IncomingQueue {
 	s.mu.Lock()
 	identity := s.identity(q.ID)
@@ -149,7 +151,8 @@ func (s *arrivals) empty(q *meta.Queue) *queue.IncomingQueue {
 	return queue.NewIncomingQueue(s.store, newLogID(), q.Durable, identity)
 }
 
-// own returns an arrival for a queue that this node leads already, in another way. It is here until it is taken, or withdrawn.
+// own registers an arrival for a quorum queue that is becoming a classic queue on this node. It
+// stays until take or withdraw.
 func (s *arrivals) own(q *meta.Queue) *arrival {
 	a := &arrival{IncomingQueue: s.empty(q), busy: true}
 	s.mu.Lock()
@@ -158,14 +161,14 @@ func (s *arrivals) own(q *meta.Queue) *arrival {
 	return a
 }
 
-// offer says that all of an own arrival is there.
+// offer marks an arrival from own as complete.
 func (s *arrivals) offer(a *arrival) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a.ready = true
 }
 
-// withdraw ends an own arrival, unless the queue has it.
+// withdraw unregisters an arrival from own, and deletes its copy unless an engine owns it.
 func (s *arrivals) withdraw(queue uint64, a *arrival) {
 	s.mu.Lock()
 	if s.byQueue[queue] == a {
@@ -178,8 +181,8 @@ func (s *arrivals) withdraw(queue uint64, a *arrival) {
 	}
 }
 
-// finish says that a part of a is here, and whether that was the last one, or that it will not come. It returns false if nobody wants
-// it any more.
+// finish ends the receipt of a part. here is set if it succeeded, and last if it was the final
+// part. If it failed or the attempt is over, finish deletes the copy and returns false.
 func (s *arrivals) finish(queue uint64, a *arrival, here, last bool) bool {
 	s.mu.Lock()
 	wanted := here && !a.over
@@ -194,7 +197,7 @@ func (s *arrivals) finish(queue uint64, a *arrival, here, last bool) bool {
 	return wanted
 }
 
-// forget ends an attempt.
+// forget cancels an attempt.
 func (s *arrivals) forget(from string, queue, name uint64) {
 	s.mu.Lock()
 	a := s.byQueue[queue]
@@ -211,7 +214,7 @@ func (s *arrivals) forget(from string, queue, name uint64) {
 	}
 }
 
-// take returns what has arrived of a queue that this node leads now, nil if there is nothing.
+// take removes and returns the complete copy of a queue, or nil if there is none.
 func (s *arrivals) take(queue uint64) *arrival {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -224,7 +227,7 @@ func (s *arrivals) take(queue uint64) *arrival {
 	return a
 }
 
-// review gives up what this node will never lead by this attempt. It does not wait.
+// review deletes the copies whose attempts can no longer succeed. It does not block.
 func (s *arrivals) review(state *meta.State) {
 	s.mu.Lock()
 	var ended []*arrival
@@ -243,13 +246,14 @@ func (s *arrivals) review(state *meta.State) {
 	}
 }
 
-// Review gives up what comes from other nodes and will never be led here by the state s. It does not wait.
+// Review cleans up after a metadata change. It deletes incoming copies of queues whose move can no
+// longer succeed in s, and does not block.
 func (l *Leaders) Review(s *meta.State) {
 	l.sessions.review()
 	l.arrivals.review(s)
 }
 
-// callerOf returns the node that makes a call.
+// callerOf returns the id of the node that made an RPC.
 func callerOf(ctx context.Context) (string, error) {
 	id, ok := network.Caller(ctx)
 	if !ok {
@@ -287,16 +291,16 @@ func (m *moveService) Receive(stream grpc.ClientStreamingServer[peerv1.ReceiveRe
 		}
 		return status.Error(codes.Aborted, err.Error())
 	}
-	l.arrivals.review(l.cluster.State()) // what has changed meanwhile
+	l.arrivals.review(l.cluster.State()) // review skipped a while it was busy
 	return stream.SendAndClose(&peerv1.ReceiveResponse{Run: a.run})
 }
 
 var errGivenUp = errors.New("the move was given up")
 
-// clockNoise is how much clocks may seem to differ because a message was under way.
+// clockNoise is the apparent clock skew that network delay can explain.
 const clockNoise = time.Second
 
-// ahead returns how many milliseconds the clock of this node is ahead of that of the sender.
+// ahead returns how many milliseconds this node's clock is ahead of the sender's.
 func ahead(m *peerv1.Begin, now time.Time) int64 {
 	if d := now.Sub(time.UnixMilli(m.GetNow())); m.GetNow() != 0 && d.Abs() > clockNoise {
 		return d.Milliseconds()
@@ -304,8 +308,8 @@ func ahead(m *peerv1.Begin, now time.Time) int64 {
 	return 0
 }
 
-// receivePart reads a part of a queue, and returns when it is durable. ahead is how far the clock of this node is ahead of the sender's, in
-// milliseconds. last says that it had the end of the queue.
+// receivePart reads one part of a queue and waits until it is durable. ahead is the clock skew in
+// milliseconds. last reports whether it was the final part.
 func receivePart(stream grpc.ClientStreamingServer[peerv1.ReceiveRequest, peerv1.ReceiveResponse], a *arrival, ahead int64) (last bool, err error) {
 	var moved queue.MovedQueue
 	lanes := make(map[uint32]int)
@@ -363,7 +367,8 @@ func receivePart(stream grpc.ClientStreamingServer[peerv1.ReceiveRequest, peerv1
 	}
 }
 
-// shiftTimes has the messages live as long as they would have on the other node. Records that are damaged are found by Put.
+// shiftTimes corrects the records' timestamps by ms, which preserves their remaining TTL. Put
+// detects corrupt records later.
 func shiftTimes(records []byte, ms int64) {
 	for len(records) >= block.PrefixLen {
 		n := block.RecordLen(records)

@@ -12,17 +12,19 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// A classic queue becomes a replicated one much as it moves to another node, see move.go: its messages are written to the log of its group while it goes
-// on, and it is held still for the last of them. It moves to the node that leads the group before. What was written is there for
-// whoever leads the group when the metadata agree. If they do not, it is deleted, at the latest before the next attempt.
+// Converting a classic queue to a quorum queue works like a move. The queue first moves to the
+// group's leader. That node copies it into the group's log, pausing it only for the last round.
+// Once the metadata change commits, any leader of the group can serve the copy. After a failure the
+// copy is deleted, at the latest before the next attempt.
 
-// convertPause is the time between two looks for the leader of a group.
+// convertPause is the polling interval while waiting for a group's leader.
 const convertPause = 50 * time.Millisecond
 
 var errGroupGone = lostNode("the group that it was to go to has lost its last queue meanwhile")
 
-// Convert makes a classic queue a replicated one of the group, while clients go on using it. It returns when that is so. Errors are those of
-// MoveQueue, with ErrCannotConvert for ErrCannotMove.
+// Convert turns a classic queue into a quorum queue in group while clients keep using it, and waits
+// until that is done. It returns the errors of MoveQueue, with ErrCannotConvert in place of
+// ErrCannotMove.
 func (l *Leaders) Convert(ctx context.Context, vhost, name string, group uint64) error {
 	if err := l.upToDate(ctx); err != nil {
 		return groups.Refuse(ErrCannotConvert, err)
@@ -42,7 +44,7 @@ func (l *Leaders) Convert(ctx context.Context, vhost, name string, group uint64)
 		}
 		switch leader {
 		case "":
-			return errNotLed // yet
+			return errNotLed // no leader yet
 		case l.cluster.NodeID():
 			return l.convertHere(ctx, q.ID, group)
 		}
@@ -50,7 +52,8 @@ func (l *Leaders) Convert(ctx context.Context, vhost, name string, group uint64)
 	})
 }
 
-// asLeader calls do, which takes a queue into a group or out of it, until that has found the leader of the group. what is that of its refusals.
+// retryUntilLed calls do with the queue's current definition for as long as it returns errNotLed.
+// Refusals wrap what.
 func (l *Leaders) asLeader(ctx context.Context, what error, vhost, name string, do func(q *meta.Queue) error) error {
 	for {
 		q := l.cluster.State().AnyQueue(vhost, name)
@@ -68,7 +71,7 @@ func (l *Leaders) asLeader(ctx context.Context, what error, vhost, name string, 
 	}
 }
 
-// convertHere converts a queue that this node leads into one of a group that it leads.
+// convertHere converts a queue when this node leads both it and the group.
 func (l *Leaders) convertHere(ctx context.Context, id, group uint64) error {
 	e, q := l.queues.get(id), l.cluster.State().QueueByID(id)
 	if e == nil || q == nil || q.Leader != l.cluster.NodeID() {
@@ -92,7 +95,7 @@ func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue,
 	if err := l.awaitAttached(ctx, e); err != nil {
 		return err
 	}
-	r.DropQueue(q.ID) // what an attempt before may have left
+	r.DropQueue(q.ID) // garbage from an earlier attempt
 	to := queue.NewIncomingQueue(r, q.ID, true, nil)
 	noted := l.cluster.State().KnowsNotes()
 	to.KeepAll(noted)
@@ -112,7 +115,7 @@ func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue,
 		e.setDeparture(nil)
 		d.Abort()
 		to.Abandon()
-		if errors.Is(err, replica.ErrSteppedDown) { // and nothing of it counts
+		if errors.Is(err, replica.ErrSteppedDown) { // the copy is invalid, so start over
 			return errNotLed
 		}
 		l.log.Warn("queue was not converted", "vhost", q.VHost, "queue", q.Name, "error", err)
@@ -128,8 +131,8 @@ func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue,
 	return nil
 }
 
-// copyInto writes a queue to another log while it goes on, and then has the cluster agree, by commit, that it belongs there. held is called when the queue is
-// held still for that.
+// copyInto copies the running queue to another log on this node. It pauses the queue for the last
+// round, calls paused, and finally calls commit to change the metadata.
 func (e *ledQueue) copyInto(ctx context.Context, d *queue.Handoff, to *queue.IncomingQueue, held func(), commit func() (uint64, error)) (index uint64, err error) {
 	defer e.converted.Store(0)
 	send := func() (bytes int, err error) {
@@ -169,7 +172,7 @@ func (e *ledQueue) copyInto(ctx context.Context, d *queue.Handoff, to *queue.Inc
 	return commit()
 }
 
-// awaitConverted implements groups.Options.Back.
+// awaitConverted implements groups.Options.AwaitClients.
 func (l *Leaders) awaitConverted(id uint64) func() {
 	index, ok := l.converted.LoadAndDelete(id)
 	if !ok {

@@ -1,33 +1,46 @@
-// Package leadership says which node leads a queue, and how that changes.
+// Package leadership places queues on nodes and moves them while clients keep using them.
 //
-// [Leaders] has the queues that this node leads, and a session (cluster/leadership/handle) for every queue that its clients use. A new queue is placed by [Leaders.Place]. It
-// moves by [Leaders.MoveQueue], and so do all queues of a node with [Leaders.Drain] and [Leaders.Leave], and those that a node has too many of with
-// [Leaders.Rebalance]. In any case the metadata names the leader: [Leaders.Change] follows when that has changed, on the node that led the queue, on
-// the one that leads it now, and on those whose clients use it.
+// Every queue has one leader: the node that runs its engine, the queue.Queue that holds and
+// delivers its messages. Clients on any node reach it through a handle, which follows the leader
+// when it changes (package handle), over connections between the nodes (package peer). [Leaders]
+// owns a node's engines and handles.
 //
-// Quorum queues have no leader in the metadata but a group, whose leader is theirs: see cluster/leadership/groups. [Leaders.Convert] makes one of a classic queue
-// (convert.go), and [Leaders.Return] the other way round (return.go). [Leaders.Regroup] has one go to another group (regroup.go).
+// The cluster metadata names the leader of a classic queue. [Leaders.Place] chooses it,
+// [Leaders.MoveQueue] changes it, and [Leaders.Drain], [Leaders.Leave] and [Leaders.Rebalance] move
+// many queues. For a quorum queue the metadata names a Raft group, which elects the leader (package
+// groups). [Leaders.Convert] turns a classic queue into a quorum queue, [Leaders.Return] does the
+// reverse, and [Leaders.Regroup] moves a queue between groups.
 //
-// Package cluster calls it. What a queue does with its messages is not decided here: the caller makes each engine, by [Options].NewEngine, from
-// options that say where its messages come from. Bindings, permissions and clients are not known here either.
+// Package cluster creates Leaders, reports metadata changes to it, and builds the engines
+// (Options.NewEngine). This package knows nothing of queue arguments, bindings, permissions or
+// client protocols.
 //
-// # A queue moves
+// # Moving a classic queue
 //
-//  1. The leader sends the closed blocks to the other node, which writes them to its log under an id that was never used before, while the queue goes on.
-//  2. It sends what has come meanwhile, and which messages of the blocks before are gone or redelivered, and so on until that is less than 1 MiB.
-//     Publishers are slowed down to half the speed of the copy meanwhile, so that this comes to an end, and there is a limit of twenty times.
-//  3. It holds the queue still: what arrives waits. It sends the last changes and which messages are unacknowledged, so that the time for which clients wait
-//     does not depend on the backlog. The other node answers each part when it is durable.
-//  4. meta.MoveQueue is proposed, again and again until it is certain whether it was applied. It names the runs of both nodes, so that nothing can come of it
-//     once one of them has restarted: a move that is cut off leaves the queue where it was, and the other node deletes what has arrived.
-//  5. The new leader starts its engine, which gives nothing to anybody yet. The former one leaves what clients of its node have, and what has waited, to the
-//     session there. As with any other change of a leader, the sessions of all nodes give the new one their consumers, with what they have not acknowledged,
-//     and send what was not answered (sessions.go).
-//  6. When all nodes that can be reached have done so, or attachTime is over, the engine begins. The queue does not move again before.
+//  1. The leader copies the messages to the target node, which stores them under a fresh id. The
+//     queue stays in service.
+//  2. The leader sends what has changed since, in up to twenty rounds, until a round is at most 1
+//     MiB or stops shrinking. Publishers are throttled to half the copy rate so that this
+//     converges. The target acknowledges each round once it is durable.
+//  3. The leader pauses the queue and sends the last changes and the list of unacknowledged
+//     messages. The length of the pause therefore does not depend on the backlog.
+//  4. The leader proposes meta.MoveQueue, retrying until the outcome is certain. The command is
+//     rejected if either node has restarted, so an interrupted move leaves the queue where it was,
+//     and the target deletes its copy.
+//  5. Every node applies the command in [Leaders.Change]. The target starts a paused engine. The
+//     old engine passes its local consumers and waiting requests to its node's handle. All handles
+//     re-attach their consumers, with their unacknowledged deliveries, and resend unconfirmed
+//     publishes.
+//  6. The new engine resumes when all reachable nodes have done so, or after ten seconds. The queue
+//     cannot move again before that.
 //
-// A node that is stopped before it knows whether a queue has moved refuses what waits for that; its next start finds out.
+// A node that stops before it knows the outcome refuses the waiting requests, and reads the outcome
+// from the metadata when it restarts.
 //
-// Concurrency: Leaders are safe for concurrent use. [Leaders.Start], [Leaders.Change], [Leaders.Drop] and [Leaders.Review] are called while a state
-// takes effect, one at a time, and never wait. What asks an engine or another node runs in tasks that the node's end waits for, and so does what tells clients
-// that a queue is deleted (endings.go).
+// # Concurrency
+//
+// Leaders is safe for concurrent use. [Leaders.Start], [Leaders.Change], [Leaders.Drop] and
+// [Leaders.Review] are called one at a time while a metadata change is applied, and never block.
+// Work that waits for an engine, a client or another node runs in goroutines that shutdown waits
+// for.
 package leadership

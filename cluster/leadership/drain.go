@@ -18,16 +18,18 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// maintenance is the text with which clients of a node that is drained are closed; RabbitMQ's.
+// maintenance is the reason given to clients of a drained node. The text is RabbitMQ's.
 const maintenance = "Node was put into maintenance mode"
 
-// Drain takes this node out of service, so that it can be stopped without anybody missing it (docs/behaviour.md 21.1): it gets no new queues and
-// connections, its clients are sent away, and others take over the metadata and the queues that it leads. Exclusive queues go
-// with their connections. A step that fails is logged and skipped; the error says what was left. Resume undoes it, and so does a
-// restart. Draining again moves what is left.
+// Drain takes this node out of service, so that it can be stopped without an outage
+// (docs/behaviour.md 21.1). The node accepts no new queues or connections, disconnects its clients,
+// and transfers leadership of the metadata and of its queues. Exclusive queues are deleted with
+// their connections. A failed step is logged and skipped, and the error lists what remains. Calling
+// Drain again retries that. Resume or a restart ends the drain.
 func (l *Leaders) Drain(ctx context.Context) error { return l.drain(ctx, true) }
 
-// DrainInPlace is Drain without moving the queues that this node leads: for a stop that is so short that they may be missed.
+// DrainInPlace is Drain without moving classic queues. They are unavailable while the node is down,
+// so it suits a short stop.
 func (l *Leaders) DrainInPlace(ctx context.Context) error { return l.drain(ctx, false) }
 
 func (l *Leaders) drain(ctx context.Context, evacuate bool) error {
@@ -63,8 +65,9 @@ func (l *Leaders) drain(ctx context.Context, evacuate bool) error {
 	return errors.Join(failed...)
 }
 
-// awaitSuccessors returns when the queues that have moved to other nodes go on there. If this node stopped before, their engines could not tell which
-// messages were only on their way to consumers, and would mark those as redelivered (see begin). That is all the harm, so errors are left at that.
+// awaitSuccessors waits until the moved queues have resumed on their new nodes. If this node
+// stopped earlier, their engines could not tell which deliveries never reached a consumer, and
+// would mark them redelivered (see begin). That is the only harm, so errors are ignored.
 func (l *Leaders) awaitSuccessors(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, successorTime)
 	defer cancel()
@@ -79,7 +82,7 @@ func (l *Leaders) awaitSuccessors(ctx context.Context) {
 	all.Wait()
 }
 
-// successorTime bounds awaitSuccessors: a node that hangs holds up a drain no longer.
+// successorTime bounds awaitSuccessors, so that a hung node cannot block a drain.
 const successorTime = 5 * time.Second
 
 // AwaitBegun implements peerv1.MoveServiceServer.
@@ -88,7 +91,7 @@ func (m *moveService) AwaitBegun(ctx context.Context, _ *peerv1.AwaitBegunReques
 		return nil, err
 	}
 	for _, e := range m.leaders.queues.all() {
-		if e.def.Group != 0 { // it has no begun: its group waits for the clients
+		if e.def.Group != 0 { // begun is nil: the group waits for the clients
 			continue
 		}
 		select {
@@ -100,13 +103,14 @@ func (m *moveService) AwaitBegun(ctx context.Context, _ *peerv1.AwaitBegunReques
 	return &peerv1.AwaitBegunResponse{}, nil
 }
 
-// drainPatience is how long a drain goes on trying while no queue can be moved.
+// drainPatience is how long a drain keeps trying without progress.
 const drainPatience = 30 * time.Second
 
-// evacuate moves the queues that this node leads to the others. What does not move is tried again as long as there is a node that could
-// take it, until nothing has moved for drainPatience. The error is a strandedError.
+// evacuate moves this node's classic queues to other nodes. It retries while some node could take
+// them, until nothing has moved for drainPatience. The error is a strandedError.
 func (l *Leaders) evacuate(ctx context.Context) error {
-	if deadline, ok := ctx.Deadline(); ok { // whoever has so much time hears what was left, and not that the time is up
+	// Stop early, so that the caller gets the list of remaining queues instead of a timeout.
+	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-time.Until(deadline)/5))
 		defer cancel()
@@ -134,7 +138,7 @@ func (l *Leaders) evacuate(ctx context.Context) error {
 	}
 }
 
-// evacuateOnce tries to move each queue once, each time to another node than the round before.
+// evacuateOnce tries once to move each queue.
 func (l *Leaders) evacuateOnce(ctx context.Context, round int) (moved int, left strandedError) {
 	for q := range l.cluster.State().AllQueues() {
 		if q.Leader != l.cluster.NodeID() || q.Exclusive {
@@ -154,7 +158,8 @@ func (l *Leaders) evacuateOnce(ctx context.Context, round int) (moved int, left 
 	return moved, left
 }
 
-// sendOff moves a queue to another node: to the one with the fewest in round 0, to the next one in round 1, and so on.
+// evacuateQueue moves a queue to the node with the fewest queues in round 0, to the next one in
+// round 1, and so on.
 func (l *Leaders) sendOff(ctx context.Context, id uint64, round int) error {
 	to := l.successors()
 	if len(to) == 0 {
@@ -165,13 +170,13 @@ func (l *Leaders) sendOff(ctx context.Context, id uint64, round int) error {
 	return l.Move(ctx, id, to[round%len(to)])
 }
 
-// successors returns the nodes that can take over what this one leads now.
+// successors returns the other nodes that can accept queues now.
 func (l *Leaders) successors() []string {
 	return slices.DeleteFunc(l.targets(), func(n string) bool { return n == l.cluster.NodeID() })
 }
 
-// hasSuccessor says whether another node could take over what this one leads: at once, or when it can be reached again. The cluster ends
-// the runs of those that do not come back.
+// hasSuccessor reports whether another node is in service, even if it is unreachable at the moment.
+// The cluster marks a node that does not come back as ended.
 func (l *Leaders) hasSuccessor() bool {
 	for n := range l.cluster.State().Nodes() {
 		if n.Name != l.cluster.NodeID() && !n.Draining && !n.Ended && n.Incarnation > 0 {
@@ -181,7 +186,7 @@ func (l *Leaders) hasSuccessor() bool {
 	return false
 }
 
-// whyNoSuccessor tells what is wrong with each of the other nodes.
+// whyNoSuccessor returns a refusal that explains why each other node cannot accept queues.
 func (l *Leaders) whyNoSuccessor() error {
 	var why []string
 	lost := false
@@ -199,7 +204,7 @@ func (l *Leaders) whyNoSuccessor() error {
 	return &groups.Refusal{What: ErrCannotMove, Reason: strings.Join(why, ", "), Later: lost}
 }
 
-// strandedError is ErrCannotMove for the queues that a drain left where they are.
+// strandedError lists the queues that a drain could not move. It wraps ErrCannotMove.
 type strandedError []stranded
 
 // stranded is a queue that could not be moved, and why.
@@ -208,7 +213,7 @@ type stranded struct {
 	err   error
 }
 
-// maxStranded is how many queues the text names.
+// maxStranded is how many queues the error message names.
 const maxStranded = 5
 
 func (e strandedError) Error() string {
@@ -236,7 +241,7 @@ func (e strandedError) Error() string {
 	return text.String()
 }
 
-// Unwrap returns groups.ErrTryLater, too, if that goes for all of the queues.
+// Unwrap returns ErrCannotMove, and groups.ErrTryLater if every failure was transient.
 func (e strandedError) Unwrap() []error {
 	if slices.ContainsFunc(e, func(s stranded) bool { return !errors.Is(s.err, groups.ErrTryLater) }) {
 		return []error{ErrCannotMove}
@@ -258,7 +263,7 @@ func (l *Leaders) Resume(ctx context.Context) error {
 	return nil
 }
 
-// EndDraining takes a node that was restarted back into service.
+// EndDraining returns this node to service after a restart.
 func (l *Leaders) EndDraining(ctx context.Context) error {
 	if n := l.cluster.Meta().State().Node(l.cluster.NodeID()); n == nil || !n.Draining {
 		return nil

@@ -2,16 +2,18 @@ package leadership
 
 import "sync"
 
-// endings tell those who use queues that these are deleted. That may wait for deliveries and publications that are under way, and those for the engine of
-// another queue, which starts between two states that take effect. So it is not done while one takes effect.
+// deferredCalls runs functions in order on a background goroutine. Leaders uses it to notify
+// handles of a deleted queue. That can wait for deliveries and publications in flight, which can
+// wait for another queue's engine, which cannot start while a metadata change is applied. Notifying
+// during the change could therefore deadlock.
 type endings struct {
 	mu      sync.Mutex
 	list    []func()
-	running bool // a goroutine calls them
+	running bool // callAll is running
 	calls   sync.WaitGroup
 }
 
-// add has end called soon, after those that were added before. It does not wait.
+// add schedules end after the functions added earlier. It does not block.
 func (e *endings) add(end func()) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -22,7 +24,7 @@ func (e *endings) add(end func()) {
 	}
 }
 
-// callAll calls what is in the list until nothing is left.
+// callAll runs the functions in list until it is empty.
 func (e *endings) callAll() {
 	for {
 		e.mu.Lock()
@@ -39,5 +41,5 @@ func (e *endings) callAll() {
 	}
 }
 
-// wait returns when all have been called. Nothing is added any more.
+// wait waits until all functions have run. add must not be called any more.
 func (e *endings) wait() { e.calls.Wait() }

@@ -13,60 +13,60 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// registry has the queues that this node leads. It changes only while a state takes effect.
+// registry holds the queues that this node leads.
 type registry struct {
 	mu  sync.RWMutex
 	led map[uint64]*ledQueue
 	// leaving are queues that have moved to other nodes, whose engines have not ended yet.
 	leaving map[uint64]*ledQueue
-	epochs  uint64 // of engines so far
+	epochs  uint64 // number of classic engines started
 }
 
 // ledQueue is a queue that this node leads.
 type ledQueue struct {
 	def    *meta.Queue
 	engine Engine
-	queue  *queue.Queue  // of engine
+	queue  *queue.Queue  // engine.Queue()
 	since  uint64        // see source
 	still  time.Time     // see source
-	begun  chan struct{} // closed when the queue does not wait for clients any more that it had elsewhere
+	begun  chan struct{} // closed once the engine stops waiting for clients to re-attach
 
-	// moving is held while the queue is being moved to another node; transfer is not nil then.
+	// moving is held during a move or conversion. transfer is non-nil during a move.
 	moving   sync.Mutex
 	transfer atomic.Pointer[transfer]
-	// converted counts the messages that a conversion under way has copied.
+	// converted counts the messages copied by the conversion in progress.
 	converted atomic.Int64
 
 	// left is closed when the queue has moved away.
 	left chan struct{}
-	mu   sync.Mutex // guards departure
-	// departure is not nil while the queue is held still to be moved.
+	mu   sync.Mutex // guards handoff
+	// handoff is non-nil while the queue is paused for a move.
 	departure *queue.Handoff
 }
 
-// source is where a queue's messages come from. The zero source is that of a new queue.
+// source describes the initial messages of an engine. The zero value is a new, empty queue.
 type source struct {
-	log       uint64               // id in the log, 0 for the queue's
-	recovered *block.Recovered     // found in the log
-	arrival   *queue.IncomingQueue // sent by the node that led the queue before
-	still     time.Time            // since when it was held still there
-	since     uint64               // index of the metadata at which this node became the leader, 0 if it was when it started
+	log       uint64               // log id, or 0 to use the queue id
+	recovered *block.Recovered     // found in the log at startup
+	arrival   *queue.IncomingQueue // copied from the previous leader
+	still     time.Time            // when the previous leader paused the queue
+	since     uint64               // metadata index of the move here, or 0
 }
 
-// Start makes the engine of a queue that the state has, if this node leads it and there is none.
+// Start creates the engine of q if this node leads it and it has none.
 func (l *Leaders) Start(q *meta.Queue) {
 	if q.Leader != l.cluster.NodeID() {
 		return
 	}
 	l.start(q, source{})
-	if u := l.sessions.get(q.ID); u != nil && !u.Led() { // somebody has found the queue before
+	if u := l.sessions.get(q.ID); u != nil && !u.Led() { // a client got the handle first
 		l.sessions.turns.Lock()
 		defer l.sessions.turns.Unlock()
 		l.follow(u, func() {})
 	}
 }
 
-// start makes the engine of q if there is none.
+// start creates the engine of q if it has none.
 func (l *Leaders) start(q *meta.Queue, from source) {
 	l.queues.mu.Lock()
 	defer l.queues.mu.Unlock()
@@ -81,20 +81,22 @@ func (l *Leaders) start(q *meta.Queue, from source) {
 	if from.arrival == nil {
 		close(led.begun)
 	} else if !l.tasks.Spawn(func() { l.begin(led) }) {
-		led.queue.Begin() // whoever waits for it keeps the node from going down
+		led.queue.Begin() // requests waiting for it would block shutdown
 		close(led.begun)
 	}
 }
 
 const (
-	// attachTime is how long a queue that has moved here waits for its clients on nodes that can be reached. One that hangs counts as such for some seconds.
+	// attachTime is how long a queue that has moved here waits for reachable nodes to re-attach
+	// their clients. A hung node counts as reachable for several seconds.
 	attachTime = 10 * time.Second
-	// steadyTime is for how long all nodes must have been there before the queue was held still, to be sure that each says what its clients have of it: what
-	// a node had that is lost later is not given back.
+	// steadyTime is how long before the pause all nodes must have been connected, to be sure that
+	// every delivery is accounted for. The old leader may not have requeued those of a node lost
+	// later.
 	steadyTime = time.Second / 2
 )
 
-// begin has a queue go on that has moved here, when clients of all nodes have come back to it.
+// begin resumes a queue that has moved here, once all nodes have re-attached their clients.
 func (l *Leaders) begin(e *ledQueue) {
 	defer close(e.begun)
 	ctx, cancel := context.WithTimeout(l.tasks.Staying(), attachTime)
@@ -105,7 +107,8 @@ func (l *Leaders) begin(e *ledQueue) {
 	e.queue.Begin()
 }
 
-// Drop ends the engine of a queue that is gone, and its stored messages. It says whether this node led the queue, and does not wait.
+// Drop ends the engine and handle of a deleted queue and deletes its messages. It reports whether
+// this node led the queue, and does not block.
 func (l *Leaders) Drop(q *meta.Queue) (led bool) {
 	id, r := q.ID, &l.queues
 	if q.Group != 0 {
@@ -115,7 +118,7 @@ func (l *Leaders) Drop(q *meta.Queue) (led bool) {
 	r.mu.Lock()
 	e, f := r.led[id], r.leaving[id]
 	if q.Group != 0 {
-		e = nil // which the group ends
+		e = nil // the group ends the engine
 	} else {
 		delete(r.led, id)
 	}
@@ -140,7 +143,7 @@ func (l *Leaders) Drop(q *meta.Queue) (led bool) {
 	return led || e != nil
 }
 
-// stopLeaving ends the engines of queues that have moved when this node had begun to go down.
+// stopLeaving stops the engines of queues that moved away during shutdown.
 func (l *Leaders) stopLeaving() {
 	l.queues.mu.RLock()
 	leaving := slices.Collect(maps.Values(l.queues.leaving))
@@ -150,10 +153,12 @@ func (l *Leaders) stopLeaving() {
 	}
 }
 
-// stopEngines ends all engines. The sequencers of exchanges go first, and then their stores: what they pass on
-// or give up meanwhile still finds the queues where it belongs. As that takes its time if another node does not answer, they go together.
+// stopEngines stops all classic engines. The internal queues of exchanges stop first, sequencers
+// and then stores, so that the messages they still emit reach their target queues. They stop
+// concurrently, because each may wait for an unresponsive node.
 func (l *Leaders) stopEngines() {
-	all := slices.DeleteFunc(l.queues.all(), func(e *ledQueue) bool { return e.def.Group != 0 }) // those have ended
+	// The engines of quorum queues have already ended.
+	all := slices.DeleteFunc(l.queues.all(), func(e *ledQueue) bool { return e.def.Group != 0 })
 	for rank := range 3 {
 		if rank == 2 {
 			for _, u := range l.sessions.list() {
@@ -202,8 +207,8 @@ func (l *Leaders) Engines() []Engine {
 	return all
 }
 
-// Moving returns the id of the node that a queue is being moved to, empty if it stays or this node does not lead it, and how many messages have
-// been sent there, or copied by a conversion.
+// Moving returns the id of the node that this node is moving a queue to, or "", and the number of
+// messages that the move or a conversion has copied.
 func (l *Leaders) Moving(id uint64) (to string, copied int64) {
 	if e := l.queues.get(id); e != nil {
 		if t := e.transfer.Load(); t != nil {

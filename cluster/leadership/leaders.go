@@ -20,80 +20,85 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// Log is the durable side of this node's queues, with what it knew when it was opened; *store.Store is one.
+// Log is the durable storage of this node's queues. *store.Store implements it.
 type Log interface {
 	block.Log
-	// Recovered returns what was known of each queue when the log was opened, by queue id.
+	// Recovered returns the log's content at startup, by queue id.
 	Recovered() map[uint64]*block.Recovered
-	// DropUnknown deletes in the background everything of those recovered queues of which known says false. It is called once,
-	// before the queues are used.
+	// DropUnknown deletes, in the background, the recovered queues for which known returns false.
+	// It is called once, before the queues are used.
 	DropUnknown(known func(queue uint64) bool)
 }
 
-// Engine is a queue that this node leads, as the caller of this package has made it.
+// Engine is the caller's wrapper around a running queue; see Options.NewEngine.
 type Engine interface {
 	Queue() *queue.Queue
 }
 
-// Options make Leaders. Functions must not be nil unless that is said.
+// Options configure Leaders. Functions are required unless stated otherwise.
 type Options struct {
 	Cluster *membership.Cluster
 	Tasks   *tasks.Tasks
 	// Store keeps the messages of the queues that this node leads.
 	Store Log
-	// NewEngine makes the engine of a queue that this node leads from now on. o says where its messages come from; the rest is for the caller to
-	// add. It is called while a state takes effect, and must not wait.
+	// NewEngine creates the engine of a queue that this node now leads. o describes its storage,
+	// and NewEngine fills in the rest. It is called while a metadata change is applied and must not
+	// block.
 	NewEngine func(q *meta.Queue, o queue.Options) Engine
-	// Settled returns when it is clear whether a queue stays that its last consumer has left, or ctx ends.
+	// Settled waits until a pending auto-delete of the queue is decided, or ctx ends.
 	Settled func(ctx context.Context, queue uint64)
 	// ForwardDeadLetters is as in handle.Options. May be nil.
 	ForwardDeadLetters func(to queue.Handle, p *queue.Publication)
-	// CloseConnections closes the connections of clients that match, because the node is being drained. It must not wait. May be nil.
+	// CloseConnections closes the matching client connections for a drain. It must not block. May
+	// be nil.
 	CloseConnections func(match func(id uint64, vhost, user string) bool, reason string)
-	// Refuse has the server refuse new connections of clients, or take them again. It must not wait. May be nil.
+	// Refuse sets whether new client connections are refused. It must not block. May be nil.
 	Refuse func(refuse bool)
-	// Left is told that this node has left its cluster. It must not wait. May be nil.
+	// Left is called when this node has left its cluster. It must not block. May be nil.
 	Left func(error)
 	// CommitTimeout bounds a change of the metadata.
 	CommitTimeout time.Duration
-	// Effect is held while a state takes effect. NewEngine is called for replicated queues with it locked for reading.
+	// Effect is write-locked while a metadata change is applied. Leaders read-locks it to call
+	// NewEngine for a quorum queue.
 	Effect *sync.RWMutex
-	// ReplicaDir is where the logs of replicated queues are, and ReplicaMark the file that says that there are some.
+	// ReplicaDir and ReplicaMark are Dir and Mark of groups.Options.
 	ReplicaDir, ReplicaMark string
-	// PublishTimeout, ReplaceAfter, ScrubInterval and RecoveryWait are as in groups.Options.
+	// PublishTimeout is as in handle.Options. The others are as in groups.Options.
 	PublishTimeout, ReplaceAfter, ScrubInterval, RecoveryWait time.Duration
 	Logger                                                    *slog.Logger
 }
 
-// Leaders knows which node leads each queue, has the queues that this node leads, and moves them. All methods are safe for concurrent use.
+// Leaders owns the engines and handles of a node and moves queues between nodes. It is safe for
+// concurrent use.
 type Leaders struct {
 	opts    Options
 	log     *slog.Logger
 	cluster *membership.Cluster
 	tasks   *tasks.Tasks
-	network *network.Network // nil: there are no other nodes
-	links   *peer.Links      // to the others; nil without network
-	service *peer.Service    // for links from the others; nil without network
+	network *network.Network // nil on a standalone node
+	links   *peer.Links      // outgoing links; nil without network
+	service *peer.Service    // incoming links; nil without network
 
 	queues   registry
 	sessions sessions
 	arrivals arrivals
-	replicas *groups.Groups // replicated queues
+	replicas *groups.Groups // quorum queues
 	endings  endings
-	// converted has the index of the metadata at which a replicated queue came to its group, until its engine has begun.
+	// converted maps a queue id to the metadata index at which the queue entered its group, until
+	// its engine resumes.
 	converted sync.Map
 
-	// recovered is closed once this node has the queues that it led when it was stopped.
+	// recovered is closed when Recover has finished.
 	recovered chan struct{}
 	// stopping is set before the first engine stops.
 	stopping atomic.Bool
-	// draining keeps Drain and Resume of this node apart.
+	// draining serializes Drain and Resume.
 	draining sync.Mutex
 	// rebalancing is held by the rebalance that runs on this node.
 	rebalancing sync.Mutex
 }
 
-// New returns Leaders that have no queues before Recover. What they serve to the other nodes waits for that, or is refused.
+// New returns Leaders without any queues. Requests from other nodes wait or fail until Recover.
 func New(o Options) *Leaders {
 	l := &Leaders{opts: o, log: o.Logger, cluster: o.Cluster, tasks: o.Tasks, network: o.Cluster.Network(), recovered: make(chan struct{})}
 	l.queues = registry{led: make(map[uint64]*ledQueue), leaving: make(map[uint64]*ledQueue)}
@@ -118,7 +123,7 @@ func New(o Options) *Leaders {
 		Node: l.cluster.NodeID(),
 		Dial: l.network.Dial,
 		OnLink: func(node string, up bool) {
-			if up { // who waits for the node finds its queues
+			if up { // first, so that the node's queues are usable once it counts as reachable
 				l.linked(node, up)
 			}
 			l.cluster.Linked(node, up)
@@ -131,12 +136,13 @@ func New(o Options) *Leaders {
 		Logger:   l.log,
 	})
 	l.replicas = l.newReplicas()
-	l.network.OnStream(func(node string, c net.Conn) { _ = l.service.Serve(node, c) }) // it has logged why
+	// Serve logs why a link has ended.
+	l.network.OnStream(func(node string, c net.Conn) { _ = l.service.Serve(node, c) })
 	peerv1.RegisterMoveServiceServer(l.network.Server(), &moveService{leaders: l})
 	return l
 }
 
-// Links returns the links to and from other nodes, for the Cluster; nil if there are no others.
+// Links returns the links to and from other nodes, or nil on a standalone node.
 func (l *Leaders) Links() membership.Links {
 	if l.network == nil {
 		return nil
@@ -157,12 +163,13 @@ func (l links) Close() {
 	l.service.Close()
 }
 
-// Recover starts the engines of the queues that this node leads by the state s, with the messages that the log has. It returns their number.
-// NewEngine and what it needs must be ready.
+// Recover starts the engines of the classic queues that this node leads in s, with their stored
+// messages, and returns their number. It also opens the groups. Options.NewEngine must be ready for
+// use.
 func (l *Leaders) Recover(s *meta.State) (led int) {
 	l.sessions.opts.Node, l.sessions.opts.Run = numberOf(l.cluster.NodeID()), l.cluster.Run().Incarnation
-	// The metadata is the authority: what the log holds of other queues was deleted while this node was down, or its deletion
-	// was cut off.
+	// The metadata is authoritative. Any other queue in the log was deleted while this node was
+	// down, or its deletion was interrupted.
 	recovered := l.opts.Store.Recovered()
 	logs := l.arrivals.identify(recovered)
 	l.opts.Store.DropUnknown(func(id uint64) bool {
@@ -176,7 +183,7 @@ func (l *Leaders) Recover(s *meta.State) (led int) {
 		if q.Leader == l.cluster.NodeID() {
 			log := logs.of(q.ID)
 			found := recovered[log]
-			if found == nil { // nothing is left, but consumers may have had messages
+			if found == nil { // empty but not new: consumers may have received messages
 				found = new(block.Recovered)
 			}
 			l.start(q, source{log: log, recovered: found})
@@ -188,27 +195,30 @@ func (l *Leaders) Recover(s *meta.State) (led int) {
 	return led
 }
 
-// CancelWaits cuts off whoever waits for other nodes, or for what the cluster decides. It is for a node that has to go down, and does not wait.
+// CancelWaits aborts all waits for other nodes and for the metadata, for a forced shutdown. It does
+// not block.
 func (l *Leaders) CancelWaits() {
 	l.tasks.Cancel()
 	if l.links != nil {
 		l.links.CancelWaits()
-		l.service.Stop() // others may hold queues of this node still
+		l.service.Stop() // other nodes may have paused queues here
 	}
 }
 
-// Stop ends all engines and leaves their messages in the log. No state takes effect any more.
+// Stop stops all engines and leaves their messages in the log. No metadata change may be applied
+// afterwards.
 func (l *Leaders) Stop() {
 	l.stopping.Store(true)
 	l.stopLeaving() // clients of other nodes may wait for them
 	if l.service != nil {
-		l.links.CancelWaits() // for what other nodes ask of queues that have moved on: the new leader may wait for this node in turn
-		l.service.Close()     // what other nodes have and did not settle goes back to the engines
+		// Abort calls forwarded to a new leader, which may in turn be waiting for this node.
+		l.links.CancelWaits()
+		l.service.Close() // requeues the unsettled deliveries of other nodes
 	}
 	l.replicas.Close()
 	l.stopEngines()
 	l.endings.wait()
 }
 
-// Stopping says whether the engines are being stopped.
+// Stopping reports whether Stop has been called.
 func (l *Leaders) Stopping() bool { return l.stopping.Load() }

@@ -9,10 +9,13 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// Leave takes this node out of its cluster in order: it is drained first, and returns how many queues other nodes have taken over. It stays
-// a member in service if queues are left that another node could take. If none could, force gives them up with their messages; without it
-// the node stays while there are durable ones. Options.Left is told then: the node must be shut down, and can only come back
-// with an empty data directory. Errors: ErrFormation for a node that is alone, ErrCannotMove, and those of meta.
+// Leave drains this node, removes it from the cluster, and returns how many queues were moved. The
+// node stays in service if queues remain that another node could take. If no node could, it stays
+// for the sake of durable queues, unless force is set, which discards them.
+//
+// On success Leave calls Options.Left. The node must then shut down, and can rejoin only with an
+// empty data directory. Errors are membership.ErrFormation for the only node of a cluster,
+// ErrCannotMove, and those of meta.
 func (l *Leaders) Leave(ctx context.Context, force bool) (moved int, err error) {
 	n := l.cluster.State().Node(l.cluster.NodeID())
 	if n == nil {
@@ -27,11 +30,11 @@ func (l *Leaders) Leave(ctx context.Context, force bool) (moved int, err error) 
 	}
 	led, durable := l.movable()
 	if !durable.Empty() && !force && len(l.successors()) == 0 {
-		// Nobody's clients are sent away for nothing.
+		// Fail before Drain disconnects any clients.
 		return 0, fmt.Errorf("%w; node %s leads %s and stays in the cluster", l.whyNoSuccessor(), n.DisplayName, durable.Text("durable queue"))
 	}
 	drained := l.Drain(ctx)
-	err = l.cluster.Meta().ReadIndex(ctx) // somebody may be back
+	err = l.cluster.Meta().ReadIndex(ctx) // a node may have come back
 	left, durable := l.movable()
 	moved = max(led.Queues-left.Queues, 0)
 	switch {
@@ -59,7 +62,8 @@ func (l *Leaders) Leave(ctx context.Context, force bool) (moved int, err error) 
 	return moved, nil
 }
 
-// movable returns what this node leads and others could, and what of it is durable.
+// movable counts the non-exclusive classic queues that this node leads, and the durable ones among
+// them.
 func (l *Leaders) movable() (all, durable membership.Holdings) {
 	for q := range l.cluster.State().AllQueues() {
 		if q.Leader != l.cluster.NodeID() || q.Exclusive {

@@ -18,34 +18,28 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// A queue moves like this. Its leader sends the messages to the other node, which writes them to its log, while the queue goes on. Then
-// it holds the engine still, sends what has changed since, and proposes meta.MoveQueue. Whatever comes of that is found out before the
-// engine goes on: it is proposed again until the answer is certain, and the runs of both nodes in it make it void once one of them has
-// restarted.
-//
-// When the change is applied, the other node starts its engine, and all nodes give that what their clients have of the queue (sessions.go). The former
-// engine leaves what clients of its node have, and what has waited, to the session there.
-
-// moveService answers the other nodes on behalf of queues that move.
+// moveService serves the RPCs that move and convert queues.
 type moveService struct {
 	peerv1.UnimplementedMoveServiceServer
 	leaders *Leaders
 }
 
 var (
-	// ErrCannotMove says that a queue must stay where it is.
+	// ErrCannotMove is wrapped by refusals to move a queue.
 	ErrCannotMove = errors.New("queue cannot be moved")
-	// ErrCannotConvert says that a queue keeps its type.
+	// ErrCannotConvert is wrapped by refusals to change a queue's type.
 	ErrCannotConvert = errors.New("queue cannot be converted")
 )
 
-// errNotLed says that this node does not lead a queue, any more or yet.
+// errNotLed reports that the node asked does not currently lead the queue.
 var errNotLed = errors.New("queue is led by another node")
 
-// MoveQueue makes the node with this name or id the leader of a queue, with all its messages and consumers, while clients go on using
-// it. It returns when that is so. Errors: ErrNoQueue and ErrNoNode of meta, ErrCannotMove with the reason, and groups.ErrTryLater with it if a node is
-// lost. After any error the queue
-// is where it was, unless ctx ended first: then the move may still be under way.
+// MoveQueue moves a classic queue, with its messages and consumers, to the node with the given name
+// or id, and waits until that is done. Clients keep using the queue.
+//
+// Errors are meta.ErrNoQueue, meta.ErrNoNode and ErrCannotMove, which comes with groups.ErrTryLater
+// if the cause is transient. After an error the queue has not moved, unless ctx ended: then the
+// move may still complete.
 func (l *Leaders) MoveQueue(ctx context.Context, vhost, name, toNode string) error {
 	if l.network == nil {
 		return fmt.Errorf("%w: this node is in no cluster (cluster.listen)", ErrCannotMove)
@@ -69,18 +63,18 @@ func (l *Leaders) MoveQueue(ctx context.Context, vhost, name, toNode string) err
 	return groups.Refuse(ErrCannotMove, err)
 }
 
-// upToDate brings this node up to what the cluster had agreed on before the call. It takes no longer than a change may: who has time for long
-// work wants to hear at once that there is no majority for it.
+// upToDate waits until this node has applied all committed metadata. It gives up after
+// CommitTimeout, so that a caller with a long deadline learns promptly that there is no majority.
 func (l *Leaders) upToDate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, l.opts.CommitTimeout)
 	defer cancel()
 	return l.cluster.Meta().ReadIndex(ctx)
 }
 
-// maxMoveAttempts bounds how often a move begins again because the queue was moved meanwhile.
+// maxMoveAttempts bounds the retries of a move whose queue keeps changing its leader.
 const maxMoveAttempts = 5
 
-// Move has the node that leads a queue move it. Errors are those of MoveQueue.
+// Move is MoveQueue by queue id and node id. It forwards the request to the queue's leader.
 func (l *Leaders) Move(ctx context.Context, id uint64, to string) error {
 	var err error
 	for range maxMoveAttempts {
@@ -106,7 +100,7 @@ func (l *Leaders) Move(ctx context.Context, id uint64, to string) error {
 	return err
 }
 
-// askToMove has another node, which leads a queue, move or convert it.
+// askToMove sends r to leader and translates the RPC status back to an error.
 func (l *Leaders) askToMove(ctx context.Context, leader string, r *peerv1.MoveRequest) error {
 	conn, err := l.network.Conn(leader)
 	if err != nil {
@@ -130,7 +124,7 @@ func (l *Leaders) askToMove(ctx context.Context, leader string, r *peerv1.MoveRe
 	}
 }
 
-// open returns an error while this node does not have its queues: the others reach it before, and a while after.
+// open returns an error before Recover and after Stop. RPCs can arrive at both times.
 func (m *moveService) open() error {
 	select {
 	case <-m.leaders.recovered:
@@ -180,20 +174,21 @@ func (m *moveService) Move(ctx context.Context, r *peerv1.MoveRequest) (*peerv1.
 	return &peerv1.MoveResponse{}, nil
 }
 
-// errCannotMove is ErrCannotMove with a reason, which goes over the wire.
+// errCannotMove returns a permanent refusal. Its reason is preserved across RPCs.
 func errCannotMove(format string, args ...any) error {
 	return &groups.Refusal{What: ErrCannotMove, Reason: fmt.Sprintf(format, args...)}
 }
 
-// lostNode is errCannotMove for what a lost node is the reason of.
+// errTryLater returns a transient refusal, such as for a lost node.
 func lostNode(format string, args ...any) error {
 	return &groups.Refusal{What: ErrCannotMove, Reason: fmt.Sprintf(format, args...), Later: true}
 }
 
-// lasting are the errors of an attempt that the next one will have, too. Others come from nodes that are lost, stuck or busy.
+// permanent are the errors that a retry would meet again. Others come from nodes that are lost,
+// stuck or busy.
 var lasting = []error{meta.ErrTooNew, meta.ErrTooLarge, meta.ErrInvalidArgument, block.ErrCorrupt}
 
-// stays says why an attempt to move or convert q has failed.
+// moveError classifies the error of a failed attempt to move or convert q.
 func stays(q *meta.Queue, err error) error {
 	var refusal *groups.Refusal
 	switch {
@@ -207,7 +202,7 @@ func stays(q *meta.Queue, err error) error {
 	return &groups.Refusal{What: ErrCannotMove, Reason: err.Error(), Later: true, Cause: err}
 }
 
-// checkMove says why q, which this node leads, cannot go to another node now.
+// checkMove returns an error if q cannot move from this node to node to now.
 func (l *Leaders) checkMove(q *meta.Queue, to string) error {
 	n := l.cluster.State().Node(to)
 	switch {
@@ -223,7 +218,8 @@ func (l *Leaders) checkMove(q *meta.Queue, to string) error {
 	return nil
 }
 
-// moveAway moves a queue that this node leads. If ctx ends while the outcome is not known, the rest goes on in the background.
+// moveAway moves a queue that this node leads. If ctx ends while the outcome is unknown, the move
+// continues in the background.
 func (l *Leaders) moveAway(ctx context.Context, id uint64, to string) error {
 	e := l.queues.get(id)
 	q := l.cluster.State().QueueByID(id)
@@ -236,7 +232,7 @@ func (l *Leaders) moveAway(ctx context.Context, id uint64, to string) error {
 	return l.away(ctx, e, func(work context.Context) error { return l.runMove(work, e, q, to) })
 }
 
-// away has run take a queue away from its engine, in a task of its own.
+// runHandoff calls run in a background task with e.moving held.
 func (l *Leaders) away(ctx context.Context, e *ledQueue, run func(work context.Context) error) error {
 	if !e.moving.TryLock() {
 		return errCannotMove("it is being moved already")
@@ -253,7 +249,8 @@ func (l *Leaders) away(ctx context.Context, e *ledQueue, run func(work context.C
 
 var errGoingDown = lostNode("its node is going down")
 
-// inTask calls run in a task that goes on when ctx ends, with a context that ends then, too. The error is errGoingDown if run is not called.
+// inTask calls run in a background task and waits for it. If ctx ends, it cancels run's context and
+// returns at once. It returns errGoingDown if run was not called.
 func (l *Leaders) inTask(ctx context.Context, run func(work context.Context) error) error {
 	done := make(chan error, 1)
 	if !l.tasks.Spawn(func() {
@@ -273,7 +270,7 @@ func (l *Leaders) inTask(ctx context.Context, run func(work context.Context) err
 	}
 }
 
-// runMove does the work of moveAway. ctx ends it as long as nothing is proposed.
+// runMove does the work of moveAway. ctx cancels it until the move is proposed.
 func (l *Leaders) runMove(ctx context.Context, e *ledQueue, q *meta.Queue, to string) error {
 	began := time.Now()
 	if err := l.awaitAttached(ctx, e); err != nil {
@@ -284,7 +281,7 @@ func (l *Leaders) runMove(ctx context.Context, e *ledQueue, q *meta.Queue, to st
 	defer e.transfer.Store(nil)
 	err := t.copy(ctx)
 	if err == nil {
-		err = l.checkMove(q, to) // again: that may have taken a while
+		err = l.checkMove(q, to) // again, because copying takes time
 	}
 	var index uint64
 	var held time.Time
@@ -295,9 +292,9 @@ func (l *Leaders) runMove(ctx context.Context, e *ledQueue, q *meta.Queue, to st
 	}
 	switch {
 	case err == nil:
-	case errors.Is(err, errClosing): // nobody knows, and the next start of this node finds out
-		l.CancelWaits() // other nodes must not take it for deleted
-		e.queue.Stop()  // clients and other nodes may wait for it, and Close for them
+	case errors.Is(err, errClosing): // the outcome is unknown until this node restarts
+		l.CancelWaits() // other nodes must not conclude that the queue was deleted
+		e.queue.Stop()  // shutdown waits for requests that are blocked on the queue
 		return err
 	default:
 		e.setDeparture(nil)
@@ -316,7 +313,7 @@ func (l *Leaders) runMove(ctx context.Context, e *ledQueue, q *meta.Queue, to st
 	return nil
 }
 
-// handOver holds a queue still, sends what is left of it, and has the cluster agree on the new leader.
+// handOver pauses the queue, sends the last part and commits the new leader.
 func (l *Leaders) handOver(ctx context.Context, e *ledQueue, t *transfer) (index uint64, err error) {
 	if err := t.departure.Hold(ctx); err != nil {
 		return 0, err
@@ -331,7 +328,7 @@ func (l *Leaders) handOver(ctx context.Context, e *ledQueue, t *transfer) (index
 // settleTime bounds the wait for clients of a queue that has just moved here.
 const settleTime = 30 * time.Second
 
-// awaitAttached returns when a queue that may have moved here has all its clients, so that it can move again.
+// awaitAttached waits until all clients have re-attached after the queue's previous move.
 func (l *Leaders) awaitAttached(ctx context.Context, e *ledQueue) error {
 	ctx, cancel := context.WithTimeout(ctx, settleTime)
 	defer cancel()
@@ -354,8 +351,8 @@ func (e *ledQueue) setDeparture(d *queue.Handoff) {
 
 var errClosing = errors.New("node is going down")
 
-// commitMove proposes c, which has the queue was belong elsewhere, until it is certain whether it was applied. It returns the index of the
-// metadata then.
+// commitMove proposes c, which changes the leader of queue was, until the outcome is certain. It
+// returns a metadata index that includes the change.
 func (l *Leaders) commitMove(was *meta.Queue, c meta.Command) (index uint64, err error) {
 	unknown := false
 	for wait := tasks.FirstPause; ; {
@@ -366,7 +363,7 @@ func (l *Leaders) commitMove(was *meta.Queue, c meta.Command) (index uint64, err
 		switch {
 		case err == nil:
 			return r.Index, nil
-		case errors.As(err, &name): // it will never be applied, but an attempt before may have been
+		case errors.As(err, &name): // rejected, but an earlier proposal may have been applied
 			ctx, cancel := context.WithTimeout(l.tasks.Context(), l.opts.CommitTimeout)
 			known := l.cluster.Meta().ReadIndex(ctx)
 			cancel()
@@ -393,13 +390,14 @@ func (l *Leaders) commitMove(was *meta.Queue, c meta.Command) (index uint64, err
 	}
 }
 
-// Change follows a change of a queue's leader, made at index. It is called while the state takes effect, and does not wait.
+// Change handles a change of a queue's leader or group, from was to q, at the given metadata index.
+// It is called while the change is applied and does not block.
 func (l *Leaders) Change(was, q *meta.Queue, index uint64) {
 	r, s := &l.queues, &l.sessions
 	r.mu.Lock()
 	e := r.led[q.ID]
 	delete(r.led, q.ID)
-	leaves := e != nil && was.Group == 0 // the engine of a replicated queue ends with its reign
+	leaves := e != nil && was.Group == 0 // a quorum queue's engine is ended by its group
 	if leaves {
 		r.leaving[q.ID] = e
 	}
@@ -416,7 +414,8 @@ func (l *Leaders) Change(was, q *meta.Queue, index uint64) {
 	if leaves && u != nil {
 		u.Yield()
 	}
-	// Before anybody hears that this node has applied the change. Other nodes may apply it together with fewer others.
+	// Register the pending attach before this node reports the change as applied. Use the first
+	// index of the batch, because other nodes may apply smaller batches.
 	since := l.cluster.State().Index() + 1
 	l.cluster.BeginAttach(since)
 	attached := func() { l.cluster.EndAttach(since) }
@@ -427,11 +426,12 @@ func (l *Leaders) Change(was, q *meta.Queue, index uint64) {
 		l.converted.Delete(q.ID)
 	} else {
 		l.converted.Store(q.ID, index)
-		l.tasks.Spawn(func() { l.replicas.Led(q) }) // messages expire whether anybody asks for the queue or not
+		// Start the engine now, so that messages expire even if the queue is not used.
+		l.tasks.Spawn(func() { l.replicas.Led(q) })
 	}
 	switch {
 	case leaves && l.tasks.Spawn(func() { l.leave(e, u, q, index, attached) }):
-	case leaves: // this node goes down, and stopLeaving refuses what waits
+	case leaves: // shutting down: stopLeaving refuses the waiting requests
 		close(e.left)
 		l.endings.add(func() {
 			if u != nil {
@@ -447,14 +447,16 @@ func (l *Leaders) Change(was, q *meta.Queue, index uint64) {
 	}
 }
 
-// leave ends the engine of a queue that has another leader, by the change of the metadata at index, and gives that what clients of this node have.
+// leave ends the engine of a queue that moved away at index, and attaches this node's clients to
+// the new leader.
 func (l *Leaders) leave(e *ledQueue, u *used, q *meta.Queue, index uint64, attached func()) {
 	defer close(e.left)
-	_ = l.cluster.Meta().Await(l.tasks.Staying(), index) // whoever hears of the end of a consumer must be able to find out why
+	// Consumers are cancelled below, and the metadata must already show why.
+	_ = l.cluster.Meta().Await(l.tasks.Staying(), index)
 	e.mu.Lock()
 	d := e.departure
 	e.mu.Unlock()
-	if d == nil { // it was moved by hand
+	if d == nil { // the metadata was changed without a handoff
 		l.log.Error("a queue was given to another node without its messages, which are dropped", "vhost", q.VHost, "queue", q.Name,
 			"to", l.cluster.NodeName(q.Leader))
 		d = e.queue.StartHandoff()

@@ -6,10 +6,12 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// manyQueues is from how many queues on counting them costs more than it brings; then a balanced leader is a random one.
+// manyQueues is the number of queues from which balanced placement picks a random node, because
+// counting is no longer worth its cost.
 const manyQueues = 1000
 
-// Place returns the run that is to lead a new queue: that of this node, or if it is to be balanced, of the node with the fewest queues.
+// Place chooses the leader of a new queue: this node or, if balanced is set, the node with the
+// fewest queues.
 func (l *Leaders) Place(balanced bool) meta.Owner {
 	if l.network == nil || !balanced {
 		return l.cluster.Run()
@@ -39,8 +41,8 @@ func (l *Leaders) Place(balanced bool) meta.Owner {
 	return best[rand.IntN(len(best))]
 }
 
-// PlaceInTurn is Place for many queues that are declared at once, which would all see the same node as
-// the emptiest.
+// PlaceInTurn chooses leaders round-robin. It is for queues that are declared together, which Place
+// would all put on the same node.
 func (l *Leaders) PlaceInTurn(turn int) meta.Owner {
 	var runs []meta.Owner
 	for n := range l.cluster.State().Nodes() {

@@ -17,10 +17,10 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// Rebalance spreads the leaders of queues over the nodes (docs/behaviour.md 21.3). The node that leads the metadata does it, so that the
-// cluster has one at a time.
+// Rebalancing (docs/behaviour.md 21.3) runs on the metadata leader, so that only one runs at a
+// time.
 
-// RebalanceFilter says which queues are spread. Empty patterns match all.
+// RebalanceFilter selects the queues to rebalance. An empty pattern matches all.
 type RebalanceFilter struct {
 	VHostPattern, QueuePattern string // regular expressions
 }
@@ -29,18 +29,18 @@ type RebalanceFilter struct {
 type RebalanceStep struct {
 	VHost, Queue string
 	From, To     string // node ids
-	Err          error  // nil: it was moved
+	Err          error  // nil if the queue was moved
 	Done         int    // steps so far, this one included
-	Planned      int    // steps that were planned in all
+	Planned      int    // total number of steps
 }
 
-// ErrRebalancing says that somebody else rebalances the queues now.
+// ErrRebalancing reports that another rebalance is running.
 var ErrRebalancing = errors.New("a rebalance is in progress")
 
-// Rebalance moves queues until no node leads more of them than its share, the shortest first. Nodes that are being drained get none,
-// and exclusive queues stay where they are. progress is called for each queue in turn; it may be nil. A queue that cannot be moved is
-// passed over. Errors: ErrRebalancing, one that names a bad
-// pattern, that of ctx.
+// Rebalance moves classic queues, shortest first, until no node leads more than its share. Draining
+// nodes receive none. Exclusive queues and queues that fail to move are skipped. progress, if not
+// nil, is called after each queue. Errors include ErrRebalancing, an invalid pattern and that of
+// ctx.
 func (l *Leaders) Rebalance(ctx context.Context, f RebalanceFilter, progress func(RebalanceStep)) error {
 	if _, _, err := f.compile(); err != nil {
 		return err
@@ -49,7 +49,7 @@ func (l *Leaders) Rebalance(ctx context.Context, f RebalanceFilter, progress fun
 		progress = func(RebalanceStep) {}
 	}
 	if l.network == nil {
-		return nil // everything is here
+		return nil // standalone node
 	}
 	if err := l.upToDate(ctx); err != nil {
 		return err
@@ -100,7 +100,7 @@ func (m *moveService) Rebalance(r *peerv1.RebalanceRequest, stream grpc.ServerSt
 			p.Error = s.Err.Error()
 		}
 		if stream.Send(p) != nil {
-			cancel() // whoever asked is gone
+			cancel() // the caller has disconnected
 		}
 	})
 	switch {
@@ -122,7 +122,7 @@ func (f RebalanceFilter) compile() (vhost, queue *regexp.Regexp, err error) {
 	return vhost, queue, nil
 }
 
-// rebalance does the work.
+// rebalance runs a rebalance on this node.
 func (l *Leaders) rebalance(ctx context.Context, f RebalanceFilter, progress func(RebalanceStep)) error {
 	if !l.rebalancing.TryLock() {
 		return ErrRebalancing
@@ -138,7 +138,7 @@ func (l *Leaders) rebalance(ctx context.Context, f RebalanceFilter, progress fun
 			return context.Cause(ctx)
 		}
 		if q := l.cluster.State().Queue(s.queue.VHost, s.queue.Name); q == nil || q.ID != s.queue.ID || q.Leader != s.queue.Leader {
-			continue // somebody else was faster
+			continue // moved or deleted since the plan was made
 		}
 		progress(RebalanceStep{VHost: s.queue.VHost, Queue: s.queue.Name, From: s.queue.Leader, To: s.to,
 			Err: l.Move(ctx, s.queue.ID, s.to), Done: i + 1, Planned: len(plan)})
@@ -146,7 +146,8 @@ func (l *Leaders) rebalance(ctx context.Context, f RebalanceFilter, progress fun
 	return nil
 }
 
-// PlanRebalance returns what Rebalance would move now, and moves nothing. Errors are for a bad pattern.
+// PlanRebalance returns the moves that Rebalance would make now. It fails if a pattern is invalid
+// or ctx ends.
 func (l *Leaders) PlanRebalance(ctx context.Context, f RebalanceFilter) ([]RebalanceStep, error) {
 	vhosts, queues, err := f.compile()
 	if err != nil || l.network == nil {
@@ -181,7 +182,8 @@ func (l *Leaders) targets() (nodes []string) {
 	return nodes
 }
 
-// byLength sorts queues by their ready messages. Those that cannot be asked are left out: they cannot be moved.
+// byLength sorts queues by their number of ready messages. It omits unreachable queues, which
+// cannot be moved.
 func (l *Leaders) byLength(ctx context.Context, list []*meta.Queue) []*meta.Queue {
 	type length struct {
 		q     *meta.Queue
@@ -207,14 +209,14 @@ func (l *Leaders) byLength(ctx context.Context, list []*meta.Queue) []*meta.Queu
 	return list
 }
 
-// plannedMove is a queue and the node that it goes to.
+// plannedMove is a queue and its target node.
 type plannedMove struct {
 	queue *meta.Queue
 	to    string
 }
 
-// planRebalance returns what is to be moved, in the order of queues, so that each of the nodes leads at most its share, rounded up, and
-// others lead nothing that a node has room for.
+// planRebalance returns moves, in the order of queues, after which each of nodes leads at most its
+// share, rounded up. Queues on other nodes are moved wherever there is room.
 func planRebalance(queues []*meta.Queue, nodes []string) (plan []plannedMove) {
 	if len(nodes) == 0 {
 		return nil

@@ -11,11 +11,12 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// leaderTime bounds how long a queue that is to go to another group waits for the leader of its own.
+// leaderTime bounds how long Regroup waits for either group to have a leader.
 const leaderTime = 10 * time.Second
 
-// Regroup has a quorum queue of the group from belong to a group with the members, the size and the preferred leader of want, while clients go on using it. It makes the group if
-// there is none, and returns when the queue is there. cluster/leadership/groups says how. Errors: ErrNoQueue of meta, and refusals with what.
+// Regroup moves a quorum queue out of group from, into a group with the members, size and preferred
+// leader of want. It creates that group if needed and waits until the queue is there. Clients keep
+// using the queue; see groups.Groups.Take. Errors are meta.ErrNoQueue and refusals that wrap what.
 func (l *Leaders) Regroup(ctx context.Context, what error, q *meta.Queue, from, want *meta.ReplicaGroup) error {
 	return l.IntoGroup(func() (uint64, error) {
 		proposing, cancel := context.WithTimeout(ctx, l.opts.CommitTimeout)
@@ -28,8 +29,8 @@ func (l *Leaders) Regroup(ctx context.Context, what error, q *meta.Queue, from, 
 	}, func(group uint64) error { return l.regroupTo(ctx, what, q, from, group) })
 }
 
-// IntoGroup declares a group and has enter take a queue into it. A group without queues may be
-// deleted in between; then it is declared again.
+// IntoGroup calls declare to get a group and enter to put a queue into it. It retries if the group,
+// being empty, is deleted in between.
 func (l *Leaders) IntoGroup(declare func() (uint64, error), enter func(group uint64) error) error {
 	const attempts = 3
 	for attempt := 1; ; attempt++ {
@@ -51,7 +52,8 @@ func (l *Leaders) regroupTo(ctx context.Context, what error, q *meta.Queue, from
 		switch {
 		case q.Group == group:
 			return nil
-		case q.ID != id || !sameMembers(l.cluster.State().ReplicaGroup(q.Group), from): // that must not be undone
+		case q.ID != id || !sameMembers(l.cluster.State().ReplicaGroup(q.Group), from):
+			// Do not undo a concurrent change.
 			return lostNode("the queue has got other members meanwhile")
 		case l.cluster.State().ReplicaGroup(group) == nil:
 			return errGroupGone
@@ -68,16 +70,16 @@ func (l *Leaders) regroupTo(ctx context.Context, what error, q *meta.Queue, from
 	})
 }
 
-// sameMembers says whether now is the group was, with the members that it had.
+// sameMembers reports whether now and was are the same group with the same members.
 func sameMembers(now, was *meta.ReplicaGroup) bool {
 	return now != nil && now.ID == was.ID && slices.Equal(now.Members, was.Members)
 }
 
-// regroupHere takes a quorum queue into a group that this node leads.
+// regroupHere moves a quorum queue into a group that this node leads.
 func (l *Leaders) regroupHere(ctx context.Context, id, group uint64) error {
 	q := l.cluster.State().QueueByID(id)
 	if q == nil || q.Group == 0 || q.Group == group {
-		return errNotLed // who asks, or this node, is about to learn what has become of it
+		return errNotLed // the metadata lags here or on the caller
 	}
 	return l.inTask(ctx, func(work context.Context) error {
 		began := time.Now()
@@ -99,7 +101,7 @@ func (l *Leaders) regroupHere(ctx context.Context, id, group uint64) error {
 	})
 }
 
-// askToSeal has the leader of a queue's group seal it for this attempt.
+// askToSeal asks the leader of q's group to seal q for attempt.
 func (l *Leaders) askToSeal(ctx context.Context, q *meta.Queue, attempt uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, leaderTime)
 	defer cancel()
@@ -117,7 +119,7 @@ func (l *Leaders) askToSeal(ctx context.Context, q *meta.Queue, attempt uint64) 
 	})
 }
 
-// sealHere ends the engine of a quorum queue that this node leads, for this attempt of the node to.
+// sealHere seals a quorum queue that this node leads, for an attempt by node to.
 func (l *Leaders) sealHere(ctx context.Context, id, attempt uint64, to string) error {
 	if err := l.upToDate(ctx); err != nil {
 		return groups.Refuse(ErrCannotMove, err)
@@ -129,7 +131,7 @@ func (l *Leaders) sealHere(ctx context.Context, id, attempt uint64, to string) e
 	if err := l.replicas.CheckSurrender(q, to); err != nil {
 		return err
 	}
-	if !e.moving.TryLock() { // for good: this is the end of the engine
+	if !e.moving.TryLock() { // never unlocked, because the engine ends here
 		return lostNode("it is being converted")
 	}
 	if l.replicas.Surrender(r, q, to) != nil {

@@ -6,9 +6,11 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 )
 
-// Led returns the engine of a queue for another node, nil if this node does not lead it as far as it knows, or if it is a sequencer, which
-// has to route messages by bindings that the other node may know of and this one does not yet: see AwaitLed. How far nodes are is compared by
-// what they have applied, as they tell it: the index of Cluster.State stays behind with each change that was refused.
+// Led returns the engine that serves another node's request, or nil if this node does not lead the
+// queue. It also returns nil for an exchange's sequencer while this node's metadata lags, because
+// it could miss bindings that the caller has seen; see AwaitLed. Lag is judged by the applied
+// indexes that nodes report, since the index of Cluster.State does not advance on a rejected
+// command.
 func (l *Leaders) Led(id uint64) queue.Handle {
 	if e := l.queues.get(id); e != nil && !(e.def.Sequences() && l.cluster.Behind()) {
 		return e.queue
@@ -16,8 +18,9 @@ func (l *Leaders) Led(id uint64) queue.Handle {
 	return nil
 }
 
-// AwaitLed is Led for a queue that another node knows to be led here: it returns once this node has applied what the cluster had agreed
-// on before the call. The error says that it cannot tell whether it leads the queue.
+// AwaitLed is like Led, but lets this node's metadata catch up before it gives up. It returns nil,
+// nil if the queue does not exist, and an error if another node leads it or the metadata cannot be
+// read.
 func (l *Leaders) AwaitLed(ctx context.Context, id uint64) (queue.Handle, error) {
 	if h := l.Led(id); h != nil {
 		return h, nil
@@ -28,11 +31,12 @@ func (l *Leaders) AwaitLed(ctx context.Context, id uint64) (queue.Handle, error)
 		return nil, ctx.Err()
 	}
 	select {
-	case <-l.recovered: // until then the engines are being started
+	case <-l.recovered: // the engines have been started
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if h := l.ledReplicated(id); h != nil && l.Led(id) != nil { // the group has a majority, the cluster may have none
+	// Try without the metadata first: it may lack a majority while the group has one.
+	if h := l.ledReplicated(id); h != nil && l.Led(id) != nil {
 		return h, nil
 	}
 	if err := l.cluster.Meta().ReadIndex(ctx); err != nil {
@@ -50,7 +54,7 @@ func (l *Leaders) AwaitLed(ctx context.Context, id uint64) (queue.Handle, error)
 	return nil, errNotLed
 }
 
-// ledReplicated returns the engine of a queue of a group that this node leads, nil if it is none.
+// ledReplicated returns the engine of a quorum queue that this node leads, or nil.
 func (l *Leaders) ledReplicated(id uint64) queue.Handle {
 	if q := l.cluster.State().QueueByID(id); q != nil && q.Group != 0 {
 		return l.replicas.Led(q)

@@ -31,7 +31,8 @@ func (l *Leaders) startReplicated(id, group uint64, r *replica.LeaderLog, o queu
 	e := l.opts.NewEngine(q, o)
 	l.queues.mu.Lock()
 	defer l.queues.mu.Unlock()
-	if there := l.queues.led[id]; there == nil || there.queue.Epoch() < epoch { // an earlier reign may end while its engines start
+	// An engine of an earlier epoch may start late, and must not replace a newer one.
+	if there := l.queues.led[id]; there == nil || there.queue.Epoch() < epoch {
 		l.queues.led[id] = &ledQueue{def: q, engine: e, queue: e.Queue(), left: make(chan struct{})}
 	}
 	return e.Queue()
@@ -46,7 +47,8 @@ func (l *Leaders) endReplicated(id uint64, q *queue.Queue) {
 	}
 }
 
-// ledInGroup returns a quorum queue that this node leads, its engine, and the reign of its group; nil if it is none.
+// ledInGroup returns the definition, engine and leader log of a quorum queue. All are nil if this
+// node does not lead it.
 func (l *Leaders) ledInGroup(id uint64) (*meta.Queue, *ledQueue, *replica.LeaderLog) {
 	q, e := l.cluster.State().QueueByID(id), l.queues.get(id)
 	if q == nil || q.Group == 0 || e == nil {
@@ -59,7 +61,7 @@ func (l *Leaders) ledInGroup(id uint64) (*meta.Queue, *ledQueue, *replica.Leader
 	return q, e, r
 }
 
-// noticed takes what other nodes say.
+// noticed dispatches a notice from another node.
 func (l *Leaders) noticed(node string, n *peerv1.Notice) {
 	if n.GetLeads() != nil || n.GetAttached() != nil || n.GetLevel() != nil || n.GetLeaderless() != nil {
 		l.replicas.Noticed(node, n)
@@ -76,8 +78,9 @@ func (l *Leaders) LeaderOf(q *meta.Queue) string {
 	return q.Leader
 }
 
-// FollowGroups takes note of groups of replicated queues that have changed. It is called while a state takes effect, and does not wait.
+// FollowGroups opens the groups that this node has joined in s. It is called while a metadata
+// change is applied and does not block.
 func (l *Leaders) FollowGroups(s *meta.State) { l.replicas.Follow(s) }
 
-// Replicas returns the groups of replicated queues.
+// Replicas returns the Raft groups of quorum queues.
 func (l *Leaders) Replicas() *groups.Groups { return l.replicas }

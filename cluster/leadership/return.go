@@ -11,16 +11,18 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// A quorum queue becomes a classic one on the node that leads its group, which has all messages: that writes them to its own log, under an id that was never
-// used before, while the queue goes on, and holds it still for the last of them. Before the metadata agree the queue is sealed in the log of its
-// group (groups/seal.go).
+// A quorum queue becomes a classic queue on its group's leader, which holds all messages. That node
+// copies them to its own log under a fresh id, pausing the queue only for the last round. It seals
+// the queue in the group's log (groups/seal.go) and then changes the metadata.
 
-// Return makes a quorum queue a classic one, while clients go on using it. It returns when that is so. Errors are those of Convert.
+// Return turns a quorum queue into a classic queue while clients keep using it, and waits until
+// that is done. It returns the errors of Convert.
 func (l *Leaders) Return(ctx context.Context, vhost, name string) error {
 	if err := l.upToDate(ctx); err != nil {
 		return groups.Refuse(ErrCannotConvert, err)
 	}
-	if err := l.cluster.State().CheckReturns(); err != nil { // the leader of the group may not know what it is asked for
+	// A leader that runs an older release would misread the request.
+	if err := l.cluster.State().CheckReturns(); err != nil {
 		return err
 	}
 	return l.asLeader(ctx, ErrCannotConvert, vhost, name, func(q *meta.Queue) error {
@@ -38,7 +40,7 @@ func (l *Leaders) Return(ctx context.Context, vhost, name string) error {
 	})
 }
 
-// returnHere makes a queue of a group that this node leads a classic one.
+// returnHere does the work of Return on the group's leader.
 func (l *Leaders) returnHere(ctx context.Context, id uint64) error {
 	q, e, r := l.ledInGroup(id)
 	if q == nil {
@@ -70,7 +72,7 @@ func (l *Leaders) runReturn(ctx context.Context, e *ledQueue, q *meta.Queue, r *
 	})
 	switch {
 	case err == nil:
-	case errors.Is(err, errClosing): // whoever leads the group next finds out, and so does the next start of this node
+	case errors.Is(err, errClosing): // resolved by the group's next leader and by Recover
 		return err
 	default:
 		if sealed {
@@ -84,7 +86,7 @@ func (l *Leaders) runReturn(ctx context.Context, e *ledQueue, q *meta.Queue, r *
 		l.log.Warn("queue did not become a classic one", "vhost", q.VHost, "queue", q.Name, "error", err)
 		return stays(q, err)
 	}
-	l.arrivals.withdraw(q.ID, a) // it may be another attempt that has succeeded
+	l.arrivals.withdraw(q.ID, a) // in case a different attempt succeeded
 	l.replicas.Leave(r, q)
 	l.log.Info("queue is a classic queue now", "vhost", q.VHost, "queue", q.Name, "took", time.Since(began))
 	l.cluster.WaitApplied(l.tasks.Context(), index)

@@ -11,22 +11,24 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// sessions are what clients of this node use queues by, whoever leads them.
+// handles holds the handles through which this node's clients use queues.
 type sessions struct {
 	opts handle.Options
-	// turns is held while sessions are told of leaders, so that each hears of them in their order. It is locked before everything else here.
+	// leaderOrder is held while handles are told of leader changes, to keep those in order. It is
+	// locked before the other locks of this package.
 	turns sync.Mutex
 
 	mu  sync.RWMutex
 	all map[uint64]*used
-	// gone are the queues that the state which takes effect, and the one before, do not have any more: the latest state may not say so yet.
+	// gone holds the queues deleted by the current and the previous metadata change. The published
+	// state may not show those deletions yet.
 	gone [2]map[uint64]bool
 }
 
-// used is a queue that clients of this node may use.
+// usedQueue is a queue that has a handle on this node.
 type used struct {
 	*handle.Queue
-	def *meta.Queue // as it is by now; guarded by turns
+	def *meta.Queue // current definition; guarded by handles.leaderOrder
 }
 
 func (s *sessions) get(id uint64) *used {
@@ -41,10 +43,11 @@ func (s *sessions) list() []*used {
 	return slices.Collect(maps.Values(s.all))
 }
 
-// lossTime is how long clients wait for the leader of a classic queue when the link to it is lost. A link that was only cut is back by then.
+// lossTime is how long clients wait for the leader of a classic queue after its link is lost. That
+// is enough to reconnect if the node is still up.
 const lossTime = time.Second
 
-// Handle returns what stands for q on this node, as long as there is such a queue.
+// Handle returns this node's handle for q, creating it if needed. It is valid until q is deleted.
 func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 	s := &l.sessions
 	if u := s.get(q.ID); u != nil {
@@ -59,7 +62,8 @@ func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 	if q.Sequences() {
 		u.Forwards()
 	}
-	switch latest := l.cluster.Meta().State(); { // it does not have a queue that is about to take effect
+	// The published state lacks a queue whose declaration is still being applied.
+	switch latest := l.cluster.Meta().State(); {
 	case latest.Deleted(q.ID):
 		return handle.Unavailable{Number: q.ID, Err: queue.ErrGone}
 	case latest.QueueByID(q.ID) != nil:
@@ -84,8 +88,9 @@ func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 	return u
 }
 
-// follow has a session use the queue's leader, which is given what clients have of the queue; attached is called when it has that, or it is clear that it
-// will not have it soon. It returns false, and does not call attached, if the leader cannot be reached. turns is held.
+// follow points u at the queue's leader. attached is called once the clients are attached, or it is
+// clear that they will not be soon. If the leader is unreachable, follow returns false and does not
+// call attached. leaderOrder is held.
 func (l *Leaders) follow(u *used, attached func()) bool {
 	q := u.def
 	u.Replicated(q.Group != 0)
@@ -108,7 +113,8 @@ func (l *Leaders) follow(u *used, attached func()) bool {
 	return false
 }
 
-// lead is handle.Queue.Lead. If the link to the leader is lost before that has everything, attached is called when nobody waits for it any more.
+// lead calls handle.Queue.Lead. If the leader is lost during the transition, it delays attached by
+// lossTime, while the handle waits for a reconnect.
 func (u *used) lead(h handle.Leader, attached func()) {
 	u.Lead(h, func() {
 		if u.Has(h) {
@@ -119,7 +125,8 @@ func (u *used) lead(h handle.Leader, attached func()) {
 	})
 }
 
-// lose has sessions wait for leaders that cannot be reached, for lossTime and grace.
+// lose tells handles that their leader is unreachable, and abandons those that are still waiting
+// after lossTime plus grace.
 func lose(list []*used, grace time.Duration) {
 	turns := make([]uint64, len(list))
 	for i, u := range list {
@@ -136,7 +143,8 @@ func lose(list []*used, grace time.Duration) {
 	}
 }
 
-// linked takes note of a link to another node that is up, or lost. It does not wait.
+// linked updates the handles of node's classic queues when its link is up or lost. It does not
+// block.
 func (l *Leaders) linked(node string, up bool) {
 	s := &l.sessions
 	s.turns.Lock()
@@ -146,14 +154,15 @@ func (l *Leaders) linked(node string, up bool) {
 		if u.def.Group != 0 || u.def.Leader != node {
 			continue
 		}
-		if !up || !u.Led() && !l.follow(u, func() {}) { // it may have found the link before
+		// Handle may already have pointed u at the new link.
+		if !up || !u.Led() && !l.follow(u, func() {}) {
 			lost = append(lost, u)
 		}
 	}
 	lose(lost, l.cluster.Grace(node))
 }
 
-// forget takes out the session of a queue that is deleted, nil if there is none.
+// forget removes and returns the handle of a deleted queue, or nil if it has none.
 func (s *sessions) forget(id uint64) *used {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -166,14 +175,14 @@ func (s *sessions) forget(id uint64) *used {
 	return u
 }
 
-// review is called when a state has taken effect.
+// review ages gone after each metadata change.
 func (s *sessions) review() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.gone[0], s.gone[1] = nil, s.gone[0]
 }
 
-// sessionOf implements peer.ServiceOptions.Session.
+// handleOf implements peer.ServiceOptions.Handle.
 func (l *Leaders) sessionOf(id uint64) queue.Handle {
 	select {
 	case <-l.recovered:
@@ -186,14 +195,16 @@ func (l *Leaders) sessionOf(id uint64) queue.Handle {
 	}
 	h := l.Handle(q)
 	if u, ok := h.(*used); ok && !u.Has(nil) {
-		if e := l.queues.get(id); e != nil { // the session may wait for the former leader, which passes on here what it has of this node
+		// Bypass the handle: it may be waiting for the previous leader to answer the very requests
+		// that this leader is forwarding here.
+		if e := l.queues.get(id); e != nil {
 			return e.queue
 		}
 	}
 	return h
 }
 
-// numberOf returns the number that stands for a node in the logs of queues.
+// numberOf hashes a node id to the number that identifies the node in the logs of queues.
 func numberOf(node string) (n uint64) {
 	for i := 0; i < len(node); i++ { // FNV-1a
 		n = (n ^ uint64(node[i])) * 1099511628211

@@ -20,21 +20,21 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// transfer is what another node gets of a queue that this node leads. It goes there in parts, each of which is durable there when send
-// returns. See arrivals for the other side. It is for one goroutine.
+// transfer is the sending side of a move, and arrivals the receiving side. The queue is sent in
+// parts, each durable on the target when send returns. One goroutine owns it.
 type transfer struct {
 	leaders   *Leaders
 	departure *queue.Handoff
 	queue     *meta.Queue
 	to        string
-	run       uint64    // of this node
-	toRun     uint64    // of the other node, in which it has what was sent
-	name      uint64    // of what arrives there
-	held      time.Time // since when the queue is held still
+	run       uint64    // this node's incarnation
+	toRun     uint64    // the target's incarnation that holds the copy
+	name      uint64    // random id of this attempt
+	held      time.Time // when the queue was paused
 	parts     int
 	last      int64        // bytes of the last part
 	sent      int64        // bytes of all parts
-	copied    atomic.Int64 // messages sent so far; for others, too
+	copied    atomic.Int64 // messages sent so far; read by other goroutines
 }
 
 func (l *Leaders) newTransfer(from *queue.Queue, q *meta.Queue, to string) *transfer {
@@ -47,20 +47,21 @@ const (
 	// smallPart is so few bytes that the queue is held still for what has changed while they were sent.
 	smallPart = 1 << 20
 
-	// transferChunk bounds the bytes of data in a message of the stream.
+	// transferChunk bounds the bytes of data in one request.
 	transferChunk = 256 << 10
-	// transferRanges bounds the requeued offsets in one.
+	// transferRanges bounds the ranges of requeued offsets in one request.
 	transferRanges = 16 << 10
 )
 
-// stuckTime is how long the other node may take nothing, because its disk does not answer, until the move is given up: publishers of the queue
-// wait for the copy, and everybody for its last part.
+// stuckTime is how long the target may accept nothing, for example on a hung disk, before the move
+// is aborted. Publishers are throttled during the copy, and all clients wait for its last part.
 var stuckTime = 15 * time.Second
 
 var errStuck = errors.New("takes no messages")
 
-// copy sends the queue while it goes on: first what is there, then what has come and changed meanwhile, and so on until that is
-// little, or no less than before because clients are faster in spite of the engine's brake.
+// copy sends the queue while it stays in service: first its content, then the changes. It stops
+// when a part is small, or no smaller than the last because clients outpace the copy despite
+// throttling.
 func (t *transfer) copy(ctx context.Context) error {
 	for before := int64(0); t.parts < maxCopies; before = t.last {
 		if err := t.send(ctx, false); err != nil {
@@ -73,7 +74,7 @@ func (t *transfer) copy(ctx context.Context) error {
 	return nil
 }
 
-// send sends the next part. The last one is for a queue that is held still.
+// send sends the next part. The queue must be paused if last is set.
 func (t *transfer) send(ctx context.Context, last bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -86,7 +87,7 @@ func (t *transfer) send(ctx context.Context, last bool) error {
 	return err
 }
 
-// sendPart is the work of send. It resets the timer whenever the other node has taken something.
+// sendPart does the work of send. It resets timer whenever the target accepts a request.
 func (t *transfer) sendPart(ctx context.Context, last bool, timer *time.Timer) error {
 	conn, err := t.leaders.network.Conn(t.to)
 	if err != nil {
@@ -138,7 +139,7 @@ func (t *transfer) sendPart(ctx context.Context, last bool, timer *time.Timer) e
 	return nil
 }
 
-// reasonOf returns why a stream broke, which Send does not tell.
+// reasonOf returns why a stream broke, which Send does not report.
 func reasonOf(stream grpc.ClientStreamingClient[peerv1.ReceiveRequest, peerv1.ReceiveResponse], err error) error {
 	if _, why := stream.CloseAndRecv(); why != nil {
 		return errors.New(status.Convert(why).Message())
@@ -192,7 +193,7 @@ func (t *transfer) sendRest(put func(*peerv1.ReceiveRequest) error, m *queue.Mov
 	return put(&peerv1.ReceiveRequest{End: end})
 }
 
-// giveUp has the queue stay, and the other node forget what it has of it.
+// giveUp resumes the queue here and tells the target to delete its copy.
 func (t *transfer) giveUp() {
 	t.departure.Abort()
 	if t.parts > 0 {
@@ -200,7 +201,7 @@ func (t *transfer) giveUp() {
 	}
 }
 
-// forget tells the other node that the move is over, until it has heard it or cannot have anything of it any more.
+// forget tells the target that the move is cancelled, retrying until it answers or restarts.
 func (t *transfer) forget() {
 	l := t.leaders
 	run := membership.RunOf(l.cluster.State(), t.to)

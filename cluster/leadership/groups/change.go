@@ -13,9 +13,9 @@ import (
 )
 
 var (
-	// ErrCannotChange is wrapped by errors that say why members stay as they are.
+	// ErrCannotChange is wrapped by refusals to change the members of a group.
 	ErrCannotChange = errors.New("the members stay as they are")
-	// ErrCannotHandOver is wrapped by errors that say why a member does not get the lead.
+	// ErrCannotHandOver is wrapped by refusals to transfer leadership.
 	ErrCannotHandOver = errors.New("the leader stays as it is")
 )
 
@@ -31,7 +31,8 @@ func cannotHandOver(later bool, format string, args ...any) error {
 	return &Refusal{What: ErrCannotHandOver, Reason: fmt.Sprintf(format, args...), Later: later}
 }
 
-// CheckMembers returns an error unless a group has a majority of its members, and has one with others as well.
+// CheckMembers returns an error unless a majority is reachable among both the group's current
+// voters and the proposed members.
 func (g *Groups) CheckMembers(def *meta.ReplicaGroup, members []string) error {
 	if q := g.Quorum(def); !q.Majority() {
 		return tryLater("%d of %d members can be reached, which is no majority; %s cannot",
@@ -44,7 +45,7 @@ func (g *Groups) CheckMembers(def *meta.ReplicaGroup, members []string) error {
 	return nil
 }
 
-// names lists nodes in a sentence.
+// names returns the display names of nodes, separated by commas.
 func (g *Groups) names(nodes []string) string {
 	var names []string
 	for _, m := range nodes {
@@ -53,8 +54,8 @@ func (g *Groups) names(nodes []string) string {
 	return strings.Join(names, ", ")
 }
 
-// WithMembers returns what a group is to be that gets other members, which are sorted: it has as many from then on. One that was to have more, once there are
-// nodes, still is unless members are taken away.
+// WithMembers returns the definition that def would have with members, which must be sorted. The
+// target size becomes len(members). A larger target size is kept if no member is removed.
 func WithMembers(def *meta.ReplicaGroup, members []string) *meta.ReplicaGroup {
 	next := &meta.ReplicaGroup{Members: members, Size: len(members), Preferred: meta.PreferredOf(members, def.Preferred)}
 	if !slices.ContainsFunc(def.Members, func(m string) bool { return !slices.Contains(members, m) }) {
@@ -63,13 +64,15 @@ func WithMembers(def *meta.ReplicaGroup, members []string) *meta.ReplicaGroup {
 	return next
 }
 
-// ChangeMembers gives a group the members and the size of next. The group follows within seconds.
+// ChangeMembers commits the members and size of next to the metadata. The group's Raft
+// configuration follows asynchronously.
 func (g *Groups) ChangeMembers(ctx context.Context, def, next *meta.ReplicaGroup) error {
 	_, err := g.opts.Cluster.Propose(ctx, meta.ChangeReplicaGroup{ID: def.ID, From: def.Members, Members: next.Members, Size: next.Size})
 	return Refuse(ErrCannotChange, err)
 }
 
-// CheckLeader returns an error unless a node is a member that may lead, as far as that does not depend on what it has.
+// CheckLeader returns an error unless node is a reachable member that is not being drained. It does
+// not check whether node is caught up.
 func (g *Groups) CheckLeader(def *meta.ReplicaGroup, node string) error {
 	switch name := g.opts.Cluster.NodeName(node); {
 	case !slices.Contains(def.Members, node):
@@ -83,12 +86,13 @@ func (g *Groups) CheckLeader(def *meta.ReplicaGroup, node string) error {
 }
 
 const (
-	// handOverTime bounds how long another member may take to lead a group.
+	// handOverTime bounds the wait for the new leader after a leadership transfer.
 	handOverTime = 10 * time.Second
 	handOverPoll = 10 * time.Millisecond
 )
 
-// HandOver has another member lead a group that this node leads, now and whenever it can. It returns when it does.
+// HandOver makes member to the preferred leader of a group that this node leads, transfers
+// leadership, and waits until that member leads.
 func (g *Groups) HandOver(ctx context.Context, id uint64, to string) error {
 	g.mu.Lock()
 	p := g.groups[id]

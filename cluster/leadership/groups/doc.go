@@ -1,22 +1,34 @@
-// Package groups has the replicated queues of a node: the Raft groups that carry their logs (cluster/replica), and the engines of those queues whose
-// group this node leads. It tells the sessions (cluster/leadership/handle) of those that clients of this node use who leads them.
+// Package groups runs the quorum queues of a node.
 //
-// # Who leads
+// Quorum queues do not each have their own Raft instance. Several share a group: one Raft log, with
+// one set of members and one leader. Package replica implements a single member. [Groups] opens
+// this node's members, keeps their Raft configuration in line with the cluster metadata, speeds up
+// failover and replaces damaged copies. All members on a node write to one write-ahead log, the
+// journal. Package leadership creates Groups, and the admin API uses it to inspect and change
+// members. It never looks inside messages.
 //
-// The metadata says which nodes are members of a group, and Raft which of them leads it. The leader alone says so to all nodes ([Groups.Noticed]), with
-// the number of its reign; the greatest counts. Each node then gives the leader what its clients have of the group's queues, and says when that is
-// done. Until all nodes that can be reached have done so, or attachTime is over, the engines are held still, so that what clients hold is not given
-// to others.
+// # Leaders
 //
-// An engine lives for one reign. It is started when somebody needs it, or a moment later.
+// The metadata lists the members of a group, and Raft elects its leader. The leader runs an engine,
+// the queue.Queue that accepts and delivers messages, for each queue of the group. Followers only
+// store the log.
 //
-// # A queue leaves its group
+// A new leader announces itself to all nodes ([Groups.Noticed]) with its epoch, a number that grows
+// with every change of leader. The highest epoch wins. Each node then re-attaches its consumers and
+// unconfirmed publishes to the new leader (see package handle) and reports when it is done. The
+// engines stay paused until all reachable nodes have reported or a second has passed, so that a
+// message that a client still holds is not delivered to another. An engine starts on first use or
+// shortly after the election, and ends with the epoch.
 //
-// All queues of a group have the same members and the same leader. One that is to have others goes to another group (regroup.go), and one that is to be a
-// classic queue to the log of its node. Either way it is sealed in the log of its group before the metadata agree (seal.go).
+// # Leaving a group
+//
+// A queue that needs different members or a different leader from the rest of its group is copied
+// to another group (regroup.go). A queue that becomes a classic queue is copied to its leader's
+// local store. In both cases the leader seals the queue before the metadata changes: it commits a
+// marker that stops later leaders of the old group from serving it (seal.go).
 //
 // # Concurrency
 //
-// Groups are safe for concurrent use. What is called while a state of the metadata takes effect does not wait: [Groups.Follow], [Groups.Use],
-// [Groups.Drop].
+// Groups is safe for concurrent use. [Groups.Follow], [Groups.Use], [Groups.Forget] and
+// [Groups.Drop] are called while a metadata change is applied, and do not block.
 package groups

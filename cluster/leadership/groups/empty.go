@@ -7,17 +7,16 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// emptyTime is how long a group stays without queues. A group is made before its first queue, and
-// applications delete queues and declare them again.
+// emptyTime is how long a group without queues is kept. A group is created before its first queue,
+// and applications delete and redeclare queues.
 const emptyTime = 10 * time.Second
 
-// lastUse has, for each group that the metadata had at the last look, when it was last needed.
-// The goroutine of Groups.watch owns it.
+// lastUse records when each group in the metadata was last needed. Groups.watch owns it.
 type lastUse map[uint64]time.Time
 
-// dropEmpty deletes groups that have had no queues for emptyTime, and forgets deleted ones. The
-// metadata keeps a group that has got a queue meanwhile, and a declare that comes second makes
-// another group.
+// dropEmpty deletes groups that have been empty for emptyTime, and forgets deleted ones. A race
+// with a declare is safe: the metadata keeps a group that has gained a queue, and a later declare
+// creates a new group.
 func (g *Groups) dropEmpty(s *meta.State, used lastUse) {
 	ctx, cancel := context.WithTimeout(g.opts.Tasks.Staying(), watchEvery)
 	defer cancel()

@@ -11,14 +11,14 @@ import (
 	"github.com/brokerd/brokerd/cluster/replica"
 )
 
-// engine is that of a queue which this node leads, with its way to the log.
+// engine is a running queue together with its access to the group's log.
 type engine struct {
 	*queue.Queue
 	log engineLog
 }
 
-// resumeTime is how long engines stay paused after a transfer of the lead has returned. If it has
-// succeeded, they are deposed by then.
+// resumeTime is how long engines stay paused after a leadership transfer returns. If it succeeded,
+// they have stepped down by then.
 const resumeTime = 200 * time.Millisecond
 
 // quiesce calls queue.Quiesce.
@@ -30,11 +30,13 @@ func quiesce(engines map[uint64]*engine) (resume func()) {
 	return queue.Quiesce(list...)
 }
 
-// engineLog is the reign as one engine has it. It is closed when the queue leaves the group, so that nothing is stored, and confirmed, behind the seal.
+// engineLog is one engine's view of the leader log. It is closed when the queue leaves the group,
+// so that nothing is stored or confirmed after the seal.
 type engineLog struct {
 	*replica.LeaderLog
 
-	// Who submits counts itself before it looks at closed, and who closes looks at the count afterwards: one of them sees the other.
+	// Submit increments submitting before it reads closed, and close sets closed before it reads
+	// submitting, so at least one sees the other.
 	submitting atomic.Int32
 	closed     atomic.Bool
 }
@@ -50,19 +52,19 @@ func (l *engineLog) Submit(op *block.Op) {
 	}
 }
 
-// freesMemoryOnly says whether op deletes nothing but what this node has written for itself.
+// freesMemoryOnly reports whether op deletes only data that this node spilled to its own disk.
 func freesMemoryOnly(op *block.Op) bool {
 	return op.Kind == block.OpDelete && len(op.With) == 0 && !slices.ContainsFunc(op.Remove, func(d block.Desc) bool { return !d.Spill })
 }
 
-// close returns when the reign has all that it will ever get of the engine.
+// close rejects further operations and waits for the Submit calls in flight.
 func (l *engineLog) close() {
 	for l.closed.Store(true); l.submitting.Load() > 0; {
 		runtime.Gosched()
 	}
 }
 
-// outcome is the owner of an operation that somebody may wait for.
+// outcome is a block.OpOwner that sends the result of an operation on a channel.
 type outcome chan error
 
 // Claim implements block.OpOwner.
@@ -71,7 +73,7 @@ func (o outcome) Claim(*block.Op) bool { return true }
 // Done implements block.OpOwner.
 func (o outcome) Done(_ *block.Op, err error) { o <- err }
 
-// submit hands op to the log, and returns where its outcome will be.
+// submit submits op and returns a channel that receives its result.
 func submit(r *replica.LeaderLog, op *block.Op) <-chan error {
 	done := make(outcome, 1)
 	op.Owner = done

@@ -10,11 +10,12 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// openFormer sees to the groups of which this node has a copy that the metadata do not want any more, since another node has taken its place while it
-// was down. As long as the group has not removed it, it counts for the majority, and may have what the others lack.
+// openFormer opens the groups in which the metadata replaced this node while it was down. Until
+// Raft has removed the member, it counts towards the majority and may hold entries that the others
+// lack.
 func (g *Groups) openFormer() {
 	if _, err := os.Stat(g.opts.Dir); err != nil {
-		return // it never was a member of a group
+		return // this node has never been a member of a group
 	}
 	for wait := tasks.FirstPause; g.opts.Cluster.Meta().ReadIndex(g.opts.Tasks.Staying()) != nil || !g.findFormer(); {
 		var ok bool
@@ -24,8 +25,8 @@ func (g *Groups) openFormer() {
 	}
 }
 
-// findFormer opens such groups, and deletes what is left of those that are deleted. The metadata are up to date. It returns false if it has to be called
-// again.
+// findFormer opens those groups, and removes the data of deleted groups. The metadata must be up to
+// date. It returns false if it must be retried.
 func (g *Groups) findFormer() bool {
 	g.opening.Lock()
 	defer g.opening.Unlock()
@@ -36,10 +37,10 @@ func (g *Groups) findFormer() bool {
 		return true
 	}
 	if err := g.openJournal(); err != nil {
-		return false // whoever opens a group says so
+		return false // open reports the error
 	}
 	s := g.opts.Cluster.State()
-	defer g.deleteLeft(s) // also of those that are forgotten here
+	defer g.deleteLeft(s) // including the groups forgotten below
 	for _, id := range g.journal.Groups() {
 		def := s.ReplicaGroup(id)
 		if def != nil && slices.Contains(def.Members, g.node) {
@@ -63,8 +64,9 @@ func (g *Groups) findFormer() bool {
 	return true
 }
 
-// deleteLeft deletes what the node's store has of groups of which this node has nothing else, and is no member: a crash came while it was leaving them, or their
-// log could not be opened. opening is held.
+// deleteGarbage deletes stored messages of groups for which this node has neither a log nor a
+// membership. They remain after a crash while leaving a group, or if its log could not be opened.
+// opening is held.
 func (g *Groups) deleteLeft(s *meta.State) {
 	there := g.journal.Groups()
 	for stored, r := range g.opts.Stored() {
@@ -73,7 +75,7 @@ func (g *Groups) deleteLeft(s *meta.State) {
 			continue
 		}
 		if def := s.ReplicaGroup(id); def != nil && slices.Contains(def.Members, g.node) {
-			continue // it gets everything anew, and deletes what it does not need
+			continue // the member fetches a new copy and deletes what it does not need
 		}
 		g.opts.Logger.Info("what is left of a quorum queue is deleted, of whose group this node is no member", "group", id, "queue_id", queue)
 		nodeStore{g.opts.Store, id}.Submit(&block.Op{Kind: block.OpDelete, Queue: queue, Remove: r.Blocks, Lazy: true})

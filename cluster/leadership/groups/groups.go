@@ -23,78 +23,84 @@ import (
 	"github.com/brokerd/brokerd/store/journal"
 )
 
-// Options make Groups.
+// Options configure Groups.
 type Options struct {
 	Cluster *membership.Cluster
 	Tasks   *tasks.Tasks
-	// Links are to the other nodes; nil if there are none.
+	// Links connect to the other nodes. It is nil on a standalone node.
 	Links *peer.Links
-	// Dir is where the logs of the groups are. Nothing is there before this node is a member of a group.
+	// Dir holds the journal and snapshots. It is created when this node first joins a group.
 	Dir string
-	// Mark is a file outside of Dir. It is there once Dir has had a journal, and goes with the metadata that the groups are from.
+	// Mark is the path of a file that records that Dir has held a journal. It lies outside Dir, and
+	// is kept and deleted with the metadata.
 	Mark string
-	// Store is the node's, and Stored returns what it had of each queue when it was opened. It is not called before Open: a store whose node stops
-	// before anybody has asked for that stays as the crash has left it.
+	// Store is the node's message store. Stored returns its content at startup, by queue. Stored is
+	// not called before Open, because a store that is closed before that call stays as a crash left
+	// it.
 	Store  block.Log
 	Stored func() map[uint64]*block.Recovered
-	// Start makes the engine of a queue that this node leads in this reign, based on o; nil if the group does not have the queue. End forgets it. They may wait
-	// for a state to take effect.
+	// Start creates a queue's engine from o for the epoch of r. It returns nil if the queue is not
+	// in the group. End unregisters the engine. Both may block while a metadata change is applied.
 	Start func(id, group uint64, r *replica.LeaderLog, o queue.Options) *queue.Queue
 	End   func(id uint64, q *queue.Queue)
-	// Back returns, for a queue that has just come to its group, what waits until its clients have come back to it; else nil.
+	// AwaitClients returns a function that waits until the clients of a queue have re-attached, if
+	// the queue has just entered its group. Otherwise it returns nil.
 	Back func(id uint64) func()
-	// Sessions are the options of the node's sessions.
+	// CallTimeout bounds each metadata proposal made while a queue leaves its group.
 	Sessions *handle.Options
-	// ReplaceAfter is how long a member cannot be reached until another node takes its place, if there is one; 0 stands for never.
+	// ReplaceAfter is how long a member may be unreachable before a spare node replaces it. Zero
+	// means never.
 	ReplaceAfter time.Duration
 	// ScrubInterval is the pause between background passes that verify stored data; 0 turns them off.
 	ScrubInterval time.Duration
 	// RecoveryWait is how long a member waits after a power cut to compare its log with all other
-	// members, before it trusts its own; 0 stands for no limit.
+	// members, before it trusts its own. Zero means no limit.
 	RecoveryWait time.Duration
 	Logger       *slog.Logger
 }
 
-// Groups are the replicated queues of this node.
+// Groups runs this node's group members and tracks the leaders of all groups.
 type Groups struct {
 	opts Options
 	node string
 
-	trouble atomic.Pointer[error] // why a group could not be opened at the last attempt
+	trouble atomic.Pointer[error] // error of the last attempt to open a group, or nil
 
-	// atStart is the state that Open was given, until the journal is open. Later groups cannot have
-	// lost anything.
+	// atStart is the state passed to Open, kept until the journal is open. Groups created later
+	// cannot have lost data.
 	atStart atomic.Pointer[meta.State]
-	damages atomic.Uint64 // found since the start
-	suspect chan struct{} // capacity 1: the journal is to be scrubbed now
+	damages atomic.Uint64 // how often damage was found since startup
+	suspect chan struct{} // capacity 1; requests a scrub of the journal
 
 	opening sync.Mutex // held while a group is opened or closed
 	journal *journal.Journal
-	lost    error                           // not nil once the journal was found to be gone
-	written atomic.Pointer[journal.Journal] // the same, for Trouble
+	lost    error                           // set if the journal is missing
+	written atomic.Pointer[journal.Journal] // journal, for use without holding opening
 	disk    journal.Disk                    // for snapshots
 
-	// turns is held while sessions are told of leaders, so that they hear of them in their order. It is taken before mu.
+	// leaderOrder is held while handles are told of leader changes, to keep those in order. It is
+	// locked before mu.
 	turns sync.Mutex
 
-	mu     sync.Mutex // nothing that waits is called with it held
+	mu     sync.Mutex // guards the fields below and each group; never held while blocking
 	closed bool
 	groups map[uint64]*group
 	queues map[uint64]used // by id
-	// since is when a node that is to lead groups was first seen to be there.
+	// since records since when each preferred leader has been continuously available.
 	since map[string]time.Time
-	// away is when a member was first seen to be away, as long as this node leads the metadata.
+	// away records since when each member has been unreachable. Only watch uses it, on the metadata
+	// leader.
 	away map[string]time.Time
 }
 
-// used is the session of a queue and its group.
+// usedQueue is a quorum queue that has a handle on this node.
 type used struct {
 	queue *handle.Queue
 	group *group
 	def   *meta.Queue
 }
 
-// New returns Groups without any.
+// New returns Groups with no open members. Call Open to start them.
 func New(o Options) *Groups {
 	g := &Groups{opts: o, node: o.Cluster.NodeID(), groups: map[uint64]*group{}, queues: map[uint64]used{},
 		suspect: make(chan struct{}, 1), since: map[string]time.Time{}, away: map[string]time.Time{}}
@@ -102,31 +108,33 @@ func New(o Options) *Groups {
 	return g
 }
 
-// group is what this node knows of a group.
+// group is this node's view of a group, whether or not it is a member.
 type group struct {
 	id     uint64
-	member *replica.Group // nil: this node is no member, or not yet
-	opened bool           // it is, or is about to be
-	// leader is the node that leads the group, "" if that is not known, in this reign.
+	member *replica.Group // nil unless this node's member is open
+	opened bool           // the member is open, opening or closing
+	// leader is the node that announced epoch, or "" if the leader is unknown.
 	leader string
 	epoch  uint64
 	// ledGroup is not nil while this node leads.
 	ledGroup   *ledGroup
-	reached    bool   // the leader can be
-	out        bool   // the leader says that this node is no member any more
-	succeeding string // the lost leader that a goroutine is replacing, "" for none
+	reached    bool   // the leader is reachable
+	out        bool   // the leader has reported this node's removal
+	succeeding string // the lost leader that replaceLeader runs for, or ""
 	vacancy    vacancy
-	// round counts when sessions were given a leader, and attaching those of them that have not given that everything.
+	// round counts how often the handles were given a leader. attaching counts those still
+	// attaching in this round.
 	round, attaching int
-	// applied is how far this node was at the last look, and level how far new members were when they said so last.
+	// applied is this leader's applied index at the last reconcile. appliedBy holds the applied
+	// index that each member last reported.
 	applied uint64
 	level   map[string]uint64
-	lags    lags // of the members, while this node leads
-	// alone has the member be the only one when it is opened next.
+	lags    lags // valid while this node leads
+	// alone makes the member the only voter when it is next opened; see Recover.
 	alone atomic.Bool
 }
 
-// of returns what is known of a group. mu is held.
+// of returns the entry for a group, creating it if needed. mu is held.
 func (g *Groups) of(id uint64) *group {
 	p := g.groups[id]
 	if p == nil {
@@ -136,7 +144,7 @@ func (g *Groups) of(id uint64) *group {
 	return p
 }
 
-// Open opens the groups of s, which is up to date.
+// Open starts this node's members and their maintenance. s must be up to date.
 func (g *Groups) Open(s *meta.State) {
 	g.atStart.Store(s)
 	g.Follow(s)
@@ -163,7 +171,7 @@ func (g *Groups) Follow(s *meta.State) {
 	}
 }
 
-// open starts this node's member of a group, again and again until it succeeds.
+// open starts this node's member of a group, retrying with backoff.
 func (g *Groups) open(p *group, def *meta.ReplicaGroup) {
 	for wait := tasks.FirstPause; ; {
 		member, err := g.start(p, def)
@@ -176,7 +184,7 @@ func (g *Groups) open(p *group, def *meta.ReplicaGroup) {
 			}
 			g.mu.Unlock()
 			if closed && member != nil {
-				_ = member.Close() // whose end this is anyway
+				_ = member.Close() // the node is shutting down
 			}
 			return
 		}
@@ -194,8 +202,8 @@ func (g *Groups) open(p *group, def *meta.ReplicaGroup) {
 	}
 }
 
-// unwanted says whether a group that cannot be opened is deleted, or has removed this node. What is left of it is deleted then, so that a member that was
-// removed and is added again gets everything anew.
+// unwanted reports whether a group that fails to open has been deleted or has removed this node. If
+// so it deletes the local data, so that a member that is added again starts from a fresh copy.
 func (g *Groups) unwanted(p *group) bool {
 	wanted := func(def *meta.ReplicaGroup) bool { return def != nil && slices.Contains(def.Members, g.node) }
 	if wanted(g.opts.Cluster.State().ReplicaGroup(p.id)) || g.opts.Cluster.Meta().ReadIndex(g.opts.Tasks.Staying()) != nil {
@@ -210,7 +218,8 @@ func (g *Groups) unwanted(p *group) bool {
 		}
 		if !out {
 			if leader != "" {
-				g.opts.Cluster.Notify(leader, &peerv1.Notice{Level: &peerv1.Level{Group: p.id}}) // it says so if the group has removed this node
+				// The leader answers with Leads.Out if the group has removed this node.
+				g.opts.Cluster.Notify(leader, &peerv1.Notice{Level: &peerv1.Level{Group: p.id}})
 			}
 			return false
 		}
@@ -242,7 +251,7 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 		return nil, err
 	}
 	var members []raft.Server
-	if slices.Contains(def.Founders, g.node) { // others are added by the leader
+	if slices.Contains(def.Founders, g.node) { // the leader adds later members
 		for _, m := range def.Founders {
 			members = append(members, raft.Server{ID: raft.ServerID(m), Address: raft.ServerAddress(m)})
 		}
@@ -264,20 +273,21 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 	if err == nil {
 		p.alone.Store(false)
 	}
-	if err == nil && members != nil && member.Standing().Last <= 1 { // nobody has led it yet
+	if err == nil && members != nil && member.Standing().Last <= 1 { // it has never had a leader
 		g.opts.Tasks.Spawn(func() { g.found(member, def) })
 	}
 	return member, err
 }
 
-// foundTime is how long the first of the other members waits for a new group's leader until it asks the preferred one to stand again: that may have had
-// nobody to vote for it yet.
+// firstElectionTime is how long a new group may lack a leader before another member asks the
+// preferred one to campaign again. Its first campaign may have started before the voters were open.
 const foundTime = 300 * time.Millisecond
 
-// found has the member that is to lead a new group do so at once: nobody waits for another leader.
+// electFirstLeader makes the preferred leader of a new group campaign without waiting for an
+// election timeout.
 func (g *Groups) found(member *replica.Group, def *meta.ReplicaGroup) {
 	if def.Preferred == g.node {
-		if len(def.Founders) > 1 { // else it has done so when it was opened, and would only begin anew
+		if len(def.Founders) > 1 { // a sole member has already campaigned on opening
 			member.Stand()
 		}
 		return
@@ -304,7 +314,7 @@ func (g *Groups) transport(id uint64) raft.Transport {
 	return t
 }
 
-// storedOf returns what the store had of the queues of a group.
+// storedOf returns the store's content at startup for the queues of a group.
 func (g *Groups) storedOf(id uint64) map[uint64]*block.Recovered {
 	own := map[uint64]*block.Recovered{}
 	for stored, r := range g.opts.Stored() {
@@ -315,7 +325,8 @@ func (g *Groups) storedOf(id uint64) map[uint64]*block.Recovered {
 	return own
 }
 
-// Use has a session use a queue of a group from now on. attached is as for handle.Queue.Lead. It does not wait.
+// Use makes handle s follow the leader of q's group. attached is as for handle.Queue.Lead, and is
+// called at once if there is no leader. Use does not block.
 func (g *Groups) Use(q *meta.Queue, s *handle.Queue, attached func()) {
 	g.turns.Lock()
 	defer g.turns.Unlock()
@@ -336,7 +347,7 @@ func (g *Groups) Use(q *meta.Queue, s *handle.Queue, attached func()) {
 	attached()
 }
 
-// Forget has a session not use a queue any more that does not belong to its group now.
+// Forget undoes Use for a queue that has left its group.
 func (g *Groups) Forget(id uint64) {
 	g.turns.Lock()
 	defer g.turns.Unlock()
@@ -345,13 +356,14 @@ func (g *Groups) Forget(id uint64) {
 	delete(g.queues, id)
 }
 
-// generationShift is where the generation begins in the number of an engine's reign.
+// generationShift is the bit position of the queue's generation in an engine's epoch.
 const generationShift = 44
 
-// EpochOf returns the number that names the engine of q in a reign of its group. Reigns of different groups may have the same number; those of a queue do not.
+// EpochOf returns the epoch of q's engine, given the epoch of its group. Two groups can have the
+// same epoch, so it includes q's generation, which grows when q changes groups.
 func EpochOf(q *meta.Queue, epoch uint64) uint64 { return q.Generation<<generationShift + epoch }
 
-// leaderOf returns the handle of a queue with a session at the leader of its group, nil if there is none or it cannot be reached. mu is held.
+// leaderOf returns the leader for the handle of queue id, or nil if none is reachable. mu is held.
 func (g *Groups) leaderOf(p *group, id uint64) handle.Leader {
 	switch {
 	case p.leader == g.node && p.ledGroup != nil:
@@ -362,7 +374,7 @@ func (g *Groups) leaderOf(p *group, id uint64) handle.Leader {
 	return nil
 }
 
-// Leader returns the id of the node that leads a group, "" if that is not known or it cannot be reached.
+// Leader returns the node id of a group's leader, or "" if it is unknown or unreachable.
 func (g *Groups) Leader(id uint64) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -372,7 +384,7 @@ func (g *Groups) Leader(id uint64) string {
 	return ""
 }
 
-// ledGroupOf returns the tenure of a group, nil if this node does not lead it.
+// ledGroupOf returns the leader's state for a group, or nil if this node does not lead it.
 func (g *Groups) ledGroupOf(id uint64) *ledGroup {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -382,7 +394,8 @@ func (g *Groups) ledGroupOf(id uint64) *ledGroup {
 	return nil
 }
 
-// settledLedGroup is tenureOf for a group whose queues have got their engines, and whose log has been brought in line with the metadata.
+// settledLedGroup is like ledGroupOf, but returns nil until the engines are started and the log has
+// been reconciled with the metadata.
 func (g *Groups) settledLedGroup(id uint64) *ledGroup {
 	t := g.ledGroupOf(id)
 	if t == nil {
@@ -396,7 +409,8 @@ func (g *Groups) settledLedGroup(id uint64) *ledGroup {
 	return t
 }
 
-// LeaderLog returns the present reign of a group, nil if this node does not lead it, or has not started the engines of its queues yet.
+// LeaderLog returns the leader log of a group, or nil if this node does not lead it or has not
+// started its engines yet.
 func (g *Groups) LeaderLog(id uint64) *replica.LeaderLog {
 	if t := g.settledLedGroup(id); t != nil {
 		return t.leaderLog
@@ -404,7 +418,7 @@ func (g *Groups) LeaderLog(id uint64) *replica.LeaderLog {
 	return nil
 }
 
-// Led returns the engine of a queue for other nodes, nil if this node does not lead its group.
+// Led returns the engine of q, starting it if needed, or nil if this node does not lead q.
 func (g *Groups) Led(q *meta.Queue) queue.Handle {
 	t := g.ledGroupOf(q.Group)
 	if t == nil {
@@ -416,7 +430,7 @@ func (g *Groups) Led(q *meta.Queue) queue.Handle {
 	return nil
 }
 
-// Drop ends a queue that is deleted. Its session is told by others.
+// Drop ends the engine of a deleted queue and removes its messages. The caller drops its handle.
 func (g *Groups) Drop(q *meta.Queue) {
 	g.mu.Lock()
 	delete(g.queues, q.ID)
@@ -426,7 +440,7 @@ func (g *Groups) Drop(q *meta.Queue) {
 	}
 }
 
-// Linked takes note of a link to another node that is up, or lost. It does not wait.
+// Linked records that the link to node is up or lost. It does not block.
 func (g *Groups) Linked(node string, up bool) {
 	if up {
 		g.tellAll(node)
@@ -445,7 +459,7 @@ func (g *Groups) Linked(node string, up bool) {
 			p.reached = false
 		}
 		if p.ledGroup != nil {
-			p.ledGroup.attached(node) // it cannot be waited for
+			p.ledGroup.attached(node) // stop waiting for it
 		}
 	}
 	g.mu.Unlock()
@@ -455,8 +469,8 @@ func (g *Groups) Linked(node string, up bool) {
 	g.succeed(node)
 }
 
-// resume uses the groups again that a node led when the link to it was lost. It does not say so by itself if its own link to this node has held. If
-// another one leads by now, that says so.
+// resume re-attaches to the groups that node led when the link to it was lost. If node's own link
+// to this one stayed up, it will not announce them again. A newer leader announces itself.
 func (g *Groups) resume(node string) {
 	g.mu.Lock()
 	led := map[uint64]uint64{}
@@ -471,7 +485,7 @@ func (g *Groups) resume(node string) {
 	}
 }
 
-// sessionsOf returns the sessions of the queues of a group. mu is held.
+// handlesOf returns the handles of a group's queues. mu is held.
 func (g *Groups) sessionsOf(p *group) (list []*handle.Queue) {
 	for _, u := range g.queues {
 		if u.group == p {
@@ -481,7 +495,7 @@ func (g *Groups) sessionsOf(p *group) (list []*handle.Queue) {
 	return list
 }
 
-// Noticed takes what the leader of a group, or one whose leader this node is, says. It does not wait.
+// Noticed handles a notice about a group from node. It does not block.
 func (g *Groups) Noticed(node string, n *peerv1.Notice) {
 	switch l := n.GetLeads(); {
 	case l == nil:
@@ -508,7 +522,7 @@ func (g *Groups) Noticed(node string, n *peerv1.Notice) {
 	}
 }
 
-// excluded takes note that this node is no member of a group any more, whatever its own log says.
+// excluded records the leader's report that this node was removed, which its own log may not show.
 func (g *Groups) excluded(leader string, l *peerv1.Leads) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -517,7 +531,7 @@ func (g *Groups) excluded(leader string, l *peerv1.Leads) {
 	}
 }
 
-// noteLevel notes how far a new member is.
+// noteProgress records a member's applied index, or tells the member that it was removed.
 func (g *Groups) noteLevel(node string, l *peerv1.Level) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -535,7 +549,7 @@ func (g *Groups) noteLevel(node string, l *peerv1.Level) {
 	p.level[node] = l.GetIndex()
 }
 
-// led takes note of who leads a group, and gives it what clients of this node have of the queues.
+// noteLeader records a group's leader and attaches this node's handles to it.
 func (g *Groups) led(node string, id, epoch uint64) {
 	g.turns.Lock()
 	defer g.turns.Unlock()
@@ -545,7 +559,7 @@ func (g *Groups) led(node string, id, epoch uint64) {
 	case epoch < p.epoch && !g.removed(p.leader) || g.closed, epoch == p.epoch && p.leader != node && p.leader != "":
 		g.mu.Unlock()
 		return
-	case epoch == p.epoch && p.leader == node && p.reached: // it asks again
+	case epoch == p.epoch && p.leader == node && p.reached: // a repeated announcement
 		done := p.attaching == 0
 		g.mu.Unlock()
 		if done {
@@ -553,7 +567,8 @@ func (g *Groups) led(node string, id, epoch uint64) {
 		}
 		return
 	}
-	if former := p.leader; former != node && g.opts.Cluster.Silent(former) { // sessions may be waiting for its answers
+	// Disconnect a silent former leader, because handles may be waiting for its answers.
+	if former := p.leader; former != node && g.opts.Cluster.Silent(former) {
 		g.opts.Tasks.Spawn(func() { g.opts.Cluster.DropSilent(former) })
 	}
 	p.leader, p.epoch, p.reached = node, epoch, node == g.node || g.opts.Links.Up(node)
@@ -582,7 +597,7 @@ func (g *Groups) led(node string, id, epoch uint64) {
 		}
 	}
 	for i, s := range list {
-		if handles[i] == nil { // it is none any more
+		if handles[i] == nil { // it has already stepped down
 			attached()
 			continue
 		}
@@ -591,7 +606,8 @@ func (g *Groups) led(node string, id, epoch uint64) {
 	attached()
 }
 
-// removed says whether the cluster does not have a node any more. A group that has lost its majority for ever may go on from an earlier reign.
+// removed reports whether node has left the cluster. Its epoch then no longer counts: a group that
+// has lost its majority for good may be recovered with a lower one.
 func (g *Groups) removed(node string) bool {
 	return node != "" && g.opts.Cluster.State().Node(node) == nil
 }
@@ -604,7 +620,8 @@ func (g *Groups) tellAttached(node string, id, epoch uint64) {
 	g.opts.Cluster.Notify(node, &peerv1.Notice{Attached: &peerv1.Attached{Group: id, Reign: epoch}})
 }
 
-// Close ends all groups. Those that this node leads are given to others before.
+// Close closes all handles, members and the journal. Leadership is transferred earlier, by
+// ledGroup.retire.
 func (g *Groups) Close() {
 	g.opening.Lock()
 	defer g.opening.Unlock()
@@ -624,7 +641,7 @@ func (g *Groups) Close() {
 	for _, s := range list {
 		s.Close()
 	}
-	g.stopWaiting() // the members would wait for the journal
+	g.stopWaiting() // otherwise a full disk would block the members
 	var wait sync.WaitGroup
 	for _, m := range members {
 		wait.Go(func() {

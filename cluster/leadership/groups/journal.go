@@ -17,14 +17,15 @@ import (
 	"github.com/brokerd/brokerd/store/journal"
 )
 
-// An empty directory does not say whether there was a journal, so a file beside the metadata does:
-// Options.Mark has the number of the journal's last run. It is written after the journal is opened,
-// and before any group uses that. Earlier releases left it empty.
+// An empty directory does not show whether a journal was lost, so the file Options.Mark records the
+// journal's run number, which grows each time it is opened. The file is written after the journal
+// is opened and before any group uses it. Earlier releases left it empty.
 
-// journalFloor is how much of the disk the journal leaves to the node's store: as much as that leaves itself (store.Options.MinFree).
+// journalFloor is the disk space that the journal leaves free. It matches the store's own reserve
+// (store.Options.MinFree).
 const journalFloor = 64 << 20
 
-// openJournal opens the journal if that is not done, and fences the members that it may have failed.
+// openJournal opens the journal if needed, and fences the members whose entries it may have lost.
 // opening is held.
 func (g *Groups) openJournal() error {
 	if g.journal != nil || g.lost != nil {
@@ -63,7 +64,8 @@ func (g *Groups) openJournal() error {
 	g.journal = j
 	g.atStart.Store(nil)
 	g.written.Store(j)
-	context.AfterFunc(g.opts.Tasks.Context(), g.stopWaiting) // tasks that have been given up may wait for it
+	// Cancelled tasks may be blocked on a full disk.
+	context.AfterFunc(g.opts.Tasks.Context(), g.stopWaiting)
 	g.opts.Tasks.Spawn(func() { g.scrubJournal(j) })
 	return nil
 }
@@ -95,7 +97,8 @@ func (g *Groups) lastRun(s *meta.State) (run uint64, err error) {
 	return max(run, 1), g.lost
 }
 
-// distrust fences this node's members if the journal has lost something, or may have.
+// distrust fences this node's members if the journal may have lost entries, so that an incomplete
+// log cannot decide an election; see replica.Distrust.
 func (g *Groups) distrust(s *meta.State, j *journal.Journal) error {
 	if j.Loss() == journal.Lost {
 		g.damages.Add(1)
@@ -112,14 +115,14 @@ func (g *Groups) distrust(s *meta.State, j *journal.Journal) error {
 	return replica.Distrust(j, g.opts.Cluster.Missed() > 0, own...)
 }
 
-// keepDamaged keeps a file that the journal is about to cut under another name.
+// keepDamaged preserves, under another name, a file that the journal is about to cut.
 func (g *Groups) keepDamaged(name string) {
 	path := filepath.Join(g.opts.Dir, name)
 	err := os.Link(path, path+".damaged")
 	g.opts.Logger.Warn("a file of the damaged journal is set aside, as no other node has all its queues", "file", path+".damaged", "error", err)
 }
 
-// alone says whether the cluster has no other node.
+// alone reports whether node is the only node of the cluster.
 func alone(s *meta.State, node string) bool {
 	for n := range s.Nodes() {
 		if n.Name != node {
@@ -129,7 +132,7 @@ func alone(s *meta.State, node string) bool {
 	return true
 }
 
-// hasOnlyCopy says whether node is the only member of some quorum queue.
+// hasOnlyCopy reports whether node is the only member of some quorum queue.
 func hasOnlyCopy(s *meta.State, node string) bool {
 	for q := range s.AllQueues() {
 		if def := s.ReplicaGroup(q.Group); def != nil && slices.Equal(def.Members, []string{node}) {
@@ -139,14 +142,14 @@ func hasOnlyCopy(s *meta.State, node string) bool {
 	return false
 }
 
-// stopWaiting has nobody wait for room for the journal any more.
+// stopWaiting makes journal writes fail instead of waiting for disk space.
 func (g *Groups) stopWaiting() {
 	if j := g.written.Load(); j != nil {
 		j.StopWaiting()
 	}
 }
 
-// Trouble returns what keeps this node from storing messages of quorum queues, nil if there is nothing.
+// Trouble returns the error that keeps this node from storing messages of quorum queues, or nil.
 func (g *Groups) Trouble() error {
 	if err := g.trouble.Load(); err != nil {
 		return *err

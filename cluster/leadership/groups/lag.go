@@ -8,30 +8,30 @@ import (
 
 // Lag is how far a member is behind the leader of its group.
 type Lag struct {
-	Entries uint64        // that it does not have
-	Time    time.Duration // since the leader has had the first of them, to within a second
+	Entries uint64        // number of entries that the member lacks
+	Time    time.Duration // age of the oldest of them, accurate to a second
 }
 
-// levelTime is how far a member may be behind and still counts as level: the leader looks no more often.
+// caughtUpTime is the lag below which a member counts as caught up. It is the sampling interval.
 const levelTime = watchEvery
 
-// Level says whether a member has all that is older than a moment.
+// CaughtUp reports whether the member is less than a second behind.
 func (l Lag) Level() bool { return l.Time < levelTime }
 
-// lags is what a leader knows of how far the other members are. Groups.mu guards it.
+// lags is the leader's record of its followers' progress. Groups.mu guards it.
 type lags struct {
-	epoch uint64 // to which it belongs
-	marks []mark // in their order
+	epoch uint64 // the epoch that the data belongs to
+	marks []mark // oldest first
 	heard map[string]heard
 }
 
-// mark says that the log of the leader ended with an entry at a time.
+// mark is a sample of the leader's last log index.
 type mark struct {
 	at   time.Time
 	last uint64
 }
 
-// heard is what a member said last.
+// report is the latest progress report of a member.
 type heard struct {
 	at   time.Time
 	last uint64
@@ -39,20 +39,21 @@ type heard struct {
 }
 
 const (
-	// maxMarks is how many marks there are until some go. Those that stay are a 32nd of their age apart, so that some 500 reach back for a year.
+	// At maxMarks marks they are thinned to be 1/markShare of their age apart. About 500 then cover
+	// a year.
 	maxMarks, markShare = 640, 32
-	// heardTime is how long the word of a member counts: it says every second how far it is.
+	// reportTTL is how long a report stays valid. Members report every second.
 	heardTime = 3 * watchEvery
 )
 
-// begin forgets what belongs to an earlier reign. That began with the entry which has its number.
+// begin resets l if the epoch has changed. An epoch is also the index of its first log entry.
 func (l *lags) begin(epoch uint64, now time.Time) {
 	if l.epoch != epoch {
 		*l = lags{epoch: epoch, marks: []mark{{now, epoch}}, heard: map[string]heard{}}
 	}
 }
 
-// note takes down how long the leader's log is.
+// note samples the leader's last index.
 func (l *lags) note(now time.Time, last uint64) {
 	if n := len(l.marks); n > 0 && l.marks[n-1].last >= last {
 		return
@@ -63,7 +64,7 @@ func (l *lags) note(now time.Time, last uint64) {
 	l.marks = append(l.marks, mark{now, last})
 }
 
-// thin removes marks whose neighbours are close to each other for their age.
+// thin removes marks whose neighbours are close together relative to their age.
 func (l *lags) thin(now time.Time) {
 	kept := l.marks[:1]
 	for i, m := range l.marks[1:] {
@@ -78,7 +79,7 @@ func (l *lags) thin(now time.Time) {
 	l.marks = kept
 }
 
-// behind returns the lag of a member that has the entries up to last, while the leader has those up to end.
+// behind returns the lag of a member whose log ends at last, when the leader's ends at end.
 func (l *lags) behind(now time.Time, last, end uint64) (b Lag) {
 	if last >= end {
 		return b
@@ -93,13 +94,14 @@ func (l *lags) behind(now time.Time, last, end uint64) (b Lag) {
 	return b
 }
 
-// hear takes down what a member says, while the leader has the entries up to end.
+// hear records that node's log ends at last, when the leader's ends at end.
 func (l *lags) hear(node string, now time.Time, last, end uint64) {
 	l.heard[node] = heard{now, last, l.behind(now, last, end)}
 }
 
-// of returns how far a member is behind, while the leader has the entries up to end. One that is silent and cannot be reached has nothing of this
-// reign, or nothing since it spoke. known is false for one that can be, but has not said anything.
+// of returns the lag of node when the leader's log ends at end. A silent member is assumed to have
+// made no progress since its last report, or since the epoch began. known is false for a reachable
+// member that has not reported yet.
 func (l *lags) of(node string, now time.Time, end uint64, reachable bool) (lag Lag, known bool) {
 	h, spoke := l.heard[node]
 	switch {
@@ -113,7 +115,8 @@ func (l *lags) of(node string, now time.Time, end uint64, reachable bool) (lag L
 	return l.behind(now, h.last, end), true
 }
 
-// noteLag takes down how far the members of a group are that this node leads: itself if l is nil, else the node that says so.
+// noteLag records node's report l for a group that this node leads. If l is nil, it samples the
+// leader's own log.
 func (g *Groups) noteLag(id uint64, node string, l *peerv1.Level) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -125,7 +128,7 @@ func (g *Groups) noteLag(id uint64, node string, l *peerv1.Level) {
 	p.lags.begin(p.ledGroup.leaderLog.ID(), now)
 	if l == nil {
 		p.lags.note(now, end)
-	} else if l.GetLast() > 0 { // else it is of an older version
+	} else if l.GetLast() > 0 { // older releases do not report it
 		p.lags.hear(node, now, l.GetLast(), end)
 	}
 }

@@ -12,37 +12,38 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// ledGroup is the time in which this node leads a group, with the engines of its queues.
+// ledGroup is the state of a group for one epoch in which this node leads it.
 type ledGroup struct {
 	groups    *Groups
 	group     *group
 	leaderLog *replica.LeaderLog
 
-	// awaited are the nodes that may have something of the queues for clients. It is guarded by Groups.mu; all is closed when it is empty.
+	// awaited are the nodes that have not re-attached their clients yet. Groups.mu guards it. all
+	// is closed when it becomes empty.
 	awaited map[string]bool
 	all     chan struct{}
 
 	releasing sync.Mutex // see release
 	noting    sync.Mutex // see noteDeparture
 
-	mu       sync.Mutex // held while an engine is started
+	mu       sync.Mutex // guards the fields below; held while an engine starts
 	engines  map[uint64]*engine
 	arriving map[uint64]bool // see admit
-	begun    bool            // all nodes have attached, or their time is over
-	current  bool            // the metadata of this node have been up to date since the reign began
+	begun    bool            // all nodes have attached, or attachTime has passed
+	current  bool            // this node's metadata has caught up during this epoch
 	waiting  []func()        // to be called when current is set
-	started  bool            // the engines of all queues were started
+	started  bool            // startAll has finished
 	over     bool
 }
 
 const (
-	// attachTime is how long the engines wait for nodes that can be reached.
+	// attachTime is how long the engines wait for reachable nodes to attach.
 	attachTime = time.Second
-	// tellEvery is how often they are told that there is a leader, until they have answered.
+	// announceEvery is how often the leader announces itself to nodes that have not attached.
 	tellEvery = 200 * time.Millisecond
 )
 
-// lead has this node lead a group as long as the reign lasts.
+// lead runs a group's engines until the epoch of r ends or the node shuts down.
 func (g *Groups) lead(p *group, r *replica.LeaderLog) {
 	t := &ledGroup{groups: g, group: p, leaderLog: r, awaited: map[string]bool{g.node: true}, all: make(chan struct{}),
 		engines: map[uint64]*engine{}, arriving: map[uint64]bool{}}
@@ -71,7 +72,7 @@ func (g *Groups) lead(p *group, r *replica.LeaderLog) {
 	t.end()
 }
 
-// retire has another member lead when everything that clients of this node have settled is stored.
+// retire stops the engines, waits until their settlements are stored, and transfers leadership.
 func (t *ledGroup) retire() {
 	t.mu.Lock()
 	t.over = true
@@ -89,7 +90,7 @@ func (t *ledGroup) retire() {
 	}
 }
 
-// awaitStored returns when everything that the engines have handed to the log is stored, or that takes too long.
+// awaitStored waits up to attachTime until everything submitted to the log is stored.
 func (t *ledGroup) awaitStored() {
 	select {
 	case <-submit(t.leaderLog, &block.Op{Kind: block.OpBarrier}):
@@ -97,8 +98,8 @@ func (t *ledGroup) awaitStored() {
 	}
 }
 
-// transfer has another member lead a group: to, or if that is empty one that is level. What clients have consumed is stored before: those that do not
-// acknowledge would get it again.
+// transfer transfers leadership to member to, or to any caught-up member if to is empty. It first
+// stores which messages were consumed, or no-ack consumers would receive them again.
 func (g *Groups) transfer(p *group, to string) error {
 	g.mu.Lock()
 	t, member := p.ledGroup, p.member
@@ -125,7 +126,7 @@ func (g *Groups) memberOf(p *group) *replica.Group {
 	return p.member
 }
 
-// tellAll says to another node which groups this node leads.
+// announce tells node which groups this node leads.
 func (g *Groups) tellAll(node string) {
 	g.mu.Lock()
 	var list []*peerv1.Leads
@@ -140,7 +141,7 @@ func (g *Groups) tellAll(node string) {
 	}
 }
 
-// attached notes that a node has nothing more to say of the queues. Groups.mu is held.
+// attached stops waiting for node. Groups.mu is held.
 func (t *ledGroup) attached(node string) {
 	if !t.awaited[node] {
 		return
@@ -150,7 +151,7 @@ func (t *ledGroup) attached(node string) {
 	}
 }
 
-// awaitAll tells all nodes who leads, and waits until they have attached.
+// awaitAll announces this leader and waits up to attachTime for all nodes to attach.
 func (t *ledGroup) awaitAll() {
 	g := t.groups
 	tick := time.NewTicker(tellEvery)
@@ -186,7 +187,7 @@ func (t *ledGroup) missing() (list []string) {
 	return list
 }
 
-// begin opens the engines.
+// begin unpauses the engines.
 func (t *ledGroup) begin() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -196,15 +197,15 @@ func (t *ledGroup) begin() {
 	}
 }
 
-// begin has an engine go on when its clients have come back.
+// begin unpauses an engine, after Options.AwaitClients if its queue has just entered the group.
 func (g *Groups) begin(id uint64, e *queue.Queue) {
 	if wait := g.opts.Back(id); wait == nil || !g.opts.Tasks.Spawn(func() { wait(); e.Begin() }) {
 		e.Begin()
 	}
 }
 
-// engine returns the engine of a queue, which it starts if there is none; nil if the reign is over, or this node does not know the queue, or that is
-// sealed.
+// engine returns the engine of a queue, starting it if needed. It returns nil if the epoch is over,
+// the queue is unknown or sealed, or the metadata is outdated.
 func (t *ledGroup) engine(id uint64) *queue.Queue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -229,8 +230,9 @@ func (t *ledGroup) engine(id uint64) *queue.Queue {
 	return e.Queue
 }
 
-// startAll starts the engines of all queues, whose messages may expire, and forgets queues that were deleted while nobody led the group. A group may have a
-// majority when the cluster has none: then the queues that this node knows of go on.
+// startAll starts the engines of all queues, so that their messages expire, and cleans up after
+// deletions and moves that earlier leaders did not finish. The group may have a majority while the
+// metadata has none, so the queues known locally start first.
 func (t *ledGroup) startAll() {
 	g := t.groups
 	known := t.leaderLog.Queues()
@@ -266,7 +268,7 @@ func (t *ledGroup) startAll() {
 			t.leaderLog.DropQueue(id)
 		case t.sealed(id):
 			g.opts.Tasks.Spawn(func() { t.resolve(id) })
-		case q.Group != 0 && q.Group != t.group.id: // it was on its way here
+		case q.Group != 0 && q.Group != t.group.id: // an unfinished copy into this group
 			g.opts.Tasks.Spawn(func() { t.discard(q) })
 		}
 	}
@@ -276,7 +278,7 @@ func (t *ledGroup) startAll() {
 	t.started = ctx.Err() == nil
 }
 
-// startKnown starts the engines of the queues that the metadata have on this node, until ctx ends.
+// startKnown starts the engines of the group's queues in this node's metadata, until ctx ends.
 func (t *ledGroup) startKnown(ctx context.Context) {
 	for q := range t.groups.opts.Cluster.State().AllQueues() {
 		if q.Group == t.group.id && ctx.Err() == nil {
@@ -285,14 +287,14 @@ func (t *ledGroup) startKnown(ctx context.Context) {
 	}
 }
 
-// drop deletes a queue that the metadata does not have any more.
+// drop removes a deleted queue from the log.
 func (t *ledGroup) drop(id uint64) {
 	t.mu.Lock()
 	e, over := t.engines[id], t.over
 	delete(t.engines, id)
 	t.mu.Unlock()
 	switch {
-	case over: // the next leader sees to it
+	case over: // the next leader removes it
 	case e != nil:
 		e.Drop()
 		t.groups.opts.End(id, e.Queue)
@@ -301,7 +303,7 @@ func (t *ledGroup) drop(id uint64) {
 	}
 }
 
-// end ends the engines. Clients of this node wait for the next leader.
+// end makes the engines step down. This node's handles wait for the next leader.
 func (t *ledGroup) end() {
 	g := t.groups
 	g.turns.Lock()

@@ -5,7 +5,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/handle"
 )
 
-// local is a queue that this node leads. Its engine is started when it is needed.
+// local is the handle.Leader for a quorum queue that this node leads. It starts the engine on
+// demand.
 type local struct {
 	ledGroup *ledGroup
 	id       uint64

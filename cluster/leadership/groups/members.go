@@ -12,13 +12,14 @@ import (
 )
 
 const (
-	// watchEvery is how often the members of groups are looked after.
+	// watchEvery is the interval of group maintenance.
 	watchEvery = time.Second
-	// settleTime is how long a node has to be back before it is given the lead of its groups again.
+	// settleTime is how long a preferred leader must be back before leadership returns to it.
 	settleTime = 30 * time.Second
 )
 
-// watch brings the members of groups in line with the metadata, and those with the nodes that there are.
+// watch is the maintenance loop. It reconciles each group's Raft configuration with the metadata,
+// and the metadata with the available nodes.
 func (g *Groups) watch() {
 	tick := clock.NewTicker(watchEvery)
 	defer tick.Stop()
@@ -29,9 +30,9 @@ func (g *Groups) watch() {
 		case <-g.opts.Tasks.Leaving():
 			return
 		}
-		own := g.own() // before the state, which has all of them, unless they were deleted
+		own := g.own() // before the state, so that a group missing there is really deleted
 		s := g.opts.Cluster.State()
-		g.Follow(s) // whatever was closed when it last changed
+		g.Follow(s) // reopens members that were closing during the last change
 		for _, p := range own {
 			member := g.memberOf(p)
 			switch def := s.ReplicaGroup(p.id); {
@@ -54,10 +55,11 @@ func (g *Groups) watch() {
 	}
 }
 
-// giveAwayTime bounds how long others may take to lead the groups of a node that is being drained.
+// giveAwayTime bounds GiveAway.
 const giveAwayTime = 30 * time.Second
 
-// GiveAway has other members lead the groups that this node leads, as it is being drained. It returns when they do, or cannot.
+// GiveAway transfers leadership of all groups that have another member, for a drain. It retries
+// until none is left, ctx ends or giveAwayTime has passed.
 func (g *Groups) GiveAway(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, giveAwayTime)
 	defer cancel()
@@ -88,8 +90,8 @@ func (g *Groups) GiveAway(ctx context.Context) {
 // vacateTime is how long Vacate waits for a caller without a deadline.
 const vacateTime = time.Minute
 
-// Patience returns how long a caller can wait and still hear the reason for a refusal: four fifths
-// of the time until its deadline, or usual if it has none.
+// Patience returns how long to keep trying so that the caller still receives the reason for a
+// refusal: four fifths of the time until ctx's deadline, or usual if it has none.
 func Patience(ctx context.Context, usual time.Duration) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		return time.Until(deadline) / 5 * 4
@@ -97,8 +99,8 @@ func Patience(ctx context.Context, usual time.Duration) time.Duration {
 	return usual
 }
 
-// Vacate has other nodes take the place of this one in its groups, as it leaves the cluster. It
-// returns when this node has no vote any more, or a Refusal if that takes too long.
+// Vacate replaces this node in its groups before it leaves the cluster. It waits until the node is
+// no longer a voter, and returns a Refusal if that takes too long.
 func (g *Groups) Vacate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, Patience(ctx, vacateTime))
 	defer cancel()
@@ -106,13 +108,14 @@ func (g *Groups) Vacate(ctx context.Context) error {
 		s, left := g.opts.Cluster.State(), 0
 		for _, p := range g.own() {
 			def := s.ReplicaGroup(p.id)
-			if def == nil || len(def.Members) < 2 && slices.Contains(def.Members, g.node) { // nobody else has its queues
+			// Skip deleted groups, and those of which this node holds the only copy.
+			if def == nil || len(def.Members) < 2 && slices.Contains(def.Members, g.node) {
 				continue
 			}
 			if slices.Contains(def.Members, g.node) {
 				rest := slices.DeleteFunc(slices.Clone(def.Members), func(m string) bool { return m == g.node })
 				_, err := g.opts.Cluster.Meta().Propose(ctx, meta.ChangeReplicaGroup{ID: def.ID, From: def.Members,
-					Members: s.ReplicaMembers(g.node, def.Size, rest...)}) // which leaves out nodes that are being drained
+					Members: s.ReplicaMembers(g.node, def.Size, rest...)}) // skips draining nodes
 				if err != nil {
 					g.opts.Logger.Warn("no other node could take the place of this one in a group yet", "group", def.ID, "error", err)
 				}
@@ -133,8 +136,8 @@ func (g *Groups) Vacate(ctx context.Context) error {
 	}
 }
 
-// ReplaceDrained has a spare node take the place of a drained member of a group, so that this node
-// can be drained as well. Without a spare node it does nothing: a drain never costs a copy.
+// ReplaceDrained replaces a drained member of a group with a spare node, so that this node can be
+// drained too. Without a spare node it does nothing: a drain never reduces the number of copies.
 func (g *Groups) ReplaceDrained(ctx context.Context, def *meta.ReplicaGroup) {
 	i := slices.IndexFunc(def.Members, func(m string) bool { return m != g.node && g.opts.Cluster.Draining(m) })
 	if i >= 0 && slices.Contains(def.Members, g.node) {
@@ -154,23 +157,24 @@ func (g *Groups) own() (list []*group) {
 	return list
 }
 
-// look does what there is to do for a group: the leader changes its members, and others tell it how far they are.
+// reconcile does one round of maintenance for a group. A follower reports its progress. The leader
+// changes the Raft configuration and returns leadership to the preferred member.
 func (g *Groups) look(p *group, def *meta.ReplicaGroup, member *replica.Group) {
 	g.mu.Lock()
 	if slices.Contains(def.Members, g.node) {
-		p.out = false // or not yet a member
+		p.out = false // it may be waiting to be added
 	}
 	leads, leader, out := p.ledGroup != nil, p.leader, p.out
 	g.mu.Unlock()
 	if !leads && !slices.Contains(def.Members, g.node) && out {
-		g.forsake(p, member) // another node has taken the place of this one
+		g.forsake(p, member) // this node has been replaced
 		return
 	}
 	if !leads {
 		if leader != "" {
 			s := member.Standing()
 			if member.Fault() != nil {
-				s.Applied, s.Last = 0, 1 // so that it is not given the lead, and does not count as level
+				s.Applied, s.Last = 0, 1 // a faulty member must not lead or count as caught up
 			}
 			g.opts.Cluster.Notify(leader, &peerv1.Notice{Level: &peerv1.Level{Group: p.id, Index: s.Applied, Last: s.Last}})
 		}
@@ -186,39 +190,40 @@ func (g *Groups) look(p *group, def *meta.ReplicaGroup, member *replica.Group) {
 	g.mu.Lock()
 	p.applied = member.Applied()
 	g.mu.Unlock()
-	if done && def.Preferred != g.node && g.settled(def.Preferred) && level { // the group would stand still until it is
+	// A transfer to a lagging member would stall the group until it has caught up.
+	if done && def.Preferred != g.node && g.settled(def.Preferred) && level {
 		if err := g.transfer(p, def.Preferred); err != nil {
 			g.opts.Logger.Warn("a group of replicated queues could not be given back to its node, trying again", "group", p.id, "error", err)
 		}
 	}
 }
 
-// isLevel says whether a member has caught up with where the leader was at the last look.
+// caughtUp reports whether node has reached the leader's applied index of the last reconcile.
 func (g *Groups) isLevel(p *group, node string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return p.level[node] >= p.applied && p.applied > 0
 }
 
-// newcomersLevel says whether all those that are to get a vote have caught up, but for those that cannot be reached.
+// newcomersCaughtUp reports whether all reachable nodes that are to become voters have caught up.
 func (g *Groups) newcomersLevel(p *group, want []string, members []replica.Member) bool {
 	return !slices.ContainsFunc(want, func(node string) bool {
 		return node != g.node && !votes(members, node) && !g.isLevel(p, node) && g.opts.Cluster.Reachable(node)
 	})
 }
 
-// forsake ends this node's membership in a group that has removed it, or that is deleted, and frees what it has on disk. Should the node come back it
-// gets everything anew.
+// leaveGroup closes this node's member and deletes its data, after the group has removed it or been
+// deleted. If the node is added again, it fetches a fresh copy.
 func (g *Groups) forsake(p *group, member *replica.Group) {
 	g.opening.Lock()
 	defer g.opening.Unlock()
-	def := g.opts.Cluster.State().ReplicaGroup(p.id) // it may have come back since
+	def := g.opts.Cluster.State().ReplicaGroup(p.id) // the node may have been added again
 	g.mu.Lock()
 	if p.member != member || g.closed || def != nil && slices.Contains(def.Members, g.node) {
 		g.mu.Unlock()
 		return
 	}
-	p.member = nil // and nobody opens it, as p.opened stays
+	p.member = nil // p.opened stays set, so Follow does not reopen it
 	g.mu.Unlock()
 	if err := member.Close(); err != nil {
 		g.opts.Logger.Warn("a group of replicated queues did not end in order", "group", p.id, "error", err)
@@ -237,7 +242,7 @@ func votes(members []replica.Member, node string) bool {
 	return slices.Contains(members, replica.Member{Node: node, Voter: true})
 }
 
-// settled says whether a node has been there for a while and is to stay.
+// stable reports whether node has been reachable and in service for settleTime.
 func (g *Groups) settled(node string) bool {
 	c := g.opts.Cluster
 	n := c.State().Node(node)
@@ -257,7 +262,8 @@ func (g *Groups) settled(node string) bool {
 	return time.Since(since) >= settleTime
 }
 
-// plan has groups that have fewer members than they are to have get more, when there are nodes, and others in the place of those that are gone.
+// plan adds members to groups below their target size and replaces members that have been
+// unreachable for too long. It runs on the metadata leader.
 func (g *Groups) plan(s *meta.State) {
 	for def := range s.ReplicaGroups() {
 		left := def.Members
@@ -272,7 +278,8 @@ func (g *Groups) plan(s *meta.State) {
 	}
 }
 
-// refill gives a group the members that are left and new ones, if there are any to be reached.
+// refill proposes the members in left plus new ones up to the target size. It does nothing if there
+// are no new ones or one of them is unreachable.
 func (g *Groups) refill(ctx context.Context, s *meta.State, def *meta.ReplicaGroup, left []string) {
 	members := s.ReplicaMembers(def.Preferred, def.Size, left...)
 	replaced := !slices.ContainsFunc(members, func(m string) bool { return !slices.Contains(left, m) && !g.opts.Cluster.Reachable(m) })
@@ -288,7 +295,7 @@ func (g *Groups) refill(ctx context.Context, s *meta.State, def *meta.ReplicaGro
 	g.opts.Logger.Info("a group of replicated queues gets other members", "group", def.ID, "before", def.Members, "now", members)
 }
 
-// goneFor says whether a node cannot be reached for so long that another one is to take its place.
+// dueForReplacement reports whether node has been unreachable for Options.ReplaceAfter.
 func (g *Groups) goneFor(node string) bool {
 	if node == g.node || g.opts.Cluster.Reachable(node) {
 		delete(g.away, node)

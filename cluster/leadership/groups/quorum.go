@@ -8,11 +8,11 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// The metadata names the members that a group is to have. The votes are with those that its Raft
-// log names, and only a leader can change them. So the two differ for as long as a group has no
-// leader, which is when it matters. Members of such a group tell all other nodes their voters.
+// The metadata lists a group's desired members. The actual voters are in its Raft log, and only a
+// leader can change them. The two can therefore differ for as long as a group has no leader, which
+// is when the difference matters. Members of a leaderless group broadcast their voters.
 
-// vacantTime is how long a group may have no leader before that is more than an election.
+// vacantTime is how long a group may lack a leader before it counts as leaderless.
 const vacantTime = 3 * time.Second
 
 // Quorum is this node's view of whether a group can commit.
@@ -21,21 +21,21 @@ type Quorum struct {
 	Voters []string
 	// Missing are the voters that this node cannot reach.
 	Missing []string
-	// Leaderless says that there has been no leader for longer than an election takes.
+	// Leaderless is set if there has been no leader for longer than an election takes.
 	Leaderless bool
 }
 
 // Majority reports whether more than half of the voters can be reached.
 func (q Quorum) Majority() bool { return 2*len(q.Missing) < len(q.Voters) }
 
-// Stalled reports whether the queues of the group stand still.
+// Stalled reports whether the group cannot make progress.
 func (q Quorum) Stalled() bool { return q.Leaderless || !q.Majority() }
 
 // vacancy is what a node knows of a group without a leader. Groups.mu guards it.
 type vacancy struct {
-	since  time.Time // of the first look that found no leader; zero while there is one
-	voters []string  // as a member has reported them since; nil if none has
-	// resigned is when the node that led in reign last said that it knows no leader.
+	since  time.Time // when the leader was first found missing; zero while there is one
+	voters []string  // as reported by a member since then, or nil
+	// resigned is when the leader of epoch last reported that the group has no leader.
 	resigned time.Time
 	epoch    uint64
 }
@@ -58,8 +58,8 @@ func (g *Groups) Quorum(def *meta.ReplicaGroup) Quorum {
 	return q
 }
 
-// ownVoters returns the voters by this node's log. It is nil unless the node is one of them: the
-// log of a member that is still catching up may name voters of long ago. mu is held.
+// ownVoters returns the voters according to this node's log, or nil if this node is not among them:
+// a member that is still catching up may have an old configuration. mu is held.
 func (g *Groups) ownVoters(p *group) []string {
 	if p.member != nil {
 		if voters := votersOf(p.member); slices.Contains(voters, g.node) {
@@ -100,8 +100,8 @@ func (g *Groups) watchVacancy(id uint64) {
 	}
 }
 
-// noteLeaderless takes note of a voter that knows no leader. Only the leader's own word ends its
-// lead here: another voter may merely be cut off from it.
+// noteLeaderless handles a voter's report that it knows no leader. Only a report from the leader
+// itself marks the group as vacant, because another voter may merely be partitioned from it.
 func (g *Groups) noteLeaderless(node string, l *peerv1.Leaderless) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

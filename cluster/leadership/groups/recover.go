@@ -11,8 +11,8 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// Lost says whether there will never be a majority of some voters, and how many of them are removed
-// from the cluster or fenced.
+// Lost counts the voters that are fenced or removed from the cluster, and reports whether the rest
+// can never form a majority.
 func Lost(s *meta.State, voters []string, fenced ...string) (lost int, forever bool) {
 	for _, v := range voters {
 		if s.Node(v) == nil || slices.Contains(fenced, v) {
@@ -22,11 +22,12 @@ func Lost(s *meta.State, voters []string, fenced ...string) (lost int, forever b
 	return lost, lost > 0 && len(voters)-lost <= len(voters)/2
 }
 
-// recoverTime bounds how long a member may take to lead a group that it is alone in.
+// recoverTime bounds how long Recover waits for this node to become leader.
 const recoverTime = 30 * time.Second
 
-// Recover makes this node's member of a group the only one, if there will never be a majority again. Others are added to it as the metadata want.
-// The caller has found out that no other member has later entries. It returns when this node leads.
+// Recover makes this node the only voter of a group that has lost its majority for good, and waits
+// until it leads. The other members in the metadata are then added back. The caller must have
+// checked that no other member has later entries.
 func (g *Groups) Recover(ctx context.Context, id uint64) error {
 	s := g.opts.Cluster.State()
 	def := s.ReplicaGroup(id)
@@ -53,7 +54,7 @@ func (g *Groups) Recover(ctx context.Context, id uint64) error {
 		g.mu.Unlock()
 		return cannotChange("this node has no copy that stands still")
 	}
-	p.member = nil // and nobody opens it, as p.opened stays
+	p.member = nil // p.opened stays set, so Follow does not reopen it
 	g.mu.Unlock()
 	if err := member.Close(); err != nil {
 		g.opts.Logger.Warn("a group of replicated queues did not end in order", "group", id, "error", err)
@@ -77,7 +78,7 @@ func (g *Groups) Recover(ctx context.Context, id uint64) error {
 	return nil
 }
 
-// forgetEpochs has the next leader of a group count, even if its reign has a lower number.
+// forgetEpochs makes this node accept the group's next leader even if its epoch is lower.
 func (g *Groups) forgetEpochs(id uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -9,15 +9,16 @@ import (
 	"github.com/brokerd/brokerd/cluster/replica"
 )
 
-// ErrTryLater is wrapped by errors that come from a node or leader that is lost, or not ready.
+// ErrTryLater is wrapped by transient errors, caused by a node that is lost or not ready.
 var ErrTryLater = errors.New("it may work later")
 
-// Refusal says what was not done to a queue or its members, and why. It wraps What, Cause, and ErrTryLater if Later is set.
+// Refusal is an error that explains why a queue or group was not changed. It wraps What, Cause, and
+// ErrTryLater if Later is set.
 type Refusal struct {
-	What   error // begins the text
+	What   error // sentinel error that starts the message
 	Reason string
 	Later  bool
-	Cause  error // of which Reason is the text; nil if it is not known
+	Cause  error // the error behind Reason, or nil
 }
 
 // Error implements error.
@@ -29,7 +30,7 @@ func (r *Refusal) Error() string {
 	return text
 }
 
-// Unwrap returns what the refusal is by errors.Is.
+// Unwrap returns the wrapped errors.
 func (r *Refusal) Unwrap() []error {
 	list := []error{r.What}
 	if r.Later {
@@ -41,14 +42,14 @@ func (r *Refusal) Unwrap() []error {
 	return list
 }
 
-// passing are errors that come from a node or leader that is lost meanwhile.
+// transient are the errors caused by losing a node or leader during an operation.
 var passing = []error{
 	meta.ErrNotLeader, meta.ErrNoLeader, meta.ErrLeadershipLost, meta.ErrTimeout, meta.ErrNotSent, meta.ErrShutdown, meta.ErrOwnerEnded,
 	replica.ErrSteppedDown, queue.ErrUnavailable, context.DeadlineExceeded,
 }
 
-// Refuse returns a Refusal of what was asked for if err comes from a node or leader that is lost, or is a Refusal of something else on the way. Other errors
-// stay as they are.
+// Refuse converts err to a Refusal of what, if err is transient or is itself a Refusal. It returns
+// other errors, and nil, unchanged.
 func Refuse(what, err error) error {
 	var r *Refusal
 	if errors.As(err, &r) {

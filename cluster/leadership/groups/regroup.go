@@ -11,31 +11,38 @@ import (
 	"github.com/brokerd/brokerd/cluster/replica"
 )
 
-// A queue goes to another group like this. The leader of that is a member of the former one as well, and does the work (Take):
+// The leader of the target group, which must also be a member of the source group, moves a queue
+// between them (Take):
 //
-//  1. It begins an attempt in the metadata, by which all before are void.
-//  2. It copies what its own member has of the queue into the log of the new group, then what has changed meanwhile, until that is little. The queue goes on.
-//  3. The leader of the former group ends the engine and seals the queue (Surrender).
-//  4. When its own member has that seal, it copies the rest, and proposes meta.RegroupQueue.
+//  1. It starts a new attempt in the metadata, which invalidates all earlier attempts.
+//  2. It copies the queue from its own source member into the target log, and then copies the
+//     changes until few remain. The queue stays in service.
+//  3. The source leader ends the engine and seals the queue (Surrender).
+//  4. Once its own source member has applied the seal, it copies the rest and proposes
+//     meta.RegroupQueue.
 //
-// For clients that is a change of the leader, and so it is if the queue stays after step 3. The messages are on a majority of one of the groups at all times.
+// Handles see this as a leader change, even if the attempt fails after step 3. The messages are on
+// a majority of one of the groups at all times.
 
 const (
-	// maxUpdates bounds how often a queue is copied while it goes on.
+	// maxUpdates bounds the copy rounds while the queue is in service.
 	maxUpdates = 20
-	// smallUpdate is so few bytes that the queue is sealed for what has changed while they were copied, and largeUpdate so many that it is not.
+	// A round of at most smallUpdate bytes ends the copying. If the last round exceeds largeUpdate,
+	// the attempt fails instead of sealing the queue.
 	smallUpdate, largeUpdate = 1 << 20, 64 << 20
-	// sealedTime bounds how long a queue waits for the other group, and sealTime how long that waits for the seal to reach its member.
+	// sealedTime bounds how long a queue stays sealed for an attempt. sealTime bounds how long the
+	// target leader waits for the seal to reach it.
 	sealedTime, sealTime = 15 * time.Second, 5 * time.Second
-	// sealPoll is the time between two looks for a seal, or for what has come of it.
+	// sealPoll is the polling interval for both waits.
 	sealPoll = 2 * time.Millisecond
 )
 
-// ErrNotLed says that this node does not lead a group, any more or yet, or that the group is busy with the queue for a moment.
+// ErrNotLed reports that this node does not currently lead the group, or that the group is briefly
+// busy with the queue.
 var ErrNotLed = errors.New("the group is led by another node")
 
-// Admit returns the reign of a group that this node leads, for the caller alone to write a queue into it that belongs elsewhere, until it calls done. It is
-// nil if that cannot be at the moment.
+// Admit grants the exclusive right to copy queue id into a group that this node leads, until done
+// is called. It returns the group's leader log, or nil if that is not possible now.
 func (g *Groups) Admit(group, id uint64) (r *replica.LeaderLog, done func()) {
 	t := g.settledLedGroup(group)
 	if t == nil || !t.admit(id) {
@@ -44,11 +51,12 @@ func (g *Groups) Admit(group, id uint64) (r *replica.LeaderLog, done func()) {
 	return t.leaderLog, func() { t.dismiss(id) }
 }
 
-// admit says whether the caller may write or delete what the group has of a queue that belongs elsewhere. Nobody else may until dismiss.
+// admit tries to acquire the exclusive right to write or delete the group's copy of a queue that
+// belongs elsewhere. dismiss releases it.
 func (t *ledGroup) admit(id uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.arriving[id] || t.sealed(id) { // what is left of its last stay is being deleted
+	if t.arriving[id] || t.sealed(id) { // sealed: an earlier copy is still being deleted
 		return false
 	}
 	t.arriving[id] = true
@@ -61,8 +69,9 @@ func (t *ledGroup) dismiss(id uint64) {
 	delete(t.arriving, id)
 }
 
-// Take has q belong to a group that this node leads, while clients go on using it. surrender has the leader of its present group call Surrender. ctx ends it as
-// long as nothing is proposed. Errors: ErrNotLed, refusals with ErrCannotChange, those of surrender and of the metadata.
+// Take moves q into a group that this node leads, while clients keep using it. surrender must make
+// the leader of q's current group call Surrender. ctx cancels the move until the final proposal.
+// Take returns ErrNotLed, a Refusal of ErrCannotChange, or an error from surrender or the metadata.
 func (g *Groups) Take(ctx context.Context, q *meta.Queue, group uint64, surrender func(attempt uint64) error) error {
 	t := g.settledLedGroup(group)
 	if t == nil || !t.admit(q.ID) {
@@ -85,18 +94,18 @@ func (g *Groups) Take(ctx context.Context, q *meta.Queue, group uint64, surrende
 	q = begun.Queue
 	if err = t.fetch(ctx, q, from, surrender); err == nil {
 		if !t.decide(meta.RegroupQueue{ID: q.ID, From: q.Group, To: group, Generation: q.Generation, Attempt: q.Attempt}) {
-			return ErrNotLed // the next leader knows
+			return ErrNotLed // the next leader resolves the attempt
 		}
 		if t.has(q.ID) {
 			return nil
 		}
 		err = tryLater("something else was done to the queue meanwhile, or it took too long")
 	}
-	if !t.sealed(q.ID) { // else it has been here, and is on its way out
-		t.leaderLog.DropQueue(q.ID) // this attempt will not bring it here, and no other one was admitted since
+	if !t.sealed(q.ID) { // otherwise it did arrive and is already leaving again
+		t.leaderLog.DropQueue(q.ID) // this attempt has failed, and no other was admitted since
 	}
 	if t.attempted(q) {
-		t.endAttempt(q) // a queue that is sealed goes on by that, or else a little later
+		t.endAttempt(q) // unseals the queue; if this fails, sealedTime does
 	}
 	if errors.Is(err, replica.ErrSteppedDown) {
 		return ErrNotLed
@@ -104,7 +113,8 @@ func (g *Groups) Take(ctx context.Context, q *meta.Queue, group uint64, surrende
 	return err
 }
 
-// memberToCopy returns this node's member of the group of q. If it has none, a node that has one is to lead in its place.
+// memberToCopy returns this node's member of q's group. If this node is not a member, it transfers
+// leadership to a node that is, and returns ErrNotLed.
 func (t *ledGroup) memberToCopy(q *meta.Queue) (*replica.Group, error) {
 	g := t.groups
 	s := g.opts.Cluster.State()
@@ -128,7 +138,7 @@ func (t *ledGroup) memberToCopy(q *meta.Queue) (*replica.Group, error) {
 	return nil, tryLater("none of the nodes that are to keep their copies can lead the queue")
 }
 
-// fetch returns when the group has all of q, which is sealed in its own.
+// fetch copies all of q into this group, leaving it sealed in its own.
 func (t *ledGroup) fetch(ctx context.Context, q *meta.Queue, from *replica.Group, surrender func(attempt uint64) error) error {
 	mirror := replica.NewMirror(from, t.leaderLog, q.ID, queue.ReservedState)
 	if err := catchUp(func() (int64, error) { return mirror.Update(ctx, false) }); err != nil {
@@ -145,12 +155,13 @@ func (t *ledGroup) fetch(ctx context.Context, q *meta.Queue, from *replica.Group
 			return ErrNotLed
 		}
 	}
-	// Should the queue be opened again from here on, the attempt is void.
+	// If the queue is unsealed after this point, the attempt has been invalidated.
 	_, err := mirror.Update(ctx, true)
 	return err
 }
 
-// catchUp copies what is new in a queue that goes on, until that is little or gets no less. update returns how many bytes it has copied.
+// catchUp calls update, which returns the bytes it copied, until that amount is small or stops
+// shrinking.
 func catchUp(update func() (int64, error)) (err error) {
 	var last int64
 	for updates, before := 0, int64(0); updates < maxUpdates; updates, before = updates+1, last {
@@ -167,7 +178,8 @@ func catchUp(update func() (int64, error)) (err error) {
 	return nil
 }
 
-// endAttempt makes all attempts void to take q out of its group. It says whether that is certain.
+// endAttempt invalidates all attempts to take q out of its group. It reports whether that is known
+// to be committed.
 func (t *ledGroup) endAttempt(q *meta.Queue) bool {
 	g := t.groups
 	ctx, cancel := context.WithTimeout(g.opts.Tasks.Staying(), g.opts.Sessions.CallTimeout)
@@ -176,10 +188,10 @@ func (t *ledGroup) endAttempt(q *meta.Queue) bool {
 	return err == nil
 }
 
-// discard deletes what an earlier leader has copied here of a queue of another group, once its attempt cannot succeed any more.
+// discard invalidates an earlier leader's attempt to copy q into this group, and deletes the copy.
 func (t *ledGroup) discard(q *meta.Queue) {
 	if !t.admit(q.ID) {
-		return // who was admitted deletes it
+		return // the admitted attempt deletes it
 	}
 	defer t.dismiss(q.ID)
 	if t.endAttempt(q) {
@@ -187,7 +199,8 @@ func (t *ledGroup) discard(q *meta.Queue) {
 	}
 }
 
-// CheckSurrender says why the leader of a queue's group does not surrender it to a member: clients would wait until that has caught up.
+// CheckSurrender returns an error if member to lags in q's group. Clients would have to wait for it
+// to catch up after Surrender.
 func (g *Groups) CheckSurrender(q *meta.Queue, to string) error {
 	if !slices.ContainsFunc(g.Members(q.Group), func(m Member) bool { return m.Node == to && m.Lag.Level() }) {
 		return tryLater("%s is behind", g.opts.Cluster.NodeName(to))
@@ -195,15 +208,16 @@ func (g *Groups) CheckSurrender(q *meta.Queue, to string) error {
 	return nil
 }
 
-// Surrender ends the engine of q, which this node leads in this reign, and seals the queue for the attempt of the node to, which Takes it. If that does not
-// succeed soon the queue goes on here. The caller sees to it that nobody else seals the queue by the same engine. Errors: ErrNotLed.
+// Surrender ends the engine of q and seals the queue for node to, which is running Take. The queue
+// resumes here if that attempt does not succeed soon. The caller must ensure that an engine is
+// sealed only once. It returns ErrNotLed if the epoch of r is over or q has no engine.
 func (g *Groups) Surrender(r *replica.LeaderLog, q *meta.Queue, to string) error {
 	t := g.ledGroupOf(q.Group)
 	if t == nil || t.leaderLog != r {
 		return ErrNotLed
 	}
 	t.mu.Lock()
-	e := t.engines[q.ID] // which stays there until the seal keeps another one from starting
+	e := t.engines[q.ID] // stays registered until the seal prevents a new engine
 	t.mu.Unlock()
 	if e == nil {
 		return ErrNotLed
@@ -226,7 +240,7 @@ func (g *Groups) Surrender(r *replica.LeaderLog, q *meta.Queue, to string) error
 	return nil
 }
 
-// attempted says whether the attempt that q names is still the last one.
+// attempted reports whether q.Attempt is still the current attempt.
 func (t *ledGroup) attempted(q *meta.Queue) bool {
 	now := t.groups.opts.Cluster.State().QueueByID(q.ID)
 	return now != nil && now.Attempt == q.Attempt

@@ -11,7 +11,8 @@ import (
 	"github.com/brokerd/brokerd/store/journal"
 )
 
-// Remedy says what to do about an error of [Groups.Trouble] or [Groups.Faults], "" if it does not know.
+// Remedy returns advice for the operator about an error from [Groups.Trouble] or [Groups.Faults],
+// or "" if there is none.
 func Remedy(err error) string {
 	switch {
 	case errors.Is(err, replica.ErrHalted):
@@ -26,7 +27,7 @@ func Remedy(err error) string {
 	return ""
 }
 
-// Faults returns why copies of this node do not count, by group.
+// Faults returns, by group, why this node's member does not count as a healthy copy.
 func (g *Groups) Faults() map[uint64]error {
 	faults := map[uint64]error{}
 	for _, p := range g.own() {
@@ -39,7 +40,7 @@ func (g *Groups) Faults() map[uint64]error {
 	return faults
 }
 
-// stuck returns a fault that only an operator can mend, nil if there is none.
+// stuck returns a fault that only an operator can repair, or nil.
 func (g *Groups) stuck() error {
 	for id, err := range g.Faults() {
 		if (errors.Is(err, replica.ErrHalted) || errors.Is(err, raftfence.ErrMajorityLost)) && g.opts.Cluster.State().QueuesInGroup(id) > 0 {
@@ -49,7 +50,7 @@ func (g *Groups) stuck() error {
 	return nil
 }
 
-// peers returns the members that the metadata want for a group.
+// peers returns a group's members according to the metadata.
 func (g *Groups) peers(id uint64) []string {
 	if def := g.opts.Cluster.State().ReplicaGroup(id); def != nil {
 		return def.Members
@@ -57,8 +58,8 @@ func (g *Groups) peers(id uint64) []string {
 	return nil
 }
 
-// replace has a damaged member drop its copy and fetch the leader's. It waits as long as the group
-// needs the member for its majority because another one is away.
+// replace makes a damaged member drop its copy and fetch the leader's. It does nothing while
+// another member is unreachable and the group needs this one for its majority.
 func (g *Groups) replace(p *group, member *replica.Group) {
 	voters := votersOf(member)
 	online := slices.DeleteFunc(slices.Clone(voters), func(v string) bool { return v == g.node || !g.opts.Cluster.Reachable(v) })
@@ -75,7 +76,7 @@ func (g *Groups) discard(p *group, member *replica.Group) bool {
 	g.mu.Lock()
 	ours := p.member == member && !g.closed
 	if ours {
-		p.member = nil // and nobody opens it, as p.opened stays
+		p.member = nil // p.opened stays set, so Follow does not reopen it
 	}
 	g.mu.Unlock()
 	if !ours {
@@ -88,7 +89,7 @@ func (g *Groups) discard(p *group, member *replica.Group) bool {
 	return true
 }
 
-// noteDamage counts damage that a member has found, and has the journal checked for it.
+// noteDamage counts damage that a member has found and requests a scrub of the journal.
 func (g *Groups) noteDamage() {
 	g.damages.Add(1)
 	select {
@@ -97,7 +98,8 @@ func (g *Groups) noteDamage() {
 	}
 }
 
-// scrubJournal verifies the journal every ScrubInterval. Opening it has been the first pass.
+// scrubJournal verifies the journal every ScrubInterval and on request. Opening it was the first
+// pass.
 func (g *Groups) scrubJournal(j *journal.Journal) {
 	for leaving := g.opts.Tasks.Leaving(); ; {
 		var next <-chan time.Time

@@ -13,21 +13,23 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// A quorum queue that leaves its group, for another one (regroup.go) or to become a classic queue (leadership/return.go), is sealed in the log of the group
-// before the metadata agree. So no leader of the group that comes in between goes on with it. That ends the attempt instead, by which what may have been
-// proposed is void, and opens the queue again, unless it has left by then.
+// A seal is a marker in a group's log that stops a queue from getting an engine. It is committed
+// before the metadata moves the queue to another group (regroup.go) or makes it a classic queue
+// (leadership/return.go). A new leader that finds a seal ends the attempt in the metadata, which
+// invalidates any proposal in flight. It then unseals the queue, unless the queue has already left.
 //
-// Only who has the engine of a queue seals it, and a sealed queue gets none. So no seal takes the place of another one.
+// Only the owner of a queue's engine seals it, and a sealed queue gets no new engine, so one seal
+// never overwrites another.
 
-// returnSeal is the seal of a queue that is to become a classic one.
+// returnSeal is the seal of a queue that is becoming a classic queue.
 const returnSeal = "\x01"
 
-// regroupSeal returns the seal of a queue that is to go to another group by this attempt.
+// regroupSeal returns the seal for an attempt to move a queue to another group.
 func regroupSeal(generation, attempt uint64) string {
 	return string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, generation), attempt))
 }
 
-// generationIn returns the generation that a regroupSeal names; ok is false for another seal.
+// generationIn returns the generation in a regroupSeal. ok is false for other seals.
 func generationIn(seal string) (generation uint64, ok bool) {
 	if len(seal) != len(regroupSeal(0, 0)) {
 		return 0, false
@@ -35,7 +37,7 @@ func generationIn(seal string) (generation uint64, ok bool) {
 	return binary.BigEndian.Uint64([]byte(seal)), true
 }
 
-// setState stores a state of a queue, or deletes it if value is empty.
+// setState stores a named value for a queue in the log, or deletes it if value is empty.
 func setState(r *replica.LeaderLog, id, name uint64, value string) <-chan error {
 	op := &block.Op{Kind: block.OpState, Queue: id, Desc: block.Desc{Base: name, Size: uint32(len(value))}, Records: []byte(value)}
 	if value == "" {
@@ -44,22 +46,23 @@ func setState(r *replica.LeaderLog, id, name uint64, value string) <-chan error 
 	return submit(r, op)
 }
 
-// Seal closes a queue that is to become a classic one to all later leaders of its group. It returns when that is committed. After an error it may be closed
-// or not.
+// Seal stops later leaders of the group from serving a queue that is becoming a classic queue. It
+// waits for the commit. After an error the queue may or may not be sealed.
 func Seal(r *replica.LeaderLog, id uint64) error {
 	return <-setState(r, id, queue.ReservedState, returnSeal)
 }
 
-// Unseal opens a queue again that stays in its group. It does not wait: everything that is submitted afterwards comes behind.
+// Unseal undoes Seal. It does not wait, because later operations follow it in the log.
 func Unseal(r *replica.LeaderLog, id uint64) { setState(r, id, queue.ReservedState, "") }
 
 func (t *ledGroup) sealed(id uint64) bool { return t.leaderLog.State(id, queue.ReservedState) != "" }
 
-// resolve opens a sealed queue that has no engine, or deletes what the group has of it if it has left. The metadata have been up to date since it was sealed.
+// resolve unseals a queue that has no engine, or deletes the group's copy if the queue has left.
+// This node's metadata must be at least as recent as the seal.
 func (t *ledGroup) resolve(id uint64) {
 	var end meta.Command = meta.ReturnQueue{ID: id, Group: t.group.id}
 	if generation, ok := generationIn(t.leaderLog.State(id, queue.ReservedState)); ok {
-		// The next generation has all nodes bring their clients back to it, who have lost the engine.
+		// A new generation makes all nodes re-attach their clients, which lost the engine.
 		end = meta.RegroupQueue{ID: id, From: t.group.id, To: t.group.id, Generation: generation}
 	}
 	if t.has(id) && !t.decide(end) {
@@ -69,19 +72,20 @@ func (t *ledGroup) resolve(id uint64) {
 		t.release(id)
 		return
 	}
-	t.noteDeparture() // of the former generation
+	t.noteDeparture() // of the previous generation
 	if <-setState(t.leaderLog, id, queue.ReservedState, "") == nil {
 		t.engine(id)
 	}
 }
 
-// has says whether the queue belongs to the group by the metadata of this node.
+// has reports whether this node's metadata places the queue in the group.
 func (t *ledGroup) has(id uint64) bool {
 	q := t.groups.opts.Cluster.State().QueueByID(id)
 	return q != nil && q.Group == t.group.id
 }
 
-// decide proposes c until it is applied or never will be, and the metadata of this node say which. It returns false if the tenure ends before.
+// decide proposes c until it is applied or definitely rejected, and this node's metadata shows
+// which. It returns false if the epoch ends first.
 func (t *ledGroup) decide(c meta.Command) bool {
 	g := t.groups
 	for wait := tasks.FirstPause; ; wait = tasks.NextPause(wait) {
@@ -100,7 +104,7 @@ func (t *ledGroup) decide(c meta.Command) bool {
 	}
 }
 
-// pause waits for a while, and returns false if the tenure ends before.
+// pause sleeps for d. It returns false if the epoch ends or the node shuts down first.
 func (t *ledGroup) pause(d time.Duration) bool {
 	select {
 	case <-time.After(d):
@@ -111,7 +115,8 @@ func (t *ledGroup) pause(d time.Duration) bool {
 	return false
 }
 
-// Leave ends what this node, which has led it in this reign, has of a queue in its group: that is a classic one by now.
+// Leave ends the engine and deletes the group's copy of q, which has become a classic queue. It
+// does nothing if the epoch of r is over.
 func (g *Groups) Leave(r *replica.LeaderLog, q *meta.Queue) {
 	t := g.ledGroupOf(q.Group)
 	if t == nil || t.leaderLog != r {
@@ -123,7 +128,7 @@ func (g *Groups) Leave(r *replica.LeaderLog, q *meta.Queue) {
 	g.opts.Tasks.Spawn(func() { t.release(q.ID) })
 }
 
-// forget takes out the engine of a queue that is sealed, and returns it; nil if there is none.
+// forget unregisters and returns the engine of a sealed queue, or nil if it has none.
 func (t *ledGroup) forget(id uint64) *engine {
 	t.mu.Lock()
 	e := t.engines[id]
@@ -135,18 +140,20 @@ func (t *ledGroup) forget(id uint64) *engine {
 	return e
 }
 
-// departures is an id that no queue gets. Its state says at which index of the metadata the last seal was resolved.
+// departures is a reserved queue id. Its state holds the metadata index at which the last seal was
+// resolved.
 const departures = queueMask
 
-// noteDeparture comes before a seal goes, see outdated.
+// noteDeparture stores the metadata index. It must precede the removal of a seal; see outdated.
 func (t *ledGroup) noteDeparture() {
-	t.noting.Lock() // the greatest index is the last one
+	t.noting.Lock() // keeps the stored index monotonic
 	defer t.noting.Unlock()
 	setState(t.leaderLog, departures, 0, string(binary.BigEndian.AppendUint64(nil, t.groups.opts.Cluster.State().Index())))
 }
 
-// release deletes what the group has of a sealed queue that has left it, the seal included. It returns when the queue may come back. One at a time: a second
-// one must not delete what has come back.
+// release deletes the group's copy of a sealed queue that has left, including the seal. The queue
+// can re-enter once it returns. Calls are serialized, so that a second one cannot delete a queue
+// that has re-entered.
 func (t *ledGroup) release(id uint64) {
 	t.releasing.Lock()
 	defer t.releasing.Unlock()
@@ -158,8 +165,9 @@ func (t *ledGroup) release(id uint64) {
 	<-submit(t.leaderLog, &block.Op{Kind: block.OpBarrier})
 }
 
-// outdated says whether the metadata of this node may have a queue in the group that has left it, or is of a later generation. Without its seal
-// nothing else would keep that from getting an engine, which would confirm messages that nobody ever gets, or which no other node could use.
+// outdated reports whether this node's metadata predates the last removal of a seal. It may then
+// list a queue that has left, whose engine would confirm messages that are never delivered, or an
+// old generation, whose engine no other node could use.
 func (t *ledGroup) outdated() bool {
 	left := t.leaderLog.State(departures, 0)
 	return len(left) == 8 && t.groups.opts.Cluster.State().Index() < binary.BigEndian.Uint64([]byte(left))

@@ -6,15 +6,15 @@ import (
 	"github.com/brokerd/brokerd/cluster/replica"
 )
 
-// Member is what the leader of a group knows of a member.
+// Member describes a member of a group and its progress.
 type Member struct {
 	replica.Member
-	Known bool // whether Lag is
+	Known bool // whether Lag is valid
 	Lag   Lag
 }
 
-// Members returns what this node knows of the members that a group has by its log: how far they are if it leads the group, else only who they are.
-// It is nil if this node is no member.
+// Members returns the members in a group's Raft configuration, or nil if this node is not a member.
+// Their lag is known only on the leader.
 func (g *Groups) Members(id uint64) (list []Member) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -25,7 +25,7 @@ func (g *Groups) Members(id uint64) (list []Member) {
 	return g.membersOf(p)
 }
 
-// membersOf does what Members does. mu is held.
+// membersOf is Members with mu held.
 func (g *Groups) membersOf(p *group) (list []Member) {
 	now, end := time.Now(), p.member.Standing().Last
 	for _, m := range p.member.Members() {
@@ -43,7 +43,7 @@ func (g *Groups) membersOf(p *group) (list []Member) {
 	return list
 }
 
-// Standing returns how far this node's member of a group is; ok is false if it has none.
+// Standing returns the Raft progress of this node's member of a group. ok is false if it has none.
 func (g *Groups) Standing(id uint64) (s replica.Standing, ok bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -54,7 +54,7 @@ func (g *Groups) Standing(id uint64) (s replica.Standing, ok bool) {
 	return p.member.Standing(), true
 }
 
-// LastTerm returns the term of the last entry that this node's member of a group has, 0 if there is none.
+// LastTerm returns the term of the last entry in this node's log of a group, or 0.
 func (g *Groups) LastTerm(id uint64) uint64 {
 	g.mu.Lock()
 	p := g.groups[id]
@@ -72,17 +72,17 @@ func (g *Groups) LastTerm(id uint64) uint64 {
 // Stats are sums over the groups of which this node is a member.
 type Stats struct {
 	Groups, Led int
-	// Faulty is the number of groups of which this node's copy does not count, and Damages how often
-	// damage was found since the start.
+	// Faulty counts the groups listed by Faults. Damages counts how often damage was found since
+	// startup.
 	Faulty  int
 	Damages uint64
-	// Lag is that of the member which is furthest behind, of the groups that this node leads.
+	// Lag is the maximum over all members of the groups that this node leads.
 	Lag Lag
-	// Standing has the sums of the numbers.
+	// Standing holds the sum of each counter.
 	Standing replica.Standing
 }
 
-// Stats returns the figures of this node.
+// Stats returns this node's replication stats.
 func (g *Groups) Stats() (f Stats) {
 	f.Damages = g.damages.Load()
 	g.mu.Lock()

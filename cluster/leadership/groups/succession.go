@@ -8,23 +8,24 @@ import (
 )
 
 const (
-	// succeedEvery is how often those who have lost a leader look whether all have.
+	// failoverPoll is how often a member that has lost its leader checks whether the others have
+	// too.
 	succeedEvery = 50 * time.Millisecond
-	// turnsPerTimeout divides the failure timeout into the time that a member has to be elected before
-	// the next one stands: the first may lack the last entries, or abstain. Each further one has twice
-	// as long, maxDoublings times: on a busy machine the next one must not always stand too early.
+	// The first candidate gets 1/turnsPerTimeout of the failure timeout to win before the next one
+	// campaigns, since it may lack the last entries or abstain. The time doubles up to maxDoublings
+	// times, so that candidates on a busy machine do not keep interrupting each other.
 	turnsPerTimeout = 5
 	maxDoublings    = 3
-	// succeedTimeouts is after how many election timeouts Raft's own timers have taken over.
+	// failoverTimeouts is the number of election timeouts after which Raft's own timers take over.
 	succeedTimeouts = 5
 )
 
-// succeed has the groups that a node led elect other leaders as soon as no member reaches it. Raft
-// alone would wait for seconds. It does not block.
+// startFailover starts elections in the groups that node led, as soon as no member can reach it.
+// Raft alone would wait for seconds. It does not block.
 func (g *Groups) succeed(node string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	delete(g.since, node) // however soon it is back, it waits for settleTime before it leads again
+	delete(g.since, node) // restart its settleTime, however soon it returns
 	for _, p := range g.groups {
 		if member := p.member; member != nil && p.leader == node && p.succeeding != node {
 			p.succeeding = node
@@ -33,8 +34,8 @@ func (g *Groups) succeed(node string) {
 	}
 }
 
-// replaceLeader does this member's part in the elections that replace the leader lost. Elections
-// that have begun go on if that returns, because the first of them has deposed it.
+// replaceLeader runs this member's part of the elections that replace the leader lost. Once begun,
+// they continue even if that node returns, because the first one has made it step down.
 func (g *Groups) replaceLeader(p *group, member *replica.Group, lost string) {
 	c := g.opts.Cluster
 	tick := time.NewTicker(succeedEvery)
@@ -59,7 +60,8 @@ func (g *Groups) replaceLeader(p *group, member *replica.Group, lost string) {
 		if over {
 			return
 		}
-		if !e.due(time.Now()) || leader != "" && leader != lost { // that is about to say that it leads
+		// Wait if it is too early, or if a new leader is about to announce itself.
+		if !e.due(time.Now()) || leader != "" && leader != lost {
 			continue
 		}
 		if agreeing, gone := c.Lost(lost, votersOf(member)); gone && len(agreeing) > 0 {
@@ -75,7 +77,7 @@ func (g *Groups) replaceLeader(p *group, member *replica.Group, lost string) {
 	}
 }
 
-// votersOf returns the nodes that have a vote in the group of a member.
+// votersOf returns the voters in member's Raft configuration.
 func votersOf(member *replica.Group) (voters []string) {
 	for _, m := range member.Members() {
 		if m.Voter {
@@ -92,20 +94,21 @@ type voter interface {
 	Elect(node string) error
 }
 
-// election is the search for the next leader of a group, as one member sees it. The members stand in turn, each when the one after it says so.
+// election is one member's view of a failover. The members campaign in turn, each prompted by the
+// next one in sorted order.
 type election struct {
-	turn     time.Duration // that the first candidate has
+	turn     time.Duration // time allowed for the first candidate
 	attempts int
 	asked    time.Time // when the last attempt was made
-	term     uint64    // of this node's member then; before the first attempt the one in which the lost node has led
+	term     uint64    // this member's term then; initially the lost leader's term
 }
 
-// due says whether it is time for another attempt.
+// due reports whether it is time for another attempt.
 func (e *election) due(now time.Time) bool {
 	return now.Sub(e.asked) >= e.turn<<min(max(e.attempts-1, 0), maxDoublings)
 }
 
-// attempt does the part of node in having the next one of it and the other voters stand.
+// attempt does node's part in making the next candidate campaign.
 func (e *election) attempt(now time.Time, member voter, node string, others []string) error {
 	all := append(slices.Clone(others), node)
 	slices.Sort(all)
@@ -113,8 +116,8 @@ func (e *election) attempt(now time.Time, member voter, node string, others []st
 	*e = election{turn: e.turn, attempts: e.attempts + 1, asked: now, term: member.Standing().Term}
 	switch node {
 	case next:
-		// A candidate does not hear Elect. This member is one if the votes were split, or if the link to a node that hangs has lasted longer than
-		// its patience.
+		// A candidate ignores Elect. This member is already one after a split vote, or if its
+		// election timer fired before the link to a hung leader was closed.
 		member.StandAgain(term)
 	case after:
 		return member.Elect(next)

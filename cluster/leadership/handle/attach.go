@@ -9,34 +9,39 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
 )
 
-// transition is the way to a new leader, or over a new link to the same one.
+// transition attaches the clients of a handle to a new leader, or to the same leader over a new
+// link. It is obsolete once Queue.turn differs from its turn.
 type transition struct {
 	q    *Queue
 	to   Leader
 	turn uint64
 	// waiting are the consumers that are not attached yet.
 	waiting []*consumer
-	// claims are deliveries that belong to none of them: loose ones, and those that were settled before, which is told again.
+	// claims are the deliveries to claim that belong to no consumer: those in Queue.loose, and
+	// those whose settlement will be resent.
 	claims  []queue.Range
 	claimed bool
-	// greeted says that the leader is ready, which has this lineage.
+	// greeted is set once the leader is ready. engineID is valid from then on.
 	greeted  bool
 	engineID uint64
-	// answers says that the leader before is classic: it answers everything, and until then nobody knows what is to be sent again.
+	// afterClassic is set if the previous leader ran a classic queue. Such a leader answers every
+	// request, and its answers determine what must be resent.
 	answers bool
-	// adopted are consumers that the leader before has this one adopt, see Bequeather; behind are those that need no acknowledgement: what that has given
-	// them has left the queue.
+	// adopted are the consumers that the previous leader passes on itself; see legacyLeader. noAck
+	// are the no-ack consumers, whose deliveries in flight have already left the queue.
 	adopted, behind []*attachment
-	// lingering are closed when other consumers have all that a classic leader before has sent them.
+	// lingering holds the channels returned by attachment.linger.
 	lingering []<-chan struct{}
-	// attached is called when the leader has everything.
+	// attached is called when the transition is complete or obsolete. It may be nil.
 	attached func()
-	// void is what of claims cannot be settled any more, taken what of that others have.
+	// void is the part of claims that can no longer be settled. taken is the part of void that
+	// other consumers now hold.
 	void, taken []queue.Range
 }
 
-// Lead gives the queue its leader, or the same one again after the link to it was lost. attached is called, from any goroutine, when that has
-// everything that clients of this node have of the queue, or another one has taken its place.
+// Lead sets the queue's leader, which may be the same node over a new link. attached is called,
+// from any goroutine, once h has received this node's consumers, settlements and unanswered
+// publications, or once h is lost or replaced.
 func (q *Queue) Lead(h Leader, attached func()) {
 	t := q.begin(h, 0)
 	if t == nil {
@@ -47,8 +52,8 @@ func (q *Queue) Lead(h Leader, attached func()) {
 	go t.run()
 }
 
-// renew greets a leader again that does not have the engine any more which this node knows. Mostly there is another leader, of which this node hears in a
-// moment. But the queue may have been elsewhere, and be back.
+// renew greets the leader again after the engine that this handle knew has ended. Usually Lead is
+// about to name another leader, but the queue may also have moved away and back.
 func (q *Queue) renew(turn uint64) {
 	q.mu.Lock()
 	h, greets := q.leader.(Greeter)
@@ -68,16 +73,16 @@ func (t *transition) run() {
 	}
 	each(t.adopted, func(a *attachment) { a.to.(legacyLeader).Withdraw(&a.Consumer) })
 	each(t.behind, func(a *attachment) {
-		a.to.Cancel(&a.Consumer) // which returns when everything is here
+		a.to.Cancel(&a.Consumer) // returns once the deliveries in flight have arrived
 		close(a.arrived)
 	})
 	t.awaitLingering()
 	for !t.attach() {
-		time.Sleep(attachPause) // until it answers, or Lead or Lose say otherwise
+		time.Sleep(attachPause) // until the leader answers, or is lost or replaced
 	}
 }
 
-// awaitLingering waits for the deliveries that are on their way from the leader before.
+// awaitLingering waits up to lingerTime for the deliveries in flight from the previous leader.
 func (t *transition) awaitLingering() {
 	if len(t.lingering) == 0 {
 		return
@@ -93,7 +98,8 @@ func (t *transition) awaitLingering() {
 	}
 }
 
-// Lose says that h, or whoever leads the queue if that is nil, cannot be reached, or does not lead it any more. It returns what Abandon needs.
+// Lose reports that h is unreachable or no longer leads the queue. A nil h means the current
+// leader. Lose returns the value to pass to Abandon, or 0 if it had no effect.
 func (q *Queue) Lose(h Leader) (turn uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -121,14 +127,15 @@ func (q *Queue) lose() {
 const (
 	// attachPause is the time between attempts to attach to the same leader.
 	attachPause = 50 * time.Millisecond
-	// lingerTime is how long deliveries from the leader before are waited for. That may hang.
+	// lingerTime bounds the wait for deliveries from the previous leader, which may hang.
 	lingerTime = 2 * time.Second
-	// together is how many consumers are attached at a time.
+	// maxConcurrent is how many consumers are attached at a time.
 	together = 32
 )
 
-// begin makes h the leader, if the turn is still this one; 0 stands for any. It returns nil if there is nothing to be given to it. From here on consumers
-// get nothing from a former leader but what is on its way from a classic one.
+// begin makes h the leader if turn is current or 0. It returns the transition to run, or nil if
+// there is nothing to attach. From here on, consumers accept from an earlier leader only the
+// deliveries that a classic queue has in flight.
 func (q *Queue) begin(h Leader, turn uint64) *transition {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -162,7 +169,7 @@ func (q *Queue) begin(h Leader, turn uint64) *transition {
 		return t
 	}
 	if _, greets := h.(Greeter); greets {
-		q.dormant = t // who waits for it stirs it
+		q.dormant = t // the first request activates it
 		return nil
 	}
 	t.opened()
@@ -170,7 +177,8 @@ func (q *Queue) begin(h Leader, turn uint64) *transition {
 	return nil
 }
 
-// gather finds out what clients have of the queue: the leader before has said all that it will.
+// gather collects the consumers and deliveries to attach. The previous leader has sent its last
+// answer.
 func (t *transition) gather() {
 	q := t.q
 	q.mu.Lock()
@@ -210,7 +218,7 @@ func (t *transition) gather() {
 	t.claims = claims.All()
 }
 
-// opened has the leader be used. mu is held.
+// opened lets requests through to the leader. Queue.mu is held.
 func (t *transition) opened() {
 	q := t.q
 	q.open, q.engineID = true, t.engineID
@@ -224,7 +232,7 @@ func (t *transition) opened() {
 	q.straighten()
 }
 
-// greet returns when the leader is ready, and the one before has answered.
+// greet waits until the previous leader has answered and the new one is ready.
 func (t *transition) greet() error {
 	q := t.q
 	for {
@@ -254,7 +262,8 @@ func (t *transition) over() bool {
 	return t.q.turn != t.turn
 }
 
-// attach gives the leader everything that clients have of the queue. It returns false if that is to be tried again.
+// attach sends the leader the consumers, claims, settlements and publications, in that order. It
+// returns false if it must be retried.
 func (t *transition) attach() (over bool) {
 	q := t.q
 	if t.over() {
@@ -282,7 +291,7 @@ func (t *transition) attach() (over bool) {
 		return true
 	}
 	q.loose.Remove(t.void)
-	t.opened() // nobody else publishes before order is released
+	t.opened() // new publications wait until order is released
 	list := q.settleAgain(t)
 	lost := q.senderSequence.lost(q.engineID)
 	q.mu.Unlock()
@@ -299,7 +308,7 @@ func (t *transition) attach() (over bool) {
 	return true
 }
 
-// each calls do for all of list, some at a time.
+// each calls do for every element of list, maxConcurrent at a time, and waits for the calls.
 func each[T any](list []T, do func(T)) {
 	var wait sync.WaitGroup
 	slots := make(chan struct{}, together)
@@ -313,7 +322,8 @@ func each[T any](list []T, do func(T)) {
 	wait.Wait()
 }
 
-// attachConsumers attaches consumers with what they hold. Those that the leader does not answer for are waiting afterwards.
+// attachConsumers attaches the waiting consumers with their unsettled deliveries. Those that get no
+// answer stay in t.waiting.
 func (t *transition) attachConsumers() {
 	var mu sync.Mutex
 	var left []*consumer
@@ -327,14 +337,15 @@ func (t *transition) attachConsumers() {
 	t.waiting = left
 }
 
-// attach attaches c at a leader. It returns false if that does not answer.
+// attach attaches c to the leader of t. It returns false if the leader does not answer.
 func (c *consumer) attach(t *transition) bool {
 	c.awaitArrived()
 	a := c.attachment(t.to)
 	a.Returning = true
 	c.q.mu.Lock()
 	c.mu.Lock()
-	over := c.q.turn != t.turn || c.cancelled && c.client.NoAck // that has nothing to bring along
+	// A cancelled no-ack consumer holds no deliveries, so it need not be attached.
+	over := c.q.turn != t.turn || c.cancelled && c.client.NoAck
 	attaching := make(chan struct{})
 	if !over {
 		a.Held, a.Served = c.from, c.served || c.client.Activity() == queue.SingleActive
@@ -361,17 +372,17 @@ func (c *consumer) attach(t *transition) bool {
 	switch {
 	case err == nil:
 		c.mu.Lock()
-		if a.present() { // otherwise the next leader may give back what this one could not
-			c.void = without(a.Void, &c.early) // what others had may have come since
+		if a.present() { // otherwise the next leader may restore what this one could not
+			c.void = without(a.Void, &c.early) // a void message may have been redelivered to c
 			c.held.Remove(c.void)
-			c.client.AttachedAs(&a.Consumer) // not before the leader has said whether it is active
+			c.client.AttachedAs(&a.Consumer) // only now is it known whether c is active
 		}
 		cancelled := c.cancelled
 		c.mu.Unlock()
-		if cancelled { // meanwhile
+		if cancelled { // during Consume
 			t.to.Cancel(&a.Consumer)
 		}
-	case errors.Is(err, queue.ErrExclusiveUse): // somebody else has the queue
+	case errors.Is(err, queue.ErrExclusiveUse): // another consumer came first
 		c.mu.Lock()
 		tell := a.present() && !c.cancelled
 		if a.present() {

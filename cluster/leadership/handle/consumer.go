@@ -9,37 +9,42 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
 )
 
-// consumer is a consumer of a client, whichever leader it is attached to.
+// consumer is a client's consumer. It outlives its attachments to individual leaders.
 type consumer struct {
 	q      *Queue
 	client *queue.Consumer
-	// current is how it is attached; nil if it is not. It changes with mu held.
+	// current is the attachment to the current leader, or nil. It is written with mu held.
 	current atomic.Pointer[attachment]
-	// former is how it was attached to a classic leader from which deliveries may be on their way, see linger; nil if there is none. It changes with mu held.
+	// former is the attachment to an earlier leader that may have deliveries in flight, or nil; see
+	// linger. It is written with mu held.
 	former atomic.Pointer[attachment]
 
 	mu        sync.Mutex
-	served    bool        // it has got something
-	cancelled bool        // the client does not want it any more
-	gone      bool        // and Cancel has returned
+	served    bool        // has received a delivery
+	cancelled bool        // Cancel was called, or the leader refused it
+	gone      bool        // Cancel has returned
 	held      offsets.Set // delivered and not settled
-	// from is what it held when the present leader came, void what of that cannot be settled any more.
+	// from is a copy of held made at the last leader change. void is the part of it that can no
+	// longer be settled.
 	from, void []queue.Range
-	// attaching is closed when the present attempt to attach it is over, nil if there is none. early has what that has delivered since.
+	// attaching is non-nil during an attempt to attach and is closed when that ends. early holds
+	// the deliveries received during the attempt.
 	attaching chan struct{}
 	early     offsets.Set
-	// before is closed when everything is here that a former leader has given it, if it needs no acknowledgement; nil if there was none.
+	// before is closed once a no-ack consumer has received all deliveries from the previous leader.
+	// It is nil if there was none.
 	before chan struct{}
 }
 
-// attachment is a consumer as one leader has it. It is the receiver there.
+// attachment registers a consumer with one leader and receives that leader's deliveries.
 type attachment struct {
 	queue.Consumer
 	of *consumer
 	to Leader
-	// arrived is consumer.before, when the next leader has come.
+	// arrived is the channel in consumer.before, set when the leader is replaced.
 	arrived chan struct{}
-	// ended says that the leader has said its last word, and last is closed then if it is not nil. Both are guarded by consumer.mu.
+	// ended is set when the leader will send nothing more, and last, if not nil, is closed then.
+	// consumer.mu guards both.
 	ended bool
 	last  chan struct{}
 }
@@ -54,11 +59,13 @@ func (c *consumer) attachment(to Leader) *attachment {
 
 func (a *attachment) present() bool { return a.of.current.Load() == a }
 
-// heard says that the client gets what comes by a.
+// accepting reports whether deliveries through a still reach the client.
 func (a *attachment) heard() bool { return a.present() || a.of.former.Load() == a }
 
-// linger has the client get what the leader before has sent it, and returns a channel that is closed when all of that is here; nil if nothing can be on its
-// way. The next leader would have to mark it as redelivered if other consumers have got later messages. mu of the consumer is held.
+// linger keeps accepting the deliveries that the previous leader has already sent. Otherwise the
+// next leader would have to mark them redelivered if other consumers have received later messages.
+// It returns a channel that is closed when all have arrived, or nil if none can be in flight.
+// consumer.mu is held.
 func (a *attachment) linger() <-chan struct{} {
 	c := a.of
 	if _, far := a.to.(Greeter); !far || a.ended || c.cancelled || c.attaching != nil {
@@ -69,7 +76,7 @@ func (a *attachment) linger() <-chan struct{} {
 	return a.last
 }
 
-// end notes that nothing more comes by a.
+// end records that no more deliveries arrive through a.
 func (a *attachment) end() {
 	a.of.mu.Lock()
 	defer a.of.mu.Unlock()
@@ -92,8 +99,9 @@ func (a *attachment) Unreserve(_ *queue.Consumer, n int) {
 	a.of.client.Receiver.Unreserve(a.of.client, n)
 }
 
-// Deliver implements queue.Receiver. What comes too late from a former leader the present one delivers, unless it needs no acknowledgement: then it has
-// left the queue.
+// Deliver implements queue.Receiver. Late deliveries from an earlier leader are returned, and the
+// current leader delivers them again. No-ack deliveries have already left the queue, so they are
+// passed on even when late.
 func (a *attachment) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	c := a.of
 	c.mu.Lock()
@@ -104,7 +112,7 @@ func (a *attachment) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 		return
 	}
 	if !a.heard() || c.gone {
-		c.mu.Unlock() // giving back wakes other consumers, which takes Queue.mu
+		c.mu.Unlock() // giveBack wakes other consumers, which takes Queue.mu
 		if !c.client.NoAck {
 			a.giveBack(pieces)
 		}
@@ -120,8 +128,8 @@ func (a *attachment) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	c.client.Receiver.Deliver(c.client, pieces)
 }
 
-// giveBack returns what the client is not to see. The leader may not have everything from before yet. If it is none any more, or the link is lost,
-// nothing comes of it.
+// giveBack returns deliveries that the client must not see. It bypasses the handle, which may still
+// be attaching. It has no effect if their sender no longer leads or its link is lost.
 func (a *attachment) giveBack(pieces []queue.Piece) {
 	n := 0
 	v := &queue.Settlement{Consumer: &a.Consumer, Outcome: queue.Return}
@@ -144,7 +152,8 @@ func (a *attachment) Flush(_ *queue.Consumer, inline bool) {
 	a.of.client.Receiver.Flush(a.of.client, inline)
 }
 
-// Cancelled implements queue.Receiver. The session is told by others what has become of the leader, or of the queue, but for one case, see renew.
+// Cancelled implements queue.Receiver. It does not notify the client: Lead, Lose or Drop will
+// report what happened to the queue. If none of them is called, renew recovers.
 func (a *attachment) Cancelled(*queue.Consumer) {
 	if _, greets := a.to.(Greeter); !greets {
 		return
@@ -154,13 +163,14 @@ func (a *attachment) Cancelled(*queue.Consumer) {
 		q := a.of.q
 		q.mu.Lock()
 		turn := q.turn
-		q.cut = q.cut || a.present() && q.consumers[a.of.client] == a.of // else it has been cancelled since
+		// Ignore a consumer that has been cancelled or re-attached since.
+		q.cut = q.cut || a.present() && q.consumers[a.of.client] == a.of
 		q.mu.Unlock()
 		q.renew(turn)
 	})
 }
 
-// renewPause is how long after the end of a consumer its leader is greeted again.
+// renewPause is the delay between a leader ending a consumer and the call to renew.
 const renewPause = 2 * time.Second
 
 // Consume implements queue.Handle.
@@ -168,7 +178,7 @@ func (q *Queue) Consume(client *queue.Consumer) error {
 	c := &consumer{q: q, client: client}
 	return q.ask(func(h Leader, turn uint64) error {
 		if e, here := h.(*queue.Queue); here {
-			return e.Consume(client) // which keeps account of what it has
+			return e.Consume(client) // the engine tracks its deliveries
 		}
 		a := c.attachment(h)
 		q.mu.Lock()
@@ -176,7 +186,8 @@ func (q *Queue) Consume(client *queue.Consumer) error {
 			q.mu.Unlock()
 			return queue.ErrUnavailable
 		}
-		// From here on the next leader gets c, too: it may have been attached when the answer is lost.
+		// Register c first, so that a new leader gets it too: the call may succeed and its answer
+		// be lost.
 		q.keep(c)
 		c.current.Store(a)
 		client.AttachedAs(&a.Consumer)
@@ -188,10 +199,10 @@ func (q *Queue) Consume(client *queue.Consumer) error {
 		a.end()
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		if q.turn == turn { // nobody else has attached it
+		if q.turn == turn { // no transition has attached it
 			q.forget(client)
 		} else if q.ended == nil {
-			return nil // the next leader has it, or is about to
+			return nil // the transition attaches it to the next leader
 		}
 		return err
 	})
@@ -201,7 +212,7 @@ func (q *Queue) Consume(client *queue.Consumer) error {
 func (q *Queue) Cancel(client *queue.Consumer) {
 	if e := q.here.Load(); e != nil && client.At(e) {
 		if e.Cancel(client); q.here.Load() == e {
-			return // else it may be among what the engine has left
+			return // otherwise Restore may be adopting the consumer
 		}
 	}
 	q.mu.Lock()
@@ -218,13 +229,13 @@ func (q *Queue) Cancel(client *queue.Consumer) {
 	}
 	c.mu.Lock()
 	c.cancelled = true
-	a := c.current.Load() // it may be being attached
+	a := c.current.Load() // an attach may be in progress
 	c.mu.Unlock()
 	if a != nil {
 		a.Lost.Store(client.Lost.Load())
 		a.to.Cancel(&a.Consumer)
 	}
-	if c.client.NoAck { // what came from now on would be lost
+	if c.client.NoAck { // deliveries that arrive after Cancel returns would be lost
 		c.awaitArrived()
 		c.awaitAttached()
 	}
@@ -237,7 +248,7 @@ func (q *Queue) Cancel(client *queue.Consumer) {
 	}
 }
 
-// awaitArrived waits until everything is here that a former leader has given c, which needs no acknowledgement.
+// awaitArrived waits until a no-ack consumer has received all deliveries from the previous leader.
 func (c *consumer) awaitArrived() {
 	c.mu.Lock()
 	before := c.before
@@ -247,7 +258,7 @@ func (c *consumer) awaitArrived() {
 	}
 }
 
-// awaitAttached waits until c, which is cancelled, is not being attached.
+// awaitAttached waits for the end of any attempt to attach c, which is cancelled.
 func (c *consumer) awaitAttached() {
 	c.mu.Lock()
 	attaching := c.attaching
@@ -274,7 +285,7 @@ func (q *Queue) Wake(client *queue.Consumer) {
 	}
 }
 
-// keep takes note of a consumer, and forget takes it out. mu is held.
+// keep registers a consumer, and forget removes it. mu is held.
 func (q *Queue) keep(c *consumer) {
 	if q.consumers == nil {
 		q.consumers = make(map[*queue.Consumer]*consumer)

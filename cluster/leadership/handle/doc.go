@@ -1,37 +1,46 @@
-// Package handle lets the clients of a node use a queue as if it never changed its leader.
+// Package handle hides changes of a queue's leader from the clients of a node.
 //
-// A [Queue] stands for a queue on each node whose clients use it, on the leader's own node as well. It is a queue.Handle that outlives the leaders:
-// [Queue.Lead] gives it the next one, [Queue.Lose] takes the present one away. What clients ask for meanwhile waits. It is the same whether the queue was
-// moved, converted, or has lost its leader, and whether it is a classic one or a replicated one.
+// Every queue has one leader: the node that runs its engine, the queue.Queue that holds and
+// delivers its messages. The leader changes when the queue is moved, converted between classic and
+// quorum, or fails over. A [Queue], called a handle, represents one queue on one node and outlives
+// these changes. Clients use it as a queue.Handle. Packages leadership and groups point it at a
+// leader with [Queue.Lead] and report the loss of that leader with [Queue.Lose]. Requests wait
+// while there is no leader. A handle never chooses a leader and does no I/O itself.
 //
-// # Publications
+// # Publishing
 //
-// All publications of a node to a queue have numbers, one for each message, and are kept until they are answered. After a change of the leader, or
-// a lost link, everything that is not answered is sent again, in order and before anything new; the queue knows which numbers it has
-// (queue.Origin). So each message is taken once. Publishers hear nothing of it, unless there is no leader for Options.PublishTimeout.
+// The handle numbers the messages that its node publishes and keeps a copy until the leader
+// answers. After a leader change or a reconnect it resends the unanswered ones, in order and ahead
+// of new ones. The queue discards numbers that it has already accepted (see queue.Origin), so each
+// message is enqueued once. Publishers get a nack if there is no leader for Options.PublishTimeout.
 //
-// The log of a replicated queue knows the numbers. A classic queue takes them along when it moves, and has forgotten them when its node has crashed: then
-// nobody can say what it had taken, and the publishers get a nack ([queue.Queue.Lineage] tells one engine from the next).
+// A quorum queue stores the accepted numbers in its Raft log. A classic queue keeps them in memory:
+// they survive a move but not a crash. The handle detects a crash by a changed
+// [queue.Queue.EngineID], and nacks the messages that were in flight because resending could
+// duplicate them.
 //
-// # Deliveries
+// # Consuming
 //
-// The session knows which deliveries its clients have not settled, and gives a new leader the consumers together with them. Those that it cannot
-// have back, because others have got them meanwhile or they are gone, are void: settling them does nothing. Acknowledgements are kept until the
-// queue says that they are durable, and given to the next leader, too. A consumer gets nothing more from a former leader once it is being
-// attached to the next one.
+// The handle tracks the deliveries that its clients have not settled (acked, rejected or requeued).
+// It attaches each consumer to a new leader together with these deliveries. A delivery is void if
+// the new leader has removed the message or delivered it to another consumer: settling it does
+// nothing. Acks are kept until the queue confirms them, and are resent to the next leader. Once a
+// consumer is being attached to a new leader, it receives nothing from the old one.
 //
 // # On the leader's node
 //
-// A classic queue whose leader is this node is used straight (here.go): publications are neither numbered nor kept, and the engine keeps account of what the
-// consumers have. When the queue moves away, the session takes over what the engine leaves ([Queue.Yield], [Queue.Inherit]).
+// If this node leads a classic queue, the handle calls the engine directly and does none of this
+// bookkeeping. When the queue moves away, the handle takes over the engine's record of local
+// consumers and waiting requests ([Queue.Yield], [Queue.Restore]).
 //
 // # Without a leader
 //
-// [Queue.Abandon] ends the wait for a classic queue whose node is down: publishers get a nack, and clients are told that their consumers have ended.
-// Consumers of clients that cannot be told stay, and go on when the queue is back.
+// [Queue.Abandon] stops waiting for a classic queue whose node is down. Publishers get a nack and
+// consumers are cancelled. Consumers whose clients do not support cancel notifications stay, and
+// resume when the queue is back.
 //
 // # Concurrency
 //
-// All methods are safe for concurrent use. Three locks are taken in this order: Queue.order, held while something is given to the leader, so that
-// it gets there by number; Queue.mu; consumer.mu. The leader is never called with one of the last two held, since it may answer at once.
+// All methods are safe for concurrent use. The lock order is Queue.order, Queue.mu, consumer.mu.
+// The leader may call back synchronously, so it is never called with either of the last two held.
 package handle

@@ -8,10 +8,12 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
 )
 
-// A classic queue that this node leads is used straight: the engine gets publications as they are, and keeps account of what consumers have. What the session
-// has from another time goes by way of it, until that is answered.
+// This file is the fast path for a classic queue that this node leads. Publications go to the
+// engine unnumbered, and the engine tracks deliveries. Requests left over from an earlier leader
+// stay on the slow path until they are answered.
 
-// enter returns the engine if this node leads the queue. What it is given until leave is there before the queue moves away.
+// enter returns the local engine, or nil. If it returns an engine, the caller must call leave.
+// Requests made in between reach the engine before the queue moves away.
 func (q *Queue) enter() *queue.Queue {
 	if q.here.Load() == nil {
 		return nil
@@ -26,14 +28,15 @@ func (q *Queue) enter() *queue.Queue {
 
 func (q *Queue) leave() { q.users.Add(-1) }
 
-// straighten has publications go straight to the engine if this node has it and nothing else is on its way there. mu is held.
+// updateDirect enables the fast path for publications if the engine is local and no numbered
+// publication is unanswered. mu is held.
 func (q *Queue) straighten() {
 	if q.open && q.here.Load() != nil && q.senderSequence.off == len(q.senderSequence.open) {
 		q.straight.Store(true)
 	}
 }
 
-// Yield takes away the engine of this node, whose queue goes on elsewhere. What comes from now on waits for Inherit.
+// Yield detaches the local engine because the queue is moving away. New requests wait for Restore.
 func (q *Queue) Yield() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -44,19 +47,20 @@ func (q *Queue) Yield() {
 	q.turning = true
 }
 
-// Quiet returns, after Yield, when the engine has everything that was on its way to it.
+// AwaitIdle waits, after Yield, until the requests in flight have reached the local engine.
 func (q *Queue) Quiet() {
 	for pause := 10 * time.Microsecond; q.users.Load() > 0; pause = min(2*pause, time.Millisecond) {
 		time.Sleep(pause)
 	}
 }
 
-// Restore takes over what the engine of this node has left, nil if it ended in another way. The next leader gets it.
+// Restore takes over the consumers, deliveries and waiting requests of the local engine after
+// Yield, to pass them to the next leader. e is nil if the engine ended without a handoff.
 func (q *Queue) Restore(e *queue.HandoffState) {
 	if e == nil {
 		e = &queue.HandoffState{}
 	}
-	defer q.forward() // order is released by then
+	defer q.forward() // runs after order is released
 	q.order.Lock()
 	defer q.order.Unlock()
 	q.mu.Lock()
@@ -81,7 +85,7 @@ func (q *Queue) Restore(e *queue.HandoffState) {
 	q.resume(waiting)
 }
 
-// resume takes what has waited. order is held.
+// resume processes deferred requests. order is held.
 func (q *Queue) resume(list []queue.Arrival) {
 	for _, a := range list {
 		if a.Publication != nil {
@@ -92,7 +96,7 @@ func (q *Queue) resume(list []queue.Arrival) {
 	}
 }
 
-// adopt keeps account of what a consumer has from now on. mu is held.
+// adopt starts tracking a consumer that the local engine tracked until now. mu is held.
 func (q *Queue) adopt(client *queue.Consumer) {
 	c := &consumer{q: q, client: client, served: client.Served}
 	for _, r := range client.Held {
@@ -102,8 +106,8 @@ func (q *Queue) adopt(client *queue.Consumer) {
 	q.keep(c)
 }
 
-// Barrier returns when everything that was published by way of the session is in the queue, or refused. The error is queue.ErrUnavailable if ctx ends
-// before.
+// Barrier waits until everything published through the handle so far is enqueued or refused. It
+// returns queue.ErrUnavailable if ctx ends first.
 func (q *Queue) Barrier(ctx context.Context) error {
 	q.mu.Lock()
 	last := q.senderSequence.last
@@ -125,8 +129,10 @@ func (q *Queue) Barrier(ctx context.Context) error {
 	}
 }
 
-// Abandon says that nobody is to wait any more for the leader that Lose has taken away, which has returned turn. Publications are refused, and consumers
-// told that they have ended, but for those that cannot be told. So it is until there is a leader again, which is told what was settled.
+// Abandon stops waiting for a lost leader. turn is the result of Lose, and Abandon does nothing if
+// the leader has changed since. Consumers are cancelled if their clients can be notified, and
+// publications are refused until the next Lead. Settlements are kept for the next leader, unless a
+// client waits for their outcome: those fail.
 func (q *Queue) Abandon(turn uint64) {
 	q.mu.Lock()
 	if q.turn != turn || q.ended != nil || q.turning {
@@ -135,7 +141,7 @@ func (q *Queue) Abandon(turn uint64) {
 	}
 	q.away = true
 	waiting, settled := q.senderSequence.takeAll(), q.settled.takeAwaited()
-	seen := q.loose // by clients, and given up
+	seen := q.loose // deliveries that clients saw and can no longer settle
 	q.loose = offsets.Set{}
 	for i := range settled {
 		for _, r := range settled[i].ranges {
@@ -154,7 +160,7 @@ func (q *Queue) Abandon(turn uint64) {
 			q.forget(client)
 		}
 	}
-	if seen.Len() > 0 { // the next leader has them as redelivered
+	if seen.Len() > 0 { // the next leader marks them redelivered
 		q.settled.add(&queue.Settlement{Outcome: queue.Cut}, nil, seen.All())
 	}
 	q.signal()

@@ -12,22 +12,25 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
 )
 
-// Options are what the sessions of a node have in common.
+// Options are shared by all handles of a node.
 type Options struct {
-	// Node is a number that stands for this node in the logs of the queues, Run that of its run, never 0.
+	// Node identifies this node in the logs of queues. Run is its incarnation, which grows with
+	// each restart and is never 0.
 	Node, Run uint64
-	// PublishTimeout is how long a publication waits for a leader before it is refused; 0 stands for 30 seconds.
+	// PublishTimeout is how long a publication waits for a leader before it is refused. The default
+	// is 30 seconds.
 	PublishTimeout time.Duration
-	// CallTimeout is how long calls that wait for the queue's answer wait for a leader; 0 stands for 10 seconds.
+	// CallTimeout is how long a blocking call waits for a leader. The default is 10 seconds.
 	CallTimeout time.Duration
-	// Waits ends when nobody is to wait for a leader any more; nil stands for never.
+	// Waits, once cancelled, stops blocking calls from waiting for a leader. It may be nil.
 	Waits context.Context
-	// ForwardDeadLetters publishes dead letters to a queue until that has them for good: they come from a queue of this node, which has led this one until now. It is
-	// called from any goroutine and must not block.
+	// ForwardDeadLetters publishes dead letters to a queue, retrying until they are safe there. It
+	// receives those that a local queue sent just as the target moved to another node. It is called
+	// from any goroutine and must not block.
 	ForwardDeadLetters func(to queue.Handle, p *queue.Publication)
 	Logger             *slog.Logger
 
-	made atomic.Uint32 // counts sessions
+	made atomic.Uint32 // number of handles created
 }
 
 const (
@@ -35,7 +38,7 @@ const (
 	defaultCallTimeout    = 10 * time.Second
 )
 
-// SetDefaults fills in what is not set.
+// SetDefaults replaces zero values with their defaults.
 func (o *Options) SetDefaults() {
 	if o.PublishTimeout == 0 {
 		o.PublishTimeout = defaultPublishTimeout
@@ -51,30 +54,33 @@ func (o *Options) SetDefaults() {
 	}
 }
 
-// Leader is the handle of a queue at the node that leads it: its engine, or a link to that. It is good for one reign and one link. When either is over
-// the queue has back what was given over it, and Lead gets another handle, even if the node is the same.
+// Leader is a queue's engine, or a proxy for an engine on another node. It is valid for one epoch
+// (one period of leadership) and one link (one connection between the nodes). When either ends, its
+// unsettled deliveries return to the queue and Lead must be called with a new Leader, even for the
+// same node.
 type Leader interface {
 	queue.Handle
-	// Claim gives back deliveries of before that no consumer has any more but its client. It returns those that cannot be settled any more, and which
-	// of them others have.
+	// Claim marks earlier deliveries that belong to no consumer as unsettled again. void are those
+	// that can no longer be settled, and taken is the part of void that other consumers hold.
 	Claim(held []queue.Range) (void, taken []queue.Range, err error)
 }
 
-// Greeter is a Leader that has to be asked whether it leads the queue by now, before it is used. That waits until somebody uses the queue.
+// Greeter is a Leader that must confirm that it leads the queue before it is used. The handle
+// delays this round trip until a client uses the queue.
 type Greeter interface {
 	Leader
-	// Greet returns when it does. lineage is queue.Queue.Lineage.
+	// Greet waits until the node leads the queue, and returns its queue.Queue.EngineID.
 	Greet() (engineID uint64, err error)
 }
 
-// Queue is a queue as the clients of this node use it. See the package comment.
+// Queue is the handle through which the clients of this node use a queue.
 type Queue struct {
 	id   uint64
 	opts *Options
-	run  uint64 // names the numbers of the session's publications
+	run  uint64 // identifies this handle's sequence of message numbers
 
-	// here is the engine while this node leads the queue, which is a classic one; users counts those who are about to give it something. straight says that
-	// publications go there as they are.
+	// local is the engine while this node leads a classic queue. localCalls counts the calls in
+	// flight to it. direct is set while publications go to it unnumbered.
 	here     atomic.Pointer[queue.Queue]
 	users    atomic.Int64
 	straight atomic.Bool
@@ -82,41 +88,42 @@ type Queue struct {
 	order sync.Mutex
 	mu    sync.Mutex
 
-	// leader is nil while none is known. open says that everything from before has been given to it.
+	// leader is nil while none is known. open is set once the transition to it is complete.
 	leader Leader
 	open   bool
-	turn   uint64        // counts leaders and their losses
-	change chan struct{} // closed when something changes that somebody may wait for; nil if nobody does
-	// engineID is that of the leader, or of the last one, see queue.Queue.Lineage; 0 for a replicated queue.
+	turn   uint64        // incremented whenever a leader is set or lost
+	change chan struct{} // closed by signal; nil while no goroutine waits
+	// engineID is the queue.Queue.EngineID of the current or last leader, 0 for a quorum queue.
 	engineID uint64
-	forwards bool        // see Forwards
-	dormant  *transition // to the leader, which gets it when a client uses the queue
-	turning  bool        // the engine of this node is to leave something, see Yield
+	forwards bool        // see SetSequencer
+	dormant  *transition // postponed until a client uses the queue
+	turning  bool        // between Yield and Restore, when requests wait in late
 	late     []queue.Arrival
-	letters  []*queue.Publication // to be forwarded, see Options.Letters
-	former   uint64               // turn of the leader before, while its answers count
-	away     bool                 // the leader is, and nobody waits for it, see Abandon
-	cut      bool                 // the leader has ended consumers, see renew
-	// prepared is the leader that PrepareDelete holds still, nil if none.
+	letters  []*queue.Publication // waiting for Options.ForwardDeadLetters
+	former   uint64               // turn of the previous leader, while its answers count
+	away     bool                 // between Abandon and the next Lead
+	cut      bool                 // the leader has ended a consumer; see renew
+	// prepared is the leader that PrepareDelete has paused, or nil.
 	prepared Leader
-	brief    atomic.Bool // see Replicated
-	ended    error       // the queue is deleted (queue.ErrGone), or the node goes down (queue.ErrUnavailable)
+	brief    atomic.Bool // see SetReplicated
+	ended    error       // queue.ErrGone after Drop, queue.ErrUnavailable after Close
 
 	senderSequence senderSequence
 	resending      bool                          // see sendSoon
-	consumers      map[*queue.Consumer]*consumer // but for those of which here keeps account
-	// loose are deliveries that are not settled and belong to no consumer of the leader: those of basic.get, and of consumers that were cancelled
-	// under an earlier leader.
+	consumers      map[*queue.Consumer]*consumer // except those that the local engine tracks
+	// loose are the unsettled deliveries that belong to no consumer: those of basic.get, and those
+	// of consumers cancelled under an earlier leader.
 	loose   offsets.Set
 	settled settled
 }
 
-// legacyLeader is a Greeter that may be of an earlier release: such a leader has the next one of its kind adopt its consumers, also those that come back by
-// themselves.
+// legacyLeader is a Greeter that may speak version 1 of the peer protocol. When a queue moves
+// between two such nodes, the old leader passes its consumers to the new one, including those that
+// this handle re-attaches itself.
 type legacyLeader interface {
 	Greeter
 	IsLegacy() bool
-	// Withdraw ends a consumer, and has the queue take back what that holds.
+	// Withdraw cancels a consumer and requeues its unsettled deliveries.
 	Withdraw(c *queue.Consumer)
 }
 
@@ -127,7 +134,7 @@ func isLegacy(h Leader) bool {
 
 var _ queue.Handle = (*Queue)(nil)
 
-// New returns the session of queue id, which has no leader yet. Options must have their defaults.
+// New returns a handle without a leader for queue id. o.SetDefaults must have been called.
 func New(id uint64, o *Options) *Queue {
 	return &Queue{id: id, opts: o, run: o.Run<<32 | uint64(o.made.Add(1))}
 }
@@ -135,7 +142,7 @@ func New(id uint64, o *Options) *Queue {
 // ID implements queue.Handle.
 func (q *Queue) ID() uint64 { return q.id }
 
-// signal wakes those who wait for a change. mu is held.
+// signal wakes the goroutines that wait for a change of state. mu is held.
 func (q *Queue) signal() {
 	if q.change != nil {
 		close(q.change)
@@ -143,7 +150,7 @@ func (q *Queue) signal() {
 	}
 }
 
-// changed returns what is closed by the next signal. mu is held.
+// changed returns a channel that the next signal closes. mu is held.
 func (q *Queue) changed() <-chan struct{} {
 	if q.change == nil {
 		q.change = make(chan struct{})
@@ -151,7 +158,8 @@ func (q *Queue) changed() <-chan struct{} {
 	return q.change
 }
 
-// Reached returns the leader if it can be told something that needs nothing from before.
+// Reached returns the leader, or nil if there is none or a transition is running. The leader may
+// not have been greeted yet.
 func (q *Queue) Reached() Leader {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -161,21 +169,22 @@ func (q *Queue) Reached() Leader {
 	return q.presentLocked()
 }
 
-// Led reports whether the queue has a leader, or is about to leave that of this node.
+// HasLeader reports whether the queue has a leader or is between Yield and Restore.
 func (q *Queue) Led() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.leader != nil || q.turning
 }
 
-// Has reports whether h, or whoever leads the queue if that is nil, has everything that clients have of it.
+// Attached reports whether all consumers and unanswered publications have been re-attached to h. A
+// nil h means the current leader.
 func (q *Queue) Has(h Leader) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return (h == nil || q.leader == h) && (q.open || q.dormant != nil)
 }
 
-// proposeNoop has a leader get ready to which nothing was to be given until now. mu is held.
+// activate starts the dormant transition, if there is one. mu is held.
 func (q *Queue) proposeNoop() {
 	if t := q.dormant; t != nil {
 		q.dormant = nil
@@ -190,8 +199,8 @@ func (q *Queue) presentLocked() Leader {
 	return q.leader
 }
 
-// await returns the leader that can be used, and its turn, as soon as there is one of a later turn than after. Errors: that of the end of q, or
-// queue.ErrUnavailable when ctx ends.
+// await waits for a usable leader whose turn is greater than after. It returns q.ended if the
+// handle has ended, and queue.ErrUnavailable if it is abandoned or ctx ends.
 func (q *Queue) await(ctx context.Context, after uint64) (Leader, uint64, error) {
 	for {
 		q.mu.Lock()
@@ -214,30 +223,33 @@ func (q *Queue) await(ctx context.Context, after uint64) (Leader, uint64, error)
 	}
 }
 
-// again is after how long a call asks a leader again that could not answer.
+// retryPause is the delay before a failed call is repeated on the same leader.
 const again = 100 * time.Millisecond
 
-// ask calls fn with the leader until that answers, or the time for that is over. A leader that is none any more says that the queue is gone or
-// cannot be reached. Then there is another one soon, or the queue is deleted, which this node learns soon.
+// ask calls fn with the leader until it answers or CallTimeout expires. A former leader reports
+// that the queue is gone or unavailable. Both errors are retried, because this node will soon learn
+// of a new leader or of the deletion.
 func (q *Queue) ask(fn func(h Leader, turn uint64) error) error {
 	return q.askWithin(q.opts.CallTimeout, fn)
 }
 
-// statusTimeout is how long Status waits for the leader of a replicated queue: declares answer without one, and clients declare queues whenever they connect.
+// statusTimeout is how long Status waits for the leader of a quorum queue. It is short because
+// clients declare queues whenever they connect, and a declare succeeds without a leader.
 const statusTimeout = time.Second
 
-// Forwards says that the queue is the sequencer of an exchange. No leader knows what the one before
-// has passed on, so publications that were in flight are refused instead of sent again.
+// SetSequencer marks the queue as an exchange's sequencer, which forwards messages instead of
+// storing them. A new leader cannot know what the previous one forwarded, so publications in flight
+// are refused instead of resent.
 func (q *Queue) Forwards() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.forwards = true
 }
 
-// Replicated says whether the queue is a replicated one.
+// SetReplicated records whether the queue is a quorum queue.
 func (q *Queue) Replicated(is bool) { q.brief.Store(is) }
 
-// askWithin is ask with another time to wait for a leader.
+// askWithin is ask with a shorter timeout.
 func (q *Queue) askWithin(limit time.Duration, fn func(h Leader, turn uint64) error) error {
 	if e := q.here.Load(); e != nil && q.straight.Load() {
 		if err := fn(e, 0); !errors.Is(err, queue.ErrUnavailable) {
@@ -273,7 +285,8 @@ func (q *Queue) askWithin(limit time.Duration, fn func(h Leader, turn uint64) er
 	}
 }
 
-// caughtUp returns when the leader of that turn has got what has waited for it, and false if there is another one by then.
+// caughtUp waits until the requests that were waiting have been passed to the leader, and reports
+// whether turn is still current.
 func (q *Queue) caughtUp(turn uint64) bool {
 	q.order.Lock()
 	defer q.order.Unlock()
@@ -291,7 +304,9 @@ func (q *Queue) Get(noAck bool) (piece queue.Piece, remaining int, ok bool, err 
 		}
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		if q.turn != turn && (turn != 0 || q.here.Load() != h) { // the next leader has it ready, and so has this one if it is still there
+		// The leader changed during the call. A new leader has the message ready. Return it in case
+		// the same engine still leads.
+		if q.turn != turn && (turn != 0 || q.here.Load() != h) {
 			go h.Settle(&queue.Settlement{Handle: h, Outcome: queue.Return, Ranges: []queue.Range{{First: piece.First, Last: piece.First}}})
 			return queue.ErrUnavailable
 		}
@@ -346,7 +361,7 @@ func (q *Queue) PrepareDelete(ifUnused, ifEmpty bool) (n int, err error) {
 	return n, err
 }
 
-// Resume implements queue.Handle. A leader that has come since PrepareDelete is not held still.
+// Resume implements queue.Handle. It resumes the leader that PrepareDelete paused, not a later one.
 func (q *Queue) Resume() {
 	q.mu.Lock()
 	h := q.prepared
@@ -360,14 +375,15 @@ func (q *Queue) Resume() {
 // Drop implements queue.Handle: the queue is deleted.
 func (q *Queue) Drop() { q.end(queue.ErrGone) }
 
-// Close refuses everything that waits, because the node goes down. An engine of this node sees to that itself.
+// Close refuses all waiting requests when the node shuts down. It does nothing if the engine is
+// local, because the engine refuses them itself.
 func (q *Queue) Close() {
 	if q.here.Load() == nil {
 		q.end(queue.ErrUnavailable)
 	}
 }
 
-// end answers everything that waits. Only consumers of a deleted queue are told.
+// end answers all waiting requests. Consumers are cancelled only if the queue was deleted.
 func (q *Queue) end(why error) {
 	q.mu.Lock()
 	if q.ended != nil {
@@ -386,7 +402,7 @@ func (q *Queue) end(why error) {
 	q.mu.Unlock()
 	for _, p := range waiting {
 		if errors.Is(why, queue.ErrGone) {
-			p.answer(nil) // a deleted queue counts as having taken the message
+			p.answer(nil) // messages to a deleted queue are confirmed
 		} else {
 			p.refuse()
 		}
@@ -401,7 +417,7 @@ func (q *Queue) end(why error) {
 	tellCancelled(consumers)
 }
 
-// answerLate gives things that have waited their answers, or the next leader.
+// answerLate answers the requests that were deferred since Yield.
 func (q *Queue) answerLate(list []queue.Arrival) {
 	if len(list) == 0 {
 		return
@@ -412,7 +428,7 @@ func (q *Queue) answerLate(list []queue.Arrival) {
 	q.resume(list)
 }
 
-// tellCancelled ends consumers whose clients have not done so.
+// tellCancelled notifies the consumers that their clients have not already cancelled.
 func tellCancelled(consumers map[*queue.Consumer]*consumer) {
 	for _, c := range consumers {
 		c.mu.Lock()

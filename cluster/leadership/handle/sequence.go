@@ -7,17 +7,17 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 )
 
-// senderSequence is the publications of this node to a queue that are not answered. It is guarded by Queue.mu.
+// senderSequence holds this node's unanswered publications to a queue. Queue.mu guards it.
 type senderSequence struct {
 	last  uint64         // number of the last message
-	open  []*publication // by number, from off on; the first one is not answered
+	open  []*publication // open[off:] is sorted by number; its first is unanswered
 	off   int
-	onWay int           // of open, those that a leader was given and has not answered
-	pause time.Duration // before something is sent again, see sendSoon
-	timer *time.Timer   // looks for those that have waited too long; nil if none runs
+	onWay int           // publications sent to a leader and not answered
+	pause time.Duration // current delay before resending; see sendSoon
+	timer *time.Timer   // runs refuseLate; nil while stopped
 }
 
-// publication is one that is kept until it is answered.
+// publication is a copy of a client's publication, kept until it is answered.
 type publication struct {
 	q        *Queue
 	client   *queue.Publication
@@ -26,24 +26,25 @@ type publication struct {
 	size     int
 	since    time.Time
 	answered bool
-	refused  bool // it has waited too long: its numbers are not used
-	// sent is how it was given to a leader that has not answered, nil if it was not.
+	refused  bool
+	// sent is the attempt in flight, or nil.
 	sent *attempt
-	// engineID is that of the last leader that may have it, see queue.Queue.Lineage.
+	// engineID identifies the last engine that may have accepted the publication.
 	engineID uint64
-	// holds is how a leader has it, or has answered it, that says when the publisher gets its budget back; nil: at once. given is what that has.
+	// holds is the attempt that decides when the publisher gets its flow-control budget back. If it
+	// is nil, the answer returns all of it. given is the number of bytes returned so far.
 	holds *attempt
 	given int
 }
 
-// attempt is a publication as one leader gets it.
+// attempt is one transmission of a publication to a leader.
 type attempt struct {
 	of     *publication
 	batch  queue.Batch
 	pub    queue.Publication
-	origin queue.Origin // of pub
-	back   int          // what the leader has given back of the budget; guarded by Queue.mu
-	// before is publication.lineage without this attempt.
+	origin queue.Origin // pub.Origin points here
+	back   int          // bytes of budget released by the leader; guarded by Queue.mu
+	// before is the value of publication.engineID before this attempt.
 	before uint64
 }
 
@@ -57,13 +58,13 @@ func (q *Queue) Publish(p *queue.Publication) {
 		}
 		q.leave()
 	}
-	defer q.forward() // order is released by then
+	defer q.forward() // runs after order is released
 	q.order.Lock()
 	defer q.order.Unlock()
 	q.publish(p)
 }
 
-// forward sends dead letters away that have come to a queue which another node leads by now.
+// forward passes the dead letters that pass has set aside to Options.ForwardDeadLetters.
 func (q *Queue) forward() {
 	q.mu.Lock()
 	list := q.letters
@@ -74,7 +75,7 @@ func (q *Queue) forward() {
 	}
 }
 
-// publish is Publish for what does not go straight to the engine of this node. order is held.
+// publish is the slow path of Publish. order is held.
 func (q *Queue) publish(p *queue.Publication) {
 	if p.Origin != nil || p.DeadLetters || len(p.Source) > 0 {
 		q.pass(p)
@@ -118,13 +119,15 @@ func (q *Queue) publish(p *queue.Publication) {
 	}
 }
 
-// far reports whether h is a link. Unlike an engine it does nothing but write what it is given, when the caller has time for that.
+// isRemote reports whether h is a classic queue on another node. Unlike an engine, it only writes
+// to a socket when it runs inline.
 func far(h Leader) bool {
 	_, ok := h.(Greeter)
 	return ok
 }
 
-// pass gives the leader a publication whose sender keeps it until it is answered.
+// pass sends the leader a publication without numbering or copying it. The sender keeps its
+// messages until they are answered.
 func (q *Queue) pass(p *queue.Publication) {
 	q.mu.Lock()
 	if q.turning {
@@ -138,7 +141,7 @@ func (q *Queue) pass(p *queue.Publication) {
 	}
 	_, here := h.(*queue.Queue)
 	if here {
-		q.users.Add(1) // the engine gets it before the queue moves away
+		q.users.Add(1) // as in enter
 		defer q.leave()
 	}
 	forward := ended == nil && !here && p.DeadLetters && p.Origin == nil && !p.Again && q.opts.ForwardDeadLetters != nil
@@ -155,8 +158,9 @@ func (q *Queue) pass(p *queue.Publication) {
 	}
 }
 
-// missing returns how many numbers right before the publication at index i the leader need not wait for: they are not used, or were answered, maybe
-// by the leader before, for answers come out of order. mu is held.
+// missing returns how many numbers directly before open[i] the leader must not wait for. They were
+// refused or already answered, possibly by the previous leader, since answers arrive out of order.
+// Queue.mu is held.
 func (s *senderSequence) missing(i int) (n uint64) {
 	for i--; i >= s.off && s.open[i].answered; i-- {
 		n += uint64(s.open[i].block.Count)
@@ -164,7 +168,8 @@ func (s *senderSequence) missing(i int) (n uint64) {
 	return n
 }
 
-// attempt makes p ready for a leader. records are its, and may be changed by it. mu is held.
+// attempt prepares a transmission of p. The leader takes ownership of b's records. Queue.mu is
+// held.
 func (p *publication) attempt(b block.Block, missing uint64) *attempt {
 	a := &attempt{of: p, batch: queue.Batch{Last: uint64(b.Count - 1)}, before: p.engineID}
 	a.batch.Complete = a.complete
@@ -182,7 +187,7 @@ func (p *publication) attempt(b block.Block, missing uint64) *attempt {
 	return a
 }
 
-// arrived notes that a leader has answered p, or does not have it. mu is held.
+// arrived records that p is no longer in flight. Queue.mu is held.
 func (s *senderSequence) arrived(p *publication) {
 	if p.sent != nil {
 		p.sent = nil
@@ -190,7 +195,8 @@ func (s *senderSequence) arrived(p *publication) {
 	}
 }
 
-// lost takes out what a leader of another lineage has got and not answered: whether that had taken it nobody knows any more. mu is held.
+// lost removes and returns the unanswered publications that were sent under another engine ID. It
+// is unknown whether that engine accepted them. Queue.mu is held.
 func (s *senderSequence) lost(engineID uint64) (list []*publication) {
 	if engineID == 0 {
 		return nil
@@ -221,8 +227,9 @@ func (a *attempt) Done(bytes int) {
 	}
 }
 
-// due returns how much of its budget the publisher is to get now: what the leader does not hold against it, but nothing before the answer, since the bytes are
-// kept until then. It is negative when the leader wants it to wait. mu is held.
+// due returns how many bytes of budget to return to the publisher now. That is what the leader has
+// released, but nothing before the answer, because the copy is kept until then. It is negative when
+// the leader throttles the publisher. Queue.mu is held.
 func (p *publication) due() int {
 	if p.client.Flow == nil {
 		return 0
@@ -239,16 +246,17 @@ func (p *publication) due() int {
 	return n
 }
 
-// complete is the Complete of an attempt's batch. What any leader has committed is so for good. What could not be answered is sent again.
+// complete handles the leader's answer to an attempt. A commit by any leader is final. A lost
+// attempt is resent.
 func (a *attempt) complete(b *queue.Batch) {
 	p, q := a.of, a.of.q
 	q.mu.Lock()
-	final := p.engineID != 0 && b.Unstored() && !b.Lost() // the log of a classic queue refuses it
+	final := p.engineID != 0 && b.Unstored() && !b.Lost() // a classic queue failed to store it
 	if (b.Lost() || b.Unstored()) && !final {
 		if p.sent == a && !p.answered {
 			q.senderSequence.arrived(p)
 			if !b.Unstored() {
-				p.engineID = a.before // the leader does not have it, unless it has taken it at an earlier attempt
+				p.engineID = a.before // only an earlier attempt can have been accepted
 			}
 			q.sendSoon()
 			q.signal()
@@ -274,7 +282,7 @@ func (a *attempt) complete(b *queue.Batch) {
 	p.answer(b.Refused())
 }
 
-// trim forgets what is answered, and the numbers that are not used before all that is not. mu is held.
+// trim drops the answered publications at the front. Queue.mu is held.
 func (s *senderSequence) trim() {
 	for s.off < len(s.open) && s.open[s.off].answered {
 		s.open[s.off] = nil
@@ -296,7 +304,8 @@ func (s *senderSequence) trim() {
 // keptPublications bounds the capacity that an empty list keeps.
 const keptPublications = 1024
 
-// answer tells the publisher that the queue has its messages, but for those with the given indexes. It is called once.
+// answer confirms the messages to the publisher, except those at the indexes in refused. It is
+// called once.
 func (p *publication) answer(refused []uint64) {
 	c := p.client
 	if c.Batch != nil {
@@ -318,7 +327,7 @@ func (p *publication) answer(refused []uint64) {
 	p.block.Records, p.block.Tail = nil, nil
 }
 
-// refuse tells the publisher that the queue did not get its messages.
+// refuse nacks all messages of p.
 func (p *publication) refuse() {
 	c := p.client
 	if c.Batch == nil {
@@ -333,7 +342,8 @@ func (p *publication) refuse() {
 	p.answer(all)
 }
 
-// finish answers a publication that is not in the stream; why is the reason of the queue's end, nil if it has no leader.
+// finish answers a publication that is not in the sender sequence. why is Queue.ended, which is nil
+// if the queue merely has no leader.
 func (p *publication) finish(why error) {
 	if why == queue.ErrGone {
 		p.answer(nil)
@@ -342,7 +352,7 @@ func (p *publication) finish(why error) {
 	}
 }
 
-// takeAll empties the stream and returns what is not answered. mu is held.
+// takeAll empties the sequence and returns the unanswered publications. Queue.mu is held.
 func (s *senderSequence) takeAll() (list []*publication) {
 	for _, p := range s.open[s.off:] {
 		if !p.answered {
@@ -355,8 +365,8 @@ func (s *senderSequence) takeAll() (list []*publication) {
 	return list
 }
 
-// send gives the leader everything that is not answered: all to a new one, else what it did not get. What it has got all the same it recognises. order is
-// held, and mu is not.
+// send resends the unanswered publications. It skips those in flight unless all is set, as it is
+// for a new leader. The leader discards duplicates. order is held, and mu is not.
 func (q *Queue) send(h Leader, all bool) {
 	q.mu.Lock()
 	var list []*attempt
@@ -375,19 +385,19 @@ func (q *Queue) send(h Leader, all bool) {
 	}
 }
 
-// What a leader could not answer is sent to it again after a pause, which doubles until it answers.
+// The delay before resending doubles from firstPause to lastPause until the leader answers.
 const (
 	firstPause = 2 * time.Millisecond
 	lastPause  = 50 * time.Millisecond
 )
 
-// sendSoon has everything sent again if the present leader is still there in a moment. mu is held.
+// sendSoon schedules a resend of the lost attempts. mu is held.
 func (q *Queue) sendSoon() {
 	if !q.open || q.resending {
 		return
 	}
 	q.resending = true
-	q.watch() // it may be none any more, without this node knowing
+	q.watch() // the leader may have stepped down unnoticed
 	q.senderSequence.pause = min(max(2*q.senderSequence.pause, firstPause), lastPause)
 	time.AfterFunc(q.senderSequence.pause, func() {
 		q.order.Lock()
@@ -402,7 +412,7 @@ func (q *Queue) sendSoon() {
 	})
 }
 
-// watch has publications refused, and settlements answered, that have waited too long for a leader. mu is held.
+// watch starts the timer that fails publications and settlements after PublishTimeout. mu is held.
 func (q *Queue) watch() {
 	s := &q.senderSequence
 	if s.timer != nil {
@@ -410,7 +420,7 @@ func (q *Queue) watch() {
 	}
 	var since time.Time
 	waits := false
-	if !q.open { // else the leader answers settlements
+	if !q.open { // otherwise the leader answers settlements
 		since, waits = q.settled.oldest()
 	}
 	if s.off < len(s.open) && (!waits || s.open[s.off].since.Before(since)) {

@@ -9,34 +9,38 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
 )
 
-// settled is acknowledgements and rejections of which the queue has not said yet that they are durable. The next leader gets them, too. It is
-// guarded by Queue.mu.
+// settled holds the settlements that the queue has not confirmed yet, to resend them to the next
+// leader. Queue.mu guards it.
 type settled struct {
 	list  []settlement
-	last  uint64 // number of the last one
-	asked uint64 // the leader was asked to say when that one is durable; 0: it was not
+	last  uint64 // number of the latest settlement
+	asked uint64 // settlement whose confirmation is pending, or 0
 	at    time.Time
-	onWay int // such questions without an answer
+	onWay int // unanswered requests for confirmation
 }
 
-// settlement is one of them, or several that were joined. While the leader is being attached those that put messages back wait here, too.
+// settlement is one unconfirmed settlement, or several merged ones. Requeues also wait in this form
+// while there is no usable leader.
 type settlement struct {
 	number  uint64
 	outcome queue.Outcome
 	ranges  []queue.Range
-	by      *consumer   // to whom the present leader has given them; nil if they were claimed, see transition
+	by      *consumer   // holder under the current leader; nil if the deliveries were claimed
 	done    func()      // see queue.Settlement
 	failed  func(error) // see queue.Settlement
-	since   time.Time   // if there is done
+	since   time.Time   // when it was made; set only with done
 }
 
-// lasts says whether an outcome must be told to the next leader although this one was told. Otherwise that has the messages ready again anyway.
+// isFinal reports whether o removes messages from the queue. A new leader must learn of such an
+// outcome, or it would deliver them again.
 func lasts(o queue.Outcome) bool { return o == queue.Ack || o == queue.Drop }
 
-// keeps is lasts for the leader of this lineage: the next one of a classic queue takes what nobody has, and was not given back, for unseen.
+// mustKeep reports whether a settlement is kept until the leader confirms it. For a classic queue
+// that includes requeues: its next leader treats a delivery that was neither claimed nor requeued
+// as unseen.
 func keeps(o queue.Outcome, engineID uint64) bool { return lasts(o) || engineID != 0 }
 
-// end answers a settlement that takes no effect for the reason why.
+// end answers a settlement that had no effect because of why.
 func (s *settlement) end(why error) {
 	if s.done == nil {
 		return
@@ -48,13 +52,13 @@ func (s *settlement) end(why error) {
 }
 
 const (
-	// askEvery is how often the leader is asked at most whether settlements are durable, unless a client wants to know.
+	// askEvery is the minimum interval between requests for confirmation that no client waits for.
 	askEvery = 100 * time.Millisecond
-	// maxJoined bounds the ranges of a settlement that others are joined to.
+	// maxJoined is the number of ranges at which a settlement stops merging with later ones.
 	maxJoined = 256
 )
 
-// add notes ranges as settled. It returns the number.
+// add records ranges as settled and returns the settlement's number.
 func (s *settled) add(v *queue.Settlement, by *consumer, ranges []queue.Range) uint64 {
 	s.last++
 	if n := len(s.list); v.Done == nil && n > 0 && s.list[n-1].takes(v.Outcome, by, s.asked) {
@@ -81,8 +85,9 @@ func (s *settlement) takes(o queue.Outcome, by *consumer, asked uint64) bool {
 	return s.done == nil && s.number > asked && s.outcome == o && s.by == by && len(s.ranges) < maxJoined
 }
 
-// renew makes the list ready for the next leader, and returns it. Messages that clients put back while there was none are told, too: they have
-// failed once more, and may have to wait for a retry. Left out are those that clients have got again since. They have held, which is changed.
+// renew prepares the list for a new leader and returns it. Requeues are resent too, because they
+// count as failed deliveries and may delay a retry. They are dropped for messages that clients have
+// received again since, which are in held. renew modifies held.
 func (s *settled) renew(held *offsets.Set) []settlement {
 	s.asked = 0
 	for i := range slices.Backward(s.list) {
@@ -107,7 +112,7 @@ func (s *settled) renew(held *offsets.Set) []settlement {
 	return s.list
 }
 
-// takeTo takes out those up to number.
+// takeTo removes and returns the settlements up to and including number.
 func (s *settled) takeTo(number uint64) []settlement {
 	n := 0
 	for n < len(s.list) && s.list[n].number <= number {
@@ -123,7 +128,7 @@ func (s *settled) takeTo(number uint64) []settlement {
 
 func (s *settled) takeAll() []settlement { return s.takeTo(s.last) }
 
-// oldest returns since when somebody has waited for an answer; ok is false if nobody does.
+// oldest returns the time of the oldest settlement that a client waits for, if there is one.
 func (s *settled) oldest() (since time.Time, ok bool) {
 	i := slices.IndexFunc(s.list, func(l settlement) bool { return l.done != nil })
 	if i < 0 {
@@ -132,7 +137,8 @@ func (s *settled) oldest() (since time.Time, ok bool) {
 	return s.list[i].since, true
 }
 
-// giveUp has nobody wait any more who has waited for so long, and returns what is to be answered. The next leader is told all the same.
+// giveUp returns the settlements that clients have awaited for at least patience, for the caller to
+// fail. They stay in the list without callbacks, so the next leader still receives them.
 func (s *settled) giveUp(patience time.Duration) (late []settlement) {
 	for i := range s.list {
 		if l := &s.list[i]; l.done != nil && time.Since(l.since) >= patience {
@@ -143,7 +149,7 @@ func (s *settled) giveUp(patience time.Duration) (late []settlement) {
 	return late
 }
 
-// takeAwaited takes out those of which somebody wants to know what has become.
+// takeAwaited removes and returns the settlements that clients wait for.
 func (s *settled) takeAwaited() (awaited []settlement) {
 	s.list = slices.DeleteFunc(s.list, func(l settlement) bool {
 		if l.done == nil {
@@ -171,7 +177,7 @@ func (q *Queue) Settle(v *queue.Settlement) {
 	q.settle(v)
 }
 
-// settle is Settle for deliveries of which the session keeps account. order is held.
+// settle is Settle for deliveries that the handle tracks. order is held.
 func (q *Queue) settle(v *queue.Settlement) {
 	q.mu.Lock()
 	if q.turning {
@@ -198,7 +204,7 @@ func (q *Queue) settle(v *queue.Settlement) {
 	var out, ask *queue.Settlement
 	switch {
 	case h == nil:
-		if q.away && v.Done != nil { // nobody knows for how long
+		if q.away && v.Done != nil { // the wait would be unbounded
 			defer v.Done()
 			fail(v, queue.ErrUnavailable)
 			v = &queue.Settlement{Outcome: v.Outcome}
@@ -231,7 +237,8 @@ func (q *Queue) settle(v *queue.Settlement) {
 	}
 }
 
-// take takes what v settles out of the deliveries that clients have, and returns whose they are: nil for loose ones. mu is held.
+// take removes v's ranges from the unsettled deliveries. It returns their consumer, nil for loose
+// deliveries, and the ranges it found. mu is held.
 func (q *Queue) take(v *queue.Settlement) (c *consumer, found []queue.Range) {
 	if v.Consumer != nil {
 		c = q.consumers[v.Consumer]
@@ -248,7 +255,7 @@ func (q *Queue) take(v *queue.Settlement) (c *consumer, found []queue.Range) {
 	return c, found
 }
 
-// settlement returns what tells a leader of ranges, which c has from it; nil stands for nobody.
+// settlement builds the settlement of ranges for h. c is nil for loose deliveries.
 func (c *consumer) settlement(h Leader, o queue.Outcome, ranges []queue.Range) *queue.Settlement {
 	out := &queue.Settlement{Handle: h, Outcome: o, Ranges: ranges}
 	if c != nil {
@@ -259,9 +266,10 @@ func (c *consumer) settlement(h Leader, o queue.Outcome, ranges []queue.Range) *
 	return out
 }
 
-// settleAgain returns what a new leader is to be told of what was settled. Who waits for a settlement of what others have got meanwhile is told that
-// it has failed. If the message is gone it has not: an earlier leader may have committed it. Nor has a requeue, whose purpose is that
-// others get the message. mu is held.
+// settleAgain returns the settlements to resend to a new leader. An awaited ack or reject fails if
+// another consumer now holds the message. It does not fail if the message is gone, because an
+// earlier leader may have committed it. A requeue does not fail either, since it is meant to let
+// others have the message. mu is held.
 func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 	h := t.to
 	var none, gone, taken offsets.Set
@@ -274,7 +282,7 @@ func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 	keep := q.settled.list[:0]
 	for _, s := range q.settled.list {
 		set, lost := &none, &taken
-		if s.by != nil { // it was settled since, and no leader has heard of it
+		if s.by != nil { // settled during the transition, so no leader has seen it
 			gone = offsets.Set{}
 			for _, r := range s.by.void {
 				gone.Add(r)
@@ -314,7 +322,7 @@ func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 	return list
 }
 
-// without returns what of ranges is not in set.
+// without returns the parts of ranges that are not in set.
 func without(ranges []queue.Range, set *offsets.Set) (rest []queue.Range) {
 	if set.Len() == 0 {
 		return ranges
@@ -333,12 +341,13 @@ func fail(v *queue.Settlement, err error) {
 	}
 }
 
-// askDurable has out say when it is durable, and with it all that was settled before. mu is held.
+// askDurable makes out request confirmation that the settlements up to number are durable. mu is
+// held.
 func (q *Queue) askDurable(out *queue.Settlement, number uint64) {
 	s := &q.settled
 	s.asked, s.at = number, time.Now()
 	turn, here, patience := q.turn, q.here.Load() != nil, q.opts.CallTimeout
-	if q.engineID == 0 { // as long as if this node knew that the queue has no leader, see refuseLate
+	if q.engineID == 0 { // wait as long as refuseLate does without a leader
 		patience = q.opts.PublishTimeout
 	}
 	var failed error
@@ -350,12 +359,13 @@ func (q *Queue) askDurable(out *queue.Settlement, number uint64) {
 			q.durable(turn, number, failed)
 			return
 		}
-		// A leader that fails is followed by another one, which is told again. That may take a while when a node is being stopped.
+		// Allow time for a new leader, which will receive the settlements again. That can take a
+		// while when a node is shutting down.
 		time.AfterFunc(patience, func() { q.durable(turn, number, queue.ErrUnavailable) })
 	}
 }
 
-// heard notes the answer to a question.
+// noteAnswer records the answer to a request for confirmation.
 func (q *Queue) heard() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -364,11 +374,12 @@ func (q *Queue) heard() {
 	}
 }
 
-// counts reports whether an answer of the leader of a turn counts. mu is held.
+// counts reports whether answers from the leader of turn are still valid. mu is held.
 func (q *Queue) counts(turn uint64) bool { return q.turn == turn || q.former == turn }
 
-// askTaken returns what asks a classic queue whether it has what was settled up to number. For those who do not wait for more that is enough: a queue that
-// moves takes it along, and one that loses its engine may forget it. mu is held.
+// askTaken returns a request that a classic queue confirm receipt of the settlements up to number.
+// Receipt is enough for those that no client awaits: a move preserves them, and a crash is allowed
+// to lose them. mu is held.
 func (q *Queue) askTaken(h Leader, number uint64) *queue.Settlement {
 	s := &q.settled
 	s.asked, s.at = number, time.Now()
@@ -391,10 +402,11 @@ func (q *Queue) askTaken(h Leader, number uint64) *queue.Settlement {
 	}}
 }
 
-// durable notes that settlements are, or that the leader, which is still the same, could not make them so for the reason why.
+// durable answers the settlements up to number. why is nil if they are durable, and otherwise the
+// reason why the leader of turn failed.
 func (q *Queue) durable(turn, number uint64, why error) {
 	q.mu.Lock()
-	if !q.counts(turn) { // the next leader is told
+	if !q.counts(turn) { // they are resent to the next leader
 		q.mu.Unlock()
 		return
 	}

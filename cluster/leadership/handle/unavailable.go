@@ -6,8 +6,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 )
 
-// Unavailable stands for a queue that this node cannot reach: it was deleted a moment ago (queue.ErrGone), or another node leads it
-// (queue.ErrUnavailable).
+// Unavailable is a queue.Handle whose operations fail with Err: queue.ErrGone for a queue that was
+// just deleted, or queue.ErrUnavailable for one that this node cannot reach.
 type Unavailable struct {
 	Number uint64 // the queue's id
 	Err    error
@@ -17,8 +17,8 @@ var _ queue.Handle = Unavailable{}
 
 func (a Unavailable) ID() uint64 { return a.Number }
 
-// Publish refuses the messages, unless the queue is deleted: then they count as taken, as with a queue that is deleted right
-// after them.
+// Publish nacks the messages. If the queue is deleted it confirms them, as if they had arrived just
+// before the deletion.
 func (a Unavailable) Publish(p *queue.Publication) {
 	if p.Flow != nil {
 		p.Flow.Done(p.Block.Size())
@@ -39,7 +39,7 @@ func (a Unavailable) Publish(p *queue.Publication) {
 	p.Batch.Done()
 }
 
-// Settle has nothing to settle.
+// Settle fails the settlement, unless the queue is deleted.
 func (a Unavailable) Settle(s *queue.Settlement) {
 	if s.Failed != nil && !errors.Is(a.Err, queue.ErrGone) {
 		s.Failed(a.Err)

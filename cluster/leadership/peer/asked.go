@@ -10,11 +10,11 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// maxCalls bounds the calls of a link that are under way. More are answered with queue.ErrUnavailable.
+// maxCalls bounds the calls in flight on a link. Further calls fail with queue.ErrUnavailable.
 const maxCalls = 1 << 15
 
-// target returns what the other node uses as a queue, nil if this node does not lead it. numbered says that publications are numbered, which
-// nodes of protocol 1 do for replicated queues only.
+// target returns the queue that an operation applies to, or nil if this node cannot serve it.
+// numbered is set for numbered publications, which protocol 1 uses only for quorum queues.
 func (s *serverLink) target(id uint64, numbered bool) queue.Handle {
 	if s.protocol > 1 || numbered {
 		return s.svc.opts.Queue(id)
@@ -22,21 +22,22 @@ func (s *serverLink) target(id uint64, numbered bool) queue.Handle {
 	return s.svc.opts.Session(id)
 }
 
-// begin carries out a call without waiting for it.
+// begin runs a call in its own goroutine.
 func (s *serverLink) begin(m *peerv1.Call) {
 	cancel := m.Method == peerv1.Method_METHOD_CANCEL
-	if s.calls.Add(1) > maxCalls && !cancel { // a consumer that stays would take messages for ever
+	// Never refuse a cancel: the consumer would receive messages forever.
+	if s.calls.Add(1) > maxCalls && !cancel {
 		s.calls.Add(-1)
 		s.reply(m, &peerv1.Reply{Failure: peerv1.Failure_FAILURE_UNAVAILABLE})
 		return
 	}
 	var h queue.Handle
 	if sub := s.sub(m.Consumer); sub != nil && cancel {
-		h = sub.h // wherever the queue is by now
+		h = sub.h // even if the queue has moved since
 	} else if !cancel {
 		h = s.target(m.Queue, m.Reign != 0)
 	}
-	until := time.Now().Add(s.svc.opts.AwaitTimeout) // the other node waits a little longer for the answer
+	until := time.Now().Add(s.svc.opts.AwaitTimeout) // the caller's timeout is a little longer
 	s.svc.work.Go(func() {
 		defer s.calls.Add(-1)
 		if h == nil && !cancel {
@@ -46,7 +47,7 @@ func (s *serverLink) begin(m *peerv1.Call) {
 	})
 }
 
-// await waits for a queue that another node takes for one of this node, which may not know that yet.
+// await waits for a queue that the caller believes this node leads. The metadata here may lag.
 func (s *serverLink) await(m *peerv1.Call) queue.Handle {
 	if s.svc.opts.Await == nil {
 		return nil
@@ -60,7 +61,8 @@ func (s *serverLink) await(m *peerv1.Call) queue.Handle {
 	return s.svc.opts.Session(m.Queue)
 }
 
-// reply answers a call, behind what was delivered for the same queue. At the end of the link it does not: queues may have stopped.
+// reply answers a call, after earlier deliveries from the same queue. It drops the answer if the
+// link is closing, because the queue may have stopped.
 func (s *serverLink) reply(m *peerv1.Call, r *peerv1.Reply) {
 	if s.ctx.Err() != nil {
 		return
@@ -69,7 +71,7 @@ func (s *serverLink) reply(m *peerv1.Call, r *peerv1.Reply) {
 	s.out.push(outgoing{event: &peerv1.Event{Reply: r}, key: m.Queue})
 }
 
-// call does m, which may wait, and answers it. h is nil if this node does not lead the queue.
+// call executes m, which may block, and replies. h is nil if this node does not lead the queue.
 func (s *serverLink) call(h queue.Handle, m *peerv1.Call, until time.Time) {
 	r := &peerv1.Reply{}
 	var err error
@@ -105,14 +107,14 @@ func (s *serverLink) call(h queue.Handle, m *peerv1.Call, until time.Time) {
 		n, err = s.prepare(h, m)
 	case peerv1.Method_METHOD_CLAIM:
 		err = s.claim(h, m, r)
-	default: // of another version
+	default: // a method of another protocol version
 		err = s.legacyCall(h, m)
 	}
 	r.Count, r.Failure = int64(n), failureOf(err)
 	s.reply(m, r)
 }
 
-// get takes a message, which is the link's until it is settled.
+// get fetches a message. The link tracks it until it is settled.
 func (s *serverLink) get(h queue.Handle, m *peerv1.Call, until time.Time) (*peerv1.Deliver, int, error) {
 	get := h.Get
 	if e, ok := h.(*queue.Queue); ok {
@@ -136,12 +138,12 @@ func (s *serverLink) get(h queue.Handle, m *peerv1.Call, until time.Time) (*peer
 	return message(0, &p), remaining, nil
 }
 
-// fetchedOf returns the messages of Get of an engine that are not settled. mu is held.
+// fetchedOf returns the unsettled gets and claims that this link holds from engine h. mu is held.
 func (s *serverLink) fetchedOf(id uint64, h queue.Handle) *offsets.Set {
 	list := s.gets[id]
 	i := slices.IndexFunc(list, func(f *fetched) bool { return f.h == h })
 	if i < 0 {
-		if e, ok := h.(claimer); ok && e.Epoch() > 0 { // the reigns before are over
+		if e, ok := h.(claimer); ok && e.Epoch() > 0 { // forget earlier epochs
 			list = slices.DeleteFunc(list, func(f *fetched) bool { was, ok := f.h.(claimer); return ok && was.Epoch() < e.Epoch() })
 		}
 		i = len(list)
@@ -151,7 +153,7 @@ func (s *serverLink) fetchedOf(id uint64, h queue.Handle) *offsets.Set {
 	return &list[i].set
 }
 
-// prepare holds the queue still until resume or forget, or the end of the link.
+// prepare pauses the queue for deletion, until a RESUME or FORGET signal or the end of the link.
 func (s *serverLink) prepare(h queue.Handle, m *peerv1.Call) (int, error) {
 	n, err := h.PrepareDelete(m.IfUnused, m.IfEmpty)
 	if err != nil {
@@ -170,20 +172,21 @@ func (s *serverLink) prepare(h queue.Handle, m *peerv1.Call) (int, error) {
 	return n, nil
 }
 
-// claimer is the engine of a queue, which gives back deliveries of before.
+// claimer is a queue's engine, as opposed to its handle.
 type claimer interface {
 	Claim(held []queue.Range) (void, taken []queue.Range, err error)
 	Epoch() uint64
 	EngineID() uint64
 }
 
-// meant reports whether something is for the engine h, and not for one of another reign.
+// matchesEpoch reports whether a request for epoch may be applied to h. Epoch 0 matches any engine.
 func meant(h queue.Handle, epoch uint64) bool {
 	e, ok := h.(claimer)
 	return epoch == 0 || ok && e.Epoch() == epoch
 }
 
-// claim gives the link what clients of the other node have of h.
+// claim assigns to this link the deliveries that the caller's clients hold from an earlier link or
+// leader. The reply carries the epoch and the engine ID.
 func (s *serverLink) claim(h queue.Handle, m *peerv1.Call, r *peerv1.Reply) error {
 	q, ok := h.(claimer)
 	if !ok {
@@ -199,7 +202,7 @@ func (s *serverLink) claim(h queue.Handle, m *peerv1.Call, r *peerv1.Reply) erro
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ended { // the next link claims them again, and must find them ready
+	if s.ended { // requeue them, so that the next link can claim them
 		var claimed offsets.Set
 		for _, r := range ranges {
 			claimed.Add(r)
@@ -217,7 +220,8 @@ func (s *serverLink) claim(h queue.Handle, m *peerv1.Call, r *peerv1.Reply) erro
 	return nil
 }
 
-// unclaimed returns what of ranges this link does not have: it claimed the rest before, and the other node did not wait for the answer.
+// unclaimed returns the parts of ranges that this link does not hold yet. It holds the rest if an
+// earlier claim succeeded after the caller had timed out.
 func (s *serverLink) unclaimed(h queue.Handle, id uint64, ranges []queue.Range) []queue.Range {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -236,7 +240,7 @@ func (s *serverLink) unclaimed(h queue.Handle, id uint64, ranges []queue.Range) 
 	return rest.All()
 }
 
-// askDurable answers a settlement of nothing, which asks when what was settled before is durable, or taken.
+// askDurable handles an empty settlement, which asks the queue to confirm the earlier ones.
 func (s *serverLink) askDurable(m *peerv1.Settle, v *queue.Settlement) {
 	if h := s.svc.opts.Queue(m.Queue); h != nil && meant(h, m.Reign) {
 		v.Handle = h

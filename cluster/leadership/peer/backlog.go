@@ -7,24 +7,25 @@ import (
 )
 
 const (
-	// maxOnWay is how many bytes of publications may be on their way to the other node before publishers are held. It is what a fast
-	// link carries within some milliseconds.
+	// maxInFlight is how many bytes of publications may be in flight before publishers are paused.
+	// A fast link carries this much in a few milliseconds.
 	maxOnWay = 512 << 10
-	// reportedBytes is how much of them a node reads until it must say so. It is less than what ends the hold.
+	// reportedBytes is how much the server reads before it must report progress. It is below
+	// maxInFlight/2, where publishers resume.
 	reportedBytes = maxOnWay / 8
-	// holdBytes is what a publisher is charged for as long as it is held: more than any budget.
+	// holdBytes is charged to a publisher to pause it. It exceeds any budget.
 	holdBytes = math.MaxInt >> 20
 )
 
-// backlog is what was published over a link and the other node has not read. Everything else waits behind it: credit and
-// acknowledgements, without which consumers of the same link get nothing, and calls. So it is kept short.
+// backlog counts the published bytes that the other node has not read yet. It is kept small because
+// calls, acks and credit wait behind it, and the link's consumers starve without those.
 type backlog struct {
 	bytes int
-	told  bool // the other node says what it has read; those of earlier releases do not
+	told  bool // the other node reports what it reads; older releases do not
 	held  []queue.Flow
 }
 
-// add notes that p is given to the link, and holds its publisher if much is on its way.
+// add counts p, and pauses its publisher if the backlog is too large.
 func (b *backlog) add(p *queue.Publication) {
 	b.bytes += p.Block.Size()
 	if b.told && b.bytes > maxOnWay && p.Flow != nil {
@@ -33,7 +34,7 @@ func (b *backlog) add(p *queue.Publication) {
 	}
 }
 
-// remove notes that so much was read, and returns the publishers who are not to be held any more.
+// remove subtracts bytes from the backlog and returns the publishers to resume.
 func (b *backlog) remove(bytes int) (free []queue.Flow) {
 	if b.bytes -= bytes; b.bytes <= maxOnWay/2 {
 		free, b.held = b.held, nil
@@ -41,14 +42,14 @@ func (b *backlog) remove(bytes int) (free []queue.Flow) {
 	return free
 }
 
-// release ends the hold of publishers.
+// release resumes paused publishers.
 func release(held []queue.Flow) {
 	for _, f := range held {
 		f.Done(holdBytes)
 	}
 }
 
-// arrived notes that so many bytes of publications are not on their way any more; told says that the other node has read them.
+// arrived takes bytes off the backlog. told is set if the other node reported reading them.
 func (s *clientLink) arrived(bytes int, told bool) {
 	s.mu.Lock()
 	s.backlog.told = s.backlog.told || told

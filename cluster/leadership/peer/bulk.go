@@ -8,27 +8,29 @@ import (
 )
 
 const (
-	// batchBytes is about how much goes in one message of the stream, which mostly fits its buffer then.
+	// batchBytes is the target size of a frame, chosen so that most frames fit the read buffer.
 	batchBytes = 96 << 10
-	// chunkBytes is the size of the parts that larger bodies are sent in.
+	// chunkBytes is the size of the chunks that a larger body is split into.
 	chunkBytes = 1 << 20
-	// maxMessage is the limit in bytes for messages of the stream. Only records with huge properties come near.
+	// maxFrame is the size limit of a frame in bytes. Only records with huge properties approach
+	// it.
 	maxMessage = 64 << 20
 )
 
 // noticeKey is the key of notices in an interleaver. No queue has this id.
 const noticeKey = ^uint64(0)
 
-// interleaver puts large bodies in parts between other things, so that they do not hold them up. What has the same key stays in
-// order. It is used by the goroutine that writes to the stream.
+// interleaver sends large bodies in chunks between other items, so that they do not block the link.
+// Items with the same key stay in order. Only the goroutine that is writing uses it.
 type interleaver[T any] struct {
-	// body returns where a large body would be in an item, and whether it is to be fetched from chunks; nil if there is no such place.
+	// body returns pointers to an item's body and to its flag for a chunked body, or nil if the
+	// item cannot have a body.
 	body  func(T) (data *[]byte, before *bool)
 	chunk func(*peerv1.Chunk) T
 
-	late []largeItem[T] // in order; the first one may be under way
+	late []largeItem[T] // deferred items in order; the first may be partly sent
 	keys map[uint64]int
-	sent int // bytes of the body of late[0]
+	sent int // bytes already sent of the body of late[0]
 }
 
 type largeItem[T any] struct {
@@ -37,7 +39,8 @@ type largeItem[T any] struct {
 	size int
 }
 
-// add appends an item to out, or keeps it for round if it is too large or must stay behind one that is.
+// add appends an item to out. It defers the item to round if it is too large or must follow a
+// deferred one.
 func (s *interleaver[T]) add(out []T, key uint64, item T, size int) []T {
 	if len(s.late) == 0 || s.keys[key] == 0 {
 		if data, _ := s.body(item); data == nil || len(*data) <= chunkBytes {
@@ -52,7 +55,7 @@ func (s *interleaver[T]) add(out []T, key uint64, item T, size int) []T {
 	return out
 }
 
-// round appends the next part of what was kept: at most one chunk, and what is free behind it.
+// round appends at most one chunk to out, and the deferred items that this unblocks.
 func (s *interleaver[T]) round(out []T) []T {
 	chunked := false
 	for size := 0; len(s.late) > 0 && size < batchBytes; {
@@ -87,7 +90,7 @@ func (s *interleaver[T]) round(out []T) []T {
 	return out
 }
 
-// assembler puts bodies together again. It is used by the goroutine that reads from the stream.
+// assembler reassembles a body from its chunks. The link's reader owns it.
 type assembler struct {
 	buf   []byte
 	total int
@@ -108,7 +111,7 @@ func (a *assembler) add(c *peerv1.Chunk) error {
 	return nil
 }
 
-// body returns the body that came in chunks if before is set, else tail, nil if that is empty.
+// body returns the reassembled body if before is set, and otherwise tail, or nil if tail is empty.
 func (a *assembler) body(tail []byte, before bool) ([]byte, error) {
 	if !before {
 		if len(tail) == 0 {

@@ -7,17 +7,18 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// call is a question to the leader, for whose answer a goroutine waits.
+// call is a request whose caller waits for the leader's reply.
 type call struct {
 	s    *clientLink
 	h    *remoteQueue
-	give chan *peerv1.Reply // holds one; nil for a link that has ended
-	// early is called by the reader before the goroutine that waits goes on, late when it waits no more. They may be nil.
+	give chan *peerv1.Reply // capacity 1; receives nil if the link ends
+	// The reader calls onReply before it wakes the caller, and onLateReply if the caller has
+	// stopped waiting. Both may be nil.
 	early, late func(*peerv1.Reply)
-	abandoned   bool // its goroutine waits no more; guarded by clientLink.mu
+	abandoned   bool // the caller has stopped waiting; guarded by clientLink.mu
 }
 
-// answer gives the call its answer, nil when the link has ended. It is called once.
+// answer completes the call. r is nil if the link has ended. It is called once.
 func (c *call) answer(r *peerv1.Reply) {
 	if c.early != nil && r != nil {
 		c.early(r)
@@ -33,7 +34,7 @@ func (c *call) answer(r *peerv1.Reply) {
 	}
 }
 
-// start puts a call in line. mu is held.
+// start queues a call. It returns false if the link has ended. mu is held.
 func (s *clientLink) start(c *call, m *peerv1.Call) bool {
 	s.id++
 	m.Id, m.Queue, m.Reign = s.id, c.h.id, c.h.epoch.Load()
@@ -60,7 +61,7 @@ func (s *clientLink) wait(c *call) (*peerv1.Reply, error) {
 	return nil, queue.ErrUnavailable
 }
 
-// abandon says that the caller does not wait for the answer to c any more. ok is true if it came just now.
+// abandon stops waiting for c. It returns the reply if one has just arrived.
 func (s *clientLink) abandon(c *call) (r *peerv1.Reply, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

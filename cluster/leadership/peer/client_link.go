@@ -12,25 +12,26 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// clientLink is one life of a link. What refers to a link that has ended is void.
+// clientLink is the client side of one connection. A reconnect creates a new one, and the consumers
+// and deliveries of the old one become invalid.
 type clientLink struct {
 	connector *connector
 	stream    *stream
 	protocol  uint32
-	heard     atomic.Bool // something came since the last look
-	spoke     atomic.Bool // something was sent since the last look
-	writes    writeSignal // of the writer
+	heard     atomic.Bool // a frame arrived since the last tick of watch
+	spoke     atomic.Bool // a frame was sent since the last tick of watch
+	writes    writeSignal // wakes the writer
 	writer    *operationWriter
-	retry     chan struct{} // holds one when a consumer was woken or stalls
-	over      chan struct{} // closed when end has returned: no receiver is called any more
+	retry     chan struct{} // capacity 1; wakes retryStalled
+	over      chan struct{} // closed once no receiver will be called again
 
-	mu        sync.Mutex // guards what follows; nothing but the budgets of publishers is called with it held
+	mu        sync.Mutex // mu guards the fields below. Only queue.Flow is called with it held.
 	ended     bool
 	pending   []queuedOperation
 	noticed   int // bytes of notices in pending
 	backlog   backlog
 	coalescer sendCoalescer
-	id        uint64 // last one given to a call, consumer or settlement
+	id        uint64 // last id assigned to a call, consumer or settlement
 	sent      map[uint64]*sentPublications
 	calls     map[uint64]*call
 	settles   map[uint64]pendingSettlement
@@ -38,27 +39,27 @@ type clientLink struct {
 	byID      map[uint64]*remoteConsumer
 	woken     []*remoteConsumer
 	stalled   []*remoteConsumer
-	crediting []*remoteConsumer // have something to tell with the next message
+	crediting []*remoteConsumer // consumers with credit to send in the next frame
 
-	// The reader's:
+	// Owned by the reader.
 	asm      assembler
 	pieces   []queue.Piece
 	answered []answered
 	durable  []pendingSettlement
 }
 
-// queuedOperation is something to be sent; exactly one of pub, settle and op is set.
+// queuedOperation is an operation waiting to be sent. Exactly one of pub, settle and op is set.
 type queuedOperation struct {
-	h        *remoteQueue // nil for notices and what belongs to a consumer alone
+	h        *remoteQueue // nil for notices and for operations that name only a consumer
 	pub      *queue.Publication
 	settle   *queue.Settlement
-	consumer uint64 // of settle
-	id       uint64 // of settle, if it is to be answered
+	consumer uint64 // id of settle's consumer
+	id       uint64 // id of settle if it needs an answer, else 0
 	op       *peerv1.Operation
-	key      uint64 // of op
+	key      uint64 // op's key in the interleaver
 }
 
-// maxNotices bounds the notices that wait to be sent, in bytes. A single one may have more.
+// maxNotices bounds the bytes of unsent notices. A single notice may exceed it.
 const maxNotices = 16 << 20
 
 func newClientLink(k *connector, stream *stream, version uint32) *clientLink {
@@ -72,8 +73,8 @@ func newClientLink(k *connector, stream *stream, version uint32) *clientLink {
 	return s
 }
 
-// serve runs the link until the stream breaks, or nothing is heard for too long, or ctx ends. When it returns everything is
-// answered.
+// serve runs the link until the connection breaks, the other node falls silent or ctx ends. All
+// operations have been answered when it returns.
 func (s *clientLink) serve(ctx context.Context) error {
 	var wg sync.WaitGroup
 	failed := make(chan error, 2)
@@ -82,23 +83,24 @@ func (s *clientLink) serve(ctx context.Context) error {
 	wg.Go(func() { failed <- s.write(done) })
 	wg.Go(func() { s.retryStalled(done) })
 	err := watch(ctx, s.connector.links.opts.LinkTimeout, failed, &s.heard, &s.spoke, s.requestWrite)
-	_ = s.stream.conn.Close() // which ends reading and writing
+	_ = s.stream.conn.Close() // unblocks the reader and the writer
 	close(done)
 	s.end()
 	close(s.over)
-	s.connector.current.CompareAndSwap(s, nil) // not before, so that Cancel knows what to wait for
+	s.connector.current.CompareAndSwap(s, nil) // last, so that Cancel knows what to wait for
 	wg.Wait()
 	return err
 }
 
-// watch returns when a goroutine has failed or nothing was heard for timeout, or up to one look later. Silence is counted in looks, not
-// read from a clock, so that a node that was stopped for a while does not take its own silence for that of others. They hear from this
-// node every two looks at least.
+// watch returns when ctx ends, a goroutine fails, or nothing has arrived for timeout plus at most
+// one tick. It counts ticks instead of reading a clock, so that a process that was suspended does
+// not blame its peers for the silence. It calls poke so that a frame is sent at least every two
+// ticks.
 func watch(ctx context.Context, timeout time.Duration, failed <-chan error, heard, spoke *atomic.Bool, poke func()) error {
-	const looks = 10 // in timeout
+	const looks = 10 // per timeout
 	ticker := clock.NewTicker(timeout / looks)
 	defer ticker.Stop()
-	for silent := -1; ; { // the first look may come at once
+	for silent := -1; ; { // the first tick may come at once
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -113,14 +115,14 @@ func watch(ctx context.Context, timeout time.Duration, failed <-chan error, hear
 			return fmt.Errorf("%w for %v", errSilent, timeout)
 		}
 		if !spoke.Swap(false) {
-			poke() // an empty message says that this node is alive
+			poke() // an empty frame is a heartbeat
 		}
 	}
 }
 
 func (s *clientLink) requestWrite() { s.writes.request() }
 
-// signal leaves one in c, which holds one.
+// signal sends on c, which has capacity 1, without blocking.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -128,7 +130,7 @@ func signal(c chan struct{}) {
 	}
 }
 
-// push puts e in line. It returns false when the link has ended.
+// push queues e for sending. It returns false if the link has ended.
 func (s *clientLink) push(e queuedOperation) bool {
 	s.mu.Lock()
 	ok := s.pushLocked(e)
@@ -174,7 +176,8 @@ func (s *clientLink) consumerOf(h *remoteQueue, c *queue.Consumer) *remoteConsum
 	return nil
 }
 
-// end answers everything that waits for the other node. It is called once, when nothing comes from there any more.
+// end fails everything that waits for the other node. It is called once, after the connection is
+// closed.
 func (s *clientLink) end() {
 	s.mu.Lock()
 	s.ended = true
@@ -217,8 +220,8 @@ func (e *queuedOperation) fail() {
 	}
 }
 
-// retryStalled looks after consumers whose receivers refuse deliveries until done is closed: it goes on when they are woken, and returns
-// what they keep if they are not.
+// retryStalled serves consumers whose receivers have refused deliveries, until done is closed. It
+// resumes those that are woken, and returns the deliveries of the others to the queue.
 func (s *clientLink) retryStalled(done <-chan struct{}) {
 	var timer <-chan time.Time
 	for {

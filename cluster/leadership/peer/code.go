@@ -11,13 +11,13 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// The versions of the protocol that this code speaks. A link has the greatest that both nodes do.
+// The range of supported protocol versions. A link uses the highest that both nodes support.
 const (
 	oldestProtocol = 1 // see legacy.go
 	protocol       = 2
 )
 
-// failureOf returns the code by which err crosses a link.
+// failureOf returns the wire code for err.
 func failureOf(err error) peerv1.Failure {
 	switch {
 	case err == nil:
@@ -35,7 +35,7 @@ func failureOf(err error) peerv1.Failure {
 	}
 }
 
-// errNotStored is why a settlement failed that the leader's log could not store.
+// errNotStored reports that the leader could not store a settlement.
 var errNotStored = errors.New("the log of the queue's leader failed")
 
 func errorOf(f peerv1.Failure) error {
@@ -55,8 +55,9 @@ func errorOf(f peerv1.Failure) error {
 	}
 }
 
-// blockOf checks records that came from another node and describes them as a block, which keeps them. They arrive now, in Unix milliseconds:
-// their time to live counts from the arrival in the queue, by the clock of its node, which need not be that of the other one.
+// blockOf validates records from another node and wraps them in a block without copying. It sets
+// their arrival time to now, in Unix milliseconds, because a TTL runs on the clock of the queue's
+// node.
 func blockOf(records, tail []byte, count int, now int64) (block.Block, error) {
 	b := block.Block{Records: records, Tail: tail, Count: count}
 	if tail != nil && count != 1 {
@@ -88,7 +89,7 @@ func blockOf(records, tail []byte, count int, now int64) (block.Block, error) {
 	return b, nil
 }
 
-// appendRanges appends the pairs of first and last offset.
+// appendRanges appends each range as a pair of its first and last offset.
 func appendRanges(list []uint64, ranges []queue.Range) []uint64 {
 	for _, r := range ranges {
 		list = append(list, r.First, r.Last)
@@ -109,7 +110,7 @@ func split(p queue.Piece, n int) (head, rest queue.Piece) {
 	pos := 0
 	for range n {
 		if len(p.Records)-pos < block.PrefixLen {
-			break // damaged: the queue sees that when it parses it
+			break // corrupt; the parser reports it later
 		}
 		pos = min(pos+block.RecordLen(p.Records[pos:]), len(p.Records))
 	}
@@ -119,10 +120,11 @@ func split(p queue.Piece, n int) (head, rest queue.Piece) {
 	return head, rest
 }
 
-// noticeSize is about how many bytes n takes on the way. Its tail may be taken out meanwhile.
+// noticeSize returns the encoded size of n. It shrinks once the body has been sent in chunks.
 func noticeSize(n *peerv1.Notice) int { return proto.Size(n) }
 
-// ownNotice returns n, or a copy if sending it takes it apart: its owner may send it to several nodes.
+// ownNotice returns n, or a copy if chunking would modify it. The caller may send the same notice
+// to several nodes.
 func ownNotice(n *peerv1.Notice) *peerv1.Notice {
 	if r := n.Reply; r != nil && len(r.Tail) > chunkBytes {
 		return &peerv1.Notice{Reply: &peerv1.DirectReply{Vhost: r.Vhost, Name: r.Name, Record: r.Record, Tail: r.Tail}}

@@ -11,7 +11,7 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// connector is the link to one node: a link while it is up.
+// connector maintains the link to one node.
 type connector struct {
 	links   *Links
 	node    string
@@ -35,7 +35,7 @@ func (k *connector) start() {
 	go k.run(k.ctx)
 }
 
-// run sets up the link, again and again until ctx ends.
+// run connects, and reconnects with backoff, until ctx ends.
 func (k *connector) run(ctx context.Context) {
 	defer close(k.done)
 	delay := firstDelay
@@ -66,7 +66,7 @@ func (k *connector) run(ctx context.Context) {
 	}
 }
 
-// wait returns when the link's goroutine has ended; the link was cancelled, so that it does not start any more.
+// wait waits for run to return. The connector must have been cancelled.
 func (k *connector) wait() {
 	k.links.mu.Lock()
 	running := k.running
@@ -82,12 +82,12 @@ func (k *connector) reportState(up bool) {
 	}
 }
 
-// jitter returns between half of d and d.
+// jitter returns a random duration between d/2 and d.
 func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d/2+1) }
 
 var errSilent = errors.New("nothing was heard of the other node")
 
-// open sets up a stream and greets.
+// open dials the node and performs the handshake.
 func open(ctx context.Context, k *connector) (*clientLink, error) {
 	o := &k.links.opts
 	ctx, cancel := context.WithTimeoutCause(ctx, o.LinkTimeout, fmt.Errorf("no answer within %v", o.LinkTimeout))
@@ -112,7 +112,7 @@ func open(ctx context.Context, k *connector) (*clientLink, error) {
 	return newClientLink(k, s, welcome), nil
 }
 
-// greet says who calls and returns the protocol of the answer.
+// greet sends Hello and returns the protocol version in the Welcome.
 func (s *stream) greet(node string) (uint32, error) {
 	err := s.send(&peerv1.LinkRequest{Operations: []*peerv1.Operation{{
 		Hello: &peerv1.Hello{ProtocolMin: oldestProtocol, ProtocolMax: protocol, Node: node}}}}, true)

@@ -1,47 +1,56 @@
-// Package peer lets a node use queues that other nodes lead.
+// Package peer lets a node publish to and consume from queues that other nodes lead.
 //
-// [Links] is the using side. It keeps one stream to each other node and gives out handles ([Links.Queue], [Links.Replicated]) that stand for
-// the queues led there. Each is good for one link and one reign of the leader; a session (cluster/leadership/handle) goes from one to the next. [Service] is the leading side: it serves the streams of other nodes from this node's engines. A
-// stream has a connection of its own. It carries whole blocks and pieces of blocks, never single messages where there are more, and
-// everything that is pending when it is free goes as one message.
+// Each node dials one connection, called a link, to every other node and multiplexes all its queue
+// operations over it. [Links] is the client side. It reconnects lost links and returns proxies for
+// remote queues ([Links.Queue], [Links.Replicated]). [Service] is the server side. It applies the
+// operations to this node's engines, the queue.Queue values that hold and deliver messages. Links
+// also carry notices: one-way messages between nodes that belong to no queue. Package leadership
+// creates both sides, and proto/peer defines the wire format.
 //
-// What a link guarantees. Operations of one goroutine on one handle take effect in their order. A publication is answered as the
-// leader's queue answers it, or refused when the link is lost first; it may have been taken all the same then. A delivery can be
-// settled over the link on which it came and over no other: settlements are void once that is lost, which Settlement.Failed says.
+// A proxy is valid for one link and one epoch, a number that changes whenever the queue gets a new
+// engine. Requests carry the epoch, so they cannot reach a later engine on the same node. This
+// package never retries an operation or looks for a new leader: package handle does that.
 //
-// What becomes of deliveries when a link is lost. The leader cannot know which of them the consumers have seen. It requeues all that are
-// not settled, at their old positions, and they come again as redelivered, also if no client has seen them, unless the consumer comes back with them
-// before anybody else has got them. The using side gives consumers nothing more from that link before it tells them of the end (Receiver.Cancelled), so
-// that nothing is late when they are attached anew. Get returns no message of a link that has ended.
-// Consumers can rely on this, whatever happens to links, and however often the queue moves:
+// # Guarantees
 //
-//   - Of all deliveries of a message, to any consumer, at most one is without redelivered. It need not be the first: one that was on its way
-//     over a lost link may come when another consumer has had the message again.
-//   - What a consumer gets without redelivered is in the order of the queue. A message with redelivered may come after later ones.
-//   - What a consumer has returned unseen ([queue.Return]) is as if it had never been delivered, unless a client may have seen a later
-//     message by then: it is redelivered in that case.
+// The operations of one goroutine on one proxy take effect in order. A publish gets the engine's
+// answer, or is refused if the link is lost first, even though the engine may have accepted it. A
+// delivery can be settled (acked, rejected or requeued) only over the link that carried it.
 //
-// A handle differs from an engine in these points only: a Publication must not have a Source, because no transaction goes across
-// nodes; a Consumer is good for one Consume; and calls that wait do so for 10 seconds at most.
+// When a link is lost, the leader cannot know which deliveries the consumers saw. It requeues all
+// unsettled ones at their old positions and marks them redelivered. A consumer that reconnects can
+// reclaim those that no other consumer has received. The client side delivers nothing from a lost
+// link after it has called Receiver.Cancelled, and Get returns no message that the leader has
+// requeued. Across lost links and leader changes:
 //
-// Queues that move. Whatever is asked names the engine that is meant by its reign, once the using side has greeted that ([Queue.Greet]). So nothing gets to
-// the engine of another time, and a queue that is back at a node has another engine there.
+//   - At most one delivery of a message lacks the redelivered flag. It need not arrive first,
+//     because it may still be in flight while another consumer gets the redelivery.
+//   - Deliveries without the flag reach a consumer in queue order.
+//   - A message returned unseen ([queue.Return]) counts as never delivered, unless a client may
+//     have seen a later message by then.
 //
-// Nodes of protocol 1, which is that of the first release, know of sessions for replicated queues alone: they attach their consumers anew when a queue
-// has moved, and are served by way of the session of this node (legacy.go).
+// A proxy differs from an engine in three ways. A Publication must not have a Source, because no
+// transaction spans nodes. A Consumer can be passed to Consume only once. Blocking calls time out
+// after Options.CallTimeout.
 //
-// Flow. A publisher's Flow is given back when the leader's queue gives it back, so that publishers bound what is pending on the
-// way. A consumer has a window of messages and bytes at the leader, which its receiver refills by taking deliveries. What a
-// receiver refuses is kept for a moment and then returned to the queue, so that a client that does not read holds up no
-// messages that others could have. The leader also keeps to the global prefetch limit of a channel (shared.go).
+// Node clocks may differ, so the leader timestamps messages again on arrival. Nodes that speak only
+// version 1 of the protocol are supported for rolling upgrades (legacy.go).
 //
-// Concurrency: Links, its handles, and Service are safe for concurrent use. Receivers are called by one goroutine at a time for each
-// consumer, never with a lock held that Publish, Settle or Wake need. A link has four goroutines on the using side and three on
-// the leading side, whatever the number of queues and consumers; only calls that may wait in the engine have their own there.
+// # Flow control
 //
-// Little at a time. What clients send in a steady flow at moderate rates waits, 1 ms at most, to go two publications at a time
-// (send_coalescer.go), and is written by the goroutine that has it if no other writes (write_signal.go). Publishers are held while more than half a MiB
-// of theirs is on its way over a link (backlog.go), because credit and acknowledgements for the same queues wait behind it.
+// A publisher has a budget of bytes (queue.Flow), which it gets back when the leader releases its
+// messages. Publishers are also paused while the link has a backlog, because acks would wait behind
+// it (backlog.go). Each consumer has a window of messages and bytes, which is refilled as its
+// client accepts deliveries. Deliveries that a client does not accept soon return to the queue for
+// other consumers. The leader also enforces a channel's global prefetch limit (shared_prefetch.go).
 //
-// Clocks of nodes may differ: what arrives from another one is dated anew, and a queue that moves takes along how long its messages have left.
+// # Concurrency
+//
+// Links, its proxies and Service are safe for concurrent use. Each consumer's Receiver is called by
+// one goroutine at a time, never with a lock held that Publish, Settle or Wake need. A link uses
+// four goroutines on the client and three on the server, plus one on the server per blocking call.
+//
+// Pending operations are sent together in one frame. At moderate rates the calling goroutine writes
+// to the socket itself (write_signal.go), and a small operation may wait up to 1 ms to share a
+// frame with the next (send_coalescer.go).
 package peer

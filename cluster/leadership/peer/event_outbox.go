@@ -15,39 +15,40 @@ import (
 )
 
 const (
-	// maxUnsent is how many bytes of deliveries may wait for the stream before consumers are told to wait.
+	// maxUnsent is how many bytes of deliveries may be unsent before consumers are throttled.
 	maxUnsent = 8 << 20
-	// Releases wait for something else to be sent with, because a message of their own costs both nodes several wake-ups: until they
-	// are of maxWithheld bytes together, or for releaseDelay.
+	// Releases of publisher budget travel with other traffic, because a frame of their own costs
+	// both nodes several wake-ups. They are sent alone once they cover maxWithheld bytes, or after
+	// releaseDelay.
 	maxWithheld  = 64 << 10
 	releaseDelay = 5 * time.Millisecond
 )
 
-// eventOutbox is what waits to be sent to the other node.
+// eventOutbox holds what the server side of a link has yet to send.
 type eventOutbox struct {
 	s      *serverLink
 	spoke  atomic.Bool
 	writes writeSignal
 	w      *eventWriter
 
-	mu       sync.Mutex // guards what follows; nothing is called with it held
+	mu       sync.Mutex // guards the fields below; no callback runs with it held
 	closed   bool
 	pending  []outgoing
-	answers  peerv1.LinkResponse // without events
+	answers  peerv1.LinkResponse // the next response, without its events
 	unsent   int                 // bytes of deliveries that are pending or being sent
-	noticed  int                 // bytes of notices that are pending
+	noticed  int                 // bytes of pending notices
 	crowding []*subscription     // waiting for unsent to fall
-	withheld int                 // bytes of the releases in answers
-	late     *time.Timer         // ends the wait of releases
+	withheld int                 // bytes covered by the releases in answers
+	late     *time.Timer         // fires after releaseDelay
 	ticking  bool                // late is running
 }
 
-// outgoing is either a piece for a subscription or an event.
+// outgoing is either a piece (a run of consecutive messages) for a subscription, or an event.
 type outgoing struct {
 	sub   *subscription
 	piece queue.Piece
 	event *peerv1.Event
-	key   uint64 // of event
+	key   uint64 // event's key in the interleaver
 }
 
 func newEventOutbox(s *serverLink) *eventOutbox {
@@ -85,7 +86,7 @@ func (o *eventOutbox) close() {
 	o.requestWrite()
 }
 
-// deliver puts pieces in line for sub.
+// deliver queues pieces for sub.
 func (o *eventOutbox) deliver(sub *subscription, pieces []queue.Piece, bytes int) {
 	o.mu.Lock()
 	o.unsent += bytes
@@ -95,7 +96,8 @@ func (o *eventOutbox) deliver(sub *subscription, pieces []queue.Piece, bytes int
 	o.mu.Unlock()
 }
 
-// crowded reports whether too much waits to be sent. If so, sub is told when that has changed.
+// congested reports whether more than maxUnsent bytes are unsent. If so, sub.unblock is called when
+// there is room again.
 func (o *eventOutbox) crowded(sub *subscription) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -109,7 +111,7 @@ func (o *eventOutbox) crowded(sub *subscription) bool {
 	return true
 }
 
-// done answers a publication, which was b to the queue.
+// done answers publication id with the result in b.
 func (o *eventOutbox) done(id uint64, refused []uint32, b *queue.Batch) {
 	o.mu.Lock()
 	if b.Unstored() {
@@ -121,7 +123,8 @@ func (o *eventOutbox) done(id uint64, refused []uint32, b *queue.Batch) {
 	o.answer(&o.answers.Done, id)
 }
 
-// read notes that so many bytes of publications were read. The other node learns of it with whatever is sent next, and at once when it is much.
+// read counts size bytes of publications as read. The count goes with the next frame, and triggers
+// one when it reaches reportedBytes.
 func (o *eventOutbox) read(size int) {
 	o.mu.Lock()
 	before := o.answers.Read
@@ -132,7 +135,8 @@ func (o *eventOutbox) read(size int) {
 	o.mu.Unlock()
 }
 
-// released says that the queue, which may be behind, does not hold a publication of so many bytes against its publisher any more.
+// released returns the budget for publication id, of size bytes, to its publisher. For behind, see
+// queue.Flow.
 func (o *eventOutbox) released(id uint64, size int, behind bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -169,7 +173,7 @@ func (o *eventOutbox) release() {
 	}
 }
 
-// settled says that a settlement is durable, or with failed that it is not.
+// settled answers settlement id: it is durable unless failed is set.
 func (o *eventOutbox) settled(id uint64, failed bool) {
 	o.mu.Lock()
 	if failed {
@@ -202,10 +206,11 @@ func (o *eventOutbox) notify(n *peerv1.Notice) bool {
 	return true
 }
 
-// message is p as it goes over the link.
+// encodePiece returns the wire form of p.
 func message(consumer uint64, p *queue.Piece) *peerv1.Deliver {
 	records, tail := p.Records[:min(p.Bytes-len(p.Tail), len(p.Records))], p.Tail
-	if p.Count == 1 && len(tail) == 0 && len(records) > chunkBytes { // it was on disk, from where it comes in one piece
+	// A large record loaded from disk includes its body. Split that off for chunking.
+	if p.Count == 1 && len(tail) == 0 && len(records) > chunkBytes {
 		head := len(records) - block.BodyLenOf(records)
 		records, tail = records[:head:head], records[head:]
 	}
@@ -213,18 +218,18 @@ func message(consumer uint64, p *queue.Piece) *peerv1.Deliver {
 		Failures: p.Failures, Records: records, Tail: tail}
 }
 
-// eventWriter turns what is pending into responses. It is used by the goroutine that holds turn.
+// eventWriter encodes and sends the content of the outbox. mu guards it.
 type eventWriter struct {
 	o    *eventOutbox
 	turn sync.Mutex
 	seq  interleaver[*peerv1.Event]
-	list []outgoing // taken, and not sent from at on
+	list []outgoing // taken from the outbox; list[at:] is not encoded yet
 	at   int
 
 	events []keyedEvent
-	sub    *subscription // of the last event, if that is a delivery
-	owned  bool          // its records are a copy
-	bytes  int           // of the deliveries in the message
+	sub    *subscription // receiver of the last event, if that is a delivery
+	owned  bool          // the last event's records are a copy
+	bytes  int           // size of the deliveries in the frame
 	out    []*peerv1.Event
 }
 
@@ -253,7 +258,7 @@ func newEventWriter(o *eventOutbox) *eventWriter {
 
 var errClosed = errors.New("closed")
 
-// write sends what is pending until the outbox is closed or the stream breaks.
+// write is the writer's loop. It runs until the outbox is closed or the connection breaks.
 func (o *eventOutbox) write() error {
 	for {
 		<-o.writes.wake
@@ -272,7 +277,8 @@ func (o *eventOutbox) write() error {
 	}
 }
 
-// writeNow sends what is pending without waiting. It returns false when it leaves something to write, or another goroutine writes.
+// writeNow sends what is pending without blocking. It returns false if data is left or another
+// goroutine is writing.
 func (o *eventOutbox) writeNow() bool {
 	if o.s.stream.direct == nil || !o.w.turn.TryLock() {
 		return false
@@ -284,7 +290,7 @@ func (o *eventOutbox) writeNow() bool {
 	return o.w.next(false) == nil && !o.w.more()
 }
 
-// more reports whether something that was taken is not sent.
+// more reports whether the writer holds unsent data.
 func (w *eventWriter) more() bool {
 	return w.at < len(w.list) || len(w.seq.late) > 0 || len(w.o.s.stream.rest) > 0
 }
@@ -297,12 +303,13 @@ func (w *eventWriter) next(wait bool) error {
 	}
 	w.encode()
 	if len(w.events)+len(w.seq.late) == 0 && w.o.spoke.Load() && proto.Size(m) == 0 {
-		return w.o.s.stream.finish() // another goroutine has sent what there was; this node need not say that it is alive
+		return w.o.s.stream.finish() // already sent by another goroutine; no heartbeat is due
 	}
 	return w.send(m, wait)
 }
 
-// take takes the answers, and the events when those taken before are used up. It returns false when the outbox is closed.
+// take moves the answers into m, and refills list if it is exhausted. It returns false if the
+// outbox is closed.
 func (w *eventWriter) take(m *peerv1.LinkResponse) bool {
 	o := w.o
 	used := w.at == len(w.list)
@@ -329,7 +336,7 @@ func (w *eventWriter) take(m *peerv1.LinkResponse) bool {
 	return true
 }
 
-// encode makes about batchBytes of what was taken into events. Pieces that go on where the one before ended are joined.
+// encode turns about batchBytes of list into events, merging consecutive pieces.
 func (w *eventWriter) encode() {
 	size := 0
 	w.sub = nil
@@ -356,7 +363,7 @@ func (w *eventWriter) encode() {
 	}
 }
 
-// pieceBytes is about what a delivery takes besides its records.
+// pieceBytes estimates the size of a delivery without its records.
 const pieceBytes = 32
 
 func eventSize(e *peerv1.Event) int {
@@ -369,7 +376,7 @@ func eventSize(e *peerv1.Event) int {
 	return pieceBytes
 }
 
-// join adds p to the last event if it goes on where that ends.
+// join merges p into the last event if it can, and reports whether it did.
 func (w *eventWriter) join(p *queue.Piece) bool {
 	k := &w.events[len(w.events)-1]
 	d := k.event.Deliver
@@ -405,7 +412,7 @@ func (w *eventWriter) send(m *peerv1.LinkResponse, wait bool) error {
 	return err
 }
 
-// sent counts what is sent, and tells consumers that wait for that.
+// sent accounts for a sent frame and wakes the throttled subscriptions if there is room.
 func (w *eventWriter) sent() {
 	o := w.o
 	o.mu.Lock()

@@ -8,12 +8,13 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// inboundPublication is a publication of another node. It is the Flow of its publication; its batch numbers the records from 0.
+// inboundPublication is a publication received from another node. It acts as the publication's
+// queue.Flow. Its batch numbers the records from 0.
 type inboundPublication struct {
 	s     *serverLink
 	id    uint64
 	size  int
-	left  atomic.Int64 // bytes that the queue holds against the publisher
+	left  atomic.Int64 // bytes of budget that the queue has not released
 	late  atomic.Bool  // the queue is behind, see queue.Flow
 	pub   queue.Publication
 	batch queue.Batch
@@ -39,7 +40,7 @@ func newInboundPublication(s *serverLink, m *peerv1.Publish, b block.Block) *inb
 	return in
 }
 
-// complete is the Complete of the batch.
+// complete sends the queue's answer to the other node.
 func (in *inboundPublication) complete(b *queue.Batch) {
 	var refused []uint32
 	for _, seq := range b.Refused() {

@@ -7,21 +7,23 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// Nodes of protocol 1 are there while a cluster is upgraded. They do not keep account of what their clients have of a classic queue, nor number what those
-// publish. So they use the queues of this node by way of its own sessions, as its clients do: a queue can move, and they notice nothing of it. When this
-// node uses a queue of theirs, what is on its way over a link that is lost is lost, too: messages are refused, and deliveries come again.
+// This file supports nodes that speak protocol 1, during a rolling upgrade. For classic queues such
+// a node neither tracks its clients' deliveries nor numbers their publications. It is therefore
+// served through this node's handles, like a local client, and does not notice when a queue moves.
+// When this node uses a queue led by such a node, a lost link nacks the publications in flight and
+// redelivers the unsettled messages.
 
-// isProtocol1 says that the leader of a classic queue is such a node.
+// isProtocol1 reports whether h is a classic queue whose leader speaks protocol 1.
 func (h *remoteQueue) isProtocol1() bool { return !h.replicated && h.on != nil && h.on.protocol < 2 }
 
-// withoutNumbers takes out of p what such a node would take for something else.
+// withoutNumbers removes p's sequence numbers if the leader would misinterpret them.
 func (h *remoteQueue) withoutNumbers(p *queue.Publication) {
 	if p.Origin != nil && p.Origin.Publisher && h.isProtocol1() {
 		p.Origin = nil
 	}
 }
 
-// voidOf returns what of the deliveries that c has from before cannot be settled any more, by the leader's answer.
+// voidOf returns the part of c.Held that can no longer be settled, given the leader's reply.
 func (h *remoteQueue) voidOf(c *queue.Consumer, r *peerv1.Reply) []queue.Range {
 	if h.isProtocol1() {
 		return c.Held
@@ -29,7 +31,7 @@ func (h *remoteQueue) voidOf(c *queue.Consumer, r *peerv1.Reply) []queue.Range {
 	return rangesOf(r.Void)
 }
 
-// Legacy reports whether there is a link to such a node.
+// Legacy reports whether any link uses protocol 1.
 func (l *Links) Legacy() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -41,10 +43,10 @@ func (l *Links) Legacy() bool {
 	return false
 }
 
-// IsLegacy implements session.Bequeather.
+// IsLegacy reports whether the leader speaks protocol 1.
 func (h Queue) IsLegacy() bool { return h.isProtocol1() }
 
-// Withdraw implements session.Bequeather.
+// Withdraw cancels c and requeues its unsettled deliveries.
 func (h Queue) Withdraw(c *queue.Consumer) {
 	s := h.on
 	s.mu.Lock()
@@ -53,11 +55,12 @@ func (h Queue) Withdraw(c *queue.Consumer) {
 	if k == nil {
 		return
 	}
-	h.Cancel(c) // which waits until it is so
+	h.Cancel(c) // waits for the reply
 	k.signal(peerv1.SignalKind_SIGNAL_KIND_ABANDON)
 }
 
-// Release has a node of protocol 1 begin with a queue that has moved there, instead of waiting for consumers from this one. It does not wait.
+// Release tells a protocol 1 node to start a queue that has moved there, without waiting for this
+// node to pass on consumers. It does nothing for other nodes, and does not block.
 func (l *Links) Release(node string, id uint64) {
 	s := l.current(node)
 	if s == nil || s.protocol > 1 {
@@ -67,23 +70,24 @@ func (l *Links) Release(node string, id uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.start(&call{s: s, h: h, give: make(chan *peerv1.Reply, 1), early: func(r *peerv1.Reply) {
-		if r.Estate != 0 { // what was delivered here, which nobody settles there
+		if r.Estate != 0 { // the deliveries made here will not be settled there
 			s.push(queuedOperation{h: h, key: id, op: &peerv1.Operation{Signal: &peerv1.Signal{
 				Kind: peerv1.SignalKind_SIGNAL_KIND_RENOUNCE, Queue: id, Estate: r.Estate}}})
 		}
 	}}, &peerv1.Call{Method: peerv1.Method_METHOD_ADOPT})
 }
 
-// barrier is a queue that can be waited for, see session.Queue.Barrier.
+// barrier is implemented by handle.Queue.
 type barrier interface{ Barrier(context.Context) error }
 
-// legacyCall answers what only nodes of protocol 1 ask.
+// legacyCall answers the methods that only protocol 1 uses.
 func (s *serverLink) legacyCall(h queue.Handle, m *peerv1.Call) error {
 	if b, ok := h.(barrier); ok && m.Method == peerv1.Method_METHOD_BARRIER {
 		return b.Barrier(s.ctx)
 	}
 	if m.Method == peerv1.Method_METHOD_ADOPT && s.svc.opts.Await != nil {
-		// A former leader passes on what has waited when it is refused: its consumers come by themselves. That must not find this node without the queue.
+		// Refuse, because the consumers re-attach themselves. The former leader then forwards its
+		// waiting requests, so first wait until the queue is here.
 		ctx, cancel := context.WithTimeout(s.ctx, s.svc.opts.AwaitTimeout)
 		defer cancel()
 		_, _ = s.svc.opts.Await(ctx, m.Queue)

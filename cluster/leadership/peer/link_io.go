@@ -13,22 +13,22 @@ import (
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
-// stream carries the messages of a link over a connection of its own, each behind its length in four bytes. One goroutine at a time
-// sends, and one receives. They use the socket themselves: a link has nothing else to carry, and at moderate rates waking up other
-// goroutines for each message costs more than all the rest.
+// framer sends and receives the frames of a link: protobuf messages with a four-byte length prefix.
+// One goroutine at a time may send, and one may receive. They use the socket directly, because at
+// moderate rates waking another goroutine for each frame would be the dominant cost.
 type stream struct {
 	conn   net.Conn
-	direct *socket.Socket // nil when conn cannot be written to without waiting
+	direct *socket.Socket // nil if conn does not support non-blocking writes
 	in     *bufio.Reader
 	born   time.Time
-	turns  socket.Turns // of who receives
-	out    []byte       // kept from one message to the next
+	turns  socket.Turns // owned by the reader
+	out    []byte       // output buffer, reused between frames
 	rest   []byte       // the part of out that is still to be written
 }
 
 const (
 	streamBuffer = 128 << 10
-	// keptOutput is the most that a stream keeps for the next message.
+	// keptOutput is the largest output buffer that is reused.
 	keptOutput = 2 * chunkBytes
 	lengthLen  = 4
 )
@@ -39,7 +39,8 @@ func newStream(c net.Conn) *stream {
 	return s
 }
 
-// send sends m. Without wait some of it may stay in rest, for finish; there must be nothing in rest and direct must be there.
+// send writes m. If wait is false it does not block, and leaves unwritten bytes in rest for finish.
+// That requires an empty rest and a non-nil direct.
 func (s *stream) send(m proto.Message, wait bool) error {
 	if err := s.finish(); err != nil {
 		return err
@@ -64,7 +65,7 @@ func (s *stream) send(m proto.Message, wait bool) error {
 	return err
 }
 
-// finish writes what send has left.
+// finish writes the bytes that send left in rest.
 func (s *stream) finish() error {
 	if len(s.rest) == 0 {
 		return nil
@@ -74,7 +75,7 @@ func (s *stream) finish() error {
 	return err
 }
 
-// receive waits for the next message and returns how many bytes it had.
+// receive reads the next frame into m and returns its size.
 func (s *stream) receive(m proto.Message) (n int, err error) {
 	head, err := s.in.Peek(lengthLen)
 	if err != nil {
@@ -84,7 +85,7 @@ func (s *stream) receive(m proto.Message) (n int, err error) {
 	if n > maxMessage {
 		return 0, fmt.Errorf("message of %d bytes, at most %d come over a link", n, maxMessage)
 	}
-	_, _ = s.in.Discard(lengthLen) // they are there
+	_, _ = s.in.Discard(lengthLen) // cannot fail after Peek
 	if n > s.in.Size() {
 		b := make([]byte, n)
 		if _, err := io.ReadFull(s.in, b); err != nil {
@@ -96,7 +97,7 @@ func (s *stream) receive(m proto.Message) (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	err = proto.Unmarshal(b, m) // which copies
+	err = proto.Unmarshal(b, m) // copies b
 	_, _ = s.in.Discard(n)
 	return n, err
 }

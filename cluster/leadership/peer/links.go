@@ -10,22 +10,22 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// Options make Links. Node and Dial must be set.
+// Options configure Links. Node and Dial are required.
 type Options struct {
-	// Node is the name of this node.
+	// Node is the id of this node.
 	Node string
-	// Dial connects to the Service of a node, see Service.Serve. It is called for each attempt to set up a link and returns when ctx ends.
+	// Dial connects to a node's Service; see Service.Serve. It must return when ctx ends.
 	Dial   func(ctx context.Context, node string) (net.Conn, error)
 	Logger *slog.Logger
-	// OnLink is called when a link has come up, and when it is lost and everything over it is answered; alternately for each
-	// node, from a goroutine of the link. It may be nil.
+	// OnLink is called when a link comes up, and when it is lost and all its operations have been
+	// answered. The calls for a node alternate, and run on the link's goroutine. It may be nil.
 	OnLink func(node string, up bool)
 	// OnNotice is called for each notice of the other node's Service, in order. It must not block. It may be nil.
 	OnNotice func(node string, n *peerv1.Notice)
-	// LinkTimeout is after how long a link over which nothing comes counts as lost; 0 stands for 5 seconds. It must be that of the
-	// other nodes' Services.
+	// LinkTimeout is how long a link may be silent before it is closed. It must match that of the
+	// other nodes' Services. The default is 5 seconds.
 	LinkTimeout time.Duration
-	// CallTimeout bounds the calls of a handle that wait; 0 stands for 10 seconds.
+	// CallTimeout bounds the blocking calls of a proxy. The default is 10 seconds.
 	CallTimeout time.Duration
 }
 
@@ -38,20 +38,20 @@ const (
 	lastDelay  = time.Second
 )
 
-// Links are the links of this node to the others, over which it uses their queues.
+// Links is the client side of this node's links to all other nodes.
 type Links struct {
 	opts Options
-	// waiting ends when calls must not wait any more, see CancelWaits.
+	// waiting is cancelled by CancelWaits.
 	waiting     context.Context
 	cancelWaits context.CancelFunc
 
 	mu         sync.Mutex
 	connectors map[string]*connector
-	queues     map[uint64]*remoteQueue // by id: the latest
+	queues     map[uint64]*remoteQueue // the latest proxy for each queue id
 	closed     bool
 }
 
-// NewLinks returns Links to no node yet.
+// NewLinks returns Links that are not connected to any node.
 func NewLinks(o Options) *Links {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -67,10 +67,11 @@ func NewLinks(o Options) *Links {
 	return l
 }
 
-// CancelWaits has calls of handles wait no longer for their answers, from now on: they return queue.ErrUnavailable.
+// CancelWaits makes current and future blocking calls return queue.ErrUnavailable.
 func (l *Links) CancelWaits() { l.cancelWaits() }
 
-// Close ends all links and returns when everything over them is answered and their goroutines have ended.
+// Close closes all links. It waits until their operations are answered and their goroutines have
+// ended.
 func (l *Links) Close() {
 	l.CancelWaits()
 	l.mu.Lock()
@@ -88,7 +89,7 @@ func (l *Links) Close() {
 	}
 }
 
-// connector returns the link to a node, which may be one that was never connected. mu is held.
+// connector returns the connector for node, creating an idle one if needed. mu is held.
 func (l *Links) connector(node string) *connector {
 	k := l.connectors[node]
 	if k == nil {
@@ -98,7 +99,7 @@ func (l *Links) connector(node string) *connector {
 	return k
 }
 
-// Connect keeps a link to node from now on: it is set up again whenever it is lost.
+// Connect opens a link to node in the background, and reopens it whenever it is lost.
 func (l *Links) Connect(node string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -107,7 +108,7 @@ func (l *Links) Connect(node string) {
 	}
 }
 
-// Disconnect ends the link to node. It returns when everything over it is answered.
+// Disconnect closes the link to node and waits until its operations are answered.
 func (l *Links) Disconnect(node string) {
 	l.mu.Lock()
 	k := l.connectors[node]
@@ -134,21 +135,22 @@ func (l *Links) current(node string) *clientLink {
 	return k.current.Load()
 }
 
-// Notify sends n, which must not be changed afterwards, to the Service of node. It does not wait. It returns false when n is
-// dropped because the link is down or too much is waiting.
+// Notify sends n to the Service of node without blocking. The caller must not modify n afterwards.
+// It returns false if n is dropped because the link is down or congested.
 func (l *Links) Notify(node string, n *peerv1.Notice) bool {
 	s := l.current(node)
 	return s != nil && s.notify(n)
 }
 
-// Queue returns a handle of a classic queue that node leads. It is good for the present link: then another one takes its place.
+// Queue returns a new proxy for a classic queue that node leads, valid for the current link.
 func (l *Links) Queue(node string, id uint64) Queue {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return Queue{l.add(&remoteQueue{links: l, node: node, id: id, on: l.connector(node).current.Load()})}
 }
 
-// Replicated returns the handle of a replicated queue that node leads in this reign: the same one as long as the link is the same, or lost.
+// Replicated returns the proxy for a quorum queue that node leads in epoch. It returns the same
+// proxy for the same arguments until a new link is up.
 func (l *Links) Replicated(node string, id, epoch uint64) ReplicatedQueue {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -161,14 +163,13 @@ func (l *Links) Replicated(node string, id, epoch uint64) ReplicatedQueue {
 	return ReplicatedQueue{l.add(h)}
 }
 
-// add notes a handle. mu is held.
+// add registers a proxy. mu is held.
 func (l *Links) add(h *remoteQueue) *remoteQueue {
 	l.queues[h.id] = h
 	return h
 }
 
-// Drop forgets the handle of queue id, which is deleted: it is as that of a deleted queue from now on, see queue.Handle.Drop. It waits for a delivery
-// that is under way.
+// Drop calls Drop on the latest proxy of a deleted queue. It waits for a delivery in progress.
 func (l *Links) Drop(id uint64) {
 	l.mu.Lock()
 	h := l.queues[id]
@@ -178,7 +179,7 @@ func (l *Links) Drop(id uint64) {
 	}
 }
 
-// forget takes h out of the handles.
+// forget unregisters h.
 func (l *Links) forget(h *remoteQueue) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

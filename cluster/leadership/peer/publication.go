@@ -6,7 +6,7 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// refuse answers a publication that did not get to the leader.
+// refuse nacks a publication that did not reach the leader.
 func refuse(p *queue.Publication) {
 	if p.Batch != nil {
 		refuseAll(p)
@@ -14,7 +14,8 @@ func refuse(p *queue.Publication) {
 	taken(p)
 }
 
-// taken answers a publication for a deleted queue, which counts as having taken it.
+// taken completes a publication and returns its budget. On its own it confirms the messages, as is
+// right for a deleted queue.
 func taken(p *queue.Publication) {
 	if p.Batch != nil {
 		p.Batch.Done()
@@ -37,25 +38,25 @@ func refuseAll(p *queue.Publication) {
 	p.Batch.Refuse(seqs...)
 }
 
-// sentPublications is publications to one queue, in one Publish, that are not answered yet.
+// sentPublications are the unanswered publications that were merged into one peerv1.Publish.
 type sentPublications struct {
 	h     *remoteQueue
 	parts []sentPart
-	one   [1]sentPart // parts in the beginning
-	// What is not answered yet. Guarded by clientLink.mu.
+	one   [1]sentPart // initial backing array of parts
+	// confirm and release are set while those answers are outstanding. clientLink.mu guards them.
 	confirm, release bool
 	refused          []uint32 // indexes of records
 	unkept, lost     bool     // see queue.Batch
 	behind           bool     // see queue.Flow
 }
 
-// sentPart is a publication. Its records are given away.
+// sentPart is one publication, which no longer owns its records.
 type sentPart struct {
 	pub         *queue.Publication
 	count, size int
 }
 
-// refuse answers all that is not answered, because the link is lost. Nobody knows whether the leader has it.
+// refuse nacks the publications because the link is lost. The leader may have accepted them.
 func (p *sentPublications) refuse() {
 	for i := range p.parts {
 		if b := p.parts[i].pub; p.confirm && b.Batch != nil {
@@ -66,7 +67,8 @@ func (p *sentPublications) refuse() {
 	p.answer(p.confirm, p.release)
 }
 
-// answer tells the publishers that their messages are safe, as far as they are not refused, and gives them their budget back.
+// answer passes the leader's result to the publishers if confirm is set, and returns their budget
+// if release is set.
 func (p *sentPublications) answer(confirm, release bool) {
 	if confirm {
 		p.applyRefused()
@@ -92,7 +94,7 @@ func (p *sentPublications) answer(confirm, release bool) {
 	}
 }
 
-// applyRefused has the leader's refusals noted in the publishers' batches.
+// applyRefused records the leader's refusals in the publishers' batches.
 func (p *sentPublications) applyRefused() {
 	for _, index := range p.refused {
 		for i, at := 0, int(index); i < len(p.parts); i++ {
@@ -114,14 +116,14 @@ func (p *sentPublications) applyRefused() {
 	p.refused = nil
 }
 
-// draft is a Publish in the making: publications of one handle that follow each other are joined, so that small ones cost the
-// leader no more than large ones.
+// draft is a peerv1.Publish under construction. It merges consecutive publications to one proxy, so
+// that many small ones cost the leader no more than a large one.
 type draft struct {
 	op         *peerv1.Operation
 	sent       *sentPublications
 	persistent bool
 	owned      bool // the records are a copy from an arena
-	at         int  // position in the message
+	at         int  // index in operationWriter.ops
 }
 
 // joins reports whether p can be added.
@@ -132,7 +134,8 @@ func (d *draft) joins(p *queue.Publication) bool {
 		d.sent.confirm == (p.Batch != nil) && d.persistent == (b.Persistent > 0)
 }
 
-// follows reports whether records from o on can go behind those of m: dead letters of one sender without a gap, or others behind others.
+// follows reports whether records with origin o can be appended to m: both are unnumbered, or o
+// continues the same sequence without a gap.
 func follows(m *peerv1.Publish, o *queue.Origin) bool {
 	if o == nil || m.Origin == nil {
 		return o == nil && m.Origin == nil
@@ -161,7 +164,7 @@ func newDraft(h *remoteQueue, id uint64, p *queue.Publication) *draft {
 
 func (d *draft) join(p *queue.Publication) {
 	m := d.op.Publish
-	if !d.owned { // its capacity may belong to the publisher
+	if !d.owned { // the spare capacity may belong to the publisher
 		joined := append(block.GetArena(len(m.Records)+len(p.Block.Records)), m.Records...)
 		d.recycle()
 		m.Records, d.owned = joined, true
@@ -174,7 +177,7 @@ func (d *draft) join(p *queue.Publication) {
 	p.Block.Records = nil
 }
 
-// recycle gives the memory of the records back. They are sent.
+// recycle frees the records once they are sent or copied.
 func (d *draft) recycle() {
 	block.PutArena(d.op.Publish.Records)
 	d.op.Publish.Records, d.sent.parts[0].pub.Block.Records = nil, nil

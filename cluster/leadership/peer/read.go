@@ -8,13 +8,13 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// answered is what a response says about a publication.
+// answered lists the answers that a response holds for sent.
 type answered struct {
 	sent             *sentPublications
 	confirm, release bool
 }
 
-// read handles what comes until the stream breaks.
+// read is the reader's loop. It runs until the connection breaks.
 func (s *clientLink) read() error {
 	defer s.stream.turns.Rest()
 	for {
@@ -44,7 +44,7 @@ func (s *clientLink) read() error {
 	}
 }
 
-// answer tells publishers and settlers what has become of theirs.
+// answer completes the publications and settlements that m answers.
 func (s *clientLink) answer(m *peerv1.LinkResponse) {
 	if len(m.Refusals)+len(m.Done)+len(m.Released)+len(m.Settled) == 0 {
 		return
@@ -108,7 +108,7 @@ func (s *clientLink) answer(m *peerv1.LinkResponse) {
 	s.answered, s.durable = s.answered[:0], s.durable[:0]
 }
 
-// events handles what is in order. Pieces for one consumer that follow each other go to it at once.
+// events handles events in order. Consecutive pieces for one consumer are delivered together.
 func (s *clientLink) events(list []*peerv1.Event) error {
 	for i := 0; i < len(list); i++ {
 		e := list[i]
@@ -180,7 +180,7 @@ func (s *clientLink) consumer(id uint64) *remoteConsumer {
 	return s.byID[id]
 }
 
-// deliver gives pieces to their consumer. Those of one that was abandoned go back to the queue.
+// deliver passes pieces to their consumer, or returns them to the queue if it has been removed.
 func (s *clientLink) deliver(id uint64, pieces []queue.Piece, inline bool) {
 	if c := s.consumer(id); c != nil {
 		c.deliver(pieces, inline)

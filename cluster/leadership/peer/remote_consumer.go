@@ -10,61 +10,62 @@ import (
 )
 
 const (
-	// windowMessages and windowBytes bound what is on its way to a consumer, or kept there because its receiver refuses it. One
-	// message may be larger.
+	// windowMessages and windowBytes bound a consumer's deliveries that are in flight or buffered
+	// on its node. A single message may be larger.
 	windowMessages = 16384
 	windowBytes    = 1 << 20
-	// smallWindow is the window in bytes while over a link as a whole more than manyBytes are on their way.
+	// smallWindow replaces windowBytes while the whole link has more than busyLinkBytes in flight.
 	smallWindow = 32 << 10
 	manyBytes   = 8 << 20
-	// creditMessages and creditBytes are what a receiver takes until the leader must be told. They are less than the smallest window.
+	// creditMessages and creditBytes are how much a receiver may accept before credit must be sent.
+	// They are less than the smallest window.
 	creditMessages = windowMessages / 64
 	creditBytes    = smallWindow / 2
-	// stallTime is how long refused deliveries are kept at least before they are returned.
+	// stallTime is the minimum time that refused deliveries are buffered before they are returned.
 	stallTime = 50 * time.Millisecond
 )
 
-// remoteConsumer is a consumer of a queue of another node, as this node sees it.
+// remoteConsumer is the client side of a consumer. Its counterpart on the leader is a subscription.
 type remoteConsumer struct {
 	s  *clientLink
 	h  *remoteQueue
 	c  *queue.Consumer
 	id uint64
 
-	// open is the number of deliveries that the receiver has and that are not settled; over is set, with clientLink.mu held, when
-	// no more can come. Then the one that brings open to zero takes the consumer out of the link.
+	// open counts the receiver's unsettled deliveries. over is set, with clientLink.mu held, when
+	// no more can arrive. The consumer is removed from the link once over is set and open is zero.
 	open atomic.Int64
 	over bool
 
 	woken bool // it is in clientLink.woken; guarded by clientLink.mu
 
 	mu      sync.Mutex // held while the receiver is called
-	ended   bool       // the receiver is not called any more
-	began   bool       // the receiver has got something, or Consume has returned: it must be told of the end
-	blocked bool       // Reserve has refused something; Wake will come
+	ended   bool       // the receiver must not be called again
+	began   bool       // attached or delivered to, so it must be notified of the end
+	blocked bool       // Reserve refused the pieces in kept; Wake will follow
 	kept    []queue.Piece
-	stalls  int  // how often kept was looked at since the receiver refused it
+	stalls  int  // calls to giveBack since that refusal
 	watched bool // it is in clientLink.stalled
 	flow    flowState
-	// recalled says that the leader waits for an answer behind what is returned next.
+	// recalled is set while a Recall must be answered after the next return of deliveries.
 	recalled bool
 
-	// taken since the leader was told
+	// messages and bytes are the credit that has not been sent yet.
 	messages, bytes atomic.Int64
 	crediting       atomic.Bool // it is in clientLink.crediting
 }
 
-// flowState says whether the leader sends. What the receiver refuses is returned when the leader has paused, all at once, so that the
-// queue has it as if it had never been delivered.
+// flowState tracks whether the leader is sending. Refused deliveries are returned all at once after
+// the leader has paused, so that the queue can treat them as never delivered.
 type flowState uint8
 
 const (
 	flowOpen    flowState = iota
 	flowPausing           // the leader was asked to pause
-	flowPaused            // it has paused, and has everything back that the receiver did not take
+	flowPaused            // it has paused, and the refused deliveries are returned
 )
 
-// deliver takes what has come for the consumer; inline is for Receiver.Flush.
+// deliver handles pieces from the leader. inline is passed to Receiver.Flush.
 func (c *remoteConsumer) deliver(pieces []queue.Piece, inline bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -80,7 +81,8 @@ func (c *remoteConsumer) deliver(pieces []queue.Piece, inline bool) {
 	}
 }
 
-// offer gives pieces to the receiver and keeps what it refuses. mu is held, kept is empty or pieces.
+// offer passes pieces to the receiver and buffers those it refuses. mu is held, and kept is empty
+// or is pieces itself.
 func (c *remoteConsumer) offer(pieces []queue.Piece, inline bool) {
 	n := 0
 	for i := range pieces {
@@ -118,7 +120,7 @@ func (c *remoteConsumer) offer(pieces []queue.Piece, inline bool) {
 	}
 }
 
-// hand delivers n messages; inline is for Receiver.Flush. mu is held.
+// deliverNow delivers the n messages in pieces. inline is passed to Receiver.Flush. mu is held.
 func (c *remoteConsumer) hand(pieces []queue.Piece, n int, inline bool) {
 	bytes := 0
 	for i := range pieces {
@@ -132,7 +134,7 @@ func (c *remoteConsumer) hand(pieces []queue.Piece, n int, inline bool) {
 	c.credit(n, bytes)
 }
 
-// credit notes that deliveries were taken. The leader learns of it with whatever is sent next, and at once when it is much.
+// credit adds to the unsent credit. It goes with the next frame, and triggers one when it is large.
 func (c *remoteConsumer) credit(n, bytes int) {
 	messages, size := c.messages.Add(int64(n)), c.bytes.Add(int64(bytes))
 	if !c.crediting.Swap(true) {
@@ -147,8 +149,8 @@ func (c *remoteConsumer) credit(n, bytes int) {
 	}
 }
 
-// creditTaken returns what was taken since the last call, nil if that is nothing. It may come when credit has counted the messages and not
-// yet their bytes: those go alone the next time.
+// creditTaken removes and returns the unsent credit, or nil. If it races with credit it may see the
+// messages without their bytes, which are then sent next time.
 func (c *remoteConsumer) creditTaken() *peerv1.Operation {
 	messages, bytes := c.messages.Swap(0), c.bytes.Swap(0)
 	if messages == 0 && bytes == 0 {
@@ -161,8 +163,9 @@ func (c *remoteConsumer) signal(kind peerv1.SignalKind) {
 	c.s.push(queuedOperation{h: c.h, key: c.h.id, op: &peerv1.Operation{Signal: &peerv1.Signal{Kind: kind, Queue: c.h.id, Consumer: c.id}}})
 }
 
-// abandon is call.late for the question that attaches c. If c has ended because there was no answer, the leader was told so; but it may have
-// heard that before it had the consumer. Otherwise c got something before the answer, and goes on.
+// abandon handles a late reply to Consume. If c ended on the timeout, the leader may have received
+// ABANDON before it attached c, so the signal is repeated. Otherwise c received a delivery before
+// the timeout, and continues.
 func (c *remoteConsumer) abandon(r *peerv1.Reply) {
 	c.mu.Lock()
 	ended := c.ended
@@ -172,8 +175,8 @@ func (c *remoteConsumer) abandon(r *peerv1.Reply) {
 	}
 }
 
-// putBack returns pieces, which the receiver has not seen, to the queue. What needs no acknowledgement has left the queue and
-// is lost, as with any consumer that goes. mu is held.
+// putBack returns pieces that the receiver has not seen to the queue. No-ack deliveries have left
+// the queue and are lost, as for any consumer that ends. mu is held.
 func (c *remoteConsumer) putBack(pieces []queue.Piece) {
 	if len(pieces) == 0 {
 		return
@@ -192,7 +195,7 @@ func (c *remoteConsumer) putBack(pieces []queue.Piece) {
 	c.credit(n, bytes)
 }
 
-// stall has giveBack called in a while.
+// stall schedules a call to c.giveBack.
 func (s *clientLink) stall(c *remoteConsumer) {
 	s.mu.Lock()
 	if !s.ended {
@@ -202,7 +205,8 @@ func (s *clientLink) stall(c *remoteConsumer) {
 	signal(s.retry)
 }
 
-// giveBack begins to return what is kept if the receiver has refused it for a while: others may want it.
+// giveBack starts returning the buffered deliveries once they have been refused for stallTime, so
+// that other consumers can have them.
 func (c *remoteConsumer) giveBack() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -224,7 +228,7 @@ func (c *remoteConsumer) pause() {
 	c.signal(peerv1.SignalKind_SIGNAL_KIND_PAUSE)
 }
 
-// paused notes that nothing is on its way any more.
+// paused handles the leader's answer to pause. No deliveries are in flight any more.
 func (c *remoteConsumer) paused() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -250,7 +254,7 @@ func (c *remoteConsumer) pull() {
 	c.signal(peerv1.SignalKind_SIGNAL_KIND_PULL)
 }
 
-// resume goes on after Wake.
+// resume offers the buffered deliveries again after Wake.
 func (c *remoteConsumer) resume() {
 	c.s.mu.Lock()
 	c.woken = false
@@ -269,9 +273,9 @@ func (c *remoteConsumer) resume() {
 	}
 }
 
-// close ends the receiver's part. With lost the deliveries that need no acknowledgement are given to it whatever it says, because
-// the queue does not have them any more; others are left to the leader, or returned if back is set. It reports whether the
-// receiver is to be told of the end. mu is held.
+// close stops calls to the receiver. Buffered no-ack deliveries are forced on it, because the queue
+// no longer holds them. Others are returned if back is set, and otherwise left for the leader to
+// requeue. It reports whether the receiver must be notified of the end. mu is held.
 func (c *remoteConsumer) close(back bool) (tell bool) {
 	if c.ended {
 		return false
@@ -294,7 +298,8 @@ func (c *remoteConsumer) close(back bool) (tell bool) {
 	return c.began
 }
 
-// cancelled handles the end of the queue. Nothing more is settled behind that.
+// cancelled ends the consumer because its engine or link has ended. Its deliveries can no longer be
+// settled.
 func (c *remoteConsumer) cancelled() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -308,7 +313,8 @@ func (c *remoteConsumer) cancelled() {
 // lost handles the end of the link.
 func (c *remoteConsumer) lost() { c.cancelled() }
 
-// detach handles the answer to Cancel, behind which nothing comes: what the receiver has not taken goes back.
+// detach handles the reply to Cancel, which follows the last delivery. It returns the buffered
+// deliveries to the queue.
 func (c *remoteConsumer) detach() {
 	c.mu.Lock()
 	c.close(true)
@@ -328,7 +334,7 @@ func (c *remoteConsumer) settled(n int64) {
 	}
 }
 
-// remove takes c out of the link: its deliveries cannot be settled any more.
+// remove unregisters c. Its deliveries can no longer be settled.
 func (s *clientLink) remove(c *remoteConsumer) {
 	s.mu.Lock()
 	s.removeLocked(c)
@@ -342,7 +348,7 @@ func (s *clientLink) removeLocked(c *remoteConsumer) {
 	delete(s.byID, c.id)
 }
 
-// turn notes whether it is the active consumer of a queue with a single active consumer.
+// setActive records whether c is the active consumer of a single-active-consumer queue.
 func (c *remoteConsumer) turn(active bool) {
 	if active {
 		c.c.SetActivity(queue.SingleActive)

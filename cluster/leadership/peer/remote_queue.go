@@ -9,24 +9,24 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// remoteQueue is the handle of a queue that another node leads, for cluster/leadership/handle. It is good for one link and one reign of the leader: what was asked
-// for by way of it does nothing over the next link, or in another reign of the same node, so that nobody there gives messages to somebody who has given up
-// asking. The next handle can claim deliveries.
+// remoteQueue is a proxy for a queue that another node leads. It is bound to one link and one
+// epoch, so that a stale request cannot make a later engine deliver to a caller that has given up.
+// The next proxy can claim its deliveries.
 type remoteQueue struct {
 	links      *Links
 	node       string
 	id         uint64
-	on         *clientLink // nil: there was none
+	on         *clientLink // nil if the link was down at creation
 	epoch      atomic.Uint64
 	replicated bool
 	gone       atomic.Bool // the queue is deleted
-	touched    atomic.Bool // a touch is in line
+	touched    atomic.Bool // a TOUCH signal is queued
 }
 
-// Queue is the handle of a classic queue.
+// Queue is a proxy for a classic queue. It learns its epoch in Greet.
 type Queue struct{ *remoteQueue }
 
-// ReplicatedQueue is the handle of a replicated queue.
+// ReplicatedQueue is a proxy for a quorum queue. Its epoch is known at creation.
 type ReplicatedQueue struct{ *remoteQueue }
 
 var _ queue.Handle = (*remoteQueue)(nil)
@@ -34,8 +34,9 @@ var _ queue.Handle = (*remoteQueue)(nil)
 // ID implements queue.Handle.
 func (h *remoteQueue) ID() uint64 { return h.id }
 
-// Publish implements queue.Handle. A publication with a Source is refused: no transaction goes across nodes. So are numbered dead letters for a queue
-// that is gone, since their sender may have another use for them.
+// Publish implements queue.Handle. It refuses a publication with a Source, because no transaction
+// spans nodes. It also refuses numbered dead letters for a deleted queue, because their sender may
+// route them elsewhere.
 func (h *remoteQueue) Publish(p *queue.Publication) {
 	switch {
 	case len(p.Source) > 0, h.gone.Load() && p.DeadLetters && p.Origin != nil:
@@ -55,7 +56,8 @@ func (h *remoteQueue) Publish(p *queue.Publication) {
 	}
 }
 
-// Settle implements queue.Handle. Deliveries of a link that was lost cannot be settled any more: the queue has them back.
+// Settle implements queue.Handle. It fails once the link is lost, because the leader requeues the
+// deliveries then.
 func (h *remoteQueue) Settle(v *queue.Settlement) {
 	s := h.on
 	if s != nil && v.Inline {
@@ -67,14 +69,14 @@ func (h *remoteQueue) Settle(v *queue.Settlement) {
 	}
 }
 
-// pendingSettlement is a settlement whose outcome the channel waits for.
+// pendingSettlement is a settlement whose caller waits for the outcome.
 type pendingSettlement struct {
 	h      *remoteQueue
 	v      *queue.Settlement
 	failed bool // see queue.Settlement.Failed
 }
 
-// answer tells the channel; err is why the settlement failed, if it did.
+// answer runs the settlement's callbacks. err is used only if it failed.
 func (w pendingSettlement) answer(err error) {
 	if w.failed && w.v.Failed != nil {
 		w.v.Failed(err)
@@ -84,7 +86,7 @@ func (w pendingSettlement) answer(err error) {
 	}
 }
 
-// settle puts a settlement in line. It returns false when there is nothing to settle.
+// settle queues a settlement. It returns false if the link or the consumer has ended.
 func (s *clientLink) settle(h *remoteQueue, v *queue.Settlement) bool {
 	e := queuedOperation{h: h, settle: v}
 	n := int64(0)
@@ -123,7 +125,7 @@ func count(ranges []queue.Range) (n uint64) {
 	return n
 }
 
-// Consume implements queue.Handle. A Consumer is good for one Consume.
+// Consume implements queue.Handle. A Consumer can be passed to it only once.
 func (h *remoteQueue) Consume(c *queue.Consumer) error {
 	if h.gone.Load() {
 		return queue.ErrGone
@@ -134,7 +136,8 @@ func (h *remoteQueue) Consume(c *queue.Consumer) error {
 	}
 	k := &remoteConsumer{s: s, h: h, c: c}
 	question := &call{s: s, h: h, give: make(chan *peerv1.Reply, 1)}
-	question.early = func(r *peerv1.Reply) { // the end of the queue may be the next thing that comes
+	// This runs on the reader, because the next event may already cancel the consumer.
+	question.early = func(r *peerv1.Reply) {
 		if r.Failure == peerv1.Failure_FAILURE_NONE {
 			if c.Returning {
 				c.Void = h.voidOf(c, r)
@@ -161,7 +164,7 @@ func (h *remoteQueue) Consume(c *queue.Consumer) error {
 	_, err := s.wait(question)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.began { // the leader has it, or it has got something: it is told of the end if there was one
+	if k.began { // attached; if it has ended since, its receiver was notified
 		if !k.ended {
 			k.watchShared(m.SharedPrefetch)
 		}
@@ -176,19 +179,19 @@ func (h *remoteQueue) Consume(c *queue.Consumer) error {
 	case h.gone.Load():
 		return queue.ErrGone
 	}
-	return queue.ErrUnavailable // the queue has left that node before the answer came, or the client has cancelled c
+	return queue.ErrUnavailable // the queue moved before the reply, or the client cancelled c
 }
 
 // Cancel implements queue.Handle.
 func (h *remoteQueue) Cancel(c *queue.Consumer) {
 	s := h.on
 	if s == nil {
-		return // the end of the link has ended c
+		return // c was never attached
 	}
 	s.mu.Lock()
 	if s.ended {
 		s.mu.Unlock()
-		<-s.over // c may be getting something yet
+		<-s.over // a delivery to c may be in progress
 		return
 	}
 	k := s.consumerOf(h, c)
@@ -202,7 +205,7 @@ func (h *remoteQueue) Cancel(c *queue.Consumer) {
 		return
 	}
 	_, _ = s.wait(question)
-	k.detach() // unless the answer has come
+	k.detach() // in case there was no reply
 }
 
 // Wake implements queue.Handle.
@@ -236,8 +239,8 @@ func (h *remoteQueue) Get(noAck bool) (piece queue.Piece, remaining int, ok bool
 	return piece, int(r.Count), ok, nil
 }
 
-// lost reports whether the link has ended. The queue has back what came over it and needs an acknowledgement, and others may have had it
-// since: the client must not get it now.
+// lost reports whether the link has ended. Its unsettled deliveries are requeued then and may have
+// reached other consumers, so the client must not receive them.
 func (s *clientLink) lost() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -247,7 +250,7 @@ func (s *clientLink) lost() bool {
 // fetch asks the leader for a message.
 func (h *remoteQueue) fetch(noAck bool) (*clientLink, *peerv1.Reply, error) {
 	return h.ask(&peerv1.Call{Method: peerv1.Method_METHOD_GET, NoAck: noAck}, func(s *clientLink, r *peerv1.Reply) {
-		h.giveBack(s, r, noAck) // the caller does not wait for it any more
+		h.giveBack(s, r, noAck) // the caller has timed out
 	})
 }
 
@@ -304,7 +307,7 @@ func (h *remoteQueue) Status() (queue.Status, error) {
 func (h *remoteQueue) PrepareDelete(ifUnused, ifEmpty bool) (int, error) {
 	m := &peerv1.Call{Method: peerv1.Method_METHOD_PREPARE_DELETE, IfUnused: ifUnused, IfEmpty: ifEmpty}
 	_, r, err := h.ask(m, func(s *clientLink, r *peerv1.Reply) {
-		if r.Failure == peerv1.Failure_FAILURE_NONE { // the caller will not delete it
+		if r.Failure == peerv1.Failure_FAILURE_NONE { // the caller has timed out
 			s.signal(h, peerv1.SignalKind_SIGNAL_KIND_RESUME)
 		}
 	})
@@ -321,7 +324,8 @@ func (h *remoteQueue) Resume() {
 	}
 }
 
-// Drop implements queue.Handle: the handle is that of a deleted queue from now on. The leader drops the queue by itself.
+// Drop implements queue.Handle. It marks the proxy as deleted. The leader learns of the deletion
+// from the metadata.
 func (h *remoteQueue) Drop() {
 	if h.gone.Swap(true) {
 		return
@@ -332,7 +336,8 @@ func (h *remoteQueue) Drop() {
 	}
 }
 
-// drop answers everything that waits for the queue of h. What is in line is answered when its turn comes.
+// drop answers the sent operations of h and cancels its consumers. Queued operations are answered
+// later.
 func (s *clientLink) drop(h *remoteQueue) {
 	var publications []answered
 	var calls []*call
@@ -371,7 +376,7 @@ func (s *clientLink) drop(h *remoteQueue) {
 	s.signal(h, peerv1.SignalKind_SIGNAL_KIND_FORGET)
 }
 
-// consumer returns c as the leader gets it.
+// consumer returns the wire form of c.
 func (h *remoteQueue) consumer(id uint64, c *queue.Consumer) *peerv1.Consumer {
 	m := &peerv1.Consumer{Id: id, Tag: c.Tag, NoAck: c.NoAck, Exclusive: c.Exclusive, Priority: c.Priority,
 		Prefetch: uint32(min(max(c.Prefetch, 0), math.MaxInt32)), SharedPrefetch: c.Shared.Limit()}
@@ -381,7 +386,7 @@ func (h *remoteQueue) consumer(id uint64, c *queue.Consumer) *peerv1.Consumer {
 	return m
 }
 
-// Claim implements session.Leader.
+// Claim implements handle.Leader.
 func (h *remoteQueue) Claim(held []queue.Range) (void, taken []queue.Range, err error) {
 	if h.isProtocol1() {
 		return held, held, nil
@@ -394,7 +399,7 @@ func (h *remoteQueue) Claim(held []queue.Range) (void, taken []queue.Range, err 
 	return rangesOf(r.Void), rangesOf(r.Taken), nil
 }
 
-// Greet implements session.Greeter.
+// Greet implements handle.Greeter.
 func (h Queue) Greet() (engineID uint64, err error) {
 	if h.isProtocol1() {
 		return rand.Uint64() | 1, nil
@@ -404,7 +409,7 @@ func (h Queue) Greet() (engineID uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if r.Lineage == 0 { // a replicated engine, whose node is about to learn that the queue is a classic one
+	if r.Lineage == 0 { // still a quorum queue there: that node's metadata lags
 		return 0, queue.ErrUnavailable
 	}
 	h.epoch.Store(r.Reign)

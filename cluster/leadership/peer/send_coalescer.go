@@ -2,41 +2,43 @@ package peer
 
 import "time"
 
-// sendCoalescer lets the small things that clients send in a steady flow go over a link a few at a time: two publications with the settlements
-// that come between them. Each message of a link wakes up the other node, and often this one again, which at moderate rates is most of what a
-// remote queue costs.
+// sendCoalescer delays small operations in a steady flow, so that two publications and the
+// settlements between them share a frame. Each frame wakes the other node, and often this one
+// again, which at moderate rates is most of the cost of a remote queue.
 //
-// Something waits only if it and what came before followed each other quickly, and for coalesceTime at most. When that is not enough the flow
-// is not what it seemed: perhaps a client that sends when it has an answer. Then nothing waits for a while, and longer each time.
+// An operation waits only after a run of closely spaced ones, and for at most coalesceTime. If the
+// wait times out, the client may be waiting for a response before it sends more. Coalescing is then
+// suspended, with exponential backoff.
 //
-// The link's mu guards all of it.
+// clientLink.mu guards it.
 type sendCoalescer struct {
-	waits bool        // what is pending
+	waits bool        // the pending operations are being delayed
 	timer *time.Timer // ends the wait
 
-	last  time.Time // when something came
-	quick int       // things that followed each other quickly
+	last  time.Time // arrival of the last operation
+	quick int       // length of the current run of closely spaced operations
 	pause time.Duration
-	until time.Time // the end of the pause
+	until time.Time // coalescing is suspended until then
 }
 
 const (
-	// coalesceGap is the longest time between two things that follow each other quickly, and so about the most that one waits in a steady flow.
+	// coalesceGap is the largest gap between closely spaced operations, and so about the longest
+	// delay in a steady flow.
 	coalesceGap = 500 * time.Microsecond
-	// coalesceTime bounds the wait for what does not come.
+	// coalesceTime bounds the delay if no further operation arrives.
 	coalesceTime = time.Millisecond
-	// minQuick is how many must have followed each other quickly before one waits.
+	// minQuick is the length of the run after which coalescing starts.
 	minQuick = 16
-	// maxTogether bounds how many things wait for each other.
+	// maxTogether bounds the operations that are coalesced into one frame.
 	maxTogether = 4
-	// minPause and maxPause bound the time in which nothing waits.
+	// minPause and maxPause bound the backoff.
 	minPause, maxPause = 10 * time.Millisecond, time.Second
 )
 
-// writeSoon is writeNow for something small that a client has sent, which may wait for more.
+// writeSoon is writeNow for a small operation, which may be delayed for coalescing.
 func (s *clientLink) writeSoon() bool { return s.coalesce() || s.writeNow() }
 
-// coalesce is called when something small has come from a client. It returns true if what is pending waits.
+// coalesce records a small operation and reports whether the pending ones should be delayed.
 func (s *clientLink) coalesce() bool {
 	now := time.Now()
 	s.mu.Lock()
@@ -64,8 +66,8 @@ func (s *clientLink) coalesce() bool {
 	return true
 }
 
-// canWait reports whether list can wait for more: there is something, but so little that the other node's reader may take it together with as
-// much, and no client waits for any of it in particular.
+// canWait reports whether list may be delayed. No client may be waiting for an answer to it, and it
+// must be so small that the other node's reader can handle twice as much inline.
 func canWait(list []queuedOperation) bool {
 	publications, size := 0, 0
 	for i := range list {
@@ -82,7 +84,7 @@ func canWait(list []queuedOperation) bool {
 	return len(list) > 0 && len(list) < maxTogether && publications < 2 && size <= littleInput/2
 }
 
-// stopCoalescing ends a wait in vain.
+// stopCoalescing handles a wait that has timed out.
 func (s *clientLink) stopCoalescing() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

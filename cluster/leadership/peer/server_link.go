@@ -15,7 +15,7 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// serverLink is a link of another node to this one.
+// serverLink is the server side of one connection.
 type serverLink struct {
 	svc      *Service
 	node     string
@@ -24,23 +24,24 @@ type serverLink struct {
 	out      *eventOutbox
 	ctx      context.Context // ends with the link
 	stop     context.CancelFunc
-	over     chan struct{} // closed when nothing is left of the link
+	over     chan struct{} // closed after the link is cleaned up
 	heard    atomic.Bool
-	calls    atomic.Int32 // under way
+	calls    atomic.Int32 // calls in flight
 	onWay    atomic.Int64 // bytes delivered and not credited
 
 	// reading is held while a request is handled.
 	reading sync.Mutex
-	asm     assembler // reading
+	asm     assembler // guarded by reading
 
-	mu       sync.Mutex // guards what follows; no queue is called with it held
-	ended    bool       // nothing new may begin
+	mu       sync.Mutex // guards the fields below; no queue is called with it held
+	ended    bool       // no new operation may start
 	subs     map[uint64]*subscription
 	gets     map[uint64][]*fetched // by queue
 	prepared map[uint64]queue.Handle
 }
 
-// fetched is the messages of Get that are not settled, of one engine: the queue may have been away since, and have another one.
+// fetched holds the unsettled gets and claims from one engine. A queue that has moved away and back
+// can have several.
 type fetched struct {
 	h   queue.Handle
 	set offsets.Set
@@ -54,12 +55,13 @@ func newServerLink(v *Service, node string, version uint32, stream *stream) *ser
 	return s
 }
 
-// serve runs the link until the stream breaks or it is stopped, and then gives back to the queues what is not settled.
+// serve runs the link until the connection breaks or stop is called. It then requeues the unsettled
+// deliveries.
 func (s *serverLink) serve() error {
 	defer s.stop()
 	s.out.push(outgoing{event: &peerv1.Event{Welcome: &peerv1.Welcome{Protocol: s.protocol}}})
 	failed := make(chan error, 2)
-	s.svc.work.Go(func() { failed <- s.read() }) // ends when this function's caller has returned
+	s.svc.work.Go(func() { failed <- s.read() }) // ends when the connection is closed
 	s.svc.work.Go(func() { failed <- s.out.write() })
 	err := watch(s.ctx, s.svc.opts.LinkTimeout, failed, &s.heard, &s.out.spoke, s.out.requestWrite)
 	s.stop()
@@ -73,7 +75,7 @@ func (s *serverLink) serve() error {
 	return err
 }
 
-// giveBack ends consumers and deletions, and requeues what is not settled.
+// giveBack aborts prepared deletions, cancels consumers and requeues unsettled deliveries.
 func (s *serverLink) giveBack() {
 	s.mu.Lock()
 	subs, gets, prepared := s.subs, s.gets, s.prepared
@@ -119,7 +121,7 @@ func (s *serverLink) read() error {
 	}
 }
 
-// handle carries out the operations of m. With little the reader has time to run a queue.
+// handle executes the operations of m. If m is small, the reader may run the queues inline.
 func (s *serverLink) handle(m *peerv1.LinkRequest, little bool) error {
 	s.reading.Lock()
 	defer s.reading.Unlock()
@@ -137,7 +139,8 @@ func (s *serverLink) handle(m *peerv1.LinkRequest, little bool) error {
 	return nil
 }
 
-// inlineOperations is up to how many operations may be carried out by the reader, for as many queues: mostly it is one with its credit.
+// inlineOperations is the most operations in a frame for which the reader runs the queues inline. A
+// typical small frame has one operation and a credit.
 const inlineOperations = 4
 
 func (s *serverLink) operate(o *peerv1.Operation, inline bool) error {
@@ -192,7 +195,7 @@ func (s *serverLink) sub(id uint64) *subscription {
 	return s.subs[id]
 }
 
-// settle gives a settlement to the queue, as far as the deliveries came over this link and are not settled.
+// settle passes a settlement to the queue, limited to the unsettled deliveries of this link.
 func (s *serverLink) settle(m *peerv1.Settle, inline bool) {
 	var done func()
 	var fail func(error)
@@ -205,7 +208,7 @@ func (s *serverLink) settle(m *peerv1.Settle, inline bool) {
 	v := &queue.Settlement{Outcome: queue.Outcome(m.Outcome), Ranges: rangesOf(m.Ranges), Done: done, Failed: fail,
 		Inline: inline}
 	if v.Outcome > queue.Abandon {
-		v.Outcome = queue.Requeue // of a version to come
+		v.Outcome = queue.Requeue // an outcome of a later release
 	}
 	if len(v.Ranges) == 0 && done != nil {
 		s.askDurable(m, v)
@@ -224,13 +227,14 @@ func (s *serverLink) settle(m *peerv1.Settle, inline bool) {
 	settleParts(v, parts)
 }
 
-// part is deliveries of one engine.
+// part is the share of a settlement that belongs to one engine.
 type part struct {
 	h      queue.Handle
 	ranges []queue.Range
 }
 
-// takeFetched takes messages of Get as settled, and returns those that it finds.
+// takeFetched removes ranges from the unsettled gets of a queue. It returns those it found, both by
+// engine and as one list.
 func (s *serverLink) takeFetched(id uint64, ranges []queue.Range) (parts []part, found []queue.Range) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -250,7 +254,7 @@ func (s *serverLink) takeFetched(id uint64, ranges []queue.Range) (parts []part,
 	return parts, found
 }
 
-// settleParts gives each engine its part of v, whose Done is called when all are done.
+// settleParts sends each engine its part of v, and calls v.Done when all have answered.
 func settleParts(v *queue.Settlement, parts []part) {
 	if len(parts) == 1 {
 		v.Handle, v.Ranges = parts[0].h, parts[0].ranges
@@ -274,7 +278,7 @@ func settleParts(v *queue.Settlement, parts []part) {
 	all.Done()
 }
 
-// failUnlessAll says that v has failed, if its Failed is set, when not all of its deliveries are found: the queue has the others back.
+// failUnlessAll fails v if found lacks some of its deliveries, which have been requeued.
 func failUnlessAll(v *queue.Settlement, found []queue.Range) {
 	if v.Failed != nil && count(found) < count(v.Ranges) {
 		v.Failed(queue.ErrUnavailable)

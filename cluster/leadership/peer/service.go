@@ -15,28 +15,29 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// ServiceOptions make a Service. Queue must be set.
+// ServiceOptions configure a Service. Queue is required.
 type ServiceOptions struct {
 	// Queue returns the queue with this id if this node leads it, else nil. It must not block.
 	Queue func(id uint64) queue.Handle
-	// Await is Queue for another node that is about to use the queue: this one may be a moment behind with its metadata. It waits until the queue is
-	// there, or it is clear that it will not be, and then returns nil, or until ctx ends after AwaitTimeout. Nil stands for not waiting.
+	// Await is like Queue, but allows for this node's metadata lagging behind the caller's. It
+	// waits until this node leads the queue, returns nil once it is clear that it does not, and
+	// gives up when ctx ends. It may be nil.
 	Await func(ctx context.Context, id uint64) (queue.Handle, error)
-	// Session returns what clients of this node use a queue by, whoever leads it, and nil if there is none: for nodes of protocol 1. It must not block. Nil
-	// stands for Queue.
+	// Handle returns this node's handle for a queue, wherever it is led, or nil. It serves nodes
+	// that speak protocol 1, and must not block. The default is Queue.
 	Session func(id uint64) queue.Handle
-	// Settled returns when it is clear whether a queue stays that its last consumer has left, or ctx ends: the node that asks for its state is about
-	// to use it. Nil stands for not waiting.
+	// Settled waits until a pending auto-delete of the queue is decided, or ctx ends. It is called
+	// before a status request, whose sender is about to use the queue. It may be nil.
 	Settled func(ctx context.Context, id uint64)
-	// Applied returns how far this node is with the metadata. It goes with the end of consumers, for nodes of protocol 1. Nil stands for not known.
+	// Applied returns this node's applied metadata index, which protocol 1 needs when a consumer is
+	// cancelled. It may be nil.
 	Applied func() uint64
 	// OnNotice is called for each notice of another node, in order for each node. It must not block. It may be nil.
 	OnNotice func(node string, n *peerv1.Notice)
 	Logger   *slog.Logger
-	// LinkTimeout is as Options.LinkTimeout.
+	// LinkTimeout is the same as Options.LinkTimeout.
 	LinkTimeout time.Duration
-	// AwaitTimeout bounds how long other nodes wait for a queue that this one does not lead yet; 0 stands for 8 seconds, within which the cluster should
-	// have a new leader of its metadata.
+	// AwaitTimeout bounds Await. The default of 8 seconds leaves time to elect a metadata leader.
 	AwaitTimeout time.Duration
 }
 
@@ -52,7 +53,7 @@ type Service struct {
 	mu     sync.Mutex
 	links  map[string]*serverLink // by node
 	closed bool
-	work   sync.WaitGroup // links and what they started
+	work   sync.WaitGroup // counts links and their goroutines
 }
 
 // NewService returns a Service.
@@ -77,7 +78,7 @@ func NewService(o ServiceOptions) *Service {
 	return v
 }
 
-// Stop begins what Close does, and does not wait.
+// Stop is Close without waiting.
 func (v *Service) Stop() {
 	v.mu.Lock()
 	v.closed = true
@@ -85,15 +86,15 @@ func (v *Service) Stop() {
 	v.cancel()
 }
 
-// Close ends all links. It returns when what was delivered over them is requeued and nothing of the Service runs any more. Call it
-// before the queues are stopped.
+// Close closes all links. It waits until their deliveries are requeued and their goroutines have
+// ended. Call it before the queues are stopped.
 func (v *Service) Close() {
 	v.Stop()
 	v.work.Wait()
 }
 
-// Notify sends n, which must not be changed afterwards, to the Links of node. It does not wait. It returns false when n is dropped
-// because node has no link to this one or too much is waiting.
+// Notify sends n to the Links of node without blocking. The caller must not modify n afterwards. It
+// returns false if n is dropped because node's link is down or congested.
 func (v *Service) Notify(node string, n *peerv1.Notice) bool {
 	v.mu.Lock()
 	s := v.links[node]
@@ -101,7 +102,8 @@ func (v *Service) Notify(node string, n *peerv1.Notice) bool {
 	return s != nil && s.out.notify(n)
 }
 
-// Left forgets what other nodes have got from e, the engine of a queue that has another leader: they claim it there.
+// Left forgets the unsettled gets from engine e after its queue has moved. The other nodes claim
+// them from the new leader.
 func (v *Service) Left(id uint64, e *queue.Queue) {
 	v.mu.Lock()
 	links := slices.Collect(maps.Values(v.links))
@@ -117,17 +119,17 @@ func (v *Service) Left(id uint64, e *queue.Queue) {
 	}
 }
 
-// Serves says whether node has a link to this one.
+// Serves reports whether node has a link to this one.
 func (v *Service) Serves(node string) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.links[node] != nil
 }
 
-// Serve serves the link of a node, over a connection that is proven to be the node's, until the link ends. The caller closes the
-// connection then. The error says why the link has ended.
+// Serve runs a link over c until it ends, and returns the reason. The caller must have
+// authenticated node, and closes c afterwards.
 func (v *Service) Serve(node string, c net.Conn) error {
-	// A caller that says nothing is cut off here.
+	// Disconnect a caller that does not send Hello in time.
 	patience := time.AfterFunc(v.opts.LinkTimeout, func() { _ = c.Close() })
 	stream := newStream(c)
 	m := &peerv1.LinkRequest{}
@@ -142,7 +144,7 @@ func (v *Service) Serve(node string, c net.Conn) error {
 	hello := m.Operations[0].Hello
 	version := min(hello.ProtocolMax, protocol)
 	if version < max(hello.ProtocolMin, oldestProtocol) {
-		// The caller sees from the welcome that it will not do.
+		// The Welcome lets the caller report the mismatch too.
 		err := stream.send(&peerv1.LinkResponse{Events: []*peerv1.Event{{Welcome: &peerv1.Welcome{Protocol: protocol}}}}, true)
 		return errors.Join(fmt.Errorf("%w: node %s speaks %d to %d, this node speaks %d to %d", errProtocol, node, hello.ProtocolMin,
 			hello.ProtocolMax, oldestProtocol, protocol), err)
@@ -169,7 +171,8 @@ var (
 	errGoingDown = errors.New("node is going down")
 )
 
-// begin makes the node's earlier link end, so that what was delivered over it is back in the queues, and counts the new one in work.
+// begin registers a new link and adds it to work. It stops the node's previous link and waits until
+// that link's deliveries are requeued.
 func (v *Service) begin(node string, version uint32, stream *stream) (*serverLink, error) {
 	s := newServerLink(v, node, version, stream)
 	v.mu.Lock()

@@ -23,7 +23,7 @@ func (b *subscription) Recall(done func()) bool {
 	return true
 }
 
-// endRecall tells the queue that nothing more comes back. mu is held.
+// endRecall tells the queue that the recall in flight, if any, is complete. mu is held.
 func (b *subscription) endRecall() {
 	if b.recall != nil {
 		b.recall()
@@ -31,7 +31,8 @@ func (b *subscription) endRecall() {
 	}
 }
 
-// recall returns at once what the receiver has refused, and then answers the leader.
+// recall returns the buffered deliveries without waiting for stallTime, and then answers the
+// leader.
 func (c *remoteConsumer) recall() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -44,7 +45,8 @@ func (c *remoteConsumer) recall() {
 	}
 }
 
-// watchShared keeps the leader, which has attached c with the limit told, up to date. mu is held.
+// watchShared sends the leader every change of the limit. told is the limit that c was attached
+// with. mu is held.
 func (c *remoteConsumer) watchShared(told uint32) {
 	tell := func() {
 		if limit := c.c.Shared.Limit(); limit != told {

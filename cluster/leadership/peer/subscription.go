@@ -8,8 +8,8 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// subscription is a consumer of another node, as the queue sees it. It is the receiver of its queue.Consumer: it takes what the
-// window allows and sends it on.
+// subscription is the server side of a consumer. It is the queue's Receiver: it accepts deliveries
+// while the window allows and sends them over the link.
 type subscription struct {
 	s  *serverLink
 	h  queue.Handle
@@ -18,26 +18,27 @@ type subscription struct {
 	// shared is what c.Shared points to.
 	shared queue.SharedPrefetch
 
-	crowding bool // it is in the outbox's list of that name; guarded by the outbox's mu
+	crowding bool // listed in eventOutbox.throttled; guarded by eventOutbox.mu
 
-	mu       sync.Mutex // nothing but the outbox and recall is called with it held
+	mu       sync.Mutex // only the outbox and recall are called with it held
 	reserved int        // granted to the queue and not delivered
-	messages int        // on their way, or kept by the other node
+	messages int        // in flight, or buffered on the other node
 	bytes    int64
 	blocked  bool // the queue waits for Wake
 	paused   bool
-	owed     bool        // the answer to pause, once nothing is reserved
-	unwanted bool        // it is being cancelled
-	detached bool        // cancelled: it is forgotten with its last delivery
-	gone     bool        // the queue is
-	ended    bool        // nothing more may come
+	owed     bool        // Paused must be sent once reserved is zero
+	unwanted bool        // cancel has started
+	detached bool        // cancel is done; remove it when out is empty
+	gone     bool        // the engine has ended
+	ended    bool        // accepts no more deliveries
 	out      offsets.Set // delivered and not settled
 	recall   func()      // ends the recall in flight, nil if there is none
 }
 
 var _ queue.ActivityReceiver = (*subscription)(nil)
 
-// consume attaches a consumer of the other node. It returns what of the deliveries that this has from before cannot be settled any more.
+// consume attaches a consumer of the other node. It returns the part of m.Held that can no longer
+// be settled.
 func (s *serverLink) consume(h queue.Handle, m *peerv1.Consumer) (void []uint64, err error) {
 	if m == nil {
 		return nil, queue.ErrUnavailable
@@ -61,7 +62,8 @@ func (s *serverLink) consume(h queue.Handle, m *peerv1.Consumer) (void []uint64,
 	return appendRanges(nil, sub.c.Void), sub.attached()
 }
 
-// holds notes what the client has from before, but for what is void: that may have been delivered anew by now.
+// addHeld tracks the deliveries that a returning consumer still holds. It does not remove the void
+// ones from out, because they may have been redelivered to it already.
 func (b *subscription) holds() {
 	var held offsets.Set
 	for _, r := range b.c.Held {
@@ -75,7 +77,7 @@ func (b *subscription) holds() {
 	}
 }
 
-// attached is called when the queue has taken the consumer. Meanwhile it may have ended, or been cancelled, or the queue gone.
+// attached checks, after a successful Consume, whether the consumer or the queue ended meanwhile.
 func (b *subscription) attached() error {
 	b.mu.Lock()
 	ended, gone := b.ended || b.unwanted, b.gone
@@ -83,7 +85,7 @@ func (b *subscription) attached() error {
 	switch {
 	case gone:
 		return queue.ErrGone
-	case ended: // there may have been nothing to cancel yet
+	case ended: // the earlier Cancel may have come before Consume
 		b.end()
 		return errEnded
 	}
@@ -91,7 +93,7 @@ func (b *subscription) attached() error {
 }
 
 func newSubscription(s *serverLink, h queue.Handle, m *peerv1.Consumer) *subscription {
-	_, own := h.(claimer) // else a session, which is to keep account of what the consumer has
+	_, own := h.(claimer) // otherwise h is a handle, which must track the deliveries
 	sub := &subscription{s: s, h: h, id: m.Id}
 	sub.c = queue.Consumer{Tag: m.Tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: m.Priority, Prefetch: int(m.Prefetch),
 		Receiver: sub, Tracked: own, Shared: &sub.shared}
@@ -107,7 +109,7 @@ func (s *serverLink) remove(sub *subscription) {
 	s.mu.Unlock()
 }
 
-// room returns how many more messages may come, as far as that depends on what is on its way. mu is held.
+// room returns how many more messages the window allows. mu is held.
 func (b *subscription) room() int {
 	limit := int64(windowBytes)
 	if b.s.onWay.Load() > manyBytes {
@@ -161,10 +163,10 @@ func (b *subscription) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	b.quiet()
 }
 
-// Flush implements queue.Receiver. Deliver has done it.
+// Flush implements queue.Receiver. It is a no-op, because Deliver has requested the write.
 func (b *subscription) Flush(*queue.Consumer, bool) {}
 
-// quiet sends what has to come behind everything that is on its way, if nothing is reserved. mu is held.
+// answerPause sends Paused if it is due and no reserved delivery can follow it. mu is held.
 func (b *subscription) quiet() {
 	if b.reserved > 0 {
 		return
@@ -175,8 +177,9 @@ func (b *subscription) quiet() {
 	}
 }
 
-// Cancelled implements queue.Receiver: the queue is deleted, or has another leader. The other node may settle what it has until it knows, and abandons the
-// consumer then: a queue that is deleted takes that as done, and one with another leader says that it failed.
+// Cancelled implements queue.Receiver: the queue is deleted or has another leader. The subscription
+// stays until the other node abandons it, because settlements may be in flight. They succeed on a
+// deleted queue and fail on one that has moved.
 func (b *subscription) Cancelled(*queue.Consumer) {
 	b.mu.Lock()
 	b.gone, b.ended = true, true
@@ -190,14 +193,15 @@ func (b *subscription) ActivityChanged(_ *queue.Consumer, now queue.Activity) {
 	b.s.out.push(outgoing{event: &peerv1.Event{Turn: &peerv1.Turn{Consumer: b.id, Active: now == queue.SingleActive}}, key: b.h.ID()})
 }
 
-// forgetWay takes what is on its way out of the link's sum. mu is held.
+// clearInFlight subtracts the subscription's bytes from the link's total and ends any recall. mu is
+// held.
 func (b *subscription) forgetWay() {
 	b.s.onWay.Add(-b.bytes)
 	b.bytes, b.messages = 0, 0
 	b.endRecall()
 }
 
-// credit notes that the receiver has taken messages.
+// credit refills the window.
 func (b *subscription) credit(messages int, bytes int64) {
 	b.mu.Lock()
 	bytes = min(bytes, b.bytes)
@@ -207,7 +211,7 @@ func (b *subscription) credit(messages int, bytes int64) {
 	b.unblockLocked()
 }
 
-// unblock has the queue ask again if it waits and there is room.
+// unblock wakes the queue if it is waiting and the window has room.
 func (b *subscription) unblock() {
 	b.mu.Lock()
 	b.unblockLocked()
@@ -225,7 +229,7 @@ func (b *subscription) unblockLocked() {
 	}
 }
 
-// pause lets nothing more come, and answers when nothing is on its way to the outbox any more.
+// pause stops deliveries, and answers once the reserved ones are in the outbox.
 func (b *subscription) pause() {
 	b.mu.Lock()
 	b.paused, b.owed = true, true
@@ -240,7 +244,7 @@ func (b *subscription) pull() {
 	b.unblockLocked()
 }
 
-// settle gives a settlement to the queue, as far as the deliveries are not settled.
+// settle passes a settlement to the queue, limited to the subscription's unsettled deliveries.
 func (b *subscription) settle(v *queue.Settlement) {
 	b.mu.Lock()
 	found := b.out.Remove(v.Ranges)
@@ -258,7 +262,7 @@ func (b *subscription) settle(v *queue.Settlement) {
 	}
 }
 
-// cancel detaches the consumer; what is delivered stays so. For lost see queue.Consumer.
+// cancel detaches the consumer. Its deliveries can still be settled. For lost, see queue.Consumer.
 func (b *subscription) cancel(lost bool) {
 	b.mu.Lock()
 	b.unwanted = true
@@ -275,7 +279,7 @@ func (b *subscription) cancel(lost bool) {
 	}
 }
 
-// end detaches the consumer, as the link is lost, and requeues what is not settled. It may be called again.
+// end detaches the consumer as lost and requeues its unsettled deliveries. It is idempotent.
 func (b *subscription) end() {
 	b.mu.Lock()
 	b.ended = true

@@ -8,22 +8,23 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// operationWriter turns queued operations into messages of the stream. It is used by the goroutine that holds turn.
+// operationWriter encodes and sends queued operations. mu guards it.
 type operationWriter struct {
 	s    *clientLink
 	turn sync.Mutex
 	seq  interleaver[*peerv1.Operation]
-	id   uint64 // of the last publication
+	id   uint64 // last id assigned to a publication
 
-	list      []queuedOperation // taken, and not sent from at on
+	list      []queuedOperation // taken from the link; list[at:] is not encoded yet
 	at        int
-	crediting []*remoteConsumer // taken
+	crediting []*remoteConsumer // taken from the link
 
-	// The message in the making:
+	// The frame under construction.
 	ops    []keyedOp
 	drafts []*draft
-	last   map[*remoteQueue]lastOp // what came last for each handle, as long as something can be joined to it
-	out    []*peerv1.Operation
+	// each proxy's last operation, while others can be merged into it
+	last map[*remoteQueue]lastOp
+	out  []*peerv1.Operation
 }
 
 type keyedOp struct {
@@ -53,7 +54,7 @@ func newOperationWriter(s *clientLink) *operationWriter {
 	return w
 }
 
-// write sends what is pending until done is closed or the stream breaks.
+// write is the writer's loop. It runs until done is closed or the connection breaks.
 func (s *clientLink) write(done <-chan struct{}) error {
 	for {
 		select {
@@ -76,7 +77,8 @@ func (s *clientLink) write(done <-chan struct{}) error {
 	}
 }
 
-// writeNow sends what is pending without waiting. It returns false when it leaves something to write, or another goroutine writes.
+// writeNow sends what is pending without blocking. It returns false if data is left or another
+// goroutine is writing.
 func (s *clientLink) writeNow() bool {
 	if s.stream.direct == nil || !s.writer.turn.TryLock() {
 		return false
@@ -88,12 +90,13 @@ func (s *clientLink) writeNow() bool {
 	return s.writer.next(false) == nil && !s.writer.more()
 }
 
-// more reports whether something that was taken is not sent.
+// more reports whether the writer holds unsent data.
 func (w *operationWriter) more() bool {
 	return w.at < len(w.list) || len(w.seq.late) > 0 || len(w.s.stream.rest) > 0
 }
 
-// next sends about batchBytes of what is pending. After an error nothing more can be sent, and what was taken is answered.
+// next sends about batchBytes of the pending operations. An error is final, and fails the
+// operations that the writer holds.
 func (w *operationWriter) next(wait bool) error {
 	w.take()
 	w.credit()
@@ -103,7 +106,7 @@ func (w *operationWriter) next(wait bool) error {
 		return errEnded
 	}
 	if len(w.ops)+len(w.seq.late) == 0 && w.s.spoke.Load() {
-		return w.s.stream.finish() // another goroutine has sent what there was; this node need not say that it is alive
+		return w.s.stream.finish() // already sent by another goroutine; no heartbeat is due
 	}
 	err := w.send(wait)
 	if err != nil {
@@ -112,10 +115,10 @@ func (w *operationWriter) next(wait bool) error {
 	return err
 }
 
-// keptEntries bounds the memory that is kept for entries.
+// keptEntries is the largest capacity at which a list of pending items is reused.
 const keptEntries = 4096
 
-// take takes all credit that there is to give, and all that is pending when what was taken before is used up.
+// take collects the consumers with credit, and refills list if it is exhausted.
 func (w *operationWriter) take() {
 	used := w.at == len(w.list)
 	next := w.list[:0]
@@ -135,10 +138,10 @@ func (w *operationWriter) take() {
 	w.crediting, w.s.crediting = w.s.crediting, credits
 }
 
-// credit makes operations of what consumers have taken. Their order does not matter.
+// credit encodes the consumers' credit. Its order does not matter.
 func (w *operationWriter) credit() {
 	for i, c := range w.crediting {
-		c.crediting.Store(false) // before the figures are read, so that none is forgotten
+		c.crediting.Store(false) // before reading the counters, so that no credit is missed
 		if op := c.creditTaken(); op != nil {
 			w.ops = append(w.ops, keyedOp{op, c.h.id, settleBytes})
 		}
@@ -147,7 +150,7 @@ func (w *operationWriter) credit() {
 	w.crediting = w.crediting[:0]
 }
 
-// abort answers what was taken and not registered.
+// abort fails the operations that the writer holds and has not registered.
 func (w *operationWriter) abort() {
 	for i := range w.drafts {
 		if d := w.drafts[i]; d != nil {
@@ -160,7 +163,7 @@ func (w *operationWriter) abort() {
 	w.drafts, w.list, w.at = nil, nil, 0
 }
 
-// encode makes about batchBytes of entries into operations.
+// encode turns about batchBytes of list into wire operations.
 func (w *operationWriter) encode() {
 	size := 0
 	for ; w.at < len(w.list) && size < batchBytes; w.at++ {
@@ -198,7 +201,7 @@ func (w *operationWriter) publish(h *remoteQueue, p *queue.Publication) int {
 	return size
 }
 
-// settleBytes is about what a settlement takes.
+// settleBytes estimates the encoded size of a settlement.
 const settleBytes = 32
 
 func (w *operationWriter) settle(e *queuedOperation) int {
@@ -273,7 +276,7 @@ func (w *operationWriter) send(wait bool) error {
 	drafts := w.drafts
 	w.drafts = w.drafts[:0]
 	if len(w.seq.late) > 0 {
-		clear(drafts) // the garbage collector takes what is late
+		clear(drafts) // deferred operations still use their records, so do not recycle them
 		drafts = nil
 		w.out = w.seq.round(w.out)
 	}

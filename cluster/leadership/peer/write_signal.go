@@ -2,13 +2,13 @@ package peer
 
 import "sync/atomic"
 
-// writeSignal wakes the writer of a link. A goroutine that is about to give the writer a little work can hold the signal meanwhile, and write
-// by itself afterwards, which costs less than waking up another goroutine.
+// writeSignal wakes the writer of a link. A goroutine that is about to queue a small amount of work
+// can hold the signal and then write by itself, which is cheaper than a wake-up.
 //
-// No request is lost: request looks at held again after it has set due. Either the signal is not held any more, and it wakes the writer, or a
-// release is still to come, which sees due.
+// No request is lost, because request checks held again after setting due. Either the signal is no
+// longer held and request wakes the writer, or a later release sees due.
 type writeSignal struct {
-	wake chan struct{} // holds one when there is something to write
+	wake chan struct{} // capacity 1
 	held atomic.Int32
 	due  atomic.Bool // a write was requested while it was held
 }
@@ -27,7 +27,8 @@ func (w *writeSignal) request() {
 
 func (w *writeSignal) hold() { w.held.Add(1) }
 
-// release ends hold and has write called, which returns false if it leaves something for the writer, if a write was requested.
+// release undoes hold. If a write was requested it calls write, and wakes the writer if that
+// returns false.
 func (w *writeSignal) release(write func() bool) {
 	w.held.Add(-1)
 	if w.due.Swap(false) && !write() {
@@ -35,5 +36,5 @@ func (w *writeSignal) release(write func() bool) {
 	}
 }
 
-// littleInput is how many bytes of operations or events the reader of a link takes before it writes itself.
+// smallFrame is the largest frame, in bytes, for which a link's reader writes the response itself.
 const littleInput = 8 << 10
