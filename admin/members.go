@@ -53,7 +53,7 @@ func (a *api) membersHere(group uint64) (list []*adminv1.Member) {
 	for _, m := range members {
 		out := &adminv1.Member{Node: a.nodeName(m.Node), Voter: m.Voter}
 		if m.Known {
-			out.LagEntries, out.Lag, out.Level = &m.Lag.Entries, durationpb.New(m.Lag.Time), m.Lag.Level()
+			out.LagEntries, out.Lag, out.Level = &m.Lag.Entries, durationpb.New(m.Lag.Time), m.Lag.CaughtUp()
 		}
 		if opened && m.Node == self {
 			out.Role, out.Term, out.LastTerm = memberRoles[s.Role], s.Term, a.replicas().LastTerm(group)

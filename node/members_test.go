@@ -52,7 +52,7 @@ func (q *quorum) shown(i int) string {
 		}
 		if !m.Known {
 			text += "?"
-		} else if !m.Lag.Level() {
+		} else if !m.Lag.CaughtUp() {
 			text += fmt.Sprint("-", m.Lag.Entries)
 		}
 		list = append(list, text)

@@ -40,15 +40,15 @@ type arrivals struct {
 // arrival is one attempt to move a queue here.
 type arrival struct {
 	*queue.IncomingQueue
-	from    string
-	fromRun uint64
-	run     uint64    // this node's incarnation
-	name    uint64    // the sender's id for the attempt
-	still   time.Time // when the sender paused the queue
-	busy    bool      // a part is being received; finish cleans up if over is set
-	ready   bool      // the copy is complete
-	over    bool      // cancelled, or replaced by another attempt
-	taken   bool      // an engine owns the copy
+	from     string
+	fromRun  uint64
+	run      uint64    // this node's incarnation
+	name     uint64    // the sender's id for the attempt
+	pausedAt time.Time // when the sender paused the queue
+	busy     bool      // a part is being received; finish cleans up if over is set
+	ready    bool      // the copy is complete
+	over     bool      // cancelled, or replaced by another attempt
+	taken    bool      // an engine owns the copy
 }
 
 // arrivedLog is set in the log ids of queues that were copied here. No queue id has this bit.
@@ -249,7 +249,7 @@ func (s *arrivals) review(state *meta.State) {
 // Review cleans up after a metadata change. It deletes incoming copies of queues whose move can no
 // longer succeed in s, and does not block.
 func (l *Leaders) Review(s *meta.State) {
-	l.sessions.review()
+	l.handles.review()
 	l.arrivals.review(s)
 }
 
@@ -351,7 +351,7 @@ func receivePart(stream grpc.ClientStreamingServer[peerv1.ReceiveRequest, peerv1
 		case r.GetEnd() != nil:
 			e := r.GetEnd()
 			moved.Redelivered, moved.Mark, moved.Unacked, moved.Used = e.GetRedelivered(), e.GetMark(), int(e.GetUnacked()), e.GetUsed()
-			moved.EngineID, a.still = e.GetLineage(), time.Now().Add(-time.Duration(e.GetHeld())*time.Millisecond)
+			moved.EngineID, a.pausedAt = e.GetLineage(), time.Now().Add(-time.Duration(e.GetHeld())*time.Millisecond)
 			moved.Sequences = e.GetStreams()
 			for s := e.GetSenders(); len(s) >= 3; s = s[3:] {
 				moved.Senders = append(moved.Senders, queue.MovedSender{Queue: s[0], Run: s[1], Taken: s[2]})

@@ -20,7 +20,7 @@ import (
 // convertPause is the polling interval while waiting for a group's leader.
 const convertPause = 50 * time.Millisecond
 
-var errGroupGone = lostNode("the group that it was to go to has lost its last queue meanwhile")
+var errGroupGone = errTryLater("the group that it was to go to has lost its last queue meanwhile")
 
 // Convert turns a classic queue into a quorum queue in group while clients keep using it, and waits
 // until that is done. It returns the errors of MoveQueue, with ErrCannotConvert in place of
@@ -29,7 +29,7 @@ func (l *Leaders) Convert(ctx context.Context, vhost, name string, group uint64)
 	if err := l.upToDate(ctx); err != nil {
 		return groups.Refuse(ErrCannotConvert, err)
 	}
-	return l.asLeader(ctx, ErrCannotConvert, vhost, name, func(q *meta.Queue) error {
+	return l.retryUntilLed(ctx, ErrCannotConvert, vhost, name, func(q *meta.Queue) error {
 		if q.Group != 0 {
 			return nil
 		}
@@ -54,7 +54,7 @@ func (l *Leaders) Convert(ctx context.Context, vhost, name string, group uint64)
 
 // retryUntilLed calls do with the queue's current definition for as long as it returns errNotLed.
 // Refusals wrap what.
-func (l *Leaders) asLeader(ctx context.Context, what error, vhost, name string, do func(q *meta.Queue) error) error {
+func (l *Leaders) retryUntilLed(ctx context.Context, what error, vhost, name string, do func(q *meta.Queue) error) error {
 	for {
 		q := l.cluster.State().AnyQueue(vhost, name)
 		if q == nil {
@@ -80,7 +80,7 @@ func (l *Leaders) convertHere(ctx context.Context, id, group uint64) error {
 	if q.Exclusive || !q.Durable || q.AutoDelete {
 		return errCannotMove("only a durable queue that is neither exclusive nor deleted by itself can be a quorum queue")
 	}
-	return l.away(ctx, e, func(work context.Context) error {
+	return l.runHandoff(ctx, e, func(work context.Context) error {
 		r, done := l.replicas.Admit(group, id)
 		if r == nil {
 			return errNotLed
@@ -100,7 +100,7 @@ func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue,
 	noted := l.cluster.State().KnowsNotes()
 	to.KeepAll(noted)
 	d := e.queue.StartHandoff()
-	index, err := e.copyInto(ctx, d, to, func() { e.setDeparture(d) }, func() (uint64, error) {
+	index, err := e.copyInto(ctx, d, to, func() { e.setHandoff(d) }, func() (uint64, error) {
 		run := l.cluster.Run()
 		return l.commitMove(q, meta.ConvertQueue{ID: q.ID, From: run.Node, FromRun: run.Incarnation, Group: group, Attempt: q.Attempt,
 			Noted: noted, Store: q.Type == meta.TypeStore})
@@ -112,14 +112,14 @@ func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue,
 		e.queue.Stop()
 		return err
 	default:
-		e.setDeparture(nil)
+		e.setHandoff(nil)
 		d.Abort()
 		to.Abandon()
 		if errors.Is(err, replica.ErrSteppedDown) { // the copy is invalid, so start over
 			return errNotLed
 		}
 		l.log.Warn("queue was not converted", "vhost", q.VHost, "queue", q.Name, "error", err)
-		return stays(q, err)
+		return moveError(q, err)
 	}
 	select {
 	case <-e.left:
@@ -133,7 +133,7 @@ func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue,
 
 // copyInto copies the running queue to another log on this node. It pauses the queue for the last
 // round, calls paused, and finally calls commit to change the metadata.
-func (e *ledQueue) copyInto(ctx context.Context, d *queue.Handoff, to *queue.IncomingQueue, held func(), commit func() (uint64, error)) (index uint64, err error) {
+func (e *ledQueue) copyInto(ctx context.Context, d *queue.Handoff, to *queue.IncomingQueue, paused func(), commit func() (uint64, error)) (index uint64, err error) {
 	defer e.converted.Store(0)
 	send := func() (bytes int, err error) {
 		if err := d.Send(ctx, func(k *queue.MovedBlock) error {
@@ -158,7 +158,7 @@ func (e *ledQueue) copyInto(ctx context.Context, d *queue.Handoff, to *queue.Inc
 	if err := d.Hold(ctx); err != nil {
 		return 0, err
 	}
-	held()
+	paused()
 	if _, err := send(); err != nil {
 		return 0, err
 	}

@@ -6,7 +6,7 @@ import "sync"
 // handles of a deleted queue. That can wait for deliveries and publications in flight, which can
 // wait for another queue's engine, which cannot start while a metadata change is applied. Notifying
 // during the change could therefore deadlock.
-type endings struct {
+type deferredCalls struct {
 	mu      sync.Mutex
 	list    []func()
 	running bool // callAll is running
@@ -14,7 +14,7 @@ type endings struct {
 }
 
 // add schedules end after the functions added earlier. It does not block.
-func (e *endings) add(end func()) {
+func (e *deferredCalls) add(end func()) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.list = append(e.list, end)
@@ -25,7 +25,7 @@ func (e *endings) add(end func()) {
 }
 
 // callAll runs the functions in list until it is empty.
-func (e *endings) callAll() {
+func (e *deferredCalls) callAll() {
 	for {
 		e.mu.Lock()
 		list := e.list
@@ -42,4 +42,4 @@ func (e *endings) callAll() {
 }
 
 // wait waits until all functions have run. add must not be called any more.
-func (e *endings) wait() { e.calls.Wait() }
+func (e *deferredCalls) wait() { e.calls.Wait() }

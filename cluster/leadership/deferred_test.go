@@ -27,7 +27,7 @@ func TestChangeDuringPublication(t *testing.T) {
 	t.Parallel()
 	a, _, q := startPair(t)
 	leader := slowLeader{a.Engine(q.ID).Queue(), make(chan struct{}), make(chan struct{})}
-	u := a.Handle(q).(*used)
+	u := a.Handle(q).(*usedQueue)
 	u.Lead(leader, func() {})
 	published := make(chan struct{})
 	go func() {

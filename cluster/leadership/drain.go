@@ -146,7 +146,7 @@ func (l *Leaders) evacuateOnce(ctx context.Context, round int) (moved int, left 
 		}
 		err := context.Cause(ctx)
 		if err == nil {
-			err = l.sendOff(ctx, q.ID, round)
+			err = l.evacuateQueue(ctx, q.ID, round)
 		}
 		switch {
 		case err == nil:
@@ -160,7 +160,7 @@ func (l *Leaders) evacuateOnce(ctx context.Context, round int) (moved int, left 
 
 // evacuateQueue moves a queue to the node with the fewest queues in round 0, to the next one in
 // round 1, and so on.
-func (l *Leaders) sendOff(ctx context.Context, id uint64, round int) error {
+func (l *Leaders) evacuateQueue(ctx context.Context, id uint64, round int) error {
 	to := l.successors()
 	if len(to) == 0 {
 		return l.whyNoSuccessor()

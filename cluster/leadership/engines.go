@@ -24,12 +24,12 @@ type registry struct {
 
 // ledQueue is a queue that this node leads.
 type ledQueue struct {
-	def    *meta.Queue
-	engine Engine
-	queue  *queue.Queue  // engine.Queue()
-	since  uint64        // see source
-	still  time.Time     // see source
-	begun  chan struct{} // closed once the engine stops waiting for clients to re-attach
+	def      *meta.Queue
+	engine   Engine
+	queue    *queue.Queue  // engine.Queue()
+	since    uint64        // see source
+	pausedAt time.Time     // see source
+	begun    chan struct{} // closed once the engine stops waiting for clients to re-attach
 
 	// moving is held during a move or conversion. transfer is non-nil during a move.
 	moving   sync.Mutex
@@ -41,7 +41,7 @@ type ledQueue struct {
 	left chan struct{}
 	mu   sync.Mutex // guards handoff
 	// handoff is non-nil while the queue is paused for a move.
-	departure *queue.Handoff
+	handoff *queue.Handoff
 }
 
 // source describes the initial messages of an engine. The zero value is a new, empty queue.
@@ -49,7 +49,7 @@ type source struct {
 	log       uint64               // log id, or 0 to use the queue id
 	recovered *block.Recovered     // found in the log at startup
 	arrival   *queue.IncomingQueue // copied from the previous leader
-	still     time.Time            // when the previous leader paused the queue
+	pausedAt  time.Time            // when the previous leader paused the queue
 	since     uint64               // metadata index of the move here, or 0
 }
 
@@ -59,9 +59,9 @@ func (l *Leaders) Start(q *meta.Queue) {
 		return
 	}
 	l.start(q, source{})
-	if u := l.sessions.get(q.ID); u != nil && !u.Led() { // a client got the handle first
-		l.sessions.turns.Lock()
-		defer l.sessions.turns.Unlock()
+	if u := l.handles.get(q.ID); u != nil && !u.HasLeader() { // a client got the handle first
+		l.handles.leaderOrder.Lock()
+		defer l.handles.leaderOrder.Unlock()
 		l.follow(u, func() {})
 	}
 }
@@ -76,7 +76,7 @@ func (l *Leaders) start(q *meta.Queue, from source) {
 	l.queues.epochs++
 	e := l.opts.NewEngine(q, queue.Options{Log: l.opts.Store, LogID: from.log, Recovered: from.recovered, Incoming: from.arrival,
 		Epoch: l.cluster.Run().Incarnation<<32 | l.queues.epochs})
-	led := &ledQueue{def: q, engine: e, queue: e.Queue(), since: from.since, still: from.still, left: make(chan struct{}), begun: make(chan struct{})}
+	led := &ledQueue{def: q, engine: e, queue: e.Queue(), since: from.since, pausedAt: from.pausedAt, left: make(chan struct{}), begun: make(chan struct{})}
 	l.queues.led[q.ID] = led
 	if from.arrival == nil {
 		close(led.begun)
@@ -101,7 +101,7 @@ func (l *Leaders) begin(e *ledQueue) {
 	defer close(e.begun)
 	ctx, cancel := context.WithTimeout(l.tasks.Staying(), attachTime)
 	defer cancel()
-	if l.cluster.WaitAttached(ctx, e.since) && l.cluster.Steady(time.Since(e.still)+steadyTime) && (l.links == nil || !l.links.Legacy()) {
+	if l.cluster.WaitAttached(ctx, e.since) && l.cluster.Steady(time.Since(e.pausedAt)+steadyTime) && (l.links == nil || !l.links.Legacy()) {
 		e.queue.AllBack()
 	}
 	e.queue.Begin()
@@ -131,8 +131,8 @@ func (l *Leaders) Drop(q *meta.Queue) (led bool) {
 		f.queue.Drop()
 	}
 	l.converted.Delete(id)
-	u := l.sessions.forget(id)
-	l.endings.add(func() {
+	u := l.handles.forget(id)
+	l.deferred.add(func() {
 		if u != nil {
 			u.Drop()
 		}
@@ -161,7 +161,7 @@ func (l *Leaders) stopEngines() {
 	all := slices.DeleteFunc(l.queues.all(), func(e *ledQueue) bool { return e.def.Group != 0 })
 	for rank := range 3 {
 		if rank == 2 {
-			for _, u := range l.sessions.list() {
+			for _, u := range l.handles.list() {
 				u.Close()
 			}
 		}

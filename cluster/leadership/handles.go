@@ -12,32 +12,32 @@ import (
 )
 
 // handles holds the handles through which this node's clients use queues.
-type sessions struct {
+type handles struct {
 	opts handle.Options
 	// leaderOrder is held while handles are told of leader changes, to keep those in order. It is
 	// locked before the other locks of this package.
-	turns sync.Mutex
+	leaderOrder sync.Mutex
 
 	mu  sync.RWMutex
-	all map[uint64]*used
+	all map[uint64]*usedQueue
 	// gone holds the queues deleted by the current and the previous metadata change. The published
 	// state may not show those deletions yet.
 	gone [2]map[uint64]bool
 }
 
 // usedQueue is a queue that has a handle on this node.
-type used struct {
+type usedQueue struct {
 	*handle.Queue
 	def *meta.Queue // current definition; guarded by handles.leaderOrder
 }
 
-func (s *sessions) get(id uint64) *used {
+func (s *handles) get(id uint64) *usedQueue {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.all[id]
 }
 
-func (s *sessions) list() []*used {
+func (s *handles) list() []*usedQueue {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return slices.Collect(maps.Values(s.all))
@@ -49,18 +49,18 @@ const lossTime = time.Second
 
 // Handle returns this node's handle for q, creating it if needed. It is valid until q is deleted.
 func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
-	s := &l.sessions
+	s := &l.handles
 	if u := s.get(q.ID); u != nil {
 		return u
 	}
-	s.turns.Lock()
-	defer s.turns.Unlock()
+	s.leaderOrder.Lock()
+	defer s.leaderOrder.Unlock()
 	if u := s.get(q.ID); u != nil {
 		return u
 	}
-	u := &used{handle.New(q.ID, &s.opts), q}
+	u := &usedQueue{handle.New(q.ID, &s.opts), q}
 	if q.Sequences() {
-		u.Forwards()
+		u.SetSequencer()
 	}
 	// The published state lacks a queue whose declaration is still being applied.
 	switch latest := l.cluster.Meta().State(); {
@@ -80,7 +80,7 @@ func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 	}
 	if !l.follow(u, func() {}) {
 		if grace := l.cluster.Grace(u.def.Leader); grace > 0 {
-			lose([]*used{u}, grace)
+			lose([]*usedQueue{u}, grace)
 		} else {
 			u.Abandon(u.Lose(nil))
 		}
@@ -91,9 +91,9 @@ func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 // follow points u at the queue's leader. attached is called once the clients are attached, or it is
 // clear that they will not be soon. If the leader is unreachable, follow returns false and does not
 // call attached. leaderOrder is held.
-func (l *Leaders) follow(u *used, attached func()) bool {
+func (l *Leaders) follow(u *usedQueue, attached func()) bool {
 	q := u.def
-	u.Replicated(q.Group != 0)
+	u.SetReplicated(q.Group != 0)
 	switch {
 	case q.Group != 0:
 		l.replicas.Use(q, u.Queue, attached)
@@ -115,9 +115,9 @@ func (l *Leaders) follow(u *used, attached func()) bool {
 
 // lead calls handle.Queue.Lead. If the leader is lost during the transition, it delays attached by
 // lossTime, while the handle waits for a reconnect.
-func (u *used) lead(h handle.Leader, attached func()) {
+func (u *usedQueue) lead(h handle.Leader, attached func()) {
 	u.Lead(h, func() {
-		if u.Has(h) {
+		if u.Attached(h) {
 			attached()
 		} else {
 			time.AfterFunc(lossTime, attached)
@@ -127,7 +127,7 @@ func (u *used) lead(h handle.Leader, attached func()) {
 
 // lose tells handles that their leader is unreachable, and abandons those that are still waiting
 // after lossTime plus grace.
-func lose(list []*used, grace time.Duration) {
+func lose(list []*usedQueue, grace time.Duration) {
 	turns := make([]uint64, len(list))
 	for i, u := range list {
 		turns[i] = u.Lose(nil)
@@ -146,16 +146,16 @@ func lose(list []*used, grace time.Duration) {
 // linked updates the handles of node's classic queues when its link is up or lost. It does not
 // block.
 func (l *Leaders) linked(node string, up bool) {
-	s := &l.sessions
-	s.turns.Lock()
-	defer s.turns.Unlock()
-	var lost []*used
+	s := &l.handles
+	s.leaderOrder.Lock()
+	defer s.leaderOrder.Unlock()
+	var lost []*usedQueue
 	for _, u := range s.list() {
 		if u.def.Group != 0 || u.def.Leader != node {
 			continue
 		}
 		// Handle may already have pointed u at the new link.
-		if !up || !u.Led() && !l.follow(u, func() {}) {
+		if !up || !u.HasLeader() && !l.follow(u, func() {}) {
 			lost = append(lost, u)
 		}
 	}
@@ -163,7 +163,7 @@ func (l *Leaders) linked(node string, up bool) {
 }
 
 // forget removes and returns the handle of a deleted queue, or nil if it has none.
-func (s *sessions) forget(id uint64) *used {
+func (s *handles) forget(id uint64) *usedQueue {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	u := s.all[id]
@@ -176,14 +176,14 @@ func (s *sessions) forget(id uint64) *used {
 }
 
 // review ages gone after each metadata change.
-func (s *sessions) review() {
+func (s *handles) review() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.gone[0], s.gone[1] = nil, s.gone[0]
 }
 
 // handleOf implements peer.ServiceOptions.Handle.
-func (l *Leaders) sessionOf(id uint64) queue.Handle {
+func (l *Leaders) handleOf(id uint64) queue.Handle {
 	select {
 	case <-l.recovered:
 	default:
@@ -194,7 +194,7 @@ func (l *Leaders) sessionOf(id uint64) queue.Handle {
 		return nil
 	}
 	h := l.Handle(q)
-	if u, ok := h.(*used); ok && !u.Has(nil) {
+	if u, ok := h.(*usedQueue); ok && !u.Attached(nil) {
 		// Bypass the handle: it may be waiting for the previous leader to answer the very requests
 		// that this leader is forwarding here.
 		if e := l.queues.get(id); e != nil {

@@ -80,10 +80,10 @@ type Leaders struct {
 	service *peer.Service    // incoming links; nil without network
 
 	queues   registry
-	sessions sessions
+	handles  handles
 	arrivals arrivals
 	replicas *groups.Groups // quorum queues
-	endings  endings
+	deferred deferredCalls
 	// converted maps a queue id to the metadata index at which the queue entered its group, until
 	// its engine resumes.
 	converted sync.Map
@@ -102,9 +102,9 @@ type Leaders struct {
 func New(o Options) *Leaders {
 	l := &Leaders{opts: o, log: o.Logger, cluster: o.Cluster, tasks: o.Tasks, network: o.Cluster.Network(), recovered: make(chan struct{})}
 	l.queues = registry{led: make(map[uint64]*ledQueue), leaving: make(map[uint64]*ledQueue)}
-	l.sessions = sessions{all: make(map[uint64]*used), opts: handle.Options{PublishTimeout: o.PublishTimeout, ForwardDeadLetters: o.ForwardDeadLetters, Waits: l.tasks.Context(),
+	l.handles = handles{all: make(map[uint64]*usedQueue), opts: handle.Options{PublishTimeout: o.PublishTimeout, ForwardDeadLetters: o.ForwardDeadLetters, Waits: l.tasks.Context(),
 		Logger: o.Logger}}
-	l.sessions.opts.SetDefaults()
+	l.handles.opts.SetDefaults()
 	l.arrivals = arrivals{cluster: o.Cluster, store: o.Store, byQueue: make(map[uint64]*arrival)}
 	if l.network == nil {
 		l.replicas = l.newReplicas()
@@ -113,7 +113,7 @@ func New(o Options) *Leaders {
 	l.service = peer.NewService(peer.ServiceOptions{
 		Queue:    l.Led,
 		Await:    l.AwaitLed,
-		Session:  l.sessionOf,
+		Handle:   l.handleOf,
 		Settled:  o.Settled,
 		Applied:  func() uint64 { return l.cluster.State().Index() },
 		OnNotice: l.noticed,
@@ -167,7 +167,7 @@ func (l links) Close() {
 // messages, and returns their number. It also opens the groups. Options.NewEngine must be ready for
 // use.
 func (l *Leaders) Recover(s *meta.State) (led int) {
-	l.sessions.opts.Node, l.sessions.opts.Run = numberOf(l.cluster.NodeID()), l.cluster.Run().Incarnation
+	l.handles.opts.Node, l.handles.opts.Run = numberOf(l.cluster.NodeID()), l.cluster.Run().Incarnation
 	// The metadata is authoritative. Any other queue in the log was deleted while this node was
 	// down, or its deletion was interrupted.
 	recovered := l.opts.Store.Recovered()
@@ -217,7 +217,7 @@ func (l *Leaders) Stop() {
 	}
 	l.replicas.Close()
 	l.stopEngines()
-	l.endings.wait()
+	l.deferred.wait()
 }
 
 // Stopping reports whether Stop has been called.

@@ -26,7 +26,7 @@ func TestLostNodes(t *testing.T) {
 		{"move away from the lost node", lost, ErrCannotMove},
 		{"drain", drain, ErrCannotMove},
 		{"drain of one queue", strandedError{{q, drain}}, ErrCannotMove},
-		{"move that breaks off", stays(q, errors.New("node b: connection lost")), ErrCannotMove},
+		{"move that breaks off", moveError(q, errors.New("node b: connection lost")), ErrCannotMove},
 		{"convert", a.Convert(t.Context(), "v", "q", 1), ErrCannotConvert},
 		{"convert back", a.Return(t.Context(), "v", "q"), ErrCannotConvert},
 		{"convert by way of a move", groups.Refuse(ErrCannotConvert, lost), ErrCannotConvert},
@@ -36,7 +36,7 @@ func TestLostNodes(t *testing.T) {
 			t.Errorf("%s: %v; want %v, and that %v", c.what, c.err, c.want, groups.ErrTryLater)
 		}
 	}
-	if err := stays(q, meta.ErrTooLarge); !errors.Is(err, ErrCannotMove) || errors.Is(err, groups.ErrTryLater) {
+	if err := moveError(q, meta.ErrTooLarge); !errors.Is(err, ErrCannotMove) || errors.Is(err, groups.ErrTryLater) {
 		t.Errorf("%v, which is so later, too", err)
 	}
 }

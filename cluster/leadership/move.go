@@ -58,7 +58,7 @@ func (l *Leaders) MoveQueue(ctx context.Context, vhost, name, toNode string) err
 	}
 	err = l.Move(ctx, q.ID, to.Name)
 	if errors.Is(err, errNotLed) {
-		return lostNode("its leader has changed again and again")
+		return errTryLater("its leader has changed again and again")
 	}
 	return groups.Refuse(ErrCannotMove, err)
 }
@@ -104,7 +104,7 @@ func (l *Leaders) Move(ctx context.Context, id uint64, to string) error {
 func (l *Leaders) askToMove(ctx context.Context, leader string, r *peerv1.MoveRequest) error {
 	conn, err := l.network.Conn(leader)
 	if err != nil {
-		return lostNode("its leader %s: %v", l.cluster.NodeName(leader), err)
+		return errTryLater("its leader %s: %v", l.cluster.NodeName(leader), err)
 	}
 	_, err = peerv1.NewMoveServiceClient(conn).Move(ctx, r)
 	switch st, _ := status.FromError(err); st.Code() {
@@ -113,14 +113,14 @@ func (l *Leaders) askToMove(ctx context.Context, leader string, r *peerv1.MoveRe
 	case codes.FailedPrecondition:
 		return errCannotMove("%s", st.Message())
 	case codes.Aborted:
-		return lostNode("%s", st.Message())
+		return errTryLater("%s", st.Message())
 	case codes.NotFound:
 		return errNotLed
 	default:
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		return lostNode("its leader %s: %s", l.cluster.NodeName(leader), st.Message())
+		return errTryLater("its leader %s: %s", l.cluster.NodeName(leader), st.Message())
 	}
 }
 
@@ -180,23 +180,23 @@ func errCannotMove(format string, args ...any) error {
 }
 
 // errTryLater returns a transient refusal, such as for a lost node.
-func lostNode(format string, args ...any) error {
+func errTryLater(format string, args ...any) error {
 	return &groups.Refusal{What: ErrCannotMove, Reason: fmt.Sprintf(format, args...), Later: true}
 }
 
 // permanent are the errors that a retry would meet again. Others come from nodes that are lost,
 // stuck or busy.
-var lasting = []error{meta.ErrTooNew, meta.ErrTooLarge, meta.ErrInvalidArgument, block.ErrCorrupt}
+var permanent = []error{meta.ErrTooNew, meta.ErrTooLarge, meta.ErrInvalidArgument, block.ErrCorrupt}
 
 // moveError classifies the error of a failed attempt to move or convert q.
-func stays(q *meta.Queue, err error) error {
+func moveError(q *meta.Queue, err error) error {
 	var refusal *groups.Refusal
 	switch {
 	case errors.Is(err, queue.ErrGone), errors.Is(err, meta.ErrNoQueue):
 		return &meta.NameError{Err: meta.ErrNoQueue, VHost: q.VHost, Name: q.Name}
 	case errors.As(err, &refusal):
 		return err
-	case slices.ContainsFunc(lasting, func(l error) bool { return errors.Is(err, l) }):
+	case slices.ContainsFunc(permanent, func(l error) bool { return errors.Is(err, l) }):
 		return errCannotMove("%v", err)
 	}
 	return &groups.Refusal{What: ErrCannotMove, Reason: err.Error(), Later: true, Cause: err}
@@ -213,7 +213,7 @@ func (l *Leaders) checkMove(q *meta.Queue, to string) error {
 	case n.Draining:
 		return errCannotMove("node %s is being drained", l.cluster.NodeName(to))
 	case !l.cluster.Reachable(to):
-		return lostNode("node %s cannot be reached", l.cluster.NodeName(to))
+		return errTryLater("node %s cannot be reached", l.cluster.NodeName(to))
 	}
 	return nil
 }
@@ -229,11 +229,11 @@ func (l *Leaders) moveAway(ctx context.Context, id uint64, to string) error {
 	if err := l.checkMove(q, to); err != nil {
 		return err
 	}
-	return l.away(ctx, e, func(work context.Context) error { return l.runMove(work, e, q, to) })
+	return l.runHandoff(ctx, e, func(work context.Context) error { return l.runMove(work, e, q, to) })
 }
 
 // runHandoff calls run in a background task with e.moving held.
-func (l *Leaders) away(ctx context.Context, e *ledQueue, run func(work context.Context) error) error {
+func (l *Leaders) runHandoff(ctx context.Context, e *ledQueue, run func(work context.Context) error) error {
 	if !e.moving.TryLock() {
 		return errCannotMove("it is being moved already")
 	}
@@ -247,7 +247,7 @@ func (l *Leaders) away(ctx context.Context, e *ledQueue, run func(work context.C
 	return err
 }
 
-var errGoingDown = lostNode("its node is going down")
+var errGoingDown = errTryLater("its node is going down")
 
 // inTask calls run in a background task and waits for it. If ctx ends, it cancels run's context and
 // returns at once. It returns errGoingDown if run was not called.
@@ -284,10 +284,10 @@ func (l *Leaders) runMove(ctx context.Context, e *ledQueue, q *meta.Queue, to st
 		err = l.checkMove(q, to) // again, because copying takes time
 	}
 	var index uint64
-	var held time.Time
+	var pausedAt time.Time
 	if err == nil {
-		held = time.Now()
-		t.held = held
+		pausedAt = time.Now()
+		t.pausedAt = pausedAt
 		index, err = l.handOver(ctx, e, t)
 	}
 	switch {
@@ -297,17 +297,17 @@ func (l *Leaders) runMove(ctx context.Context, e *ledQueue, q *meta.Queue, to st
 		e.queue.Stop()  // shutdown waits for requests that are blocked on the queue
 		return err
 	default:
-		e.setDeparture(nil)
+		e.setHandoff(nil)
 		t.giveUp()
 		l.log.Warn("queue was not moved", "vhost", q.VHost, "queue", q.Name, "to", l.cluster.NodeName(to), "error", err)
-		return stays(q, err)
+		return moveError(q, err)
 	}
 	select {
 	case <-e.left:
 	case <-l.tasks.Context().Done():
 		return context.Cause(l.tasks.Context())
 	}
-	l.log.Info("queue moved", "vhost", q.VHost, "queue", q.Name, "to", l.cluster.NodeName(to), "took", time.Since(began), "held", time.Since(held),
+	l.log.Info("queue moved", "vhost", q.VHost, "queue", q.Name, "to", l.cluster.NodeName(to), "took", time.Since(began), "held", time.Since(pausedAt),
 		"bytes", t.sent, "bytes_held", t.last)
 	l.cluster.WaitApplied(l.tasks.Context(), index)
 	return nil
@@ -315,10 +315,10 @@ func (l *Leaders) runMove(ctx context.Context, e *ledQueue, q *meta.Queue, to st
 
 // handOver pauses the queue, sends the last part and commits the new leader.
 func (l *Leaders) handOver(ctx context.Context, e *ledQueue, t *transfer) (index uint64, err error) {
-	if err := t.departure.Hold(ctx); err != nil {
+	if err := t.handoff.Hold(ctx); err != nil {
 		return 0, err
 	}
-	e.setDeparture(t.departure)
+	e.setHandoff(t.handoff)
 	if err := t.send(ctx, true); err != nil {
 		return 0, err
 	}
@@ -338,14 +338,14 @@ func (l *Leaders) awaitAttached(ctx context.Context, e *ledQueue) error {
 		return context.Cause(ctx)
 	}
 	if !l.cluster.WaitAttached(ctx, e.since) {
-		return lostNode("another node is not done with the last time it moved")
+		return errTryLater("another node is not done with the last time it moved")
 	}
 	return nil
 }
 
-func (e *ledQueue) setDeparture(d *queue.Handoff) {
+func (e *ledQueue) setHandoff(d *queue.Handoff) {
 	e.mu.Lock()
-	e.departure = d
+	e.handoff = d
 	e.mu.Unlock()
 }
 
@@ -393,7 +393,7 @@ func (l *Leaders) commitMove(was *meta.Queue, c meta.Command) (index uint64, err
 // Change handles a change of a queue's leader or group, from was to q, at the given metadata index.
 // It is called while the change is applied and does not block.
 func (l *Leaders) Change(was, q *meta.Queue, index uint64) {
-	r, s := &l.queues, &l.sessions
+	r, s := &l.queues, &l.handles
 	r.mu.Lock()
 	e := r.led[q.ID]
 	delete(r.led, q.ID)
@@ -402,8 +402,8 @@ func (l *Leaders) Change(was, q *meta.Queue, index uint64) {
 		r.leaving[q.ID] = e
 	}
 	r.mu.Unlock()
-	s.turns.Lock()
-	defer s.turns.Unlock()
+	s.leaderOrder.Lock()
+	defer s.leaderOrder.Unlock()
 	u := s.get(q.ID)
 	if u != nil {
 		u.def = q
@@ -433,7 +433,7 @@ func (l *Leaders) Change(was, q *meta.Queue, index uint64) {
 	case leaves && l.tasks.Spawn(func() { l.leave(e, u, q, index, attached) }):
 	case leaves: // shutting down: stopLeaving refuses the waiting requests
 		close(e.left)
-		l.endings.add(func() {
+		l.deferred.add(func() {
 			if u != nil {
 				u.Restore(nil)
 			}
@@ -442,19 +442,19 @@ func (l *Leaders) Change(was, q *meta.Queue, index uint64) {
 	case u == nil:
 		attached()
 	case !l.follow(u, attached):
-		lose([]*used{u}, 0)
+		lose([]*usedQueue{u}, 0)
 		time.AfterFunc(lossTime, attached)
 	}
 }
 
 // leave ends the engine of a queue that moved away at index, and attaches this node's clients to
 // the new leader.
-func (l *Leaders) leave(e *ledQueue, u *used, q *meta.Queue, index uint64, attached func()) {
+func (l *Leaders) leave(e *ledQueue, u *usedQueue, q *meta.Queue, index uint64, attached func()) {
 	defer close(e.left)
 	// Consumers are cancelled below, and the metadata must already show why.
 	_ = l.cluster.Meta().Await(l.tasks.Staying(), index)
 	e.mu.Lock()
-	d := e.departure
+	d := e.handoff
 	e.mu.Unlock()
 	if d == nil { // the metadata was changed without a handoff
 		l.log.Error("a queue was given to another node without its messages, which are dropped", "vhost", q.VHost, "queue", q.Name,
@@ -465,7 +465,7 @@ func (l *Leaders) leave(e *ledQueue, u *used, q *meta.Queue, index uint64, attac
 		}
 	}
 	if u != nil {
-		u.Quiet()
+		u.AwaitIdle()
 	}
 	handoffState := d.Complete()
 	l.queues.mu.Lock()
@@ -481,11 +481,11 @@ func (l *Leaders) leave(e *ledQueue, u *used, q *meta.Queue, index uint64, attac
 		attached()
 		return
 	}
-	l.sessions.turns.Lock()
-	defer l.sessions.turns.Unlock()
+	l.handles.leaderOrder.Lock()
+	defer l.handles.leaderOrder.Unlock()
 	u.Restore(handoffState)
 	if !l.follow(u, attached) {
-		lose([]*used{u}, 0)
+		lose([]*usedQueue{u}, 0)
 		time.AfterFunc(lossTime, attached)
 	}
 }
@@ -493,7 +493,7 @@ func (l *Leaders) leave(e *ledQueue, u *used, q *meta.Queue, index uint64, attac
 // takeOver starts the engine of a queue that this node leads from now on.
 func (l *Leaders) takeOver(from string, q *meta.Queue, index uint64) {
 	if a := l.arrivals.take(q.ID); a != nil {
-		l.start(q, source{log: a.LogID(), arrival: a.IncomingQueue, since: index, still: a.still})
+		l.start(q, source{log: a.LogID(), arrival: a.IncomingQueue, since: index, pausedAt: a.pausedAt})
 		return
 	}
 	if name, ok := q.StoreOf(); ok && q.Sequences() {

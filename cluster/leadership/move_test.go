@@ -34,8 +34,8 @@ type nothing struct {
 
 func (nothing) Context() context.Context { return context.Background() }
 
-// TestMoveKnowsLetters moves a queue that has had a dead letter of another node: it does not take it again, whichever way it comes.
-func TestMoveKnowsLetters(t *testing.T) {
+// TestMoveRemembersDeadLetters moves a queue that has had a dead letter of another node: it does not take it again, whichever way it comes.
+func TestMoveRemembersDeadLetters(t *testing.T) {
 	t.Parallel()
 	a, b, q := startPair(t)
 	letter := func(h queue.Handle) {

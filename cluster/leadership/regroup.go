@@ -47,18 +47,18 @@ func (l *Leaders) IntoGroup(declare func() (uint64, error), enter func(group uin
 
 func (l *Leaders) regroupTo(ctx context.Context, what error, q *meta.Queue, from *meta.ReplicaGroup, group uint64) error {
 	id, led := q.ID, time.Now()
-	return l.asLeader(ctx, what, q.VHost, q.Name, func(q *meta.Queue) error {
+	return l.retryUntilLed(ctx, what, q.VHost, q.Name, func(q *meta.Queue) error {
 		leader := l.replicas.Leader(group)
 		switch {
 		case q.Group == group:
 			return nil
 		case q.ID != id || !sameMembers(l.cluster.State().ReplicaGroup(q.Group), from):
 			// Do not undo a concurrent change.
-			return lostNode("the queue has got other members meanwhile")
+			return errTryLater("the queue has got other members meanwhile")
 		case l.cluster.State().ReplicaGroup(group) == nil:
 			return errGroupGone
 		case leader == "" && time.Since(led) > leaderTime:
-			return lostNode("those that are to be its members have no leader")
+			return errTryLater("those that are to be its members have no leader")
 		case leader == "":
 			return errNotLed
 		}
@@ -83,9 +83,9 @@ func (l *Leaders) regroupHere(ctx context.Context, id, group uint64) error {
 	}
 	return l.inTask(ctx, func(work context.Context) error {
 		began := time.Now()
-		var held time.Time
+		var pausedAt time.Time
 		err := l.replicas.Take(work, q, group, func(attempt uint64) error {
-			held = time.Now()
+			pausedAt = time.Now()
 			return l.askToSeal(work, q, attempt)
 		})
 		switch {
@@ -93,9 +93,9 @@ func (l *Leaders) regroupHere(ctx context.Context, id, group uint64) error {
 			return errNotLed
 		case err != nil:
 			l.log.Warn("queue did not go to another group", "vhost", q.VHost, "queue", q.Name, "group", group, "error", err)
-			return stays(q, err)
+			return moveError(q, err)
 		}
-		l.log.Info("queue is in another group now", "vhost", q.VHost, "queue", q.Name, "group", group, "took", time.Since(began), "held", time.Since(held))
+		l.log.Info("queue is in another group now", "vhost", q.VHost, "queue", q.Name, "group", group, "took", time.Since(began), "held", time.Since(pausedAt))
 		l.cluster.WaitApplied(l.tasks.Context(), l.cluster.State().Index())
 		return nil
 	})
@@ -105,10 +105,10 @@ func (l *Leaders) regroupHere(ctx context.Context, id, group uint64) error {
 func (l *Leaders) askToSeal(ctx context.Context, q *meta.Queue, attempt uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, leaderTime)
 	defer cancel()
-	return l.asLeader(ctx, ErrCannotMove, q.VHost, q.Name, func(now *meta.Queue) error {
+	return l.retryUntilLed(ctx, ErrCannotMove, q.VHost, q.Name, func(now *meta.Queue) error {
 		switch leader := l.replicas.Leader(q.Group); {
 		case now.ID != q.ID || now.Attempt != attempt:
-			return lostNode("something else is being done to the queue")
+			return errTryLater("something else is being done to the queue")
 		case leader == "":
 			return errNotLed
 		case leader == l.cluster.NodeID():
@@ -132,7 +132,7 @@ func (l *Leaders) sealHere(ctx context.Context, id, attempt uint64, to string) e
 		return err
 	}
 	if !e.moving.TryLock() { // never unlocked, because the engine ends here
-		return lostNode("it is being converted")
+		return errTryLater("it is being converted")
 	}
 	if l.replicas.Surrender(r, q, to) != nil {
 		return errNotLed

@@ -47,7 +47,7 @@ func TestLeaderWithOldMetadata(t *testing.T) {
 	c.hold(t, a)
 	release := sync.OnceFunc(c.holding.Unlock)
 	defer release()
-	leaves, stays := c.cluster.State().Queue("v", "leaves"), c.cluster.State().Queue("v", "stays")
+	leaves, moveError := c.cluster.State().Queue("v", "leaves"), c.cluster.State().Queue("v", "stays")
 
 	want := &meta.ReplicaGroup{Members: []string{"a", "b"}, Preferred: "a", Size: 2}
 	testwait.Until(t, "the queue to leave", func() bool { return a.Regroup(t.Context(), groups.ErrCannotChange, leaves, group, want) == nil })
@@ -62,7 +62,7 @@ func TestLeaderWithOldMetadata(t *testing.T) {
 	}
 
 	release()
-	testwait.Until(t, "the other queue to go on", func() bool { return lead(c) && c.replicas.Led(stays) != nil })
+	testwait.Until(t, "the other queue to go on", func() bool { return lead(c) && c.replicas.Led(moveError) != nil })
 	if c.replicas.Led(leaves) != nil {
 		t.Error("the queue has an engine in the group that it has left, once that is known")
 	}

@@ -25,7 +25,7 @@ func (l *Leaders) Return(ctx context.Context, vhost, name string) error {
 	if err := l.cluster.State().CheckReturns(); err != nil {
 		return err
 	}
-	return l.asLeader(ctx, ErrCannotConvert, vhost, name, func(q *meta.Queue) error {
+	return l.retryUntilLed(ctx, ErrCannotConvert, vhost, name, func(q *meta.Queue) error {
 		if q.Group == 0 {
 			return nil
 		}
@@ -49,7 +49,7 @@ func (l *Leaders) returnHere(ctx context.Context, id uint64) error {
 	if n := l.cluster.State().Node(l.cluster.NodeID()); n == nil || n.Draining {
 		return errCannotMove("node %s is being drained", l.cluster.NodeName(l.cluster.NodeID()))
 	}
-	return l.away(ctx, e, func(work context.Context) error { return l.runReturn(work, e, q, r) })
+	return l.runHandoff(ctx, e, func(work context.Context) error { return l.runReturn(work, e, q, r) })
 }
 
 func (l *Leaders) runReturn(ctx context.Context, e *ledQueue, q *meta.Queue, r *replica.LeaderLog) error {
@@ -58,7 +58,7 @@ func (l *Leaders) runReturn(ctx context.Context, e *ledQueue, q *meta.Queue, r *
 	attempt, err := l.cluster.Meta().Propose(proposing, meta.ReturnQueue{ID: q.ID, Group: q.Group})
 	cancel()
 	if err != nil {
-		return stays(q, err)
+		return moveError(q, err)
 	}
 	a, d, sealed := l.arrivals.own(q), e.queue.StartHandoff(), false
 	index, err := e.copyInto(ctx, d, a.IncomingQueue, func() {}, func() (uint64, error) {
@@ -84,7 +84,7 @@ func (l *Leaders) runReturn(ctx context.Context, e *ledQueue, q *meta.Queue, r *
 			return errNotLed
 		}
 		l.log.Warn("queue did not become a classic one", "vhost", q.VHost, "queue", q.Name, "error", err)
-		return stays(q, err)
+		return moveError(q, err)
 	}
 	l.arrivals.withdraw(q.ID, a) // in case a different attempt succeeded
 	l.replicas.Leave(r, q)

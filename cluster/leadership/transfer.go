@@ -23,22 +23,22 @@ import (
 // transfer is the sending side of a move, and arrivals the receiving side. The queue is sent in
 // parts, each durable on the target when send returns. One goroutine owns it.
 type transfer struct {
-	leaders   *Leaders
-	departure *queue.Handoff
-	queue     *meta.Queue
-	to        string
-	run       uint64    // this node's incarnation
-	toRun     uint64    // the target's incarnation that holds the copy
-	name      uint64    // random id of this attempt
-	held      time.Time // when the queue was paused
-	parts     int
-	last      int64        // bytes of the last part
-	sent      int64        // bytes of all parts
-	copied    atomic.Int64 // messages sent so far; read by other goroutines
+	leaders  *Leaders
+	handoff  *queue.Handoff
+	queue    *meta.Queue
+	to       string
+	run      uint64    // this node's incarnation
+	toRun    uint64    // the target's incarnation that holds the copy
+	name     uint64    // random id of this attempt
+	pausedAt time.Time // when the queue was paused
+	parts    int
+	last     int64        // bytes of the last part
+	sent     int64        // bytes of all parts
+	copied   atomic.Int64 // messages sent so far; read by other goroutines
 }
 
 func (l *Leaders) newTransfer(from *queue.Queue, q *meta.Queue, to string) *transfer {
-	return &transfer{leaders: l, departure: from.StartHandoff(), queue: q, to: to, run: l.cluster.Run().Incarnation, name: rand.Uint64()}
+	return &transfer{leaders: l, handoff: from.StartHandoff(), queue: q, to: to, run: l.cluster.Run().Incarnation, name: rand.Uint64()}
 }
 
 const (
@@ -114,7 +114,7 @@ func (t *transfer) sendPart(ctx context.Context, last bool, timer *time.Timer) e
 	if err := put(&peerv1.ReceiveRequest{Begin: begin}); err != nil {
 		return err
 	}
-	if err := t.departure.Send(ctx, func(k *queue.MovedBlock) error {
+	if err := t.handoff.Send(ctx, func(k *queue.MovedBlock) error {
 		if len(k.Records) > 0 {
 			t.copied.Add(int64(k.Count))
 		}
@@ -123,7 +123,7 @@ func (t *transfer) sendPart(ctx context.Context, last bool, timer *time.Timer) e
 		return err
 	}
 	if last {
-		rest, err := t.departure.Rest()
+		rest, err := t.handoff.Rest()
 		if err != nil {
 			return err
 		}
@@ -178,7 +178,7 @@ func (t *transfer) sendRest(put func(*peerv1.ReceiveRequest) error, m *queue.Mov
 			return err
 		}
 	}
-	end := &peerv1.End{Redelivered: m.Redelivered, Mark: m.Mark, Unacked: uint64(m.Unacked), Used: m.Used, Lineage: m.EngineID, Held: uint64(time.Since(t.held).Milliseconds())}
+	end := &peerv1.End{Redelivered: m.Redelivered, Mark: m.Mark, Unacked: uint64(m.Unacked), Used: m.Used, Lineage: m.EngineID, Held: uint64(time.Since(t.pausedAt).Milliseconds())}
 	end.Streams = m.Sequences
 	for _, s := range m.Senders {
 		end.Senders = append(end.Senders, s.Queue, s.Run, s.Taken)
@@ -195,7 +195,7 @@ func (t *transfer) sendRest(put func(*peerv1.ReceiveRequest) error, m *queue.Mov
 
 // giveUp resumes the queue here and tells the target to delete its copy.
 func (t *transfer) giveUp() {
-	t.departure.Abort()
+	t.handoff.Abort()
 	if t.parts > 0 {
 		t.leaders.tasks.Spawn(t.forget)
 	}

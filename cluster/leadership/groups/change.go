@@ -106,7 +106,7 @@ func (g *Groups) HandOver(ctx context.Context, id uint64, to string) error {
 	if err := g.CheckLeader(def, to); err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(g.Members(id), func(m Member) bool { return m.Member == replica.Member{Node: to, Voter: true} && m.Lag.Level() }) {
+	if !slices.ContainsFunc(g.Members(id), func(m Member) bool { return m.Member == replica.Member{Node: to, Voter: true} && m.Lag.CaughtUp() }) {
 		return cannotHandOver(true, "%s is behind", name)
 	}
 	if def.Preferred != to {

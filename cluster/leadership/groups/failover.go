@@ -10,25 +10,25 @@ import (
 const (
 	// failoverPoll is how often a member that has lost its leader checks whether the others have
 	// too.
-	succeedEvery = 50 * time.Millisecond
+	failoverPoll = 50 * time.Millisecond
 	// The first candidate gets 1/turnsPerTimeout of the failure timeout to win before the next one
 	// campaigns, since it may lack the last entries or abstain. The time doubles up to maxDoublings
 	// times, so that candidates on a busy machine do not keep interrupting each other.
 	turnsPerTimeout = 5
 	maxDoublings    = 3
 	// failoverTimeouts is the number of election timeouts after which Raft's own timers take over.
-	succeedTimeouts = 5
+	failoverTimeouts = 5
 )
 
 // startFailover starts elections in the groups that node led, as soon as no member can reach it.
 // Raft alone would wait for seconds. It does not block.
-func (g *Groups) succeed(node string) {
+func (g *Groups) startFailover(node string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.since, node) // restart its settleTime, however soon it returns
 	for _, p := range g.groups {
-		if member := p.member; member != nil && p.leader == node && p.succeeding != node {
-			p.succeeding = node
+		if member := p.member; member != nil && p.leader == node && p.replacing != node {
+			p.replacing = node
 			g.opts.Tasks.Spawn(func() { g.replaceLeader(p, member, node) })
 		}
 	}
@@ -38,11 +38,11 @@ func (g *Groups) succeed(node string) {
 // they continue even if that node returns, because the first one has made it step down.
 func (g *Groups) replaceLeader(p *group, member *replica.Group, lost string) {
 	c := g.opts.Cluster
-	tick := time.NewTicker(succeedEvery)
+	tick := time.NewTicker(failoverPoll)
 	defer tick.Stop()
 	e := election{term: member.Standing().Term, turn: c.FailureTimeout() / turnsPerTimeout}
 	var others []string
-	for end := time.Now().Add(succeedTimeouts * c.ElectionTimeout()); ; {
+	for end := time.Now().Add(failoverTimeouts * c.ElectionTimeout()); ; {
 		select {
 		case <-tick.C:
 		case <-g.opts.Tasks.Leaving():
@@ -53,8 +53,8 @@ func (g *Groups) replaceLeader(p *group, member *replica.Group, lost string) {
 		g.mu.Lock()
 		back := p.reached && !c.Silent(lost)
 		over := p.member != member || p.leader != lost || back && !undecided || time.Now().After(end)
-		if over && p.succeeding == lost {
-			p.succeeding = ""
+		if over && p.replacing == lost {
+			p.replacing = ""
 		}
 		g.mu.Unlock()
 		if over {

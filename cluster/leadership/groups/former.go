@@ -40,7 +40,7 @@ func (g *Groups) findFormer() bool {
 		return false // open reports the error
 	}
 	s := g.opts.Cluster.State()
-	defer g.deleteLeft(s) // including the groups forgotten below
+	defer g.deleteGarbage(s) // including the groups forgotten below
 	for _, id := range g.journal.Groups() {
 		def := s.ReplicaGroup(id)
 		if def != nil && slices.Contains(def.Members, g.node) {
@@ -67,10 +67,10 @@ func (g *Groups) findFormer() bool {
 // deleteGarbage deletes stored messages of groups for which this node has neither a log nor a
 // membership. They remain after a crash while leaving a group, or if its log could not be opened.
 // opening is held.
-func (g *Groups) deleteLeft(s *meta.State) {
+func (g *Groups) deleteGarbage(s *meta.State) {
 	there := g.journal.Groups()
 	for stored, r := range g.opts.Stored() {
-		id, queue, ok := parts(stored)
+		id, queue, ok := splitStoreID(stored)
 		if !ok || slices.Contains(there, id) || len(r.Blocks) == 0 {
 			continue
 		}

@@ -45,9 +45,9 @@ type Options struct {
 	End   func(id uint64, q *queue.Queue)
 	// AwaitClients returns a function that waits until the clients of a queue have re-attached, if
 	// the queue has just entered its group. Otherwise it returns nil.
-	Back func(id uint64) func()
+	AwaitClients func(id uint64) func()
 	// CallTimeout bounds each metadata proposal made while a queue leaves its group.
-	Sessions *handle.Options
+	CallTimeout time.Duration
 	// ReplaceAfter is how long a member may be unreachable before a spare node replaces it. Zero
 	// means never.
 	ReplaceAfter time.Duration
@@ -80,12 +80,12 @@ type Groups struct {
 
 	// leaderOrder is held while handles are told of leader changes, to keep those in order. It is
 	// locked before mu.
-	turns sync.Mutex
+	leaderOrder sync.Mutex
 
 	mu     sync.Mutex // guards the fields below and each group; never held while blocking
 	closed bool
 	groups map[uint64]*group
-	queues map[uint64]used // by id
+	queues map[uint64]usedQueue // by id
 	// since records since when each preferred leader has been continuously available.
 	since map[string]time.Time
 	// away records since when each member has been unreachable. Only watch uses it, on the metadata
@@ -94,7 +94,7 @@ type Groups struct {
 }
 
 // usedQueue is a quorum queue that has a handle on this node.
-type used struct {
+type usedQueue struct {
 	queue *handle.Queue
 	group *group
 	def   *meta.Queue
@@ -102,9 +102,9 @@ type used struct {
 
 // New returns Groups with no open members. Call Open to start them.
 func New(o Options) *Groups {
-	g := &Groups{opts: o, node: o.Cluster.NodeID(), groups: map[uint64]*group{}, queues: map[uint64]used{},
+	g := &Groups{opts: o, node: o.Cluster.NodeID(), groups: map[uint64]*group{}, queues: map[uint64]usedQueue{},
 		suspect: make(chan struct{}, 1), since: map[string]time.Time{}, away: map[string]time.Time{}}
-	o.Cluster.OnSilent(g.succeed)
+	o.Cluster.OnSilent(g.startFailover)
 	return g
 }
 
@@ -117,19 +117,19 @@ type group struct {
 	leader string
 	epoch  uint64
 	// ledGroup is not nil while this node leads.
-	ledGroup   *ledGroup
-	reached    bool   // the leader is reachable
-	out        bool   // the leader has reported this node's removal
-	succeeding string // the lost leader that replaceLeader runs for, or ""
-	vacancy    vacancy
+	ledGroup  *ledGroup
+	reached   bool   // the leader is reachable
+	out       bool   // the leader has reported this node's removal
+	replacing string // the lost leader that replaceLeader runs for, or ""
+	vacancy   vacancy
 	// round counts how often the handles were given a leader. attaching counts those still
 	// attaching in this round.
 	round, attaching int
 	// applied is this leader's applied index at the last reconcile. appliedBy holds the applied
 	// index that each member last reported.
-	applied uint64
-	level   map[string]uint64
-	lags    lags // valid while this node leads
+	applied   uint64
+	appliedBy map[string]uint64
+	lags      lags // valid while this node leads
 	// alone makes the member the only voter when it is next opened; see Recover.
 	alone atomic.Bool
 }
@@ -274,18 +274,18 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 		p.alone.Store(false)
 	}
 	if err == nil && members != nil && member.Standing().Last <= 1 { // it has never had a leader
-		g.opts.Tasks.Spawn(func() { g.found(member, def) })
+		g.opts.Tasks.Spawn(func() { g.electFirstLeader(member, def) })
 	}
 	return member, err
 }
 
 // firstElectionTime is how long a new group may lack a leader before another member asks the
 // preferred one to campaign again. Its first campaign may have started before the voters were open.
-const foundTime = 300 * time.Millisecond
+const firstElectionTime = 300 * time.Millisecond
 
 // electFirstLeader makes the preferred leader of a new group campaign without waiting for an
 // election timeout.
-func (g *Groups) found(member *replica.Group, def *meta.ReplicaGroup) {
+func (g *Groups) electFirstLeader(member *replica.Group, def *meta.ReplicaGroup) {
 	if def.Preferred == g.node {
 		if len(def.Founders) > 1 { // a sole member has already campaigned on opening
 			member.Stand()
@@ -296,7 +296,7 @@ func (g *Groups) found(member *replica.Group, def *meta.ReplicaGroup) {
 	if others[0] != g.node {
 		return
 	}
-	for began := time.Now(); time.Since(began) < foundTime; time.Sleep(foundTime / 10) {
+	for began := time.Now(); time.Since(began) < firstElectionTime; time.Sleep(firstElectionTime / 10) {
 		if member.Leader() != "" {
 			return
 		}
@@ -318,7 +318,7 @@ func (g *Groups) transport(id uint64) raft.Transport {
 func (g *Groups) storedOf(id uint64) map[uint64]*block.Recovered {
 	own := map[uint64]*block.Recovered{}
 	for stored, r := range g.opts.Stored() {
-		if group, queue, ok := parts(stored); ok && group == id {
+		if group, queue, ok := splitStoreID(stored); ok && group == id {
 			own[queue] = r
 		}
 	}
@@ -328,11 +328,11 @@ func (g *Groups) storedOf(id uint64) map[uint64]*block.Recovered {
 // Use makes handle s follow the leader of q's group. attached is as for handle.Queue.Lead, and is
 // called at once if there is no leader. Use does not block.
 func (g *Groups) Use(q *meta.Queue, s *handle.Queue, attached func()) {
-	g.turns.Lock()
-	defer g.turns.Unlock()
+	g.leaderOrder.Lock()
+	defer g.leaderOrder.Unlock()
 	g.mu.Lock()
 	p := g.of(q.Group)
-	g.queues[q.ID] = used{s, p, q}
+	g.queues[q.ID] = usedQueue{s, p, q}
 	h, closed := g.leaderOf(p, q.ID), g.closed
 	g.mu.Unlock()
 	switch {
@@ -349,8 +349,8 @@ func (g *Groups) Use(q *meta.Queue, s *handle.Queue, attached func()) {
 
 // Forget undoes Use for a queue that has left its group.
 func (g *Groups) Forget(id uint64) {
-	g.turns.Lock()
-	defer g.turns.Unlock()
+	g.leaderOrder.Lock()
+	defer g.leaderOrder.Unlock()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.queues, id)
@@ -443,17 +443,17 @@ func (g *Groups) Drop(q *meta.Queue) {
 // Linked records that the link to node is up or lost. It does not block.
 func (g *Groups) Linked(node string, up bool) {
 	if up {
-		g.tellAll(node)
+		g.announce(node)
 		g.resume(node)
 		return
 	}
-	g.turns.Lock()
-	defer g.turns.Unlock()
+	g.leaderOrder.Lock()
+	defer g.leaderOrder.Unlock()
 	g.mu.Lock()
 	lost := map[*handle.Queue]handle.Leader{}
 	for _, p := range g.groups {
 		if p.leader == node && p.reached {
-			for _, s := range g.sessionsOf(p) {
+			for _, s := range g.handlesOf(p) {
 				lost[s] = g.leaderOf(p, s.ID())
 			}
 			p.reached = false
@@ -466,7 +466,7 @@ func (g *Groups) Linked(node string, up bool) {
 	for s, h := range lost {
 		s.Lose(h)
 	}
-	g.succeed(node)
+	g.startFailover(node)
 }
 
 // resume re-attaches to the groups that node led when the link to it was lost. If node's own link
@@ -481,12 +481,12 @@ func (g *Groups) resume(node string) {
 	}
 	g.mu.Unlock()
 	for id, epoch := range led {
-		g.led(node, id, epoch)
+		g.noteLeader(node, id, epoch)
 	}
 }
 
 // handlesOf returns the handles of a group's queues. mu is held.
-func (g *Groups) sessionsOf(p *group) (list []*handle.Queue) {
+func (g *Groups) handlesOf(p *group) (list []*handle.Queue) {
 	for _, u := range g.queues {
 		if u.group == p {
 			list = append(list, u.queue)
@@ -504,10 +504,10 @@ func (g *Groups) Noticed(node string, n *peerv1.Notice) {
 	case l.GetOut():
 		g.excluded(node, l)
 	default:
-		g.led(node, l.GetGroup(), l.GetReign())
+		g.noteLeader(node, l.GetGroup(), l.GetReign())
 	}
 	if l := n.GetLevel(); l != nil {
-		g.noteLevel(node, l)
+		g.noteProgress(node, l)
 		g.noteLag(l.GetGroup(), node, l)
 	}
 	if l := n.GetLeaderless(); l != nil {
@@ -532,7 +532,7 @@ func (g *Groups) excluded(leader string, l *peerv1.Leads) {
 }
 
 // noteProgress records a member's applied index, or tells the member that it was removed.
-func (g *Groups) noteLevel(node string, l *peerv1.Level) {
+func (g *Groups) noteProgress(node string, l *peerv1.Level) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	p := g.groups[l.GetGroup()]
@@ -543,16 +543,16 @@ func (g *Groups) noteLevel(node string, l *peerv1.Level) {
 		g.opts.Cluster.Notify(node, &peerv1.Notice{Leads: &peerv1.Leads{Group: p.id, Reign: p.ledGroup.leaderLog.ID(), Out: true}})
 		return
 	}
-	if p.level == nil {
-		p.level = map[string]uint64{}
+	if p.appliedBy == nil {
+		p.appliedBy = map[string]uint64{}
 	}
-	p.level[node] = l.GetIndex()
+	p.appliedBy[node] = l.GetIndex()
 }
 
 // noteLeader records a group's leader and attaches this node's handles to it.
-func (g *Groups) led(node string, id, epoch uint64) {
-	g.turns.Lock()
-	defer g.turns.Unlock()
+func (g *Groups) noteLeader(node string, id, epoch uint64) {
+	g.leaderOrder.Lock()
+	defer g.leaderOrder.Unlock()
 	g.mu.Lock()
 	p := g.of(id)
 	switch {
@@ -576,7 +576,7 @@ func (g *Groups) led(node string, id, epoch uint64) {
 		g.mu.Unlock()
 		return
 	}
-	list := g.sessionsOf(p)
+	list := g.handlesOf(p)
 	handles := make([]handle.Leader, len(list))
 	for i, s := range list {
 		handles[i] = g.leaderOf(p, s.ID())

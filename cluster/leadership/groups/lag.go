@@ -13,16 +13,16 @@ type Lag struct {
 }
 
 // caughtUpTime is the lag below which a member counts as caught up. It is the sampling interval.
-const levelTime = watchEvery
+const caughtUpTime = watchEvery
 
 // CaughtUp reports whether the member is less than a second behind.
-func (l Lag) Level() bool { return l.Time < levelTime }
+func (l Lag) CaughtUp() bool { return l.Time < caughtUpTime }
 
 // lags is the leader's record of its followers' progress. Groups.mu guards it.
 type lags struct {
-	epoch uint64 // the epoch that the data belongs to
-	marks []mark // oldest first
-	heard map[string]heard
+	epoch   uint64 // the epoch that the data belongs to
+	marks   []mark // oldest first
+	reports map[string]report
 }
 
 // mark is a sample of the leader's last log index.
@@ -32,7 +32,7 @@ type mark struct {
 }
 
 // report is the latest progress report of a member.
-type heard struct {
+type report struct {
 	at   time.Time
 	last uint64
 	lag  Lag // at that time
@@ -43,13 +43,13 @@ const (
 	// a year.
 	maxMarks, markShare = 640, 32
 	// reportTTL is how long a report stays valid. Members report every second.
-	heardTime = 3 * watchEvery
+	reportTTL = 3 * watchEvery
 )
 
 // begin resets l if the epoch has changed. An epoch is also the index of its first log entry.
 func (l *lags) begin(epoch uint64, now time.Time) {
 	if l.epoch != epoch {
-		*l = lags{epoch: epoch, marks: []mark{{now, epoch}}, heard: map[string]heard{}}
+		*l = lags{epoch: epoch, marks: []mark{{now, epoch}}, reports: map[string]report{}}
 	}
 }
 
@@ -96,16 +96,16 @@ func (l *lags) behind(now time.Time, last, end uint64) (b Lag) {
 
 // hear records that node's log ends at last, when the leader's ends at end.
 func (l *lags) hear(node string, now time.Time, last, end uint64) {
-	l.heard[node] = heard{now, last, l.behind(now, last, end)}
+	l.reports[node] = report{now, last, l.behind(now, last, end)}
 }
 
 // of returns the lag of node when the leader's log ends at end. A silent member is assumed to have
 // made no progress since its last report, or since the epoch began. known is false for a reachable
 // member that has not reported yet.
 func (l *lags) of(node string, now time.Time, end uint64, reachable bool) (lag Lag, known bool) {
-	h, spoke := l.heard[node]
+	h, spoke := l.reports[node]
 	switch {
-	case spoke && now.Sub(h.at) < heardTime:
+	case spoke && now.Sub(h.at) < reportTTL:
 		return h.lag, true
 	case !spoke && reachable:
 		return Lag{}, false

@@ -25,7 +25,7 @@ func TestLag(t *testing.T) {
 		now       float64
 		want      Lag
 		known     bool
-		level     bool
+		caughtUp  bool
 	}{
 		{"level", true, 20, Lag{}, true, true},
 		{"close", true, 20.1, Lag{2, 50 * time.Millisecond}, true, true},
@@ -34,12 +34,12 @@ func TestLag(t *testing.T) {
 		{"never heard", false, 20, Lag{201, 20 * time.Second}, true, false},
 		{"older version", true, 20, Lag{}, false, true},
 	} {
-		if got, known := l.of(c.node, at(c.now), 300, c.reachable); got != c.want || known != c.known || got.Level() != c.level {
-			t.Errorf("%s: %+v, known %v, level %v", c.node, got, known, got.Level())
+		if got, known := l.of(c.node, at(c.now), 300, c.reachable); got != c.want || known != c.known || got.CaughtUp() != c.caughtUp {
+			t.Errorf("%s: %+v, known %v, level %v", c.node, got, known, got.CaughtUp())
 		}
 	}
 	l.begin(100, at(21))
-	if len(l.heard) != 4 {
+	if len(l.reports) != 4 {
 		t.Error("the same reign began anew")
 	}
 	l.begin(400, at(21))

@@ -40,7 +40,7 @@ const (
 	// attachTime is how long the engines wait for reachable nodes to attach.
 	attachTime = time.Second
 	// announceEvery is how often the leader announces itself to nodes that have not attached.
-	tellEvery = 200 * time.Millisecond
+	announceEvery = 200 * time.Millisecond
 )
 
 // lead runs a group's engines until the epoch of r ends or the node shuts down.
@@ -57,9 +57,9 @@ func (g *Groups) lead(p *group, r *replica.LeaderLog) {
 		g.mu.Unlock()
 		return
 	}
-	p.ledGroup, p.applied, p.level = t, 0, nil
+	p.ledGroup, p.applied, p.appliedBy = t, 0, nil
 	g.mu.Unlock()
-	g.led(g.node, p.id, r.ID())
+	g.noteLeader(g.node, p.id, r.ID())
 	t.awaitAll()
 	t.begin()
 	g.opts.Logger.Info("this node leads a group of replicated queues", "group", p.id, "reign", r.ID(), "not_attached", len(t.missing()))
@@ -127,7 +127,7 @@ func (g *Groups) memberOf(p *group) *replica.Group {
 }
 
 // announce tells node which groups this node leads.
-func (g *Groups) tellAll(node string) {
+func (g *Groups) announce(node string) {
 	g.mu.Lock()
 	var list []*peerv1.Leads
 	for _, p := range g.groups {
@@ -154,11 +154,11 @@ func (t *ledGroup) attached(node string) {
 // awaitAll announces this leader and waits up to attachTime for all nodes to attach.
 func (t *ledGroup) awaitAll() {
 	g := t.groups
-	tick := time.NewTicker(tellEvery)
+	tick := time.NewTicker(announceEvery)
 	defer tick.Stop()
 	timeout := time.After(attachTime)
 	for _, node := range g.opts.Cluster.Reached() {
-		g.tellAll(node)
+		g.announce(node)
 	}
 	for {
 		select {
@@ -171,7 +171,7 @@ func (t *ledGroup) awaitAll() {
 		case <-tick.C:
 		}
 		for _, node := range t.missing() {
-			g.tellAll(node)
+			g.announce(node)
 		}
 	}
 }
@@ -199,7 +199,7 @@ func (t *ledGroup) begin() {
 
 // begin unpauses an engine, after Options.AwaitClients if its queue has just entered the group.
 func (g *Groups) begin(id uint64, e *queue.Queue) {
-	if wait := g.opts.Back(id); wait == nil || !g.opts.Tasks.Spawn(func() { wait(); e.Begin() }) {
+	if wait := g.opts.AwaitClients(id); wait == nil || !g.opts.Tasks.Spawn(func() { wait(); e.Begin() }) {
 		e.Begin()
 	}
 }
@@ -306,7 +306,7 @@ func (t *ledGroup) drop(id uint64) {
 // end makes the engines step down. This node's handles wait for the next leader.
 func (t *ledGroup) end() {
 	g := t.groups
-	g.turns.Lock()
+	g.leaderOrder.Lock()
 	g.mu.Lock()
 	p := t.group
 	if p.ledGroup == t {
@@ -315,12 +315,12 @@ func (t *ledGroup) end() {
 	if p.leader == g.node && p.epoch == t.leaderLog.ID() {
 		p.leader, p.reached = "", false
 	}
-	list := g.sessionsOf(p)
+	list := g.handlesOf(p)
 	g.mu.Unlock()
 	for _, s := range list {
 		s.Lose(t.handle(s.ID()))
 	}
-	g.turns.Unlock()
+	g.leaderOrder.Unlock()
 	t.mu.Lock()
 	t.over = true
 	engines := t.engines

@@ -38,9 +38,9 @@ func (g *Groups) watch() {
 			switch def := s.ReplicaGroup(p.id); {
 			case member == nil: // it is being closed
 			case def == nil:
-				g.forsake(p, member)
+				g.leaveGroup(p, member)
 			default:
-				g.look(p, def, member)
+				g.reconcile(p, def, member)
 			}
 		}
 		for def := range s.ReplicaGroups() {
@@ -80,7 +80,7 @@ func (g *Groups) GiveAway(ctx context.Context) {
 			return
 		}
 		select {
-		case <-time.After(succeedEvery):
+		case <-time.After(failoverPoll):
 		case <-ctx.Done():
 			return
 		}
@@ -159,7 +159,7 @@ func (g *Groups) own() (list []*group) {
 
 // reconcile does one round of maintenance for a group. A follower reports its progress. The leader
 // changes the Raft configuration and returns leadership to the preferred member.
-func (g *Groups) look(p *group, def *meta.ReplicaGroup, member *replica.Group) {
+func (g *Groups) reconcile(p *group, def *meta.ReplicaGroup, member *replica.Group) {
 	g.mu.Lock()
 	if slices.Contains(def.Members, g.node) {
 		p.out = false // it may be waiting to be added
@@ -167,7 +167,7 @@ func (g *Groups) look(p *group, def *meta.ReplicaGroup, member *replica.Group) {
 	leads, leader, out := p.ledGroup != nil, p.leader, p.out
 	g.mu.Unlock()
 	if !leads && !slices.Contains(def.Members, g.node) && out {
-		g.forsake(p, member) // this node has been replaced
+		g.leaveGroup(p, member) // this node has been replaced
 		return
 	}
 	if !leads {
@@ -181,17 +181,17 @@ func (g *Groups) look(p *group, def *meta.ReplicaGroup, member *replica.Group) {
 		return
 	}
 	g.noteLag(p.id, g.node, nil)
-	ready := g.newcomersLevel(p, def.Members, member.Members())
-	done, err := member.Change(def.Members, func(node string) bool { return ready && g.opts.Cluster.Reachable(node) && g.isLevel(p, node) })
+	ready := g.newcomersCaughtUp(p, def.Members, member.Members())
+	done, err := member.Change(def.Members, func(node string) bool { return ready && g.opts.Cluster.Reachable(node) && g.caughtUp(p, node) })
 	if err != nil {
 		g.opts.Logger.Warn("the members of a group of replicated queues could not be changed, trying again", "group", p.id, "error", err)
 	}
-	level := g.isLevel(p, def.Preferred) && votes(member.Members(), def.Preferred)
+	caughtUp := g.caughtUp(p, def.Preferred) && votes(member.Members(), def.Preferred)
 	g.mu.Lock()
 	p.applied = member.Applied()
 	g.mu.Unlock()
 	// A transfer to a lagging member would stall the group until it has caught up.
-	if done && def.Preferred != g.node && g.settled(def.Preferred) && level {
+	if done && def.Preferred != g.node && g.stable(def.Preferred) && caughtUp {
 		if err := g.transfer(p, def.Preferred); err != nil {
 			g.opts.Logger.Warn("a group of replicated queues could not be given back to its node, trying again", "group", p.id, "error", err)
 		}
@@ -199,22 +199,22 @@ func (g *Groups) look(p *group, def *meta.ReplicaGroup, member *replica.Group) {
 }
 
 // caughtUp reports whether node has reached the leader's applied index of the last reconcile.
-func (g *Groups) isLevel(p *group, node string) bool {
+func (g *Groups) caughtUp(p *group, node string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return p.level[node] >= p.applied && p.applied > 0
+	return p.appliedBy[node] >= p.applied && p.applied > 0
 }
 
 // newcomersCaughtUp reports whether all reachable nodes that are to become voters have caught up.
-func (g *Groups) newcomersLevel(p *group, want []string, members []replica.Member) bool {
+func (g *Groups) newcomersCaughtUp(p *group, want []string, members []replica.Member) bool {
 	return !slices.ContainsFunc(want, func(node string) bool {
-		return node != g.node && !votes(members, node) && !g.isLevel(p, node) && g.opts.Cluster.Reachable(node)
+		return node != g.node && !votes(members, node) && !g.caughtUp(p, node) && g.opts.Cluster.Reachable(node)
 	})
 }
 
 // leaveGroup closes this node's member and deletes its data, after the group has removed it or been
 // deleted. If the node is added again, it fetches a fresh copy.
-func (g *Groups) forsake(p *group, member *replica.Group) {
+func (g *Groups) leaveGroup(p *group, member *replica.Group) {
 	g.opening.Lock()
 	defer g.opening.Unlock()
 	def := g.opts.Cluster.State().ReplicaGroup(p.id) // the node may have been added again
@@ -243,7 +243,7 @@ func votes(members []replica.Member, node string) bool {
 }
 
 // stable reports whether node has been reachable and in service for settleTime.
-func (g *Groups) settled(node string) bool {
+func (g *Groups) stable(node string) bool {
 	c := g.opts.Cluster
 	n := c.State().Node(node)
 	if n == nil || n.Draining || n.Ended || !c.Reachable(node) {
@@ -268,7 +268,7 @@ func (g *Groups) plan(s *meta.State) {
 	for def := range s.ReplicaGroups() {
 		left := def.Members
 		for _, node := range def.Members {
-			if g.goneFor(node) && len(left) == len(def.Members) { // one at a time
+			if g.dueForReplacement(node) && len(left) == len(def.Members) { // one at a time
 				left = slices.DeleteFunc(slices.Clone(left), func(m string) bool { return m == node })
 			}
 		}
@@ -296,7 +296,7 @@ func (g *Groups) refill(ctx context.Context, s *meta.State, def *meta.ReplicaGro
 }
 
 // dueForReplacement reports whether node has been unreachable for Options.ReplaceAfter.
-func (g *Groups) goneFor(node string) bool {
+func (g *Groups) dueForReplacement(node string) bool {
 	if node == g.node || g.opts.Cluster.Reachable(node) {
 		delete(g.away, node)
 		return false

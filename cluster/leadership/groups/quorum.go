@@ -76,7 +76,7 @@ func (g *Groups) unreachable(nodes []string) []string {
 
 // vacant reports whether this node reaches no leader of the group. Groups.mu is held.
 func (p *group) vacant() bool {
-	return !p.reached || p.vacancy.epoch == p.epoch && time.Since(p.vacancy.resigned) < heardTime
+	return !p.reached || p.vacancy.epoch == p.epoch && time.Since(p.vacancy.resigned) < reportTTL
 }
 
 // watchVacancy notes whether a group has a leader. A voter that knows none tells the other nodes.

@@ -43,7 +43,7 @@ func (r *Refusal) Unwrap() []error {
 }
 
 // transient are the errors caused by losing a node or leader during an operation.
-var passing = []error{
+var transient = []error{
 	meta.ErrNotLeader, meta.ErrNoLeader, meta.ErrLeadershipLost, meta.ErrTimeout, meta.ErrNotSent, meta.ErrShutdown, meta.ErrOwnerEnded,
 	replica.ErrSteppedDown, queue.ErrUnavailable, context.DeadlineExceeded,
 }
@@ -55,7 +55,7 @@ func Refuse(what, err error) error {
 	if errors.As(err, &r) {
 		return &Refusal{what, r.Reason, r.Later, r.Cause}
 	}
-	for _, p := range passing {
+	for _, p := range transient {
 		if errors.Is(err, p) {
 			return &Refusal{what, err.Error(), true, err}
 		}

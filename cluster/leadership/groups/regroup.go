@@ -82,7 +82,7 @@ func (g *Groups) Take(ctx context.Context, q *meta.Queue, group uint64, surrende
 	if err != nil {
 		return err
 	}
-	proposing, cancel := context.WithTimeout(ctx, g.opts.Sessions.CallTimeout)
+	proposing, cancel := context.WithTimeout(ctx, g.opts.CallTimeout)
 	begun, err := g.opts.Cluster.Meta().Propose(proposing, meta.ReturnQueue{ID: q.ID, Group: q.Group})
 	cancel()
 	switch {
@@ -182,7 +182,7 @@ func catchUp(update func() (int64, error)) (err error) {
 // to be committed.
 func (t *ledGroup) endAttempt(q *meta.Queue) bool {
 	g := t.groups
-	ctx, cancel := context.WithTimeout(g.opts.Tasks.Staying(), g.opts.Sessions.CallTimeout)
+	ctx, cancel := context.WithTimeout(g.opts.Tasks.Staying(), g.opts.CallTimeout)
 	defer cancel()
 	_, err := g.opts.Cluster.Meta().Propose(ctx, meta.ReturnQueue{ID: q.ID, Group: q.Group})
 	return err == nil
@@ -202,7 +202,7 @@ func (t *ledGroup) discard(q *meta.Queue) {
 // CheckSurrender returns an error if member to lags in q's group. Clients would have to wait for it
 // to catch up after Surrender.
 func (g *Groups) CheckSurrender(q *meta.Queue, to string) error {
-	if !slices.ContainsFunc(g.Members(q.Group), func(m Member) bool { return m.Node == to && m.Lag.Level() }) {
+	if !slices.ContainsFunc(g.Members(q.Group), func(m Member) bool { return m.Node == to && m.Lag.CaughtUp() }) {
 		return tryLater("%s is behind", g.opts.Cluster.NodeName(to))
 	}
 	return nil

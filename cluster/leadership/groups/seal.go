@@ -89,7 +89,7 @@ func (t *ledGroup) has(id uint64) bool {
 func (t *ledGroup) decide(c meta.Command) bool {
 	g := t.groups
 	for wait := tasks.FirstPause; ; wait = tasks.NextPause(wait) {
-		ctx, cancel := context.WithTimeout(g.opts.Tasks.Staying(), g.opts.Sessions.CallTimeout)
+		ctx, cancel := context.WithTimeout(g.opts.Tasks.Staying(), g.opts.CallTimeout)
 		_, err := g.opts.Cluster.Meta().Propose(ctx, c)
 		if name := new(meta.NameError); errors.As(err, &name) {
 			err = g.opts.Cluster.Meta().ReadIndex(ctx)

@@ -14,7 +14,7 @@ const (
 )
 
 // splitStoreID decodes a store id. ok is false if it belongs to a classic queue.
-func parts(id uint64) (group, queue uint64, ok bool) {
+func splitStoreID(id uint64) (group, queue uint64, ok bool) {
 	return id &^ replicatedLog >> groupShift, id & queueMask, id&replicatedLog != 0
 }
 
@@ -25,7 +25,7 @@ func Replicated(id uint64) bool { return id&replicatedLog != 0 }
 // id. The group is not compared: the queue may be moving into it, and its log decides which data is
 // valid.
 func Known(s *meta.State, id uint64) (known, ok bool) {
-	_, queue, ok := parts(id)
+	_, queue, ok := splitStoreID(id)
 	return ok && s.QueueByID(queue) != nil, ok
 }
 

@@ -26,10 +26,10 @@ type transition struct {
 	engineID uint64
 	// afterClassic is set if the previous leader ran a classic queue. Such a leader answers every
 	// request, and its answers determine what must be resent.
-	answers bool
+	afterClassic bool
 	// adopted are the consumers that the previous leader passes on itself; see legacyLeader. noAck
 	// are the no-ack consumers, whose deliveries in flight have already left the queue.
-	adopted, behind []*attachment
+	adopted, noAck []*attachment
 	// lingering holds the channels returned by attachment.linger.
 	lingering []<-chan struct{}
 	// attached is called when the transition is complete or obsolete. It may be nil.
@@ -57,7 +57,7 @@ func (q *Queue) Lead(h Leader, attached func()) {
 func (q *Queue) renew(turn uint64) {
 	q.mu.Lock()
 	h, greets := q.leader.(Greeter)
-	due := greets && q.open && q.turn == turn && (len(q.consumers) == 0 || q.cut)
+	due := greets && q.open && q.turn == turn && (len(q.consumers) == 0 || q.consumerEnded)
 	q.mu.Unlock()
 	if !due {
 		return
@@ -72,7 +72,7 @@ func (t *transition) run() {
 		defer t.attached()
 	}
 	each(t.adopted, func(a *attachment) { a.to.(legacyLeader).Withdraw(&a.Consumer) })
-	each(t.behind, func(a *attachment) {
+	each(t.noAck, func(a *attachment) {
 		a.to.Cancel(&a.Consumer) // returns once the deliveries in flight have arrived
 		close(a.arrived)
 	})
@@ -103,7 +103,7 @@ func (t *transition) awaitLingering() {
 func (q *Queue) Lose(h Leader) (turn uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if h != nil && q.leader != h || q.ended != nil || q.turning {
+	if h != nil && q.leader != h || q.ended != nil || q.yielded {
 		return 0
 	}
 	q.lose()
@@ -117,10 +117,10 @@ func (q *Queue) lose() {
 		q.former = q.turn
 	}
 	q.leader, q.open, q.dormant = nil, false, nil
-	q.here.Store(nil)
-	q.straight.Store(false)
+	q.local.Store(nil)
+	q.direct.Store(false)
 	q.turn++
-	q.cut = false
+	q.consumerEnded = false
 	q.signal()
 }
 
@@ -130,7 +130,7 @@ const (
 	// lingerTime bounds the wait for deliveries from the previous leader, which may hang.
 	lingerTime = 2 * time.Second
 	// maxConcurrent is how many consumers are attached at a time.
-	together = 32
+	maxConcurrent = 32
 )
 
 // begin makes h the leader if turn is current or 0. It returns the transition to run, or nil if
@@ -139,13 +139,13 @@ const (
 func (q *Queue) begin(h Leader, turn uint64) *transition {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.ended != nil || q.turning || turn != 0 && q.turn != turn {
+	if q.ended != nil || q.yielded || turn != 0 && q.turn != turn {
 		return nil
 	}
 	before := q.leader // nil if it was lost
 	q.lose()
-	q.leader, q.away = h, false
-	t := &transition{q: q, to: h, turn: q.turn, answers: q.engineID != 0}
+	q.leader, q.abandoned = h, false
+	t := &transition{q: q, to: h, turn: q.turn, afterClassic: q.engineID != 0}
 	for _, c := range q.consumers {
 		c.mu.Lock()
 		switch a := c.current.Load(); {
@@ -153,10 +153,10 @@ func (q *Queue) begin(h Leader, turn uint64) *transition {
 		case c.client.NoAck:
 			a.arrived = make(chan struct{})
 			c.before = a.arrived
-			t.behind = append(t.behind, a)
+			t.noAck = append(t.noAck, a)
 		case a.to != h && isLegacy(a.to) && isLegacy(h):
 			t.adopted = append(t.adopted, a)
-		case a.to != h && a.to == before && t.answers && !isLegacy(a.to):
+		case a.to != h && a.to == before && t.afterClassic && !isLegacy(a.to):
 			if last := a.linger(); last != nil {
 				t.lingering = append(t.lingering, last)
 			}
@@ -222,14 +222,14 @@ func (t *transition) gather() {
 func (t *transition) opened() {
 	q := t.q
 	q.open, q.engineID = true, t.engineID
-	if e, here := t.to.(*queue.Queue); here {
+	if e, local := t.to.(*queue.Queue); local {
 		q.engineID = e.EngineID()
-		q.here.Store(e)
+		q.local.Store(e)
 	}
-	if q.forwards && q.engineID == 0 { // replicated, and led by this node
+	if q.sequencer && q.engineID == 0 { // replicated, and led by this node
 		q.engineID = t.turn
 	}
-	q.straighten()
+	q.updateDirect()
 }
 
 // greet waits until the previous leader has answered and the new one is ready.
@@ -237,7 +237,7 @@ func (t *transition) greet() error {
 	q := t.q
 	for {
 		q.mu.Lock()
-		over := q.turn != t.turn || !t.answers || q.senderSequence.onWay+q.settled.onWay == 0
+		over := q.turn != t.turn || !t.afterClassic || q.senderSequence.inFlight+q.settled.inFlight == 0
 		change := q.changed()
 		q.mu.Unlock()
 		if over {
@@ -311,7 +311,7 @@ func (t *transition) attach() (over bool) {
 // each calls do for every element of list, maxConcurrent at a time, and waits for the calls.
 func each[T any](list []T, do func(T)) {
 	var wait sync.WaitGroup
-	slots := make(chan struct{}, together)
+	slots := make(chan struct{}, maxConcurrent)
 	for _, one := range list {
 		slots <- struct{}{}
 		wait.Go(func() {
@@ -372,7 +372,7 @@ func (c *consumer) attach(t *transition) bool {
 	switch {
 	case err == nil:
 		c.mu.Lock()
-		if a.present() { // otherwise the next leader may restore what this one could not
+		if a.isCurrent() { // otherwise the next leader may restore what this one could not
 			c.void = without(a.Void, &c.early) // a void message may have been redelivered to c
 			c.held.Remove(c.void)
 			c.client.AttachedAs(&a.Consumer) // only now is it known whether c is active
@@ -384,8 +384,8 @@ func (c *consumer) attach(t *transition) bool {
 		}
 	case errors.Is(err, queue.ErrExclusiveUse): // another consumer came first
 		c.mu.Lock()
-		tell := a.present() && !c.cancelled
-		if a.present() {
+		tell := a.isCurrent() && !c.cancelled
+		if a.isCurrent() {
 			c.cancelled, c.void = true, c.from
 			c.held.Remove(c.from)
 		}

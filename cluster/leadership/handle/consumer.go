@@ -57,10 +57,10 @@ func (c *consumer) attachment(to Leader) *attachment {
 	return a
 }
 
-func (a *attachment) present() bool { return a.of.current.Load() == a }
+func (a *attachment) isCurrent() bool { return a.of.current.Load() == a }
 
 // accepting reports whether deliveries through a still reach the client.
-func (a *attachment) heard() bool { return a.present() || a.of.former.Load() == a }
+func (a *attachment) accepting() bool { return a.isCurrent() || a.of.former.Load() == a }
 
 // linger keeps accepting the deliveries that the previous leader has already sent. Otherwise the
 // next leader would have to mark them redelivered if other consumers have received later messages.
@@ -68,7 +68,7 @@ func (a *attachment) heard() bool { return a.present() || a.of.former.Load() == 
 // consumer.mu is held.
 func (a *attachment) linger() <-chan struct{} {
 	c := a.of
-	if _, far := a.to.(Greeter); !far || a.ended || c.cancelled || c.attaching != nil {
+	if _, remote := a.to.(Greeter); !remote || a.ended || c.cancelled || c.attaching != nil {
 		return nil
 	}
 	a.last = make(chan struct{})
@@ -88,7 +88,7 @@ func (a *attachment) end() {
 
 // Reserve implements queue.Receiver.
 func (a *attachment) Reserve(_ *queue.Consumer, n int) int {
-	if !a.heard() {
+	if !a.accepting() {
 		return 0
 	}
 	return a.of.client.Receiver.Reserve(a.of.client, n)
@@ -111,7 +111,7 @@ func (a *attachment) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 		c.client.Receiver.Deliver(c.client, pieces)
 		return
 	}
-	if !a.heard() || c.gone {
+	if !a.accepting() || c.gone {
 		c.mu.Unlock() // giveBack wakes other consumers, which takes Queue.mu
 		if !c.client.NoAck {
 			a.giveBack(pieces)
@@ -164,7 +164,7 @@ func (a *attachment) Cancelled(*queue.Consumer) {
 		q.mu.Lock()
 		turn := q.turn
 		// Ignore a consumer that has been cancelled or re-attached since.
-		q.cut = q.cut || a.present() && q.consumers[a.of.client] == a.of
+		q.consumerEnded = q.consumerEnded || a.isCurrent() && q.consumers[a.of.client] == a.of
 		q.mu.Unlock()
 		q.renew(turn)
 	})
@@ -177,7 +177,7 @@ const renewPause = 2 * time.Second
 func (q *Queue) Consume(client *queue.Consumer) error {
 	c := &consumer{q: q, client: client}
 	return q.ask(func(h Leader, turn uint64) error {
-		if e, here := h.(*queue.Queue); here {
+		if e, local := h.(*queue.Queue); local {
 			return e.Consume(client) // the engine tracks its deliveries
 		}
 		a := c.attachment(h)
@@ -210,13 +210,13 @@ func (q *Queue) Consume(client *queue.Consumer) error {
 
 // Cancel implements queue.Handle.
 func (q *Queue) Cancel(client *queue.Consumer) {
-	if e := q.here.Load(); e != nil && client.At(e) {
-		if e.Cancel(client); q.here.Load() == e {
+	if e := q.local.Load(); e != nil && client.At(e) {
+		if e.Cancel(client); q.local.Load() == e {
 			return // otherwise Restore may be adopting the consumer
 		}
 	}
 	q.mu.Lock()
-	for q.turning {
+	for q.yielded {
 		change := q.changed()
 		q.mu.Unlock()
 		<-change
@@ -270,7 +270,7 @@ func (c *consumer) awaitAttached() {
 
 // Wake implements queue.Handle.
 func (q *Queue) Wake(client *queue.Consumer) {
-	if e := q.here.Load(); e != nil && client.At(e) {
+	if e := q.local.Load(); e != nil && client.At(e) {
 		e.Wake(client)
 		return
 	}

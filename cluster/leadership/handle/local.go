@@ -15,24 +15,24 @@ import (
 // enter returns the local engine, or nil. If it returns an engine, the caller must call leave.
 // Requests made in between reach the engine before the queue moves away.
 func (q *Queue) enter() *queue.Queue {
-	if q.here.Load() == nil {
+	if q.local.Load() == nil {
 		return nil
 	}
-	q.users.Add(1)
-	e := q.here.Load()
+	q.localCalls.Add(1)
+	e := q.local.Load()
 	if e == nil {
 		q.leave()
 	}
 	return e
 }
 
-func (q *Queue) leave() { q.users.Add(-1) }
+func (q *Queue) leave() { q.localCalls.Add(-1) }
 
 // updateDirect enables the fast path for publications if the engine is local and no numbered
 // publication is unanswered. mu is held.
-func (q *Queue) straighten() {
-	if q.open && q.here.Load() != nil && q.senderSequence.off == len(q.senderSequence.open) {
-		q.straight.Store(true)
+func (q *Queue) updateDirect() {
+	if q.open && q.local.Load() != nil && q.senderSequence.off == len(q.senderSequence.open) {
+		q.direct.Store(true)
 	}
 }
 
@@ -44,12 +44,12 @@ func (q *Queue) Yield() {
 		return
 	}
 	q.lose()
-	q.turning = true
+	q.yielded = true
 }
 
 // AwaitIdle waits, after Yield, until the requests in flight have reached the local engine.
-func (q *Queue) Quiet() {
-	for pause := 10 * time.Microsecond; q.users.Load() > 0; pause = min(2*pause, time.Millisecond) {
+func (q *Queue) AwaitIdle() {
+	for pause := 10 * time.Microsecond; q.localCalls.Load() > 0; pause = min(2*pause, time.Millisecond) {
 		time.Sleep(pause)
 	}
 }
@@ -74,7 +74,7 @@ func (q *Queue) Restore(e *queue.HandoffState) {
 		}
 	}
 	waiting := append(e.Waiting, q.late...)
-	q.turning, q.late = false, nil
+	q.yielded, q.late = false, nil
 	q.signal()
 	q.mu.Unlock()
 	if ended != nil {
@@ -115,7 +115,7 @@ func (q *Queue) Barrier(ctx context.Context) error {
 	for {
 		q.mu.Lock()
 		s := &q.senderSequence
-		over := q.ended != nil || !q.turning && (s.off == len(s.open) || s.open[s.off].first > last)
+		over := q.ended != nil || !q.yielded && (s.off == len(s.open) || s.open[s.off].first > last)
 		change := q.changed()
 		q.mu.Unlock()
 		if over {
@@ -135,11 +135,11 @@ func (q *Queue) Barrier(ctx context.Context) error {
 // client waits for their outcome: those fail.
 func (q *Queue) Abandon(turn uint64) {
 	q.mu.Lock()
-	if q.turn != turn || q.ended != nil || q.turning {
+	if q.turn != turn || q.ended != nil || q.yielded {
 		q.mu.Unlock()
 		return
 	}
-	q.away = true
+	q.abandoned = true
 	waiting, settled := q.senderSequence.takeAll(), q.settled.takeAwaited()
 	seen := q.loose // deliveries that clients saw and can no longer settle
 	q.loose = offsets.Set{}

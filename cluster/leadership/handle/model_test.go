@@ -117,7 +117,7 @@ func (w *world) publish(n *node, count int) {
 		}
 	}}
 	p.Batch.Add()
-	n.session.Publish(p)
+	n.handle.Publish(p)
 }
 
 // settle settles some of what c has, or all.
@@ -143,7 +143,7 @@ func (c *client) settle(r *rand.Rand, all bool) {
 		return
 	}
 	slices.SortFunc(list, func(a, b delivered) int { return int(int64(a.offset - b.offset)) })
-	v := &queue.Settlement{Handle: c.n.session, Outcome: outcome}
+	v := &queue.Settlement{Handle: c.n.handle, Outcome: outcome}
 	for _, d := range list {
 		v.Ranges = append(v.Ranges, queue.Range{First: d.offset, Last: d.offset})
 	}
@@ -161,7 +161,7 @@ func (c *client) settle(r *rand.Rand, all bool) {
 			}
 		}
 	}
-	c.n.session.Settle(v)
+	c.n.handle.Settle(v)
 }
 
 // user is what works with the queue on a node, one step after the other.
@@ -182,7 +182,7 @@ func (u *user) step() {
 	case k == 14 && len(u.clients) < 3:
 		c := newClient(n)
 		c.Tag, c.Prefetch = "c", []int{1, 5, 50}[u.r.IntN(3)]
-		if err := n.session.Consume(&c.Consumer); err != nil {
+		if err := n.handle.Consume(&c.Consumer); err != nil {
 			n.w.fail("consuming on node %d: %v", n.index, err)
 			return
 		}
@@ -192,7 +192,7 @@ func (u *user) step() {
 		u.clients = u.clients[1:]
 		u.leave(c)
 	case k < 18:
-		p, _, ok, err := n.session.Get(false)
+		p, _, ok, err := n.handle.Get(false)
 		if err != nil {
 			n.w.fail("getting on node %d: %v", n.index, err)
 		} else if ok {
@@ -211,7 +211,7 @@ func (w *world) fail(format string, args ...any) {
 
 // leave ends a consumer with what it has.
 func (u *user) leave(c *client) {
-	u.n.session.Cancel(&c.Consumer)
+	u.n.handle.Cancel(&c.Consumer)
 	c.settle(u.r, true)
 }
 
@@ -281,7 +281,7 @@ func (w *world) drain(u *user) {
 	w.t.Helper()
 	c := newClient(u.n)
 	c.Tag = "last"
-	if err := u.n.session.Consume(&c.Consumer); err != nil {
+	if err := u.n.handle.Consume(&c.Consumer); err != nil {
 		w.t.Fatal(err)
 	}
 	missing := func() (list []int) {

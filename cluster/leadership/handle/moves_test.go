@@ -14,9 +14,9 @@ import (
 )
 
 // farQueue is the way to a classic queue of another node.
-type farQueue struct{ *link }
+type remoteQueue struct{ *link }
 
-func (f farQueue) Greet() (engineID uint64, err error) {
+func (f remoteQueue) Greet() (engineID uint64, err error) {
 	err = f.call(func() (func(), error) {
 		n := f.engine.EngineID()
 		return func() { engineID = n }, nil
@@ -45,7 +45,7 @@ func newMoving(t *testing.T) *moving {
 	for i := range 3 {
 		o := &Options{Node: uint64(i + 1), Run: 1, PublishTimeout: time.Hour, CallTimeout: time.Minute}
 		o.SetDefaults()
-		m.nodes = append(m.nodes, &node{w: m.world, index: i, session: New(theQueue, o)})
+		m.nodes = append(m.nodes, &node{w: m.world, index: i, handle: New(theQueue, o)})
 	}
 	m.at, m.engine = m.nodes[0], queue.New(m.options())
 	for _, n := range m.nodes {
@@ -62,13 +62,13 @@ func (m *moving) options() queue.Options {
 func (m *moving) lead(n *node, attached func()) {
 	switch {
 	case n == m.at:
-		n.session.Lead(m.engine, attached)
+		n.handle.Lead(m.engine, attached)
 	case n.cut:
 		attached()
 	default:
 		l := newLink(m.engine, m.ids)
 		m.links[n] = append(m.links[n], l)
-		n.session.Lead(farQueue{l}, attached)
+		n.handle.Lead(remoteQueue{l}, attached)
 	}
 }
 
@@ -84,7 +84,7 @@ func (m *moving) toggle(n *node, cut bool) {
 		l.end()
 	}
 	m.links[n] = nil
-	n.session.Lose(nil)
+	n.handle.Lose(nil)
 	m.lead(n, func() {})
 }
 
@@ -120,9 +120,9 @@ func (m *moving) move(to *node) {
 			m.lead(n, attached.Done)
 		}
 	}
-	from.session.Yield()
-	from.session.Quiet()
-	from.session.Restore(d.Complete())
+	from.handle.Yield()
+	from.handle.AwaitIdle()
+	from.handle.Restore(d.Complete())
 	m.lead(from, attached.Done)
 	if attached.Wait(); all {
 		m.engine.AllBack()
@@ -132,7 +132,7 @@ func (m *moving) move(to *node) {
 
 func (m *moving) close() {
 	for _, n := range m.nodes {
-		n.session.Close()
+		n.handle.Close()
 		for _, l := range m.links[n] {
 			l.end()
 		}
@@ -198,7 +198,7 @@ func runMoves(t *testing.T, seed uint64, cuts bool) {
 	m.drain(all[0])
 	t.Logf("%d messages, %d moves", len(m.book.list), m.ids-1)
 	testwait.Until(t, "an empty queue", func() bool {
-		s, err := all[0].n.session.Status()
+		s, err := all[0].n.handle.Status()
 		return err == nil && s.Ready+s.Unacked == 0
 	})
 }

@@ -81,9 +81,9 @@ type Queue struct {
 
 	// local is the engine while this node leads a classic queue. localCalls counts the calls in
 	// flight to it. direct is set while publications go to it unnumbered.
-	here     atomic.Pointer[queue.Queue]
-	users    atomic.Int64
-	straight atomic.Bool
+	local      atomic.Pointer[queue.Queue]
+	localCalls atomic.Int64
+	direct     atomic.Bool
 
 	order sync.Mutex
 	mu    sync.Mutex
@@ -94,19 +94,19 @@ type Queue struct {
 	turn   uint64        // incremented whenever a leader is set or lost
 	change chan struct{} // closed by signal; nil while no goroutine waits
 	// engineID is the queue.Queue.EngineID of the current or last leader, 0 for a quorum queue.
-	engineID uint64
-	forwards bool        // see SetSequencer
-	dormant  *transition // postponed until a client uses the queue
-	turning  bool        // between Yield and Restore, when requests wait in late
-	late     []queue.Arrival
-	letters  []*queue.Publication // waiting for Options.ForwardDeadLetters
-	former   uint64               // turn of the previous leader, while its answers count
-	away     bool                 // between Abandon and the next Lead
-	cut      bool                 // the leader has ended a consumer; see renew
+	engineID      uint64
+	sequencer     bool        // see SetSequencer
+	dormant       *transition // postponed until a client uses the queue
+	yielded       bool        // between Yield and Restore, when requests wait in late
+	late          []queue.Arrival
+	deadLetters   []*queue.Publication // waiting for Options.ForwardDeadLetters
+	former        uint64               // turn of the previous leader, while its answers count
+	abandoned     bool                 // between Abandon and the next Lead
+	consumerEnded bool                 // the leader has ended a consumer; see renew
 	// prepared is the leader that PrepareDelete has paused, or nil.
-	prepared Leader
-	brief    atomic.Bool // see SetReplicated
-	ended    error       // queue.ErrGone after Drop, queue.ErrUnavailable after Close
+	prepared   Leader
+	replicated atomic.Bool // see SetReplicated
+	ended      error       // queue.ErrGone after Drop, queue.ErrUnavailable after Close
 
 	senderSequence senderSequence
 	resending      bool                          // see sendSoon
@@ -166,33 +166,33 @@ func (q *Queue) Reached() Leader {
 	if q.dormant != nil {
 		return q.leader
 	}
-	return q.presentLocked()
+	return q.usableLeader()
 }
 
 // HasLeader reports whether the queue has a leader or is between Yield and Restore.
-func (q *Queue) Led() bool {
+func (q *Queue) HasLeader() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.leader != nil || q.turning
+	return q.leader != nil || q.yielded
 }
 
 // Attached reports whether all consumers and unanswered publications have been re-attached to h. A
 // nil h means the current leader.
-func (q *Queue) Has(h Leader) bool {
+func (q *Queue) Attached(h Leader) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return (h == nil || q.leader == h) && (q.open || q.dormant != nil)
 }
 
 // activate starts the dormant transition, if there is one. mu is held.
-func (q *Queue) proposeNoop() {
+func (q *Queue) activate() {
 	if t := q.dormant; t != nil {
 		q.dormant = nil
 		go t.run()
 	}
 }
 
-func (q *Queue) presentLocked() Leader {
+func (q *Queue) usableLeader() Leader {
 	if !q.open || q.ended != nil {
 		return nil
 	}
@@ -208,11 +208,11 @@ func (q *Queue) await(ctx context.Context, after uint64) (Leader, uint64, error)
 			defer q.mu.Unlock()
 			return q.leader, q.turn, q.ended
 		}
-		if q.away {
+		if q.abandoned {
 			q.mu.Unlock()
 			return nil, 0, queue.ErrUnavailable
 		}
-		q.proposeNoop()
+		q.activate()
 		change := q.changed()
 		q.mu.Unlock()
 		select {
@@ -224,7 +224,7 @@ func (q *Queue) await(ctx context.Context, after uint64) (Leader, uint64, error)
 }
 
 // retryPause is the delay before a failed call is repeated on the same leader.
-const again = 100 * time.Millisecond
+const retryPause = 100 * time.Millisecond
 
 // ask calls fn with the leader until it answers or CallTimeout expires. A former leader reports
 // that the queue is gone or unavailable. Both errors are retried, because this node will soon learn
@@ -240,18 +240,18 @@ const statusTimeout = time.Second
 // SetSequencer marks the queue as an exchange's sequencer, which forwards messages instead of
 // storing them. A new leader cannot know what the previous one forwarded, so publications in flight
 // are refused instead of resent.
-func (q *Queue) Forwards() {
+func (q *Queue) SetSequencer() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.forwards = true
+	q.sequencer = true
 }
 
 // SetReplicated records whether the queue is a quorum queue.
-func (q *Queue) Replicated(is bool) { q.brief.Store(is) }
+func (q *Queue) SetReplicated(is bool) { q.replicated.Store(is) }
 
 // askWithin is ask with a shorter timeout.
 func (q *Queue) askWithin(limit time.Duration, fn func(h Leader, turn uint64) error) error {
-	if e := q.here.Load(); e != nil && q.straight.Load() {
+	if e := q.local.Load(); e != nil && q.direct.Load() {
 		if err := fn(e, 0); !errors.Is(err, queue.ErrUnavailable) {
 			return err
 		}
@@ -269,11 +269,11 @@ func (q *Queue) askWithin(limit time.Duration, fn func(h Leader, turn uint64) er
 		if err = fn(h, turn); !errors.Is(err, queue.ErrUnavailable) && !errors.Is(err, queue.ErrGone) {
 			return err
 		}
-		if _, here := h.(*queue.Queue); here && errors.Is(err, queue.ErrGone) {
+		if _, local := h.(*queue.Queue); local && errors.Is(err, queue.ErrGone) {
 			return err
 		}
 		q.renew(turn)
-		pause, stop := context.WithTimeout(ctx, again)
+		pause, stop := context.WithTimeout(ctx, retryPause)
 		_, _, ended := q.await(pause, turn)
 		stop()
 		if errors.Is(ended, queue.ErrGone) {
@@ -306,7 +306,7 @@ func (q *Queue) Get(noAck bool) (piece queue.Piece, remaining int, ok bool, err 
 		defer q.mu.Unlock()
 		// The leader changed during the call. A new leader has the message ready. Return it in case
 		// the same engine still leads.
-		if q.turn != turn && (turn != 0 || q.here.Load() != h) {
+		if q.turn != turn && (turn != 0 || q.local.Load() != h) {
 			go h.Settle(&queue.Settlement{Handle: h, Outcome: queue.Return, Ranges: []queue.Range{{First: piece.First, Last: piece.First}}})
 			return queue.ErrUnavailable
 		}
@@ -338,7 +338,7 @@ func (q *Queue) Touch() {
 // Status implements queue.Handle.
 func (q *Queue) Status() (s queue.Status, err error) {
 	limit := q.opts.CallTimeout
-	if q.brief.Load() {
+	if q.replicated.Load() {
 		limit = statusTimeout
 	}
 	err = q.askWithin(limit, func(h Leader, _ uint64) (err error) {
@@ -378,7 +378,7 @@ func (q *Queue) Drop() { q.end(queue.ErrGone) }
 // Close refuses all waiting requests when the node shuts down. It does nothing if the engine is
 // local, because the engine refuses them itself.
 func (q *Queue) Close() {
-	if q.here.Load() == nil {
+	if q.local.Load() == nil {
 		q.end(queue.ErrUnavailable)
 	}
 }
@@ -393,7 +393,7 @@ func (q *Queue) end(why error) {
 	q.ended = why
 	q.lose()
 	late := q.late
-	q.turning, q.late = false, nil
+	q.yielded, q.late = false, nil
 	q.signal()
 	waiting := q.senderSequence.takeAll()
 	consumers := q.consumers

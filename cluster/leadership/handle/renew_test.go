@@ -109,9 +109,9 @@ func TestMoveWithoutAcks(t *testing.T) {
 	}
 }
 
-// TestMoveWithDeliveryOnWay has a node hear of the next leader before all is there that the former one has sent. The consumer gets it, and the next leader is
+// TestMoveWithDeliveryInFlight has a node hear of the next leader before all is there that the former one has sent. The consumer gets it, and the next leader is
 // told so: it would deliver it as redelivered. A former leader that hangs is not waited for long.
-func TestMoveWithDeliveryOnWay(t *testing.T) {
+func TestMoveWithDeliveryInFlight(t *testing.T) {
 	for _, hangs := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			o := &Options{Run: 1}
@@ -235,8 +235,8 @@ func consumed(t *testing.T, o *Options, count int) (*Queue, *queue.Consumer) {
 	return q, c
 }
 
-// TestGivenUpWasSeen gives up waiting for a leader. The next one is told what was settled, and has the rest back as redelivered: nobody has failed with it.
-func TestGivenUpWasSeen(t *testing.T) {
+// TestAbandonMarksRedelivered gives up waiting for a leader. The next one is told what was settled, and has the rest back as redelivered: nobody has failed with it.
+func TestAbandonMarksRedelivered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &Options{Run: 1}
 		o.SetDefaults()
@@ -262,8 +262,8 @@ func TestGivenUpWasSeen(t *testing.T) {
 	})
 }
 
-// TestSettlementWaitsNotForEver has a replicated queue without a leader when somebody wants to know whether an acknowledgement is durable.
-func TestSettlementWaitsNotForEver(t *testing.T) {
+// TestSettlementTimesOut has a replicated queue without a leader when somebody wants to know whether an acknowledgement is durable.
+func TestSettlementTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &Options{Run: 1}
 		o.SetDefaults()

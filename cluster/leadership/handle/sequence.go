@@ -9,12 +9,12 @@ import (
 
 // senderSequence holds this node's unanswered publications to a queue. Queue.mu guards it.
 type senderSequence struct {
-	last  uint64         // number of the last message
-	open  []*publication // open[off:] is sorted by number; its first is unanswered
-	off   int
-	onWay int           // publications sent to a leader and not answered
-	pause time.Duration // current delay before resending; see sendSoon
-	timer *time.Timer   // runs refuseLate; nil while stopped
+	last     uint64         // number of the last message
+	open     []*publication // open[off:] is sorted by number; its first is unanswered
+	off      int
+	inFlight int           // publications sent to a leader and not answered
+	pause    time.Duration // current delay before resending; see sendSoon
+	timer    *time.Timer   // runs refuseLate; nil while stopped
 }
 
 // publication is a copy of a client's publication, kept until it is answered.
@@ -51,7 +51,7 @@ type attempt struct {
 // Publish implements queue.Handle.
 func (q *Queue) Publish(p *queue.Publication) {
 	if e := q.enter(); e != nil {
-		if q.straight.Load() {
+		if q.direct.Load() {
 			e.Publish(p)
 			q.leave()
 			return
@@ -67,8 +67,8 @@ func (q *Queue) Publish(p *queue.Publication) {
 // forward passes the dead letters that pass has set aside to Options.ForwardDeadLetters.
 func (q *Queue) forward() {
 	q.mu.Lock()
-	list := q.letters
-	q.letters = nil
+	list := q.deadLetters
+	q.deadLetters = nil
 	q.mu.Unlock()
 	for _, p := range list {
 		q.opts.ForwardDeadLetters(q, p)
@@ -87,12 +87,12 @@ func (q *Queue) publish(p *queue.Publication) {
 		return
 	}
 	q.mu.Lock()
-	if q.turning {
+	if q.yielded {
 		q.late = append(q.late, queue.Arrival{Publication: p})
 		q.mu.Unlock()
 		return
 	}
-	if q.ended != nil || q.away {
+	if q.ended != nil || q.abandoned {
 		why := q.ended
 		q.mu.Unlock()
 		(&publication{q: q, client: p, size: p.Block.Size()}).finish(why)
@@ -104,13 +104,13 @@ func (q *Queue) publish(p *queue.Publication) {
 	own.first = s.last + 1
 	s.last += uint64(n)
 	s.open = append(s.open, own)
-	h := q.presentLocked()
+	h := q.usableLeader()
 	var a *attempt
 	if h != nil {
 		a = own.attempt(p.Block, s.missing(len(s.open)-1))
-		a.pub.Inline = p.Inline && far(h)
+		a.pub.Inline = p.Inline && isRemote(h)
 	} else {
-		q.proposeNoop()
+		q.activate()
 		q.watch()
 	}
 	q.mu.Unlock()
@@ -121,7 +121,7 @@ func (q *Queue) publish(p *queue.Publication) {
 
 // isRemote reports whether h is a classic queue on another node. Unlike an engine, it only writes
 // to a socket when it runs inline.
-func far(h Leader) bool {
+func isRemote(h Leader) bool {
 	_, ok := h.(Greeter)
 	return ok
 }
@@ -130,23 +130,23 @@ func far(h Leader) bool {
 // messages until they are answered.
 func (q *Queue) pass(p *queue.Publication) {
 	q.mu.Lock()
-	if q.turning {
+	if q.yielded {
 		q.late = append(q.late, queue.Arrival{Publication: p})
 		q.mu.Unlock()
 		return
 	}
-	h, ended := q.presentLocked(), q.ended
+	h, ended := q.usableLeader(), q.ended
 	if q.dormant != nil {
 		h = q.leader
 	}
-	_, here := h.(*queue.Queue)
-	if here {
-		q.users.Add(1) // as in enter
+	_, local := h.(*queue.Queue)
+	if local {
+		q.localCalls.Add(1) // as in enter
 		defer q.leave()
 	}
-	forward := ended == nil && !here && p.DeadLetters && p.Origin == nil && !p.Again && q.opts.ForwardDeadLetters != nil
+	forward := ended == nil && !local && p.DeadLetters && p.Origin == nil && !p.Again && q.opts.ForwardDeadLetters != nil
 	if forward {
-		q.letters = append(q.letters, p)
+		q.deadLetters = append(q.deadLetters, p)
 	}
 	q.mu.Unlock()
 	switch {
@@ -181,7 +181,7 @@ func (p *publication) attempt(b block.Block, missing uint64) *attempt {
 		a.pub.Flow = a
 	}
 	if p.sent == nil {
-		o.onWay++
+		o.inFlight++
 	}
 	p.sent, p.holds, p.engineID = a, a, p.q.engineID
 	return a
@@ -191,7 +191,7 @@ func (p *publication) attempt(b block.Block, missing uint64) *attempt {
 func (s *senderSequence) arrived(p *publication) {
 	if p.sent != nil {
 		p.sent = nil
-		s.onWay--
+		s.inFlight--
 	}
 }
 
@@ -272,7 +272,7 @@ func (a *attempt) complete(b *queue.Batch) {
 	q.senderSequence.pause = 0
 	q.senderSequence.arrived(p)
 	q.senderSequence.trim()
-	q.straighten()
+	q.updateDirect()
 	q.signal()
 	q.mu.Unlock()
 	if final {
@@ -404,7 +404,7 @@ func (q *Queue) sendSoon() {
 		defer q.order.Unlock()
 		q.mu.Lock()
 		q.resending = false
-		h := q.presentLocked()
+		h := q.usableLeader()
 		q.mu.Unlock()
 		if h != nil {
 			q.send(h, false)

@@ -12,11 +12,11 @@ import (
 // settled holds the settlements that the queue has not confirmed yet, to resend them to the next
 // leader. Queue.mu guards it.
 type settled struct {
-	list  []settlement
-	last  uint64 // number of the latest settlement
-	asked uint64 // settlement whose confirmation is pending, or 0
-	at    time.Time
-	onWay int // unanswered requests for confirmation
+	list     []settlement
+	last     uint64 // number of the latest settlement
+	asked    uint64 // settlement whose confirmation is pending, or 0
+	at       time.Time
+	inFlight int // unanswered requests for confirmation
 }
 
 // settlement is one unconfirmed settlement, or several merged ones. Requeues also wait in this form
@@ -33,12 +33,12 @@ type settlement struct {
 
 // isFinal reports whether o removes messages from the queue. A new leader must learn of such an
 // outcome, or it would deliver them again.
-func lasts(o queue.Outcome) bool { return o == queue.Ack || o == queue.Drop }
+func isFinal(o queue.Outcome) bool { return o == queue.Ack || o == queue.Drop }
 
 // mustKeep reports whether a settlement is kept until the leader confirms it. For a classic queue
 // that includes requeues: its next leader treats a delivery that was neither claimed nor requeued
 // as unseen.
-func keeps(o queue.Outcome, engineID uint64) bool { return lasts(o) || engineID != 0 }
+func mustKeep(o queue.Outcome, engineID uint64) bool { return isFinal(o) || engineID != 0 }
 
 // end answers a settlement that had no effect because of why.
 func (s *settlement) end(why error) {
@@ -61,7 +61,7 @@ const (
 // add records ranges as settled and returns the settlement's number.
 func (s *settled) add(v *queue.Settlement, by *consumer, ranges []queue.Range) uint64 {
 	s.last++
-	if n := len(s.list); v.Done == nil && n > 0 && s.list[n-1].takes(v.Outcome, by, s.asked) {
+	if n := len(s.list); v.Done == nil && n > 0 && s.list[n-1].canMerge(v.Outcome, by, s.asked) {
 		l := &s.list[n-1]
 		l.number = s.last
 		for _, r := range ranges {
@@ -81,7 +81,7 @@ func (s *settled) add(v *queue.Settlement, by *consumer, ranges []queue.Range) u
 	return s.last
 }
 
-func (s *settlement) takes(o queue.Outcome, by *consumer, asked uint64) bool {
+func (s *settlement) canMerge(o queue.Outcome, by *consumer, asked uint64) bool {
 	return s.done == nil && s.number > asked && s.outcome == o && s.by == by && len(s.ranges) < maxJoined
 }
 
@@ -96,7 +96,7 @@ func (s *settled) renew(held *offsets.Set) []settlement {
 		for _, r := range latest {
 			held.Add(r)
 		}
-		if l.by = nil; !lasts(l.outcome) {
+		if l.by = nil; !isFinal(l.outcome) {
 			l.ranges = latest
 		}
 	}
@@ -180,7 +180,7 @@ func (q *Queue) Settle(v *queue.Settlement) {
 // settle is Settle for deliveries that the handle tracks. order is held.
 func (q *Queue) settle(v *queue.Settlement) {
 	q.mu.Lock()
-	if q.turning {
+	if q.yielded {
 		q.late = append(q.late, queue.Arrival{Settlement: v})
 		q.mu.Unlock()
 		return
@@ -200,24 +200,24 @@ func (q *Queue) settle(v *queue.Settlement) {
 	if count(found) < count(v.Ranges) {
 		fail(v, queue.ErrUnavailable)
 	}
-	h := q.presentLocked()
+	h := q.usableLeader()
 	var out, ask *queue.Settlement
 	switch {
 	case h == nil:
-		if q.away && v.Done != nil { // the wait would be unbounded
+		if q.abandoned && v.Done != nil { // the wait would be unbounded
 			defer v.Done()
 			fail(v, queue.ErrUnavailable)
 			v = &queue.Settlement{Outcome: v.Outcome}
 		}
 		q.settled.add(v, c, found)
 		q.watch()
-	case keeps(v.Outcome, q.engineID):
+	case mustKeep(v.Outcome, q.engineID):
 		number := q.settled.add(v, c, found)
 		out = c.settlement(h, v.Outcome, found)
 		switch {
 		case v.Done != nil:
 			q.askDurable(out, number)
-		case lasts(v.Outcome) && (q.settled.asked != 0 || time.Since(q.settled.at) < askEvery):
+		case isFinal(v.Outcome) && (q.settled.asked != 0 || time.Since(q.settled.at) < askEvery):
 		case q.engineID == 0:
 			q.askDurable(out, number)
 		default:
@@ -229,7 +229,7 @@ func (q *Queue) settle(v *queue.Settlement) {
 	}
 	q.mu.Unlock()
 	if h != nil {
-		out.Inline = v.Inline && ask == nil && far(h)
+		out.Inline = v.Inline && ask == nil && isRemote(h)
 		h.Settle(out)
 	}
 	if ask != nil {
@@ -290,13 +290,13 @@ func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 			set, lost = &gone, &gone
 		}
 		rest := without(s.ranges, set)
-		if s.failed != nil && lasts(s.outcome) && count(without(s.ranges, lost)) < count(s.ranges) {
+		if s.failed != nil && isFinal(s.outcome) && count(without(s.ranges, lost)) < count(s.ranges) {
 			s.failed(queue.ErrUnavailable)
 			s.failed = nil
 		}
 		out := s.by.settlement(h, s.outcome, rest)
 		switch {
-		case !keeps(s.outcome, q.engineID):
+		case !mustKeep(s.outcome, q.engineID):
 			out.Done, out.Failed = s.done, s.failed
 		case q.engineID != 0 && s.done != nil:
 			q.askDurable(out, s.number)
@@ -346,16 +346,16 @@ func fail(v *queue.Settlement, err error) {
 func (q *Queue) askDurable(out *queue.Settlement, number uint64) {
 	s := &q.settled
 	s.asked, s.at = number, time.Now()
-	turn, here, patience := q.turn, q.here.Load() != nil, q.opts.CallTimeout
+	turn, local, patience := q.turn, q.local.Load() != nil, q.opts.CallTimeout
 	if q.engineID == 0 { // wait as long as refuseLate does without a leader
 		patience = q.opts.PublishTimeout
 	}
 	var failed error
-	s.onWay++
+	s.inFlight++
 	out.Failed = func(err error) { failed = err }
 	out.Done = func() {
-		q.heard()
-		if failed == nil || here && !errors.Is(failed, queue.ErrUnavailable) {
+		q.noteAnswer()
+		if failed == nil || local && !errors.Is(failed, queue.ErrUnavailable) {
 			q.durable(turn, number, failed)
 			return
 		}
@@ -366,10 +366,10 @@ func (q *Queue) askDurable(out *queue.Settlement, number uint64) {
 }
 
 // noteAnswer records the answer to a request for confirmation.
-func (q *Queue) heard() {
+func (q *Queue) noteAnswer() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.settled.onWay--; q.settled.onWay == 0 {
+	if q.settled.inFlight--; q.settled.inFlight == 0 {
 		q.signal()
 	}
 }
@@ -384,9 +384,9 @@ func (q *Queue) askTaken(h Leader, number uint64) *queue.Settlement {
 	s := &q.settled
 	s.asked, s.at = number, time.Now()
 	turn, failed := q.turn, false
-	s.onWay++
+	s.inFlight++
 	return &queue.Settlement{Handle: h, Outcome: queue.Ack, Failed: func(error) { failed = true }, Done: func() {
-		q.heard()
+		q.noteAnswer()
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		if !q.counts(turn) || failed {

@@ -44,10 +44,10 @@ func (noStore) DropQueue(uint64) {}
 
 // node is a member of the group, with a session for its clients.
 type node struct {
-	w       *world
-	index   int
-	group   *replica.Group
-	session *Queue
+	w      *world
+	index  int
+	group  *replica.Group
+	handle *Queue
 
 	mu   sync.Mutex
 	link *link // the latest to a leader
@@ -82,7 +82,7 @@ func newWorld(t *testing.T) *world {
 	for i := range members {
 		o := &Options{Node: uint64(i + 1), Run: 1, PublishTimeout: time.Hour, CallTimeout: time.Minute}
 		o.SetDefaults()
-		w.nodes = append(w.nodes, &node{w: w, index: i, session: New(theQueue, o)})
+		w.nodes = append(w.nodes, &node{w: w, index: i, handle: New(theQueue, o)})
 	}
 	for i, n := range w.nodes {
 		disk := disktest.New()
@@ -108,7 +108,7 @@ func newWorld(t *testing.T) *world {
 // close ends everything.
 func (w *world) close() {
 	for _, n := range w.nodes {
-		n.session.Close()
+		n.handle.Close()
 	}
 	var all sync.WaitGroup
 	for _, n := range w.nodes {
@@ -170,7 +170,7 @@ func (n *node) follow(e *queue.Queue, epoch uint64, attached func()) {
 		attached()
 		return
 	}
-	n.session.Lead(n.link, attached)
+	n.handle.Lead(n.link, attached)
 }
 
 // lose ends the link to a leader that is none any more.
@@ -178,7 +178,7 @@ func (n *node) lose(e *queue.Queue) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.link != nil && n.link.engine == e {
-		n.session.Lose(n.link)
+		n.handle.Lose(n.link)
 		n.link.end()
 	}
 }
@@ -195,11 +195,11 @@ func (n *node) toggle(cut bool) {
 	case n.link == nil:
 	case cut:
 		n.link.end()
-		n.session.Lose(n.link)
+		n.handle.Lose(n.link)
 	default:
 		n.link.end() // of a leader that came while n was cut off
 		n.link = newLink(n.link.engine, n.link.epoch)
-		n.session.Lead(n.link, func() {})
+		n.handle.Lead(n.link, func() {})
 	}
 }
 
@@ -530,7 +530,7 @@ func (w *world) change(r *rand.Rand) {
 func (w *world) awaitLeader() {
 	w.t.Helper()
 	testwait.Until(w.t, "a leader", func() bool {
-		return !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.session.Reached() == nil })
+		return !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.handle.Reached() == nil })
 	})
 }
 

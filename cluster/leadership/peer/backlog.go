@@ -9,10 +9,10 @@ import (
 const (
 	// maxInFlight is how many bytes of publications may be in flight before publishers are paused.
 	// A fast link carries this much in a few milliseconds.
-	maxOnWay = 512 << 10
+	maxInFlight = 512 << 10
 	// reportedBytes is how much the server reads before it must report progress. It is below
 	// maxInFlight/2, where publishers resume.
-	reportedBytes = maxOnWay / 8
+	reportedBytes = maxInFlight / 8
 	// holdBytes is charged to a publisher to pause it. It exceeds any budget.
 	holdBytes = math.MaxInt >> 20
 )
@@ -28,7 +28,7 @@ type backlog struct {
 // add counts p, and pauses its publisher if the backlog is too large.
 func (b *backlog) add(p *queue.Publication) {
 	b.bytes += p.Block.Size()
-	if b.told && b.bytes > maxOnWay && p.Flow != nil {
+	if b.told && b.bytes > maxInFlight && p.Flow != nil {
 		p.Flow.Done(-holdBytes)
 		b.held = append(b.held, p.Flow)
 	}
@@ -36,7 +36,7 @@ func (b *backlog) add(p *queue.Publication) {
 
 // remove subtracts bytes from the backlog and returns the publishers to resume.
 func (b *backlog) remove(bytes int) (free []queue.Flow) {
-	if b.bytes -= bytes; b.bytes <= maxOnWay/2 {
+	if b.bytes -= bytes; b.bytes <= maxInFlight/2 {
 		free, b.held = b.held, nil
 	}
 	return free

@@ -28,7 +28,7 @@ func TestBacklog(t *testing.T) {
 	u.proxy.Stall()
 	first := next
 	for !held() {
-		if send(); (next-first)*size > 2*maxOnWay {
+		if send(); (next-first)*size > 2*maxInFlight {
 			t.Fatalf("%d bytes wait for a link that carries nothing, and the publisher goes on", (next-first)*size)
 		}
 	}

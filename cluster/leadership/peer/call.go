@@ -9,28 +9,28 @@ import (
 
 // call is a request whose caller waits for the leader's reply.
 type call struct {
-	s    *clientLink
-	h    *remoteQueue
-	give chan *peerv1.Reply // capacity 1; receives nil if the link ends
+	s     *clientLink
+	h     *remoteQueue
+	reply chan *peerv1.Reply // capacity 1; receives nil if the link ends
 	// The reader calls onReply before it wakes the caller, and onLateReply if the caller has
 	// stopped waiting. Both may be nil.
-	early, late func(*peerv1.Reply)
-	abandoned   bool // the caller has stopped waiting; guarded by clientLink.mu
+	onReply, onLateReply func(*peerv1.Reply)
+	abandoned            bool // the caller has stopped waiting; guarded by clientLink.mu
 }
 
 // answer completes the call. r is nil if the link has ended. It is called once.
 func (c *call) answer(r *peerv1.Reply) {
-	if c.early != nil && r != nil {
-		c.early(r)
+	if c.onReply != nil && r != nil {
+		c.onReply(r)
 	}
 	c.s.mu.Lock()
 	abandoned := c.abandoned
 	if !abandoned {
-		c.give <- r
+		c.reply <- r
 	}
 	c.s.mu.Unlock()
-	if abandoned && c.late != nil && r != nil {
-		c.late(r)
+	if abandoned && c.onLateReply != nil && r != nil {
+		c.onLateReply(r)
 	}
 }
 
@@ -50,7 +50,7 @@ func (s *clientLink) wait(c *call) (*peerv1.Reply, error) {
 	timer := time.NewTimer(s.connector.links.opts.CallTimeout)
 	defer timer.Stop()
 	select {
-	case r := <-c.give:
+	case r := <-c.reply:
 		return outcome(r)
 	case <-timer.C:
 	case <-s.connector.links.waiting.Done():
@@ -66,7 +66,7 @@ func (s *clientLink) abandon(c *call) (r *peerv1.Reply, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {
-	case r = <-c.give:
+	case r = <-c.reply:
 		return r, true
 	default:
 	}
@@ -82,7 +82,7 @@ func outcome(r *peerv1.Reply) (*peerv1.Reply, error) {
 }
 
 // ask makes a call and waits for the answer.
-func (h *remoteQueue) ask(m *peerv1.Call, late func(*clientLink, *peerv1.Reply)) (*clientLink, *peerv1.Reply, error) {
+func (h *remoteQueue) ask(m *peerv1.Call, onLateReply func(*clientLink, *peerv1.Reply)) (*clientLink, *peerv1.Reply, error) {
 	if h.gone.Load() {
 		return nil, nil, queue.ErrGone
 	}
@@ -90,9 +90,9 @@ func (h *remoteQueue) ask(m *peerv1.Call, late func(*clientLink, *peerv1.Reply))
 	if s == nil {
 		return nil, nil, queue.ErrUnavailable
 	}
-	c := &call{s: s, h: h, give: make(chan *peerv1.Reply, 1)}
-	if late != nil {
-		c.late = func(r *peerv1.Reply) { late(s, r) }
+	c := &call{s: s, h: h, reply: make(chan *peerv1.Reply, 1)}
+	if onLateReply != nil {
+		c.onLateReply = func(r *peerv1.Reply) { onLateReply(s, r) }
 	}
 	s.mu.Lock()
 	ok := s.start(c, m)

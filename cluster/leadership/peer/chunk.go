@@ -14,7 +14,7 @@ const (
 	chunkBytes = 1 << 20
 	// maxFrame is the size limit of a frame in bytes. Only records with huge properties approach
 	// it.
-	maxMessage = 64 << 20
+	maxFrame = 64 << 20
 )
 
 // noticeKey is the key of notices in an interleaver. No queue has this id.

@@ -16,7 +16,7 @@ import (
 // and deliveries of the old one become invalid.
 type clientLink struct {
 	connector *connector
-	stream    *stream
+	framer    *framer
 	protocol  uint32
 	heard     atomic.Bool // a frame arrived since the last tick of watch
 	spoke     atomic.Bool // a frame was sent since the last tick of watch
@@ -25,21 +25,21 @@ type clientLink struct {
 	retry     chan struct{} // capacity 1; wakes retryStalled
 	over      chan struct{} // closed once no receiver will be called again
 
-	mu        sync.Mutex // mu guards the fields below. Only queue.Flow is called with it held.
-	ended     bool
-	pending   []queuedOperation
-	noticed   int // bytes of notices in pending
-	backlog   backlog
-	coalescer sendCoalescer
-	id        uint64 // last id assigned to a call, consumer or settlement
-	sent      map[uint64]*sentPublications
-	calls     map[uint64]*call
-	settles   map[uint64]pendingSettlement
-	consumers map[*queue.Consumer]*remoteConsumer
-	byID      map[uint64]*remoteConsumer
-	woken     []*remoteConsumer
-	stalled   []*remoteConsumer
-	crediting []*remoteConsumer // consumers with credit to send in the next frame
+	mu          sync.Mutex // mu guards the fields below. Only queue.Flow is called with it held.
+	ended       bool
+	pending     []queuedOperation
+	noticeBytes int // bytes of notices in pending
+	backlog     backlog
+	coalescer   sendCoalescer
+	id          uint64 // last id assigned to a call, consumer or settlement
+	sent        map[uint64]*sentPublications
+	calls       map[uint64]*call
+	settles     map[uint64]pendingSettlement
+	consumers   map[*queue.Consumer]*remoteConsumer
+	byID        map[uint64]*remoteConsumer
+	woken       []*remoteConsumer
+	stalled     []*remoteConsumer
+	crediting   []*remoteConsumer // consumers with credit to send in the next frame
 
 	// Owned by the reader.
 	asm      assembler
@@ -62,9 +62,9 @@ type queuedOperation struct {
 // maxNotices bounds the bytes of unsent notices. A single notice may exceed it.
 const maxNotices = 16 << 20
 
-func newClientLink(k *connector, stream *stream, version uint32) *clientLink {
+func newClientLink(k *connector, framer *framer, version uint32) *clientLink {
 	s := &clientLink{
-		connector: k, stream: stream, protocol: version,
+		connector: k, framer: framer, protocol: version,
 		writes: newWriteSignal(), retry: make(chan struct{}, 1), over: make(chan struct{}),
 		sent: make(map[uint64]*sentPublications), calls: make(map[uint64]*call), settles: make(map[uint64]pendingSettlement),
 		consumers: make(map[*queue.Consumer]*remoteConsumer), byID: make(map[uint64]*remoteConsumer),
@@ -83,7 +83,7 @@ func (s *clientLink) serve(ctx context.Context) error {
 	wg.Go(func() { failed <- s.write(done) })
 	wg.Go(func() { s.retryStalled(done) })
 	err := watch(ctx, s.connector.links.opts.LinkTimeout, failed, &s.heard, &s.spoke, s.requestWrite)
-	_ = s.stream.conn.Close() // unblocks the reader and the writer
+	_ = s.framer.conn.Close() // unblocks the reader and the writer
 	close(done)
 	s.end()
 	close(s.over)
@@ -97,8 +97,8 @@ func (s *clientLink) serve(ctx context.Context) error {
 // not blame its peers for the silence. It calls poke so that a frame is sent at least every two
 // ticks.
 func watch(ctx context.Context, timeout time.Duration, failed <-chan error, heard, spoke *atomic.Bool, poke func()) error {
-	const looks = 10 // per timeout
-	ticker := clock.NewTicker(timeout / looks)
+	const ticks = 10 // per timeout
+	ticker := clock.NewTicker(timeout / ticks)
 	defer ticker.Stop()
 	for silent := -1; ; { // the first tick may come at once
 		select {
@@ -111,7 +111,7 @@ func watch(ctx context.Context, timeout time.Duration, failed <-chan error, hear
 		if silent++; heard.Swap(false) {
 			silent = 0
 		}
-		if silent == looks {
+		if silent == ticks {
 			return fmt.Errorf("%w for %v", errSilent, timeout)
 		}
 		if !spoke.Swap(false) {
@@ -158,13 +158,13 @@ func (s *clientLink) notify(n *peerv1.Notice) bool {
 	n = ownNotice(n)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.noticed > 0 && s.noticed+size > maxNotices {
+	if s.noticeBytes > 0 && s.noticeBytes+size > maxNotices {
 		return false
 	}
 	if !s.pushLocked(queuedOperation{op: &peerv1.Operation{Notice: n}, key: noticeKey}) {
 		return false
 	}
-	s.noticed += size
+	s.noticeBytes += size
 	return true
 }
 

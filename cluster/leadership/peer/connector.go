@@ -97,7 +97,7 @@ func open(ctx context.Context, k *connector) (*clientLink, error) {
 		return nil, fmt.Errorf("connect: %w", err)
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-	s := newStream(conn)
+	s := newFramer(conn)
 	welcome, err := s.greet(o.Node)
 	if !stop() {
 		err = context.Cause(ctx)
@@ -113,7 +113,7 @@ func open(ctx context.Context, k *connector) (*clientLink, error) {
 }
 
 // greet sends Hello and returns the protocol version in the Welcome.
-func (s *stream) greet(node string) (uint32, error) {
+func (s *framer) greet(node string) (uint32, error) {
 	err := s.send(&peerv1.LinkRequest{Operations: []*peerv1.Operation{{
 		Hello: &peerv1.Hello{ProtocolMin: oldestProtocol, ProtocolMax: protocol, Node: node}}}}, true)
 	if err != nil {

@@ -31,16 +31,16 @@ type eventOutbox struct {
 	writes writeSignal
 	w      *eventWriter
 
-	mu       sync.Mutex // guards the fields below; no callback runs with it held
-	closed   bool
-	pending  []outgoing
-	answers  peerv1.LinkResponse // the next response, without its events
-	unsent   int                 // bytes of deliveries that are pending or being sent
-	noticed  int                 // bytes of pending notices
-	crowding []*subscription     // waiting for unsent to fall
-	withheld int                 // bytes covered by the releases in answers
-	late     *time.Timer         // fires after releaseDelay
-	ticking  bool                // late is running
+	mu          sync.Mutex // guards the fields below; no callback runs with it held
+	closed      bool
+	pending     []outgoing
+	answers     peerv1.LinkResponse // the next response, without its events
+	unsent      int                 // bytes of deliveries that are pending or being sent
+	noticeBytes int                 // bytes of pending notices
+	throttled   []*subscription     // waiting for unsent to fall
+	withheld    int                 // bytes covered by the releases in answers
+	late        *time.Timer         // fires after releaseDelay
+	ticking     bool                // late is running
 }
 
 // outgoing is either a piece (a run of consecutive messages) for a subscription, or an event.
@@ -77,7 +77,7 @@ func (o *eventOutbox) pushLocked(e outgoing) {
 func (o *eventOutbox) close() {
 	o.mu.Lock()
 	o.closed = true
-	o.pending, o.crowding = nil, nil
+	o.pending, o.throttled = nil, nil
 	o.answers.Reset()
 	if o.late != nil {
 		o.late.Stop()
@@ -98,15 +98,15 @@ func (o *eventOutbox) deliver(sub *subscription, pieces []queue.Piece, bytes int
 
 // congested reports whether more than maxUnsent bytes are unsent. If so, sub.unblock is called when
 // there is room again.
-func (o *eventOutbox) crowded(sub *subscription) bool {
+func (o *eventOutbox) congested(sub *subscription) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.unsent <= maxUnsent || o.closed {
 		return false
 	}
-	if !sub.crowding {
-		sub.crowding = true
-		o.crowding = append(o.crowding, sub)
+	if !sub.throttled {
+		sub.throttled = true
+		o.throttled = append(o.throttled, sub)
 	}
 	return true
 }
@@ -198,16 +198,16 @@ func (o *eventOutbox) notify(n *peerv1.Notice) bool {
 	n, size := ownNotice(n), noticeSize(n)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.closed || o.noticed > 0 && o.noticed+size > maxNotices {
+	if o.closed || o.noticeBytes > 0 && o.noticeBytes+size > maxNotices {
 		return false
 	}
-	o.noticed += size
+	o.noticeBytes += size
 	o.pushLocked(outgoing{event: &peerv1.Event{Notice: n}, key: noticeKey})
 	return true
 }
 
 // encodePiece returns the wire form of p.
-func message(consumer uint64, p *queue.Piece) *peerv1.Deliver {
+func encodePiece(consumer uint64, p *queue.Piece) *peerv1.Deliver {
 	records, tail := p.Records[:min(p.Bytes-len(p.Tail), len(p.Records))], p.Tail
 	// A large record loaded from disk includes its body. Split that off for chunking.
 	if p.Count == 1 && len(tail) == 0 && len(records) > chunkBytes {
@@ -221,7 +221,7 @@ func message(consumer uint64, p *queue.Piece) *peerv1.Deliver {
 // eventWriter encodes and sends the content of the outbox. mu guards it.
 type eventWriter struct {
 	o    *eventOutbox
-	turn sync.Mutex
+	mu   sync.Mutex
 	seq  interleaver[*peerv1.Event]
 	list []outgoing // taken from the outbox; list[at:] is not encoded yet
 	at   int
@@ -263,10 +263,10 @@ func (o *eventOutbox) write() error {
 	for {
 		<-o.writes.wake
 		for more := true; more; {
-			o.w.turn.Lock()
+			o.w.mu.Lock()
 			err := o.w.next(true)
 			more = o.w.more()
-			o.w.turn.Unlock()
+			o.w.mu.Unlock()
 			if errors.Is(err, errClosed) {
 				return nil
 			}
@@ -280,10 +280,10 @@ func (o *eventOutbox) write() error {
 // writeNow sends what is pending without blocking. It returns false if data is left or another
 // goroutine is writing.
 func (o *eventOutbox) writeNow() bool {
-	if o.s.stream.direct == nil || !o.w.turn.TryLock() {
+	if o.s.framer.direct == nil || !o.w.mu.TryLock() {
 		return false
 	}
-	defer o.w.turn.Unlock()
+	defer o.w.mu.Unlock()
 	if o.w.more() {
 		return false
 	}
@@ -292,7 +292,7 @@ func (o *eventOutbox) writeNow() bool {
 
 // more reports whether the writer holds unsent data.
 func (w *eventWriter) more() bool {
-	return w.at < len(w.list) || len(w.seq.late) > 0 || len(w.o.s.stream.rest) > 0
+	return w.at < len(w.list) || len(w.seq.late) > 0 || len(w.o.s.framer.rest) > 0
 }
 
 // next sends about batchBytes of what is pending.
@@ -303,7 +303,7 @@ func (w *eventWriter) next(wait bool) error {
 	}
 	w.encode()
 	if len(w.events)+len(w.seq.late) == 0 && w.o.spoke.Load() && proto.Size(m) == 0 {
-		return w.o.s.stream.finish() // already sent by another goroutine; no heartbeat is due
+		return w.o.s.framer.finish() // already sent by another goroutine; no heartbeat is due
 	}
 	return w.send(m, wait)
 }
@@ -348,7 +348,7 @@ func (w *eventWriter) encode() {
 			w.sub = nil
 			if n := e.event.Notice; n != nil {
 				w.o.mu.Lock()
-				w.o.noticed -= noticeSize(n)
+				w.o.noticeBytes -= noticeSize(n)
 				w.o.mu.Unlock()
 			}
 			continue
@@ -358,7 +358,7 @@ func (w *eventWriter) encode() {
 		if w.sub == e.sub && w.join(&e.piece) {
 			continue
 		}
-		w.events = append(w.events, keyedEvent{&peerv1.Event{Deliver: message(e.sub.id, &e.piece)}, e.sub.h.ID(), e.piece.Bytes})
+		w.events = append(w.events, keyedEvent{&peerv1.Event{Deliver: encodePiece(e.sub.id, &e.piece)}, e.sub.h.ID(), e.piece.Bytes})
 		w.sub, w.owned = e.sub, false
 	}
 }
@@ -405,7 +405,7 @@ func (w *eventWriter) send(m *peerv1.LinkResponse, wait bool) error {
 	}
 	m.Events = w.out
 	w.o.spoke.Store(true)
-	err := w.o.s.stream.send(m, wait)
+	err := w.o.s.framer.send(m, wait)
 	clear(w.out)
 	w.out = w.out[:0]
 	w.sent()
@@ -420,9 +420,9 @@ func (w *eventWriter) sent() {
 	w.bytes = 0
 	var wake []*subscription
 	if o.unsent <= maxUnsent/2 {
-		wake, o.crowding = o.crowding, nil
+		wake, o.throttled = o.throttled, nil
 		for _, sub := range wake {
-			sub.crowding = false
+			sub.throttled = false
 		}
 	}
 	o.mu.Unlock()

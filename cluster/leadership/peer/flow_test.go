@@ -191,8 +191,8 @@ func TestLargeBodies(t *testing.T) {
 	}
 }
 
-// TestSequencer checks that what is put in parts comes out whole, each key in its order, with at most one chunk at a time.
-func TestSequencer(t *testing.T) {
+// TestInterleaver checks that what is put in parts comes out whole, each key in its order, with at most one chunk at a time.
+func TestInterleaver(t *testing.T) {
 	body := bytes.Repeat([]byte("0123456789abcdef"), 4*chunkBytes/16)
 	rapid.Check(t, func(t *rapid.T) {
 		s := interleaver[*peerv1.Operation]{
@@ -305,7 +305,7 @@ func TestBlockOf(t *testing.T) {
 func TestLargeMessageFromDisk(t *testing.T) {
 	body := bytes.Repeat([]byte("b"), 3*chunkBytes)
 	stored := block.AppendRecord(nil, &block.Record{RoutingKey: []byte("key"), Properties: []byte{0, 0}, Body: body})
-	m := message(1, &queue.Piece{Records: append(stored, "next"...), Count: 1, Bytes: len(stored)})
+	m := encodePiece(1, &queue.Piece{Records: append(stored, "next"...), Count: 1, Bytes: len(stored)})
 	var r block.Record
 	if n, err := block.Parse(m.Records, m.Tail, &r); err != nil || n != len(stored) || !bytes.Equal(r.Body, body) || string(r.RoutingKey) != "key" {
 		t.Errorf("%d of %d bytes, a body of %d, error %v", n, len(stored), len(r.Body), err)

@@ -69,7 +69,7 @@ func (l *Links) Release(node string, id uint64) {
 	h := &remoteQueue{links: l, node: node, id: id, on: s}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.start(&call{s: s, h: h, give: make(chan *peerv1.Reply, 1), early: func(r *peerv1.Reply) {
+	s.start(&call{s: s, h: h, reply: make(chan *peerv1.Reply, 1), onReply: func(r *peerv1.Reply) {
 		if r.Estate != 0 { // the deliveries made here will not be settled there
 			s.push(queuedOperation{h: h, key: id, op: &peerv1.Operation{Signal: &peerv1.Signal{
 				Kind: peerv1.SignalKind_SIGNAL_KIND_RENOUNCE, Queue: id, Estate: r.Estate}}})

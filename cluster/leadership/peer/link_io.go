@@ -16,7 +16,7 @@ import (
 // framer sends and receives the frames of a link: protobuf messages with a four-byte length prefix.
 // One goroutine at a time may send, and one may receive. They use the socket directly, because at
 // moderate rates waking another goroutine for each frame would be the dominant cost.
-type stream struct {
+type framer struct {
 	conn   net.Conn
 	direct *socket.Socket // nil if conn does not support non-blocking writes
 	in     *bufio.Reader
@@ -27,21 +27,21 @@ type stream struct {
 }
 
 const (
-	streamBuffer = 128 << 10
+	readBuffer = 128 << 10
 	// keptOutput is the largest output buffer that is reused.
 	keptOutput = 2 * chunkBytes
 	lengthLen  = 4
 )
 
-func newStream(c net.Conn) *stream {
-	s := &stream{conn: c, direct: socket.New(c), born: time.Now()}
-	s.in = bufio.NewReaderSize(socket.Reader(c, s.direct, &s.turns), streamBuffer)
+func newFramer(c net.Conn) *framer {
+	s := &framer{conn: c, direct: socket.New(c), born: time.Now()}
+	s.in = bufio.NewReaderSize(socket.Reader(c, s.direct, &s.turns), readBuffer)
 	return s
 }
 
 // send writes m. If wait is false it does not block, and leaves unwritten bytes in rest for finish.
 // That requires an empty rest and a non-nil direct.
-func (s *stream) send(m proto.Message, wait bool) error {
+func (s *framer) send(m proto.Message, wait bool) error {
 	if err := s.finish(); err != nil {
 		return err
 	}
@@ -49,8 +49,8 @@ func (s *stream) send(m proto.Message, wait bool) error {
 	if err != nil {
 		return err
 	}
-	if len(b)-lengthLen > maxMessage {
-		return fmt.Errorf("message of %d bytes, at most %d go over a link", len(b)-lengthLen, maxMessage)
+	if len(b)-lengthLen > maxFrame {
+		return fmt.Errorf("message of %d bytes, at most %d go over a link", len(b)-lengthLen, maxFrame)
 	}
 	binary.BigEndian.PutUint32(b, uint32(len(b)-lengthLen))
 	if s.out = b; cap(b) > keptOutput {
@@ -66,7 +66,7 @@ func (s *stream) send(m proto.Message, wait bool) error {
 }
 
 // finish writes the bytes that send left in rest.
-func (s *stream) finish() error {
+func (s *framer) finish() error {
 	if len(s.rest) == 0 {
 		return nil
 	}
@@ -76,14 +76,14 @@ func (s *stream) finish() error {
 }
 
 // receive reads the next frame into m and returns its size.
-func (s *stream) receive(m proto.Message) (n int, err error) {
+func (s *framer) receive(m proto.Message) (n int, err error) {
 	head, err := s.in.Peek(lengthLen)
 	if err != nil {
 		return 0, err
 	}
 	n = int(binary.BigEndian.Uint32(head))
-	if n > maxMessage {
-		return 0, fmt.Errorf("message of %d bytes, at most %d come over a link", n, maxMessage)
+	if n > maxFrame {
+		return 0, fmt.Errorf("message of %d bytes, at most %d come over a link", n, maxFrame)
 	}
 	_, _ = s.in.Discard(lengthLen) // cannot fail after Peek
 	if n > s.in.Size() {

@@ -202,7 +202,7 @@ func TestLateQueue(t *testing.T) {
 // TestCancelAtUnsureLeader ends a consumer of a queue of which its node cannot tell any more whether it leads it: nothing stays behind.
 func TestCancelAtUnsureLeader(t *testing.T) {
 	l := newLeader(t, func(o *ServiceOptions) { o.AwaitTimeout = time.Millisecond })
-	l.clueless = errors.New("nobody knows")
+	l.awaitErr = errors.New("nobody knows")
 	q := l.declare(queue.Options{ID: 1})
 	c := newSink(newUser(t, l, "user").queue(1), -1)
 	c.consume(t)
@@ -279,7 +279,7 @@ func scripted(t *testing.T, answer func(*peerv1.Operation) []*peerv1.Event) stri
 		}
 		defer c.Close()
 		_, _ = io.ReadFull(c, make([]byte, 1+len("user")))
-		s := newStream(c)
+		s := newFramer(c)
 		for {
 			m := &peerv1.LinkRequest{}
 			if _, err := s.receive(m); err != nil {

@@ -16,17 +16,17 @@ type answered struct {
 
 // read is the reader's loop. It runs until the connection breaks.
 func (s *clientLink) read() error {
-	defer s.stream.turns.Rest()
+	defer s.framer.turns.Rest()
 	for {
 		m := &peerv1.LinkResponse{}
-		n, err := s.stream.receive(m)
+		n, err := s.framer.receive(m)
 		if err != nil {
 			return fmt.Errorf("receive: %w", err)
 		}
-		s.stream.turns.Next(time.Since(s.stream.born))
+		s.framer.turns.Next(time.Since(s.framer.born))
 		s.heard.Store(true)
-		little := n <= littleInput
-		if little {
+		small := n <= smallFrame
+		if small {
 			s.writes.hold()
 		}
 		s.answer(m)
@@ -34,7 +34,7 @@ func (s *clientLink) read() error {
 			s.arrived(int(m.Read), true)
 		}
 		err = s.events(m.Events)
-		if little {
+		if small {
 			s.writes.release(s.writeNow)
 		}
 		if err != nil {
@@ -148,7 +148,7 @@ func (s *clientLink) events(list []*peerv1.Event) error {
 			}
 		case e.Turn != nil:
 			if c := s.consumer(e.Turn.Consumer); c != nil {
-				c.turn(e.Turn.Active)
+				c.setActive(e.Turn.Active)
 			}
 		case e.Notice != nil:
 			if r := e.Notice.Reply; r != nil {

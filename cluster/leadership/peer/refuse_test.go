@@ -79,8 +79,8 @@ func TestSourceIsRefused(t *testing.T) {
 	wantStatus(t, q, 0, 0, 0)
 }
 
-// TestCrowd has more deliveries for many consumers than may wait for a link that is stuck for a moment.
-func TestCrowd(t *testing.T) {
+// TestCongestedLink has more deliveries for many consumers than may wait for a link that is stuck for a moment.
+func TestCongestedLink(t *testing.T) {
 	const consumers, each, size = 80, 20, 30 << 10
 	l := newLeader(t, func(o *ServiceOptions) { o.LinkTimeout = 20 * time.Second })
 	u := newUser(t, l, "user", func(o *Options) { o.LinkTimeout = 20 * time.Second })
@@ -100,8 +100,8 @@ func TestCrowd(t *testing.T) {
 	l.svc.mu.Lock()
 	s := l.svc.links["user"]
 	l.svc.mu.Unlock()
-	crowding := func() bool { s.out.mu.Lock(); defer s.out.mu.Unlock(); return len(s.out.crowding) > 0 }
-	testwait.Until(t, "consumers that wait for the link", crowding)
+	throttled := func() bool { s.out.mu.Lock(); defer s.out.mu.Unlock(); return len(s.out.throttled) > 0 }
+	testwait.Until(t, "consumers that wait for the link", throttled)
 	s.out.mu.Lock()
 	if s.out.unsent > 2*maxUnsent {
 		t.Errorf("%d bytes wait for the link, want about %d at most", s.out.unsent, maxUnsent)
@@ -115,7 +115,7 @@ func TestCrowd(t *testing.T) {
 	for i := range uint64(consumers) {
 		wantStatus(t, l.queue(i+1), 0, 0, 1)
 	}
-	testwait.Until(t, "nothing is on its way", func() bool { return s.onWay.Load() < consumers*creditBytes*2 })
+	testwait.Until(t, "nothing is on its way", func() bool { return s.inFlight.Load() < consumers*creditBytes*2 })
 }
 
 // TestTouch keeps a queue that expires when it is unused.
@@ -152,8 +152,8 @@ func TestLateCancel(t *testing.T) {
 	}
 }
 
-// TestLettersOnce sends dead letters twice, with one missing, and then the rest.
-func TestLettersOnce(t *testing.T) {
+// TestDeadLettersOnce sends dead letters twice, with one missing, and then the rest.
+func TestDeadLettersOnce(t *testing.T) {
 	l := newLeader(t)
 	q := l.declare(queue.Options{ID: 1})
 	h := newUser(t, l, "user").queue(1)
@@ -178,8 +178,8 @@ func TestLettersOnce(t *testing.T) {
 	}
 }
 
-// TestKeptLettersOverALink has a queue get room after it has refused letters. Those behind them stay out if the sender keeps what is refused.
-func TestKeptLettersOverALink(t *testing.T) {
+// TestKeptDeadLettersOverALink has a queue get room after it has refused letters. Those behind them stay out if the sender keeps what is refused.
+func TestKeptDeadLettersOverALink(t *testing.T) {
 	for keeps, ready := range map[bool]int{false: 3, true: 0} {
 		l := newLeader(t)
 		set := queue.NoSettings
@@ -205,8 +205,8 @@ func TestKeptLettersOverALink(t *testing.T) {
 	}
 }
 
-// TestLettersJoin joins dead letters only where their numbers go on.
-func TestLettersJoin(t *testing.T) {
+// TestDeadLettersJoin joins dead letters only where their numbers go on.
+func TestDeadLettersJoin(t *testing.T) {
 	letters := func(o *queue.Origin) *queue.Publication {
 		p := &queue.Publication{Batch: &queue.Batch{}, DeadLetters: true, Origin: o}
 		for id := range uint64(3) {

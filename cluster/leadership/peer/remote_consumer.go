@@ -15,8 +15,8 @@ const (
 	windowMessages = 16384
 	windowBytes    = 1 << 20
 	// smallWindow replaces windowBytes while the whole link has more than busyLinkBytes in flight.
-	smallWindow = 32 << 10
-	manyBytes   = 8 << 20
+	smallWindow   = 32 << 10
+	busyLinkBytes = 8 << 20
 	// creditMessages and creditBytes are how much a receiver may accept before credit must be sent.
 	// They are less than the smallest window.
 	creditMessages = windowMessages / 64
@@ -91,7 +91,7 @@ func (c *remoteConsumer) offer(pieces []queue.Piece, inline bool) {
 	granted := c.c.Receiver.Reserve(c.c, n)
 	if granted >= n {
 		c.kept = nil
-		c.hand(pieces, n, inline)
+		c.deliverNow(pieces, n, inline)
 		return
 	}
 	c.blocked, c.stalls = true, 0
@@ -112,7 +112,7 @@ func (c *remoteConsumer) offer(pieces []queue.Piece, inline bool) {
 	}
 	c.kept = keep
 	if len(give) > 0 {
-		c.hand(give, granted, inline)
+		c.deliverNow(give, granted, inline)
 	}
 	if !c.c.NoAck && !c.watched {
 		c.watched = true
@@ -121,7 +121,7 @@ func (c *remoteConsumer) offer(pieces []queue.Piece, inline bool) {
 }
 
 // deliverNow delivers the n messages in pieces. inline is passed to Receiver.Flush. mu is held.
-func (c *remoteConsumer) hand(pieces []queue.Piece, n int, inline bool) {
+func (c *remoteConsumer) deliverNow(pieces []queue.Piece, n int, inline bool) {
 	bytes := 0
 	for i := range pieces {
 		bytes += pieces[i].Bytes
@@ -291,7 +291,7 @@ func (c *remoteConsumer) close(back bool) (tell bool) {
 		for i := range kept {
 			n += kept[i].Count
 		}
-		c.hand(kept, n, false)
+		c.deliverNow(kept, n, false)
 	case back:
 		c.putBack(kept)
 	}
@@ -349,7 +349,7 @@ func (s *clientLink) removeLocked(c *remoteConsumer) {
 }
 
 // setActive records whether c is the active consumer of a single-active-consumer queue.
-func (c *remoteConsumer) turn(active bool) {
+func (c *remoteConsumer) setActive(active bool) {
 	if active {
 		c.c.SetActivity(queue.SingleActive)
 	} else {

@@ -135,9 +135,9 @@ func (h *remoteQueue) Consume(c *queue.Consumer) error {
 		return queue.ErrUnavailable
 	}
 	k := &remoteConsumer{s: s, h: h, c: c}
-	question := &call{s: s, h: h, give: make(chan *peerv1.Reply, 1)}
+	request := &call{s: s, h: h, reply: make(chan *peerv1.Reply, 1)}
 	// This runs on the reader, because the next event may already cancel the consumer.
-	question.early = func(r *peerv1.Reply) {
+	request.onReply = func(r *peerv1.Reply) {
 		if r.Failure == peerv1.Failure_FAILURE_NONE {
 			if c.Returning {
 				c.Void = h.voidOf(c, r)
@@ -148,12 +148,12 @@ func (h *remoteQueue) Consume(c *queue.Consumer) error {
 			k.mu.Unlock()
 		}
 	}
-	question.late = k.abandon
+	request.onLateReply = k.abandon
 	s.mu.Lock()
 	s.id++
 	k.id = s.id
 	m := h.consumer(k.id, c)
-	ok := s.start(question, &peerv1.Call{Method: peerv1.Method_METHOD_CONSUME, Consume: m})
+	ok := s.start(request, &peerv1.Call{Method: peerv1.Method_METHOD_CONSUME, Consume: m})
 	if ok {
 		s.byID[k.id], s.consumers[c] = k, k
 	}
@@ -161,7 +161,7 @@ func (h *remoteQueue) Consume(c *queue.Consumer) error {
 	if !ok {
 		return queue.ErrUnavailable
 	}
-	_, err := s.wait(question)
+	_, err := s.wait(request)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.began { // attached; if it has ended since, its receiver was notified
@@ -195,16 +195,16 @@ func (h *remoteQueue) Cancel(c *queue.Consumer) {
 		return
 	}
 	k := s.consumerOf(h, c)
-	question := &call{s: s, h: h, give: make(chan *peerv1.Reply, 1)}
+	request := &call{s: s, h: h, reply: make(chan *peerv1.Reply, 1)}
 	if k != nil {
-		question.early = func(*peerv1.Reply) { k.detach() }
+		request.onReply = func(*peerv1.Reply) { k.detach() }
 	}
-	ok := k != nil && s.start(question, &peerv1.Call{Method: peerv1.Method_METHOD_CANCEL, Consumer: k.id, Lost: c.Lost.Load()})
+	ok := k != nil && s.start(request, &peerv1.Call{Method: peerv1.Method_METHOD_CANCEL, Consumer: k.id, Lost: c.Lost.Load()})
 	s.mu.Unlock()
 	if !ok {
 		return
 	}
-	_, _ = s.wait(question)
+	_, _ = s.wait(request)
 	k.detach() // in case there was no reply
 }
 

@@ -8,9 +8,9 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestHandleOfOneReign asks the engine of a replicated queue for a message by way of handles of another reign and of a link that was lost. Nobody
+// TestProxyOfOneEpoch asks the engine of a replicated queue for a message by way of handles of another reign and of a link that was lost. Nobody
 // would settle it.
-func TestHandleOfOneReign(t *testing.T) {
+func TestProxyOfOneEpoch(t *testing.T) {
 	l := newLeader(t)
 	q := l.declare(queue.Options{ID: 1, Replicated: true, Epoch: 2})
 	q.Begin()

@@ -34,7 +34,7 @@ func (instantLog) DropQueue(uint64)                        {}
 
 // leader is a node that leads queues.
 type leader struct {
-	clueless error // what await says when a queue has not come; set before it is used
+	awaitErr error // what await says when a queue has not come; set before it is used
 	t        testing.TB
 	addr     string
 	svc      *Service
@@ -141,7 +141,7 @@ func (l *leader) await(ctx context.Context, id uint64) (queue.Handle, error) {
 		}
 		select {
 		case <-ctx.Done():
-			return nil, l.clueless
+			return nil, l.awaitErr
 		case <-changed:
 		}
 	}

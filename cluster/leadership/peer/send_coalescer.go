@@ -81,7 +81,7 @@ func canWait(list []queuedOperation) bool {
 			return false
 		}
 	}
-	return len(list) > 0 && len(list) < maxTogether && publications < 2 && size <= littleInput/2
+	return len(list) > 0 && len(list) < maxTogether && publications < 2 && size <= smallFrame/2
 }
 
 // stopCoalescing handles a wait that has timed out.

@@ -51,7 +51,7 @@ func (f *client) look() bool {
 	}
 }
 
-func TestPairing(t *testing.T) {
+func TestCoalescing(t *testing.T) {
 	const gap = coalesceGap / 2
 	small := queuedOperation{pub: &queue.Publication{}}
 	start := func() *client { return &client{clientLink: newClientLink(nil, nil, protocol)} }

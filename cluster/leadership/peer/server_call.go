@@ -19,7 +19,7 @@ func (s *serverLink) target(id uint64, numbered bool) queue.Handle {
 	if s.protocol > 1 || numbered {
 		return s.svc.opts.Queue(id)
 	}
-	return s.svc.opts.Session(id)
+	return s.svc.opts.Handle(id)
 }
 
 // begin runs a call in its own goroutine.
@@ -58,7 +58,7 @@ func (s *serverLink) await(m *peerv1.Call) queue.Handle {
 	if err != nil || h == nil || s.protocol > 1 {
 		return h
 	}
-	return s.svc.opts.Session(m.Queue)
+	return s.svc.opts.Handle(m.Queue)
 }
 
 // reply answers a call, after earlier deliveries from the same queue. It drops the answer if the
@@ -83,7 +83,7 @@ func (s *serverLink) call(h queue.Handle, m *peerv1.Call, until time.Time) {
 		}
 		s.reply(m, r)
 		return
-	case h == nil || !meant(h, m.Reign):
+	case h == nil || !matchesEpoch(h, m.Reign):
 		s.reply(m, &peerv1.Reply{Failure: peerv1.Failure_FAILURE_UNAVAILABLE})
 		return
 	}
@@ -135,7 +135,7 @@ func (s *serverLink) get(h queue.Handle, m *peerv1.Call, until time.Time) (*peer
 		s.fetchedOf(m.Queue, h).Add(r)
 		s.mu.Unlock()
 	}
-	return message(0, &p), remaining, nil
+	return encodePiece(0, &p), remaining, nil
 }
 
 // fetchedOf returns the unsettled gets and claims that this link holds from engine h. mu is held.
@@ -180,7 +180,7 @@ type claimer interface {
 }
 
 // matchesEpoch reports whether a request for epoch may be applied to h. Epoch 0 matches any engine.
-func meant(h queue.Handle, epoch uint64) bool {
+func matchesEpoch(h queue.Handle, epoch uint64) bool {
 	e, ok := h.(claimer)
 	return epoch == 0 || ok && e.Epoch() == epoch
 }
@@ -242,7 +242,7 @@ func (s *serverLink) unclaimed(h queue.Handle, id uint64, ranges []queue.Range) 
 
 // askDurable handles an empty settlement, which asks the queue to confirm the earlier ones.
 func (s *serverLink) askDurable(m *peerv1.Settle, v *queue.Settlement) {
-	if h := s.svc.opts.Queue(m.Queue); h != nil && meant(h, m.Reign) {
+	if h := s.svc.opts.Queue(m.Queue); h != nil && matchesEpoch(h, m.Reign) {
 		v.Handle = h
 		h.Settle(v)
 		return

@@ -20,14 +20,14 @@ type serverLink struct {
 	svc      *Service
 	node     string
 	protocol uint32
-	stream   *stream
+	framer   *framer
 	out      *eventOutbox
 	ctx      context.Context // ends with the link
 	stop     context.CancelFunc
 	over     chan struct{} // closed after the link is cleaned up
 	heard    atomic.Bool
 	calls    atomic.Int32 // calls in flight
-	onWay    atomic.Int64 // bytes delivered and not credited
+	inFlight atomic.Int64 // bytes delivered and not credited
 
 	// reading is held while a request is handled.
 	reading sync.Mutex
@@ -47,8 +47,8 @@ type fetched struct {
 	set offsets.Set
 }
 
-func newServerLink(v *Service, node string, version uint32, stream *stream) *serverLink {
-	s := &serverLink{svc: v, node: node, protocol: version, stream: stream, over: make(chan struct{}),
+func newServerLink(v *Service, node string, version uint32, framer *framer) *serverLink {
+	s := &serverLink{svc: v, node: node, protocol: version, framer: framer, over: make(chan struct{}),
 		subs: make(map[uint64]*subscription), gets: make(map[uint64][]*fetched), prepared: make(map[uint64]queue.Handle)}
 	s.ctx, s.stop = context.WithCancel(v.ctx)
 	s.out = newEventOutbox(s)
@@ -97,21 +97,21 @@ func (s *serverLink) giveBack() {
 var errEnded = errors.New("link has ended")
 
 func (s *serverLink) read() error {
-	defer s.stream.turns.Rest()
+	defer s.framer.turns.Rest()
 	for {
 		m := &peerv1.LinkRequest{}
-		n, err := s.stream.receive(m)
+		n, err := s.framer.receive(m)
 		if err != nil {
 			return fmt.Errorf("receive: %w", err)
 		}
-		s.stream.turns.Next(time.Since(s.stream.born))
+		s.framer.turns.Next(time.Since(s.framer.born))
 		s.heard.Store(true)
-		little := n <= littleInput
-		if little {
+		small := n <= smallFrame
+		if small {
 			s.out.writes.hold()
 		}
-		err = s.handle(m, little)
-		if little {
+		err = s.handle(m, small)
+		if small {
 			s.out.writes.release(s.out.writeNow)
 		}
 		if err != nil {
@@ -122,7 +122,7 @@ func (s *serverLink) read() error {
 }
 
 // handle executes the operations of m. If m is small, the reader may run the queues inline.
-func (s *serverLink) handle(m *peerv1.LinkRequest, little bool) error {
+func (s *serverLink) handle(m *peerv1.LinkRequest, small bool) error {
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	s.mu.Lock()
@@ -132,7 +132,7 @@ func (s *serverLink) handle(m *peerv1.LinkRequest, little bool) error {
 		return errEnded
 	}
 	for _, o := range m.Operations {
-		if err := s.operate(o, little && len(m.Operations) <= inlineOperations); err != nil {
+		if err := s.operate(o, small && len(m.Operations) <= inlineOperations); err != nil {
 			return fmt.Errorf("bad message from node %s: %w", s.node, err)
 		}
 	}
@@ -158,7 +158,7 @@ func (s *serverLink) operate(o *peerv1.Operation, inline bool) error {
 		s.out.read(b.Size())
 		in := newInboundPublication(s, m, b)
 		in.pub.Inline = inline
-		if h := s.target(m.Queue, in.pub.Origin != nil && in.pub.Origin.Publisher); h != nil && meant(h, m.Reign) {
+		if h := s.target(m.Queue, in.pub.Origin != nil && in.pub.Origin.Publisher); h != nil && matchesEpoch(h, m.Reign) {
 			h.Publish(&in.pub)
 		} else {
 			in.refuse()

@@ -25,7 +25,7 @@ type ServiceOptions struct {
 	Await func(ctx context.Context, id uint64) (queue.Handle, error)
 	// Handle returns this node's handle for a queue, wherever it is led, or nil. It serves nodes
 	// that speak protocol 1, and must not block. The default is Queue.
-	Session func(id uint64) queue.Handle
+	Handle func(id uint64) queue.Handle
 	// Settled waits until a pending auto-delete of the queue is decided, or ctx ends. It is called
 	// before a status request, whose sender is about to use the queue. It may be nil.
 	Settled func(ctx context.Context, id uint64)
@@ -64,8 +64,8 @@ func NewService(o ServiceOptions) *Service {
 	if o.Applied == nil {
 		o.Applied = func() uint64 { return 0 }
 	}
-	if o.Session == nil {
-		o.Session = o.Queue
+	if o.Handle == nil {
+		o.Handle = o.Queue
 	}
 	if o.LinkTimeout == 0 {
 		o.LinkTimeout = defaultLinkTimeout
@@ -131,9 +131,9 @@ func (v *Service) Serves(node string) bool {
 func (v *Service) Serve(node string, c net.Conn) error {
 	// Disconnect a caller that does not send Hello in time.
 	patience := time.AfterFunc(v.opts.LinkTimeout, func() { _ = c.Close() })
-	stream := newStream(c)
+	framer := newFramer(c)
 	m := &peerv1.LinkRequest{}
-	_, err := stream.receive(m)
+	_, err := framer.receive(m)
 	patience.Stop()
 	if err != nil {
 		return fmt.Errorf("receive: %w", err)
@@ -145,11 +145,11 @@ func (v *Service) Serve(node string, c net.Conn) error {
 	version := min(hello.ProtocolMax, protocol)
 	if version < max(hello.ProtocolMin, oldestProtocol) {
 		// The Welcome lets the caller report the mismatch too.
-		err := stream.send(&peerv1.LinkResponse{Events: []*peerv1.Event{{Welcome: &peerv1.Welcome{Protocol: protocol}}}}, true)
+		err := framer.send(&peerv1.LinkResponse{Events: []*peerv1.Event{{Welcome: &peerv1.Welcome{Protocol: protocol}}}}, true)
 		return errors.Join(fmt.Errorf("%w: node %s speaks %d to %d, this node speaks %d to %d", errProtocol, node, hello.ProtocolMin,
 			hello.ProtocolMax, oldestProtocol, protocol), err)
 	}
-	s, err := v.begin(node, version, stream)
+	s, err := v.begin(node, version, framer)
 	if err != nil {
 		return err
 	}
@@ -173,8 +173,8 @@ var (
 
 // begin registers a new link and adds it to work. It stops the node's previous link and waits until
 // that link's deliveries are requeued.
-func (v *Service) begin(node string, version uint32, stream *stream) (*serverLink, error) {
-	s := newServerLink(v, node, version, stream)
+func (v *Service) begin(node string, version uint32, framer *framer) (*serverLink, error) {
+	s := newServerLink(v, node, version, framer)
 	v.mu.Lock()
 	if v.closed {
 		v.mu.Unlock()

@@ -59,8 +59,8 @@ func TestNotices(t *testing.T) {
 	u.proxy.Drop()
 }
 
-// TestRefusedStreams shows how a link ends that does not keep to the rules.
-func TestRefusedStreams(t *testing.T) {
+// TestProtocolViolations shows how a link ends that does not keep to the rules.
+func TestProtocolViolations(t *testing.T) {
 	l := newLeader(t)
 	hello := &peerv1.Operation{Hello: &peerv1.Hello{ProtocolMin: protocol, ProtocolMax: protocol, Node: "x"}}
 	for _, v := range []struct {
@@ -85,7 +85,7 @@ func TestRefusedStreams(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer conn.Close()
-			s := newStream(conn)
+			s := newFramer(conn)
 			for _, ops := range v.ops {
 				if err := s.send(&peerv1.LinkRequest{Operations: ops}, true); err != nil {
 					break
@@ -112,13 +112,13 @@ func TestRefusedStreams(t *testing.T) {
 	}
 }
 
-// TestStream sends messages of all sizes, and lengths that are too long.
-func TestStream(t *testing.T) {
+// TestFramer sends messages of all sizes, and lengths that are too long.
+func TestFramer(t *testing.T) {
 	a, b := net.Pipe()
 	defer a.Close()
 	defer b.Close()
-	from, to := newStream(a), newStream(b)
-	sizes := []int{0, 1, 1000, streamBuffer - 20, streamBuffer, keptOutput + 1, 5}
+	from, to := newFramer(a), newFramer(b)
+	sizes := []int{0, 1, 1000, readBuffer - 20, readBuffer, keptOutput + 1, 5}
 	go func() {
 		for i, n := range sizes {
 			_ = from.send(&peerv1.Chunk{Data: bytes.Repeat([]byte{byte(i)}, n)}, true)
@@ -137,7 +137,7 @@ func TestStream(t *testing.T) {
 	if _, err := to.receive(&peerv1.Chunk{}); err == nil || !strings.Contains(err.Error(), "at most") {
 		t.Errorf("a message of 4 GiB: %v", err)
 	}
-	if err := from.send(&peerv1.Chunk{Data: make([]byte, maxMessage)}, true); err == nil {
+	if err := from.send(&peerv1.Chunk{Data: make([]byte, maxFrame)}, true); err == nil {
 		t.Error("a message that the other side refuses was sent")
 	}
 }

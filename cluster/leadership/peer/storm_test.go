@@ -309,7 +309,7 @@ func (w *storm) run(seed uint64, cuts int, purges bool) {
 	for id := range uint64(queues) {
 		w.leader.declare(queue.Options{ID: id + 1, Durable: id == 0})
 	}
-	source := func(stream int) *rand.Rand { return rand.New(rand.NewPCG(seed, uint64(stream))) }
+	source := func(framer int) *rand.Rand { return rand.New(rand.NewPCG(seed, uint64(framer))) }
 	for node := range w.users {
 		for id := uint64(1); id <= queues; id++ {
 			k := node*100 + int(id)*10

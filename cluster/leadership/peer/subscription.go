@@ -18,21 +18,21 @@ type subscription struct {
 	// shared is what c.Shared points to.
 	shared queue.SharedPrefetch
 
-	crowding bool // listed in eventOutbox.throttled; guarded by eventOutbox.mu
+	throttled bool // listed in eventOutbox.throttled; guarded by eventOutbox.mu
 
-	mu       sync.Mutex // only the outbox and recall are called with it held
-	reserved int        // granted to the queue and not delivered
-	messages int        // in flight, or buffered on the other node
-	bytes    int64
-	blocked  bool // the queue waits for Wake
-	paused   bool
-	owed     bool        // Paused must be sent once reserved is zero
-	unwanted bool        // cancel has started
-	detached bool        // cancel is done; remove it when out is empty
-	gone     bool        // the engine has ended
-	ended    bool        // accepts no more deliveries
-	out      offsets.Set // delivered and not settled
-	recall   func()      // ends the recall in flight, nil if there is none
+	mu        sync.Mutex // only the outbox and recall are called with it held
+	reserved  int        // granted to the queue and not delivered
+	messages  int        // in flight, or buffered on the other node
+	bytes     int64
+	blocked   bool // the queue waits for Wake
+	paused    bool
+	pausedDue bool        // Paused must be sent once reserved is zero
+	unwanted  bool        // cancel has started
+	detached  bool        // cancel is done; remove it when out is empty
+	gone      bool        // the engine has ended
+	ended     bool        // accepts no more deliveries
+	out       offsets.Set // delivered and not settled
+	recall    func()      // ends the recall in flight, nil if there is none
 }
 
 var _ queue.ActivityReceiver = (*subscription)(nil)
@@ -58,13 +58,13 @@ func (s *serverLink) consume(h queue.Handle, m *peerv1.Consumer) (void []uint64,
 		s.remove(sub)
 		return nil, err
 	}
-	sub.holds()
+	sub.addHeld()
 	return appendRanges(nil, sub.c.Void), sub.attached()
 }
 
 // addHeld tracks the deliveries that a returning consumer still holds. It does not remove the void
 // ones from out, because they may have been redelivered to it already.
-func (b *subscription) holds() {
+func (b *subscription) addHeld() {
 	var held offsets.Set
 	for _, r := range b.c.Held {
 		held.Add(r)
@@ -112,7 +112,7 @@ func (s *serverLink) remove(sub *subscription) {
 // room returns how many more messages the window allows. mu is held.
 func (b *subscription) room() int {
 	limit := int64(windowBytes)
-	if b.s.onWay.Load() > manyBytes {
+	if b.s.inFlight.Load() > busyLinkBytes {
 		limit = smallWindow
 	}
 	if b.paused || b.ended || b.bytes >= limit {
@@ -126,7 +126,7 @@ func (b *subscription) Reserve(_ *queue.Consumer, n int) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	granted := min(n, b.room())
-	if granted > 0 && b.s.out.crowded(b) {
+	if granted > 0 && b.s.out.congested(b) {
 		granted = 0 // the outbox calls unblock
 	}
 	b.blocked = granted < n
@@ -138,7 +138,7 @@ func (b *subscription) Reserve(_ *queue.Consumer, n int) int {
 func (b *subscription) Unreserve(_ *queue.Consumer, n int) {
 	b.mu.Lock()
 	b.reserved -= n
-	b.quiet()
+	b.answerPause()
 	b.mu.Unlock()
 }
 
@@ -158,21 +158,21 @@ func (b *subscription) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	b.reserved -= n
 	b.messages += n
 	b.bytes += int64(bytes)
-	b.s.onWay.Add(int64(bytes))
+	b.s.inFlight.Add(int64(bytes))
 	b.s.out.deliver(b, pieces, bytes)
-	b.quiet()
+	b.answerPause()
 }
 
 // Flush implements queue.Receiver. It is a no-op, because Deliver has requested the write.
 func (b *subscription) Flush(*queue.Consumer, bool) {}
 
 // answerPause sends Paused if it is due and no reserved delivery can follow it. mu is held.
-func (b *subscription) quiet() {
+func (b *subscription) answerPause() {
 	if b.reserved > 0 {
 		return
 	}
-	if b.owed {
-		b.owed = false
+	if b.pausedDue {
+		b.pausedDue = false
 		b.s.out.push(outgoing{event: &peerv1.Event{Paused: &peerv1.Paused{Consumer: b.id}}, key: b.h.ID()})
 	}
 }
@@ -183,7 +183,7 @@ func (b *subscription) quiet() {
 func (b *subscription) Cancelled(*queue.Consumer) {
 	b.mu.Lock()
 	b.gone, b.ended = true, true
-	b.forgetWay()
+	b.clearInFlight()
 	b.s.out.push(outgoing{event: &peerv1.Event{Cancelled: &peerv1.Cancelled{Consumer: b.id, Applied: b.s.svc.opts.Applied()}}, key: b.h.ID()})
 	b.mu.Unlock()
 }
@@ -195,8 +195,8 @@ func (b *subscription) ActivityChanged(_ *queue.Consumer, now queue.Activity) {
 
 // clearInFlight subtracts the subscription's bytes from the link's total and ends any recall. mu is
 // held.
-func (b *subscription) forgetWay() {
-	b.s.onWay.Add(-b.bytes)
+func (b *subscription) clearInFlight() {
+	b.s.inFlight.Add(-b.bytes)
 	b.bytes, b.messages = 0, 0
 	b.endRecall()
 }
@@ -207,7 +207,7 @@ func (b *subscription) credit(messages int, bytes int64) {
 	bytes = min(bytes, b.bytes)
 	b.messages = max(b.messages-messages, 0)
 	b.bytes -= bytes
-	b.s.onWay.Add(-bytes)
+	b.s.inFlight.Add(-bytes)
 	b.unblockLocked()
 }
 
@@ -232,8 +232,8 @@ func (b *subscription) unblockLocked() {
 // pause stops deliveries, and answers once the reserved ones are in the outbox.
 func (b *subscription) pause() {
 	b.mu.Lock()
-	b.paused, b.owed = true, true
-	b.quiet()
+	b.paused, b.pausedDue = true, true
+	b.answerPause()
 	b.mu.Unlock()
 }
 
@@ -271,7 +271,7 @@ func (b *subscription) cancel(lost bool) {
 	b.h.Cancel(&b.c)
 	b.mu.Lock()
 	b.detached = true
-	b.forgetWay()
+	b.clearInFlight()
 	last := b.out.Len() == 0
 	b.mu.Unlock()
 	if last {
@@ -287,7 +287,7 @@ func (b *subscription) end() {
 	b.c.Lost.Store(true)
 	b.h.Cancel(&b.c)
 	b.mu.Lock()
-	b.forgetWay()
+	b.clearInFlight()
 	ranges := b.out.Take()
 	b.mu.Unlock()
 	if len(ranges) > 0 {

@@ -31,9 +31,9 @@ func TestSilence(t *testing.T) {
 	}
 }
 
-// TestSignsOfLife has this node say something at any time, or nothing: the other one never waits for longer than a fifth of the timeout, so
+// TestHeartbeats has this node say something at any time, or nothing: the other one never waits for longer than a fifth of the timeout, so
 // that a node that is slow for a while is not taken for one that hangs.
-func TestSignsOfLife(t *testing.T) {
+func TestHeartbeats(t *testing.T) {
 	const timeout = 5 * time.Second
 	for every := 100 * time.Millisecond; every < 2*timeout; every += 100 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {

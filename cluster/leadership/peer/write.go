@@ -10,10 +10,10 @@ import (
 
 // operationWriter encodes and sends queued operations. mu guards it.
 type operationWriter struct {
-	s    *clientLink
-	turn sync.Mutex
-	seq  interleaver[*peerv1.Operation]
-	id   uint64 // last id assigned to a publication
+	s   *clientLink
+	mu  sync.Mutex
+	seq interleaver[*peerv1.Operation]
+	id  uint64 // last id assigned to a publication
 
 	list      []queuedOperation // taken from the link; list[at:] is not encoded yet
 	at        int
@@ -59,17 +59,17 @@ func (s *clientLink) write(done <-chan struct{}) error {
 	for {
 		select {
 		case <-done:
-			s.writer.turn.Lock()
+			s.writer.mu.Lock()
 			s.writer.abort()
-			s.writer.turn.Unlock()
+			s.writer.mu.Unlock()
 			return nil
 		case <-s.writes.wake:
 		}
 		for more := true; more; {
-			s.writer.turn.Lock()
+			s.writer.mu.Lock()
 			err := s.writer.next(true)
 			more = s.writer.more()
-			s.writer.turn.Unlock()
+			s.writer.mu.Unlock()
 			if err != nil {
 				return fmt.Errorf("send: %w", err)
 			}
@@ -80,10 +80,10 @@ func (s *clientLink) write(done <-chan struct{}) error {
 // writeNow sends what is pending without blocking. It returns false if data is left or another
 // goroutine is writing.
 func (s *clientLink) writeNow() bool {
-	if s.stream.direct == nil || !s.writer.turn.TryLock() {
+	if s.framer.direct == nil || !s.writer.mu.TryLock() {
 		return false
 	}
-	defer s.writer.turn.Unlock()
+	defer s.writer.mu.Unlock()
 	if s.writer.more() {
 		return false
 	}
@@ -92,7 +92,7 @@ func (s *clientLink) writeNow() bool {
 
 // more reports whether the writer holds unsent data.
 func (w *operationWriter) more() bool {
-	return w.at < len(w.list) || len(w.seq.late) > 0 || len(w.s.stream.rest) > 0
+	return w.at < len(w.list) || len(w.seq.late) > 0 || len(w.s.framer.rest) > 0
 }
 
 // next sends about batchBytes of the pending operations. An error is final, and fails the
@@ -106,7 +106,7 @@ func (w *operationWriter) next(wait bool) error {
 		return errEnded
 	}
 	if len(w.ops)+len(w.seq.late) == 0 && w.s.spoke.Load() {
-		return w.s.stream.finish() // already sent by another goroutine; no heartbeat is due
+		return w.s.framer.finish() // already sent by another goroutine; no heartbeat is due
 	}
 	err := w.send(wait)
 	if err != nil {
@@ -233,7 +233,7 @@ func (w *operationWriter) add(e *queuedOperation) int {
 	if n := e.op.Notice; n != nil {
 		size = noticeSize(n)
 		w.s.mu.Lock()
-		w.s.noticed -= size
+		w.s.noticeBytes -= size
 		w.s.mu.Unlock()
 	}
 	if g := e.op.Signal; g != nil && g.Kind == peerv1.SignalKind_SIGNAL_KIND_TOUCH {
@@ -281,7 +281,7 @@ func (w *operationWriter) send(wait bool) error {
 		w.out = w.seq.round(w.out)
 	}
 	w.s.spoke.Store(true)
-	err := w.s.stream.send(&peerv1.LinkRequest{Operations: w.out}, wait)
+	err := w.s.framer.send(&peerv1.LinkRequest{Operations: w.out}, wait)
 	for i, d := range drafts {
 		d.recycle()
 		drafts[i] = nil

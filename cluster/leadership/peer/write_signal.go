@@ -37,4 +37,4 @@ func (w *writeSignal) release(write func() bool) {
 }
 
 // smallFrame is the largest frame, in bytes, for which a link's reader writes the response itself.
-const littleInput = 8 << 10
+const smallFrame = 8 << 10
