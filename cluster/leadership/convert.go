@@ -100,7 +100,7 @@ func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue,
 	noted := l.cluster.State().KnowsNotes()
 	to.KeepAll(noted)
 	d := e.queue.StartHandoff()
-	index, err := e.copyInto(ctx, d, to, func() { e.setHandoff(d) }, func() (uint64, error) {
+	index, err := e.copyInto(ctx, d, to, func() { e.handoff.Store(d) }, func() (uint64, error) {
 		run := l.cluster.Run()
 		return l.commitMove(q, meta.ConvertQueue{ID: q.ID, From: run.Node, FromRun: run.Incarnation, Group: group, Attempt: q.Attempt,
 			Noted: noted, Store: q.Type == meta.TypeStore})
@@ -112,7 +112,7 @@ func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue,
 		e.queue.Stop()
 		return err
 	default:
-		e.setHandoff(nil)
+		e.handoff.Store(nil)
 		d.Abort()
 		to.Abandon()
 		if errors.Is(err, replica.ErrSteppedDown) { // the copy is invalid, so start over
@@ -135,9 +135,9 @@ func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue,
 // round, calls paused, and finally calls commit to change the metadata.
 func (e *ledQueue) copyInto(ctx context.Context, d *queue.Handoff, to *queue.IncomingQueue, paused func(), commit func() (uint64, error)) (index uint64, err error) {
 	defer e.converted.Store(0)
-	send := func() (bytes int, err error) {
+	send := func() (bytes int64, err error) {
 		if err := d.Send(ctx, func(k *queue.MovedBlock) error {
-			bytes += len(k.Records)
+			bytes += int64(len(k.Records))
 			e.converted.Add(int64(k.Count))
 			return to.Put(k)
 		}); err != nil {
@@ -145,15 +145,8 @@ func (e *ledQueue) copyInto(ctx context.Context, d *queue.Handoff, to *queue.Inc
 		}
 		return bytes, to.Flush()
 	}
-	for parts, before := 0, 0; parts < maxCopies; parts++ {
-		n, err := send()
-		if err != nil {
-			return 0, err
-		}
-		if n <= smallPart || parts > 0 && n >= before {
-			break
-		}
-		before = n
+	if _, err := groups.CopyRounds(send); err != nil {
+		return 0, err
 	}
 	if err := d.Hold(ctx); err != nil {
 		return 0, err

@@ -39,9 +39,8 @@ type ledQueue struct {
 
 	// left is closed when the queue has moved away.
 	left chan struct{}
-	mu   sync.Mutex // guards handoff
 	// handoff is non-nil while the queue is paused for a move.
-	handoff *queue.Handoff
+	handoff atomic.Pointer[queue.Handoff]
 }
 
 // source describes the initial messages of an engine. The zero value is a new, empty queue.

@@ -97,20 +97,18 @@ func (l *Leaders) follow(u *usedQueue, attached func()) bool {
 	switch {
 	case q.Group != 0:
 		l.replicas.Use(q, u.Queue, attached)
-		return true
 	case q.Leader == l.cluster.NodeID():
-		e := l.queues.get(q.ID)
-		if e == nil { // it is about to start
-			attached()
-			return true
+		if e := l.queues.get(q.ID); e != nil {
+			u.lead(e.queue, attached)
+		} else {
+			attached() // the engine is about to start
 		}
-		u.lead(e.queue, attached)
-		return true
 	case l.links != nil && l.links.Up(q.Leader):
 		u.lead(l.links.Queue(q.Leader, q.ID), attached)
-		return true
+	default:
+		return false
 	}
-	return false
+	return true
 }
 
 // lead calls handle.Queue.Lead. If the leader is lost during the transition, it delays attached by

@@ -132,8 +132,7 @@ func New(o Options) *Leaders {
 			}
 			l.replicas.Linked(node, up)
 		},
-		OnNotice: l.noticed,
-		Logger:   l.log,
+		Logger: l.log,
 	})
 	l.replicas = l.newReplicas()
 	// Serve logs why a link has ended.

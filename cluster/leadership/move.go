@@ -284,10 +284,8 @@ func (l *Leaders) runMove(ctx context.Context, e *ledQueue, q *meta.Queue, to st
 		err = l.checkMove(q, to) // again, because copying takes time
 	}
 	var index uint64
-	var pausedAt time.Time
 	if err == nil {
-		pausedAt = time.Now()
-		t.pausedAt = pausedAt
+		t.pausedAt = time.Now()
 		index, err = l.handOver(ctx, e, t)
 	}
 	switch {
@@ -297,7 +295,7 @@ func (l *Leaders) runMove(ctx context.Context, e *ledQueue, q *meta.Queue, to st
 		e.queue.Stop()  // shutdown waits for requests that are blocked on the queue
 		return err
 	default:
-		e.setHandoff(nil)
+		e.handoff.Store(nil)
 		t.giveUp()
 		l.log.Warn("queue was not moved", "vhost", q.VHost, "queue", q.Name, "to", l.cluster.NodeName(to), "error", err)
 		return moveError(q, err)
@@ -307,7 +305,7 @@ func (l *Leaders) runMove(ctx context.Context, e *ledQueue, q *meta.Queue, to st
 	case <-l.tasks.Context().Done():
 		return context.Cause(l.tasks.Context())
 	}
-	l.log.Info("queue moved", "vhost", q.VHost, "queue", q.Name, "to", l.cluster.NodeName(to), "took", time.Since(began), "held", time.Since(pausedAt),
+	l.log.Info("queue moved", "vhost", q.VHost, "queue", q.Name, "to", l.cluster.NodeName(to), "took", time.Since(began), "held", time.Since(t.pausedAt),
 		"bytes", t.sent, "bytes_held", t.last)
 	l.cluster.WaitApplied(l.tasks.Context(), index)
 	return nil
@@ -318,7 +316,7 @@ func (l *Leaders) handOver(ctx context.Context, e *ledQueue, t *transfer) (index
 	if err := t.handoff.Hold(ctx); err != nil {
 		return 0, err
 	}
-	e.setHandoff(t.handoff)
+	e.handoff.Store(t.handoff)
 	if err := t.send(ctx, true); err != nil {
 		return 0, err
 	}
@@ -341,12 +339,6 @@ func (l *Leaders) awaitAttached(ctx context.Context, e *ledQueue) error {
 		return errTryLater("another node is not done with the last time it moved")
 	}
 	return nil
-}
-
-func (e *ledQueue) setHandoff(d *queue.Handoff) {
-	e.mu.Lock()
-	e.handoff = d
-	e.mu.Unlock()
 }
 
 var errClosing = errors.New("node is going down")
@@ -381,10 +373,8 @@ func (l *Leaders) commitMove(was *meta.Queue, c meta.Command) (index uint64, err
 		}
 		unknown = true
 		l.log.Warn("whether a queue has moved is not known yet, asking again", "queue_id", was.ID, "error", err)
-		select {
-		case <-time.After(wait):
-			wait = tasks.NextPause(wait)
-		case <-l.tasks.Leaving():
+		var ok bool
+		if wait, ok = l.tasks.PauseStaying(wait); !ok {
 			return 0, errClosing
 		}
 	}
@@ -453,9 +443,7 @@ func (l *Leaders) leave(e *ledQueue, u *usedQueue, q *meta.Queue, index uint64, 
 	defer close(e.left)
 	// Consumers are cancelled below, and the metadata must already show why.
 	_ = l.cluster.Meta().Await(l.tasks.Staying(), index)
-	e.mu.Lock()
-	d := e.handoff
-	e.mu.Unlock()
+	d := e.handoff.Load()
 	if d == nil { // the metadata was changed without a handoff
 		l.log.Error("a queue was given to another node without its messages, which are dropped", "vhost", q.VHost, "queue", q.Name,
 			"to", l.cluster.NodeName(q.Leader))

@@ -174,7 +174,7 @@ func (l *Leaders) planRebalance(ctx context.Context, vhosts, queues *regexp.Rege
 // targets returns the nodes that may lead queues, sorted.
 func (l *Leaders) targets() (nodes []string) {
 	for n := range l.cluster.State().Nodes() {
-		if !n.Draining && !n.Ended && n.Incarnation > 0 && l.cluster.Reachable(n.Name) {
+		if l.takesQueues(n) {
 			nodes = append(nodes, n.Name)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/clock"
@@ -42,11 +43,6 @@ func (l *Leaders) newTransfer(from *queue.Queue, q *meta.Queue, to string) *tran
 }
 
 const (
-	// maxCopies bounds the parts that are sent while the queue goes on.
-	maxCopies = 20
-	// smallPart is so few bytes that the queue is held still for what has changed while they were sent.
-	smallPart = 1 << 20
-
 	// transferChunk bounds the bytes of data in one request.
 	transferChunk = 256 << 10
 	// transferRanges bounds the ranges of requeued offsets in one request.
@@ -59,19 +55,13 @@ var stuckTime = 15 * time.Second
 
 var errStuck = errors.New("takes no messages")
 
-// copy sends the queue while it stays in service: first its content, then the changes. It stops
-// when a part is small, or no smaller than the last because clients outpace the copy despite
-// throttling.
+// copy sends the queue's content and then its changes, while it stays in service.
 func (t *transfer) copy(ctx context.Context) error {
-	for before := int64(0); t.parts < maxCopies; before = t.last {
-		if err := t.send(ctx, false); err != nil {
-			return err
-		}
-		if t.last <= smallPart || t.parts > 1 && t.last >= before {
-			return nil
-		}
-	}
-	return nil
+	_, err := groups.CopyRounds(func() (int64, error) {
+		err := t.send(ctx, false)
+		return t.last, err
+	})
+	return err
 }
 
 // send sends the next part. The queue must be paused if last is set.
@@ -205,7 +195,7 @@ func (t *transfer) giveUp() {
 func (t *transfer) forget() {
 	l := t.leaders
 	run := membership.RunOf(l.cluster.State(), t.to)
-	for wait := tasks.FirstPause; membership.RunOf(l.cluster.State(), t.to) == run; wait = tasks.NextPause(wait) {
+	for wait, ok := tasks.FirstPause, true; ok && membership.RunOf(l.cluster.State(), t.to) == run; {
 		if conn, err := l.network.Conn(t.to); err == nil {
 			ctx, cancel := context.WithTimeout(l.tasks.Staying(), l.opts.CommitTimeout)
 			_, err = peerv1.NewMoveServiceClient(conn).Forget(ctx, &peerv1.ForgetRequest{Queue: t.queue.ID, Arrival: t.name})
@@ -214,10 +204,6 @@ func (t *transfer) forget() {
 				return
 			}
 		}
-		select {
-		case <-time.After(wait):
-		case <-l.tasks.Leaving():
-			return
-		}
+		wait, ok = l.tasks.PauseStaying(wait)
 	}
 }

@@ -58,7 +58,7 @@ func startPatient(t *testing.T, timeout time.Duration, name string, join ...stri
 	})
 	n.service = peer.NewService(peer.ServiceOptions{Queue: func(uint64) queue.Handle { return nil }, OnNotice: n.Noticed, Logger: log})
 	listener.OnStream(func(node string, c net.Conn) { _ = n.service.Serve(node, c) })
-	links := peer.NewLinks(peer.Options{Node: name, Dial: listener.Dial, OnLink: n.Linked, OnNotice: n.Noticed, Logger: log})
+	links := peer.NewLinks(peer.Options{Node: name, Dial: listener.Dial, OnLink: n.Linked, Logger: log})
 	must(t, n.Open(t.Context(), testLinks{links, n.service}))
 	n.running.Store(true)
 	n.Watch()

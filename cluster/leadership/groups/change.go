@@ -120,13 +120,21 @@ func (g *Groups) HandOver(ctx context.Context, id uint64, to string) error {
 	if err := g.transfer(p, to); err != nil {
 		return cannotHandOver(true, "%s leads as soon as it can, and not yet: %v", name, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, handOverTime)
+	if g.awaitLeader(ctx, id, to, handOverTime) != nil {
+		return cannotHandOver(true, "%s was given the lead, and has not taken it up yet", name)
+	}
+	return nil
+}
+
+// awaitLeader waits up to timeout until node leads a group.
+func (g *Groups) awaitLeader(ctx context.Context, id uint64, node string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for g.Leader(id) != to {
+	for g.Leader(id) != node {
 		select {
 		case <-time.After(handOverPoll):
 		case <-ctx.Done():
-			return cannotHandOver(true, "%s was given the lead, and has not taken it up yet", name)
+			return context.Cause(ctx)
 		}
 	}
 	return nil

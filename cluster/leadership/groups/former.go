@@ -30,10 +30,7 @@ func (g *Groups) openFormer() {
 func (g *Groups) findFormer() bool {
 	g.opening.Lock()
 	defer g.opening.Unlock()
-	g.mu.Lock()
-	closed := g.closed
-	g.mu.Unlock()
-	if closed {
+	if g.closed {
 		return true
 	}
 	if err := g.openJournal(); err != nil {

@@ -83,7 +83,7 @@ type Groups struct {
 	leaderOrder sync.Mutex
 
 	mu     sync.Mutex // guards the fields below and each group; never held while blocking
-	closed bool
+	closed bool       // written with opening held too, so either lock allows reading
 	groups map[uint64]*group
 	queues map[uint64]usedQueue // by id
 	// since records since when each preferred leader has been continuously available.
@@ -142,6 +142,16 @@ func (g *Groups) of(id uint64) *group {
 		g.groups[id] = p
 	}
 	return p
+}
+
+// member returns this node's open member of a group, or nil.
+func (g *Groups) member(id uint64) *replica.Group {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if p := g.groups[id]; p != nil {
+		return p.member
+	}
+	return nil
 }
 
 // Open starts this node's members and their maintenance. s must be up to date.
@@ -241,10 +251,7 @@ func (g *Groups) unwanted(p *group) bool {
 func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error) {
 	g.opening.Lock()
 	defer g.opening.Unlock()
-	g.mu.Lock()
-	closed := g.closed
-	g.mu.Unlock()
-	if closed {
+	if g.closed {
 		return nil, nil
 	}
 	if err := g.openJournal(); err != nil {

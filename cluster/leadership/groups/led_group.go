@@ -83,7 +83,7 @@ func (t *ledGroup) retire() {
 		e.Stop()
 	}
 	t.awaitStored()
-	if m := t.groups.memberOf(t.group); m != nil && len(m.Members()) > 1 {
+	if m := t.groups.member(t.group.id); m != nil && len(m.Members()) > 1 {
 		if err := m.Transfer(""); err != nil {
 			t.groups.opts.Logger.Warn("a group of replicated queues was not given to another node", "group", t.group.id, "error", err)
 		}
@@ -118,12 +118,6 @@ func (g *Groups) transfer(p *group, to string) error {
 		t.awaitStored()
 	}
 	return member.Transfer(to)
-}
-
-func (g *Groups) memberOf(p *group) *replica.Group {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return p.member
 }
 
 // announce tells node which groups this node leads.
@@ -238,7 +232,6 @@ func (t *ledGroup) startAll() {
 	known := t.leaderLog.Queues()
 	ctx, cancel := context.WithCancel(g.opts.Tasks.Staying())
 	defer cancel()
-	defer context.AfterFunc(ctx, cancel)()
 	go func() {
 		select {
 		case <-t.leaderLog.Over():

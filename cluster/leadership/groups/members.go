@@ -34,7 +34,7 @@ func (g *Groups) watch() {
 		s := g.opts.Cluster.State()
 		g.Follow(s) // reopens members that were closing during the last change
 		for _, p := range own {
-			member := g.memberOf(p)
+			member := g.member(p.id)
 			switch def := s.ReplicaGroup(p.id); {
 			case member == nil: // it is being closed
 			case def == nil:
@@ -120,7 +120,7 @@ func (g *Groups) Vacate(ctx context.Context) error {
 					g.opts.Logger.Warn("no other node could take the place of this one in a group yet", "group", def.ID, "error", err)
 				}
 			}
-			if member := g.memberOf(p); member != nil && votes(member.Members(), g.node) {
+			if member := g.member(p.id); member != nil && votes(member.Members(), g.node) {
 				left++
 			}
 		}

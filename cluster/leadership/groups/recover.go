@@ -66,14 +66,8 @@ func (g *Groups) Recover(ctx context.Context, id uint64) error {
 	}
 	p.alone.Store(true)
 	g.open(p, def)
-	ctx, cancel := context.WithTimeout(ctx, recoverTime)
-	defer cancel()
-	for g.Leader(id) != g.node {
-		select {
-		case <-time.After(handOverPoll):
-		case <-ctx.Done():
-			return fmt.Errorf("this node goes on alone, and does not lead yet: %w", context.Cause(ctx))
-		}
+	if err := g.awaitLeader(ctx, id, g.node, recoverTime); err != nil {
+		return fmt.Errorf("this node goes on alone, and does not lead yet: %w", err)
 	}
 	return nil
 }

@@ -123,9 +123,7 @@ func (t *ledGroup) memberToCopy(q *meta.Queue) (*replica.Group, error) {
 		return nil, ErrNotLed
 	}
 	if slices.Contains(from.Members, g.node) {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		if member := g.of(q.Group).member; member != nil {
+		if member := g.member(q.Group); member != nil {
 			return member, nil
 		}
 		return nil, tryLater("%s has not opened its copy", g.opts.Cluster.NodeName(g.node))
@@ -160,22 +158,27 @@ func (t *ledGroup) fetch(ctx context.Context, q *meta.Queue, from *replica.Group
 	return err
 }
 
-// catchUp calls update, which returns the bytes it copied, until that amount is small or stops
-// shrinking.
-func catchUp(update func() (int64, error)) (err error) {
-	var last int64
-	for updates, before := 0, int64(0); updates < maxUpdates; updates, before = updates+1, last {
-		if last, err = update(); err != nil {
-			return err
-		}
-		if last <= smallUpdate || updates > 0 && last >= before {
+// CopyRounds copies a queue that is in service. It calls update, which copies the changes since the
+// last call and returns their size in bytes, until that is small or stops shrinking. It returns the
+// size of the last round.
+func CopyRounds(update func() (int64, error)) (last int64, err error) {
+	for round := range maxUpdates {
+		before := last
+		last, err = update()
+		if err != nil || last <= smallUpdate || round > 0 && last >= before {
 			break
 		}
 	}
-	if last > largeUpdate {
+	return last, err
+}
+
+// catchUp is CopyRounds, but fails if clients would wait too long for the final round.
+func catchUp(update func() (int64, error)) error {
+	last, err := CopyRounds(update)
+	if err == nil && last > largeUpdate {
 		return tryLater("its publishers are faster than its messages can be copied")
 	}
-	return nil
+	return err
 }
 
 // endAttempt invalidates all attempts to take q out of its group. It reports whether that is known

@@ -31,7 +31,7 @@ func Remedy(err error) string {
 func (g *Groups) Faults() map[uint64]error {
 	faults := map[uint64]error{}
 	for _, p := range g.own() {
-		if member := g.memberOf(p); member != nil {
+		if member := g.member(p.id); member != nil {
 			if err := member.Fault(); err != nil {
 				faults[p.id] = err
 			}

@@ -45,28 +45,18 @@ func (g *Groups) membersOf(p *group) (list []Member) {
 
 // Standing returns the Raft progress of this node's member of a group. ok is false if it has none.
 func (g *Groups) Standing(id uint64) (s replica.Standing, ok bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	p := g.groups[id]
-	if p == nil || p.member == nil {
-		return s, false
+	if member := g.member(id); member != nil {
+		return member.Standing(), true
 	}
-	return p.member.Standing(), true
+	return s, false
 }
 
 // LastTerm returns the term of the last entry in this node's log of a group, or 0.
 func (g *Groups) LastTerm(id uint64) uint64 {
-	g.mu.Lock()
-	p := g.groups[id]
-	var member *replica.Group
-	if p != nil {
-		member = p.member
+	if member := g.member(id); member != nil {
+		return member.LastTerm()
 	}
-	g.mu.Unlock()
-	if member == nil {
-		return 0
-	}
-	return member.LastTerm()
+	return 0
 }
 
 // Stats are sums over the groups of which this node is a member.

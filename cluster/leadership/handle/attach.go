@@ -192,16 +192,12 @@ func (t *transition) gather() {
 		c.mu.Lock()
 		c.former.Store(nil)
 		if c.cancelled {
-			for _, r := range c.held.Take() {
-				q.loose.Add(r)
-			}
+			addAll(&q.loose, c.held.Take())
 			q.forget(client)
 		} else {
 			t.waiting = append(t.waiting, c)
 			c.from = c.held.All()
-			for _, r := range c.from {
-				held.Add(r)
-			}
+			addAll(&held, c.from)
 		}
 		c.mu.Unlock()
 	}
@@ -211,9 +207,7 @@ func (t *transition) gather() {
 		held.Add(r)
 	}
 	for _, s := range q.settled.renew(&held) {
-		for _, r := range s.ranges {
-			claims.Add(r)
-		}
+		addAll(&claims, s.ranges)
 	}
 	t.claims = claims.All()
 }

@@ -69,9 +69,7 @@ func (q *Queue) Restore(e *queue.HandoffState) {
 		for _, client := range e.Consumers {
 			q.adopt(client)
 		}
-		for _, r := range e.Loose {
-			q.loose.Add(r)
-		}
+		addAll(&q.loose, e.Loose)
 	}
 	waiting := append(e.Waiting, q.late...)
 	q.yielded, q.late = false, nil
@@ -99,9 +97,7 @@ func (q *Queue) resume(list []queue.Arrival) {
 // adopt starts tracking a consumer that the local engine tracked until now. mu is held.
 func (q *Queue) adopt(client *queue.Consumer) {
 	c := &consumer{q: q, client: client, served: client.Served}
-	for _, r := range client.Held {
-		c.held.Add(r)
-	}
+	addAll(&c.held, client.Held)
 	client.Held, client.Served = nil, false
 	q.keep(c)
 }
@@ -144,18 +140,14 @@ func (q *Queue) Abandon(turn uint64) {
 	seen := q.loose // deliveries that clients saw and can no longer settle
 	q.loose = offsets.Set{}
 	for i := range settled {
-		for _, r := range settled[i].ranges {
-			seen.Add(r)
-		}
+		addAll(&seen, settled[i].ranges)
 	}
 	told := make(map[*queue.Consumer]*consumer)
 	for client, c := range q.consumers {
 		if !client.Patient {
 			told[client] = c
 			c.mu.Lock()
-			for _, r := range c.held.Take() {
-				seen.Add(r)
-			}
+			addAll(&seen, c.held.Take())
 			c.mu.Unlock()
 			q.forget(client)
 		}

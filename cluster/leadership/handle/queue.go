@@ -85,8 +85,9 @@ type Queue struct {
 	localCalls atomic.Int64
 	direct     atomic.Bool
 
+	// order is held while requests are passed to the leader, so that they arrive in sequence.
 	order sync.Mutex
-	mu    sync.Mutex
+	mu    sync.Mutex // guards the fields below
 
 	// leader is nil while none is known. open is set once the transition to it is complete.
 	leader Leader
@@ -158,9 +159,9 @@ func (q *Queue) changed() <-chan struct{} {
 	return q.change
 }
 
-// Reached returns the leader, or nil if there is none or a transition is running. The leader may
+// reached returns the leader, or nil if there is none or a transition is running. The leader may
 // not have been greeted yet.
-func (q *Queue) Reached() Leader {
+func (q *Queue) reached() Leader {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.dormant != nil {
@@ -330,7 +331,7 @@ func (q *Queue) Purge() (n int, err error) {
 
 // Touch implements queue.Handle.
 func (q *Queue) Touch() {
-	if h := q.Reached(); h != nil {
+	if h := q.reached(); h != nil {
 		h.Touch()
 	}
 }
@@ -401,11 +402,7 @@ func (q *Queue) end(why error) {
 	settled := q.settled.takeAll()
 	q.mu.Unlock()
 	for _, p := range waiting {
-		if errors.Is(why, queue.ErrGone) {
-			p.answer(nil) // messages to a deleted queue are confirmed
-		} else {
-			p.refuse()
-		}
+		p.finish(why)
 	}
 	for _, s := range settled {
 		s.end(why)

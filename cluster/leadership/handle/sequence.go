@@ -26,7 +26,6 @@ type publication struct {
 	size     int
 	since    time.Time
 	answered bool
-	refused  bool
 	// sent is the attempt in flight, or nil.
 	sent *attempt
 	// engineID identifies the last engine that may have accepted the publication.
@@ -203,7 +202,7 @@ func (s *senderSequence) lost(engineID uint64) (list []*publication) {
 	}
 	for _, p := range s.open[s.off:] {
 		if !p.answered && p.engineID != 0 && p.engineID != engineID {
-			p.answered, p.refused, p.holds = true, true, nil
+			p.answered, p.holds = true, nil
 			s.arrived(p)
 			list = append(list, p)
 		}
@@ -346,7 +345,7 @@ func (p *publication) refuse() {
 // if the queue merely has no leader.
 func (p *publication) finish(why error) {
 	if why == queue.ErrGone {
-		p.answer(nil)
+		p.answer(nil) // messages to a deleted queue are confirmed
 	} else {
 		p.refuse()
 	}
@@ -445,7 +444,7 @@ func (q *Queue) refuseLate() {
 			break
 		}
 		if !p.answered {
-			p.answered, p.refused, p.holds = true, true, nil
+			p.answered, p.holds = true, nil
 			s.arrived(p)
 			late = append(late, p)
 		}

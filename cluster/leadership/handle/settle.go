@@ -93,9 +93,7 @@ func (s *settled) renew(held *offsets.Set) []settlement {
 	for i := range slices.Backward(s.list) {
 		l := &s.list[i]
 		latest := without(l.ranges, held)
-		for _, r := range latest {
-			held.Add(r)
-		}
+		addAll(held, latest)
 		if l.by = nil; !isFinal(l.outcome) {
 			l.ranges = latest
 		}
@@ -273,20 +271,14 @@ func (c *consumer) settlement(h Leader, o queue.Outcome, ranges []queue.Range) *
 func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 	h := t.to
 	var none, gone, taken offsets.Set
-	for _, r := range t.void {
-		none.Add(r)
-	}
-	for _, r := range t.taken {
-		taken.Add(r)
-	}
+	addAll(&none, t.void)
+	addAll(&taken, t.taken)
 	keep := q.settled.list[:0]
 	for _, s := range q.settled.list {
 		set, lost := &none, &taken
 		if s.by != nil { // settled during the transition, so no leader has seen it
 			gone = offsets.Set{}
-			for _, r := range s.by.void {
-				gone.Add(r)
-			}
+			addAll(&gone, s.by.void)
 			set, lost = &gone, &gone
 		}
 		rest := without(s.ranges, set)
@@ -328,9 +320,7 @@ func without(ranges []queue.Range, set *offsets.Set) (rest []queue.Range) {
 		return ranges
 	}
 	var all offsets.Set
-	for _, r := range ranges {
-		all.Add(r)
-	}
+	addAll(&all, ranges)
 	all.Remove(set.All())
 	return all.All()
 }
@@ -431,4 +421,10 @@ func count(ranges []queue.Range) (n uint64) {
 		n += r.Last - r.First + 1
 	}
 	return n
+}
+
+func addAll(set *offsets.Set, ranges []queue.Range) {
+	for _, r := range ranges {
+		set.Add(r)
+	}
 }

@@ -530,7 +530,7 @@ func (w *world) change(r *rand.Rand) {
 func (w *world) awaitLeader() {
 	w.t.Helper()
 	testwait.Until(w.t, "a leader", func() bool {
-		return !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.handle.Reached() == nil })
+		return !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.handle.reached() == nil })
 	})
 }
 

@@ -201,7 +201,7 @@ func (s *clientLink) end() {
 		w.answer(queue.ErrUnavailable)
 	}
 	for _, c := range consumers {
-		c.lost()
+		c.cancelled()
 	}
 	for _, c := range calls {
 		c.answer(nil)

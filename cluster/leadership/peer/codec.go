@@ -8,6 +8,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/queue/offsets"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -130,4 +131,14 @@ func ownNotice(n *peerv1.Notice) *peerv1.Notice {
 		return &peerv1.Notice{Reply: &peerv1.DirectReply{Vhost: r.Vhost, Name: r.Name, Record: r.Record, Tail: r.Tail}}
 	}
 	return n
+}
+
+// without returns the parts of ranges that are not in others.
+func without(ranges, others []queue.Range) []queue.Range {
+	var rest offsets.Set
+	for _, r := range ranges {
+		rest.Add(r)
+	}
+	rest.Remove(others)
+	return rest.All()
 }

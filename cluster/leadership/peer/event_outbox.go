@@ -31,16 +31,15 @@ type eventOutbox struct {
 	writes writeSignal
 	w      *eventWriter
 
-	mu          sync.Mutex // guards the fields below; no callback runs with it held
-	closed      bool
-	pending     []outgoing
-	answers     peerv1.LinkResponse // the next response, without its events
-	unsent      int                 // bytes of deliveries that are pending or being sent
-	noticeBytes int                 // bytes of pending notices
-	throttled   []*subscription     // waiting for unsent to fall
-	withheld    int                 // bytes covered by the releases in answers
-	late        *time.Timer         // fires after releaseDelay
-	ticking     bool                // late is running
+	mu        sync.Mutex // guards the fields below; no callback runs with it held
+	closed    bool
+	pending   []outgoing
+	answers   peerv1.LinkResponse // the next response, without its events
+	unsent    int                 // bytes of deliveries that are pending or being sent
+	throttled []*subscription     // waiting for unsent to fall
+	withheld  int                 // bytes covered by the releases in answers
+	late      *time.Timer         // fires after releaseDelay
+	ticking   bool                // late is running
 }
 
 // outgoing is either a piece (a run of consecutive messages) for a subscription, or an event.
@@ -194,18 +193,6 @@ func (o *eventOutbox) answer(list *[]uint64, id uint64) {
 	}
 }
 
-func (o *eventOutbox) notify(n *peerv1.Notice) bool {
-	n, size := ownNotice(n), noticeSize(n)
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.closed || o.noticeBytes > 0 && o.noticeBytes+size > maxNotices {
-		return false
-	}
-	o.noticeBytes += size
-	o.pushLocked(outgoing{event: &peerv1.Event{Notice: n}, key: noticeKey})
-	return true
-}
-
 // encodePiece returns the wire form of p.
 func encodePiece(consumer uint64, p *queue.Piece) *peerv1.Deliver {
 	records, tail := p.Records[:min(p.Bytes-len(p.Tail), len(p.Records))], p.Tail
@@ -247,8 +234,6 @@ func newEventWriter(o *eventOutbox) *eventWriter {
 			return &e.Deliver.Tail, &e.Deliver.TailBefore
 		case e.Reply != nil && e.Reply.Piece != nil:
 			return &e.Reply.Piece.Tail, &e.Reply.Piece.TailBefore
-		case e.Notice != nil && e.Notice.Reply != nil:
-			return &e.Notice.Reply.Tail, &e.Notice.Reply.TailBefore
 		}
 		return nil, nil
 	}
@@ -346,11 +331,6 @@ func (w *eventWriter) encode() {
 			w.events = append(w.events, keyedEvent{e.event, e.key, eventSize(e.event)})
 			size += eventSize(e.event)
 			w.sub = nil
-			if n := e.event.Notice; n != nil {
-				w.o.mu.Lock()
-				w.o.noticeBytes -= noticeSize(n)
-				w.o.mu.Unlock()
-			}
 			continue
 		}
 		w.bytes += e.piece.Bytes
@@ -367,13 +347,8 @@ func (w *eventWriter) encode() {
 const pieceBytes = 32
 
 func eventSize(e *peerv1.Event) int {
-	switch {
-	case e.Reply != nil && e.Reply.Piece != nil:
-		return pieceBytes + len(e.Reply.Piece.Records) + len(e.Reply.Piece.Tail)
-	case e.Notice != nil:
-		return noticeSize(e.Notice)
-	}
-	return pieceBytes
+	p := e.GetReply().GetPiece()
+	return pieceBytes + len(p.GetRecords()) + len(p.GetTail())
 }
 
 // join merges p into the last event if it can, and reports whether it did.

@@ -58,6 +58,3 @@ func (in *inboundPublication) Done(n int) {
 
 // Behind implements queue.Flow.
 func (in *inboundPublication) Behind(behind bool) { in.late.Store(behind) }
-
-// refuse answers a publication for a queue that this node does not lead.
-func (in *inboundPublication) refuse() { refuse(&in.pub) }

@@ -3,7 +3,9 @@ package peer
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,8 +22,6 @@ type Options struct {
 	// OnLink is called when a link comes up, and when it is lost and all its operations have been
 	// answered. The calls for a node alternate, and run on the link's goroutine. It may be nil.
 	OnLink func(node string, up bool)
-	// OnNotice is called for each notice of the other node's Service, in order. It must not block. It may be nil.
-	OnNotice func(node string, n *peerv1.Notice)
 	// LinkTimeout is how long a link may be silent before it is closed. It must match that of the
 	// other nodes' Services. The default is 5 seconds.
 	LinkTimeout time.Duration
@@ -76,10 +76,7 @@ func (l *Links) Close() {
 	l.CancelWaits()
 	l.mu.Lock()
 	l.closed = true
-	list := make([]*connector, 0, len(l.connectors))
-	for _, k := range l.connectors {
-		list = append(list, k)
-	}
+	list := slices.Collect(maps.Values(l.connectors))
 	l.mu.Unlock()
 	for _, k := range list {
 		k.cancel()

@@ -150,16 +150,6 @@ func (s *clientLink) events(list []*peerv1.Event) error {
 			if c := s.consumer(e.Turn.Consumer); c != nil {
 				c.setActive(e.Turn.Active)
 			}
-		case e.Notice != nil:
-			if r := e.Notice.Reply; r != nil {
-				var err error
-				if r.Tail, err = s.asm.body(r.Tail, r.TailBefore); err != nil {
-					return err
-				}
-			}
-			if fn := s.connector.links.opts.OnNotice; fn != nil {
-				fn(s.connector.node, e.Notice)
-			}
 		}
 	}
 	return nil

@@ -310,9 +310,6 @@ func (c *remoteConsumer) cancelled() {
 	}
 }
 
-// lost handles the end of the link.
-func (c *remoteConsumer) lost() { c.cancelled() }
-
 // detach handles the reply to Cancel, which follows the last delivery. It returns the buffered
 // deliveries to the queue.
 func (c *remoteConsumer) detach() {

@@ -228,15 +228,23 @@ func (h *remoteQueue) Wake(c *queue.Consumer) {
 
 // Get implements queue.Handle.
 func (h *remoteQueue) Get(noAck bool) (piece queue.Piece, remaining int, ok bool, err error) {
-	s, r, err := h.fetch(noAck)
-	if err != nil {
+	s, r, err := h.ask(&peerv1.Call{Method: peerv1.Method_METHOD_GET, NoAck: noAck}, func(s *clientLink, r *peerv1.Reply) {
+		if r.Piece != nil && !noAck { // the caller has timed out
+			s.push(queuedOperation{h: h, settle: &queue.Settlement{Outcome: queue.Return,
+				Ranges: []queue.Range{{First: r.Piece.First, Last: r.Piece.First}}}})
+		}
+	})
+	switch {
+	case err != nil:
 		return queue.Piece{}, 0, false, err
-	}
-	piece, ok = pieceOf(r)
-	if ok && !noAck && s.lost() {
+	case r.Piece == nil:
+		return queue.Piece{}, int(r.Count), false, nil
+	case !noAck && s.lost():
 		return queue.Piece{}, 0, false, queue.ErrUnavailable
 	}
-	return piece, int(r.Count), ok, nil
+	d := r.Piece
+	return queue.Piece{Records: d.Records, Tail: d.Tail, First: d.First, Count: 1, Bytes: len(d.Records) + len(d.Tail),
+		Redelivered: d.Redelivered, Failures: d.Failures}, int(r.Count), true, nil
 }
 
 // lost reports whether the link has ended. Its unsettled deliveries are requeued then and may have
@@ -245,31 +253,6 @@ func (s *clientLink) lost() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.ended
-}
-
-// fetch asks the leader for a message.
-func (h *remoteQueue) fetch(noAck bool) (*clientLink, *peerv1.Reply, error) {
-	return h.ask(&peerv1.Call{Method: peerv1.Method_METHOD_GET, NoAck: noAck}, func(s *clientLink, r *peerv1.Reply) {
-		h.giveBack(s, r, noAck) // the caller has timed out
-	})
-}
-
-// giveBack returns a message that was got to the queue.
-func (h *remoteQueue) giveBack(s *clientLink, r *peerv1.Reply, noAck bool) {
-	if r.Piece != nil && !noAck {
-		s.push(queuedOperation{h: h, settle: &queue.Settlement{Outcome: queue.Return,
-			Ranges: []queue.Range{{First: r.Piece.First, Last: r.Piece.First}}}})
-	}
-}
-
-// pieceOf returns the message in the answer to a get.
-func pieceOf(r *peerv1.Reply) (queue.Piece, bool) {
-	d := r.Piece
-	if d == nil {
-		return queue.Piece{}, false
-	}
-	return queue.Piece{Records: d.Records, Tail: d.Tail, First: d.First, Count: 1, Bytes: len(d.Records) + len(d.Tail),
-		Redelivered: d.Redelivered, Failures: d.Failures}, true
 }
 
 // Purge implements queue.Handle.

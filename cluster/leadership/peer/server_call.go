@@ -203,12 +203,7 @@ func (s *serverLink) claim(h queue.Handle, m *peerv1.Call, r *peerv1.Reply) erro
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ended { // requeue them, so that the next link can claim them
-		var claimed offsets.Set
-		for _, r := range ranges {
-			claimed.Add(r)
-		}
-		claimed.Remove(lost)
-		h.Settle(&queue.Settlement{Handle: h, Outcome: queue.Cut, Ranges: claimed.All()})
+		h.Settle(&queue.Settlement{Handle: h, Outcome: queue.Cut, Ranges: without(ranges, lost)})
 		return errEnded
 	}
 	set := s.fetchedOf(m.Queue, h)
@@ -228,16 +223,7 @@ func (s *serverLink) unclaimed(h queue.Handle, id uint64, ranges []queue.Range) 
 	if s.ended {
 		return ranges
 	}
-	set := s.fetchedOf(id, h)
-	var rest offsets.Set
-	for _, r := range ranges {
-		rest.Add(r)
-	}
-	for _, r := range set.Remove(ranges) {
-		set.Add(r)
-		rest.Remove([]queue.Range{r})
-	}
-	return rest.All()
+	return without(ranges, s.fetchedOf(id, h).All())
 }
 
 // askDurable handles an empty settlement, which asks the queue to confirm the earlier ones.

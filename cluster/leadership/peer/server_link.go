@@ -161,7 +161,7 @@ func (s *serverLink) operate(o *peerv1.Operation, inline bool) error {
 		if h := s.target(m.Queue, in.pub.Origin != nil && in.pub.Origin.Publisher); h != nil && matchesEpoch(h, m.Reign) {
 			h.Publish(&in.pub)
 		} else {
-			in.refuse()
+			refuse(&in.pub)
 		}
 	case o.Settle != nil:
 		s.settle(o.Settle, inline)
@@ -307,24 +307,9 @@ func (s *serverLink) signal(m *peerv1.Signal) {
 		if sub != nil {
 			s.svc.work.Go(sub.end)
 		}
-	case peerv1.SignalKind_SIGNAL_KIND_PAUSE:
+	default:
 		if sub := s.sub(m.Consumer); sub != nil {
-			sub.pause()
-		}
-	case peerv1.SignalKind_SIGNAL_KIND_PULL:
-		if sub := s.sub(m.Consumer); sub != nil {
-			sub.pull()
-		}
-	case peerv1.SignalKind_SIGNAL_KIND_SHARED_PREFETCH:
-		if sub := s.sub(m.Consumer); sub != nil {
-			sub.shared.Set(m.SharedPrefetch)
-			sub.h.Wake(&sub.c)
-		}
-	case peerv1.SignalKind_SIGNAL_KIND_RECALLED:
-		if sub := s.sub(m.Consumer); sub != nil {
-			sub.mu.Lock()
-			sub.endRecall()
-			sub.mu.Unlock()
+			sub.signal(m)
 		}
 	}
 }

@@ -93,15 +93,6 @@ func (v *Service) Close() {
 	v.work.Wait()
 }
 
-// Notify sends n to the Links of node without blocking. The caller must not modify n afterwards. It
-// returns false if n is dropped because node's link is down or congested.
-func (v *Service) Notify(node string, n *peerv1.Notice) bool {
-	v.mu.Lock()
-	s := v.links[node]
-	v.mu.Unlock()
-	return s != nil && s.out.notify(n)
-}
-
 // Left forgets the unsettled gets from engine e after its queue has moved. The other nodes claim
 // them from the new leader.
 func (v *Service) Left(id uint64, e *queue.Queue) {

@@ -14,26 +14,33 @@ import (
 )
 
 func TestNotices(t *testing.T) {
-	l := newLeader(t)
-	got := make(chan *peerv1.Notice, 200)
-	u := newUser(t, l, "user", func(o *Options) { o.OnNotice = func(_ string, n *peerv1.Notice) { got <- n } })
+	got := make(chan *peerv1.Notice, 300)
+	l := newLeader(t, func(o *ServiceOptions) {
+		o.OnNotice = func(node string, n *peerv1.Notice) {
+			if node != "user" {
+				t.Errorf("notice from %q, want user", node)
+			}
+			got <- n
+		}
+	})
+	u := newUser(t, l, "user")
 	var want []string
 	for i := range 100 {
 		event := fmt.Sprint("event ", i)
-		want = append(want, "user: "+event)
+		want = append(want, event)
 		if !u.links.Notify(leaderName, &peerv1.Notice{Event: []byte(event)}) {
 			t.Fatalf("notice %d was dropped", i)
 		}
 	}
-	testwait.Until(t, "notices", func() bool { l.mu.Lock(); defer l.mu.Unlock(); return len(l.notices) == 100 })
-	l.mu.Lock()
-	if !slices.Equal(l.notices, want) {
-		t.Errorf("notices %v", l.notices)
+	testwait.Until(t, "notices", func() bool { return len(got) == len(want) })
+	for _, event := range want {
+		if n := <-got; string(n.Event) != event {
+			t.Errorf("notice %q, want %q", n.Event, event)
+		}
 	}
-	l.mu.Unlock()
 	body := bytes.Repeat([]byte("x"), 5*chunkBytes+1)
 	reply := &peerv1.Notice{Reply: &peerv1.DirectReply{Vhost: []byte("/"), Name: []byte("amq.rabbitmq.reply-to.x"), Record: []byte("r"), Tail: body}}
-	if !l.svc.Notify("user", reply) || !l.svc.Notify("user", &peerv1.Notice{Alarms: &peerv1.Alarms{Names: []string{"disk"}}}) {
+	if !u.links.Notify(leaderName, reply) || !u.links.Notify(leaderName, &peerv1.Notice{Alarms: &peerv1.Alarms{Names: []string{"disk"}}}) {
 		t.Fatal("a notice was dropped")
 	}
 	if n := <-got; !bytes.Equal(n.GetReply().GetTail(), body) || string(n.Reply.Name) != "amq.rabbitmq.reply-to.x" {
@@ -45,7 +52,7 @@ func TestNotices(t *testing.T) {
 	if len(reply.Reply.Tail) != len(body) {
 		t.Error("Notify has changed the notice")
 	}
-	if l.svc.Notify("nobody", reply) || u.links.Notify("nobody", reply) {
+	if u.links.Notify("nobody", reply) {
 		t.Error("a notice for a node without a link was taken")
 	}
 	// A link that takes nothing bounds what waits for it.

@@ -65,14 +65,10 @@ func (s *serverLink) consume(h queue.Handle, m *peerv1.Consumer) (void []uint64,
 // addHeld tracks the deliveries that a returning consumer still holds. It does not remove the void
 // ones from out, because they may have been redelivered to it already.
 func (b *subscription) addHeld() {
-	var held offsets.Set
-	for _, r := range b.c.Held {
-		held.Add(r)
-	}
-	held.Remove(b.c.Void)
+	held := without(b.c.Held, b.c.Void)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, r := range held.All() {
+	for _, r := range held {
 		b.out.Add(r)
 	}
 }
@@ -168,10 +164,7 @@ func (b *subscription) Flush(*queue.Consumer, bool) {}
 
 // answerPause sends Paused if it is due and no reserved delivery can follow it. mu is held.
 func (b *subscription) answerPause() {
-	if b.reserved > 0 {
-		return
-	}
-	if b.pausedDue {
+	if b.pausedDue && b.reserved <= 0 {
 		b.pausedDue = false
 		b.s.out.push(outgoing{event: &peerv1.Event{Paused: &peerv1.Paused{Consumer: b.id}}, key: b.h.ID()})
 	}
@@ -229,19 +222,26 @@ func (b *subscription) unblockLocked() {
 	}
 }
 
-// pause stops deliveries, and answers once the reserved ones are in the outbox.
-func (b *subscription) pause() {
-	b.mu.Lock()
-	b.paused, b.pausedDue = true, true
-	b.answerPause()
-	b.mu.Unlock()
-}
-
-// pull ends pause.
-func (b *subscription) pull() {
-	b.mu.Lock()
-	b.paused = false
-	b.unblockLocked()
+// signal handles a flow-control signal. It ignores unknown kinds.
+func (b *subscription) signal(m *peerv1.Signal) {
+	switch m.Kind {
+	case peerv1.SignalKind_SIGNAL_KIND_PAUSE:
+		b.mu.Lock()
+		b.paused, b.pausedDue = true, true
+		b.answerPause()
+		b.mu.Unlock()
+	case peerv1.SignalKind_SIGNAL_KIND_PULL:
+		b.mu.Lock()
+		b.paused = false
+		b.unblockLocked()
+	case peerv1.SignalKind_SIGNAL_KIND_SHARED_PREFETCH:
+		b.shared.Set(m.SharedPrefetch)
+		b.h.Wake(&b.c)
+	case peerv1.SignalKind_SIGNAL_KIND_RECALLED:
+		b.mu.Lock()
+		b.endRecall()
+		b.mu.Unlock()
+	}
 }
 
 // settle passes a settlement to the queue, limited to the subscription's unsettled deliveries.
