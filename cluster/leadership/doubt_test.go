@@ -100,9 +100,9 @@ func TestStopFormerLeader(t *testing.T) {
 
 // TestMoveToStuckDisk moves a queue to a node whose disk does not answer: the queue stays, and its clients do not wait for that disk.
 func TestMoveToStuckDisk(t *testing.T) {
-	defer func(d time.Duration) { stuckTime = d }(stuckTime)
-	stuckTime = 200 * time.Millisecond
+	t.Parallel()
 	a, b, q := startPair(t)
+	a.stuckTime = 200 * time.Millisecond
 	b.disk.hold(true)
 	defer b.disk.hold(false)
 	moved := make(chan error, 1)

@@ -96,11 +96,14 @@ type Leaders struct {
 	draining sync.Mutex
 	// rebalancing is held by the rebalance that runs on this node.
 	rebalancing sync.Mutex
+	// stuckTime is the constant of that name, except in tests.
+	stuckTime time.Duration
 }
 
 // New returns Leaders without any queues. Requests from other nodes wait or fail until Recover.
 func New(o Options) *Leaders {
 	l := &Leaders{opts: o, log: o.Logger, cluster: o.Cluster, tasks: o.Tasks, network: o.Cluster.Network(), recovered: make(chan struct{})}
+	l.stuckTime = stuckTime
 	l.queues = registry{led: make(map[uint64]*ledQueue), leaving: make(map[uint64]*ledQueue)}
 	l.handles = handles{all: make(map[uint64]*usedQueue), opts: handle.Options{PublishTimeout: o.PublishTimeout, ForwardDeadLetters: o.ForwardDeadLetters, Waits: l.tasks.Context(),
 		Logger: o.Logger}}

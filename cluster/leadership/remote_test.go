@@ -9,6 +9,7 @@ import (
 
 // TestLedElsewhere has another node take this one for the leader of a queue: it is not told that the queue does not exist.
 func TestLedElsewhere(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "a")
 	for _, c := range []meta.Command{
 		meta.PutVHost{VHost: meta.VHost{Name: "v"}},

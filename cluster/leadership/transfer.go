@@ -51,7 +51,7 @@ const (
 
 // stuckTime is how long the target may accept nothing, for example on a hung disk, before the move
 // is aborted. Publishers are throttled during the copy, and all clients wait for its last part.
-var stuckTime = 15 * time.Second
+const stuckTime = 15 * time.Second
 
 var errStuck = errors.New("takes no messages")
 
@@ -68,7 +68,7 @@ func (t *transfer) copy(ctx context.Context) error {
 func (t *transfer) send(ctx context.Context, last bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timer := time.AfterFunc(stuckTime, func() { cancel(errStuck) })
+	timer := time.AfterFunc(t.leaders.stuckTime, func() { cancel(errStuck) })
 	defer timer.Stop()
 	err := t.sendPart(ctx, last, timer)
 	if err != nil && errors.Is(context.Cause(ctx), errStuck) {
@@ -92,7 +92,7 @@ func (t *transfer) sendPart(ctx context.Context, last bool, timer *time.Timer) e
 		if err := stream.Send(r); err != nil {
 			return fmt.Errorf("node %s: %w", t.leaders.cluster.NodeName(t.to), reasonOf(stream, err))
 		}
-		timer.Reset(stuckTime)
+		timer.Reset(t.leaders.stuckTime)
 		n := int64(proto.Size(r))
 		t.last += n
 		t.sent += n

@@ -217,9 +217,13 @@ func (u *user) leave(c *client) {
 
 // TestModel has clients of three nodes use a queue while its leader changes and links are lost, with answers on their way.
 func TestModel(t *testing.T) {
-	for range 5 {
+	t.Parallel()
+	for range rounds(5) {
 		seed := uint64(time.Now().UnixNano())
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { runModel(t, seed) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			runModel(t, seed)
+		})
 	}
 }
 
@@ -229,22 +233,7 @@ func runModel(t *testing.T, seed uint64) {
 	defer w.close()
 	w.change(rand.New(rand.NewPCG(seed, 0)))
 	w.awaitLeader()
-	var users sync.WaitGroup
-	all := make([]*user, len(w.nodes))
-	for i, n := range w.nodes {
-		u := &user{n: n, r: rand.New(rand.NewPCG(seed, uint64(i+1))), getter: newClient(n)}
-		all[i] = u
-		users.Go(func() {
-			for range steps {
-				u.step()
-			}
-		})
-	}
-	done := make(chan struct{})
-	go func() {
-		users.Wait()
-		close(done)
-	}()
+	all, done := w.startUsers(seed, steps)
 	w.disturb(rand.New(rand.NewPCG(seed, 99)), done)
 	for _, n := range w.nodes {
 		n.toggle(false)
@@ -305,4 +294,32 @@ func (w *world) drain(u *user) {
 		c.settle(u.r, true)
 		return len(missing()) == 0
 	})
+}
+
+// startUsers runs a user on each node. done is closed when all have made their steps.
+func (w *world) startUsers(seed uint64, steps int) (all []*user, done chan struct{}) {
+	var users sync.WaitGroup
+	for i, n := range w.nodes {
+		u := &user{n: n, r: rand.New(rand.NewPCG(seed, uint64(i+1))), getter: newClient(n)}
+		all = append(all, u)
+		users.Go(func() {
+			for range steps {
+				u.step()
+			}
+		})
+	}
+	done = make(chan struct{})
+	go func() {
+		users.Wait()
+		close(done)
+	}()
+	return all, done
+}
+
+// rounds returns n, or 1 with -short.
+func rounds(n int) int {
+	if testing.Short() {
+		return 1
+	}
+	return n
 }

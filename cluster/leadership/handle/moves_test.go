@@ -145,10 +145,14 @@ func (m *moving) close() {
 
 // TestMoves has clients of three nodes use a classic queue while that moves from node to node, and links are lost.
 func TestMoves(t *testing.T) {
+	t.Parallel()
 	for _, cuts := range []bool{false, true} {
-		for range 3 {
+		for range rounds(3) {
 			seed := uint64(time.Now().UnixNano())
-			t.Run(fmt.Sprint("cuts ", cuts, " seed ", seed), func(t *testing.T) { runMoves(t, seed, cuts) })
+			t.Run(fmt.Sprint("cuts ", cuts, " seed ", seed), func(t *testing.T) {
+				t.Parallel()
+				runMoves(t, seed, cuts)
+			})
 		}
 	}
 }
@@ -157,22 +161,7 @@ func runMoves(t *testing.T, seed uint64, cuts bool) {
 	const steps = 8000 // of each node's clients
 	m := newMoving(t)
 	defer m.close()
-	var users sync.WaitGroup
-	all := make([]*user, len(m.nodes))
-	for i, n := range m.nodes {
-		u := &user{n: n, r: rand.New(rand.NewPCG(seed, uint64(i+1))), getter: newClient(n)}
-		all[i] = u
-		users.Go(func() {
-			for range steps {
-				u.step()
-			}
-		})
-	}
-	done := make(chan struct{})
-	go func() {
-		users.Wait()
-		close(done)
-	}()
+	all, done := m.startUsers(seed, steps)
 	r := rand.New(rand.NewPCG(seed, 99))
 	for over := false; !over; {
 		select {

@@ -86,7 +86,7 @@ func newWorld(t *testing.T) *world {
 	}
 	for i, n := range w.nodes {
 		disk := disktest.New()
-		log, err := journal.Open(journal.Options{Disk: disk.Dir("journal"), Logger: logger})
+		log, err := journal.Open(journal.Options{Disk: disk.Dir("journal"), FileSize: 1 << 20, Logger: logger})
 		if err != nil {
 			t.Fatal(err)
 		}

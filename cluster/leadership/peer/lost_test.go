@@ -17,6 +17,7 @@ import (
 )
 
 func TestLostLink(t *testing.T) {
+	t.Parallel()
 	for _, how := range []string{"cut", "silent"} {
 		t.Run(how, func(t *testing.T) {
 			l := newLeader(t, func(o *ServiceOptions) { o.LinkTimeout = time.Second })
@@ -174,6 +175,7 @@ func TestPrepared(t *testing.T) {
 
 // TestLateQueue uses a queue before its leader knows of it.
 func TestLateQueue(t *testing.T) {
+	t.Parallel()
 	l := newLeader(t)
 	l.declare(queue.Options{ID: 1, Epoch: 7})
 	u := newUser(t, l, "user")
@@ -321,6 +323,7 @@ func TestEndBeforeAnswer(t *testing.T) {
 // TestLateAnswer has a consumer get messages before the answer, which comes when the client waits for it no more: the leader must not take the
 // consumer for abandoned.
 func TestLateAnswer(t *testing.T) {
+	t.Parallel()
 	var first block.Block
 	first.Append(rec(1, 16, false))
 	var consume uint64

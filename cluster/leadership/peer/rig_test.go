@@ -19,7 +19,10 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testwait.Overlap()
+	goleak.VerifyTestMain(m)
+}
 
 // instantLog is a log that has everything at once and keeps nothing.
 type instantLog struct{}

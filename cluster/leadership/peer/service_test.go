@@ -68,6 +68,7 @@ func TestNotices(t *testing.T) {
 
 // TestProtocolViolations shows how a link ends that does not keep to the rules.
 func TestProtocolViolations(t *testing.T) {
+	t.Parallel()
 	l := newLeader(t)
 	hello := &peerv1.Operation{Hello: &peerv1.Hello{ProtocolMin: protocol, ProtocolMax: protocol, Node: "x"}}
 	for _, v := range []struct {
