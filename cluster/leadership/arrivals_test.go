@@ -8,7 +8,8 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// TestMoveBetweenClocks moves messages from a node with another clock: what is left of their time stays the same.
+// TestMoveBetweenClocks moves messages from a node with another clock: what is left of their time
+// stays the same.
 func TestMoveBetweenClocks(t *testing.T) {
 	t.Parallel()
 	here := time.UnixMilli(1e12)

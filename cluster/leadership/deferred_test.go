@@ -21,8 +21,8 @@ func (s slowLeader) Publish(p *queue.Publication) {
 	s.Queue.Publish(p)
 }
 
-// TestChangeDuringPublication gives a queue another leader when its node has begun to stop, while a publication is under way that may need a state to have
-// taken effect. The change does not wait for that.
+// TestChangeDuringPublication changes a queue's leader during shutdown, while a publication is in
+// flight that may be waiting for the metadata. Change must not wait for it.
 func TestChangeDuringPublication(t *testing.T) {
 	t.Parallel()
 	a, _, q := startPair(t)

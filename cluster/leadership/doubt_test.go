@@ -11,8 +11,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestStopInDoubt stops a node that does not get to know whether a queue has moved away. Whoever has asked something of the queue meanwhile,
-// here or at another node, waits no longer than the node needs to stop.
+// TestStopInDoubt stops a node that cannot learn whether its queue has moved. Local and remote
+// requests to the queue must not stay blocked.
 func TestStopInDoubt(t *testing.T) {
 	t.Parallel()
 	a, b, q := startPair(t)
@@ -48,7 +48,8 @@ func TestStopInDoubt(t *testing.T) {
 	testwait.Closed(t, "the end of the node", ended)
 }
 
-// TestStopWhileMoving has a queue turn out to have moved when its node has begun to stop. Whoever waits for it does not keep the node.
+// TestStopWhileMoving completes a move after the old leader has begun to stop. Waiting requests
+// must not block the shutdown.
 func TestStopWhileMoving(t *testing.T) {
 	t.Parallel()
 	a, b, q := startPair(t)
@@ -67,7 +68,7 @@ func TestStopWhileMoving(t *testing.T) {
 	<-consumed
 }
 
-// stuck takes a message and does not come back before it is told to.
+// stuck blocks in Deliver until resume is closed.
 type stuck struct {
 	receiver
 	taken, resume chan struct{}
@@ -78,7 +79,8 @@ func (s *stuck) Deliver(*queue.Consumer, []queue.Piece) {
 	<-s.resume
 }
 
-// TestStopFormerLeader stops a node by way of which another one has consumers of a queue, which has moved and does not answer.
+// TestStopFormerLeader stops the former leader of a queue that had remote consumers, while the new
+// engine is unresponsive.
 func TestStopFormerLeader(t *testing.T) {
 	t.Parallel()
 	a, b, q := startPair(t)
@@ -98,7 +100,8 @@ func TestStopFormerLeader(t *testing.T) {
 	testwait.Closed(t, "the end of the node", ended)
 }
 
-// TestMoveToStuckDisk moves a queue to a node whose disk does not answer: the queue stays, and its clients do not wait for that disk.
+// TestMoveToStuckDisk moves a queue to a node whose disk does not answer: the queue stays, and its
+// clients do not wait for that disk.
 func TestMoveToStuckDisk(t *testing.T) {
 	t.Parallel()
 	a, b, q := startPair(t)

@@ -249,7 +249,8 @@ func (e strandedError) Unwrap() []error {
 	return []error{ErrCannotMove, groups.ErrTryLater}
 }
 
-// Resume takes this node back into service after Drain. The queues stay where they are; Rebalance brings some back.
+// Resume takes this node back into service after Drain. The queues stay where they are; Rebalance
+// brings some back.
 func (l *Leaders) Resume(ctx context.Context) error {
 	l.draining.Lock()
 	defer l.draining.Unlock()

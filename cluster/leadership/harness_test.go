@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// testNode is a node without clients. Its queues are those that somebody proposes.
+// testNode is a node without clients. Tests declare its queues directly in the metadata.
 type testNode struct {
 	*Leaders
 	address string
@@ -36,7 +36,7 @@ type testNode struct {
 
 	mu      sync.RWMutex // held while a state takes effect
 	running bool         // states take effect on queues
-	// holding is locked while nothing takes effect any more, but for one last change.
+	// holding, while locked, blocks the node after it has applied one more metadata change.
 	holding sync.Mutex
 }
 
@@ -58,13 +58,13 @@ func (l *logBuffer) String() string {
 	return l.b.String()
 }
 
-// disk is the log of a node, which writes nothing for a while.
+// disk is a Log whose writes can be blocked.
 type disk struct {
 	Log
 	mu      sync.Mutex
 	stuck   bool
 	waiting []*block.Op
-	asked   bool // for what it had when it was opened
+	asked   bool // Recovered was called
 }
 
 func (d *disk) Recovered() map[uint64]*block.Recovered {
@@ -99,7 +99,8 @@ type testEngine struct{ queue *queue.Queue }
 
 func (e testEngine) Queue() *queue.Queue { return e.queue }
 
-// makeNode makes a node that joins those at the given addresses, or makes a cluster if there are none. It has not started yet.
+// makeNode makes a node that joins those at the given addresses, or makes a cluster if there are
+// none. It has not started yet.
 func makeNode(t *testing.T, name string, join ...string) *testNode {
 	t.Helper()
 	n := &testNode{logs: new(logBuffer)}
@@ -204,7 +205,7 @@ func startThree(t *testing.T) (a, b, c *testNode, q *meta.Queue) {
 	return a, b, c, q
 }
 
-// hold locks holding, and has a change made after which nothing takes effect at n.
+// hold locks holding and commits one change, after which n applies no more metadata.
 func (n *testNode) hold(t *testing.T, by *testNode) {
 	t.Helper()
 	n.holding.Lock()
@@ -212,7 +213,7 @@ func (n *testNode) hold(t *testing.T, by *testNode) {
 	testwait.Until(t, "the last change", func() bool { return n.cluster.State().VHost("last") != nil })
 }
 
-// beginStop begins to stop the node, which has five seconds for what takes its time.
+// beginStop stops the node in the background.
 func (n *testNode) beginStop() (ended <-chan struct{}) {
 	stopped := make(chan struct{})
 	go func() {

@@ -10,7 +10,8 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// TestLostNodes asks for moves and conversions that need a node that is lost. The answer names what was asked for, and says that it may work later.
+// TestLostNodes asks for moves and conversions that need a node that is lost. The answer names what
+// was asked for, and says that it may work later.
 func TestLostNodes(t *testing.T) {
 	t.Parallel()
 	a, b, q := startPair(t)
@@ -29,7 +30,7 @@ func TestLostNodes(t *testing.T) {
 		{"move that breaks off", moveError(q, errors.New("node b: connection lost")), ErrCannotMove},
 		{"convert", a.Convert(t.Context(), "v", "q", 1), ErrCannotConvert},
 		{"convert back", a.Return(t.Context(), "v", "q"), ErrCannotConvert},
-		{"convert by way of a move", groups.Refuse(ErrCannotConvert, lost), ErrCannotConvert},
+		{"convert through a move", groups.Refuse(ErrCannotConvert, lost), ErrCannotConvert},
 	} {
 		if !errors.Is(c.err, c.want) || !errors.Is(c.err, groups.ErrTryLater) || !strings.HasPrefix(c.err.Error(), c.want.Error()+":") ||
 			!strings.HasSuffix(c.err.Error(), groups.ErrTryLater.Error()) {

@@ -34,7 +34,8 @@ type nothing struct {
 
 func (nothing) Context() context.Context { return context.Background() }
 
-// TestMoveRemembersDeadLetters moves a queue that has had a dead letter of another node: it does not take it again, whichever way it comes.
+// TestMoveRemembersDeadLetters checks that a moved queue still recognizes a duplicate of a dead
+// letter from another node.
 func TestMoveRemembersDeadLetters(t *testing.T) {
 	t.Parallel()
 	a, b, q := startPair(t)
@@ -60,7 +61,8 @@ func TestMoveRemembersDeadLetters(t *testing.T) {
 	}
 }
 
-// TestDrainAwaitsSuccessor drains a node while a third one is slow to bring its clients to the queue. The drain is not over before the queue goes on.
+// TestDrainAwaitsSuccessor drains a node while a third one is slow to re-attach its clients. The
+// drain must not end before the queue resumes.
 func TestDrainAwaitsSuccessor(t *testing.T) {
 	t.Parallel()
 	a, b, c, q := startThree(t)

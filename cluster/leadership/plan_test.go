@@ -7,7 +7,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// TestPlanRebalance gives the leader of each queue as a letter, shortest queue first, and the nodes that may lead.
+// TestPlanRebalance gives the leader of each queue as a letter, shortest queue first, and the nodes
+// that may lead.
 func TestPlanRebalance(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ leaders, nodes, want string }{

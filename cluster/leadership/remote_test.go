@@ -7,7 +7,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// TestLedElsewhere has another node take this one for the leader of a queue: it is not told that the queue does not exist.
+// TestLedElsewhere asks a node for a queue that another node leads. The answer must differ from
+// that for a deleted queue.
 func TestLedElsewhere(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "a")

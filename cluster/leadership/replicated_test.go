@@ -12,7 +12,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// A store that nobody has asked for what it had stays as a crash has left it. So a node that stops before its start is complete must not have asked.
+// A store stays as a crash left it until Recovered is called. A node that stops during startup must
+// therefore not have called it.
 func TestStoreNotAskedBeforeRecover(t *testing.T) {
 	n := makeNode(t, "a")
 	must(t, n.cluster.Open(t.Context(), n.Links()))
@@ -21,7 +22,8 @@ func TestStoreNotAskedBeforeRecover(t *testing.T) {
 	}
 }
 
-// TestLeaderWithOldMetadata gives a group to a node that has not heard that a queue has left it. An engine of that queue would confirm what nobody gets.
+// TestLeaderWithOldMetadata makes a node lead a group before it learns that a queue has left. An
+// engine for that queue would confirm messages that are never delivered.
 func TestLeaderWithOldMetadata(t *testing.T) {
 	t.Parallel()
 	a, b, c, _ := startThree(t)

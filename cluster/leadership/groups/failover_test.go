@@ -8,7 +8,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/replica"
 )
 
-// testVoter stands for election by the rules of Raft: a candidate does not hear Elect. Nobody votes for it.
+// testVoter stands for election by the rules of Raft: a candidate does not hear Elect. Nobody votes
+// for it.
 type testVoter struct {
 	all       map[string]*testVoter
 	term      uint64
@@ -34,8 +35,8 @@ func (v *testVoter) Elect(node string) error {
 	return nil
 }
 
-// TestElectionGoesRound has members lose one election after the other, as when the votes are split. At each attempt the next one stands, once, whichever
-// node makes the attempt first.
+// TestElectionGoesRound has members lose one election after the other, as when the votes are split.
+// At each attempt the next one stands, once, whichever node makes the attempt first.
 func TestElectionGoesRound(t *testing.T) {
 	for name, c := range map[string]struct {
 		order     []string // in which the nodes make each attempt

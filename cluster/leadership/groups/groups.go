@@ -45,7 +45,8 @@ type Options struct {
 	// ReplaceAfter is how long a member may be unreachable before a spare node replaces it. Zero
 	// means never.
 	ReplaceAfter time.Duration
-	// ScrubInterval is the pause between background passes that verify stored data; 0 turns them off.
+	// ScrubInterval is the pause between background passes that verify stored data; 0 turns them
+	// off.
 	ScrubInterval time.Duration
 	// RecoveryWait is how long a member waits after a power cut to compare its log with all other
 	// members, before it trusts its own. Zero means no limit.

@@ -73,8 +73,8 @@ func (g *Groups) openJournal() error {
 // markFormat is the content of the mark: the run, and its complement as a check.
 const markFormat = "%d %x\n"
 
-// lastRun returns journal.Options.LastRun. A journal that is gone is not replaced if it had the only
-// copy of a queue: the directory may only have been moved. Only a restart looks for it again.
+// lastRun returns journal.Options.LastRun. A journal that is gone is not replaced if it had the
+// only copy of a queue: the directory may only have been moved. Only a restart looks for it again.
 func (g *Groups) lastRun(s *meta.State) (run uint64, err error) {
 	mark, err := os.ReadFile(g.opts.Mark)
 	if errors.Is(err, fs.ErrNotExist) {

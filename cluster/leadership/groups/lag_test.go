@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// TestLag has a leader whose log grows by 10 entries a second, from the reign 100 on.
+// TestLag has a leader whose log grows by 10 entries a second, from the epoch 100 on.
 func TestLag(t *testing.T) {
 	t.Parallel()
 	var l lags
@@ -35,20 +35,21 @@ func TestLag(t *testing.T) {
 		{"older version", true, 20, Lag{}, false, true},
 	} {
 		if got, known := l.of(c.node, at(c.now), 300, c.reachable); got != c.want || known != c.known || got.CaughtUp() != c.caughtUp {
-			t.Errorf("%s: %+v, known %v, level %v", c.node, got, known, got.CaughtUp())
+			t.Errorf("%s: %+v, known %v, caught up %v", c.node, got, known, got.CaughtUp())
 		}
 	}
 	l.begin(100, at(21))
 	if len(l.reports) != 4 {
-		t.Error("the same reign began anew")
+		t.Error("the same epoch began anew")
 	}
 	l.begin(400, at(21))
 	if _, known := l.of("level", at(21), 400, true); known || len(l.marks) != 1 {
-		t.Error("a new reign knows what was before")
+		t.Error("a new epoch knows what was before")
 	}
 }
 
-// TestLagForLong has more marks than are kept: a long lag is not made short, and a short one stays exact.
+// TestLagForLong has more marks than are kept: a long lag is not made short, and a short one stays
+// exact.
 func TestLagForLong(t *testing.T) {
 	t.Parallel()
 	var l lags

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestCatchUp has publishers add a part of what is copied while that happens. Clients wait for the last copy, so a long one is refused.
+// TestCatchUp has publishers add a part of what is copied while that happens. Clients wait for the
+// last copy, so a long one is refused.
 func TestCatchUp(t *testing.T) {
 	for _, c := range []struct {
 		what           string

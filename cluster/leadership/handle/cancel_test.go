@@ -25,7 +25,8 @@ func (l *slowLeader) Cancel(*queue.Consumer) {}
 
 func (l *slowLeader) Settle(v *queue.Settlement) { l.settled <- v }
 
-// TestCancelWhileAttaching has a client cancel its consumer while that is given to the next leader, which has delivered something by then.
+// TestCancelWhileAttaching has a client cancel its consumer while that is given to the next leader,
+// which has delivered something by then.
 func TestCancelWhileAttaching(t *testing.T) {
 	open := func() *slowLeader {
 		return &slowLeader{consumers: make(chan *queue.Consumer, 1), answer: make(chan struct{}), settled: make(chan *queue.Settlement, 1)}

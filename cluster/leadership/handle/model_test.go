@@ -80,7 +80,7 @@ func (c *client) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 			}
 			m := &w.book.list[id-1]
 			switch {
-			case m.durable && c.Tag != "": // who gets one by one may have had it for a while
+			case m.durable && c.Tag != "": // a basic.get may have returned it earlier
 				w.failf("message %d came after its acknowledgement was durable", id)
 			case m.first && !p.Redelivered:
 				w.failf("message %d came a second time without the mark of a redelivery", id)
@@ -95,7 +95,7 @@ func (c *client) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	}
 }
 
-// publish publishes n messages by way of a node.
+// publish publishes n messages through a node.
 func (w *world) publish(n *node, count int) {
 	p := &queue.Publication{}
 	w.mu.Lock()
@@ -215,7 +215,8 @@ func (u *user) leave(c *client) {
 	c.settle(u.r, true)
 }
 
-// TestModel has clients of three nodes use a queue while its leader changes and links are lost, with answers on their way.
+// TestModel has clients of three nodes use a queue while its leader changes and links are lost,
+// with answers in flight.
 func TestModel(t *testing.T) {
 	t.Parallel()
 	for range rounds(5) {
@@ -246,7 +247,7 @@ func runModel(t *testing.T, seed uint64) {
 		u.getter.settle(u.r, true)
 	}
 	w.drain(all[0])
-	t.Logf("%d messages, %d reigns", len(w.book.list), w.epochs)
+	t.Logf("%d messages, %d epochs", len(w.book.list), w.epochs)
 }
 
 // disturb changes leaders and cuts links until done.

@@ -13,7 +13,7 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// farQueue is the way to a classic queue of another node.
+// remoteQueue is a proxy for a classic queue on another node.
 type remoteQueue struct{ *link }
 
 func (f remoteQueue) Greet() (engineID uint64, err error) {
@@ -58,7 +58,7 @@ func (m *moving) options() queue.Options {
 	return queue.Options{ID: theQueue, Name: "moving", Durable: true, Log: m.store, LogID: m.ids, Epoch: m.ids, Memory: queue.NewMemory(0, 0)}
 }
 
-// lead gives the session of n the present engine. changing is held.
+// lead gives the handle of n the present engine. changing is held.
 func (m *moving) lead(n *node, attached func()) {
 	switch {
 	case n == m.at:
@@ -143,7 +143,8 @@ func (m *moving) close() {
 	}
 }
 
-// TestMoves has clients of three nodes use a classic queue while that moves from node to node, and links are lost.
+// TestMoves has clients of three nodes use a classic queue while that moves from node to node, and
+// links are lost.
 func TestMoves(t *testing.T) {
 	t.Parallel()
 	for _, cuts := range []bool{false, true} {

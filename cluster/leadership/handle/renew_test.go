@@ -12,7 +12,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 )
 
-// The sleeps in this file take no time: they are those of synctest, whose clock stands for the pauses of sessions and links.
+// The sleeps in this file take no time: they are those of synctest, whose clock stands for the
+// pauses of handles and links.
 
 // countingLink is a link to a leader that does nothing but count what is attached.
 type countingLink struct {
@@ -38,7 +39,8 @@ func (l *countingLink) count() int {
 
 func (l *countingLink) Cancel(*queue.Consumer) {}
 
-// TestCancelledWithoutLink has a client cancel its consumer while the link is down: the others are attached once over the next one.
+// TestCancelledWithoutLink has a client cancel its consumer while the link is down: the others are
+// attached once over the next one.
 func TestCancelledWithoutLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &Options{Run: 1}
@@ -74,8 +76,8 @@ func (l *slowLink) Cancel(c *queue.Consumer) {
 	c.Receiver.Deliver(c, []queue.Piece{{First: 1, Count: 1}})
 }
 
-// TestMoveWithoutAcks has a queue move that has sent something to a consumer which needs no acknowledgement: that gets it, and before anything else, also when
-// its client cancels it meanwhile.
+// TestMoveWithoutAcks moves a queue with a no-ack delivery in flight. The consumer must receive it
+// before any other, even if its client cancels it meanwhile.
 func TestMoveWithoutAcks(t *testing.T) {
 	for _, cancelled := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -109,8 +111,9 @@ func TestMoveWithoutAcks(t *testing.T) {
 	}
 }
 
-// TestMoveWithDeliveryInFlight has a node hear of the next leader before all is there that the former one has sent. The consumer gets it, and the next leader is
-// told so: it would deliver it as redelivered. A former leader that hangs is not waited for long.
+// TestMoveWithDeliveryInFlight changes the leader while a delivery is in flight. The consumer must
+// receive it and report it to the new leader, which would otherwise redeliver it. The wait for a
+// hung former leader is bounded.
 func TestMoveWithDeliveryInFlight(t *testing.T) {
 	for _, hangs := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -128,7 +131,7 @@ func TestMoveWithDeliveryInFlight(t *testing.T) {
 			time.Sleep(lingerTime / 2)
 			a := first.attached[0]
 			if second.count() > 0 {
-				t.Fatal("the next leader has the consumer while deliveries of the former one may be on their way")
+				t.Fatal("the next leader has the consumer while deliveries of the former one may be in flight")
 			}
 			a.Receiver.Deliver(a, []queue.Piece{{First: 5, Count: 2}})
 			if hangs {
@@ -174,8 +177,9 @@ func (l *postbox) refuse(unknown bool) {
 	b.Done()
 }
 
-// TestTakenAndRefused has a leader take a message whose answer is lost, and refuse it the next time since the queue is about to move. When it is an engine then
-// that knows nothing of the first time, the message must not come again: the publisher hears that it may be lost.
+// TestTakenAndRefused loses the answer to an accepted message, and refuses the resend because the
+// queue is moving. The message must not be sent to an engine with another ID. The publisher gets a
+// nack instead.
 func TestTakenAndRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &Options{Run: 1}
@@ -235,7 +239,8 @@ func consumed(t *testing.T, o *Options, count int) (*Queue, *queue.Consumer) {
 	return q, c
 }
 
-// TestAbandonMarksRedelivered gives up waiting for a leader. The next one is told what was settled, and has the rest back as redelivered: nobody has failed with it.
+// TestAbandonMarksRedelivered abandons a leader. The next one receives the settlements, and marks
+// the other deliveries redelivered without counting a failure.
 func TestAbandonMarksRedelivered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &Options{Run: 1}
@@ -262,7 +267,7 @@ func TestAbandonMarksRedelivered(t *testing.T) {
 	})
 }
 
-// TestSettlementTimesOut has a replicated queue without a leader when somebody wants to know whether an acknowledgement is durable.
+// TestSettlementTimesOut waits for an ack to become durable on a quorum queue without a leader.
 func TestSettlementTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &Options{Run: 1}
@@ -286,7 +291,8 @@ func TestSettlementTimesOut(t *testing.T) {
 	})
 }
 
-// steppedDown is a link to a node that does not lead a replicated queue any more, and has not said so.
+// steppedDown is a link to a node that does not lead a replicated queue any more, and has not said
+// so.
 type steppedDown struct{ ledger }
 
 func (l *steppedDown) Greet() (uint64, error) { return 0, nil }
@@ -296,8 +302,8 @@ func (l *steppedDown) Settle(v *queue.Settlement) {
 	v.Done()
 }
 
-// TestSettlementOutlastsLeader has the leader lose its majority when somebody wants to know whether an acknowledgement is durable. That waits for the next
-// one as long as a publication does.
+// TestSettlementOutlastsLeader makes the leader lose its majority while a client awaits an ack. The
+// ack waits for the next leader as long as a publication would.
 func TestSettlementOutlastsLeader(t *testing.T) {
 	for _, followed := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
@@ -326,8 +332,8 @@ func TestSettlementOutlastsLeader(t *testing.T) {
 	}
 }
 
-// TestActivityOfLeaders has a consumer be the active one under one leader. That stands until the next leader has attached it, which may be of a release that
-// does not say who is active.
+// TestActivityOfLeaders checks that a single active consumer stays active until the next leader has
+// attached it. That leader may run a release that does not report activity.
 func TestActivityOfLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &Options{Run: 1}

@@ -15,7 +15,8 @@ type recorder struct {
 
 func (r *recorder) Publish(p *queue.Publication) { r.got = append(r.got, p) }
 
-// TestAnswersOutOfOrder has a leader answer the second of two publications. The next one gets the first again, and must not wait for the second.
+// TestAnswersOutOfOrder has a leader answer the second of two publications. The next one gets the
+// first again, and must not wait for the second.
 func TestAnswersOutOfOrder(t *testing.T) {
 	o := &Options{Node: 1, Run: 1}
 	o.SetDefaults()

@@ -18,8 +18,8 @@ type blindClient struct{ *client }
 
 func (blindClient) Deliver(*queue.Consumer, []queue.Piece) {}
 
-// TestSettleWithoutLeader has a client settle messages while the queue has no leader. The next one is told what was put back, too: a message that
-// has to wait for a retry must not come at once.
+// TestSettleWithoutLeader has a client settle messages while the queue has no leader. The next one
+// is told what was put back, too: a message that has to wait for a retry must not come at once.
 func TestSettleWithoutLeader(t *testing.T) {
 	open := func() *slowLeader {
 		l := &slowLeader{consumers: make(chan *queue.Consumer, 1), answer: make(chan struct{}), settled: make(chan *queue.Settlement, 10)}

@@ -42,7 +42,7 @@ func (noStore) Load(id uint64, d block.Desc) ([]byte, error) {
 
 func (noStore) DropQueue(uint64) {}
 
-// node is a member of the group, with a session for its clients.
+// node is a member of the group, with a handle for its clients.
 type node struct {
 	w      *world
 	index  int
@@ -125,7 +125,7 @@ func (w *world) close() {
 	}
 }
 
-// lead has a node lead the queue until the reign is over.
+// lead has a node lead the queue until the epoch is over.
 func (w *world) lead(n *node, r *replica.LeaderLog) {
 	e := queue.New(queue.Options{ID: theQueue, Name: "model", Replicated: true, Log: r, LogID: theQueue, Recovered: r.Recovered(theQueue), Memory: queue.NewMemory(0, 0)})
 	w.mu.Lock()
@@ -154,7 +154,7 @@ func (w *world) lead(n *node, r *replica.LeaderLog) {
 	e.StepDown()
 }
 
-// follow gives the session of n another leader.
+// follow gives the handle of n another leader.
 func (n *node) follow(e *queue.Queue, epoch uint64, attached func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -173,7 +173,7 @@ func (n *node) follow(e *queue.Queue, epoch uint64, attached func()) {
 	n.handle.Lead(n.link, attached)
 }
 
-// lose ends the link to a leader that is none any more.
+// lose ends the link to a former leader.
 func (n *node) lose(e *queue.Queue) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -203,8 +203,8 @@ func (n *node) toggle(cut bool) {
 	}
 }
 
-// link is the way of a node to an engine. What the engine says arrives later, and not at all once the link has ended. Then the engine gets back
-// what clients of the node have.
+// link simulates the connection from a node to an engine. Answers are delayed, and dropped once the
+// link has ended. The node's unsettled deliveries are requeued then.
 type link struct {
 	engine *queue.Queue
 	epoch  uint64
@@ -258,7 +258,7 @@ func (l *link) end() {
 	}
 	l.ended = true
 	open, consumers := l.open, l.consumers
-	l.open = nil // an answer that is on its way does not arrive
+	l.open = nil // an answer that is in flight does not arrive
 	fetched := l.fetched.Take()
 	l.mu.Unlock()
 	close(l.over)
@@ -281,7 +281,8 @@ func (l *link) end() {
 	}
 }
 
-// begin notes something that waits for an answer, unless the link has ended. answer carries out what the answer does if it arrives.
+// begin notes something that waits for an answer, unless the link has ended. answer carries out
+// what the answer does if it arrives.
 func (l *link) begin(lost func()) (answer func(func()), ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -382,7 +383,8 @@ func (l *link) Settle(v *queue.Settlement) {
 	l.engine.Settle(&there)
 }
 
-// call waits for the answer to f, and returns queue.ErrUnavailable if there is none. f returns what the answer does at this end.
+// call waits for the answer to f, and returns queue.ErrUnavailable if there is none. f returns what
+// the answer does at this end.
 func (l *link) call(f func() (func(), error)) error {
 	result := make(chan error, 1)
 	answer, ok := l.begin(func() { result <- queue.ErrUnavailable })
@@ -526,7 +528,7 @@ func (w *world) change(r *rand.Rand) {
 	}
 }
 
-// awaitLeader waits until the sessions have one.
+// awaitLeader waits until the handles have one.
 func (w *world) awaitLeader() {
 	w.t.Helper()
 	testwait.Until(w.t, "a leader", func() bool {

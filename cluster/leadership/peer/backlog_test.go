@@ -7,7 +7,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestBacklog publishes over a link that carries nothing: the publisher is held before much waits, and goes on when the other node reads.
+// TestBacklog publishes over a link that carries nothing: the publisher is held before much waits,
+// and goes on when the other node reads.
 func TestBacklog(t *testing.T) {
 	l := newLeader(t)
 	l.declare(queue.Options{ID: 1})

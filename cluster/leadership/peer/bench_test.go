@@ -54,8 +54,8 @@ func (c *counter) ack(k *queue.Consumer) {
 	c.n = 0
 }
 
-// BenchmarkPublishDeliverAck publishes 16-byte messages, delivers and acknowledges them: on the queue itself, and over a link. ns/op
-// and cpu-ns/op are per message.
+// BenchmarkPublishDeliverAck publishes 16-byte messages, delivers and acknowledges them: on the
+// queue itself, and over a link. ns/op and cpu-ns/op are per message.
 func BenchmarkPublishDeliverAck(b *testing.B) {
 	for _, size := range []int{1, 10, 1000} {
 		for _, where := range []string{"local", "link"} {
@@ -71,7 +71,7 @@ func BenchmarkPublishDeliverAck(b *testing.B) {
 	}
 }
 
-// maxBacklog is how many messages may be on their way.
+// maxBacklog is how many messages may be in flight.
 const maxBacklog = 64000
 
 func publishDeliverAck(b *testing.B, h queue.Handle, size int) {

@@ -12,7 +12,8 @@ import (
 // noLog is for a queue that has nothing to be stored.
 type noLog struct{ block.Log }
 
-// TestClaimOverEndedLink: what a client claims by a link that ends meanwhile is ready for the next link. A node that was stopped for a while reads such calls.
+// TestClaimOverEndedLink checks that deliveries claimed over a link that has just ended are ready
+// for the next link. A node that was suspended reads such calls.
 func TestClaimOverEndedLink(t *testing.T) {
 	q := queue.New(queue.Options{ID: 1, Name: "q", Log: noLog{}})
 	defer q.Stop()

@@ -34,7 +34,8 @@ func (s *sink) at(i int) queue.Range {
 	return queue.Range{First: s.offsets[i], Last: s.offsets[i]}
 }
 
-// TestFailedLog has the leader's log fail: publishers must keep their messages, and consumers that settle must hear of it.
+// TestFailedLog has the leader's log fail: publishers must keep their messages, and consumers that
+// settle must hear of it.
 func TestFailedLog(t *testing.T) {
 	l := newLeader(t)
 	log := &failingLog{}
@@ -76,8 +77,8 @@ func TestFailedLog(t *testing.T) {
 	wantStatus(t, q, 0, 3, 1)
 }
 
-// TestVoidSettlements settles what came over a link that was lost, before and after another one is up, and over one that is lost
-// meanwhile.
+// TestVoidSettlements settles what came over a link that was lost, before and after another one is
+// up, and over one that is lost meanwhile.
 func TestVoidSettlements(t *testing.T) {
 	l := newLeader(t)
 	q := l.declare(queue.Options{ID: 1})
@@ -126,7 +127,8 @@ func TestVoidSettlements(t *testing.T) {
 	}
 }
 
-// TestNotLed publishes to a queue that the other node does not lead: the messages are lost on the way, not refused by the queue.
+// TestNotLed publishes to a queue that the other node does not lead: the messages are lost on the
+// way, not refused by the queue.
 func TestNotLed(t *testing.T) {
 	l := newLeader(t, func(o *ServiceOptions) { o.Await = nil })
 	h := newUser(t, l, "user").queue(7)

@@ -16,8 +16,9 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestOrder has one consumer whose receiver refuses at random, and several publishers: everything comes once, in order, and nothing as
-// redelivered, though much of it goes back to the queue in between.
+// TestOrder has one consumer whose receiver refuses at random, and several publishers: everything
+// comes once, in order, and nothing as redelivered, though much of it goes back to the queue in
+// between.
 func TestOrder(t *testing.T) {
 	for _, noAck := range []bool{false, true} {
 		t.Run(fmt.Sprintf("noAck=%v", noAck), func(t *testing.T) {
@@ -87,7 +88,8 @@ func TestOrder(t *testing.T) {
 	}
 }
 
-// TestStalledReceiver shows that one whose client does not read holds up nothing that another one could have.
+// TestStalledReceiver checks that a client that does not read withholds no messages from other
+// consumers.
 func TestStalledReceiver(t *testing.T) {
 	l := newLeader(t)
 	q := l.declare(queue.Options{ID: 1})
@@ -138,8 +140,8 @@ func TestPrefetch(t *testing.T) {
 	c.want(t, span(0, 100))
 }
 
-// TestCreditInTwoParts has the writer of a link look at what a consumer has taken when the messages are counted and their bytes are not: the
-// leader learns of both, or the window would get narrower each time, until nothing comes any more.
+// TestCreditInTwoParts collects credit after its messages are counted and before its bytes are. The
+// leader must learn of both, or the window would shrink until deliveries stop.
 func TestCreditInTwoParts(t *testing.T) {
 	c := &remoteConsumer{}
 	c.messages.Add(3)
@@ -151,7 +153,8 @@ func TestCreditInTwoParts(t *testing.T) {
 	}
 }
 
-// TestLargeBodies sends bodies in chunks, both ways, with small messages for another queue between them.
+// TestLargeBodies sends bodies in chunks, both ways, with small messages for another queue between
+// them.
 func TestLargeBodies(t *testing.T) {
 	l := newLeader(t)
 	q := l.declare(queue.Options{ID: 1})
@@ -191,7 +194,8 @@ func TestLargeBodies(t *testing.T) {
 	}
 }
 
-// TestInterleaver checks that what is put in parts comes out whole, each key in its order, with at most one chunk at a time.
+// TestInterleaver checks that what is put in parts comes out whole, each key in its order, with at
+// most one chunk at a time.
 func TestInterleaver(t *testing.T) {
 	body := bytes.Repeat([]byte("0123456789abcdef"), 4*chunkBytes/16)
 	rapid.Check(t, func(t *rapid.T) {
@@ -254,7 +258,7 @@ func TestInterleaver(t *testing.T) {
 	})
 }
 
-// TestBlockOfOtherClock takes messages of a node whose clock is an hour behind or ahead: they live as long as they are to.
+// TestBlockOfOtherClock checks that messages keep their TTL when the sender's clock is an hour off.
 func TestBlockOfOtherClock(t *testing.T) {
 	const now, hour, ttl = int64(1e12), int64(3600e3), int64(5000)
 	for _, skew := range []int64{-hour, 0, hour} {
@@ -300,8 +304,8 @@ func TestBlockOf(t *testing.T) {
 	}
 }
 
-// A large message that was on disk comes from there in one piece. It goes over the link in parts like others, as no message of the stream can
-// be so long.
+// A large message is loaded from disk as one record. It must still be sent in chunks, because it
+// may exceed the size limit of a frame.
 func TestLargeMessageFromDisk(t *testing.T) {
 	body := bytes.Repeat([]byte("b"), 3*chunkBytes)
 	stored := block.AppendRecord(nil, &block.Record{RoutingKey: []byte("key"), Properties: []byte{0, 0}, Body: body})

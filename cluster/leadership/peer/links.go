@@ -33,7 +33,8 @@ const (
 	defaultLinkTimeout = 5 * time.Second
 	defaultCallTimeout = 10 * time.Second
 
-	// firstDelay and lastDelay are the first and the longest delay between attempts to set up a link.
+	// firstDelay and lastDelay are the first and the longest delay between attempts to set up a
+	// link.
 	firstDelay = 20 * time.Millisecond
 	lastDelay  = time.Second
 )

@@ -136,7 +136,7 @@ func TestPrepared(t *testing.T) {
 	}
 	c := newSink(h, -1)
 	if err := h.Consume(&c.Consumer); !errors.Is(err, queue.ErrUnavailable) {
-		t.Errorf("consume while the queue is held still: %v, want %v", err, queue.ErrUnavailable)
+		t.Errorf("consume while the queue is paused: %v, want %v", err, queue.ErrUnavailable)
 	}
 	u.cut()
 	_, answered := publish(q, 0, 3, 16, false, nil)
@@ -183,7 +183,7 @@ func TestLateQueue(t *testing.T) {
 	greeted := make(chan error, 1)
 	go func() { _, err := late.Greet(); greeted <- err }()
 	if engineID, err := here.Greet(); err != nil || engineID == 0 || here.epoch.Load() != 7 {
-		t.Errorf("a queue that is there: lineage %d, reign %d, %v", engineID, here.epoch.Load(), err)
+		t.Errorf("a queue that is there: engine ID %d, epoch %d, %v", engineID, here.epoch.Load(), err)
 	}
 	b, answered := publish(late, 0, 3, 16, false, nil)
 	testwait.Closed(t, "an answer", answered)
@@ -201,7 +201,8 @@ func TestLateQueue(t *testing.T) {
 	}
 }
 
-// TestCancelAtUnsureLeader ends a consumer of a queue of which its node cannot tell any more whether it leads it: nothing stays behind.
+// TestCancelAtUnsureLeader checks that a consumer is removed even if its node can no longer tell
+// whether it leads the queue.
 func TestCancelAtUnsureLeader(t *testing.T) {
 	l := newLeader(t, func(o *ServiceOptions) { o.AwaitTimeout = time.Millisecond })
 	l.awaitErr = errors.New("nobody knows")
@@ -218,7 +219,8 @@ func TestCancelAtUnsureLeader(t *testing.T) {
 	}
 }
 
-// TestCancelAmongManyCalls ends a consumer while more calls wait for queues than a link may have. New ones are refused, but not this one.
+// TestCancelAmongManyCalls ends a consumer while more calls wait for queues than a link may have.
+// New ones are refused, but not this one.
 func TestCancelAmongManyCalls(t *testing.T) {
 	l := newLeader(t)
 	q := l.declare(queue.Options{ID: 1})
@@ -235,7 +237,8 @@ func TestCancelAmongManyCalls(t *testing.T) {
 	wantStatus(t, q, 0, 0, 0)
 }
 
-// TestCancelWhileConsuming cancels a consumer that its queue, which is held still, has not taken yet. It does not stay when the queue goes on.
+// TestCancelWhileConsuming cancels a consumer that its queue, which is paused, has not taken yet.
+// It does not stay when the queue goes on.
 func TestCancelWhileConsuming(t *testing.T) {
 	l := newLeader(t)
 	q := l.declare(queue.Options{ID: 1})
@@ -267,7 +270,8 @@ func TestCancelWhileConsuming(t *testing.T) {
 	})
 }
 
-// scripted listens as a leader that says what answer makes of each operation. It returns its address.
+// scripted starts a fake leader that responds to each operation with answer, and returns its
+// address.
 func scripted(t *testing.T, answer func(*peerv1.Operation) []*peerv1.Event) string {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -305,7 +309,8 @@ func scripted(t *testing.T, answer func(*peerv1.Operation) []*peerv1.Event) stri
 	return ln.Addr().String()
 }
 
-// TestEndBeforeAnswer has a queue go between the moment when it takes a consumer and the answer. The consumer hears of it.
+// TestEndBeforeAnswer ends a queue after it has attached a consumer and before it replies. The
+// consumer must be notified.
 func TestEndBeforeAnswer(t *testing.T) {
 	u := newUserAt(t, scripted(t, func(o *peerv1.Operation) []*peerv1.Event {
 		k := o.Call
@@ -320,8 +325,8 @@ func TestEndBeforeAnswer(t *testing.T) {
 	}
 }
 
-// TestLateAnswer has a consumer get messages before the answer, which comes when the client waits for it no more: the leader must not take the
-// consumer for abandoned.
+// TestLateAnswer delivers to a consumer whose Consume reply arrives after the timeout. The consumer
+// must not be abandoned.
 func TestLateAnswer(t *testing.T) {
 	t.Parallel()
 	var first block.Block
@@ -353,7 +358,8 @@ func TestLateAnswer(t *testing.T) {
 	}
 }
 
-// TestLateConsumer has a queue take a consumer that was given up: it does not stay, and takes no messages from others.
+// TestLateConsumer attaches a consumer after its caller has timed out. It must be removed again and
+// keep no messages.
 func TestLateConsumer(t *testing.T) {
 	l := newLeader(t)
 	u := newUser(t, l, "user", func(o *Options) { o.CallTimeout = 10 * time.Millisecond })
@@ -369,7 +375,7 @@ func TestLateConsumer(t *testing.T) {
 	testwait.Until(t, "the end of the consumer", func() bool { st, err := q.Status(); return err == nil && st.Consumers == 0 })
 }
 
-// TestCancelWaits has callers wait for a node that does not answer, until this one has no more time.
+// TestCancelWaits checks that CancelWaits unblocks calls to an unresponsive node.
 func TestCancelWaits(t *testing.T) {
 	l := newLeader(t)
 	u := newUser(t, l, "user", func(o *Options) { o.CallTimeout, o.LinkTimeout = time.Hour, time.Hour })

@@ -79,7 +79,7 @@ func TestSourceIsRefused(t *testing.T) {
 	wantStatus(t, q, 0, 0, 0)
 }
 
-// TestCongestedLink has more deliveries for many consumers than may wait for a link that is stuck for a moment.
+// TestCongestedLink stalls a link while its consumers have more deliveries than the outbox holds.
 func TestCongestedLink(t *testing.T) {
 	const consumers, each, size = 80, 20, 30 << 10
 	l := newLeader(t, func(o *ServiceOptions) { o.LinkTimeout = 20 * time.Second })
@@ -115,7 +115,7 @@ func TestCongestedLink(t *testing.T) {
 	for i := range uint64(consumers) {
 		wantStatus(t, l.queue(i+1), 0, 0, 1)
 	}
-	testwait.Until(t, "nothing is on its way", func() bool { return s.inFlight.Load() < consumers*creditBytes*2 })
+	testwait.Until(t, "nothing is in flight", func() bool { return s.inFlight.Load() < consumers*creditBytes*2 })
 }
 
 // TestTouch keeps a queue that expires when it is unused.
@@ -178,7 +178,8 @@ func TestDeadLettersOnce(t *testing.T) {
 	}
 }
 
-// TestKeptDeadLettersOverALink has a queue get room after it has refused letters. Those behind them stay out if the sender keeps what is refused.
+// TestKeptDeadLettersOverALink frees room in a queue that has refused dead letters. Later ones must
+// still be refused if the sender keeps the refused ones.
 func TestKeptDeadLettersOverALink(t *testing.T) {
 	for keeps, ready := range map[bool]int{false: 3, true: 0} {
 		l := newLeader(t)

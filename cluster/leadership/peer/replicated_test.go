@@ -8,8 +8,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestProxyOfOneEpoch asks the engine of a replicated queue for a message by way of handles of another reign and of a link that was lost. Nobody
-// would settle it.
+// TestProxyOfOneEpoch checks that proxies of another epoch or of a lost link cannot get a message,
+// which would never be settled.
 func TestProxyOfOneEpoch(t *testing.T) {
 	l := newLeader(t)
 	q := l.declare(queue.Options{ID: 1, Replicated: true, Epoch: 2})
@@ -28,7 +28,7 @@ func TestProxyOfOneEpoch(t *testing.T) {
 			t.Errorf("%s: then %d messages are ready and %d not settled, %v; want 1 and 0", what, s.Ready, s.Unacked, err)
 		}
 	}
-	unavailable("the reign before", u.links.Replicated(leaderName, 1, 1))
+	unavailable("the epoch before", u.links.Replicated(leaderName, 1, 1))
 	h = u.links.Replicated(leaderName, 1, 2)
 	u.cut()
 	u.wait()

@@ -99,7 +99,7 @@ func newLeader(t testing.TB, change ...func(*ServiceOptions)) *leader {
 	return l
 }
 
-// dialAs connects to a leader and says who calls, which the handshake of the nodes does otherwise.
+// dialAs connects to a leader and sends the caller's name, in place of the cluster handshake.
 func dialAs(ctx context.Context, addr, node string) (net.Conn, error) {
 	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 	if err != nil {
@@ -285,7 +285,8 @@ func (f *budget) left() int {
 	return f.n
 }
 
-// publish gives the messages [from, to) as one block; answered is closed when the batch is complete.
+// publish gives the messages [from, to) as one block; answered is closed when the batch is
+// complete.
 func publish(h queue.Handle, from, to uint64, size int, persistent bool, flow *budget) (b *queue.Batch, answered chan struct{}) {
 	answered = make(chan struct{})
 	b = &queue.Batch{First: from, Last: to - 1, Complete: func(*queue.Batch) { close(answered) }}

@@ -9,7 +9,7 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// client is a link without a link, to which something small comes at times. It counts what would go over the link.
+// client is a clientLink without a connection. It counts the operations that would be sent.
 type client struct {
 	*clientLink
 	messages int

@@ -32,7 +32,8 @@ type ServiceOptions struct {
 	// Applied returns this node's applied metadata index, which protocol 1 needs when a consumer is
 	// cancelled. It may be nil.
 	Applied func() uint64
-	// OnNotice is called for each notice of another node, in order for each node. It must not block. It may be nil.
+	// OnNotice is called for each notice of another node, in order for each node. It must not
+	// block. It may be nil.
 	OnNotice func(node string, n *peerv1.Notice)
 	Logger   *slog.Logger
 	// LinkTimeout is the same as Options.LinkTimeout.

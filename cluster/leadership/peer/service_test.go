@@ -66,7 +66,7 @@ func TestNotices(t *testing.T) {
 	u.proxy.Drop()
 }
 
-// TestProtocolViolations shows how a link ends that does not keep to the rules.
+// TestProtocolViolations checks that invalid frames end a link and unknown operations do not.
 func TestProtocolViolations(t *testing.T) {
 	t.Parallel()
 	l := newLeader(t)
@@ -99,7 +99,7 @@ func TestProtocolViolations(t *testing.T) {
 					break
 				}
 			}
-			for range 3 { // a welcome, and signs of life
+			for range 3 { // a welcome, and heartbeats
 				if _, err = s.receive(&peerv1.LinkResponse{}); err != nil {
 					break
 				}
@@ -150,7 +150,7 @@ func TestFramer(t *testing.T) {
 	}
 }
 
-// TestReplacedLink shows that a node that comes again has back in the queues what its earlier link had.
+// TestReplacedLink checks that a reconnect requeues the deliveries of the previous link.
 func TestReplacedLink(t *testing.T) {
 	l := newLeader(t)
 	q := l.declare(queue.Options{ID: 1})
@@ -172,7 +172,7 @@ func TestReplacedLink(t *testing.T) {
 	}
 }
 
-// TestDropped shows what a deleted queue is for its users.
+// TestDropped checks how the proxy of a deleted queue behaves.
 func TestDropped(t *testing.T) {
 	l := newLeader(t)
 	q := l.declare(queue.Options{ID: 1})

@@ -13,15 +13,16 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// storm is a few nodes that use the same queues at once, some of them over links that are cut. It knows of each message what its
-// publisher was told and what consumers did with it.
+// storm is a few nodes that use the same queues at once, some of them over links that are cut. It
+// knows of each message what its publisher was told and what consumers did with it.
 type storm struct {
 	t      testing.TB
 	leader *leader
 	users  []*user        // nil for the leader's own use
 	cuts   []atomic.Int64 // by node: odd while the link is being cut
 	end    chan struct{}
-	// cutting says that links will be cut. Then consumers without acknowledgement are local: what is on its way to others is lost.
+	// cutting says that links will be cut. Then consumers without acknowledgement are local: what
+	// is in flight to others is lost.
 	cutting bool
 	work    sync.WaitGroup
 	flow    budget
@@ -51,8 +52,8 @@ func (w *storm) handle(node int, id uint64) queue.Handle {
 	return w.leader.queue(id)
 }
 
-// took notes what a client has got. epoch is how often the link of its node had been cut when the message began to be handed over: before Get,
-// or as the receiver was called. mu is held.
+// took notes what a client has got. epoch is how often the link of its node had been cut when the
+// message began to be handed over: before Get, or as the receiver was called. mu is held.
 func (w *storm) took(node int, id uint64, again bool, epoch int64) *stormMsg {
 	m := w.msgs[id]
 	if m == nil {
@@ -62,7 +63,8 @@ func (w *storm) took(node int, id uint64, again bool, epoch int64) *stormMsg {
 	if !again {
 		m.unmarked++
 	}
-	// When a link is cut the leader requeues what is on its way, and another client may have it before this client looks at it.
+	// When a link is cut the leader requeues what is in flight, and another client may have it
+	// before this client looks at it.
 	late := epoch%2 == 1 || w.cuts[node].Load() != epoch
 	switch {
 	case m.unmarked > 1:
@@ -76,7 +78,8 @@ func (w *storm) took(node int, id uint64, again bool, epoch int64) *stormMsg {
 	return m
 }
 
-// sure reports whether an acknowledgement has got to the queue: its link was not cut since the delivery came. mu is held.
+// sure reports whether an acknowledgement has got to the queue: its link was not cut since the
+// delivery came. mu is held.
 func (w *storm) sure(m *stormMsg) bool { return w.cuts[m.at].Load() == m.epoch && m.epoch%2 == 0 }
 
 func (w *storm) publisher(node int, id uint64, r *rand.Rand, persistent bool) {

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestSilence has the other node of a link hang, at different times after this one has looked for signs of life: the link is lost after the
-// timeout, and not much later.
+// TestSilence makes the other node hang at various offsets from a tick. The link must be lost after
+// the timeout, and not much later.
 func TestSilence(t *testing.T) {
 	const timeout, late = 5 * time.Second, 500 * time.Millisecond
 	for last := time.Duration(0); last < 3*time.Second; last += 50 * time.Millisecond {
@@ -31,8 +31,8 @@ func TestSilence(t *testing.T) {
 	}
 }
 
-// TestHeartbeats has this node say something at any time, or nothing: the other one never waits for longer than a fifth of the timeout, so
-// that a node that is slow for a while is not taken for one that hangs.
+// TestHeartbeats checks that, whatever the traffic, frames are at most a fifth of the timeout
+// apart, so that a briefly slow node is not mistaken for a hung one.
 func TestHeartbeats(t *testing.T) {
 	const timeout = 5 * time.Second
 	for every := 100 * time.Millisecond; every < 2*timeout; every += 100 * time.Millisecond {
