@@ -21,11 +21,12 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Batch is the content of one entry of the Raft log. A node that does not know the version, or a command in it, must stop
-// applying: skipping it would make its state differ from that of the others.
+// Batch is the content of one entry of the Raft log. A node that does not know the version, or a
+// command in it, must stop applying: skipping it would make its state differ from that of the
+// others.
 type Batch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`  // the greatest version of a command in it
+	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`  // the highest version among its commands
 	Commands      []*Command             `protobuf:"bytes,2,rep,name=commands,proto3" json:"commands,omitempty"` // applied in order; each succeeds or fails alone
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -115,8 +116,8 @@ type Command struct {
 	//	*Command_DeclareExactReplicaGroup
 	//	*Command_DropReplicaGroup
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
-	// Actor is the user for whom the command was proposed, for events. It has no effect on the state, so a node that does not know it may
-	// ignore it.
+	// Actor is the user for whom the command was proposed, for events. It has no effect on the state,
+	// so a node that does not know it may ignore it.
 	Actor         []byte `protobuf:"bytes,100,opt,name=actor,proto3" json:"actor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -624,7 +625,7 @@ type Command_RegroupQueue struct {
 }
 
 type Command_DeclareExactReplicaGroup struct {
-	DeclareExactReplicaGroup *ReplicaGroup `protobuf:"bytes,34,opt,name=declare_exact_replica_group,json=declareExactReplicaGroup,proto3,oneof"` // one that is there counts only if it has the same members
+	DeclareExactReplicaGroup *ReplicaGroup `protobuf:"bytes,34,opt,name=declare_exact_replica_group,json=declareExactReplicaGroup,proto3,oneof"` // reuses only a group with the same members
 }
 
 type Command_DropReplicaGroup struct {
@@ -1222,7 +1223,7 @@ func (x *DeleteParameter) GetName() []byte {
 type StartNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Run           uint64                 `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"` // the one that it begins, 0: the next one. Since version 3
+	Run           uint64                 `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"` // the new incarnation, or 0 for the next. Since version 3
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1274,7 +1275,7 @@ func (x *StartNode) GetRun() uint64 {
 type EndOwner struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Owner         *Owner                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
-	Connection    uint64                 `protobuf:"varint,2,opt,name=connection,proto3" json:"connection,omitempty"` // 0: everything of the owner
+	Connection    uint64                 `protobuf:"varint,2,opt,name=connection,proto3" json:"connection,omitempty"` // 0 for all connections of the owner
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1440,7 +1441,7 @@ type MoveQueue struct {
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	From          string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	To            string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
-	FromRun       uint64                 `protobuf:"varint,4,opt,name=from_run,json=fromRun,proto3" json:"from_run,omitempty"` // incarnations that the nodes must have, 0 for any
+	FromRun       uint64                 `protobuf:"varint,4,opt,name=from_run,json=fromRun,proto3" json:"from_run,omitempty"` // required incarnations of from and to, 0 for any
 	ToRun         uint64                 `protobuf:"varint,5,opt,name=to_run,json=toRun,proto3" json:"to_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1515,11 +1516,11 @@ func (x *MoveQueue) GetToRun() uint64 {
 type ConvertQueue struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	From          string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`                       // its leader
-	FromRun       uint64                 `protobuf:"varint,3,opt,name=from_run,json=fromRun,proto3" json:"from_run,omitempty"` // incarnation that this must have
+	From          string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`                       // its current leader
+	FromRun       uint64                 `protobuf:"varint,3,opt,name=from_run,json=fromRun,proto3" json:"from_run,omitempty"` // required incarnation of from
 	Group         uint64                 `protobuf:"varint,4,opt,name=group,proto3" json:"group,omitempty"`
-	Attempt       uint64                 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"` // that of the queue. Since version 7
-	Noted         bool                   `protobuf:"varint,6,opt,name=noted,proto3" json:"noted,omitempty"`     // the log says which messages consumers may have had. Since version 9
+	Attempt       uint64                 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"` // must match Queue.attempt. Since version 7
+	Noted         bool                   `protobuf:"varint,6,opt,name=noted,proto3" json:"noted,omitempty"`     // the log records which messages may have been delivered. Since version 9
 	Store         bool                   `protobuf:"varint,7,opt,name=store,proto3" json:"store,omitempty"`     // the queue belongs to an exchange. Since version 11
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1610,8 +1611,8 @@ type ReturnQueue struct {
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Group         uint64                 `protobuf:"varint,2,opt,name=group,proto3" json:"group,omitempty"`
 	Attempt       uint64                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`          // as in Queue
-	To            string                 `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`                     // who leads it then; empty: an attempt begins
-	ToRun         uint64                 `protobuf:"varint,5,opt,name=to_run,json=toRun,proto3" json:"to_run,omitempty"` // incarnation that this must have
+	To            string                 `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`                     // the new leader; if empty, the command only starts a new attempt
+	ToRun         uint64                 `protobuf:"varint,5,opt,name=to_run,json=toRun,proto3" json:"to_run,omitempty"` // required incarnation of to
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1681,14 +1682,15 @@ func (x *ReturnQueue) GetToRun() uint64 {
 	return 0
 }
 
-// RegroupQueue has a quorum queue belong to another replica group, or begin anew in its own. Since version 10.
+// RegroupQueue moves a quorum queue to another replica group. If from equals to, it only starts a
+// new generation. Since version 10.
 type RegroupQueue struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // id of a group
 	To            uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
 	Generation    uint64                 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"` // as in Queue
-	Attempt       uint64                 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"`       // as in Queue; does not count if the queue stays
+	Attempt       uint64                 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"`       // as in Queue; ignored if from equals to
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1758,7 +1760,8 @@ func (x *RegroupQueue) GetAttempt() uint64 {
 	return 0
 }
 
-// KeepExchanges has another node own the exchanges that would go with a node. Since version 8.
+// KeepExchanges reassigns the exchanges that would otherwise be deleted with a node. Since version
+// 8.
 type KeepExchanges struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -1858,9 +1861,9 @@ func (x *SettlePolicies) GetPolicies() uint32 {
 type ChangeReplicaGroup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	From          []string               `protobuf:"bytes,2,rep,name=from,proto3" json:"from,omitempty"` // members that it must have
+	From          []string               `protobuf:"bytes,2,rep,name=from,proto3" json:"from,omitempty"` // must match the current members
 	Members       []string               `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
-	Size          uint32                 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"` // since version 6, as preferred
+	Size          uint32                 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"` // size and preferred exist since version 6
 	Preferred     string                 `protobuf:"bytes,5,opt,name=preferred,proto3" json:"preferred,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: proto/meta/v1/entity.proto
 
-// The entities of the replicated metadata as they stand in commands and snapshots. Names that clients choose through AMQP are
-// bytes, because a short string of AMQP need not be UTF-8.
+// The entities of the replicated metadata, as encoded in commands and snapshots. Names chosen by
+// clients are bytes, because an AMQP short string need not be UTF-8.
 
 package metav1
 
@@ -78,9 +78,10 @@ type VHost struct {
 	DefaultQueueType string                 `protobuf:"bytes,4,opt,name=default_queue_type,json=defaultQueueType,proto3" json:"default_queue_type,omitempty"`
 	Tracing          bool                   `protobuf:"varint,5,opt,name=tracing,proto3" json:"tracing,omitempty"`
 	Protected        bool                   `protobuf:"varint,6,opt,name=protected,proto3" json:"protected,omitempty"`
-	Policies         uint32                 `protobuf:"varint,7,opt,name=policies,proto3" json:"policies,omitempty"` // which of several matching policies count: 0 not settled yet, 1 the first, 2 all of them. Since version 4
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Which of several matching policies apply: 0 undecided, 1 the first, 2 all. Since version 4.
+	Policies      uint32 `protobuf:"varint,7,opt,name=policies,proto3" json:"policies,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VHost) Reset() {
@@ -382,7 +383,7 @@ func (x *TopicPermission) GetRead() []byte {
 	return nil
 }
 
-// Owner names one run of one node.
+// Owner identifies one run of a node, from start to stop. The incarnation grows with each start.
 type Owner struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -444,10 +445,10 @@ type Exchange struct {
 	AutoDelete    bool                   `protobuf:"varint,5,opt,name=auto_delete,json=autoDelete,proto3" json:"auto_delete,omitempty"`
 	Internal      bool                   `protobuf:"varint,6,opt,name=internal,proto3" json:"internal,omitempty"`
 	Arguments     []byte                 `protobuf:"bytes,7,opt,name=arguments,proto3" json:"arguments,omitempty"` // encoded AMQP field table without its length
-	Owner         *Owner                 `protobuf:"bytes,8,opt,name=owner,proto3" json:"owner,omitempty"`         // absent: none
-	Leader        string                 `protobuf:"bytes,9,opt,name=leader,proto3" json:"leader,omitempty"`       // node that leads the store of the exchange; empty: it has none
-	Guard         string                 `protobuf:"bytes,10,opt,name=guard,proto3" json:"guard,omitempty"`        // node that leads the guard of the exchange; empty: it has none; since version 3
-	Group         uint64                 `protobuf:"varint,11,opt,name=group,proto3" json:"group,omitempty"`       // only in a declare: replica group of its store and guard; since version 11
+	Owner         *Owner                 `protobuf:"bytes,8,opt,name=owner,proto3" json:"owner,omitempty"`         // optional
+	Leader        string                 `protobuf:"bytes,9,opt,name=leader,proto3" json:"leader,omitempty"`       // leader of the internal queue that stores its messages, if it has one
+	Guard         string                 `protobuf:"bytes,10,opt,name=guard,proto3" json:"guard,omitempty"`        // leader of its sequencer, if it has one. Since version 3
+	Group         uint64                 `protobuf:"varint,11,opt,name=group,proto3" json:"group,omitempty"`       // declare only: replica group of its store and sequencer. Since version 11
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -560,21 +561,23 @@ func (x *Exchange) GetGroup() uint64 {
 }
 
 type Queue struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // 0 in a declare: assigned when it is applied
-	Vhost         []byte                 `protobuf:"bytes,2,opt,name=vhost,proto3" json:"vhost,omitempty"`
-	Name          []byte                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	Type          string                 `protobuf:"bytes,4,opt,name=type,proto3" json:"type,omitempty"`
-	Durable       bool                   `protobuf:"varint,5,opt,name=durable,proto3" json:"durable,omitempty"`
-	AutoDelete    bool                   `protobuf:"varint,6,opt,name=auto_delete,json=autoDelete,proto3" json:"auto_delete,omitempty"`
-	Exclusive     bool                   `protobuf:"varint,7,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
-	Arguments     []byte                 `protobuf:"bytes,8,opt,name=arguments,proto3" json:"arguments,omitempty"` // encoded AMQP field table without its length
-	Leader        string                 `protobuf:"bytes,9,opt,name=leader,proto3" json:"leader,omitempty"`
-	Owner         *Owner                 `protobuf:"bytes,10,opt,name=owner,proto3" json:"owner,omitempty"` // absent: none
-	Connection    uint64                 `protobuf:"varint,11,opt,name=connection,proto3" json:"connection,omitempty"`
-	Group         uint64                 `protobuf:"varint,12,opt,name=group,proto3" json:"group,omitempty"`           // id of the replica group that carries it, which says who leads; 0: it has one leader and one copy. Since version 5
-	Attempt       uint64                 `protobuf:"varint,13,opt,name=attempt,proto3" json:"attempt,omitempty"`       // goes up with each attempt to take a quorum queue out of its group. Since version 7
-	Generation    uint64                 `protobuf:"varint,14,opt,name=generation,proto3" json:"generation,omitempty"` // goes up with each RegroupQueue. Since version 10
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Id         uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // 0 in a declare: assigned when it is applied
+	Vhost      []byte                 `protobuf:"bytes,2,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	Name       []byte                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Type       string                 `protobuf:"bytes,4,opt,name=type,proto3" json:"type,omitempty"`
+	Durable    bool                   `protobuf:"varint,5,opt,name=durable,proto3" json:"durable,omitempty"`
+	AutoDelete bool                   `protobuf:"varint,6,opt,name=auto_delete,json=autoDelete,proto3" json:"auto_delete,omitempty"`
+	Exclusive  bool                   `protobuf:"varint,7,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
+	Arguments  []byte                 `protobuf:"bytes,8,opt,name=arguments,proto3" json:"arguments,omitempty"` // encoded AMQP field table without its length
+	Leader     string                 `protobuf:"bytes,9,opt,name=leader,proto3" json:"leader,omitempty"`
+	Owner      *Owner                 `protobuf:"bytes,10,opt,name=owner,proto3" json:"owner,omitempty"` // optional
+	Connection uint64                 `protobuf:"varint,11,opt,name=connection,proto3" json:"connection,omitempty"`
+	// The replica group that stores the queue and elects its leader, or 0 for a queue with a single
+	// copy. Since version 5.
+	Group         uint64 `protobuf:"varint,12,opt,name=group,proto3" json:"group,omitempty"`
+	Attempt       uint64 `protobuf:"varint,13,opt,name=attempt,proto3" json:"attempt,omitempty"`       // counts attempts to take it out of its group. Since version 7
+	Generation    uint64 `protobuf:"varint,14,opt,name=generation,proto3" json:"generation,omitempty"` // incremented by each RegroupQueue. Since version 10
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -707,13 +710,13 @@ func (x *Queue) GetGeneration() uint64 {
 	return 0
 }
 
-// ReplicaGroup is a number of nodes that have the same queues. Since version 5.
+// ReplicaGroup is a Raft group that replicates a set of quorum queues. Since version 5.
 type ReplicaGroup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`              // 0 in a declare: assigned when it is applied
 	Members       []string               `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`     // ids of nodes, ascending
-	Preferred     string                 `protobuf:"bytes,3,opt,name=preferred,proto3" json:"preferred,omitempty"` // the one that is to lead
-	Size          uint32                 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`          // number of members that it is to have
+	Preferred     string                 `protobuf:"bytes,3,opt,name=preferred,proto3" json:"preferred,omitempty"` // the preferred leader
+	Size          uint32                 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`          // target number of members
 	Founders      []string               `protobuf:"bytes,5,rep,name=founders,proto3" json:"founders,omitempty"`   // its members when it was declared
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1031,8 +1034,8 @@ func (x *Parameter) GetValue() []byte {
 // Node is a node of the cluster and its latest run.
 type Node struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                // id, for ever
-	Incarnation    uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"` // of the latest run; 0: it was announced, but not started
+	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                // permanent id
+	Incarnation    uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"` // of the latest run; 0 if it was announced but has not started
 	Ended          bool                   `protobuf:"varint,3,opt,name=ended,proto3" json:"ended,omitempty"`             // that run is over
 	DisplayName    string                 `protobuf:"bytes,4,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
 	Address        string                 `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"` // of the cluster listener
@@ -1041,7 +1044,7 @@ type Node struct {
 	Http           string                 `protobuf:"bytes,8,opt,name=http,proto3" json:"http,omitempty"`
 	Release        string                 `protobuf:"bytes,9,opt,name=release,proto3" json:"release,omitempty"`
 	Protocol       uint32                 `protobuf:"varint,10,opt,name=protocol,proto3" json:"protocol,omitempty"`
-	CommandVersion uint32                 `protobuf:"varint,11,opt,name=command_version,json=commandVersion,proto3" json:"command_version,omitempty"` // the greatest Batch.version that it can apply; 0: not known
+	CommandVersion uint32                 `protobuf:"varint,11,opt,name=command_version,json=commandVersion,proto3" json:"command_version,omitempty"` // highest Batch.version that it can apply, 0 if unknown
 	Draining       bool                   `protobuf:"varint,12,opt,name=draining,proto3" json:"draining,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: proto/meta/v1/forward.proto
 
-// What members of the metadata group ask of each other beside what Raft does.
+// Requests between members of the metadata group, other than Raft's own.
 
 package metav1
 
@@ -135,7 +135,7 @@ func (ForwardError_Code) EnumDescriptor() ([]byte, []int) {
 	return file_proto_meta_v1_forward_proto_rawDescGZIP(), []int{8, 0}
 }
 
-// ForwardRequest goes to the leader, Status to any member.
+// ForwardRequest is sent to the leader, except for status, which any member answers.
 type ForwardRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -297,7 +297,7 @@ func (x *ForwardCommands) GetCommands() []*ForwardCommand {
 type ForwardCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Command       []byte                 `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`  // encoded Command
-	Version       uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // the least version that can apply it
+	Version       uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // the lowest command version that can apply it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -346,7 +346,7 @@ func (x *ForwardCommand) GetVersion() uint32 {
 	return 0
 }
 
-// ForwardRead asks for the index that a reader must have applied to see every change that was acknowledged by now.
+// ForwardRead asks for the index that a reader must apply to see all changes acknowledged so far.
 type ForwardRead struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -436,7 +436,7 @@ func (x *ForwardMember) GetRemove() bool {
 	return false
 }
 
-// ForwardStatus asks a member how far it is.
+// ForwardStatus asks a member for its progress.
 type ForwardStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -475,11 +475,11 @@ func (*ForwardStatus) Descriptor() ([]byte, []int) {
 
 type ForwardResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Error         *ForwardError          `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`                           // absent: the request as a whole was accepted
-	Results       []*ForwardResult       `protobuf:"bytes,2,rep,name=results,proto3" json:"results,omitempty"`                       // of commands, in their order
-	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`                          // of a read or status: the last entry with commands that the member has applied
-	Term          uint64                 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`                            // of a read: the term of that entry, 0 if it is not known
-	LastIndex     uint64                 `protobuf:"varint,5,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"` // of a status: the end of its log
+	Error         *ForwardError          `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`                           // unset if the request as a whole was accepted
+	Results       []*ForwardResult       `protobuf:"bytes,2,rep,name=results,proto3" json:"results,omitempty"`                       // one per command, in order
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`                          // read, status: the last applied entry that holds commands
+	Term          uint64                 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`                            // read: the term of that entry, 0 if unknown
+	LastIndex     uint64                 `protobuf:"varint,5,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"` // status: the last index in the member's log
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -551,14 +551,14 @@ func (x *ForwardResponse) GetLastIndex() uint64 {
 
 type ForwardResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Error         *ForwardError          `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"` // absent: it succeeded
+	Error         *ForwardError          `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"` // unset on success
 	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	Term          uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
 	Created       bool                   `protobuf:"varint,4,opt,name=created,proto3" json:"created,omitempty"`
 	Incarnation   uint64                 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Exchange      *Exchange              `protobuf:"bytes,6,opt,name=exchange,proto3" json:"exchange,omitempty"`
 	Queue         *Queue                 `protobuf:"bytes,7,opt,name=queue,proto3" json:"queue,omitempty"`
-	Elided        bool                   `protobuf:"varint,8,opt,name=elided,proto3" json:"elided,omitempty"` // there is an exchange or queue, but no room for it
+	Elided        bool                   `protobuf:"varint,8,opt,name=elided,proto3" json:"elided,omitempty"` // the exchange or queue was omitted to limit the response size
 	Group         *ReplicaGroup          `protobuf:"bytes,9,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -21,8 +21,8 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// A snapshot is a sequence of SnapshotRecord messages, each behind its length as a varint: one header, the entities in a fixed
-// order, one trailer. Equal states have equal bytes.
+// A snapshot is a sequence of SnapshotRecord messages, each prefixed with its length as a varint:
+// one header, the entities in a fixed order, and one trailer. Equal states encode to equal bytes.
 type SnapshotRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:

@@ -113,15 +113,15 @@ type JoinRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Node is the id in the data directory of the joining node.
 	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// Name is what people call it; no other member may have it.
+	// Name is the display name. It must be unique in the cluster.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Address is where its cluster listener is reached.
+	// Address is the address of its cluster listener.
 	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	// Release is the version of its program, for people.
+	// Release is its brokerd version, for display only.
 	Release string `protobuf:"bytes,4,opt,name=release,proto3" json:"release,omitempty"`
 	// CommandVersion is the newest version of metadata commands that it can apply.
 	CommandVersion uint32 `protobuf:"varint,5,opt,name=command_version,json=commandVersion,proto3" json:"command_version,omitempty"`
-	// Protocol is the newest version of the links that it speaks.
+	// Protocol is the newest version of the link protocol that it speaks.
 	Protocol      uint32 `protobuf:"varint,6,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -253,7 +253,7 @@ func (x *JoinResponse) GetMembers() []*Peer {
 	return nil
 }
 
-// Peer is a node and where it is reached.
+// Peer is a node and the address of its cluster listener.
 type Peer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -352,7 +352,7 @@ func (*StandingRequest) Descriptor() ([]byte, []int) {
 
 type StandingResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Member says that the calling node belongs to the cluster as far as the answering node knows.
+	// Member is set if the caller is in the called node's metadata.
 	Member bool `protobuf:"varint,1,opt,name=member,proto3" json:"member,omitempty"`
 	// ClusterId is the id of the answering node's cluster, empty while it is in none.
 	ClusterId string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`

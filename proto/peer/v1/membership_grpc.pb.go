@@ -28,13 +28,13 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// MembershipService is how nodes change the metadata together, and who is a member.
+// MembershipService admits nodes to the cluster and forwards requests to the metadata leader.
 type MembershipServiceClient interface {
-	// Forward carries a request of one member's metadata group to the leader's, which alone understands it.
+	// Forward passes an encoded brokerd.meta.v1.ForwardRequest to the called node's metadata group.
 	Forward(ctx context.Context, in *ForwardRequest, opts ...grpc.CallOption) (*ForwardResponse, error)
-	// Join makes the calling node a member. Any member takes the call.
+	// Join makes the calling node a member. Any member accepts the call.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
-	// Standing says how the answering node sees the calling one.
+	// Standing reports whether the called node considers the caller a member.
 	Standing(ctx context.Context, in *StandingRequest, opts ...grpc.CallOption) (*StandingResponse, error)
 }
 
@@ -80,13 +80,13 @@ func (c *membershipServiceClient) Standing(ctx context.Context, in *StandingRequ
 // All implementations must embed UnimplementedMembershipServiceServer
 // for forward compatibility.
 //
-// MembershipService is how nodes change the metadata together, and who is a member.
+// MembershipService admits nodes to the cluster and forwards requests to the metadata leader.
 type MembershipServiceServer interface {
-	// Forward carries a request of one member's metadata group to the leader's, which alone understands it.
+	// Forward passes an encoded brokerd.meta.v1.ForwardRequest to the called node's metadata group.
 	Forward(context.Context, *ForwardRequest) (*ForwardResponse, error)
-	// Join makes the calling node a member. Any member takes the call.
+	// Join makes the calling node a member. Any member accepts the call.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
-	// Standing says how the answering node sees the calling one.
+	// Standing reports whether the called node considers the caller a member.
 	Standing(context.Context, *StandingRequest) (*StandingResponse, error)
 	mustEmbedUnimplementedMembershipServiceServer()
 }

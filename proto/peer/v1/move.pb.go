@@ -4,7 +4,8 @@
 // 	protoc        (unknown)
 // source: proto/peer/v1/move.proto
 
-// How queues move from node to node.
+// The RPCs that move and convert queues. Package cluster/leadership describes the procedure, and
+// peer.proto defines the terms. A run is a node's incarnation, which grows with each restart.
 
 package peerv1
 
@@ -27,14 +28,16 @@ type MoveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Queue uint64                 `protobuf:"varint,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	To    string                 `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"` // node id
-	// Group is that of replicated queues, which the called node leads, that the queue is to belong to from now on; 0 for a move.
+	// Group is the replica group, led by the called node, that the queue should enter. It is 0 for a
+	// move between nodes.
 	Group uint64 `protobuf:"varint,3,opt,name=group,proto3" json:"group,omitempty"`
-	// Classic has a queue of a group that the called node leads become a classic one there. To and group are empty then.
+	// Classic converts a quorum queue that the called node leads to a classic queue there. To and
+	// group are unset.
 	Classic bool `protobuf:"varint,4,opt,name=classic,proto3" json:"classic,omitempty"`
-	// Regroup says that the queue is one of another group until now. Nodes know it since metadata commands of version 10.
+	// Regroup is set if the queue comes from another group. It requires metadata command version 10.
 	Regroup bool `protobuf:"varint,5,opt,name=regroup,proto3" json:"regroup,omitempty"`
-	// Seal has the called node, which leads the group of the queue, close that for this attempt of the calling node to take it into another group. All but
-	// queue is empty then.
+	// Seal is the number of the caller's attempt to move the queue to another group. The called node,
+	// which leads the queue, stops serving it. Only queue is set with it.
 	Seal          uint64 `protobuf:"varint,6,opt,name=seal,proto3" json:"seal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -148,15 +151,15 @@ func (*MoveResponse) Descriptor() ([]byte, []int) {
 	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{1}
 }
 
-// ReceiveRequest is a piece of a part: first begin, then block and its data for each block. The last part goes on with the rest in any
-// order, the end last. It has exactly one of its fields.
+// ReceiveRequest has exactly one field set. A part consists of begin, then block and data for each
+// block. The last part continues with lanes and keys in any order, and finishes with end.
 type ReceiveRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Begin         *Begin                 `protobuf:"bytes,1,opt,name=begin,proto3" json:"begin,omitempty"`
 	Block         *Block                 `protobuf:"bytes,2,opt,name=block,proto3" json:"block,omitempty"`
-	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"` // of the last block
+	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"` // records of the preceding block
 	Lane          *Lane                  `protobuf:"bytes,4,opt,name=lane,proto3" json:"lane,omitempty"`
-	Keys          []byte                 `protobuf:"bytes,5,opt,name=keys,proto3" json:"keys,omitempty"` // what messages are compared with to find repetitions
+	Keys          []byte                 `protobuf:"bytes,5,opt,name=keys,proto3" json:"keys,omitempty"` // deduplication keys
 	End           *End                   `protobuf:"bytes,6,opt,name=end,proto3" json:"end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -239,9 +242,9 @@ type Begin struct {
 	Queue         uint64                 `protobuf:"varint,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	Run           uint64                 `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"` // of the calling node
 	Durable       bool                   `protobuf:"varint,3,opt,name=durable,proto3" json:"durable,omitempty"`
-	Arrival       uint64                 `protobuf:"varint,4,opt,name=arrival,proto3" json:"arrival,omitempty"` // names what arrives, for further parts and Forget
+	Arrival       uint64                 `protobuf:"varint,4,opt,name=arrival,proto3" json:"arrival,omitempty"` // id of this attempt, for later parts and Forget
 	Further       bool                   `protobuf:"varint,5,opt,name=further,proto3" json:"further,omitempty"` // this is not the first part
-	Now           int64                  `protobuf:"varint,6,opt,name=now,proto3" json:"now,omitempty"`         // clock of the calling node, Unix milliseconds; 0: not told
+	Now           int64                  `protobuf:"varint,6,opt,name=now,proto3" json:"now,omitempty"`         // the caller's clock in Unix milliseconds, or 0 if unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -318,8 +321,8 @@ func (x *Begin) GetNow() int64 {
 	return 0
 }
 
-// Block is a run of messages. Bit i of a bitmap is the message base + i. One without data was sent before, and the rest is new; its
-// count is 0 if nothing is left of it.
+// Block is a run of consecutive messages. Bit i of a bitmap refers to offset base + i. A block
+// without data updates one sent earlier, and has count 0 if all its messages are gone.
 type Block struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Base          uint64                 `protobuf:"varint,1,opt,name=base,proto3" json:"base,omitempty"`
@@ -404,14 +407,15 @@ func (x *Block) GetFailures() []uint64 {
 	return nil
 }
 
-// Lane is the messages of one priority. Further ones of the same number add to the requeued.
+// Lane describes a subqueue: the messages of one priority. Later lanes with the same number only
+// add to requeued.
 type Lane struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	Next          uint64                 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`                // offset of the next message to come
-	Fresh         uint64                 `protobuf:"varint,3,opt,name=fresh,proto3" json:"fresh,omitempty"`              // of the first message that was never delivered
+	Next          uint64                 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`                // offset of the next message to be published
+	Fresh         uint64                 `protobuf:"varint,3,opt,name=fresh,proto3" json:"fresh,omitempty"`              // offset of the first message that was never delivered
 	Requeued      []uint64               `protobuf:"varint,4,rep,packed,name=requeued,proto3" json:"requeued,omitempty"` // pairs of first and last offset
-	Unseen        uint64                 `protobuf:"varint,5,opt,name=unseen,proto3" json:"unseen,omitempty"`            // so many messages before fresh, and all behind, have been kept by no consumer
+	Unseen        uint64                 `protobuf:"varint,5,opt,name=unseen,proto3" json:"unseen,omitempty"`            // no consumer has kept a message from offset fresh - unseen on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -487,12 +491,14 @@ type End struct {
 	Mark        uint64                 `protobuf:"varint,2,opt,name=mark,proto3" json:"mark,omitempty"`
 	Unacked     uint64                 `protobuf:"varint,3,opt,name=unacked,proto3" json:"unacked,omitempty"`
 	Used        bool                   `protobuf:"varint,4,opt,name=used,proto3" json:"used,omitempty"`
-	// Senders are the queues of other nodes that send it dead letters: the id of each, the name of its numbers, and the highest that has come.
+	// Senders holds three values for each sender of numbered messages: Origin.queue, Origin.run and
+	// the highest number accepted.
 	Senders []uint64   `protobuf:"fixed64,5,rep,packed,name=senders,proto3" json:"senders,omitempty"`
-	Lineage uint64     `protobuf:"varint,6,opt,name=lineage,proto3" json:"lineage,omitempty"` // see Reply.lineage; 0: not known
+	Lineage uint64     `protobuf:"varint,6,opt,name=lineage,proto3" json:"lineage,omitempty"` // the engine ID, or 0 if unknown; see Reply.lineage
 	Refused []*Refused `protobuf:"bytes,7,rep,name=refused,proto3" json:"refused,omitempty"`
-	Held    uint64     `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"` // milliseconds for which the queue has been held still
-	// Streams is what each priority of a former quorum queue has of its senders: states of its log, by name.
+	Held    uint64     `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"` // milliseconds since the queue was paused
+	// Streams holds the sender sequences of each priority of a former quorum queue, as log states by
+	// name.
 	Streams       map[uint64][]byte `protobuf:"bytes,9,rep,name=streams,proto3" json:"streams,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -591,12 +597,14 @@ func (x *End) GetStreams() map[uint64][]byte {
 	return nil
 }
 
-// Refused is what a queue had no room for of the messages that come from a node, as long as that may ask again.
+// Refused lists the messages of a sender that the queue refused for lack of room, for as long as
+// the sender may resend them.
 type Refused struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sender        uint64                 `protobuf:"fixed64,1,opt,name=sender,proto3" json:"sender,omitempty"`         // as in senders, where the highest number is the last one before all that were refused
-	Highest       uint64                 `protobuf:"varint,2,opt,name=highest,proto3" json:"highest,omitempty"`        // that has come
-	Numbers       []uint64               `protobuf:"varint,3,rep,packed,name=numbers,proto3" json:"numbers,omitempty"` // pairs of first and last one
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in End.senders, whose highest number is then the last one before any refusal.
+	Sender        uint64   `protobuf:"fixed64,1,opt,name=sender,proto3" json:"sender,omitempty"`
+	Highest       uint64   `protobuf:"varint,2,opt,name=highest,proto3" json:"highest,omitempty"`        // highest number received
+	Numbers       []uint64 `protobuf:"varint,3,rep,packed,name=numbers,proto3" json:"numbers,omitempty"` // pairs of first and last number
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -860,7 +868,7 @@ type RebalanceRequest struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	VhostPattern string                 `protobuf:"bytes,1,opt,name=vhost_pattern,json=vhostPattern,proto3" json:"vhost_pattern,omitempty"` // regular expression, empty for all
 	QueuePattern string                 `protobuf:"bytes,2,opt,name=queue_pattern,json=queuePattern,proto3" json:"queue_pattern,omitempty"`
-	// DryRun only tells what would be moved.
+	// DryRun is not used.
 	DryRun        bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

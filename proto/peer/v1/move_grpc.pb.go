@@ -4,7 +4,8 @@
 // - protoc             (unknown)
 // source: proto/peer/v1/move.proto
 
-// How queues move from node to node.
+// The RPCs that move and convert queues. Package cluster/leadership describes the procedure, and
+// peer.proto defines the terms. A run is a node's incarnation, which grows with each restart.
 
 package peerv1
 
@@ -32,19 +33,21 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// MoveService moves queues between nodes, and spreads them over the nodes.
+// MoveService moves, converts and rebalances queues.
 type MoveServiceClient interface {
-	// Move has the called node, which leads a queue, give it to another node. It answers when that leads it.
+	// Move asks a leader to move, convert, regroup or seal a queue. It returns when that is done.
 	Move(ctx context.Context, in *MoveRequest, opts ...grpc.CallOption) (*MoveResponse, error)
-	// Receive takes in a queue that the calling node leads, or a part of it, and answers when that is durable. The last part has the end.
-	// The called node keeps what it has until the metadata say whether it leads the queue, or Forget. Nodes of protocol 1 take
-	// everything in one part, each block once.
+	// Receive stores one part of a queue that the caller leads, and returns when it is durable. The
+	// last part includes End. The called node keeps the copy until the metadata decides the move or
+	// Forget is called. Protocol 1 nodes accept only a single part, with each block once.
 	Receive(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[ReceiveRequest, ReceiveResponse], error)
-	// Forget says that a queue does not move to the called node after all.
+	// Forget cancels a move to the called node.
 	Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*ForgetResponse, error)
-	// AwaitBegun answers when the queues that have moved to the called node do not wait for their clients any more. Older nodes do not have it.
+	// AwaitBegun returns when the queues that moved to the called node have stopped waiting for their
+	// clients to re-attach. Older releases do not implement it.
 	AwaitBegun(ctx context.Context, in *AwaitBegunRequest, opts ...grpc.CallOption) (*AwaitBegunResponse, error)
-	// Rebalance has the called node, which leads the metadata, spread the leaders of queues. It ends with the stream.
+	// Rebalance asks the metadata leader to spread queues over the nodes. Closing the stream stops
+	// it.
 	Rebalance(ctx context.Context, in *RebalanceRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RebalanceProgress], error)
 }
 
@@ -122,19 +125,21 @@ type MoveService_RebalanceClient = grpc.ServerStreamingClient[RebalanceProgress]
 // All implementations must embed UnimplementedMoveServiceServer
 // for forward compatibility.
 //
-// MoveService moves queues between nodes, and spreads them over the nodes.
+// MoveService moves, converts and rebalances queues.
 type MoveServiceServer interface {
-	// Move has the called node, which leads a queue, give it to another node. It answers when that leads it.
+	// Move asks a leader to move, convert, regroup or seal a queue. It returns when that is done.
 	Move(context.Context, *MoveRequest) (*MoveResponse, error)
-	// Receive takes in a queue that the calling node leads, or a part of it, and answers when that is durable. The last part has the end.
-	// The called node keeps what it has until the metadata say whether it leads the queue, or Forget. Nodes of protocol 1 take
-	// everything in one part, each block once.
+	// Receive stores one part of a queue that the caller leads, and returns when it is durable. The
+	// last part includes End. The called node keeps the copy until the metadata decides the move or
+	// Forget is called. Protocol 1 nodes accept only a single part, with each block once.
 	Receive(grpc.ClientStreamingServer[ReceiveRequest, ReceiveResponse]) error
-	// Forget says that a queue does not move to the called node after all.
+	// Forget cancels a move to the called node.
 	Forget(context.Context, *ForgetRequest) (*ForgetResponse, error)
-	// AwaitBegun answers when the queues that have moved to the called node do not wait for their clients any more. Older nodes do not have it.
+	// AwaitBegun returns when the queues that moved to the called node have stopped waiting for their
+	// clients to re-attach. Older releases do not implement it.
 	AwaitBegun(context.Context, *AwaitBegunRequest) (*AwaitBegunResponse, error)
-	// Rebalance has the called node, which leads the metadata, spread the leaders of queues. It ends with the stream.
+	// Rebalance asks the metadata leader to spread queues over the nodes. Closing the stream stops
+	// it.
 	Rebalance(*RebalanceRequest, grpc.ServerStreamingServer[RebalanceProgress]) error
 	mustEmbedUnimplementedMoveServiceServer()
 }

@@ -4,8 +4,16 @@
 // 	protoc        (unknown)
 // source: proto/peer/v1/peer.proto
 
-// What nodes say to each other about queues. A node keeps one stream to every other node and uses the queues led there
-// through it. Names that clients choose through AMQP are bytes, because a short string of AMQP need not be UTF-8.
+// The protocol by which a node uses queues that other nodes lead. Each node keeps one connection, a
+// link, to every other node. Names chosen by clients are bytes, because an AMQP short string need
+// not be UTF-8.
+//
+// Some names here differ from those in the Go code:
+//
+//   - reign is the epoch, which identifies one period of leadership of a queue or group.
+//   - lineage is the engine ID, which a classic queue keeps when it moves and loses in a crash.
+//   - estate identifies the handoff state: the unsettled deliveries of a previous leader.
+//   - letters are dead letters, and Level is a follower's progress.
 
 package peerv1
 
@@ -31,9 +39,9 @@ const (
 	Outcome_OUTCOME_DROP    Outcome = 1
 	Outcome_OUTCOME_REQUEUE Outcome = 2
 	Outcome_OUTCOME_RETURN  Outcome = 3
-	Outcome_OUTCOME_RELEASE Outcome = 4 // a node that does not know it takes it for a requeue
-	Outcome_OUTCOME_CUT     Outcome = 5 // the same
-	Outcome_OUTCOME_ABANDON Outcome = 6 // the same
+	Outcome_OUTCOME_RELEASE Outcome = 4 // older nodes treat this as a requeue
+	Outcome_OUTCOME_CUT     Outcome = 5 // likewise
+	Outcome_OUTCOME_ABANDON Outcome = 6 // likewise
 )
 
 // Enum value maps for Outcome.
@@ -95,10 +103,13 @@ const (
 	Method_METHOD_PURGE          Method = 4
 	Method_METHOD_STATUS         Method = 5
 	Method_METHOD_PREPARE_DELETE Method = 6
-	Method_METHOD_BARRIER        Method = 7  // protocol 1: answered when everything that came before is in the queue
-	Method_METHOD_ADOPT          Method = 8  // protocol 1: the caller led the queue before: its consumers go on here, and the queue begins
-	Method_METHOD_SUCCEED        Method = 9  // protocol 1: a consumer takes the place of the one that was offered a shortcut
-	Method_METHOD_CLAIM          Method = 10 // gives back what clients had by gets, or have settled, under an earlier leader or link. Without a reign it waits for the called node to lead the queue
+	Method_METHOD_BARRIER        Method = 7 // protocol 1: returns when all earlier publications are enqueued
+	// protocol 1: the previous leader passes on its consumers; the queue resumes
+	Method_METHOD_ADOPT   Method = 8
+	Method_METHOD_SUCCEED Method = 9 // protocol 1: a consumer replaces the one that was offered a Shortcut
+	// Reclaims deliveries that clients fetched or settled under an earlier leader or link. Without an
+	// epoch, it waits until the called node leads the queue.
+	Method_METHOD_CLAIM Method = 10
 )
 
 // Enum value maps for Method.
@@ -158,13 +169,13 @@ func (Method) EnumDescriptor() ([]byte, []int) {
 	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{1}
 }
 
-// Client is where the client of a consumer is, as far as that can take a shortcut. Protocol 1.
+// Client locates a consumer's client, for a Shortcut. Protocol 1 only.
 type Client int32
 
 const (
-	Client_CLIENT_UNSPECIFIED Client = 0 // a node on the way does not know shortcuts, or the client cannot take any
+	Client_CLIENT_UNSPECIFIED Client = 0 // the client or a relaying node does not support shortcuts
 	Client_CLIENT_HERE        Client = 1 // at the calling node
-	Client_CLIENT_BEHIND      Client = 2 // at another node, from which the calling node has the consumer
+	Client_CLIENT_BEHIND      Client = 2 // at another node, for which the caller relays
 )
 
 // Enum value maps for Client.
@@ -214,13 +225,13 @@ const (
 	SignalKind_SIGNAL_KIND_UNSPECIFIED     SignalKind = 0
 	SignalKind_SIGNAL_KIND_TOUCH           SignalKind = 1 // the queue is being used
 	SignalKind_SIGNAL_KIND_RESUME          SignalKind = 2 // ends prepare_delete
-	SignalKind_SIGNAL_KIND_FORGET          SignalKind = 3 // the caller has dropped the queue: a prepared deletion was agreed on
-	SignalKind_SIGNAL_KIND_ABANDON         SignalKind = 4 // consumer: cancel it and requeue what it has
-	SignalKind_SIGNAL_KIND_PAUSE           SignalKind = 5 // consumer: nothing more, its receiver takes nothing
+	SignalKind_SIGNAL_KIND_FORGET          SignalKind = 3 // the prepared deletion was committed
+	SignalKind_SIGNAL_KIND_ABANDON         SignalKind = 4 // consumer: cancel it and requeue its deliveries
+	SignalKind_SIGNAL_KIND_PAUSE           SignalKind = 5 // consumer: stop delivering
 	SignalKind_SIGNAL_KIND_PULL            SignalKind = 6 // consumer: ends pause
-	SignalKind_SIGNAL_KIND_RENOUNCE        SignalKind = 7 // protocol 1: the caller, which led the queue before, does not settle what was delivered then
-	SignalKind_SIGNAL_KIND_SHARED_PREFETCH SignalKind = 8 // consumer: its channel has another limit
-	SignalKind_SIGNAL_KIND_RECALLED        SignalKind = 9 // consumer: answers Recall, behind what is returned
+	SignalKind_SIGNAL_KIND_RENOUNCE        SignalKind = 7 // protocol 1: the previous leader will not settle its deliveries
+	SignalKind_SIGNAL_KIND_SHARED_PREFETCH SignalKind = 8 // consumer: its channel's global limit has changed
+	SignalKind_SIGNAL_KIND_RECALLED        SignalKind = 9 // consumer: answers Recall, after the returned deliveries
 )
 
 // Enum value maps for SignalKind.
@@ -397,9 +408,10 @@ func (x *FindConsumerRequest) GetMore() [][]byte {
 }
 
 type FindConsumerResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Found         bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
-	More          []bool                 `protobuf:"varint,2,rep,packed,name=more,proto3" json:"more,omitempty"` // for those of the request, in their order; empty from nodes that look for one consumer only
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Found bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
+	// Results for the request's more, in order. Empty if the node checks only one consumer.
+	More          []bool `protobuf:"varint,2,rep,packed,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -448,7 +460,7 @@ func (x *FindConsumerResponse) GetMore() []bool {
 	return nil
 }
 
-// LinkRequest is what was pending when the stream was free. An empty one says that the caller is alive.
+// LinkRequest is a batch of operations. An empty one is a heartbeat.
 type LinkRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Operations    []*Operation           `protobuf:"bytes,1,rep,name=operations,proto3" json:"operations,omitempty"`
@@ -493,19 +505,19 @@ func (x *LinkRequest) GetOperations() []*Operation {
 	return nil
 }
 
-// LinkResponse is what was pending when the stream was free. An empty one says that the node is alive. The refusals stand for
-// publications that are done in this or a later response.
+// LinkResponse is a batch of events and answers. An empty one is a heartbeat. A refusal refers to a
+// publication that is listed in done in this or a later response.
 type LinkResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Events        []*Event               `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
 	Refusals      []*Refusal             `protobuf:"bytes,2,rep,name=refusals,proto3" json:"refusals,omitempty"`
-	Done          []uint64               `protobuf:"varint,3,rep,packed,name=done,proto3" json:"done,omitempty"`           // publications that are safe, or refused
-	Released      []uint64               `protobuf:"varint,4,rep,packed,name=released,proto3" json:"released,omitempty"`   // publications that the queue no longer holds against the publisher
-	Settled       []uint64               `protobuf:"varint,5,rep,packed,name=settled,proto3" json:"settled,omitempty"`     // settlements that are durable, or cannot be
-	Unkept        []uint64               `protobuf:"varint,6,rep,packed,name=unkept,proto3" json:"unkept,omitempty"`       // publications among those done that no log has: whoever has the messages must keep them
-	Unsettled     []uint64               `protobuf:"varint,7,rep,packed,name=unsettled,proto3" json:"unsettled,omitempty"` // settlements among those settled that a restart may undo
-	Read          uint64                 `protobuf:"varint,8,opt,name=read,proto3" json:"read,omitempty"`                  // bytes of the records of publications that were read since the last response
-	Behind        []uint64               `protobuf:"varint,9,rep,packed,name=behind,proto3" json:"behind,omitempty"`       // publications among those released whose queue has much more than its consumers can take
+	Done          []uint64               `protobuf:"varint,3,rep,packed,name=done,proto3" json:"done,omitempty"`           // publications that are confirmed or refused
+	Released      []uint64               `protobuf:"varint,4,rep,packed,name=released,proto3" json:"released,omitempty"`   // publications whose flow-control budget is returned
+	Settled       []uint64               `protobuf:"varint,5,rep,packed,name=settled,proto3" json:"settled,omitempty"`     // settlements that are durable or have failed
+	Unkept        []uint64               `protobuf:"varint,6,rep,packed,name=unkept,proto3" json:"unkept,omitempty"`       // those in done that were not stored; the sender must keep them
+	Unsettled     []uint64               `protobuf:"varint,7,rep,packed,name=unsettled,proto3" json:"unsettled,omitempty"` // those in settled that a restart may undo
+	Read          uint64                 `protobuf:"varint,8,opt,name=read,proto3" json:"read,omitempty"`                  // bytes of published records read since the last response
+	Behind        []uint64               `protobuf:"varint,9,rep,packed,name=behind,proto3" json:"behind,omitempty"`       // those in released whose queue's consumers are far behind
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -603,7 +615,7 @@ func (x *LinkResponse) GetBehind() []uint64 {
 	return nil
 }
 
-// Operation has exactly one of its fields. It is no oneof because that costs one more allocation for each.
+// Operation has exactly one field set. A oneof would cost an extra allocation per operation.
 type Operation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Hello         *Hello                 `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
@@ -704,7 +716,7 @@ func (x *Operation) GetNotice() *Notice {
 	return nil
 }
 
-// Event has exactly one of its fields.
+// Event has exactly one field set. Notice is never sent in this direction, and is ignored.
 type Event struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Welcome       *Welcome               `protobuf:"bytes,1,opt,name=welcome,proto3" json:"welcome,omitempty"`
@@ -829,7 +841,7 @@ func (x *Event) GetRecall() *Recall {
 	return nil
 }
 
-// Hello is the first operation of a stream.
+// Hello is the first operation on a link.
 type Hello struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ProtocolMin   uint32                 `protobuf:"varint,1,opt,name=protocol_min,json=protocolMin,proto3" json:"protocol_min,omitempty"` // versions of this protocol that the caller speaks
@@ -890,10 +902,11 @@ func (x *Hello) GetNode() string {
 	return ""
 }
 
-// Welcome is the first event of a stream: what was delivered over earlier streams of the same node is requeued.
+// Welcome is the first event on a link. By then the unsettled deliveries of the caller's earlier
+// links have been requeued.
 type Welcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Protocol      uint32                 `protobuf:"varint,1,opt,name=protocol,proto3" json:"protocol,omitempty"` // the version to be spoken
+	Protocol      uint32                 `protobuf:"varint,1,opt,name=protocol,proto3" json:"protocol,omitempty"` // the negotiated version
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -935,20 +948,20 @@ func (x *Welcome) GetProtocol() uint32 {
 	return 0
 }
 
-// Publish gives records to a queue.
+// Publish appends records to a queue.
 type Publish struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // of the publication in done and released; 0 if the publisher wants neither
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // identifies it in done and released; 0 if neither is requested
 	Queue         uint64                 `protobuf:"varint,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	Count         uint32                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	Records       []byte                 `protobuf:"bytes,4,opt,name=records,proto3" json:"records,omitempty"`
 	Tail          []byte                 `protobuf:"bytes,5,opt,name=tail,proto3" json:"tail,omitempty"`                                // body of the only record, if it is not in records
-	TailBefore    bool                   `protobuf:"varint,6,opt,name=tail_before,json=tailBefore,proto3" json:"tail_before,omitempty"` // the tail is what came in chunks just before
-	Confirm       bool                   `protobuf:"varint,7,opt,name=confirm,proto3" json:"confirm,omitempty"`                         // done is wanted
-	Release       bool                   `protobuf:"varint,8,opt,name=release,proto3" json:"release,omitempty"`                         // released is wanted
-	Letters       bool                   `protobuf:"varint,9,opt,name=letters,proto3" json:"letters,omitempty"`                         // they are dead letters: the publisher keeps them until they are done
-	Origin        *Origin                `protobuf:"bytes,10,opt,name=origin,proto3" json:"origin,omitempty"`                           // of dead letters that a queue of the calling node sends
-	Reign         uint64                 `protobuf:"varint,11,opt,name=reign,proto3" json:"reign,omitempty"`                            // as in call
+	TailBefore    bool                   `protobuf:"varint,6,opt,name=tail_before,json=tailBefore,proto3" json:"tail_before,omitempty"` // the tail was sent in the preceding chunks
+	Confirm       bool                   `protobuf:"varint,7,opt,name=confirm,proto3" json:"confirm,omitempty"`                         // requests an answer in done
+	Release       bool                   `protobuf:"varint,8,opt,name=release,proto3" json:"release,omitempty"`                         // requests an answer in released
+	Letters       bool                   `protobuf:"varint,9,opt,name=letters,proto3" json:"letters,omitempty"`                         // dead letters, which the sender keeps until they are done
+	Origin        *Origin                `protobuf:"bytes,10,opt,name=origin,proto3" json:"origin,omitempty"`                           // set if the records are numbered
+	Reign         uint64                 `protobuf:"varint,11,opt,name=reign,proto3" json:"reign,omitempty"`                            // the epoch, as in Call
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1060,17 +1073,22 @@ func (x *Publish) GetReign() uint64 {
 	return 0
 }
 
-// Origin numbers the dead letters that one queue sends to another, so that each is taken once although it may come again over the next link.
+// Origin numbers the messages of one sender, so that the queue accepts each once even if it is
+// resent over a later link.
 type Origin struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Queue   uint64                 `protobuf:"varint,1,opt,name=queue,proto3" json:"queue,omitempty"`     // that sends them
-	Run     uint64                 `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"`         // names the series of numbers
-	First   uint64                 `protobuf:"varint,3,opt,name=first,proto3" json:"first,omitempty"`     // number of the first record, from 1; the others follow one by one
-	Open    uint64                 `protobuf:"varint,4,opt,name=open,proto3" json:"open,omitempty"`       // the sender has had the answers for all numbers below
-	Missing uint64                 `protobuf:"varint,5,opt,name=missing,proto3" json:"missing,omitempty"` // so many numbers before first stand for letters that are damaged, or for publications that were refused
-	// publisher says that the records are publications of clients of a node, for which queue stands, and not dead letters.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Queue uint64                 `protobuf:"varint,1,opt,name=queue,proto3" json:"queue,omitempty"` // id of the sender
+	Run   uint64                 `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"`     // identifies the sequence
+	First uint64                 `protobuf:"varint,3,opt,name=first,proto3" json:"first,omitempty"` // number of the first record, from 1; the others are consecutive
+	Open  uint64                 `protobuf:"varint,4,opt,name=open,proto3" json:"open,omitempty"`   // the sender has received answers for all lower numbers
+	// How many numbers directly before first to skip. They belong to corrupt dead letters, or to
+	// publications that were refused or already answered.
+	Missing uint64 `protobuf:"varint,5,opt,name=missing,proto3" json:"missing,omitempty"`
+	// Publisher is set if the records are published by clients, and queue identifies their node.
+	// Otherwise they are dead letters of that queue.
 	Publisher bool `protobuf:"varint,6,opt,name=publisher,proto3" json:"publisher,omitempty"`
-	// keeps says that the sender keeps what is refused and sends it again in a new run: nothing of this run may be taken behind it.
+	// Keeps is set if the sender resends refused records in a new run. After a refusal the queue must
+	// accept nothing more from this run.
 	Keeps         bool `protobuf:"varint,7,opt,name=keeps,proto3" json:"keeps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1155,12 +1173,12 @@ func (x *Origin) GetKeeps() bool {
 	return false
 }
 
-// Refusal names records of a publication, by their index, that the queue did not take.
+// Refusal lists, by index, the records of a publication that the queue did not accept.
 type Refusal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Indexes       []uint32               `protobuf:"varint,2,rep,packed,name=indexes,proto3" json:"indexes,omitempty"` // may repeat
-	Lost          bool                   `protobuf:"varint,3,opt,name=lost,proto3" json:"lost,omitempty"`              // none of them was taken: the answering node does not lead the queue, or letters before them are missing
+	Lost          bool                   `protobuf:"varint,3,opt,name=lost,proto3" json:"lost,omitempty"`              // none was accepted: wrong leader, or earlier numbers are missing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1218,14 +1236,16 @@ func (x *Refusal) GetLost() bool {
 
 // Settle settles deliveries of a consumer, or of gets of a queue.
 type Settle struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Queue         uint64                 `protobuf:"varint,1,opt,name=queue,proto3" json:"queue,omitempty"`
-	Consumer      uint64                 `protobuf:"varint,2,opt,name=consumer,proto3" json:"consumer,omitempty"` // 0: gets
-	Outcome       Outcome                `protobuf:"varint,3,opt,name=outcome,proto3,enum=brokerd.peer.v1.Outcome" json:"outcome,omitempty"`
-	Ranges        []uint64               `protobuf:"varint,4,rep,packed,name=ranges,proto3" json:"ranges,omitempty"` // pairs of first and last offset
-	Id            uint64                 `protobuf:"varint,5,opt,name=id,proto3" json:"id,omitempty"`                // to be told in settled when it is durable, 0 if nobody asks
-	Estate        uint64                 `protobuf:"varint,6,opt,name=estate,proto3" json:"estate,omitempty"`        // as the answer to adopt named it: some of the deliveries may be from before, 0: none
-	Reign         uint64                 `protobuf:"varint,7,opt,name=reign,proto3" json:"reign,omitempty"`          // without ranges: it is a question for the leader of this reign alone, see call
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Queue    uint64                 `protobuf:"varint,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Consumer uint64                 `protobuf:"varint,2,opt,name=consumer,proto3" json:"consumer,omitempty"` // 0: gets
+	Outcome  Outcome                `protobuf:"varint,3,opt,name=outcome,proto3,enum=brokerd.peer.v1.Outcome" json:"outcome,omitempty"`
+	Ranges   []uint64               `protobuf:"varint,4,rep,packed,name=ranges,proto3" json:"ranges,omitempty"` // pairs of first and last offset
+	Id       uint64                 `protobuf:"varint,5,opt,name=id,proto3" json:"id,omitempty"`                // requests an answer in settled, unless 0
+	Estate   uint64                 `protobuf:"varint,6,opt,name=estate,proto3" json:"estate,omitempty"`        // protocol 1: Reply.estate if some deliveries may predate a move, else 0
+	// The epoch, as in Call. It is checked only if ranges is empty, which asks the queue to confirm
+	// earlier settlements.
+	Reign         uint64 `protobuf:"varint,7,opt,name=reign,proto3" json:"reign,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1309,7 +1329,7 @@ func (x *Settle) GetReign() uint64 {
 	return 0
 }
 
-// Credit says that the receiver of a consumer has taken deliveries, so that as many more may come.
+// Credit refills a consumer's window by the deliveries that its client has accepted.
 type Credit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Consumer      uint64                 `protobuf:"varint,1,opt,name=consumer,proto3" json:"consumer,omitempty"`
@@ -1370,22 +1390,22 @@ func (x *Credit) GetBytes() uint64 {
 	return 0
 }
 
-// Call asks something of a queue.
+// Call is a request that gets a Reply. The comment of a field names the methods that use it.
 type Call struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Queue         uint64                 `protobuf:"varint,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	Method        Method                 `protobuf:"varint,3,opt,name=method,proto3,enum=brokerd.peer.v1.Method" json:"method,omitempty"`
-	Consume       *Consumer              `protobuf:"bytes,4,opt,name=consume,proto3" json:"consume,omitempty"`                    // succeed, too
+	Consume       *Consumer              `protobuf:"bytes,4,opt,name=consume,proto3" json:"consume,omitempty"`                    // consume, succeed
 	Consumer      uint64                 `protobuf:"varint,5,opt,name=consumer,proto3" json:"consumer,omitempty"`                 // cancel
 	NoAck         bool                   `protobuf:"varint,6,opt,name=no_ack,json=noAck,proto3" json:"no_ack,omitempty"`          // get
 	IfUnused      bool                   `protobuf:"varint,7,opt,name=if_unused,json=ifUnused,proto3" json:"if_unused,omitempty"` // prepare_delete
 	IfEmpty       bool                   `protobuf:"varint,8,opt,name=if_empty,json=ifEmpty,proto3" json:"if_empty,omitempty"`
 	Adopt         []*Consumer            `protobuf:"bytes,9,rep,name=adopt,proto3" json:"adopt,omitempty"`
-	Lost          bool                   `protobuf:"varint,10,opt,name=lost,proto3" json:"lost,omitempty"`                  // cancel: nobody wants that, but the consumer's node cannot be reached, and it may come back by another way
+	Lost          bool                   `protobuf:"varint,10,opt,name=lost,proto3" json:"lost,omitempty"`                  // cancel: the consumer's node is unreachable, and it may re-attach
 	Shortcut      *Shortcut              `protobuf:"bytes,11,opt,name=shortcut,proto3" json:"shortcut,omitempty"`           // succeed
-	Unsettled     []uint64               `protobuf:"varint,12,rep,packed,name=unsettled,proto3" json:"unsettled,omitempty"` // succeed, claim: pairs of first and last offset of all that was delivered and is not settled
-	Reign         uint64                 `protobuf:"varint,13,opt,name=reign,proto3" json:"reign,omitempty"`                // it is for the leader of this reign alone; 0: not known yet, or protocol 1
+	Unsettled     []uint64               `protobuf:"varint,12,rep,packed,name=unsettled,proto3" json:"unsettled,omitempty"` // succeed, claim: pairs of first and last offset
+	Reign         uint64                 `protobuf:"varint,13,opt,name=reign,proto3" json:"reign,omitempty"`                // only the engine of this epoch may answer; 0 if unknown or in protocol 1
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1514,20 +1534,20 @@ func (x *Call) GetReign() uint64 {
 // Consumer is a basic.consume.
 type Consumer struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
-	Id        uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // by which the stream refers to it, not 0
+	Id        uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // identifies it on this link; never 0
 	Tag       string                 `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
 	NoAck     bool                   `protobuf:"varint,3,opt,name=no_ack,json=noAck,proto3" json:"no_ack,omitempty"`
 	Exclusive bool                   `protobuf:"varint,4,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
 	Priority  int32                  `protobuf:"zigzag32,5,opt,name=priority,proto3" json:"priority,omitempty"`
 	Prefetch  uint32                 `protobuf:"varint,6,opt,name=prefetch,proto3" json:"prefetch,omitempty"` // messages, 0: no limit
-	Unacked   uint64                 `protobuf:"varint,7,opt,name=unacked,proto3" json:"unacked,omitempty"`   // adopt: deliveries from before that are not settled
+	Unacked   uint64                 `protobuf:"varint,7,opt,name=unacked,proto3" json:"unacked,omitempty"`   // adopt: number of unsettled deliveries from before the move
 	Client    Client                 `protobuf:"varint,8,opt,name=client,proto3,enum=brokerd.peer.v1.Client" json:"client,omitempty"`
-	// Returning says that the client had it under an earlier leader, or over an earlier link, and held are the deliveries that
-	// it has from then: pairs of first and last offset.
+	// Returning is set if the consumer existed under an earlier leader or link. Held lists its
+	// unsettled deliveries from then, as pairs of first and last offset.
 	Returning      bool     `protobuf:"varint,9,opt,name=returning,proto3" json:"returning,omitempty"`
 	Held           []uint64 `protobuf:"varint,10,rep,packed,name=held,proto3" json:"held,omitempty"`
-	Served         bool     `protobuf:"varint,11,opt,name=served,proto3" json:"served,omitempty"`                                       // it was given messages then
-	SharedPrefetch uint32   `protobuf:"varint,12,opt,name=shared_prefetch,json=sharedPrefetch,proto3" json:"shared_prefetch,omitempty"` // limit of all consumers of its channel together, 0: none
+	Served         bool     `protobuf:"varint,11,opt,name=served,proto3" json:"served,omitempty"`                                       // it has received messages before
+	SharedPrefetch uint32   `protobuf:"varint,12,opt,name=shared_prefetch,json=sharedPrefetch,proto3" json:"shared_prefetch,omitempty"` // global prefetch limit of its channel, 0 for none
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1646,7 +1666,7 @@ func (x *Consumer) GetSharedPrefetch() uint32 {
 	return 0
 }
 
-// Signal is what nobody waits for.
+// Signal is a request without a Reply.
 type Signal struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Kind           SignalKind             `protobuf:"varint,1,opt,name=kind,proto3,enum=brokerd.peer.v1.SignalKind" json:"kind,omitempty"`
@@ -1725,17 +1745,19 @@ func (x *Signal) GetSharedPrefetch() uint32 {
 
 // Reply answers a Call.
 type Reply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Failure       Failure                `protobuf:"varint,2,opt,name=failure,proto3,enum=brokerd.peer.v1.Failure" json:"failure,omitempty"`
-	Count         int64                  `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"` // get: messages that remain; purge, prepare_delete: messages
-	Piece         *Deliver               `protobuf:"bytes,4,opt,name=piece,proto3" json:"piece,omitempty"`  // get: the message, if there is one
-	Status        *Status                `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
-	Estate        uint64                 `protobuf:"varint,6,opt,name=estate,proto3" json:"estate,omitempty"`      // adopt: names the deliveries from before in settlements
-	Void          []uint64               `protobuf:"varint,7,rep,packed,name=void,proto3" json:"void,omitempty"`   // consume, claim: what of the held deliveries cannot be settled any more
-	Taken         []uint64               `protobuf:"varint,8,rep,packed,name=taken,proto3" json:"taken,omitempty"` // claim: what of void others have by now; the rest is gone
-	Reign         uint64                 `protobuf:"varint,9,opt,name=reign,proto3" json:"reign,omitempty"`        // claim without a reign: that of the queue, for everything that follows
-	Lineage       uint64                 `protobuf:"varint,10,opt,name=lineage,proto3" json:"lineage,omitempty"`   // claim: what was sent to another lineage and not answered is lost, or not; 0: the queue's log knows what it has
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Id      uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Failure Failure                `protobuf:"varint,2,opt,name=failure,proto3,enum=brokerd.peer.v1.Failure" json:"failure,omitempty"`
+	Count   int64                  `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"` // get: messages that remain; purge, prepare_delete: messages
+	Piece   *Deliver               `protobuf:"bytes,4,opt,name=piece,proto3" json:"piece,omitempty"`  // get: the message, if there is one
+	Status  *Status                `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
+	Estate  uint64                 `protobuf:"varint,6,opt,name=estate,proto3" json:"estate,omitempty"`      // adopt: identifies the handoff state in later settlements
+	Void    []uint64               `protobuf:"varint,7,rep,packed,name=void,proto3" json:"void,omitempty"`   // consume, claim: held deliveries that can no longer be settled
+	Taken   []uint64               `protobuf:"varint,8,rep,packed,name=taken,proto3" json:"taken,omitempty"` // claim: the part of void that others hold; the rest is gone
+	Reign   uint64                 `protobuf:"varint,9,opt,name=reign,proto3" json:"reign,omitempty"`        // claim: the queue's epoch, for use in later requests
+	// claim: the engine ID. Unanswered publications sent under another ID may or may not have been
+	// accepted. It is 0 for a quorum queue, whose log detects duplicates.
+	Lineage       uint64 `protobuf:"varint,10,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1846,8 +1868,8 @@ type Status struct {
 	Unacked       int64                  `protobuf:"varint,2,opt,name=unacked,proto3" json:"unacked,omitempty"`
 	Consumers     int64                  `protobuf:"varint,3,opt,name=consumers,proto3" json:"consumers,omitempty"`
 	Resident      int64                  `protobuf:"varint,4,opt,name=resident,proto3" json:"resident,omitempty"` // bytes
-	Letters       int64                  `protobuf:"varint,5,opt,name=letters,proto3" json:"letters,omitempty"`   // that wait to be sent to queues of other nodes
-	Delayed       int64                  `protobuf:"varint,6,opt,name=delayed,proto3" json:"delayed,omitempty"`   // that wait for a retry
+	Letters       int64                  `protobuf:"varint,5,opt,name=letters,proto3" json:"letters,omitempty"`   // dead letters waiting to be sent to other nodes
+	Delayed       int64                  `protobuf:"varint,6,opt,name=delayed,proto3" json:"delayed,omitempty"`   // messages waiting for a retry
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2025,12 +2047,12 @@ func (x *Deliver) GetTailBefore() bool {
 	return false
 }
 
-// Cancelled says that a consumer's queue is gone, and the consumer with it.
+// Cancelled ends a consumer because its queue was deleted or has another leader.
 type Cancelled struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Consumer uint64                 `protobuf:"varint,1,opt,name=consumer,proto3" json:"consumer,omitempty"`
-	// applied is how far the sender is with the metadata, which say what has become of the queue: the consumer is told of the end when the
-	// receiver is as far. 0 if that is not known.
+	// Applied is the sender's metadata index, or 0 if unknown. A protocol 1 receiver waits until it
+	// has applied that index, to learn what happened to the queue.
 	Applied       uint64 `protobuf:"varint,2,opt,name=applied,proto3" json:"applied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2080,7 +2102,7 @@ func (x *Cancelled) GetApplied() uint64 {
 	return 0
 }
 
-// Paused answers SIGNAL_KIND_PAUSE. What was on its way to the consumer came before it.
+// Paused answers SIGNAL_KIND_PAUSE. It follows all deliveries that were in flight.
 type Paused struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Consumer      uint64                 `protobuf:"varint,1,opt,name=consumer,proto3" json:"consumer,omitempty"`
@@ -2171,7 +2193,7 @@ func (x *Recall) GetConsumer() uint64 {
 	return 0
 }
 
-// Turn says of a consumer of a queue with a single active consumer whether it is the active one.
+// Turn reports whether a consumer is the active one of a single-active-consumer queue.
 type Turn struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Consumer      uint64                 `protobuf:"varint,1,opt,name=consumer,proto3" json:"consumer,omitempty"`
@@ -2224,14 +2246,15 @@ func (x *Turn) GetActive() bool {
 	return false
 }
 
-// Shortcut is of protocol 1. It is offered to a consumer whose queue has moved, and whose messages come by way of the nodes that led it before. Each of those
-// passes it on behind the messages; nothing more comes behind it until the leader gives up waiting.
+// Shortcut offers a direct connection to a consumer whose deliveries are relayed by the queue's
+// former leaders. Each relays it after the deliveries, and no more follow until the leader stops
+// waiting. Protocol 1 only.
 type Shortcut struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Consumer      uint64                 `protobuf:"varint,1,opt,name=consumer,proto3" json:"consumer,omitempty"`
 	Leader        string                 `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`    // node that makes the offer, empty on its own link
-	Link          string                 `protobuf:"bytes,3,opt,name=link,proto3" json:"link,omitempty"`        // node over whose link the leader has the consumer
-	Origin        uint64                 `protobuf:"varint,4,opt,name=origin,proto3" json:"origin,omitempty"`   // by which that link refers to it
+	Link          string                 `protobuf:"bytes,3,opt,name=link,proto3" json:"link,omitempty"`        // node over whose link the consumer is attached to the leader
+	Origin        uint64                 `protobuf:"varint,4,opt,name=origin,proto3" json:"origin,omitempty"`   // the consumer's id on that link
 	Attempt       uint64                 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"` // counts the offers
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2302,11 +2325,11 @@ func (x *Shortcut) GetAttempt() uint64 {
 	return 0
 }
 
-// Succeeded is of protocol 1. It says that a consumer has taken a shortcut: it ends here, and so does what it had.
+// Succeeded ends a relayed consumer that has accepted a Shortcut. Protocol 1 only.
 type Succeeded struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Consumer      uint64                 `protobuf:"varint,1,opt,name=consumer,proto3" json:"consumer,omitempty"`
-	Unsettled     []uint64               `protobuf:"varint,2,rep,packed,name=unsettled,proto3" json:"unsettled,omitempty"` // pairs of first and last offset of what its successor settles
+	Unsettled     []uint64               `protobuf:"varint,2,rep,packed,name=unsettled,proto3" json:"unsettled,omitempty"` // deliveries that its successor settles, as pairs of offsets
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2355,8 +2378,8 @@ func (x *Succeeded) GetUnsettled() []uint64 {
 	return nil
 }
 
-// Chunk is a part of a large body, which would hold up everything else if it went as one. The parts of one body follow each other,
-// with other things between them.
+// Chunk is a part of a body that would block the link if it were sent whole. Chunks of different
+// bodies are not interleaved, but other traffic may come between them.
 type Chunk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Total         uint64                 `protobuf:"varint,1,opt,name=total,proto3" json:"total,omitempty"` // bytes of the body, in its first chunk
@@ -2409,7 +2432,7 @@ func (x *Chunk) GetData() []byte {
 	return nil
 }
 
-// Notice is something between nodes that belongs to no queue. It has exactly one of its fields.
+// Notice is a one-way message that belongs to no queue. It has exactly one field set.
 type Notice struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Alarms        *Alarms                `protobuf:"bytes,1,opt,name=alarms,proto3" json:"alarms,omitempty"`
@@ -2526,12 +2549,12 @@ func (x *Notice) GetLeaderless() *Leaderless {
 	return nil
 }
 
-// Leaderless says that the sender is a member of a group of replicated queues and knows no leader.
-// It is repeated every second. Earlier releases ignore it.
+// Leaderless reports that the sender is a member of a replica group and knows no leader. It is
+// repeated every second. Earlier releases ignore it.
 type Leaderless struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         uint64                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
-	Voters        []string               `protobuf:"bytes,2,rep,name=voters,proto3" json:"voters,omitempty"` // by the sender's log
+	Voters        []string               `protobuf:"bytes,2,rep,name=voters,proto3" json:"voters,omitempty"` // according to the sender's log
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2580,12 +2603,12 @@ func (x *Leaderless) GetVoters() []string {
 	return nil
 }
 
-// Level is how far a member of a group of replicated queues is with its log.
+// Level reports a member's progress to the leader of its replica group.
 type Level struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         uint64                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
-	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"` // of the last entry that has taken effect
-	Last          uint64                 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`   // of the last entry that it has
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"` // last applied index
+	Last          uint64                 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`   // last index in its log
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2641,13 +2664,14 @@ func (x *Level) GetLast() uint64 {
 	return 0
 }
 
-// Leads says that the sending node leads a group of replicated queues. A greater reign is a later one.
+// Leads announces that the sender leads a replica group. Reign is the epoch, and the highest wins.
+// With out or anew set, it is not an announcement.
 type Leads struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         uint64                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
 	Reign         uint64                 `protobuf:"varint,2,opt,name=reign,proto3" json:"reign,omitempty"`
-	Out           bool                   `protobuf:"varint,3,opt,name=out,proto3" json:"out,omitempty"`   // the receiver is no member of the group any more, and this says nothing else
-	Anew          bool                   `protobuf:"varint,8,opt,name=anew,proto3" json:"anew,omitempty"` // an operator has the group go on from a shorter log, so earlier reigns no longer count; this says nothing else
+	Out           bool                   `protobuf:"varint,3,opt,name=out,proto3" json:"out,omitempty"`   // the receiver has been removed from the group
+	Anew          bool                   `protobuf:"varint,8,opt,name=anew,proto3" json:"anew,omitempty"` // an operator recovered the group from a shorter log; forget its earlier epochs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2710,7 +2734,7 @@ func (x *Leads) GetAnew() bool {
 	return false
 }
 
-// Attached says that the leader of a group has everything that clients of the sending node have of its queues.
+// Attached reports that the sender has re-attached its clients to a group's leader of epoch reign.
 type Attached struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         uint64                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -2763,7 +2787,7 @@ func (x *Attached) GetReign() uint64 {
 	return 0
 }
 
-// Reach are the nodes with which the sending node has links in both directions: all of them, each time.
+// Reach is the full list of nodes with which the sender has links in both directions.
 type Reach struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nodes         []string               `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
@@ -2808,12 +2832,12 @@ func (x *Reach) GetNodes() []string {
 	return nil
 }
 
-// Usage is what clients have open on the sending node: all of it, each time.
+// Usage is the full count of client connections and channels on the sender.
 type Usage struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Vhosts []*Tally               `protobuf:"bytes,1,rep,name=vhosts,proto3" json:"vhosts,omitempty"`
 	Users  []*Tally               `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`
-	// Ask says that the sender has forgotten what it knew of the receiver, and wants to know its usage and alarms.
+	// Ask requests the receiver's usage and alarms, which the sender has forgotten.
 	Ask           bool `protobuf:"varint,3,opt,name=ask,proto3" json:"ask,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2870,7 +2894,7 @@ func (x *Usage) GetAsk() bool {
 	return false
 }
 
-// Tally is what clients of one vhost or user have open.
+// Tally counts the connections and channels of one vhost or user.
 type Tally struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // not all names are UTF-8
@@ -2931,16 +2955,16 @@ func (x *Tally) GetChannels() uint32 {
 	return 0
 }
 
-// Applied is how far the sending node is with the metadata.
+// Applied reports how much of the metadata log the sender has applied.
 type Applied struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Term  uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"` // of the entry at index, 0 if it is not known
-	// unsettled is the index of the first change of a queue's leader of which the new one has not everything yet that clients of the node have, 0
-	// for none.
+	// Unsettled is the index of the first leader change for which the sender has not finished
+	// re-attaching its clients, or 0.
 	Unsettled uint64 `protobuf:"varint,3,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
-	// greets says that the sender's link to the other node has just come up: it wants to hear how far that is, whose own link may not have
-	// broken.
+	// Greets is set when the sender's link has just come up. It requests the receiver's progress,
+	// which would not be sent if the receiver's own link stayed up.
 	Greets        bool `protobuf:"varint,4,opt,name=greets,proto3" json:"greets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3004,7 +3028,7 @@ func (x *Applied) GetGreets() bool {
 	return false
 }
 
-// Alarms are those that are raised on the sending node: all of them, each time.
+// Alarms is the full list of alarms raised on the sender.
 type Alarms struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
@@ -3049,7 +3073,7 @@ func (x *Alarms) GetNames() []string {
 	return nil
 }
 
-// DirectReply is a message to the pseudo-queue of a client that waits for answers.
+// DirectReply is a message for a direct reply-to consumer.
 type DirectReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Vhost         []byte                 `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`

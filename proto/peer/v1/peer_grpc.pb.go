@@ -4,8 +4,16 @@
 // - protoc             (unknown)
 // source: proto/peer/v1/peer.proto
 
-// What nodes say to each other about queues. A node keeps one stream to every other node and uses the queues led there
-// through it. Names that clients choose through AMQP are bytes, because a short string of AMQP need not be UTF-8.
+// The protocol by which a node uses queues that other nodes lead. Each node keeps one connection, a
+// link, to every other node. Names chosen by clients are bytes, because an AMQP short string need
+// not be UTF-8.
+//
+// Some names here differ from those in the Go code:
+//
+//   - reign is the epoch, which identifies one period of leadership of a queue or group.
+//   - lineage is the engine ID, which a classic queue keeps when it moves and loses in a crash.
+//   - estate identifies the handoff state: the unsettled deliveries of a previous leader.
+//   - letters are dead letters, and Level is a follower's progress.
 
 package peerv1
 
@@ -29,12 +37,13 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Queues is served by every node for the queues that it leads. Version 2 of the protocol has sessions of the calling node (cluster/leadership/handle) use queues; nodes
-// of version 1 use them by way of the sessions of the called one. It is not spoken over gRPC, but over a connection of its own, on which
-// each message is preceded by its length in four bytes, most significant first.
+// Queues is served by every node for the queues that it leads. In protocol 2 the caller follows
+// leader changes itself (cluster/leadership/handle). For protocol 1 callers, the called node does.
+// The service does not use gRPC: each message is sent on a dedicated connection after its length, a
+// four-byte big-endian integer.
 type QueuesClient interface {
-	// Link carries all operations of the calling node on queues of this node, and what comes of them. Both directions are in
-	// order for each queue. The end of the stream requeues everything that was delivered and not settled over it.
+	// Link carries the caller's queue operations and their results. Both directions are ordered per
+	// queue. When the link ends, its unsettled deliveries are requeued.
 	Link(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LinkRequest, LinkResponse], error)
 }
 
@@ -63,12 +72,13 @@ type Queues_LinkClient = grpc.BidiStreamingClient[LinkRequest, LinkResponse]
 // All implementations must embed UnimplementedQueuesServer
 // for forward compatibility.
 //
-// Queues is served by every node for the queues that it leads. Version 2 of the protocol has sessions of the calling node (cluster/leadership/handle) use queues; nodes
-// of version 1 use them by way of the sessions of the called one. It is not spoken over gRPC, but over a connection of its own, on which
-// each message is preceded by its length in four bytes, most significant first.
+// Queues is served by every node for the queues that it leads. In protocol 2 the caller follows
+// leader changes itself (cluster/leadership/handle). For protocol 1 callers, the called node does.
+// The service does not use gRPC: each message is sent on a dedicated connection after its length, a
+// four-byte big-endian integer.
 type QueuesServer interface {
-	// Link carries all operations of the calling node on queues of this node, and what comes of them. Both directions are in
-	// order for each queue. The end of the stream requeues everything that was delivered and not settled over it.
+	// Link carries the caller's queue operations and their results. Both directions are ordered per
+	// queue. When the link ends, its unsettled deliveries are requeued.
 	Link(grpc.BidiStreamingServer[LinkRequest, LinkResponse]) error
 	mustEmbedUnimplementedQueuesServer()
 }
@@ -137,9 +147,9 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ReplyService is asked about consumers of direct replies of the called node.
+// ReplyService looks up the direct reply-to consumers of the called node.
 type ReplyServiceClient interface {
-	// FindConsumer says which consumers are there. Nodes without the service take all for there.
+	// FindConsumer reports which consumers exist. If a node lacks this service, all are assumed to.
 	FindConsumer(ctx context.Context, in *FindConsumerRequest, opts ...grpc.CallOption) (*FindConsumerResponse, error)
 }
 
@@ -165,9 +175,9 @@ func (c *replyServiceClient) FindConsumer(ctx context.Context, in *FindConsumerR
 // All implementations must embed UnimplementedReplyServiceServer
 // for forward compatibility.
 //
-// ReplyService is asked about consumers of direct replies of the called node.
+// ReplyService looks up the direct reply-to consumers of the called node.
 type ReplyServiceServer interface {
-	// FindConsumer says which consumers are there. Nodes without the service take all for there.
+	// FindConsumer reports which consumers exist. If a node lacks this service, all are assumed to.
 	FindConsumer(context.Context, *FindConsumerRequest) (*FindConsumerResponse, error)
 	mustEmbedUnimplementedReplyServiceServer()
 }
