@@ -8,6 +8,7 @@ import (
 
 // TestTablesAreMerged has a new store make one table, and then more than Badger lets wait. None stays in the first level.
 func TestTablesAreMerged(t *testing.T) {
+	t.Parallel()
 	s := openAt(t, Options{Dir: t.TempDir(), MemTable: 512 << 10})
 	defer closeStore(t, s)
 	base := uint64(0)

@@ -150,6 +150,8 @@ func (k *killer) merge(q uint64) *block.Op {
 
 // TestKill kills a process that uses a store, several times in a row, and checks after each time that every record that was
 // reported as stored, and not as possibly deleted, is there.
+//
+// It runs alone: until exec, a forked child shares the directory locks of all open stores.
 func TestKill(t *testing.T) {
 	rounds := 4
 	if testing.Short() {

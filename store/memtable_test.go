@@ -16,6 +16,7 @@ import (
 // TestMemtable writes entries of all sizes: Badger must not take another memtable unless the committer has it do so, and that must not be
 // long before the memtable is full.
 func TestMemtable(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []string{"small", "inline", "values", "keys", "one by one"} {
 		t.Run(kind, func(t *testing.T) {
 			s := openAt(t, Options{Dir: t.TempDir(), Sync: SyncOS, MemTable: 512 << 10, tick: time.Hour})

@@ -56,6 +56,7 @@ func compareIDs(a, b blockID) int {
 
 // TestModel compares the store with a map under random ops, while space is reclaimed, and over orderly and disorderly ends.
 func TestModel(t *testing.T) {
+	t.Parallel()
 	quiet := slog.New(slog.NewTextHandler(io.Discard, nil))
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp("", "store-model")

@@ -88,6 +88,7 @@ func TestWrongSizeIsRefused(t *testing.T) {
 
 // TestReplaceMany merges more blocks than fit into one transaction.
 func TestReplaceMany(t *testing.T) {
+	t.Parallel()
 	dir := testdir.New(t)
 	s := openAt(t, Options{Dir: dir, MemTable: 512 << 10})
 	const n = 3000
@@ -116,6 +117,7 @@ func TestReplaceMany(t *testing.T) {
 
 // TestInterruptedMerge opens a store in which a merge was cut off between the new block and the deletion of the old ones.
 func TestInterruptedMerge(t *testing.T) {
+	t.Parallel()
 	dir := testdir.New(t)
 	s := openAt(t, Options{Dir: dir})
 	a, b, c := put(1, 0, 1, 1, 10), put(1, 1, 2, 2, 10), put(1, 3, 1, 1, 10)
@@ -139,6 +141,7 @@ func TestInterruptedMerge(t *testing.T) {
 }
 
 func TestDropQueue(t *testing.T) {
+	t.Parallel()
 	dir := testdir.New(t)
 	s := openAt(t, Options{Dir: dir})
 	const n = 1000

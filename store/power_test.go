@@ -147,6 +147,7 @@ func queueOf(kind int) uint64 { return uint64(10 * (kind + 1)) }
 // TestPowerCut cuts the power at each point at which something becomes durable, in every mode: messages that were synced long before must
 // be there, or what took their place.
 func TestPowerCut(t *testing.T) {
+	t.Parallel()
 	for _, mode := range []SyncMode{SyncAlways, SyncInterval, SyncOS} {
 		t.Run(string(mode), func(t *testing.T) {
 			t.Parallel()
@@ -292,6 +293,7 @@ func (p *platter) check(t *testing.T, when string) {
 // TestPowerCutWhileMoving cuts the power after each step in which live blocks are moved out of files that are mostly garbage, while nobody
 // waits for a sync.
 func TestPowerCutWhileMoving(t *testing.T) {
+	t.Parallel()
 	p := &platter{ends: map[string]int64{}}
 	opt := Options{Dir: t.TempDir(), MinFree: 32 << 20, MaxCommit: 1 << 20, ValueFile: 16 << 20, Slack: 1 << 20, tick: time.Hour,
 		datasync: p.sync}

@@ -28,6 +28,7 @@ func smallDisk(t *testing.T, size int64) string {
 // TestDiskFull fills a small file system until puts are refused, frees space by deleting, and fills it again. Writing to a
 // full file system through a memory map would kill the process.
 func TestDiskFull(t *testing.T) {
+	t.Parallel()
 	disk := smallDisk(t, 160<<20)
 	opt := Options{Dir: filepath.Join(disk, "store"), MinFree: 32 << 20, ValueFile: 16 << 20, Slack: 1 << 20, tick: 50 * time.Millisecond}
 	s := openAt(t, opt)
@@ -59,7 +60,11 @@ func TestDiskFull(t *testing.T) {
 			}
 		}
 	}
-	for round := range 3 {
+	rounds := 3
+	if testing.Short() {
+		rounds = 2
+	}
+	for round := range rounds {
 		fill()
 		if round == 1 {
 			closeStore(t, s)
@@ -115,6 +120,7 @@ func TestDiskFull(t *testing.T) {
 // TestDropOnFullDisk deletes a queue while the disk is full to the brim: its space comes back once there is some room again, and until then the
 // store says what is wrong.
 func TestDropOnFullDisk(t *testing.T) {
+	t.Parallel()
 	disk := smallDisk(t, 160<<20)
 	opt := Options{Dir: filepath.Join(disk, "store"), MinFree: 32 << 20, ValueFile: 16 << 20, Slack: 1 << 20, tick: 20 * time.Millisecond}
 	s := openAt(t, opt)

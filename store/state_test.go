@@ -14,6 +14,7 @@ func state(queue, base uint64, n int) *block.Op {
 }
 
 func TestStates(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := openAt(t, Options{Dir: dir})
 	before := s.live.Load()
@@ -69,6 +70,7 @@ func TestStates(t *testing.T) {
 
 // A damaged state is forgotten, and reported; the others are there.
 func TestDamagedState(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := openAt(t, Options{Dir: dir})
 	must(t, do(t, s, state(1, 1, 30)))

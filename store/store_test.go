@@ -23,11 +23,16 @@ func TestMain(m *testing.M) {
 	if dir := os.Getenv(childEnv); dir != "" {
 		os.Exit(childMain(dir))
 	}
+	testwait.OverlapBy(4) // they wait for the disk and for the janitor
 	flag.Parse()
 	set := false
 	flag.Visit(func(f *flag.Flag) { set = set || f.Name == "rapid.checks" })
 	if !set {
-		_ = flag.Set("rapid.checks", "8") // each opens the store several times
+		checks := "8" // each opens the store several times
+		if testing.Short() {
+			checks = "3"
+		}
+		_ = flag.Set("rapid.checks", checks)
 	}
 	goleak.VerifyTestMain(m)
 }
@@ -115,6 +120,7 @@ func put(queue, base uint64, n, persistent, size int) *block.Op {
 func content(op *block.Op) string { return string(op.Records) + string(op.Tail) }
 
 func TestPutLoadReopen(t *testing.T) {
+	t.Parallel()
 	dir := testdir.New(t)
 	s := openAt(t, Options{Dir: dir})
 	small, mixed, large := put(1, 0, 3, 3, 10), put(1, 3, 70, 35, 200), put(2, 9, 1, 1, 20<<20)
@@ -167,6 +173,7 @@ func TestPutLoadReopen(t *testing.T) {
 
 // TestLiveAfterRestart counts what is stored, and not what earlier runs have spilled, however it is deleted.
 func TestLiveAfterRestart(t *testing.T) {
+	t.Parallel()
 	dir := testdir.New(t)
 	s := openAt(t, Options{Dir: dir})
 	for i := range uint64(20) {
@@ -208,6 +215,7 @@ func TestLoadDeleted(t *testing.T) {
 // TestStartGivenUp opens a log after a crash and closes it before anybody has asked for the queues, as a node does that cannot start: the
 // next one must still know of the crash.
 func TestStartGivenUp(t *testing.T) {
+	t.Parallel()
 	dir := testdir.New(t)
 	s := openAt(t, Options{Dir: dir})
 	must(t, do(t, s, put(1, 0, 3, 3, 10)))
