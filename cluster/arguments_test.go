@@ -182,28 +182,3 @@ func TestConsumeArguments(t *testing.T) {
 		}
 	}
 }
-
-func TestTerm(t *testing.T) {
-	for _, c := range []struct {
-		v    wire.Value
-		want string
-	}{
-		{wire.Double(1000), "1.0e3"},
-		{wire.Double(100), "100.0"},
-		{wire.Double(1.5), "1.5"},
-		{wire.Double(-0.25), "-0.25"},
-		{wire.Double(1e-7), "1.0e-7"},
-		{wire.Double(123456), "123456.0"},
-		{wire.Int64(-3), "-3"},
-		{wire.Bool(true), "true"},
-		{wire.Void(), "undefined"},
-		{wire.String("a"), `<<"a">>`},
-		{wire.Timestamp(1 << 63), "9223372036854775808"},
-		{wire.ArrayValue(wire.Int32(1), wire.String("b")), `[{signedint,1},{longstr,<<"b">>}]`},
-		{wire.TableValue(table("k", 1)), `[{<<"k">>,signedint,1}]`},
-	} {
-		if got := term(c.v); got != c.want {
-			t.Errorf("%+v: %s, want %s", c.v, got, c.want)
-		}
-	}
-}

@@ -146,3 +146,11 @@ func storedArguments(b []byte, r resource) (wire.Table, error) {
 	}
 	return t, nil
 }
+
+// plainTerm is like wire.ErlangTerm, but leaves strings unquoted.
+func plainTerm(v wire.Value) string {
+	if v.Kind == wire.KindString || v.Kind == wire.KindBinary {
+		return v.Str
+	}
+	return wire.ErlangTerm(v)
+}

@@ -114,11 +114,11 @@ func checkXMatch(_ string, arguments wire.Table) error {
 		return nil
 	}
 	if v.Kind != wire.KindString {
-		return wire.Errorf(wire.PreconditionFailed, "Invalid x-match field type %s (value %s); expected longstr", v.Kind, erlangTerm(v))
+		return wire.Errorf(wire.PreconditionFailed, "Invalid x-match field type %s (value %s); expected longstr", v.Kind, wire.ErlangTerm(v))
 	}
 	if _, _, ok := parseXMatch(v.Str); !ok {
 		return wire.Errorf(wire.PreconditionFailed,
-			"Invalid x-match field value %s; expected all, any, all-with-x, or any-with-x", erlangTerm(v))
+			"Invalid x-match field value %s; expected all, any, all-with-x, or any-with-x", wire.ErlangTerm(v))
 	}
 	return nil
 }

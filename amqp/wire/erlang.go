@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"math"
 	"strconv"
 	"strings"
 )
@@ -47,4 +48,56 @@ func appendOctets(b, p []byte) []byte {
 		b = strconv.AppendUint(b, uint64(c), 10)
 	}
 	return append(b, ">>"...)
+}
+
+// ErlangTerm formats v, without its kind, as Erlang's ~p does. RabbitMQ shows argument values this
+// way in reply texts, and applications match on those texts.
+func ErlangTerm(v Value) string {
+	switch v.Kind {
+	case KindBool:
+		return strconv.FormatBool(v.Int != 0)
+	case KindFloat, KindDouble:
+		return erlangFloat(v.Float)
+	case KindDecimal:
+		return "{" + strconv.Itoa(int(v.Scale)) + "," + strconv.FormatInt(v.Int, 10) + "}"
+	case KindTimestamp:
+		return strconv.FormatUint(uint64(v.Int), 10)
+	case KindString, KindBinary:
+		return ErlangBytes([]byte(v.Str))
+	case KindArray:
+		items := make([]string, len(v.Array))
+		for i, e := range v.Array {
+			items[i] = "{" + e.Kind.String() + "," + ErlangTerm(e) + "}"
+		}
+		return "[" + strings.Join(items, ",") + "]"
+	case KindTable:
+		items := make([]string, len(v.Table))
+		for i, f := range v.Table {
+			items[i] = "{" + ErlangBytes([]byte(f.Name)) + "," + f.Value.Kind.String() + "," + ErlangTerm(f.Value) + "}"
+		}
+		return "[" + strings.Join(items, ",") + "]"
+	case KindVoid:
+		return "undefined"
+	}
+	return strconv.FormatInt(v.Int, 10)
+}
+
+// erlangFloat prints the shortest digits that give f back, always with a fraction, in scientific form where that is shorter.
+func erlangFloat(f float64) string {
+	if math.IsNaN(f) || math.IsInf(f, 0) {
+		return strconv.FormatFloat(f, 'g', -1, 64) // Erlang has no such numbers
+	}
+	plain := strconv.FormatFloat(f, 'f', -1, 64)
+	if !strings.Contains(plain, ".") {
+		plain += ".0"
+	}
+	mantissa, exponent, _ := strings.Cut(strconv.FormatFloat(f, 'e', -1, 64), "e")
+	if !strings.Contains(mantissa, ".") {
+		mantissa += ".0"
+	}
+	exp, _ := strconv.Atoi(exponent)
+	if scientific := mantissa + "e" + strconv.Itoa(exp); len(scientific) < len(plain) {
+		return scientific
+	}
+	return plain
 }
