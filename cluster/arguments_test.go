@@ -36,8 +36,8 @@ func TestQueueArguments(t *testing.T) {
 		tooLarge := ""
 		if key == "x-expires" || key == "x-message-ttl" {
 			tooLarge = invalid("{value_too_large,9007199254740992}")
-			check(table(key, maxExpiry), "")
-			check(table(key, maxExpiry+1), invalid("{value_too_large,315360000001}"))
+			check(table(key, 315_360_000_000), "")
+			check(table(key, 315_360_000_000+1), invalid("{value_too_large,315360000001}"))
 		}
 		check(table(key, big), tooLarge)
 	}

@@ -42,27 +42,27 @@ func TestDocumentedArguments(t *testing.T) {
 	}
 	var b strings.Builder
 	b.WriteString("\n| argument | policy key | values | refused, for example |\n| --- | --- | --- | --- |\n")
-	for _, a := range queueArguments {
-		if a.types&(classic|quorum) == 0 || a.inert {
+	for _, a := range policy.QueueArguments {
+		if !a.AcceptedBy(typeQuorum) || a.Inert {
 			continue
 		}
-		v, ok := values[a.key]
+		v, ok := values[a.Name]
 		if !ok {
-			t.Errorf("%s is missing here", a.key)
+			t.Errorf("%s is missing here", a.Name)
 			continue
 		}
-		refused := a.check(v.wrong, wire.Table{{Name: a.key, Value: v.wrong}})
+		refused := a.Check(wire.Table{{Name: a.Name, Value: v.wrong}})
 		if refused == "" {
-			t.Errorf("%s accepts a wrong value", a.key)
+			t.Errorf("%s accepts a wrong value", a.Name)
 		}
 		key := ""
-		if k := policy.KeyOfArgument(a.key); k != a.key {
+		if k := policy.KeyOfArgument(a.Name); k != a.Name {
 			key = "`" + k + "`"
 		}
-		if a.key == argDeadLetter { // whoever declares the queue gets another text, as the exchange is looked at before
+		if a.Name == argDeadLetter { // whoever declares the queue gets another text, as the exchange is looked at before
 			refused = "invalid type 'signedint'"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | `%s` |\n", a.key, key, v.words, refused)
+		fmt.Fprintf(&b, "| `%s` | %s | %s | `%s` |\n", a.Name, key, v.words, refused)
 	}
 	b.WriteString("\n")
 	testdoc.Part(t, "../docs/behaviour.md", "arguments", b.String())

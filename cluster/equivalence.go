@@ -6,6 +6,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 )
 
 // A declare of something that exists must ask for what is there: docs/behaviour.md 3.3 for exchanges, 5.6 for queues. Arguments that
@@ -44,8 +45,8 @@ func checkExchangeEquivalence(x *meta.Exchange, s *ExchangeSpec) error {
 	if err := compareArgument(alternateExchange, r, s.Arguments, current); err != nil {
 		return err
 	}
-	for i := range exchangeArguments {
-		if err := compareArgument(exchangeArguments[i].key, r, s.Arguments, current); err != nil {
+	for _, a := range policy.ExchangeArguments {
+		if err := compareArgument(a.Name, r, s.Arguments, current); err != nil {
 			return err
 		}
 	}
@@ -73,26 +74,19 @@ func checkQueueEquivalence(q *meta.Queue, s *QueueSpec, owner connection) error 
 	}
 	_, named := s.Arguments.Get(argQueueType)
 	named = named || s.Classic // else any type will do: the client may not know which one is the default, or that an operator has chosen one
-	kind := typeNames[q.Type].set
 	received := withQueueType(s.Arguments)
 	current = withQueueType(current)
-	for i := range queueArguments {
-		if a := &queueArguments[i]; a.compared(kind) {
-			if a.key == argQueueType && (!named || declaredType(received) == q.Type || q.Returns() > 0) {
+	for _, a := range policy.QueueArguments {
+		if a.AppliesTo(q.Type) && a.Name != argConsumerTimeout {
+			if a.Name == argQueueType && (!named || declaredType(received) == q.Type || q.Returns() > 0) {
 				continue // the queue may have been declared with another one, and converted, once or back again
 			}
-			if err := compareArgument(a.key, r, received, current); err != nil {
+			if err := compareArgument(a.Name, r, received, current); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
-}
-
-// compared reports whether a declare of an existing queue of this type must repeat the argument.
-func (a *argument) compared(kind queueTypes) bool {
-	classicOnly := a.inert && a.types&classic != 0 // in RabbitMQ; a quorum queue merely accepts it here
-	return a.types&kind != 0 && a.key != argConsumerTimeout && (kind != quorum || !classicOnly)
 }
 
 // withQueueType returns t with its queue type spelt out: none means classic.

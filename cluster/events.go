@@ -14,7 +14,7 @@ func (b *Broker) newEvents() *events.Publisher {
 		Routes:        b.routing.Load,
 		LeadsMetadata: func() bool { return b.cluster.Meta().IsLeader() },
 		Spawn:         b.tasks.Spawn,
-		QueueType:     func(kind string) string { return typeNames[kind].text },
+		QueueType:     rabbitTypeName,
 		LeaderOf:      b.leaders.LeaderOf,
 		Limits:        limitsIn,
 		Logger:        b.log,

@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 )
 
 // checkExchangeType refuses types that do not exist. The admin API maps its code to an invalid
@@ -79,13 +80,8 @@ func (a *Access) checkNewExchange(r resource, s *ExchangeSpec) error {
 	if reserved(s.Name) {
 		return errReserved(r)
 	}
-	for i := range exchangeArguments {
-		x := &exchangeArguments[i]
-		if v, ok := s.Arguments.Get(x.key); ok {
-			if d := x.check(v.ByValue(), s.Arguments); d != "" {
-				return errInvalidArgument(x.key, r, d)
-			}
-		}
+	if err := checkArguments(r, s.Arguments, policy.ExchangeArguments...); err != nil {
+		return err
 	}
 	if err := exchange.Lookup(s.Type).CheckExchange(s.Arguments); err != nil {
 		return err

@@ -23,7 +23,7 @@ func TestDocumentedKeys(t *testing.T) {
 			continue
 		}
 		operator := ""
-		if k.operator {
+		if k.operator() {
 			operator = "yes"
 		}
 		counts := first[k.rule]

@@ -94,7 +94,7 @@ func parseDefinition(p *meta.Policy) (settings []setting, problems []error) {
 	var unknown []string
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		i := keyOf(name)
-		if i < 0 || p.Operator && !keys[i].operator {
+		if i < 0 || p.Operator && !keys[i].operator() {
 			unknown = append(unknown, shorten([]byte(name)))
 			continue
 		}
@@ -171,7 +171,7 @@ func (d *domain) parse(raw json.RawMessage) (v value, ok bool) {
 func keyNames(operator bool) string {
 	var names []string
 	for i := range keys {
-		if !operator || keys[i].operator {
+		if !operator || keys[i].operator() {
 			names = append(names, keys[i].name)
 		}
 	}

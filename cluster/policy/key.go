@@ -1,11 +1,9 @@
 package policy
 
 import (
-	"fmt"
-	"regexp"
+	"cmp"
 	"slices"
 	"strings"
-	"unicode/utf8"
 )
 
 // target is a set of things that policies apply to.
@@ -28,16 +26,11 @@ const (
 	typeStream  = "stream"
 )
 
+// queueTypes maps each queue type to its target.
+var queueTypes = map[string]target{typeClassic: classic, typeQuorum: quorum, typeStream: stream}
+
 // targetOf returns the target for a queue type. A queue without a type is classic.
-func targetOf(queueType string) target {
-	switch queueType {
-	case typeQuorum:
-		return quorum
-	case typeStream:
-		return stream
-	}
-	return classic
-}
+func targetOf(queueType string) target { return cmp.Or(queueTypes[queueType], classic) }
 
 // applyTo are the values of a policy's apply-to.
 var applyTo = map[string]target{
@@ -63,84 +56,78 @@ const (
 	operatorFirst             // operator policy, then argument, then policy
 )
 
-// value is the value of a key: text if the key has text, else number.
-type value struct {
-	number int64
-	text   string
-}
-
-// domain says what values a key can have.
-type domain struct {
-	text  bool
-	check func(v value) bool
-	want  string // what is allowed, in words
-}
-
-// key is something that a policy can set.
+// key is a setting of a queue or exchange that a policy, an argument of the declaration, or both can
+// provide.
 type key struct {
-	name     string
-	argument string // of the declaration that sets the same, empty for none
+	name     string // in policies; empty if only an argument sets it
+	argument string // in declarations; empty if only policies set it
 	targets  target
-	operator bool // operator policies may have it
+	traits   traits
 	rule     rule
 	domain   domain
 }
 
-// Limits of values, the same as for arguments of queue.declare.
+// traits is a set of properties of a key.
+type traits uint8
+
 const (
-	maxExpiry        = 315_360_000_000 // ms, ten years
-	maxStreamSegment = 3_000_000_000   // bytes
-	minFilter        = 16              // bytes
-	maxFilter        = 255             // bytes
-	maxName          = 255             // bytes of an exchange name or routing key
+	forOperators traits = 1 << iota // operator policies may set it
+	inert                           // accepted and stored for compatibility, but without effect
 )
 
-var (
-	milliseconds = integer(0, maxExpiry, "milliseconds")
-	amount       = integer(0, noBound, "")
-	positive     = integer(1, noBound, "")
-	name         = domain{true, func(v value) bool { return len(v.text) <= maxName && utf8.ValidString(v.text) },
-		fmt.Sprintf("a string of at most %d bytes", maxName)}
-	upstream = domain{true, func(v value) bool { return v.text != "" }, "a string that is not empty"}
-)
-
-// keys are all keys by name (docs/behaviour.md 14.3 to 14.5). Operator policies may have those marked true.
-//
-// delivery-limit applies to classic queues, too, but they have none unless it is set.
-// queue-mode, queue-version and max-in-memory-* have no effect.
-var keys = []key{
-	{"alternate-exchange", "alternate-exchange", exchange, false, argumentFirst, name},
-	{"consumer-disconnected-timeout", "x-consumer-disconnected-timeout", quorum, false, minimum, amount},
-	{"consumer-timeout", "x-consumer-timeout", classic | quorum, false, minimum, amount},
-	{"dead-letter-exchange", "x-dead-letter-exchange", classic | quorum, false, argumentFirst, name},
-	{"dead-letter-routing-key", "x-dead-letter-routing-key", classic | quorum, false, argumentFirst, name},
-	{"dead-letter-strategy", "x-dead-letter-strategy", quorum, false, argumentFirst, oneOf(strategyNames[:]...)},
-	{"delayed-retry-max", "x-delayed-retry-max", classic | quorum, false, minimum, positive},
-	{"delayed-retry-min", "x-delayed-retry-min", classic | quorum, false, minimum, positive},
-	{"delayed-retry-type", "x-delayed-retry-type", classic | quorum, false, policyFirst, oneOf("disabled", "all", "failed", "returned")},
-	{"delivery-limit", "x-delivery-limit", classic | quorum, true, limit, integer(None, noBound, "where -1 is no limit")},
-	{"expires", "x-expires", classic | quorum, true, minimum, integer(1, maxExpiry, "milliseconds")},
-	{"federation-upstream", "", classic | quorum | exchange, false, policyFirst, upstream},
-	{"federation-upstream-pattern", "", classic | quorum | exchange, false, policyFirst, domain{true, isPattern, "a regular expression of RE2"}},
-	{"federation-upstream-set", "", classic | quorum | exchange, false, policyFirst, upstream},
-	{"initial-cluster-size", "x-initial-cluster-size", stream, false, argumentFirst, positive},
-	{"max-age", "x-max-age", stream, false, policyFirst, domain{true, isAge, "a number above 0 and a unit of Y, M, D, h, m or s"}},
-	{"max-in-memory-bytes", "x-max-in-memory-bytes", quorum, true, minimum, amount},
-	{"max-in-memory-length", "x-max-in-memory-length", quorum, true, minimum, amount},
-	{"max-length", "x-max-length", classic | quorum, true, minimum, amount},
-	{"max-length-bytes", "x-max-length-bytes", queues, true, minimum, amount},
-	{"message-ttl", "x-message-ttl", classic | quorum, true, minimum, milliseconds},
-	{"overflow", "x-overflow", classic | quorum, true, operatorFirst, oneOf(overflowNames[:]...)},
-	{"queue-leader-locator", "x-queue-leader-locator", queues, false, argumentFirst,
-		oneOf("client-local", "balanced", "random", "least-leaders", "min-masters")},
-	{"queue-mode", "x-queue-mode", classic, false, argumentFirst, oneOf("default", "lazy")},
-	{"queue-type", "", classic | quorum | exchange, true, operatorFirst, oneOf(typeClassic, typeQuorum)},
-	{"queue-version", "x-queue-version", classic, true, operatorFirst, integer(1, 2, "")},
-	{"stream-filter-size-bytes", "x-stream-filter-size-bytes", stream, false, policyFirst, integer(minFilter, maxFilter, "bytes")},
-	{"stream-max-segment-size-bytes", "x-stream-max-segment-size-bytes", stream, false, policyFirst,
-		integer(0, maxStreamSegment, "bytes")},
-	{"target-group-size", "x-quorum-target-group-size", quorum | exchange, true, minimum, positive},
+// known lists every setting (docs/behaviour.md 5.12, 14.3 to 14.5), in the order in which RabbitMQ
+// checks and compares arguments. Unlike in RabbitMQ, classic queues accept a delivery limit.
+var known = []key{
+	{"expires", "x-expires", classic | quorum, forOperators, minimum, lifetime},
+	{"message-ttl", "x-message-ttl", classic | quorum, forOperators, minimum, milliseconds},
+	{"dead-letter-exchange", "x-dead-letter-exchange", classic | quorum, 0, argumentFirst, name},
+	{"dead-letter-routing-key", "x-dead-letter-routing-key", classic | quorum, 0, argumentFirst, name},
+	{"dead-letter-strategy", "x-dead-letter-strategy", quorum, 0, argumentFirst, strategy},
+	{"max-length", "x-max-length", classic | quorum, forOperators, minimum, amount},
+	{"max-length-bytes", "x-max-length-bytes", queues, forOperators, minimum, amount},
+	{"max-in-memory-length", "x-max-in-memory-length", quorum, forOperators | inert, minimum, amount},
+	{"max-in-memory-bytes", "x-max-in-memory-bytes", quorum, forOperators | inert, minimum, amount},
+	{"", "x-max-priority", classic | quorum, 0, argumentFirst, priorities},
+	{"overflow", "x-overflow", classic | quorum, forOperators, operatorFirst, overflow},
+	{"queue-mode", "x-queue-mode", classic, inert, argumentFirst, queueMode},
+	{"queue-version", "x-queue-version", classic, forOperators | inert, operatorFirst, queueVersion},
+	{"", "x-single-active-consumer", classic | quorum, 0, argumentFirst, boolean},
+	{"", "x-queue-type", queues, 0, argumentFirst, anyQueueType},
+	{"delivery-limit", "x-delivery-limit", classic | quorum, forOperators, limit, deliveryLimit},
+	{"consumer-timeout", "x-consumer-timeout", classic | quorum, 0, minimum, amount},
+	{"consumer-disconnected-timeout", "x-consumer-disconnected-timeout", quorum, inert, minimum, amount},
+	{"delayed-retry-type", "x-delayed-retry-type", classic | quorum, 0, policyFirst, retryType},
+	{"delayed-retry-min", "x-delayed-retry-min", classic | quorum, 0, minimum, positive},
+	{"delayed-retry-max", "x-delayed-retry-max", classic | quorum, 0, minimum, positive},
+	{"", "x-quorum-initial-group-size", quorum, 0, argumentFirst, positive},
+	{"target-group-size", "x-quorum-target-group-size", quorum | exchange, forOperators, minimum, positive},
+	{"", "x-member-placement-tag", quorum, inert, argumentFirst, notEmpty},
+	{"max-age", "x-max-age", stream, 0, policyFirst, age},
+	{"stream-max-segment-size-bytes", "x-stream-max-segment-size-bytes", stream, 0, policyFirst, segmentSize},
+	{"stream-filter-size-bytes", "x-stream-filter-size-bytes", stream, 0, policyFirst, filterSize},
+	{"initial-cluster-size", "x-initial-cluster-size", stream, 0, argumentFirst, positive},
+	{"queue-leader-locator", "x-queue-leader-locator", queues, 0, argumentFirst, locator},
+	{"", "x-queue-master-locator", classic, inert, argumentFirst, locator},
+	{"", "x-message-deduplication", classic | quorum | exchange, 0, argumentFirst, boolean},
+	{"", "x-cache-size", classic | quorum | exchange, 0, argumentFirst, cacheSize},
+	{"", "x-cache-ttl", classic | quorum | exchange, 0, argumentFirst, lifetime},
+	{"", "x-deduplication-header", classic | quorum | exchange, 0, argumentFirst, notEmpty},
+	{"alternate-exchange", "alternate-exchange", exchange, 0, argumentFirst, name},
+	{"federation-upstream", "", classic | quorum | exchange, 0, policyFirst, notEmpty},
+	{"federation-upstream-pattern", "", classic | quorum | exchange, 0, policyFirst, expression},
+	{"federation-upstream-set", "", classic | quorum | exchange, 0, policyFirst, notEmpty},
+	{"queue-type", "", classic | quorum | exchange, forOperators, operatorFirst, oneOf("", typeClassic, typeQuorum)},
 }
+
+// keys are the settings that policies can provide, sorted by name.
+var keys = func() []key {
+	list := slices.DeleteFunc(slices.Clone(known), func(k key) bool { return k.name == "" })
+	slices.SortFunc(list, func(a, b key) int { return strings.Compare(a.name, b.name) })
+	return list
+}()
+
+// operator reports whether operator policies may set k.
+func (k *key) operator() bool { return k.traits&forOperators != 0 }
 
 // keyCount is an upper bound for len(keys), so that a table by key needs no allocation.
 const keyCount = 32
@@ -176,37 +163,6 @@ var doNotHave = map[target]string{
 	stream:   "streams do not have this key",
 	exchange: "exchanges do not have this key",
 }
-
-// noBound as the upper bound of a number means none.
-const noBound = -1
-
-// integer makes the domain of the integers from low to high.
-func integer(low, high int64, remark string) domain {
-	want := fmt.Sprintf("an integer from %d to %d", low, high)
-	if high == noBound {
-		want = fmt.Sprintf("an integer of %d or more", low)
-	}
-	if remark != "" {
-		want += ", " + remark
-	}
-	return domain{false, func(v value) bool { return v.number >= low && (high == noBound || v.number <= high) }, want}
-}
-
-// oneOf makes the domain of some words.
-func oneOf(words ...string) domain {
-	last := len(words) - 1
-	return domain{true, func(v value) bool { return slices.Contains(words, v.text) },
-		strings.Join(words[:last], ", ") + " or " + words[last]}
-}
-
-func isPattern(v value) bool {
-	_, err := regexp.Compile(v.text)
-	return err == nil
-}
-
-var age = regexp.MustCompile(`^0*[1-9][0-9]*[YMDhms]$`)
-
-func isAge(v value) bool { return age.MatchString(v.text) }
 
 // KeyOfArgument returns the key that sets the same as an argument of a declaration, and the argument itself if there is none.
 func KeyOfArgument(argument string) string {

@@ -8,9 +8,10 @@ import (
 	"strings"
 	"testing"
 
+	"go.uber.org/goleak"
+
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"go.uber.org/goleak"
 )
 
 // The clock of patterns that backtrack goes on for a second after the last one.
@@ -48,7 +49,7 @@ func TestKeys(t *testing.T) {
 	}
 	var mine []string
 	for _, k := range keys {
-		if k.operator {
+		if k.operator() {
 			mine = append(mine, k.name)
 		}
 	}
@@ -106,7 +107,7 @@ func TestValues(t *testing.T) {
 					t.Errorf("%s: %v", v, err)
 				}
 				p.Operator = true
-				if err, allowed := Validate(p), keys[keyOf(c.key)].operator; (err == nil) != allowed {
+				if err, allowed := Validate(p), keys[keyOf(c.key)].operator(); (err == nil) != allowed {
 					t.Errorf("%s in an operator policy: error %v, want it allowed: %v", v, err, allowed)
 				}
 			}

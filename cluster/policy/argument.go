@@ -1,0 +1,77 @@
+package policy
+
+import (
+	"slices"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+)
+
+// ArgumentRule describes an argument that the broker validates. Arguments without a rule are accepted
+// with any value.
+type ArgumentRule struct {
+	Name string
+	// Inert means that the argument is stored and compared on a redeclare, but has no effect.
+	Inert bool
+
+	targets target
+	domain  domain
+}
+
+var (
+	// QueueArguments are the rules for queue.declare, in the order in which RabbitMQ applies them.
+	QueueArguments = argumentRules(func(k key) bool { return k.targets&queues != 0 })
+	// ExchangeArguments are the rules for the deduplication arguments of exchange.declare.
+	ExchangeArguments = argumentRules(func(k key) bool { return k.targets&exchange != 0 && k.name == "" })
+	// ConsumeArguments are the rules for basic.consume.
+	ConsumeArguments = []ArgumentRule{{Name: "x-priority"}, {Name: "x-consumer-timeout", domain: amount}}
+)
+
+func argumentRules(match func(key) bool) (rules []ArgumentRule) {
+	for _, k := range known {
+		if k.argument != "" && match(k) {
+			rules = append(rules, ArgumentRule{k.argument, k.traits&inert != 0, k.targets, k.domain})
+		}
+	}
+	return rules
+}
+
+// QueueArgument returns the rule for the named argument of queue.declare, or nil.
+func QueueArgument(name string) *ArgumentRule {
+	if i := slices.IndexFunc(QueueArguments, func(a ArgumentRule) bool { return a.Name == name }); i >= 0 {
+		return &QueueArguments[i]
+	}
+	return nil
+}
+
+// AppliesTo reports whether queues of the given type have this setting.
+func (a *ArgumentRule) AppliesTo(queueType string) bool { return a.targets&queueTypes[queueType] != 0 }
+
+// AcceptedBy reports whether a queue of the given type may be declared with the argument. Quorum
+// queues tolerate those of classic queues, so that clients work whichever type is the default.
+func (a *ArgumentRule) AcceptedBy(queueType string) bool {
+	return a.AppliesTo(queueType) || queueType == typeQuorum && a.AppliesTo(typeClassic)
+}
+
+// Check validates the argument in args. It returns "" if the argument is missing or valid, and
+// otherwise the end of RabbitMQ's reply text.
+func (a *ArgumentRule) Check(args wire.Table) string {
+	given, ok := args.Get(a.Name)
+	if !ok {
+		return ""
+	}
+	given = given.ByValue()
+	d, v := &a.domain, value{given.Int, given.Str}
+	switch {
+	case d.text && given.Kind != wire.KindString, d.boolean && given.Kind != wire.KindBool:
+		return "{unacceptable_type," + given.Kind.String() + "}"
+	case !d.text && !d.boolean && !given.IsInteger():
+		return `"expected integer, got ` + given.Kind.String() + `"`
+	case d.refusal != nil && !d.check(v):
+		return d.refusal(v)
+	case a.Name == "x-dead-letter-routing-key":
+		if _, ok := args.Get("x-dead-letter-exchange"); !ok {
+			return "routing_key_but_no_dlx_defined"
+		}
+	}
+	return ""
+}

@@ -1,0 +1,118 @@
+package policy
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/brokerd/brokerd/amqp/dedup"
+)
+
+// value is the value of a key. The key's domain says which field is used.
+type value struct {
+	number int64
+	text   string
+}
+
+// domain is the set of values that a key accepts. They are integers unless text or boolean is set.
+type domain struct {
+	text, boolean bool
+	check         func(value) bool // nil if only the type is checked
+	want          string           // describes the valid values in errors about policies
+	// refusal returns the end of RabbitMQ's reply text, an Erlang term, for an argument that fails
+	// check. If it is nil, a declaration may have any value of the right type.
+	refusal func(value) string
+}
+
+const (
+	maxExpiry = 315_360_000_000 // ms, ten years
+	maxName   = 255             // bytes of an exchange name or routing key
+	noBound   = -1              // as an upper bound: none
+)
+
+var (
+	amount        = integer(0, noBound, "", "")
+	positive      = integer(1, noBound, "", "")
+	deliveryLimit = integer(None, noBound, "where -1 is no limit", "")
+	milliseconds  = integer(0, maxExpiry, "milliseconds", "value_too_large")
+	lifetime      = integer(1, maxExpiry, "milliseconds", "value_too_large")
+	priorities    = integer(0, maxPriority, "", "max_value_exceeded")
+	cacheSize     = integer(1, dedup.MaxSize, "", "max_value_exceeded")
+	segmentSize   = integer(0, 3_000_000_000, "bytes", "max_value_exceeded")
+	filterSize    = integer(16, 255, "bytes", "filter_size_out_of_range")
+	queueVersion  = unsupported("queue version", integer(1, 2, "", ""))
+
+	strategy     = oneOf("invalid_dlx_strategy", strategyNames[:]...)
+	overflow     = oneOf("invalid_overflow", overflowNames[:]...)
+	retryType    = oneOf("invalid_delayed_retry_type", "disabled", "all", "failed", "returned")
+	locator      = oneOf("invalid_queue_locator_arg", "client-local", "balanced", "random", "least-leaders", "min-masters")
+	queueMode    = unsupported("queue mode", oneOf("", "default", "lazy"))
+	anyQueueType = unsupported("queue type", oneOf("", typeClassic, typeQuorum, typeStream))
+
+	boolean    = domain{boolean: true}
+	name       = domain{text: true, check: isName, want: fmt.Sprintf("a string of at most %d bytes", maxName)}
+	expression = domain{text: true, check: isPattern, want: "a regular expression of RE2"}
+	notEmpty   = textual("a string that is not empty", "empty_value", func(s string) bool { return s != "" })
+	age        = textual("a number above 0 and a unit of Y, M, D, h, m or s", "invalid_max_age",
+		regexp.MustCompile(`^0*[1-9][0-9]*[YMDhms]$`).MatchString)
+)
+
+// integer returns the domain of the integers from low to high. outOfRange is RabbitMQ's word for a
+// value outside it; negative numbers and zero have their own words.
+func integer(low, high int64, remark, outOfRange string) domain {
+	d := domain{want: fmt.Sprintf("an integer from %d to %d", low, high)}
+	if high == noBound {
+		d.want = fmt.Sprintf("an integer of %d or more", low)
+	}
+	if remark != "" {
+		d.want += ", " + remark
+	}
+	d.check = func(v value) bool { return v.number >= low && (high == noBound || v.number <= high) }
+	d.refusal = func(v value) string {
+		why := outOfRange
+		if v.number < 0 {
+			why = "value_negative"
+		} else if v.number == 0 && low == 1 {
+			why = "value_zero"
+		}
+		return fmt.Sprintf("{%s,%d}", why, v.number)
+	}
+	return d
+}
+
+// textual returns the domain of the strings that valid accepts.
+func textual(want, refusal string, valid func(string) bool) domain {
+	return domain{
+		text:    true,
+		want:    want,
+		check:   func(v value) bool { return valid(v.text) },
+		refusal: func(value) string { return refusal },
+	}
+}
+
+// oneOf returns the domain of the given words.
+func oneOf(refusal string, words ...string) domain {
+	last := len(words) - 1
+	want := strings.Join(words[:last], ", ") + " or " + words[last]
+	return textual(want, refusal, func(s string) bool { return slices.Contains(words, s) })
+}
+
+// unsupported returns d with a refusal that quotes the value.
+func unsupported(what string, d domain) domain {
+	d.refusal = func(v value) string {
+		if d.text {
+			return fmt.Sprintf(`"unsupported %s '%s'"`, what, strings.ReplaceAll(v.text, `"`, `\"`))
+		}
+		return fmt.Sprintf(`"unsupported %s '%d'"`, what, v.number)
+	}
+	return d
+}
+
+func isName(v value) bool { return len(v.text) <= maxName && utf8.ValidString(v.text) }
+
+func isPattern(v value) bool {
+	_, err := regexp.Compile(v.text)
+	return err == nil
+}
