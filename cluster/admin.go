@@ -110,7 +110,7 @@ func (b *Broker) DeleteUser(ctx context.Context, name string) error {
 }
 
 func (b *Broker) clearUserLimits(ctx context.Context, user string) error {
-	return b.setLimits(ctx, limitsParameter(userLimitsComponent, user), nil)
+	return b.setLimits(ctx, limitsParameter(UserLimitsComponent, user), nil)
 }
 
 // SetPermission sets the expressions of a user in a vhost. Like all permissions it counts at once, on open connections too.

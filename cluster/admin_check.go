@@ -91,7 +91,7 @@ func CheckParameter(p *meta.Parameter) error {
 	if !json.Valid(p.Value) {
 		return argumentError("parameter", "value", redact.Passwords(string(p.Value)), "JSON")
 	}
-	if p.Component != vhostLimitsComponent {
+	if p.Component != VHostLimitsComponent {
 		return nil
 	}
 	l, err := ParseLimits(p.Value)
@@ -106,10 +106,10 @@ func errLimits(p *meta.Parameter) error {
 }
 
 // CheckVHostLimits refuses limits that vhosts do not have.
-func CheckVHostLimits(l Limits) error { return checkLimits(vhostLimitsComponent, l) }
+func CheckVHostLimits(l Limits) error { return checkLimits(VHostLimitsComponent, l) }
 
 // CheckUserLimits refuses limits that users do not have.
-func CheckUserLimits(l Limits) error { return checkLimits(userLimitsComponent, l) }
+func CheckUserLimits(l Limits) error { return checkLimits(UserLimitsComponent, l) }
 
 // checkResourceName refuses names that the broker would change or could not hold.
 func checkResourceName(r resource) error {

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"maps"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 )
@@ -12,41 +11,23 @@ import (
 // nothing that is there is closed or deleted. MaxConnections counts the connections of each node.
 func (b *Broker) SetVHostLimits(ctx context.Context, vhost string, l Limits) error {
 	defer b.admin.lock(vhost)()
-	return b.replaceVHostLimits(ctx, vhost, l)
-}
-
-// SetVHostLimit sets one limit of a vhost and leaves the others; a negative one is none.
-func (b *Broker) SetVHostLimit(ctx context.Context, vhost string, k Limit, n int64) error {
-	defer b.admin.lock(vhost)()
-	return b.replaceVHostLimits(ctx, vhost, with(b.VHostLimits(vhost), k, n))
+	if err := b.checkVHostLimits(vhost, l); err != nil {
+		return err
+	}
+	return b.setLimits(ctx, limitsParameter(VHostLimitsComponent, vhost), l.encode())
 }
 
 // SetUserLimits replaces all limits of a user: MaxConnections and MaxChannels, none if l is empty. They count as those of vhosts
 // do.
 func (b *Broker) SetUserLimits(ctx context.Context, user string, l Limits) error {
 	defer b.admin.lock(user)()
-	return b.replaceUserLimits(ctx, user, l)
-}
-
-// SetUserLimit sets one limit of a user and leaves the others; a negative one is none.
-func (b *Broker) SetUserLimit(ctx context.Context, user string, k Limit, n int64) error {
-	defer b.admin.lock(user)()
-	return b.replaceUserLimits(ctx, user, with(b.UserLimits(user), k, n))
-}
-
-// with returns a copy of l with one limit changed.
-func with(l Limits, k Limit, n int64) Limits {
-	next := make(Limits, len(l)+1)
-	maps.Copy(next, l)
-	next[k] = n
-	return next
-}
-
-func (b *Broker) replaceVHostLimits(ctx context.Context, vhost string, l Limits) error {
-	if err := b.checkVHostLimits(vhost, l); err != nil {
+	if err := CheckUserLimits(l); err != nil {
 		return err
 	}
-	return b.setLimits(ctx, limitsParameter(vhostLimitsComponent, vhost), l.encode())
+	if b.State().User(user) == nil {
+		return &meta.NameError{Err: meta.ErrNoUser, Name: user}
+	}
+	return b.setLimits(ctx, limitsParameter(UserLimitsComponent, user), l.encode())
 }
 
 func (b *Broker) checkVHostLimits(vhost string, l Limits) error {
@@ -57,16 +38,6 @@ func (b *Broker) checkVHostLimits(vhost string, l Limits) error {
 		return &meta.NameError{Err: meta.ErrNoVHost, Name: vhost}
 	}
 	return nil
-}
-
-func (b *Broker) replaceUserLimits(ctx context.Context, user string, l Limits) error {
-	if err := CheckUserLimits(l); err != nil {
-		return err
-	}
-	if b.State().User(user) == nil {
-		return &meta.NameError{Err: meta.ErrNoUser, Name: user}
-	}
-	return b.setLimits(ctx, limitsParameter(userLimitsComponent, user), l.encode())
 }
 
 // setLimits stores the value of p, or deletes p if that is nil. The caller has locked the name.
@@ -91,7 +62,7 @@ func (b *Broker) PutParameter(ctx context.Context, p meta.Parameter) (created bo
 	if err := CheckParameter(&p); err != nil {
 		return false, err
 	}
-	if p.Component == vhostLimitsComponent {
+	if p.Component == VHostLimitsComponent {
 		return b.putVHostLimits(ctx, &p)
 	}
 	r, err := b.cluster.Propose(ctx, meta.PutParameter{Parameter: p})

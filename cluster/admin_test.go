@@ -117,10 +117,10 @@ func TestArguments(t *testing.T) {
 			`vhost-limits: limit: got "max-x", want one of max-connections, max-queues`},
 		{"no number", putParameter(meta.Parameter{VHost: "/", Component: "vhost-limits", Name: "limits", Value: []byte(`{"max-queues": "1"}`)}),
 			`parameter: value: got "{\"max-queues\": \"1\"}", want a JSON object of integers`},
-		{"user limit", n.SetUserLimit(ctx, "u", MaxQueues, 1),
+		{"user limit", n.SetUserLimits(ctx, "u", Limits{MaxQueues: 1}),
 			`user-limits: limit: got "max-queues", want one of max-connections, max-channels`},
-		{"limit of nobody", n.SetUserLimit(ctx, "nobody", MaxChannels, 1), `no such user: "nobody"`},
-		{"limit of nowhere", n.SetVHostLimit(ctx, "nowhere", MaxQueues, 1), `no such vhost: "nowhere"`},
+		{"limit of nobody", n.SetUserLimits(ctx, "nobody", Limits{MaxChannels: 1}), `no such user: "nobody"`},
+		{"limit of nowhere", n.SetVHostLimits(ctx, "nowhere", Limits{MaxQueues: 1}), `no such vhost: "nowhere"`},
 	} {
 		got := ""
 		if c.err != nil {
@@ -150,7 +150,7 @@ func TestDeleteVHostEndsConnections(t *testing.T) {
 	other := n.connect()
 	_, err = a.DeclareQueue(QueueSpec{Name: "q", Durable: true})
 	must(t, err)
-	must(t, n.SetVHostLimit(t.Context(), "v", MaxQueues, 7))
+	must(t, n.SetVHostLimits(t.Context(), "v", Limits{MaxQueues: 7}))
 	must(t, n.DeleteVHost(t.Context(), "v"))
 	if !slices.Equal(n.closing, []string{"vhost 'v' is deleted"}) {
 		t.Errorf("connections closed for %q", n.closing)
@@ -182,7 +182,7 @@ func TestDeleteVHostEndsConnections(t *testing.T) {
 func TestDeleteUserEndsConnections(t *testing.T) {
 	n := startNode(t)
 	n.addUser("u")
-	must(t, n.SetUserLimit(t.Context(), "u", MaxChannels, 3))
+	must(t, n.SetUserLimits(t.Context(), "u", Limits{MaxChannels: 3}))
 	a := n.connectAs("u")
 	must(t, n.DeleteUser(t.Context(), "u"))
 	if !slices.Equal(n.closing, []string{"user 'u' is deleted"}) {

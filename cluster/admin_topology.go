@@ -66,15 +66,6 @@ func (b *Broker) DeleteQueue(ctx context.Context, vhost, name string, ifUnused, 
 	return a.DeleteQueue(name, ifUnused, ifEmpty)
 }
 
-// PurgeQueue removes the ready messages of a queue and returns their number.
-func (b *Broker) PurgeQueue(ctx context.Context, vhost, name string) (messages int, err error) {
-	a, err := b.Act(ctx, nil, vhost)
-	if err != nil {
-		return 0, err
-	}
-	return a.PurgeQueue(name)
-}
-
 // Bind makes a binding; one that is there is no error.
 func (b *Broker) Bind(ctx context.Context, binding meta.Binding) (created bool, err error) {
 	a, err := b.Act(ctx, nil, binding.VHost)

@@ -50,7 +50,12 @@ func TestAdministratorTopology(t *testing.T) {
 			"406 PRECONDITION_FAILED - exchange 'x' in vhost 'v' in use"},
 		{"unbind", func() (bool, error) { return n.Unbind(ctx, b) }, true, ""},
 		{"unbind again", func() (bool, error) { return n.Unbind(ctx, b) }, false, ""},
-		{"purge", func() (bool, error) { _, err := n.PurgeQueue(ctx, "v", "q"); return false, err }, false, ""},
+		{"purge", func() (bool, error) {
+			a, err := n.Act(ctx, nil, "v")
+			must(t, err)
+			_, err = a.PurgeQueue("q")
+			return false, err
+		}, false, ""},
 		{"delete exchange", func() (bool, error) { return false, n.DeleteExchange(ctx, "v", "x", false) }, false, ""},
 		{"delete no exchange", func() (bool, error) { return false, n.DeleteExchange(ctx, "v", "x", false) }, false, `no such exchange: "x" in vhost "v"`},
 		{"delete queue", func() (bool, error) { _, err := n.DeleteQueue(ctx, "v", "q", true, true); return false, err }, false, ""},

@@ -113,11 +113,11 @@ func checkParameter(p *meta.Parameter) error {
 	switch p.Component {
 	case "policy", "operator_policy":
 		return argumentError("parameter", "component", p.Component, "a policy to be set as a policy")
-	case userLimitsComponent:
+	case UserLimitsComponent:
 		return argumentError("parameter", "component", p.Component, "the limits of a user to be set as such")
-	case vhostLimitsComponent:
-		if p.Name != vhostLimitsName {
-			return argumentError("parameter", "name", p.Name, vhostLimitsName)
+	case VHostLimitsComponent:
+		if p.Name != VHostLimitsName {
+			return argumentError("parameter", "name", p.Name, VHostLimitsName)
 		}
 	}
 	return nil

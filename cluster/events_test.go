@@ -142,7 +142,7 @@ func TestEvents(t *testing.T) {
 	l.expect("policy.set", "name", "p", "pattern", "^q", "definition", `{"max-length":1}`)
 	must(t, n.DeletePolicy(ctx, "v", "p", false))
 	l.expect("policy.cleared", "name", "p", "user_who_performed_action", "op")
-	must(t, n.SetVHostLimit(ctx, "v", MaxQueues, 5))
+	must(t, n.SetVHostLimits(ctx, "v", Limits{MaxQueues: 5}))
 	l.expect("vhost.limits.set", "name", "v", "max-queues", wire.Int64(5))
 	must(t, n.SetUserLimits(ctx, "u", Limits{MaxChannels: 6}))
 	l.expect("user.limits.set", "name", "u", "max-channels", wire.Int64(6))

@@ -33,31 +33,24 @@ func (l Limits) reached(k Limit, n int) (limit int64, reached bool) {
 	return limit, ok && limit >= 0 && int64(n) >= limit
 }
 
-// Limits are runtime parameters. Those of a vhost stand where RabbitMQ's definitions have them; those of a user have the user's
-// name among the global ones.
+// Limits are stored as runtime parameters. A vhost's limits are where RabbitMQ's definitions have
+// them. A user's limits are a global parameter named after the user.
 const (
-	vhostLimitsComponent = "vhost-limits"
-	vhostLimitsName      = "limits"
-	userLimitsComponent  = "user-limits"
-)
-
-// Components of the parameters that hold limits, for those who list the parameters of a State.
-const (
-	VHostLimitsComponent = vhostLimitsComponent // in the vhost, by the name VHostLimitsName
-	VHostLimitsName      = vhostLimitsName
-	UserLimitsComponent  = userLimitsComponent // global, by the name of the user
+	VHostLimitsComponent = "vhost-limits"
+	VHostLimitsName      = "limits"
+	UserLimitsComponent  = "user-limits"
 )
 
 // limitsOf are the limits that a component may have.
 var limitsOf = map[string][]Limit{
-	vhostLimitsComponent: {MaxConnections, MaxQueues},
-	userLimitsComponent:  {MaxConnections, MaxChannels},
+	VHostLimitsComponent: {MaxConnections, MaxQueues},
+	UserLimitsComponent:  {MaxConnections, MaxChannels},
 }
 
 // limitsParameter returns where the limits of a vhost or user are stored, without their value.
 func limitsParameter(component, of string) meta.Parameter {
-	if component == vhostLimitsComponent {
-		return meta.Parameter{VHost: of, Component: component, Name: vhostLimitsName}
+	if component == VHostLimitsComponent {
+		return meta.Parameter{VHost: of, Component: component, Name: VHostLimitsName}
 	}
 	return meta.Parameter{Component: component, Name: of}
 }
@@ -65,9 +58,9 @@ func limitsParameter(component, of string) meta.Parameter {
 // limited returns what the limits in p are for, and true, if there are limits in p.
 func limited(p *meta.Parameter) (of string, ok bool) {
 	switch {
-	case p.Component == vhostLimitsComponent && p.Name == vhostLimitsName && p.VHost != "":
+	case p.Component == VHostLimitsComponent && p.Name == VHostLimitsName && p.VHost != "":
 		return p.VHost, true
-	case p.Component == userLimitsComponent && p.VHost == "":
+	case p.Component == UserLimitsComponent && p.VHost == "":
 		return p.Name, true
 	}
 	return "", false
@@ -151,10 +144,10 @@ func (l Limits) json() []byte {
 
 // VHostLimits returns the limits of a vhost.
 func (b *Broker) VHostLimits(vhost string) Limits {
-	return storedLimits(b.State().Parameter(vhost, vhostLimitsComponent, vhostLimitsName))
+	return storedLimits(b.State().Parameter(vhost, VHostLimitsComponent, VHostLimitsName))
 }
 
 // UserLimits returns the limits of a user.
 func (b *Broker) UserLimits(user string) Limits {
-	return storedLimits(b.State().Parameter("", userLimitsComponent, user))
+	return storedLimits(b.State().Parameter("", UserLimitsComponent, user))
 }

@@ -17,7 +17,7 @@ func TestConnectionLimits(t *testing.T) {
 	n.addUser("w")
 	n.propose(meta.PutUser{User: meta.User{Name: "x"}}) // without permission
 	must(t, n.SetVHostLimits(ctx, "/", Limits{MaxConnections: 2, MaxQueues: -1}))
-	must(t, n.SetUserLimit(ctx, "u", MaxConnections, 1))
+	must(t, n.SetUserLimits(ctx, "u", Limits{MaxConnections: 1}))
 	open := func(user, vhost, text string) *Access {
 		t.Helper()
 		n.conns++
@@ -39,12 +39,12 @@ func TestConnectionLimits(t *testing.T) {
 	a.Close()
 	open("x", "/", "NOT_ALLOWED - access to vhost '/' refused for user 'x'")
 	a = open("u", "/", "")
-	must(t, n.SetUserLimit(ctx, "u", MaxConnections, -1))
-	must(t, n.SetVHostLimit(ctx, "/", MaxConnections, 0))
+	must(t, n.SetUserLimits(ctx, "u", Limits{MaxConnections: -1}))
+	must(t, n.SetVHostLimits(ctx, "/", Limits{MaxConnections: 0}))
 	open("w", "/", ofVHost("w", 0))
 	must(t, n.SetVHostLimits(ctx, "/", nil))
 	c := open("u", "/", "")
-	if got := n.UserUsage("u"); got != (Usage{Connections: 2}) {
+	if got := look(n.usage.users, "u").usage(); got != (Usage{Connections: 2}) {
 		t.Errorf("usage: %+v", got)
 	}
 	for _, x := range []*Access{a, b, c} {
@@ -62,7 +62,7 @@ func TestChannelLimit(t *testing.T) {
 	must(t, a.OpenChannel())
 	must(t, a.OpenChannel())
 	const text = "NOT_ALLOWED - number of channels opened for user 'u' has reached the maximum allowed user limit of %d"
-	must(t, n.SetUserLimit(t.Context(), "u", MaxChannels, 2)) // counts at once on open connections
+	must(t, n.SetUserLimits(t.Context(), "u", Limits{MaxChannels: 2})) // counts at once on open connections
 	want(t, b.OpenChannel(), fmt.Sprintf(text, 2))
 	a.CloseChannel()
 	want(t, b.OpenChannel(), "")
@@ -72,7 +72,7 @@ func TestChannelLimit(t *testing.T) {
 	want(t, b.OpenChannel(), fmt.Sprintf(text, 2))
 	want(t, n.connect().OpenChannel(), "")
 	a.CloseChannel() // late: it was given back already
-	if got := n.UserUsage("u"); got != (Usage{Connections: 1, Channels: 2}) {
+	if got := look(n.usage.users, "u").usage(); got != (Usage{Connections: 1, Channels: 2}) {
 		t.Errorf("usage: %+v", got)
 	}
 	n.restart()
@@ -93,7 +93,7 @@ func TestQueueLimit(t *testing.T) {
 		return fmt.Sprintf("PRECONDITION_FAILED - cannot declare queue '%s': queue limit in vhost '/' (%d) is reached", name, limit)
 	}
 	declare("a", "")
-	must(t, n.SetVHostLimit(t.Context(), "/", MaxQueues, 2))
+	must(t, n.SetVHostLimits(t.Context(), "/", Limits{MaxQueues: 2}))
 	declare("b", "")
 	declare("c", full("c", 2))
 	declare("b", "") // exists
@@ -103,9 +103,9 @@ func TestQueueLimit(t *testing.T) {
 	n.restart()
 	a = n.connect()
 	declare("d", full("d", 2))
-	must(t, n.SetVHostLimit(t.Context(), "/", MaxQueues, 0))
+	must(t, n.SetVHostLimits(t.Context(), "/", Limits{MaxQueues: 0}))
 	declare("d", full("d", 0))
-	must(t, n.SetVHostLimit(t.Context(), "/", MaxQueues, -1))
+	must(t, n.SetVHostLimits(t.Context(), "/", Limits{MaxQueues: -1}))
 	declare("d", "")
 	if got := n.VHostUsage("/").Queues; got != 3 {
 		t.Errorf("%d queues", got)
@@ -117,7 +117,7 @@ func TestQueueLimitIsExact(t *testing.T) {
 	n := startNode(t)
 	a := n.connect()
 	const limit, clients = 20, 60
-	must(t, n.SetVHostLimit(t.Context(), "/", MaxQueues, limit))
+	must(t, n.SetVHostLimits(t.Context(), "/", Limits{MaxQueues: limit}))
 	var made atomic.Int32
 	var all sync.WaitGroup
 	for i := range clients {

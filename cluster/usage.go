@@ -90,7 +90,7 @@ func (u *usage) setLimits(p *meta.Parameter, deleted bool) {
 		return
 	}
 	accounts := u.vhosts
-	if p.Component == userLimitsComponent {
+	if p.Component == UserLimitsComponent {
 		accounts = u.users
 	}
 	change(accounts, of, func(a *account) {
@@ -266,11 +266,4 @@ func (b *Broker) VHostUsage(vhost string) Usage {
 	b.usage.mu.Lock()
 	defer b.usage.mu.Unlock()
 	return look(b.usage.vhosts, vhost).usage()
-}
-
-// UserUsage returns what a user has in all vhosts.
-func (b *Broker) UserUsage(user string) Usage {
-	b.usage.mu.Lock()
-	defer b.usage.mu.Unlock()
-	return look(b.usage.users, user).usage()
 }

@@ -45,7 +45,7 @@ func (s *testServer) openAs(user string) *testfront.Client {
 
 func TestUserChannelLimit(t *testing.T) {
 	newUser(t, "few")
-	check(node.SetUserLimit(t.Context(), "few", cluster.MaxChannels, 2))
+	check(node.SetUserLimits(t.Context(), "few", cluster.Limits{cluster.MaxChannels: 2}))
 	s := startServer(t, Options{})
 	c := s.openAs("few")
 	testfront.Expect[*wire.ConnectionOpenOk](c, 0)
@@ -60,15 +60,18 @@ func TestUserChannelLimit(t *testing.T) {
 	}
 	c.Channel(1)
 	c.Channel(2)
-	if n := node.UserUsage("few").Channels; n != 2 {
-		t.Errorf("%d channels counted, want 2", n)
-	}
 	c.Send(3, &wire.ChannelOpen{})
 	c.ExpectClose(0, "NOT_ALLOWED - number of channels opened for user 'few' has reached the maximum allowed user limit of 2",
 		wire.KeyChannelOpen)
 	c.Send(0, &wire.ConnectionCloseOk{})
 	c.ExpectEnd()
-	testwait.Until(t, "given back", func() bool { return node.UserUsage("few").Channels == 0 })
+	few, err := node.AuthenticateExternal("few", true)
+	check(err)
+	testwait.Until(t, "the connection is released", func() bool { return len(node.ConnectionsOf(few)) == 0 })
+	c = s.openAs("few") // the whole limit is available again
+	testfront.Expect[*wire.ConnectionOpenOk](c, 0)
+	c.Channel(1)
+	c.Channel(2)
 }
 
 func TestTopicPermission(t *testing.T) {

@@ -351,17 +351,17 @@ func (c *three) limits(t *testing.T) {
 		return conn
 	}
 	a, b := taken(0, true), taken(1, true)
-	must(true, boss.SetVHostLimit(t.Context(), "small", cluster.MaxConnections, 2))
+	must(true, boss.SetVHostLimits(t.Context(), "small", cluster.Limits{cluster.MaxConnections: 2}))
 	for i := range 3 {
 		taken(i, false)
 	}
 	must(true, a.Close())
 	taken(2, true)
-	must(true, boss.SetVHostLimit(t.Context(), "small", cluster.MaxConnections, -1))
-	must(true, boss.SetUserLimit(t.Context(), "few", cluster.MaxConnections, 2))
+	must(true, boss.SetVHostLimits(t.Context(), "small", cluster.Limits{cluster.MaxConnections: -1}))
+	must(true, boss.SetUserLimits(t.Context(), "few", cluster.Limits{cluster.MaxConnections: 2}))
 	taken(0, false)
-	must(true, boss.SetUserLimit(t.Context(), "few", cluster.MaxConnections, -1))
-	must(true, boss.SetUserLimit(t.Context(), "few", cluster.MaxChannels, 1))
+	must(true, boss.SetUserLimits(t.Context(), "few", cluster.Limits{cluster.MaxConnections: -1}))
+	must(true, boss.SetUserLimits(t.Context(), "few", cluster.Limits{cluster.MaxChannels: 1}))
 	_, err := b.Channel()
 	must(true, err)
 	testwait.Until(t, "refusal of a channel of another node", func() bool {

@@ -113,7 +113,7 @@ func TestRefused(t *testing.T) {
 	}
 	_, err := b.PutVHost(ctx, meta.VHost{Name: "safe", Protected: true})
 	must(err)
-	must(b.SetVHostLimit(ctx, "safe", cluster.MaxQueues, 2))
+	must(b.SetVHostLimits(ctx, "safe", cluster.Limits{cluster.MaxQueues: 2}))
 	_, _, err = b.DeclareQueue(ctx, "safe", cluster.QueueSpec{Name: "old", Durable: true})
 	must(err)
 	before := b.State()

@@ -131,7 +131,7 @@ func TestFilesOfPeople(t *testing.T) {
 // TestSkipInvalid: what is right is imported, and everything else is named.
 func TestSkipInvalid(t *testing.T) {
 	b := startBroker(t)
-	if err := b.SetVHostLimit(t.Context(), "/", cluster.MaxQueues, 3); err != nil {
+	if err := b.SetVHostLimits(t.Context(), "/", cluster.Limits{cluster.MaxQueues: 3}); err != nil {
 		t.Fatal(err)
 	}
 	d, err := ParseValid(t.Context(), []byte(`{"vhosts": [{"name": "/"}, {"name": "v", "limits": {"max-x": 1}}, 7],

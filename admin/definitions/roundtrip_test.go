@@ -97,7 +97,7 @@ func (w *world) make(ctx context.Context) {
 		w.must(err)
 		w.users = append(w.users, name)
 		if rapid.Bool().Draw(t, "limited") {
-			w.must(b.SetUserLimit(ctx, name, cluster.MaxChannels, rapid.Int64Range(-1, 9).Draw(t, "limit")))
+			w.must(b.SetUserLimits(ctx, name, cluster.Limits{cluster.MaxChannels: rapid.Int64Range(-1, 9).Draw(t, "limit")}))
 		}
 		expr := rapid.SampledFrom([]string{"", ".*", `^a\.`})
 		_, err = b.SetPermission(ctx, meta.Permission{User: name, VHost: w.of(w.vhosts), Configure: expr.Draw(t, "c"), Write: expr.Draw(t, "w"), Read: expr.Draw(t, "r")})

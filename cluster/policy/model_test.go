@@ -9,8 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/brokerd/brokerd/cluster/meta"
 	"pgregory.net/rapid"
+
+	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 // drawn is a policy with its definition as a map.
@@ -148,8 +149,8 @@ func FuzzValidate(f *testing.F) {
 		p := &meta.Policy{Name: "p", Pattern: pattern, ApplyTo: applyTo, Definition: []byte(definition), Operator: operator}
 		err := Validate(p)
 		s := Compile(slices.Values([]*meta.Policy{p}), true)
-		if (err == nil) != (len(s.Problems()) == 0) {
-			t.Fatalf("error %v, problems %v", err, s.Problems())
+		if _, problems := compile(p); (err == nil) != (len(problems) == 0) {
+			t.Fatalf("error %v, problems %v", err, problems)
 		}
 		for _, kind := range []string{"classic", "quorum", "stream"} {
 			QueueSettings(nil, s.ForQueue("abc", kind))

@@ -173,15 +173,18 @@ func TestInvalid(t *testing.T) {
 
 // TestProblems has stored policies that are partly invalid.
 func TestProblems(t *testing.T) {
-	s := set(policy("a", "(", 9, `{"expires":1}`), policy("b", "", 0, `{"expires":5,"max-length":-1,"new-key":1}`))
+	s, problems := NewLive(true).Change([]Step{
+		{After: policy("a", "(", 9, `{"expires":1}`)},
+		{After: policy("b", "", 0, `{"expires":5,"max-length":-1,"new-key":1}`)},
+	})
 	if got, want := describe(s.ForQueue("q", "classic")), "expires=5 from policy 'b'"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	if len(s.Problems()) != 3 {
-		t.Errorf("problems %v, want three", s.Problems())
+	if len(problems) != 3 {
+		t.Errorf("problems %v, want three", problems)
 	}
 	var none *Set
-	if e := none.ForQueue("q", "classic"); len(e.Values) != 0 || none.Problems() != nil {
+	if e := none.ForQueue("q", "classic"); len(e.Values) != 0 {
 		t.Errorf("without policies: %v", e)
 	}
 }
@@ -279,8 +282,13 @@ func TestMerge(t *testing.T) {
 					t.Errorf("Get(%s) is %v, %v", v.Key, got, ok)
 				}
 			}
-			if _, ok := e.Get("no-key"); ok || len(s.Problems()) > 0 {
-				t.Errorf("unknown key has a value, or there are problems: %v", s.Problems())
+			var problems []error
+			for _, p := range c.policies {
+				_, more := compile(p)
+				problems = append(problems, more...)
+			}
+			if _, ok := e.Get("no-key"); ok || len(problems) > 0 {
+				t.Errorf("unknown key has a value, or there are problems: %v", problems)
 			}
 		})
 	}

@@ -14,7 +14,6 @@ import (
 type Set struct {
 	users, operators table
 	merge            bool // all that match apply, not only the first
-	problems         []error
 }
 
 // compiled is a policy.
@@ -40,9 +39,8 @@ func (p *compiled) before(q *compiled) int {
 func Compile(policies iter.Seq[*meta.Policy], merge bool) *Set {
 	s := &Set{merge: merge}
 	for p := range policies {
-		c, problems := compile(p)
+		c, _ := compile(p)
 		s.add(c)
-		s.problems = append(s.problems, problems...)
 	}
 	s.index()
 	return s
@@ -70,14 +68,6 @@ func (s *Set) add(c *compiled) {
 func (s *Set) index() {
 	s.users.index()
 	s.operators.index()
-}
-
-// Problems says which parts of which policies have no effect because they are invalid.
-func (s *Set) Problems() []error {
-	if s == nil {
-		return nil
-	}
-	return s.problems
 }
 
 // compile compiles one policy.

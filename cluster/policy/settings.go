@@ -2,6 +2,7 @@ package policy
 
 import (
 	"math"
+	"slices"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 )
@@ -248,16 +249,8 @@ func (r *resolver) text(name string) *string {
 
 // word returns the place of the value in words, 0 for none.
 func (r *resolver) word(name string, words []string) int {
-	v, ok := r.resolve(name)
-	if !ok {
-		return 0
-	}
-	for i, w := range words {
-		if v.text == w {
-			return i
-		}
-	}
-	return 0
+	v, _ := r.resolve(name)
+	return max(0, slices.Index(words, v.text))
 }
 
 // flag returns a setting that only arguments have.

@@ -1,6 +1,8 @@
 package routing
 
 import (
+	"slices"
+
 	"github.com/brokerd/brokerd/amqp/exchange"
 )
 
@@ -40,7 +42,7 @@ func (v *VHost) Explain(x *Exchange, m *exchange.Message) (stops []Stop, queues 
 		}
 		r.match(v, at.x)
 		for i, d := range r.matches {
-			if repeated(r.matches[:i], d) {
+			if slices.Contains(r.matches[:i], d) {
 				continue
 			}
 			switch d := d.(type) {
@@ -63,15 +65,6 @@ func (v *VHost) Explain(x *Exchange, m *exchange.Message) (stops []Stop, queues 
 		stops = append(stops, stop)
 	}
 	return stops, queues
-}
-
-func repeated(before []exchange.Destination, d exchange.Destination) bool {
-	for _, b := range before {
-		if b == d {
-			return true
-		}
-	}
-	return false
 }
 
 // Alternate returns the name of the alternate exchange; ok is false if there is none.

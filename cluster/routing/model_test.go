@@ -298,7 +298,7 @@ func TestAgainstModel(t *testing.T) {
 		for i, ver := range history {
 			v := ver.snapshot.VHost("/")
 			for _, name := range []string{"", "e1", "e2", "e3", "e4", "e5"} {
-				x := v.ExchangeBytes([]byte(name))
+				x := v.Exchange(name)
 				if (x != nil) != (name == "" || ver.model.exchanges[name] != nil) {
 					t.Fatalf("version %d: exchange %q: %v", i, name, x)
 				}
@@ -337,7 +337,7 @@ func TestAgainstModel(t *testing.T) {
 		for _, v := range []string{"e1", "e2", "e3", "e4", "e5"} {
 			b.DeleteExchange("/", v)
 		}
-		b.Commit().VHost("/").EachQueue(func(q *Queue) bool {
+		b.Commit().VHost("/").queues.Each(func(_ string, q *Queue) bool {
 			if q.in != nil {
 				t.Fatalf("queue %q still has a binding", q.Def.Name)
 			}

@@ -71,10 +71,10 @@ func TestLookups(t *testing.T) {
 	if v == nil || table.Load().VHost("other") != nil {
 		t.Fatal("wrong vhosts")
 	}
-	if v.Exchange("") == nil || v.Exchange("") != v.ExchangeBytes(nil) || v.Exchange("").Def.Name != "" {
+	if v.Exchange("") == nil || v.Exchange("").Def.Name != "" {
 		t.Error("no default exchange")
 	}
-	if v.Exchange("x") != v.ExchangeBytes([]byte("x")) || v.Exchange("x").Bindings() != 1 || v.Exchange("y") != nil {
+	if v.Exchange("x").Bindings() != 1 || v.Exchange("y") != nil {
 		t.Error("wrong exchanges")
 	}
 	if v.Queue("q") != v.QueueBytes([]byte("q")) || v.Queue("q").Def.Name != "q" || v.QueueBytes([]byte("r")) != nil {

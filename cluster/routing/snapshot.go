@@ -42,15 +42,6 @@ func (v *VHost) Exchange(name string) *Exchange {
 	return x
 }
 
-// ExchangeBytes is Exchange for a name in a buffer. It neither allocates nor keeps name.
-func (v *VHost) ExchangeBytes(name []byte) *Exchange {
-	if len(name) == 0 {
-		return v.standard
-	}
-	x, _ := v.exchanges.GetBytes(name)
-	return x
-}
-
 // Queue returns the queue with the given name, or nil.
 func (v *VHost) Queue(name string) *Queue {
 	q, _ := v.queues.Get(name)
@@ -78,11 +69,6 @@ func (v *VHost) Present(q *Queue) *Queue {
 		return x.sequencer
 	}
 	return x.store
-}
-
-// EachQueue calls visit for every queue, in no particular order, until it returns false.
-func (v *VHost) EachQueue(visit func(*Queue) bool) {
-	v.queues.Each(func(_ string, q *Queue) bool { return visit(q) })
 }
 
 // EachExchange calls visit for every exchange but the default one, in no particular order, until it returns false.

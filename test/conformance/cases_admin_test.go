@@ -83,16 +83,16 @@ var permissionCases = []conformanceCase{
 		b> basic.get queue=mine
 		b< basic.get-empty`},
 	{id: "S15.8a", about: "the queue limit of a vhost", prepare: func(t testing.TB, b *cluster.Broker) {
-		if err := b.SetVHostLimit(t.Context(), "/", cluster.MaxQueues, 0); err != nil {
+		if err := b.SetVHostLimits(t.Context(), "/", cluster.Limits{cluster.MaxQueues: 0}); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { restore(t, b.SetVHostLimit(background(t), "/", cluster.MaxQueues, -1)) })
+		t.Cleanup(func() { restore(t, b.SetVHostLimits(background(t), "/", cluster.Limits{cluster.MaxQueues: -1})) })
 	}, script: `
 		> queue.declare queue=q exclusive
 		< channel.close 406 PRECONDITION_FAILED - cannot declare queue 'q': queue limit in vhost '/' (0) is reached (50,10)`},
 	{id: "S15.8b", about: "the connection limit of a user", prepare: func(t testing.TB, b *cluster.Broker) {
 		user(".*", ".*", ".*")(t, b)
-		if err := b.SetUserLimit(t.Context(), "conf", cluster.MaxConnections, 0); err != nil {
+		if err := b.SetUserLimits(t.Context(), "conf", cluster.Limits{cluster.MaxConnections: 0}); err != nil {
 			t.Fatal(err)
 		}
 	}, script: `
@@ -155,7 +155,7 @@ func user(configure, write, read string) func(testing.TB, *cluster.Broker) {
 func userLimit(k cluster.Limit, n int64) func(testing.TB, *cluster.Broker) {
 	return func(t testing.TB, b *cluster.Broker) {
 		user(".*", ".*", ".*")(t, b)
-		if err := b.SetUserLimit(t.Context(), "conf", k, n); err != nil {
+		if err := b.SetUserLimits(t.Context(), "conf", cluster.Limits{k: n}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -164,10 +164,10 @@ func userLimit(k cluster.Limit, n int64) func(testing.TB, *cluster.Broker) {
 // vhostLimit sets a limit of the vhost / for one case.
 func vhostLimit(k cluster.Limit, n int64) func(testing.TB, *cluster.Broker) {
 	return func(t testing.TB, b *cluster.Broker) {
-		if err := b.SetVHostLimit(t.Context(), "/", k, n); err != nil {
+		if err := b.SetVHostLimits(t.Context(), "/", cluster.Limits{k: n}); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { restore(t, b.SetVHostLimit(background(t), "/", k, -1)) })
+		t.Cleanup(func() { restore(t, b.SetVHostLimits(background(t), "/", cluster.Limits{k: -1})) })
 	}
 }
 
