@@ -38,7 +38,7 @@ func (b *Broker) PutVHost(ctx context.Context, v meta.VHost) (created bool, err 
 		return false, err
 	}
 	if v.Name == b.events.VHost() {
-		b.declareEventExchange(ctx)
+		b.declareEventExchanges(ctx)
 	}
 	return r.Created, nil
 }

@@ -96,6 +96,8 @@ type Options struct {
 	DeliverReply func(vhost string, name, record, tail []byte)
 	// HasReply says whether a consumer of direct replies with that name is here. It must not wait. May be nil.
 	HasReply func(vhost string, name []byte) bool
+	// LogExchange, if not nil, publishes the log as messages. The Broker starts and stops it.
+	LogExchange *events.Log
 	// Logger is slog.Default() if nil.
 	Logger *slog.Logger
 }
@@ -220,7 +222,10 @@ func (b *Broker) open(ctx context.Context) error {
 	if b.opts.Network != nil {
 		b.tasks.Spawn(func() { b.usage.reportChanges(b.tasks.Leaving()) })
 	}
-	b.declareEventExchange(ctx)
+	b.declareEventExchanges(ctx)
+	if l := b.opts.LogExchange; l != nil {
+		l.Start(b.events, b.tasks.Leaving())
+	}
 	b.giveSequencers(ctx)
 	b.settlePolicies(ctx)
 	b.tasks.Spawn(b.followTypes)

@@ -2,7 +2,9 @@ package cluster
 
 import (
 	"context"
+	"log/slog"
 
+	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
@@ -21,12 +23,31 @@ func (b *Broker) newEvents() *events.Publisher {
 	})
 }
 
-// declareEventExchange declares the event exchange unless it is there.
-func (b *Broker) declareEventExchange(ctx context.Context) {
-	b.events.Declare(ctx, b.State(), func(ctx context.Context, c meta.Command) error {
-		_, err := b.cluster.ProposeAs(ctx, "", c)
-		return err
-	})
+// declareEventExchanges declares the event exchange and, if enabled, the log exchange, provided that
+// their vhost exists. A failure is only logged, since the broker works without them.
+func (b *Broker) declareEventExchanges(ctx context.Context) {
+	declare := func(name, failure string) {
+		x := meta.Exchange{VHost: b.events.VHost(), Name: name, Type: exchange.Topic, Durable: true, Internal: true}
+		if s := b.State(); s.VHost(x.VHost) == nil || s.Exchange(x.VHost, name) != nil {
+			return
+		}
+		if _, err := b.cluster.ProposeAs(ctx, "", meta.DeclareExchange{Exchange: x}); err != nil {
+			b.log.Warn(failure, "vhost", x.VHost, "error", err)
+		}
+	}
+	declare(events.Exchange, "no event exchange")
+	if b.opts.LogExchange != nil {
+		declare(events.LogExchange, "no log exchange")
+	}
+}
+
+// messageLog returns the logger for code that may log once per message. Its lines are never published
+// as messages, see events.LogOptions.Console.
+func (b *Broker) messageLog() *slog.Logger {
+	if l := b.opts.LogExchange; l != nil {
+		return l.Console
+	}
+	return b.log
 }
 
 // limitsIn implements events.Options.Limits.

@@ -12,7 +12,7 @@ import (
 // openExchangeFeatures makes what exchanges do beside routing: they get dead letters, delay messages, keep a history, and drop repetitions.
 func (b *Broker) openExchangeFeatures() {
 	b.sender = republish.NewSender(republish.Options{
-		Logger:    b.log,
+		Logger:    b.messageLog(),
 		Routes:    b.firstRoutes,
 		State:     b.State,
 		LeaderOf:  b.leaders.LeaderOf,

@@ -190,6 +190,8 @@ log:
 #  level: info
 ## Form of log lines, which go to standard error.
 #  format: text
+## Least severe level that is published to the exchange amq.rabbitmq.log in the default virtual host, whatever log.level is.
+#  exchange: none
 
 shutdown:
 ## Time an orderly shutdown may take.

@@ -100,6 +100,10 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 	n := &Node{cfg: cfg, began: time.Now(), given: log, logs: logs, fatal: make(chan error, 2), stopWatch: make(chan struct{})}
 	n.configured, n.inbox = cfg, inbox{make(chan *Order), n.stopWatch}
 	log = slog.New(logs.Handler(log.Handler()))
+	logExchange := newLogExchange(cfg, log)
+	if logExchange != nil {
+		log = logExchange.Logger()
+	}
 	n.log = log
 	invariant.LogTo(log)
 	n.live.Store(cfg)
@@ -172,6 +176,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 		NoteRun:          n.dir.NoteRun,
 		Memory:           n.memory,
 		LoopbackUsers:    cfg.LoopbackUsers,
+		LogExchange:      logExchange,
 		CloseConnections: n.closeConnections,
 		Refuse:           n.refuse,
 		CommitTimeout:    cfg.Cluster.CommitTimeout,

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
@@ -70,9 +71,16 @@ func (c *checker) fits(i item) bool {
 	case *topicPermission:
 		return c.refer(i, Users, i.User, "user", c.s.User(i.User) != nil)
 	case *binding:
-		return c.binding(i)
+		return lacksLogExchange(c.s, i) || c.binding(i)
 	}
 	return true
+}
+
+// lacksLogExchange reports whether i is a binding from a log exchange that does not exist. Such a
+// binding is skipped, so that the file can be imported whether or not logs are published.
+func lacksLogExchange(s *meta.State, i item) bool {
+	b, ok := i.(*binding)
+	return ok && b.Source == events.LogExchange && s.Exchange(b.VHost, b.Source) == nil
 }
 
 // refer notes that i refers to another definition by name in a field, and says whether that is defined or exists.

@@ -24,7 +24,9 @@ func Diff(s *meta.State, d *Definitions) (Plan, error) {
 	var plan Plan
 	for _, k := range kinds {
 		for _, i := range d.items[k] {
-			plan = append(plan, compare(s, have[k][i.id()], i))
+			if !lacksLogExchange(s, i) {
+				plan = append(plan, compare(s, have[k][i.id()], i))
+			}
 		}
 	}
 	return append(plan, deletions(s, d, c)...), nil

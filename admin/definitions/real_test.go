@@ -103,7 +103,7 @@ func TestFilesOfPeople(t *testing.T) {
 		{"UTF-16", utf16File(`{"queues":[{"name":"ä🐇","vhost":"/"}]}`), nil,
 			func(b *cluster.Broker) bool { return b.State().Queue("/", "ä🐇") != nil }},
 		{"log exchange", `{"bindings":[{"source":"amq.rabbitmq.log","vhost":"/","destination":"logs","destination_type":"queue","routing_key":"#"}]}`,
-			[]string{"logs are no messages here"}, func(b *cluster.Broker) bool { return b.State().NumBindings() == 0 }},
+			[]string{"skipped unless the setting log.exchange"}, func(b *cluster.Broker) bool { return b.State().NumBindings() == 0 }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b := startBroker(t)

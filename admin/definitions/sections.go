@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/meta"
 	clusterpolicy "github.com/brokerd/brokerd/cluster/policy"
 )
@@ -421,9 +422,6 @@ func (p *parser) typeQueue(f *fields, q *queue, typ string, typed bool) bool {
 	return true
 }
 
-// logExchange is where RabbitMQ publishes its log if it is told to.
-const logExchange = "amq.rabbitmq.log"
-
 func (p *parser) binding(f *fields) {
 	b := &binding{origin: f.origin()}
 	var given bool
@@ -442,12 +440,12 @@ func (p *parser) binding(f *fields) {
 		f.refuse(f.v.get("destination_type"), "destination_type", `want "queue" or "exchange"`)
 		return
 	}
+	if b.Source == events.LogExchange {
+		p.warn(b.at, b.path()+".source", "skipped unless the setting log.exchange has created this exchange")
+	}
 	switch {
 	case b.Source == "":
 		p.warn(b.at, b.path()+".source", "bindings of the default exchange exist by themselves, skipped")
-		return
-	case b.Source == logExchange:
-		p.warn(b.at, b.path()+".source", "logs are no messages here, skipped; follow them with brokerctl logs")
 		return
 	case kind == "queue" && reserved(b.Destination):
 		p.warn(b.at, b.path()+".destination", "the queue "+quote(b.Destination)+" has a name that only the broker gives, skipped")

@@ -1,14 +1,12 @@
 package events
 
 import (
-	"context"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -86,26 +84,14 @@ func New(o Options) *Publisher {
 // VHost returns where the event exchange is.
 func (p *Publisher) VHost() string { return p.opts.VHost }
 
-// Declare declares the event exchange by propose, if its vhost is there. Without the exchange the broker works as well.
-func (p *Publisher) Declare(ctx context.Context, s *meta.State, propose func(context.Context, meta.Command) error) {
-	if s.VHost(p.opts.VHost) == nil || s.Exchange(p.opts.VHost, Exchange) != nil {
-		return
+// boundExchange returns the named exchange with its vhost, or nil if it is missing or has no bindings.
+func (p *Publisher) boundExchange(name string) (*routing.VHost, *routing.Exchange) {
+	if v := p.opts.Routes().VHost(p.opts.VHost); v != nil {
+		if x := v.Exchange(name); x != nil && x.Bindings() > 0 {
+			return v, x
+		}
 	}
-	err := propose(ctx, meta.DeclareExchange{Exchange: meta.Exchange{
-		VHost: p.opts.VHost, Name: Exchange, Type: exchange.Topic, Durable: true, Internal: true,
-	}})
-	if err != nil {
-		p.opts.Logger.Warn("no event exchange", "vhost", p.opts.VHost, "error", err)
-	}
-}
-
-// exchange returns the event exchange as it is routed now.
-func (p *Publisher) exchange() (*routing.VHost, *routing.Exchange) {
-	v := p.opts.Routes().VHost(p.opts.VHost)
-	if v == nil {
-		return nil, nil
-	}
-	return v, v.Exchange(Exchange)
+	return nil, nil
 }
 
 // Listening reports whether there are listeners: bindings or subscribers.
@@ -113,10 +99,10 @@ func (p *Publisher) Listening() bool { return p.listening.Load() }
 
 // RoutesChanged finds out whether the exchange has bindings. The broker calls it whenever the routes have changed.
 func (p *Publisher) RoutesChanged() {
-	_, x := p.exchange()
+	_, x := p.boundExchange(Exchange)
 	p.mu.Lock() // so that no earlier answer is stored after a later one
 	defer p.mu.Unlock()
-	p.listening.Store(x != nil && x.Bindings() > 0 || p.subscribed.Load())
+	p.listening.Store(x != nil || p.subscribed.Load())
 }
 
 // StateChanged publishes what a new state brought. The broker calls it once the routes are those of the state. It does not wait.
@@ -193,8 +179,8 @@ func (p *Publisher) publishPending(e *pendingEvent) {
 // send hands one event to the subscribers and to the queues that are bound to the event exchange.
 func (p *Publisher) send(at time.Time, key string, headers wire.Table) {
 	p.notifySubscribers(Event{Time: at, Name: key, Details: headers})
-	v, x := p.exchange()
-	if x == nil || x.Bindings() == 0 {
+	v, x := p.boundExchange(Exchange)
+	if x == nil {
 		return
 	}
 	headers = append(headers, field("timestamp_in_ms", wire.Int64(at.UnixMilli())))
@@ -207,10 +193,15 @@ func (p *Publisher) send(at time.Time, key string, headers wire.Table) {
 		Properties: properties.Append(nil),
 	}
 	for _, q := range v.Route(nil, x, r.RoutingKey, nil, headers.Encode()) {
-		pub := &queue.Publication{Block: block.Block{Records: block.GetArena(r.Len())}}
-		pub.Block.Append(&r)
-		q.Handle.Publish(pub)
+		q.Handle.Publish(publicationOf(&r))
 	}
+}
+
+// publicationOf returns a publication with a copy of r.
+func publicationOf(r *block.Record) *queue.Publication {
+	pub := &queue.Publication{Block: block.Block{Records: block.GetArena(r.Len())}}
+	pub.Block.Append(r)
+	return pub
 }
 
 func actorField(actor string) wire.Field { return textField("user_who_performed_action", actor) }

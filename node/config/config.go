@@ -241,6 +241,8 @@ const (
 type Log struct {
 	Level  slog.Level
 	Format LogFormat
+	// Exchange is the least severe level that is published as messages, or "none".
+	Exchange string
 }
 
 // Shutdown configures how the node goes down.

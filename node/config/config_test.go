@@ -58,7 +58,7 @@ func TestDefaults(t *testing.T) {
 		Cluster: Cluster{
 			Listen: "127.0.0.1:7672", LeaderLocator: ClientLocal, FailureTimeout: 1500 * time.Millisecond, FoundingWait: 2 * time.Second, NodeTimeout: 5 * time.Second, CommitTimeout: 5 * time.Second,
 		},
-		Log:         Log{Level: slog.LevelInfo, Format: LogText},
+		Log:         Log{Level: slog.LevelInfo, Format: LogText, Exchange: "none"},
 		Shutdown:    Shutdown{Timeout: 10 * time.Second},
 		DefaultUser: "guest", DefaultPass: "guest", DefaultVHost: "/", LoopbackUsers: []string{"guest"},
 		memoryLimit: "60%",
@@ -197,7 +197,7 @@ func TestRefused(t *testing.T) {
 		{name: "unknown key like nothing", file: "zookeeper: x",
 			want: []string{"zookeeper (file FILE): not a configuration key"}},
 		{name: "value instead of section", file: "log: debug",
-			want: []string{"log (file FILE): a section, not a key (it has level, format)"}},
+			want: []string{"log (file FILE): a section, not a key (it has level, format, exchange)"}},
 		{name: "section instead of value", file: "data_dir: {x: 1}", want: []string{
 			"data_dir.x (file FILE): not a configuration key (data_dir has nothing below it)",
 			"data_dir (file FILE): a section, not a value; allowed: text of 1 to 4096 bytes"}},

@@ -1,6 +1,7 @@
 package rabbit
 
 import (
+	"maps"
 	"slices"
 	"strings"
 )
@@ -50,12 +51,26 @@ func (t *translator) translate() {
 		t.set("node.tags", tags, e)
 	}
 
+	t.logExchange()
 	t.users()
 	t.logins()
 	t.definitions()
 	t.amqp()
 	t.management()
 	t.prometheus()
+}
+
+// logExchange maps RabbitMQ's switch and its level to one setting.
+func (t *translator) logExchange() {
+	enabled := t.take("log.exchange")
+	if !t.is(enabled, "true", "false") {
+		return
+	}
+	t.set("log.exchange", "info", enabled)
+	withNone := maps.Clone(levels)
+	withNone["none"] = "none"
+	t.copy("log.exchange", oneOf(withNone), "log.default.level")
+	t.copy("log.exchange", oneOf(withNone), "log.exchange.level")
 }
 
 // copy sets a key of brokerd to the converted value of the first of RabbitMQ's keys that is set.
