@@ -10,6 +10,7 @@ import (
 )
 
 func TestOpenVHost(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.propose(meta.PutUser{User: meta.User{Name: "xu"}})
 	for _, c := range []struct{ user, vhost, text string }{
@@ -24,6 +25,7 @@ func TestOpenVHost(t *testing.T) {
 }
 
 func TestAuthenticate(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	hash, algorithm, err := meta.HashPassword("xp")
 	must(t, err)
@@ -86,6 +88,7 @@ func TestAuthenticate(t *testing.T) {
 }
 
 func TestPermissions(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	guest := n.connect()
 	_, err := guest.DeclareQueue(QueueSpec{Name: "xno"})
@@ -155,6 +158,7 @@ func TestPermissions(t *testing.T) {
 }
 
 func TestCheckUserID(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	want(t, a.CheckUserID([]byte("guest")), "")

@@ -39,6 +39,7 @@ func (n *testNode) addVHost(name string) {
 }
 
 func TestArguments(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	ctx := t.Context()
 	n.addUser("u")
@@ -141,6 +142,7 @@ func TestArguments(t *testing.T) {
 }
 
 func TestDeleteVHostEndsConnections(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.addVHost("v")
 	guest := n.identity("guest")
@@ -180,6 +182,7 @@ func TestDeleteVHostEndsConnections(t *testing.T) {
 }
 
 func TestDeleteUserEndsConnections(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.addUser("u")
 	must(t, n.SetUserLimits(t.Context(), "u", Limits{MaxChannels: 3}))
@@ -197,6 +200,7 @@ func TestDeleteUserEndsConnections(t *testing.T) {
 }
 
 func TestSecrets(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	ctx := t.Context()
 	login := func(password string) bool {
@@ -245,6 +249,7 @@ func TestSecrets(t *testing.T) {
 }
 
 func TestActor(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	listen := n.listen("#")
 	ctx := membership.WithActor(context.Background(), "op")

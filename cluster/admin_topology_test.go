@@ -11,6 +11,7 @@ import (
 
 // TestAdministratorTopology: an administrator needs no permission, is refused what clients are refused, and is told what is missing.
 func TestAdministratorTopology(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	ctx := membership.WithActor(t.Context(), "nobody")
 	_, err := n.PutVHost(ctx, meta.VHost{Name: "v"})

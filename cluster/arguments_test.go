@@ -118,6 +118,7 @@ func TestQueueArguments(t *testing.T) {
 }
 
 func TestDeclareChecksArguments(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	property := func(p string) string {

@@ -73,6 +73,8 @@ type Options struct {
 	GroupSize int
 	// PublishTimeout is how long a publication waits for a leader of its quorum queue before it is refused; 30 s if 0.
 	PublishTimeout time.Duration
+	// CallTimeout is how long a call to a queue, such as a purge, waits for a leader; 10 s if 0.
+	CallTimeout time.Duration
 	// ReplaceAfter is how long a member of quorum queues cannot be reached until another node takes its place, if there is one; 0 stands for never.
 	ReplaceAfter time.Duration
 	// RosterFile lists the other nodes, so that lost metadata can be fetched from them. It is outside
@@ -188,7 +190,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, ForwardDeadLetters: b.forwardLetters,
 		CloseConnections: o.CloseConnections, Refuse: o.Refuse, Left: o.Removed, CommitTimeout: o.CommitTimeout, Logger: o.Logger,
 		Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: mark, PublishTimeout: o.PublishTimeout, ReplaceAfter: o.ReplaceAfter,
-		ScrubInterval: o.ScrubInterval, RecoveryWait: o.RecoveryWait,
+		ScrubInterval: o.ScrubInterval, RecoveryWait: o.RecoveryWait, CallTimeout: o.CallTimeout,
 	})
 	b.engines = engines{b.leaders}
 	b.finder = finder{cluster: b.cluster, engines: b.engines, tasks: b.tasks, timeout: o.CommitTimeout, effect: &b.mu}

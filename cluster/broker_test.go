@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/store"
+	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -24,6 +25,7 @@ import (
 // The clock of patterns that backtrack goes on for a second after the last one.
 func TestMain(m *testing.M) {
 	testwait.Overlap()
+	testdir.PreferMemory()
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/dlclark/regexp2.runClock"))
 }
 
@@ -39,6 +41,8 @@ type testNode struct {
 	conns uint64
 	// opened is Options.Opened.
 	opened func(*Broker)
+	// callTimeout is Options.CallTimeout.
+	callTimeout time.Duration
 
 	closingMu sync.Mutex
 	closing   []string // reasons for which connection 1 was closed
@@ -84,6 +88,7 @@ func (n *testNode) start() {
 		LoopbackUsers: []string{"guest"},
 		Logger:        log,
 		Opened:        n.opened,
+		CallTimeout:   n.callTimeout,
 		CloseConnections: func(match func(id uint64, vhost, user string) bool, reason string) {
 			n.closingMu.Lock()
 			defer n.closingMu.Unlock()

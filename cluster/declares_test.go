@@ -11,6 +11,7 @@ import (
 // TestDeletedWhileDeclared has somebody delete a queue before a declare has its answer. One that was there already is looked for again: the
 // name may have been free all the time. One that the declare has made is not made twice, because that would undo the delete.
 func TestDeletedWhileDeclared(t *testing.T) {
+	t.Parallel()
 	for _, before := range []bool{true, false} {
 		n := startNode(t)
 		a, other := n.connect(), n.connect()
@@ -41,6 +42,7 @@ func TestDeletedWhileDeclared(t *testing.T) {
 
 // TestDeletedAgainAndAgain has somebody else make a queue before each look of a declare, and delete it after. The declare succeeds: the queue was there.
 func TestDeletedAgainAndAgain(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a, other := n.connect(), n.connect()
 	s, r := QueueSpec{Name: "q"}, resource{kindQueue, "q", "/"}
@@ -58,6 +60,7 @@ func TestDeletedAgainAndAgain(t *testing.T) {
 }
 
 func TestConcurrentDeclares(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	const clients = 64
 	var wg sync.WaitGroup

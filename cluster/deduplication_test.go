@@ -28,6 +28,7 @@ func publishIDs(t *testing.T, h queue.Handle, ids ...string) {
 
 // A queue drops what it has had, before and after a restart.
 func TestQueueDeduplication(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	s := QueueSpec{Name: "q", Durable: true, Arguments: table("x-message-deduplication", true, "x-cache-size", 2)}
@@ -61,6 +62,7 @@ func TestQueueDeduplication(t *testing.T) {
 
 // An exchange drops what it has had, before and after a restart, until it is deleted.
 func TestExchangeDeduplication(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	s := ExchangeSpec{Name: "x", Type: "topic", Durable: true, Arguments: table("x-message-deduplication", true)}
@@ -110,6 +112,7 @@ func TestExchangeDeduplication(t *testing.T) {
 
 // An exchange that is from before there were sequencers gets one when the node starts.
 func TestSequencerIsGiven(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	s := ExchangeSpec{Name: "x", Type: "fanout", Durable: true, Arguments: table("x-message-deduplication", true)}

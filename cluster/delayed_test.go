@@ -74,6 +74,7 @@ func (n *testNode) stores() (count int) {
 }
 
 func TestDeclareDelayedExchange(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	const none = "PRECONDITION_FAILED - Invalid argument, 'x-delayed-type' must be an existing exchange type"
@@ -101,6 +102,7 @@ func TestDeclareDelayedExchange(t *testing.T) {
 
 // TestDelayStoreIsHidden checks that clients cannot reach the queue in which an exchange keeps messages.
 func TestDelayStoreIsHidden(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	n.delayed(a, "direct")
@@ -136,6 +138,7 @@ func TestDelayStoreIsHidden(t *testing.T) {
 }
 
 func TestDelayedOrder(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	n.delayed(a, "topic")
@@ -162,6 +165,7 @@ func TestDelayedOrder(t *testing.T) {
 
 // TestDelayedCopies checks that CC and BCC, and bindings between exchanges, count when the delay is over.
 func TestDelayedCopies(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	n.delayed(a, "direct")
@@ -224,6 +228,7 @@ func TestDelayedRestart(t *testing.T) {
 // TestOverdue checks that what became due while the node was down is routed, in order, and not dropped because the routes are not
 // there yet when its queue is: delayed messages, and those that expired in a queue with a dead-letter exchange.
 func TestOverdue(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	n.delayed(a, "direct")
@@ -256,6 +261,7 @@ func TestOverdue(t *testing.T) {
 // TestDueWhileStopping checks that what becomes due while the node goes down comes once: from the queue, or from the exchange after the
 // next start.
 func TestDueWhileStopping(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	n.delayed(a, "direct")
@@ -305,6 +311,7 @@ func (n *testNode) crash() {
 
 // TestDeleteDelayedExchange checks that a deletion drops what is pending, also for an exchange of the same name.
 func TestDeleteDelayedExchange(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	n.delayed(a, "direct")
@@ -328,6 +335,7 @@ func TestDeleteDelayedExchange(t *testing.T) {
 
 // TestDeadLetterToDelayed checks that what is dead-lettered to an exchange with delays waits there.
 func TestDeadLetterToDelayed(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	n.delayed(a, "fanout")

@@ -80,6 +80,7 @@ func (l *listener) expect(key string, headers ...any) {
 }
 
 func TestEvents(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	ctx := membership.WithActor(t.Context(), "op")
 	x := n.State().Exchange("/", events.Exchange)
@@ -167,6 +168,7 @@ func TestEvents(t *testing.T) {
 
 // Events go where the bindings of the exchange lead, and nowhere without them.
 func TestEventRouting(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	l := n.listen()
 	if n.events.Listening() {

@@ -10,6 +10,7 @@ import (
 // Texts are those of RabbitMQ 3.10 on the wire.
 
 func TestDeclareExchange(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	must(t, a.DeclareExchange(ExchangeSpec{Name: "e3", Type: "direct"}))
@@ -82,6 +83,7 @@ func TestDeclareExchange(t *testing.T) {
 }
 
 func TestDeleteExchange(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	must(t, a.DeclareExchange(ExchangeSpec{Name: "e6", Type: "direct"}))
@@ -104,6 +106,7 @@ func TestDeleteExchange(t *testing.T) {
 }
 
 func TestBind(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a, other := n.connect(), n.connect()
 	_, err := a.DeclareQueue(QueueSpec{Name: "q5"})
@@ -158,6 +161,7 @@ func TestBind(t *testing.T) {
 
 // What exists already costs no entry of the Raft log.
 func TestRepeatsAreLocal(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	all := func() {
@@ -182,6 +186,7 @@ func TestRepeatsAreLocal(t *testing.T) {
 }
 
 func TestRouting(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	must(t, a.DeclareExchange(ExchangeSpec{Name: "e11", Type: "topic", AutoDelete: true}))

@@ -77,6 +77,7 @@ func (n *testNode) hears(a *Access, name string, numbers ...int) {
 }
 
 func TestDeclareRecentHistory(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	for _, c := range []struct {
@@ -102,6 +103,7 @@ func TestDeclareRecentHistory(t *testing.T) {
 
 // TestRecentHistory checks what a queue gets when it is bound: once for a binding, in order, and without what the header keeps out.
 func TestRecentHistory(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	n.chat(a)
@@ -123,6 +125,7 @@ func TestRecentHistory(t *testing.T) {
 
 // TestRecentHistoryToExchange brings the history on through an exchange.
 func TestRecentHistoryToExchange(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	n.chat(a)
@@ -136,6 +139,7 @@ func TestRecentHistoryToExchange(t *testing.T) {
 
 // TestRecentHistoryAtOnce has many queues bound at the same time: each gets all of the history.
 func TestRecentHistoryAtOnce(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	n.chat(a)
@@ -153,6 +157,7 @@ func TestRecentHistoryAtOnce(t *testing.T) {
 
 // TestRecentHistoryRestart checks that a restart keeps the history and plays it to nobody again, and a crash too.
 func TestRecentHistoryRestart(t *testing.T) {
+	t.Parallel()
 	for name, again := range map[string]func(*testNode){"restart": (*testNode).restart, "crash": (*testNode).crash} {
 		t.Run(name, func(t *testing.T) {
 			n := startNode(t)

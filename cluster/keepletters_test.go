@@ -148,6 +148,7 @@ func TestKeptDeadLetters(t *testing.T) {
 
 // TestKeptDeadLettersAreNotOvertaken has a message die right after a route has come for those that wait.
 func TestKeptDeadLettersAreNotOvertaken(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	must(t, a.DeclareExchange(ExchangeSpec{Name: "dlx", Type: "direct", Durable: true}))
@@ -167,6 +168,7 @@ func TestKeptDeadLettersAreNotOvertaken(t *testing.T) {
 
 // TestKeptDeadLettersOfManyKindsAreNotOvertaken has a route come for the last of 100 kinds of letters that wait, and one more of that kind die right then.
 func TestKeptDeadLettersOfManyKindsAreNotOvertaken(t *testing.T) {
+	t.Parallel()
 	const kinds = 100
 	for typ, as := range map[string]func(number int) (string, wire.Table){
 		"direct":  func(number int) (string, wire.Table) { return strconv.Itoa(min(number, kinds)), nil },
@@ -200,6 +202,7 @@ func TestKeptDeadLettersOfManyKindsAreNotOvertaken(t *testing.T) {
 // TestKeptDeadLettersGoOnce has one of two targets refuse dead letters. The other one gets each of them once, and a target that is deleted makes way for
 // the next one of its name.
 func TestKeptDeadLettersGoOnce(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	must(t, a.DeclareExchange(ExchangeSpec{Name: "dlx", Type: "fanout", Durable: true}))
@@ -240,6 +243,7 @@ func TestKeptDeadLettersGoOnce(t *testing.T) {
 
 // TestKeptDeadLettersOutliveNode restarts a node whose dead letters wait for room.
 func TestKeptDeadLettersOutliveNode(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	n.quorum(a, "target", "x-max-length", 1, "x-overflow", "reject-publish")
@@ -261,6 +265,7 @@ func TestKeptDeadLettersOutliveNode(t *testing.T) {
 
 // TestKeptDeadLettersComeBack has a queue dead-letter to itself although it is full: what it has already needs no room.
 func TestKeptDeadLettersComeBack(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	n.quorum(a, "source", "x-dead-letter-strategy", "at-least-once", "x-overflow", "reject-publish", "x-dead-letter-exchange", "",

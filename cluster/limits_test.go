@@ -10,6 +10,7 @@ import (
 )
 
 func TestConnectionLimits(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	ctx := t.Context()
 	n.addVHost("v")
@@ -56,6 +57,7 @@ func TestConnectionLimits(t *testing.T) {
 }
 
 func TestChannelLimit(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.addUser("u")
 	a, b := n.connectAs("u"), n.connectAs("u")
@@ -82,6 +84,7 @@ func TestChannelLimit(t *testing.T) {
 }
 
 func TestQueueLimit(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	declare := func(name, text string) {
@@ -114,6 +117,7 @@ func TestQueueLimit(t *testing.T) {
 
 // Concurrent declares fill a vhost to its limit, no more and no less.
 func TestQueueLimitIsExact(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	const limit, clients = 20, 60

@@ -9,6 +9,7 @@ import (
 
 // TestDeclareBehindEndOfConnection commits the declare of an exclusive queue when its connection has ended, as after a link that hung.
 func TestDeclareBehindEndOfConnection(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	ended, open := n.connect(), n.connect()
 	for name, a := range map[string]*Access{"late": ended, "in use": open} {

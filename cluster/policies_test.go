@@ -49,6 +49,7 @@ var catchAll, audit = [3]string{"small", ".*", `{"max-length":10}`}, [3]string{"
 
 // TestOnePolicyApplies: a queue with a policy of its own is not limited by one for all.
 func TestOnePolicyApplies(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	ctx := context.Background()
 	putPolicies(t, n.putPolicy, "/", catchAll, audit)
@@ -144,6 +145,7 @@ func TestPoliciesInMixedClusters(t *testing.T) {
 
 // TestManyPolicies: a change compiles what has changed, and asks only the queues for which that may matter.
 func TestManyPolicies(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	ctx := context.Background()
 	for _, q := range []string{"team1.orders", "team2.orders"} {

@@ -8,6 +8,7 @@ import (
 
 // TestRuns has a node begin its runs, among nodes of an older release, too. An attempt that comes late does not end the current one.
 func TestRuns(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.propose(meta.PutNode{Node: meta.Node{Name: "old", CommandVersion: 2}})
 	n.restart()

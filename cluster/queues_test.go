@@ -20,6 +20,7 @@ func lockedText(name string) string {
 }
 
 func TestRedeclareQueue(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	for _, s := range []QueueSpec{
@@ -105,6 +106,7 @@ func TestRedeclareQueue(t *testing.T) {
 }
 
 func TestQueueNames(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	generated := regexp.MustCompile(`^amq\.gen-[A-Za-z0-9_-]{22}$`)
@@ -154,6 +156,7 @@ func TestQueueNames(t *testing.T) {
 }
 
 func TestExclusiveQueue(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	owner, other := n.connect(), n.connect()
 	_, err := owner.DeclareQueue(QueueSpec{Name: "kx", Exclusive: true, Durable: true})
@@ -218,6 +221,7 @@ func publish(t *testing.T, h queue.Handle, count int) {
 }
 
 func TestDeleteAndPurgeQueue(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	declare := func(name string, messages int) queue.Handle {
@@ -275,6 +279,7 @@ func TestDeleteAndPurgeQueue(t *testing.T) {
 }
 
 func TestAutoDeleteQueue(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	for round := range 20 {
@@ -298,6 +303,7 @@ func TestAutoDeleteQueue(t *testing.T) {
 
 // A queue whose deletion the cluster did not agree to in time is as it was.
 func TestDeleteWithoutAgreement(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	_, err := a.DeclareQueue(QueueSpec{Name: "q", Durable: true})
@@ -327,6 +333,7 @@ func TestDeleteWithoutAgreement(t *testing.T) {
 // A delete that finds the engine of its queue gone is no delete as long as the metadata has the queue: the engine is gone, too, when
 // its node is going down.
 func TestDeleteWhileNodeEnds(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	_, err := a.DeclareQueue(QueueSpec{Name: "q", Durable: true})
@@ -341,6 +348,7 @@ func TestDeleteWhileNodeEnds(t *testing.T) {
 }
 
 func TestRestart(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	for _, s := range []QueueSpec{
@@ -397,6 +405,7 @@ func TestRestart(t *testing.T) {
 
 // Closing the broker right after the last consumer left does not keep the queue from going.
 func TestCloseFinishesAutoDelete(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	const queues = 50
@@ -417,6 +426,7 @@ func TestCloseFinishesAutoDelete(t *testing.T) {
 }
 
 func TestAbsentQueue(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.propose(meta.DeclareQueue{Queue: meta.Queue{VHost: "/", Name: "far", Type: typeClassic, Durable: true, Leader: "n2"}})
 	a := n.connect()
@@ -452,6 +462,7 @@ func (r *lastWord) Cancelled(*queue.Consumer) { r.heard <- r.ask() }
 
 // TestConsumersKnowDeletion deletes so many queues at once that the first consumers hear of it while that takes effect.
 func TestConsumersKnowDeletion(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.addVHost("v")
 	a, err := n.Open(n.identity("guest"), "v", 1)
@@ -508,6 +519,7 @@ func BenchmarkRedeclareQueue(b *testing.B) {
 
 // A crash leaves the queues and messages of the log behind; the metadata decides what counts.
 func TestStartDropsWhatMetadataDoesNotKnow(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	_, err := a.DeclareQueue(QueueSpec{Name: "q", Durable: true})

@@ -47,6 +47,7 @@ func TestQueueTypeByPolicy(t *testing.T) {
 
 // TestPoliciesThatDisagree keeps a queue as it is whose policies would convert it for ever.
 func TestPoliciesThatDisagree(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	classic := &meta.Queue{VHost: "/", Name: "q", Type: "classic", Durable: true}
 	for _, step := range []struct{ kind, applyTo, want string }{
@@ -63,6 +64,7 @@ func TestPoliciesThatDisagree(t *testing.T) {
 
 // TestSealedQueueOpensAgain restarts a node that was about to make a quorum queue a classic one.
 func TestSealedQueueOpensAgain(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	_, err := n.connect().DeclareQueue(quorumSpec("q"))
 	must(t, err)

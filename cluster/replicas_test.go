@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 )
@@ -24,6 +25,7 @@ func (n *testNode) queue(name string) *meta.Queue {
 }
 
 func TestDeclareQuorumQueue(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	info, err := a.DeclareQueue(quorumSpec("q", "x-max-priority", 5, "x-max-in-memory-length", 3, "x-overflow", "reject-publish-dlx"))
@@ -81,6 +83,7 @@ func collect[T any](all func(func(T) bool)) (list []T) {
 }
 
 func TestRedeclareQuorumQueue(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	_, err := a.DeclareQueue(quorumSpec("q", "x-delivery-limit", 3))
@@ -115,6 +118,7 @@ func TestRedeclareQuorumQueue(t *testing.T) {
 
 // TestDefaultQueueType: a default type is that of those who name none, and could have named it.
 func TestDefaultQueueType(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	_, err := a.DeclareQueue(QueueSpec{Name: "before", Durable: true})
@@ -157,6 +161,7 @@ func TestDefaultQueueType(t *testing.T) {
 
 // TestQuorumInMixedCluster: a node that does not know quorum queues would stop at the first.
 func TestQuorumInMixedCluster(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	_, err := n.Meta().Propose(t.Context(), meta.PutNode{Node: meta.Node{Name: "n2", DisplayName: "old", CommandVersion: 4}})
@@ -172,8 +177,10 @@ func TestQuorumInMixedCluster(t *testing.T) {
 
 // TestLeaderlessQueue has a queue of which the only member cannot be reached. Declares go on, everything else says what is missing.
 func TestLeaderlessQueue(t *testing.T) {
-	t.Parallel() // it waits for a leader
+	t.Parallel()
 	n := startNode(t)
+	n.callTimeout = 100 * time.Millisecond
+	n.restart()
 	a := n.connect()
 	for _, c := range []meta.Command{
 		meta.PutNode{Node: meta.Node{Name: "n2", DisplayName: "away", CommandVersion: meta.CommandVersion}}, meta.StartNode{Node: "n2"},

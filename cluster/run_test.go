@@ -10,6 +10,7 @@ import (
 // TestDeclareAfterRun has clients declare what goes with the run of their node right after the cluster has taken that for dead, as those do
 // whose connections are closed for that and who come back at once.
 func TestDeclareAfterRun(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	for range 5 {
 		run := n.cluster.Run()

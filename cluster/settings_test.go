@@ -10,6 +10,7 @@ import (
 
 // A policy acts on queues and exchanges that are there, and its deletion too.
 func TestPoliciesAreLive(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	a := n.connect()
 	must(t, a.DeclareExchange(ExchangeSpec{Name: "px", Type: "direct", Durable: true}))

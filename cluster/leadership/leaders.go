@@ -58,6 +58,8 @@ type Options struct {
 	Left func(error)
 	// CommitTimeout bounds a change of the metadata.
 	CommitTimeout time.Duration
+	// CallTimeout is as in handle.Options.
+	CallTimeout time.Duration
 	// Effect is write-locked while a metadata change is applied. Leaders read-locks it to call
 	// NewEngine for a quorum queue.
 	Effect *sync.RWMutex
@@ -106,7 +108,7 @@ func New(o Options) *Leaders {
 	l.stuckTime = stuckTime
 	l.queues = registry{led: make(map[uint64]*ledQueue), leaving: make(map[uint64]*ledQueue)}
 	l.handles = handles{all: make(map[uint64]*usedQueue), opts: handle.Options{PublishTimeout: o.PublishTimeout, ForwardDeadLetters: o.ForwardDeadLetters, Waits: l.tasks.Context(),
-		Logger: o.Logger}}
+		CallTimeout: o.CallTimeout, Logger: o.Logger}}
 	l.handles.opts.SetDefaults()
 	l.arrivals = arrivals{cluster: o.Cluster, store: o.Store, byQueue: make(map[uint64]*arrival)}
 	if l.network == nil {
