@@ -22,7 +22,7 @@ func (b *Broker) apply(old, new *meta.State, changes []meta.Change) {
 func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending []revocation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.coming.Store(new)
+	b.applying.Store(new)
 	var groups bool
 	defer func() {
 		b.cluster.SetState(new)

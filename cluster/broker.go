@@ -131,8 +131,8 @@ type Broker struct {
 	routes   routes
 	types    *typeReview
 
-	coming  atomic.Pointer[meta.State] // State, or the one that takes effect just now
-	routing routing.Table
+	applying atomic.Pointer[meta.State] // State, or the one that takes effect just now
+	routing  routing.Table
 	// routed is closed once routing shows the state that the node started with.
 	routed chan struct{}
 
@@ -187,7 +187,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.backends.Append(b.users)
 	b.usage = newUsage(b.cluster)
 	b.leaders = leadership.New(leadership.Options{
-		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, ForwardDeadLetters: b.forwardLetters,
+		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, ForwardDeadLetters: b.forwardDeadLetters,
 		CloseConnections: o.CloseConnections, Refuse: o.Refuse, Left: o.Removed, CommitTimeout: o.CommitTimeout, Logger: o.Logger,
 		Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: mark, PublishTimeout: o.PublishTimeout, ReplaceAfter: o.ReplaceAfter,
 		ScrubInterval: o.ScrubInterval, RecoveryWait: o.RecoveryWait, CallTimeout: o.CallTimeout,
@@ -198,7 +198,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.events = b.newEvents()
 	b.openExchangeFeatures()
 	if o.Network != nil {
-		peerv1.RegisterReplyServiceServer(o.Network.Server(), &requesters{broker: b})
+		peerv1.RegisterReplyServiceServer(o.Network.Server(), &replyServer{broker: b})
 	}
 	if o.Opened != nil {
 		o.Opened(b)
@@ -228,7 +228,7 @@ func (b *Broker) open(ctx context.Context) error {
 	if l := b.opts.LogExchange; l != nil {
 		l.Start(b.events, b.tasks.Leaving())
 	}
-	b.giveSequencers(ctx)
+	b.addSequencers(ctx)
 	b.settlePolicies(ctx)
 	b.tasks.Spawn(b.followTypes)
 	return nil
@@ -279,11 +279,11 @@ func (b *Broker) Close(ctx context.Context) error {
 	if !b.tasks.Refuse() {
 		return nil // it was called before
 	}
-	others, cancel := forOthers(ctx)
+	others, cancel := peerDeadline(ctx)
 	defer cancel()
-	calm := b.finishTasks(others)
+	finished := b.finishTasks(others)
 	// Other nodes need not wait for the next start of this one to see its queues go. If it fails, that start does it.
-	b.cluster.EndRun(others, calm)
+	b.cluster.EndRun(others, finished)
 	b.mu.Lock()
 	b.running = false
 	b.mu.Unlock()
@@ -291,9 +291,9 @@ func (b *Broker) Close(ctx context.Context) error {
 	return b.cluster.Close(ctx, others)
 }
 
-// forOthers returns the part of ctx in which a node that stops may wait for other nodes. Those may hang, one step after the other, and the last third is
+// peerDeadline returns the part of ctx in which a node that stops may wait for other nodes. Those may hang, one step after the other, and the last third is
 // for closing its own files in order.
-func forOthers(ctx context.Context) (context.Context, context.CancelFunc) {
+func peerDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	if deadline, ok := ctx.Deadline(); ok {
 		return context.WithDeadline(ctx, deadline.Add(-time.Until(deadline)/3))
 	}
@@ -301,8 +301,8 @@ func forOthers(ctx context.Context) (context.Context, context.CancelFunc) {
 }
 
 // finishTasks waits for the tasks under way, such as the deletion of queues that lost their consumers when the server closed
-// its connections. Those that cannot get it done in half of the time that ctx leaves are cut off: calm is false then.
-func (b *Broker) finishTasks(ctx context.Context) (calm bool) {
+// its connections. Those that cannot get it done in half of the time that ctx leaves are cut off: finished is false then.
+func (b *Broker) finishTasks(ctx context.Context) (finished bool) {
 	limit := b.opts.CommitTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/2)

@@ -218,7 +218,7 @@ func TestTimeForOthers(t *testing.T) {
 	end := time.Now().Add(3 * time.Hour)
 	ctx, cancel := context.WithDeadline(t.Context(), end)
 	defer cancel()
-	others, stop := forOthers(ctx)
+	others, stop := peerDeadline(ctx)
 	defer stop()
 	if deadline, _ := others.Deadline(); end.Sub(deadline).Round(10*time.Minute) != time.Hour {
 		t.Errorf("%v of three hours are kept, want one", end.Sub(deadline))

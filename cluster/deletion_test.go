@@ -74,7 +74,7 @@ func TestDeletionDuringDelivery(t *testing.T) {
 		_, err := other.cluster.Propose(t.Context(), meta.DeleteQueue{VHost: "/", Name: "q", ID: h.ID()})
 		deleted <- err
 	}()
-	testwait.Until(t, "the deletion to take effect", func() bool { return n.coming.Load().QueueByID(h.ID()) == nil })
+	testwait.Until(t, "the deletion to take effect", func() bool { return n.applying.Load().QueueByID(h.ID()) == nil })
 	close(deleting)
 	testwait.Closed(t, "the engine to start", published)
 	must(t, <-deleted)

@@ -51,7 +51,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.DeadLetter = func(l *queue.DeadLetterBatch) { b.deadLetter(e, l) }
 	o.WhenReachable = b.sender.WhenReachable
 	o.WhenChanged = func(to uint64, since any, pause time.Duration, again func(any)) {
-		b.sender.WhenChanged(e.letterSource, to, since, pause, again)
+		b.sender.WhenChanged(e.deadLetterSource, to, since, pause, again)
 	}
 	switch name, store := q.StoreOf(); {
 	case q.Sequences():

@@ -121,9 +121,9 @@ func (a *Access) newExchange(s *ExchangeSpec) meta.Exchange {
 	return x
 }
 
-// giveSequencers gives a sequencer to the exchanges that were declared by releases without them. As long as a node is in the cluster that
+// addSequencers gives a sequencer to the exchanges that were declared by releases without them. As long as a node is in the cluster that
 // does not know sequencers, those exchanges let everything pass.
-func (b *Broker) giveSequencers(ctx context.Context) {
+func (b *Broker) addSequencers(ctx context.Context) {
 	var list []meta.DeclareExchange
 	for x := range b.State().Exchanges() {
 		if x.Sequencer == "" && x.Durable && exchangeDeduplication(x.Arguments) != nil {

@@ -93,14 +93,14 @@ func (a *Access) explainStop(s *meta.State, stop routing.Stop, m *exchange.Messa
 	return out
 }
 
-// lone is the only destination of a table that tells whether one binding matches.
-type lone struct{}
+// probeDestination is the only destination of a table that tells whether one binding matches.
+type probeDestination struct{}
 
-func (lone) ID() uint64 { return 1 }
+func (probeDestination) ID() uint64 { return 1 }
 
-func (lone) Identity() string { return "" }
+func (probeDestination) Identity() string { return "" }
 
-func (lone) Local() bool { return true }
+func (probeDestination) Local() bool { return true }
 
 func explainBinding(x *routing.Exchange, b *meta.Binding, m *exchange.Message, leads, delayed bool) RouteBinding {
 	out := RouteBinding{Binding: b}
@@ -115,7 +115,7 @@ func explainBinding(x *routing.Exchange, b *meta.Binding, m *exchange.Message, l
 	}
 	switch t.Name {
 	case exchange.Direct, exchange.Fanout, exchange.Topic, exchange.Headers:
-		only := t.New(x.Def.Arguments).With(exchange.Binding{Key: b.RoutingKey, Arguments: b.Arguments, To: lone{}})
+		only := t.New(x.Def.Arguments).With(exchange.Binding{Key: b.RoutingKey, Arguments: b.Arguments, To: probeDestination{}})
 		out.Matched = len(only.Match(nil, m)) > 0
 		out.Why = reason(t.Name, b, m, out.Matched)
 	default:

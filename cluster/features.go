@@ -42,11 +42,11 @@ func (a *Access) replayHistory(bind *meta.Binding) error {
 // start of the node.
 func (b *Broker) deadLetter(e *engine, l *queue.DeadLetterBatch) {
 	<-b.routed
-	b.sender.DeadLetter(e.letterSource(), l)
+	b.sender.DeadLetter(e.deadLetterSource(), l)
 }
 
-// letterSource returns the queue as one that gives up messages.
-func (e *engine) letterSource() republish.Source {
+// deadLetterSource returns the queue as one that gives up messages.
+func (e *engine) deadLetterSource() republish.Source {
 	set := e.settings.Load()
 	return republish.Source{VHost: e.def.VHost, Queue: e.def.Name, Quorum: e.def.Group != 0, AtLeastOnce: set.KeepsDeadLetters(),
 		Exchange: set.DeadLetterExchange, RoutingKey: set.DeadLetterRoutingKey}
@@ -57,8 +57,8 @@ func (b *Broker) FollowDeadLetters(tell func(*republish.Letter)) (stop func()) {
 	return b.sender.Follow(tell)
 }
 
-// forwardLetters implements leadership.Options.Letters.
-func (b *Broker) forwardLetters(to queue.Handle, p *queue.Publication) {
+// forwardDeadLetters implements leadership.Options.Letters.
+func (b *Broker) forwardDeadLetters(to queue.Handle, p *queue.Publication) {
 	whole := p.Batch
 	if whole == nil {
 		p.Again = true // or nobody does

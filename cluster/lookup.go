@@ -80,11 +80,13 @@ func (a *Access) QueueError(err error, name string) error {
 
 // Exists reports whether a queue is not deleted, as far as this node knows. It never waits. A consumer that hears of the end of its queue
 // because that is deleted gets false.
-func (a *Access) Exists(queueID uint64) bool { return a.broker.coming.Load().QueueByID(queueID) != nil }
+func (a *Access) Exists(queueID uint64) bool {
+	return a.broker.applying.Load().QueueByID(queueID) != nil
+}
 
 // IsQuorum reports whether a queue is a quorum queue. It never waits.
 func (a *Access) IsQuorum(queueID uint64) bool {
-	q := a.broker.coming.Load().QueueByID(queueID)
+	q := a.broker.applying.Load().QueueByID(queueID)
 	return q != nil && q.Group != 0
 }
 

@@ -25,7 +25,7 @@ const (
 // It looks at none while nothing changes.
 func (b *Broker) followTypes() {
 	for b.awaitTypes() {
-		for _, e := range b.unlikeTheirPolicies(b.reviewed()) {
+		for _, e := range b.needConversion(b.reviewed()) {
 			q := e.def
 			if b.types.waits(q.ID) {
 				continue
@@ -91,8 +91,8 @@ func namesType(s *meta.State) bool {
 	return false
 }
 
-// unlikeTheirPolicies returns those of the engines whose queues policies want to be of another type, those with the fewest messages first.
-func (b *Broker) unlikeTheirPolicies(list []*engine) []*engine {
+// needConversion returns those of the engines whose queues policies want to be of another type, those with the fewest messages first.
+func (b *Broker) needConversion(list []*engine) []*engine {
 	sets := make(map[string]*policy.Set)
 	list = slices.DeleteFunc(list, func(e *engine) bool {
 		if sets[e.def.VHost] == nil {

@@ -17,14 +17,14 @@ func (b *Broker) SendReply(node, vhost string, name, record, tail []byte) bool {
 	}})
 }
 
-// requesters answers other nodes about consumers of direct replies.
-type requesters struct {
+// replyServer answers other nodes about consumers of direct replies.
+type replyServer struct {
 	peerv1.UnimplementedReplyServiceServer
 	broker *Broker
 }
 
 // FindConsumer implements peerv1.ReplyServiceServer.
-func (r *requesters) FindConsumer(_ context.Context, m *peerv1.FindConsumerRequest) (*peerv1.FindConsumerResponse, error) {
+func (r *replyServer) FindConsumer(_ context.Context, m *peerv1.FindConsumerRequest) (*peerv1.FindConsumerResponse, error) {
 	has := func(name []byte) bool {
 		return r.broker.opts.HasReply != nil && r.broker.opts.HasReply(string(m.GetVhost()), name)
 	}
@@ -74,7 +74,7 @@ func findReplies(ctx context.Context, service peerv1.ReplyServiceClient, vhost s
 func (b *Broker) noticed(node string, notice *peerv1.Notice) {
 	switch {
 	case notice.GetUsage() != nil:
-		b.usage.hear(node, notice.GetUsage())
+		b.usage.receiveReport(node, notice.GetUsage())
 	case notice.GetReply() != nil:
 		if deliver := b.opts.DeliverReply; deliver != nil {
 			r := notice.GetReply()

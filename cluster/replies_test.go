@@ -22,7 +22,7 @@ func (f replyService) FindConsumer(_ context.Context, m *peerv1.FindConsumerRequ
 
 // TestFindReplies asks nodes of several releases for consumers of direct replies, of which the second is not there.
 func TestFindReplies(t *testing.T) {
-	node := &requesters{broker: &Broker{opts: Options{HasReply: func(vhost string, name []byte) bool {
+	node := &replyServer{broker: &Broker{opts: Options{HasReply: func(vhost string, name []byte) bool {
 		return vhost == "v" && string(name) != "2"
 	}}}}
 	questions := 0

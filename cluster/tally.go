@@ -9,11 +9,11 @@ import (
 // Limits of connections and channels count what all nodes have. Each node tells the others what it has, all of it each time, so that a
 // word that is lost does no harm; what a node said is forgotten when it cannot be reached, for its clients are about to come to
 // others. A node checks a limit against what it has heard. So two nodes that take connections at the same moment may exceed the
-// limit together, by as many as come to the others until the word is there: tellPause and the time of a notice. A cut network makes each
+// limit together, by as many as come to the others until the word is there: reportInterval and the time of a notice. A cut network makes each
 // part count for itself. Nobody is closed for that afterwards.
 
-// tellPause is the least time between two reports of what clients have here.
-const tellPause = 100 * time.Millisecond
+// reportInterval is the least time between two reports of what clients have here.
+const reportInterval = 100 * time.Millisecond
 
 // tally is what clients of one vhost or user have on another node.
 type tally struct{ connections, channels int }
@@ -35,16 +35,16 @@ func (u *usage) others(of int, name string) (sum tally) {
 	return sum
 }
 
-// tellLater has the other nodes told soon.
-func (u *usage) tellLater() {
+// scheduleReport has the other nodes told soon.
+func (u *usage) scheduleReport() {
 	select {
 	case u.changed <- struct{}{}:
 	default:
 	}
 }
 
-// hear takes what clients have on a node, and answers it if it wants to know that of this one.
-func (u *usage) hear(node string, m *peerv1.Usage) {
+// receiveReport takes what clients have on a node, and answers it if it wants to know that of this one.
+func (u *usage) receiveReport(node string, m *peerv1.Usage) {
 	if !u.cluster.Member(node) {
 		return
 	}
@@ -52,14 +52,14 @@ func (u *usage) hear(node string, m *peerv1.Usage) {
 	u.elsewhere[node] = tallies{talliesOf(m.GetVhosts()), talliesOf(m.GetUsers())}
 	u.mu.Unlock()
 	if m.GetAsk() {
-		u.tell([]string{node}, false)
+		u.sendReport([]string{node}, false)
 	}
 }
 
 // linked asks a node that can be reached what clients have there, and forgets what one has said that cannot be reached any more.
 func (u *usage) linked(node string, up bool) {
 	if up {
-		u.tell([]string{node}, true)
+		u.sendReport([]string{node}, true)
 		return
 	}
 	u.mu.Lock()
@@ -100,25 +100,25 @@ func (u *usage) reportChanges(leaving <-chan struct{}) {
 			return
 		case <-u.changed:
 		}
-		if !u.tell(u.cluster.Reached(), false) {
-			u.tellLater() // a link had too much to carry
+		if !u.sendReport(u.cluster.Reached(), false) {
+			u.scheduleReport() // a link had too much to carry
 		}
 		select {
 		case <-leaving:
 			return
-		case <-time.After(tellPause):
+		case <-time.After(reportInterval):
 		}
 	}
 }
 
-// tell tells nodes what clients have here; ask is as in peerv1.Usage. It does not wait. It returns false if a node to which there
+// sendReport tells nodes what clients have here; ask is as in peerv1.Usage. It does not wait. It returns false if a node to which there
 // is a link was not told.
-func (u *usage) tell(nodes []string, ask bool) (told bool) {
+func (u *usage) sendReport(nodes []string, ask bool) (told bool) {
 	if len(nodes) == 0 {
 		return true
 	}
-	u.telling.Lock()
-	defer u.telling.Unlock()
+	u.reporting.Lock()
+	defer u.reporting.Unlock()
 	r := u.report()
 	r.Ask = ask
 	told = true

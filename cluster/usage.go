@@ -21,7 +21,7 @@ type usage struct {
 
 	elsewhere map[string]tallies // by node
 	changed   chan struct{}      // holds one when the other nodes are to be told
-	telling   sync.Mutex         // held while they are, so that the latest word comes last; taken before mu
+	reporting sync.Mutex         // held while they are, so that the latest word comes last; taken before mu
 }
 
 // account is what one vhost or user has. Accounts without content are not kept.
@@ -135,7 +135,7 @@ func (u *usage) connect(a *Access) error {
 	change(u.vhosts, a.vhost, func(c *account) { c.connections++ })
 	change(u.users, a.user.Key(), func(c *account) { c.connections++ })
 	u.open[a] = struct{}{}
-	u.tellLater()
+	u.scheduleReport()
 	return nil
 }
 
@@ -150,7 +150,7 @@ func (u *usage) disconnect(a *Access) {
 	change(u.vhosts, a.vhost, func(c *account) { c.connections--; c.channels -= a.channels })
 	change(u.users, a.user.Key(), func(c *account) { c.connections--; c.channels -= a.channels })
 	a.channels = 0
-	u.tellLater()
+	u.scheduleReport()
 }
 
 // openChannel counts a channel. The error is 530 when the user's limit is reached (docs/behaviour.md 2.1).
@@ -184,7 +184,7 @@ func (u *usage) countChannels(a *Access, n int) {
 	a.channels += n
 	change(u.vhosts, a.vhost, func(c *account) { c.channels += n })
 	change(u.users, a.user.Key(), func(c *account) { c.channels += n })
-	u.tellLater()
+	u.scheduleReport()
 }
 
 // declareQueue makes room for one more queue in the vhost of r until done is called, which is when the declaration has taken
