@@ -16,17 +16,17 @@ import (
 
 // connection names a client connection within the cluster.
 type connection struct {
-	broker *Broker // of the node that has the connection
+	broker *Broker // of the node that serves the connection
 	id     uint64  // unique on this node and in this process
 }
 
-// owns says whether the connection declared the exclusive queue q.
+// owns reports whether the connection declared the exclusive queue q.
 func (c connection) owns(q *meta.Queue) bool {
 	return q.Owner == c.broker.cluster.Run() && q.Connection == c.id
 }
 
-// Access is one connection's way to one virtual host. Errors are *wire.Error without a method. It is safe for concurrent
-// use by the channels of the connection.
+// Access is one connection's view of one virtual host. Its errors are *wire.Error; the front end
+// adds the failing method. The connection's channels may use it concurrently.
 type Access struct {
 	broker *Broker
 	user   *auth.Identity
@@ -34,18 +34,20 @@ type Access struct {
 	conn   connection
 	ctx    context.Context // bounds an administrative operation; nil for a connection
 
-	channels int                        // open ones; guarded by usage.mu
-	revoked  atomic.Pointer[wire.Error] // why the connection must end, nil: it need not
-	events   events.Connection          // what events say about it
+	channels int                        // open channels; guarded by usage.mu
+	revoked  atomic.Pointer[wire.Error] // see Revoked
+	events   events.Connection          // describes the connection in events
 
-	// exclusive is read-locked while a queue of the connection is being declared, so that Close misses none.
+	// exclusive is read-locked while an exclusive queue is being declared, so that Close misses
+	// none.
 	exclusive sync.RWMutex
 	closed    bool        // guarded by exclusive
-	owning    atomic.Bool // an exclusive queue was declared, or perhaps was
+	owning    atomic.Bool // an exclusive queue may have been declared
 }
 
-// Open gives a connection access to a vhost, and counts it until Close. id is unique on this node and run, and not 0. Errors are
-// 530: the vhost does not exist, it or the user has too many connections, or the user has no permission entry in it.
+// Open admits a connection to a vhost and counts it against limits until Close. id must be non-zero
+// and unique in this run of the node. It returns 530 if the vhost does not exist, a connection
+// limit is reached, or user may not use the vhost.
 func (b *Broker) Open(user *auth.Identity, vhost string, id uint64) (*Access, error) {
 	a := &Access{
 		broker: b,
@@ -57,7 +59,7 @@ func (b *Broker) Open(user *auth.Identity, vhost string, id uint64) (*Access, er
 	if b.State().VHost(vhost) == nil || !user.AllowsVHost(vhost) {
 		b.readIndex(b.tasks.Context())
 	}
-	// A deletion of the vhost that this state does not show yet finds the connection among the open ones.
+	// With the lock held, a concurrent deletion of the vhost is either visible here or revokes a.
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	if b.State().VHost(vhost) == nil {
@@ -69,9 +71,9 @@ func (b *Broker) Open(user *auth.Identity, vhost string, id uint64) (*Access, er
 	return a, nil
 }
 
-// Revoked returns the 320 with which the connection must be closed because its vhost or user was deleted since Open, nil if
-// there is no reason. Options.CloseConnections tells the server at once, but only about connections that the server has; it asks
-// here when it has added one. It never waits.
+// Revoked returns the 320 with which the connection must be closed because its vhost, user or
+// exclusive queues were deleted, or nil. Options.CloseConnections reaches only connections that the
+// server has registered, so the server calls Revoked after registering one. It does not block.
 func (a *Access) Revoked() error {
 	if e := a.revoked.Load(); e != nil {
 		return e
@@ -79,7 +81,8 @@ func (a *Access) Revoked() error {
 	return nil
 }
 
-// OpenChannel counts a channel. The error is 530: the user has too many (docs/behaviour.md 2.1). It does not wait.
+// OpenChannel counts a channel, or returns 530 if the user's limit is reached (docs/behaviour.md
+// 2.1). It does not block.
 func (a *Access) OpenChannel() error {
 	if err := a.broker.usage.openChannel(a); err != nil {
 		return err
@@ -88,23 +91,25 @@ func (a *Access) OpenChannel() error {
 	return nil
 }
 
-// CloseChannel is the counterpart of a successful OpenChannel. It does not wait.
+// CloseChannel is the counterpart of a successful OpenChannel. It does not block.
 func (a *Access) CloseChannel() {
 	if a.broker.usage.closeChannel(a) {
 		a.broker.events.ChannelClosed(&a.events)
 	}
 }
 
-// Announce says on the event exchange that the connection is open. details adds what the server knows, by RabbitMQ's names
-// (name, peer_host, peer_port, protocol, ...); it is called only if somebody listens, and not kept. It does not wait.
+// Announce publishes the event connection.created. details returns further headers under RabbitMQ's
+// names (name, peer_host, protocol, ...). It is called only if there are listeners, and is not
+// retained. Announce does not block.
 func (a *Access) Announce(details func() wire.Table) {
 	a.broker.events.ConnectionCreated(&a.events, details)
 }
 
-// Routes returns the current routing state of the vhost, nil when the vhost is gone. It never waits.
+// Routes returns the current routing state of the vhost, nil when the vhost is gone. It does not
+// block.
 func (a *Access) Routes() *routing.VHost { return a.broker.routing.Load().VHost(a.vhost) }
 
-// CheckPublish checks the write permission on an exchange. It never waits.
+// CheckPublish checks the write permission on an exchange. It does not block.
 func (a *Access) CheckPublish(exchange string) error {
 	return a.check(auth.Write, resource{kindExchange, exchange, a.vhost})
 }
@@ -112,8 +117,8 @@ func (a *Access) CheckPublish(exchange string) error {
 // impersonator is the tag of users who may publish in the name of others.
 const impersonator = "impersonator"
 
-// CheckUserID checks the user-id property of a message: it must be the user of the connection, unless that has at the moment the
-// tag impersonator (docs/behaviour.md 9.5). It never waits.
+// CheckUserID returns 406 unless a message's user-id property names the connection's user, or that
+// user currently has the tag impersonator (docs/behaviour.md 9.5). It does not block.
 func (a *Access) CheckUserID(userID []byte) error {
 	if string(userID) == a.user.Name || slices.Contains(a.user.CurrentTags(), impersonator) {
 		return nil
@@ -121,8 +126,8 @@ func (a *Access) CheckUserID(userID []byte) error {
 	return errPrecondition("user_id property set to '%s' but authenticated user was '%s'", userID, a.user.Name)
 }
 
-// QueueForRead finds a queue for basic.consume and basic.get. Errors: 403 it may not be read, 404 it does not exist, 405 it
-// is another connection's exclusive queue.
+// QueueForRead finds a queue for basic.consume and basic.get. Errors: 403 it may not be read, 404
+// it does not exist, 405 it is another connection's exclusive queue.
 func (a *Access) QueueForRead(name string) (queue.Handle, error) {
 	r := resource{kindQueue, cleanName(name), a.vhost}
 	if err := a.check(auth.Read, r); err != nil {
@@ -132,7 +137,8 @@ func (a *Access) QueueForRead(name string) (queue.Handle, error) {
 	return h, err
 }
 
-// reach finds a queue that the connection may use, and waits for its node if that may only be restarting. Errors: 404, 405.
+// reach finds a queue that the connection may use, and waits for its node if that may only be
+// restarting. Errors: 404, 405.
 func (a *Access) reach(r resource) (*meta.Queue, queue.Handle, error) {
 	a.awaitHome(r)
 	q, h, err := a.broker.finder.queue(r)
@@ -148,9 +154,9 @@ func (a *Access) reach(r resource) (*meta.Queue, queue.Handle, error) {
 	return q, h, nil
 }
 
-// awaitHome waits for the node of a queue that could be reached a moment ago, until it is back or counts as down, and a queue that goes
-// with it is gone. So clients that recover from its restart or death find their queues, or can declare them anew; many do not try again
-// what was refused once.
+// awaitHome waits if the queue's node has just become unreachable: until the node is back, or is
+// declared down and its non-durable queue is deleted. A recovering client then finds its queue or
+// can redeclare it. Many clients do not retry after one refusal.
 func (a *Access) awaitHome(r resource) {
 	b := a.broker
 	q := b.State().Queue(r.vhost, r.name)
@@ -172,8 +178,9 @@ func (a *Access) checkExclusive(q *meta.Queue) error {
 	return nil
 }
 
-// Close gives back what the connection counts for, deletes its exclusive queues and returns when they are gone. If the cluster cannot agree on that now, the
-// broker goes on trying in the background. It is called once.
+// Close releases the connection's share of the limits and deletes its exclusive queues before it
+// returns. If the deletion cannot be committed now, the broker retries in the background. Close
+// must be called only once.
 func (a *Access) Close() {
 	a.exclusive.Lock()
 	a.closed = true
@@ -181,7 +188,7 @@ func (a *Access) Close() {
 	defer a.broker.events.ConnectionClosed(&a.events)
 	a.broker.usage.disconnect(a)
 	if a.owning.Load() {
-		a.broker.owners.Delete(a.conn.id) // first: what comes behind the end is an orphan
+		a.broker.owners.Delete(a.conn.id) // first, so that dropOrphan catches a late declare
 		a.broker.endOwner(a.broker.cluster.Run(), a.conn.id)
 	}
 }
@@ -191,7 +198,7 @@ func (a *Access) propose(c meta.Command) (meta.Result, error) {
 	return a.broker.cluster.ProposeAs(a.context(), a.user.Name, c)
 }
 
-// context ends with what the connection asks for.
+// context returns the context that bounds a's operations.
 func (a *Access) context() context.Context {
 	if a.ctx == nil {
 		return a.broker.tasks.Context()
@@ -211,5 +218,6 @@ func (a *Access) declareOwned(propose func() (meta.Result, error)) (meta.Result,
 	return propose()
 }
 
-// HidesKeys reports whether all nodes know records with hidden keys. It never waits.
+// HidesKeys reports whether all nodes can read stored messages with hidden (BCC) routing keys. It
+// does not block.
 func (a *Access) HidesKeys() bool { return a.broker.State().HidesKeys() }

@@ -9,26 +9,25 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// What operators change. All of these operations check who may do so nowhere: that is the admin API's part, and so are lists,
-// which it takes from Broker.State. Errors: *ArgumentError for what is not allowed; those of package meta for what is not there
-// (ErrNoVHost, ErrNoUser, ErrNoPolicy, ErrNoParameter, ErrVHostProtected, in a *meta.NameError) and for a change that could not
-// be committed. When an operation returns without error, the change is in effect on this node.
+// The operations in this file do not authorize their caller; the admin API does. They return
+// *ArgumentError for invalid input, *meta.NameError for a missing or protected entity, and package
+// meta's errors for a change that could not be committed. On success the change is in effect on
+// this node.
 
-// nameLocks serialize the operations of this node that replace a part of something (a user's tags), so that none undoes another.
-// They are told apart by what they are about, so that an import is not one operation after the other.
+// nameLocks serializes this node's read-modify-write operations, such as setting a user's tags, so
+// that none undoes another. The locks are striped by name so that an import can run in parallel.
 type nameLocks [64]sync.Mutex
 
 var nameSeed = maphash.MakeSeed()
 
-// lock waits for its turn and returns what ends it. Nobody may hold two.
+// lock locks name. A caller must not hold two locks, since two names may share one.
 func (l *nameLocks) lock(name string) (unlock func()) {
 	m := &l[maphash.String(nameSeed, name)%uint64(len(l))]
 	m.Lock()
 	return m.Unlock
 }
 
-// PutVHost creates a vhost, or gives an existing one other properties. A DefaultQueueType is that of queues that are declared
-// without one.
+// PutVHost creates a vhost or replaces its properties.
 func (b *Broker) PutVHost(ctx context.Context, v meta.VHost) (created bool, err error) {
 	if err := CheckVHost(&v); err != nil {
 		return false, err
@@ -43,13 +42,14 @@ func (b *Broker) PutVHost(ctx context.Context, v meta.VHost) (created bool, err 
 	return r.Created, nil
 }
 
-// DeleteVHost deletes a vhost with everything in it, and closes its connections with 320. A protected one is refused.
+// DeleteVHost deletes a vhost with everything in it, and closes its connections with 320. A
+// protected one is refused.
 func (b *Broker) DeleteVHost(ctx context.Context, name string) error {
 	_, err := b.cluster.Propose(ctx, meta.DeleteVHost{Name: name})
 	return err
 }
 
-// PutUser creates a user, or gives an existing one another secret and other tags. It may take tens of milliseconds.
+// PutUser creates a user or replaces its secret and tags. Hashing may take tens of milliseconds.
 func (b *Broker) PutUser(ctx context.Context, name string, s Secret, tags []string) (created bool, err error) {
 	if err := CheckUser(name, s, tags); err != nil {
 		return false, err
@@ -60,7 +60,7 @@ func (b *Broker) PutUser(ctx context.Context, name string, s Secret, tags []stri
 	}
 	defer b.admin.lock(name)()
 	if b.State().User(name) == nil {
-		// A deletion that was cut off may have left limits behind.
+		// An interrupted deletion may have left limits behind.
 		if err := b.clearUserLimits(ctx, name); err != nil {
 			return false, err
 		}
@@ -69,8 +69,8 @@ func (b *Broker) PutUser(ctx context.Context, name string, s Secret, tags []stri
 	return r.Created, err
 }
 
-// SetUserSecret changes how a user logs in. What was verified before counts no more; open connections stay. It may take tens of
-// milliseconds.
+// SetUserSecret replaces a user's password. The old one stops working at once, but open connections
+// stay. Hashing may take tens of milliseconds.
 func (b *Broker) SetUserSecret(ctx context.Context, name string, s Secret) error {
 	hash, algorithm, err := s.stored()
 	if err != nil {
@@ -79,7 +79,7 @@ func (b *Broker) SetUserSecret(ctx context.Context, name string, s Secret) error
 	return b.editUser(ctx, name, func(u *meta.User) { u.PasswordHash, u.HashAlgorithm = hash, algorithm })
 }
 
-// SetUserTags gives a user other tags, which count at once.
+// SetUserTags replaces a user's tags, with immediate effect.
 func (b *Broker) SetUserTags(ctx context.Context, name string, tags []string) error {
 	if err := checkTags("user", tags); err != nil {
 		return err
@@ -100,7 +100,7 @@ func (b *Broker) editUser(ctx context.Context, name string, edit func(*meta.User
 	return err
 }
 
-// DeleteUser deletes a user with his permissions and limits, and closes his connections with 320.
+// DeleteUser deletes a user with its permissions and limits, and closes its connections with 320.
 func (b *Broker) DeleteUser(ctx context.Context, name string) error {
 	defer b.admin.lock(name)()
 	if _, err := b.cluster.Propose(ctx, meta.DeleteUser{Name: name}); err != nil {
@@ -113,7 +113,8 @@ func (b *Broker) clearUserLimits(ctx context.Context, user string) error {
 	return b.setLimits(ctx, limitsParameter(UserLimitsComponent, user), nil)
 }
 
-// SetPermission sets the expressions of a user in a vhost. Like all permissions it counts at once, on open connections too.
+// SetPermission sets a user's permission patterns in a vhost. They apply to open connections at
+// once.
 func (b *Broker) SetPermission(ctx context.Context, p meta.Permission) (created bool, err error) {
 	if err := CheckPermission(&p); err != nil {
 		return false, err
@@ -122,8 +123,8 @@ func (b *Broker) SetPermission(ctx context.Context, p meta.Permission) (created 
 	return r.Created, err
 }
 
-// ClearPermission takes a user's permission in a vhost away, if there is one. His connections there stay, without any
-// permission.
+// ClearPermission removes a user's permission in a vhost, if any. The user's connections stay open,
+// but every later permission check fails.
 func (b *Broker) ClearPermission(ctx context.Context, user, vhost string) error {
 	if err := checkEntry(b.State(), user, vhost); err != nil {
 		return err
@@ -143,8 +144,9 @@ func checkEntry(s *meta.State, user, vhost string) error {
 	return nil
 }
 
-// SetTopicPermission restricts the routing keys that a user may publish with and bind with on a topic exchange, which need not
-// exist. In the expressions {username} and {vhost} stand for the names, literally.
+// SetTopicPermission restricts the routing keys with which a user may publish and bind on a topic
+// exchange, which need not exist. In the patterns, {username} and {vhost} match those names
+// literally.
 func (b *Broker) SetTopicPermission(ctx context.Context, p meta.TopicPermission) (created bool, err error) {
 	if err := CheckTopicPermission(&p); err != nil {
 		return false, err
@@ -153,7 +155,7 @@ func (b *Broker) SetTopicPermission(ctx context.Context, p meta.TopicPermission)
 	return r.Created, err
 }
 
-// ClearTopicPermission takes the restriction of a user on one exchange away, if there is one.
+// ClearTopicPermission removes a user's restriction on one exchange, if any.
 func (b *Broker) ClearTopicPermission(ctx context.Context, user, vhost, exchange string) error {
 	if err := checkEntry(b.State(), user, vhost); err != nil {
 		return err
@@ -162,7 +164,7 @@ func (b *Broker) ClearTopicPermission(ctx context.Context, user, vhost, exchange
 	return err
 }
 
-// ClearTopicPermissions takes the restrictions of a user on all exchanges of a vhost away.
+// ClearTopicPermissions removes a user's restrictions on all exchanges of a vhost.
 func (b *Broker) ClearTopicPermissions(ctx context.Context, user, vhost string) error {
 	if err := checkEntry(b.State(), user, vhost); err != nil {
 		return err
@@ -171,7 +173,7 @@ func (b *Broker) ClearTopicPermissions(ctx context.Context, user, vhost string) 
 	return err
 }
 
-// PutPolicy creates or replaces a policy or operator policy. The error of a definition names its key as the Field.
+// PutPolicy creates or replaces a policy or operator policy. See CheckPolicy for errors.
 func (b *Broker) PutPolicy(ctx context.Context, p meta.Policy) (created bool, err error) {
 	if err := CheckPolicy(&p); err != nil {
 		return false, err

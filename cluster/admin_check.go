@@ -13,9 +13,9 @@ import (
 	"github.com/brokerd/brokerd/internal/redact"
 )
 
-// What an administrative operation checks before it changes anything, for those who want to know of every mistake before the first
-// change. The functions look at nothing but their arguments: what exists and what does not is not their part. Errors are
-// *ArgumentError, for exchanges, queues and bindings *wire.Error with the texts that clients get.
+// The Check functions let a caller, such as an import, find every mistake before making the first
+// change. They inspect only their arguments, not the metadata. They return *ArgumentError or, for
+// exchanges, queues and bindings, the *wire.Error that a client would get.
 
 // CheckVHost checks a vhost as PutVHost does.
 func CheckVHost(v *meta.VHost) error {
@@ -58,7 +58,7 @@ func CheckTopicPermission(p *meta.TopicPermission) error {
 		return err
 	}
 	for _, f := range []struct{ name, expr string }{{"write", p.Write}, {"read", p.Read}} {
-		// With the names in place, because {username} alone is no expression.
+		// Expand first, because {username} alone is not a valid pattern.
 		if err := checkPattern("topic permission", f.name, auth.ExpandTopic(f.expr, p.User, p.VHost)); err != nil {
 			return err
 		}
@@ -66,7 +66,8 @@ func CheckTopicPermission(p *meta.TopicPermission) error {
 	return nil
 }
 
-// CheckPolicy checks a policy or operator policy. The error of a definition names its key as the Field.
+// CheckPolicy validates a policy or operator policy. For an invalid value in the definition,
+// ArgumentError.Field is its key.
 func CheckPolicy(p *meta.Policy) error {
 	if err := checkName("policy", "name", p.Name); err != nil {
 		return err
@@ -119,7 +120,7 @@ func checkResourceName(r resource) error {
 	return nil
 }
 
-// CheckExchange checks an exchange that is to be made.
+// CheckExchange validates the declaration of a new exchange.
 func CheckExchange(vhost string, s *ExchangeSpec) error {
 	r := resource{kindExchange, s.Name, vhost}
 	if err := checkResourceName(r); err != nil {
@@ -131,7 +132,7 @@ func CheckExchange(vhost string, s *ExchangeSpec) error {
 	return (&Access{vhost: vhost, user: auth.Identity{}.Elevate()}).checkNewExchange(r, s)
 }
 
-// CheckQueue checks a queue that is to be made.
+// CheckQueue validates the declaration of a new queue.
 func CheckQueue(vhost string, s *QueueSpec) error {
 	r := resource{kindQueue, s.Name, vhost}
 	if err := checkResourceName(r); err != nil {
@@ -143,7 +144,8 @@ func CheckQueue(vhost string, s *QueueSpec) error {
 	return (&Access{vhost: vhost, user: auth.Identity{}.Elevate()}).checkNewQueue(r, s)
 }
 
-// CheckBinding checks a binding from x to a queue of the given type, or to an exchange if that is empty.
+// CheckBinding checks a binding from x to a queue of the given type, or to an exchange if that is
+// empty.
 func CheckBinding(x *meta.Exchange, s *BindingSpec, queueType string) error {
 	if s.Source == "" {
 		return errDefaultExchange

@@ -7,8 +7,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// SetVHostLimits replaces all limits of a vhost: MaxConnections and MaxQueues, none if l is empty. They count for what comes;
-// nothing that is there is closed or deleted. MaxConnections counts the connections of each node.
+// SetVHostLimits replaces all limits of a vhost (MaxConnections, MaxQueues). An empty l removes
+// them. Limits only refuse new connections and queues; existing ones stay.
 func (b *Broker) SetVHostLimits(ctx context.Context, vhost string, l Limits) error {
 	defer b.admin.lock(vhost)()
 	if err := b.checkVHostLimits(vhost, l); err != nil {
@@ -17,8 +17,7 @@ func (b *Broker) SetVHostLimits(ctx context.Context, vhost string, l Limits) err
 	return b.setLimits(ctx, limitsParameter(VHostLimitsComponent, vhost), l.encode())
 }
 
-// SetUserLimits replaces all limits of a user: MaxConnections and MaxChannels, none if l is empty. They count as those of vhosts
-// do.
+// SetUserLimits is like SetVHostLimits for a user's MaxConnections and MaxChannels.
 func (b *Broker) SetUserLimits(ctx context.Context, user string, l Limits) error {
 	defer b.admin.lock(user)()
 	if err := CheckUserLimits(l); err != nil {
@@ -56,8 +55,8 @@ func (b *Broker) setLimits(ctx context.Context, p meta.Parameter, value []byte) 
 	return err
 }
 
-// PutParameter creates or replaces a runtime parameter; that of component vhost-limits sets the limits of its vhost. Policies and
-// the limits of users have operations of their own.
+// PutParameter creates or replaces a runtime parameter. The component vhost-limits sets the limits
+// of its vhost. Policies and user limits have their own methods.
 func (b *Broker) PutParameter(ctx context.Context, p meta.Parameter) (created bool, err error) {
 	if err := CheckParameter(&p); err != nil {
 		return false, err
@@ -69,8 +68,8 @@ func (b *Broker) PutParameter(ctx context.Context, p meta.Parameter) (created bo
 	return r.Created, err
 }
 
-// putVHostLimits replaces the limits of a vhost as the parameter says. Limits that it takes away stay in the parameter, as in RabbitMQ: who
-// put it there compares it with what it put.
+// putVHostLimits replaces a vhost's limits. Negative limits stay in the stored parameter, as in
+// RabbitMQ, because tools read it back and compare.
 func (b *Broker) putVHostLimits(ctx context.Context, p *meta.Parameter) (created bool, err error) {
 	l, err := ParseLimits(p.Value)
 	if err != nil {

@@ -16,9 +16,10 @@ import (
 	"github.com/brokerd/brokerd/cluster/policy"
 )
 
-// Act returns an Access without a connection, for one administrative operation bounded by ctx. A nil
-// user may do everything, under the name of ctx's actor. The Access counts against no limit and need
-// not be closed. Errors: *meta.NameError if the vhost does not exist, 403 if user may not use it.
+// Act returns an Access without a connection, for one administrative operation bounded by ctx. A
+// nil user may do everything, under the name of ctx's actor. The Access counts against no limit and
+// need not be closed. Errors: *meta.NameError if the vhost does not exist, 403 if user may not use
+// it.
 func (b *Broker) Act(ctx context.Context, user *auth.Identity, vhost string) (*Access, error) {
 	if b.State().VHost(vhost) == nil {
 		return nil, &meta.NameError{Err: meta.ErrNoVHost, Name: vhost}
@@ -32,7 +33,8 @@ func (b *Broker) Act(ctx context.Context, user *auth.Identity, vhost string) (*A
 	return &Access{broker: b, user: user, vhost: vhost, conn: connection{broker: b}, ctx: ctx}, nil
 }
 
-// Inspect finds a queue that a's user may read. engine is nil if another node leads it. Errors: 403, 404, 405.
+// Inspect finds a queue that a's user may read. engine is nil if another node leads it. Errors:
+// 403, 404, 405.
 func (a *Access) Inspect(name string) (q *meta.Queue, engine *queue.Queue, err error) {
 	r := resource{kindQueue, cleanName(name), a.vhost}
 	if err := a.check(auth.Read, r); err != nil {
@@ -55,23 +57,24 @@ func (b *Broker) QueueEngine(id uint64) *queue.Queue {
 	return nil
 }
 
-// QueueStats are the figures of a queue that this node leads.
+// QueueStats describes a queue that this node leads.
 type QueueStats struct {
 	queue.Status
 	UnusedSince int64 // Unix milliseconds, see queue.UnusedSince
 	LastActive  int64 // Unix milliseconds, see queue.Sample; 0 for never
 	Totals      queue.Totals
-	// Policy and OperatorPolicy name those in force, empty for none.
+	// Policy and OperatorPolicy name the policies that apply, if any.
 	Policy, OperatorPolicy string
 	// ExclusiveConsumer and SingleActiveConsumer are consumer tags, see queue.Queue.Holders.
 	ExclusiveConsumer, SingleActiveConsumer string
-	// MovingTo is the id of the node that the queue is being moved to, empty if it stays; Copied are the messages sent there so far.
+	// MovingTo is the ID of the node to which the queue is being moved, if any. Copied counts the
+	// messages sent there so far.
 	MovingTo string
 	Copied   int64
 }
 
-// QueueStats returns the figures of a queue; ok is false if another node leads it. It waits for nothing and takes no lock that the
-// message path takes.
+// QueueStats returns a queue's stats; ok is false if another node leads it. It does not block and
+// takes no lock that the message path uses.
 func (b *Broker) QueueStats(id uint64) (f QueueStats, ok bool) {
 	e := b.engines.get(id)
 	if e == nil {
@@ -87,8 +90,8 @@ func (b *Broker) QueueStats(id uint64) (f QueueStats, ok bool) {
 	return f, true
 }
 
-// Gauge shows what a queue that this node leads has, as of its last turn. It is for passes over all queues, in which looking each one up would take
-// most of the time.
+// Gauge reads the counters that a local queue's engine last published. Callers that scan all queues
+// keep it, because the lookups would otherwise dominate the scan.
 type Gauge interface {
 	Counters() queue.Status
 	Totals() queue.Totals
@@ -98,7 +101,8 @@ type Gauge interface {
 	Holders() (exclusive, singleActive string)
 }
 
-// Gauge returns the gauge of a queue, nil if another node leads it. It is right for as long as the metadata of the queue do not change.
+// Gauge returns a queue's gauge, or nil if another node leads it. The gauge is valid until the
+// queue's metadata changes.
 func (b *Broker) Gauge(id uint64) Gauge {
 	if e := b.engines.get(id); e != nil {
 		return e.queue
@@ -106,7 +110,7 @@ func (b *Broker) Gauge(id uint64) Gauge {
 	return nil
 }
 
-// QueueContents returns what queue.Queue.Contents does for a queue that this node leads, zeros for others.
+// QueueContents returns queue.Queue.Contents for a queue that this node leads, and zeros otherwise.
 func (b *Broker) QueueContents(id uint64) (c queue.Contents) {
 	if e := b.engines.get(id); e != nil {
 		return e.queue.Contents()
@@ -114,13 +118,14 @@ func (b *Broker) QueueContents(id uint64) (c queue.Contents) {
 	return c
 }
 
-// QueueSample is a queue that this node leads.
+// QueueSample is one result of SampleQueues.
 type QueueSample struct {
 	Gauge
-	Active bool // something has happened to it since the sample before
+	Active bool // the queue was used since the previous sample
 }
 
-// SampleQueues yields the queues that this node leads, by their ids. now is in Unix milliseconds. One goroutine at a time may use it.
+// SampleQueues yields the queues that this node leads, by their ids. now is in Unix milliseconds.
+// One goroutine at a time may use it.
 func (b *Broker) SampleQueues(now int64) iter.Seq2[uint64, QueueSample] {
 	return func(yield func(uint64, QueueSample) bool) {
 		for _, e := range b.engines.all() {
@@ -131,22 +136,22 @@ func (b *Broker) SampleQueues(now int64) iter.Seq2[uint64, QueueSample] {
 	}
 }
 
-// Setting is one value in force on a queue or exchange, or one that another one wins over.
+// Setting is a value that an argument or policy provides for a queue or exchange.
 type Setting struct {
-	Key    string // of the policy, or the argument for what only arguments set
+	Key    string // the policy key, or the argument's name if there is none
 	Value  any    // string, int64, float64 or bool; for anything else the name of its type
 	Origin policy.Origin
-	// Ignored says why it has no effect, empty if it has.
+	// Ignored explains why the value has no effect. It is empty for a value that applies.
 	Ignored string
 }
 
-// EffectiveSettings returns what arguments and policies make of a queue or exchange of the state, by key, and the names of the
-// policies. One of q and x is nil.
+// EffectiveSettings lists the settings of a queue or exchange, sorted by key, and returns the
+// policies that apply. Exactly one of q and x must be nil.
 func (b *Broker) EffectiveSettings(q *meta.Queue, x *meta.Exchange) (list []Setting, effective policy.Effective) {
 	var args wire.Table
 	var origins policy.Origins
 	if q != nil {
-		args, _ = wire.ParseTable(q.Arguments) // those in the state were parsed before
+		args, _ = wire.ParseTable(q.Arguments) // validated before they were stored
 		effective = b.Policies(q.VHost).ForQueue(q.Name, q.Type)
 		_, origins = policy.QueueSettings(args, effective)
 	} else {
@@ -192,7 +197,7 @@ func (b *Broker) EffectiveSettings(q *meta.Queue, x *meta.Exchange) (list []Sett
 	return list, effective
 }
 
-// plainValue returns the value of an argument as JSON has it.
+// plainValue converts an argument's value for JSON.
 func plainValue(v wire.Value) any {
 	switch {
 	case v.IsInteger():

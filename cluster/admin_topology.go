@@ -6,12 +6,13 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// Exchanges, queues and bindings as operators change them. The checks are those for clients, but for permissions, and exclusive
-// queues are not locked. Errors: *wire.Error with the texts that clients get, *meta.NameError for what is not there, where a client
-// would be told that all is well.
+// These operations change exchanges, queues and bindings for an operator. They make the same checks
+// and return the same *wire.Error as for a client, but ignore permissions and the owners of
+// exclusive queues. Deleting a missing exchange or queue returns *meta.NameError, where a client
+// would succeed.
 
-// DeclareExchange declares an exchange. If there is one with other properties, the error is 406. One that is not durable goes when
-// this node stops.
+// DeclareExchange declares an exchange. It returns 406 if one exists with other properties. A
+// non-durable exchange is deleted when this node stops.
 func (b *Broker) DeclareExchange(ctx context.Context, vhost string, s ExchangeSpec) (created bool, err error) {
 	a, err := b.Act(ctx, nil, vhost)
 	if err != nil {
@@ -37,8 +38,9 @@ func (b *Broker) DeleteExchange(ctx context.Context, vhost, name string, ifUnuse
 	return a.DeleteExchange(name, ifUnused)
 }
 
-// DeclareQueue declares a queue, which this node leads. If there is one with other properties, the error is 406, or 405 if it is
-// exclusive. One that is not durable goes when this node stops; exclusive ones are for connections, the error is 406.
+// DeclareQueue declares a queue. It returns 406 if one exists with other properties, or 405 if that
+// one is exclusive. Asking for an exclusive queue is 406, since only a connection can own one. A
+// non-durable queue is deleted when its leader stops.
 func (b *Broker) DeclareQueue(ctx context.Context, vhost string, s QueueSpec) (info QueueInfo, created bool, err error) {
 	a, err := b.Act(ctx, nil, vhost)
 	if err != nil {
@@ -54,7 +56,7 @@ func (b *Broker) DeclareQueue(ctx context.Context, vhost string, s QueueSpec) (i
 	return info, err == nil && !existed, err
 }
 
-// DeleteQueue deletes a queue and returns the number of ready messages that went with it.
+// DeleteQueue deletes a queue and returns the number of ready messages it held.
 func (b *Broker) DeleteQueue(ctx context.Context, vhost, name string, ifUnused, ifEmpty bool) (messages int, err error) {
 	a, err := b.Act(ctx, nil, vhost)
 	if err != nil {
@@ -66,7 +68,7 @@ func (b *Broker) DeleteQueue(ctx context.Context, vhost, name string, ifUnused, 
 	return a.DeleteQueue(name, ifUnused, ifEmpty)
 }
 
-// Bind makes a binding; one that is there is no error.
+// Bind creates a binding unless it exists.
 func (b *Broker) Bind(ctx context.Context, binding meta.Binding) (created bool, err error) {
 	a, err := b.Act(ctx, nil, binding.VHost)
 	if err != nil {
@@ -83,8 +85,8 @@ func (b *Broker) Bind(ctx context.Context, binding meta.Binding) (created bool, 
 	return !existed, nil
 }
 
-// Unbind deletes a binding; one that is not there is no error. Its arguments are compared as they are stored, whatever the order of
-// the fields, so those of a binding in the State find exactly that one.
+// Unbind deletes a binding if it exists. Arguments are compared in their stored form, ignoring
+// field order, so a binding taken from State matches exactly itself.
 func (b *Broker) Unbind(ctx context.Context, binding meta.Binding) (deleted bool, err error) {
 	a, err := b.Act(ctx, nil, binding.VHost)
 	if err != nil {

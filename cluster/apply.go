@@ -7,9 +7,10 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// apply makes a new state take effect: it is meta.Options.OnApply. It runs on the goroutine that applies the Raft log, before
-// proposers get their answer, and waits for nothing but b.mu, which is never held while waiting. What it calls takes no lock that is held while an engine
-// may have to start, as by deliveries and publications: that waits for b.mu in turn.
+// apply implements meta.Options.OnApply. It runs on the goroutine that applies the Raft log, before
+// proposers get their answer. It waits only for b.mu, whose holders never block. It must not take
+// any lock that is held during a delivery or publish: those may have to start an engine, which
+// needs b.mu.
 func (b *Broker) apply(old, new *meta.State, changes []meta.Change) {
 	for _, v := range b.takeEffect(old, new, changes) {
 		if b.opts.CloseConnections != nil {
@@ -18,7 +19,8 @@ func (b *Broker) apply(old, new *meta.State, changes []meta.Change) {
 	}
 }
 
-// takeEffect brings everything on this node in line with a new state. It returns which connections must end.
+// takeEffect updates everything that this node derives from the metadata. It returns the
+// connections to close.
 func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending []revocation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -95,7 +97,8 @@ func (b *Broker) applyQueue(q *meta.Queue, deleted bool) {
 	}
 }
 
-// replace makes a state take effect that has no known difference to the one before. It returns which connections must end.
+// replace applies a state that arrives without a list of changes, as from a Raft snapshot. It
+// returns the connections to close.
 func (b *Broker) replace(s *meta.State) (ending []revocation) {
 	before := b.State()
 	for v := range before.VHosts() {
@@ -121,7 +124,7 @@ func (b *Broker) replace(s *meta.State) (ending []revocation) {
 	b.types.policiesChanged()
 	for q := range s.AllQueues() {
 		was := before.QueueByID(q.ID)
-		// It may have been away, and be back.
+		// The queue may have moved away and back between the two states.
 		if was != nil && (was.Leader != q.Leader || was.Group != 0 && (was.Generation != q.Generation || was.Returns() != q.Returns())) {
 			b.leaders.Change(was, q, s.Index())
 		} else {
@@ -137,7 +140,7 @@ func (b *Broker) replace(s *meta.State) (ending []revocation) {
 	return ending
 }
 
-// rebuild makes anew what is derived from the state, apart from the engines.
+// rebuild recomputes everything derived from the state, except the engines.
 func (b *Broker) rebuild(s *meta.State) {
 	b.users.Reset(s)
 	b.usage.rebuild(s)

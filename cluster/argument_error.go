@@ -13,12 +13,12 @@ import (
 	"github.com/brokerd/brokerd/internal/pcre"
 )
 
-// ArgumentError refuses an argument of an administrative operation. Nothing was changed.
+// ArgumentError reports invalid input to an administrative operation. Nothing was changed.
 type ArgumentError struct {
-	Entity string // what the operation is about: vhost, user, permission, topic permission, policy, parameter, vhost-limits, ...
-	Field  string // as RabbitMQ's definitions call it, or of the policy's definition
-	Value  string // what was given, shortened; empty for secrets
-	Want   string // what is allowed, in words
+	Entity string // such as "vhost", "user" or "policy"
+	Field  string // its name in RabbitMQ's definitions, or a policy key
+	Value  string // the rejected value, shortened; empty for secrets
+	Want   string // describes the valid values
 }
 
 // Error returns one line for the operator.
@@ -38,7 +38,7 @@ func argumentError(entity, field, value, want string) error {
 	return &ArgumentError{Entity: entity, Field: field, Value: fmt.Sprintf("%q", value), Want: want}
 }
 
-// Bounds of what operators name and describe.
+// Size limits for administrative input.
 const (
 	maxName        = 255 // bytes; a user's name must fit into the property user-id
 	maxDescription = 4096
@@ -46,7 +46,7 @@ const (
 	maxPattern     = 4096
 )
 
-// printable says whether s is UTF-8 without control characters.
+// printable reports whether s is UTF-8 without control characters.
 func printable(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, unicode.IsControl)
 }
@@ -58,8 +58,8 @@ func checkName(entity, field, name string) error {
 	return nil
 }
 
-// checkTags checks the tags of a vhost or user. RabbitMQ's older definitions have them as one string with commas, so a comma in
-// a tag would not survive.
+// checkTags checks the tags of a vhost or user. RabbitMQ's older definitions have them as one
+// string with commas, so a comma in a tag would not survive.
 func checkTags(entity string, tags []string) error {
 	if len(tags) > maxTags {
 		return argumentError(entity, "tags", fmt.Sprintf("%d tags", len(tags)), fmt.Sprintf("at most %d", maxTags))
@@ -75,7 +75,8 @@ func checkTags(entity string, tags []string) error {
 	return nil
 }
 
-// checkPattern checks a regular expression of a permission. What does not compile would deny everything.
+// checkPattern checks a regular expression of a permission. What does not compile would deny
+// everything.
 func checkPattern(entity, field, expr string) error {
 	want := fmt.Sprintf("a regular expression of at most %d bytes", maxPattern)
 	if len(expr) > maxPattern {

@@ -59,7 +59,8 @@ func checkQueueArguments(r resource, args wire.Table) error {
 	return nil
 }
 
-// ArgumentsOfType returns the arguments with which a queue of that type can be declared, for one that was declared with args and converted since.
+// ArgumentsOfType adapts the arguments of a converted queue to its current type, so that it can be
+// declared again: it sets x-queue-type and drops arguments that the type refuses.
 func ArgumentsOfType(queueType string, args wire.Table) wire.Table {
 	if declaredType(args) == queueType {
 		return args
@@ -73,7 +74,8 @@ func ArgumentsOfType(queueType string, args wire.Table) wire.Table {
 	return append(of, wire.Field{Name: argQueueType, Value: wire.String(queueType)})
 }
 
-// checkQueueType refuses what a queue type cannot be, and the types that this version does not have. s.Arguments are valid.
+// checkQueueType refuses flags that the queue type does not allow, and unsupported types.
+// s.Arguments must be valid.
 func checkQueueType(r resource, s *QueueSpec) error {
 	kind := declaredType(s.Arguments)
 	if kind == typeClassic {
@@ -107,13 +109,13 @@ func inertArguments(args wire.Table) (keys []string) {
 	return keys
 }
 
-// ConsumeArguments are what the arguments of basic.consume ask for.
+// ConsumeArguments are the parsed arguments of basic.consume.
 type ConsumeArguments struct {
-	Priority int32 // those beyond 32 bits are cut to the nearest that fits
-	Timeout  int64 // for acknowledgements, in milliseconds; 0 for no limit, queue.None if nothing is asked for
+	Priority int32 // clamped to 32 bits
+	Timeout  int64 // for acknowledgements, in ms; 0 for no limit, queue.None if not set
 }
 
-// CheckConsumeArguments checks the arguments of basic.consume from a classic queue. Errors are 406.
+// CheckConsumeArguments validates and parses the arguments of basic.consume. Errors are 406.
 func CheckConsumeArguments(queueName, vhost string, args wire.Table) (c ConsumeArguments, err error) {
 	c.Timeout = queue.None
 	r := resource{kindQueue, cleanName(queueName), vhost}

@@ -9,20 +9,20 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// BindExchange is exchange.bind (docs/behaviour.md 4). Binding twice is no error.
+// BindExchange implements exchange.bind (docs/behaviour.md 4). It is idempotent.
 func (a *Access) BindExchange(s BindingSpec) error {
 	return a.bind(a.binding(meta.ToExchange, s), s.Arguments)
 }
 
-// UnbindExchange is exchange.unbind. Unbinding what is not there is no error.
+// UnbindExchange implements exchange.unbind. It is idempotent.
 func (a *Access) UnbindExchange(s BindingSpec) error { return a.unbind(a.binding(meta.ToExchange, s)) }
 
-// BindQueue is queue.bind (docs/behaviour.md 4). Binding twice is no error.
+// BindQueue implements queue.bind (docs/behaviour.md 4). It is idempotent.
 func (a *Access) BindQueue(s BindingSpec) error {
 	return a.bind(a.binding(meta.ToQueue, s), s.Arguments)
 }
 
-// UnbindQueue is queue.unbind. Unbinding what is not there is no error.
+// UnbindQueue implements queue.unbind. It is idempotent.
 func (a *Access) UnbindQueue(s BindingSpec) error { return a.unbind(a.binding(meta.ToQueue, s)) }
 
 func (a *Access) binding(kind meta.DestinationKind, s BindingSpec) *meta.Binding {
@@ -109,7 +109,8 @@ func (a *Access) bind(b *meta.Binding, args wire.Table) error {
 	return clientError(err, to)
 }
 
-// checkBindingTo checks what the type of x says about a binding to a queue of a type, or to an exchange if that is empty.
+// checkBindingTo applies the rules of x's exchange type to a binding. queueType is empty if the
+// destination is an exchange.
 func checkBindingTo(x *meta.Exchange, key string, args wire.Table, queueType string) error {
 	t := exchange.TypeOf(x.Type, x.Arguments)
 	if t == nil {

@@ -24,20 +24,22 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// Options make a Broker.
+// Options configure a Broker.
 type Options struct {
-	// NodeID names this node for ever; Meta.NodeID is set to it.
+	// NodeID is this node's permanent ID. Open copies it to Meta.NodeID.
 	NodeID string
-	// ClusterName is what [Broker.ClusterName] returns instead of the name of a node, if it is not empty.
+	// ClusterName, if set, is the default for [Broker.ClusterName].
 	ClusterName string
-	// Meta configures the metadata group. OnApply belongs to the Broker.
+	// Meta configures the metadata's Raft group. The Broker sets OnApply.
 	Meta meta.Options
-	// Store keeps the messages of the queues that this node leads. The Broker does not close it. It must not be nil.
+	// Store keeps the messages of the queues that this node leads. The Broker does not close it. It
+	// must not be nil.
 	Store leadership.Log
-	// ReplicaDir is where the logs of replicated queues are; a part of Meta.Dir if it is empty.
+	// ReplicaDir holds the logs of quorum queues. The default is a subdirectory of Meta.Dir.
 	ReplicaDir string
-	// LastRun is the last number that NoteRun was given for this node's data, 0 if that is not known. NoteRun is called before a run of the
-	// node begins, and keeps its number with the data. May be nil.
+	// NoteRun, if not nil, stores the number of a new run with the node's data before the run
+	// begins. LastRun is the number last stored, or 0 if unknown. They reveal a data directory that
+	// is an old copy.
 	LastRun uint64
 	NoteRun func(run uint64) error
 	// Memory is the node's budget for messages in memory; a default one if nil.
@@ -46,57 +48,64 @@ type Options struct {
 	LoopbackUsers []string
 	// CommitTimeout bounds how long a client waits for a change of the metadata; 10 s if 0.
 	CommitTimeout time.Duration
-	// CloseConnections closes the client connections of this node that match, with 320 and the given explanation, because their
-	// vhost or user was deleted, or the cluster took the node for dead and has deleted their exclusive queues. id is what the
-	// connection was opened with. It is called while that takes effect: it must not wait, nor call the Broker. Connections that are
-	// still being opened are seen by Access.Revoked. May be nil.
+	// CloseConnections closes this node's matching client connections with 320 and the given
+	// reason, for example because their vhost or user was deleted. id is the one passed to
+	// Broker.Open. It is called while a change is applied, so it must not block or call the Broker.
+	// Access.Revoked covers connections that are still opening. May be nil.
 	CloseConnections func(match func(id uint64, vhost, user string) bool, reason string)
-	// Refuse has the server refuse new connections of clients while the node is being drained, or take them again. It must not wait. May
-	// be nil.
+	// Refuse tells the server to refuse new connections while the node is drained, or to accept
+	// them again. It must not block. May be nil.
 	Refuse func(refuse bool)
-	// Network connects this node with others; nil for a node that stays alone. The Broker registers its services, serves it and
-	// closes it.
+	// Network connects this node with others; nil for a node that stays alone. The Broker registers
+	// its services, serves it and closes it.
 	Network *network.Network
 	// Formation says how a node without metadata finds its cluster.
 	Formation membership.Formation
-	// Node is what the other nodes are told of this one: DisplayName, AMQP, Admin, HTTP, Release. See membership.Cluster.Describe.
+	// Node describes this node to the others, see membership.Cluster.Describe.
 	Node meta.Node
-	// NodeTimeout is after how long without a link a node counts as down; 5 s if 0.
+	// NodeTimeout is how long a node may be unreachable before it counts as down; 5 s if 0.
 	NodeTimeout time.Duration
-	// Balanced spreads the leaders of new queues over the nodes, unless they say otherwise.
+	// Balanced spreads the leaders of new queues over the nodes, unless an argument or policy
+	// decides.
 	Balanced bool
-	// DefaultQueueType is that of queues for which neither their declaration nor their vhost names one; empty stands for classic.
+	// DefaultQueueType applies if neither the declaration nor the vhost names a type; classic if
+	// empty.
 	DefaultQueueType string
-	// RequeueToBack has quorum queues without a delivery limit requeue behind their ready messages.
+	// RequeueToBack makes quorum queues without a delivery limit requeue behind their ready
+	// messages.
 	RequeueToBack bool
-	// GroupSize is how many nodes have a copy of a quorum queue that does not say it; DefaultGroupSize if 0.
+	// GroupSize is the default number of replicas of a quorum queue; DefaultGroupSize if 0.
 	GroupSize int
-	// PublishTimeout is how long a publication waits for a leader of its quorum queue before it is refused; 30 s if 0.
+	// PublishTimeout is how long a publication waits for a leader of its quorum queue before it is
+	// refused; 30 s if 0.
 	PublishTimeout time.Duration
 	// CallTimeout is how long a call to a queue, such as a purge, waits for a leader; 10 s if 0.
 	CallTimeout time.Duration
-	// ReplaceAfter is how long a member of quorum queues cannot be reached until another node takes its place, if there is one; 0 stands for never.
+	// ReplaceAfter is how long a node may be unreachable before its replicas of quorum queues are
+	// rebuilt on another node; never if 0.
 	ReplaceAfter time.Duration
-	// RosterFile lists the other nodes, so that lost metadata can be fetched from them. It is outside
-	// of Meta.Dir; "" stands for none.
+	// RosterFile, if set, records the other nodes, so that lost metadata can be fetched from them.
+	// It must be outside Meta.Dir.
 	RosterFile string
-	// Needed says why a node that is down cannot be removed now, "" if it can. May be nil.
+	// Needed returns the reason why a node that is down cannot be removed now, or "". May be nil.
 	Needed func(ctx context.Context, node string) string
 	// ScrubInterval and RecoveryWait are as in groups.Options.
 	ScrubInterval, RecoveryWait time.Duration
-	// Opened is called with the Broker before it is open, for those who need ClusterID meanwhile. May be nil.
+	// Opened receives the Broker before it joins the cluster, for callers that need the cluster's
+	// ID during Open. May be nil.
 	Opened func(*Broker)
-	// Removed is told that this node is no member of its cluster any more, with nil if it was asked to leave (Leaders.Leave), with ErrRemoved if
-	// it was removed while it was cut off. It takes part in nothing any more and must be closed. It may be called again, and must not
-	// wait. May be nil.
+	// Removed is called when this node is no longer a member: with nil if it was asked to leave,
+	// and with an error if it was removed while unreachable. The caller must then close the Broker.
+	// Removed may be called more than once and must not block. May be nil.
 	Removed func(error)
-	// Alarmed is told what the nodes of the cluster are short of whenever that may have changed: sorted, empty for nothing. It must
-	// not wait. May be nil.
+	// Alarmed receives the sorted names of the cluster's resource alarms whenever they may have
+	// changed. It must not block. May be nil.
 	Alarmed func(names []string)
-	// DeliverReply hands a message from another node to the consumer of direct replies with that name here. record is as
-	// block.Parse reads it. It must not wait. May be nil.
+	// DeliverReply passes a message from another node to the named direct reply-to consumer on this
+	// node. record and tail are in the format of block.Parse. It must not block. May be nil.
 	DeliverReply func(vhost string, name, record, tail []byte)
-	// HasReply says whether a consumer of direct replies with that name is here. It must not wait. May be nil.
+	// HasReply reports whether the named direct reply-to consumer is on this node. It must not
+	// block. May be nil.
 	HasReply func(vhost string, name []byte) bool
 	// LogExchange, if not nil, publishes the log as messages. The Broker starts and stops it.
 	LogExchange *events.Log
@@ -110,7 +119,7 @@ type Broker struct {
 	log      *slog.Logger
 	cluster  *membership.Cluster
 	leaders  *leadership.Leaders
-	engines  engines // of leaders
+	engines  engines
 	finder   finder
 	deleter  deleter
 	users    *auth.Users
@@ -120,28 +129,30 @@ type Broker struct {
 	sender   *republish.Sender
 	admin    nameLocks
 	stats    stats
-	owners   sync.Map // has the ids of open connections that may have exclusive queues
+	owners   sync.Map // IDs of the open connections that may own exclusive queues
 	turns    queue.Turns
 
-	// mu is held while a new state takes effect, and read-locked by whoever needs the state and the engines to fit.
+	// mu is held while a new state is applied. Readers hold it to see a state and engines that
+	// match.
 	mu      sync.RWMutex
-	running bool // states take effect on engines and routes
+	running bool // new states are applied to engines and routes
 	// policies changes with the state, under mu.
 	policies policies
 	routes   routes
 	types    *typeReview
 
-	applying atomic.Pointer[meta.State] // State, or the one that takes effect just now
+	applying atomic.Pointer[meta.State] // the state being applied, or else the current one
 	routing  routing.Table
 	// routed is closed once routing shows the state that the node started with.
 	routed chan struct{}
 
-	// tasks are what runs in the background.
+	// tasks owns the background goroutines.
 	tasks *tasks.Tasks
 }
 
-// Open starts this node: the metadata, a new run of the node (what its earlier runs owned is dropped), and an engine for
-// each queue that it leads, with the messages that the log has. ctx bounds the start only.
+// Open starts this node's broker. It opens the metadata, begins a new run, which drops what earlier
+// runs owned, and recovers the queues that the node leads from the store. ctx bounds only the
+// start.
 func Open(ctx context.Context, o Options) (*Broker, error) {
 	if o.NodeID == "" || o.Store == nil {
 		return nil, errors.New("cluster: a broker needs a node id and a store")
@@ -211,7 +222,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	return b, nil
 }
 
-// open brings up the metadata, and then everything that the metadata says this node has.
+// open joins the cluster and starts the engines and background tasks.
 func (b *Broker) open(ctx context.Context) error {
 	if err := b.cluster.Open(ctx, b.leaders.Links()); err != nil {
 		return err
@@ -234,7 +245,7 @@ func (b *Broker) open(ctx context.Context) error {
 	return nil
 }
 
-// start brings up everything that the metadata says this node has.
+// start builds engines and routes from the current state.
 func (b *Broker) start() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -266,15 +277,16 @@ func durableLed(s *meta.State, node string) (names []string) {
 	return names
 }
 
-// CancelWaits cuts off whoever waits for other nodes, or for what the cluster decides: clients, without whom Close cannot begin, and tasks. They
-// get an error. It is for a node that has to go down, and of which only Close is to be called afterwards. It does not wait.
+// CancelWaits fails every client call and background task that waits for other nodes or for a
+// commit. A stopping node uses it to free its connections, which must end before Close. Only Close
+// may be called afterwards. It does not block.
 func (b *Broker) CancelWaits() {
 	b.leaders.CancelWaits()
 }
 
-// Close ends this node's part: no change is proposed any more, what this run owns is given up, and the engines hand what is
-// left to do to the log, which the caller closes afterwards. The server must have closed its connections before. ctx bounds how
-// long the metadata may take.
+// Close stops proposing changes, releases what this run owns, and flushes the engines to the store,
+// which the caller closes afterwards. The server must have closed its connections. ctx bounds the
+// wait for the metadata.
 func (b *Broker) Close(ctx context.Context) error {
 	if !b.tasks.Refuse() {
 		return nil // it was called before
@@ -282,7 +294,8 @@ func (b *Broker) Close(ctx context.Context) error {
 	others, cancel := peerDeadline(ctx)
 	defer cancel()
 	finished := b.finishTasks(others)
-	// Other nodes need not wait for the next start of this one to see its queues go. If it fails, that start does it.
+	// End the run now, so that other nodes see its queues go. If this fails, the next start does
+	// it.
 	b.cluster.EndRun(others, finished)
 	b.mu.Lock()
 	b.running = false
@@ -291,8 +304,8 @@ func (b *Broker) Close(ctx context.Context) error {
 	return b.cluster.Close(ctx, others)
 }
 
-// peerDeadline returns the part of ctx in which a node that stops may wait for other nodes. Those may hang, one step after the other, and the last third is
-// for closing its own files in order.
+// peerDeadline limits a stopping node's waits for other nodes, which may all hang, to two thirds of
+// ctx. The rest is for closing its own files.
 func peerDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	if deadline, ok := ctx.Deadline(); ok {
 		return context.WithDeadline(ctx, deadline.Add(-time.Until(deadline)/3))
@@ -300,8 +313,8 @@ func peerDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithCancel(ctx)
 }
 
-// finishTasks waits for the tasks under way, such as the deletion of queues that lost their consumers when the server closed
-// its connections. Those that cannot get it done in half of the time that ctx leaves are cut off: finished is false then.
+// finishTasks waits for background tasks, such as deleting auto-delete queues whose consumers have
+// just been closed. After half of ctx's remaining time it cancels them and returns false.
 func (b *Broker) finishTasks(ctx context.Context) (finished bool) {
 	limit := b.opts.CommitTimeout
 	if deadline, ok := ctx.Deadline(); ok {
@@ -312,8 +325,9 @@ func (b *Broker) finishTasks(ctx context.Context) (finished bool) {
 	return b.tasks.Close(ctx, b.CancelWaits)
 }
 
-// ClusterName is announced in the server properties. It is the same on all nodes: the global parameter cluster_name, as in RabbitMQ, or the
-// first name of a node.
+// ClusterName returns the name announced in the server properties: the global parameter
+// cluster_name, as in RabbitMQ, or else Options.ClusterName, or else the node name that sorts
+// first.
 func (b *Broker) ClusterName() string {
 	s := b.State()
 	if p := s.Parameter("", "", "cluster_name"); p != nil {
@@ -334,10 +348,10 @@ func (b *Broker) ClusterName() string {
 	return first
 }
 
-// Cluster returns what this node knows of its cluster.
+// Cluster returns this node's view of the membership.
 func (b *Broker) Cluster() *membership.Cluster { return b.cluster }
 
-// Leaders returns what says where queues are led, and moves them.
+// Leaders returns the component that locates and moves the leaders of queues.
 func (b *Broker) Leaders() *leadership.Leaders { return b.leaders }
 
 // NodeID returns the id of this node.
@@ -346,5 +360,5 @@ func (b *Broker) NodeID() string { return b.opts.NodeID }
 // Meta returns the metadata group, for the admin API and for tests.
 func (b *Broker) Meta() *meta.Group { return b.cluster.Meta() }
 
-// State returns the latest state that took effect on this node, for the lists of the admin API. It never waits.
+// State returns the latest metadata applied on this node. It does not block.
 func (b *Broker) State() *meta.State { return b.cluster.State() }

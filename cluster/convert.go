@@ -12,8 +12,9 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// ConvertQueue makes a classic queue a quorum queue, or the other way round, with its messages, while clients go on using it. Declares with the former type
-// are accepted as before. Errors: 404, 403, 406 for a queue that cannot be of that type, 541, and those of leadership.Leaders.Convert.
+// ConvertQueue converts a queue between classic and quorum, keeping its messages, while clients use
+// it. Redeclares with the former type still succeed. Errors: 403, 404, 406 if the queue cannot have
+// that type, 541, and those of leadership.Leaders.Convert.
 func (a *Access) ConvertQueue(ctx context.Context, name, kind string) error {
 	r := resource{kindQueue, cleanName(name), a.vhost}
 	if err := a.check(auth.Configure, r); err != nil {
@@ -45,7 +46,8 @@ func (a *Access) ConvertQueue(ctx context.Context, name, kind string) error {
 	return a.replicate(ctx, r, q, a.broker.groupSize(a.vhost, q.Name, args))
 }
 
-// replicate takes q, which is r or a store of r and has one copy, into a group of the given size.
+// replicate moves the unreplicated queue q into a Raft group of the given size. q is r itself or a
+// store of the exchange r.
 func (a *Access) replicate(ctx context.Context, r resource, q *meta.Queue, size int) error {
 	leaders := a.broker.leaders
 	return leaders.IntoGroup(func() (uint64, error) {

@@ -17,9 +17,10 @@ type deleter struct {
 	log    *slog.Logger
 }
 
-// delete deletes q, for the user actor (empty for the broker itself) and before ctx ends, if its queue engine h finds the conditions met. The
-// engine holds the queue still from then until the cluster has agreed, so that nothing gets in that the conditions would have
-// forbidden, and nothing is lost when the cluster does not agree. A crash in between leaves the queue as the metadata has it. Errors are those of queue.Handle and meta.
+// delete deletes q if its engine h finds the conditions met. actor is empty for the broker itself.
+// The engine stays paused from the check until the commit, so the conditions keep holding and a
+// failed commit loses nothing. After a crash in between, the metadata decides. Errors are those of
+// queue.Handle and meta.
 func (d *deleter) delete(ctx context.Context, actor string, q *meta.Queue, h queue.Handle, ifUnused, ifEmpty bool) (messages int, err error) {
 	if err := d.majority(ctx); err != nil {
 		return 0, err
@@ -30,14 +31,15 @@ func (d *deleter) delete(ctx context.Context, actor string, q *meta.Queue, h que
 	if errors.Is(err, queue.ErrGone) {
 		return 0, d.awaitDeleted(q)
 	}
-	// A quorum queue may never have a leader again, and must be deleted all the same. Nobody can say whether conditions are met then.
+	// A quorum queue may never get a leader again and must still be deletable, but conditions
+	// cannot be checked then.
 	leaderless := errors.Is(err, queue.ErrUnavailable) && q.Group != 0 && !ifUnused && !ifEmpty
 	if err != nil && !leaderless {
 		return 0, err
 	}
 	_, err = d.finder.cluster.ProposeAs(ctx, actor, meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: q.ID})
 	switch {
-	case errors.Is(err, meta.ErrNoQueue): // it went with its owner, its vhost, or by another delete
+	case errors.Is(err, meta.ErrNoQueue): // deleted with its owner or vhost, or concurrently
 		return messages, d.awaitDeleted(q)
 	case err != nil:
 		// If the change is committed after all, the apply hook drops the engine.
@@ -49,8 +51,8 @@ func (d *deleter) delete(ctx context.Context, actor string, q *meta.Queue, h que
 	return messages, nil
 }
 
-// majority returns an error if there is no majority of the cluster now. What is proposed without one may still be committed when there is
-// one again, and would delete a queue that has been used since.
+// majority returns an error unless a majority is reachable. A deletion proposed without one could
+// be committed much later, after the queue has been used again.
 func (d *deleter) majority(ctx context.Context) error {
 	if d.finder.cluster.Network() == nil {
 		return nil
@@ -60,13 +62,13 @@ func (d *deleter) majority(ctx context.Context) error {
 	return d.finder.cluster.CatchUp(ctx)
 }
 
-// awaitDeleted is for a delete that finds that another one was faster: it returns once all nodes know. If the queue is there still, the
-// node that leads it is going down: that is queue.ErrUnavailable.
+// awaitDeleted waits until all nodes know of a concurrent deletion of q. If q still exists, its
+// leader is stopping instead, and the error is queue.ErrUnavailable.
 func (d *deleter) awaitDeleted(q *meta.Queue) error {
 	if err := d.finder.catchUp(resource{kindQueue, q.Name, q.VHost}); err != nil {
 		return err
 	}
-	d.finder.effect.RLock() // an engine goes a moment before the state says so
+	d.finder.effect.RLock() // an engine stops just before the new state is visible
 	defer d.finder.effect.RUnlock()
 	if d.finder.cluster.State().QueueByID(q.ID) != nil {
 		return queue.ErrUnavailable
@@ -74,7 +76,8 @@ func (d *deleter) awaitDeleted(q *meta.Queue) error {
 	return nil
 }
 
-// unused deletes an auto-delete queue that lost its last consumer. It is called by the queue's runner and does not wait.
+// unused deletes an auto-delete queue that lost its last consumer. It is called by the engine and
+// does not block.
 func (d *deleter) unused(e *engine) {
 	if e.leave() && !d.tasks.Spawn(func() { d.deleteUnused(e) }) {
 		e.endDeletion() // closing: the node's next start drops the queue, or its next consumer does
@@ -108,14 +111,16 @@ func (d *deleter) deleteUnused(e *engine) {
 	}
 }
 
-// settled waits for what find waits for, for a client of another node, which waits no longer than the whole CommitTimeout.
+// settled waits for a pending auto-delete, as finder.find does, on behalf of another node. That
+// node waits for CommitTimeout, so settled uses half of it.
 func (d *deleter) settled(ctx context.Context, id uint64) {
 	if e := d.finder.engines.get(id); e != nil {
 		awaitSettled(ctx, d.finder.timeout/2, e.deletion)
 	}
 }
 
-// expired deletes a queue that was unused for too long. It is called by the queue's runner and does not wait.
+// expired deletes a queue that was unused for too long. It is called by the engine and does not
+// block.
 func (d *deleter) expired(q *meta.Queue, h *queue.Queue) {
 	d.tasks.Spawn(func() {
 		if _, err := d.delete(d.tasks.Context(), "", q, h, true, false); err != nil {
@@ -125,14 +130,15 @@ func (d *deleter) expired(q *meta.Queue, h *queue.Queue) {
 	})
 }
 
-// deletion returns what to wait for while e is being deleted for want of consumers, nil if it is not.
+// deletion returns a channel that is closed when the pending auto-delete ends, or nil if there is
+// none.
 func (e *engine) deletion() <-chan struct{} {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.leaving
 }
 
-// leave notes that e must go. It returns false if somebody is seeing to that already.
+// leave starts an auto-delete. It returns false if one is already pending.
 func (e *engine) leave() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -144,7 +150,8 @@ func (e *engine) leave() bool {
 	return true
 }
 
-// stay notes that e has consumers again. It returns false if the last one has left since, so that e must go after all.
+// stay cancels the auto-delete because a consumer arrived. It returns false if the last consumer
+// has left again since.
 func (e *engine) stay() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -157,7 +164,7 @@ func (e *engine) stay() bool {
 	return true
 }
 
-// endDeletion has nobody wait any more: the queue is deleted, or the broker is closing.
+// endDeletion ends the pending auto-delete and wakes its waiters.
 func (e *engine) endDeletion() {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -1,26 +1,36 @@
-// Package cluster is the broker as one thing: what the AMQP server and the admin API call.
+// Package cluster implements the broker's operations: declaring, binding, finding and deleting
+// exchanges and queues, and managing vhosts, users, policies and limits. The protocol front ends
+// and the admin API call it. It reads no client sockets and stores no messages.
 //
-// A [Broker] joins the replicated metadata (cluster/meta), the queue engines of this node (amqp/queue), their log (store) and
-// the routing snapshots (cluster/routing). A connection works through an [Access], which is its user's view of one virtual
-// host. Every check that RabbitMQ makes on a declare, bind, delete or consume is made here, in RabbitMQ's order and with
-// its reply texts, because client libraries and operators match on them; errors for the client are [*wire.Error] without the
-// failing method, which the server adds.
+// Each node has one [Broker]. A client connection opens an [Access], which is one authenticated
+// identity's view of one virtual host. Access makes RabbitMQ's checks in RabbitMQ's order and with
+// its reply texts, because applications match on them. Its errors are [*wire.Error] values, and the
+// comments here refer to them by AMQP reply code, such as 404.
 //
-// The metadata is the authority on what exists. A change is checked against the current state, proposed to Raft, and checked
-// again when it is applied; engines and routes follow in the order of the Raft log, before the proposer gets its answer, so
-// that whoever was told of a queue can use it. Checking and proposing are separate functions, so that other front ends
-// can share the checks.
+// # How a change is made
 //
-// What operators change (vhosts, users, permissions, policies, limits) goes the same way: methods of Broker check it, with an
-// [*ArgumentError] that says what is allowed, and propose it. Permissions, tags and limits are read from the current state
-// wherever they count, so that a change acts on open connections at once; connections whose vhost or user is deleted are
-// closed through [Options].CloseConnections. What happens is told on the exchange [events.Exchange], if anything is bound to it.
+// All definitions live in the metadata, a state machine that Raft replicates to every node (package
+// meta). An operation validates its request against the current state and proposes a command, which
+// is validated again when it is applied. Each node then updates what it derives from the metadata:
 //
-// What the node is to others stands in packages of its own, which a Broker joins: cluster/membership has the members and proposes every change of
-// the metadata, cluster/leadership says where queues are led. [Broker.Cluster] and [Broker.Leaders] return them for operators. A change is answered
-// once all nodes that can be reached act on it, and a name that is not found is asked for at the leader of the metadata (lookup.go).
+//   - its routing snapshot (package routing);
+//   - its engines. An engine (package queue) holds one queue's messages and consumers, and runs on
+//     one node, the queue's leader. Clients on any node reach it through a [queue.Handle];
+//   - its connections: those of a deleted vhost or user are closed.
 //
-// Concurrency: a Broker and an Access are safe for concurrent use. Reads (routes, permissions) take no lock and never wait for
-// Raft; an identical redeclare proposes nothing, and waits only for changes that other nodes are still taking in. The apply hook runs in the goroutine of the Raft state machine and waits for nothing: work
-// that asks a queue engine is handed to goroutines that the Broker owns and Close waits for.
+// The operation returns once all reachable nodes have applied the change, so a client can use a new
+// queue through any node. Before a node reports a name as missing, it catches up with the
+// metadata's Raft leader.
+//
+// Package membership tracks the nodes and submits proposals, package leadership decides where
+// engines run, and package auth checks logins and permissions. A run is the time from a node's
+// start until it stops or is declared dead. Non-durable exchanges and queues are deleted when the
+// run that owns them ends.
+//
+// # Concurrency
+//
+// Broker and Access are safe for concurrent use. Routing and permission checks take no lock and
+// never wait for Raft. An identical redeclare proposes nothing. Changes are applied on Raft's state
+// machine goroutine, which must never wait for an engine; such work goes to background goroutines
+// that [Broker.Close] waits for.
 package cluster

@@ -18,17 +18,18 @@ import (
 type engine struct {
 	def   *meta.Queue
 	queue *queue.Queue
-	// settings are what arguments and policies make of the queue.
+	// settings are resolved from the queue's arguments and policies.
 	settings atomic.Pointer[policy.Settings]
 	// policies are the names of the policy and the operator policy in force.
 	policies atomic.Pointer[[2]string]
 
-	// deleting is held from the engine's word that the queue may go until the cluster has agreed or refused, so that a
-	// second delete does not take the first one's outcome for granted.
+	// deleting is held from PrepareDelete until the commit succeeds or fails, so that a second
+	// delete does not assume the first one's outcome.
 	deleting sync.Mutex
 
 	mu sync.Mutex // guards the rest
-	// leaving is not nil while an auto-delete queue without consumers is being deleted; it is closed when that is over.
+	// leaving is not nil while an auto-delete queue without consumers is being deleted; it is
+	// closed when that is over.
 	leaving chan struct{}
 	again   bool // the last consumer left once more while leaving
 }
@@ -36,7 +37,8 @@ type engine struct {
 // Queue implements leadership.Engine.
 func (e *engine) Queue() *queue.Queue { return e.queue }
 
-// newEngine makes the engine of a queue that this node leads from now on; o says where its messages come from. Broker.mu is held.
+// newEngine creates the engine of a queue that this node now leads. o supplies its storage.
+// Broker.mu is held.
 func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	e := &engine{def: q}
 	set, names := b.policies.settingsOf(q)
@@ -75,7 +77,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	return e
 }
 
-// engines gives the engines that leaders has their type. Whoever read-locks Broker.mu sees those that fit the state.
+// engines is a typed view of the engines in leaders. They match the state while Broker.mu is held.
 type engines struct{ leaders *leadership.Leaders }
 
 // get returns the engine of a queue, nil if this node does not lead it.
@@ -84,7 +86,7 @@ func (s engines) get(id uint64) *engine {
 	return e
 }
 
-// all returns the engines there are.
+// all returns every engine on this node.
 func (s engines) all() (all []*engine) {
 	led := s.leaders.Engines()
 	all = make([]*engine, len(led))
@@ -94,7 +96,7 @@ func (s engines) all() (all []*engine) {
 	return all
 }
 
-// handle returns what stands for q on this node.
+// handle returns this node's handle to q, wherever q is led.
 func (s engines) handle(q *meta.Queue) queue.Handle { return s.leaders.Handle(q) }
 
 // lockDelete keeps others from deleting the queue until the returned function is called.

@@ -9,8 +9,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/policy"
 )
 
-// A declare of something that exists must ask for what is there: docs/behaviour.md 3.3 for exchanges, 5.6 for queues. Arguments that
-// the broker does not know are not compared.
+// A redeclare must match the existing exchange (docs/behaviour.md 3.3) or queue (5.6). Unknown
+// arguments are not compared.
 
 // alternateExchange is the argument that names where an exchange sends what it cannot route.
 const alternateExchange = "alternate-exchange"
@@ -53,7 +53,8 @@ func checkExchangeEquivalence(x *meta.Exchange, s *ExchangeSpec) error {
 	return nil
 }
 
-// checkQueueEquivalence compares the declare s, from the connection that owner names, with the queue that exists.
+// checkQueueEquivalence compares the declare s, from the connection that owner names, with the
+// queue that exists.
 func checkQueueEquivalence(q *meta.Queue, s *QueueSpec, owner connection) error {
 	r := resource{kindQueue, q.Name, q.VHost}
 	if q.Exclusive != s.Exclusive || q.Exclusive && !owner.owns(q) {
@@ -73,13 +74,14 @@ func checkQueueEquivalence(q *meta.Queue, s *QueueSpec, owner connection) error 
 		return nil
 	}
 	_, named := s.Arguments.Get(argQueueType)
-	named = named || s.Classic // else any type will do: the client may not know which one is the default, or that an operator has chosen one
+	// otherwise any type matches: the client may not know the default or an operator's choice
+	named = named || s.Classic
 	received := withQueueType(s.Arguments)
 	current = withQueueType(current)
 	for _, a := range policy.QueueArguments {
 		if a.AppliesTo(q.Type) && a.Name != argConsumerTimeout {
 			if a.Name == argQueueType && (!named || declaredType(received) == q.Type || q.Returns() > 0) {
-				continue // the queue may have been declared with another one, and converted, once or back again
+				continue // the queue may have been converted since its declaration
 			}
 			if err := compareArgument(a.Name, r, received, current); err != nil {
 				return err
@@ -104,9 +106,10 @@ func compareFlag(field string, r resource, received, current bool) error {
 	return errInequivalent(field, r, "'"+strconv.FormatBool(received)+"'", "'"+strconv.FormatBool(current)+"'")
 }
 
-// compareArgument compares one argument of two tables. When both have it, only the values are shown, else the kind as well. A double that is
-// there must not keep clients from declaring the same with an integer. The other way round is refused, as in RabbitMQ, but for a long: that may
-// have been a double before definitions were exported and imported, which makes longs of all whole numbers.
+// compareArgument compares one argument of a redeclare with the stored one. An integer matches a
+// stored double of the same value. The reverse is refused, as in RabbitMQ, unless the stored value
+// is a long: exporting and importing definitions turns whole doubles into longs. The error shows
+// the value's type only if one side lacks the argument.
 func compareArgument(key string, r resource, received, current wire.Table) error {
 	n, hasNew := received.Get(key)
 	c, hasCurrent := current.Get(key)

@@ -9,7 +9,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// Constructors of the errors that clients get. They take the explanation, the name of the code goes in front.
+// Constructors of errors for clients. wire.Errorf prefixes the text with the name of the reply
+// code.
 
 func errAccessRefused(text string) error { return wire.Errorf(wire.AccessRefused, "%s", text) }
 
@@ -17,10 +18,11 @@ func errPrecondition(format string, args ...any) error {
 	return wire.Errorf(wire.PreconditionFailed, format, args...)
 }
 
-// errNotFound says that an exchange or queue does not exist.
+// errNotFound means that an exchange or queue does not exist.
 func errNotFound(r resource) error { return wire.Errorf(wire.NotFound, "no %s", r) }
 
-// errLocked says that a queue belongs to another connection, or is not exclusive when it was asked for as exclusive.
+// errLocked means that a queue belongs to another connection, or is not exclusive when it was asked
+// for as exclusive.
 func errLocked(r resource) error {
 	return wire.Errorf(wire.ResourceLocked, "cannot obtain exclusive access to locked %s. It could be originally declared "+
 		"on another connection or the exclusive property value does not match that of the original declaration.", r)
@@ -46,8 +48,8 @@ func errNotAllowed(format string, args ...any) error {
 	return wire.Errorf(wire.NotAllowed, format, args...)
 }
 
-// clientError turns what a proposal or a queue engine said about r into the error for the client. The errors of the
-// metadata that say what is missing win over r.
+// clientError converts the error of a proposal or engine concerning r into a *wire.Error. If the
+// metadata names a missing entity, the text names that instead of r.
 func clientError(err error, r resource) error {
 	var amqp *wire.Error
 	if err == nil || errors.As(err, &amqp) {

@@ -9,7 +9,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// newEvents returns what publishes the events of this node.
+// newEvents creates this node's event publisher.
 func (b *Broker) newEvents() *events.Publisher {
 	return events.New(events.Options{
 		VHost:         b.opts.Meta.DefaultVHost,
@@ -23,8 +23,8 @@ func (b *Broker) newEvents() *events.Publisher {
 	})
 }
 
-// declareEventExchanges declares the event exchange and, if enabled, the log exchange, provided that
-// their vhost exists. A failure is only logged, since the broker works without them.
+// declareEventExchanges declares the event exchange and, if enabled, the log exchange, provided
+// that their vhost exists. A failure is only logged, since the broker works without them.
 func (b *Broker) declareEventExchanges(ctx context.Context) {
 	declare := func(name, failure string) {
 		x := meta.Exchange{VHost: b.events.VHost(), Name: name, Type: exchange.Topic, Durable: true, Internal: true}
@@ -41,8 +41,8 @@ func (b *Broker) declareEventExchanges(ctx context.Context) {
 	}
 }
 
-// messageLog returns the logger for code that may log once per message. Its lines are never published
-// as messages, see events.LogOptions.Console.
+// messageLog returns the logger for code that may log once per message. Its lines are never
+// published as messages, see events.LogOptions.Console.
 func (b *Broker) messageLog() *slog.Logger {
 	if l := b.opts.LogExchange; l != nil {
 		return l.Console
@@ -62,5 +62,5 @@ func limitsIn(p *meta.Parameter) (of string, limits map[string]int64, ok bool) {
 	return of, limits, true
 }
 
-// Subscribe begins to receive the events of this node, see [events.Publisher.Subscribe].
+// Subscribe subscribes to this node's events, see [events.Publisher.Subscribe].
 func (b *Broker) Subscribe(buffer int) *events.Subscription { return b.events.Subscribe(buffer) }

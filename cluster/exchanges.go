@@ -31,7 +31,8 @@ func checkNotDefault(name string) error {
 	return nil
 }
 
-// DeclareExchange is exchange.declare (docs/behaviour.md 3.2 to 3.4). A declare of what exists changes nothing and does not wait.
+// DeclareExchange implements exchange.declare (docs/behaviour.md 3.2 to 3.4). A redeclare changes
+// nothing and does not block.
 func (a *Access) DeclareExchange(s ExchangeSpec) error {
 	s.Name = cleanName(s.Name)
 	r := resource{kindExchange, s.Name, a.vhost}
@@ -61,7 +62,7 @@ func (a *Access) DeclareExchange(s ExchangeSpec) error {
 	if err != nil {
 		return clientError(err, r)
 	}
-	// Somebody else may have declared it in between.
+	// Another client may have declared it first.
 	return checkExchangeEquivalence(result.Exchange, &s)
 }
 
@@ -75,7 +76,7 @@ func (a *Access) passiveExchange(r resource) error {
 	return a.FindExchange(r.name)
 }
 
-// checkNewExchange checks what is asked of an exchange only when it is made.
+// checkNewExchange makes the checks that a redeclare skips.
 func (a *Access) checkNewExchange(r resource, s *ExchangeSpec) error {
 	if reserved(s.Name) {
 		return errReserved(r)
@@ -121,8 +122,9 @@ func (a *Access) newExchange(s *ExchangeSpec) meta.Exchange {
 	return x
 }
 
-// addSequencers gives a sequencer to the exchanges that were declared by releases without them. As long as a node is in the cluster that
-// does not know sequencers, those exchanges let everything pass.
+// addSequencers adds a sequencer, the hidden queue that drops duplicates, to deduplicating
+// exchanges declared by releases without one. Until all nodes support sequencers, those exchanges
+// pass duplicates.
 func (b *Broker) addSequencers(ctx context.Context) {
 	var list []meta.DeclareExchange
 	for x := range b.State().Exchanges() {
@@ -139,7 +141,7 @@ func (b *Broker) addSequencers(ctx context.Context) {
 	}
 }
 
-// DeleteExchange is exchange.delete (docs/behaviour.md 3.5). Deleting what does not exist succeeds.
+// DeleteExchange implements exchange.delete (docs/behaviour.md 3.5). It is idempotent.
 func (a *Access) DeleteExchange(name string, ifUnused bool) error {
 	r := resource{kindExchange, cleanName(name), a.vhost}
 	if err := checkNotDefault(r.name); err != nil {

@@ -9,27 +9,29 @@ import (
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
-// RouteStop is an exchange on the way of a message, with the bindings that it considers.
+// RouteStop is an exchange that a message passes through, with its bindings.
 type RouteStop struct {
 	routing.Stop
 	Type      string
 	Bindings  []RouteBinding // up to MaxRouteBindings
-	NBindings int            // in all
-	// Alternate is the alternate exchange, used or not, and where its name comes from; empty for none.
+	NBindings int            // total, including those not listed
+	// Alternate names the alternate exchange, if any, even if it is not used. AlternateOrigin names
+	// the argument or policy that sets it.
 	Alternate, AlternateOrigin string
 }
 
 // MaxRouteBindings bounds the bindings of a RouteStop.
 const MaxRouteBindings = 1000
 
-// RouteBinding is a binding as a message meets it.
+// RouteBinding reports whether a binding matches a message.
 type RouteBinding struct {
 	*meta.Binding
 	Matched bool
-	Why     string // in words
+	Why     string // an explanation for the operator
 }
 
-// ExplainRoute returns the way that a message would take now, and the names of the queues that would get it. Errors: 404 for the exchange.
+// ExplainRoute returns the exchanges that a message would pass through and the queues that would
+// receive it. It returns 404 if the exchange does not exist.
 func (a *Access) ExplainRoute(name, key string, headers wire.Table) (stops []RouteStop, queues []string, err error) {
 	v := a.Routes()
 	r := resource{kindExchange, cleanName(name), a.vhost}

@@ -9,7 +9,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
-// openExchangeFeatures makes what exchanges do beside routing: they get dead letters, delay messages, keep a history, and drop repetitions.
+// openExchangeFeatures sets up dead-lettering, delays, recent history and deduplication.
 func (b *Broker) openExchangeFeatures() {
 	b.sender = republish.NewSender(republish.Options{
 		Logger:    b.messageLog(),
@@ -23,14 +23,15 @@ func (b *Broker) openExchangeFeatures() {
 	})
 }
 
-// firstRoutes returns the current routes once there are those that the node started with: what queues give up before must not be dropped for
-// want of routes. The start waits for no queue.
+// firstRoutes returns the current routes, waiting for the first snapshot if necessary, so that
+// messages that queues dead-letter during startup are not dropped as unroutable. This cannot
+// deadlock, because startup waits for no queue.
 func (b *Broker) firstRoutes() *routing.Snapshot {
 	<-b.routed
 	return b.routing.Load()
 }
 
-// replayHistory brings the history of the source of a new binding to where the binding leads.
+// replayHistory sends the source exchange's recent history to the destination of a new binding.
 func (a *Access) replayHistory(bind *meta.Binding) error {
 	b := a.broker
 	ctx, cancel := context.WithTimeout(b.tasks.Context(), b.opts.CommitTimeout)
@@ -38,30 +39,30 @@ func (a *Access) replayHistory(bind *meta.Binding) error {
 	return b.sender.Replay(ctx, bind)
 }
 
-// deadLetter publishes what a queue gives up to its dead-letter exchange. It is called by the queue's runner and does not wait, but for the
-// start of the node.
+// deadLetter publishes a queue's dead letters. The engine calls it, and it blocks only during
+// startup.
 func (b *Broker) deadLetter(e *engine, l *queue.DeadLetterBatch) {
 	<-b.routed
 	b.sender.DeadLetter(e.deadLetterSource(), l)
 }
 
-// deadLetterSource returns the queue as one that gives up messages.
+// deadLetterSource returns the queue's current dead-letter settings.
 func (e *engine) deadLetterSource() republish.Source {
 	set := e.settings.Load()
 	return republish.Source{VHost: e.def.VHost, Queue: e.def.Name, Quorum: e.def.Group != 0, AtLeastOnce: set.KeepsDeadLetters(),
 		Exchange: set.DeadLetterExchange, RoutingKey: set.DeadLetterRoutingKey}
 }
 
-// FollowDeadLetters has tell called for each dead letter of this node, see [republish.Sender.Follow].
+// FollowDeadLetters calls tell for each dead letter on this node, see [republish.Sender.Follow].
 func (b *Broker) FollowDeadLetters(tell func(*republish.Letter)) (stop func()) {
 	return b.sender.Follow(tell)
 }
 
-// forwardDeadLetters implements leadership.Options.Letters.
+// forwardDeadLetters implements leadership.Options.ForwardDeadLetters.
 func (b *Broker) forwardDeadLetters(to queue.Handle, p *queue.Publication) {
 	whole := p.Batch
 	if whole == nil {
-		p.Again = true // or nobody does
+		p.Again = true // without a batch, these are never resent
 		to.Publish(p)
 		return
 	}

@@ -17,17 +17,17 @@ import (
 // Limit names a limit, as RabbitMQ does.
 type Limit string
 
-// The limits there are (docs/behaviour.md 15.8).
+// The supported limits (docs/behaviour.md 15.8).
 const (
 	MaxConnections Limit = "max-connections" // of a vhost, or of a user in all vhosts
 	MaxQueues      Limit = "max-queues"      // of a vhost
 	MaxChannels    Limit = "max-channels"    // of a user in all vhosts
 )
 
-// Limits says how many there may be. A limit that is missing or negative is none; 0 allows nothing.
+// Limits maps limits to their values. A missing or negative value means no limit; 0 allows nothing.
 type Limits map[Limit]int64
 
-// reached says whether limit k forbids one more beside n, and which number that limit is.
+// reached returns limit k and reports whether n has reached it.
 func (l Limits) reached(k Limit, n int) (limit int64, reached bool) {
 	limit, ok := l[k]
 	return limit, ok && limit >= 0 && int64(n) >= limit
@@ -55,7 +55,7 @@ func limitsParameter(component, of string) meta.Parameter {
 	return meta.Parameter{Component: component, Name: of}
 }
 
-// limited returns what the limits in p are for, and true, if there are limits in p.
+// limited reports whether p holds limits, and returns the vhost or user to which they apply.
 func limited(p *meta.Parameter) (of string, ok bool) {
 	switch {
 	case p.Component == VHostLimitsComponent && p.Name == VHostLimitsName && p.VHost != "":
@@ -119,7 +119,7 @@ func checkLimits(component string, l Limits) error {
 	return nil
 }
 
-// encode returns the value to store: without the limits that are none, nil if none is left.
+// encode returns the value to store, without negative limits. It returns nil if none remain.
 func (l Limits) encode() []byte {
 	set := make(Limits, len(l))
 	for k, n := range l {

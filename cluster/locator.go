@@ -5,9 +5,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// Clients say where a new queue is to be led (docs/behaviour.md 5, x-queue-leader-locator).
-
-// argLocator and argMasterLocator are the arguments that say where a queue goes. The older one counts if the other is not there.
+// The arguments and the policy key that choose a new queue's leader (docs/behaviour.md 5).
+// argLocator overrides the older argMasterLocator.
 const (
 	argLocator       = "x-queue-leader-locator"
 	argMasterLocator = "x-queue-master-locator"
@@ -15,8 +14,8 @@ const (
 	clientLocal      = "client-local"
 )
 
-// balanced says whether a queue is to be led by the node with the fewest queues: by its arguments, else by a policy, else by the
-// configuration.
+// balanced reports whether a queue is to be led by the node with the fewest queues: by its
+// arguments, else by a policy, else by the configuration.
 func (b *Broker) balanced(q *meta.Queue, args wire.Table) bool {
 	for _, key := range []string{argLocator, argMasterLocator} {
 		if v, ok := args.Get(key); ok && v.Kind == wire.KindString {

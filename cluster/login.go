@@ -13,9 +13,10 @@ import (
 // users in the metadata.
 func (b *Broker) Backends() *auth.Chain { return &b.backends }
 
-// Authenticate logs a client in by password. loopback reports whether the client is on this machine,
-// which Options.LoopbackUsers must be. Errors wrap auth.ErrLoginRefused or auth.ErrLoginDelayed. A
-// call can take tens of milliseconds, or many seconds when many clients log in at once.
+// Authenticate logs a client in by password. loopback reports whether the client is on this
+// machine, which Options.LoopbackUsers must be. Errors wrap auth.ErrLoginRefused or
+// auth.ErrLoginDelayed. A call can take tens of milliseconds, or many seconds when many clients log
+// in at once.
 func (b *Broker) Authenticate(user, password string, loopback bool) (*auth.Identity, error) {
 	return b.login(auth.Credentials{Name: user, Password: password}, loopback)
 }
@@ -37,8 +38,8 @@ func (b *Broker) login(c auth.Credentials, loopback bool) (*auth.Identity, error
 	return id, err
 }
 
-// readIndex waits until this node has applied what the cluster has committed. If the cluster does not
-// answer within CommitTimeout, the caller proceeds with the local state.
+// readIndex waits until this node has applied what the cluster has committed. If the cluster does
+// not answer within CommitTimeout, the caller proceeds with the local state.
 func (b *Broker) readIndex(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, b.opts.CommitTimeout)
 	defer cancel()

@@ -18,12 +18,13 @@ type finder struct {
 	cluster *membership.Cluster
 	engines engines
 	tasks   *tasks.Tasks
-	timeout time.Duration // of a change of the metadata
+	timeout time.Duration // Options.CommitTimeout
 	effect  *sync.RWMutex // Broker.mu, held while a state takes effect
 }
 
-// catchUp brings this node up to what the cluster had agreed on before the call, so that a name that is not found does not exist.
-// It also waits for the other nodes, so that none finds a name that this one has said to be gone. The error is 541: the cluster does not answer.
+// catchUp applies everything committed before the call, so that a name that is still missing does
+// not exist. It also waits for the other nodes, so that none finds a name that this node reports as
+// deleted. It returns 541 if the cluster does not answer.
 func (f *finder) catchUp(r resource) error {
 	if f.cluster.Network() == nil {
 		return nil
@@ -37,9 +38,9 @@ func (f *finder) catchUp(r resource) error {
 	return nil
 }
 
-// waitAllApplied waits, as long as a change may take, until the other nodes have applied what this one has: for an answer that says no more
-// than that something is there already. It may be there by a change that is still under way, and whoever made that is not told
-// before all nodes have it. When nothing is under way this does not wait.
+// waitAllApplied waits, for at most the commit timeout, until the other nodes have applied this
+// node's state. A redeclare needs it: the original declare may still be in flight, and success
+// promises that all nodes know the entity. It returns at once if nothing is in flight.
 func (f *finder) waitAllApplied() {
 	if f.cluster.Network() == nil {
 		return
@@ -49,11 +50,12 @@ func (f *finder) waitAllApplied() {
 	f.cluster.WaitApplied(ctx, f.cluster.State().Index())
 }
 
-// queueError is clientError for what a queue said: that of a node that is down names the node. The node that leads a queue knows first that
-// it is deleted, so queueError waits for the others then: whoever hears of a 404 must not find the queue elsewhere.
+// queueError is clientError for the errors of a queue, and names its node if that is down. A
+// queue's leader learns of its deletion first, so queueError then waits for the other nodes: a
+// client that gets 404 must not find the queue elsewhere.
 func (f *finder) queueError(err error, r resource) error {
 	if errors.Is(err, queue.ErrGone) {
-		_ = f.catchUp(r) // if nobody can tell it is gone all the same
+		_ = f.catchUp(r) // the queue is gone even if this fails
 	}
 	if !errors.Is(err, queue.ErrUnavailable) {
 		return clientError(err, r)
@@ -72,25 +74,26 @@ func (f *finder) queueError(err error, r resource) error {
 	return wire.Errorf(wire.NotFound, "home node '%s' of %s%s is down or inaccessible", f.cluster.NodeName(q.Leader), durable, r)
 }
 
-// QueueError turns an error of a queue.Handle into the *wire.Error for the client, without a method: 404, 403 (exclusive use),
-// 406 (in use, not empty), or 541. A *wire.Error and nil are returned as they are.
+// QueueError turns an error of a queue.Handle into the *wire.Error for the client, without a
+// method: 404, 403 (exclusive use), 406 (in use, not empty), or 541. A *wire.Error and nil are
+// returned as they are.
 func (a *Access) QueueError(err error, name string) error {
 	return a.broker.finder.queueError(err, resource{kindQueue, name, a.vhost})
 }
 
-// Exists reports whether a queue is not deleted, as far as this node knows. It never waits. A consumer that hears of the end of its queue
-// because that is deleted gets false.
+// Exists reports whether a queue exists, as far as this node knows. It is already false when a
+// consumer is cancelled by the queue's deletion. It does not block.
 func (a *Access) Exists(queueID uint64) bool {
 	return a.broker.applying.Load().QueueByID(queueID) != nil
 }
 
-// IsQuorum reports whether a queue is a quorum queue. It never waits.
+// IsQuorum reports whether a queue is a quorum queue. It does not block.
 func (a *Access) IsQuorum(queueID uint64) bool {
 	q := a.broker.applying.Load().QueueByID(queueID)
 	return q != nil && q.Group != 0
 }
 
-// queue is find for a name that somebody may have declared on another node.
+// queue is like find, but catches up with the cluster before it reports a queue as missing.
 func (f *finder) queue(r resource) (*meta.Queue, queue.Handle, error) {
 	if q, h := f.find(r); q != nil {
 		return q, h, nil
@@ -113,8 +116,9 @@ func (f *finder) exchange(r resource) (*meta.Exchange, error) {
 	return f.cluster.State().Exchange(r.vhost, r.name), nil
 }
 
-// FindExchange is for a publisher that does not find an exchange in Routes: it brings this node up to date and returns the routes
-// then. Errors are 404 and 541.
+// FindExchange checks that an exchange exists, catching up with the cluster if necessary. A
+// publisher calls it after a miss in Routes, and then loads the routes again. Errors are 404 and
+// 541.
 func (a *Access) FindExchange(name string) error {
 	r := resource{kindExchange, name, a.vhost}
 	x, err := a.broker.finder.exchange(r)
@@ -124,8 +128,8 @@ func (a *Access) FindExchange(name string) error {
 	return err
 }
 
-// find returns the queue r and what stands for it on this node; nil if there is none. A queue that is being deleted because
-// its last consumer left is gone already for whoever asks afterwards, so find waits until that is settled.
+// find returns the queue r and its handle, or nil. It waits for a pending auto-delete, because a
+// client that has cancelled the last consumer expects the queue to be gone.
 func (f *finder) find(r resource) (q *meta.Queue, h queue.Handle) {
 	awaitSettled(context.Background(), f.timeout, func() (departure <-chan struct{}) {
 		q, h, departure = f.look(r)
@@ -134,8 +138,8 @@ func (f *finder) find(r resource) (q *meta.Queue, h queue.Handle) {
 	return q, h
 }
 
-// awaitSettled calls look until it returns no departure any more, each time when the one before is settled. It gives up after limit, or when
-// ctx ends.
+// awaitSettled calls look and waits on the channel it returns, until look returns nil, limit has
+// passed or ctx ends.
 func awaitSettled(ctx context.Context, limit time.Duration, look func() (departure <-chan struct{})) {
 	departure := look()
 	if departure == nil {
@@ -153,7 +157,8 @@ func awaitSettled(ctx context.Context, limit time.Duration, look func() (departu
 	}
 }
 
-// look is find without waiting; departure ends when it is settled whether the queue stays, nil if it does.
+// look is find without waiting; departure ends when it is settled whether the queue stays, nil if
+// it does.
 func (f *finder) look(r resource) (q *meta.Queue, h queue.Handle, departure <-chan struct{}) {
 	f.effect.RLock()
 	defer f.effect.RUnlock()

@@ -9,24 +9,26 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// MembersChange gives quorum queues a copy on a node, or takes it away.
+// MembersChange adds or removes one node as a replica of quorum queues.
 type MembersChange struct {
 	Node   string // id
 	Remove bool
-	// Wanted says for which queues.
+	// Wanted selects the queues.
 	Wanted func(*meta.Queue) bool
-	Even   bool // only those that have an even number of members
-	DryRun bool // only say what would change
+	Even   bool // select only queues with an even number of members
+	DryRun bool // report the result without changing anything
 }
 
-// ChangedMembers are queues that share their members.
+// ChangedMembers is the result of a MembersChange for queues that share a Raft group.
 type ChangedMembers struct {
-	Queues, Along []*meta.Queue // those wanted, and others of their group, which change along while a node of an earlier release is there
-	Members       []string      // node ids; those that they have still if Err is set
+	// Queues were selected. Along are the group's other queues, which change too while the cluster
+	// has a node too old to move queues between groups.
+	Queues, Along []*meta.Queue
+	Members       []string // node IDs; the unchanged members if Err is set
 	Err           error
 }
 
-// ChangeMembers does what c says, group by group. Queues that are as they are to be are not in the answer.
+// ChangeMembers applies c, one Raft group at a time. The result omits queues that need no change.
 func (b *Broker) ChangeMembers(ctx context.Context, c MembersChange) (list []ChangedMembers) {
 	s := b.State()
 	found := map[uint64]*ChangedMembers{}
@@ -55,7 +57,7 @@ func (b *Broker) ChangeMembers(ctx context.Context, c MembersChange) (list []Cha
 	return list
 }
 
-// changeMembers changes those of the wanted queues of a group.
+// changeMembers applies c to the selected queues of one group.
 func (b *Broker) changeMembers(ctx context.Context, def *meta.ReplicaGroup, g ChangedMembers, c *MembersChange) []ChangedMembers {
 	members, err := b.changedMembers(def, c)
 	if err != nil {
@@ -78,7 +80,7 @@ func (b *Broker) changeMembers(ctx context.Context, def *meta.ReplicaGroup, g Ch
 	return []ChangedMembers{g}
 }
 
-// changedMembers returns those that a group has after a change, or why it cannot have them.
+// changedMembers returns the group's members after c, or the reason why c is refused.
 func (b *Broker) changedMembers(def *meta.ReplicaGroup, c *MembersChange) ([]string, error) {
 	members := slices.Clone(def.Members)
 	switch {
@@ -95,8 +97,9 @@ func (b *Broker) changedMembers(def *meta.ReplicaGroup, c *MembersChange) ([]str
 	return members, b.leaders.Replicas().CheckMembers(def, members)
 }
 
-// leavesGroup says whether n queues of the group def go to another one to be as next says. Otherwise their group changes, which copies nothing that its members
-// have. The last queue of a group follows those that have left before it, so that there are no more groups in the end than there were.
+// leavesGroup reports whether n queues should move from the group def to a group like next.
+// Otherwise def itself is reconfigured, which copies nothing to its existing members. The last
+// queue of a group follows those that left before it, so that the number of groups does not grow.
 func leavesGroup(s *meta.State, def, next *meta.ReplicaGroup, n int) bool {
 	switch {
 	case !s.KnowsRegrouping():
@@ -112,7 +115,7 @@ func leavesGroup(s *meta.State, def, next *meta.ReplicaGroup, n int) bool {
 	return false
 }
 
-// regroup has queues of the group def go to one like next, one after the other.
+// regroup moves queues, one at a time, from the group def to a group like next.
 func (b *Broker) regroup(ctx context.Context, queues []*meta.Queue, def, next *meta.ReplicaGroup) (list []ChangedMembers) {
 	for _, q := range queues {
 		one := ChangedMembers{Queues: []*meta.Queue{q}, Members: next.Members}
@@ -124,7 +127,8 @@ func (b *Broker) regroup(ctx context.Context, queues []*meta.Queue, def, next *m
 	return list
 }
 
-// PreferLeader has a quorum queue go to a group that a member is to lead, unless its own group is the one to get that leader. It says whether the queue has gone.
+// PreferLeader moves a quorum queue to a group whose preferred leader is node. It returns false if
+// the queue stays, in which case its own group should get that leader.
 func (b *Broker) PreferLeader(ctx context.Context, q *meta.Queue, def *meta.ReplicaGroup, node string) (gone bool, err error) {
 	next := &meta.ReplicaGroup{Members: def.Members, Size: def.Size, Preferred: node}
 	if def.Preferred == node || !leavesGroup(b.State(), def, next, 1) {

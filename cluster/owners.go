@@ -7,8 +7,8 @@ func (b *Broker) endOwner(run meta.Owner, connection uint64) {
 	b.cluster.ProposeUntilDone("delete exclusive queues", meta.EndOwner{Owner: run, Connection: connection})
 }
 
-// dropOrphan has q deleted if it is exclusive to a connection of this node that has ended. A declare that the client has given up may be on its way
-// for longer than the word of the connection's end. It does not wait.
+// dropOrphan deletes q in the background if it is exclusive to a closed connection of this node. An
+// abandoned declare can be committed after the end of its connection.
 func (b *Broker) dropOrphan(q *meta.Queue) {
 	if q.Connection == 0 || q.Owner != b.cluster.Run() {
 		return

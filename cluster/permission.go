@@ -23,7 +23,8 @@ func (a *Access) check(op auth.Operation, r resource) error {
 		resource{r.kind, name, r.vhost}, a.user.Name))
 }
 
-// checkAny returns 403 unless a's user has some permission on r, which is enough to ask whether it exists.
+// checkAny returns 403 unless a's user has some permission on r, which is enough to ask whether it
+// exists.
 func (a *Access) checkAny(r resource) error {
 	for _, op := range []auth.Operation{auth.Configure, auth.Write, auth.Read} {
 		if a.user.Allows(op, auth.Resource{Kind: r.kind, Name: r.name, VHost: a.vhost}) {
@@ -33,8 +34,8 @@ func (a *Access) checkAny(r resource) error {
 	return a.check(auth.Configure, r)
 }
 
-// CheckTopicWrite returns 403 if exchange is a topic exchange and the user may not publish to it with
-// this routing key (docs/behaviour.md 15.3). It does not block or retain key. While no topic
+// CheckTopicWrite returns 403 if exchange is a topic exchange and the user may not publish to it
+// with this routing key (docs/behaviour.md 15.3). It does not block or retain key. While no topic
 // permissions exist, it costs one atomic load.
 func (a *Access) CheckTopicWrite(exchange string, key []byte) error {
 	if !a.user.RestrictsTopics() {
@@ -43,8 +44,8 @@ func (a *Access) CheckTopicWrite(exchange string, key []byte) error {
 	return a.checkTopic(auth.Write, exchange, key)
 }
 
-// checkTopic returns 403 unless the user may perform op with key on the named exchange. Only existing
-// topic exchanges are restricted. The caller has checked RestrictsTopics.
+// checkTopic returns 403 unless the user may perform op with key on the named exchange. Only
+// existing topic exchanges are restricted. The caller has checked RestrictsTopics.
 func (a *Access) checkTopic(op auth.Operation, name string, key []byte) error {
 	if a.user.Grants.AllowsTopic(op, auth.Resource{Kind: kindExchange, Name: name, VHost: a.vhost}, key) {
 		return nil

@@ -10,7 +10,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/policy"
 )
 
-// policies are the compiled policies of each vhost that has had some. They change with the state, under Broker.mu.
+// policies holds the compiled policies of each vhost that has ever had one. Broker.mu guards it.
 type policies struct {
 	byVHost map[string]*policy.Live
 	log     *slog.Logger
@@ -22,7 +22,7 @@ type policies struct {
 // in returns the policies of a vhost, nil if it never had any.
 func (p *policies) in(vhost string) *policy.Set { return p.byVHost[vhost].Set() }
 
-// compileAll compiles what a state has.
+// compileAll compiles all policies in s.
 func (p *policies) compileAll(s *meta.State) {
 	p.byVHost = make(map[string]*policy.Live)
 	steps := make(map[string][]policy.Step)
@@ -34,7 +34,7 @@ func (p *policies) compileAll(s *meta.State) {
 	}
 }
 
-// change compiles what is new in a vhost, and returns what has changed.
+// change applies steps to a vhost and returns the policies that were added or removed.
 func (p *policies) change(s *meta.State, vhost string, steps []policy.Step) *policy.Set {
 	live := p.byVHost[vhost]
 	if live == nil {
@@ -48,20 +48,20 @@ func (p *policies) change(s *meta.State, vhost string, steps []policy.Step) *pol
 	return changed
 }
 
-// Policies returns the compiled policies of a vhost, nil if it never had any. It waits for no more than a change of the state that takes
-// effect.
+// Policies returns a vhost's compiled policies, or nil if it never had any. It blocks only while a
+// new state is applied.
 func (b *Broker) Policies(vhost string) *policy.Set {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	return b.policies.in(vhost)
 }
 
-// touched says whether what has changed may matter to the queue or exchange of a name.
+// touched reports whether a policy change may affect the named queue or exchange.
 type touched func(name string) bool
 
 func everything(string) bool { return true }
 
-// follow compiles the policies that have changed. It returns for whom in which vhosts that may matter.
+// follow compiles changed policies and returns, by vhost, the names that they may affect.
 func (p *policies) follow(s *meta.State, changes []meta.Change) map[string]touched {
 	var steps map[string][]policy.Step
 	var affected map[string]touched
@@ -101,7 +101,7 @@ func (p *policies) follow(s *meta.State, changes []meta.Change) map[string]touch
 	return affected
 }
 
-// reconfigure gives the queues of a vhost the settings that its policies say now.
+// reconfigure applies a vhost's current policies to its affected queues.
 func (p *policies) reconfigure(queues []*engine, vhost string, matters touched) {
 	for _, e := range queues {
 		if e.def.VHost != vhost || !matters(e.def.Name) {
@@ -116,8 +116,9 @@ func (p *policies) reconfigure(queues []*engine, vhost string, matters touched) 
 	}
 }
 
-// settlePolicies decides for the vhosts from before there was a choice whether all policies that match apply, as they did, or only the first:
-// they go on as they did where it may make a difference. As long as a node is in the cluster that does not know the choice, all merge.
+// settlePolicies chooses a policy mode for vhosts created by releases that always merged matching
+// policies. A vhost keeps merging if that could make a difference, and otherwise applies only the
+// first match. Until all nodes support the choice, all vhosts merge.
 func (b *Broker) settlePolicies(ctx context.Context) {
 	b.mu.RLock() // the state for which this is called may still be taking effect
 	s := b.State()
@@ -140,7 +141,7 @@ func (b *Broker) settlePolicies(ctx context.Context) {
 	}
 }
 
-// reviewPolicies settles them once the last node that does not know the choice is gone. It does not wait.
+// reviewPolicies runs settlePolicies in the background once all nodes support the choice.
 func (b *Broker) reviewPolicies(s *meta.State) {
 	for v := range s.VHosts() {
 		if v.Policies == meta.PoliciesUnsettled && s.CanChoosePolicies() {
@@ -150,9 +151,9 @@ func (b *Broker) reviewPolicies(s *meta.State) {
 	}
 }
 
-// settingsOf returns what the arguments and policies make of a queue, and the names of the policy and the operator policy.
+// settingsOf returns a queue's resolved settings and the names of its policy and operator policy.
 func (p *policies) settingsOf(q *meta.Queue) (*policy.Settings, *[2]string) {
-	if q.Type == meta.TypeStore { // no policy is meant for it
+	if q.Type == meta.TypeStore { // queue policies do not apply to stores
 		set, _ := policy.QueueSettings(nil, policy.Effective{})
 		return &set, nil
 	}
@@ -167,12 +168,13 @@ func (p *policies) settingsOf(q *meta.Queue) (*policy.Settings, *[2]string) {
 	}
 	set, _ := policy.QueueSettings(args, effective)
 	if effective.Policy == "" && effective.OperatorPolicy == "" {
-		return p.shared(set), nil // as most queues, which then need no memory for it
+		return p.shared(set), nil // the common case needs no memory for names
 	}
 	return p.shared(set), &[2]string{effective.Policy, effective.OperatorPolicy}
 }
 
-// shared returns set, in the memory of the last queue's settings if they are the same: queues come in series. Nobody changes the result.
+// shared returns an immutable pointer to set. It reuses the previous result if that is equal, since
+// similar queues tend to be declared in a row.
 func (p *policies) shared(set policy.Settings) *policy.Settings {
 	if last := p.last.Load(); last != nil && last.Equal(set) {
 		return last

@@ -11,8 +11,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// DeclareQueue is queue.declare (docs/behaviour.md 5.1 to 5.13). A declare of what exists changes nothing and asks only the queue
-// for its counts.
+// DeclareQueue implements queue.declare (docs/behaviour.md 5.1 to 5.13). A redeclare changes
+// nothing and only asks the queue for its counts.
 func (a *Access) DeclareQueue(s QueueSpec) (QueueInfo, error) {
 	s.Name = cleanName(s.Name)
 	if s.Passive {
@@ -41,11 +41,11 @@ func (a *Access) DeclareQueue(s QueueSpec) (QueueInfo, error) {
 	})
 }
 
-// inspect says how full the queue is that find returns. If that was deleted since, it looks again: the node that leads it may know of that
-// before this one does, and others may still find it. A queue that was made meanwhile, by find or by others, was there, and nobody asked for
-// another one.
+// inspect returns the counts of the queue that find returns. If the queue's leader reports it as
+// deleted, this node may be behind, so inspect catches up and retries. If the deleted queue was
+// created during this call, by any client, the declare has succeeded and must not create another.
 func (a *Access) inspect(r resource, find func() (h queue.Handle, made bool, err error)) (QueueInfo, error) {
-	var before uint64 // the queue of the attempt before
+	var before uint64 // the queue's ID in the previous attempt
 	for attempt := 1; ; attempt++ {
 		h, made, err := find()
 		if err != nil {
@@ -71,10 +71,11 @@ func (a *Access) inspect(r resource, find func() (h queue.Handle, made bool, err
 	}
 }
 
-// maxDeclareAttempts bounds how often a declare begins again because somebody deleted the queue under it.
+// maxDeclareAttempts bounds the retries of a declare that races with deletions.
 const maxDeclareAttempts = 10
 
-// ensureQueue returns the queue of this name, whatever its properties, and makes it as s asks for if there is none.
+// ensureQueue returns the named queue, whatever its properties, and creates it from s if it is
+// missing.
 func (a *Access) ensureQueue(r resource, s *QueueSpec, generated bool) (q *meta.Queue, h queue.Handle, made bool, err error) {
 	if q, h := a.broker.finder.find(r); q != nil {
 		a.broker.finder.waitAllApplied()
@@ -127,7 +128,7 @@ func nameQueue(s *QueueSpec, vhost string) error {
 	return nil
 }
 
-// checkNewQueue checks what is asked of a queue only when it is made.
+// checkNewQueue makes the checks that a redeclare skips.
 func (a *Access) checkNewQueue(r resource, s *QueueSpec) error {
 	if v, ok := s.Arguments.Get(argDeadLetter); ok {
 		if v.Kind != wire.KindString {
@@ -146,7 +147,7 @@ func (a *Access) checkNewQueue(r resource, s *QueueSpec) error {
 	return checkQueueType(r, s)
 }
 
-// makeQueue declares a queue that was not there a moment ago. It returns the one that is there now, and whether it has made that.
+// makeQueue proposes a new queue. made is false if another client declared it first.
 func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, err error) {
 	kind := declaredType(s.Arguments)
 	if kind == typeQuorum {
@@ -158,7 +159,7 @@ func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, 
 	defer cancel()
 	done, err := a.broker.usage.declareQueue(ctx, r)
 	if err != nil {
-		// The last one that the limit allows may be this very queue, which somebody else has just declared.
+		// Another client may have reached the limit by declaring this very queue.
 		if q := a.broker.State().Queue(r.vhost, r.name); q != nil {
 			return q, false, nil
 		}
@@ -208,8 +209,8 @@ func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, 
 	return result.Queue, result.Created, nil
 }
 
-// DeleteQueue is queue.delete (docs/behaviour.md 5.14). It returns the number of ready messages that went with the queue; deleting
-// what does not exist succeeds with 0.
+// DeleteQueue implements queue.delete (docs/behaviour.md 5.14) and returns the number of ready
+// messages deleted. Deleting a missing queue succeeds.
 func (a *Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (messages int, err error) {
 	r := resource{kindQueue, cleanName(name), a.vhost}
 	if err := a.check(auth.Configure, r); err != nil {
@@ -226,7 +227,8 @@ func (a *Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (messages int,
 	return messages, a.broker.finder.queueError(err, r)
 }
 
-// PurgeQueue is queue.purge (docs/behaviour.md 5.15). It returns the number of ready messages that it removed.
+// PurgeQueue implements queue.purge (docs/behaviour.md 5.15) and returns the number of ready
+// messages removed.
 func (a *Access) PurgeQueue(name string) (messages int, err error) {
 	r := resource{kindQueue, cleanName(name), a.vhost}
 	if err := a.check(auth.Read, r); err != nil {

@@ -11,18 +11,18 @@ import (
 	"github.com/brokerd/brokerd/cluster/policy"
 )
 
-// policyQueueType is the policy key that says of which type queues are to be, whatever their clients declare.
+// policyQueueType is the policy key that sets the type of queues, whatever clients declare.
 const policyQueueType = "queue-type"
 
 const (
-	// typesPause is how long this node waits for further changes before it looks for queues that a policy wants to be of another type.
+	// typesPause is how long changes are collected before queue types are checked against policies.
 	typesPause = time.Second
 	// typeTime is how long a conversion may take.
 	typeTime = 10 * time.Minute
 )
 
-// followTypes converts the queues that this node leads and that policies want to be of another type: one at a time, those with the fewest messages first.
-// It looks at none while nothing changes.
+// followTypes converts the queues led here whose policies ask for another type, one at a time and
+// smallest first. It is idle while nothing changes.
 func (b *Broker) followTypes() {
 	for b.awaitTypes() {
 		for _, e := range b.needConversion(b.reviewed()) {
@@ -61,10 +61,10 @@ func (b *Broker) awaitTypes() bool {
 	}
 }
 
-// reviewed returns the engines of the queues that may not be of the type that their policies say.
+// reviewed returns the engines whose type needs to be checked.
 func (b *Broker) reviewed() (list []*engine) {
 	all, queues := b.types.take(time.Now())
-	b.mu.Lock() // what was noted has taken effect by then, and its engines are there
+	b.mu.Lock() // wait until the change that triggered the review is fully applied
 	s := b.State()
 	b.mu.Unlock()
 	if !namesType(s) {
@@ -81,7 +81,7 @@ func (b *Broker) reviewed() (list []*engine) {
 	return list
 }
 
-// namesType says whether any policy may say of which type queues are to be.
+// namesType reports whether any policy might set a queue type.
 func namesType(s *meta.State) bool {
 	for p := range s.Policies() {
 		if bytes.Contains(p.Definition, []byte(policyQueueType)) {
@@ -91,7 +91,7 @@ func namesType(s *meta.State) bool {
 	return false
 }
 
-// needConversion returns those of the engines whose queues policies want to be of another type, those with the fewest messages first.
+// needConversion returns the engines whose policies ask for another type, smallest first.
 func (b *Broker) needConversion(list []*engine) []*engine {
 	sets := make(map[string]*policy.Set)
 	list = slices.DeleteFunc(list, func(e *engine) bool {
@@ -105,13 +105,13 @@ func (b *Broker) needConversion(list []*engine) []*engine {
 	return list
 }
 
-// convertible says whether a queue can be a classic one and a replicated one.
+// convertible reports whether q can be either a classic or a quorum queue.
 func convertible(q *meta.Queue) bool {
 	return q.Durable && !q.Exclusive && !q.AutoDelete
 }
 
-// typeByPolicy returns of which type a queue is to be. It stays what it is if no policy says anything else, if it cannot be replicated, and if another
-// policy would want it back.
+// typeByPolicy returns the type that q should have. That is its current type if no policy sets one,
+// if q is not convertible, or if another policy would convert it back.
 func typeByPolicy(set *policy.Set, q *meta.Queue) string {
 	if !convertible(q) {
 		return q.StorageType()

@@ -11,11 +11,11 @@ import (
 	"github.com/brokerd/brokerd/cluster/policy"
 )
 
-// DefaultGroupSize is how many nodes have a copy of a quorum queue unless somebody says otherwise.
+// DefaultGroupSize is the default number of replicas of a quorum queue.
 const DefaultGroupSize = 3
 
-// MaxGroupSize is the greatest number of copies. Each message waits for a majority of them, so more would make queues slower and hardly safer;
-// who asks for more gets this many.
+// MaxGroupSize caps the number of replicas; larger requests are reduced to it. Each message waits
+// for a majority, so more replicas would be slower and hardly safer.
 const MaxGroupSize = 7
 
 const (
@@ -24,8 +24,8 @@ const (
 	policyGroupSize = "target-group-size"
 )
 
-// withDefaultType gives the declare of a new queue that names no type the default one, of the vhost or else of the configuration, unless that is
-// classic or cannot be what the declare asks for (docs/behaviour.md 5.11). The queue must have a name of its client's choice.
+// withDefaultType adds x-queue-type to a declaration without one if the default type is quorum and
+// the flags allow it (docs/behaviour.md 5.11). It must not be used for server-named queues.
 func (a *Access) withDefaultType(s *QueueSpec) {
 	if s.Classic || !s.Durable || s.Exclusive || s.AutoDelete {
 		return
@@ -54,7 +54,8 @@ func declaredType(args wire.Table) string {
 	return typeClassic
 }
 
-// groupSize returns how many copies a new quorum queue is to have: by its arguments and policies, else by the configuration.
+// groupSize returns the number of replicas for a new quorum queue, from its arguments and policies
+// or else the configuration.
 func (b *Broker) groupSize(vhost, name string, args wire.Table) int {
 	return b.groupSizeBy(b.Policies(vhost).ForQueue(name, typeQuorum), args)
 }
@@ -62,7 +63,7 @@ func (b *Broker) groupSize(vhost, name string, args wire.Table) int {
 // groupSizeBy is groupSize for a queue or an exchange to which these policies apply.
 func (b *Broker) groupSizeBy(effective policy.Effective, args wire.Table) int {
 	size := int64(b.opts.GroupSize)
-	if v, ok := args.Get(argGroupSize); ok && v.ByValue().Int > 0 { // that of an exchange is not checked
+	if v, ok := args.Get(argGroupSize); ok && v.ByValue().Int > 0 { // not validated for exchanges
 		size = v.ByValue().Int
 	}
 	target, set := effective.Get(policyGroupSize)
@@ -73,7 +74,8 @@ func (b *Broker) groupSizeBy(effective policy.Effective, args wire.Table) int {
 	return int(min(size, MaxGroupSize))
 }
 
-// replicaGroup returns the id of the group for new quorum queues that a node is to lead. It makes the group if there is none.
+// replicaGroup returns the ID of a Raft group with the given preferred leader and size, creating
+// one if necessary.
 func (a *Access) replicaGroup(leader string, size int) (uint64, error) {
 	s := a.broker.State()
 	for g := range s.ReplicaGroups() {
@@ -88,8 +90,8 @@ func (a *Access) replicaGroup(leader string, size int) (uint64, error) {
 	return r.Group.ID, nil
 }
 
-// proposeReplicated sets group and declares a quorum queue or an exchange that a node is to lead.
-// Its group may go meanwhile, when a node is removed: then it gets another.
+// proposeReplicated sets *group and calls propose. It retries with another group if the removal of
+// a node has deleted the first.
 func (a *Access) proposeReplicated(group *uint64, leader string, size int, propose func() (meta.Result, error)) (r meta.Result, err error) {
 	for range maxDeclareAttempts {
 		if *group, err = a.replicaGroup(leader, size); err != nil {
@@ -102,8 +104,8 @@ func (a *Access) proposeReplicated(group *uint64, leader string, size int, propo
 	return r, err
 }
 
-// leaderless says whether err means that h stands for a quorum queue without a leader that this node can reach. Declares answer all the same,
-// as in RabbitMQ, and with zeros.
+// leaderless reports whether err means that h's quorum queue has no reachable leader. A declare
+// then succeeds with zero counts, as in RabbitMQ.
 func (a *Access) leaderless(h queue.Handle, err error) bool {
 	if !errors.Is(err, queue.ErrUnavailable) {
 		return false
@@ -112,7 +114,8 @@ func (a *Access) leaderless(h queue.Handle, err error) bool {
 	return q != nil && q.Group != 0
 }
 
-// errLeaderless is for what a quorum queue without a leader cannot do. It names the members that this node does not reach.
+// errLeaderless returns the error for a quorum queue without a leader, naming the unreachable
+// members.
 func (f *finder) errLeaderless(q *meta.Queue, r resource) error {
 	var missing []string
 	if g := f.cluster.State().ReplicaGroup(q.Group); g != nil {

@@ -10,7 +10,8 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// SendReply hands a message to a consumer of direct replies on another node. It says whether that can be reached, and does not wait.
+// SendReply sends a message to a direct reply-to consumer on another node, and reports whether that
+// node is reachable. It does not block.
 func (b *Broker) SendReply(node, vhost string, name, record, tail []byte) bool {
 	return b.cluster.Reachable(node) && b.cluster.Notify(node, &peerv1.Notice{Reply: &peerv1.DirectReply{
 		Vhost: []byte(vhost), Name: name, Record: bytes.Clone(record), Tail: tail,
@@ -35,7 +36,8 @@ func (r *replyServer) FindConsumer(_ context.Context, m *peerv1.FindConsumerRequ
 	return answer, nil
 }
 
-// FindReplies asks another node which of these consumers of direct replies it has. Those of a node that does not answer are not there.
+// FindReplies asks another node which of the named direct reply-to consumers it has. If the node
+// does not answer, all count as missing.
 func (b *Broker) FindReplies(node, vhost string, names [][]byte) []bool {
 	found := make([]bool, len(names))
 	if !b.cluster.Reachable(node) {
@@ -51,7 +53,8 @@ func (b *Broker) FindReplies(node, vhost string, names [][]byte) []bool {
 	return found
 }
 
-// findReplies sets found for those names that the asked node has. Older nodes look for one consumer at a time, or cannot say.
+// findReplies fills in found. Older nodes answer for one name per call. The oldest lack the call,
+// and their consumers are assumed to exist.
 func findReplies(ctx context.Context, service peerv1.ReplyServiceClient, vhost string, names [][]byte, found []bool) {
 	for len(names) > 0 {
 		r, err := service.FindConsumer(ctx, &peerv1.FindConsumerRequest{Vhost: []byte(vhost), Name: names[0], More: names[1:]})
@@ -70,7 +73,7 @@ func findReplies(ctx context.Context, service peerv1.ReplyServiceClient, vhost s
 	}
 }
 
-// noticed takes what another node says about its clients, or for them. It does not wait.
+// noticed handles a usage report or direct reply from another node. It does not block.
 func (b *Broker) noticed(node string, notice *peerv1.Notice) {
 	switch {
 	case notice.GetUsage() != nil:

@@ -20,10 +20,10 @@ const (
 
 func (r resource) String() string { return r.kind + " '" + r.name + "' in vhost '" + r.vhost + "'" }
 
-// reservedPrefix starts the names that only the broker gives.
+// reservedPrefix starts the names that only the broker may create.
 const reservedPrefix = "amq."
 
-// reserved says whether a name is for the broker to give.
+// reserved reports whether only the broker may create name.
 func reserved(name string) bool { return strings.HasPrefix(name, reservedPrefix) }
 
 // replyToPrefix starts the names of volatile queues (direct reply-to), which cannot be bound.
@@ -45,7 +45,8 @@ func cleanName(name string) string {
 	return name
 }
 
-// generateName makes a queue name that was never used before: prefix, a hyphen, and 128 random bits.
+// generateName makes a queue name that was never used before: prefix, a hyphen, and 128 random
+// bits.
 func generateName(prefix string) string {
 	var id [16]byte
 	rand.Read(id[:]) // never fails

@@ -13,7 +13,7 @@ type routes struct {
 	builder *routing.Builder
 }
 
-// rebuild begins again from a whole state.
+// rebuild compiles a whole state from scratch.
 func (r *routes) rebuild(s *meta.State) {
 	r.builder = routing.NewBuilder()
 	r.builder.Node = r.broker.opts.NodeID
@@ -31,7 +31,7 @@ func (r *routes) rebuild(s *meta.State) {
 	}
 }
 
-// change follows one change. The engine of a new queue must be there.
+// change compiles one change. A new queue's engine must already exist.
 func (r *routes) change(c meta.Change) {
 	switch e := c.Entity().(type) {
 	case *meta.VHost:
@@ -79,7 +79,7 @@ func (r *routes) setAlternate(x *meta.Exchange) {
 	}
 }
 
-// applyPolicies gives the exchanges of a vhost what its policies say now.
+// applyPolicies applies a vhost's current policies to its affected exchanges.
 func (r *routes) applyPolicies(s *meta.State, vhost string, matters touched) {
 	for x := range s.ExchangesIn(vhost) {
 		if matters(x.Name) {
@@ -91,7 +91,7 @@ func (r *routes) applyPolicies(s *meta.State, vhost string, matters touched) {
 // publish makes what was compiled so far the routing state of this node.
 func (r *routes) publish() { r.broker.routing.Store(r.builder.Commit()) }
 
-// note logs what cannot be routed: an exchange of a type that a newer node brought in, for instance.
+// note logs a change that could not be compiled, such as an exchange type from a newer release.
 func (r *routes) note(err error) {
 	if err != nil {
 		r.broker.log.Error("routing state is incomplete", "error", err)

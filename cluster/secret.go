@@ -10,15 +10,15 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// Secret is how a user proves who he is. The zero Secret refuses password login.
+// Secret is a user's password or password hash. The zero Secret disables password login.
 type Secret struct {
 	// Password is hashed before it is stored. Empty for none.
 	Password string
-	// Hash is stored as it is, for users that come from elsewhere: for RabbitMQ's algorithms 4 bytes of salt and the digest of
-	// salt and password, not encoded in base64. Empty for none.
+	// Hash, if set, is stored unchanged. For RabbitMQ's algorithms it is 4 bytes of salt followed
+	// by the digest of salt and password, not base64-encoded.
 	Hash []byte
-	// Algorithm is that of Hash, one of the constants of meta; empty means meta.HashSHA256, as in RabbitMQ's definitions. With a
-	// Password it is what hashes that, and empty means meta.HashArgon2id.
+	// Algorithm is one of package meta's Hash constants. The default is meta.HashArgon2id for a
+	// Password, and meta.HashSHA256 for a Hash, as in RabbitMQ's definitions.
 	Algorithm string
 	// Imported allows meta.HashMD5, which is too weak for new users.
 	Imported bool
@@ -30,7 +30,7 @@ const saltLen = 4
 // argonForm is what an argon2id hash looks like. Its cost is checked at each login.
 var argonForm = regexp.MustCompile(`^\$argon2id\$v=19\$m=[0-9]{1,6},t=[0-9]{1,2},p=[0-9]\$[A-Za-z0-9+/]{1,86}\$[A-Za-z0-9+/]{22,86}$`)
 
-// check says whether s can be stored.
+// check reports whether s can be stored.
 func (s *Secret) check() error {
 	if len(s.Password) > meta.MaxPasswordLen {
 		return &ArgumentError{Entity: "user", Field: "password", Want: fmt.Sprintf("at most %d bytes", meta.MaxPasswordLen)}
@@ -60,7 +60,7 @@ func (s *Secret) algorithm() string {
 	return s.Algorithm
 }
 
-// stored returns what the state keeps of s. It may take tens of milliseconds.
+// stored returns the hash to store for s. It may take tens of milliseconds.
 func (s *Secret) stored() (hash []byte, algorithm string, err error) {
 	if err := s.check(); err != nil {
 		return nil, "", err

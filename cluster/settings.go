@@ -24,8 +24,8 @@ func (p *policies) engineSettings(s *policy.Settings) queue.Settings {
 	}
 }
 
-// retry translates how long returned messages wait. Without a shortest delay they do not, as in RabbitMQ; the longest one is the same unless it is
-// set.
+// retry translates the delays for requeued messages. Without a minimum there is no delay, as in
+// RabbitMQ. The maximum defaults to the minimum.
 func retry(s *policy.Settings) queue.Retry {
 	r := queue.Retry{Min: s.DelayedRetryMin, Max: s.DelayedRetryMax}
 	switch s.DelayedRetryType {
@@ -45,7 +45,8 @@ func retry(s *policy.Settings) queue.Retry {
 	return r
 }
 
-// deduplication translates the settings of a queue or an exchange; nil if it takes all messages.
+// deduplication translates the settings of a queue or exchange. It returns nil if they are
+// disabled.
 func deduplication(d policy.Deduplication) *dedup.Options {
 	if !d.Enabled {
 		return nil
@@ -53,7 +54,8 @@ func deduplication(d policy.Deduplication) *dedup.Options {
 	return &dedup.Options{Size: int(min(max(d.CacheSize, 0), dedup.MaxSize)), TTL: max(d.CacheTTL, 0), Header: d.Header}
 }
 
-// queueDeduplication is deduplication for a queue: unless it sets a window itself, a message is known until it has left the queue.
+// queueDeduplication is deduplication for a queue. Without a cache size or TTL, a key is remembered
+// while its message is in the queue.
 func queueDeduplication(d policy.Deduplication) *dedup.Options {
 	o := deduplication(d)
 	if o != nil {
@@ -62,8 +64,8 @@ func queueDeduplication(d policy.Deduplication) *dedup.Options {
 	return o
 }
 
-// exchangeDeduplication returns how an exchange with these arguments compares messages, nil if it takes all. They were checked when it
-// was declared, so what cannot be read is not there.
+// exchangeDeduplication returns the deduplication options in an exchange's arguments, or nil. The
+// arguments were validated at the declare, so unreadable ones count as missing.
 func exchangeDeduplication(arguments []byte) *dedup.Options {
 	if len(arguments) == 0 {
 		return nil
@@ -82,8 +84,9 @@ var overflows = map[policy.Overflow]queue.Overflow{
 	policy.RejectPublishDLX: queue.RejectPublishDLX,
 }
 
-// ConsumerTimeout returns for how many milliseconds the consumers of a queue may keep deliveries without acknowledging them, 0 for
-// ever, as the queue's argument and the policies say now; ok is false if they do not. It never waits.
+// ConsumerTimeout returns the acknowledgement timeout, in milliseconds, that a queue's argument or
+// policies currently set; 0 means no limit. ok is false if they set none. It never waits for the
+// cluster.
 func (a *Access) ConsumerTimeout(queueID uint64) (ms int64, ok bool) {
 	b := a.broker
 	if e := b.engines.get(queueID); e != nil {

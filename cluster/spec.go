@@ -2,27 +2,28 @@ package cluster
 
 import "github.com/brokerd/brokerd/amqp/wire"
 
-// ExchangeSpec is what exchange.declare asks for.
+// ExchangeSpec holds the parameters of exchange.declare.
 type ExchangeSpec struct {
 	Name, Type                             string
 	Passive, Durable, AutoDelete, Internal bool
 	Arguments                              wire.Table
 }
 
-// QueueSpec is what queue.declare asks for. An empty Name asks for a server-generated one.
+// QueueSpec holds the parameters of queue.declare. An empty Name asks for a server-generated one.
 type QueueSpec struct {
 	Name                                    string
 	Passive, Durable, Exclusive, AutoDelete bool
 	Arguments                               wire.Table
-	// Classic says that a queue of which Arguments do not say the type is to be classic, whatever the default type is.
+	// Classic overrides the default queue type if Arguments name none.
 	Classic bool
-	// Here says that this node is to lead the queue, whatever arguments, policies and the configuration say.
+	// Here makes this node the leader, overriding arguments, policies and the configuration.
 	Here bool
-	// Turn, unless 0, overrides them too: queues with consecutive turns are led by all nodes in turn.
+	// Turn, if not 0, overrides them too: consecutive values choose the leader round-robin.
 	Turn int
 }
 
-// BindingSpec is what bind and unbind ask for. Destination is a queue for queue.bind and an exchange for exchange.bind.
+// BindingSpec holds the parameters of a bind or unbind. Destination is a queue for queue.bind and
+// an exchange for exchange.bind.
 type BindingSpec struct {
 	Source, Destination string
 	RoutingKey          string

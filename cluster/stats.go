@@ -10,10 +10,10 @@ import (
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
-// Stats are what this node's part of the broker has done since it was opened.
+// Stats are this node's counters since Open.
 type Stats struct {
-	QueuesCreated, QueuesDeleted uint64 // queues that began and ended on this node; those found at the start do not count
-	// DeadLettered are messages on their way to a dead-letter exchange, by why they left their queue.
+	QueuesCreated, QueuesDeleted uint64 // excluding queues recovered at startup
+	// DeadLettered counts the messages passed to a dead-letter exchange, by reason.
 	DeadLettered map[deadletter.Reason]uint64
 	// QuorumDeadLettered is the share of quorum queues in DeadLettered.
 	QuorumDeadLettered map[deadletter.Reason]uint64
@@ -21,7 +21,7 @@ type Stats struct {
 	AtLeastOnce map[deadletter.Reason]uint64
 }
 
-// stats are the counters behind Figures.
+// stats holds the counters behind Stats.
 type stats struct {
 	created, deleted atomic.Uint64
 }
@@ -33,8 +33,9 @@ func (b *Broker) Stats() Stats {
 	return f
 }
 
-// LedQueues yields the queues that this node leads, in no order, with their counts as of their last turns. It disturbs no queue and
-// holds no lock while it yields. The stores of exchanges, which clients do not see, are left out.
+// LedQueues yields the queues that this node leads, in no order, with the counts that their engines
+// last published. It wakes no engine and holds no lock while yielding. It omits the hidden queues
+// of exchanges.
 func (b *Broker) LedQueues() iter.Seq2[*meta.Queue, queue.Status] {
 	return func(yield func(*meta.Queue, queue.Status) bool) {
 		for _, e := range b.engines.all() {
@@ -57,7 +58,7 @@ func (b *Broker) LoopingMessages(limit uint32) iter.Seq2[*meta.Queue, *queue.Pee
 	}
 }
 
-// ExchangeTraffic is what clients of this node have published to an exchange.
+// ExchangeTraffic counts the messages that this node's clients have published to an exchange.
 type ExchangeTraffic struct {
 	VHost, Name string // the name is empty for the default exchange
 	In, Out     uint64 // see routing.Traffic

@@ -45,8 +45,8 @@ func (a *Access) storeType(effective policy.Effective, args wire.Table) string {
 }
 
 // ConvertExchange gives the stores of an exchange the type quorum or classic, with their content,
-// while clients use the exchange. Errors are those of ConvertQueue. After an error one of two stores
-// may be converted; another call does the rest.
+// while clients use the exchange. Errors are those of ConvertQueue. After an error one of two
+// stores may be converted; another call does the rest.
 func (a *Access) ConvertExchange(ctx context.Context, name, kind string) error {
 	r := resource{kindExchange, cleanName(name), a.vhost}
 	if err := a.check(auth.Configure, r); err != nil {

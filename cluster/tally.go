@@ -6,19 +6,21 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// Limits of connections and channels count what all nodes have. Each node tells the others what it has, all of it each time, so that a
-// word that is lost does no harm; what a node said is forgotten when it cannot be reached, for its clients are about to come to
-// others. A node checks a limit against what it has heard. So two nodes that take connections at the same moment may exceed the
-// limit together, by as many as come to the others until the word is there: reportInterval and the time of a notice. A cut network makes each
-// part count for itself. Nobody is closed for that afterwards.
+// Connection and channel limits apply to the whole cluster. Each node reports its complete usage to
+// the others, so a lost report does no harm. The report of an unreachable node is dropped, since
+// its clients are about to reconnect elsewhere.
+//
+// A node checks limits against the reports it has. The cluster can therefore exceed a limit by the
+// connections accepted within reportInterval plus the network delay, and each side of a partition
+// counts separately. Excess connections are not closed afterwards.
 
-// reportInterval is the least time between two reports of what clients have here.
+// reportInterval is the minimum time between two usage reports.
 const reportInterval = 100 * time.Millisecond
 
-// tally is what clients of one vhost or user have on another node.
+// tally is the usage of one vhost or user on another node.
 type tally struct{ connections, channels int }
 
-// tallies is what another node said.
+// tallies is another node's latest report.
 type tallies [2]map[string]tally // by ofVHosts or ofUsers
 
 const (
@@ -26,7 +28,7 @@ const (
 	ofUsers
 )
 
-// others returns what clients of a vhost or user have on other nodes. mu is held.
+// others sums the usage of a vhost or user on other nodes. mu is held.
 func (u *usage) others(of int, name string) (sum tally) {
 	for _, t := range u.elsewhere {
 		sum.connections += t[of][name].connections
@@ -35,7 +37,7 @@ func (u *usage) others(of int, name string) (sum tally) {
 	return sum
 }
 
-// scheduleReport has the other nodes told soon.
+// scheduleReport wakes reportChanges.
 func (u *usage) scheduleReport() {
 	select {
 	case u.changed <- struct{}{}:
@@ -43,7 +45,7 @@ func (u *usage) scheduleReport() {
 	}
 }
 
-// receiveReport takes what clients have on a node, and answers it if it wants to know that of this one.
+// receiveReport stores a node's report, and replies with this node's if asked.
 func (u *usage) receiveReport(node string, m *peerv1.Usage) {
 	if !u.cluster.Member(node) {
 		return
@@ -56,7 +58,8 @@ func (u *usage) receiveReport(node string, m *peerv1.Usage) {
 	}
 }
 
-// linked asks a node that can be reached what clients have there, and forgets what one has said that cannot be reached any more.
+// linked exchanges reports with a node that became reachable, or drops the report of one that no
+// longer is.
 func (u *usage) linked(node string, up bool) {
 	if up {
 		u.sendReport([]string{node}, true)
@@ -75,7 +78,7 @@ func talliesOf(list []*peerv1.Tally) map[string]tally {
 	return m
 }
 
-// report returns what clients have here.
+// report returns this node's usage.
 func (u *usage) report() *peerv1.Usage {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -92,7 +95,7 @@ func open(accounts map[string]*account) (list []*peerv1.Tally) {
 	return list
 }
 
-// reportChanges tells the other nodes what clients have here whenever that has changed, until the node closes.
+// reportChanges sends a report after every change of usage, until leaving is closed.
 func (u *usage) reportChanges(leaving <-chan struct{}) {
 	for {
 		select {
@@ -101,7 +104,7 @@ func (u *usage) reportChanges(leaving <-chan struct{}) {
 		case <-u.changed:
 		}
 		if !u.sendReport(u.cluster.Reached(), false) {
-			u.scheduleReport() // a link had too much to carry
+			u.scheduleReport() // a send buffer was full
 		}
 		select {
 		case <-leaving:
@@ -111,8 +114,8 @@ func (u *usage) reportChanges(leaving <-chan struct{}) {
 	}
 }
 
-// sendReport tells nodes what clients have here; ask is as in peerv1.Usage. It does not wait. It returns false if a node to which there
-// is a link was not told.
+// sendReport sends this node's usage to nodes without blocking; ask requests theirs in return. It
+// returns false if sending to a reachable node failed.
 func (u *usage) sendReport(nodes []string, ask bool) (told bool) {
 	if len(nodes) == 0 {
 		return true

@@ -5,22 +5,23 @@ import (
 	"time"
 )
 
-// typeReview notes which queues may not be of the type that their policies say, so that a node looks at no others. It is safe for concurrent use.
+// typeReview tracks the queues whose type may differ from what their policies ask for, so that the
+// others need not be scanned. It is safe for concurrent use.
 type typeReview struct {
-	// changed holds one when something was noted since the last take.
+	// changed signals that take has new work.
 	changed chan struct{}
 
 	mu     sync.Mutex // guards the rest
-	all    bool       // all queues that this node leads
-	queues []uint64   // ids of those that it has led only since the last take, unless all is set
-	// failed says when queues could not be converted, by id.
+	all    bool       // review every queue that this node leads
+	queues []uint64   // IDs of the queues newly led since the last take, unless all is set
+	// failed maps queue IDs to the time of their failed conversion.
 	failed map[uint64]time.Time
 }
 
 const (
-	// typeRetry is after how long a queue is tried again that could not be converted.
+	// typeRetry is the delay before a failed conversion is retried.
 	typeRetry = time.Minute
-	// maxReviewed is up to how many queues are noted one by one.
+	// maxReviewed bounds typeReview.queues; beyond it all queues are reviewed.
 	maxReviewed = 10_000
 )
 
@@ -50,7 +51,7 @@ func (r *typeReview) led(id uint64) {
 	r.signal()
 }
 
-// signal leaves one in changed. mu is held.
+// signal wakes the reader of changed. mu is held.
 func (r *typeReview) signal() {
 	select {
 	case r.changed <- struct{}{}:
@@ -65,7 +66,7 @@ func (r *typeReview) fail(id uint64, now time.Time) {
 	r.failed[id] = now
 }
 
-// waits says whether a queue could not be converted, and is not to be tried again yet.
+// waits reports whether a queue could not be converted, and is not to be tried again yet.
 func (r *typeReview) waits(id uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -85,7 +86,8 @@ func (r *typeReview) retry() (at time.Time, ok bool) {
 	return at, ok
 }
 
-// take returns what was noted since the last call, and the queues that are to be tried again by now. A queue may be there twice.
+// take returns and clears the queues to review, including retries that are due. The list may have
+// duplicates.
 func (r *typeReview) take(now time.Time) (all bool, queues []uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -7,8 +7,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/policy"
 )
 
-// What RabbitMQ would act on and nobody does here. It is stored all the same, so that definitions come out as they went in, but whoever
-// sets it must know.
+// Some parameters and policy keys have an effect in RabbitMQ but none here. They are stored so that
+// definitions survive an import and export, and the operator gets a warning.
 
 // idleComponents are the components of parameters that belong to plugins of RabbitMQ.
 var idleComponents = map[string]string{
@@ -18,8 +18,8 @@ var idleComponents = map[string]string{
 	"federation":              "there is no federation here: it does nothing",
 }
 
-// IdleParameter says that a runtime parameter does nothing here, and what it would do; "" for one that acts, and for global ones that are
-// only notes.
+// IdleParameter returns a warning if a runtime parameter has no effect here. It returns "" for
+// supported parameters and for global ones that are merely notes.
 func IdleParameter(p *meta.Parameter) string {
 	if p.VHost == "" {
 		if strings.HasPrefix(p.Name, "mqtt_") {
@@ -36,7 +36,7 @@ func IdleParameter(p *meta.Parameter) string {
 	return "parameters of the component '" + p.Component + "' do nothing here"
 }
 
-// IdlePolicy says which keys of a policy do nothing here although RabbitMQ acts on them, "" for none.
+// IdlePolicy returns a warning that names the keys of p that only RabbitMQ acts on, or "".
 func IdlePolicy(p *meta.Policy) string {
 	names := policy.IdleKeys(p)
 	if len(names) == 0 {

@@ -9,10 +9,11 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// usage counts what vhosts and users have, against their limits. Connections and channels are those of this node; those of other nodes
-// are added as far as they are known (see tally.go). A method that takes Broker.mu as well takes that first.
+// usage counts the connections, channels and queues of vhosts and users, and enforces their limits.
+// Users are keyed by auth.Identity.Key. Other nodes' counts come from their reports, see tally.go.
+// Broker.mu is taken before mu.
 type usage struct {
-	cluster *membership.Cluster // whose nodes tell each other what they have
+	cluster *membership.Cluster // carries the reports
 
 	mu     sync.Mutex
 	vhosts map[string]*account
@@ -20,19 +21,20 @@ type usage struct {
 	open   map[*Access]struct{} // not closed yet
 
 	elsewhere map[string]tallies // by node
-	changed   chan struct{}      // holds one when the other nodes are to be told
-	reporting sync.Mutex         // held while they are, so that the latest word comes last; taken before mu
+	changed   chan struct{}      // signals that a report is due
+	reporting sync.Mutex         // keeps reports in order; taken before mu
 }
 
-// account is what one vhost or user has. Accounts without content are not kept.
+// account holds the limits and local usage of one vhost or user. Empty accounts are removed.
 type account struct {
 	limits                Limits
 	connections, channels int
-	queues                int // in the state that is in effect
-	// declaring counts the queues that are being declared in a vhost with MaxQueues. Those that exist already are counted in
-	// queues as well until the declaration returns, so queues+declaring can be too high for a moment, never too low.
+	queues                int // in the current metadata
+	// declaring counts the queues that are being declared in a vhost with MaxQueues. Those that
+	// exist already are counted in queues as well until the declaration returns, so
+	// queues+declaring can be too high for a moment, never too low.
 	declaring int
-	settled   chan struct{} // closed when declaring goes down; nil if nobody waits for that
+	settled   chan struct{} // closed when declaring decreases; nil without waiters
 }
 
 func newUsage(c *membership.Cluster) *usage {
@@ -40,7 +42,7 @@ func newUsage(c *membership.Cluster) *usage {
 		elsewhere: make(map[string]tallies), changed: make(chan struct{}, 1)}
 }
 
-// change calls edit with the account of name, which is made if there is none, and forgets it if nothing is left in it.
+// change calls edit on the named account, creating it first or removing it afterwards as needed.
 func change(accounts map[string]*account, name string, edit func(*account)) {
 	a := accounts[name]
 	if a == nil {
@@ -61,7 +63,7 @@ func look(accounts map[string]*account, name string) account {
 	return account{}
 }
 
-// follow takes note of one change of the state.
+// follow applies one change of the metadata.
 func (u *usage) follow(c meta.Change) {
 	switch e := c.Entity().(type) {
 	case *meta.Queue:
@@ -118,7 +120,8 @@ func (u *usage) rebuild(s *meta.State) {
 	}
 }
 
-// connect counts a connection. Errors are 530 when a limit is reached (docs/behaviour.md 1.14), or the user may not use the vhost.
+// connect counts a connection. Errors are 530 when a limit is reached (docs/behaviour.md 1.14), or
+// the user may not use the vhost.
 func (u *usage) connect(a *Access) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -139,7 +142,7 @@ func (u *usage) connect(a *Access) error {
 	return nil
 }
 
-// disconnect gives back what the connection has, its channels included.
+// disconnect releases a connection and its channels.
 func (u *usage) disconnect(a *Access) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -153,7 +156,8 @@ func (u *usage) disconnect(a *Access) {
 	u.scheduleReport()
 }
 
-// openChannel counts a channel. The error is 530 when the user's limit is reached (docs/behaviour.md 2.1).
+// openChannel counts a channel. The error is 530 when the user's limit is reached
+// (docs/behaviour.md 2.1).
 func (u *usage) openChannel(a *Access) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -169,7 +173,8 @@ func (u *usage) openChannel(a *Access) error {
 	return nil
 }
 
-// closeChannel is the counterpart of openChannel; it returns false if the connection has no channel.
+// closeChannel is the counterpart of openChannel; it returns false if the connection has no
+// channel.
 func (u *usage) closeChannel(a *Access) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -187,9 +192,9 @@ func (u *usage) countChannels(a *Access, n int) {
 	u.scheduleReport()
 }
 
-// declareQueue makes room for one more queue in the vhost of r until done is called, which is when the declaration has taken
-// effect or failed. If there may be room once other declarations have ended, it waits for them. The error is 406 when the limit is
-// reached (docs/behaviour.md 5.13), 541 when ctx ends.
+// declareQueue reserves room for one queue in r's vhost. The caller calls done once the declare has
+// been applied or has failed. If only other reservations are in the way, declareQueue waits for
+// them. It returns 406 if the limit is reached (docs/behaviour.md 5.13), and 541 if ctx ends.
 func (u *usage) declareQueue(ctx context.Context, r resource) (done func(), err error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -251,17 +256,17 @@ func (u *usage) connections(match func(*Access) bool) map[uint64]bool {
 	return ids
 }
 
-// Usage is what a vhost or a user has. Connections and channels are those on this node, though limits count those of all.
+// Usage counts a vhost's connections and channels on this node, and its queues in the cluster.
 type Usage struct {
 	Connections, Channels int
-	Queues                int // of a vhost
+	Queues                int
 }
 
 func (a account) usage() Usage {
 	return Usage{Connections: a.connections, Channels: a.channels, Queues: a.queues}
 }
 
-// VHostUsage returns what a vhost has.
+// VHostUsage returns a vhost's current usage.
 func (b *Broker) VHostUsage(vhost string) Usage {
 	b.usage.mu.Lock()
 	defer b.usage.mu.Unlock()

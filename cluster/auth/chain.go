@@ -7,8 +7,8 @@ import (
 )
 
 var (
-	// ErrLoginRefused means that the credentials are not valid. Errors that wrap it give the reason,
-	// which is for the log and must not be sent to the client.
+	// ErrLoginRefused means that the credentials are not valid. Errors that wrap it give the
+	// reason, which is for the log and must not be sent to the client.
 	ErrLoginRefused = errors.New("login refused")
 	// ErrLoginDelayed means that the credentials could not be checked in time. They may be valid.
 	ErrLoginDelayed = errors.New("too many logins are waiting for their passwords to be verified")
@@ -17,17 +17,18 @@ var (
 // Credentials are what a client presents to log in.
 type Credentials struct {
 	Name, Password string
-	// Verified means that the listener has already proved Name, for example by a client certificate.
-	// Password is then ignored.
+	// Verified means that the listener has already proved Name, for example by a client
+	// certificate. Password is then ignored.
 	Verified bool
 }
 
 // Backend is a source of identities.
 type Backend interface {
-	// Name identifies the backend. It is printable ASCII, unique in a Chain, and the same on all nodes.
+	// Name identifies the backend. It is printable ASCII, unique in a Chain, and the same on all
+	// nodes.
 	Name() string
-	// Login returns a new Identity with a name and Grants, or an error that wraps ErrLoginRefused or
-	// ErrLoginDelayed. It may block, and is called concurrently.
+	// Login returns a new Identity with a name and Grants, or an error that wraps ErrLoginRefused
+	// or ErrLoginDelayed. It may block, and is called concurrently.
 	Login(ctx context.Context, c Credentials) (*Identity, error)
 }
 
@@ -45,8 +46,8 @@ func (c *Chain) Append(b Backend) {
 }
 
 // Login returns the identity from the first backend that accepts the credentials, or else the last
-// refusal. A backend that cannot answer ends the search, so that the identity a client gets does not
-// depend on load or outages.
+// refusal. A backend that cannot answer ends the search, so that the identity a client gets does
+// not depend on load or outages.
 func (c *Chain) Login(ctx context.Context, given Credentials) (id *Identity, err error) {
 	c.mu.Lock()
 	backends := c.backends

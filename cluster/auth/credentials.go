@@ -13,36 +13,38 @@ import (
 )
 
 const (
-	// maxCredentials bounds the cache of right passwords, and that of wrong ones, in entries of some 100 bytes.
+	// maxCredentials bounds each of the caches of right and wrong passwords. An entry takes about
+	// 100 bytes.
 	maxCredentials = 4096
-	// loginTurns is how many lines there are for verifications, and maxLoginWait how long anybody stands in one.
+	// loginTurns is the number of waiting lines for verifications. maxLoginWait bounds the wait in
+	// one.
 	loginTurns   = 64
 	maxLoginWait = 10 * time.Second
 )
 
-// credentials remembers which passwords were found right or wrong, because a password hash costs some 20 ms of a core on purpose and
-// clients that reconnect by the thousand would otherwise queue up for it. It holds digests, keyed with a secret of this process,
-// of a login together with the stored hash that it is verified against: once the user has another hash, the digest is another,
-// so no entry outlives the password. Safe for concurrent use.
+// credentials caches the results of password checks. A hash deliberately costs about 20 ms of CPU,
+// which thousands of reconnecting clients would otherwise queue for. An entry is an HMAC, keyed per
+// process, of name, password and stored hash, so a password change invalidates it. It is safe for
+// concurrent use.
 //
-// What it does not know waits in a line for one of the few verifications that run at a time (see meta.VerifyPassword). The name of the
-// user decides which line that is, whether there is such a user or not. So somebody who tries many passwords is in the way of himself, and
-// of one in loginTurns others.
+// A cache miss waits in a line for one of the few hashes that run at a time (see
+// meta.VerifyPassword). The user name selects the line, whether or not the user exists. A client
+// that guesses one user's passwords thus delays only itself and one in loginTurns other users.
 type credentials struct {
 	secret [sha256.Size]byte
 	check  func(u *meta.User, password string) bool // meta.VerifyPassword
 	wait   time.Duration                            // maxLoginWait
 	seed   maphash.Seed
-	turns  [loginTurns]chan struct{} // each holds one element while somebody has the turn
+	turns  [loginTurns]chan struct{} // one semaphore per waiting line
 
 	mu    sync.Mutex
 	right map[digest]struct{}
 	wrong map[digest]struct{}
-	// running are the verifications under way: those who ask the same meanwhile share the answer.
+	// running holds the verifications in progress. Identical logins share the result.
 	running map[digest]*verification
 }
 
-// digest stands for a user name, a password, and the stored hash.
+// digest identifies a user name, a password and the stored hash.
 type digest [sha256.Size]byte
 
 // verification is one run of a password hash. right and err are set before done is closed.
@@ -68,7 +70,7 @@ func newCredentials() *credentials {
 	return c
 }
 
-// digest returns the digest of a login; u is what the state has under this name, nil for nothing.
+// digest returns the cache key of a login. u is nil for an unknown user.
 func (c *credentials) digest(name, password string, u *meta.User) (d digest) {
 	h := hmac.New(sha256.New, c.secret[:])
 	write := func(part []byte) {
@@ -87,8 +89,9 @@ func (c *credentials) digest(name, password string, u *meta.User) (d digest) {
 	return d
 }
 
-// verify says whether password is that of u, which is what the state has under name, nil for nothing. Refusals are remembered, and
-// shared while they are computed, whether u exists or not, so that the time does not tell which. The error is ErrLoginDelayed.
+// verify reports whether password is u's; u is nil for an unknown name. Refusals are cached and
+// shared in both cases, so that timing does not reveal whether the user exists. The only error is
+// ErrLoginDelayed.
 func (c *credentials) verify(name, password string, u *meta.User) (right bool, err error) {
 	d := c.digest(name, password, u)
 	c.mu.Lock()
@@ -132,10 +135,10 @@ func (c *credentials) verify(name, password string, u *meta.User) (right bool, e
 	return v.right, v.err
 }
 
-// line returns the place in turns of a user name, which nobody can foresee.
+// line returns a name's index in turns. Clients cannot predict it.
 func (c *credentials) line(name string) int { return int(maphash.String(c.seed, name) % loginTurns) }
 
-// remember adds d, in the place of any other if there are too many.
+// remember adds d, evicting an arbitrary entry if the cache is full.
 func remember(known map[digest]struct{}, d digest) {
 	if len(known) >= maxCredentials {
 		for other := range known {
@@ -146,7 +149,7 @@ func remember(known map[digest]struct{}, d digest) {
 	known[d] = struct{}{}
 }
 
-// forget drops everything, so that digests of what was deleted or changed do not stay for ever.
+// forget empties the caches, so that digests of old passwords do not stay in memory.
 func (c *credentials) forget() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -105,8 +105,8 @@ type pattern struct {
 	expr       pcre.Matcher
 }
 
-// newPattern compiles a permission's expression. Like RabbitMQ it is unanchored, the empty one allows nothing but the empty
-// name, and one that does not compile allows nothing.
+// newPattern compiles a permission's expression. Like RabbitMQ it is unanchored, the empty one
+// allows nothing but the empty name, and one that does not compile allows nothing.
 func newPattern(expr string) pattern {
 	switch expr {
 	case "":

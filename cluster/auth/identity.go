@@ -21,18 +21,19 @@ type Resource struct {
 	Name, VHost string
 }
 
-// Grants are the permissions that a backend gives to one identity. The answers may change over time.
-// The methods must be safe for concurrent use and must not block.
+// Grants are the permissions that a backend gives to one identity. The answers may change over
+// time. The methods must be safe for concurrent use and must not block.
 type Grants interface {
 	// AllowsVHost reports whether the identity may connect to vhost and list its contents.
 	AllowsVHost(vhost string) bool
 	// Allows reports whether the identity may perform op on r.
 	Allows(op Operation, r Resource) bool
-	// AllowsSome reports whether op might be allowed on any resource in vhost. It is a hint for user
-	// interfaces and grants nothing.
+	// AllowsSome reports whether op might be allowed on any resource in vhost. It is a hint for
+	// user interfaces and grants nothing.
 	AllowsSome(op Operation, vhost string) bool
-	// AllowsTopic reports whether the identity may publish (Write) or bind (Read) with a routing key on
-	// an exchange. It narrows Allows, and counts only for topic exchanges. It must not retain key.
+	// AllowsTopic reports whether the identity may publish (Write) or bind (Read) with a routing
+	// key on an exchange. It narrows Allows, and counts only for topic exchanges. It must not
+	// retain key.
 	AllowsTopic(op Operation, exchange Resource, key []byte) bool
 }
 

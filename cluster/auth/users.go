@@ -22,8 +22,8 @@ type Users struct {
 	topicPermissions atomic.Int64
 }
 
-// NewUsers returns the backend. state returns this node's current metadata without blocking. catchUp
-// waits, for a bounded time, until that includes everything the cluster has committed.
+// NewUsers returns the backend. state returns this node's current metadata without blocking.
+// catchUp waits, for a bounded time, until that includes everything the cluster has committed.
 func NewUsers(state func() *meta.State, catchUp func(context.Context)) *Users {
 	return &Users{state: state, catchUp: catchUp, credentials: newCredentials()}
 }

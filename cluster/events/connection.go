@@ -8,7 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// Connection is what events say about a client's connection. Only the Publisher uses announced.
+// Connection describes a client connection in events.
 type Connection struct {
 	ID                uint64 // unique on the node
 	Node, VHost, User string
@@ -16,7 +16,7 @@ type Connection struct {
 	announced atomic.Pointer[string] // its name, nil until connection.created has been published
 }
 
-// name returns what events call the connection.
+// name returns the connection's name in events.
 func (c *Connection) name() string {
 	if name := c.announced.Load(); name != nil {
 		return *name
@@ -24,7 +24,7 @@ func (c *Connection) name() string {
 	return strconv.FormatUint(c.ID, 10)
 }
 
-// headers returns what all events of a connection say; nameField has its name.
+// headers returns the headers common to a connection's events, with its name under nameField.
 func (c *Connection) headers(nameField string) wire.Table {
 	return wire.Table{
 		textField(nameField, c.name()),
@@ -35,7 +35,7 @@ func (c *Connection) headers(nameField string) wire.Table {
 	}
 }
 
-// Authenticated says how a login ended; refused is nil if it succeeded.
+// Authenticated publishes the outcome of a login; refused is nil on success.
 func (p *Publisher) Authenticated(user string, refused error) {
 	if !p.Listening() {
 		return
@@ -48,8 +48,8 @@ func (p *Publisher) Authenticated(user string, refused error) {
 	p.publish("user.authentication.success", headers)
 }
 
-// ConnectionCreated says that a connection is open. details adds what the server knows, and may be nil; it is called only if there are
-// listeners.
+// ConnectionCreated publishes connection.created. details, if not nil, returns further headers. It
+// is called only if there are listeners.
 func (p *Publisher) ConnectionCreated(c *Connection, details func() wire.Table) {
 	if !p.Listening() {
 		return
@@ -71,17 +71,17 @@ func (p *Publisher) ConnectionCreated(c *Connection, details func() wire.Table) 
 	p.publish("connection.created", headers)
 }
 
-// ConnectionClosed says that a connection is closed, if an event has said that it was open.
+// ConnectionClosed publishes connection.closed if connection.created was published.
 func (p *Publisher) ConnectionClosed(c *Connection) {
 	if c.announced.Load() != nil && p.Listening() {
 		p.publish("connection.closed", c.headers("name"))
 	}
 }
 
-// ChannelCreated says that a connection has opened a channel.
+// ChannelCreated publishes channel.created.
 func (p *Publisher) ChannelCreated(c *Connection) { p.channel("channel.created", c) }
 
-// ChannelClosed says that a channel of a connection is closed.
+// ChannelClosed publishes channel.closed.
 func (p *Publisher) ChannelClosed(c *Connection) { p.channel("channel.closed", c) }
 
 func (p *Publisher) channel(key string, c *Connection) {

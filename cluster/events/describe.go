@@ -11,7 +11,8 @@ import (
 	"github.com/brokerd/brokerd/internal/redact"
 )
 
-// description is what is published about a change: a routing key, and the headers without those that all events have.
+// description is what is published about a change: a routing key, and the headers without those
+// that all events have.
 type description struct {
 	key     string
 	headers wire.Table

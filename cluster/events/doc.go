@@ -1,10 +1,14 @@
-// Package events tells what happens in the broker: queue.created, connection.closed and so on, with RabbitMQ's names for keys and
-// headers.
+// Package events publishes the broker's own activity as messages, using RabbitMQ's exchange names,
+// routing keys and headers. Package cluster feeds it.
 //
-// A [Publisher] turns changes of the metadata, connections, channels and logins into events. They go to the exchange [Exchange], like
-// those of RabbitMQ's event exchange plugin (docs/behaviour.md 22.2), and to the subscriptions of the admin API. Changes of the metadata are
-// told by the node that leads them, whichever node proposed them for a user; what a change entails has the same user. The rest is told by
-// the node where it happens.
+// A [Publisher] reports events such as queue.created and connection.closed to [Exchange]
+// (docs/behaviour.md 22.2) and to subscribers in the admin API. Changes of the replicated metadata
+// are reported only by its Raft leader. They carry the name of the user who caused them, even
+// indirectly. Connections, channels and logins are reported by the node on which they occur.
 //
-// A Publisher is safe for concurrent use. It waits for nothing but its own lock: one goroutine at a time publishes what has come in.
+// A [Log], if the operator enables it, publishes the node's log lines to [LogExchange].
+//
+// Both are safe for concurrent use and never make their caller wait for a queue. They put items
+// into a bounded buffer, which one background goroutine drains, and drop what does not fit. Neither
+// builds a message while nothing listens.
 package events

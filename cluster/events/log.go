@@ -31,8 +31,8 @@ type LogOptions struct {
 	Level slog.Level // least severe level to publish, independent of Console's level
 	JSON  bool       // format lines as JSON instead of text
 	Node  string     // value of the header "node"
-	// Console is the node's log without the exchange. Code that logs while it handles a message must
-	// use it: a published line is itself a message, and could cause the next line forever.
+	// Console is the node's log without the exchange. Code that logs while it handles a message
+	// must use it: a published line is itself a message, and could cause the next line forever.
 	Console *slog.Logger
 }
 
@@ -43,8 +43,8 @@ type Log struct {
 	publisher atomic.Pointer[Publisher] // nil until Start
 	lines     chan logLine
 	dropped   atomic.Int64 // since the last report
-	// inFlight is kept per queue ID, so that a stalled queue does not cost other queues their lines.
-	// Only the goroutine of run uses the map.
+	// inFlight is kept per queue ID, so that a stalled queue does not cost other queues their
+	// lines. Only the goroutine of run uses the map.
 	inFlight map[uint64]*logFlow
 }
 

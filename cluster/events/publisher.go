@@ -14,19 +14,19 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// Exchange is the topic exchange on which the broker publishes events: messages without a body, with the particulars as headers.
+// Exchange is the topic exchange for events. An event is a message with headers and no body.
 const Exchange = "amq.rabbitmq.event"
 
 // internalUser is the user in events that no user caused.
 const internalUser = "rmq-internal"
 
-// maxPending bounds the events that wait to be published. They are published as fast as a queue takes messages, so only a deletion of
-// a vhost with more queues and bindings than that reaches it.
+// maxPending bounds the events waiting to be published. In practice only deleting a vhost with more
+// queues and bindings than this reaches it.
 const maxPending = 1 << 20
 
-// Options are what a Publisher needs to know of the broker. All functions must be set.
+// Options connect a Publisher to the broker. All functions must be set.
 type Options struct {
-	// VHost is where the event exchange is; "/" if empty.
+	// VHost contains the event exchange; "/" if empty.
 	VHost string
 	// Routes returns the current routes.
 	Routes func() *routing.Snapshot
@@ -38,31 +38,32 @@ type Options struct {
 	QueueType func(kind string) string
 	// LeaderOf returns the id of the node that leads a queue, "" if that is not known.
 	LeaderOf func(*meta.Queue) string
-	// Limits returns the limits that a parameter sets, and the name of the vhost or user that they are for; ok is false for other
-	// parameters.
+	// Limits returns the limits that a parameter sets, and the name of the vhost or user that they
+	// are for; ok is false for other parameters.
 	Limits func(p *meta.Parameter) (of string, limits map[string]int64, ok bool)
 	Logger *slog.Logger
 }
 
-// Publisher publishes to the event exchange and to subscribers. It keeps and builds no events while the exchange has no binding and there
-// are no subscribers.
+// Publisher publishes to the event exchange and to subscribers. It keeps and builds no events while
+// the exchange has no binding and there are no subscribers.
 type Publisher struct {
 	opts Options
-	// listening says that the exchange has bindings, or that there are subscribers. It is written under mu.
+	// listening means that the exchange has bindings, or that there are subscribers. It is written
+	// under mu.
 	listening atomic.Bool
-	// subscribed says that there are subscribers. It is written under mu.
+	// subscribed means that there are subscribers. It is written under mu.
 	subscribed atomic.Bool
 
 	mu      sync.Mutex // guards the rest
 	pending []pendingEvent
 	waiting int  // events in pending
 	running bool // a task is publishing
-	lost    int  // events that found no room since the last line in the log
+	lost    int  // events dropped since the last warning
 
 	subscribers map[*Subscription]struct{}
 }
 
-// pendingEvent is one event, or the changes that one state brought.
+// pendingEvent is a single event or one batch of metadata changes.
 type pendingEvent struct {
 	at      time.Time
 	key     string // of a single event
@@ -81,10 +82,11 @@ func New(o Options) *Publisher {
 	return &Publisher{opts: o, subscribers: make(map[*Subscription]struct{})}
 }
 
-// VHost returns where the event exchange is.
+// VHost returns the vhost of the event exchange.
 func (p *Publisher) VHost() string { return p.opts.VHost }
 
-// boundExchange returns the named exchange with its vhost, or nil if it is missing or has no bindings.
+// boundExchange returns the named exchange with its vhost, or nil if it is missing or has no
+// bindings.
 func (p *Publisher) boundExchange(name string) (*routing.VHost, *routing.Exchange) {
 	if v := p.opts.Routes().VHost(p.opts.VHost); v != nil {
 		if x := v.Exchange(name); x != nil && x.Bindings() > 0 {
@@ -97,7 +99,7 @@ func (p *Publisher) boundExchange(name string) (*routing.VHost, *routing.Exchang
 // Listening reports whether there are listeners: bindings or subscribers.
 func (p *Publisher) Listening() bool { return p.listening.Load() }
 
-// RoutesChanged finds out whether the exchange has bindings. The broker calls it whenever the routes have changed.
+// RoutesChanged updates Listening. The broker calls it after every change of the routes.
 func (p *Publisher) RoutesChanged() {
 	_, x := p.boundExchange(Exchange)
 	p.mu.Lock() // so that no earlier answer is stored after a later one
@@ -105,7 +107,8 @@ func (p *Publisher) RoutesChanged() {
 	p.listening.Store(x != nil || p.subscribed.Load())
 }
 
-// StateChanged publishes what a new state brought. The broker calls it once the routes are those of the state. It does not wait.
+// StateChanged publishes the events for changes of the metadata. The broker calls it after updating
+// the routes. It does not block.
 func (p *Publisher) StateChanged(changes []meta.Change) {
 	p.RoutesChanged()
 	if p.Listening() {
@@ -113,12 +116,12 @@ func (p *Publisher) StateChanged(changes []meta.Change) {
 	}
 }
 
-// publish publishes one event. It does not wait.
+// publish publishes one event. It does not block.
 func (p *Publisher) publish(key string, headers wire.Table) {
 	p.enqueue(pendingEvent{at: time.Now(), key: key, headers: headers})
 }
 
-// enqueue puts e to those that wait, and starts the task that publishes them if there is none.
+// enqueue buffers e and starts the publishing goroutine if it is not running.
 func (p *Publisher) enqueue(e pendingEvent) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -7,15 +7,15 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// Event is what the broker says on the event exchange: a name such as queue.created, and the particulars by RabbitMQ's names.
+// Event is one event: a name such as queue.created, and its headers under RabbitMQ's names.
 type Event struct {
 	Time    time.Time
 	Name    string
 	Details wire.Table // must not be written to
 }
 
-// Subscription receives the events that this node tells: those of the metadata if it leads that, those of its connections, channels
-// and logins always.
+// Subscription receives this node's events: its connections, channels and logins, and metadata
+// changes while it is the metadata's leader.
 type Subscription struct {
 	publisher *Publisher
 	c         chan Event
@@ -23,8 +23,8 @@ type Subscription struct {
 	lagged    chan struct{}
 }
 
-// Subscribe begins to receive events. Up to buffer of them (at least 1) wait for the subscriber; when there are more, the subscription ends, see
-// Lagged. Close must be called.
+// Subscribe starts a subscription that buffers the given number of events, at least 1. If the
+// buffer overflows, the subscription ends, see Lagged. The caller must call Close.
 func (p *Publisher) Subscribe(buffer int) *Subscription {
 	s := &Subscription{publisher: p, c: make(chan Event, max(buffer, 1)), lagged: make(chan struct{})}
 	p.mu.Lock()
@@ -35,10 +35,10 @@ func (p *Publisher) Subscribe(buffer int) *Subscription {
 	return s
 }
 
-// Events delivers the events in the order in which they were told. It is never closed.
+// Events returns the channel that delivers the events in order. It is never closed.
 func (s *Subscription) Events() <-chan Event { return s.c }
 
-// Lagged is closed when the subscriber was too slow; nothing more comes then.
+// Lagged returns a channel that is closed when the buffer has overflowed. No events follow.
 func (s *Subscription) Lagged() <-chan struct{} { return s.lagged }
 
 // Close ends the subscription. It may be called again.

@@ -6,8 +6,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// ArgumentRule describes an argument that the broker validates. Arguments without a rule are accepted
-// with any value.
+// ArgumentRule describes an argument that the broker validates. Arguments without a rule are
+// accepted with any value.
 type ArgumentRule struct {
 	Name string
 	// Inert means that the argument is stored and compared on a redeclare, but has no effect.

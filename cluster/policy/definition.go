@@ -15,15 +15,15 @@ import (
 	"github.com/brokerd/brokerd/internal/pcre"
 )
 
-// ErrInvalid is what all errors of [Validate] are.
+// ErrInvalid matches every error of [Validate].
 var ErrInvalid = errors.New("invalid policy")
 
-// Error says what is wrong with a policy.
+// Error describes an invalid policy.
 type Error struct {
 	VHost, Policy string
 	Operator      bool
 	Field         string // name, pattern, apply-to, definition, or a key of the definition
-	Got, Want     string // in words
+	Got, Want     string // descriptions for the operator
 }
 
 // Error returns one line for the operator.
@@ -31,7 +31,7 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("%s '%s' in vhost '%s': %s: got %s, want %s", kindName(e.Operator), e.Policy, e.VHost, e.Field, e.Got, e.Want)
 }
 
-// Is makes the error one of [ErrInvalid].
+// Is reports whether target is [ErrInvalid].
 func (e *Error) Is(target error) bool { return target == ErrInvalid }
 
 func kindName(operator bool) string {
@@ -41,9 +41,9 @@ func kindName(operator bool) string {
 	return "policy"
 }
 
-// Validate checks a policy that is to be stored: its name, pattern, apply-to, and the keys and values of its definition
-// (docs/behaviour.md 14.5, values as in 5.12). It returns an [*Error] that names the first thing that is wrong, but all unknown keys.
-// Keys that do not fit apply-to are allowed; they have no effect.
+// Validate checks a policy's name, pattern, apply-to and definition (docs/behaviour.md 14.5 and
+// 5.12). The [*Error] names the first problem, or all unknown keys. Keys that do not fit apply-to
+// are allowed and have no effect.
 func Validate(p *meta.Policy) error {
 	if err := cmp.Or(checkLen(p, "pattern", len(p.Pattern), maxPattern),
 		checkLen(p, "definition", len(p.Definition), wire.MaxTableLen)); err != nil {
@@ -76,8 +76,8 @@ type setting struct {
 	value value
 }
 
-// parseDefinition decodes a definition. The settings are those that are in order, by key; problems says what is wrong with
-// others, or with all of it.
+// parseDefinition returns the valid settings of a definition, sorted by key, and the problems with
+// the rest.
 func parseDefinition(p *meta.Policy) (settings []setting, problems []error) {
 	wrong := func(field, got, want string) {
 		problems = append(problems, &Error{VHost: p.VHost, Policy: p.Name, Operator: p.Operator, Field: field, Got: got, Want: want})
@@ -108,7 +108,7 @@ func parseDefinition(p *meta.Policy) (settings []setting, problems []error) {
 	if unknown != nil && !slices.ContainsFunc(unknown, func(name string) bool { return !IsMirroring(name) }) {
 		wrong("definition", strings.Join(unknown, ", "), "no such keys: queues have no mirrors, as in RabbitMQ 4")
 	} else if unknown != nil {
-		// In front: a mistyped name is more likely what is wrong than anything else.
+		// Report this first: a mistyped key is the most likely mistake.
 		problems = slices.Insert(problems, 0, error(&Error{VHost: p.VHost, Policy: p.Name, Operator: p.Operator, Field: "definition",
 			Got: "unrecognised " + strings.Join(unknown, ", "), Want: "only keys of " + keyNames(p.Operator)}))
 	}
@@ -125,11 +125,11 @@ func parseDefinition(p *meta.Policy) (settings []setting, problems []error) {
 	return settings, problems
 }
 
-// idleKeys are keys of quorum queues that act on nothing in this version.
+// idleKeys are keys of quorum queues that are not implemented.
 var idleKeys = []string{"consumer-disconnected-timeout"}
 
-// IdleKeys returns the keys of a policy that act on nothing in this version: those of federation, those of streams, and idleKeys. Left out are
-// keys that ask for what every queue does here, such as queue-mode.
+// IdleKeys returns the keys of p that are not implemented: those of federation and streams, and
+// idleKeys. It omits keys such as queue-mode, which ask for behaviour that every queue has here.
 func IdleKeys(p *meta.Policy) (names []string) {
 	settings, _ := parseDefinition(p)
 	for _, s := range settings {
@@ -141,7 +141,7 @@ func IdleKeys(p *meta.Policy) (names []string) {
 	return names
 }
 
-// IsMirroring says whether a key of a policy is one of those with which RabbitMQ 3 mirrors queues.
+// IsMirroring reports whether key configures RabbitMQ 3's mirrored queues.
 func IsMirroring(key string) bool { return strings.HasPrefix(key, "ha-") }
 
 // parse decodes a JSON value.

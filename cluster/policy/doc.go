@@ -1,17 +1,21 @@
-// Package policy says what policies make of queues and exchanges. A policy gives settings to everything in a vhost whose name
-// matches its pattern; an operator policy does the same with a few keys, on top. Its numbers can only tighten what others ask for.
+// Package policy validates policies and declaration arguments, and resolves them into the settings
+// of a queue or exchange. Package cluster calls it when a queue is declared or a policy changes.
 //
-// [Validate] checks a policy before it is stored. [Compile] turns the policies of one vhost into a [Set], which says what applies
-// to a queue or exchange ([Set.ForQueue], [Set.ForExchange]). [QueueSettings] and [ExchangeSettings] put that together with the
-// arguments of the declaration, and say of each setting where it comes from.
+// A policy provides settings, such as max-length, for every queue or exchange in a vhost whose name
+// matches its pattern. Patterns are regular expressions (package pcre) and match anywhere in the
+// name unless anchored. An operator policy applies on top of that. It can set only some keys, and
+// can only lower numeric limits.
 //
-// As in RabbitMQ, one policy and one operator policy apply to a thing: the matching ones with the highest priority. In a vhost that merges
-// its policies ([meta.VHost]) all that match take part: each key has its value from the one of the highest priority that has the key. A key
-// that a queue of that type, or an exchange, does not have is left out alone. Precedence among policy, operator policy and argument is
-// RabbitMQ's, key by key, except for overflow, where it differs between queue types and is one rule here.
+// [Validate] checks a policy before it is stored, and [ArgumentRule] checks an argument. Both use
+// one table of settings. [Compile] turns a vhost's policies into a [Set], which finds the values
+// for a name. [QueueSettings] and [ExchangeSettings] combine those with the arguments and report
+// the origin of each value.
 //
-// Patterns are regular expressions as package lookaround has them, and match anywhere in the name unless they are anchored.
+// As in RabbitMQ, the matching policy and operator policy with the highest priority apply. A vhost
+// can instead merge all matching policies: each key then comes from the highest-priority policy
+// that sets it. A key that does not exist for the queue's type is skipped. Precedence among policy,
+// operator policy and argument follows RabbitMQ key by key, except that overflow has one rule for
+// all queue types.
 //
-// Everything here is pure: no I/O, no clock, no goroutine. A Set is immutable; any number of goroutines may use it. The cluster
-// compiles a new one when a policy of the vhost changes.
+// The package does no I/O and starts no goroutines. A Set is immutable and safe for concurrent use.
 package policy

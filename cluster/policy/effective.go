@@ -6,21 +6,21 @@ import (
 	"strings"
 )
 
-// Effective is what policies make of one queue or exchange.
+// Effective is the result of applying policies to one queue or exchange.
 type Effective struct {
-	// Type is that of the queue or exchange, as it was asked for.
+	// Type is the queue or exchange type that the caller passed.
 	Type string
-	// Policy and OperatorPolicy name the matching ones of the highest priority, empty for none.
+	// Policy and OperatorPolicy name the highest-priority policies that apply, if any.
 	Policy, OperatorPolicy string
-	// Values are the keys that have a value, by name, operator policies merged in.
+	// Values are the resulting values, including those of operator policies, sorted by key.
 	Values []Value
 	// Skipped are keys of matching policies that do not apply.
 	Skipped []Skipped
-	// Ties are keys that two matching policies of one priority have with different values. The one whose name comes first
-	// was used; which one RabbitMQ would use is not defined, so this is worth a warning.
+	// Ties are keys that two matching policies of equal priority set differently. The policy whose
+	// name sorts first wins. RabbitMQ leaves the choice undefined, so a tie deserves a warning.
 	Ties []Tie
 
-	on target // 0, in the zero Effective, is classic
+	on target // 0 means classic
 }
 
 // Value is the value of a key.
@@ -37,7 +37,7 @@ type Source uint8
 
 // Sources of a setting.
 const (
-	Default        Source = iota // nobody said anything
+	Default        Source = iota // not set
 	Argument                     // of the declaration
 	Policy                       // a policy
 	OperatorPolicy               // an operator policy
@@ -98,7 +98,8 @@ func (e *Effective) Get(key string) (Value, bool) {
 	return e.Values[i], true
 }
 
-// Definition returns the keys and values, int64 or string, as the HTTP API shows them in effective_policy_definition.
+// Definition returns the keys and values, int64 or string, as the HTTP API shows them in
+// effective_policy_definition.
 func (e *Effective) Definition() map[string]any {
 	d := make(map[string]any, len(e.Values))
 	for _, v := range e.Values {

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// target is a set of things that policies apply to.
+// target is a bit set of the queue types and exchanges to which something applies.
 type target uint8
 
 const (
@@ -56,8 +56,8 @@ const (
 	operatorFirst             // operator policy, then argument, then policy
 )
 
-// key is a setting of a queue or exchange that a policy, an argument of the declaration, or both can
-// provide.
+// key is a setting of a queue or exchange that a policy, an argument of the declaration, or both
+// can provide.
 type key struct {
 	name     string // in policies; empty if only an argument sets it
 	argument string // in declarations; empty if only policies set it
@@ -149,7 +149,7 @@ func (r rule) less(v, w value) bool {
 	return v.number < w.number
 }
 
-// whyNot says why a thing of kind on cannot have the key; it returns "" if it can.
+// whyNot explains why the key does not apply to the target on, or returns "".
 func (k *key) whyNot(on target) string {
 	if k.targets&on == 0 {
 		return doNotHave[on]
@@ -164,7 +164,8 @@ var doNotHave = map[target]string{
 	exchange: "exchanges do not have this key",
 }
 
-// KeyOfArgument returns the key that sets the same as an argument of a declaration, and the argument itself if there is none.
+// KeyOfArgument returns the policy key that corresponds to an argument, or the argument's own name
+// if there is none.
 func KeyOfArgument(argument string) string {
 	for i := range keys {
 		if keys[i].argument == argument {

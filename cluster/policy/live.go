@@ -6,13 +6,14 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// Live is the policies of one vhost while they change. Each is compiled once, and all are put in order when somebody asks for the Set, so
-// that thousands of changes in a row cost what each costs alone. Any number of goroutines may use it. A nil Live is one without policies.
+// Live tracks the changing policies of one vhost. It compiles each policy once and rebuilds the Set
+// only on demand, so a series of changes takes linear time. It is safe for concurrent use. A nil
+// Live has no policies.
 type Live struct {
 	mu    sync.Mutex // guards what follows
 	merge bool
 	known map[policyID]*compiled
-	set   *Set // nil when something has changed since
+	set   *Set // nil if it must be rebuilt
 }
 
 // policyID tells the policies of a vhost apart.
@@ -23,14 +24,14 @@ type policyID struct {
 
 func idOf(p *meta.Policy) policyID { return policyID{p.Name, p.Operator} }
 
-// NewLive returns a Live without policies. With merge, all that match a name apply to it.
+// NewLive returns an empty Live. With merge, all matching policies apply, not only the first.
 func NewLive(merge bool) *Live { return &Live{merge: merge, known: make(map[policyID]*compiled)} }
 
 // Step is a change of one policy. Before is nil for a new one, After for one that is gone.
 type Step struct{ Before, After *meta.Policy }
 
-// Change carries steps out. It returns the policies that are new or gone as a Set, which says for whom that may matter, and what is wrong
-// with the new ones (see [Set.Problems]).
+// Change applies steps. It returns the added and removed policies as a Set, which matches the
+// affected names, and the problems of the added ones. Invalid parts of a policy have no effect.
 func (l *Live) Change(steps []Step) (changed *Set, problems []error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -54,7 +55,8 @@ func (l *Live) Change(steps []Step) (changed *Set, problems []error) {
 	return changed, problems
 }
 
-// Merge says whether from now on all policies that match apply, or only the first. It reports whether that is new.
+// Merge sets whether all matching policies apply or only the first, and reports whether that
+// changed.
 func (l *Live) Merge(all bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

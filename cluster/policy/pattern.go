@@ -10,14 +10,16 @@ import (
 	"github.com/brokerd/brokerd/internal/pcre"
 )
 
-// pattern is a compiled regular expression. Most are anchored at a literal prefix, and with many policies nearly all of them
-// fail there, so that is asked for first: without it 1,000 policies take four times as long (BenchmarkForQueue).
+// pattern is a compiled regular expression. Most patterns start with an anchored literal, which is
+// compared first. Without that, matching 1,000 policies takes four times as long
+// (BenchmarkForQueue).
 type pattern struct {
-	prefix string // that a matching name must have
-	whole  bool   // the prefix is all that matters, so re need not be asked
+	prefix string // every matching name starts with it
+	whole  bool   // the prefix alone decides
 	exact  bool   // the prefix is the only name that matches
 	re     pcre.Matcher
-	// parts are sets of strings: a matching name contains at least one of each set. By them a table finds the patterns without a prefix.
+	// parts are sets of literals. A matching name contains at least one from each set. table
+	// indexes patterns by them if the prefix does not help.
 	parts [][]string
 }
 
@@ -46,7 +48,7 @@ func compilePattern(s string) (pattern, error) {
 		}
 	}
 	p.exact = p.prefix != "" && len(parts) == 1 && parts[0].Op == syntax.OpEndText
-	// What matches the empty string needs no looking for where nothing follows it.
+	// A remainder that matches the empty string matches every name.
 	p.whole = len(parts) == 0 || len(parts) == 1 && (parts[0].Op == syntax.OpStar || parts[0].Op == syntax.OpEmptyMatch)
 	return p, nil
 }
@@ -58,7 +60,7 @@ func (p *pattern) match(name string) bool {
 	return strings.HasPrefix(name, p.prefix) && (p.whole || p.re.MatchString(name))
 }
 
-// meets says whether there may be a name that both match; it is sure only of a no.
+// meets reports whether some name might match both patterns. It can return false positives.
 func (p *pattern) meets(q *pattern) bool {
 	switch {
 	case p.exact:
@@ -69,10 +71,11 @@ func (p *pattern) meets(q *pattern) bool {
 	return strings.HasPrefix(p.prefix, q.prefix) || strings.HasPrefix(q.prefix, p.prefix)
 }
 
-// maxAlternatives is how many strings a set of parts may have. More are no help in finding a pattern.
+// maxAlternatives is how many strings a set of parts may have. More are no help in finding a
+// pattern.
 const maxAlternatives = 16
 
-// partsOf returns sets of strings of which what matches re contains at least one each.
+// partsOf computes pattern.parts for re.
 func partsOf(re *syntax.Regexp) (sets [][]string) {
 	switch re.Op {
 	case syntax.OpLiteral:

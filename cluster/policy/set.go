@@ -10,32 +10,32 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// Set is the policies of one vhost, ready to be asked. It is immutable. A nil Set is one without policies.
+// Set holds the compiled policies of one vhost. It is immutable. A nil Set has no policies.
 type Set struct {
 	users, operators table
-	merge            bool // all that match apply, not only the first
+	merge            bool // all matching policies apply, not only the first
 }
 
-// compiled is a policy.
+// compiled is a parsed policy.
 type compiled struct {
 	name     string
 	operator bool
 	priority int32
 	targets  target // empty if it can apply to nothing
-	foreign  target // queues that do not have some of its keys, which only other types of queues have
+	foreign  target // queue types that lack one of its queue keys
 	pattern  pattern
 	settings []setting
 	keys     uint32 // a bit for each key in settings
 }
 
-// before says whether p goes before q: by priority, highest first, then by name.
+// before reports whether p goes before q: by priority, highest first, then by name.
 func (p *compiled) before(q *compiled) int {
 	return cmp.Or(cmp.Compare(q.priority, p.priority), strings.Compare(p.name, q.name))
 }
 
-// Compile makes a Set of policies and operator policies, which must all be of one vhost. With merge, all that match a name apply to it. What
-// is wrong with one (see [Validate]) is left out, as little as possible, and reported by [Set.Problems]: stored policies were validated, but
-// perhaps by another version.
+// Compile builds a Set from the policies and operator policies of one vhost. With merge, all
+// matching policies apply. Invalid parts (see [Validate]) are skipped: stored policies were
+// validated, but perhaps by another release.
 func Compile(policies iter.Seq[*meta.Policy], merge bool) *Set {
 	s := &Set{merge: merge}
 	for p := range policies {
@@ -46,7 +46,7 @@ func Compile(policies iter.Seq[*meta.Policy], merge bool) *Set {
 	return s
 }
 
-// Of makes the Set of a vhost.
+// Of compiles the policies of a vhost.
 func Of(s *meta.State, vhost string) *Set { return Compile(s.PoliciesIn(vhost), merges(s, vhost)) }
 
 func merges(s *meta.State, vhost string) bool {
@@ -103,13 +103,12 @@ func compile(p *meta.Policy) (c *compiled, problems []error) {
 	return c, problems
 }
 
-// ForQueue returns what policies make of a queue with the given name and type ("classic", "quorum" or "stream", classic for any
-// other).
+// ForQueue applies the policies to a queue. An unknown queueType counts as "classic".
 func (s *Set) ForQueue(name, queueType string) Effective {
 	return s.effective(targetOf(queueType), name, queueType)
 }
 
-// ForExchange returns what policies make of an exchange with the given name and type. All types have the same keys.
+// ForExchange applies the policies to an exchange. All exchange types have the same keys.
 func (s *Set) ForExchange(name, exchangeType string) Effective {
 	return s.effective(exchange, name, exchangeType)
 }
@@ -154,7 +153,7 @@ func (c *compiled) origin() Origin {
 	return Origin{Source: Policy, Policy: c.name}
 }
 
-// choice is the value of each key that the policies of one kind choose.
+// choice holds the winning value of each key among either the policies or the operator policies.
 type choice struct {
 	from [keyCount]struct {
 		by    *compiled // nil for none
@@ -163,8 +162,8 @@ type choice struct {
 	count int // keys with a value
 }
 
-// applicable returns which of the policies that match a thing apply to it. As in RabbitMQ, that is the first one without keys that only other
-// types of queues have; if all have some, the first one applies with its other keys.
+// applicable selects the matching policies that apply. Without merging, that is the first whose
+// keys all exist for the queue's type, as in RabbitMQ, or else the first.
 func (s *Set) applicable(matching []*compiled, on target) []*compiled {
 	if s.merge || len(matching) < 2 {
 		return matching
@@ -173,7 +172,7 @@ func (s *Set) applicable(matching []*compiled, on target) []*compiled {
 	return matching[i : i+1]
 }
 
-// make lets policies choose, adds to e what they do not do, and returns the name of the first.
+// make fills c from list, records skipped keys and ties in e, and returns the first policy's name.
 func (c *choice) make(list []*compiled, on target, e *Effective) (first string) {
 	for i, p := range list {
 		if i == 0 {

@@ -7,13 +7,14 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// None stands for a number that nobody set.
+// None marks a number that is not set.
 const None = -1
 
-// DefaultDeliveryLimit is that of quorum queues.
+// DefaultDeliveryLimit applies to quorum queues that set no delivery limit.
 const DefaultDeliveryLimit = 20
 
-// DefaultDeduplicationHeader is the header by which messages are compared unless another one is set.
+// DefaultDeduplicationHeader is the header by which messages are compared unless another one is
+// set.
 const DefaultDeduplicationHeader = "x-deduplication-header"
 
 // Overflow says what a full queue does.
@@ -30,7 +31,7 @@ var overflowNames = [...]string{"drop-head", "reject-publish", "reject-publish-d
 // String returns the word that arguments and policies use.
 func (o Overflow) String() string { return overflowNames[o] }
 
-// DeadLetterStrategy says how sure dead-lettering is.
+// DeadLetterStrategy is the delivery guarantee for dead letters.
 type DeadLetterStrategy uint8
 
 const (
@@ -43,21 +44,22 @@ var strategyNames = [...]string{"at-most-once", "at-least-once"}
 // String returns the word that arguments and policies use.
 func (s DeadLetterStrategy) String() string { return strategyNames[s] }
 
-// Settings are what a queue goes by. Times are in milliseconds. Numbers are [None] when nobody set them, 0 is a value.
+// Settings are the resolved settings of a queue. Times are in milliseconds. Unset numbers are
+// [None]; 0 is a valid value.
 type Settings struct {
 	MessageTTL int64 // 0 expires what cannot be delivered at once
-	Expires    int64 // of the queue, without use
+	Expires    int64 // how long the queue may be unused
 
 	MaxLength      int64 // ready messages
 	MaxLengthBytes int64 // bytes of their bodies
 	Overflow       Overflow
 
 	DeadLetterExchange   *string // nil for none; empty for the default exchange
-	DeadLetterRoutingKey *string // nil for the keys of the message
+	DeadLetterRoutingKey *string // nil keeps the message's routing keys
 	DeadLetterStrategy   DeadLetterStrategy
 
 	DeliveryLimit   int64 // failed deliveries; quorum queues have [DefaultDeliveryLimit]
-	ReturnsAreFree  bool  // what consumers give back without fault does not count for the limit, since nobody has set it
+	ReturnsAreFree  bool  // the limit is the default, which does not count explicit requeues
 	ConsumerTimeout int64
 
 	// DelayedRetryType is disabled, all, failed or returned, empty for not set.
@@ -71,13 +73,14 @@ type Settings struct {
 	Deduplication        Deduplication
 }
 
-// KeepsDeadLetters reports whether the queue keeps its dead letters until all targets have them. That has to be asked for, and takes a queue that
-// refuses new messages when it is full, as its dead letters count, too.
+// KeepsDeadLetters reports whether the queue keeps dead letters until all targets have confirmed
+// them. That requires overflow reject-publish, since kept dead letters count towards the queue's
+// length.
 func (s *Settings) KeepsDeadLetters() bool {
 	return s.DeadLetterStrategy == AtLeastOnce && s.DeadLetterExchange != nil && s.Overflow == RejectPublish
 }
 
-// Deduplication says how a queue or an exchange refuses messages that it has had.
+// Deduplication configures how a queue or exchange drops duplicates.
 type Deduplication struct {
 	Enabled   bool
 	CacheSize int64  // messages to remember
@@ -95,18 +98,18 @@ func (s Settings) Equal(t Settings) bool {
 
 func equalText(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
 
-// Origins says where settings come from, by the name of the policy key or, for what only arguments set, of the argument. What is
-// missing has its default.
+// Origins maps each setting to its origin, by policy key or else by argument name. Settings with
+// their default value are missing.
 type Origins map[string]Origin
 
-// QueueSettings returns the settings of a queue from the arguments of its declaration and what policies make of it; the zero
-// Effective is a classic queue without policies. Arguments must have been checked at the declaration: one with a wrong type or
-// value is passed over.
+// QueueSettings resolves a queue's settings from its arguments and policies (docs/behaviour.md
+// 14.4). The zero Effective is a classic queue without policies. Invalid arguments are ignored; the
+// declare has validated them.
 //
-// The smallest of all values counts for expires, message-ttl, max-length, max-length-bytes, delivery-limit (where negative is no
-// limit), consumer-timeout and delayed-retry-min and -max. The argument wins for dead-letter-*, the policy for
-// delayed-retry-type, max-age and the max-length-bytes of a stream. An operator policy's overflow wins over the argument, and
-// that over a policy's. (docs/behaviour.md 14.4)
+// The smallest value wins for expires, message-ttl, max-length, max-length-bytes, delivery-limit
+// (where negative means unlimited), consumer-timeout and delayed-retry-min and -max. The argument
+// wins for dead-letter-*. The policy wins for delayed-retry-type, max-age and a stream's
+// max-length-bytes. For overflow the order is operator policy, argument, policy.
 func QueueSettings(args wire.Table, e Effective) (Settings, Origins) {
 	r := resolver{args: args, effective: &e, on: e.on, origins: make(Origins)}
 	if r.on == 0 {
@@ -145,7 +148,7 @@ func QueueSettings(args wire.Table, e Effective) (Settings, Origins) {
 	return s, r.origins
 }
 
-// deduplication returns what only arguments set.
+// deduplication reads the deduplication arguments, which have no policy keys.
 func (r *resolver) deduplication() Deduplication {
 	d := Deduplication{
 		Enabled:   r.flag("x-message-deduplication"),
@@ -162,14 +165,13 @@ func (r *resolver) deduplication() Deduplication {
 
 const maxPriority = 255
 
-// ExchangeConfig is what an exchange goes by.
+// ExchangeConfig holds the resolved settings of an exchange.
 type ExchangeConfig struct {
 	AlternateExchange *string // nil for none
 	Deduplication     Deduplication
 }
 
-// ExchangeSettings returns the settings of an exchange from the arguments of its declaration, which win, and what policies make of
-// it.
+// ExchangeSettings resolves an exchange's settings. Arguments override policies.
 func ExchangeSettings(args wire.Table, e Effective) (ExchangeConfig, Origins) {
 	r := resolver{args: args, effective: &e, on: exchange, origins: make(Origins)}
 	return ExchangeConfig{AlternateExchange: r.text("alternate-exchange"), Deduplication: r.deduplication()}, r.origins
@@ -183,7 +185,7 @@ type resolver struct {
 	origins   Origins
 }
 
-// resolve returns the value that counts for a key.
+// resolve returns the winning value of a key.
 func (r *resolver) resolve(name string) (v value, ok bool) {
 	k := &keys[keyOf(name)]
 	arg, hasArg := k.fromArgument(r.args, r.on)
@@ -215,7 +217,7 @@ func (k *key) argumentWins(on target, arg, set value, source Source) bool {
 	return true
 }
 
-// fromArgument returns the value of the argument that stands for the key, if the thing has such a key.
+// fromArgument returns the value of k's argument if it is present, valid and applies to on.
 func (k *key) fromArgument(args wire.Table, on target) (v value, ok bool) {
 	if k.argument == "" {
 		return v, false
@@ -247,7 +249,7 @@ func (r *resolver) text(name string) *string {
 	return nil
 }
 
-// word returns the place of the value in words, 0 for none.
+// word returns the index of the value in words, or 0 if it is not set.
 func (r *resolver) word(name string, words []string) int {
 	v, _ := r.resolve(name)
 	return max(0, slices.Index(words, v.text))

@@ -6,18 +6,19 @@ import (
 	"strings"
 )
 
-// table finds the policies that match a name. Nearly all patterns have a string in them that a matching name must have, too, at its start or
-// anywhere, so with many policies a name need only be compared with those whose string it has.
+// table finds the policies that match a name. Nearly every pattern contains a literal that a
+// matching name must contain too. Policies are indexed by it, so that few patterns need to be
+// evaluated.
 type table struct {
 	list     []*compiled // by priority, then by name
 	byPrefix lookup
 	byPart   lookup
 }
 
-// lookup has policies by a string.
+// lookup indexes policies by a literal.
 type lookup struct {
 	policies map[string][]*compiled
-	lengths  []int // of the strings
+	lengths  []int // distinct lengths of the literals, ascending
 }
 
 func (l *lookup) add(s string, p *compiled) {
@@ -52,7 +53,7 @@ func (l *lookup) at(text string, yield func(*compiled) bool) bool {
 
 func (t *table) index() {
 	slices.SortFunc(t.list, (*compiled).before)
-	// What few policies have in common tells them apart best.
+	// Index each policy by its rarest literal.
 	shared := make(map[string]int)
 	for _, p := range t.list {
 		shared[p.pattern.prefix]++
@@ -85,7 +86,8 @@ func (t *table) index() {
 	t.byPart.index()
 }
 
-// candidates yields the policies whose strings are in a name, some perhaps several times. No other can match it.
+// candidates yields the policies whose strings are in a name, some perhaps several times. No other
+// can match it.
 func (t *table) candidates(name string) iter.Seq[*compiled] {
 	return func(yield func(*compiled) bool) {
 		more := t.byPrefix.at(name, yield)
@@ -106,14 +108,15 @@ func (t *table) match(found []*compiled, on target, name string) []*compiled {
 	return slices.Compact(found)
 }
 
-// Matches says whether some policy of the set matches a name, whatever it applies to.
+// Matches reports whether any policy's pattern matches name, ignoring apply-to.
 func (s *Set) Matches(name string) bool {
 	var found [8]*compiled
 	return s != nil && (len(s.users.match(found[:0], all, name)) > 0 || len(s.operators.match(found[:0], all, name)) > 0)
 }
 
-// MergingMatters says whether it may make a difference to some name, now or later, that all policies apply and not only the first: whether
-// two of one kind can match the same name and one has what the other lacks. It is sure only of a no.
+// MergingMatters reports whether merging could change the settings for any name: whether two
+// policies of one kind can match the same name, and the second adds something. It can return false
+// positives.
 func (s *Set) MergingMatters() bool {
 	return s != nil && (s.users.overlaps() || s.operators.overlaps())
 }
@@ -125,7 +128,7 @@ func (t *table) overlaps() bool {
 	sorted := slices.SortedFunc(slices.Values(t.list), func(a, b *compiled) int { return strings.Compare(a.pattern.prefix, b.pattern.prefix) })
 	pairs := 0
 	for i, p := range sorted {
-		// Whatever can match the same names as p, and stands behind it, has a prefix that begins with that of p.
+		// A later policy can overlap with p only if its prefix extends p's.
 		for _, q := range sorted[i+1:] {
 			if !strings.HasPrefix(q.pattern.prefix, p.pattern.prefix) {
 				break
@@ -138,7 +141,7 @@ func (t *table) overlaps() bool {
 	return false
 }
 
-// adds says whether merging p and q is more than taking the first of them.
+// adds reports whether merging p and q is more than taking the first of them.
 func (p *compiled) adds(q *compiled) bool {
 	if p.before(q) > 0 {
 		p, q = q, p

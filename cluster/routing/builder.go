@@ -12,26 +12,27 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// Errors of a Builder. A change with an error is left out; it means that the replicated state is not what it should be.
+// Errors of a Builder. They indicate inconsistent metadata, and the failed change is skipped.
 var (
-	// ErrMissing says that a change refers to a vhost, exchange or queue that is not there.
+	// ErrMissing means that a change refers to a vhost, exchange or queue that does not exist.
 	ErrMissing = errors.New("routing: missing entity")
-	// ErrUnknownType says that an exchange has a type that this node does not know.
+	// ErrUnknownType means that an exchange has a type that this node does not know.
 	ErrUnknownType = errors.New("routing: unknown exchange type")
 )
 
-// Builder compiles changes of the replicated state into snapshots. One goroutine uses it. Entities must be put in the order of
-// their dependence: a vhost before what is in it, both ends of a binding before the binding. Deleting one takes away what depends
-// on it, so that it makes no difference whether those changes come too, and in which order.
+// Builder compiles changes of the metadata into snapshots. It is not safe for concurrent use.
+// Entities must be put in dependency order: a vhost before its contents, both ends of a binding
+// before the binding. Deletions cascade, so deleting the dependents as well is optional, in any
+// order.
 type Builder struct {
-	// Node is the id of the node that routes: the queues that it leads are local. It is set before the first queue is put.
+	// Node is this node's ID; the queues that it leads are local. Set it before the first PutQueue.
 	Node string
 
 	vhosts pmap.Strings[*VHost]
 	last   *Snapshot
 	dirty  bool
 	nextID uint64
-	// Values that are not in a snapshot yet: they are changed in place, and Commit closes them.
+	// Values that are in no snapshot yet. They are changed in place until Commit freezes them.
 	freshVHosts    []*VHost
 	freshExchanges []*Exchange
 }
@@ -39,7 +40,8 @@ type Builder struct {
 // NewBuilder returns a builder without vhosts.
 func NewBuilder() *Builder { return &Builder{last: nothing} }
 
-// binding is one binding as the builder keeps track of it. It is in the out map of its source and in the list of its destination.
+// binding is one binding as the builder keeps track of it. It is in the out map of its source and
+// in the list of its destination.
 type binding struct {
 	id         bindingID
 	from       *exchangeNode
@@ -47,7 +49,7 @@ type binding struct {
 	prev, next *binding // in the destination's list
 }
 
-// bindingID is what tells the bindings of one source apart.
+// bindingID identifies a binding among those of one source.
 type bindingID struct {
 	to             uint64
 	key, arguments string
@@ -93,7 +95,7 @@ func (b *Builder) PutVHost(def *meta.VHost) {
 	b.vhosts, b.dirty = b.vhosts.With(def.Name, v), true
 }
 
-// DeleteVHost takes a vhost away, with everything in it.
+// DeleteVHost removes a vhost and its contents.
 func (b *Builder) DeleteVHost(name string) {
 	if b.look(name) != nil {
 		b.vhosts, b.dirty = b.vhosts.Without(name), true
@@ -106,7 +108,8 @@ func (b *Builder) look(name string) *VHost {
 	return v
 }
 
-// vhost returns the vhost to be changed, nil if it does not exist. Call it only when something does change.
+// vhost returns the vhost to be changed, nil if it does not exist. Call it only when something does
+// change.
 func (b *Builder) vhost(name string) *VHost {
 	v := b.look(name)
 	if v == nil {
@@ -122,8 +125,8 @@ func (b *Builder) vhost(name string) *VHost {
 	return v
 }
 
-// exchange returns the exchange of v to be changed, nil if it does not exist. v must be fresh. The default exchange is never
-// changed.
+// exchange returns the exchange of v to be changed, nil if it does not exist. v must be fresh. The
+// default exchange is never changed.
 func (b *Builder) exchange(v *VHost, name string) *Exchange {
 	x, ok := v.exchanges.Get(name)
 	if !ok {
@@ -139,8 +142,8 @@ func (b *Builder) exchange(v *VHost, name string) *Exchange {
 	return x
 }
 
-// PutExchange adds an exchange, or changes the definition of one and keeps its bindings and what SetAlternate said; if the type
-// differs it is another exchange and has neither.
+// PutExchange adds or updates an exchange. An update keeps the bindings and the result of
+// SetAlternate, unless the type changes.
 func (b *Builder) PutExchange(def *meta.Exchange) error {
 	if b.look(def.VHost) == nil || def.Name == "" {
 		return fmt.Errorf("%w: vhost %q of exchange %q", ErrMissing, def.VHost, def.Name)
@@ -171,8 +174,8 @@ func (b *Builder) PutExchange(def *meta.Exchange) error {
 	return nil
 }
 
-// SetAlternate says which alternate exchange a policy gives to an exchange: none if ok is false. An argument of the exchange
-// comes before it. The default exchange has none.
+// SetAlternate sets the alternate exchange that a policy provides, or clears it if ok is false. The
+// exchange's own argument takes precedence. The default exchange cannot have one.
 func (b *Builder) SetAlternate(vhost, name, alternate string, ok bool) error {
 	v := b.look(vhost)
 	if v == nil || name == "" || v.Exchange(name) == nil {
@@ -191,15 +194,15 @@ func (b *Builder) SetAlternate(vhost, name, alternate string, ok bool) error {
 	return nil
 }
 
-// chooseAlternate sets what is in effect.
+// chooseAlternate resolves the alternate exchange from argument and policy.
 func (x *Exchange) chooseAlternate() {
 	if x.alternate, x.hasAlternate = alternate(x.Def.Arguments); !x.hasAlternate {
 		x.alternate, x.hasAlternate = x.policy.name, x.policy.ok
 	}
 }
 
-// alternate returns the argument alternate-exchange. Arguments were checked when the exchange was declared, so what cannot be
-// read is not there.
+// alternate returns the argument alternate-exchange. Arguments were validated at the declare, so
+// unreadable ones count as missing.
 func alternate(arguments []byte) (name string, ok bool) {
 	_ = wire.WalkTable(arguments, func(field []byte, v wire.RawValue) bool {
 		if string(field) == "alternate-exchange" && v.Kind == wire.KindString {
@@ -210,7 +213,7 @@ func alternate(arguments []byte) (name string, ok bool) {
 	return name, ok
 }
 
-// DeleteExchange takes an exchange away, with the bindings of which it is the source or the destination.
+// DeleteExchange removes an exchange and all bindings from and to it.
 func (b *Builder) DeleteExchange(vhost, name string) {
 	v := b.look(vhost)
 	if v == nil {
@@ -231,8 +234,8 @@ func (b *Builder) DeleteExchange(vhost, name string) {
 	v.exchanges = v.exchanges.Without(name)
 }
 
-// PutQueue adds a queue, or the store or sequencer of an exchange, which must be there and goes with it, or changes the definition or handle
-// of the one with the same ID, which keeps its bindings.
+// PutQueue adds a queue, or updates the one with the same ID and keeps its bindings. If def is the
+// store or sequencer of an exchange, the exchange must exist, and deleting it removes the queue.
 func (b *Builder) PutQueue(def *meta.Queue, h queue.Handle) error {
 	v := b.look(def.VHost)
 	if v == nil {
@@ -259,7 +262,7 @@ func (b *Builder) PutQueue(def *meta.Queue, h queue.Handle) error {
 			x := b.exchange(v, bind.from.name)
 			x.table = x.table.Without(bind.compiled)
 		}
-		// Only when nothing leads to the old value any more: a table keeps the destination that it saw first.
+		// Add them back only after removing all: a table keeps the first destination value it sees.
 		for bind := q.in; bind != nil; bind = bind.next {
 			bind.compiled.To = q
 			x := b.exchange(v, bind.from.name)
@@ -294,7 +297,7 @@ func (b *Builder) putOwn(v *VHost, exchange string, def *meta.Queue, h queue.Han
 	return nil
 }
 
-// DeleteQueue takes a queue away, with its bindings.
+// DeleteQueue removes a queue and its bindings.
 func (b *Builder) DeleteQueue(vhost, name string) {
 	v := b.look(vhost)
 	if v == nil {
@@ -311,7 +314,7 @@ func (b *Builder) DeleteQueue(vhost, name string) {
 	v.queues = v.queues.Without(name)
 }
 
-// PutBinding adds a binding. One that is there already makes no difference.
+// PutBinding adds a binding unless it exists.
 func (b *Builder) PutBinding(def meta.Binding) error {
 	v := b.look(def.VHost)
 	var to exchange.Destination
@@ -345,7 +348,7 @@ func (b *Builder) PutBinding(def meta.Binding) error {
 	return nil
 }
 
-// DeleteBinding takes a binding away. One that is not there makes no difference.
+// DeleteBinding removes a binding if it exists.
 func (b *Builder) DeleteBinding(def meta.Binding) {
 	v := b.look(def.VHost)
 	if v == nil {

@@ -10,41 +10,44 @@ import (
 )
 
 const (
-	// A cache has room for twice as many routes as its exchange has bindings, within these bounds. So it takes less memory than the
-	// bindings do: up to 110 bytes for each route, 14 MB at most.
+	// A cache has room for twice as many routes as its exchange has bindings, within these bounds.
+	// So it takes less memory than the bindings do: up to 110 bytes for each route, 14 MB at most.
 	minCachedRoutes = 256
 	maxCachedRoutes = 1 << 17
-	// cacheWays is the number of places in which a route can be.
+	// cacheWays is the number of slots in a set.
 	cacheWays = 4
-	// cacheWarmup is the part of its routes that have to be looked up before a cache takes memory, so that an exchange whose bindings
-	// change all the time pays little for it.
+	// A cache allocates its sets only after size/cacheWarmup lookups, so that it costs little for
+	// an exchange whose bindings keep changing.
 	cacheWarmup = 4
-	// cacheKeyLen and cacheQueues bound what is worth remembering: the length of a routing key in bytes and of its route.
+	// cacheKeyLen and cacheQueues bound what is worth remembering: the length of a routing key in
+	// bytes and of its route.
 	cacheKeyLen = 255
 	cacheQueues = 16
-	// cacheReplace is the number of misses among occupied places of which one, picked at random, takes one. With more keys in use than
-	// places, most misses so cost no memory.
+	// One in cacheReplace misses in a full set, chosen at random, evicts an entry. With more keys
+	// than slots, most misses therefore do not allocate.
 	cacheReplace = 8
 )
 
-// cache remembers the routes of single keys through one direct or topic exchange, for routes that depend on nothing but the bindings of
-// that exchange. It belongs to one Exchange and goes with it, which is when a binding changes: no route can be outdated.
+// cache is a set-associative cache from routing key to queues, for routes that depend only on the
+// bindings of one direct or topic exchange. A binding change replaces the Exchange and its cache,
+// so entries are never stale.
 //
-// It is safe for concurrent use. A route is complete and never changed once its pointer is in a set, and it has its key, so a reader
-// needs nothing but the load; writers may overwrite each other, which loses a route and no more.
+// It is safe for concurrent use. An entry is immutable once stored and contains its key, so a
+// reader needs only the atomic load. Racing writers at worst lose an entry.
 type cache struct {
-	lookups atomic.Uint32 // until sets is there
+	lookups atomic.Uint32 // counted until sets is allocated
 	sets    atomic.Pointer[[]cacheSet]
 }
 
-// cacheSet is the places that the hash of a key leads to. The tags are further bits of the hash, so that only one route is looked at;
-// what they say counts for nothing else.
+// cacheSet holds the slots for one hash value. The tags are further hash bits that save comparing
+// keys; correctness does not depend on them.
 type cacheSet struct {
 	tags   [cacheWays]atomic.Uint32
 	routes [cacheWays]atomic.Pointer[cachedRoute]
 }
 
-// cachedRoute has a short key and a single queue in itself: in a large cache each piece of memory more costs as much as the rest.
+// cachedRoute stores a short key and a single queue inline, because in a large cache each extra
+// pointer costs a CPU cache miss.
 type cachedRoute struct {
 	queues []*Queue
 	single [1]*Queue
@@ -53,7 +56,8 @@ type cachedRoute struct {
 	short  [47]byte
 }
 
-// newCache returns the cache of an exchange of this type, nil if its routes do not depend on the key alone.
+// newCache returns the cache of an exchange of this type, nil if its routes do not depend on the
+// key alone.
 func newCache(typ *exchange.Type) *cache {
 	if typ.Name != exchange.Direct && typ.Name != exchange.Topic {
 		return nil
@@ -63,12 +67,14 @@ func newCache(typ *exchange.Type) *cache {
 
 var cacheSeed = maphash.MakeSeed()
 
-// cacheSize returns the number of routes in the cache of an exchange with so many bindings, a power of two.
+// cacheSize returns the number of routes in the cache of an exchange with so many bindings, a power
+// of two.
 func cacheSize(bindings int) int {
 	return 1 << bits.Len(uint(min(max(2*bindings, minCachedRoutes), maxCachedRoutes)-1))
 }
 
-// find returns the set for key and its tag there; the set is nil if the cache has none for it. bindings is the number of the exchange.
+// find returns the set and tag for key. The set is nil during warm-up or if key is too long.
+// bindings is the exchange's number of bindings.
 func (c *cache) find(key []byte, bindings int) (set *cacheSet, tag uint32) {
 	sets := c.sets.Load()
 	if sets == nil {

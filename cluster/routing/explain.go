@@ -6,22 +6,23 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 )
 
-// Stop is an exchange on the way of a message.
+// Stop is an exchange that a message passes through.
 type Stop struct {
 	Exchange *Exchange
-	Depth    int // exchanges before it on the way
-	// Queues and Exchanges are where it leads the message, each once.
+	Depth    int // number of exchanges before it
+	// Queues and Exchanges are the matching destinations, without duplicates.
 	Queues    []*Queue
 	Exchanges []string
-	// Delayed says that the message is kept back and goes on from here when it is due.
+	// Delayed means that the exchange holds the message and routes it when it is due.
 	Delayed bool
-	// Alternate names the alternate exchange if Diverted: nothing matched, so the message goes there.
+	// Alternate names the alternate exchange if Diverted: nothing matched, so the message goes
+	// there.
 	Alternate string
 	Diverted  bool
 }
 
-// Explain returns the way of a message that is published to x, as RouteMessage goes it, and the queues it ends in. It is slow:
-// for operators.
+// Explain returns the exchanges and queues that RouteMessage would visit for m. It is slow, and
+// meant for operators.
 func (v *VHost) Explain(x *Exchange, m *exchange.Message) (stops []Stop, queues []*Queue) {
 	type visit struct {
 		x     *Exchange

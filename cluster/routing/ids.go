@@ -2,8 +2,8 @@ package routing
 
 import "math/bits"
 
-// ids is a set of numbers that is emptied in no time, for use again and again. It is a hash table with open addressing in which
-// slots of older generations count as free.
+// ids is a reusable set of numbers with a constant-time reset. It is an open-addressing hash table
+// in which slots of older generations count as free.
 type ids struct {
 	slots      []idSlot // a power of two, at least half of them free
 	n          int
@@ -29,7 +29,8 @@ func (s *ids) add(id uint64) bool {
 	if 2*s.n >= len(s.slots) {
 		s.grow()
 	}
-	// Ids are counted up, so the multiplication spreads them without collisions; its upper bits depend on all of id.
+	// Ids are counted up, so the multiplication spreads them without collisions; its upper bits
+	// depend on all of id.
 	const odd = 0x9e3779b97f4a7c15
 	mask := len(s.slots) - 1
 	for i := int(id * odd >> (64 - bits.Len(uint(mask)))); ; i++ {

@@ -7,23 +7,24 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 )
 
-// Route is RouteMessage for a message of which nothing but the routing keys and headers counts.
+// Route is RouteMessage for a message described only by its routing keys and headers.
 func (v *VHost) Route(buf []*Queue, x *Exchange, key []byte, extra [][]byte, headers []byte) []*Queue {
 	buf, _ = v.RouteMessage(buf, x, &exchange.Message{Key: key, Extra: extra, Headers: headers})
 	return buf
 }
 
-// RouteMessage appends to buf the queues of a message that is published to x, each once. x must come from v. Nothing of m is
-// kept.
+// RouteMessage appends to buf the queues that receive m when it is published to x, without
+// duplicates. x must come from v. m is not retained.
 //
-// A message with a delay ends in the store of an x-delayed-message exchange, see Queue.Delays. The history of an x-recent-history
-// exchange is among the queues, but no match, see Queue.History.
+// A delayed message is routed to the store of its x-delayed-message exchange, see Queue.Delays. The
+// history of an x-recent-history exchange is included but does not count as a match, see
+// Queue.History.
 //
-// A binding to an exchange leads on from there, with the same message. An exchange without a single match (bindings to exchanges
-// count) leads to its alternate exchange, if that exists. No exchange is visited twice, so cycles end.
+// Exchange-to-exchange bindings are followed. An exchange with no matching binding of either kind
+// passes the message to its alternate exchange, if that exists. No exchange is visited twice.
 //
-// basis says for which messages the result, order included, is the same in v: for all with the same routing keys, for all that
-// also have the same properties, or for no other.
+// basis tells the caller when it may reuse the result, including its order, within v: for messages
+// with the same routing keys, for those that also have the same properties, or never.
 func (v *VHost) RouteMessage(buf []*Queue, x *Exchange, m *exchange.Message) (queues []*Queue, basis exchange.Basis) {
 	if x == v.standard {
 		if len(m.Extra) == 0 {
@@ -48,7 +49,8 @@ func (v *VHost) RouteMessage(buf []*Queue, x *Exchange, m *exchange.Message) (qu
 	r := routers.Get().(*router)
 	r.message = *m
 	buf, basis = r.route(v, buf, x)
-	// A route through other exchanges depends on their bindings too, and one that is empty on whether the alternate exchange exists.
+	// A route through other exchanges depends on their bindings too, and one that is empty on
+	// whether the alternate exchange exists.
 	if set != nil && len(r.visit) == 1 && (len(buf) > base || !x.hasAlternate) {
 		set.remember(m.Key, tag, buf[base:])
 	}
@@ -63,7 +65,8 @@ type router struct {
 	// visit holds the exchanges to visit, in order; those before the current one are done.
 	visit   []*Exchange
 	visited ids
-	// targets are the queues in the result so far, if there are too many to compare one by one; known counts them.
+	// targets are the queues in the result so far, if there are too many to compare one by one;
+	// known counts them.
 	targets ids
 	known   int
 }
@@ -91,7 +94,7 @@ func (r *router) route(v *VHost, buf []*Queue, first *Exchange) (queues []*Queue
 		x := r.visit[i]
 		start := len(buf)
 		r.match(v, x)
-		// What leads from one exchange to the next is a match too, so the exchanges that were visited tell the whole basis.
+		// The route depends only on the visited exchanges, so their bases determine its basis.
 		basis = max(basis, x.table.Basis())
 		if x.store != nil {
 			basis = max(basis, exchange.ByMessage)
@@ -156,7 +159,8 @@ func (r *router) enter(x *Exchange) {
 // fewTargets is the number of queues up to which comparing one by one is the fastest.
 const fewTargets = 16
 
-// compact takes from buf[start:] the queues that are in buf[base:] before. buf[base:start] has none twice.
+// compact removes from buf[start:] the queues that occur earlier in buf[base:]. buf[base:start] has
+// no duplicates.
 func (r *router) compact(buf []*Queue, base, start int) []*Queue {
 	out := buf[:start]
 	if len(buf)-base <= fewTargets {

@@ -29,11 +29,12 @@ type VHost struct {
 	queues    pmap.Strings[*Queue]
 	// standard is the default exchange.
 	standard *Exchange
-	// fresh says that no snapshot holds this value yet, so that the builder may still change it.
+	// fresh means that no snapshot holds this value yet, so that the builder may still change it.
 	fresh bool
 }
 
-// Exchange returns the exchange with the given name, or nil. The empty name is the default exchange, which is always there.
+// Exchange returns the exchange with the given name, or nil. The empty name is the default
+// exchange, which is always there.
 func (v *VHost) Exchange(name string) *Exchange {
 	if name == "" {
 		return v.standard
@@ -54,8 +55,8 @@ func (v *VHost) QueueBytes(name []byte) *Queue {
 	return q
 }
 
-// Present returns what a queue of an earlier snapshot is in this one: the queue of that name, or what the same exchange has in its place
-// if it was the store, the history or the sequencer of one. It is nil if there is none any more.
+// Present returns this snapshot's counterpart of a queue from an earlier one, or nil. That is the
+// queue with the same name, or the current store or sequencer of the same exchange.
 func (v *VHost) Present(q *Queue) *Queue {
 	name, owned := q.Def.StoreOf()
 	if !owned {
@@ -71,25 +72,26 @@ func (v *VHost) Present(q *Queue) *Queue {
 	return x.store
 }
 
-// EachExchange calls visit for every exchange but the default one, in no particular order, until it returns false.
+// EachExchange calls visit for every exchange but the default one, in no particular order, until it
+// returns false.
 func (v *VHost) EachExchange(visit func(*Exchange) bool) {
 	v.exchanges.Each(func(_ string, x *Exchange) bool { return visit(x) })
 }
 
-// Queue is a queue that messages can be routed to. All snapshots share it, as long as neither its definition nor its handle
-// changes. Def and Handle are immutable.
+// Queue is a queue that messages can be routed to. All snapshots share it, as long as neither its
+// definition nor its handle changes. Def and Handle are immutable.
 type Queue struct {
 	Def    *meta.Queue
 	Handle queue.Handle
 
-	id    uint64 // as a destination
+	id    uint64 // see ID
 	local bool
 	store bool // of an x-delayed-message exchange
 	past  bool // the history of an x-recent-history exchange
 	in    *binding
 }
 
-// ID is the number of the queue as a destination. It is not the ID of its definition, and not the same on all nodes.
+// ID identifies the queue as a binding destination on this node. It is not Def.ID.
 func (q *Queue) ID() uint64 { return q.id }
 
 // Identity is unique among the destinations of the vhost, and the same on all nodes.
@@ -98,15 +100,15 @@ func (q *Queue) Identity() string { return "queue/" + q.Def.Name }
 // Local reports whether this node leads the queue, see Builder.Node.
 func (q *Queue) Local() bool { return q.local }
 
-// Delays reports whether q is the store of an x-delayed-message exchange: a message for it must have the deadline until which it is
-// kept back, and its properties as they were published.
+// Delays reports whether q is the store of an x-delayed-message exchange. A message for it must
+// carry its due time as the deadline, and its properties as published.
 func (q *Queue) Delays() bool { return q.store }
 
-// History reports whether q is the history of an x-recent-history exchange: a message for it must have no deadline, and is not
-// routed if nothing else takes it.
+// History reports whether q is the history of an x-recent-history exchange. A message for it must
+// have no deadline, and counts as unroutable if no other queue receives it.
 func (q *Queue) History() bool { return q.past }
 
-// DropsRepetitions reports whether q may drop messages that it has had.
+// DropsRepetitions reports whether q might deduplicate messages.
 func (q *Queue) DropsRepetitions() bool {
 	return bytes.Contains(q.Def.Arguments, []byte("x-message-deduplication"))
 }
@@ -118,17 +120,18 @@ type Exchange struct {
 	typ   *exchange.Type
 	table exchange.Table
 	node  *exchangeNode
-	// alternate is the name of the alternate exchange if hasAlternate: that of the arguments, or else that of a policy.
+	// alternate names the alternate exchange if hasAlternate. It comes from the arguments, or else
+	// from policy.
 	alternate    string
 	hasAlternate bool
 	policy       alternative
-	store        *Queue // keeps back messages with a delay, or the latest ones for queues to come; nil: nothing is kept
-	sequencer    *Queue // takes what is published to the exchange, and drops repetitions; nil: they may pass
-	cache        *cache // of a direct or topic exchange, nil for others; made new with every change
+	store        *Queue // holds delayed messages or the recent history; may be nil
+	sequencer    *Queue // see Sequencer
+	cache        *cache // nil unless direct or topic; replaced on every change
 	fresh        bool   // see VHost.fresh
 }
 
-// alternative is the name of an alternate exchange, or that there is none.
+// alternative is an optional name of an alternate exchange.
 type alternative struct {
 	name string
 	ok   bool
@@ -137,22 +140,24 @@ type alternative struct {
 // Bindings returns the number of bindings of which x is the source.
 func (x *Exchange) Bindings() int { return x.table.Len() }
 
-// Traffic counts messages since the exchange is known on this node. Whoever publishes adds whole runs.
+// Traffic counts an exchange's messages since this node learned of it. Publishers add to it in
+// batches.
 type Traffic struct {
 	In  atomic.Uint64 // published to the exchange by clients of this node
-	Out atomic.Uint64 // copies of these that queues were given
+	Out atomic.Uint64 // copies of these passed to queues
 
-	Returned, Dropped atomic.Uint64 // of In, those that no queue took
+	Returned, Dropped atomic.Uint64 // the unroutable part of In
 }
 
 // Traffic returns the counters of x, which are the same in all snapshots.
 func (x *Exchange) Traffic() *Traffic { return &x.node.traffic }
 
-// Sequencer returns the queue that keeps repetitions from passing x, nil if they may. What clients publish to x goes there if it has any
-// target, once, with its properties as they were published.
+// Sequencer returns the queue that deduplicates for x, or nil. Publishers send each routable
+// message to it once, with its properties as published, instead of to the targets.
 func (x *Exchange) Sequencer() *Queue { return x.sequencer }
 
-// History returns the queue with the latest messages of an x-recent-history exchange, nil for other exchanges.
+// History returns the queue with the latest messages of an x-recent-history exchange, nil for other
+// exchanges.
 func (x *Exchange) History() *Queue {
 	if x.store != nil && x.store.past {
 		return x.store
@@ -163,8 +168,8 @@ func (x *Exchange) History() *Queue {
 // Internal reports whether clients may not publish to x.
 func (x *Exchange) Internal() bool { return x.Def != nil && x.Def.Internal }
 
-// exchangeNode is an exchange as the destination of bindings. It stays the same while the exchange lives; which Exchange it
-// stands for depends on the snapshot and is found by name.
+// exchangeNode is an exchange as the destination of bindings. It stays the same while the exchange
+// lives; which Exchange it stands for depends on the snapshot and is found by name.
 type exchangeNode struct {
 	id   uint64
 	name string
@@ -179,7 +184,8 @@ func (n *exchangeNode) ID() uint64       { return n.id }
 func (n *exchangeNode) Identity() string { return "exchange/" + n.name }
 func (n *exchangeNode) Local() bool      { return false }
 
-// Table holds the current snapshot. The zero value holds one without vhosts. It is safe for concurrent use.
+// Table holds the current snapshot. The zero value holds one without vhosts. It is safe for
+// concurrent use.
 type Table struct{ current atomic.Pointer[Snapshot] }
 
 var nothing = &Snapshot{}
