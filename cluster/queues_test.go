@@ -425,7 +425,7 @@ func TestCloseFinishesAutoDelete(t *testing.T) {
 	}
 }
 
-func TestAbsentQueue(t *testing.T) {
+func TestUnavailableQueue(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	n.propose(meta.DeclareQueue{Queue: meta.Queue{VHost: "/", Name: "far", Type: typeClassic, Durable: true, Leader: "n2"}})
