@@ -112,7 +112,7 @@ func TestRemoveNode(t *testing.T) {
 	m.ok(RemoveNode{Node: "n2", Force: true})
 	s := m.state()
 	if s.NumQueues() != 1 || s.Exchange("/", "x") != nil || s.Node("n2") != nil || s.QueuesLedBy("n2") != 0 || s.QueuesLedBy("n1") != 1 ||
-		s.NumBindings() != 0 || len(slices.Collect(s.OwnedBy("n2"))) != 0 {
+		s.NumBindings() != 0 || len(slices.Collect(walk(s.owned, key("n2")))) != 0 {
 		t.Errorf("left: %s", listState(s))
 	}
 	m.ok(RemoveNode{Node: "n1", Force: true})

@@ -43,7 +43,6 @@ type Group struct {
 	leaders   leaders
 	leads     chan bool // from Raft to watch: leadership gained and lost
 	reads     reads
-	announce  chan struct{} // capacity 1: OnLeader may be due
 	review    chan struct{} // capacity 1: the members changed
 
 	termMu sync.Mutex // serializes writes to term, so that no ended term is stored
@@ -52,13 +51,16 @@ type Group struct {
 	stop       chan struct{}  // closed by Shutdown: no more proposals, no more snapshots
 	collected  chan struct{}  // closed when the collector is gone
 	compacted  chan struct{}  // closed when the compactor is gone
-	quit       chan struct{}  // closed when watch, the pulse and reportLeadership must end
-	background sync.WaitGroup // watch, the pulse, reportLeadership, terms, reads
+	quit       chan struct{}  // closed when watch, the pulse and the fence must end
+	background sync.WaitGroup // watch, the pulse, the fence, terms, reads
 	gone       chan struct{}  // closed when Raft is shut down
 	futures    futures
 	shutdown   sync.Once
 	closed     error // the result of Shutdown
 }
+
+// startTimeout bounds how long Open waits for a sole member to replay its log.
+const startTimeout = time.Minute
 
 // Open starts this node's member of the group. A sole member is the leader, has applied its whole log and holds the default
 // vhost and user when Open returns; a member among others catches up afterwards. Errors: ErrDirInUse, ErrForeignDir, ErrDamaged,
@@ -88,7 +90,6 @@ func Open(o Options) (*Group, error) {
 		fence:     guard,
 		proposals: make(chan *proposal, maxBatchCommands),
 		leads:     make(chan bool, 16),
-		announce:  make(chan struct{}, 1),
 		review:    make(chan struct{}, 1),
 		stop:      make(chan struct{}),
 		collected: make(chan struct{}),
@@ -110,11 +111,8 @@ func Open(o Options) (*Group, error) {
 	g.background.Go(g.watch)
 	g.background.Go(func() { g.fence.Run(g.raft, g.quit) })
 	g.background.Go(func() { g.pulse.Run(g.quit) })
-	if o.OnLeader != nil {
-		g.background.Go(g.reportLeadership)
-	}
 
-	ctx, cancel := context.WithTimeout(context.Background(), o.StartTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	if err := g.ready(ctx); err != nil {
 		return nil, errors.Join(err, g.Shutdown(context.Background()))
@@ -256,9 +254,7 @@ func (g *Group) initialize() error {
 	o, s := &g.opts, g.State()
 	cluster := ""
 	if o.Version >= 2 && s.ClusterID() == "" {
-		if cluster = o.ClusterID; cluster == "" {
-			cluster = newClusterID()
-		}
+		cluster = newClusterID()
 	}
 	if s.Initialized() {
 		// If a node is too old for a cluster id, the first leader after its upgrade sets one.

@@ -149,7 +149,6 @@ func (g *Group) endTerm(t *leaderTerm) {
 	t.cancel()
 	g.term.CompareAndSwap(t, nil)
 	g.termMu.Unlock()
-	signal(g.announce)
 }
 
 // lead performs the leader's duties until t ends.
@@ -163,7 +162,6 @@ func (g *Group) lead(t *leaderTerm) {
 	}
 	g.termMu.Unlock()
 	g.leaders.renew(g.opts.NodeID)
-	signal(g.announce)
 	g.reconcile(t)
 }
 
@@ -215,28 +213,5 @@ func sleep(ctx context.Context, d time.Duration) bool {
 		return true
 	case <-ctx.Done():
 		return false
-	}
-}
-
-// reportLeadership calls OnLeader. Changes that come while it runs are told afterwards, and those that undid each other not at all.
-func (g *Group) reportLeadership() {
-	var told *leaderTerm
-	for {
-		select {
-		case <-g.announce:
-		case <-g.quit:
-			if told != nil {
-				g.opts.OnLeader(false)
-			}
-			return
-		}
-		for now := g.term.Load(); now != told; now = g.term.Load() {
-			if told != nil {
-				g.opts.OnLeader(false)
-			}
-			if told = now; now != nil {
-				g.opts.OnLeader(true)
-			}
-		}
 	}
 }

@@ -439,7 +439,7 @@ func checkIndexes(t *rapid.T, s *State) {
 		to += len(slices.Collect(s.BindingsTo(q.VHost, ToQueue, q.Name)))
 		if q.Owner != (Owner{}) {
 			owned++
-			if !slices.Contains(slices.Collect(s.Owned(q.Owner)), Entity(q)) {
+			if !slices.Contains(slices.Collect(walk(s.owned, ownerKey(q.Owner))), Entity(q)) {
 				t.Fatalf("queue %+v is not found by its owner", q)
 			}
 		}

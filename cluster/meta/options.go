@@ -25,8 +25,6 @@ type Options struct {
 	// Members lists the initial members of a new group, including this one, if there are several.
 	// All must be bootstrapped with the same list. The first MaxVoters in id order are voters.
 	Members []string
-	// ClusterID becomes the id of a new cluster; a random one if empty.
-	ClusterID string
 	// Version caps the command version that this member applies and proposes, to emulate an older
 	// release. The default is CommandVersion.
 	Version uint32
@@ -40,10 +38,6 @@ type Options struct {
 	Forward func(ctx context.Context, member string, request []byte) (response []byte, err error)
 	// Reachable reports whether a member is reachable. It is used in error texts, and may be nil.
 	Reachable func(member string) bool
-	// OnLeader is called when this node gains or loses leadership, in turn, from one goroutine of the group. When it gains it, it
-	// has applied all that was committed before. It may call methods of the Group but Shutdown. While it runs nothing waits for
-	// it but the next call.
-	OnLeader func(leads bool)
 	// ElectionTimeout is how long a follower waits for the leader before it starts an election, and
 	// how long a leader waits for a majority before it steps down. The default is 2 s. A sole
 	// member does not wait; see also Group.Succeed.
@@ -55,8 +49,6 @@ type Options struct {
 	Peers func() []string
 	// ScrubInterval is the pause between two verifications of the files; 0 turns them off.
 	ScrubInterval time.Duration
-	// StartTimeout bounds how long Open waits for a sole member to replay its log, default 60 s.
-	StartTimeout time.Duration
 
 	// OnApply is called for every State that differs from the one before, in order, before readers can see it and before the
 	// Propose calls that made it return. changes are in the order in which they happened; one entity may occur more than once.
@@ -100,9 +92,6 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.ElectionTimeout == 0 {
 		o.ElectionTimeout = 2 * time.Second
-	}
-	if o.StartTimeout == 0 {
-		o.StartTimeout = time.Minute
 	}
 	if o.Transport == nil {
 		_, o.Transport = raft.NewInmemTransport(raft.ServerAddress(o.NodeID))

@@ -281,12 +281,3 @@ func (s *State) QueuesPreferring(node string) (n int) {
 	}
 	return n
 }
-
-// OwnedBy yields what goes with any run of a node, as Owned does.
-func (s *State) OwnedBy(node string) iter.Seq[Entity] { return walk(s.owned, key(node)) }
-
-// Owned yields the queues and exchanges that go with an owner: exclusive and transient queues, then transient exchanges.
-func (s *State) Owned(o Owner) iter.Seq[Entity] {
-	// Exchanges sort behind the queues because of the byte after the incarnation.
-	return walk(s.owned, ownerKey(o))
-}

@@ -167,3 +167,9 @@ func mustPair(t testing.TB, o *TLSOptions) tls.Certificate {
 	}
 	return pair
 }
+
+// Address returns where a node is called first, host:port. false if no address of it is known.
+func (n *Network) Address(node string) (string, bool) {
+	id, ok := n.book.identity(node)
+	return id.Address, ok
+}

@@ -247,12 +247,6 @@ func (n *Network) Forget(node string) {
 	}
 }
 
-// Address returns where a node is called first, host:port. false if no address of it is known.
-func (n *Network) Address(node string) (string, bool) {
-	id, ok := n.book.identity(node)
-	return id.Address, ok
-}
-
 // Addresses returns a node's addresses, best first. The caller must not modify the slice.
 func (n *Network) Addresses(node string) []string { return n.book.addresses(node) }
 

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -145,15 +144,14 @@ type Group struct {
 
 	mu        sync.Mutex
 	closing   bool
-	leaderLog *LeaderLog    // nil unless this node leads
-	changed   chan struct{} // closed and replaced when leaderLog changes
+	leaderLog *LeaderLog // nil unless this node leads
 }
 
 // Open starts this node's member. It deletes stored blocks that the group's queues no longer use.
 func Open(o Options) (*Group, error) {
 	o.setDefaults()
 	g := &Group{opts: o, log: o.Journal.Log(o.ID), leads: make(chan bool, 16), full: make(chan struct{}, 1), ended: make(chan struct{}, 1),
-		stop: make(chan struct{}), changed: make(chan struct{}), pauses: pauses{long: o.Timeout / 2}}
+		stop: make(chan struct{}), pauses: pauses{long: o.Timeout / 2}}
 	g.scrubber.wake = make(chan struct{}, 1)
 	g.pauses.running()
 	if err := g.open(); err != nil {
@@ -269,24 +267,11 @@ func (g *Group) bootstrap(config *raft.Config, snapshots raft.SnapshotStore) err
 	return raft.BootstrapCluster(config, g.log, g.log, snapshots, g.opts.Transport, raft.Configuration{Servers: g.opts.Members})
 }
 
-// LeaderLog waits until this node leads the group and has applied all entries of earlier leaders,
-// and returns the current leader log.
-func (g *Group) LeaderLog(ctx context.Context) (*LeaderLog, error) {
-	for {
-		g.mu.Lock()
-		r, changed := g.leaderLog, g.changed
-		g.mu.Unlock()
-		if r != nil {
-			return r, nil
-		}
-		select {
-		case <-changed:
-		case <-g.stop:
-			return nil, ErrSteppedDown
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		}
-	}
+// current returns the leader log, or nil if this node does not lead.
+func (g *Group) current() *LeaderLog {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.leaderLog
 }
 
 // Queues returns the ids of the queues that have data in the group. The caller must drop those that
@@ -352,8 +337,6 @@ func (g *Group) swapLeaderLog(old, next *LeaderLog) bool {
 	ok := g.leaderLog == old && (next == nil || !g.closing)
 	if ok {
 		g.leaderLog = next
-		close(g.changed)
-		g.changed = make(chan struct{})
 	}
 	g.mu.Unlock()
 	if old != nil {
@@ -390,20 +373,14 @@ func (g *Group) lead() {
 		}
 		select {
 		case leader = <-g.leads:
-			g.mu.Lock()
-			old := g.leaderLog
-			g.mu.Unlock()
-			g.swapLeaderLog(old, nil)
+			g.swapLeaderLog(g.current(), nil)
 		case <-g.ended:
 		case <-again:
 		case <-g.stop:
 			return
 		}
 		again = nil
-		g.mu.Lock()
-		present := g.leaderLog != nil
-		g.mu.Unlock()
-		if leader && !present && g.member.halted.get() == nil && !g.begin() {
+		if leader && g.current() == nil && g.member.halted.get() == nil && !g.begin() {
 			again = time.After(leadPause)
 		}
 	}
@@ -466,7 +443,9 @@ func (g *Group) compact() {
 		}
 		err := g.raft.Snapshot().Error()
 		if errors.Is(err, raft.ErrNothingNewToSnapshot) {
-			g.proposeNoop()
+			if r := g.current(); r != nil {
+				r.ProposeNoop() // lets all members of an idle group take a snapshot
+			}
 			err = g.cutAgain()
 		}
 		if err != nil && !errors.Is(err, raft.ErrRaftShutdown) && !errors.Is(err, errClosing) && g.member.halted.get() == nil {
@@ -514,15 +493,4 @@ func (g *Group) cutAgain() error {
 		return err
 	}
 	return g.log.DeleteRange(first, last.Index)
-}
-
-// proposeNoop appends a no-op if this member leads, so that all members of an idle group can take a
-// snapshot.
-func (g *Group) proposeNoop() {
-	g.mu.Lock()
-	r := g.leaderLog
-	g.mu.Unlock()
-	if r != nil {
-		r.ProposeNoop()
-	}
 }

@@ -291,7 +291,7 @@ func (w *world) elect(n *node, wait time.Duration) (*LeaderLog, bool) {
 	if err != nil {
 		return nil, false
 	}
-	r, err := n.group.LeaderLog(ctx)
+	r, err := n.group.awaitLead(ctx)
 	return r, err == nil
 }
 
@@ -327,4 +327,14 @@ func (w *world) leader(but *node) (leader *node, leaderLog *LeaderLog) {
 		return false
 	})
 	return leader, leaderLog
+}
+
+// awaitLead waits until the member has started an epoch, or ctx ends.
+func (g *Group) awaitLead(ctx context.Context) (*LeaderLog, error) {
+	for tick := time.Tick(time.Millisecond); ctx.Err() == nil; <-tick {
+		if r := g.current(); r != nil {
+			return r, nil
+		}
+	}
+	return nil, ctx.Err()
 }
