@@ -41,12 +41,8 @@ func (h *Holdings) Text(kind string) string {
 		}
 		parts = append(parts, fmt.Sprintf("%d %s", h.Queues, kind))
 	}
-	if n := len(h.exchanges); n > 0 {
-		text := "exchange " + strings.Join(h.exchanges[:min(shownNames, n)], ", ")
-		if more := n - shownNames; more > 0 {
-			text += fmt.Sprintf(" and %d more", more)
-		}
-		parts = append(parts, text)
+	if h.HasExchanges() {
+		parts = append(parts, "exchange "+listSome(h.exchanges, shownNames))
 	}
 	return strings.Join(parts, " and ")
 }
@@ -77,12 +73,16 @@ const shownCopies = 10
 // OnlyCopies describes the first few queues as OnlyCopy does, and counts the rest.
 func OnlyCopies(queues []*meta.Queue) string {
 	var names []string
-	for _, q := range queues[:min(len(queues), shownCopies)] {
+	for _, q := range queues {
 		names = append(names, OnlyCopy(q))
 	}
-	text := strings.Join(names, ", ")
-	if more := len(queues) - len(names); more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
+	return listSome(names, shownCopies)
+}
+
+// listSome joins up to limit names, and counts the rest.
+func listSome(names []string, limit int) string {
+	if len(names) <= limit {
+		return strings.Join(names, ", ")
 	}
-	return text
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
 }

@@ -94,7 +94,7 @@ func (l *inventory) add(kind, name string, counts bool) {
 		}
 		l.kinds = append(l.kinds, kind)
 	}
-	l.names[kind] = append(l.names[kind], name)
+	l.names[kind] = append(l.names[kind], "'"+name+"'")
 }
 
 // shownNames is how many names of a kind a text lists.
@@ -104,12 +104,7 @@ const shownNames = 3
 func (l inventory) String() string {
 	var parts []string
 	for _, kind := range l.kinds {
-		names := l.names[kind]
-		text := kind + " '" + strings.Join(names[:min(shownNames, len(names))], "', '") + "'"
-		if more := len(names) - shownNames; more > 0 {
-			text += fmt.Sprintf(" and %d more", more)
-		}
-		parts = append(parts, text)
+		parts = append(parts, kind+" "+listSome(l.names[kind], shownNames))
 	}
 	return strings.Join(parts, ", ")
 }

@@ -154,21 +154,7 @@ func (c *Cluster) awaitVote(ctx context.Context) {
 		return
 	}
 	for {
-		members, err := c.meta.Members()
-		if err != nil {
-			c.log.Warn("no vote in the cluster yet", "error", err)
-			return
-		}
-		voters := 0
-		for _, m := range members {
-			if m.Voter {
-				voters++
-			}
-			if m.Voter && m.ID == c.opts.NodeID {
-				return
-			}
-		}
-		if voters >= meta.MaxVoters {
+		if voters := c.meta.Voters(); slices.Contains(voters, c.opts.NodeID) || len(voters) >= meta.MaxVoters {
 			return
 		}
 		select {

@@ -98,23 +98,6 @@ func (w *watcher) better() string {
 // diskAlarm is how SetAlarms names a disk that is nearly full.
 const diskAlarm = "disk"
 
-// leaderUnreachable calls Lost for the metadata leader.
-func (w *watcher) leaderUnreachable() (others []string, leader string, gone bool) {
-	c := w.cluster
-	members, err := c.meta.Members()
-	if leader = c.meta.Leader(); err != nil || leader == "" {
-		return nil, leader, false
-	}
-	var voters []string
-	for _, m := range members {
-		if m.Voter {
-			voters = append(voters, m.ID)
-		}
-	}
-	others, gone = c.Lost(leader, voters)
-	return others, leader, gone
-}
-
 // Lost reports whether the leader of a Raft group is gone: this node and the voters linked to it
 // form a majority, and none of them has a link to the leader. Links to silent nodes do not count.
 // others lists those voters, without this node.

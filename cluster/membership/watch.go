@@ -39,7 +39,8 @@ func (w *watcher) watch() {
 		}
 		// After a lost link, wait for the other nodes' reports. Silence has already lasted long
 		// enough.
-		others, leader, is := w.leaderUnreachable()
+		leader := c.meta.Leader()
+		others, is := c.Lost(leader, c.meta.Voters())
 		if (gone.lasts(is, leaderPoll/2) || is && c.Silent(leader)) && time.Since(succeeded) > leaderPoll/2 {
 			w.succeed(leader, others)
 			succeeded = time.Now()

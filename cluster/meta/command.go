@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"fmt"
 
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
@@ -172,10 +173,7 @@ func (c DeleteUser) apply(t *txn) (Result, error) {
 
 func (c SetPermission) apply(t *txn) (Result, error) {
 	p := &c.Permission
-	if err := needUser(t, p.User); err != nil {
-		return Result{}, err
-	}
-	if err := needVHost(t, p.VHost); err != nil {
+	if err := cmp.Or(needUser(t, p.User), needVHost(t, p.VHost)); err != nil {
 		return Result{}, err
 	}
 	return Result{Created: put(t, t.permissions, key(p.VHost, p.User), p)}, nil
@@ -188,10 +186,7 @@ func (c ClearPermission) apply(t *txn) (Result, error) {
 
 func (c SetTopicPermission) apply(t *txn) (Result, error) {
 	p := &c.TopicPermission
-	if err := needUser(t, p.User); err != nil {
-		return Result{}, err
-	}
-	if err := needVHost(t, p.VHost); err != nil {
+	if err := cmp.Or(needUser(t, p.User), needVHost(t, p.VHost)); err != nil {
 		return Result{}, err
 	}
 	return Result{Created: put(t, t.topicPermissions, key(p.VHost, p.User, p.Exchange), p)}, nil
@@ -208,10 +203,7 @@ func (c ClearTopicPermission) apply(t *txn) (Result, error) {
 
 func (c PutPolicy) apply(t *txn) (Result, error) {
 	p := &c.Policy
-	if err := needName("policy", p.Name); err != nil {
-		return Result{}, err
-	}
-	if err := needVHost(t, p.VHost); err != nil {
+	if err := cmp.Or(needName("policy", p.Name), needVHost(t, p.VHost)); err != nil {
 		return Result{}, err
 	}
 	return Result{Created: put(t, t.policies, key(p.VHost, policyKind(p.Operator), p.Name), p)}, nil

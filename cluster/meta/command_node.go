@@ -1,7 +1,5 @@
 package meta
 
-import "fmt"
-
 // PutNode registers a node or updates its description. It ignores Incarnation and Ended, which
 // StartNode and EndOwner maintain. Errors: ErrNodeNameTaken if another node has the DisplayName.
 //
@@ -220,7 +218,7 @@ func (t *txn) successor(of string) (best string) {
 		if n.Name == of {
 			continue
 		}
-		serves := n.Incarnation != 0 && !n.Ended && !n.Draining
+		serves := n.runs() && !n.Draining
 		led, _ := t.led.Get(key(n.Name))
 		if best == "" || serves && !fits || serves == fits && led < least {
 			best, fits, least = n.Name, serves, led
@@ -232,7 +230,7 @@ func (t *txn) successor(of string) (best string) {
 func (c MoveQueue) apply(t *txn) (Result, error) {
 	old, ok := t.queuesByID.Get(idKey(nil, c.ID))
 	if !ok {
-		return Result{}, &NameError{Err: ErrNoQueue, Name: fmt.Sprintf("id %d", c.ID)}
+		return Result{}, idError(ErrNoQueue, c.ID)
 	}
 	if old.Leader != c.From || old.Group != 0 {
 		return Result{}, &NameError{Err: ErrQueueMoved, VHost: old.VHost, Name: old.Name}

@@ -70,7 +70,7 @@ type DropReplicaGroup struct{ ID uint64 }
 func needReplicaGroup(t *txn, id uint64) (*ReplicaGroup, error) {
 	g, ok := t.replicaGroups.Get(idKey(nil, id))
 	if !ok {
-		return nil, &NameError{Err: ErrNoReplicaGroup, Name: fmt.Sprintf("id %d", id)}
+		return nil, idError(ErrNoReplicaGroup, id)
 	}
 	return g, nil
 }
@@ -114,7 +114,7 @@ func (c ChangeReplicaGroup) apply(t *txn) (Result, error) {
 		return Result{}, err
 	}
 	if !slices.Equal(slices.Sorted(slices.Values(c.From)), old.Members) {
-		return Result{}, &NameError{Err: ErrReplicaGroupChanged, Name: fmt.Sprintf("id %d", c.ID)}
+		return Result{}, idError(ErrReplicaGroupChanged, c.ID)
 	}
 	members, err := needMembers(t, c.Members)
 	if err != nil {
@@ -135,7 +135,7 @@ func (c ChangeReplicaGroup) apply(t *txn) (Result, error) {
 func (c ConvertQueue) apply(t *txn) (Result, error) {
 	old, ok := t.queuesByID.Get(idKey(nil, c.ID))
 	if !ok {
-		return Result{}, &NameError{Err: ErrNoQueue, Name: fmt.Sprintf("id %d", c.ID)}
+		return Result{}, idError(ErrNoQueue, c.ID)
 	}
 	if old.Leader != c.From || old.Group != 0 || old.Attempt != c.Attempt {
 		return Result{}, &NameError{Err: ErrQueueMoved, VHost: old.VHost, Name: old.Name}
@@ -158,7 +158,7 @@ func (c ConvertQueue) apply(t *txn) (Result, error) {
 func (c ReturnQueue) apply(t *txn) (Result, error) {
 	old, ok := t.queuesByID.Get(idKey(nil, c.ID))
 	if !ok {
-		return Result{}, &NameError{Err: ErrNoQueue, Name: fmt.Sprintf("id %d", c.ID)}
+		return Result{}, idError(ErrNoQueue, c.ID)
 	}
 	if old.Group != c.Group || old.Group == 0 || c.To != "" && old.Attempt != c.Attempt {
 		return Result{}, &NameError{Err: ErrQueueMoved, VHost: old.VHost, Name: old.Name}
@@ -183,7 +183,7 @@ func (c ReturnQueue) apply(t *txn) (Result, error) {
 func (c RegroupQueue) apply(t *txn) (Result, error) {
 	old, ok := t.queuesByID.Get(idKey(nil, c.ID))
 	if !ok {
-		return Result{}, &NameError{Err: ErrNoQueue, Name: fmt.Sprintf("id %d", c.ID)}
+		return Result{}, idError(ErrNoQueue, c.ID)
 	}
 	if old.Group != c.From || old.Group == 0 || old.Generation != c.Generation || c.To != c.From && old.Attempt != c.Attempt {
 		return Result{}, &NameError{Err: ErrQueueMoved, VHost: old.VHost, Name: old.Name}

@@ -1,6 +1,9 @@
 package meta
 
-import "bytes"
+import (
+	"bytes"
+	"cmp"
+)
 
 // DeclareExchange creates an exchange, or returns the existing one for the caller to compare. An
 // existing exchange changes in one case only: if it is equivalent but predates sequencers, it gets
@@ -58,10 +61,7 @@ func needExchange(t *txn, vhost, name string) error {
 
 func (c DeclareExchange) apply(t *txn) (Result, error) {
 	x := &c.Exchange
-	if err := needName("exchange", x.Name); err != nil {
-		return Result{}, err
-	}
-	if err := needVHost(t, x.VHost); err != nil {
+	if err := cmp.Or(needName("exchange", x.Name), needVHost(t, x.VHost)); err != nil {
 		return Result{}, err
 	}
 	if old, ok := find(t.exchanges, x.VHost, x.Name); ok {
@@ -102,10 +102,7 @@ func (c DeleteExchange) apply(t *txn) (Result, error) {
 
 func (c DeclareQueue) apply(t *txn) (Result, error) {
 	q := &c.Queue
-	if err := needName("queue", q.Name); err != nil {
-		return Result{}, err
-	}
-	if err := needVHost(t, q.VHost); err != nil {
+	if err := cmp.Or(needName("queue", q.Name), needVHost(t, q.VHost)); err != nil {
 		return Result{}, err
 	}
 	if old, ok := find(t.queues, q.VHost, q.Name); ok {
@@ -136,10 +133,7 @@ func (c DeleteQueue) apply(t *txn) (Result, error) {
 
 func (c Bind) apply(t *txn) (Result, error) {
 	b := &c.Binding
-	if err := needVHost(t, b.VHost); err != nil {
-		return Result{}, err
-	}
-	if err := needExchange(t, b.VHost, b.Source); err != nil {
+	if err := cmp.Or(needVHost(t, b.VHost), needExchange(t, b.VHost, b.Source)); err != nil {
 		return Result{}, err
 	}
 	if b.DestinationKind == ToExchange {

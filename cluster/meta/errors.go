@@ -81,3 +81,8 @@ func (e *NameError) Error() string {
 
 // Unwrap returns the sentinel.
 func (e *NameError) Unwrap() error { return e.Err }
+
+// idError returns the NameError for a queue or replica group that is known only by its id.
+func idError(err error, id uint64) error {
+	return &NameError{Err: err, Name: fmt.Sprintf("id %d", id)}
+}

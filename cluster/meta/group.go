@@ -328,7 +328,7 @@ func (g *Group) Shutdown(ctx context.Context) error {
 				late = fmt.Errorf("%w: shutdown: %w", ErrTimeout, context.Cause(ctx))
 			}
 		}
-		if g.term.Load() != nil && g.opts.Forward != nil && len(g.voters()) > 1 {
+		if g.term.Load() != nil && g.opts.Forward != nil && len(g.Voters()) > 1 {
 			bounded, cancel := context.WithTimeout(ctx, transferTimeout)
 			if err := g.handOver(bounded, ""); err != nil {
 				g.opts.Logger.Debug("the other members must elect a metadata leader by themselves", "err", err)

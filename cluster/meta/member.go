@@ -53,8 +53,8 @@ func (g *Group) servers() ([]raft.Server, uint64, error) {
 	return f.Configuration().Servers, f.Index(), nil
 }
 
-// voters returns the ids of the voting members, nil if they are not known.
-func (g *Group) voters() (ids []string) {
+// Voters returns the ids of the voting members, or nil if they are not known.
+func (g *Group) Voters() (ids []string) {
 	servers, _, _ := g.servers()
 	for _, s := range servers {
 		if s.Suffrage == raft.Voter {
@@ -243,7 +243,7 @@ func (g *Group) TransferLeadership(ctx context.Context, to string) error {
 
 // handOver is TransferLeadership for a node that leads, or did a moment ago.
 func (g *Group) handOver(ctx context.Context, to string) error {
-	others := slices.DeleteFunc(g.voters(), func(id string) bool { return id == g.opts.NodeID || to != "" && id != to })
+	others := slices.DeleteFunc(g.Voters(), func(id string) bool { return id == g.opts.NodeID || to != "" && id != to })
 	switch {
 	case len(others) == 0 && to != "":
 		return fmt.Errorf("%w: %q has no vote", ErrNoSuccessor, to)
@@ -287,7 +287,7 @@ func (g *Group) resign(t *leaderTerm) {
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, transferTimeout)
 	defer cancel()
-	others := slices.DeleteFunc(g.voters(), func(id string) bool { return id == g.opts.NodeID })
+	others := slices.DeleteFunc(g.Voters(), func(id string) bool { return id == g.opts.NodeID })
 	for _, next := range g.probe(ctx, others) { // longest log first, since a shorter one may lose
 		if g.commits.electOther(next.id) == nil {
 			return

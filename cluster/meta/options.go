@@ -1,12 +1,14 @@
 package meta
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"slices"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
 
@@ -78,33 +80,21 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Version > CommandVersion {
 		return o, fmt.Errorf("%w: command version %d, this release has %d", ErrInvalidArgument, o.Version, CommandVersion)
 	}
-	if o.Version == 0 {
-		o.Version = CommandVersion
-	}
+	o.Version = cmp.Or(o.Version, CommandVersion)
 	if len(o.Members) > 0 && !slices.Contains(o.Members, o.NodeID) {
 		return o, fmt.Errorf("%w: first members %q without this node, %q", ErrInvalidArgument, o.Members, o.NodeID)
 	}
 	if o.Transport != nil && string(o.Transport.LocalAddr()) != o.NodeID {
 		return o, fmt.Errorf("%w: transport of address %q, must be the node id %q", ErrInvalidArgument, o.Transport.LocalAddr(), o.NodeID)
 	}
-	if o.Logger == nil {
-		o.Logger = slog.Default()
-	}
-	if o.ElectionTimeout == 0 {
-		o.ElectionTimeout = 2 * time.Second
-	}
+	o.Logger = cmp.Or(o.Logger, slog.Default())
+	o.ElectionTimeout = cmp.Or(o.ElectionTimeout, 2*time.Second)
 	if o.Transport == nil {
 		_, o.Transport = raft.NewInmemTransport(raft.ServerAddress(o.NodeID))
 	}
-	if o.DefaultVHost == "" {
-		o.DefaultVHost = "/"
-	}
-	if o.DefaultUser == "" {
-		o.DefaultUser = "guest"
-	}
-	if o.DefaultPassword == "" {
-		o.DefaultPassword = "guest"
-	}
+	o.DefaultVHost = cmp.Or(o.DefaultVHost, "/")
+	o.DefaultUser = cmp.Or(o.DefaultUser, "guest")
+	o.DefaultPassword = cmp.Or(o.DefaultPassword, "guest")
 	return o, nil
 }
 
@@ -112,7 +102,7 @@ func (o Options) withDefaults() (Options, error) {
 func (o Options) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(o.NodeID)
-	c.Logger = raftLog{to: o.Logger.With("group", "meta")}
+	c.Logger = raftLog{hclog.NewNullLogger(), o.Logger.With("group", "meta")}
 	c.HeartbeatTimeout = o.ElectionTimeout
 	c.ElectionTimeout = o.ElectionTimeout
 	// A node that is short of CPU time may take half a second to answer. Stepping down for that

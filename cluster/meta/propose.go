@@ -133,15 +133,15 @@ func (g *Group) complete(r Result, c Command) (Result, error) {
 		}
 	case ConvertQueue:
 		if r.Queue = g.State().QueueByID(c.ID); r.Queue == nil {
-			return r, &NameError{Err: ErrNoQueue, Name: fmt.Sprintf("id %d", c.ID)}
+			return r, idError(ErrNoQueue, c.ID)
 		}
 	case ReturnQueue:
 		if r.Queue = g.State().QueueByID(c.ID); r.Queue == nil {
-			return r, &NameError{Err: ErrNoQueue, Name: fmt.Sprintf("id %d", c.ID)}
+			return r, idError(ErrNoQueue, c.ID)
 		}
 	case MoveQueue:
 		if r.Queue = g.State().QueueByID(c.ID); r.Queue == nil {
-			return r, &NameError{Err: ErrNoQueue, Name: fmt.Sprintf("id %d", c.ID)}
+			return r, idError(ErrNoQueue, c.ID)
 		}
 	case DeclareExchange:
 		if r.Exchange = g.State().Exchange(c.Exchange.VHost, c.Exchange.Name); r.Exchange == nil {
@@ -224,7 +224,7 @@ func (g *Group) whyNoLeader(err error) string {
 		return "none was elected"
 	}
 	voters, reachable := 0, 0
-	for _, id := range g.voters() {
+	for _, id := range g.Voters() {
 		voters++
 		if id == g.opts.NodeID || g.opts.Reachable(id) {
 			reachable++

@@ -146,7 +146,7 @@ func (g *Group) verifyLeader(ctx context.Context) error {
 		if err := g.awaitFuture(ctx, func() raft.Future { return g.raft.VerifyLeader() }); err != nil {
 			return err
 		}
-		voters := g.voters()
+		voters := g.Voters()
 		if 1+g.commits.followedSince(now, voters) > len(voters)/2 { // 1 for this node
 			return nil
 		}

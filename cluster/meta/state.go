@@ -9,13 +9,8 @@ import (
 // State is the metadata as it was after one entry of the Raft log. It never changes; all methods may be called from any
 // goroutine. Entities that it returns must not be written to. Iterators go in key order: by vhost, then by name, bytewise.
 type State struct {
-	index       uint64 // of the last entry with commands
-	lastQueue   uint64 // greatest queue id ever assigned
-	lastGroup   uint64 // greatest id of a replica group ever assigned
-	term        uint64 // of the entry at index; 0 if the state comes from a snapshot
-	version     uint32 // highest version of any command applied so far
-	initialized bool   // Initialize was applied
-	clusterID   string // "" if the cluster was not given one
+	index uint64 // of the last entry with commands
+	scalars
 
 	vhosts           *iradix.Tree[*VHost]           // name
 	users            *iradix.Tree[*User]            // name
@@ -37,9 +32,19 @@ type State struct {
 	grouped       *iradix.Tree[int]           // id of a replica group: number of its queues, never 0
 }
 
+// scalars are the fields of a State that a txn copies by value.
+type scalars struct {
+	lastQueue   uint64 // greatest queue id ever assigned
+	lastGroup   uint64 // greatest id of a replica group ever assigned
+	term        uint64 // of the last entry; 0 if the state comes from a snapshot
+	version     uint32 // highest version of any command applied so far
+	initialized bool   // Initialize was applied
+	clusterID   string // "" if the cluster was not given one
+}
+
 func newState() *State {
 	return &State{
-		version:          1,
+		scalars:          scalars{version: 1},
 		vhosts:           iradix.New[*VHost](),
 		users:            iradix.New[*User](),
 		permissions:      iradix.New[*Permission](),

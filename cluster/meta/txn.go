@@ -9,12 +9,7 @@ import (
 //
 // A map must not be changed during iteration: collect first, then change.
 type txn struct {
-	lastQueue   uint64
-	lastGroup   uint64
-	term        uint64 // of the last entry
-	version     uint32 // greatest of all commands so far
-	initialized bool
-	clusterID   string
+	scalars
 
 	vhosts           *iradix.Txn[*VHost]
 	users            *iradix.Txn[*User]
@@ -39,12 +34,7 @@ type txn struct {
 
 func newTxn(s *State) *txn {
 	return &txn{
-		lastQueue:        s.lastQueue,
-		lastGroup:        s.lastGroup,
-		term:             s.term,
-		version:          s.version,
-		clusterID:        s.clusterID,
-		initialized:      s.initialized,
+		scalars:          s.scalars,
 		vhosts:           s.vhosts.Txn(),
 		users:            s.users.Txn(),
 		permissions:      s.permissions.Txn(),
@@ -69,12 +59,7 @@ func newTxn(s *State) *txn {
 func (t *txn) commit(index uint64) *State {
 	return &State{
 		index:            index,
-		lastQueue:        t.lastQueue,
-		lastGroup:        t.lastGroup,
-		term:             t.term,
-		version:          t.version,
-		clusterID:        t.clusterID,
-		initialized:      t.initialized,
+		scalars:          t.scalars,
 		vhosts:           t.vhosts.CommitOnly(),
 		users:            t.users.CommitOnly(),
 		permissions:      t.permissions.CommitOnly(),

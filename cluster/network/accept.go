@@ -19,7 +19,6 @@ const (
 
 // acceptAll accepts connections until the listener is closed.
 func (n *Network) acceptAll() {
-	defer n.running.Done()
 	for {
 		raw, err := n.listener.Accept()
 		if err != nil {
@@ -43,12 +42,10 @@ func (n *Network) acceptAll() {
 			}
 			continue
 		}
-		n.running.Add(1)
-		go func() {
-			defer n.running.Done()
+		n.running.Go(func() {
 			defer n.endHandshake(from)
 			n.serveHandshake(raw, from)
-		}()
+		})
 	}
 }
 

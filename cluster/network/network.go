@@ -136,14 +136,12 @@ func (n *Network) Serve() {
 		return
 	}
 	n.serving = true
-	n.running.Add(2)
-	go n.acceptAll()
-	go func() {
-		defer n.running.Done()
+	n.running.Go(n.acceptAll)
+	n.running.Go(func() {
 		if err := n.server.Serve(grpcListener{n}); err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, net.ErrClosed) {
 			n.log.Error("cluster server ended", "error", err)
 		}
-	}()
+	})
 }
 
 // Close closes all connections and Raft transports, and waits for their goroutines until ctx ends.
@@ -159,17 +157,11 @@ func (n *Network) Close(ctx context.Context) error {
 	members := slices.Collect(maps.Values(n.members))
 	links := n.links
 	n.links = map[string]*grpcLink{}
-	conns := make([]*conn, 0, len(n.conns))
-	for c := range n.conns {
-		conns = append(conns, c)
-	}
 	n.mu.Unlock()
 
 	n.stop()
 	errs := []error{n.listener.Close()}
-	for _, c := range conns {
-		_ = c.kill() // they end as if the other side had
-	}
+	n.killIf(func(*conn) bool { return true })
 	for _, l := range links {
 		errs = append(errs, l.close())
 	}

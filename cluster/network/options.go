@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"net"
@@ -59,9 +60,7 @@ func (o Options) withDefaults() Options {
 	if o.ClusterID == nil {
 		o.ClusterID = func() string { return "" }
 	}
-	if o.Listen == "" {
-		o.Listen = defaultListen
-	}
+	o.Listen = cmp.Or(o.Listen, defaultListen)
 	if o.DialTimeout <= 0 {
 		o.DialTimeout = defaultDialTimeout
 	}
@@ -69,15 +68,9 @@ func (o Options) withDefaults() Options {
 	if o.FailureTimeout <= 0 {
 		o.FailureTimeout = DefaultFailureTimeout
 	}
-	if o.Logger == nil {
-		o.Logger = slog.Default()
-	}
-	if o.beat == 0 {
-		o.beat = beatEvery
-	}
-	if o.versions == (versions{}) {
-		o.versions = versions{minProtocol, maxProtocol}
-	}
+	o.Logger = cmp.Or(o.Logger, slog.Default())
+	o.beat = cmp.Or(o.beat, beatEvery)
+	o.versions = cmp.Or(o.versions, versions{minProtocol, maxProtocol})
 	return o
 }
 

@@ -104,19 +104,18 @@ func (s *raftStream) Accept() (net.Conn, error) {
 func (s *raftStream) Dial(node raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(s.life, timeout)
 	defer cancel()
+	k := kindGroup
 	if s.group == 0 {
-		c, err := s.network.dialNode(ctx, string(node), kindRaft)
-		if err != nil {
-			return nil, err
-		}
-		return s.keep(c), nil
+		k = kindRaft
 	}
-	c, err := s.network.dialNode(ctx, string(node), kindGroup)
+	c, err := s.network.dialNode(ctx, string(node), k)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.Write(binary.BigEndian.AppendUint64(nil, s.group)); err != nil {
-		return nil, errors.Join(err, c.Close())
+	if k == kindGroup {
+		if _, err := c.Write(binary.BigEndian.AppendUint64(nil, s.group)); err != nil {
+			return nil, errors.Join(err, c.Close())
+		}
 	}
 	return s.keep(c), nil
 }

@@ -1,9 +1,12 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -69,15 +72,9 @@ type Options struct {
 }
 
 func (o *Options) setDefaults() {
-	if o.KeepLog == 0 {
-		o.KeepLog = keepLog
-	}
-	if o.Timeout == 0 {
-		o.Timeout = 2 * time.Second
-	}
-	if o.commitTimeout == 0 {
-		o.commitTimeout = time.Second
-	}
+	o.KeepLog = cmp.Or(o.KeepLog, keepLog)
+	o.Timeout = cmp.Or(o.Timeout, 2*time.Second)
+	o.commitTimeout = cmp.Or(o.commitTimeout, time.Second)
 	if o.Peers == nil {
 		var ids []string
 		for _, m := range o.Members {
@@ -94,9 +91,7 @@ func (o *Options) setDefaults() {
 	if o.Now == nil {
 		o.Now = func() int64 { return time.Now().UnixMilli() }
 	}
-	if o.Logger == nil {
-		o.Logger = slog.Default()
-	}
+	o.Logger = cmp.Or(o.Logger, slog.Default())
 }
 
 // maxSent bounds the entries in one AppendEntries request to 16 MiB, which both ends hold in
@@ -276,13 +271,10 @@ func (g *Group) current() *LeaderLog {
 
 // Queues returns the ids of the queues that have data in the group. The caller must drop those that
 // no longer exist; see [LeaderLog.DropQueue].
-func (g *Group) Queues() (list []uint64) {
+func (g *Group) Queues() []uint64 {
 	g.member.mu.RLock()
 	defer g.member.mu.RUnlock()
-	for id := range g.member.state.queues {
-		list = append(list, id)
-	}
-	return list
+	return slices.Collect(maps.Keys(g.member.state.queues))
 }
 
 // State returns this member's copy of a queue's named state value, or "" if there is none.
@@ -352,10 +344,7 @@ func (g *Group) swapLeaderLog(old, next *LeaderLog) bool {
 // starts another epoch.
 func (g *Group) stepDown(r *LeaderLog) {
 	g.swapLeaderLog(r, nil)
-	select {
-	case g.ended <- struct{}{}:
-	default:
-	}
+	signal(g.ended)
 }
 
 // leadPause is the delay between two attempts to start an epoch.
@@ -493,4 +482,12 @@ func (g *Group) cutAgain() error {
 		return err
 	}
 	return g.log.DeleteRange(first, last.Index)
+}
+
+// signal sends on a channel of capacity 1, unless a signal is already pending.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
 }

@@ -94,14 +94,7 @@ func (r *LeaderLog) Submit(op *block.Op) {
 		}
 		return
 	}
-	r.wakeProposer()
-}
-
-func (r *LeaderLog) wakeProposer() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	signal(r.wake)
 }
 
 // Load implements block.Log.

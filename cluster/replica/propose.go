@@ -234,7 +234,7 @@ func (p *proposer) answer() {
 				p.r.g.stepDown(p.r)
 			}
 			if <-p.slots; p.held.Load() {
-				p.r.wakeProposer()
+				signal(p.r.wake)
 			}
 		}
 		if s.late {

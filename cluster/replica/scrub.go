@@ -28,10 +28,7 @@ type scrubber struct {
 }
 
 func (s *scrubber) hurry() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	signal(s.wake)
 }
 
 // recentlyVerified reports whether a recent pass found no damage. It requests a pass if there is no

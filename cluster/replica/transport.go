@@ -139,10 +139,7 @@ func (p pipeline) AppendEntries(m *raft.AppendEntriesRequest, answer *raft.Appen
 	}
 	f, err := p.AppendPipeline.AppendEntries(bounded(m, p.durable()), answer)
 	if err == nil && len(m.Entries) >= maxSent {
-		select {
-		case p.full <- struct{}{}:
-		default:
-		}
+		signal(p.full)
 	}
 	return f, err
 }
