@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/internal/raftpulse"
 )
 
 // holdbackTransport blocks AppendEntries to an unreachable member until it is reachable again.
@@ -40,10 +42,7 @@ func (p *holdbackTransport) AppendEntries(id raft.ServerID, target raft.ServerAd
 // Close implements raft.WithClose.
 func (p *holdbackTransport) Close() error {
 	close(p.done)
-	if c, ok := p.Transport.(raft.WithClose); ok {
-		return c.Close()
-	}
-	return nil
+	return raftpulse.CloseTransport(p.Transport)
 }
 
 // awaitUp blocks while node is an unreachable member. It returns early if done is closed, or if

@@ -20,14 +20,11 @@ import (
 // entry. Raft accepts it only if its log holds that entry, and thus all earlier ones. The request
 // carries Raft's current term and leader; if they change in the meantime, Raft rejects it as stale.
 type commitNotifier struct {
-	raft.Transport
+	*raftpulse.Transport
 	state  func() *State
 	gate   gate
-	rpcs   chan raft.RPC // what Raft consumes
-	stop   chan struct{}
 	wake   chan struct{} // capacity 1
 	wg     sync.WaitGroup
-	once   sync.Once
 	raft   atomic.Pointer[raft.Raft] // nil until start
 	stored atomic.Uint64             // last stored index; Raft's LastIndex lags slightly behind it
 
@@ -46,20 +43,8 @@ const notifyTimeout = 500 * time.Millisecond
 
 // newCommitNotifier starts to pass on the messages of a transport.
 func newCommitNotifier(t raft.Transport, state func() *State, g gate) *commitNotifier {
-	n := &commitNotifier{Transport: t, state: state, gate: g, rpcs: make(chan raft.RPC), stop: make(chan struct{}), wake: make(chan struct{}, 1),
-		followed: make(map[raft.ServerID]uint64)}
-	n.wg.Go(n.forwardRPCs)
-	return n
-}
-
-// transport returns what to give to Raft. Raft asks by a type assertion whether a transport can do pre-votes.
-func (n *commitNotifier) transport() raft.Transport {
-	if v, ok := n.Transport.(raft.WithPreVote); ok {
-		return struct {
-			*commitNotifier
-			raft.WithPreVote
-		}{n, gatedPreVotes{v, n.gate}}
-	}
+	n := &commitNotifier{state: state, gate: g, wake: make(chan struct{}, 1), followed: make(map[raft.ServerID]uint64)}
+	n.Transport = raftpulse.NewTransport(t, n.admit, g.barred)
 	return n
 }
 
@@ -96,51 +81,23 @@ func (n *commitNotifier) followedSince(request uint64, members []string) (count 
 	return count
 }
 
-// Consumer implements raft.Transport.
-func (n *commitNotifier) Consumer() <-chan raft.RPC { return n.rpcs }
-
-// SetHeartbeatHandler implements raft.Transport.
-func (n *commitNotifier) SetHeartbeatHandler(fastPath func(raft.RPC)) {
-	guarded := raftpulse.Guard(fastPath, &n.raft, n.rpcs, n.stop)
-	n.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if n.gate.admit(&rpc) {
-			guarded(rpc)
-		}
-	})
-}
-
 // Close implements raft.WithClose.
-func (n *commitNotifier) Close() (err error) {
-	n.once.Do(func() {
-		close(n.stop)
-		n.wg.Wait()
-		err = closeTransport(n.Transport)
-	})
-	return err
+func (n *commitNotifier) Close() error {
+	defer n.wg.Wait()
+	return n.Transport.Close()
 }
 
-// forwardRPCs passes incoming messages to Raft, filtered by the gate and by skipApplied.
-func (n *commitNotifier) forwardRPCs() {
-	for {
-		select {
-		case rpc := <-n.Transport.Consumer():
-			if !n.gate.admit(&rpc) {
-				continue
-			}
-			if request, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-				if r := n.raft.Load(); r != nil {
-					rpc.Command = skipApplied(request, r.AppliedIndex(), r.LastIndex())
-				}
-			}
-			select {
-			case n.rpcs <- rpc:
-			case <-n.stop:
-				return
-			}
-		case <-n.stop:
-			return
+// admit filters an incoming message through the gate and skipApplied.
+func (n *commitNotifier) admit(rpc *raft.RPC) bool {
+	if !n.gate.admit(rpc) {
+		return false
+	}
+	if request, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+		if r := n.raft.Load(); r != nil {
+			rpc.Command = skipApplied(request, r.AppliedIndex(), r.LastIndex())
 		}
 	}
+	return true
 }
 
 // Committed tells this member that the entry with this index and term is committed, because another
@@ -181,12 +138,13 @@ func (n *commitNotifier) forget(index uint64) {
 
 // start begins to tell r of commits.
 func (n *commitNotifier) start(r *raft.Raft) {
+	n.Start(r)
 	n.raft.Store(r)
 	n.wg.Go(func() {
 		for {
 			select {
 			case <-n.wake:
-			case <-n.stop:
+			case <-n.Closed():
 				return
 			}
 			if index, term, ok := n.due(); ok && max(r.LastIndex(), n.stored.Load()) >= index {
@@ -229,13 +187,7 @@ func (n *commitNotifier) elect() {
 	if n.gate.barred() != nil {
 		return
 	}
-	n.wg.Go(func() {
-		rpc := raft.RPC{RespChan: make(chan raft.RPCResponse, 1), Command: &timeoutNow}
-		select {
-		case n.rpcs <- rpc:
-		case <-n.stop:
-		}
-	})
+	n.wg.Go(func() { n.Inject(&timeoutNow, n.Closed()) })
 }
 
 // sendCommit injects one commit notification and waits until Raft has processed it.
@@ -248,21 +200,15 @@ func (n *commitNotifier) sendCommit(r *raft.Raft, index, term uint64) {
 		return
 	}
 	leader := n.EncodePeer(id, address)
-	answer := make(chan raft.RPCResponse, 1)
-	rpc := raft.RPC{RespChan: answer, Command: &raft.AppendEntriesRequest{
+	request := &raft.AppendEntriesRequest{
 		RPCHeader:         raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: leader},
 		Term:              current,
 		PrevLogEntry:      index,
 		PrevLogTerm:       term,
 		LeaderCommitIndex: index,
-	}}
-	select {
-	case n.rpcs <- rpc:
-	case <-n.stop:
-		return
 	}
 	select {
-	case <-answer:
-	case <-n.stop:
+	case <-n.Inject(request, n.Closed()):
+	case <-n.Closed():
 	}
 }

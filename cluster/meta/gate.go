@@ -30,27 +30,3 @@ func (g gate) admit(rpc *raft.RPC) bool {
 
 // barred returns why the member must not stand for election, nil if it may.
 func (g gate) barred() error { return cmp.Or(g.fsm.failure(), g.fence.Err()) }
-
-// RequestVote implements raft.Transport.
-func (n *commitNotifier) RequestVote(id raft.ServerID, target raft.ServerAddress, r *raft.RequestVoteRequest,
-	response *raft.RequestVoteResponse) error {
-	if err := n.gate.barred(); err != nil {
-		return err
-	}
-	return n.Transport.RequestVote(id, target, r, response)
-}
-
-// gatedPreVotes sends the pre-votes that a gate allows.
-type gatedPreVotes struct {
-	next raft.WithPreVote
-	gate gate
-}
-
-// RequestPreVote implements raft.WithPreVote.
-func (v gatedPreVotes) RequestPreVote(id raft.ServerID, target raft.ServerAddress, r *raft.RequestPreVoteRequest,
-	response *raft.RequestPreVoteResponse) error {
-	if err := v.gate.barred(); err != nil {
-		return err
-	}
-	return v.next.RequestPreVote(id, target, r, response)
-}

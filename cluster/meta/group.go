@@ -71,16 +71,16 @@ func Open(o Options) (*Group, error) {
 		return nil, err
 	}
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
-		return nil, errors.Join(fmt.Errorf("metadata directory: %w", err), closeTransport(o.Transport))
+		return nil, errors.Join(fmt.Errorf("metadata directory: %w", err), raftpulse.CloseTransport(o.Transport))
 	}
 	db, snapshots, err := openFiles(o)
 	if err != nil {
-		return nil, errors.Join(err, closeTransport(o.Transport))
+		return nil, errors.Join(err, raftpulse.CloseTransport(o.Transport))
 	}
 	guard, err := raftfence.New(raftfence.Options{Node: o.NodeID, Store: db, Transport: o.Transport,
 		Peers: o.Peers, Logger: o.Logger.With("group", "meta")})
 	if err != nil {
-		return nil, errors.Join(err, db.Close(), closeTransport(o.Transport))
+		return nil, errors.Join(err, db.Close(), raftpulse.CloseTransport(o.Transport))
 	}
 	g := &Group{
 		opts:      o,
@@ -126,14 +126,6 @@ func Open(o Options) (*Group, error) {
 	return g, nil
 }
 
-// closeTransport does what a running Raft does at its shutdown.
-func closeTransport(t raft.Transport) error {
-	if c, ok := t.(raft.WithClose); ok {
-		return c.Close()
-	}
-	return nil
-}
-
 // syncDirs syncs dir and its parent. It skips an unreadable parent, in which an operator must have
 // created dir.
 func syncDirs(dir string) error {
@@ -156,12 +148,13 @@ func syncDirs(dir string) error {
 func (g *Group) startRaft() error {
 	config := g.opts.raftConfig()
 	config.NotifyCh = g.leads
+	config.PreVoteDisabled = !g.commits.CanPreVote()
 	if g.opts.Bootstrap && !g.fence.Raised() {
-		if err := bootstrap(config, g.db, g.snapshots, g.commits.transport(), g.opts.Members); err != nil {
+		if err := bootstrap(config, g.db, g.snapshots, g.commits, g.opts.Members); err != nil {
 			return fmt.Errorf("bootstrap of the metadata group: %w", err)
 		}
 	}
-	r, err := raft.NewRaft(config, g.fsm, notifyingLog{g.db, g.commits}, g.fence.Stable(), g.snapshots, g.commits.transport())
+	r, err := raft.NewRaft(config, g.fsm, notifyingLog{g.db, g.commits}, g.fence.Stable(), g.snapshots, g.commits)
 	if err != nil {
 		return fmt.Errorf("start of the metadata group: %w", errors.Join(err, g.fsm.restoreErr))
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/internal/raftfence"
+	"github.com/brokerd/brokerd/internal/raftpulse"
 )
 
 // Recover turns the stopped member in o.Dir into the only member of a new group, after a majority
@@ -17,7 +18,7 @@ func Recover(o Options) (_ *State, err error) {
 	if o, err = o.withDefaults(); err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, closeTransport(o.Transport)) }()
+	defer func() { err = errors.Join(err, raftpulse.CloseTransport(o.Transport)) }()
 	empty, err := Empty(o.Dir)
 	if err != nil {
 		return nil, err

@@ -27,7 +27,7 @@ func TestSendAhead(t *testing.T) {
 	testwait.Within(t, patience, "a follower to store the entry", func() bool { return g.raft.CommitIndex() > before })
 
 	next := &raft.AppendEntriesRequest{PrevLogEntry: before + 1, LeaderCommitIndex: before + 1}
-	if got := bounded(next, g.transport.(votingTransport).durable()).LeaderCommitIndex; got != before {
+	if got := bounded(next, g.transport.durable()).LeaderCommitIndex; got != before {
 		t.Errorf("followers are told that entry %d is committed; the leader has synced %d", got, before)
 	}
 	admitted := make(chan bool, 1)

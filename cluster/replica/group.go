@@ -123,8 +123,7 @@ type Group struct {
 	fence     *raftfence.Fence
 	log       *journal.Log
 	snapshots *snapshots
-	transport raft.WithClose
-	heard     chan<- raft.RPC
+	transport transport
 
 	leads      chan bool     // leadership changes, from Raft
 	full       chan struct{} // capacity 1: a follower was sent a full batch; see push
@@ -150,9 +149,7 @@ func Open(o Options) (*Group, error) {
 	g.scrubber.wake = make(chan struct{}, 1)
 	g.pauses.running()
 	if err := g.open(); err != nil {
-		if c, ok := o.Transport.(raft.WithClose); ok {
-			err = errors.Join(err, c.Close())
-		}
+		err = errors.Join(err, raftpulse.CloseTransport(o.Transport))
 		return nil, fmt.Errorf("replica: opening group %d: %w", o.ID, err)
 	}
 	g.background.Go(g.lead)
@@ -226,12 +223,12 @@ func (g *Group) open() error {
 		return err
 	}
 	g.log.SkipCommands(state.index + 1)
-	transport, heard := newTransport(o.Transport, g.unfit, g.admit, g.member.ahead.durable, g.full)
-	g.transport, g.heard = transport.(raft.WithClose), heard
-	if g.raft, err = raft.NewRaft(config, g.member, &raftLog{g.log, snapshots, transport.(interface{ leads() bool }).leads}, g.fence.Stable(), snapshots, transport); err != nil {
+	g.transport = newTransport(o.Transport, g.unfit, g.admit, g.member.ahead.durable, g.full)
+	config.PreVoteDisabled = !g.transport.CanPreVote()
+	if g.raft, err = raft.NewRaft(config, g.member, &raftLog{g.log, snapshots, g.transport.Leads}, g.fence.Stable(), snapshots, g.transport); err != nil {
 		return errors.Join(err, g.transport.Close())
 	}
-	transport.(interface{ start(*raft.Raft) }).start(g.raft)
+	g.transport.Start(g.raft)
 	g.pulse = raftpulse.New(g.raft)
 	damaged := g.yieldSoon
 	g.member.damaged.Store(&damaged)

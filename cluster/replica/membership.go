@@ -130,9 +130,7 @@ func (g *Group) inject(commands ...any) {
 	}
 	g.background.Go(func() {
 		for _, c := range commands {
-			select {
-			case g.heard <- raft.RPC{RespChan: make(chan raft.RPCResponse, 1), Command: c}:
-			case <-g.stop:
+			if g.transport.Inject(c, g.stop) == nil {
 				return
 			}
 		}

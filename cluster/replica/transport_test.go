@@ -16,9 +16,9 @@ func TestCommitNoMore(t *testing.T) {
 		_, from := raft.NewInmemTransport("a")
 		_, to := raft.NewInmemTransport("b")
 		from.Connect("b", to)
-		sender, _ := newTransport(from, func() error { return nil }, nil, new(sendAhead).durable, nil)
-		defer func() { must(t, sender.(raft.WithClose).Close()) }()
-		if _, ok := sender.(raft.WithPreVote); !ok {
+		sender := newTransport(from, func() error { return nil }, nil, new(sendAhead).durable, nil)
+		defer func() { must(t, sender.Close()) }()
+		if _, ok := any(sender).(raft.WithPreVote); !ok || !sender.CanPreVote() {
 			t.Error("members cannot ask who would vote for them")
 		}
 		m := &raft.AppendEntriesRequest{PrevLogEntry: 7, Entries: []*raft.Log{{Index: 8}}, LeaderCommitIndex: 10}
@@ -50,8 +50,8 @@ func TestWhoMustNotSpeak(t *testing.T) {
 	_, to := raft.NewInmemTransport("b")
 	from.Connect("b", to)
 	full := errors.New("disk full")
-	sender, _ := newTransport(from, func() error { return full }, nil, new(sendAhead).durable, nil)
-	defer func() { must(t, sender.(raft.WithClose).Close()) }()
+	sender := newTransport(from, func() error { return full }, nil, new(sendAhead).durable, nil)
+	defer func() { must(t, sender.Close()) }()
 	if err := sender.AppendEntries("b", "b", &raft.AppendEntriesRequest{}, new(raft.AppendEntriesResponse)); !errors.Is(err, full) {
 		t.Errorf("a heartbeat of a leader with a full disk: %v", err)
 	}
@@ -63,6 +63,9 @@ func TestWhoMustNotSpeak(t *testing.T) {
 	must(t, p.Close())
 	if err := sender.RequestVote("b", "b", &raft.RequestVoteRequest{}, new(raft.RequestVoteResponse)); !errors.Is(err, full) {
 		t.Errorf("a vote request of a member with a full disk: %v", err)
+	}
+	if err := sender.RequestPreVote("b", "b", &raft.RequestPreVoteRequest{}, new(raft.RequestPreVoteResponse)); !errors.Is(err, full) {
+		t.Errorf("a pre-vote request of a member with a full disk: %v", err)
 	}
 }
 

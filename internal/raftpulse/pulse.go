@@ -10,7 +10,10 @@
 // would stay in progress for ever, and [Guard] keeps an incoming heartbeat from lowering a member's
 // term.
 //
-// A Pulse is safe for concurrent use. Its owner calls [Pulse.Run] on a goroutine of its own.
+// [Transport] wraps a Raft transport to install that guard. It is also where the owner of a member
+// rejects or injects Raft messages.
+//
+// Pulse and Transport are safe for concurrent use. The owner runs [Pulse.Run] on its own goroutine.
 package raftpulse
 
 import (

@@ -1,0 +1,131 @@
+package raftpulse
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+)
+
+// Transport wraps a member's Raft transport. It installs [Guard], and lets the owner filter incoming
+// messages, inject local ones, and keep the member from campaigning.
+type Transport struct {
+	raft.Transport
+	admit func(*raft.RPC) bool
+	unfit func() error
+
+	member     atomic.Pointer[raft.Raft] // nil until Start
+	inbox      chan raft.RPC             // consumed by Raft; unbuffered, as Guard requires
+	stop       chan struct{}
+	forwarding sync.WaitGroup
+	close      sync.Once
+}
+
+// NewTransport wraps inner, which it closes in Close.
+//
+// admit is called, possibly concurrently, for every incoming message, and may replace its command.
+// If it returns false it must have responded, and Raft does not see the message. While unfit returns
+// an error, outgoing vote and pre-vote requests fail with it.
+func NewTransport(inner raft.Transport, admit func(*raft.RPC) bool, unfit func() error) *Transport {
+	t := &Transport{Transport: inner, admit: admit, unfit: unfit, inbox: make(chan raft.RPC), stop: make(chan struct{})}
+	t.forwarding.Go(t.forward)
+	return t
+}
+
+func (t *Transport) forward() {
+	for {
+		select {
+		case rpc := <-t.Transport.Consumer():
+			if t.admit(&rpc) && !t.deliver(rpc, t.stop) {
+				return
+			}
+		case <-t.stop:
+			return
+		}
+	}
+}
+
+func (t *Transport) deliver(rpc raft.RPC, cancel <-chan struct{}) bool {
+	select {
+	case t.inbox <- rpc:
+		return true
+	case <-cancel:
+		return false
+	}
+}
+
+// Inject passes a command to Raft as if another member had sent it, bypassing admit. It blocks until
+// Raft takes the command, and returns the channel for the response, or nil if cancel is closed first.
+func (t *Transport) Inject(command any, cancel <-chan struct{}) <-chan raft.RPCResponse {
+	response := make(chan raft.RPCResponse, 1)
+	if !t.deliver(raft.RPC{Command: command, RespChan: response}, cancel) {
+		return nil
+	}
+	return response
+}
+
+// Start sets the Raft instance that uses the transport.
+func (t *Transport) Start(r *raft.Raft) { t.member.Store(r) }
+
+// Leads reports whether Start was called and the member is Raft's leader.
+func (t *Transport) Leads() bool {
+	r := t.member.Load()
+	return r != nil && r.State() == raft.Leader
+}
+
+// Closed returns a channel that Close closes.
+func (t *Transport) Closed() <-chan struct{} { return t.stop }
+
+// Consumer implements raft.Transport.
+func (t *Transport) Consumer() <-chan raft.RPC { return t.inbox }
+
+// SetHeartbeatHandler implements raft.Transport.
+func (t *Transport) SetHeartbeatHandler(fastPath func(raft.RPC)) {
+	guarded := Guard(fastPath, &t.member, t.inbox, t.stop)
+	t.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
+		if t.admit(&rpc) {
+			guarded(rpc)
+		}
+	})
+}
+
+// RequestVote implements raft.Transport.
+func (t *Transport) RequestVote(id raft.ServerID, to raft.ServerAddress, m *raft.RequestVoteRequest, response *raft.RequestVoteResponse) error {
+	if err := t.unfit(); err != nil {
+		return err
+	}
+	return t.Transport.RequestVote(id, to, m, response)
+}
+
+// CanPreVote reports whether the wrapped transport supports pre-votes. If not, the owner must set
+// raft.Config.PreVoteDisabled.
+func (t *Transport) CanPreVote() bool {
+	_, ok := t.Transport.(raft.WithPreVote)
+	return ok
+}
+
+// RequestPreVote implements raft.WithPreVote. It requires CanPreVote.
+func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, m *raft.RequestPreVoteRequest, response *raft.RequestPreVoteResponse) error {
+	if err := t.unfit(); err != nil {
+		return err
+	}
+	return t.Transport.(raft.WithPreVote).RequestPreVote(id, to, m, response)
+}
+
+// Close implements raft.WithClose. Further calls return nil.
+func (t *Transport) Close() (err error) {
+	t.close.Do(func() {
+		close(t.stop)
+		t.forwarding.Wait()
+		err = CloseTransport(t.Transport)
+	})
+	return err
+}
+
+// CloseTransport closes t if it implements raft.WithClose.
+func CloseTransport(t raft.Transport) error {
+	if c, ok := t.(raft.WithClose); ok {
+		return c.Close()
+	}
+	return nil
+}
