@@ -75,7 +75,7 @@ func (m *member) ApplyBatch(list []*raft.Log) []any {
 			m.state.index, m.state.term = l.Index, l.Term
 			continue
 		}
-		ok, r, err := m.state.apply(l.Index, l.Term, l.Data)
+		ok, r, err := m.apply(l)
 		if err != nil {
 			m.halted.set(fmt.Errorf("%w: entry %d: %w", ErrHalted, l.Index, err))
 			m.logger.Error("this node takes no more part in a group of quorum queues", "error", m.halted.get())
@@ -86,6 +86,18 @@ func (m *member) ApplyBatch(list []*raft.Log) []any {
 	m.mu.Unlock()
 	m.remove(unused)
 	return results
+}
+
+// apply calls state.apply, and checks the result in tests. The caller holds mu.
+func (m *member) apply(l *raft.Log) (ok bool, unused []garbage, err error) {
+	if !checking {
+		return m.state.apply(l.Index, l.Term, l.Data)
+	}
+	before := *m.state
+	if ok, unused, err = m.state.apply(l.Index, l.Term, l.Data); err == nil {
+		assert(m.state.checkEntry(&before, l.Data, ok, m.ahead.durable()))
+	}
+	return ok, unused, err
 }
 
 // removeBatch bounds the blocks deleted by one operation, so that other writes do not wait long.
@@ -126,6 +138,9 @@ func (m *member) Restore(io.ReadCloser) error { return nil }
 // install replaces the state with one received from the leader. The caller holds copying and
 // applying.
 func (m *member) install(next *state) {
+	if checking {
+		assert(next.check(next.index + 1))
+	}
 	var unused []garbage
 	m.mu.Lock()
 	for id, q := range m.state.queues {

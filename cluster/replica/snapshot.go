@@ -333,6 +333,12 @@ func (i *fsmSnapshot) Persist(to raft.SnapshotSink) error {
 	if err := i.m.copyOld(st, before); err != nil {
 		return err
 	}
+	if checking {
+		i.m.mu.RLock()
+		// The live state keeps the old location of a block that was too damaged to copy.
+		assert(errors.Join(st.check(before), i.m.state.check(0)))
+		i.m.mu.RUnlock()
+	}
 	if err := s.to.save(st); err != nil {
 		return err
 	}
