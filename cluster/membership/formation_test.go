@@ -36,6 +36,7 @@ func TestUnlistedNodeWaits(t *testing.T) {
 
 // TestMissing asks a node for whom it waits when it has no majority.
 func TestMissing(t *testing.T) {
+	t.Parallel()
 	a := startNode(t, "a")
 	b := startNode(t, "b", a.address)
 	testwait.Until(t, "links", func() bool { return a.Reachable("b") && b.Reachable("a") })

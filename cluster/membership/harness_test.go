@@ -17,9 +17,13 @@ import (
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testwait.Overlap()
+	goleak.VerifyTestMain(m)
+}
 
 // testNode is a node without queues and clients.
 type testNode struct {

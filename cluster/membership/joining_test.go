@@ -48,6 +48,7 @@ func (d *doorman) Join(ctx context.Context, r *peerv1.JoinRequest) (*peerv1.Join
 // TestJoinAfterFailure has a node join that was announced before and not taken in, because nothing could be changed just then. Nobody may
 // remove it on account of that any more.
 func TestJoinAfterFailure(t *testing.T) {
+	t.Parallel()
 	a := startNode(t, "a")
 	listen := func(name string) *network.Network {
 		n, err := network.Listen(network.Options{Node: name, Name: name, Listen: "127.0.0.1:0", Secret: []byte("the secret of tests"),

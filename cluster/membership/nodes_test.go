@@ -55,6 +55,7 @@ func agreeWithStuckNode(t *testing.T, commit, longest time.Duration) {
 // TestAgreeWithoutClients changes the metadata while a node that can be reached has not applied them, because it is only starting. The changes
 // wait for it from when its run begins: then it may have clients.
 func TestAgreeWithoutClients(t *testing.T) {
+	t.Parallel()
 	a := startNode(t, "a")
 	propose := func(c meta.Command) {
 		t.Helper()
@@ -90,6 +91,7 @@ func TestAgreeWithoutClients(t *testing.T) {
 
 // TestDown has a node out of reach: it is down once it has been so for the node timeout, while this node led the metadata.
 func TestDown(t *testing.T) {
+	t.Parallel()
 	n := startPatient(t, time.Hour, "a")
 	for _, c := range []meta.Command{meta.PutNode{Node: meta.Node{Name: "lost"}}, meta.StartNode{Node: "lost", Run: 1}} {
 		_, err := n.Propose(t.Context(), c)

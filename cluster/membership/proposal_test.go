@@ -12,6 +12,7 @@ import (
 
 // TestProposeWithRetry has the metadata lose their leader while a node starts.
 func TestProposeWithRetry(t *testing.T) {
+	t.Parallel()
 	ended, end := context.WithCancel(context.Background())
 	end()
 	lost := fmt.Errorf("%w: connection reset", meta.ErrLeadershipLost)

@@ -10,6 +10,7 @@ import (
 // TestRemovedNodeStaysAway has the cluster remove a node that it took for dead before: the node must not begin another run and be a member
 // of the metadata again.
 func TestRemovedNodeStaysAway(t *testing.T) {
+	t.Parallel()
 	const node = "a"
 	n := startNode(t, node)
 	run := n.Run()

@@ -146,9 +146,10 @@ func TestSnapshotWhenDue(t *testing.T) {
 	o := testOptions(t.TempDir())
 	g := open(t, o)
 	b := toQueue("amq.topic", "q", "k")
-	b.Arguments = []byte(strings.Repeat("x", 256<<10))
+	b.Arguments = []byte(strings.Repeat("x", 16<<10))
 	propose(t, g, queue("q"))
-	deadline := time.Now().Add(2 * time.Minute) // it writes 64 MiB and more
+	g.fsm.bytes = compactBytes - 2<<20 // the state machine is idle
+	deadline := time.Now().Add(2 * time.Minute)
 	for {
 		found, err := filepath.Glob(filepath.Join(o.Dir, "snapshots", "*-*-*[0-9]"))
 		if err != nil {
@@ -189,6 +190,7 @@ func (l logged) Write(line []byte) (int, error) {
 
 // TestSnapshotTriedAgain lets a snapshot fail: it is taken when that is possible again, without any further change.
 func TestSnapshotTriedAgain(t *testing.T) {
+	t.Parallel()
 	o := testOptions(t.TempDir())
 	failed := make(logged, 16)
 	o.Logger = slog.New(slog.NewTextHandler(failed, nil))

@@ -57,6 +57,9 @@ func TestNoSilentDamage(t *testing.T) {
 	noError(t, err, err2)
 	for at := range content[:len(bytes.TrimRight(content, "\x00"))] {
 		for bit := 0; bit < 8 && at%os.Getpagesize() < 300; bit++ {
+			if testing.Short() && bit != at%8 {
+				continue
+			}
 			content[at] ^= 1 << bit
 			var got logContent
 			f, err := openBoltFile(bytes.NewReader(content), int64(len(content)))

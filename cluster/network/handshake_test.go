@@ -7,6 +7,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -176,6 +177,10 @@ func (c *tap) Write(b []byte) (int, error) {
 // Every byte that is changed on the way makes the handshake fail, wherever it is.
 func TestTamperedHandshakeNeverSucceeds(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, tamperWithEachByte)
+}
+
+func tamperWithEachByte(t *testing.T) {
 	a, b := newParty(t, "a", "c1", "secret"), newParty(t, "b", "c1", "secret")
 	run := func(flipDialer, flipListener int, mask byte) (result, int, int) {
 		// A changed length leaves one side waiting for what never comes.

@@ -23,7 +23,10 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testwait.Overlap()
+	goleak.VerifyTestMain(m)
+}
 
 const patience = testwait.Patience
 

@@ -11,6 +11,7 @@ import (
 
 // TestDamageIsNotSpread has the leader's disk lose a block: another member leads, which has it.
 func TestDamageIsNotSpread(t *testing.T) {
+	t.Parallel()
 	finds(t, "")
 	w := newWorld(t, 6, 10<<10, nil)
 	op := put(0, 3, 1000)
@@ -44,6 +45,7 @@ func TestDamageIsNotSpread(t *testing.T) {
 
 // TestDamageKeepsNobodyOut has a member need a block that the leader cannot read any more: another one leads, and gives it.
 func TestDamageKeepsNobodyOut(t *testing.T) {
+	t.Parallel()
 	finds(t, "")
 	w := newWorld(t, 8, 10<<10, nil)
 	op := put(0, 3, 1000)

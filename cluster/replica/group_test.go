@@ -116,6 +116,7 @@ func has(r *LeaderLog, op *block.Op) bool {
 
 // TestConfirmNeedsMajority stores something with a leader that is cut off.
 func TestConfirmNeedsMajority(t *testing.T) {
+	t.Parallel()
 	finds(t, "fault_commit_early")
 	w := newWorld(t, 1, 1<<20, nil)
 	w.do(put(0, 1, 16))
@@ -147,6 +148,8 @@ func TestConfirmNeedsMajority(t *testing.T) {
 // TestStandAgain has a member lose patience while it reaches nobody. It stands for a new term when it is told to, as it does after an
 // election that it has not won, and the group goes on.
 func TestStandAgain(t *testing.T) {
+	t.Parallel()
+	finds(t, "")
 	w := newWorld(t, 2, 1<<20, nil)
 	leader, _ := w.leader(nil)
 	n := w.nodes[(slices.Index(w.nodes[:], leader)+1)%len(w.nodes)]
@@ -163,6 +166,8 @@ func TestStandAgain(t *testing.T) {
 
 // TestTransferAfterClose asks a member that has ended for the lead. Raft would take one such request of two, and never answer it.
 func TestTransferAfterClose(t *testing.T) {
+	t.Parallel()
+	finds(t, "")
 	w := newWorld(t, 2, 1<<20, nil)
 	leader, _ := w.leader(nil)
 	g := leader.group
@@ -176,6 +181,7 @@ func TestTransferAfterClose(t *testing.T) {
 
 // TestVote has a member vote, lose its power, and be asked for another vote in the same term.
 func TestVote(t *testing.T) {
+	t.Parallel()
 	finds(t, "fault_forget_vote")
 	w := newWorld(t, 2, 1<<20, nil)
 	w.leader(nil)
@@ -238,6 +244,7 @@ func TestVoteForLess(t *testing.T) {
 
 // TestNewLeaderHasAll changes the leader when the other members have not applied yet what was confirmed.
 func TestNewLeaderHasAll(t *testing.T) {
+	t.Parallel()
 	finds(t, "fault_serve_early")
 	type start struct { // of an engine
 		term uint64
@@ -421,6 +428,7 @@ func body(records []byte) []byte {
 
 // TestOnStore is a group of one node on the real store and directory, which is started again a few times.
 func TestOnStore(t *testing.T) {
+	t.Parallel()
 	finds(t, "")
 	dir := t.TempDir()
 	var want []*block.Op

@@ -231,8 +231,13 @@ func (h *history) progress(t testing.TB) {
 
 // TestHistory has clients publish and consume while nodes lose their power, are cut off and take the lead from each other.
 func TestHistory(t *testing.T) {
+	t.Parallel()
 	finds(t, "") // it does find them, but not each time
-	for seed := range uint64(2) {
+	seeds := uint64(2)
+	if testing.Short() {
+		seeds = 1
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			h := newHistory()

@@ -172,6 +172,7 @@ func TestUnknownOpStopsMember(t *testing.T) {
 
 // A member that has nothing may have been removed and added again, and have forgotten its vote.
 func TestBlankMemberHasNoVote(t *testing.T) {
+	t.Parallel()
 	finds(t, "")
 	n := newWorld(t, 24, 1<<20, nil).nodes[0]
 	_, line := raft.NewInmemTransport("new")

@@ -58,7 +58,11 @@ func TestState(t *testing.T) {
 		records []byte
 		gone    []uint64
 	}
-	for seed := range uint64(20) {
+	seeds := uint64(20)
+	if testing.Short() {
+		seeds = 4
+	}
+	for seed := range seeds {
 		r := rand.New(rand.NewPCG(seed, 0))
 		s := newState()
 		entries := map[uint64][]byte{}

@@ -42,6 +42,10 @@ func (w *world) outrun(late *node) {
 		w.do(&block.Op{Kind: block.OpDelete, Queue: queueID, Remove: []block.Desc{op.Desc}})
 		for _, n := range w.nodes {
 			if n != late {
+				s := n.group.snapshots
+				s.mu.Lock()
+				s.retainUntil = time.Time{} // do not wait for retainSlack after an earlier transfer
+				s.mu.Unlock()
 				if first, _ := n.group.log.FirstIndex(); first <= last+1 {
 					return false
 				}
@@ -107,6 +111,7 @@ func TestPartOfBlock(t *testing.T) {
 
 // TestWrongTail has a member come back with more entries that nobody else has than were committed since. What all have is cut everywhere.
 func TestWrongTail(t *testing.T) {
+	t.Parallel()
 	finds(t, "")
 	w := newWorld(t, 7, 1, nil)
 	var old, next *node

@@ -181,7 +181,7 @@ type world struct {
 }
 
 func newWorld(t testing.TB, seed uint64, keep int64, onLead func(*node, *LeaderLog)) *world {
-	w := &world{t: t, r: rand.New(rand.NewPCG(seed, 0)), onLead: onLead, keep: keep}
+	w := &world{t: t, r: rand.New(rand.NewPCG(seed, 0)), onLead: onLead, keep: keep, commitTimeout: 50 * time.Millisecond}
 	_, w.caller = raft.NewInmemTransport("test")
 	for i := range w.nodes {
 		d := disktest.New()
