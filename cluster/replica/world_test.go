@@ -282,15 +282,18 @@ func (w *world) powerCut(n *node) {
 	n.group, n.disk, n.store = nil, disk, store
 }
 
-// elect has the others vote for a node, and returns its reign if that begins in time.
+// campaign asks a node to start an election, and reports whether it did. A fenced node refuses.
+func (w *world) campaign(n *node) bool {
+	return w.caller.TimeoutNow(raft.ServerID(n.id), n.trans.LocalAddr(), &raft.TimeoutNowRequest{RPCHeader: anonymous}, new(raft.TimeoutNowResponse)) == nil
+}
+
+// elect makes a node campaign, and returns its leader log if it wins in time.
 func (w *world) elect(n *node, wait time.Duration) (*LeaderLog, bool) {
-	ctx, cancel := context.WithTimeout(context.Background(), wait)
-	defer cancel()
-	err := w.caller.TimeoutNow(raft.ServerID(n.id), n.trans.LocalAddr(), &raft.TimeoutNowRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}, new(raft.TimeoutNowResponse))
-	if err != nil {
+	if !w.campaign(n) {
 		return nil, false
 	}
+	ctx, cancel := context.WithTimeout(context.Background(), wait)
+	defer cancel()
 	r, err := n.group.awaitLead(ctx)
 	return r, err == nil
 }
@@ -300,6 +303,7 @@ func (w *world) leader(but *node) (leader *node, leaderLog *LeaderLog) {
 	w.t.Helper()
 	next := w.r.IntN(len(w.nodes))
 	wait := 400 * time.Millisecond // longer each time, in case the machine is busy
+	var retry time.Time
 	testwait.Within(w.t, patience, "a leader", func() bool {
 		term := uint64(0)
 		for _, n := range w.nodes {
@@ -317,13 +321,14 @@ func (w *world) leader(but *node) (leader *node, leaderLog *LeaderLog) {
 			return true
 		}
 		leaderLog = nil
-		next++
-		n := w.nodes[next%len(w.nodes)]
-		if n == but || n.group == nil || n.alone {
+		if time.Now().Before(retry) {
 			return false
 		}
-		w.elect(n, wait)
-		wait += wait / 2
+		next++
+		if n := w.nodes[next%len(w.nodes)]; n != but && n.group != nil && !n.alone && w.campaign(n) {
+			retry = time.Now().Add(wait)
+			wait += wait / 2
+		}
 		return false
 	})
 	return leader, leaderLog
