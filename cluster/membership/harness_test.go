@@ -38,11 +38,11 @@ type testNode struct {
 // startNode starts a node that joins those at the given addresses, or makes a cluster if there are none.
 func startNode(t *testing.T, name string, join ...string) *testNode {
 	t.Helper()
-	return startPatient(t, 5*time.Second, name, join...)
+	return startWithTimeout(t, 5*time.Second, name, join...)
 }
 
-// startPatient is startNode with a NodeTimeout.
-func startPatient(t *testing.T, timeout time.Duration, name string, join ...string) *testNode {
+// startWithTimeout is startNode with a NodeTimeout.
+func startWithTimeout(t *testing.T, timeout time.Duration, name string, join ...string) *testNode {
 	t.Helper()
 	n := new(testNode)
 	log := slog.New(slog.DiscardHandler)

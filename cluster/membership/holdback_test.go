@@ -7,8 +7,8 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// TestPatienceEnds checks that nothing is held back for a member that is away once this node closes: Raft waits for it.
-func TestPatienceEnds(t *testing.T) {
+// TestHoldbackEndsAtClose checks that nothing is held back for a member that is away once this node closes: Raft waits for it.
+func TestHoldbackEndsAtClose(t *testing.T) {
 	c := &Cluster{tasks: tasks.New(), opened: make(chan struct{})}
 	n := newNodes(c)
 	n.others["away"], n.others["here"] = &other{}, &other{up: true}
@@ -32,8 +32,8 @@ func TestPatienceEnds(t *testing.T) {
 	}
 }
 
-// TestPatienceUntilReached has a member come back, under the race detector's eyes.
-func TestPatienceUntilReached(t *testing.T) {
+// TestHoldbackUntilReachable has a member come back, under the race detector's eyes.
+func TestHoldbackUntilReachable(t *testing.T) {
 	c := &Cluster{tasks: tasks.New(), opened: make(chan struct{})}
 	n := newNodes(c)
 	o := &other{}

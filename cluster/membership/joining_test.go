@@ -35,13 +35,13 @@ func (c interrupted) Done() <-chan struct{} {
 	return ended
 }
 
-// doorman passes requests to join on to another node.
-type doorman struct {
+// joinProxy passes requests to join on to another node.
+type joinProxy struct {
 	peerv1.UnimplementedMembershipServiceServer
 	join func(context.Context, *peerv1.JoinRequest) (*peerv1.JoinResponse, error)
 }
 
-func (d *doorman) Join(ctx context.Context, r *peerv1.JoinRequest) (*peerv1.JoinResponse, error) {
+func (d *joinProxy) Join(ctx context.Context, r *peerv1.JoinRequest) (*peerv1.JoinResponse, error) {
 	return d.join(ctx, r)
 }
 
@@ -64,7 +64,7 @@ func TestJoinAfterFailure(t *testing.T) {
 		a.holding.Lock()
 		_, _ = a.Propose(t.Context(), meta.DeleteVHost{Name: "ending"})
 	})
-	peerv1.RegisterMembershipServiceServer(door.Server(), &doorman{join: func(ctx context.Context, r *peerv1.JoinRequest) (*peerv1.JoinResponse, error) {
+	peerv1.RegisterMembershipServiceServer(door.Server(), &joinProxy{join: func(ctx context.Context, r *peerv1.JoinRequest) (*peerv1.JoinResponse, error) {
 		var asked atomic.Int32
 		return (&membershipService{cluster: a.Cluster}).Join(interrupted{ctx, func() bool {
 			announced := a.Meta().State().Node("joiner") != nil

@@ -12,9 +12,9 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// TestAgreeWithStuckNode changes the metadata while a node that can be reached does not apply them, such as one with a full disk: only the
+// TestWaitAppliedSkipsStuckNode changes the metadata while a node that can be reached does not apply them, such as one with a full disk: only the
 // first change waits for it, until it moves again.
-func TestAgreeWithStuckNode(t *testing.T) {
+func TestWaitAppliedSkipsStuckNode(t *testing.T) {
 	t.Parallel()
 	agreeWithStuckNode(t, 5*time.Second, applyTimeout)
 	agreeWithStuckNode(t, time.Second, time.Second/2)
@@ -52,9 +52,9 @@ func agreeWithStuckNode(t *testing.T, commit, longest time.Duration) {
 	})
 }
 
-// TestAgreeWithoutClients changes the metadata while a node that can be reached has not applied them, because it is only starting. The changes
+// TestWaitAppliedSkipsStoppedNode changes the metadata while a node that can be reached has not applied them, because it is only starting. The changes
 // wait for it from when its run begins: then it may have clients.
-func TestAgreeWithoutClients(t *testing.T) {
+func TestWaitAppliedSkipsStoppedNode(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a")
 	propose := func(c meta.Command) {
@@ -92,7 +92,7 @@ func TestAgreeWithoutClients(t *testing.T) {
 // TestDown has a node out of reach: it is down once it has been so for the node timeout, while this node led the metadata.
 func TestDown(t *testing.T) {
 	t.Parallel()
-	n := startPatient(t, time.Hour, "a")
+	n := startWithTimeout(t, time.Hour, "a")
 	for _, c := range []meta.Command{meta.PutNode{Node: meta.Node{Name: "lost"}}, meta.StartNode{Node: "lost", Run: 1}} {
 		_, err := n.Propose(t.Context(), c)
 		must(t, err)

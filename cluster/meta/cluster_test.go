@@ -251,7 +251,7 @@ func (n *network) same() {
 			n.t.Fatal(differ)
 		}
 	}()
-	// What was under way when its proposer gave up may still be committed while this looks.
+	// What was in flight when its proposer gave up may still be committed while this looks.
 	for deadline := time.Now().Add(20 * time.Second); ; {
 		differ = ""
 		lead := n.leader()
@@ -287,7 +287,7 @@ func TestProposeOnAnyMember(t *testing.T) {
 				if q := s.Queue("/", name); q == nil || r.Queue == nil || q.ID != r.Queue.ID || !r.Created || s.Index() < r.Index {
 					t.Errorf("%s: result %+v, state has %+v", name, r, q)
 				}
-				// Errors keep what they are on their way, and redeclarations return the queue.
+				// Errors survive forwarding, and redeclarations return the queue.
 				_, err = g.Propose(context.Background(), DeleteExchange{VHost: "/", Name: name})
 				var named *NameError
 				if !errors.Is(err, ErrNoExchange) || !errors.As(err, &named) || named.Name != name || named.VHost != "/" {

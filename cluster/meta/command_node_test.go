@@ -335,7 +335,7 @@ func newOld() *fsm {
 	return f
 }
 
-func TestErrorsCross(t *testing.T) {
+func TestErrorsSurviveForwarding(t *testing.T) {
 	t.Parallel()
 	for code, sentinel := range wireErrors {
 		named := &NameError{Err: sentinel, VHost: "v\xff", Name: "n", Count: 3}

@@ -9,7 +9,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// A group of one member declares a queue. Whoever compiles routes hears of the change before Propose returns.
+// A group of one member declares a queue. OnApply sees the change before Propose returns.
 func Example() {
 	dir, err := os.MkdirTemp("", "meta")
 	if err != nil {

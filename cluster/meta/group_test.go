@@ -362,7 +362,7 @@ func TestProposeErrors(t *testing.T) {
 	}
 	g := open(t, o)
 	done := make(chan error, maxInFlight)
-	// As many entries as may be under way at once, so that the next proposal waits for its turn.
+	// As many entries as may be in flight at once, so that the next proposal waits for its turn.
 	for i := range maxInFlight {
 		before := g.raft.LastIndex()
 		go func() {

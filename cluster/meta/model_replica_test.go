@@ -97,7 +97,7 @@ func (m *model) leaveGroups(node string) {
 			continue
 		}
 		g.Members = slices.DeleteFunc(slices.Clone(g.Members), func(n string) bool { return n == node })
-		// Whoever runs comes before who is stopped, and then who is behind the node in the ring before who is ahead of it.
+		// Running nodes come before stopped ones, each in ring order from the removed node.
 		rank := func(n Node) int {
 			r := 0
 			if n.Ended {

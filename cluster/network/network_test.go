@@ -196,7 +196,7 @@ func relay(a, b net.Conn) {
 }
 
 // An attacker with a certificate of the authority, but without the secret, cannot stand between two nodes: the proofs name the TLS
-// session, and his two are different ones.
+// session, and the attacker's two sessions differ.
 func TestRelayBetweenTLSSessionsFails(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t)

@@ -25,7 +25,7 @@
 // it in another term, if its epoch is not the current one, or if it is out of sequence. A late
 // proposal of a replaced engine therefore has no effect, and neither has any entry after a lost
 // one. This logic (entry.go, state.go) is deterministic and does no I/O. In tests, invariants.go
-// checks the index whenever it changes.
+// checks the index as it changes.
 //
 // # Storage
 //

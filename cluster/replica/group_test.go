@@ -82,7 +82,7 @@ func do(t testing.TB, r *LeaderLog, op *block.Op) {
 	}
 }
 
-// do has op stored by whoever leads. If the leader changes meanwhile it is tried again: nothing comes of an op that is done already.
+// do has op stored by the current leader. If the leader changes meanwhile it is tried again: nothing comes of an op that is done already.
 func (w *world) do(op *block.Op) {
 	w.t.Helper()
 	testwait.Within(w.t, patience, "an operation to be stored", func() bool {
@@ -91,7 +91,7 @@ func (w *world) do(op *block.Op) {
 	})
 }
 
-// try reports whether op was stored. If the reign ends, it may have been all the same.
+// try reports whether op was stored. If the epoch ends, it may have been all the same.
 func try(r *LeaderLog, op *block.Op) bool {
 	again := *op
 	select {
@@ -138,7 +138,7 @@ func TestConfirmNeedsMajority(t *testing.T) {
 		t.Errorf("the operation fails with %v", err)
 	}
 	if err := <-submit(r, put(2, 1, 16)); !errors.Is(err, ErrSteppedDown) && !planted("fault_commit_early") {
-		t.Errorf("after the reign: %v", err)
+		t.Errorf("after the epoch: %v", err)
 	}
 	if !has(next, put(0, 1, 16)) && !planted("fault_commit_early") {
 		t.Error("the next leader does not have what was confirmed before")
@@ -203,8 +203,8 @@ func TestVote(t *testing.T) {
 	found(t, "fault_forget_vote", vote("n2"), "a member has voted for two candidates in one term")
 }
 
-// TestVoteForLess asks a member for its vote that has one entry behind its snapshot when it starts. The candidate has not got that entry.
-func TestVoteForLess(t *testing.T) {
+// TestNoVoteForShorterLog asks a member for its vote that has one entry behind its snapshot when it starts. The candidate has not got that entry.
+func TestNoVoteForShorterLog(t *testing.T) {
 	t.Parallel() // it waits
 	finds(t, "")
 	w := newWorld(t, 6, 1<<20, nil)
@@ -589,7 +589,7 @@ func TestUnappliedWithoutMajority(t *testing.T) {
 	w.same()
 }
 
-// BenchmarkCommit stores blocks on three members, with so many on their way.
+// BenchmarkCommit stores blocks on three members, with a given number in flight.
 func BenchmarkCommit(b *testing.B) {
 	for _, c := range []struct{ size, flight int }{{1 << 10, 1}, {1 << 10, 64}, {16 << 10, 16}, {64 << 10, 16}} {
 		b.Run(fmt.Sprintf("bytes=%d/flight=%d", c.size, c.flight), func(b *testing.B) {

@@ -24,7 +24,7 @@ type history struct {
 	gone      map[uint64]uint64 // term in which an acknowledgement was confirmed to be durable
 	errs      []string
 
-	engine  atomic.Pointer[engine] // of the latest reign
+	engine  atomic.Pointer[engine] // of the latest epoch
 	engines sync.WaitGroup
 }
 
@@ -38,7 +38,7 @@ func (h *history) wrong(format string, args ...any) {
 	}
 }
 
-// engine is the queue in one reign, with a consumer.
+// engine is the queue in one epoch, with a consumer.
 type engine struct {
 	h         *history
 	leaderLog *LeaderLog
@@ -55,7 +55,7 @@ type engine struct {
 // queueID is the queue of all tests.
 const queueID = 5
 
-// serve runs the queue for one reign. It is World.onLead.
+// serve runs the queue for one epoch. It is world.onLead.
 func (h *history) serve(n *node, r *LeaderLog) {
 	e := &engine{h: h, leaderLog: r, wake: make(chan struct{}, 1), rnd: rand.New(rand.NewPCG(r.Term(), 7))}
 	recovered := r.Recovered(queueID)
@@ -78,7 +78,7 @@ func (h *history) serve(n *node, r *LeaderLog) {
 	})
 }
 
-// over reports whether the reign has ended: then the engine refuses everything.
+// over reports whether the epoch has ended: then the engine refuses everything.
 func (e *engine) over() bool {
 	select {
 	case <-e.leaderLog.Over():
@@ -156,7 +156,7 @@ func (e *engine) consume() {
 	}
 }
 
-// publish publishes messages to whoever leads until stop is closed, a few blocks at a time, and returns when all are answered.
+// publish publishes messages to the current leader until stop is closed, a few blocks at a time, and returns when all are answered.
 func (h *history) publish(seed uint64, stop <-chan struct{}) {
 	r := rand.New(rand.NewPCG(seed, 3))
 	window := make(chan struct{}, 4)

@@ -41,7 +41,7 @@ func TestMirror(t *testing.T) {
 		testwait.Within(t, patience, "the member to have everything", func() bool { return source.Applied() >= applied })
 		var copied int64
 		fresh := false
-		testwait.Within(t, patience, "a copy within one reign", func() bool {
+		testwait.Within(t, patience, "a copy within one epoch", func() bool {
 			if _, r := to.leader(nil); mirror == nil || mirror.to != r {
 				mirror, fresh = NewMirror(source, r, queueID, skipped), true
 			}

@@ -20,8 +20,8 @@ func entryOf(h header, ops ...*block.Op) []byte {
 	return e.buf
 }
 
-// TestOnlyTheLeaderCounts has entries of former leaders come late.
-func TestOnlyTheLeaderCounts(t *testing.T) {
+// TestStaleEntriesAreIgnored has entries of former leaders come late.
+func TestStaleEntriesAreIgnored(t *testing.T) {
 	s := newState()
 	mark := func(n uint64) *block.Op { return &block.Op{Kind: block.OpMark, Queue: 1, Mark: n} }
 	for i, c := range []struct {

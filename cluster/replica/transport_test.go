@@ -10,8 +10,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestCommitNoMore has a leader say that more is committed than it has sent, to a member that has something else there.
-func TestCommitNoMore(t *testing.T) {
+// TestCommitIndexIsCapped has a leader say that more is committed than it has sent, to a member that has something else there.
+func TestCommitIndexIsCapped(t *testing.T) {
 	for _, piped := range []bool{false, true} {
 		_, from := raft.NewInmemTransport("a")
 		_, to := raft.NewInmemTransport("b")
@@ -44,8 +44,8 @@ func TestCommitNoMore(t *testing.T) {
 	}
 }
 
-// TestWhoMustNotSpeak: a leader that can write nothing is silent, so that there is another one.
-func TestWhoMustNotSpeak(t *testing.T) {
+// TestUnfitMemberSendsNothing: a leader that can write nothing is silent, so that there is another one.
+func TestUnfitMemberSendsNothing(t *testing.T) {
 	_, from := raft.NewInmemTransport("a")
 	_, to := raft.NewInmemTransport("b")
 	from.Connect("b", to)

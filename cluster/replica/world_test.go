@@ -252,7 +252,7 @@ func (w *world) isolate(n *node) {
 	}
 }
 
-// stop ends a node in order.
+// stop shuts a node down gracefully.
 func (w *world) stop(n *node) {
 	if n.group == nil {
 		return
@@ -317,7 +317,7 @@ func (w *world) leader(but *node) (leader *node, leaderLog *LeaderLog) {
 			}
 			n.group.mu.Unlock()
 		}
-		if leaderLog != nil && leaderLog.term == term { // else it does not know yet that it was deposed
+		if leaderLog != nil && leaderLog.term == term { // else it does not know yet that it was replaced
 			return true
 		}
 		leaderLog = nil

@@ -188,8 +188,8 @@ func TestBusyLeaderHasItsOwnTimers(t *testing.T) {
 	})
 }
 
-// TestMemberThatIsAwayIsTriedAsEver: Raft's pause after failures grows up to half of the HeartbeatTimeout.
-func TestMemberThatIsAwayIsTriedAsEver(t *testing.T) {
+// TestUnreachableMemberIsRetriedOnTime: Raft's pause after failures grows up to half of the HeartbeatTimeout.
+func TestUnreachableMemberIsRetriedOnTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader, followers := idleGroup(t)
 		cut(leader, followers[0])
@@ -203,7 +203,7 @@ func TestMemberThatIsAwayIsTriedAsEver(t *testing.T) {
 	})
 }
 
-func TestLeaderThatIsCutOffStepsDownAsEver(t *testing.T) {
+func TestPartitionedLeaderStepsDownOnTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader, followers := idleGroup(t)
 		for _, f := range followers {
@@ -216,7 +216,7 @@ func TestLeaderThatIsCutOffStepsDownAsEver(t *testing.T) {
 	})
 }
 
-func TestTransferFailsAsSoonAsEver(t *testing.T) {
+func TestTransferFailsOnTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader, followers := idleGroup(t)
 		leader.mute.Store(true)
@@ -272,7 +272,7 @@ func TestTransferThatNeverEnds(t *testing.T) {
 	})
 }
 
-func TestFormerLeaderWaitsAsEver(t *testing.T) {
+func TestFormerLeaderUsesConfiguredTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader, followers := idleGroup(t)
 		next := followers[0].LocalAddr()
