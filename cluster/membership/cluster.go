@@ -119,7 +119,8 @@ func New(o Options) *Cluster {
 	return c
 }
 
-// Open brings up the metadata, makes this node a member, and begins its next run. links are nil for a node that stays alone.
+// Open opens the metadata, makes this node a member, and starts its next run. links is nil for a
+// standalone node.
 func (c *Cluster) Open(ctx context.Context, links Links) error {
 	c.links = links
 	if err := c.openMeta(ctx); err != nil {

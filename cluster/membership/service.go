@@ -148,5 +148,5 @@ func (d *sendMark) GetRequestMetadata(context.Context, ...string) (map[string]st
 	return nil, nil
 }
 
-// RequireTransportSecurity implements credentials.PerRPCCredentials: there is nothing to be kept secret.
+// RequireTransportSecurity implements credentials.PerRPCCredentials. No credentials are sent.
 func (*sendMark) RequireTransportSecurity() bool { return false }

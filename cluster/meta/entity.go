@@ -220,8 +220,8 @@ const (
 	ToExchange
 )
 
-// Binding leads from a source exchange to a queue or exchange. All fields together are its identity; two argument tables
-// that differ only in the order of their keys are the same.
+// Binding routes from a source exchange to a queue or exchange. All fields together identify it;
+// the order of the keys in Arguments does not matter.
 type Binding struct {
 	VHost, Source   string
 	Destination     string

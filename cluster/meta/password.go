@@ -67,8 +67,9 @@ func HashPassword(password string) (hash []byte, algorithm string, err error) {
 		b64.EncodeToString(salt), b64.EncodeToString(sum)), HashArgon2id, nil
 }
 
-// HashPasswordAs is HashPassword for users who need another algorithm: HashSHA256 or HashSHA512, in RabbitMQ's form. These take no time
-// to try, so they protect weak passwords less. Any other algorithm means HashArgon2id.
+// HashPasswordAs is like HashPassword, but also supports RabbitMQ's HashSHA256 and HashSHA512.
+// These are fast to compute, so they protect weak passwords less. Any other algorithm means
+// HashArgon2id.
 func HashPasswordAs(password, algorithm string) (hash []byte, _ string, err error) {
 	if algorithm != HashSHA256 && algorithm != HashSHA512 || len(password) > MaxPasswordLen {
 		return HashPassword(password)
@@ -89,9 +90,9 @@ func HashPasswordAs(password, algorithm string) (hash []byte, _ string, err erro
 // rabbitSaltLen is the length in bytes of the salt in front of RabbitMQ's hashes.
 const rabbitSaltLen = 4
 
-// VerifyPassword says whether password is that of u. It takes any of the algorithms of HashAlgorithm; an empty one is
-// HashSHA256, as in RabbitMQ definitions. A user without a hash has no password that matches. A refusal takes as long
-// whatever the reason and the algorithm; u may be nil for a user that does not exist.
+// VerifyPassword reports whether password matches the hash of u. An empty HashAlgorithm means
+// HashSHA256, as in RabbitMQ definitions. Nothing matches if u is nil or has no hash. A rejection
+// takes the same time whatever its reason and the algorithm.
 func VerifyPassword(u *User, password string) bool {
 	if u == nil || len(u.PasswordHash) == 0 || len(password) > MaxPasswordLen {
 		VerifyDummy(password)

@@ -10,7 +10,7 @@ import (
 )
 
 // CommandVersion is the greatest version of commands that this code knows. A command has the version that introduced it, or a
-// field that it uses; a log entry and a snapshot have the greatest version of the commands in or behind them. A member that meets
+// field that it uses; a log entry and a snapshot have the greatest version of the commands that produced them. A member that meets
 // a greater version than its own stops applying; so that this does not happen to a running one, the leader refuses a command that
 // a registered node could not apply.
 //
