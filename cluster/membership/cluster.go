@@ -105,7 +105,8 @@ type Cluster struct {
 	self meta.Node  // this node's description for the others
 }
 
-// New returns the Cluster of a node that is not open yet: only ID, State and Reachable may be used, and its services answer UNAVAILABLE.
+// New returns the Cluster of a node that is not open yet: only ID, State and Reachable may be used,
+// and its services answer UNAVAILABLE.
 func New(o Options) *Cluster {
 	c := &Cluster{opts: o, log: o.Logger, tasks: o.Tasks, network: o.Network, opened: make(chan struct{}), self: o.Node}
 	c.nodes = newNodes(c)

@@ -100,7 +100,8 @@ func (f *formation) makeInitial(ctx context.Context, list []string) (join []stri
 
 const (
 	probeTimeout = 2 * time.Second
-	// leaderAttempt is longer than an election takes: a node without a leader after that asks whether it still is a member.
+	// leaderAttempt is longer than an election takes: a node without a leader after that asks
+	// whether it still is a member.
 	leaderAttempt = 3 * time.Second
 	voteTimeout   = 5 * time.Second
 )

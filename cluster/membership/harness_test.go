@@ -35,7 +35,8 @@ type testNode struct {
 	holding sync.Mutex
 }
 
-// startNode starts a node that joins those at the given addresses, or makes a cluster if there are none.
+// startNode starts a node that joins those at the given addresses, or makes a cluster if there are
+// none.
 func startNode(t *testing.T, name string, join ...string) *testNode {
 	t.Helper()
 	return startWithTimeout(t, 5*time.Second, name, join...)

@@ -18,7 +18,8 @@ type holdbackTransport struct {
 	done  chan struct{}
 }
 
-// holdBack returns a holdbackTransport over t. Raft asks by a type assertion whether a transport can do pre-votes.
+// holdBack returns a holdbackTransport over t. Raft asks by a type assertion whether a transport
+// can do pre-votes.
 func holdBack(t raft.Transport, n *nodes) raft.Transport {
 	p := &holdbackTransport{Transport: t, nodes: n, done: make(chan struct{})}
 	if v, ok := t.(raft.WithPreVote); ok {

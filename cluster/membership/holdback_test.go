@@ -7,7 +7,8 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// TestHoldbackEndsAtClose checks that nothing is held back for a member that is away once this node closes: Raft waits for it.
+// TestHoldbackEndsAtClose checks that nothing is held back for a member that is away once this node
+// closes: Raft waits for it.
 func TestHoldbackEndsAtClose(t *testing.T) {
 	c := &Cluster{tasks: tasks.New(), opened: make(chan struct{})}
 	n := newNodes(c)

@@ -32,7 +32,8 @@ func (h *Holdings) HasExchanges() bool { return len(h.exchanges) > 0 }
 // Empty reports whether nothing was added.
 func (h *Holdings) Empty() bool { return h.Queues == 0 && !h.HasExchanges() }
 
-// Text counts the queues, which are of a kind such as "durable queue", and names the first exchanges.
+// Text counts the queues, which are of a kind such as "durable queue", and names the first
+// exchanges.
 func (h *Holdings) Text(kind string) string {
 	var parts []string
 	if h.Queues > 0 || !h.HasExchanges() {

@@ -45,8 +45,8 @@ func (d *joinProxy) Join(ctx context.Context, r *peerv1.JoinRequest) (*peerv1.Jo
 	return d.join(ctx, r)
 }
 
-// TestJoinAfterFailure has a node join that was announced before and not taken in, because nothing could be changed just then. Nobody may
-// remove it on account of that any more.
+// TestJoinAfterFailure has a node join that was announced before and not taken in, because nothing
+// could be changed just then. Nobody may remove it on account of that any more.
 func TestJoinAfterFailure(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a")
@@ -92,7 +92,8 @@ func TestJoinAfterFailure(t *testing.T) {
 		_, err := a.Meta().Propose(t.Context(), c)
 		must(t, err)
 	}
-	// A removal comes again and again until it succeeds, so it would come within this time; nothing tells that none will.
+	// A removal comes again and again until it succeeds, so it would come within this time; nothing
+	// tells that none will.
 	for end := time.Now().Add(2 * time.Second); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		if a.State().Node("joiner") == nil {
 			t.Fatal("the node was removed after it had come")

@@ -47,7 +47,8 @@ type other struct {
 	unsettled uint64
 	alarms    []string
 	reaches   []string // the bidirectional peers that it last reported
-	// silent is the verdict of the failure detector. While it holds, linkEnds is when the link times out.
+	// silent is the verdict of the failure detector. While it holds, linkEnds is when the link
+	// times out.
 	silent   bool
 	linkEnds time.Time
 }

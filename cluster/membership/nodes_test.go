@@ -12,8 +12,9 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// TestWaitAppliedSkipsStuckNode changes the metadata while a node that can be reached does not apply them, such as one with a full disk: only the
-// first change waits for it, until it moves again.
+// TestWaitAppliedSkipsStuckNode changes the metadata while a node that can be reached does not
+// apply them, such as one with a full disk: only the first change waits for it, until it moves
+// again.
 func TestWaitAppliedSkipsStuckNode(t *testing.T) {
 	t.Parallel()
 	agreeWithStuckNode(t, 5*time.Second, applyTimeout)
@@ -52,8 +53,9 @@ func agreeWithStuckNode(t *testing.T, commit, longest time.Duration) {
 	})
 }
 
-// TestWaitAppliedSkipsStoppedNode changes the metadata while a node that can be reached has not applied them, because it is only starting. The changes
-// wait for it from when its run begins: then it may have clients.
+// TestWaitAppliedSkipsStoppedNode changes the metadata while a node that can be reached has not
+// applied them, because it is only starting. The changes wait for it from when its run begins: then
+// it may have clients.
 func TestWaitAppliedSkipsStoppedNode(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a")
@@ -89,7 +91,8 @@ func TestWaitAppliedSkipsStoppedNode(t *testing.T) {
 	}
 }
 
-// TestDown has a node out of reach: it is down once it has been so for the node timeout, while this node led the metadata.
+// TestDown has a node out of reach: it is down once it has been so for the node timeout, while this
+// node led the metadata.
 func TestDown(t *testing.T) {
 	t.Parallel()
 	n := startWithTimeout(t, time.Hour, "a")

@@ -110,7 +110,8 @@ func (c *Cluster) Steady(d time.Duration) bool {
 	return true
 }
 
-// Behind reports whether some node that can be reached has applied more of the metadata than this one.
+// Behind reports whether some node that can be reached has applied more of the metadata than this
+// one.
 func (c *Cluster) Behind() bool {
 	n, index := c.nodes, c.meta.State().Index()
 	n.mu.Lock()

@@ -23,12 +23,14 @@ func ActorOf(ctx context.Context) string {
 	return actor
 }
 
-// Propose commits a change for the actor of ctx, and returns once all nodes that can be reached have applied it.
+// Propose commits a change for the actor of ctx, and returns once all nodes that can be reached
+// have applied it.
 func (c *Cluster) Propose(ctx context.Context, change meta.Command) (meta.Result, error) {
 	return c.ProposeAs(ctx, ActorOf(ctx), change)
 }
 
-// ProposeAs is Propose for the user actor, whose name goes into the events; empty stands for the broker itself.
+// ProposeAs is Propose for the user actor, whose name goes into the events; empty stands for the
+// broker itself.
 func (c *Cluster) ProposeAs(ctx context.Context, actor string, change meta.Command) (meta.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.CommitTimeout)
 	defer cancel()

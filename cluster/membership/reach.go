@@ -20,7 +20,8 @@ import (
 // Raft waits a few seconds for an unresponsive leader, which may only be slow. When the links or
 // the failure detector show that it is gone, another node takes over at once.
 
-// reachPatience is how long another node must have been the better leader. Nodes notice the same loss at different times.
+// reachPatience is how long another node must have been the better leader. Nodes notice the same
+// loss at different times.
 const reachPatience = time.Second
 
 // debounce detects that a condition has held for some time.
@@ -41,7 +42,8 @@ func (v *debounce) lasts(holds bool, d time.Duration) bool {
 	return false
 }
 
-// bidirectionalPeers returns the other nodes that have links with this one in both directions and are not silent, sorted.
+// bidirectionalPeers returns the other nodes that have links with this one in both directions and
+// are not silent, sorted.
 func (n *nodes) bidirectionalPeers() []string {
 	both := slices.DeleteFunc(n.reached(), func(name string) bool { return !n.cluster.links.Serves(name) || n.cluster.Silent(name) })
 	slices.Sort(both)

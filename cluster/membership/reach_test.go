@@ -7,8 +7,9 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// TestBetterLeader names the nodes a, b, ...; a leads. The links are with whom each node says to have them, "-" for one that says nothing,
-// and a "!" before them says that the node is being drained.
+// TestBetterLeader names the nodes a, b, ...; a leads. The links are with whom each node says to
+// have them, "-" for one that says nothing, and a "!" before them says that the node is being
+// drained.
 func TestBetterLeader(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, links, want string }{

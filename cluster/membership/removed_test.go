@@ -7,8 +7,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// TestRemovedNodeStaysAway has the cluster remove a node that it took for dead before: the node must not begin another run and be a member
-// of the metadata again.
+// TestRemovedNodeStaysAway has the cluster remove a node that it took for dead before: the node
+// must not begin another run and be a member of the metadata again.
 func TestRemovedNodeStaysAway(t *testing.T) {
 	t.Parallel()
 	const node = "a"

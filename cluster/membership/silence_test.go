@@ -2,7 +2,8 @@ package membership
 
 import "testing"
 
-// TestLostBySilence: one node's verdict is not enough for an election, and no link needs to be lost.
+// TestLostBySilence: one node's verdict is not enough for an election, and no link needs to be
+// lost.
 func TestLostBySilence(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {

@@ -55,7 +55,8 @@ func (c *Cluster) makeWayFor(ctx context.Context, node meta.Node) error {
 			return refuse(codes.Unavailable, "cannot be removed yet: "+why+mount)
 		}
 	}
-	// A proposal without a majority would stay in the log, and take effect when the old volume is back.
+	// A proposal without a majority would stay in the log, and take effect when the old volume is
+	// back.
 	err := c.meta.ReadIndex(ctx)
 	if err == nil {
 		err = c.Forget(ctx, old, false)

@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// BenchmarkPropose declares durable queues from several clients at once, each waiting for its answer: fsync included.
+// BenchmarkPropose declares durable queues from several clients at once, each waiting for its
+// answer: fsync included.
 func BenchmarkPropose(b *testing.B) {
 	for _, clients := range []int{1, 100, 1000} {
 		b.Run(fmt.Sprintf("clients=%d", clients), func(b *testing.B) {
@@ -37,7 +38,8 @@ func BenchmarkPropose(b *testing.B) {
 	}
 }
 
-// BenchmarkBind adds and removes one binding, with its own routing key, in a state that has n of them from the same exchange to one queue.
+// BenchmarkBind adds and removes one binding, with its own routing key, in a state that has n of
+// them from the same exchange to one queue.
 func BenchmarkBind(b *testing.B) {
 	for _, n := range []int{1000, 10_000, 100_000} {
 		b.Run(fmt.Sprintf("bindings=%d", n), func(b *testing.B) {
@@ -105,8 +107,8 @@ func BenchmarkSnapshot(b *testing.B) {
 	})
 }
 
-// BenchmarkProposeCluster declares durable queues through members of a group of three over TCP on this machine, each with its own
-// log and syncs.
+// BenchmarkProposeCluster declares durable queues through members of a group of three over TCP on
+// this machine, each with its own log and syncs.
 func BenchmarkProposeCluster(b *testing.B) {
 	for _, through := range []string{"leader", "follower", "all"} {
 		for _, clients := range []int{1, 100} {

@@ -92,7 +92,8 @@ func (f *boltFile) page(id uint64) ([]byte, error) {
 
 var errBadPage = errors.New("a page is malformed")
 
-// each calls visit for the records of a bucket, in order. nested says whether their values are buckets.
+// each calls visit for the records of a bucket, in order. nested says whether their values are
+// buckets.
 func (f *boltFile) each(bucket []byte, nested bool, visit func(key, value []byte) error) (err error) {
 	if len(bucket) < boltHeader {
 		return errBadPage
@@ -115,7 +116,8 @@ func (f *boltFile) each(bucket []byte, nested bool, visit func(key, value []byte
 	})
 }
 
-// walk visits the leaves below a page. first is the key by which its parent knows it, nil for a root.
+// walk visits the leaves below a page. first is the key by which its parent knows it, nil for a
+// root.
 func (f *boltFile) walk(page, first []byte, visit func(flags uint32, key, value []byte) error) error {
 	if len(page) < boltHeader {
 		return errBadPage

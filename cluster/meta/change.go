@@ -16,8 +16,8 @@ func (*Parameter) entity()       {}
 func (*Node) entity()            {}
 func (*ReplicaGroup) entity()    {}
 
-// Change is one entity that was created, replaced or deleted. Its kind is the type of the entity; Before and After have the
-// same type.
+// Change is one entity that was created, replaced or deleted. Its kind is the type of the entity;
+// Before and After have the same type.
 type Change struct {
 	Before Entity // nil: created
 	After  Entity // nil: deleted

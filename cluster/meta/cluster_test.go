@@ -79,7 +79,8 @@ func ids(n int) (ids []string) {
 	return ids
 }
 
-// start opens a member, again or for the first time; first are the members of a new group, nil for one that is to join.
+// start opens a member, again or for the first time; first are the members of a new group, nil for
+// one that is to join.
 func (n *network) start(id string, first []string) *Group {
 	n.t.Helper()
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(id))
@@ -332,7 +333,8 @@ func TestReadIndexSeesWhatWasAcknowledged(t *testing.T) {
 	}
 }
 
-// TestReadIndexSeesWhatWasApplied asks while one follower alone has applied a change: the leader and the member that asks are late.
+// TestReadIndexSeesWhatWasApplied asks while one follower alone has applied a change: the leader
+// and the member that asks are late.
 func TestReadIndexSeesWhatWasApplied(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, t.TempDir())

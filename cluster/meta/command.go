@@ -16,12 +16,14 @@ type Command interface {
 
 // Result is what a command reports. Which fields are set depends on the command.
 type Result struct {
-	// Index is the Raft index at which the command was applied; State().Index() is at least that on this node.
+	// Index is the Raft index at which the command was applied; State().Index() is at least that on
+	// this node.
 	Index uint64
 	// Created is true if a Put, Set, Declare, Bind, Initialize or EnsureClusterID command created
 	// something.
 	Created bool
-	// Exchange is the exchange of DeclareExchange: the new one, or the existing one whatever its properties.
+	// Exchange is the exchange of DeclareExchange: the new one, or the existing one whatever its
+	// properties.
 	Exchange *Exchange
 	// Queue is the new or existing queue after DeclareQueue, and the updated queue after MoveQueue,
 	// ConvertQueue or ReturnQueue.
@@ -41,7 +43,8 @@ type Initialize struct {
 	Permission Permission
 }
 
-// PutVHost creates a vhost with its pre-declared exchanges, or replaces the properties of an existing one.
+// PutVHost creates a vhost with its pre-declared exchanges, or replaces the properties of an
+// existing one.
 type PutVHost struct{ VHost VHost }
 
 // SettlePolicies sets a vhost's PolicyChoice if it is still PoliciesUnsettled. Errors: ErrNoVHost.
@@ -65,10 +68,12 @@ type SetPermission struct{ Permission Permission }
 // ClearPermission removes the permission of a user in a vhost, if there is one.
 type ClearPermission struct{ User, VHost string }
 
-// SetTopicPermission sets the topic permission of a user on an exchange, which need not exist. Errors: ErrNoUser, ErrNoVHost.
+// SetTopicPermission sets the topic permission of a user on an exchange, which need not exist.
+// Errors: ErrNoUser, ErrNoVHost.
 type SetTopicPermission struct{ TopicPermission TopicPermission }
 
-// ClearTopicPermission removes the topic permission of a user on one exchange, or on all if All is set.
+// ClearTopicPermission removes the topic permission of a user on one exchange, or on all if All is
+// set.
 type ClearTopicPermission struct {
 	User, VHost, Exchange string
 	All                   bool

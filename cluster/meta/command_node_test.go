@@ -118,7 +118,8 @@ func TestRemoveNode(t *testing.T) {
 	m.ok(RemoveNode{Node: "n1", Force: true})
 }
 
-// TestKeepExchanges ends nodes on which transient exchanges were declared: those go when no node is left that runs.
+// TestKeepExchanges ends nodes on which transient exchanges were declared: those go when no node is
+// left that runs.
 func TestKeepExchanges(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
@@ -251,7 +252,8 @@ func TestSequencer(t *testing.T) {
 	}
 }
 
-// TestHidesKeys: records have what only this release reads once no older node is left and none can come any more.
+// TestHidesKeys: records have what only this release reads once no older node is left and none can
+// come any more.
 func TestHidesKeys(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
@@ -295,8 +297,8 @@ func TestClusterID(t *testing.T) {
 	}
 }
 
-// TestOlderVersion has a member that knows version 1 only. It follows as long as nothing newer is in the log, and reads and
-// writes what the first release did.
+// TestOlderVersion has a member that knows version 1 only. It follows as long as nothing newer is
+// in the log, and reads and writes what the first release did.
 func TestOlderVersion(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)

@@ -164,7 +164,8 @@ func TestReturnQueue(t *testing.T) {
 	}
 }
 
-// TestRegroupQueue has a queue go to another group and back, but not by an attempt that is over, nor by a command that comes twice.
+// TestRegroupQueue has a queue go to another group and back, but not by an attempt that is over,
+// nor by a command that comes twice.
 func TestRegroupQueue(t *testing.T) {
 	t.Parallel()
 	m := newReplicas(t)

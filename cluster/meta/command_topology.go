@@ -14,8 +14,8 @@ type DeclareExchange struct {
 	Group uint64
 }
 
-// DeleteExchange deletes an exchange with its bindings. Errors: ErrNoExchange; with IfUnused ErrExchangeInUse when it is the
-// source of a binding.
+// DeleteExchange deletes an exchange with its bindings. Errors: ErrNoExchange; with IfUnused
+// ErrExchangeInUse when it is the source of a binding.
 type DeleteExchange struct {
 	VHost, Name string
 	IfUnused    bool
@@ -41,7 +41,8 @@ type Bind struct{ Binding Binding }
 // binding is deleted too, which may cascade.
 type Unbind struct{ Binding Binding }
 
-// needRunning refuses an owner that is not the current run of its node: what it declared would never be dropped.
+// needRunning refuses an owner that is not the current run of its node: what it declared would
+// never be dropped.
 func needRunning(t *txn, o Owner) error {
 	if o == (Owner{}) {
 		return nil

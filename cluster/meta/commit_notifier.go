@@ -148,7 +148,8 @@ func (n *commitNotifier) start(r *raft.Raft) {
 				return
 			}
 			if index, term, ok := n.due(); ok && max(r.LastIndex(), n.stored.Load()) >= index {
-				// Once is enough: if Raft has another entry there, that will soon be overwritten by the leader.
+				// Once is enough: if Raft has another entry there, that will soon be overwritten by
+				// the leader.
 				n.forget(index)
 				n.sendCommit(r, index, term)
 			}

@@ -4,7 +4,8 @@ import (
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
-// Entities to protobuf and back. Byte slices are shared with the message: neither side writes to them.
+// Entities to protobuf and back. Byte slices are shared with the message: neither side writes to
+// them.
 
 func (v *VHost) encode() *metav1.VHost {
 	return &metav1.VHost{

@@ -174,7 +174,8 @@ func (c ChangeReplicaGroup) encode() *metav1.Command {
 	}}}
 }
 
-// decodeCommand returns the command that m holds, ErrIncompatible if it is of a kind that this version does not know.
+// decodeCommand returns the command that m holds, ErrIncompatible if it is of a kind that this
+// version does not know.
 func decodeCommand(m *metav1.Command) (Command, error) {
 	switch k := m.GetKind().(type) {
 	case *metav1.Command_Initialize:

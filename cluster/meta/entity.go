@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// Entities of the replicated state. They are immutable once in the state: a change makes a new value. Arguments are encoded
-// AMQP field tables (without the length prefix), nil for none, kept byte for byte as the client sent them.
+// Entities of the replicated state. They are immutable once in the state: a change makes a new
+// value. Arguments are encoded AMQP field tables (without the length prefix), nil for none, kept
+// byte for byte as the client sent them.
 
 // VHost is a virtual host.
 type VHost struct {
@@ -70,7 +71,8 @@ type Exchange struct {
 	// none. For a replicated store, Leader and Sequencer only indicate that it exists; see
 	// State.Stores.
 	Leader string
-	// Sequencer is the id of the node that leads the sequencer of the exchange (see SequencerName), "" for an exchange without one.
+	// Sequencer is the id of the node that leads the sequencer of the exchange (see SequencerName),
+	// "" for an exchange without one.
 	Sequencer string
 }
 
@@ -133,7 +135,8 @@ const returnShift = 32
 // Returns reports how often q was converted from a quorum queue to a classic queue.
 func (q *Queue) Returns() uint64 { return q.Attempt >> returnShift }
 
-// StoreOf returns the exchange of which q is the store or the sequencer; ok is false for all other queues.
+// StoreOf returns the exchange of which q is the store or the sequencer; ok is false for all other
+// queues.
 func (q *Queue) StoreOf() (exchange string, ok bool) {
 	if q.Type != TypeStore {
 		return "", false
@@ -146,7 +149,8 @@ func (q *Queue) StoreOf() (exchange string, ok bool) {
 	return "", false
 }
 
-// Sequences reports whether q is the sequencer of an exchange. Its Arguments are those of the exchange.
+// Sequences reports whether q is the sequencer of an exchange. Its Arguments are those of the
+// exchange.
 func (q *Queue) Sequences() bool {
 	return q.Type == TypeStore && strings.HasPrefix(q.Name, sequencerPrefix)
 }
@@ -246,7 +250,8 @@ type Parameter struct {
 	Value                  []byte // JSON
 }
 
-// Hash algorithms of User.HashAlgorithm, by the names that RabbitMQ definitions use where it has one.
+// Hash algorithms of User.HashAlgorithm, by the names that RabbitMQ definitions use where it has
+// one.
 const (
 	HashArgon2id = "brokerd_argon2id"
 	HashSHA256   = "rabbit_password_hashing_sha256"

@@ -28,7 +28,8 @@ var (
 
 // Errors of the group itself.
 var (
-	// ErrNotLeader: this node does not lead the group, and cannot forward to the leader; nothing was done.
+	// ErrNotLeader: this node does not lead the group, and cannot forward to the leader; nothing
+	// was done.
 	ErrNotLeader = errors.New("not the leader of the metadata group")
 	// ErrLeadershipLost: the leader changed while the command was in flight; its outcome is
 	// unknown.
@@ -47,10 +48,11 @@ var (
 	ErrTimeout = errors.New("metadata change timed out")
 	// ErrTooLarge: the command is longer than MaxCommandLen; it was not applied.
 	ErrTooLarge = errors.New("metadata command too large")
-	// ErrShutdown: the group was shut down. A command that was not yet handed to Raft was not applied.
+	// ErrShutdown: the group was shut down. A command that was not yet handed to Raft was not
+	// applied.
 	ErrShutdown = errors.New("metadata group is shut down")
-	// ErrIncompatible: the log or a snapshot holds something that this version does not know. The node has stopped applying
-	// and must be upgraded; its data is untouched.
+	// ErrIncompatible: the log or a snapshot holds something that this version does not know. The
+	// node has stopped applying and must be upgraded; its data is untouched.
 	ErrIncompatible = errors.New("metadata of another version")
 	// ErrDamaged: the metadata on disk is not what was written.
 	ErrDamaged = errors.New("metadata is damaged")

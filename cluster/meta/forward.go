@@ -113,8 +113,8 @@ func (g *Group) checkForwarded(p *proposal) error {
 	return nil
 }
 
-// ask sends a request to a member and returns its answer, which may be an error. The error is ErrNotSent if the request
-// certainly did not reach it.
+// ask sends a request to a member and returns its answer, which may be an error. The error is
+// ErrNotSent if the request certainly did not reach it.
 func (g *Group) ask(ctx context.Context, id string, m *metav1.ForwardRequest) (*metav1.ForwardResponse, error) {
 	request, err := proto.Marshal(m)
 	if err != nil {

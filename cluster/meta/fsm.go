@@ -36,8 +36,8 @@ type fsm struct {
 	state     atomic.Pointer[State]
 	waiters   indexWaiters
 
-	// broken is set once an entry or snapshot cannot be understood. From then on nothing is applied and no snapshot is taken,
-	// so that the log keeps what an upgraded version needs.
+	// broken is set once an entry or snapshot cannot be understood. From then on nothing is applied
+	// and no snapshot is taken, so that the log keeps what an upgraded version needs.
 	broken     atomic.Pointer[error]
 	stopped    chan struct{} // closed when broken is set
 	restoreErr error         // of the last Restore; Open reads it when Raft did not start

@@ -228,7 +228,8 @@ func TestBindingIdentity(t *testing.T) {
 
 func TestAutoDeleteCascade(t *testing.T) {
 	t.Parallel()
-	// a -> b -> c -> q, all auto-delete; d is auto-delete with a binding of which it is the destination only.
+	// a -> b -> c -> q, all auto-delete; d is auto-delete with a binding of which it is the
+	// destination only.
 	build := func(t *testing.T) *machine {
 		m := newMachine(t)
 		m.ok(exchange("a", true), exchange("b", true), exchange("c", true), exchange("d", true), queue("q"),

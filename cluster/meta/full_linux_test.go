@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestLeaderWithFullDisk fills the disk of the leader to the last byte. A client that proposes through another member does not notice: that has
-// another leader at once.
+// TestLeaderWithFullDisk fills the disk of the leader to the last byte. A client that proposes
+// through another member does not notice: that has another leader at once.
 func TestLeaderWithFullDisk(t *testing.T) {
 	disk := t.TempDir()
 	if err := unix.Mount("tmpfs", disk, "tmpfs", 0, "size=8m"); err != nil {

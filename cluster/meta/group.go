@@ -62,9 +62,10 @@ type Group struct {
 // startTimeout bounds how long Open waits for a sole member to replay its log.
 const startTimeout = time.Minute
 
-// Open starts this node's member of the group. A sole member is the leader, has applied its whole log and holds the default
-// vhost and user when Open returns; a member among others catches up afterwards. Errors: ErrDirInUse, ErrForeignDir, ErrDamaged,
-// ErrIncompatible, ErrTimeout, ErrInvalidArgument, and those of the file system.
+// Open starts this node's member of the group. A sole member is the leader, has applied its whole
+// log and holds the default vhost and user when Open returns; a member among others catches up
+// afterwards. Errors: ErrDirInUse, ErrForeignDir, ErrDamaged, ErrIncompatible, ErrTimeout,
+// ErrInvalidArgument, and those of the file system.
 func Open(o Options) (*Group, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -162,7 +163,8 @@ func (g *Group) startRaft() error {
 	return nil
 }
 
-// bootstrap makes this node the sole member of a new group, or one of several, unless the directory has content.
+// bootstrap makes this node the sole member of a new group, or one of several, unless the directory
+// has content.
 func bootstrap(config *raft.Config, db *logStore, snapshots raft.SnapshotStore, transport raft.Transport, members []string) error {
 	// A crash during an earlier bootstrap leaves a term and no log. Nothing was acknowledged then,
 	// so start over.
@@ -292,8 +294,8 @@ func (g *Group) Leader() string {
 	return string(id)
 }
 
-// Barrier returns once this node, which must be the leader, has applied everything that was committed before the call.
-// Errors: ErrNotLeader, ErrLeadershipLost, ErrTimeout, ErrShutdown.
+// Barrier returns once this node, which must be the leader, has applied everything that was
+// committed before the call. Errors: ErrNotLeader, ErrLeadershipLost, ErrTimeout, ErrShutdown.
 func (g *Group) Barrier(ctx context.Context) error {
 	return g.awaitFuture(ctx, func() raft.Future { return g.raft.Barrier(proposeTimeout) })
 }
@@ -345,8 +347,9 @@ func (g *Group) Shutdown(ctx context.Context) error {
 	return g.closed
 }
 
-// compact takes a snapshot whenever the state machine asks for one; Raft then drops the log before it. One that fails, as on a full disk,
-// is tried again. It also scrubs the files, and marks the directory as used once something is in it.
+// compact takes a snapshot whenever the state machine asks for one; Raft then drops the log before
+// it. One that fails, as on a full disk, is tried again. It also scrubs the files, and marks the
+// directory as used once something is in it.
 func (g *Group) compact() {
 	defer close(g.compacted)
 	pause := snapshotPause
@@ -385,7 +388,8 @@ func (g *Group) compact() {
 	}
 }
 
-// snapshotPause is the time between a snapshot that has failed and the next attempt; it doubles each time.
+// snapshotPause is the time between a snapshot that has failed and the next attempt; it doubles
+// each time.
 const (
 	snapshotPause    = time.Second
 	maxSnapshotPause = time.Minute

@@ -21,7 +21,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// childDir makes this test binary a member that declares queues in the directory until it is killed.
+// childDir makes this test binary a member that declares queues in the directory until it is
+// killed.
 const childDir = "BROKERD_META_TEST_DIR"
 
 func TestMain(m *testing.M) {
@@ -135,7 +136,8 @@ func TestRestart(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		// The last thing that was answered is there after the restart, and nothing that was deleted.
+		// The last thing that was answered is there after the restart, and nothing that was
+		// deleted.
 		propose(t, g, EndOwner{Owner: Owner{"n1", run}, Connection: 1})
 		closeGroup(t, g)
 	}
@@ -188,7 +190,8 @@ func (l logged) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// TestSnapshotTriedAgain lets a snapshot fail: it is taken when that is possible again, without any further change.
+// TestSnapshotTriedAgain lets a snapshot fail: it is taken when that is possible again, without any
+// further change.
 func TestSnapshotTriedAgain(t *testing.T) {
 	t.Parallel()
 	o := testOptions(t.TempDir())

@@ -7,9 +7,9 @@ import (
 	"slices"
 )
 
-// Keys of the state's maps are tuples of strings. Each part ends with 0x00 0x01, and a zero byte within it becomes 0x00 0xff:
-// so tuples sort as their parts do, and the first parts of a key are a prefix of the keys of exactly the tuples that start
-// with them.
+// Keys of the state's maps are tuples of strings. Each part ends with 0x00 0x01, and a zero byte
+// within it becomes 0x00 0xff: so tuples sort as their parts do, and the first parts of a key are a
+// prefix of the keys of exactly the tuples that start with them.
 
 // keySpace is the size of the stack buffers in which lookups build keys. Longer keys allocate.
 const keySpace = 192
@@ -58,7 +58,8 @@ func (k DestinationKind) key() string {
 	return "q"
 }
 
-// sourceKey and destinationKey are the two keys of a binding: sorted by where it comes from, and by where it leads.
+// sourceKey and destinationKey are the two keys of a binding: sorted by where it comes from, and by
+// where it leads.
 
 // Key returns a unique key that sorts bindings in the order of State.Bindings.
 func (b *Binding) Key() []byte { return b.sourceKey() }
@@ -71,7 +72,8 @@ func (b *Binding) destinationKey() []byte {
 	return append(key(b.VHost, b.DestinationKind.key(), b.Destination, b.Source, b.RoutingKey), argumentsDigest(b.Arguments)...)
 }
 
-// Owned entities sort by node, run, connection: what a run of a node or one of its connections owns is one range.
+// Owned entities sort by node, run, connection: what a run of a node or one of its connections owns
+// is one range.
 
 func ownerKey(o Owner) []byte { return binary.BigEndian.AppendUint64(key(o.Node), o.Incarnation) }
 
@@ -84,8 +86,9 @@ func (x *Exchange) ownedKey() []byte {
 	return appendKey(append(ownerKey(x.Owner), 'x'), x.VHost, x.Name)
 }
 
-// argumentsDigest returns a value that is the same for two field tables exactly if they have the same fields, in whatever
-// order; empty for an empty table. A digest bounds the key, however long the arguments are.
+// argumentsDigest returns a value that is the same for two field tables exactly if they have the
+// same fields, in whatever order; empty for an empty table. A digest bounds the key, however long
+// the arguments are.
 func argumentsDigest(arguments []byte) []byte {
 	if len(arguments) == 0 {
 		return nil
@@ -95,7 +98,8 @@ func argumentsDigest(arguments []byte) []byte {
 		sum := sha256.Sum256(arguments)
 		return sum[:]
 	}
-	// Stable, so that a table that repeats a key, which no client should send, has one digest on every node.
+	// Stable, so that a table that repeats a key, which no client should send, has one digest on
+	// every node.
 	slices.SortStableFunc(fields, func(a, b field) int { return bytes.Compare(a.key, b.key) })
 	h := sha256.New()
 	for _, f := range fields {
@@ -110,7 +114,8 @@ type field struct {
 	whole []byte // length of the key, key, type and value
 }
 
-// splitTable cuts an encoded field table (without its length) into its fields. ok is false if it is not well-formed.
+// splitTable cuts an encoded field table (without its length) into its fields. ok is false if it is
+// not well-formed.
 func splitTable(t []byte) (fields []field, ok bool) {
 	for len(t) > 0 {
 		n := 1 + int(t[0])

@@ -9,7 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestKeys checks that keys sort as tuples do, and that a prefix of parts is a prefix of bytes and nothing else is.
+// TestKeys checks that keys sort as tuples do, and that a prefix of parts is a prefix of bytes and
+// nothing else is.
 func TestKeys(t *testing.T) {
 	t.Parallel()
 	part := rapid.StringOfN(rapid.SampledFrom([]rune("\x00\x01aÿ")), 0, 4, -1)

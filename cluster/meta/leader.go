@@ -24,8 +24,8 @@ var errLeaderChanged = errors.New("the leader of the metadata group changed")
 // transfer it answers immediately.
 const answerGrace = time.Second
 
-// answerContext returns a context for a request to the leader that must not be repeated if its answer is lost. It ends a while after l.ctx, and with
-// the returned function.
+// answerContext returns a context for a request to the leader that must not be repeated if its
+// answer is lost. It ends a while after l.ctx, and with the returned function.
 func (l *leader) answerContext() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	stop := context.AfterFunc(l.ctx, func() {

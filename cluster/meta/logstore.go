@@ -101,8 +101,8 @@ func ensureLog(path string) error {
 
 func (s *logStore) Close() error { return s.db.Load().Close() }
 
-// recordSum is the share of a record in the digest. It uses another polynomial than seal: the CRC of
-// bytes that end with their own CRC does not depend on them.
+// recordSum is the share of a record in the digest. It uses another polynomial than seal: the CRC
+// of bytes that end with their own CRC does not depend on them.
 func recordSum(key, value []byte) uint64 {
 	return 1<<32 | uint64(crc32.Update(crc32.ChecksumIEEE(key), crc32.IEEETable, value))
 }

@@ -16,8 +16,9 @@ import (
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
-// MaxVoters is how many members vote. Each change waits for a majority of them, so more would make the group slower and hardly
-// safer. Those beyond it follow without a vote, and take the place of a voter that is removed.
+// MaxVoters is how many members vote. Each change waits for a majority of them, so more would make
+// the group slower and hardly safer. Those beyond it follow without a vote, and take the place of a
+// voter that is removed.
 const MaxVoters = 5
 
 // memberTimeout bounds a membership change on the leader, and a status request to a member.
@@ -30,7 +31,8 @@ type Member struct {
 	Leader bool // as far as this node knows
 }
 
-// Members returns the members of the group as this node knows them, which may be a moment old. Errors: ErrShutdown.
+// Members returns the members of the group as this node knows them, which may be a moment old.
+// Errors: ErrShutdown.
 func (g *Group) Members() ([]Member, error) {
 	servers, _, err := g.servers()
 	if err != nil {

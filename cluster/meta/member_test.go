@@ -134,7 +134,8 @@ func TestTransferLeadership(t *testing.T) {
 	}
 }
 
-// TestTransferLosesNoAnswer hands leadership over after a proposal of another member was committed, and before that has the answer.
+// TestTransferLosesNoAnswer hands leadership over after a proposal of another member was committed,
+// and before that has the answer.
 func TestTransferLosesNoAnswer(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, t.TempDir())
@@ -188,8 +189,8 @@ func TestVersions(t *testing.T) {
 	}
 	lead := net.leader()
 	propose(t, lead, PutNode{Node{Name: "n3", DisplayName: "old", CommandVersion: 1}})
-	// It is announced with its version before it joins, so nothing it does not know comes its way. But its snapshots and log hold
-	// PutNode already, which stands for a cluster that has moved on.
+	// It is announced with its version before it joins, so nothing it does not know comes its way.
+	// But its snapshots and log hold PutNode already, which stands for a cluster that has moved on.
 	_, err := net.follower().Propose(context.Background(), SetDraining{"n3", true})
 	if !errors.Is(err, ErrTooNew) || err.Error() != `command is too new: it needs version 2, and node "old" has version 1: upgrade or remove that node first` {
 		t.Errorf("got %v", err)
@@ -245,7 +246,8 @@ func TestOldLeaderRefusesNewCommands(t *testing.T) {
 	if _, err := n2.Propose(context.Background(), SetDraining{"n2", true}); !errors.Is(err, ErrTooNew) {
 		t.Errorf("got %v", err)
 	}
-	// As soon as a new one leads, the cluster gets its id; it is the last that the old one understands.
+	// As soon as a new one leads, the cluster gets its id; it is the last that the old one
+	// understands.
 	if err := g.TransferLeadership(context.Background(), ""); err != nil {
 		t.Fatal(err)
 	}
@@ -272,7 +274,8 @@ func TestDrainedLeadsLast(t *testing.T) {
 
 const long = 10 * time.Second
 
-// newPatientCluster starts three members, of which n1 leads, and the others would wait long for it. edit may change their options.
+// newPatientCluster starts three members, of which n1 leads, and the others would wait long for it.
+// edit may change their options.
 func newPatientCluster(t *testing.T, edit func(o *Options)) *network {
 	t.Helper()
 	net := newNetwork(t, t.TempDir())

@@ -14,9 +14,10 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestClusterAgainstModel has clients at all members declare queues while members restart, are cut off and hand over. In the end
-// all members have the same state; whatever was acknowledged is in it once and with the id that was told, and what was refused is
-// not. A read through another member sees each acknowledgement at once.
+// TestClusterAgainstModel has clients at all members declare queues while members restart, are cut
+// off and hand over. In the end all members have the same state; whatever was acknowledged is in it
+// once and with the id that was told, and what was refused is not. A read through another member
+// sees each acknowledgement at once.
 func TestClusterAgainstModel(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
@@ -126,7 +127,8 @@ func runFaults(t testT, root string, steps []string, victims []int) {
 	}
 }
 
-// declareAndRead declares a queue at one member and looks for it at another one. Its error is a broken promise.
+// declareAndRead declares a queue at one member and looks for it at another one. Its error is a
+// broken promise.
 func declareAndRead(ctx context.Context, net *network, acks *acknowledged, at, other, name string) error {
 	g := net.group(at)
 	if g == nil {

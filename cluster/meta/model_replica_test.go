@@ -61,7 +61,8 @@ func (m *model) applyGroup(c Command) (created bool, err error) {
 	return created, nil
 }
 
-// led returns the group with the next member preferred if the preferred one is none any more, and without founders if one of them is none.
+// led returns the group with the next member preferred if the preferred one is none any more, and
+// without founders if one of them is none.
 func (g ReplicaGroup) led() ReplicaGroup {
 	for _, f := range g.Founders {
 		if !slices.Contains(g.Members, f) {

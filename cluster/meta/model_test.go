@@ -15,7 +15,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// model is the state machine over plain maps, written for obviousness: cascades run to a fixed point over everything.
+// model is the state machine over plain maps, written for obviousness: cascades run to a fixed
+// point over everything.
 type model struct {
 	vhosts    map[string]VHost
 	users     map[string]User
@@ -56,8 +57,8 @@ func (m *model) sources(vhost, exchange string) (n int) {
 	return n
 }
 
-// sweep removes what hangs in the air until nothing does: bindings without ends, and auto-delete exchanges that lost their
-// last binding as a source.
+// sweep removes what hangs in the air until nothing does: bindings without ends, and auto-delete
+// exchanges that lost their last binding as a source.
 func (m *model) sweep() {
 	for again := true; again; {
 		again = false
@@ -139,7 +140,8 @@ func (m *model) keep(node string, goes func(Owner) bool) {
 	}
 }
 
-// apply returns what the command should report: whether something was created, and the sentinel of the error.
+// apply returns what the command should report: whether something was created, and the sentinel of
+// the error.
 func (m *model) apply(c Command) (created bool, err error) {
 	switch c := c.(type) {
 	case PutVHost:
@@ -574,9 +576,9 @@ func genCommand(t *rapid.T, lastQueue uint64) Command {
 	}
 }
 
-// TestAgainstModel applies random commands in random batches and compares results, state, indexes and reported changes with
-// the model; a second machine that gets the same log in other batches must end with the same bytes, and so must one that is
-// restored half-way.
+// TestAgainstModel applies random commands in random batches and compares results, state, indexes
+// and reported changes with the model; a second machine that gets the same log in other batches
+// must end with the same bytes, and so must one that is restored half-way.
 func TestAgainstModel(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -648,7 +650,8 @@ func TestAgainstModel(t *testing.T) {
 	})
 }
 
-// follow applies changes to a list of entities by identity, and checks that each tells the truth about what was before.
+// follow applies changes to a list of entities by identity, and checks that each tells the truth
+// about what was before.
 func follow(t *rapid.T, known map[string]string, changes []Change) {
 	for _, c := range changes {
 		k := identity(c.Entity())

@@ -21,8 +21,8 @@ type Options struct {
 	NodeID string
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
-	// Bootstrap makes an empty Dir the first and only member of a new group, or one of its first Members. It has no effect on a
-	// Dir with content.
+	// Bootstrap makes an empty Dir the first and only member of a new group, or one of its first
+	// Members. It has no effect on a Dir with content.
 	Bootstrap bool
 	// Members lists the initial members of a new group, including this one, if there are several.
 	// All must be bootstrapped with the same list. The first MaxVoters in id order are voters.
@@ -30,8 +30,8 @@ type Options struct {
 	// Version caps the command version that this member applies and proposes, to emulate an older
 	// release. The default is CommandVersion.
 	Version uint32
-	// Transport connects the members by their ids, LocalAddr included; the group closes it. If nil the group can have no other
-	// members.
+	// Transport connects the members by their ids, LocalAddr included; the group closes it. If nil
+	// the group can have no other members.
 	Transport raft.Transport
 	// Forward sends a request of at most MaxForwardLen bytes to another member's HandleForward, and
 	// returns the response. An error that wraps ErrNotSent means that the request certainly did not
@@ -52,10 +52,12 @@ type Options struct {
 	// ScrubInterval is the pause between two verifications of the files; 0 turns them off.
 	ScrubInterval time.Duration
 
-	// OnApply is called for every State that differs from the one before, in order, before readers can see it and before the
-	// Propose calls that made it return. changes are in the order in which they happened; one entity may occur more than once.
-	// When a snapshot is restored old and changes are nil. The first calls come during Open, for what is in the log. It runs on
-	// the apply goroutine: it must not call methods of the Group, and while it runs nothing else is applied.
+	// OnApply is called for every State that differs from the one before, in order, before readers
+	// can see it and before the Propose calls that made it return. changes are in the order in
+	// which they happened; one entity may occur more than once. When a snapshot is restored old and
+	// changes are nil. The first calls come during Open, for what is in the log. It runs on the
+	// apply goroutine: it must not call methods of the Group, and while it runs nothing else is
+	// applied.
 	OnApply func(old, new *State, changes []Change)
 
 	// OnApplied is called once State reflects the entry at index, even if that entry changed
@@ -115,8 +117,8 @@ func (o Options) raftConfig() *raft.Config {
 	c.CommitTimeout = max(o.ElectionTimeout/8, time.Millisecond)
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true
-	// The group decides itself when a snapshot is due, because one entry may hold hundreds of commands; this is only the
-	// backstop for a log of very many small ones.
+	// The group decides itself when a snapshot is due, because one entry may hold hundreds of
+	// commands; this is only the backstop for a log of very many small ones.
 	c.SnapshotInterval = 2 * time.Minute
 	c.SnapshotThreshold = 4 * compactCommands
 	c.TrailingLogs = trailingLogs

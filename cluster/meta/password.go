@@ -15,8 +15,9 @@ import (
 	"golang.org/x/crypto/argon2"
 )
 
-// Cost of a new password hash: the first of the settings that OWASP recommends for argon2id with one lane and 19 MiB; some
-// 20 ms of one core. The parameters stand in the hash, so they can be raised later without touching stored ones.
+// Cost of a new password hash: the first of the settings that OWASP recommends for argon2id with
+// one lane and 19 MiB; some 20 ms of one core. The parameters stand in the hash, so they can be
+// raised later without touching stored ones.
 const (
 	argonPasses  = 2
 	argonLanes   = 1
@@ -31,7 +32,8 @@ var argonMemory uint32 = 19 << 10
 // tests start many nodes and do not depend on what a login costs.
 func UseCheapHashes() { argonMemory = 8 }
 
-// Limits on the parameters of a hash that comes from elsewhere (an import), so that a login cannot be made to cost more.
+// Limits on the parameters of a hash that comes from elsewhere (an import), so that a login cannot
+// be made to cost more.
 const (
 	maxArgonMemory = 256 << 10 // KiB
 	maxArgonPasses = 16
@@ -41,8 +43,8 @@ const (
 // MaxPasswordLen is the greatest length of a password in bytes; longer ones never match.
 const MaxPasswordLen = 4096
 
-// argonSlots bounds how many argon2 runs are in memory at a time, however many clients log in at once, and leaves half of the processors to
-// users who are logged in.
+// argonSlots bounds how many argon2 runs are in memory at a time, however many clients log in at
+// once, and leaves half of the processors to users who are logged in.
 var argonSlots = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
 
 func argon(password string, salt []byte, passes, memory uint32, lanes uint8, keyLen uint32) []byte {
@@ -131,7 +133,8 @@ func VerifyDummy(password string) {
 	argon(password, make([]byte, argonSaltLen), argonPasses, argonMemory, argonLanes, argonKeyLen)
 }
 
-// cutSalt splits RabbitMQ's form of a hash: 4 bytes of salt, then the digest of salt and password. The salt is a copy.
+// cutSalt splits RabbitMQ's form of a hash: 4 bytes of salt, then the digest of salt and password.
+// The salt is a copy.
 func cutSalt(hash []byte) (salt, sum []byte) {
 	if len(hash) < rabbitSaltLen {
 		return nil, nil
@@ -139,7 +142,8 @@ func cutSalt(hash []byte) (salt, sum []byte) {
 	return slices.Clone(hash[:rabbitSaltLen]), hash[rabbitSaltLen:]
 }
 
-// equalOrDummy compares, and makes up the time that argon2 would have taken if the password is wrong.
+// equalOrDummy compares, and makes up the time that argon2 would have taken if the password is
+// wrong.
 func equalOrDummy(a, b []byte, password string) bool {
 	if subtle.ConstantTimeCompare(a, b) == 1 {
 		return true

@@ -32,7 +32,8 @@ const proposeTimeout = 10 * time.Second
 // smaller.
 const maxInFlight = 4
 
-// While there is no leader, proposals are tried again after pauses from minPause to maxPause, and when the leader changes.
+// While there is no leader, proposals are tried again after pauses from minPause to maxPause, and
+// when the leader changes.
 const (
 	minPause = 5 * time.Millisecond
 	maxPause = 100 * time.Millisecond
@@ -331,7 +332,8 @@ func (g *Group) dispatch(b batch, release func()) {
 			release()
 			return
 		}
-		// Apply returns when Raft has taken the entry, so entries are in the order of their batches.
+		// Apply returns when Raft has taken the entry, so entries are in the order of their
+		// batches.
 		future := g.raft.Apply(appendBatch(make([]byte, 0, b.bytes+8*len(b.proposals)+8), b.proposals), proposeTimeout)
 		g.batches.Go(func() {
 			defer release()

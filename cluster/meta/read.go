@@ -31,7 +31,8 @@ type readRound struct {
 	err         error
 }
 
-// join returns the round that starts next: only one that has not started yet covers what happened before the call.
+// join returns the round that starts next: only one that has not started yet covers what happened
+// before the call.
 func (rs *reads) join(g *Group) *readRound {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -112,7 +113,8 @@ func (g *Group) ReadIndex(ctx context.Context) error {
 	}
 }
 
-// leaderIndex returns the index and term of the last command that a read that starts now must see. Only the leader knows it.
+// leaderIndex returns the index and term of the last command that a read that starts now must see.
+// Only the leader knows it.
 func (g *Group) leaderIndex(ctx context.Context) (index, term uint64, err error) {
 	t := g.term.Load()
 	if t == nil {
@@ -150,7 +152,8 @@ func (g *Group) verifyLeader(ctx context.Context) error {
 		if 1+g.commits.followedSince(now, voters) > len(voters)/2 { // 1 for this node
 			return nil
 		}
-		// One old answer is normal. The pause only keeps a change of members from causing a busy loop.
+		// One old answer is normal. The pause only keeps a change of members from causing a busy
+		// loop.
 		if try > 1 && !sleep(ctx, minPause) {
 			return fmt.Errorf("%w: %w", ErrTimeout, context.Cause(ctx))
 		}

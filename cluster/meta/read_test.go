@@ -29,8 +29,8 @@ func (l *lateAnswers) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// TestReadIndexAfterPause asks a leader that finds the answers of its followers from before it stood still, when another member leads
-// already: they do not say that nothing has changed since.
+// TestReadIndexAfterPause asks a leader that finds the answers of its followers from before it
+// stood still, when another member leads already: they do not say that nothing has changed since.
 func TestReadIndexAfterPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, t.TempDir())

@@ -11,12 +11,13 @@ import (
 	"github.com/brokerd/brokerd/internal/raftfence"
 )
 
-// fetchedKey is set in a log that SetAside has made. Such a member is not new, even without entries.
+// fetchedKey is set in a log that SetAside has made. Such a member is not new, even without
+// entries.
 const fetchedKey = "Fetched"
 
 // SetAside moves the log and the snapshots of a member that is not running to the subdirectory
-// "damaged", in place of earlier ones. The member then starts behind a fence and fetches the metadata
-// from the others. After a crash in between, the directory counts as damaged again.
+// "damaged", in place of earlier ones. The member then starts behind a fence and fetches the
+// metadata from the others. After a crash in between, the directory counts as damaged again.
 func SetAside(dir string) error {
 	aside := filepath.Join(dir, "damaged")
 	if err := errors.Join(os.MkdirAll(aside, 0o700), markUsed(dir)); err != nil {

@@ -139,8 +139,8 @@ func TestScrubRepairs(t *testing.T) {
 	}
 }
 
-// TestLostMemberElectsNobody loses one of the two copies of an entry. The member that lacks the entry
-// gets no vote, not even after a restart.
+// TestLostMemberElectsNobody loses one of the two copies of an entry. The member that lacks the
+// entry gets no vote, not even after a restart.
 func TestLostMemberElectsNobody(t *testing.T) {
 	t.Parallel()
 	net := newClusterWith(t, 3, func(o *Options) { o.Peers = func() []string { return ids(3) } })

@@ -9,7 +9,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestEntriesAgainBehindSnapshot sends a member the entries behind its snapshot a second time, as a leader does whose link was lost with the answer.
+// TestEntriesAgainBehindSnapshot sends a member the entries behind its snapshot a second time, as a
+// leader does whose link was lost with the answer.
 func TestEntriesAgainBehindSnapshot(t *testing.T) {
 	t.Parallel()
 	net := newClusterWith(t, 3, noTrailingLogs)

@@ -6,8 +6,9 @@ import (
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 )
 
-// State is the metadata as it was after one entry of the Raft log. It never changes; all methods may be called from any
-// goroutine. Entities that it returns must not be written to. Iterators go in key order: by vhost, then by name, bytewise.
+// State is the metadata as it was after one entry of the Raft log. It never changes; all methods
+// may be called from any goroutine. Entities that it returns must not be written to. Iterators go
+// in key order: by vhost, then by name, bytewise.
 type State struct {
 	index uint64 // of the last entry with commands
 	scalars
@@ -196,7 +197,8 @@ func (s *State) Binding(b *Binding) *Binding {
 	return v
 }
 
-// Bindings yields all bindings, by vhost, source, and destination. The implicit ones of the default exchange are not stored.
+// Bindings yields all bindings, by vhost, source, and destination. The implicit ones of the default
+// exchange are not stored.
 func (s *State) Bindings() iter.Seq[*Binding] { return walk(s.bindings, nil) }
 
 // BindingsIn yields the bindings of a vhost.
@@ -226,7 +228,8 @@ func (s *State) Policies() iter.Seq[*Policy] { return walk(s.policies, nil) }
 // PoliciesIn yields the policies of a vhost, operator policies first.
 func (s *State) PoliciesIn(vhost string) iter.Seq[*Policy] { return walk(s.policies, key(vhost)) }
 
-// Parameter returns a runtime parameter, or nil if there is none. The vhost of a global one is empty.
+// Parameter returns a runtime parameter, or nil if there is none. The vhost of a global one is
+// empty.
 func (s *State) Parameter(vhost, component, name string) *Parameter {
 	return get(s.parameters, vhost, component, name)
 }
@@ -245,7 +248,8 @@ func (s *State) Node(name string) *Node { return get(s.nodes, name) }
 // Nodes yields all nodes by their ids.
 func (s *State) Nodes() iter.Seq[*Node] { return walk(s.nodes, nil) }
 
-// QueuesLedBy returns the number of queues of which a node is the Leader, without the stores of exchanges. It costs two look-ups.
+// QueuesLedBy returns the number of queues of which a node is the Leader, without the stores of
+// exchanges. It costs two look-ups.
 func (s *State) QueuesLedBy(node string) int { return get(s.led, node) - get(s.stores, node) }
 
 // AllQueuesLedBy is QueuesLedBy with the stores of exchanges. It costs one look-up.

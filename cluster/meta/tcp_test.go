@@ -64,7 +64,8 @@ type idAddr string
 func (a idAddr) Network() string { return "id" }
 func (a idAddr) String() string  { return string(a) }
 
-// newTCPCluster starts members whose Raft messages go over TCP. An election timeout of 0 is that of production.
+// newTCPCluster starts members whose Raft messages go over TCP. An election timeout of 0 is that of
+// production.
 func newTCPCluster(t testing.TB, n int, election time.Duration) *network {
 	t.Helper()
 	net := newNetwork(t, t.TempDir())

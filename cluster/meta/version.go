@@ -9,9 +9,10 @@ import (
 	"github.com/brokerd/brokerd/internal/pcre"
 )
 
-// CommandVersion is the greatest version of commands that this code knows. A command has the version that introduced it, or a
-// field that it uses; a log entry and a snapshot have the greatest version of the commands that produced them. A member that meets
-// a greater version than its own stops applying; so that this does not happen to a running one, the leader refuses a command that
+// CommandVersion is the greatest version of commands that this code knows. A command has the
+// version that introduced it, or a field that it uses; a log entry and a snapshot have the greatest
+// version of the commands that produced them. A member that meets a greater version than its own
+// stops applying; so that this does not happen to a running one, the leader refuses a command that
 // a registered node could not apply.
 //
 //	1  everything up to EndOwner
@@ -42,7 +43,8 @@ const versionOfReturns = 7
 // versionOfDropping is the version since which groups without queues are deleted.
 const versionOfDropping = 11
 
-// versionOfKeeping is the version since which transient exchanges outlive the node on which they were declared.
+// versionOfKeeping is the version since which transient exchanges outlive the node on which they
+// were declared.
 const versionOfKeeping = 8
 
 // versionOfNotes is the version that introduced ConvertQueue.Noted.

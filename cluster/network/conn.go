@@ -180,7 +180,8 @@ func handshakeError(err error) error {
 	return err
 }
 
-// closeRefused closes a refused connection so that the other side can read why: closing with input unread would reset it.
+// closeRefused closes a refused connection so that the other side can read why: closing with input
+// unread would reset it.
 func closeRefused(raw net.Conn) {
 	defer raw.Close()
 	t, ok := raw.(*net.TCPConn)

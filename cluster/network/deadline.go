@@ -9,9 +9,11 @@ import (
 )
 
 const (
-	// stallTimeout is how long a Raft request may make no progress although its sender is not silent.
+	// stallTimeout is how long a Raft request may make no progress although its sender is not
+	// silent.
 	stallTimeout = 2 * raftTimeout
-	// A read asks the failure detector every stallStep within a request, and every idleStep between two.
+	// A read asks the failure detector every stallStep within a request, and every idleStep between
+	// two.
 	stallStep = 100 * time.Millisecond
 	idleStep  = time.Minute
 )

@@ -153,7 +153,8 @@ func TestConnRefuses(t *testing.T) {
 	}
 }
 
-// Another node at the address is not called in place of the one that is meant, and the reason is in the error of the call.
+// Another node at the address is not called in place of the one that is meant, and the reason is in
+// the error of the call.
 func TestConnFindsAnotherNode(t *testing.T) {
 	t.Parallel()
 	a, c := open(t, Options{Node: "a"}), serveTest(t, Options{Node: "c"})
@@ -291,7 +292,8 @@ func TestForgottenNodeIsNotCalled(t *testing.T) {
 	}
 }
 
-// After a node has joined a cluster, its old connections, which say that it is in none, are replaced.
+// After a node has joined a cluster, its old connections, which say that it is in none, are
+// replaced.
 func TestRenewTellsTheNewCluster(t *testing.T) {
 	t.Parallel()
 	var cluster atomic.Value

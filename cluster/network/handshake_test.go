@@ -259,7 +259,8 @@ func TestReflectedHandshakeFails(t *testing.T) {
 	}
 }
 
-// An attacker learns no proof by presenting the identity of a node: the proof for one role does not serve in the other.
+// An attacker learns no proof by presenting the identity of a node: the proof for one role does not
+// serve in the other.
 func TestProofsDiffer(t *testing.T) {
 	t.Parallel()
 	p := newParty(t, "a", "", "secret")
@@ -277,7 +278,8 @@ func TestProofsDiffer(t *testing.T) {
 	}
 }
 
-// The handshake has a length: what follows it belongs to the stream, even if it comes in the same segment.
+// The handshake has a length: what follows it belongs to the stream, even if it comes in the same
+// segment.
 func TestHandshakeReadsNoByteTooMany(t *testing.T) {
 	t.Parallel()
 	d, l := pair(t, patience)
@@ -339,7 +341,8 @@ func FuzzHandshake(f *testing.F) {
 			}
 			return
 		}
-		// What was understood is said in the same bytes, but for unknown flags and what is appended. A run that is missing stands for zeros.
+		// What was understood is said in the same bytes, but for unknown flags and what is
+		// appended. A run that is missing stands for zeros.
 		again := h.encode()
 		payload = append(bytes.Clone(payload), make([]byte, runSize)...)
 		payload[9] &= flagSecret

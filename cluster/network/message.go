@@ -7,7 +7,8 @@ import (
 	"io"
 )
 
-// Every message of the handshake is: magic, type, length of the payload in two bytes, payload. All numbers are big endian.
+// Every message of the handshake is: magic, type, length of the payload in two bytes, payload. All
+// numbers are big endian.
 const (
 	magic      = "BRKD"
 	headerSize = len(magic) + 3
@@ -165,7 +166,8 @@ func decodeVersions(payload []byte) (versions, error) {
 	return v, nil
 }
 
-// decodeHello reads a whole hello. Bytes at the end that a later version may have added are ignored.
+// decodeHello reads a whole hello. Bytes at the end that a later version may have added are
+// ignored.
 func decodeHello(payload []byte) (*hello, error) {
 	v, err := decodeVersions(payload)
 	if err != nil {

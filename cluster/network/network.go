@@ -18,7 +18,8 @@ import (
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
-// Network is this node's end of the links between the nodes. All methods are safe for concurrent use.
+// Network is this node's end of the links between the nodes. All methods are safe for concurrent
+// use.
 type Network struct {
 	options      Options // without the secrets
 	advertised   string
@@ -52,8 +53,9 @@ type Network struct {
 	links          map[string]*grpcLink   // by node
 }
 
-// Listen opens the cluster listener of a node. No connection is answered before Serve. Errors: ErrInsecure if there is neither secret
-// nor TLS and the address is not a loopback one, ErrOption, and those of the files and of listening.
+// Listen opens the cluster listener of a node. No connection is answered before Serve. Errors:
+// ErrInsecure if there is neither secret nor TLS and the address is not a loopback one, ErrOption,
+// and those of the files and of listening.
 func Listen(o Options) (*Network, error) {
 	o = o.withDefaults()
 	if err := (Identity{Node: o.Node, Name: o.Name, Release: o.Release}).check(); err != nil {

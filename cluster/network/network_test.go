@@ -195,8 +195,8 @@ func relay(a, b net.Conn) {
 	<-answered
 }
 
-// An attacker with a certificate of the authority, but without the secret, cannot stand between two nodes: the proofs name the TLS
-// session, and the attacker's two sessions differ.
+// An attacker with a certificate of the authority, but without the secret, cannot stand between two
+// nodes: the proofs name the TLS session, and the attacker's two sessions differ.
 func TestRelayBetweenTLSSessionsFails(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t)
@@ -243,14 +243,16 @@ func TestExpiredCertificate(t *testing.T) {
 	wantRefused(t, ca, stale)
 }
 
-// A certificate that the authority has signed for a user, good for clients only, makes its holder no node.
+// A certificate that the authority has signed for a user, good for clients only, makes its holder
+// no node.
 func TestCertificateOfUser(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t)
 	wantRefused(t, ca, ca.issue(t, t.TempDir(), 6, time.Now().Add(time.Hour), both()[1:]))
 }
 
-// wantRefused fails the test unless a node of the authority refuses one that shows a certificate which cannot be loaded, in both directions.
+// wantRefused fails the test unless a node of the authority refuses one that shows a certificate
+// which cannot be loaded, in both directions.
 func wantRefused(t *testing.T, ca *authority, shown *TLSOptions) {
 	t.Helper()
 	good, bad := serve(t, Options{Node: "a", TLS: ca.valid(t)}), serve(t, Options{Node: "b", TLS: ca.valid(t)})
@@ -267,7 +269,8 @@ func wantRefused(t *testing.T, ca *authority, shown *TLSOptions) {
 	}
 }
 
-// Renewed files are used without a restart, and files that do not fit together, as in the middle of a renewal, do no harm.
+// Renewed files are used without a restart, and files that do not fit together, as in the middle of
+// a renewal, do no harm.
 func TestCertificatesAreReadAgain(t *testing.T) {
 	t.Parallel()
 	first, second := newAuthority(t), newAuthority(t)
@@ -357,8 +360,8 @@ func TestProbeOfSomethingElse(t *testing.T) {
 	}
 }
 
-// A caller that is silent, slow or talks nonsense takes no place for good and keeps out no caller from elsewhere; at no time
-// are there more handshakes than allowed.
+// A caller that is silent, slow or talks nonsense takes no place for good and keeps out no caller
+// from elsewhere; at no time are there more handshakes than allowed.
 func TestHostileCallers(t *testing.T) {
 	t.Parallel()
 	a := serve(t, Options{Node: "a", Secret: testSecret})
@@ -486,7 +489,8 @@ func TestRepeatedFailuresAreLoggedOncePerMinute(t *testing.T) {
 	}
 }
 
-// TestCopyIsLogged tells a node that finds itself, as in a list of all first members and by way of a proxy, from one that finds its copy.
+// TestCopyIsLogged tells a node that finds itself, as in a list of all first members and by way of
+// a proxy, from one that finds its copy.
 func TestCopyIsLogged(t *testing.T) {
 	t.Parallel()
 	var log logged

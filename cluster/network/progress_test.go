@@ -27,7 +27,8 @@ func ends(t *testing.T) (near, far net.Conn) {
 	return near, far
 }
 
-// TestDeadlinesFollowProgress sends a message that takes much longer than its deadline, and then one that nobody reads.
+// TestDeadlinesFollowProgress sends a message that takes much longer than its deadline, and then
+// one that nobody reads.
 func TestDeadlinesFollowProgress(t *testing.T) {
 	const limit, size = 200 * time.Millisecond, 24 << 20
 	near, far := ends(t)

@@ -103,8 +103,8 @@ func apply(t testing.TB, nodes []*raftNode, entry string) {
 	}
 }
 
-// Three members elect and replicate; one moves to another address and is found again, whether it leads or follows; one starts
-// its Raft anew on the same network.
+// Three members elect and replicate; one moves to another address and is found again, whether it
+// leads or follows; one starts its Raft anew on the same network.
 func TestRaftFollowsItsMembers(t *testing.T) {
 	t.Parallel()
 	var nodes []*raftNode

@@ -30,7 +30,8 @@ func (n *Network) dialRaw(ctx context.Context, address, node, via string) (net.C
 	return c, nil
 }
 
-// relay serves a caller until either end closes its connection, which each does by its own deadlines.
+// relay serves a caller until either end closes its connection, which each does by its own
+// deadlines.
 func (n *Network) relay(c *conn) {
 	target, err := n.dialTarget(c)
 	if err != nil {

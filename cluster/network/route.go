@@ -115,7 +115,8 @@ func (n *Network) findRelay(ctx context.Context, w *watched, relays []string) st
 	return ""
 }
 
-// answers reports whether a handshake with w succeeds by that route. One that does ends its silence.
+// answers reports whether a handshake with w succeeds by that route. One that does ends its
+// silence.
 func (n *Network) answers(ctx context.Context, w *watched, via string, limit time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -7,7 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// setUserTimeout makes the kernel give up a connection when what was sent is not acknowledged for d.
+// setUserTimeout makes the kernel give up a connection when what was sent is not acknowledged for
+// d.
 func setUserTimeout(c *net.TCPConn, d time.Duration) error {
 	raw, err := c.SyscallConn()
 	if err != nil {

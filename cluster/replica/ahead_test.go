@@ -11,7 +11,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestSendAhead holds the leader's write until Raft counts the entry as committed, and then fails it.
+// TestSendAhead holds the leader's write until Raft counts the entry as committed, and then fails
+// it.
 func TestSendAhead(t *testing.T) {
 	t.Parallel()
 	finds(t, "")

@@ -10,7 +10,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// hangingTransport has the heartbeats for one member wait until the line is closed, once hangs is set.
+// hangingTransport has the heartbeats for one member wait until the line is closed, once hangs is
+// set.
 type hangingTransport struct {
 	*raft.InmemTransport
 	to             raft.ServerID

@@ -43,7 +43,8 @@ func TestDamageIsNotSpread(t *testing.T) {
 	}
 }
 
-// TestDamageKeepsNobodyOut has a member need a block that the leader cannot read any more: another one leads, and gives it.
+// TestDamageKeepsNobodyOut has a member need a block that the leader cannot read any more: another
+// one leads, and gives it.
 func TestDamageKeepsNobodyOut(t *testing.T) {
 	t.Parallel()
 	finds(t, "")

@@ -7,7 +7,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestDeleteLeavesNothing deletes a member that has a log, a snapshot, and blocks in the node's store.
+// TestDeleteLeavesNothing deletes a member that has a log, a snapshot, and blocks in the node's
+// store.
 func TestDeleteLeavesNothing(t *testing.T) {
 	t.Parallel() // it waits
 	finds(t, "")

@@ -58,9 +58,9 @@ type Options struct {
 	RecoveryWait time.Duration
 	// ScrubInterval is the pause between two passes that verify all blocks; 0 turns them off.
 	ScrubInterval time.Duration
-	// OnDamage is called when the member finds damage. OnReplaceable is called, repeatedly, while the
-	// leader is intact and this member is not: the owner may close it, call Discard and open it again.
-	// Neither may block; both may be nil.
+	// OnDamage is called when the member finds damage. OnReplaceable is called, repeatedly, while
+	// the leader is intact and this member is not: the owner may close it, call Discard and open it
+	// again. Neither may block; both may be nil.
 	OnDamage      func()
 	OnReplaceable func(*Group)
 	// commitTimeout is how often a leader resends the commit index to followers that are caught up;
@@ -114,7 +114,8 @@ func (o *Options) raftConfig(leads chan bool) *raft.Config {
 	return c
 }
 
-// Group is this node's member of a group of replicated queues. All methods are safe for concurrent use.
+// Group is this node's member of a group of replicated queues. All methods are safe for concurrent
+// use.
 type Group struct {
 	opts      Options
 	member    *member

@@ -38,7 +38,8 @@ func planted(tag string) bool {
 // bugs are the build tags of all of them.
 var bugs = []string{"fault_commit_early", "fault_forget_vote", "fault_serve_early", "fault_trust_tail"}
 
-// finds begins a test that finds the bug with this tag; others would disturb it. None is for tests that may or may not find one.
+// finds begins a test that finds the bug with this tag; others would disturb it. None is for tests
+// that may or may not find one.
 func finds(t *testing.T, tag string) {
 	for _, other := range bugs {
 		if other != tag && planted(other) {
@@ -82,7 +83,8 @@ func do(t testing.TB, r *LeaderLog, op *block.Op) {
 	}
 }
 
-// do has op stored by the current leader. If the leader changes meanwhile it is tried again: nothing comes of an op that is done already.
+// do has op stored by the current leader. If the leader changes meanwhile it is tried again:
+// nothing comes of an op that is done already.
 func (w *world) do(op *block.Op) {
 	w.t.Helper()
 	testwait.Within(w.t, patience, "an operation to be stored", func() bool {
@@ -145,8 +147,8 @@ func TestConfirmNeedsMajority(t *testing.T) {
 	}
 }
 
-// TestStandAgain has a member lose patience while it reaches nobody. It stands for a new term when it is told to, as it does after an
-// election that it has not won, and the group goes on.
+// TestStandAgain has a member lose patience while it reaches nobody. It stands for a new term when
+// it is told to, as it does after an election that it has not won, and the group goes on.
 func TestStandAgain(t *testing.T) {
 	t.Parallel()
 	finds(t, "")
@@ -164,7 +166,8 @@ func TestStandAgain(t *testing.T) {
 	w.do(put(0, 1, 16))
 }
 
-// TestTransferAfterClose asks a member that has ended for the lead. Raft would take one such request of two, and never answer it.
+// TestTransferAfterClose asks a member that has ended for the lead. Raft would take one such
+// request of two, and never answer it.
 func TestTransferAfterClose(t *testing.T) {
 	t.Parallel()
 	finds(t, "")
@@ -203,7 +206,8 @@ func TestVote(t *testing.T) {
 	found(t, "fault_forget_vote", vote("n2"), "a member has voted for two candidates in one term")
 }
 
-// TestNoVoteForShorterLog asks a member for its vote that has one entry behind its snapshot when it starts. The candidate has not got that entry.
+// TestNoVoteForShorterLog asks a member for its vote that has one entry behind its snapshot when it
+// starts. The candidate has not got that entry.
 func TestNoVoteForShorterLog(t *testing.T) {
 	t.Parallel() // it waits
 	finds(t, "")
@@ -242,7 +246,8 @@ func TestNoVoteForShorterLog(t *testing.T) {
 	}
 }
 
-// TestNewLeaderHasAll changes the leader when the other members have not applied yet what was confirmed.
+// TestNewLeaderHasAll changes the leader when the other members have not applied yet what was
+// confirmed.
 func TestNewLeaderHasAll(t *testing.T) {
 	t.Parallel()
 	finds(t, "fault_serve_early")
@@ -344,7 +349,8 @@ func TestFarBehind(t *testing.T) {
 	stay(put(0, 3, 1000))
 	stay(put(3, 3, 1000))
 	stay(put(6, 1, 600<<10)) // in parts
-	// cut has most of what comes consumed soon, until the others have cut their logs behind the last entry of the late one.
+	// cut has most of what comes consumed soon, until the others have cut their logs behind the
+	// last entry of the late one.
 	cut := func(base uint64) {
 		last, _ := late.journal.Log(1).LastIndex()
 		for ; ; base += 10 {
@@ -426,7 +432,8 @@ func body(records []byte) []byte {
 	return records[block.RecordLen(records)-block.BodyLenOf(records):]
 }
 
-// TestOnStore is a group of one node on the real store and directory, which is started again a few times.
+// TestOnStore is a group of one node on the real store and directory, which is started again a few
+// times.
 func TestOnStore(t *testing.T) {
 	t.Parallel()
 	finds(t, "")
@@ -476,7 +483,8 @@ func TestOnStore(t *testing.T) {
 	}
 }
 
-// TestQuietGroup has one group write much beside one that has nothing to do. The journal must not keep everything for the log of that.
+// TestQuietGroup has one group write much beside one that has nothing to do. The journal must not
+// keep everything for the log of that.
 func TestQuietGroup(t *testing.T) {
 	t.Parallel() // it waits
 	finds(t, "")
@@ -512,7 +520,8 @@ func TestQuietGroup(t *testing.T) {
 	must(t, j.Close())
 }
 
-// TestIdleWithoutMajority has a node start alone whose log was cut a moment ago. What is left of it does not keep the journal, in which another group goes on.
+// TestIdleWithoutMajority has a node start alone whose log was cut a moment ago. What is left of it
+// does not keep the journal, in which another group goes on.
 func TestIdleWithoutMajority(t *testing.T) {
 	t.Parallel() // it waits
 	finds(t, "")
@@ -558,8 +567,8 @@ func TestIdleWithoutMajority(t *testing.T) {
 	})
 }
 
-// TestUnappliedWithoutMajority has a node start alone, which can apply nothing and so not cut its log. That does not keep the journal either, and is whole
-// when the others are back.
+// TestUnappliedWithoutMajority has a node start alone, which can apply nothing and so not cut its
+// log. That does not keep the journal either, and is whole when the others are back.
 func TestUnappliedWithoutMajority(t *testing.T) {
 	t.Parallel() // it waits
 	finds(t, "")

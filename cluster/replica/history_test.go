@@ -14,7 +14,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// history is what clients of a replicated queue have seen. It checks what must hold whatever happens to the nodes.
+// history is what clients of a replicated queue have seen. It checks what must hold whatever
+// happens to the nodes.
 type history struct {
 	mu        sync.Mutex
 	confirmed map[uint64]bool
@@ -156,7 +157,8 @@ func (e *engine) consume() {
 	}
 }
 
-// publish publishes messages to the current leader until stop is closed, a few blocks at a time, and returns when all are answered.
+// publish publishes messages to the current leader until stop is closed, a few blocks at a time,
+// and returns when all are answered.
 func (h *history) publish(seed uint64, stop <-chan struct{}) {
 	r := rand.New(rand.NewPCG(seed, 3))
 	window := make(chan struct{}, 4)
@@ -229,7 +231,8 @@ func (h *history) progress(t testing.TB) {
 	})
 }
 
-// TestHistory has clients publish and consume while nodes lose their power, are cut off and take the lead from each other.
+// TestHistory has clients publish and consume while nodes lose their power, are cut off and take
+// the lead from each other.
 func TestHistory(t *testing.T) {
 	t.Parallel()
 	finds(t, "") // it does find them, but not each time

@@ -11,8 +11,8 @@ import (
 	"github.com/brokerd/brokerd/internal/invariant"
 )
 
-// checking enables the assertions in this file. It is true in the test binary of any package, unless
-// that runs benchmarks.
+// checking enables the assertions in this file. It is true in the test binary of any package,
+// unless that runs benchmarks.
 var checking = testing.Testing() && !slices.ContainsFunc(os.Args, func(arg string) bool {
 	return strings.HasPrefix(arg, "-test.bench")
 })

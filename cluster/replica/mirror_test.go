@@ -10,7 +10,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestMirror copies a queue to another group between changes of each kind. An engine would find the same in both then.
+// TestMirror copies a queue to another group between changes of each kind. An engine would find the
+// same in both then.
 func TestMirror(t *testing.T) {
 	t.Parallel()
 	finds(t, "")

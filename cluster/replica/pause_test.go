@@ -8,7 +8,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestPauses counts a pause once, whether the timer or an engine is the first to run after it. The sleeps are on synctest's clock and take no time.
+// TestPauses counts a pause once, whether the timer or an engine is the first to run after it. The
+// sleeps are on synctest's clock and take no time.
 func TestPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pauses{long: time.Second}
@@ -38,7 +39,8 @@ func TestPauses(t *testing.T) {
 	})
 }
 
-// TestQuietIsNoPause has a group that nobody uses note by itself that the process runs. Else each delivery after a quiet second would wait for a commit.
+// TestQuietIsNoPause has a group that nobody uses note by itself that the process runs. Else each
+// delivery after a quiet second would wait for a commit.
 func TestQuietIsNoPause(t *testing.T) {
 	t.Parallel() // it waits
 	finds(t, "")

@@ -16,9 +16,9 @@ const (
 	spanPressed = 11 // see pressure
 )
 
-// pressure bounds the journal when a backlog grows faster than it is copied to the store. The copy is
-// paced, so that it does not delay commits. Once the log is too long, the copy runs at full speed
-// and new entries are stored at half its rate.
+// pressure bounds the journal when a backlog grows faster than it is copied to the store. The copy
+// is paced, so that it does not delay commits. Once the log is too long, the copy runs at full
+// speed and new entries are stored at half its rate.
 type pressure struct {
 	tooLong func() bool
 	copying atomic.Bool

@@ -36,7 +36,8 @@ func (p slowPipeline) AppendEntries(m *raft.AppendEntriesRequest, answer *raft.A
 	return p.AppendPipeline.AppendEntries(m, answer)
 }
 
-// TestLaggingFollowerCatchesUpWhenIdle has a member fall behind on a slow line. Once that is fast again the member gets all it needs, though nobody writes anything any more.
+// TestLaggingFollowerCatchesUpWhenIdle has a member fall behind on a slow line. Once that is fast
+// again the member gets all it needs, though nobody writes anything any more.
 func TestLaggingFollowerCatchesUpWhenIdle(t *testing.T) {
 	t.Parallel() // it waits
 	finds(t, "")

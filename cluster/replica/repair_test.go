@@ -219,8 +219,8 @@ func TestDamagedLeaderRemovesNobody(t *testing.T) {
 	})
 }
 
-// A restarted member has a snapshot with a block that its store has deleted since. It can replay the
-// deletion only with a majority, for which it has to send that snapshot.
+// A restarted member has a snapshot with a block that its store has deleted since. It can replay
+// the deletion only with a majority, for which it has to send that snapshot.
 func TestTransferBeforeReplay(t *testing.T) {
 	gone, kept := put(0, 3, 1000), put(10, 1, 10)
 	w := stored(t, gone)

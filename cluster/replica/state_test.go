@@ -51,7 +51,8 @@ func TestStaleEntriesAreIgnored(t *testing.T) {
 	}
 }
 
-// TestState does random things to queues and compares the result with a plain model, which has the content of the blocks.
+// TestState does random things to queues and compares the result with a plain model, which has the
+// content of the blocks.
 func TestState(t *testing.T) {
 	type stored struct {
 		desc    block.Desc
@@ -146,7 +147,8 @@ func TestState(t *testing.T) {
 	}
 }
 
-// TestJoinOutOfOrder has entries that join a block with itself, or with the one before it. They make no sense, and change nothing.
+// TestJoinOutOfOrder has entries that join a block with itself, or with the one before it. They
+// make no sense, and change nothing.
 func TestJoinOutOfOrder(t *testing.T) {
 	for _, bases := range [][]uint64{{0, 0}, {2, 0}, {0, 2, 0}} {
 		s := newState()

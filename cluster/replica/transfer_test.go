@@ -17,8 +17,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// propose has Raft append an entry with one operation to those of r, and says whether it counts. The proposer of r does not know of it, so
-// nothing that it proposes afterwards counts.
+// propose has Raft append an entry with one operation to those of r, and says whether it counts.
+// The proposer of r does not know of it, so nothing that it proposes afterwards counts.
 func propose(r *LeaderLog, encode func(*encoder)) bool {
 	m := r.g.member
 	m.mu.RLock()
@@ -55,7 +55,8 @@ func (w *world) outrun(late *node) {
 	})
 }
 
-// TestPartOfBlock starts a member that is far behind when a large block has come in part only. Either its rest follows, or its leader ends.
+// TestPartOfBlock starts a member that is far behind when a large block has come in part only.
+// Either its rest follows, or its leader ends.
 func TestPartOfBlock(t *testing.T) {
 	t.Parallel() // it waits
 	finds(t, "")
@@ -109,7 +110,8 @@ func TestPartOfBlock(t *testing.T) {
 	w.same()
 }
 
-// TestWrongTail has a member come back with more entries that nobody else has than were committed since. What all have is cut everywhere.
+// TestWrongTail has a member come back with more entries that nobody else has than were committed
+// since. What all have is cut everywhere.
 func TestWrongTail(t *testing.T) {
 	t.Parallel()
 	finds(t, "")

@@ -9,8 +9,8 @@ import (
 // transport adjusts the AppendEntries requests of a leader:
 //
 //   - It caps their commit index; see bounded.
-//   - It sends none while the member is unfit to lead, because heartbeats would keep the others from
-//     electing a working leader.
+//   - It sends none while the member is unfit to lead, because heartbeats would keep the others
+//     from electing a working leader.
 //   - It signals when a follower is sent a full batch; see Group.push.
 type transport struct {
 	*raftpulse.Transport

@@ -10,7 +10,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestCommitIndexIsCapped has a leader say that more is committed than it has sent, to a member that has something else there.
+// TestCommitIndexIsCapped has a leader say that more is committed than it has sent, to a member
+// that has something else there.
 func TestCommitIndexIsCapped(t *testing.T) {
 	for _, piped := range []bool{false, true} {
 		_, from := raft.NewInmemTransport("a")
@@ -44,7 +45,8 @@ func TestCommitIndexIsCapped(t *testing.T) {
 	}
 }
 
-// TestUnfitMemberSendsNothing: a leader that can write nothing is silent, so that there is another one.
+// TestUnfitMemberSendsNothing: a leader that can write nothing is silent, so that there is another
+// one.
 func TestUnfitMemberSendsNothing(t *testing.T) {
 	_, from := raft.NewInmemTransport("a")
 	_, to := raft.NewInmemTransport("b")

@@ -32,8 +32,9 @@ var must = testmust.Succeed
 // patience is how long the tests wait for what must happen, however busy the machine is.
 const patience = 60 * time.Second
 
-// nodeStore stands for the node's store. Like that it makes operations durable in their order, loses those behind the last sync in a power
-// cut, or the last of them, and takes a block that another one covers for a leftover when it starts.
+// nodeStore stands for the node's store. Like that it makes operations durable in their order,
+// loses those behind the last sync in a power cut, or the last of them, and takes a block that
+// another one covers for a leftover when it starts.
 type nodeStore struct {
 	disk     *disktest.Disk
 	now, old map[storeKey][]byte // old is durable
@@ -109,7 +110,8 @@ func (s *nodeStore) Load(queue uint64, d block.Desc) (records []byte, err error)
 	return records, cmp.Or(err, off)
 }
 
-// DropQueue is not for queues that may come back under the same id: the real store sweeps what it has at some time after the call.
+// DropQueue is not for queues that may come back under the same id: the real store sweeps what it
+// has at some time after the call.
 func (s *nodeStore) DropQueue(uint64) { panic("all of a queue is deleted, whenever that may be") }
 
 // cut is what a power cut leaves. The disk calls it.
@@ -298,7 +300,8 @@ func (w *world) elect(n *node, wait time.Duration) (*LeaderLog, bool) {
 	return r, err == nil
 }
 
-// leader returns a node that leads, and has one elected if there is none. Some node that is neither off nor cut off can be.
+// leader returns a node that leads, and has one elected if there is none. Some node that is neither
+// off nor cut off can be.
 func (w *world) leader(but *node) (leader *node, leaderLog *LeaderLog) {
 	w.t.Helper()
 	next := w.r.IntN(len(w.nodes))

@@ -174,8 +174,8 @@ type stable struct {
 
 var errNoVote = errors.New("this member has no vote in this term")
 
-// SetUint64 implements raft.StableStore. Raft stores the term of a vote first, and gives up the vote
-// if that fails. Only a vote for itself is stored in the candidate state.
+// SetUint64 implements raft.StableStore. Raft stores the term of a vote first, and gives up the
+// vote if that fails. Only a vote for itself is stored in the candidate state.
 func (s stable) SetUint64(key []byte, n uint64) error {
 	if string(key) == "LastVoteTerm" {
 		state, r := s.fence.state.Load(), s.fence.raft.Load()

@@ -141,10 +141,10 @@ func (f *Fence) survey(r *raft.Raft, peers []string, stop <-chan struct{}) map[s
 // bounds returns the greatest term and log end in the reports. The error is nil if they cover all
 // that self can have promised, which is so in two cases:
 //
-//   - The leader of the latest term and a majority of its voters have answered, all intact. No later
-//     leader can exist, and this one has every entry that it counts an acknowledgement for.
-//   - Everyone has answered, and fewer than a majority have lost data. Each committed entry then has
-//     a copy in one of the logs, and so in the most up-to-date one.
+//   - The leader of the latest term and a majority of its voters have answered, all intact. No
+//     later leader can exist, and this one has every entry that it counts an acknowledgement for.
+//   - Everyone has answered, and fewer than a majority have lost data. Each committed entry then
+//     has a copy in one of the logs, and so in the most up-to-date one.
 func bounds(self string, peers []string, reports map[string]report) (term uint64, floor position, err error) {
 	best := reports[self] // its configuration is the latest
 	for _, r := range reports {

@@ -29,7 +29,8 @@ type member struct {
 	pulse *raftpulse.Pulse
 	mute  atomic.Bool // its request to take over is lost
 
-	// Entries for the member hung wait until wake is closed, and get an answer of a later term then.
+	// Entries for the member hung wait until wake is closed, and get an answer of a later term
+	// then.
 	hung atomic.Pointer[member]
 	wake chan struct{}
 
@@ -167,7 +168,8 @@ func TestIdleLeaderIsInStep(t *testing.T) {
 	})
 }
 
-// TestBusyLeaderHasItsOwnTimers: its heartbeats must not wait for a beat, which Raft takes only between two writes to the disk.
+// TestBusyLeaderHasItsOwnTimers: its heartbeats must not wait for a beat, which Raft takes only
+// between two writes to the disk.
 func TestBusyLeaderHasItsOwnTimers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader, followers := idleGroup(t)
@@ -188,7 +190,8 @@ func TestBusyLeaderHasItsOwnTimers(t *testing.T) {
 	})
 }
 
-// TestUnreachableMemberIsRetriedOnTime: Raft's pause after failures grows up to half of the HeartbeatTimeout.
+// TestUnreachableMemberIsRetriedOnTime: Raft's pause after failures grows up to half of the
+// HeartbeatTimeout.
 func TestUnreachableMemberIsRetriedOnTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader, followers := idleGroup(t)
@@ -232,7 +235,8 @@ func TestTransferFailsOnTime(t *testing.T) {
 	})
 }
 
-// TestTransferThatNeverEnds has a leader try twice to hand over to a member that hangs, and lose the lead. When it has that again it takes entries.
+// TestTransferThatNeverEnds has a leader try twice to hand over to a member that hangs, and lose
+// the lead. When it has that again it takes entries.
 func TestTransferThatNeverEnds(t *testing.T) {
 	defer func() {
 		if left := fmt.Sprint(recover()); !strings.Contains(left, "blocked goroutines remain") {

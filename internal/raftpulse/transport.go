@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Transport wraps a member's Raft transport. It installs [Guard], and lets the owner filter incoming
-// messages, inject local ones, and keep the member from campaigning.
+// Transport wraps a member's Raft transport. It installs [Guard], and lets the owner filter
+// incoming messages, inject local ones, and keep the member from campaigning.
 type Transport struct {
 	raft.Transport
 	admit func(*raft.RPC) bool
@@ -24,8 +24,8 @@ type Transport struct {
 // NewTransport wraps inner, which it closes in Close.
 //
 // admit is called, possibly concurrently, for every incoming message, and may replace its command.
-// If it returns false it must have responded, and Raft does not see the message. While unfit returns
-// an error, outgoing vote and pre-vote requests fail with it.
+// If it returns false it must have responded, and Raft does not see the message. While unfit
+// returns an error, outgoing vote and pre-vote requests fail with it.
 func NewTransport(inner raft.Transport, admit func(*raft.RPC) bool, unfit func() error) *Transport {
 	t := &Transport{Transport: inner, admit: admit, unfit: unfit, inbox: make(chan raft.RPC), stop: make(chan struct{})}
 	t.forwarding.Go(t.forward)
@@ -54,8 +54,9 @@ func (t *Transport) deliver(rpc raft.RPC, cancel <-chan struct{}) bool {
 	}
 }
 
-// Inject passes a command to Raft as if another member had sent it, bypassing admit. It blocks until
-// Raft takes the command, and returns the channel for the response, or nil if cancel is closed first.
+// Inject passes a command to Raft as if another member had sent it, bypassing admit. It blocks
+// until Raft takes the command, and returns the channel for the response, or nil if cancel is
+// closed first.
 func (t *Transport) Inject(command any, cancel <-chan struct{}) <-chan raft.RPCResponse {
 	response := make(chan raft.RPCResponse, 1)
 	if !t.deliver(raft.RPC{Command: command, RespChan: response}, cancel) {
