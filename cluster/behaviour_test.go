@@ -18,30 +18,30 @@ func TestDocumentedArguments(t *testing.T) {
 	}{
 		"x-expires":                 {"milliseconds, 1 to ten years", wire.Int32(0)},
 		"x-message-ttl":             {"milliseconds, 0 to ten years", wire.String("10")},
-		"x-dead-letter-exchange":    {"its name; empty for the default exchange", wire.Int32(5)},
-		"x-dead-letter-routing-key": {"a routing key; only with the exchange", wire.Int32(5)},
+		"x-dead-letter-exchange":    {"an exchange name; empty for the default exchange", wire.Int32(5)},
+		"x-dead-letter-routing-key": {"a routing key; requires `x-dead-letter-exchange`", wire.Int32(5)},
 		"x-max-length":              {"messages, 0 or more", wire.Int32(-1)},
-		"x-max-length-bytes":        {"bytes of bodies, 0 or more", wire.Double(1.5)},
+		"x-max-length-bytes":        {"total body size in bytes, 0 or more", wire.Double(1.5)},
 		"x-max-priority":            {"0 to 255", wire.Int32(256)},
-		"x-dead-letter-strategy":    {"of a quorum queue: `at-most-once`; `at-least-once` with `reject-publish`, see 7.9", wire.String("maybe")},
+		"x-dead-letter-strategy":    {"quorum queues: `at-most-once`, or `at-least-once` with `reject-publish` (7.9)", wire.String("maybe")},
 		"x-overflow":                {"`drop-head`, `reject-publish`, `reject-publish-dlx`", wire.String("block")},
 		"x-single-active-consumer":  {"true, false", wire.Int32(1)},
 		"x-queue-type":              {"`classic`, `quorum`", wire.String("fast")},
 		"x-delivery-limit":          {"failed deliveries, 0 or more; -1 for no limit", wire.Int32(-2)},
-		"x-delayed-retry-type":      {"`all`, `failed`, `returned`: which requeued messages wait; `disabled`", wire.String("some")},
-		"x-delayed-retry-min":       {"milliseconds to wait for each failed delivery, 1 or more; without it none waits", wire.Int32(0)},
-		"x-delayed-retry-max":       {"milliseconds to wait at most; as the shortest time unless it is set", wire.Int32(0)},
+		"x-delayed-retry-type":      {"`all`, `failed`, `returned`, `disabled` (11.19)", wire.String("some")},
+		"x-delayed-retry-min":       {"delay per failed delivery in milliseconds, 1 or more; no delay if unset", wire.Int32(0)},
+		"x-delayed-retry-max":       {"longest delay in milliseconds; defaults to `x-delayed-retry-min`", wire.Int32(0)},
 		"x-consumer-timeout":        {"milliseconds, 0 for no limit", wire.Int32(-1)},
-		"x-queue-leader-locator":    {"`client-local`; `balanced` and its other names for the node with the fewest queues", wire.String("far")},
-		argGroupSize:                {"of a quorum queue: copies to have, 1 or more; 7 are the most it gets", wire.Int32(0)},
-		argTargetSize:               {"the same; the greater number counts", wire.Int32(0)},
-		"x-message-deduplication":   {"true drops messages that the queue has or had", wire.Int32(1)},
-		"x-cache-size":              {"messages to remember, 1 to 10 million", wire.Int32(0)},
-		"x-cache-ttl":               {"milliseconds to remember them, 1 to ten years", wire.Int32(0)},
-		"x-deduplication-header":    {"the header, `message_id` or `correlation_id` that tells messages apart", wire.String("")},
+		"x-queue-leader-locator":    {"`client-local`, or `balanced` (and its aliases) for the node with the fewest queues", wire.String("far")},
+		argGroupSize:                {"quorum queues: number of replicas, 1 or more; capped at 7", wire.Int32(0)},
+		argTargetSize:               {"as above; the larger of the two applies", wire.Int32(0)},
+		"x-message-deduplication":   {"true drops duplicate messages", wire.Int32(1)},
+		"x-cache-size":              {"deduplication keys to remember, 1 to 10 million", wire.Int32(0)},
+		"x-cache-ttl":               {"milliseconds to remember a key, 1 to ten years", wire.Int32(0)},
+		"x-deduplication-header":    {"source of the key: a header name, `message_id` or `correlation_id`", wire.String("")},
 	}
 	var b strings.Builder
-	b.WriteString("\n| argument | policy key | values | refused, for example |\n| --- | --- | --- | --- |\n")
+	b.WriteString("\n| argument | policy key | values | example error |\n| --- | --- | --- | --- |\n")
 	for _, a := range policy.QueueArguments {
 		if !a.AcceptedBy(typeQuorum) || a.Inert {
 			continue

@@ -13,11 +13,11 @@ import (
 func TestDocumentedKeys(t *testing.T) {
 	inert := "queue-mode queue-version federation-upstream federation-upstream-pattern federation-upstream-set max-in-memory-bytes max-in-memory-length"
 	first := map[rule]string{
-		minimum: "the smallest of all", limit: "the smallest of all", argumentFirst: "the argument", policyFirst: "the policy",
+		minimum: "the lowest", limit: "the lowest", argumentFirst: "the argument", policyFirst: "the policy",
 		operatorFirst: "the operator policy, then the argument",
 	}
 	var b strings.Builder
-	b.WriteString("\n| key | values | what counts | in operator policies |\n| --- | --- | --- | --- |\n")
+	b.WriteString("\n| key | values | which value wins | allowed in operator policies |\n| --- | --- | --- | --- |\n")
 	for _, k := range keys {
 		if k.targets&(classic|quorum|exchange) == 0 || slices.Contains(idleKeys, k.name) || strings.Contains(" "+inert+" ", " "+k.name+" ") {
 			continue
