@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -84,8 +86,8 @@ func (a *app) persistentFlags(cmd *cobra.Command) {
 	}
 	for flag, complete := range map[string]cobra.CompletionFunc{
 		"output":  cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp),
-		"vhost":   a.completion(completeVHosts),
-		"context": a.completeContexts,
+		"vhost":   a.completion(a.connected, completeVHosts),
+		"context": a.completion(a.offline, completeContexts),
 	} {
 		if err := cmd.RegisterFlagCompletionFunc(flag, complete); err != nil {
 			panic(err) // the flag is added above
@@ -261,6 +263,7 @@ type call struct {
 	cmd    *cobra.Command
 	ctx    context.Context
 	args   []string
+	name   string // of the subject of the verb, if it has one
 	target client.Target
 	conn   grpc.ClientConnInterface
 	out    io.Writer
@@ -268,18 +271,28 @@ type call struct {
 	node   string // name of the node that --node of a rabbitmqctl command names, empty for the one that is asked
 }
 
-// connected makes what cobra runs of a function that needs a node.
-func (a *app) connected(fn func(*call) error) func(*cobra.Command, []string) error {
+// runFunc is the type of cobra.Command.RunE.
+type runFunc = func(*cobra.Command, []string) error
+
+func (a *app) newCall(cmd *cobra.Command, args []string) *call {
+	ctx := cmp.Or(cmd.Context(), context.Background())
+	return &call{app: a, cmd: cmd, ctx: ctx, args: args, out: cmd.OutOrStdout(), format: output.Format(a.output)}
+}
+
+// offline adapts fn, which needs no node, for cobra.
+func (a *app) offline(fn func(*call) error) runFunc {
 	return func(cmd *cobra.Command, args []string) error {
-		c := &call{app: a, cmd: cmd, ctx: cmd.Context(), args: args, out: cmd.OutOrStdout(), format: output.Format(a.output)}
-		if c.ctx == nil {
-			c.ctx = context.Background()
+		if !slices.Contains(output.Formats, output.Format(a.output)) {
+			return usagef("output %q is none of table, json, yaml and csv", a.output)
 		}
-		if err := a.checkFlags(); err != nil {
-			return err
-		}
-		var err error
-		if c.target, err = a.target(cmd); err != nil {
+		return fn(a.newCall(cmd, args))
+	}
+}
+
+// connected adapts fn for cobra, and connects to a node for the time that fn runs.
+func (a *app) connected(fn func(*call) error) runFunc {
+	return a.offline(func(c *call) (err error) {
+		if c.target, err = a.target(c.cmd); err != nil {
 			return err
 		}
 		conn, err := c.target.Dial()
@@ -288,20 +301,8 @@ func (a *app) connected(fn func(*call) error) func(*cobra.Command, []string) err
 		}
 		c.conn = timedConn{conn, time.Duration(a.timeout)}
 		err = fn(c)
-		if closed := conn.Close(); err == nil {
-			err = closed
-		}
-		return client.Explain(err, c.target)
-	}
-}
-
-func (a *app) checkFlags() error {
-	for _, f := range output.Formats {
-		if a.output == string(f) {
-			return nil
-		}
-	}
-	return usagef("output %q is none of table, json, yaml and csv", a.output)
+		return client.Explain(cmp.Or(err, conn.Close()), c.target)
+	})
 }
 
 // timedConn bounds the time of requests.
@@ -334,27 +335,16 @@ func nameFlag(fs *pflag.FlagSet, noun string) {
 	fs.String("name", "", "name of the "+noun+" (or as an argument)")
 }
 
-// name returns the name that is given as --name or as the argument.
-func (c *call) name(noun string) (string, error) {
-	name, err := c.optionalName()
-	if err == nil && name == "" {
-		return "", usagef("name the %s: %s NAME", noun, c.cmd.CommandPath())
+// flagOrArgument returns a value that may be given as a flag or as the first argument.
+func (c *call) flagOrArgument(flag string) (string, error) {
+	value := c.text(flag)
+	if len(c.args) == 0 {
+		return value, nil
 	}
-	return name, err
-}
-
-func (c *call) optionalName() (string, error) {
-	flag := ""
-	if f := c.cmd.Flags().Lookup("name"); f != nil {
-		flag = f.Value.String()
+	if value != "" && value != c.args[0] {
+		return "", usagef("the %s is given twice: %q and --%[1]s %[3]q", flag, c.args[0], value)
 	}
-	switch {
-	case len(c.args) > 0 && flag != "" && flag != c.args[0]:
-		return "", usagef("the name is given twice: %q and --name %q", c.args[0], flag)
-	case len(c.args) > 0:
-		return c.args[0], nil
-	}
-	return flag, nil
+	return c.args[0], nil
 }
 
 // text returns the value of a flag of this command.

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/admin/backup"
@@ -21,9 +20,7 @@ import (
 	"github.com/brokerd/brokerd/admin/client/output"
 )
 
-func (a *app) backupCommand() *cobra.Command {
-	return a.noun("backup", "", "Save and restore definitions and messages", a.backupCreate(), a.backupVerify(), a.backupRestore())
-}
+var backupCommand = noun("backup", "", "Save and restore definitions and messages", backupCreate, backupVerify, backupRestore)
 
 // rateFlag adds the flag of rateOf.
 func rateFlag(fs *pflag.FlagSet) {
@@ -63,26 +60,24 @@ func (c *call) backupProgress() (tell func(backup.Progress), clear func()) {
 	}, bar.clear
 }
 
-func (a *app) backupCreate() *cobra.Command {
-	return a.verb(verb{
-		use: "create DIR", short: "Save what the cluster has, while it is used",
-		long: "create saves definitions and messages to a directory that is empty or not there, or as a tar to standard output (-). Each queue is\n" +
-			"saved as of one moment, in which nothing is missing that was confirmed before and not acknowledged. Exclusive queues are left out.\n\n" +
-			"With --since only what is new is read from the cluster, and the rest taken from a backup made before; both are whole, and on the\n" +
-			"same file system they share the space. With --keep, DIR has many backups: a new one is added, with the time as its name, and\n" +
-			"the oldest ones are deleted.",
-		example: "brokerctl backup create /var/backups/monday\n" +
-			"brokerctl backup create /var/backups/tuesday --since /var/backups/monday --rate 50MiB\n" +
-			"brokerctl backup create /var/backups/brokerd --keep 7\n" +
-			"brokerctl backup create - --vhost shop > shop.tar",
-		args: atMost(1, "one directory"),
-		flags: func(fs *pflag.FlagSet) {
-			fs.String("since", "", "directory of a backup of the same cluster to begin with")
-			fs.Uint64("keep", 0, "add a backup to those in DIR and keep so many")
-			rateFlag(fs)
-		},
-		run: runBackupCreate,
-	})
+var backupCreate = verb{
+	use: "create DIR", short: "Save what the cluster has, while it is used",
+	long: "create saves definitions and messages to a directory that is empty or not there, or as a tar to standard output (-). Each queue is\n" +
+		"saved as of one moment, in which nothing is missing that was confirmed before and not acknowledged. Exclusive queues are left out.\n\n" +
+		"With --since only what is new is read from the cluster, and the rest taken from a backup made before; both are whole, and on the\n" +
+		"same file system they share the space. With --keep, DIR has many backups: a new one is added, with the time as its name, and\n" +
+		"the oldest ones are deleted.",
+	example: "brokerctl backup create /var/backups/monday\n" +
+		"brokerctl backup create /var/backups/tuesday --since /var/backups/monday --rate 50MiB\n" +
+		"brokerctl backup create /var/backups/brokerd --keep 7\n" +
+		"brokerctl backup create - --vhost shop > shop.tar",
+	args: atMost(1, "one directory"),
+	flags: func(fs *pflag.FlagSet) {
+		fs.String("since", "", "directory of a backup of the same cluster to begin with")
+		fs.Uint64("keep", 0, "add a backup to those in DIR and keep so many")
+		rateFlag(fs)
+	},
+	run: runBackupCreate,
 }
 
 func runBackupCreate(c *call) error {
@@ -272,18 +267,13 @@ func (c *call) verifyBackup(dir string) (*backup.Backup, error) {
 	return b, backupProblem(err)
 }
 
-func (a *app) backupVerify() *cobra.Command {
-	cmd := a.verb(verb{
-		use: "verify DIR", short: "Read all of a backup and say whether anything is damaged",
-		long:    "verify needs no node. It names each file that is damaged or missing. Of many backups in DIR (create --keep) it reads the latest.",
-		example: "brokerctl backup verify /var/backups/monday",
-		args:    atMost(1, "one directory"),
-	})
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := a.checkFlags(); err != nil {
-			return err
-		}
-		c := &call{app: a, cmd: cmd, ctx: cmd.Context(), args: args, out: cmd.OutOrStdout(), format: output.Format(a.output)}
+var backupVerify = verb{
+	use: "verify DIR", short: "Read all of a backup and say whether anything is damaged",
+	long:    "verify needs no node. It names each file that is damaged or missing. Of many backups in DIR (create --keep) it reads the latest.",
+	example: "brokerctl backup verify /var/backups/monday",
+	args:    atMost(1, "one directory"),
+	offline: true,
+	run: func(c *call) error {
 		dir, err := c.directory()
 		if err != nil {
 			return err
@@ -300,53 +290,50 @@ func (a *app) backupVerify() *cobra.Command {
 		return c.done(output.Object{{Name: "id", Value: b.Info.ID}, {Name: "created", Value: b.Info.Created},
 			{Name: "queues", Value: queues}, {Name: "messages", Value: b.Info.Messages}},
 			"%s is whole: %d queues with %d messages, of %s", dir, queues, b.Info.Messages, b.Info.Created.Format(time.RFC3339))
-	}
-	return cmd
+	},
 }
 
-func (a *app) backupRestore() *cobra.Command {
-	return a.verb(verb{
-		use: "restore DIR", short: "Put a backup back: into an empty cluster, or one virtual host under a new name",
-		long: "restore verifies a backup, and then restores definitions and messages into a cluster without queues. With --vhost it restores that\n" +
-			"virtual host alone, under the name --as, into a cluster that is in use; permissions are yours to set. Times to live and delays go\n" +
-			"on from where they were at the backup. Of many backups in DIR (create --keep) it takes the latest.",
-		example: "brokerctl backup restore /var/backups/monday\nbrokerctl backup restore /var/backups/monday --vhost shop --as shop-monday",
-		args:    atMost(1, "one directory"),
-		flags: func(fs *pflag.FlagSet) {
-			fs.String("as", "", "new name of the virtual host (its own)")
-			rateFlag(fs)
-		},
-		run: func(c *call) error {
-			dir, err := c.directory()
-			if err != nil {
-				return err
-			}
-			tell, clear := c.backupProgress()
-			o := backup.RestoreOptions{VHost: c.chosenVHost(), As: c.text("as"), Progress: tell, Warn: func(w string) { c.warn("%s", w) }}
-			if o.Rate, err = c.rate(); err != nil {
-				return err
-			}
-			latest := latestBackup(dir)
-			b, err := c.verifyBackup(latest)
-			if err != nil {
-				return err
-			}
-			if o.As != "" && o.VHost == "" && b.Info.VHost == "" {
-				return usagef("--as renames one virtual host: say which with --vhost")
-			}
-			ctx, cancel := c.longBounds()
-			defer cancel()
-			p, err := b.Restore(ctx, c.conn, o)
-			clear()
-			if err != nil {
-				return backupProblem(err)
-			}
-			of := ""
-			if latest != dir { // it was chosen
-				of = ", of " + b.Info.Created.Format(time.RFC3339)
-			}
-			return c.done(output.Object{{Name: "queues", Value: p.Queues}, {Name: "messages", Value: p.Messages}},
-				"restored %d queues with %d messages%s", p.Queues, p.Messages, of)
-		},
-	})
+var backupRestore = verb{
+	use: "restore DIR", short: "Put a backup back: into an empty cluster, or one virtual host under a new name",
+	long: "restore verifies a backup, and then restores definitions and messages into a cluster without queues. With --vhost it restores that\n" +
+		"virtual host alone, under the name --as, into a cluster that is in use; permissions are yours to set. Times to live and delays go\n" +
+		"on from where they were at the backup. Of many backups in DIR (create --keep) it takes the latest.",
+	example: "brokerctl backup restore /var/backups/monday\nbrokerctl backup restore /var/backups/monday --vhost shop --as shop-monday",
+	args:    atMost(1, "one directory"),
+	flags: func(fs *pflag.FlagSet) {
+		fs.String("as", "", "new name of the virtual host (its own)")
+		rateFlag(fs)
+	},
+	run: func(c *call) error {
+		dir, err := c.directory()
+		if err != nil {
+			return err
+		}
+		tell, clear := c.backupProgress()
+		o := backup.RestoreOptions{VHost: c.chosenVHost(), As: c.text("as"), Progress: tell, Warn: func(w string) { c.warn("%s", w) }}
+		if o.Rate, err = c.rate(); err != nil {
+			return err
+		}
+		latest := latestBackup(dir)
+		b, err := c.verifyBackup(latest)
+		if err != nil {
+			return err
+		}
+		if o.As != "" && o.VHost == "" && b.Info.VHost == "" {
+			return usagef("--as renames one virtual host: say which with --vhost")
+		}
+		ctx, cancel := c.longBounds()
+		defer cancel()
+		p, err := b.Restore(ctx, c.conn, o)
+		clear()
+		if err != nil {
+			return backupProblem(err)
+		}
+		of := ""
+		if latest != dir { // it was chosen
+			of = ", of " + b.Info.Created.Format(time.RFC3339)
+		}
+		return c.done(output.Object{{Name: "queues", Value: p.Queues}, {Name: "messages", Value: p.Messages}},
+			"restored %d queues with %d messages%s", p.Queues, p.Messages, of)
+	},
 }

@@ -1,17 +1,13 @@
 package main
 
 import (
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *app) channelsCommand() *cobra.Command {
-	return a.noun("channels", "channel", "Channels of connections", a.channelsList())
-}
+var channelsCommand = noun("channels", "channel", "Channels of connections", channelsList)
 
 var channelColumns = append(output.Columns[*adminv1.Channel]{
 	{Name: "connection", Get: func(x *adminv1.Channel) any { return x.GetConnection() }},
@@ -51,19 +47,17 @@ func (c *call) channelPages(request *adminv1.ListChannelsRequest) fetcher[*admin
 	}
 }
 
-func (a *app) channelsList() *cobra.Command {
-	return a.verb(verb{
-		use: "list", aliases: []string{"ls"}, short: "List channels of all virtual hosts, or of one with --vhost",
-		columns: channelColumns.Names(),
-		example: "brokerctl channels list\nbrokerctl channels list --of-user guest --output json",
-		flags: func(fs *pflag.FlagSet) {
-			filterFlags(fs, "connection")
-			fs.String("of-user", "", "only those of this user")
-			fs.String("connection", "", "only those of this connection")
-		},
-		run: func(c *call) error {
-			return list(c, channelColumns, c.channelPages(&adminv1.ListChannelsRequest{Vhost: c.chosenVHost(), User: c.text("of-user"),
-				Connection: c.text("connection"), NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}))
-		},
-	})
+var channelsList = verb{
+	use: "list", aliases: []string{"ls"}, short: "List channels of all virtual hosts, or of one with --vhost",
+	columns: channelColumns.Names(),
+	example: "brokerctl channels list\nbrokerctl channels list --of-user guest --output json",
+	flags: func(fs *pflag.FlagSet) {
+		filterFlags(fs, "connection")
+		fs.String("of-user", "", "only those of this user")
+		fs.String("connection", "", "only those of this connection")
+	},
+	run: func(c *call) error {
+		return list(c, channelColumns, c.channelPages(&adminv1.ListChannelsRequest{Vhost: c.chosenVHost(), User: c.text("of-user"),
+			Connection: c.text("connection"), NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}))
+	},
 }

@@ -6,19 +6,15 @@ import (
 	"io"
 	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *app) clusterCommand() *cobra.Command {
-	return a.noun("cluster", "", "The nodes that make the cluster",
-		a.clusterStatus(), a.clusterJoin(), a.clusterLeave(), a.clusterRemove(), a.clusterRebalance(), a.clusterTransferLeader())
-}
+var clusterCommand = noun("cluster", "", "The nodes that make the cluster",
+	clusterStatus, clusterJoin, clusterLeave, clusterRemove, clusterRebalance, clusterTransferLeader)
 
 func (c *call) cluster() adminv1.ClusterServiceClient {
 	return adminv1.NewClusterServiceClient(c.conn)
@@ -46,21 +42,19 @@ func alarmObjects(alarms []*adminv1.Alarm) []output.Object {
 	return list
 }
 
-func (a *app) clusterStatus() *cobra.Command {
-	return a.verb(verb{
-		use: "status", short: "Show the nodes of the cluster, its objects and alarms",
-		example: "brokerctl cluster status\nbrokerctl cluster status --output json",
-		run: func(c *call) error {
-			return c.repeat(func(w io.Writer) error {
-				s, err := c.cluster().GetClusterStatus(c.ctx, &adminv1.GetClusterStatusRequest{})
-				if err != nil {
-					return err
-				}
-				c.warnUnreachable(s.GetUnreachableNodes())
-				return c.showIn(w, clusterObject(s, c.format))
-			})
-		},
-	})
+var clusterStatus = verb{
+	use: "status", short: "Show the nodes of the cluster, its objects and alarms",
+	example: "brokerctl cluster status\nbrokerctl cluster status --output json",
+	run: func(c *call) error {
+		return c.repeat(func(w io.Writer) error {
+			s, err := c.cluster().GetClusterStatus(c.ctx, &adminv1.GetClusterStatusRequest{})
+			if err != nil {
+				return err
+			}
+			c.warnUnreachable(s.GetUnreachableNodes())
+			return c.showIn(w, clusterObject(s, c.format))
+		})
+	},
 }
 
 // clusterObject shows the state of the cluster; a table leaves out the less interesting columns of the nodes.
@@ -89,52 +83,48 @@ func clusterObject(s *adminv1.GetClusterStatusResponse, format output.Format) ou
 	}
 }
 
-func (a *app) clusterJoin() *cobra.Command {
-	return a.verb(verb{
-		use: "join ADDRESS", short: "Make the node that is asked a member of another cluster",
-		long: "join makes the node that is asked a member of the cluster of another node, whose cluster address is given. The node must run alone\n" +
-			"and be empty. Its clients are closed and can come back at once; it takes over the users and everything else of the cluster. If it is\n" +
-			"not taken in, it goes on as before, and the reason is told.\n\n" +
-			"After nodes stop, the node may have definitions, which it loses, but no messages. The join starts it.",
-		example: "brokerctl cluster join node1:7672 --yes",
-		args:    atMost(1, "one address"),
-		run: func(c *call) error {
-			if len(c.args) == 0 {
-				return usagef("name the cluster address (host:port) of a member: %s ADDRESS", c.cmd.CommandPath())
-			}
-			r, err := c.cluster().JoinCluster(c.long(), &adminv1.JoinClusterRequest{Address: c.args[0]})
-			if err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "members", Value: r.GetMembers()}}, "joined; the cluster has %d members now", len(r.GetMembers()))
-		},
-	})
+var clusterJoin = verb{
+	use: "join ADDRESS", short: "Make the node that is asked a member of another cluster",
+	long: "join makes the node that is asked a member of the cluster of another node, whose cluster address is given. The node must run alone\n" +
+		"and be empty. Its clients are closed and can come back at once; it takes over the users and everything else of the cluster. If it is\n" +
+		"not taken in, it goes on as before, and the reason is told.\n\n" +
+		"After nodes stop, the node may have definitions, which it loses, but no messages. The join starts it.",
+	example: "brokerctl cluster join node1:7672 --yes",
+	args:    atMost(1, "one address"),
+	run: func(c *call) error {
+		if len(c.args) == 0 {
+			return usagef("name the cluster address (host:port) of a member: %s ADDRESS", c.cmd.CommandPath())
+		}
+		r, err := c.cluster().JoinCluster(c.long(), &adminv1.JoinClusterRequest{Address: c.args[0]})
+		if err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "members", Value: r.GetMembers()}}, "joined; the cluster has %d members now", len(r.GetMembers()))
+	},
 }
 
-func (a *app) clusterLeave() *cobra.Command {
-	return a.verb(verb{
-		use: "leave", short: "Take the node that is asked out of its cluster in order",
-		long: "leave moves the queues of the node that is asked to other nodes, sends its clients away and takes it out of the cluster.\n" +
-			"What cannot be moved is tried again for a while; then the node stays, in service, and the answer says which queues are left and\n" +
-			"why. Its process ends when it has left, with code 0; it can come back with an empty data directory.",
-		example: "brokerctl cluster leave --yes",
-		flags: func(fs *pflag.FlagSet) {
-			fs.Bool("force", false, "although a majority needs the node; if all others are down or being drained, its queues and their messages are lost")
-		},
-		run: func(c *call) error {
-			if err := c.confirm("Take the node at %s out of its cluster", c.target); err != nil {
-				return err
-			}
-			stop := c.leaving()
-			r, err := c.cluster().LeaveCluster(c.long(), &adminv1.LeaveClusterRequest{Force: c.bool("force")})
-			stop()
-			if err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "queues_moved", Value: r.GetQueuesMoved()}},
-				"left the cluster; %d queues moved to other nodes. The node stops now; it can come back with an empty data directory", r.GetQueuesMoved())
-		},
-	})
+var clusterLeave = verb{
+	use: "leave", short: "Take the node that is asked out of its cluster in order",
+	long: "leave moves the queues of the node that is asked to other nodes, sends its clients away and takes it out of the cluster.\n" +
+		"What cannot be moved is tried again for a while; then the node stays, in service, and the answer says which queues are left and\n" +
+		"why. Its process ends when it has left, with code 0; it can come back with an empty data directory.",
+	example: "brokerctl cluster leave --yes",
+	flags: func(fs *pflag.FlagSet) {
+		fs.Bool("force", false, "although a majority needs the node; if all others are down or being drained, its queues and their messages are lost")
+	},
+	run: func(c *call) error {
+		if err := c.confirm("Take the node at %s out of its cluster", c.target); err != nil {
+			return err
+		}
+		stop := c.leaving()
+		r, err := c.cluster().LeaveCluster(c.long(), &adminv1.LeaveClusterRequest{Force: c.bool("force")})
+		stop()
+		if err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "queues_moved", Value: r.GetQueuesMoved()}},
+			"left the cluster; %d queues moved to other nodes. The node stops now; it can come back with an empty data directory", r.GetQueuesMoved())
+	},
 }
 
 // leaving shows how many of the queues of the node that is asked have moved, on a terminal only, until stop is called.
@@ -168,30 +158,23 @@ func (c *call) leaving() (stop func()) {
 	}
 }
 
-func (a *app) clusterRemove() *cobra.Command {
-	return a.verb(verb{
-		use: "remove NODE", aliases: []string{"forget"}, short: "Take another node out of the cluster that will not come back",
-		example: "brokerctl cluster remove node4 --yes",
-		args:    atMost(1, "one node"), complete: completeNodes,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "node")
-			fs.Bool("force", false, "although it has the only copy of durable queues, delayed messages or a history, which are lost. Also although quorum queues have no majority without it")
-		},
-		run: func(c *call) error {
-			name, err := c.name("node")
-			if err != nil {
-				return err
-			}
-			if err := c.confirm("Remove node %q from the cluster for good", name); err != nil {
-				return err
-			}
-			r, err := c.removeNode(name, c.bool("force"))
-			if err != nil {
-				return err
-			}
-			return c.removed(name, r)
-		},
-	})
+var clusterRemove = verb{
+	use: "remove NODE", aliases: []string{"forget"}, short: "Take another node out of the cluster that will not come back",
+	example: "brokerctl cluster remove node4 --yes",
+	subject: "node", args: atMost(1, "one node"), complete: completeNodes,
+	flags: func(fs *pflag.FlagSet) {
+		fs.Bool("force", false, "although it has the only copy of durable queues, delayed messages or a history, which are lost. Also although quorum queues have no majority without it")
+	},
+	run: func(c *call) error {
+		if err := c.confirm("Remove node %q from the cluster for good", c.name); err != nil {
+			return err
+		}
+		r, err := c.removeNode(c.name, c.bool("force"))
+		if err != nil {
+			return err
+		}
+		return c.removed(c.name, r)
+	},
 }
 
 func (c *call) removeNode(name string, force bool) (*adminv1.RemoveNodeResponse, error) {
@@ -208,21 +191,19 @@ var moveColumns = output.Columns[*adminv1.RebalanceQueuesResponse]{
 	{Name: "error", Get: func(m *adminv1.RebalanceQueuesResponse) any { return m.GetError() }},
 }
 
-func (a *app) clusterRebalance() *cobra.Command {
-	return a.verb(verb{
-		use: "rebalance", short: "Spread the leaders of the queues over the nodes",
-		columns: moveColumns.Names(),
-		long: "rebalance moves queues one at a time, the shortest first, until all nodes lead about as many. It prints a line for each. Only\n" +
-			"the queues of --vhost move if that is given. The exit code is 75 if a queue could not be moved.",
-		example: "brokerctl cluster rebalance --dry-run\nbrokerctl cluster rebalance --regex '^orders' --vhost /",
-		flags: func(fs *pflag.FlagSet) {
-			fs.String("regex", "", "only queues whose name matches this regular expression (RE2)")
-			fs.Bool("dry-run", false, "only tell what would be done")
-		},
-		run: func(c *call) error {
-			return c.rebalance(&adminv1.RebalanceQueuesRequest{Vhost: c.chosenVHost(), NameRegex: c.text("regex"), DryRun: c.bool("dry-run")})
-		},
-	})
+var clusterRebalance = verb{
+	use: "rebalance", short: "Spread the leaders of the queues over the nodes",
+	columns: moveColumns.Names(),
+	long: "rebalance moves queues one at a time, the shortest first, until all nodes lead about as many. It prints a line for each. Only\n" +
+		"the queues of --vhost move if that is given. The exit code is 75 if a queue could not be moved.",
+	example: "brokerctl cluster rebalance --dry-run\nbrokerctl cluster rebalance --regex '^orders' --vhost /",
+	flags: func(fs *pflag.FlagSet) {
+		fs.String("regex", "", "only queues whose name matches this regular expression (RE2)")
+		fs.Bool("dry-run", false, "only tell what would be done")
+	},
+	run: func(c *call) error {
+		return c.rebalance(&adminv1.RebalanceQueuesRequest{Vhost: c.chosenVHost(), NameRegex: c.text("regex"), DryRun: c.bool("dry-run")})
+	},
 }
 
 // rebalance prints each queue that moves.
@@ -268,26 +249,24 @@ func (c *call) rebalance(r *adminv1.RebalanceQueuesRequest) error {
 	return nil
 }
 
-func (a *app) clusterTransferLeader() *cobra.Command {
-	return a.verb(verb{
-		use: "transfer-leader [NODE]", short: "Hand the leadership of the metadata to another node",
-		example: "brokerctl cluster transfer-leader node2",
-		args:    atMost(1, "one node"), complete: completeNodes,
-		flags: func(fs *pflag.FlagSet) { fs.String("name", "", "name or id of the new leader (the cluster chooses)") },
-		run: func(c *call) error {
-			name, err := c.optionalName()
-			if err != nil {
-				return err
-			}
-			r, err := c.cluster().TransferLeader(c.ctx, &adminv1.TransferLeaderRequest{Node: name})
-			if err != nil {
-				return err
-			}
-			o := output.Object{{Name: "leader", Value: r.GetName()}, {Name: "id", Value: r.GetLeader()}}
-			if r.GetLeader() == "" {
-				return c.done(o, "the leader has stepped down; another is being elected")
-			}
-			return c.done(o, "%s leads the metadata now", r.GetName())
-		},
-	})
+var clusterTransferLeader = verb{
+	use: "transfer-leader [NODE]", short: "Hand the leadership of the metadata to another node",
+	example: "brokerctl cluster transfer-leader node2",
+	args:    atMost(1, "one node"), complete: completeNodes,
+	flags: func(fs *pflag.FlagSet) { fs.String("name", "", "name or id of the new leader (the cluster chooses)") },
+	run: func(c *call) error {
+		name, err := c.flagOrArgument("name")
+		if err != nil {
+			return err
+		}
+		r, err := c.cluster().TransferLeader(c.ctx, &adminv1.TransferLeaderRequest{Node: name})
+		if err != nil {
+			return err
+		}
+		o := output.Object{{Name: "leader", Value: r.GetName()}, {Name: "id", Value: r.GetLeader()}}
+		if r.GetLeader() == "" {
+			return c.done(o, "the leader has stepped down; another is being elected")
+		}
+		return c.done(o, "%s leads the metadata now", r.GetName())
+	},
 }

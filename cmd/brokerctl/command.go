@@ -7,7 +7,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// verb is a command of a noun.
+// verb describes a command. Verbs are constant: [app.verb] builds a cobra command from one for each
+// command line.
 type verb struct {
 	use, short, long, example string
 	aliases                   []string
@@ -16,25 +17,59 @@ type verb struct {
 	run                       func(*call) error
 	complete                  completer
 	columns                   []string // of a list, for the help
+	offline                   bool     // the command connects to no node
+	verbs                     []verb   // the subcommands of a noun
+
+	// subject is the kind of object that the command acts on, such as "queue". If it is set, the
+	// command accepts the object's name as --name or as the first argument, and run finds it in
+	// call.name. The name is required unless optional is set.
+	subject  string
+	optional bool
 }
 
-// verb makes a command that needs a node.
+// verb builds the cobra command for v and its subcommands.
 func (a *app) verb(v verb) *cobra.Command {
-	cmd := &cobra.Command{Use: v.use, Short: v.short, Long: v.describe(), Example: indent(v.example), Aliases: v.aliases, Args: v.args,
-		RunE: a.connected(v.run)}
+	cmd := &cobra.Command{Use: v.use, Short: v.short, Long: v.describe(), Example: indent(v.example), Aliases: v.aliases, Args: v.args}
 	if cmd.Args == nil {
 		cmd.Args = noArguments
 	}
+	if len(v.verbs) > 0 {
+		cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+		for _, sub := range v.verbs {
+			cmd.AddCommand(a.verb(sub))
+		}
+		return cmd
+	}
+	runner := a.connected
+	if v.offline {
+		runner = a.offline
+	}
+	cmd.RunE = runner(v.execute)
 	cmd.Flags().SortFlags = false
+	if v.subject != "" {
+		nameFlag(cmd.Flags(), v.subject)
+	}
 	if v.flags != nil {
 		v.flags(cmd.Flags())
 	}
+	cmd.ValidArgsFunction = cobra.NoFileCompletions
 	if v.complete != nil {
-		cmd.ValidArgsFunction = firstArgument(a.completion(v.complete))
-	} else {
-		cmd.ValidArgsFunction = cobra.NoFileCompletions
+		cmd.ValidArgsFunction = firstArgument(a.completion(runner, v.complete))
 	}
 	return cmd
+}
+
+// execute reads the name of v's subject, and runs v.
+func (v verb) execute(c *call) (err error) {
+	if v.subject != "" {
+		if c.name, err = c.flagOrArgument("name"); err != nil {
+			return err
+		}
+		if c.name == "" && !v.optional {
+			return usagef("name the %s: %s NAME", v.subject, c.cmd.CommandPath())
+		}
+	}
+	return v.run(c)
 }
 
 // describe is the long help: what the command does, and the columns of its list.
@@ -69,16 +104,9 @@ func wrap(s string, width int) string {
 	return b.String()
 }
 
-// noun makes a command that has others.
-func (a *app) noun(name, singular, short string, verbs ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{Use: name, Short: short, Args: noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
-	if singular != "" {
-		cmd.Aliases = []string{singular}
-	}
-	a.persistentFlags(cmd)
-	cmd.AddCommand(verbs...)
-	return cmd
+// noun describes a command that only groups others. singular, unless empty, is its alias.
+func noun(name, singular, short string, verbs ...verb) verb {
+	return verb{use: name, aliases: strings.Fields(singular), short: short, verbs: verbs}
 }
 
 // single makes a verb a command of its own.

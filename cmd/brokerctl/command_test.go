@@ -163,7 +163,7 @@ func TestProperties(t *testing.T) {
 		{"--exchange e", "both given"},
 	} {
 		a := &app{}
-		cmd := a.queuesPublish()
+		cmd := a.verb(queuesPublish)
 		a.globalFlags(cmd.Flags())
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {
 			return runPublish(&call{app: a, cmd: cmd, ctx: context.Background(), args: args})

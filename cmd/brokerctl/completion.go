@@ -54,12 +54,11 @@ const (
 )
 
 // completion makes what cobra calls of a completer. What goes wrong completes nothing.
-func (a *app) completion(complete completer) cobra.CompletionFunc {
+func (a *app) completion(runner func(func(*call) error) runFunc, complete completer) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		a.timeout = duration(completionTimeout)
 		var names []string
-		_ = a.connected(func(c *call) error {
-			var err error
+		_ = runner(func(c *call) (err error) {
 			names, err = complete(c, prefix)
 			return err
 		})(cmd, nil)
@@ -78,12 +77,12 @@ func firstArgument(complete cobra.CompletionFunc) cobra.CompletionFunc {
 }
 
 // completeContexts completes the names of contexts.
-func (a *app) completeContexts(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	config, err := client.LoadConfig(a.configFile())
+func completeContexts(c *call, _ string) ([]string, error) {
+	config, err := client.LoadConfig(c.configFile())
 	if err != nil {
-		return nil, cobra.ShellCompDirectiveNoFileComp
+		return nil, err
 	}
-	return config.Names(), cobra.ShellCompDirectiveNoFileComp
+	return config.Names(), nil
 }
 
 func completeQueues(c *call, prefix string) ([]string, error) {

@@ -4,29 +4,19 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
 )
 
-func (a *app) configCommand() *cobra.Command {
-	return a.noun("config", "", "Contexts: named places to connect to, in the configuration file",
-		a.configList(), a.configShow(), a.configUse(), a.configSet(), a.configDelete())
-}
+var configCommand = noun("config", "", "Contexts: named places to connect to, in the configuration file",
+	configList, configShow, configUse, configSet, configDelete)
 
-// local makes a command of config, which needs no node.
-func (a *app) local(v verb) *cobra.Command {
-	cmd := a.verb(v)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := a.checkFlags(); err != nil {
-			return err
-		}
-		return v.run(&call{app: a, cmd: cmd, ctx: cmd.Context(), args: args, out: cmd.OutOrStdout(), format: output.Format(a.output)})
-	}
-	cmd.ValidArgsFunction = firstArgument(a.completeContexts)
-	return cmd
+// configVerb adapts v to work on the configuration file: it needs no node, and completes contexts.
+func configVerb(v verb) verb {
+	v.offline, v.complete = true, completeContexts
+	return v
 }
 
 // namedContext is a context with its name.
@@ -62,123 +52,110 @@ func hidden(secret string) string {
 	return "********"
 }
 
-func (a *app) configList() *cobra.Command {
-	return a.local(verb{
-		use: "list", aliases: []string{"ls"}, short: "List the contexts",
-		columns: contextColumns.Names(),
-		example: "brokerctl config list\nbrokerctl config list --output json",
-		run: func(c *call) error {
-			config, err := client.LoadConfig(c.configFile())
-			if err != nil {
-				return err
+var configList = configVerb(verb{
+	use: "list", aliases: []string{"ls"}, short: "List the contexts",
+	columns: contextColumns.Names(),
+	example: "brokerctl config list\nbrokerctl config list --output json",
+	run: func(c *call) error {
+		config, err := client.LoadConfig(c.configFile())
+		if err != nil {
+			return err
+		}
+		return list(c, contextColumns, func(string) (page[namedContext], error) {
+			var p page[namedContext]
+			for _, name := range config.Names() {
+				p.items = append(p.items, namedContext{name, name == config.Current, config.Contexts[name]})
 			}
-			return list(c, contextColumns, func(string) (page[namedContext], error) {
-				var p page[namedContext]
-				for _, name := range config.Names() {
-					p.items = append(p.items, namedContext{name, name == config.Current, config.Contexts[name]})
-				}
-				return p, nil
-			})
-		},
-	})
-}
+			return p, nil
+		})
+	},
+})
 
-func (a *app) configShow() *cobra.Command {
-	return a.local(verb{
-		use: "show [NAME]", short: "Show a context (the current one), without its password",
-		example: "brokerctl config show prod",
-		args:    atMost(1, "one name"),
-		flags:   func(fs *pflag.FlagSet) { nameFlag(fs, "context") },
-		run: func(c *call) error {
-			config, err := client.LoadConfig(c.configFile())
-			if err != nil {
-				return err
-			}
-			name, err := c.optionalName()
-			if err != nil {
-				return err
-			}
-			if name == "" {
-				name = config.Current
-			}
-			if name == "" {
-				return client.Problemf(client.ExitNotThere, "there is no current context; brokerctl config list shows those there are")
-			}
-			x, err := config.Context(name)
-			if err != nil {
-				return err
-			}
-			return c.show(contextColumns.Object(namedContext{name, name == config.Current, x}))
-		},
-	})
-}
+var configShow = configVerb(verb{
+	use: "show [NAME]", short: "Show a context (the current one), without its password",
+	example: "brokerctl config show prod",
+	args:    atMost(1, "one name"),
+	flags:   func(fs *pflag.FlagSet) { nameFlag(fs, "context") },
+	run: func(c *call) error {
+		config, err := client.LoadConfig(c.configFile())
+		if err != nil {
+			return err
+		}
+		name, err := c.flagOrArgument("name")
+		if err != nil {
+			return err
+		}
+		if name == "" {
+			name = config.Current
+		}
+		if name == "" {
+			return client.Problemf(client.ExitNotThere, "there is no current context; brokerctl config list shows those there are")
+		}
+		x, err := config.Context(name)
+		if err != nil {
+			return err
+		}
+		return c.show(contextColumns.Object(namedContext{name, name == config.Current, x}))
+	},
+})
 
-func (a *app) configUse() *cobra.Command {
-	return a.local(verb{
-		use: "use NAME", short: "Make a context the current one",
-		long:    "use makes a context the one that commands without --context, --address and --data-dir connect to; '' stands for none.",
-		example: "brokerctl config use prod",
-		args:    atMost(1, "one name"),
-		run: func(c *call) error {
-			if len(c.args) == 0 {
-				return usagef("name the context: %s NAME ('' for none)", c.cmd.CommandPath())
-			}
-			config, err := client.LoadConfig(c.configFile())
-			if err != nil {
-				return err
-			}
-			if _, err := config.Context(c.args[0]); err != nil {
-				return err
-			}
-			config.Current = c.args[0]
-			if err := config.Save(c.configFile()); err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "current", Value: config.Current}}, "the current context is %q now", config.Current)
-		},
-	})
-}
+var configUse = configVerb(verb{
+	use: "use NAME", short: "Make a context the current one",
+	long:    "use makes a context the one that commands without --context, --address and --data-dir connect to; '' stands for none.",
+	example: "brokerctl config use prod",
+	args:    atMost(1, "one name"),
+	run: func(c *call) error {
+		if len(c.args) == 0 {
+			return usagef("name the context: %s NAME ('' for none)", c.cmd.CommandPath())
+		}
+		config, err := client.LoadConfig(c.configFile())
+		if err != nil {
+			return err
+		}
+		if _, err := config.Context(c.args[0]); err != nil {
+			return err
+		}
+		config.Current = c.args[0]
+		if err := config.Save(c.configFile()); err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "current", Value: config.Current}}, "the current context is %q now", config.Current)
+	},
+})
 
-func (a *app) configSet() *cobra.Command {
-	return a.local(verb{
-		use: "set NAME", short: "Make or change a context with the flags that are given",
-		long: "set writes the flags --address, --data-dir, --user, --password-file, --vhost and --tls... into a context. With --store-password the\n" +
-			"password is asked for (or read from BROKERCTL_PASSWORD) and stored, too; the file can be read by its owner only. The first context\n" +
-			"becomes the current one.",
-		example: "brokerctl config set prod --address broker1:8672,broker2:8672 --user admin --tls-ca ca.pem\n" +
-			"brokerctl config set local --data-dir /var/lib/brokerd",
-		args: atMost(1, "one name"),
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "context")
-			fs.Bool("store-password", false, "store the password in the file")
-		},
-		run: func(c *call) error {
-			name, err := c.name("context")
-			if err != nil {
-				return err
-			}
-			if err := client.CheckContextName(name); err != nil {
-				return err
-			}
-			config, err := client.LoadConfig(c.configFile())
-			if err != nil {
-				return err
-			}
-			x := config.Contexts[name]
-			if err := c.changeContext(&x); err != nil {
-				return err
-			}
-			if len(config.Contexts) == 0 {
-				config.Current = name
-			}
-			config.Contexts[name] = x
-			if err := config.Save(c.configFile()); err != nil {
-				return err
-			}
-			return c.done(contextColumns.Object(namedContext{name, name == config.Current, x}), "wrote context %q", name)
-		},
-	})
-}
+var configSet = configVerb(verb{
+	use: "set NAME", short: "Make or change a context with the flags that are given",
+	long: "set writes the flags --address, --data-dir, --user, --password-file, --vhost and --tls... into a context. With --store-password the\n" +
+		"password is asked for (or read from BROKERCTL_PASSWORD) and stored, too; the file can be read by its owner only. The first context\n" +
+		"becomes the current one.",
+	example: "brokerctl config set prod --address broker1:8672,broker2:8672 --user admin --tls-ca ca.pem\n" +
+		"brokerctl config set local --data-dir /var/lib/brokerd",
+	subject: "context", args: atMost(1, "one name"),
+	flags: func(fs *pflag.FlagSet) {
+		fs.Bool("store-password", false, "store the password in the file")
+	},
+	run: func(c *call) error {
+		if err := client.CheckContextName(c.name); err != nil {
+			return err
+		}
+		config, err := client.LoadConfig(c.configFile())
+		if err != nil {
+			return err
+		}
+		x := config.Contexts[c.name]
+		if err := c.changeContext(&x); err != nil {
+			return err
+		}
+		if len(config.Contexts) == 0 {
+			config.Current = c.name
+		}
+		config.Contexts[c.name] = x
+		if err := config.Save(c.configFile()); err != nil {
+			return err
+		}
+		return c.done(contextColumns.Object(namedContext{c.name, c.name == config.Current, x}), "wrote context %q", c.name)
+	},
+})
 
 // changeContext puts the flags that are given into x.
 func (c *call) changeContext(x *client.Context) error {
@@ -228,35 +205,28 @@ func (c *call) changeContext(x *client.Context) error {
 	return nil
 }
 
-func (a *app) configDelete() *cobra.Command {
-	return a.local(verb{
-		use: "delete NAME", aliases: []string{"rm"}, short: "Delete a context",
-		example: "brokerctl config delete local --yes",
-		args:    atMost(1, "one name"),
-		flags:   func(fs *pflag.FlagSet) { nameFlag(fs, "context") },
-		run: func(c *call) error {
-			name, err := c.name("context")
-			if err != nil {
-				return err
-			}
-			config, err := client.LoadConfig(c.configFile())
-			if err != nil {
-				return err
-			}
-			if _, ok := config.Contexts[name]; !ok {
-				return client.Problemf(client.ExitNotThere, "there is no context %q", name)
-			}
-			if err := c.confirm("Delete context %q", name); err != nil {
-				return err
-			}
-			delete(config.Contexts, name)
-			if config.Current == name {
-				config.Current = ""
-			}
-			if err := config.Save(c.configFile()); err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "name", Value: name}}, "deleted context %q", name)
-		},
-	})
-}
+var configDelete = configVerb(verb{
+	use: "delete NAME", aliases: []string{"rm"}, short: "Delete a context",
+	example: "brokerctl config delete local --yes",
+	subject: "context", args: atMost(1, "one name"),
+	run: func(c *call) error {
+		config, err := client.LoadConfig(c.configFile())
+		if err != nil {
+			return err
+		}
+		if _, ok := config.Contexts[c.name]; !ok {
+			return client.Problemf(client.ExitNotThere, "there is no context %q", c.name)
+		}
+		if err := c.confirm("Delete context %q", c.name); err != nil {
+			return err
+		}
+		delete(config.Contexts, c.name)
+		if config.Current == c.name {
+			config.Current = ""
+		}
+		if err := config.Save(c.configFile()); err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "name", Value: c.name}}, "deleted context %q", c.name)
+	},
+})

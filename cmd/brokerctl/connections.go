@@ -3,18 +3,14 @@ package main
 import (
 	"io"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *app) connectionsCommand() *cobra.Command {
-	return a.noun("connections", "connection", "Client connections", a.connectionsList(), a.connectionsShow(), a.connectionsClose())
-}
+var connectionsCommand = noun("connections", "connection", "Client connections", connectionsList, connectionsShow, connectionsClose)
 
 var connectionColumns = append(output.Columns[*adminv1.Connection]{
 	{Name: "name", Get: func(x *adminv1.Connection) any { return x.GetName() }},
@@ -69,85 +65,69 @@ func (c *call) connectionPages(request *adminv1.ListConnectionsRequest) fetcher[
 	}
 }
 
-func (a *app) connectionsList() *cobra.Command {
-	return a.verb(verb{
-		use: "list", aliases: []string{"ls"}, short: "List connections of all virtual hosts, or of one with --vhost",
-		columns: connectionColumns.Names(),
-		example: "brokerctl connections list\nbrokerctl connections list --of-user guest --columns name,user,state,connected",
-		flags: func(fs *pflag.FlagSet) {
-			filterFlags(fs, "name")
-			fs.String("of-user", "", "only those of this user")
-		},
-		run: func(c *call) error {
-			return list(c, connectionColumns, c.connectionPages(&adminv1.ListConnectionsRequest{Vhost: c.chosenVHost(),
-				User: c.text("of-user"), NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}))
-		},
-	})
+var connectionsList = verb{
+	use: "list", aliases: []string{"ls"}, short: "List connections of all virtual hosts, or of one with --vhost",
+	columns: connectionColumns.Names(),
+	example: "brokerctl connections list\nbrokerctl connections list --of-user guest --columns name,user,state,connected",
+	flags: func(fs *pflag.FlagSet) {
+		filterFlags(fs, "name")
+		fs.String("of-user", "", "only those of this user")
+	},
+	run: func(c *call) error {
+		return list(c, connectionColumns, c.connectionPages(&adminv1.ListConnectionsRequest{Vhost: c.chosenVHost(),
+			User: c.text("of-user"), NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}))
+	},
 }
 
-func (a *app) connectionsShow() *cobra.Command {
-	return a.verb(verb{
-		use: "show NAME", short: "Show a connection",
-		example: "brokerctl connections show CONNECTION",
-		args:    atMost(1, "one name"), complete: completeConnections,
-		flags: func(fs *pflag.FlagSet) { nameFlag(fs, "connection") },
-		run: func(c *call) error {
-			name, err := c.name("connection")
+var connectionsShow = verb{
+	use: "show NAME", short: "Show a connection",
+	example: "brokerctl connections show CONNECTION",
+	subject: "connection", args: atMost(1, "one name"), complete: completeConnections,
+	run: func(c *call) error {
+		return c.repeat(func(w io.Writer) error {
+			r, err := c.connections().GetConnection(c.ctx, &adminv1.GetConnectionRequest{Name: c.name})
 			if err != nil {
 				return err
 			}
-			return c.repeat(func(w io.Writer) error {
-				r, err := c.connections().GetConnection(c.ctx, &adminv1.GetConnectionRequest{Name: name})
-				if err != nil {
-					return err
-				}
-				return c.showIn(w, connectionColumns.Object(r.GetConnection()))
-			})
-		},
-	})
+			return c.showIn(w, connectionColumns.Object(r.GetConnection()))
+		})
+	},
 }
 
-func (a *app) connectionsClose() *cobra.Command {
-	return a.verb(verb{
-		use: "close NAME", short: "Close a connection, or all of a user or virtual host",
-		long: "close closes connections with 320 (CONNECTION_FORCED) and a reason. Without a name, --of-user, --vhost or --all say which.",
-		example: "brokerctl connections close CONNECTION --reason 'please update' --yes\n" +
-			"brokerctl connections close --of-user app --yes\n" +
-			"brokerctl connections close --all --reason maintenance --yes",
-		args: atMost(1, "one name"), complete: completeConnections,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "connection")
-			fs.String("reason", "", "what the client is told")
-			fs.String("of-user", "", "all connections of this user")
-			fs.Bool("all", false, "all connections")
-		},
-		run: func(c *call) error {
-			name, err := c.optionalName()
-			if err != nil {
-				return err
-			}
-			r := &adminv1.CloseConnectionsRequest{Vhost: c.chosenVHost(), User: c.text("of-user"), Reason: c.text("reason"), All: c.bool("all")}
-			several := r.Vhost != "" || r.User != "" || r.All
-			switch {
-			case name == "" && !several:
-				return usagef("name the connection, or say which with --of-user, --vhost or --all")
-			case name != "" && several:
-				return usagef("the connection %q and --of-user, --vhost or --all are both given; use one", name)
-			case r.All && (r.Vhost != "" || r.User != ""):
-				return usagef("--all and --of-user or --vhost are both given; use one")
-			case name != "":
-				return c.closeOne(name, r.Reason)
-			}
-			if err := c.confirm("Close these connections"); err != nil {
-				return err
-			}
-			closed, err := c.closeConnections(r)
-			if err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "closed", Value: closed}}, "closed %d connections", closed)
-		},
-	})
+var connectionsClose = verb{
+	use: "close NAME", short: "Close a connection, or all of a user or virtual host",
+	long: "close closes connections with 320 (CONNECTION_FORCED) and a reason. Without a name, --of-user, --vhost or --all say which.",
+	example: "brokerctl connections close CONNECTION --reason 'please update' --yes\n" +
+		"brokerctl connections close --of-user app --yes\n" +
+		"brokerctl connections close --all --reason maintenance --yes",
+	subject: "connection", optional: true, args: atMost(1, "one name"), complete: completeConnections,
+	flags: func(fs *pflag.FlagSet) {
+		fs.String("reason", "", "what the client is told")
+		fs.String("of-user", "", "all connections of this user")
+		fs.Bool("all", false, "all connections")
+	},
+	run: func(c *call) error {
+		r := &adminv1.CloseConnectionsRequest{Vhost: c.chosenVHost(), User: c.text("of-user"), Reason: c.text("reason"), All: c.bool("all")}
+		several := r.Vhost != "" || r.User != "" || r.All
+		switch {
+		case c.name == "" && !several:
+			return usagef("name the connection, or say which with --of-user, --vhost or --all")
+		case c.name != "" && several:
+			return usagef("the connection %q and --of-user, --vhost or --all are both given; use one", c.name)
+		case r.All && (r.Vhost != "" || r.User != ""):
+			return usagef("--all and --of-user or --vhost are both given; use one")
+		case c.name != "":
+			return c.closeOne(c.name, r.Reason)
+		}
+		if err := c.confirm("Close these connections"); err != nil {
+			return err
+		}
+		closed, err := c.closeConnections(r)
+		if err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "closed", Value: closed}}, "closed %d connections", closed)
+	},
 }
 
 func (c *call) closeOne(name, reason string) error {

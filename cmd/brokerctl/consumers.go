@@ -1,18 +1,14 @@
 package main
 
 import (
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *app) consumersCommand() *cobra.Command {
-	return a.noun("consumers", "consumer", "Consumers of queues", a.consumersList())
-}
+var consumersCommand = noun("consumers", "consumer", "Consumers of queues", consumersList)
 
 var consumerColumns = output.Columns[*adminv1.Consumer]{
 	{Name: "queue", Get: func(x *adminv1.Consumer) any { return x.GetQueue() }},
@@ -52,24 +48,22 @@ func (c *call) consumerPages(request *adminv1.ListConsumersRequest) fetcher[*adm
 	}
 }
 
-func (a *app) consumersList() *cobra.Command {
-	return a.verb(verb{
-		use: "list", aliases: []string{"ls"}, short: "List consumers",
-		columns: consumerColumns.Names(),
-		example: "brokerctl consumers list\nbrokerctl consumers list --queue orders --output json",
-		flags: func(fs *pflag.FlagSet) {
-			everyVHost(fs)
-			filterFlags(fs, "queue")
-			fs.String("queue", "", "only those of this queue")
-			fs.String("connection", "", "only those of this connection")
-		},
-		run: func(c *call) error {
-			vhost, err := c.listVHost()
-			if err != nil {
-				return err
-			}
-			return list(c, consumerColumns, c.consumerPages(&adminv1.ListConsumersRequest{Vhost: vhost, Queue: c.text("queue"),
-				Connection: c.text("connection"), NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}))
-		},
-	})
+var consumersList = verb{
+	use: "list", aliases: []string{"ls"}, short: "List consumers",
+	columns: consumerColumns.Names(),
+	example: "brokerctl consumers list\nbrokerctl consumers list --queue orders --output json",
+	flags: func(fs *pflag.FlagSet) {
+		everyVHost(fs)
+		filterFlags(fs, "queue")
+		fs.String("queue", "", "only those of this queue")
+		fs.String("connection", "", "only those of this connection")
+	},
+	run: func(c *call) error {
+		vhost, err := c.listVHost()
+		if err != nil {
+			return err
+		}
+		return list(c, consumerColumns, c.consumerPages(&adminv1.ListConsumersRequest{Vhost: vhost, Queue: c.text("queue"),
+			Connection: c.text("connection"), NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}))
+	},
 }

@@ -15,49 +15,43 @@ import (
 	"github.com/brokerd/brokerd/admin/client/output"
 )
 
-func (a *app) nodesStop() *cobra.Command {
-	return a.verb(verb{
-		use: "stop", short: "Stop the node on this machine, and keep its process",
-		long: "stop shuts the node down gracefully. To clients and other nodes it is down. Its process stays, and waits on the socket for\n" +
-			"nodes start, nodes reset or cluster join.",
-		example: "brokerctl nodes stop --yes",
-		run: func(c *call) error {
-			if err := c.confirm("Stop the node at %s", c.target); err != nil {
-				return err
-			}
-			return c.controlled(adminv1.NodeAction_NODE_ACTION_STOP, "stopped")
-		},
-	})
+var nodesStop = verb{
+	use: "stop", short: "Stop the node on this machine, and keep its process",
+	long: "stop shuts the node down gracefully. To clients and other nodes it is down. Its process stays, and waits on the socket for\n" +
+		"nodes start, nodes reset or cluster join.",
+	example: "brokerctl nodes stop --yes",
+	run: func(c *call) error {
+		if err := c.confirm("Stop the node at %s", c.target); err != nil {
+			return err
+		}
+		return c.controlled(adminv1.NodeAction_NODE_ACTION_STOP, "stopped")
+	},
 }
 
-func (a *app) nodesStart() *cobra.Command {
-	return a.verb(verb{
-		use: "start", short: "Start a node again after nodes stop",
-		long:    "start returns when the node serves clients. A member of a cluster waits until a majority of the members runs.",
-		example: "brokerctl nodes start",
-		run:     func(c *call) error { return c.controlled(adminv1.NodeAction_NODE_ACTION_START, "running") },
-	})
+var nodesStart = verb{
+	use: "start", short: "Start a node again after nodes stop",
+	long:    "start returns when the node serves clients. A member of a cluster waits until a majority of the members runs.",
+	example: "brokerctl nodes start",
+	run:     func(c *call) error { return c.controlled(adminv1.NodeAction_NODE_ACTION_START, "running") },
 }
 
-func (a *app) nodesReset() *cobra.Command {
-	return a.verb(verb{
-		use: "reset", short: "Delete all data of a stopped node",
-		long: "reset deletes the definitions and messages of a node after nodes stop. A member of a cluster first leaves it, and hands its\n" +
-			"queues to the others; if it cannot, nothing is deleted.",
-		example: "brokerctl nodes reset --yes",
-		flags: func(fs *pflag.FlagSet) {
-			fs.Bool("force", false, "do not leave the cluster: the node's classic queues are lost, and the others miss it until cluster remove")
-		},
-		run: func(c *call) error {
-			if err := c.confirm("Delete all data of the node at %s", c.target); err != nil {
-				return err
-			}
-			if c.bool("force") {
-				return c.controlled(adminv1.NodeAction_NODE_ACTION_FORCE_RESET, "reset")
-			}
-			return c.controlled(adminv1.NodeAction_NODE_ACTION_RESET, "reset")
-		},
-	})
+var nodesReset = verb{
+	use: "reset", short: "Delete all data of a stopped node",
+	long: "reset deletes the definitions and messages of a node after nodes stop. A member of a cluster first leaves it, and hands its\n" +
+		"queues to the others; if it cannot, nothing is deleted.",
+	example: "brokerctl nodes reset --yes",
+	flags: func(fs *pflag.FlagSet) {
+		fs.Bool("force", false, "do not leave the cluster: the node's classic queues are lost, and the others miss it until cluster remove")
+	},
+	run: func(c *call) error {
+		if err := c.confirm("Delete all data of the node at %s", c.target); err != nil {
+			return err
+		}
+		if c.bool("force") {
+			return c.controlled(adminv1.NodeAction_NODE_ACTION_FORCE_RESET, "reset")
+		}
+		return c.controlled(adminv1.NodeAction_NODE_ACTION_RESET, "reset")
+	},
 }
 
 func (c *call) controlled(action adminv1.NodeAction, state string) error {
@@ -124,7 +118,7 @@ func (a *app) rabbitControl() []*cobra.Command {
 // exit makes a command that ends the process. It returns when the ports and the data directory are
 // free, so it needs no pid file.
 func (a *app) exit(name string) *cobra.Command {
-	cmd := a.rabbit(rabbitVerb{use: name, short: "shut the node down gracefully and end its process", example: "brokerctl " + name,
+	cmd := a.rabbit(verb{use: name, short: "shut the node down gracefully and end its process", example: "brokerctl " + name,
 		args: atMost(1, "one pid file"),
 		flags: func(fs *pflag.FlagSet) {
 			ignoredSwitches("wait", "no-wait")(fs)

@@ -4,19 +4,15 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *app) definitionsCommand() *cobra.Command {
-	return a.noun("definitions", "definition", "Export and import what is defined, in RabbitMQ's JSON",
-		a.definitionsExport(), a.definitionsImport(), a.definitionsDiff(), a.definitionsApply())
-}
+var definitionsCommand = noun("definitions", "definition", "Export and import what is defined, in RabbitMQ's JSON",
+	definitionsExport, definitionsImport, definitionsDiff, definitionsApply)
 
 // maxDefinitions bounds the size of a file of definitions in bytes: as large as a request may be.
 const maxDefinitions = client.MaxRequest - 64<<10
@@ -33,33 +29,31 @@ var stepColumns = output.Columns[*adminv1.DefinitionStep]{
 	{Name: "text", Get: func(s *adminv1.DefinitionStep) any { return s.GetText() }},
 }
 
-func (a *app) definitionsExport() *cobra.Command {
-	return a.verb(verb{
-		use: "export [FILE]", short: "Write what is defined as RabbitMQ's JSON",
-		long: "export writes users, virtual hosts, permissions, policies, queues, exchanges, bindings and so on to a file (mode 0600, as it\n" +
-			"holds hashes of passwords) or to standard output, and of one virtual host only if --vhost is given.",
-		example: "brokerctl definitions export --file definitions.json\nbrokerctl definitions export --vhost /",
-		args:    atMost(1, "one file"),
-		flags:   fileFlag,
-		run: func(c *call) error {
-			file, err := c.file()
-			if err != nil {
-				return err
-			}
-			data, err := c.exportDefinitions(c.chosenVHost())
-			if err != nil {
-				return err
-			}
-			if file == "" || file == "-" {
-				_, err := c.out.Write(data)
-				return writeProblem(err)
-			}
-			if err := client.WriteFile(file, data); err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "file", Value: file}, {Name: "bytes", Value: len(data)}}, "wrote %d bytes to %s", len(data), file)
-		},
-	})
+var definitionsExport = verb{
+	use: "export [FILE]", short: "Write what is defined as RabbitMQ's JSON",
+	long: "export writes users, virtual hosts, permissions, policies, queues, exchanges, bindings and so on to a file (mode 0600, as it\n" +
+		"holds hashes of passwords) or to standard output, and of one virtual host only if --vhost is given.",
+	example: "brokerctl definitions export --file definitions.json\nbrokerctl definitions export --vhost /",
+	args:    atMost(1, "one file"),
+	flags:   fileFlag,
+	run: func(c *call) error {
+		file, err := c.flagOrArgument("file")
+		if err != nil {
+			return err
+		}
+		data, err := c.exportDefinitions(c.chosenVHost())
+		if err != nil {
+			return err
+		}
+		if file == "" || file == "-" {
+			_, err := c.out.Write(data)
+			return writeProblem(err)
+		}
+		if err := client.WriteFile(file, data); err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "file", Value: file}, {Name: "bytes", Value: len(data)}}, "wrote %d bytes to %s", len(data), file)
+	},
 }
 
 // exportDefinitions returns the JSON with a line end.
@@ -80,21 +74,9 @@ func fileFlag(fs *pflag.FlagSet) {
 	fs.String("file", "", "the file (or as an argument), - for standard input or output")
 }
 
-// file returns the file that is given as --file or as the argument.
-func (c *call) file() (string, error) {
-	file := c.text("file")
-	if len(c.args) > 0 {
-		if file != "" && file != c.args[0] {
-			return "", usagef("the file is given twice: %q and --file %q", c.args[0], file)
-		}
-		file = c.args[0]
-	}
-	return file, nil
-}
-
 // definitionsFile reads the file of definitions.
 func (c *call) definitionsFile() (name string, data []byte, _ error) {
-	name, err := c.file()
+	name, err := c.flagOrArgument("file")
 	if err != nil {
 		return "", nil, err
 	}
@@ -182,33 +164,31 @@ func planText(plan *adminv1.DefinitionPlan, done bool) string {
 	return strings.Join(parts, ", ")
 }
 
-func (a *app) definitionsImport() *cobra.Command {
-	return a.verb(verb{
-		use: "import FILE", short: "Add what a file defines",
-		long: "import adds what a file defines. Queues and exchanges that are there stay as they are; users, permissions, policies and\n" +
-			"parameters are replaced; it prints which. A file with a mistake changes nothing, unless --skip-invalid is given: then everything\n" +
-			"else is imported, and what is left out is listed. With --vhost the file is that of a single virtual host, and what it defines\n" +
-			"goes there, with the description, tags, default queue type and limits that it has for the virtual host; this is so for diff and\n" +
-			"apply, too. A file may have almost 256 MiB, and 512 MiB at definitions.load.",
-		example: "brokerctl definitions import definitions.json\nbrokerctl definitions import --file definitions.json --output json\n" +
-			"brokerctl definitions import definitions.json --skip-invalid",
-		args: atMost(1, "one file"),
-		flags: func(fs *pflag.FlagSet) {
-			fileFlag(fs)
-			fs.Bool("skip-invalid", false, "import what is right if something in the file is wrong")
-		},
-		run: func(c *call) error {
-			name, data, err := c.definitionsFile()
-			if err != nil {
-				return err
-			}
-			plan, err := c.importDefinitions(name, data)
-			if err != nil {
-				return err
-			}
-			return c.showPlan(plan, true)
-		},
-	})
+var definitionsImport = verb{
+	use: "import FILE", short: "Add what a file defines",
+	long: "import adds what a file defines. Queues and exchanges that are there stay as they are; users, permissions, policies and\n" +
+		"parameters are replaced; it prints which. A file with a mistake changes nothing, unless --skip-invalid is given: then everything\n" +
+		"else is imported, and what is left out is listed. With --vhost the file is that of a single virtual host, and what it defines\n" +
+		"goes there, with the description, tags, default queue type and limits that it has for the virtual host; this is so for diff and\n" +
+		"apply, too. A file may have almost 256 MiB, and 512 MiB at definitions.load.",
+	example: "brokerctl definitions import definitions.json\nbrokerctl definitions import --file definitions.json --output json\n" +
+		"brokerctl definitions import definitions.json --skip-invalid",
+	args: atMost(1, "one file"),
+	flags: func(fs *pflag.FlagSet) {
+		fileFlag(fs)
+		fs.Bool("skip-invalid", false, "import what is right if something in the file is wrong")
+	},
+	run: func(c *call) error {
+		name, data, err := c.definitionsFile()
+		if err != nil {
+			return err
+		}
+		plan, err := c.importDefinitions(name, data)
+		if err != nil {
+			return err
+		}
+		return c.showPlan(plan, true)
+	},
 }
 
 func (c *call) importDefinitions(name string, data []byte) (*adminv1.DefinitionPlan, error) {
@@ -225,81 +205,77 @@ func (c *call) diffDefinitions(name string, data []byte, prune bool) (*adminv1.D
 	return r.GetPlan(), err
 }
 
-func (a *app) definitionsDiff() *cobra.Command {
-	return a.verb(verb{
-		use: "diff FILE", short: "Tell what would have to change to match a file",
-		columns: stepColumns.Names(),
-		long:    "diff compares the cluster with a file. The exit code is 1 if there is a difference.",
-		example: "brokerctl definitions diff definitions.json\nbrokerctl definitions diff --file definitions.json --prune --output json",
-		args:    atMost(1, "one file"),
-		flags: func(fs *pflag.FlagSet) {
-			fileFlag(fs)
-			fs.Bool("prune", false, "what is not in the file counts as a difference")
-		},
-		run: func(c *call) error {
-			name, data, err := c.definitionsFile()
-			if err != nil {
-				return err
-			}
-			plan, err := c.diffDefinitions(name, data, c.bool("prune"))
-			if err != nil {
-				return err
-			}
-			if err := c.showPlan(plan, false); err != nil {
-				return err
-			}
-			if n := plan.GetCreates() + plan.GetUpdates() + plan.GetDeletes() + plan.GetConflicts(); n > 0 {
-				return client.Problemf(exitFailure, "the cluster and %s differ in %d objects", name, n)
-			}
-			return nil
-		},
-	})
+var definitionsDiff = verb{
+	use: "diff FILE", short: "Tell what would have to change to match a file",
+	columns: stepColumns.Names(),
+	long:    "diff compares the cluster with a file. The exit code is 1 if there is a difference.",
+	example: "brokerctl definitions diff definitions.json\nbrokerctl definitions diff --file definitions.json --prune --output json",
+	args:    atMost(1, "one file"),
+	flags: func(fs *pflag.FlagSet) {
+		fileFlag(fs)
+		fs.Bool("prune", false, "what is not in the file counts as a difference")
+	},
+	run: func(c *call) error {
+		name, data, err := c.definitionsFile()
+		if err != nil {
+			return err
+		}
+		plan, err := c.diffDefinitions(name, data, c.bool("prune"))
+		if err != nil {
+			return err
+		}
+		if err := c.showPlan(plan, false); err != nil {
+			return err
+		}
+		if n := plan.GetCreates() + plan.GetUpdates() + plan.GetDeletes() + plan.GetConflicts(); n > 0 {
+			return client.Problemf(exitFailure, "the cluster and %s differ in %d objects", name, n)
+		}
+		return nil
+	},
 }
 
-func (a *app) definitionsApply() *cobra.Command {
-	return a.verb(verb{
-		use: "apply FILE", short: "Make the cluster match a file",
-		long: "apply creates and changes what is different and with --prune deletes what is not in the file, queues with their messages\n" +
-			"included. It prints the plan; --dry-run does nothing else. Deleting needs a confirmation. The exit code is 65 if something is\n" +
-			"in conflict: it has other properties and cannot be changed.",
-		example: "brokerctl definitions apply definitions.json --prune --dry-run\nbrokerctl definitions apply --file definitions.json",
-		args:    atMost(1, "one file"),
-		flags: func(fs *pflag.FlagSet) {
-			fileFlag(fs)
-			fs.Bool("prune", false, "delete what is not in the file")
-			fs.Bool("dry-run", false, "only print the plan")
-		},
-		run: func(c *call) error {
-			name, data, err := c.definitionsFile()
+var definitionsApply = verb{
+	use: "apply FILE", short: "Make the cluster match a file",
+	long: "apply creates and changes what is different and with --prune deletes what is not in the file, queues with their messages\n" +
+		"included. It prints the plan; --dry-run does nothing else. Deleting needs a confirmation. The exit code is 65 if something is\n" +
+		"in conflict: it has other properties and cannot be changed.",
+	example: "brokerctl definitions apply definitions.json --prune --dry-run\nbrokerctl definitions apply --file definitions.json",
+	args:    atMost(1, "one file"),
+	flags: func(fs *pflag.FlagSet) {
+		fileFlag(fs)
+		fs.Bool("prune", false, "delete what is not in the file")
+		fs.Bool("dry-run", false, "only print the plan")
+	},
+	run: func(c *call) error {
+		name, data, err := c.definitionsFile()
+		if err != nil {
+			return err
+		}
+		prune, dry := c.bool("prune"), c.bool("dry-run")
+		if prune && !c.yes && !dry {
+			plan, err := c.diffDefinitions(name, data, true)
 			if err != nil {
 				return err
 			}
-			prune, dry := c.bool("prune"), c.bool("dry-run")
-			if prune && !c.yes && !dry {
-				plan, err := c.diffDefinitions(name, data, true)
-				if err != nil {
+			if n := plan.GetDeletes(); n > 0 {
+				if err := c.confirm("Applying %s deletes %d objects (--dry-run shows them). Apply it", name, n); err != nil {
 					return err
 				}
-				if n := plan.GetDeletes(); n > 0 {
-					if err := c.confirm("Applying %s deletes %d objects (--dry-run shows them). Apply it", name, n); err != nil {
-						return err
-					}
-				}
 			}
-			stop := c.working("applying " + name)
-			r, err := c.definitions().ApplyDefinitions(c.long(), &adminv1.ApplyDefinitionsRequest{Definitions: data, File: name,
-				Prune: prune, DryRun: dry, Vhost: c.chosenVHost()})
-			stop()
-			if err != nil {
-				return err
-			}
-			if err := c.showPlan(r.GetPlan(), !dry); err != nil {
-				return err
-			}
-			if n := r.GetPlan().GetConflicts(); n > 0 {
-				return client.Problemf(client.ExitData, "%d objects are in conflict with %s: delete them first if they shall be as it says", n, name)
-			}
-			return nil
-		},
-	})
+		}
+		stop := c.working("applying " + name)
+		r, err := c.definitions().ApplyDefinitions(c.long(), &adminv1.ApplyDefinitionsRequest{Definitions: data, File: name,
+			Prune: prune, DryRun: dry, Vhost: c.chosenVHost()})
+		stop()
+		if err != nil {
+			return err
+		}
+		if err := c.showPlan(r.GetPlan(), !dry); err != nil {
+			return err
+		}
+		if n := r.GetPlan().GetConflicts(); n > 0 {
+			return client.Problemf(client.ExitData, "%d objects are in conflict with %s: delete them first if they shall be as it says", n, name)
+		}
+		return nil
+	},
 }

@@ -25,19 +25,17 @@ var findingColumns = output.Columns[*adminv1.Finding]{
 	{Name: "object", Get: func(f *adminv1.Finding) any { return f.GetObject() }, Extra: true},
 }
 
-func (a *app) doctorCommand() *cobra.Command {
-	return a.single(verb{
-		use: "doctor [CHECK...]", short: "Look for trouble in the cluster and in how it is used",
-		columns: findingColumns.Names(),
-		long: "doctor prints what it finds, the figures that show it and what to do. The exit code is 1 if something critical is among it,\n" +
-			"and 75 if a node did not answer.",
-		example: "brokerctl doctor\nbrokerctl doctor --severity warning --output json",
-		args:    cobra.ArbitraryArgs,
-		flags: func(fs *pflag.FlagSet) {
-			fs.String("severity", "info", "only what is at least this bad: info, warning or critical")
-		},
-		run: runDoctor,
-	})
+var doctorCommand = verb{
+	use: "doctor [CHECK...]", short: "Look for trouble in the cluster and in how it is used",
+	columns: findingColumns.Names(),
+	long: "doctor prints what it finds, the figures that show it and what to do. The exit code is 1 if something critical is among it,\n" +
+		"and 75 if a node did not answer.",
+	example: "brokerctl doctor\nbrokerctl doctor --severity warning --output json",
+	args:    cobra.ArbitraryArgs,
+	flags: func(fs *pflag.FlagSet) {
+		fs.String("severity", "info", "only what is at least this bad: info, warning or critical")
+	},
+	run: runDoctor,
 }
 
 func runDoctor(c *call) error {

@@ -21,24 +21,22 @@ var eventColumns = output.Columns[*adminv1.WatchEventsResponse]{
 
 func (c *call) watches() adminv1.WatchServiceClient { return adminv1.NewWatchServiceClient(c.conn) }
 
-func (a *app) eventsCommand() *cobra.Command {
-	return a.single(verb{
-		use: "events [PATTERN...]", short: "Watch what happens: queues declared, connections closed and so on",
-		columns: eventColumns.Names(),
-		long: "events prints what happens on all nodes, in all virtual hosts or in that of --vhost. Patterns are as of a topic exchange:\n" +
-			"queue.* or #.deleted.",
-		example: "brokerctl events --for 100ms\nbrokerctl events 'queue.*' 'user.#' --for 100ms --output json",
-		args:    cobra.ArbitraryArgs, flags: watchFlags,
-		run: func(c *call) error {
-			return follow(c, eventColumns, func(ctx context.Context) (func() (*adminv1.WatchEventsResponse, error), error) {
-				stream, err := c.watches().WatchEvents(ctx, &adminv1.WatchEventsRequest{Patterns: c.args, Vhost: c.chosenVHost()})
-				if err != nil {
-					return nil, err
-				}
-				return stream.Recv, nil
-			})
-		},
-	})
+var eventsCommand = verb{
+	use: "events [PATTERN...]", short: "Watch what happens: queues declared, connections closed and so on",
+	columns: eventColumns.Names(),
+	long: "events prints what happens on all nodes, in all virtual hosts or in that of --vhost. Patterns are as of a topic exchange:\n" +
+		"queue.* or #.deleted.",
+	example: "brokerctl events --for 100ms\nbrokerctl events 'queue.*' 'user.#' --for 100ms --output json",
+	args:    cobra.ArbitraryArgs, flags: watchFlags,
+	run: func(c *call) error {
+		return follow(c, eventColumns, func(ctx context.Context) (func() (*adminv1.WatchEventsResponse, error), error) {
+			stream, err := c.watches().WatchEvents(ctx, &adminv1.WatchEventsRequest{Patterns: c.args, Vhost: c.chosenVHost()})
+			if err != nil {
+				return nil, err
+			}
+			return stream.Recv, nil
+		})
+	},
 }
 
 var logColumns = output.Columns[*adminv1.WatchLogsResponse]{
@@ -55,31 +53,29 @@ var logColumns = output.Columns[*adminv1.WatchLogsResponse]{
 	}},
 }
 
-func (a *app) logsCommand() *cobra.Command {
-	return a.single(verb{
-		use: "logs", short: "Show the last lines of the logs, and follow them",
-		columns: logColumns.Names(),
-		example: "brokerctl logs --tail 20\nbrokerctl logs --level warn --follow --for 100ms",
-		flags: func(fs *pflag.FlagSet) {
-			fs.Uint64("tail", 50, "lines of the past, at most 1000")
-			fs.String("level", "info", "least level: debug, info, warn or error")
-			fs.BoolP("follow", "f", false, "go on with new lines")
-			fs.Bool("local", false, "only of the node that is asked")
-			watchFlags(fs)
-		},
-		run: func(c *call) error {
-			tail, err := c.bounded("tail", 1000)
+var logsCommand = verb{
+	use: "logs", short: "Show the last lines of the logs, and follow them",
+	columns: logColumns.Names(),
+	example: "brokerctl logs --tail 20\nbrokerctl logs --level warn --follow --for 100ms",
+	flags: func(fs *pflag.FlagSet) {
+		fs.Uint64("tail", 50, "lines of the past, at most 1000")
+		fs.String("level", "info", "least level: debug, info, warn or error")
+		fs.BoolP("follow", "f", false, "go on with new lines")
+		fs.Bool("local", false, "only of the node that is asked")
+		watchFlags(fs)
+	},
+	run: func(c *call) error {
+		tail, err := c.bounded("tail", 1000)
+		if err != nil {
+			return err
+		}
+		return follow(c, logColumns, func(ctx context.Context) (func() (*adminv1.WatchLogsResponse, error), error) {
+			stream, err := c.watches().WatchLogs(ctx, &adminv1.WatchLogsRequest{Level: c.text("level"), Tail: tail,
+				NoFollow: !c.bool("follow"), LocalOnly: c.bool("local")})
 			if err != nil {
-				return err
+				return nil, err
 			}
-			return follow(c, logColumns, func(ctx context.Context) (func() (*adminv1.WatchLogsResponse, error), error) {
-				stream, err := c.watches().WatchLogs(ctx, &adminv1.WatchLogsRequest{Level: c.text("level"), Tail: tail,
-					NoFollow: !c.bool("follow"), LocalOnly: c.bool("local")})
-				if err != nil {
-					return nil, err
-				}
-				return stream.Recv, nil
-			})
-		},
-	})
+			return stream.Recv, nil
+		})
+	},
 }

@@ -3,19 +3,15 @@ package main
 import (
 	"io"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *app) exchangesCommand() *cobra.Command {
-	return a.noun("exchanges", "exchange", "Exchanges",
-		a.exchangesList(), a.exchangesShow(), a.exchangesDeclare(), a.exchangesConvert(), a.exchangesDelete())
-}
+var exchangesCommand = noun("exchanges", "exchange", "Exchanges",
+	exchangesList, exchangesShow, exchangesDeclare, exchangesConvert, exchangesDelete)
 
 var exchangeColumns = output.Columns[*adminv1.Exchange]{
 	{Name: "name", Get: func(x *adminv1.Exchange) any { return x.GetName() }},
@@ -46,56 +42,47 @@ func (c *call) exchangePages(request *adminv1.ListExchangesRequest) fetcher[*adm
 	}
 }
 
-func (a *app) exchangesList() *cobra.Command {
-	return a.verb(verb{
-		use: "list", aliases: []string{"ls"}, short: "List exchanges",
-		columns: exchangeColumns.Names(),
-		example: "brokerctl exchanges list\nbrokerctl exchanges list --type topic --output csv",
-		flags: func(fs *pflag.FlagSet) {
-			everyVHost(fs)
-			filterFlags(fs, "name")
-			fs.String("type", "", "only those of this type")
-		},
-		run: func(c *call) error {
-			vhost, err := c.listVHost()
-			if err != nil {
-				return err
-			}
-			return list(c, exchangeColumns, c.exchangePages(&adminv1.ListExchangesRequest{Vhost: vhost, NamePrefix: c.text("prefix"),
-				NameRegex: c.text("regex"), Type: c.text("type")}))
-		},
-	})
+var exchangesList = verb{
+	use: "list", aliases: []string{"ls"}, short: "List exchanges",
+	columns: exchangeColumns.Names(),
+	example: "brokerctl exchanges list\nbrokerctl exchanges list --type topic --output csv",
+	flags: func(fs *pflag.FlagSet) {
+		everyVHost(fs)
+		filterFlags(fs, "name")
+		fs.String("type", "", "only those of this type")
+	},
+	run: func(c *call) error {
+		vhost, err := c.listVHost()
+		if err != nil {
+			return err
+		}
+		return list(c, exchangeColumns, c.exchangePages(&adminv1.ListExchangesRequest{Vhost: vhost, NamePrefix: c.text("prefix"),
+			NameRegex: c.text("regex"), Type: c.text("type")}))
+	},
 }
 
-func (a *app) exchangesShow() *cobra.Command {
-	return a.verb(verb{
-		use: "show NAME", aliases: []string{"describe"}, short: "Show an exchange, its settings and where they come from",
-		long: "show has an exchange, what is in force there and where that comes from, and which nodes have its delayed messages,\n" +
-			"recent history and deduplication keys.",
-		example: "brokerctl exchanges show events",
-		args:    atMost(1, "one name"), complete: completeExchanges,
-		flags: func(fs *pflag.FlagSet) { nameFlag(fs, "exchange") },
-		run: func(c *call) error {
-			name, err := c.name("exchange")
+var exchangesShow = verb{
+	use: "show NAME", aliases: []string{"describe"}, short: "Show an exchange, its settings and where they come from",
+	long: "show has an exchange, what is in force there and where that comes from, and which nodes have its delayed messages,\n" +
+		"recent history and deduplication keys.",
+	example: "brokerctl exchanges show events",
+	subject: "exchange", args: atMost(1, "one name"), complete: completeExchanges,
+	run: func(c *call) error {
+		return c.repeat(func(w io.Writer) error {
+			r, err := c.exchanges().GetExchange(c.ctx, &adminv1.GetExchangeRequest{Vhost: c.vhost, Name: c.name})
 			if err != nil {
 				return err
 			}
-			return c.repeat(func(w io.Writer) error {
-				r, err := c.exchanges().GetExchange(c.ctx, &adminv1.GetExchangeRequest{Vhost: c.vhost, Name: name})
-				if err != nil {
-					return err
-				}
-				shown := append(exchangeColumns.Object(r.GetExchange()), output.Member{Name: "settings", Value: settingObjects(r.GetSettings())})
-				if node := r.GetExchange().GetNode(); node != "" {
-					shown = append(shown, output.Member{Name: "node", Value: node})
-				}
-				if stores := r.GetExchange().GetStores(); len(stores) > 0 {
-					shown = append(shown, output.Member{Name: "stores", Value: storeObjects(stores)})
-				}
-				return c.showIn(w, shown)
-			})
-		},
-	})
+			shown := append(exchangeColumns.Object(r.GetExchange()), output.Member{Name: "settings", Value: settingObjects(r.GetSettings())})
+			if node := r.GetExchange().GetNode(); node != "" {
+				shown = append(shown, output.Member{Name: "node", Value: node})
+			}
+			if stores := r.GetExchange().GetStores(); len(stores) > 0 {
+				shown = append(shown, output.Member{Name: "stores", Value: storeObjects(stores)})
+			}
+			return c.showIn(w, shown)
+		})
+	},
 }
 
 func storeObjects(stores []*adminv1.ExchangeStore) (list []output.Object) {
@@ -107,100 +94,79 @@ func storeObjects(stores []*adminv1.ExchangeStore) (list []output.Object) {
 	return list
 }
 
-func (a *app) exchangesConvert() *cobra.Command {
-	return a.verb(verb{
-		use: "convert NAME", short: "Give the state of an exchange copies on several nodes, or take them away",
-		long: "convert has a durable exchange keep its delayed messages, recent history and deduplication keys like a quorum queue, or like a\n" +
-			"classic one. Clients go on using it.",
-		example: "brokerctl exchanges convert recent --type quorum",
-		args:    atMost(1, "one name"), complete: completeExchanges,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "exchange")
-			fs.String("type", "quorum", "queue type for its state: quorum or classic")
-		},
-		run: func(c *call) error {
-			name, err := c.name("exchange")
-			if err != nil {
-				return err
-			}
-			r := &adminv1.ConvertExchangeRequest{Vhost: c.vhost, Name: name, Type: c.text("type")}
-			stop := c.working("converting " + name)
-			_, err = c.exchanges().ConvertExchange(c.long(), r)
-			stop()
-			if err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "name", Value: name}, {Name: "vhost", Value: c.vhost}, {Name: "type", Value: r.Type}},
-				"exchange %q in virtual host %q keeps its state like a %s queue now", name, c.vhost, r.Type)
-		},
-	})
+var exchangesConvert = verb{
+	use: "convert NAME", short: "Give the state of an exchange copies on several nodes, or take them away",
+	long: "convert has a durable exchange keep its delayed messages, recent history and deduplication keys like a quorum queue, or like a\n" +
+		"classic one. Clients go on using it.",
+	example: "brokerctl exchanges convert recent --type quorum",
+	subject: "exchange", args: atMost(1, "one name"), complete: completeExchanges,
+	flags: func(fs *pflag.FlagSet) {
+		fs.String("type", "quorum", "queue type for its state: quorum or classic")
+	},
+	run: func(c *call) error {
+		r := &adminv1.ConvertExchangeRequest{Vhost: c.vhost, Name: c.name, Type: c.text("type")}
+		stop := c.working("converting " + c.name)
+		_, err := c.exchanges().ConvertExchange(c.long(), r)
+		stop()
+		if err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "name", Value: c.name}, {Name: "vhost", Value: c.vhost}, {Name: "type", Value: r.Type}},
+			"exchange %q in virtual host %q keeps its state like a %s queue now", c.name, c.vhost, r.Type)
+	},
 }
 
-func (a *app) exchangesDeclare() *cobra.Command {
-	return a.verb(verb{
-		use: "declare NAME", aliases: []string{"create"}, short: "Make an exchange, or check that the one there is has the same properties",
-		long: "declare makes an exchange, which survives a restart unless --durable=false is given, or checks that the one there has the same\n" +
-			"properties. Without --durable one that is there may be either.",
-		example: "brokerctl exchanges declare events --type topic\n" +
-			"brokerctl exchanges declare --name audit --type fanout --argument alternate-exchange=events",
-		args: atMost(1, "one name"),
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "exchange")
-			fs.String("type", "direct", "direct, fanout, topic, headers, or another that the node knows")
-			fs.Bool("durable", true, "it survives a restart")
-			fs.Bool("auto-delete", false, "it goes with its last binding")
-			fs.Bool("internal", false, "clients may not publish to it")
-			argumentFlag(fs)
-		},
-		run: func(c *call) error {
-			name, err := c.name("exchange")
-			if err != nil {
-				return err
-			}
-			arguments, err := c.arguments()
-			if err != nil {
-				return err
-			}
-			created, err := c.declare(func(durable bool) (bool, error) {
-				r, err := c.exchanges().DeclareExchange(c.ctx, &adminv1.DeclareExchangeRequest{Exchange: &adminv1.Exchange{Vhost: c.vhost,
-					Name: name, Type: c.text("type"), Durable: durable, AutoDelete: c.bool("auto-delete"),
-					Internal: c.bool("internal"), Arguments: arguments}})
-				return r.GetCreated(), err
-			}, func() (bool, error) {
-				r, err := c.exchanges().GetExchange(c.ctx, &adminv1.GetExchangeRequest{Vhost: c.vhost, Name: name})
-				return r.GetExchange().GetDurable(), err
-			})
-			if err != nil {
-				return err
-			}
-			return c.declared("exchange", name, created)
-		},
-	})
+var exchangesDeclare = verb{
+	use: "declare NAME", aliases: []string{"create"}, short: "Make an exchange, or check that the one there is has the same properties",
+	long: "declare makes an exchange, which survives a restart unless --durable=false is given, or checks that the one there has the same\n" +
+		"properties. Without --durable one that is there may be either.",
+	example: "brokerctl exchanges declare events --type topic\n" +
+		"brokerctl exchanges declare --name audit --type fanout --argument alternate-exchange=events",
+	subject: "exchange", args: atMost(1, "one name"),
+	flags: func(fs *pflag.FlagSet) {
+		fs.String("type", "direct", "direct, fanout, topic, headers, or another that the node knows")
+		fs.Bool("durable", true, "it survives a restart")
+		fs.Bool("auto-delete", false, "it goes with its last binding")
+		fs.Bool("internal", false, "clients may not publish to it")
+		argumentFlag(fs)
+	},
+	run: func(c *call) error {
+		arguments, err := c.arguments()
+		if err != nil {
+			return err
+		}
+		created, err := c.declare(func(durable bool) (bool, error) {
+			r, err := c.exchanges().DeclareExchange(c.ctx, &adminv1.DeclareExchangeRequest{Exchange: &adminv1.Exchange{Vhost: c.vhost,
+				Name: c.name, Type: c.text("type"), Durable: durable, AutoDelete: c.bool("auto-delete"),
+				Internal: c.bool("internal"), Arguments: arguments}})
+			return r.GetCreated(), err
+		}, func() (bool, error) {
+			r, err := c.exchanges().GetExchange(c.ctx, &adminv1.GetExchangeRequest{Vhost: c.vhost, Name: c.name})
+			return r.GetExchange().GetDurable(), err
+		})
+		if err != nil {
+			return err
+		}
+		return c.declared("exchange", c.name, created)
+	},
 }
 
-func (a *app) exchangesDelete() *cobra.Command {
-	return a.verb(verb{
-		use: "delete NAME", aliases: []string{"rm"}, short: "Delete an exchange with its bindings",
-		example: "brokerctl exchanges delete audit --if-unused --yes",
-		args:    atMost(1, "one name"), complete: completeExchanges,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "exchange")
-			fs.Bool("if-unused", false, "only if nothing is bound to it")
-		},
-		run: func(c *call) error {
-			name, err := c.name("exchange")
-			if err != nil {
-				return err
-			}
-			if err := c.confirm("Delete exchange %q in virtual host %q with its bindings", name, c.vhost); err != nil {
-				return err
-			}
-			_, err = c.exchanges().DeleteExchange(c.ctx, &adminv1.DeleteExchangeRequest{Vhost: c.vhost, Name: name, IfUnused: c.bool("if-unused")})
-			if err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "name", Value: name}, {Name: "vhost", Value: c.vhost}},
-				"deleted exchange %q in virtual host %q", name, c.vhost)
-		},
-	})
+var exchangesDelete = verb{
+	use: "delete NAME", aliases: []string{"rm"}, short: "Delete an exchange with its bindings",
+	example: "brokerctl exchanges delete audit --if-unused --yes",
+	subject: "exchange", args: atMost(1, "one name"), complete: completeExchanges,
+	flags: func(fs *pflag.FlagSet) {
+		fs.Bool("if-unused", false, "only if nothing is bound to it")
+	},
+	run: func(c *call) error {
+		if err := c.confirm("Delete exchange %q in virtual host %q with its bindings", c.name, c.vhost); err != nil {
+			return err
+		}
+		_, err := c.exchanges().DeleteExchange(c.ctx, &adminv1.DeleteExchangeRequest{Vhost: c.vhost, Name: c.name, IfUnused: c.bool("if-unused")})
+		if err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "name", Value: c.name}, {Name: "vhost", Value: c.vhost}},
+			"deleted exchange %q in virtual host %q", c.name, c.vhost)
+	},
 }

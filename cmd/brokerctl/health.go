@@ -6,13 +6,11 @@ import (
 	"io"
 	"strings"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 var healthColumns = output.Columns[*adminv1.HealthCheck]{
@@ -26,44 +24,42 @@ func (c *call) diagnostics() adminv1.DiagnosticServiceClient {
 	return adminv1.NewDiagnosticServiceClient(c.conn)
 }
 
-func (a *app) healthCommand() *cobra.Command {
-	return a.single(verb{
-		use: "health", short: "Say whether the cluster can serve",
-		columns: healthColumns.Names(),
-		long:    "health checks all nodes, or with --local the one that is asked. The exit code is 69 if a check fails or a node does not answer.",
-		example: "brokerctl health\nbrokerctl health --local --output json",
-		flags:   func(fs *pflag.FlagSet) { fs.Bool("local", false, "only the node that is asked") },
-		run: func(c *call) error {
-			var bad error
-			err := c.repeat(func(w io.Writer) error {
-				r, err := c.diagnostics().CheckHealth(c.ctx, &adminv1.CheckHealthRequest{LocalOnly: c.bool("local")})
-				if err != nil {
-					return err
-				}
-				bad = unhealthy(r)
-				if c.format == output.JSON || c.format == output.YAML {
-					var checks []output.Object
-					for _, h := range r.GetChecks() {
-						checks = append(checks, healthColumns.Object(h))
-					}
-					return c.showIn(w, output.Object{{Name: "ok", Value: bad == nil}, {Name: "checks", Value: checks},
-						{Name: "unreachable_nodes", Value: r.GetUnreachableNodes()}})
-				}
-				selected, err := healthColumns.Select(c.columns, c.format)
-				if err != nil {
-					return &usageError{err}
-				}
-				l := output.NewList(w, c.format, selected.Names(), !c.noHeaders)
+var healthCommand = verb{
+	use: "health", short: "Say whether the cluster can serve",
+	columns: healthColumns.Names(),
+	long:    "health checks all nodes, or with --local the one that is asked. The exit code is 69 if a check fails or a node does not answer.",
+	example: "brokerctl health\nbrokerctl health --local --output json",
+	flags:   func(fs *pflag.FlagSet) { fs.Bool("local", false, "only the node that is asked") },
+	run: func(c *call) error {
+		var bad error
+		err := c.repeat(func(w io.Writer) error {
+			r, err := c.diagnostics().CheckHealth(c.ctx, &adminv1.CheckHealthRequest{LocalOnly: c.bool("local")})
+			if err != nil {
+				return err
+			}
+			bad = unhealthy(r)
+			if c.format == output.JSON || c.format == output.YAML {
+				var checks []output.Object
 				for _, h := range r.GetChecks() {
-					if err := l.Row(selected.Values(h)); err != nil {
-						return writeProblem(err)
-					}
+					checks = append(checks, healthColumns.Object(h))
 				}
-				return writeProblem(l.Close())
-			})
-			return errors.Join(err, bad)
-		},
-	})
+				return c.showIn(w, output.Object{{Name: "ok", Value: bad == nil}, {Name: "checks", Value: checks},
+					{Name: "unreachable_nodes", Value: r.GetUnreachableNodes()}})
+			}
+			selected, err := healthColumns.Select(c.columns, c.format)
+			if err != nil {
+				return &usageError{err}
+			}
+			l := output.NewList(w, c.format, selected.Names(), !c.noHeaders)
+			for _, h := range r.GetChecks() {
+				if err := l.Row(selected.Values(h)); err != nil {
+					return writeProblem(err)
+				}
+			}
+			return writeProblem(l.Close())
+		})
+		return errors.Join(err, bad)
+	},
 }
 
 // unhealthy says what is wrong, nil for nothing.
@@ -86,8 +82,8 @@ func unhealthy(r *adminv1.CheckHealthResponse) error {
 	return client.Problemf(client.ExitUnavailable, "not healthy: %s", output.Clean(strings.Join(wrong, "; ")))
 }
 
-func (a *app) statusCommand() *cobra.Command {
-	return a.single(verb{
+func (a *app) statusCommand() verb {
+	return verb{
 		use: "status [NODE]", short: "Show what a node uses and does (the one that is asked)",
 		example: "brokerctl status\nbrokerctl status --output yaml",
 		args:    atMost(1, "one node"), complete: completeNodes,
@@ -123,7 +119,7 @@ func (a *app) statusCommand() *cobra.Command {
 				return c.showIn(w, statusObject(s))
 			})
 		},
-	})
+	}
 }
 
 // statusObject is the short status for people.

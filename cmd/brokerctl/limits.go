@@ -12,9 +12,7 @@ import (
 	"github.com/brokerd/brokerd/admin/client/output"
 )
 
-func (a *app) limitsCommand() *cobra.Command {
-	return a.noun("limits", "limit", "Limits of virtual hosts and users", a.limitsList(), a.limitsSet(), a.limitsClear())
-}
+var limitsCommand = noun("limits", "limit", "Limits of virtual hosts and users", limitsList, limitsSet, limitsClear)
 
 // limit is one limit of a virtual host or user.
 type limit struct {
@@ -90,34 +88,32 @@ func chained[T any](first, second fetcher[T]) fetcher[T] {
 	}
 }
 
-func (a *app) limitsList() *cobra.Command {
-	return a.verb(verb{
-		use: "list [vhost|user] [NAME]", aliases: []string{"ls"}, short: "List the limits of virtual hosts and users",
-		columns: limitColumns.Names(),
-		example: "brokerctl limits list\nbrokerctl limits list user app --output json",
-		args:    atMost(2, "a kind and a name"),
-		run: func(c *call) error {
-			kind, name := "", ""
-			if len(c.args) > 0 {
-				kind = c.args[0]
+var limitsList = verb{
+	use: "list [vhost|user] [NAME]", aliases: []string{"ls"}, short: "List the limits of virtual hosts and users",
+	columns: limitColumns.Names(),
+	example: "brokerctl limits list\nbrokerctl limits list user app --output json",
+	args:    atMost(2, "a kind and a name"),
+	run: func(c *call) error {
+		kind, name := "", ""
+		if len(c.args) > 0 {
+			kind = c.args[0]
+		}
+		if len(c.args) > 1 {
+			name = c.args[1]
+		}
+		switch kind {
+		case "":
+			return list(c, limitColumns, chained(c.vhostLimitPages(c.chosenVHost()), c.userLimitPages("")))
+		case kindVHost:
+			if name == "" {
+				name = c.chosenVHost()
 			}
-			if len(c.args) > 1 {
-				name = c.args[1]
-			}
-			switch kind {
-			case "":
-				return list(c, limitColumns, chained(c.vhostLimitPages(c.chosenVHost()), c.userLimitPages("")))
-			case kindVHost:
-				if name == "" {
-					name = c.chosenVHost()
-				}
-				return list(c, limitColumns, c.vhostLimitPages(name))
-			case kindUser:
-				return list(c, limitColumns, c.userLimitPages(name))
-			}
-			return usagef("limits are of a vhost or a user, not of a %q", kind)
-		},
-	})
+			return list(c, limitColumns, c.vhostLimitPages(name))
+		case kindUser:
+			return list(c, limitColumns, c.userLimitPages(name))
+		}
+		return usagef("limits are of a vhost or a user, not of a %q", kind)
+	},
 }
 
 // limitTarget reads vhost|user [NAME]; without a name a virtual host is that of --vhost.
@@ -135,36 +131,34 @@ func (c *call) limitTarget() (kind, name string, rest []string, _ error) {
 	return kind, c.vhost, rest, nil
 }
 
-func (a *app) limitsSet() *cobra.Command {
-	return a.verb(verb{
-		use: "set vhost|user NAME LIMIT=VALUE...", short: "Set limits of a virtual host or user and leave the others",
-		long: "set sets max-connections and max-queues of a virtual host, or max-connections and max-channels of a user. 0 allows none, a\n" +
-			"negative value takes the limit away.",
-		example: "brokerctl limits set vhost / max-connections=1000 max-queues=5000\nbrokerctl limits set user app max-channels=200",
-		args:    cobra.ArbitraryArgs,
-		run: func(c *call) error {
-			kind, name, rest, err := c.limitTarget()
-			if err != nil {
-				return err
+var limitsSet = verb{
+	use: "set vhost|user NAME LIMIT=VALUE...", short: "Set limits of a virtual host or user and leave the others",
+	long: "set sets max-connections and max-queues of a virtual host, or max-connections and max-channels of a user. 0 allows none, a\n" +
+		"negative value takes the limit away.",
+	example: "brokerctl limits set vhost / max-connections=1000 max-queues=5000\nbrokerctl limits set user app max-channels=200",
+	args:    cobra.ArbitraryArgs,
+	run: func(c *call) error {
+		kind, name, rest, err := c.limitTarget()
+		if err != nil {
+			return err
+		}
+		limits := map[string]int64{}
+		for _, arg := range rest {
+			l, value, ok := strings.Cut(arg, "=")
+			n, err := strconv.ParseInt(value, 10, 64)
+			if !ok || l == "" || err != nil {
+				return usagef("%q is not LIMIT=NUMBER, such as max-connections=100", arg)
 			}
-			limits := map[string]int64{}
-			for _, arg := range rest {
-				l, value, ok := strings.Cut(arg, "=")
-				n, err := strconv.ParseInt(value, 10, 64)
-				if !ok || l == "" || err != nil {
-					return usagef("%q is not LIMIT=NUMBER, such as max-connections=100", arg)
-				}
-				limits[l] = n
-			}
-			if len(limits) == 0 {
-				return usagef("give at least one limit, such as max-connections=100")
-			}
-			if err := c.setLimits(kind, name, limits); err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "kind", Value: kind}, {Name: "name", Value: name}}, "set limits of %s %q", kind, name)
-		},
-	})
+			limits[l] = n
+		}
+		if len(limits) == 0 {
+			return usagef("give at least one limit, such as max-connections=100")
+		}
+		if err := c.setLimits(kind, name, limits); err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "kind", Value: kind}, {Name: "name", Value: name}}, "set limits of %s %q", kind, name)
+	},
 }
 
 func (c *call) setLimits(kind, name string, limits map[string]int64) error {
@@ -177,25 +171,23 @@ func (c *call) setLimits(kind, name string, limits map[string]int64) error {
 	return err
 }
 
-func (a *app) limitsClear() *cobra.Command {
-	return a.verb(verb{
-		use: "clear vhost|user NAME", short: "Take all limits of a virtual host or user away",
-		example: "brokerctl limits clear user app",
-		args:    cobra.ArbitraryArgs,
-		run: func(c *call) error {
-			kind, name, rest, err := c.limitTarget()
-			if err != nil {
-				return err
-			}
-			if len(rest) > 0 {
-				return usagef("%q is left over: clear takes all limits away", rest[0])
-			}
-			if err := c.clearLimits(kind, name); err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "kind", Value: kind}, {Name: "name", Value: name}}, "%s %q has no limits now", kind, name)
-		},
-	})
+var limitsClear = verb{
+	use: "clear vhost|user NAME", short: "Take all limits of a virtual host or user away",
+	example: "brokerctl limits clear user app",
+	args:    cobra.ArbitraryArgs,
+	run: func(c *call) error {
+		kind, name, rest, err := c.limitTarget()
+		if err != nil {
+			return err
+		}
+		if len(rest) > 0 {
+			return usagef("%q is left over: clear takes all limits away", rest[0])
+		}
+		if err := c.clearLimits(kind, name); err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "kind", Value: kind}, {Name: "name", Value: name}}, "%s %q has no limits now", kind, name)
+	},
 }
 
 func (c *call) clearLimits(kind, name string) error {

@@ -127,12 +127,17 @@ func rootCommand(tool string, completing bool) *cobra.Command {
 			root.AddCommand(cmd)
 		}
 	}
-	add(groupBroker, a.queuesCommand(), a.exchangesCommand(), a.bindingsCommand(), a.vhostsCommand(), a.usersCommand(),
-		a.permissionsCommand(), a.policiesCommand(), a.parametersCommand(), a.limitsCommand(), a.definitionsCommand(), a.backupCommand())
-	add(groupCluster, a.clusterCommand(), a.nodesCommand(), a.statusCommand(), a.healthCommand(), a.doctorCommand())
-	add(groupLook, a.connectionsCommand(), a.channelsCommand(), a.consumersCommand(), a.topCommand(), a.eventsCommand(),
-		a.logsCommand(), a.traceCommand(), a.routeCommand())
-	add(groupTools, perfCommand(), certsCommand(), a.configCommand(), completionCommand())
+	verbs := func(group string, verbs ...verb) {
+		for _, v := range verbs {
+			add(group, a.single(v))
+		}
+	}
+	verbs(groupBroker, queuesCommand, exchangesCommand, bindingsCommand, vhostsCommand, usersCommand,
+		permissionsCommand, policiesCommand, parametersCommand, limitsCommand, definitionsCommand, backupCommand)
+	verbs(groupCluster, clusterCommand, nodesCommand, a.statusCommand(), healthCommand, doctorCommand)
+	verbs(groupLook, connectionsCommand, channelsCommand, consumersCommand, topCommand, eventsCommand,
+		logsCommand, traceCommand, routeCommand)
+	add(groupTools, perfCommand(), certsCommand(), a.single(configCommand), completionCommand())
 	add(groupRabbit, a.rabbitCommands()...)
 	root.SetHelpCommandGroupID(groupTools)
 	if tool != "" {

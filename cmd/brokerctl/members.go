@@ -5,13 +5,11 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 func (c *call) memberService() adminv1.MemberServiceClient {
@@ -53,23 +51,16 @@ func (c *call) membersOf(queue string) fetcher[*adminv1.Member] {
 	}
 }
 
-func (a *app) queuesMembers() *cobra.Command {
-	return a.verb(verb{
-		use: "members NAME", short: "List the nodes that have a copy of a quorum queue, and how far each is",
-		columns: memberColumns.Names(),
-		long: "members lists the nodes that have a copy of a quorum queue. A majority of those that are voters has each message before it is\n" +
-			"confirmed. One is level if it has all that is older than a second; a new member becomes a voter then.",
-		example: "brokerctl queues members orders\nbrokerctl queues members orders --columns node,last_index",
-		args:    atMost(1, "one name"), complete: completeQueues,
-		flags: func(fs *pflag.FlagSet) { nameFlag(fs, "queue") },
-		run: func(c *call) error {
-			name, err := c.name("queue")
-			if err != nil {
-				return err
-			}
-			return list(c, memberColumns, c.membersOf(name))
-		},
-	})
+var queuesMembers = verb{
+	use: "members NAME", short: "List the nodes that have a copy of a quorum queue, and how far each is",
+	columns: memberColumns.Names(),
+	long: "members lists the nodes that have a copy of a quorum queue. A majority of those that are voters has each message before it is\n" +
+		"confirmed. One is level if it has all that is older than a second; a new member becomes a voter then.",
+	example: "brokerctl queues members orders\nbrokerctl queues members orders --columns node,last_index",
+	subject: "queue", args: atMost(1, "one name"), complete: completeQueues,
+	run: func(c *call) error {
+		return list(c, memberColumns, c.membersOf(c.name))
+	},
 }
 
 // sharing is what the help of commands says that change the members of one queue.
@@ -77,7 +68,7 @@ const sharing = "Other queues stay as they are. If the queue has shared a log wi
 	"messages are copied to another one while clients use it, and the command takes as long as that."
 
 // queueAndNode makes a command about a queue and a node.
-func (a *app) queueAndNode(v verb, flags func(*pflag.FlagSet), run func(c *call, queue, node string) error) *cobra.Command {
+func queueAndNode(v verb, flags func(*pflag.FlagSet), run func(c *call, queue, node string) error) verb {
 	v.args, v.complete, v.flags = atMost(2, "a name and a node"), completeQueues, flags
 	v.run = func(c *call) error {
 		if len(c.args) < 2 {
@@ -85,37 +76,33 @@ func (a *app) queueAndNode(v verb, flags func(*pflag.FlagSet), run func(c *call,
 		}
 		return run(c, c.args[0], c.args[1])
 	}
-	return a.verb(v)
+	return v
 }
 
 func dryRunFlag(fs *pflag.FlagSet) { fs.Bool("dry-run", false, "only tell what would be done") }
 
-func (a *app) queuesAddMember() *cobra.Command {
-	return a.queueAndNode(verb{
-		use: "add-member NAME NODE", short: "Give a quorum queue a copy on another node",
-		long: "add-member gives a quorum queue a copy on another node, which counts for the majority as soon as it is level: see brokerctl queues\n" +
-			"members. " + sharing,
-		example: "brokerctl queues add-member orders node3",
-	}, dryRunFlag, func(c *call, queue, node string) error {
-		return c.changeMembers(&adminv1.ChangeMembersRequest{Change: adminv1.MemberChange_MEMBER_CHANGE_ADD, Name: queue, Node: node})
-	})
-}
+var queuesAddMember = queueAndNode(verb{
+	use: "add-member NAME NODE", short: "Give a quorum queue a copy on another node",
+	long: "add-member gives a quorum queue a copy on another node, which counts for the majority as soon as it is level: see brokerctl queues\n" +
+		"members. " + sharing,
+	example: "brokerctl queues add-member orders node3",
+}, dryRunFlag, func(c *call, queue, node string) error {
+	return c.changeMembers(&adminv1.ChangeMembersRequest{Change: adminv1.MemberChange_MEMBER_CHANGE_ADD, Name: queue, Node: node})
+})
 
-func (a *app) queuesRemoveMember() *cobra.Command {
-	return a.queueAndNode(verb{
-		use: "remove-member NAME NODE", short: "Take the copy of a quorum queue on a node away",
-		long: "remove-member takes the copy of a quorum queue on a node away. No other node takes its place. It is refused if no majority of those\n" +
-			"left can be reached. " + sharing,
-		example: "brokerctl queues remove-member orders node3 --yes",
-	}, dryRunFlag, func(c *call, queue, node string) error {
-		if !c.bool("dry-run") {
-			if err := c.confirm("Take the copy of queue %q in virtual host %q on %s away", queue, c.vhost, node); err != nil {
-				return err
-			}
+var queuesRemoveMember = queueAndNode(verb{
+	use: "remove-member NAME NODE", short: "Take the copy of a quorum queue on a node away",
+	long: "remove-member takes the copy of a quorum queue on a node away. No other node takes its place. It is refused if no majority of those\n" +
+		"left can be reached. " + sharing,
+	example: "brokerctl queues remove-member orders node3 --yes",
+}, dryRunFlag, func(c *call, queue, node string) error {
+	if !c.bool("dry-run") {
+		if err := c.confirm("Take the copy of queue %q in virtual host %q on %s away", queue, c.vhost, node); err != nil {
+			return err
 		}
-		return c.changeMembers(&adminv1.ChangeMembersRequest{Change: adminv1.MemberChange_MEMBER_CHANGE_REMOVE, Name: queue, Node: node})
-	})
-}
+	}
+	return c.changeMembers(&adminv1.ChangeMembersRequest{Change: adminv1.MemberChange_MEMBER_CHANGE_REMOVE, Name: queue, Node: node})
+})
 
 // changeMembers changes those of one queue, and says which others change along.
 func (c *call) changeMembers(r *adminv1.ChangeMembersRequest) error {
@@ -152,14 +139,12 @@ func alongText(n int) string {
 	return fmt.Sprintf(", and %d other queues with it", n)
 }
 
-func (a *app) queuesTransferLeadership() *cobra.Command {
-	return a.queueAndNode(verb{
-		use: "transfer-leadership NAME NODE", short: "Have another member lead a quorum queue",
-		long: "transfer-leadership has another member lead a quorum queue, at once and whenever it can from then on. Clients notice a short\n" +
-			"pause. " + sharing,
-		example: "brokerctl queues transfer-leadership orders node2",
-	}, nil, (*call).transferLeadership)
-}
+var queuesTransferLeadership = queueAndNode(verb{
+	use: "transfer-leadership NAME NODE", short: "Have another member lead a quorum queue",
+	long: "transfer-leadership has another member lead a quorum queue, at once and whenever it can from then on. Clients notice a short\n" +
+		"pause. " + sharing,
+	example: "brokerctl queues transfer-leadership orders node2",
+}, nil, (*call).transferLeadership)
 
 func (c *call) transferLeadership(queue, node string) error {
 	r, err := c.memberService().TransferLeadership(c.long(), &adminv1.TransferLeadershipRequest{Vhost: c.vhost, Name: queue, Node: node})
@@ -179,38 +164,36 @@ var recoveredColumns = output.Columns[*adminv1.RecoveredGroup]{
 	{Name: "error", Get: func(g *adminv1.RecoveredGroup) any { return g.GetError() }},
 }
 
-func (a *app) queuesRecover() *cobra.Command {
-	return a.verb(verb{
-		use: "recover", short: "Have quorum queues go on whose majority is lost for ever",
-		columns: recoveredColumns.Names(),
-		long: "recover looks for quorum queues that have lost the majority of their members for ever: to nodes that were removed from the cluster\n" +
-			"(brokerctl cluster remove), or to damaged files. The member with the latest messages goes on alone, and others are added to it.\n" +
-			"Messages that it does not have are lost, confirmed ones among them. Other queues stay as they are.\n" +
-			"The exit code is 75 if some could not be helped.",
-		example: "brokerctl queues recover --dry-run\nbrokerctl queues recover --yes",
-		flags:   dryRunFlag,
-		run: func(c *call) error {
-			dry, failed, last := c.bool("dry-run"), 0, ""
-			if !dry {
-				if err := c.confirm("Have quorum queues go on without the messages that only lost members have"); err != nil {
-					return err
-				}
-			}
-			err := list(c, recoveredColumns, func(string) (page[*adminv1.RecoveredGroup], error) {
-				r, err := c.memberService().RecoverQueues(c.long(), &adminv1.RecoverQueuesRequest{DryRun: dry})
-				for _, g := range r.GetGroups() {
-					if g.GetError() != "" {
-						failed, last = failed+1, g.GetError()
-					}
-				}
-				return page[*adminv1.RecoveredGroup]{items: r.GetGroups()}, err
-			})
-			if err != nil || failed == 0 {
+var queuesRecover = verb{
+	use: "recover", short: "Have quorum queues go on whose majority is lost for ever",
+	columns: recoveredColumns.Names(),
+	long: "recover looks for quorum queues that have lost the majority of their members for ever: to nodes that were removed from the cluster\n" +
+		"(brokerctl cluster remove), or to damaged files. The member with the latest messages goes on alone, and others are added to it.\n" +
+		"Messages that it does not have are lost, confirmed ones among them. Other queues stay as they are.\n" +
+		"The exit code is 75 if some could not be helped.",
+	example: "brokerctl queues recover --dry-run\nbrokerctl queues recover --yes",
+	flags:   dryRunFlag,
+	run: func(c *call) error {
+		dry, failed, last := c.bool("dry-run"), 0, ""
+		if !dry {
+			if err := c.confirm("Have quorum queues go on without the messages that only lost members have"); err != nil {
 				return err
 			}
-			return client.Problemf(client.ExitTemporary, "%d groups of queues do not go on: %s", failed, last)
-		},
-	})
+		}
+		err := list(c, recoveredColumns, func(string) (page[*adminv1.RecoveredGroup], error) {
+			r, err := c.memberService().RecoverQueues(c.long(), &adminv1.RecoverQueuesRequest{DryRun: dry})
+			for _, g := range r.GetGroups() {
+				if g.GetError() != "" {
+					failed, last = failed+1, g.GetError()
+				}
+			}
+			return page[*adminv1.RecoveredGroup]{items: r.GetGroups()}, err
+		})
+		if err != nil || failed == 0 {
+			return err
+		}
+		return client.Problemf(client.ExitTemporary, "%d groups of queues do not go on: %s", failed, last)
+	},
 }
 
 var changedColumns = output.Columns[*adminv1.ChangedMembers]{
@@ -226,42 +209,38 @@ func manyFlags(fs *pflag.FlagSet) {
 	dryRunFlag(fs)
 }
 
-func (a *app) queuesGrow() *cobra.Command {
-	return a.verb(verb{
-		use: "grow NODE", short: "Give all quorum queues a copy on a node",
-		columns: changedColumns.Names(),
-		long: "grow gives quorum queues that have no copy on a node one there, and prints a line for each. Only the queues of --vhost get one if that\n" +
-			"is given. The exit code is 75 if a queue could not get one.",
-		example: "brokerctl queues grow node3 --even",
-		args:    atMost(1, "one node"), complete: completeNodes,
-		flags: func(fs *pflag.FlagSet) {
-			manyFlags(fs)
-			fs.Bool("even", false, "only queues with an even number of copies")
-		},
-		run: func(c *call) error {
-			return c.changeMany(&adminv1.ChangeMembersRequest{Change: adminv1.MemberChange_MEMBER_CHANGE_ADD, Even: c.bool("even")})
-		},
-	})
+var queuesGrow = verb{
+	use: "grow NODE", short: "Give all quorum queues a copy on a node",
+	columns: changedColumns.Names(),
+	long: "grow gives quorum queues that have no copy on a node one there, and prints a line for each. Only the queues of --vhost get one if that\n" +
+		"is given. The exit code is 75 if a queue could not get one.",
+	example: "brokerctl queues grow node3 --even",
+	args:    atMost(1, "one node"), complete: completeNodes,
+	flags: func(fs *pflag.FlagSet) {
+		manyFlags(fs)
+		fs.Bool("even", false, "only queues with an even number of copies")
+	},
+	run: func(c *call) error {
+		return c.changeMany(&adminv1.ChangeMembersRequest{Change: adminv1.MemberChange_MEMBER_CHANGE_ADD, Even: c.bool("even")})
+	},
 }
 
-func (a *app) queuesShrink() *cobra.Command {
-	return a.verb(verb{
-		use: "shrink NODE", short: "Take the copies of all quorum queues on a node away",
-		columns: changedColumns.Names(),
-		long: "shrink takes the copies of quorum queues on a node away, and prints a line for each. No other node takes its place: a node that is to\n" +
-			"go for good hands its copies to others by brokerctl cluster leave. Only the queues of --vhost lose theirs if that is given.\n" +
-			"The exit code is 75 if a queue has its copy still.",
-		example: "brokerctl queues shrink node3 --yes",
-		args:    atMost(1, "one node"), complete: completeNodes, flags: manyFlags,
-		run: func(c *call) error {
-			if len(c.args) > 0 && !c.bool("dry-run") {
-				if err := c.confirm("Take the copies of quorum queues on %s away", c.args[0]); err != nil {
-					return err
-				}
+var queuesShrink = verb{
+	use: "shrink NODE", short: "Take the copies of all quorum queues on a node away",
+	columns: changedColumns.Names(),
+	long: "shrink takes the copies of quorum queues on a node away, and prints a line for each. No other node takes its place: a node that is to\n" +
+		"go for good hands its copies to others by brokerctl cluster leave. Only the queues of --vhost lose theirs if that is given.\n" +
+		"The exit code is 75 if a queue has its copy still.",
+	example: "brokerctl queues shrink node3 --yes",
+	args:    atMost(1, "one node"), complete: completeNodes, flags: manyFlags,
+	run: func(c *call) error {
+		if len(c.args) > 0 && !c.bool("dry-run") {
+			if err := c.confirm("Take the copies of quorum queues on %s away", c.args[0]); err != nil {
+				return err
 			}
-			return c.changeMany(&adminv1.ChangeMembersRequest{Change: adminv1.MemberChange_MEMBER_CHANGE_REMOVE})
-		},
-	})
+		}
+		return c.changeMany(&adminv1.ChangeMembersRequest{Change: adminv1.MemberChange_MEMBER_CHANGE_REMOVE})
+	},
 }
 
 // changeMany changes the members of all queues that the flags choose.

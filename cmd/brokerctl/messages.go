@@ -11,14 +11,12 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 var messageColumns = output.Columns[*adminv1.Message]{
@@ -131,37 +129,30 @@ func (c *call) headers() (map[string]*adminv1.Value, error) {
 	return m, nil
 }
 
-func (a *app) queuesPeek() *cobra.Command {
-	return a.verb(verb{
-		use: "peek NAME", short: "Show messages of a queue and leave it exactly as it is",
-		columns: messageColumns.Names(),
-		long: "peek shows ready messages without taking them: order, counts and the redelivered flag stay as they are. A search with a filter\n" +
-			"looks at 10000 messages at most and says where to go on.",
-		example: "brokerctl queues peek orders\n" +
-			"brokerctl queues peek orders --from tail --count 1 --output json\n" +
-			"brokerctl queues peek orders --header customer=7 --body shoes",
-		args: atMost(1, "one name"), complete: completeQueues,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "queue")
-			fs.String("from", "head", "where to start: head, tail (and back) or an offset")
-			fs.Uint64("count", 10, "most messages to show, at most 1000")
-			fs.Uint64("body-bytes", 0, "bytes of each body to show (64 KiB), at most 1 MiB")
-			messageFilterFlags(fs, true)
-		},
-		run: runPeek,
-	})
+var queuesPeek = verb{
+	use: "peek NAME", short: "Show messages of a queue and leave it exactly as it is",
+	columns: messageColumns.Names(),
+	long: "peek shows ready messages without taking them: order, counts and the redelivered flag stay as they are. A search with a filter\n" +
+		"looks at 10000 messages at most and says where to go on.",
+	example: "brokerctl queues peek orders\n" +
+		"brokerctl queues peek orders --from tail --count 1 --output json\n" +
+		"brokerctl queues peek orders --header customer=7 --body shoes",
+	subject: "queue", args: atMost(1, "one name"), complete: completeQueues,
+	flags: func(fs *pflag.FlagSet) {
+		fs.String("from", "head", "where to start: head, tail (and back) or an offset")
+		fs.Uint64("count", 10, "most messages to show, at most 1000")
+		fs.Uint64("body-bytes", 0, "bytes of each body to show (64 KiB), at most 1 MiB")
+		messageFilterFlags(fs, true)
+	},
+	run: runPeek,
 }
 
 func runPeek(c *call) error {
-	name, err := c.name("queue")
-	if err != nil {
-		return err
-	}
 	filter, err := c.messageFilter()
 	if err != nil {
 		return err
 	}
-	r := &adminv1.PeekMessagesRequest{Vhost: c.vhost, Name: name, Filter: filter}
+	r := &adminv1.PeekMessagesRequest{Vhost: c.vhost, Name: c.name, Filter: filter}
 	switch from := c.text("from"); from {
 	case "head":
 		r.From = adminv1.PeekFrom_PEEK_FROM_HEAD
@@ -203,53 +194,46 @@ func (c *call) bounded(flag string, most uint64) (uint32, error) {
 	return uint32(n), nil
 }
 
-func (a *app) queuesGet() *cobra.Command {
-	return a.verb(verb{
-		use: "get NAME", short: "Take messages from a queue, as basic.get does",
-		columns: messageColumns.Names(),
-		long: "get takes messages from the head. By default it requeues them as basic.nack does, and they count as redelivered; to look\n" +
-			"without a trace use peek. With --ack-mode acknowledge they are gone, with reject they are dead-lettered or gone.",
-		example: "brokerctl queues get orders --count 1\nbrokerctl queues get orders --ack-mode acknowledge --output json",
-		args:    atMost(1, "one name"), complete: completeQueues,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "queue")
-			fs.Uint64("count", 1, "most messages to take, at most 1000")
-			fs.String("ack-mode", "requeue", "what becomes of them: requeue, acknowledge or reject")
-			fs.Uint64("body-bytes", 0, "bytes of each body to show (64 KiB), at most 1 MiB")
-		},
-		run: func(c *call) error {
-			name, err := c.name("queue")
-			if err != nil {
-				return err
-			}
-			r := &adminv1.GetMessagesRequest{Vhost: c.vhost, Name: name}
-			switch mode := c.text("ack-mode"); mode {
-			case "requeue":
-				r.AckMode = adminv1.AckMode_ACK_MODE_REQUEUE
-			case "acknowledge", "ack":
-				r.AckMode = adminv1.AckMode_ACK_MODE_ACKNOWLEDGE
-			case "reject":
-				r.AckMode = adminv1.AckMode_ACK_MODE_REJECT
-			default:
-				return usagef("--ack-mode %q is none of requeue, acknowledge and reject", mode)
-			}
-			if r.Count, err = c.bounded("count", 1000); err != nil {
-				return err
-			}
-			if r.BodyBytes, err = c.bounded("body-bytes", 1<<20); err != nil {
-				return err
-			}
-			// What would fail in printing must fail before messages are taken.
-			if _, err := messageColumns.Select(c.columns, c.format); err != nil {
-				return &usageError{err}
-			}
-			got, err := c.queues().GetMessages(c.ctx, r)
-			if err != nil {
-				return err
-			}
-			return c.listMessages(c.out, got.GetMessages())
-		},
-	})
+var queuesGet = verb{
+	use: "get NAME", short: "Take messages from a queue, as basic.get does",
+	columns: messageColumns.Names(),
+	long: "get takes messages from the head. By default it requeues them as basic.nack does, and they count as redelivered; to look\n" +
+		"without a trace use peek. With --ack-mode acknowledge they are gone, with reject they are dead-lettered or gone.",
+	example: "brokerctl queues get orders --count 1\nbrokerctl queues get orders --ack-mode acknowledge --output json",
+	subject: "queue", args: atMost(1, "one name"), complete: completeQueues,
+	flags: func(fs *pflag.FlagSet) {
+		fs.Uint64("count", 1, "most messages to take, at most 1000")
+		fs.String("ack-mode", "requeue", "what becomes of them: requeue, acknowledge or reject")
+		fs.Uint64("body-bytes", 0, "bytes of each body to show (64 KiB), at most 1 MiB")
+	},
+	run: func(c *call) (err error) {
+		r := &adminv1.GetMessagesRequest{Vhost: c.vhost, Name: c.name}
+		switch mode := c.text("ack-mode"); mode {
+		case "requeue":
+			r.AckMode = adminv1.AckMode_ACK_MODE_REQUEUE
+		case "acknowledge", "ack":
+			r.AckMode = adminv1.AckMode_ACK_MODE_ACKNOWLEDGE
+		case "reject":
+			r.AckMode = adminv1.AckMode_ACK_MODE_REJECT
+		default:
+			return usagef("--ack-mode %q is none of requeue, acknowledge and reject", mode)
+		}
+		if r.Count, err = c.bounded("count", 1000); err != nil {
+			return err
+		}
+		if r.BodyBytes, err = c.bounded("body-bytes", 1<<20); err != nil {
+			return err
+		}
+		// What would fail in printing must fail before messages are taken.
+		if _, err := messageColumns.Select(c.columns, c.format); err != nil {
+			return &usageError{err}
+		}
+		got, err := c.queues().GetMessages(c.ctx, r)
+		if err != nil {
+			return err
+		}
+		return c.listMessages(c.out, got.GetMessages())
+	},
 }
 
 // propertyNames are the properties that --property sets.
@@ -259,28 +243,26 @@ const propertyNames = "content_type, content_encoding, delivery_mode, priority, 
 // maxBody bounds what is read from a file or standard input: as large as a request may be.
 const maxBody = client.MaxRequest - 64<<10
 
-func (a *app) queuesPublish() *cobra.Command {
-	return a.verb(verb{
-		use: "publish [NAME] [BODY]", short: "Publish a message to a queue or an exchange and wait for its confirm",
-		long: "publish sends a message to a queue (by way of the default exchange), or with --exchange and --routing-key to any exchange. The\n" +
-			"body is the last argument, or comes from --body-file. The exit code is 1 if no queue got it or one refused it.\n" +
-			"Properties are " + propertyNames + ".",
-		example: "brokerctl queues publish orders 'a pair of shoes' --persistent --header customer=7\n" +
-			"brokerctl queues publish --exchange events --routing-key order.created '{\"id\":1}' --property content_type=application/json\n" +
-			"echo hello | brokerctl queues publish orders --body-file -",
-		args: atMost(2, "a name and a body"), complete: completeQueues,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "queue")
-			fs.String("exchange", "", "exchange to publish to (the default exchange)")
-			fs.String("routing-key", "", "routing key (the name of the queue)")
-			fs.String("body", "", "the body (or the second argument)")
-			fs.String("body-file", "", "file with the body, - for standard input")
-			fs.Bool("persistent", false, "keep it on disk (delivery_mode 2)")
-			fs.StringArray("header", nil, "header k=v or k:=JSON, repeatable")
-			fs.StringArray("property", nil, "property k=v, repeatable")
-		},
-		run: runPublish,
-	})
+var queuesPublish = verb{
+	use: "publish [NAME] [BODY]", short: "Publish a message to a queue or an exchange and wait for its confirm",
+	long: "publish sends a message to a queue (by way of the default exchange), or with --exchange and --routing-key to any exchange. The\n" +
+		"body is the last argument, or comes from --body-file. The exit code is 1 if no queue got it or one refused it.\n" +
+		"Properties are " + propertyNames + ".",
+	example: "brokerctl queues publish orders 'a pair of shoes' --persistent --header customer=7\n" +
+		"brokerctl queues publish --exchange events --routing-key order.created '{\"id\":1}' --property content_type=application/json\n" +
+		"echo hello | brokerctl queues publish orders --body-file -",
+	args: atMost(2, "a name and a body"), complete: completeQueues,
+	flags: func(fs *pflag.FlagSet) {
+		nameFlag(fs, "queue")
+		fs.String("exchange", "", "exchange to publish to (the default exchange)")
+		fs.String("routing-key", "", "routing key (the name of the queue)")
+		fs.String("body", "", "the body (or the second argument)")
+		fs.String("body-file", "", "file with the body, - for standard input")
+		fs.Bool("persistent", false, "keep it on disk (delivery_mode 2)")
+		fs.StringArray("header", nil, "header k=v or k:=JSON, repeatable")
+		fs.StringArray("property", nil, "property k=v, repeatable")
+	},
+	run: runPublish,
 }
 
 func runPublish(c *call) error {
@@ -288,7 +270,7 @@ func runPublish(c *call) error {
 	if c.changed("exchange") && c.changed("routing-key") && len(c.args) == 1 && !c.changed("name") {
 		c.args = []string{"", c.args[0]} // they say where to, so what is left is the body
 	}
-	name, err := c.optionalName()
+	name, err := c.flagOrArgument("name")
 	if err != nil {
 		return err
 	}
@@ -428,36 +410,29 @@ func setProperty(p *adminv1.Properties, name, value string) error {
 	return fmt.Errorf("there is no property %q; there are %s", name, propertyNames)
 }
 
-func (a *app) queuesRedrive() *cobra.Command {
-	return a.verb(verb{
-		use: "redrive NAME", short: "Send dead letters back to where they came from",
-		long: "redrive takes the dead letters of a queue and publishes them to the queues they came from, or to --exchange. Messages that do\n" +
-			"not pass the filter, are no dead letters or find no queue stay where they are. None is lost: each leaves when it has arrived.",
-		example: "brokerctl queues redrive orders.dead --dry-run\n" +
-			"brokerctl queues redrive orders.dead --rate 100 --header customer=7 --yes",
-		args: atMost(1, "one name"), complete: completeQueues,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "queue")
-			fs.Uint64("count", 0, "most messages to send (those that are ready now)")
-			fs.Uint64("rate", 0, "most messages per second (no limit)")
-			fs.String("exchange", "", "send all to this exchange instead, with the routing key they came with")
-			fs.Bool("dry-run", false, "only tell what would be sent")
-			messageFilterFlags(fs, true)
-		},
-		run: runRedrive,
-	})
+var queuesRedrive = verb{
+	use: "redrive NAME", short: "Send dead letters back to where they came from",
+	long: "redrive takes the dead letters of a queue and publishes them to the queues they came from, or to --exchange. Messages that do\n" +
+		"not pass the filter, are no dead letters or find no queue stay where they are. None is lost: each leaves when it has arrived.",
+	example: "brokerctl queues redrive orders.dead --dry-run\n" +
+		"brokerctl queues redrive orders.dead --rate 100 --header customer=7 --yes",
+	subject: "queue", args: atMost(1, "one name"), complete: completeQueues,
+	flags: func(fs *pflag.FlagSet) {
+		fs.Uint64("count", 0, "most messages to send (those that are ready now)")
+		fs.Uint64("rate", 0, "most messages per second (no limit)")
+		fs.String("exchange", "", "send all to this exchange instead, with the routing key they came with")
+		fs.Bool("dry-run", false, "only tell what would be sent")
+		messageFilterFlags(fs, true)
+	},
+	run: runRedrive,
 }
 
 func runRedrive(c *call) error {
-	name, err := c.name("queue")
-	if err != nil {
-		return err
-	}
 	filter, err := c.messageFilter()
 	if err != nil {
 		return err
 	}
-	r := &adminv1.RedriveMessagesRequest{Vhost: c.vhost, Name: name, Count: c.number("count"), Filter: filter, DryRun: c.bool("dry-run")}
+	r := &adminv1.RedriveMessagesRequest{Vhost: c.vhost, Name: c.name, Count: c.number("count"), Filter: filter, DryRun: c.bool("dry-run")}
 	if r.Rate, err = c.bounded("rate", 1_000_000); err != nil {
 		return err
 	}
@@ -490,7 +465,7 @@ func runRedrive(c *call) error {
 	if r.GetDryRun() {
 		verb = "would send"
 	}
-	text := fmt.Sprintf("%s %d messages of queue %q, left %d where they are", verb, last.GetSent(), name, last.GetSkipped())
+	text := fmt.Sprintf("%s %d messages of queue %q, left %d where they are", verb, last.GetSent(), c.name, last.GetSkipped())
 	if last.GetReason() != "" {
 		text += "; the last one: " + last.GetReason()
 	}

@@ -5,22 +5,17 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *app) nodesCommand() *cobra.Command {
-	return a.noun("nodes", "node", "Single nodes: figures, configuration, maintenance",
-		a.nodesList(), a.nodesShow(), a.nodesDrain(), a.nodesResume(), a.nodesEnvironment(), a.nodesAdjust(),
-		a.nodesStop(), a.nodesStart(), a.nodesReset())
-}
+var nodesCommand = noun("nodes", "node", "Single nodes: figures, configuration, maintenance",
+	nodesList, nodesShow, nodesDrain, nodesResume, nodesEnvironment, nodesAdjust,
+	nodesStop, nodesStart, nodesReset)
 
 var nodeColumns = output.Columns[*adminv1.Node]{
 	{Name: "name", Get: func(n *adminv1.Node) any { return n.GetName() }},
@@ -40,21 +35,19 @@ var nodeColumns = output.Columns[*adminv1.Node]{
 
 func (c *call) nodes() adminv1.NodeServiceClient { return adminv1.NewNodeServiceClient(c.conn) }
 
-func (a *app) nodesList() *cobra.Command {
-	return a.verb(verb{
-		use: "list", aliases: []string{"ls"}, short: "List the nodes that the cluster knows",
-		columns: nodeColumns.Names(),
-		example: "brokerctl nodes list\nbrokerctl nodes list --columns name,state,id",
-		flags:   func(fs *pflag.FlagSet) { filterFlags(fs, "name") },
-		run: func(c *call) error {
-			r := &adminv1.ListNodesRequest{PageSize: pageSize, NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}
-			return list(c, nodeColumns, func(token string) (page[*adminv1.Node], error) {
-				r.PageToken = token
-				answer, err := c.cluster().ListNodes(c.ctx, r)
-				return page[*adminv1.Node]{items: answer.GetNodes(), next: answer.GetNextPageToken()}, err
-			})
-		},
-	})
+var nodesList = verb{
+	use: "list", aliases: []string{"ls"}, short: "List the nodes that the cluster knows",
+	columns: nodeColumns.Names(),
+	example: "brokerctl nodes list\nbrokerctl nodes list --columns name,state,id",
+	flags:   func(fs *pflag.FlagSet) { filterFlags(fs, "name") },
+	run: func(c *call) error {
+		r := &adminv1.ListNodesRequest{PageSize: pageSize, NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}
+		return list(c, nodeColumns, func(token string) (page[*adminv1.Node], error) {
+			r.PageToken = token
+			answer, err := c.cluster().ListNodes(c.ctx, r)
+			return page[*adminv1.Node]{items: answer.GetNodes(), next: answer.GetNextPageToken()}, err
+		})
+	},
 }
 
 // nodeStatusObject shows what a node uses and does.
@@ -101,26 +94,19 @@ func certificateObjects(list []*adminv1.Certificate) []output.Object {
 	return objects
 }
 
-func (a *app) nodesShow() *cobra.Command {
-	return a.verb(verb{
-		use: "show [NODE]", short: "Show what a node uses and does (the one that is asked)",
-		example: "brokerctl nodes show\nbrokerctl nodes show --output json",
-		args:    atMost(1, "one node"), complete: completeNodes,
-		flags: func(fs *pflag.FlagSet) { nameFlag(fs, "node") },
-		run: func(c *call) error {
-			name, err := c.optionalName()
+var nodesShow = verb{
+	use: "show [NODE]", short: "Show what a node uses and does (the one that is asked)",
+	example: "brokerctl nodes show\nbrokerctl nodes show --output json",
+	subject: "node", optional: true, args: atMost(1, "one node"), complete: completeNodes,
+	run: func(c *call) error {
+		return c.repeat(func(w io.Writer) error {
+			s, err := c.nodes().GetNodeStatus(c.ctx, &adminv1.GetNodeStatusRequest{Node: c.name})
 			if err != nil {
 				return err
 			}
-			return c.repeat(func(w io.Writer) error {
-				s, err := c.nodes().GetNodeStatus(c.ctx, &adminv1.GetNodeStatusRequest{Node: name})
-				if err != nil {
-					return err
-				}
-				return c.showIn(w, nodeStatusObject(s))
-			})
-		},
-	})
+			return c.showIn(w, nodeStatusObject(s))
+		})
+	},
 }
 
 // nodeText names a node in a sentence.
@@ -131,37 +117,30 @@ func (c *call) nodeText(name string) string {
 	return fmt.Sprintf("node %q", name)
 }
 
-func (a *app) nodesDrain() *cobra.Command {
-	var wait time.Duration
-	return a.verb(verb{
-		use: "drain [NODE]", short: "Put a node into maintenance",
-		long: "drain makes a node (the one that is asked) take no new clients and queues, moves its queues to other nodes and sends its\n" +
-			"clients away. nodes resume, or a restart, ends the maintenance.\n\n" +
-			"First it waits until the metadata and all quorum queues have a majority without the node, of voters that run, have caught up\n" +
-			"and are not drained. If they do not get one, the node stays in service and the exit code is 75, or 65 if waiting cannot help.",
-		example: "brokerctl nodes drain node1 --yes",
-		args:    atMost(1, "one node"), complete: completeNodes,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "node")
-			fs.Bool("keep-queues", false, "leave the queues where they are")
-			fs.DurationVar(&wait, "wait", 0, "how long to wait for the majorities (default: 4/5 of --timeout, or 30s; 0 with --force)")
-			fs.Bool("force", false, "after the wait, drain the node even if a majority needs it")
-		},
-		run: func(c *call) error {
-			name, err := c.optionalName()
-			if err != nil {
-				return err
-			}
-			if err := c.confirm("Put %s into maintenance and send its clients away", c.nodeText(name)); err != nil {
-				return err
-			}
-			r := &adminv1.DrainNodeRequest{Node: name, KeepQueues: c.bool("keep-queues"), Force: c.bool("force")}
-			if c.changed("wait") {
-				r.Wait = durationpb.New(wait)
-			}
-			return c.drain(r)
-		},
-	})
+var nodesDrain = verb{
+	use: "drain [NODE]", short: "Put a node into maintenance",
+	long: "drain makes a node (the one that is asked) take no new clients and queues, moves its queues to other nodes and sends its\n" +
+		"clients away. nodes resume, or a restart, ends the maintenance.\n\n" +
+		"First it waits until the metadata and all quorum queues have a majority without the node, of voters that run, have caught up\n" +
+		"and are not drained. If they do not get one, the node stays in service and the exit code is 75, or 65 if waiting cannot help.",
+	example: "brokerctl nodes drain node1 --yes",
+	subject: "node", optional: true, args: atMost(1, "one node"), complete: completeNodes,
+	flags: func(fs *pflag.FlagSet) {
+		fs.Bool("keep-queues", false, "leave the queues where they are")
+		fs.Duration("wait", 0, "how long to wait for the majorities (default: 4/5 of --timeout, or 30s; 0 with --force)")
+		fs.Bool("force", false, "after the wait, drain the node even if a majority needs it")
+	},
+	run: func(c *call) error {
+		if err := c.confirm("Put %s into maintenance and send its clients away", c.nodeText(c.name)); err != nil {
+			return err
+		}
+		r := &adminv1.DrainNodeRequest{Node: c.name, KeepQueues: c.bool("keep-queues"), Force: c.bool("force")}
+		if c.changed("wait") {
+			wait, _ := c.cmd.Flags().GetDuration("wait")
+			r.Wait = durationpb.New(wait)
+		}
+		return c.drain(r)
+	},
 }
 
 // drain prints the steps.
@@ -199,23 +178,16 @@ func (c *call) drain(r *adminv1.DrainNodeRequest) error {
 	}
 }
 
-func (a *app) nodesResume() *cobra.Command {
-	return a.verb(verb{
-		use: "resume [NODE]", short: "End the maintenance of a node",
-		example: "brokerctl nodes resume node1",
-		args:    atMost(1, "one node"), complete: completeNodes,
-		flags: func(fs *pflag.FlagSet) { nameFlag(fs, "node") },
-		run: func(c *call) error {
-			name, err := c.optionalName()
-			if err != nil {
-				return err
-			}
-			if _, err := c.nodes().ResumeNode(c.ctx, &adminv1.ResumeNodeRequest{Node: name}); err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "node", Value: name}}, "%s takes clients and queues again", c.nodeText(name))
-		},
-	})
+var nodesResume = verb{
+	use: "resume [NODE]", short: "End the maintenance of a node",
+	example: "brokerctl nodes resume node1",
+	subject: "node", optional: true, args: atMost(1, "one node"), complete: completeNodes,
+	run: func(c *call) error {
+		if _, err := c.nodes().ResumeNode(c.ctx, &adminv1.ResumeNodeRequest{Node: c.name}); err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "node", Value: c.name}}, "%s takes clients and queues again", c.nodeText(c.name))
+	},
 }
 
 var settingColumns = output.Columns[*adminv1.Setting]{
@@ -225,63 +197,49 @@ var settingColumns = output.Columns[*adminv1.Setting]{
 	{Name: "help", Get: func(s *adminv1.Setting) any { return s.GetHelp() }, Extra: true},
 }
 
-func (a *app) nodesEnvironment() *cobra.Command {
-	return a.verb(verb{
-		use: "environment [NODE]", aliases: []string{"env"}, short: "Show the configuration that a node runs with, without secrets",
-		columns: settingColumns.Names(),
-		example: "brokerctl nodes environment --columns key,value",
-		args:    atMost(1, "one node"), complete: completeNodes,
-		flags: func(fs *pflag.FlagSet) { nameFlag(fs, "node") },
-		run: func(c *call) error {
-			name, err := c.optionalName()
-			if err != nil {
-				return err
-			}
-			return list(c, settingColumns, func(string) (page[*adminv1.Setting], error) {
-				r, err := c.nodes().GetEnvironment(c.ctx, &adminv1.GetEnvironmentRequest{Node: name})
-				return page[*adminv1.Setting]{items: r.GetSettings()}, err
-			})
-		},
-	})
+var nodesEnvironment = verb{
+	use: "environment [NODE]", aliases: []string{"env"}, short: "Show the configuration that a node runs with, without secrets",
+	columns: settingColumns.Names(),
+	example: "brokerctl nodes environment --columns key,value",
+	subject: "node", optional: true, args: atMost(1, "one node"), complete: completeNodes,
+	run: func(c *call) error {
+		return list(c, settingColumns, func(string) (page[*adminv1.Setting], error) {
+			r, err := c.nodes().GetEnvironment(c.ctx, &adminv1.GetEnvironmentRequest{Node: c.name})
+			return page[*adminv1.Setting]{items: r.GetSettings()}, err
+		})
+	},
 }
 
-func (a *app) nodesAdjust() *cobra.Command {
-	return a.verb(verb{
-		use: "adjust [NODE]", short: "Change what a node does until it is started again, and show what is in force",
-		long: "adjust changes keys of the configuration that can change while the node runs, and whether it takes new clients. The next start, and\n" +
-			"SIGHUP, put in force again what the configuration says.",
-		example: "brokerctl nodes adjust node2 --set log.level=debug\nbrokerctl nodes adjust --set memory.limit=50% --set store.min_free=1GiB --output json",
-		args:    atMost(1, "one node"), complete: completeNodes,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "node")
-			fs.StringArray("set", nil, "key=value, repeatable: log.level, memory.limit or store.min_free")
-			fs.Bool("refuse-clients", false, "refuse new connections of clients; those there are stay")
-		},
-		run: func(c *call) error {
-			name, err := c.optionalName()
-			if err != nil {
-				return err
+var nodesAdjust = verb{
+	use: "adjust [NODE]", short: "Change what a node does until it is started again, and show what is in force",
+	long: "adjust changes keys of the configuration that can change while the node runs, and whether it takes new clients. The next start, and\n" +
+		"SIGHUP, put in force again what the configuration says.",
+	example: "brokerctl nodes adjust node2 --set log.level=debug\nbrokerctl nodes adjust --set memory.limit=50% --set store.min_free=1GiB --output json",
+	subject: "node", optional: true, args: atMost(1, "one node"), complete: completeNodes,
+	flags: func(fs *pflag.FlagSet) {
+		fs.StringArray("set", nil, "key=value, repeatable: log.level, memory.limit or store.min_free")
+		fs.Bool("refuse-clients", false, "refuse new connections of clients; those there are stay")
+	},
+	run: func(c *call) error {
+		r := &adminv1.AdjustNodeRequest{Node: c.name, Settings: make(map[string]string)}
+		for _, s := range c.list("set") {
+			key, value, ok := strings.Cut(s, "=")
+			if !ok {
+				return usagef("--set %q is not key=value", s)
 			}
-			r := &adminv1.AdjustNodeRequest{Node: name, Settings: make(map[string]string)}
-			for _, s := range c.list("set") {
-				key, value, ok := strings.Cut(s, "=")
-				if !ok {
-					return usagef("--set %q is not key=value", s)
-				}
-				r.Settings[key] = value
-			}
-			if c.changed("refuse-clients") {
-				r.RefuseClients = new(c.bool("refuse-clients"))
-			}
-			got, err := c.nodes().AdjustNode(c.ctx, r)
-			if err != nil {
-				return err
-			}
-			o := output.Object{}
-			for _, s := range got.GetSettings() {
-				o = append(o, output.Member{Name: s.GetKey(), Value: s.GetValue()})
-			}
-			return c.show(append(o, output.Member{Name: "refuse_clients", Value: got.GetRefuseClients()}))
-		},
-	})
+			r.Settings[key] = value
+		}
+		if c.changed("refuse-clients") {
+			r.RefuseClients = new(c.bool("refuse-clients"))
+		}
+		got, err := c.nodes().AdjustNode(c.ctx, r)
+		if err != nil {
+			return err
+		}
+		o := output.Object{}
+		for _, s := range got.GetSettings() {
+			o = append(o, output.Member{Name: s.GetKey(), Value: s.GetValue()})
+		}
+		return c.show(append(o, output.Member{Name: "refuse_clients", Value: got.GetRefuseClients()}))
+	},
 }

@@ -4,19 +4,15 @@ import (
 	"encoding/json"
 	"strings"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *app) policiesCommand() *cobra.Command {
-	return a.noun("policies", "policy", "Policies and operator policies",
-		a.policiesList(), a.policiesShow(), a.policiesSet(), a.policiesDelete(), a.policiesEffective())
-}
+var policiesCommand = noun("policies", "policy", "Policies and operator policies",
+	policiesList, policiesShow, policiesSet, policiesDelete, policiesEffective)
 
 var policyColumns = output.Columns[*adminv1.Policy]{
 	{Name: "name", Get: func(p *adminv1.Policy) any { return p.GetName() }},
@@ -50,89 +46,76 @@ func operatorFlag(fs *pflag.FlagSet) {
 	fs.Bool("operator", false, "an operator policy, which limits what others may set")
 }
 
-func (a *app) policiesList() *cobra.Command {
-	return a.verb(verb{
-		use: "list", aliases: []string{"ls"}, short: "List policies",
-		columns: policyColumns.Names(),
-		example: "brokerctl policies list\nbrokerctl policies list --operator --all-vhosts --output json",
-		flags: func(fs *pflag.FlagSet) {
-			everyVHost(fs)
-			filterFlags(fs, "name")
-			fs.Bool("operator", false, "only operator policies (=false for only others)")
-		},
-		run: func(c *call) error {
-			vhost, err := c.listVHost()
-			if err != nil {
-				return err
-			}
-			r := &adminv1.ListPoliciesRequest{Vhost: vhost, NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}
-			if c.changed("operator") {
-				operator := c.bool("operator")
-				r.Operator = &operator
-			}
-			return list(c, policyColumns, c.policyPages(r))
-		},
-	})
+var policiesList = verb{
+	use: "list", aliases: []string{"ls"}, short: "List policies",
+	columns: policyColumns.Names(),
+	example: "brokerctl policies list\nbrokerctl policies list --operator --all-vhosts --output json",
+	flags: func(fs *pflag.FlagSet) {
+		everyVHost(fs)
+		filterFlags(fs, "name")
+		fs.Bool("operator", false, "only operator policies (=false for only others)")
+	},
+	run: func(c *call) error {
+		vhost, err := c.listVHost()
+		if err != nil {
+			return err
+		}
+		r := &adminv1.ListPoliciesRequest{Vhost: vhost, NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}
+		if c.changed("operator") {
+			operator := c.bool("operator")
+			r.Operator = &operator
+		}
+		return list(c, policyColumns, c.policyPages(r))
+	},
 }
 
-func (a *app) policiesShow() *cobra.Command {
-	return a.verb(verb{
-		use: "show NAME", short: "Show a policy",
-		example: "brokerctl policies show limits",
-		args:    atMost(1, "one name"), complete: completePolicies,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "policy")
-			operatorFlag(fs)
-		},
-		run: func(c *call) error {
-			name, err := c.name("policy")
-			if err != nil {
-				return err
-			}
-			r, err := c.policies().GetPolicy(c.ctx, &adminv1.GetPolicyRequest{Vhost: c.vhost, Name: name, Operator: c.bool("operator")})
-			if err != nil {
-				return err
-			}
-			return c.show(policyColumns.Object(r.GetPolicy()))
-		},
-	})
+var policiesShow = verb{
+	use: "show NAME", short: "Show a policy",
+	example: "brokerctl policies show limits",
+	subject: "policy", args: atMost(1, "one name"), complete: completePolicies,
+	flags: operatorFlag,
+	run: func(c *call) error {
+		r, err := c.policies().GetPolicy(c.ctx, &adminv1.GetPolicyRequest{Vhost: c.vhost, Name: c.name, Operator: c.bool("operator")})
+		if err != nil {
+			return err
+		}
+		return c.show(policyColumns.Object(r.GetPolicy()))
+	},
 }
 
-func (a *app) policiesSet() *cobra.Command {
-	return a.verb(verb{
-		use: "set NAME [PATTERN DEFINITION]", aliases: []string{"declare", "create"}, short: "Create or replace a policy",
-		long: "set gives settings to the queues and exchanges whose names match a regular expression. The definition is a JSON object, or comes\n" +
-			"from --set key=value flags. Of several policies that match, the one with the greatest priority counts.",
-		example: "brokerctl policies set limits '^orders' '{\"max-length\": 100000}' --apply-to queues --priority 1\n" +
-			"brokerctl policies set dead --pattern '^orders$' --set dead-letter-exchange=events --apply-to queues\n" +
-			"brokerctl policies set cap '.*' '{\"max-length\": 1000000}' --operator --apply-to queues",
-		args: atMost(3, "a name, a pattern and a definition"), complete: completePolicies,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "policy")
-			operatorFlag(fs)
-			fs.String("pattern", "", "regular expression on names")
-			fs.String("definition", "", "the settings, a JSON object")
-			fs.StringArray("set", nil, "a setting, k=v or k:=JSON, repeatable")
-			fs.String("apply-to", "all", "all, queues, classic_queues, quorum_queues, streams or exchanges")
-			fs.Int32("priority", 0, "the greatest of those that match counts")
-		},
-		run: func(c *call) error {
-			p, err := c.policy()
-			if err != nil {
-				return err
-			}
-			created, err := c.putPolicy(p)
-			if err != nil {
-				return err
-			}
-			verb := "replaced"
-			if created {
-				verb = "created"
-			}
-			return c.done(append(policyColumns.Object(p), output.Member{Name: "created", Value: created}), "%s %s %q in virtual host %q",
-				verb, policyNoun(p.Operator), p.Name, p.Vhost)
-		},
-	})
+var policiesSet = verb{
+	use: "set NAME [PATTERN DEFINITION]", aliases: []string{"declare", "create"}, short: "Create or replace a policy",
+	long: "set gives settings to the queues and exchanges whose names match a regular expression. The definition is a JSON object, or comes\n" +
+		"from --set key=value flags. Of several policies that match, the one with the greatest priority counts.",
+	example: "brokerctl policies set limits '^orders' '{\"max-length\": 100000}' --apply-to queues --priority 1\n" +
+		"brokerctl policies set dead --pattern '^orders$' --set dead-letter-exchange=events --apply-to queues\n" +
+		"brokerctl policies set cap '.*' '{\"max-length\": 1000000}' --operator --apply-to queues",
+	args: atMost(3, "a name, a pattern and a definition"), complete: completePolicies,
+	flags: func(fs *pflag.FlagSet) {
+		nameFlag(fs, "policy")
+		operatorFlag(fs)
+		fs.String("pattern", "", "regular expression on names")
+		fs.String("definition", "", "the settings, a JSON object")
+		fs.StringArray("set", nil, "a setting, k=v or k:=JSON, repeatable")
+		fs.String("apply-to", "all", "all, queues, classic_queues, quorum_queues, streams or exchanges")
+		fs.Int32("priority", 0, "the greatest of those that match counts")
+	},
+	run: func(c *call) error {
+		p, err := c.policy()
+		if err != nil {
+			return err
+		}
+		created, err := c.putPolicy(p)
+		if err != nil {
+			return err
+		}
+		verb := "replaced"
+		if created {
+			verb = "created"
+		}
+		return c.done(append(policyColumns.Object(p), output.Member{Name: "created", Value: created}), "%s %s %q in virtual host %q",
+			verb, policyNoun(p.Operator), p.Name, p.Vhost)
+	},
 }
 
 // policy reads the flags and arguments of policies set.
@@ -190,31 +173,22 @@ func (c *call) putPolicy(p *adminv1.Policy) (created bool, _ error) {
 	return r.GetCreated(), err
 }
 
-func (a *app) policiesDelete() *cobra.Command {
-	return a.verb(verb{
-		use: "delete NAME", aliases: []string{"rm", "clear"}, short: "Delete a policy",
-		example: "brokerctl policies delete limits --yes",
-		args:    atMost(1, "one name"), complete: completePolicies,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "policy")
-			operatorFlag(fs)
-		},
-		run: func(c *call) error {
-			name, err := c.name("policy")
-			if err != nil {
-				return err
-			}
-			operator := c.bool("operator")
-			if err := c.confirm("Delete %s %q in virtual host %q", policyNoun(operator), name, c.vhost); err != nil {
-				return err
-			}
-			if err := c.deletePolicy(name, operator); err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "name", Value: name}, {Name: "vhost", Value: c.vhost}, {Name: "operator", Value: operator}},
-				"deleted %s %q in virtual host %q", policyNoun(operator), name, c.vhost)
-		},
-	})
+var policiesDelete = verb{
+	use: "delete NAME", aliases: []string{"rm", "clear"}, short: "Delete a policy",
+	example: "brokerctl policies delete limits --yes",
+	subject: "policy", args: atMost(1, "one name"), complete: completePolicies,
+	flags: operatorFlag,
+	run: func(c *call) error {
+		operator := c.bool("operator")
+		if err := c.confirm("Delete %s %q in virtual host %q", policyNoun(operator), c.name, c.vhost); err != nil {
+			return err
+		}
+		if err := c.deletePolicy(c.name, operator); err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "name", Value: c.name}, {Name: "vhost", Value: c.vhost}, {Name: "operator", Value: operator}},
+			"deleted %s %q in virtual host %q", policyNoun(operator), c.name, c.vhost)
+	},
 }
 
 func (c *call) deletePolicy(name string, operator bool) error {
@@ -222,30 +196,23 @@ func (c *call) deletePolicy(name string, operator bool) error {
 	return err
 }
 
-func (a *app) policiesEffective() *cobra.Command {
-	return a.verb(verb{
-		use: "effective NAME", short: "Show what arguments and policies make of a queue or exchange",
-		example: "brokerctl policies effective orders\nbrokerctl policies effective events --exchange",
-		args:    atMost(1, "one name"), complete: completeQueues,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "queue or exchange")
-			fs.Bool("exchange", false, "the name is that of an exchange")
-		},
-		run: func(c *call) error {
-			name, err := c.name("queue or exchange")
-			if err != nil {
-				return err
-			}
-			r := &adminv1.GetEffectiveSettingsRequest{Vhost: c.vhost, Target: &adminv1.GetEffectiveSettingsRequest_Queue{Queue: name}}
-			if c.bool("exchange") {
-				r.Target = &adminv1.GetEffectiveSettingsRequest_Exchange{Exchange: name}
-			}
-			s, err := c.policies().GetEffectiveSettings(c.ctx, r)
-			if err != nil {
-				return err
-			}
-			return c.show(output.Object{{Name: "name", Value: name}, {Name: "policy", Value: s.GetPolicy()},
-				{Name: "operator_policy", Value: s.GetOperatorPolicy()}, {Name: "settings", Value: settingObjects(s.GetSettings())}})
-		},
-	})
+var policiesEffective = verb{
+	use: "effective NAME", short: "Show what arguments and policies make of a queue or exchange",
+	example: "brokerctl policies effective orders\nbrokerctl policies effective events --exchange",
+	subject: "queue or exchange", args: atMost(1, "one name"), complete: completeQueues,
+	flags: func(fs *pflag.FlagSet) {
+		fs.Bool("exchange", false, "the name is that of an exchange")
+	},
+	run: func(c *call) error {
+		r := &adminv1.GetEffectiveSettingsRequest{Vhost: c.vhost, Target: &adminv1.GetEffectiveSettingsRequest_Queue{Queue: c.name}}
+		if c.bool("exchange") {
+			r.Target = &adminv1.GetEffectiveSettingsRequest_Exchange{Exchange: c.name}
+		}
+		s, err := c.policies().GetEffectiveSettings(c.ctx, r)
+		if err != nil {
+			return err
+		}
+		return c.show(output.Object{{Name: "name", Value: c.name}, {Name: "policy", Value: s.GetPolicy()},
+			{Name: "operator_policy", Value: s.GetOperatorPolicy()}, {Name: "settings", Value: settingObjects(s.GetSettings())}})
+	},
 }

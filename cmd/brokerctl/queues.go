@@ -5,21 +5,17 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *app) queuesCommand() *cobra.Command {
-	return a.noun("queues", "queue", "Queues and the messages in them",
-		a.queuesList(), a.queuesShow(), a.queuesDeclare(), a.queuesDelete(), a.queuesPurge(), a.queuesMove(), a.queuesConvert(),
-		a.queuesMembers(), a.queuesAddMember(), a.queuesRemoveMember(), a.queuesGrow(), a.queuesShrink(), a.queuesTransferLeadership(), a.queuesRecover(),
-		a.queuesPeek(), a.queuesGet(), a.queuesPublish(), a.queuesRedrive())
-}
+var queuesCommand = noun("queues", "queue", "Queues and the messages in them",
+	queuesList, queuesShow, queuesDeclare, queuesDelete, queuesPurge, queuesMove, queuesConvert,
+	queuesMembers, queuesAddMember, queuesRemoveMember, queuesGrow, queuesShrink, queuesTransferLeadership, queuesRecover,
+	queuesPeek, queuesGet, queuesPublish, queuesRedrive)
 
 var queueColumns = append(output.Columns[*adminv1.Queue]{
 	{Name: "name", Get: func(q *adminv1.Queue) any { return q.GetName() }},
@@ -88,96 +84,80 @@ func (c *call) queuePages(request *adminv1.ListQueuesRequest) fetcher[*adminv1.Q
 	}
 }
 
-func (a *app) queuesList() *cobra.Command {
-	return a.verb(verb{
-		use: "list", aliases: []string{"ls"}, short: "List queues with their figures",
-		columns: queueColumns.Names(),
-		example: "brokerctl queues list\n" +
-			"brokerctl queues list --all-vhosts --with-messages --columns vhost,name,messages\n" +
-			"brokerctl queues list --regex '^orders' --output json",
-		flags: func(fs *pflag.FlagSet) {
-			everyVHost(fs)
-			filterFlags(fs, "name")
-			fs.String("node", "", "only those that this node leads (name or id)")
-			fs.Bool("with-messages", false, "only those that hold messages")
-		},
-		run: func(c *call) error {
-			vhost, err := c.listVHost()
-			if err != nil {
-				return err
-			}
-			return list(c, queueColumns, c.queuePages(&adminv1.ListQueuesRequest{Vhost: vhost, NamePrefix: c.text("prefix"),
-				NameRegex: c.text("regex"), Node: c.text("node"), WithMessages: c.bool("with-messages")}))
-		},
-	})
+var queuesList = verb{
+	use: "list", aliases: []string{"ls"}, short: "List queues with their figures",
+	columns: queueColumns.Names(),
+	example: "brokerctl queues list\n" +
+		"brokerctl queues list --all-vhosts --with-messages --columns vhost,name,messages\n" +
+		"brokerctl queues list --regex '^orders' --output json",
+	flags: func(fs *pflag.FlagSet) {
+		everyVHost(fs)
+		filterFlags(fs, "name")
+		fs.String("node", "", "only those that this node leads (name or id)")
+		fs.Bool("with-messages", false, "only those that hold messages")
+	},
+	run: func(c *call) error {
+		vhost, err := c.listVHost()
+		if err != nil {
+			return err
+		}
+		return list(c, queueColumns, c.queuePages(&adminv1.ListQueuesRequest{Vhost: vhost, NamePrefix: c.text("prefix"),
+			NameRegex: c.text("regex"), Node: c.text("node"), WithMessages: c.bool("with-messages")}))
+	},
 }
 
-func (a *app) queuesShow() *cobra.Command {
-	return a.verb(verb{
-		use: "show NAME", aliases: []string{"get-info", "describe"}, short: "Show a queue, its settings and where they come from",
-		example: "brokerctl queues show orders\nbrokerctl queues show --name orders --output yaml",
-		args:    atMost(1, "one name"), complete: completeQueues,
-		flags: func(fs *pflag.FlagSet) { nameFlag(fs, "queue") },
-		run: func(c *call) error {
-			name, err := c.name("queue")
+var queuesShow = verb{
+	use: "show NAME", aliases: []string{"get-info", "describe"}, short: "Show a queue, its settings and where they come from",
+	example: "brokerctl queues show orders\nbrokerctl queues show --name orders --output yaml",
+	subject: "queue", args: atMost(1, "one name"), complete: completeQueues,
+	run: func(c *call) error {
+		return c.repeat(func(w io.Writer) error {
+			r, err := c.queues().GetQueue(c.ctx, &adminv1.GetQueueRequest{Vhost: c.vhost, Name: c.name})
 			if err != nil {
 				return err
 			}
-			return c.repeat(func(w io.Writer) error {
-				r, err := c.queues().GetQueue(c.ctx, &adminv1.GetQueueRequest{Vhost: c.vhost, Name: name})
-				if err != nil {
-					return err
-				}
-				o := queueColumns.Object(r.GetQueue())
-				o = append(o, output.Member{Name: "bindings", Value: r.GetBindings()},
-					output.Member{Name: "settings", Value: settingObjects(r.GetSettings())})
-				return c.showIn(w, o)
-			})
-		},
-	})
+			o := queueColumns.Object(r.GetQueue())
+			o = append(o, output.Member{Name: "bindings", Value: r.GetBindings()},
+				output.Member{Name: "settings", Value: settingObjects(r.GetSettings())})
+			return c.showIn(w, o)
+		})
+	},
 }
 
-func (a *app) queuesDeclare() *cobra.Command {
-	return a.verb(verb{
-		use: "declare NAME", aliases: []string{"create"}, short: "Make a queue, or check that the one there is has the same properties",
-		long: "declare makes a queue, which survives a restart unless --durable=false is given, or checks that the one there has the same\n" +
-			"properties. Without --durable one that is there may be either.",
-		example: "brokerctl queues declare orders\n" +
-			"brokerctl queues declare jobs --argument x-max-length=100000 --argument x-overflow=reject-publish\n" +
-			"brokerctl queues declare --name priorities --type classic --argument x-max-priority:=5",
-		args: atMost(1, "one name"),
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "queue")
-			fs.String("type", "", "type of the queue, such as classic (the virtual host's default)")
-			fs.Bool("durable", true, "it survives a restart, with its persistent messages")
-			fs.Bool("auto-delete", false, "it goes with its last consumer")
-			fs.String("leader", "", "node that shall lead it, name or id (the cluster chooses)")
-			argumentFlag(fs)
-		},
-		run: func(c *call) error {
-			name, err := c.name("queue")
-			if err != nil {
-				return err
-			}
-			arguments, err := c.arguments()
-			if err != nil {
-				return err
-			}
-			created, err := c.declare(func(durable bool) (bool, error) {
-				r, err := c.queues().DeclareQueue(c.ctx, &adminv1.DeclareQueueRequest{Queue: &adminv1.Queue{Vhost: c.vhost, Name: name,
-					Type: c.text("type"), Durable: durable, AutoDelete: c.bool("auto-delete"), Leader: c.text("leader"),
-					Arguments: arguments}})
-				return r.GetCreated(), err
-			}, func() (bool, error) {
-				r, err := c.queues().GetQueue(c.ctx, &adminv1.GetQueueRequest{Vhost: c.vhost, Name: name})
-				return r.GetQueue().GetDurable(), err
-			})
-			if err != nil {
-				return err
-			}
-			return c.declared("queue", name, created)
-		},
-	})
+var queuesDeclare = verb{
+	use: "declare NAME", aliases: []string{"create"}, short: "Make a queue, or check that the one there is has the same properties",
+	long: "declare makes a queue, which survives a restart unless --durable=false is given, or checks that the one there has the same\n" +
+		"properties. Without --durable one that is there may be either.",
+	example: "brokerctl queues declare orders\n" +
+		"brokerctl queues declare jobs --argument x-max-length=100000 --argument x-overflow=reject-publish\n" +
+		"brokerctl queues declare --name priorities --type classic --argument x-max-priority:=5",
+	subject: "queue", args: atMost(1, "one name"),
+	flags: func(fs *pflag.FlagSet) {
+		fs.String("type", "", "type of the queue, such as classic (the virtual host's default)")
+		fs.Bool("durable", true, "it survives a restart, with its persistent messages")
+		fs.Bool("auto-delete", false, "it goes with its last consumer")
+		fs.String("leader", "", "node that shall lead it, name or id (the cluster chooses)")
+		argumentFlag(fs)
+	},
+	run: func(c *call) error {
+		arguments, err := c.arguments()
+		if err != nil {
+			return err
+		}
+		created, err := c.declare(func(durable bool) (bool, error) {
+			r, err := c.queues().DeclareQueue(c.ctx, &adminv1.DeclareQueueRequest{Queue: &adminv1.Queue{Vhost: c.vhost, Name: c.name,
+				Type: c.text("type"), Durable: durable, AutoDelete: c.bool("auto-delete"), Leader: c.text("leader"),
+				Arguments: arguments}})
+			return r.GetCreated(), err
+		}, func() (bool, error) {
+			r, err := c.queues().GetQueue(c.ctx, &adminv1.GetQueueRequest{Vhost: c.vhost, Name: c.name})
+			return r.GetQueue().GetDurable(), err
+		})
+		if err != nil {
+			return err
+		}
+		return c.declared("queue", c.name, created)
+	},
 }
 
 // declare makes something durable, or as --durable says. Without that flag, a transient one that is there is as good.
@@ -214,32 +194,25 @@ func (c *call) arguments() (map[string]*adminv1.Value, error) {
 	return m, nil
 }
 
-func (a *app) queuesDelete() *cobra.Command {
-	return a.verb(verb{
-		use: "delete NAME", aliases: []string{"rm"}, short: "Delete a queue with its messages",
-		example: "brokerctl queues delete orders --if-empty --yes\nbrokerctl queues delete --name orders --yes",
-		args:    atMost(1, "one name"), complete: completeQueues,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "queue")
-			fs.Bool("if-unused", false, "only if it has no consumers")
-			fs.Bool("if-empty", false, "only if it holds no ready messages")
-		},
-		run: func(c *call) error {
-			name, err := c.name("queue")
-			if err != nil {
-				return err
-			}
-			if err := c.confirm("Delete queue %q in virtual host %q with its messages", name, c.vhost); err != nil {
-				return err
-			}
-			messages, err := c.deleteQueue(name, c.bool("if-unused"), c.bool("if-empty"))
-			if err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "name", Value: name}, {Name: "vhost", Value: c.vhost}, {Name: "messages", Value: messages}},
-				"deleted queue %q in virtual host %q with %d messages", name, c.vhost, messages)
-		},
-	})
+var queuesDelete = verb{
+	use: "delete NAME", aliases: []string{"rm"}, short: "Delete a queue with its messages",
+	example: "brokerctl queues delete orders --if-empty --yes\nbrokerctl queues delete --name orders --yes",
+	subject: "queue", args: atMost(1, "one name"), complete: completeQueues,
+	flags: func(fs *pflag.FlagSet) {
+		fs.Bool("if-unused", false, "only if it has no consumers")
+		fs.Bool("if-empty", false, "only if it holds no ready messages")
+	},
+	run: func(c *call) error {
+		if err := c.confirm("Delete queue %q in virtual host %q with its messages", c.name, c.vhost); err != nil {
+			return err
+		}
+		messages, err := c.deleteQueue(c.name, c.bool("if-unused"), c.bool("if-empty"))
+		if err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "name", Value: c.name}, {Name: "vhost", Value: c.vhost}, {Name: "messages", Value: messages}},
+			"deleted queue %q in virtual host %q with %d messages", c.name, c.vhost, messages)
+	},
 }
 
 func (c *call) deleteQueue(name string, ifUnused, ifEmpty bool) (messages uint64, _ error) {
@@ -247,28 +220,21 @@ func (c *call) deleteQueue(name string, ifUnused, ifEmpty bool) (messages uint64
 	return r.GetMessages(), err
 }
 
-func (a *app) queuesPurge() *cobra.Command {
-	return a.verb(verb{
-		use: "purge NAME", short: "Remove all ready messages of a queue",
-		example: "brokerctl queues purge orders --yes",
-		args:    atMost(1, "one name"), complete: completeQueues,
-		flags: func(fs *pflag.FlagSet) { nameFlag(fs, "queue") },
-		run: func(c *call) error {
-			name, err := c.name("queue")
-			if err != nil {
-				return err
-			}
-			if err := c.confirm("Remove all ready messages of queue %q in virtual host %q", name, c.vhost); err != nil {
-				return err
-			}
-			messages, err := c.purgeQueue(name)
-			if err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "name", Value: name}, {Name: "vhost", Value: c.vhost}, {Name: "messages", Value: messages}},
-				"removed %d messages of queue %q in virtual host %q", messages, name, c.vhost)
-		},
-	})
+var queuesPurge = verb{
+	use: "purge NAME", short: "Remove all ready messages of a queue",
+	example: "brokerctl queues purge orders --yes",
+	subject: "queue", args: atMost(1, "one name"), complete: completeQueues,
+	run: func(c *call) error {
+		if err := c.confirm("Remove all ready messages of queue %q in virtual host %q", c.name, c.vhost); err != nil {
+			return err
+		}
+		messages, err := c.purgeQueue(c.name)
+		if err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "name", Value: c.name}, {Name: "vhost", Value: c.vhost}, {Name: "messages", Value: messages}},
+			"removed %d messages of queue %q in virtual host %q", messages, c.name, c.vhost)
+	},
 }
 
 func (c *call) purgeQueue(name string) (messages uint64, _ error) {
@@ -276,72 +242,58 @@ func (c *call) purgeQueue(name string) (messages uint64, _ error) {
 	return r.GetMessages(), err
 }
 
-func (a *app) queuesMove() *cobra.Command {
-	return a.verb(verb{
-		use: "move NAME NODE", short: "Make another node the leader of a queue",
-		long: "move hands a queue with its messages and consumers to another node. It takes as long as the messages need to travel; clients\n" +
-			"keep using the queue meanwhile.",
-		example: "brokerctl queues move orders node2\nbrokerctl queues move --name orders --to node2",
-		args:    atMost(2, "a name and a node"), complete: completeQueues,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "queue")
-			fs.String("to", "", "node that shall lead it, name or id (or as the second argument)")
-		},
-		run: func(c *call) error {
-			name, err := c.name("queue")
-			if err != nil {
-				return err
-			}
-			to := c.text("to")
-			switch {
-			case len(c.args) < 2:
-			case to != "" && to != c.args[1]:
-				return usagef("the node is given twice: %q and --to %q", c.args[1], to)
-			default:
-				to = c.args[1]
-			}
-			if to == "" {
-				return usagef("name the node that shall lead the queue: %s NAME NODE", c.cmd.CommandPath())
-			}
-			stop := c.followMove(name)
-			_, err = c.queues().MoveQueue(c.long(), &adminv1.MoveQueueRequest{Vhost: c.vhost, Name: name, Node: to})
-			stop()
-			if err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "name", Value: name}, {Name: "vhost", Value: c.vhost}, {Name: "leader", Value: to}},
-				"queue %q in virtual host %q is led by %s now", name, c.vhost, to)
-		},
-	})
+var queuesMove = verb{
+	use: "move NAME NODE", short: "Make another node the leader of a queue",
+	long: "move hands a queue with its messages and consumers to another node. It takes as long as the messages need to travel; clients\n" +
+		"keep using the queue meanwhile.",
+	example: "brokerctl queues move orders node2\nbrokerctl queues move --name orders --to node2",
+	subject: "queue", args: atMost(2, "a name and a node"), complete: completeQueues,
+	flags: func(fs *pflag.FlagSet) {
+		fs.String("to", "", "node that shall lead it, name or id (or as the second argument)")
+	},
+	run: func(c *call) error {
+		to := c.text("to")
+		switch {
+		case len(c.args) < 2:
+		case to != "" && to != c.args[1]:
+			return usagef("the node is given twice: %q and --to %q", c.args[1], to)
+		default:
+			to = c.args[1]
+		}
+		if to == "" {
+			return usagef("name the node that shall lead the queue: %s NAME NODE", c.cmd.CommandPath())
+		}
+		stop := c.followMove(c.name)
+		_, err := c.queues().MoveQueue(c.long(), &adminv1.MoveQueueRequest{Vhost: c.vhost, Name: c.name, Node: to})
+		stop()
+		if err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "name", Value: c.name}, {Name: "vhost", Value: c.vhost}, {Name: "leader", Value: to}},
+			"queue %q in virtual host %q is led by %s now", c.name, c.vhost, to)
+	},
 }
 
-func (a *app) queuesConvert() *cobra.Command {
-	return a.verb(verb{
-		use: "convert NAME", short: "Give a queue another type",
-		long: "convert makes a classic queue a quorum queue, or the other way round, with its messages, while clients go on using it. Clients that declare\n" +
-			"it with its former type go on working, too.",
-		example: "brokerctl queues convert orders --type quorum",
-		args:    atMost(1, "a name"), complete: completeQueues,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "queue")
-			fs.String("type", "quorum", "type that the queue shall have: quorum or classic")
-		},
-		run: func(c *call) error {
-			name, err := c.name("queue")
-			if err != nil {
-				return err
-			}
-			kind := c.text("type")
-			stop := c.followMove(name)
-			_, err = c.queues().ConvertQueue(c.long(), &adminv1.ConvertQueueRequest{Vhost: c.vhost, Name: name, Type: kind})
-			stop()
-			if err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "name", Value: name}, {Name: "vhost", Value: c.vhost}, {Name: "type", Value: kind}},
-				"queue %q in virtual host %q is a %s queue now", name, c.vhost, kind)
-		},
-	})
+var queuesConvert = verb{
+	use: "convert NAME", short: "Give a queue another type",
+	long: "convert makes a classic queue a quorum queue, or the other way round, with its messages, while clients go on using it. Clients that declare\n" +
+		"it with its former type go on working, too.",
+	example: "brokerctl queues convert orders --type quorum",
+	subject: "queue", args: atMost(1, "a name"), complete: completeQueues,
+	flags: func(fs *pflag.FlagSet) {
+		fs.String("type", "quorum", "type that the queue shall have: quorum or classic")
+	},
+	run: func(c *call) error {
+		kind := c.text("type")
+		stop := c.followMove(c.name)
+		_, err := c.queues().ConvertQueue(c.long(), &adminv1.ConvertQueueRequest{Vhost: c.vhost, Name: c.name, Type: kind})
+		stop()
+		if err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "name", Value: c.name}, {Name: "vhost", Value: c.vhost}, {Name: "type", Value: kind}},
+			"queue %q in virtual host %q is a %s queue now", c.name, c.vhost, kind)
+	},
 }
 
 // followMove shows how far the move or conversion of a queue is until the function that it returns is called.

@@ -30,16 +30,10 @@ func (a *app) rabbitFlags(fs *pflag.FlagSet) {
 	}
 }
 
-// rabbitVerb is a command under a name of rabbitmqctl. It asks no questions, as scripts expect.
-type rabbitVerb struct {
-	use, short, example string
-	args                cobra.PositionalArgs
-	flags               func(*pflag.FlagSet)
-	run                 func(*call) error
-}
-
-func (a *app) rabbit(v rabbitVerb) *cobra.Command {
-	cmd := a.single(verb{use: v.use, short: v.short, example: v.example, args: v.args, flags: func(fs *pflag.FlagSet) {
+// rabbit builds a command with a name of rabbitmqctl. It never asks for confirmation, as scripts
+// expect.
+func (a *app) rabbit(v verb) *cobra.Command {
+	return a.single(verb{use: v.use, short: v.short, example: v.example, args: v.args, flags: func(fs *pflag.FlagSet) {
 		a.rabbitFlags(fs)
 		for _, name := range []string{"node", "quiet", "silent", "no-table-headers", "formatter"} {
 			fs.Lookup(name).Hidden = false
@@ -60,7 +54,6 @@ func (a *app) rabbit(v rabbitVerb) *cobra.Command {
 		}
 		return v.run(c)
 	}})
-	return cmd
 }
 
 // rabbitNode finds the node of --node; without one, the command is about the node that is asked.

@@ -33,7 +33,7 @@ func (a *app) rabbitAdjusting() []*cobra.Command {
 				}
 				return c.adjust("log.level", level)
 			}),
-		a.rabbit(rabbitVerb{use: "set_vm_memory_high_watermark FRACTION | absolute SIZE", short: "nodes adjust --set memory.limit=...", args: cobra.ArbitraryArgs,
+		a.rabbit(verb{use: "set_vm_memory_high_watermark FRACTION | absolute SIZE", short: "nodes adjust --set memory.limit=...", args: cobra.ArbitraryArgs,
 			example: "brokerctl set_vm_memory_high_watermark 0.5\nbrokerctl set_vm_memory_high_watermark absolute 2GiB",
 			run: func(c *call) error {
 				limit := ""
@@ -115,7 +115,7 @@ func rabbitSize(s string) (string, error) {
 
 // hashPassword makes the hash that RabbitMQ exports and users create --password-hash takes (docs/behaviour.md 15.5).
 func (a *app) hashPassword() *cobra.Command {
-	cmd := a.rabbit(rabbitVerb{use: "hash_password [PASSWORD]", short: "hash for users create --password-hash", example: "echo secret | brokerctl hash_password -q",
+	cmd := a.rabbit(verb{use: "hash_password [PASSWORD]", short: "hash for users create --password-hash", example: "echo secret | brokerctl hash_password -q",
 		args: atMost(1, "one password")})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c := &call{app: a, cmd: cmd, out: cmd.OutOrStdout()}

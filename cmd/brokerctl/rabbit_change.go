@@ -38,7 +38,7 @@ func (a *app) rabbitCommands() []*cobra.Command {
 
 // change makes a rabbitmqctl command that takes a fixed number of arguments, says what it does and does it.
 func (a *app) change(name, short, example, heading string, names []string, run func(c *call, args []string) error, flags ...func(*pflag.FlagSet)) *cobra.Command {
-	return a.rabbit(rabbitVerb{use: strings.TrimSpace(name + " " + strings.Join(names, " ")), short: short, example: example, args: cobra.ArbitraryArgs,
+	return a.rabbit(verb{use: strings.TrimSpace(name + " " + strings.Join(names, " ")), short: short, example: example, args: cobra.ArbitraryArgs,
 		flags: func(fs *pflag.FlagSet) {
 			for _, f := range flags {
 				f(fs)
@@ -95,7 +95,7 @@ func rabbitPassword(p string) (*adminv1.Secret, error) {
 func (a *app) rabbitUsers() []*cobra.Command {
 	user := []string{"USER"}
 	return []*cobra.Command{
-		a.rabbit(rabbitVerb{use: "add_user USER [PASSWORD]", short: "users create", example: "echo secret | brokerctl add_user fred", args: cobra.ArbitraryArgs,
+		a.rabbit(verb{use: "add_user USER [PASSWORD]", short: "users create", example: "echo secret | brokerctl add_user fred", args: cobra.ArbitraryArgs,
 			flags: func(fs *pflag.FlagSet) {
 				fs.Bool("pre-hashed-password", false, "the password is what hash_password prints")
 			},
@@ -120,7 +120,7 @@ func (a *app) rabbitUsers() []*cobra.Command {
 				}
 				return c.say("Done. Don't forget to grant the user permissions to some virtual hosts! See '%s help set_permissions' to learn more.", c.cmd.Root().Name())
 			}}),
-		a.rabbit(rabbitVerb{use: "change_password USER [PASSWORD]", short: "users set-password", example: "echo secret | brokerctl change_password app", args: cobra.ArbitraryArgs,
+		a.rabbit(verb{use: "change_password USER [PASSWORD]", short: "users set-password", example: "echo secret | brokerctl change_password app", args: cobra.ArbitraryArgs,
 			run: func(c *call) error {
 				name, secret, err := c.passwordArgument()
 				if err != nil {
@@ -136,7 +136,7 @@ func (a *app) rabbitUsers() []*cobra.Command {
 				_, err = c.users().SetPassword(c.ctx, &adminv1.SetPasswordRequest{Name: name, Secret: s})
 				return err
 			}}),
-		a.rabbit(rabbitVerb{use: "authenticate_user USER [PASSWORD]", short: "users authenticate", example: "echo guest | brokerctl authenticate_user guest", args: cobra.ArbitraryArgs,
+		a.rabbit(verb{use: "authenticate_user USER [PASSWORD]", short: "users authenticate", example: "echo guest | brokerctl authenticate_user guest", args: cobra.ArbitraryArgs,
 			run: func(c *call) error {
 				name, secret, err := c.passwordArgument()
 				if err != nil {
@@ -161,7 +161,7 @@ func (a *app) rabbitUsers() []*cobra.Command {
 			}),
 		a.change("delete_user", "users delete", "brokerctl delete_user app", "Deleting user \"%s\" ...", user,
 			func(c *call, args []string) error { return c.deleteUser(args[0]) }),
-		a.rabbit(rabbitVerb{use: "set_user_tags USER [TAG...]", short: "users set-tags", example: "brokerctl set_user_tags app monitoring", args: cobra.ArbitraryArgs,
+		a.rabbit(verb{use: "set_user_tags USER [TAG...]", short: "users set-tags", example: "brokerctl set_user_tags app monitoring", args: cobra.ArbitraryArgs,
 			run: func(c *call) error {
 				if len(c.args) == 0 {
 					return usagef("%s needs USER [TAG...]", c.cmd.CommandPath())
@@ -193,7 +193,7 @@ func (a *app) rabbitUsers() []*cobra.Command {
 			"Setting topic permissions for user \"%s\" on exchange \"%s\" ...", []string{"USER", "EXCHANGE", "WRITE", "READ"}, func(c *call, args []string) error {
 				return c.setTopicPermission(&adminv1.TopicPermission{User: args[0], Vhost: c.vhost, Exchange: args[1], Write: args[2], Read: args[3]})
 			}),
-		a.rabbit(rabbitVerb{use: "clear_topic_permissions USER [EXCHANGE]", short: "permissions topic clear", example: "brokerctl clear_topic_permissions app", args: cobra.ArbitraryArgs,
+		a.rabbit(verb{use: "clear_topic_permissions USER [EXCHANGE]", short: "permissions topic clear", example: "brokerctl clear_topic_permissions app", args: cobra.ArbitraryArgs,
 			run: func(c *call) error {
 				if n := len(c.args); n != 1 && n != 2 {
 					return usagef("%s needs USER [EXCHANGE]", c.cmd.CommandPath())
@@ -247,7 +247,7 @@ func (a *app) rabbitVHosts() []*cobra.Command {
 			}, metadata, func(fs *pflag.FlagSet) { fs.Bool("protected-from-deletion", false, "refuse to delete it") }),
 		a.change("delete_vhost", "vhosts delete", "brokerctl delete_vhost old", "Deleting vhost \"%s\" ...", vhost,
 			func(c *call, args []string) error { return c.deleteVHost(args[0]) }),
-		a.rabbit(rabbitVerb{use: "set_vhost_tags VHOST [TAG...]", short: "vhosts set --tags", example: "brokerctl set_vhost_tags old qa project-a", args: cobra.ArbitraryArgs,
+		a.rabbit(verb{use: "set_vhost_tags VHOST [TAG...]", short: "vhosts set --tags", example: "brokerctl set_vhost_tags old qa project-a", args: cobra.ArbitraryArgs,
 			run: func(c *call) error {
 				if len(c.args) == 0 {
 					return usagef("%s needs VHOST [TAG...]", c.cmd.CommandPath())
@@ -337,7 +337,7 @@ func (a *app) rabbitQueues() []*cobra.Command {
 			fs.BoolP("if-empty", "e", false, "only if it holds no ready messages")
 			fs.BoolP("if-unused", "u", false, "only if it has no consumers")
 		}, ignoredSwitches("force")),
-		a.rabbit(rabbitVerb{use: "export_definitions [FILE]", short: "definitions export", args: atMost(1, "one file"), example: "brokerctl export_definitions definitions.json",
+		a.rabbit(verb{use: "export_definitions [FILE]", short: "definitions export", args: atMost(1, "one file"), example: "brokerctl export_definitions definitions.json",
 			run: func(c *call) error {
 				data, err := c.exportDefinitions("")
 				if err != nil {
@@ -352,7 +352,7 @@ func (a *app) rabbitQueues() []*cobra.Command {
 				}
 				return client.WriteFile(c.args[0], data)
 			}}),
-		a.rabbit(rabbitVerb{use: "import_definitions [FILE]", short: "definitions import", args: atMost(1, "one file"), example: "brokerctl import_definitions definitions.json",
+		a.rabbit(verb{use: "import_definitions [FILE]", short: "definitions import", args: atMost(1, "one file"), example: "brokerctl import_definitions definitions.json",
 			flags: ignoredSwitches("skip-if-unchanged"), // an import never touches what is unchanged
 			run: func(c *call) error {
 				file := "-"

@@ -35,7 +35,7 @@ func (a *app) rabbitChecks() []*cobra.Command {
 		check("has_reached_target_cluster_size", "do as many nodes run as cluster.initial or cluster.target_size names?", "Checking the size of the cluster ...", (*call).complete),
 		check("check_if_new_quorum_queue_replicas_have_finished_initial_sync", "do all copies on the node vote?",
 			"Checking the copies of quorum queues on the node ...", (*call).promoted),
-		a.rabbit(rabbitVerb{use: leaderless + " [PATTERN]", short: "do all quorum queues have a leader?", example: "brokerctl " + leaderless,
+		a.rabbit(verb{use: leaderless + " [PATTERN]", short: "do all quorum queues have a leader?", example: "brokerctl " + leaderless,
 			args: atMost(1, "one pattern"), run: (*call).led,
 			flags: func(fs *pflag.FlagSet) {
 				fs.Bool("across-all-vhosts", false, "in all virtual hosts, as without a pattern")

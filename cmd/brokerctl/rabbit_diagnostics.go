@@ -92,7 +92,7 @@ func (a *app) ofNode(name, short, example, heading string, run func(*call, *admi
 
 // versionOfTool prints the version of brokerctl, or that of the tool of RabbitMQ in whose place it was started.
 func (a *app) versionOfTool() *cobra.Command {
-	cmd := a.rabbit(rabbitVerb{use: "version", short: "--version", example: "brokerctl version"})
+	cmd := a.rabbit(verb{use: "version", short: "--version", example: "brokerctl version"})
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		text := "brokerctl " + versionText()
 		if a.tool != "" {

@@ -16,7 +16,7 @@ import (
 // rabbitLimits are the commands about limits. Those of a virtual host are replaced as a whole, those of a user one by one.
 func (a *app) rabbitLimits() []*cobra.Command {
 	return []*cobra.Command{
-		a.rabbit(rabbitVerb{use: "list_vhost_limits", short: "limits list vhost", example: "brokerctl list_vhost_limits -p /\nbrokerctl list_vhost_limits --global",
+		a.rabbit(verb{use: "list_vhost_limits", short: "limits list vhost", example: "brokerctl list_vhost_limits -p /\nbrokerctl list_vhost_limits --global",
 			flags: func(fs *pflag.FlagSet) { fs.Bool("global", false, "those of all virtual hosts") },
 			run: func(c *call) error {
 				owner := c.vhost
@@ -25,7 +25,7 @@ func (a *app) rabbitLimits() []*cobra.Command {
 				}
 				return c.listLimits(kindVHost, owner, c.vhostLimitPages(owner))
 			}}),
-		a.rabbit(rabbitVerb{use: "list_user_limits", short: "limits list user", example: "brokerctl list_user_limits --user app\nbrokerctl list_user_limits --global",
+		a.rabbit(verb{use: "list_user_limits", short: "limits list user", example: "brokerctl list_user_limits --user app\nbrokerctl list_user_limits --global",
 			flags: func(fs *pflag.FlagSet) {
 				fs.Bool("global", false, "those of all users")
 				fs.String("of-user", "", "only those of this user, as --user where that is not the one to log in as")

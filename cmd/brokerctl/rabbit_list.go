@@ -139,7 +139,7 @@ var rabbitVHostColumns = output.Columns[*adminv1.VHost]{
 func (a *app) rabbitLists() []*cobra.Command {
 	columns := cobra.ArbitraryArgs
 	return []*cobra.Command{
-		a.rabbit(rabbitVerb{use: "list_queues [COLUMN...]", short: "queues list", args: columns,
+		a.rabbit(verb{use: "list_queues [COLUMN...]", short: "queues list", args: columns,
 			example: "brokerctl list_queues -q name messages consumers\nbrokerctl -q list_queues -p / --no-table-headers name messages_ready",
 			flags: func(fs *pflag.FlagSet) {
 				for _, name := range []string{"online", "offline", "local"} {
@@ -147,14 +147,14 @@ func (a *app) rabbitLists() []*cobra.Command {
 				}
 			},
 			run: func(c *call) error { return rabbitListQueues(c, c.bool("online"), c.bool("offline")) }}),
-		a.rabbit(rabbitVerb{use: "list_unresponsive_queues [COLUMN...]", short: "list_queues --offline", args: columns, example: "brokerctl list_unresponsive_queues",
+		a.rabbit(verb{use: "list_unresponsive_queues [COLUMN...]", short: "list_queues --offline", args: columns, example: "brokerctl list_unresponsive_queues",
 			run: func(c *call) error { return rabbitListQueues(c, false, true) }}),
-		a.rabbit(rabbitVerb{use: "list_exchanges [COLUMN...]", short: "exchanges list", args: columns, example: "brokerctl list_exchanges name type durable",
+		a.rabbit(verb{use: "list_exchanges [COLUMN...]", short: "exchanges list", args: columns, example: "brokerctl list_exchanges name type durable",
 			run: func(c *call) error {
 				return rabbitList(c, exchangeColumns, []string{"name", "type"}, c.exchangePages(&adminv1.ListExchangesRequest{Vhost: c.vhost}),
 					"Listing exchanges for vhost %s ...", c.vhost)
 			}}),
-		a.rabbit(rabbitVerb{use: "list_bindings [COLUMN...]", short: "bindings list", args: columns, example: "brokerctl list_bindings -q source_name destination_name routing_key",
+		a.rabbit(verb{use: "list_bindings [COLUMN...]", short: "bindings list", args: columns, example: "brokerctl list_bindings -q source_name destination_name routing_key",
 			run: func(c *call) error {
 				fetch := c.bindingPages(&adminv1.ListBindingsRequest{Vhost: c.vhost})
 				if c.tool != "" {
@@ -163,35 +163,35 @@ func (a *app) rabbitLists() []*cobra.Command {
 				return rabbitList(c, rabbitBindingColumns, []string{"source_name", "source_kind", "destination_name", "destination_kind", "routing_key", "arguments"},
 					fetch, "Listing bindings for vhost %s...", c.vhost)
 			}}),
-		a.rabbit(rabbitVerb{use: "list_connections [COLUMN...]", short: "connections list", args: columns, example: "brokerctl list_connections user peer_host peer_port state",
+		a.rabbit(verb{use: "list_connections [COLUMN...]", short: "connections list", args: columns, example: "brokerctl list_connections user peer_host peer_port state",
 			run: func(c *call) error {
 				return rabbitList(c, rabbitConnectionColumns, []string{"user", "peer_host", "peer_port", "state"},
 					c.connectionPages(&adminv1.ListConnectionsRequest{Vhost: c.chosenVHost()}), "Listing connections ...")
 			}}),
-		a.rabbit(rabbitVerb{use: "list_channels [COLUMN...]", short: "channels list", args: columns, example: "brokerctl list_channels connection number consumer_count",
+		a.rabbit(verb{use: "list_channels [COLUMN...]", short: "channels list", args: columns, example: "brokerctl list_channels connection number consumer_count",
 			run: func(c *call) error {
 				return rabbitList(c, rabbitChannelColumns, []string{"pid", "user", "consumer_count", "messages_unacknowledged"},
 					c.channelPages(&adminv1.ListChannelsRequest{Vhost: c.chosenVHost()}), "Listing channels ...")
 			}}),
-		a.rabbit(rabbitVerb{use: "list_consumers [COLUMN...]", short: "consumers list", args: columns, example: "brokerctl list_consumers queue_name consumer_tag",
+		a.rabbit(verb{use: "list_consumers [COLUMN...]", short: "consumers list", args: columns, example: "brokerctl list_consumers queue_name consumer_tag",
 			run: func(c *call) error {
 				return rabbitList(c, rabbitConsumerColumns, []string{"queue_name", "channel_pid", "consumer_tag", "ack_required", "prefetch_count", "active", "arguments"},
 					c.consumerPages(&adminv1.ListConsumersRequest{Vhost: c.vhost}), "Listing consumers in vhost %s ...", c.vhost)
 			}}),
-		a.rabbit(rabbitVerb{use: "list_users", short: "users list", example: "brokerctl list_users -q",
+		a.rabbit(verb{use: "list_users", short: "users list", example: "brokerctl list_users -q",
 			run: func(c *call) error {
 				return rabbitList(c, rabbitUserColumns, []string{"user", "tags"}, c.userPages(&adminv1.ListUsersRequest{}), "Listing users ...")
 			}}),
-		a.rabbit(rabbitVerb{use: "list_vhosts [COLUMN...]", short: "vhosts list", args: columns, example: "brokerctl list_vhosts -s name",
+		a.rabbit(verb{use: "list_vhosts [COLUMN...]", short: "vhosts list", args: columns, example: "brokerctl list_vhosts -s name",
 			run: func(c *call) error {
 				return rabbitList(c, rabbitVHostColumns, []string{"name"}, c.vhostPages(&adminv1.ListVHostsRequest{}), "Listing vhosts ...")
 			}}),
-		a.rabbit(rabbitVerb{use: "list_permissions", short: "permissions list", example: "brokerctl list_permissions -p /",
+		a.rabbit(verb{use: "list_permissions", short: "permissions list", example: "brokerctl list_permissions -p /",
 			run: func(c *call) error {
 				return rabbitList(c, permissionColumns, []string{"user", "configure", "write", "read"},
 					c.permissionPages(&adminv1.ListPermissionsRequest{Vhost: c.vhost}), "Listing permissions for vhost \"%s\" ...", c.vhost)
 			}}),
-		a.rabbit(rabbitVerb{use: "list_user_permissions USER", short: "permissions list USER", args: atMost(1, "one user"), example: "brokerctl list_user_permissions guest",
+		a.rabbit(verb{use: "list_user_permissions USER", short: "permissions list USER", args: atMost(1, "one user"), example: "brokerctl list_user_permissions guest",
 			run: func(c *call) error {
 				args, err := c.need("USER")
 				if err != nil {
@@ -201,12 +201,12 @@ func (a *app) rabbitLists() []*cobra.Command {
 				return rabbitList(c, permissionColumns, []string{"vhost", "configure", "write", "read"},
 					c.permissionPages(&adminv1.ListPermissionsRequest{User: args[0]}), "Listing permissions for user \"%s\" ...", args[0])
 			}}),
-		a.rabbit(rabbitVerb{use: "list_topic_permissions", short: "permissions topic list", example: "brokerctl list_topic_permissions -p /",
+		a.rabbit(verb{use: "list_topic_permissions", short: "permissions topic list", example: "brokerctl list_topic_permissions -p /",
 			run: func(c *call) error {
 				return rabbitList(c, topicPermissionColumns, []string{"user", "exchange", "write", "read"},
 					c.topicPermissionPages(&adminv1.ListTopicPermissionsRequest{Vhost: c.vhost}), "Listing topic permissions for vhost \"%s\" ...", c.vhost)
 			}}),
-		a.rabbit(rabbitVerb{use: "list_user_topic_permissions USER", short: "permissions topic list USER", args: atMost(1, "one user"), example: "brokerctl list_user_topic_permissions app",
+		a.rabbit(verb{use: "list_user_topic_permissions USER", short: "permissions topic list USER", args: atMost(1, "one user"), example: "brokerctl list_user_topic_permissions app",
 			run: func(c *call) error {
 				args, err := c.need("USER")
 				if err != nil {
@@ -217,18 +217,18 @@ func (a *app) rabbitLists() []*cobra.Command {
 				return rabbitList(c, topicPermissionColumns, []string{"vhost", "exchange", "write", "read"},
 					c.topicPermissionPages(&adminv1.ListTopicPermissionsRequest{User: args[0]}), "Listing topic permissions for user \"%s\" ...", args[0])
 			}}),
-		a.rabbit(rabbitVerb{use: "list_policies", short: "policies list --operator=false", example: "brokerctl list_policies -p /",
+		a.rabbit(verb{use: "list_policies", short: "policies list --operator=false", example: "brokerctl list_policies -p /",
 			run: func(c *call) error { return c.rabbitPolicies(false, "Listing policies for vhost \"%s\" ...") }}),
-		a.rabbit(rabbitVerb{use: "list_operator_policies", short: "policies list --operator", example: "brokerctl list_operator_policies",
+		a.rabbit(verb{use: "list_operator_policies", short: "policies list --operator", example: "brokerctl list_operator_policies",
 			run: func(c *call) error {
 				return c.rabbitPolicies(true, "Listing operator policy overrides for vhost \"%s\" ...")
 			}}),
-		a.rabbit(rabbitVerb{use: "list_parameters", short: "parameters list", example: "brokerctl list_parameters",
+		a.rabbit(verb{use: "list_parameters", short: "parameters list", example: "brokerctl list_parameters",
 			run: func(c *call) error {
 				return rabbitList(c, parameterColumns, []string{"component", "name", "value"},
 					c.parameterPages(&adminv1.ListParametersRequest{Vhost: c.vhost}), "Listing runtime parameters for vhost \"%s\" ...", c.vhost)
 			}}),
-		a.rabbit(rabbitVerb{use: "list_global_parameters", short: "parameters list --global", example: "brokerctl list_global_parameters",
+		a.rabbit(verb{use: "list_global_parameters", short: "parameters list --global", example: "brokerctl list_global_parameters",
 			run: func(c *call) error {
 				return rabbitList(c, parameterColumns, []string{"name", "value"},
 					withoutLimits(c.parameterPages(&adminv1.ListParametersRequest{Global: true})), "Listing global runtime parameters ...")

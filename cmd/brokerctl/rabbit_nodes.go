@@ -109,7 +109,7 @@ func (a *app) rabbitMaintenance() []*cobra.Command {
 			_, err := c.nodes().ResumeNode(c.ctx, &adminv1.ResumeNodeRequest{Node: c.node})
 			return err
 		}),
-		a.rabbit(rabbitVerb{use: "rebalance [TYPE]", short: "cluster rebalance", args: atMost(1, "one type of queues"),
+		a.rabbit(verb{use: "rebalance [TYPE]", short: "cluster rebalance", args: atMost(1, "one type of queues"),
 			example: "brokerctl rebalance all --queue-pattern '^orders'",
 			flags: func(fs *pflag.FlagSet) {
 				fs.String("vhost-pattern", "", "only queues of virtual hosts whose name matches this regular expression (RE2)")
@@ -228,7 +228,7 @@ const (
 // await makes a command that waits until a condition holds: until then it returns an error of client.ExitUnavailable or client.ExitTemporary,
 // as a node does that cannot be reached yet.
 func (a *app) await(name, short, example string, holds func(*call) error) *cobra.Command {
-	cmd := a.rabbit(rabbitVerb{use: name, short: short, example: "brokerctl " + name + " " + example, args: cobra.MaximumNArgs(1), run: holds})
+	cmd := a.rabbit(verb{use: name, short: short, example: "brokerctl " + name + " " + example, args: cobra.MaximumNArgs(1), run: holds})
 	if name == "wait" {
 		cmd.Flags().StringP("pid", "P", "", "accepted and ignored")
 	}

@@ -60,7 +60,7 @@ func (a *app) pluginCommands() []*cobra.Command {
 
 // plugins makes a command that needs no node.
 func (a *app) plugins(use, short, example string, flags func(*pflag.FlagSet), run func(*call) error) *cobra.Command {
-	cmd := a.rabbit(rabbitVerb{use: use, short: short, example: "rabbitmq-plugins " + example, args: cobra.ArbitraryArgs, flags: flags})
+	cmd := a.rabbit(verb{use: use, short: short, example: "rabbitmq-plugins " + example, args: cobra.ArbitraryArgs, flags: flags})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c := &call{app: a, cmd: cmd, ctx: cmd.Context(), args: args, out: cmd.OutOrStdout()}
 		if err := c.rabbitFormat(); err != nil {

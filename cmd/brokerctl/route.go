@@ -4,48 +4,42 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *app) routeCommand() *cobra.Command {
-	return a.noun("route", "", "The way that messages take", a.routeExplain())
-}
+var routeCommand = noun("route", "", "The way that messages take", routeExplain)
 
-func (a *app) routeExplain() *cobra.Command {
-	return a.verb(verb{
-		use: "explain EXCHANGE KEY", short: "Tell where a message would go, and why",
-		long: "explain prints each exchange on the way with each binding that was considered, whether it matches and why, alternate exchanges,\n" +
-			"and the queues. Nothing is published. An empty exchange ('') is the default one.",
-		example: "brokerctl route explain events order.created\n" +
-			"brokerctl route explain amq.headers '' --header kind=order --output json",
-		args: atMost(2, "an exchange and a routing key"), complete: completeExchanges,
-		flags: func(fs *pflag.FlagSet) { fs.StringArray("header", nil, "header k=v or k:=JSON, repeatable") },
-		run: func(c *call) error {
-			if len(c.args) != 2 {
-				return usagef("name the exchange and the routing key: %s EXCHANGE KEY ('' for the default exchange or no key)", c.cmd.CommandPath())
-			}
-			headers, err := c.headers()
-			if err != nil {
-				return err
-			}
-			r, err := adminv1.NewMessageServiceClient(c.conn).ExplainRoute(c.ctx, &adminv1.ExplainRouteRequest{Vhost: c.vhost,
-				Exchange: c.args[0], RoutingKey: c.args[1], Headers: headers})
-			if err != nil {
-				return err
-			}
-			if c.format == output.Table {
-				_, err := c.out.Write([]byte(routeText(r)))
-				return writeProblem(err)
-			}
-			return c.show(routeObject(r))
-		},
-	})
+var routeExplain = verb{
+	use: "explain EXCHANGE KEY", short: "Tell where a message would go, and why",
+	long: "explain prints each exchange on the way with each binding that was considered, whether it matches and why, alternate exchanges,\n" +
+		"and the queues. Nothing is published. An empty exchange ('') is the default one.",
+	example: "brokerctl route explain events order.created\n" +
+		"brokerctl route explain amq.headers '' --header kind=order --output json",
+	args: atMost(2, "an exchange and a routing key"), complete: completeExchanges,
+	flags: func(fs *pflag.FlagSet) { fs.StringArray("header", nil, "header k=v or k:=JSON, repeatable") },
+	run: func(c *call) error {
+		if len(c.args) != 2 {
+			return usagef("name the exchange and the routing key: %s EXCHANGE KEY ('' for the default exchange or no key)", c.cmd.CommandPath())
+		}
+		headers, err := c.headers()
+		if err != nil {
+			return err
+		}
+		r, err := adminv1.NewMessageServiceClient(c.conn).ExplainRoute(c.ctx, &adminv1.ExplainRouteRequest{Vhost: c.vhost,
+			Exchange: c.args[0], RoutingKey: c.args[1], Headers: headers})
+		if err != nil {
+			return err
+		}
+		if c.format == output.Table {
+			_, err := c.out.Write([]byte(routeText(r)))
+			return writeProblem(err)
+		}
+		return c.show(routeObject(r))
+	},
 }
 
 func routeObject(r *adminv1.ExplainRouteResponse) output.Object {

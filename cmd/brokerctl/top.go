@@ -9,15 +9,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // sum adds up a figure of all nodes.
@@ -59,20 +57,18 @@ var rateColumns = output.Columns[*adminv1.WatchRatesResponse]{
 	{Name: "unreachable_nodes", Get: func(r *adminv1.WatchRatesResponse) any { return r.GetUnreachableNodes() }, Extra: true},
 }
 
-func (a *app) topCommand() *cobra.Command {
-	return a.single(verb{
-		use: "top", short: "Watch rates, nodes and the fullest and busiest queues on a live screen",
-		columns: rateColumns.Names(),
-		long: "top draws a screen every second: q quits, s sorts the queues by another column. Without a terminal, or with --output, it prints\n" +
-			"a line for each moment.",
-		example: "brokerctl top --count 1 --interval 100ms\nbrokerctl top --for 300ms --interval 100ms --output json",
-		flags: func(fs *pflag.FlagSet) {
-			fs.Var(new(duration), "interval", "time between two moments, 100ms to 1h (1s)")
-			fs.Lookup("interval").DefValue = ""
-			watchFlags(fs)
-		},
-		run: runTop,
-	})
+var topCommand = verb{
+	use: "top", short: "Watch rates, nodes and the fullest and busiest queues on a live screen",
+	columns: rateColumns.Names(),
+	long: "top draws a screen every second: q quits, s sorts the queues by another column. Without a terminal, or with --output, it prints\n" +
+		"a line for each moment.",
+	example: "brokerctl top --count 1 --interval 100ms\nbrokerctl top --for 300ms --interval 100ms --output json",
+	flags: func(fs *pflag.FlagSet) {
+		fs.Var(new(duration), "interval", "time between two moments, 100ms to 1h (1s)")
+		fs.Lookup("interval").DefValue = ""
+		watchFlags(fs)
+	},
+	run: runTop,
 }
 
 func (c *call) interval() (time.Duration, error) {

@@ -14,11 +14,9 @@ import (
 	"github.com/brokerd/brokerd/admin/client/output"
 )
 
-func (a *app) usersCommand() *cobra.Command {
-	return a.noun("users", "user", "Users, their passwords and tags",
-		a.usersList(), a.usersShow(), a.usersCreate(), a.usersSetPassword(), a.usersSetTags(), a.usersDelete(), a.usersAuthenticate(),
-		a.usersWhoami())
-}
+var usersCommand = noun("users", "user", "Users, their passwords and tags",
+	usersList, usersShow, usersCreate, usersSetPassword, usersSetTags, usersDelete, usersAuthenticate,
+	usersWhoami)
 
 var userColumns = output.Columns[*adminv1.User]{
 	{Name: "name", Get: func(u *adminv1.User) any { return u.GetName() }},
@@ -38,51 +36,40 @@ func (c *call) userPages(request *adminv1.ListUsersRequest) fetcher[*adminv1.Use
 	}
 }
 
-func (a *app) usersList() *cobra.Command {
-	return a.verb(verb{
-		use: "list", aliases: []string{"ls"}, short: "List users",
-		columns: userColumns.Names(),
-		example: "brokerctl users list\nbrokerctl users list --prefix app --output json",
-		flags:   func(fs *pflag.FlagSet) { filterFlags(fs, "name") },
-		run: func(c *call) error {
-			return list(c, userColumns, c.userPages(&adminv1.ListUsersRequest{NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}))
-		},
-	})
+var usersList = verb{
+	use: "list", aliases: []string{"ls"}, short: "List users",
+	columns: userColumns.Names(),
+	example: "brokerctl users list\nbrokerctl users list --prefix app --output json",
+	flags:   func(fs *pflag.FlagSet) { filterFlags(fs, "name") },
+	run: func(c *call) error {
+		return list(c, userColumns, c.userPages(&adminv1.ListUsersRequest{NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}))
+	},
 }
 
-func (a *app) usersShow() *cobra.Command {
-	return a.verb(verb{
-		use: "show NAME", short: "Show a user",
-		example: "brokerctl users show guest",
-		args:    atMost(1, "one name"), complete: completeUsers,
-		flags: func(fs *pflag.FlagSet) { nameFlag(fs, "user") },
-		run: func(c *call) error {
-			name, err := c.name("user")
-			if err != nil {
-				return err
-			}
-			r, err := c.users().GetUser(c.ctx, &adminv1.GetUserRequest{Name: name})
-			if err != nil {
-				return err
-			}
-			return c.show(userColumns.Object(r.GetUser()))
-		},
-	})
+var usersShow = verb{
+	use: "show NAME", short: "Show a user",
+	example: "brokerctl users show guest",
+	subject: "user", args: atMost(1, "one name"), complete: completeUsers,
+	run: func(c *call) error {
+		r, err := c.users().GetUser(c.ctx, &adminv1.GetUserRequest{Name: c.name})
+		if err != nil {
+			return err
+		}
+		return c.show(userColumns.Object(r.GetUser()))
+	},
 }
 
-func (a *app) usersWhoami() *cobra.Command {
-	return a.verb(verb{
-		use: "whoami", short: "Show as whom the node knows you",
-		example: "brokerctl users whoami",
-		run: func(c *call) error {
-			r, err := c.users().GetCurrentUser(c.ctx, &adminv1.GetCurrentUserRequest{})
-			if err != nil {
-				return err
-			}
-			return c.show(output.Object{{Name: "name", Value: r.GetUser().GetName()}, {Name: "tags", Value: r.GetUser().GetTags()},
-				{Name: "local", Value: r.GetLocal()}})
-		},
-	})
+var usersWhoami = verb{
+	use: "whoami", short: "Show as whom the node knows you",
+	example: "brokerctl users whoami",
+	run: func(c *call) error {
+		r, err := c.users().GetCurrentUser(c.ctx, &adminv1.GetCurrentUserRequest{})
+		if err != nil {
+			return err
+		}
+		return c.show(output.Object{{Name: "name", Value: r.GetUser().GetName()}, {Name: "tags", Value: r.GetUser().GetTags()},
+			{Name: "local", Value: r.GetLocal()}})
+	},
 }
 
 // forRabbitMQ explains in the help when not to leave the algorithm to the broker.
@@ -165,94 +152,76 @@ func (c *call) askSecret(user string) (*adminv1.Secret, error) {
 	return password(first)
 }
 
-func (a *app) usersCreate() *cobra.Command {
-	return a.verb(verb{
-		use: "create NAME", aliases: []string{"add"}, short: "Create a user",
-		long: "create creates a user. Without permissions in a virtual host (brokerctl permissions set) the user can log in, but not do\n" +
-			"anything there.\n" + forRabbitMQ,
-		example: "echo secret | brokerctl users create app --new-password-file -\n" +
-			"brokerctl users create watcher --tags monitoring --no-password",
-		args: atMost(1, "one name"),
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "user")
-			fs.StringSlice("tags", nil, "administrator, monitoring, policymaker, management (a,b,c)")
-			secretFlags(fs)
-		},
-		run: func(c *call) error {
-			name, err := c.name("user")
-			if err != nil {
-				return err
-			}
-			secret, err := c.secret(name)
-			if err != nil {
-				return err
-			}
-			tags, _ := c.cmd.Flags().GetStringSlice("tags")
-			_, err = c.users().PutUser(c.ctx, &adminv1.PutUserRequest{Name: name, Tags: tags, Secret: secret, Mode: adminv1.PutMode_PUT_MODE_CREATE})
-			if err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "name", Value: name}, {Name: "created", Value: true}}, "created user %q", name)
-		},
-	})
+var usersCreate = verb{
+	use: "create NAME", aliases: []string{"add"}, short: "Create a user",
+	long: "create creates a user. Without permissions in a virtual host (brokerctl permissions set) the user can log in, but not do\n" +
+		"anything there.\n" + forRabbitMQ,
+	example: "echo secret | brokerctl users create app --new-password-file -\n" +
+		"brokerctl users create watcher --tags monitoring --no-password",
+	subject: "user", args: atMost(1, "one name"),
+	flags: func(fs *pflag.FlagSet) {
+		fs.StringSlice("tags", nil, "administrator, monitoring, policymaker, management (a,b,c)")
+		secretFlags(fs)
+	},
+	run: func(c *call) error {
+		secret, err := c.secret(c.name)
+		if err != nil {
+			return err
+		}
+		tags, _ := c.cmd.Flags().GetStringSlice("tags")
+		_, err = c.users().PutUser(c.ctx, &adminv1.PutUserRequest{Name: c.name, Tags: tags, Secret: secret, Mode: adminv1.PutMode_PUT_MODE_CREATE})
+		if err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "name", Value: c.name}, {Name: "created", Value: true}}, "created user %q", c.name)
+	},
 }
 
-func (a *app) usersSetPassword() *cobra.Command {
-	return a.verb(verb{
-		use: "set-password NAME", aliases: []string{"passwd"}, short: "Change the password of a user",
-		long: "set-password changes the password of a user; open connections stay.\n" + forRabbitMQ,
-		example: "echo geheim | brokerctl users set-password app --new-password-file -\n" +
-			"echo geheim | brokerctl users set-password app --new-password-file - --hash-algorithm rabbit_password_hashing_sha256",
-		args: atMost(1, "one name"), complete: completeUsers,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "user")
-			secretFlags(fs)
-		},
-		run: func(c *call) error {
-			name, err := c.name("user")
-			if err != nil {
-				return err
-			}
-			secret, err := c.secret(name)
-			if err != nil {
-				return err
-			}
-			if _, err := c.users().SetPassword(c.ctx, &adminv1.SetPasswordRequest{Name: name, Secret: secret}); err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "name", Value: name}}, "changed the password of user %q", name)
-		},
-	})
+var usersSetPassword = verb{
+	use: "set-password NAME", aliases: []string{"passwd"}, short: "Change the password of a user",
+	long: "set-password changes the password of a user; open connections stay.\n" + forRabbitMQ,
+	example: "echo geheim | brokerctl users set-password app --new-password-file -\n" +
+		"echo geheim | brokerctl users set-password app --new-password-file - --hash-algorithm rabbit_password_hashing_sha256",
+	subject: "user", args: atMost(1, "one name"), complete: completeUsers,
+	flags: secretFlags,
+	run: func(c *call) error {
+		secret, err := c.secret(c.name)
+		if err != nil {
+			return err
+		}
+		if _, err := c.users().SetPassword(c.ctx, &adminv1.SetPasswordRequest{Name: c.name, Secret: secret}); err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "name", Value: c.name}}, "changed the password of user %q", c.name)
+	},
 }
 
-func (a *app) usersSetTags() *cobra.Command {
-	return a.verb(verb{
-		use: "set-tags NAME [TAG...]", short: "Replace the tags of a user",
-		example: "brokerctl users set-tags app monitoring policymaker\nbrokerctl users set-tags app",
-		args:    cobra.ArbitraryArgs, complete: completeUsers,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "user")
-			fs.StringSlice("tags", nil, "the tags (or as arguments)")
-		},
-		run: func(c *call) error {
-			tags, _ := c.cmd.Flags().GetStringSlice("tags")
-			name := c.text("name")
-			if name == "" {
-				if len(c.args) == 0 {
-					return usagef("name the user: %s NAME [TAG...]", c.cmd.CommandPath())
-				}
-				name, c.args = c.args[0], c.args[1:]
+var usersSetTags = verb{
+	use: "set-tags NAME [TAG...]", short: "Replace the tags of a user",
+	example: "brokerctl users set-tags app monitoring policymaker\nbrokerctl users set-tags app",
+	args:    cobra.ArbitraryArgs, complete: completeUsers,
+	flags: func(fs *pflag.FlagSet) {
+		nameFlag(fs, "user")
+		fs.StringSlice("tags", nil, "the tags (or as arguments)")
+	},
+	run: func(c *call) error {
+		tags, _ := c.cmd.Flags().GetStringSlice("tags")
+		name := c.text("name")
+		if name == "" {
+			if len(c.args) == 0 {
+				return usagef("name the user: %s NAME [TAG...]", c.cmd.CommandPath())
 			}
-			for _, arg := range c.args {
-				tags = append(tags, splitList(arg)...)
-			}
-			if err := c.setTags(name, tags); err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "name", Value: name}, {Name: "tags", Value: tags}}, "user %q has the tags [%s] now", name,
-				strings.Join(tags, ", "))
-		},
-	})
+			name, c.args = c.args[0], c.args[1:]
+		}
+		for _, arg := range c.args {
+			tags = append(tags, splitList(arg)...)
+		}
+		if err := c.setTags(name, tags); err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "name", Value: name}, {Name: "tags", Value: tags}}, "user %q has the tags [%s] now", name,
+			strings.Join(tags, ", "))
+	},
 }
 
 func (c *call) setTags(name string, tags []string) error {
@@ -260,26 +229,19 @@ func (c *call) setTags(name string, tags []string) error {
 	return err
 }
 
-func (a *app) usersDelete() *cobra.Command {
-	return a.verb(verb{
-		use: "delete NAME", aliases: []string{"rm"}, short: "Delete a user, and close the user's connections",
-		example: "brokerctl users delete app --yes",
-		args:    atMost(1, "one name"), complete: completeUsers,
-		flags: func(fs *pflag.FlagSet) { nameFlag(fs, "user") },
-		run: func(c *call) error {
-			name, err := c.name("user")
-			if err != nil {
-				return err
-			}
-			if err := c.confirm("Delete user %q with all permissions", name); err != nil {
-				return err
-			}
-			if err := c.deleteUser(name); err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "name", Value: name}}, "deleted user %q", name)
-		},
-	})
+var usersDelete = verb{
+	use: "delete NAME", aliases: []string{"rm"}, short: "Delete a user, and close the user's connections",
+	example: "brokerctl users delete app --yes",
+	subject: "user", args: atMost(1, "one name"), complete: completeUsers,
+	run: func(c *call) error {
+		if err := c.confirm("Delete user %q with all permissions", c.name); err != nil {
+			return err
+		}
+		if err := c.deleteUser(c.name); err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "name", Value: c.name}}, "deleted user %q", c.name)
+	},
 }
 
 func (c *call) deleteUser(name string) error {
@@ -287,51 +249,44 @@ func (c *call) deleteUser(name string) error {
 	return err
 }
 
-func (a *app) usersAuthenticate() *cobra.Command {
-	return a.verb(verb{
-		use: "authenticate NAME", short: "Check the password of a user",
-		long:    "authenticate says whether a password is that of a user; the exit code is 77 if not.",
-		example: "echo guest | brokerctl users authenticate guest --new-password-file -",
-		args:    atMost(1, "one name"), complete: completeUsers,
-		flags: func(fs *pflag.FlagSet) {
-			nameFlag(fs, "user")
-			fs.String("new-password-file", "", "file with the password to check, - for standard input")
-			fs.String("password", "", "the password to check; others see it in the list of processes")
-		},
-		run: func(c *call) error {
-			name, err := c.name("user")
-			if err != nil {
-				return err
-			}
-			var secret string
-			switch {
-			case c.changed("password"):
-				secret = c.text("password")
-			case c.changed("new-password-file"):
-				secret, err = readSecretFile(c.cmd, c.text("new-password-file"))
-			case terminal(c.cmd.InOrStdin()):
-				secret, err = promptSecret(c.cmd, "Password of "+name+": ")
-			default:
-				err = usagef("there is no password to check: use --new-password-file")
-			}
-			if err != nil {
-				return err
-			}
-			valid, err := c.checkPassword(name, secret)
-			if err != nil {
-				return err
-			}
-			o := output.Object{{Name: "name", Value: name}, {Name: "valid", Value: valid}}
-			if valid {
-				return c.done(o, "the password is that of user %q", name)
-			}
-			err = client.Problemf(client.ExitPermission, "there is no user %q with this password", name)
-			if c.format != output.Table {
-				err = errors.Join(c.done(o, ""), err)
-			}
+var usersAuthenticate = verb{
+	use: "authenticate NAME", short: "Check the password of a user",
+	long:    "authenticate says whether a password is that of a user; the exit code is 77 if not.",
+	example: "echo guest | brokerctl users authenticate guest --new-password-file -",
+	subject: "user", args: atMost(1, "one name"), complete: completeUsers,
+	flags: func(fs *pflag.FlagSet) {
+		fs.String("new-password-file", "", "file with the password to check, - for standard input")
+		fs.String("password", "", "the password to check; others see it in the list of processes")
+	},
+	run: func(c *call) (err error) {
+		var secret string
+		switch {
+		case c.changed("password"):
+			secret = c.text("password")
+		case c.changed("new-password-file"):
+			secret, err = readSecretFile(c.cmd, c.text("new-password-file"))
+		case terminal(c.cmd.InOrStdin()):
+			secret, err = promptSecret(c.cmd, "Password of "+c.name+": ")
+		default:
+			err = usagef("there is no password to check: use --new-password-file")
+		}
+		if err != nil {
 			return err
-		},
-	})
+		}
+		valid, err := c.checkPassword(c.name, secret)
+		if err != nil {
+			return err
+		}
+		o := output.Object{{Name: "name", Value: c.name}, {Name: "valid", Value: valid}}
+		if valid {
+			return c.done(o, "the password is that of user %q", c.name)
+		}
+		err = client.Problemf(client.ExitPermission, "there is no user %q with this password", c.name)
+		if c.format != output.Table {
+			err = errors.Join(c.done(o, ""), err)
+		}
+		return err
+	},
 }
 
 func (c *call) checkPassword(name, password string) (bool, error) {

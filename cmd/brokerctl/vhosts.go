@@ -3,18 +3,14 @@ package main
 import (
 	"io"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *app) vhostsCommand() *cobra.Command {
-	return a.noun("vhosts", "vhost", "Virtual hosts",
-		a.vhostsList(), a.vhostsShow(), a.vhostsCreate(), a.vhostsSet(), a.vhostsDelete())
-}
+var vhostsCommand = noun("vhosts", "vhost", "Virtual hosts",
+	vhostsList, vhostsShow, vhostsCreate, vhostsSet, vhostsDelete)
 
 var vhostColumns = output.Columns[*adminv1.VHost]{
 	{Name: "name", Get: func(v *adminv1.VHost) any { return v.GetName() }},
@@ -46,43 +42,33 @@ func (c *call) vhostPages(request *adminv1.ListVHostsRequest) fetcher[*adminv1.V
 	}
 }
 
-func (a *app) vhostsList() *cobra.Command {
-	return a.verb(verb{
-		use: "list", aliases: []string{"ls"}, short: "List virtual hosts",
-		columns: vhostColumns.Names(),
-		example: "brokerctl vhosts list\nbrokerctl vhosts list --columns name,queues,messages",
-		flags:   func(fs *pflag.FlagSet) { filterFlags(fs, "name") },
-		run: func(c *call) error {
-			return list(c, vhostColumns, c.vhostPages(&adminv1.ListVHostsRequest{NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}))
-		},
-	})
+var vhostsList = verb{
+	use: "list", aliases: []string{"ls"}, short: "List virtual hosts",
+	columns: vhostColumns.Names(),
+	example: "brokerctl vhosts list\nbrokerctl vhosts list --columns name,queues,messages",
+	flags:   func(fs *pflag.FlagSet) { filterFlags(fs, "name") },
+	run: func(c *call) error {
+		return list(c, vhostColumns, c.vhostPages(&adminv1.ListVHostsRequest{NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}))
+	},
 }
 
-func (a *app) vhostsShow() *cobra.Command {
-	return a.verb(verb{
-		use: "show NAME", aliases: []string{"describe"}, short: "Show a virtual host",
-		example: "brokerctl vhosts show /\nbrokerctl vhosts show --name / --output json",
-		args:    atMost(1, "one name"), complete: completeVHosts,
-		flags: func(fs *pflag.FlagSet) { nameFlag(fs, "virtual host") },
-		run: func(c *call) error {
-			name, err := c.name("virtual host")
+var vhostsShow = verb{
+	use: "show NAME", aliases: []string{"describe"}, short: "Show a virtual host",
+	example: "brokerctl vhosts show /\nbrokerctl vhosts show --name / --output json",
+	subject: "virtual host", args: atMost(1, "one name"), complete: completeVHosts,
+	run: func(c *call) error {
+		return c.repeat(func(w io.Writer) error {
+			r, err := c.vhosts().GetVHost(c.ctx, &adminv1.GetVHostRequest{Name: c.name})
 			if err != nil {
 				return err
 			}
-			return c.repeat(func(w io.Writer) error {
-				r, err := c.vhosts().GetVHost(c.ctx, &adminv1.GetVHostRequest{Name: name})
-				if err != nil {
-					return err
-				}
-				c.warnUnreachable(r.GetUnreachableNodes())
-				return c.showIn(w, vhostColumns.Object(r.GetVhost()))
-			})
-		},
-	})
+			c.warnUnreachable(r.GetUnreachableNodes())
+			return c.showIn(w, vhostColumns.Object(r.GetVhost()))
+		})
+	},
 }
 
 func vhostFlags(fs *pflag.FlagSet) {
-	nameFlag(fs, "virtual host")
 	fs.String("description", "", "what it is for")
 	fs.StringSlice("tags", nil, "words to sort virtual hosts by (a,b,c)")
 	fs.String("default-queue-type", "", "type of queues that are declared without one")
@@ -114,26 +100,20 @@ func (c *call) changeVHost(v *adminv1.VHost) {
 	}
 }
 
-func (a *app) vhostsCreate() *cobra.Command {
-	return a.verb(verb{
-		use: "create NAME", aliases: []string{"add", "declare"}, short: "Create a virtual host",
-		long:    "create creates a virtual host. A user who creates one gets all permissions in it.",
-		example: "brokerctl vhosts create staging --description 'for tests' --tags test,small",
-		args:    atMost(1, "one name"),
-		flags:   vhostFlags,
-		run: func(c *call) error {
-			name, err := c.name("virtual host")
-			if err != nil {
-				return err
-			}
-			v := &adminv1.VHost{Name: name}
-			c.changeVHost(v)
-			if err := c.putVHost(v, adminv1.PutMode_PUT_MODE_CREATE); err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "name", Value: name}, {Name: "created", Value: true}}, "created virtual host %q", name)
-		},
-	})
+var vhostsCreate = verb{
+	use: "create NAME", aliases: []string{"add", "declare"}, short: "Create a virtual host",
+	long:    "create creates a virtual host. A user who creates one gets all permissions in it.",
+	example: "brokerctl vhosts create staging --description 'for tests' --tags test,small",
+	subject: "virtual host", args: atMost(1, "one name"),
+	flags: vhostFlags,
+	run: func(c *call) error {
+		v := &adminv1.VHost{Name: c.name}
+		c.changeVHost(v)
+		if err := c.putVHost(v, adminv1.PutMode_PUT_MODE_CREATE); err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "name", Value: c.name}, {Name: "created", Value: true}}, "created virtual host %q", c.name)
+	},
 }
 
 func (c *call) putVHost(v *adminv1.VHost, mode adminv1.PutMode) error {
@@ -141,23 +121,17 @@ func (c *call) putVHost(v *adminv1.VHost, mode adminv1.PutMode) error {
 	return err
 }
 
-func (a *app) vhostsSet() *cobra.Command {
-	return a.verb(verb{
-		use: "set NAME", aliases: []string{"update"}, short: "Change properties of a virtual host",
-		example: "brokerctl vhosts set / --description 'the first one'\nbrokerctl vhosts set / --tracing=false --protected=false",
-		args:    atMost(1, "one name"), complete: completeVHosts,
-		flags: vhostFlags,
-		run: func(c *call) error {
-			name, err := c.name("virtual host")
-			if err != nil {
-				return err
-			}
-			if err := c.updateVHost(name, c.changeVHost); err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "name", Value: name}}, "changed virtual host %q", name)
-		},
-	})
+var vhostsSet = verb{
+	use: "set NAME", aliases: []string{"update"}, short: "Change properties of a virtual host",
+	example: "brokerctl vhosts set / --description 'the first one'\nbrokerctl vhosts set / --tracing=false --protected=false",
+	subject: "virtual host", args: atMost(1, "one name"), complete: completeVHosts,
+	flags: vhostFlags,
+	run: func(c *call) error {
+		if err := c.updateVHost(c.name, c.changeVHost); err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "name", Value: c.name}}, "changed virtual host %q", c.name)
+	},
 }
 
 // updateVHost changes a virtual host that is there.
@@ -173,27 +147,20 @@ func (c *call) updateVHost(name string, change func(*adminv1.VHost)) error {
 	return c.putVHost(v, adminv1.PutMode_PUT_MODE_UPDATE)
 }
 
-func (a *app) vhostsDelete() *cobra.Command {
-	return a.verb(verb{
-		use: "delete NAME", aliases: []string{"rm"}, short: "Delete a virtual host with everything in it",
-		long:    "delete deletes a virtual host with its queues, messages and permissions, and closes its connections.",
-		example: "brokerctl vhosts delete old --yes",
-		args:    atMost(1, "one name"), complete: completeVHosts,
-		flags: func(fs *pflag.FlagSet) { nameFlag(fs, "virtual host") },
-		run: func(c *call) error {
-			name, err := c.name("virtual host")
-			if err != nil {
-				return err
-			}
-			if err := c.confirm("Delete virtual host %q with all its queues and messages", name); err != nil {
-				return err
-			}
-			if err := c.deleteVHost(name); err != nil {
-				return err
-			}
-			return c.done(output.Object{{Name: "name", Value: name}}, "deleted virtual host %q", name)
-		},
-	})
+var vhostsDelete = verb{
+	use: "delete NAME", aliases: []string{"rm"}, short: "Delete a virtual host with everything in it",
+	long:    "delete deletes a virtual host with its queues, messages and permissions, and closes its connections.",
+	example: "brokerctl vhosts delete old --yes",
+	subject: "virtual host", args: atMost(1, "one name"), complete: completeVHosts,
+	run: func(c *call) error {
+		if err := c.confirm("Delete virtual host %q with all its queues and messages", c.name); err != nil {
+			return err
+		}
+		if err := c.deleteVHost(c.name); err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "name", Value: c.name}}, "deleted virtual host %q", c.name)
+	},
 }
 
 func (c *call) deleteVHost(name string) error {
