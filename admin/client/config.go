@@ -2,9 +2,11 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -119,9 +121,7 @@ func (c *Config) check(file string) error {
 
 // Context returns a context by name; an empty name stands for the current one, or an empty one if there is none.
 func (c *Config) Context(name string) (Context, error) {
-	if name == "" {
-		name = c.Current
-	}
+	name = cmp.Or(name, c.Current)
 	if name == "" {
 		return Context{}, nil
 	}
@@ -134,34 +134,17 @@ func (c *Config) Context(name string) (Context, error) {
 
 // Settings returns what is set in a context, by the names of the flags.
 func (x Context) Settings() map[string]any {
-	m := map[string]any{}
-	for name, value := range map[string]string{
+	m := map[string]any{
 		"address": x.Address, "data-dir": x.DataDir, "user": x.User, "password": x.Password, "password-file": x.PasswordFile,
 		"vhost": x.VHost, "tls-ca": x.TLSCA, "tls-cert": x.TLSCert, "tls-key": x.TLSKey, "tls-server-name": x.TLSServerName,
-	} {
-		if value != "" {
-			m[name] = value
-		}
-	}
-	for name, value := range map[string]bool{
 		"tls": x.TLS, "insecure-skip-verify": x.InsecureSkip, "insecure-plaintext": x.InsecurePlaintext,
-	} {
-		if value {
-			m[name] = true
-		}
 	}
+	maps.DeleteFunc(m, func(_ string, value any) bool { return value == "" || value == false })
 	return m
 }
 
 // Names returns the names of the contexts in order.
-func (c *Config) Names() []string {
-	names := make([]string, 0, len(c.Contexts))
-	for name := range c.Contexts {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return names
-}
+func (c *Config) Names() []string { return slices.Sorted(maps.Keys(c.Contexts)) }
 
 // Save writes the configuration file, readable for its owner only, so that a crash leaves the old or the new one. Errors carry exit
 // codes.

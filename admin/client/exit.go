@@ -109,16 +109,9 @@ func exitOfStatus(c codes.Code) int {
 // Explain makes an error of a call to the node that target names into one line that says what to do, and gives it its exit code.
 // Errors that are no gRPC status are returned as they are.
 func Explain(err error, target Target) error {
-	if err == nil {
-		return nil
-	}
-	var p *Problem
-	if errors.As(err, &p) {
-		return err
-	}
-	// What wraps the status says nothing that matters here, and status.FromError would put it all into the text.
+	// Only the status counts: status.FromError would add the text of the errors that wrap it.
 	var carrier interface{ GRPCStatus() *status.Status }
-	if !errors.As(err, &carrier) {
+	if errors.As(err, new(*Problem)) || !errors.As(err, &carrier) {
 		return err
 	}
 	s := carrier.GRPCStatus()

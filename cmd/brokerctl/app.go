@@ -104,13 +104,7 @@ var connectionSettings = []string{"user", "password-file", "vhost", "tls", "tls-
 
 // configFile returns the name of the configuration file.
 func (a *app) configFile() string {
-	if a.config != "" {
-		return a.config
-	}
-	if file := os.Getenv("BROKERCTL_CONFIG"); file != "" {
-		return file
-	}
-	return client.DefaultConfigFile()
+	return cmp.Or(a.config, os.Getenv("BROKERCTL_CONFIG"), client.DefaultConfigFile())
 }
 
 // settings merges flags, environment and the context, in this order of precedence.
@@ -119,11 +113,7 @@ func (a *app) settings(cmd *cobra.Command) (*viper.Viper, client.Context, error)
 	if err != nil {
 		return nil, client.Context{}, err
 	}
-	name := a.context
-	if name == "" {
-		name = os.Getenv("BROKERCTL_CONTEXT")
-	}
-	x, err := config.Context(name)
+	x, err := config.Context(cmp.Or(a.context, os.Getenv("BROKERCTL_CONTEXT")))
 	if err != nil {
 		return nil, x, err
 	}
@@ -373,15 +363,18 @@ func (c *call) changed(flag string) bool { return c.cmd.Flags().Changed(flag) }
 // everyVHost adds the flag of lists that shows all virtual hosts.
 func everyVHost(fs *pflag.FlagSet) { fs.Bool("all-vhosts", false, "of all virtual hosts") }
 
-// listVHost returns the virtual host to list, empty for all.
-func (c *call) listVHost() (string, error) {
-	if !c.bool("all-vhosts") {
-		return c.vhost, nil
+// inVHosts adapts a command that has the flag --all-vhosts. It passes run the virtual host to list,
+// or "" for all.
+func inVHosts(run func(c *call, vhost string) error) func(*call) error {
+	return func(c *call) error {
+		if !c.bool("all-vhosts") {
+			return run(c, c.vhost)
+		}
+		if c.changed("vhost") {
+			return usagef("--vhost and --all-vhosts are both given; use one")
+		}
+		return run(c, "")
 	}
-	if c.changed("vhost") {
-		return "", usagef("--vhost and --all-vhosts are both given; use one")
-	}
-	return "", nil
 }
 
 // chosenVHost returns the virtual host to list for what is shown of all virtual hosts by itself.
@@ -395,8 +388,7 @@ func (c *call) chosenVHost() string {
 // done says what was done: a sentence for people, an object for programs.
 func (c *call) done(o output.Object, format string, args ...any) error {
 	if c.format == output.Table {
-		_, err := fmt.Fprintln(c.out, output.Clean(fmt.Sprintf(format, args...)))
-		return writeProblem(err)
+		return c.println(output.Clean(fmt.Sprintf(format, args...)))
 	}
 	return writeProblem(output.Item(c.out, c.format, o))
 }
@@ -407,11 +399,7 @@ func (c *call) warn(format string, args ...any) {
 }
 
 func writeProblem(err error) error {
-	if err == nil {
-		return nil
-	}
-	var p *client.Problem
-	if errors.As(err, &p) {
+	if err == nil || errors.As(err, new(*client.Problem)) {
 		return err
 	}
 	return &client.Problem{Code: client.ExitIO, Err: fmt.Errorf("cannot write: %w", err)}
@@ -436,4 +424,25 @@ func (c *call) bounds() (context.Context, context.CancelFunc) {
 		return context.WithTimeout(c.ctx, time.Duration(c.timeout))
 	}
 	return context.WithCancel(c.ctx)
+}
+
+// println writes a line to standard output.
+func (c *call) println(line string) error {
+	_, err := fmt.Fprintln(c.out, line)
+	return writeProblem(err)
+}
+
+// optional returns the value of a flag, as get reads it, or nil if the flag is not given.
+func optional[T any](c *call, flag string, get func(string) T) *T {
+	if !c.changed(flag) {
+		return nil
+	}
+	return new(get(flag))
+}
+
+// override sets *field to the value of a flag, as get reads it, if the flag is given.
+func override[T any](c *call, field *T, flag string, get func(string) T) {
+	if c.changed(flag) {
+		*field = get(flag)
+	}
 }

@@ -39,12 +39,14 @@ func (c *call) rate() (int64, error) {
 	return strconv.ParseInt(digits, 10, 64)
 }
 
-// directory returns the only argument.
-func (c *call) directory() (string, error) {
-	if len(c.args) == 0 || c.args[0] == "" {
-		return "", usagef("name the directory: %s DIR", c.cmd.CommandPath())
+// withDirectory adapts a command whose argument is a directory.
+func withDirectory(run func(c *call, dir string) error) func(*call) error {
+	return func(c *call) error {
+		if len(c.args) == 0 || c.args[0] == "" {
+			return usagef("name the directory: %s DIR", c.cmd.CommandPath())
+		}
+		return run(c, c.args[0])
 	}
-	return c.args[0], nil
 }
 
 // backupProgress shows how far a backup is.
@@ -77,14 +79,10 @@ var backupCreate = verb{
 		fs.Uint64("keep", 0, "add a backup to those in DIR and keep so many")
 		rateFlag(fs)
 	},
-	run: runBackupCreate,
+	run: withDirectory(runBackupCreate),
 }
 
-func runBackupCreate(c *call) error {
-	dir, err := c.directory()
-	if err != nil {
-		return err
-	}
+func runBackupCreate(c *call, dir string) (err error) {
 	tell, clear := c.backupProgress()
 	o := backup.CreateOptions{VHost: c.chosenVHost(), Progress: tell, Warn: func(w string) { c.warn("%s", w) }}
 	if o.Rate, err = c.rate(); err != nil {
@@ -273,11 +271,7 @@ var backupVerify = verb{
 	example: "brokerctl backup verify /var/backups/monday",
 	args:    atMost(1, "one directory"),
 	offline: true,
-	run: func(c *call) error {
-		dir, err := c.directory()
-		if err != nil {
-			return err
-		}
+	run: withDirectory(func(c *call, dir string) (err error) {
 		dir = latestBackup(dir)
 		b, err := c.verifyBackup(dir)
 		if err != nil {
@@ -290,7 +284,7 @@ var backupVerify = verb{
 		return c.done(output.Object{{Name: "id", Value: b.Info.ID}, {Name: "created", Value: b.Info.Created},
 			{Name: "queues", Value: queues}, {Name: "messages", Value: b.Info.Messages}},
 			"%s is whole: %d queues with %d messages, of %s", dir, queues, b.Info.Messages, b.Info.Created.Format(time.RFC3339))
-	},
+	}),
 }
 
 var backupRestore = verb{
@@ -304,11 +298,7 @@ var backupRestore = verb{
 		fs.String("as", "", "new name of the virtual host (its own)")
 		rateFlag(fs)
 	},
-	run: func(c *call) error {
-		dir, err := c.directory()
-		if err != nil {
-			return err
-		}
+	run: withDirectory(func(c *call, dir string) (err error) {
 		tell, clear := c.backupProgress()
 		o := backup.RestoreOptions{VHost: c.chosenVHost(), As: c.text("as"), Progress: tell, Warn: func(w string) { c.warn("%s", w) }}
 		if o.Rate, err = c.rate(); err != nil {
@@ -335,5 +325,5 @@ var backupRestore = verb{
 		}
 		return c.done(output.Object{{Name: "queues", Value: p.Queues}, {Name: "messages", Value: p.Messages}},
 			"restored %d queues with %d messages%s", p.Queues, p.Messages, of)
-	},
+	}),
 }

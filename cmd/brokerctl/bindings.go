@@ -33,11 +33,7 @@ func (c *call) bindings() adminv1.BindingServiceClient {
 
 // bindingPages lists bindings; request is changed.
 func (c *call) bindingPages(request *adminv1.ListBindingsRequest) fetcher[*adminv1.Binding] {
-	return func(token string) (page[*adminv1.Binding], error) {
-		request.PageSize, request.PageToken = pageSize, token
-		r, err := c.bindings().ListBindings(c.ctx, request)
-		return page[*adminv1.Binding]{items: r.GetBindings(), next: r.GetNextPageToken()}, err
-	}
+	return pages(c, c.bindings().ListBindings, request, (*adminv1.ListBindingsResponse).GetBindings)
 }
 
 var bindingsList = verb{
@@ -51,22 +47,15 @@ var bindingsList = verb{
 		fs.String("destination", "", "only those to this queue or exchange")
 		fs.String("destination-type", "", "only those to a queue or to an exchange")
 	},
-	run: func(c *call) error {
-		vhost, err := c.listVHost()
-		if err != nil {
-			return err
-		}
+	run: inVHosts(func(c *call, vhost string) (err error) {
 		r := &adminv1.ListBindingsRequest{Vhost: vhost, Destination: c.text("destination"), NamePrefix: c.text("prefix"),
 			NameRegex: c.text("regex")}
-		if c.changed("source") {
-			source := c.text("source")
-			r.Source = &source
-		}
+		r.Source = optional(c, "source", c.text)
 		if r.DestinationType, err = readDestinationType(c.text("destination-type")); err != nil {
 			return err
 		}
 		return list(c, bindingColumns, c.bindingPages(r))
-	},
+	}),
 }
 
 func readDestinationType(s string) (adminv1.DestinationType, error) {
@@ -100,7 +89,7 @@ func (c *call) binding() (*adminv1.Binding, error) {
 	if b.DestinationType, err = readDestinationType(c.text("destination-type")); err != nil {
 		return nil, err
 	}
-	b.Arguments, err = c.arguments()
+	b.Arguments, err = c.table("argument")
 	return b, err
 }
 

@@ -40,7 +40,7 @@ func certsCreateCommand() *cobra.Command {
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if days < 1 || days > maxCertDays {
-				return &usageError{fmt.Errorf("--days %d is not within 1 and %d", days, maxCertDays)}
+				return usagef("--days %d is not within 1 and %d", days, maxCertDays)
 			}
 			if len(r.Nodes)+len(r.Clients) == 0 {
 				r.Nodes = []string{"node1"}

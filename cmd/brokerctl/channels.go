@@ -40,11 +40,7 @@ func channelMode(x *adminv1.Channel) string {
 
 // channelPages lists channels; request is changed.
 func (c *call) channelPages(request *adminv1.ListChannelsRequest) fetcher[*adminv1.Channel] {
-	return func(token string) (page[*adminv1.Channel], error) {
-		request.PageSize, request.PageToken = pageSize, token
-		r, err := adminv1.NewChannelServiceClient(c.conn).ListChannels(c.ctx, request)
-		return page[*adminv1.Channel]{r.GetChannels(), r.GetNextPageToken(), r.GetUnreachableNodes()}, err
-	}
+	return pages(c, adminv1.NewChannelServiceClient(c.conn).ListChannels, request, (*adminv1.ListChannelsResponse).GetChannels)
 }
 
 var channelsList = verb{

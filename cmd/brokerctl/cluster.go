@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"time"
 
 	"github.com/spf13/pflag"
 
@@ -33,26 +32,21 @@ func countObject(o *adminv1.ObjectCounts) output.Object {
 	}
 }
 
-func alarmObjects(alarms []*adminv1.Alarm) []output.Object {
-	var list []output.Object
-	for _, a := range alarms {
-		list = append(list, output.Object{{Name: "node", Value: a.GetNode()}, {Name: "resource", Value: a.GetResource()},
-			{Name: "text", Value: a.GetText()}})
-	}
-	return list
+// alarmColumns describes the resource alarms of nodes.
+var alarmColumns = output.Columns[*adminv1.Alarm]{
+	{Name: "node", Get: func(a *adminv1.Alarm) any { return a.GetNode() }},
+	{Name: "resource", Get: func(a *adminv1.Alarm) any { return a.GetResource() }},
+	{Name: "text", Get: func(a *adminv1.Alarm) any { return a.GetText() }},
 }
 
 var clusterStatus = verb{
 	use: "status", short: "Show the nodes of the cluster, its objects and alarms",
 	example: "brokerctl cluster status\nbrokerctl cluster status --output json",
 	run: func(c *call) error {
-		return c.repeat(func(w io.Writer) error {
+		return c.showLive(func() (output.Object, error) {
 			s, err := c.cluster().GetClusterStatus(c.ctx, &adminv1.GetClusterStatusRequest{})
-			if err != nil {
-				return err
-			}
 			c.warnUnreachable(s.GetUnreachableNodes())
-			return c.showIn(w, clusterObject(s, c.format))
+			return clusterObject(s, c.format), err
 		})
 	},
 }
@@ -78,7 +72,7 @@ func clusterObject(s *adminv1.GetClusterStatusResponse, format output.Format) ou
 		{Name: "metadata_index", Value: s.GetMetadataIndex()},
 		{Name: "objects", Value: countObject(s.GetObjects())},
 		{Name: "nodes", Value: nodes},
-		{Name: "alarms", Value: alarmObjects(s.GetAlarms())},
+		{Name: "alarms", Value: alarmColumns.Objects(s.GetAlarms())},
 		{Name: "quorum", Value: quorumObject(s.GetQuorum())},
 	}
 }
@@ -129,32 +123,18 @@ var clusterLeave = verb{
 
 // leaving shows how many of the queues of the node that is asked have moved, on a terminal only, until stop is called.
 func (c *call) leaving() (stop func()) {
-	bar := c.progress("queues moved")
-	if !bar.on {
-		return func() {}
-	}
+	bar, total := c.progress("queues moved"), uint64(0)
 	ctx, cancel := context.WithCancel(c.ctx)
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		defer bar.clear()
-		total := uint64(0)
-		for ctx.Err() == nil {
-			s, err := c.nodes().GetNodeStatus(ctx, &adminv1.GetNodeStatusRequest{})
-			if err == nil {
-				led := s.GetNode().GetQueues()
-				total = max(total, led)
-				bar.at(total-led, total)
-			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(progressPause):
-			}
+	stopBar := bar.during(func(int) {
+		if s, err := c.nodes().GetNodeStatus(ctx, &adminv1.GetNodeStatusRequest{}); err == nil {
+			led := s.GetNode().GetQueues()
+			total = max(total, led)
+			bar.at(total-led, total)
 		}
-	}()
+	})
 	return func() {
 		cancel()
-		<-ended
+		stopBar()
 	}
 }
 
@@ -210,7 +190,7 @@ var clusterRebalance = verb{
 func (c *call) rebalance(r *adminv1.RebalanceQueuesRequest) error {
 	selected, err := moveColumns.Select(c.columns, c.format)
 	if err != nil {
-		return &usageError{err}
+		return usageError(err)
 	}
 	ctx, cancel := c.bounds()
 	defer cancel()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -77,11 +78,7 @@ func (v verb) describe() string {
 	if len(v.columns) == 0 {
 		return v.long
 	}
-	long := v.long
-	if long == "" {
-		long = v.short + "."
-	}
-	return long + "\n\nColumns: " + wrap(strings.Join(v.columns, ", "), 120)
+	return cmp.Or(v.long, v.short+".") + "\n\nColumns: " + wrap(strings.Join(v.columns, ", "), 120)
 }
 
 // wrap breaks a text at spaces into lines of at most width characters.

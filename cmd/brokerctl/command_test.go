@@ -170,7 +170,7 @@ func TestProperties(t *testing.T) {
 		}
 		cmd.SetArgs(append([]string{"orders"}, strings.Fields(c.args)...))
 		cmd.SilenceErrors, cmd.SilenceUsage = true, true
-		if err := cmd.Execute(); err == nil || exitCode(err) != exitUsage || !strings.Contains(err.Error(), c.want) {
+		if err := cmd.Execute(); err == nil || client.ExitCode(err) != exitUsage || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", c.args, err, c.want)
 		}
 	}
@@ -182,7 +182,7 @@ func TestConfirmation(t *testing.T) {
 	cmd := &cobra.Command{}
 	cmd.SetIn(strings.NewReader("y\n"))
 	c := &call{app: &app{}, cmd: cmd}
-	if err := c.confirm("Delete queue %q", "a\x1b[2Jb"); exitCode(err) != exitUsage || !strings.Contains(err.Error(), `delete queue "a\x1b[2Jb": give --yes`) {
+	if err := c.confirm("Delete queue %q", "a\x1b[2Jb"); client.ExitCode(err) != exitUsage || !strings.Contains(err.Error(), `delete queue "a\x1b[2Jb": give --yes`) {
 		t.Errorf("no terminal: %v", err)
 	}
 	c.yes = true

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 
@@ -85,9 +86,7 @@ var configShow = configVerb(verb{
 		if err != nil {
 			return err
 		}
-		if name == "" {
-			name = config.Current
-		}
+		name = cmp.Or(name, config.Current)
 		if name == "" {
 			return client.Problemf(client.ExitNotThere, "there is no current context; brokerctl config list shows those there are")
 		}
@@ -166,16 +165,12 @@ func (c *call) changeContext(x *client.Context) error {
 		"address": &x.Address, "data-dir": &x.DataDir, "user": &x.User, "password-file": &x.PasswordFile, "vhost": &x.VHost,
 		"tls-ca": &x.TLSCA, "tls-cert": &x.TLSCert, "tls-key": &x.TLSKey, "tls-server-name": &x.TLSServerName,
 	} {
-		if c.changed(name) {
-			*field = c.text(name)
-		}
+		override(c, field, name, c.text)
 	}
 	for name, field := range map[string]*bool{
 		"tls": &x.TLS, "insecure-skip-verify": &x.InsecureSkip, "insecure-plaintext": &x.InsecurePlaintext,
 	} {
-		if c.changed(name) {
-			*field = c.bool(name)
-		}
+		override(c, field, name, c.bool)
 	}
 	switch {
 	case c.changed("address"):

@@ -21,10 +21,7 @@ func (c *call) confirm(format string, args ...any) error {
 		return usagef("%s: give --yes if that is meant (there is no terminal to ask on)", lowerFirst(question))
 	}
 	fmt.Fprintf(c.cmd.ErrOrStderr(), "%s? [y/N] ", question)
-	line, err := bufio.NewReader(c.cmd.InOrStdin()).ReadString('\n')
-	if err != nil && line == "" {
-		return client.Problemf(exitFailure, "not confirmed, nothing was done")
-	}
+	line, _ := bufio.NewReader(c.cmd.InOrStdin()).ReadString('\n') // no answer is a refusal
 	switch strings.ToLower(strings.TrimSpace(line)) {
 	case "y", "yes":
 		return nil

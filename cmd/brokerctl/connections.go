@@ -1,8 +1,6 @@
 package main
 
 import (
-	"io"
-
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/admin/client"
@@ -58,11 +56,7 @@ func (c *call) connections() adminv1.ConnectionServiceClient {
 
 // connectionPages lists connections; request is changed.
 func (c *call) connectionPages(request *adminv1.ListConnectionsRequest) fetcher[*adminv1.Connection] {
-	return func(token string) (page[*adminv1.Connection], error) {
-		request.PageSize, request.PageToken = pageSize, token
-		r, err := c.connections().ListConnections(c.ctx, request)
-		return page[*adminv1.Connection]{r.GetConnections(), r.GetNextPageToken(), r.GetUnreachableNodes()}, err
-	}
+	return pages(c, c.connections().ListConnections, request, (*adminv1.ListConnectionsResponse).GetConnections)
 }
 
 var connectionsList = verb{
@@ -84,12 +78,9 @@ var connectionsShow = verb{
 	example: "brokerctl connections show CONNECTION",
 	subject: "connection", args: atMost(1, "one name"), complete: completeConnections,
 	run: func(c *call) error {
-		return c.repeat(func(w io.Writer) error {
+		return c.showLive(func() (output.Object, error) {
 			r, err := c.connections().GetConnection(c.ctx, &adminv1.GetConnectionRequest{Name: c.name})
-			if err != nil {
-				return err
-			}
-			return c.showIn(w, connectionColumns.Object(r.GetConnection()))
+			return connectionColumns.Object(r.GetConnection()), err
 		})
 	},
 }

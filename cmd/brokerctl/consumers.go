@@ -41,11 +41,7 @@ func activityStatus(x *adminv1.Consumer) string {
 
 // consumerPages lists consumers; request is changed.
 func (c *call) consumerPages(request *adminv1.ListConsumersRequest) fetcher[*adminv1.Consumer] {
-	return func(token string) (page[*adminv1.Consumer], error) {
-		request.PageSize, request.PageToken = pageSize, token
-		r, err := adminv1.NewConsumerServiceClient(c.conn).ListConsumers(c.ctx, request)
-		return page[*adminv1.Consumer]{r.GetConsumers(), r.GetNextPageToken(), r.GetUnreachableNodes()}, err
-	}
+	return pages(c, adminv1.NewConsumerServiceClient(c.conn).ListConsumers, request, (*adminv1.ListConsumersResponse).GetConsumers)
 }
 
 var consumersList = verb{
@@ -58,12 +54,8 @@ var consumersList = verb{
 		fs.String("queue", "", "only those of this queue")
 		fs.String("connection", "", "only those of this connection")
 	},
-	run: func(c *call) error {
-		vhost, err := c.listVHost()
-		if err != nil {
-			return err
-		}
+	run: inVHosts(func(c *call, vhost string) error {
 		return list(c, consumerColumns, c.consumerPages(&adminv1.ListConsumersRequest{Vhost: vhost, Queue: c.text("queue"),
 			Connection: c.text("connection"), NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}))
-	},
+	}),
 }

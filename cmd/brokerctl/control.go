@@ -88,7 +88,7 @@ func (c *call) self() (self *adminv1.Node, others []*adminv1.Node, _ error) {
 
 // probe returns the node that the command is about if its process answers, and whether it is stopped.
 func (c *call) probe() (name string, stopped bool, _ error) {
-	s, err := c.nodes().GetNodeStatus(c.ctx, &adminv1.GetNodeStatusRequest{Node: c.node})
+	s, err := c.nodeStatus(c.node)
 	if client.ExitCode(err) == client.ExitUnavailable {
 		if self, _, err := c.self(); err == nil && (self.GetState() == adminv1.NodeState_NODE_STATE_STOPPED || booting(self)) {
 			return self.GetName(), true, nil
@@ -133,7 +133,7 @@ func (a *app) exit(name string) *cobra.Command {
 	attempt := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		err := attempt(cmd, args)
-		if idempotent, _ := cmd.Flags().GetBool("idempotent"); idempotent && exitCode(err) == client.ExitUnavailable {
+		if idempotent, _ := cmd.Flags().GetBool("idempotent"); idempotent && client.ExitCode(err) == client.ExitUnavailable {
 			return nil
 		}
 		return err

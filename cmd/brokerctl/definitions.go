@@ -74,27 +74,30 @@ func fileFlag(fs *pflag.FlagSet) {
 	fs.String("file", "", "the file (or as an argument), - for standard input or output")
 }
 
-// definitionsFile reads the file of definitions.
-func (c *call) definitionsFile() (name string, data []byte, _ error) {
-	name, err := c.flagOrArgument("file")
-	if err != nil {
-		return "", nil, err
+// withDefinitions adapts a command that reads a definitions file. It passes run the file's name, as
+// messages show it, and its content.
+func withDefinitions(run func(c *call, name string, data []byte) error) func(*call) error {
+	return func(c *call) error {
+		file, err := c.flagOrArgument("file")
+		if err != nil {
+			return err
+		}
+		if file == "" {
+			return usagef("name the file: %s FILE (- for standard input)", c.cmd.CommandPath())
+		}
+		data, err := c.readFile(file, maxDefinitions)
+		if err != nil {
+			return err
+		}
+		return run(c, shownPath(file), data)
 	}
-	if name == "" {
-		return "", nil, usagef("name the file: %s FILE (- for standard input)", c.cmd.CommandPath())
-	}
-	data, err = c.readFile(name, maxDefinitions)
-	return shownPath(name), data, err
 }
 
 // showPlan prints the differences: the steps, and in other formats than csv the sums and warnings.
 func (c *call) showPlan(plan *adminv1.DefinitionPlan, done bool) error {
 	skipping := done && c.bool("skip-invalid")
 	if c.format == output.JSON || c.format == output.YAML {
-		var steps []output.Object
-		for _, s := range plan.GetSteps() {
-			steps = append(steps, stepColumns.Object(s))
-		}
+		steps := stepColumns.Objects(plan.GetSteps())
 		o := output.Object{
 			{Name: "creates", Value: plan.GetCreates()},
 			{Name: "updates", Value: plan.GetUpdates()},
@@ -113,26 +116,15 @@ func (c *call) showPlan(plan *adminv1.DefinitionPlan, done bool) error {
 	for _, s := range plan.GetSkipped() {
 		c.warn("left out: %s", s)
 	}
-	selected, err := stepColumns.Select(c.columns, c.format)
-	if err != nil {
-		return &usageError{err}
+	if _, err := stepColumns.Select(c.columns, c.format); err != nil {
+		return usageError(err)
 	}
 	if len(plan.GetSteps()) > 0 || c.format == output.CSV {
-		l := output.NewList(c.out, c.format, selected.Names(), !c.noHeaders)
-		for _, s := range plan.GetSteps() {
-			if err := l.Row(selected.Values(s)); err != nil {
-				return writeProblem(err)
-			}
-		}
-		if err := l.Close(); err != nil {
-			return writeProblem(err)
+		if err := printRows(c, c.out, stepColumns, plan.GetSteps(), 0); err != nil || c.format == output.CSV {
+			return err
 		}
 	}
-	if c.format == output.CSV {
-		return nil
-	}
-	_, err = fmt.Fprintln(c.out, planText(plan, done))
-	return writeProblem(err)
+	return c.println(planText(plan, done))
 }
 
 // warnAll prints warnings of the broker.
@@ -178,17 +170,13 @@ var definitionsImport = verb{
 		fileFlag(fs)
 		fs.Bool("skip-invalid", false, "import what is right if something in the file is wrong")
 	},
-	run: func(c *call) error {
-		name, data, err := c.definitionsFile()
-		if err != nil {
-			return err
-		}
+	run: withDefinitions(func(c *call, name string, data []byte) error {
 		plan, err := c.importDefinitions(name, data)
 		if err != nil {
 			return err
 		}
 		return c.showPlan(plan, true)
-	},
+	}),
 }
 
 func (c *call) importDefinitions(name string, data []byte) (*adminv1.DefinitionPlan, error) {
@@ -215,11 +203,7 @@ var definitionsDiff = verb{
 		fileFlag(fs)
 		fs.Bool("prune", false, "what is not in the file counts as a difference")
 	},
-	run: func(c *call) error {
-		name, data, err := c.definitionsFile()
-		if err != nil {
-			return err
-		}
+	run: withDefinitions(func(c *call, name string, data []byte) error {
 		plan, err := c.diffDefinitions(name, data, c.bool("prune"))
 		if err != nil {
 			return err
@@ -231,7 +215,7 @@ var definitionsDiff = verb{
 			return client.Problemf(exitFailure, "the cluster and %s differ in %d objects", name, n)
 		}
 		return nil
-	},
+	}),
 }
 
 var definitionsApply = verb{
@@ -246,11 +230,7 @@ var definitionsApply = verb{
 		fs.Bool("prune", false, "delete what is not in the file")
 		fs.Bool("dry-run", false, "only print the plan")
 	},
-	run: func(c *call) error {
-		name, data, err := c.definitionsFile()
-		if err != nil {
-			return err
-		}
+	run: withDefinitions(func(c *call, name string, data []byte) error {
 		prune, dry := c.bool("prune"), c.bool("dry-run")
 		if prune && !c.yes && !dry {
 			plan, err := c.diffDefinitions(name, data, true)
@@ -277,5 +257,5 @@ var definitionsApply = verb{
 			return client.Problemf(client.ExitData, "%d objects are in conflict with %s: delete them first if they shall be as it says", n, name)
 		}
 		return nil
-	},
+	}),
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -8,10 +9,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 var findingColumns = output.Columns[*adminv1.Finding]{
@@ -67,25 +67,12 @@ func runDoctor(c *call) error {
 		}
 		return c.printFindings(w, found)
 	})
-	if err == nil {
-		err = bad
-	}
-	return err
+	return cmp.Or(err, bad)
 }
 
 func (c *call) printFindings(w io.Writer, found *adminv1.DiagnoseResponse) error {
 	if c.format != output.Table || len(c.columns) > 0 {
-		selected, err := findingColumns.Select(c.columns, c.format)
-		if err != nil {
-			return &usageError{err}
-		}
-		l := output.NewList(w, c.format, selected.Names(), !c.noHeaders)
-		for _, f := range found.GetFindings() {
-			if err := l.Row(selected.Values(f)); err != nil {
-				return writeProblem(err)
-			}
-		}
-		return writeProblem(l.Close())
+		return printRows(c, w, findingColumns, found.GetFindings(), 0)
 	}
 	var b strings.Builder
 	for _, f := range found.GetFindings() {

@@ -1,15 +1,12 @@
 package main
 
 import (
-	"context"
-
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 var eventColumns = output.Columns[*adminv1.WatchEventsResponse]{
@@ -29,13 +26,7 @@ var eventsCommand = verb{
 	example: "brokerctl events --for 100ms\nbrokerctl events 'queue.*' 'user.#' --for 100ms --output json",
 	args:    cobra.ArbitraryArgs, flags: watchFlags,
 	run: func(c *call) error {
-		return follow(c, eventColumns, func(ctx context.Context) (func() (*adminv1.WatchEventsResponse, error), error) {
-			stream, err := c.watches().WatchEvents(ctx, &adminv1.WatchEventsRequest{Patterns: c.args, Vhost: c.chosenVHost()})
-			if err != nil {
-				return nil, err
-			}
-			return stream.Recv, nil
-		})
+		return follow(c, eventColumns, c.watches().WatchEvents, &adminv1.WatchEventsRequest{Patterns: c.args, Vhost: c.chosenVHost()}, nil)
 	},
 }
 
@@ -69,13 +60,7 @@ var logsCommand = verb{
 		if err != nil {
 			return err
 		}
-		return follow(c, logColumns, func(ctx context.Context) (func() (*adminv1.WatchLogsResponse, error), error) {
-			stream, err := c.watches().WatchLogs(ctx, &adminv1.WatchLogsRequest{Level: c.text("level"), Tail: tail,
-				NoFollow: !c.bool("follow"), LocalOnly: c.bool("local")})
-			if err != nil {
-				return nil, err
-			}
-			return stream.Recv, nil
-		})
+		return follow(c, logColumns, c.watches().WatchLogs, &adminv1.WatchLogsRequest{Level: c.text("level"), Tail: tail,
+			NoFollow: !c.bool("follow"), LocalOnly: c.bool("local")}, nil)
 	},
 }

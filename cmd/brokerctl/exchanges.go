@@ -1,8 +1,6 @@
 package main
 
 import (
-	"io"
-
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/admin/client"
@@ -35,11 +33,7 @@ func (c *call) exchanges() adminv1.ExchangeServiceClient {
 
 // exchangePages lists exchanges; request is changed.
 func (c *call) exchangePages(request *adminv1.ListExchangesRequest) fetcher[*adminv1.Exchange] {
-	return func(token string) (page[*adminv1.Exchange], error) {
-		request.PageSize, request.PageToken = pageSize, token
-		r, err := c.exchanges().ListExchanges(c.ctx, request)
-		return page[*adminv1.Exchange]{items: r.GetExchanges(), next: r.GetNextPageToken()}, err
-	}
+	return pages(c, c.exchanges().ListExchanges, request, (*adminv1.ListExchangesResponse).GetExchanges)
 }
 
 var exchangesList = verb{
@@ -51,14 +45,10 @@ var exchangesList = verb{
 		filterFlags(fs, "name")
 		fs.String("type", "", "only those of this type")
 	},
-	run: func(c *call) error {
-		vhost, err := c.listVHost()
-		if err != nil {
-			return err
-		}
+	run: inVHosts(func(c *call, vhost string) error {
 		return list(c, exchangeColumns, c.exchangePages(&adminv1.ListExchangesRequest{Vhost: vhost, NamePrefix: c.text("prefix"),
 			NameRegex: c.text("regex"), Type: c.text("type")}))
-	},
+	}),
 }
 
 var exchangesShow = verb{
@@ -68,19 +58,16 @@ var exchangesShow = verb{
 	example: "brokerctl exchanges show events",
 	subject: "exchange", args: atMost(1, "one name"), complete: completeExchanges,
 	run: func(c *call) error {
-		return c.repeat(func(w io.Writer) error {
+		return c.showLive(func() (output.Object, error) {
 			r, err := c.exchanges().GetExchange(c.ctx, &adminv1.GetExchangeRequest{Vhost: c.vhost, Name: c.name})
-			if err != nil {
-				return err
-			}
-			shown := append(exchangeColumns.Object(r.GetExchange()), output.Member{Name: "settings", Value: settingObjects(r.GetSettings())})
+			shown := append(exchangeColumns.Object(r.GetExchange()), output.Member{Name: "settings", Value: effectiveColumns.Objects(r.GetSettings())})
 			if node := r.GetExchange().GetNode(); node != "" {
 				shown = append(shown, output.Member{Name: "node", Value: node})
 			}
 			if stores := r.GetExchange().GetStores(); len(stores) > 0 {
 				shown = append(shown, output.Member{Name: "stores", Value: storeObjects(stores)})
 			}
-			return c.showIn(w, shown)
+			return shown, err
 		})
 	},
 }
@@ -131,7 +118,7 @@ var exchangesDeclare = verb{
 		argumentFlag(fs)
 	},
 	run: func(c *call) error {
-		arguments, err := c.arguments()
+		arguments, err := c.table("argument")
 		if err != nil {
 			return err
 		}

@@ -39,24 +39,11 @@ var healthCommand = verb{
 			}
 			bad = unhealthy(r)
 			if c.format == output.JSON || c.format == output.YAML {
-				var checks []output.Object
-				for _, h := range r.GetChecks() {
-					checks = append(checks, healthColumns.Object(h))
-				}
+				checks := healthColumns.Objects(r.GetChecks())
 				return c.showIn(w, output.Object{{Name: "ok", Value: bad == nil}, {Name: "checks", Value: checks},
 					{Name: "unreachable_nodes", Value: r.GetUnreachableNodes()}})
 			}
-			selected, err := healthColumns.Select(c.columns, c.format)
-			if err != nil {
-				return &usageError{err}
-			}
-			l := output.NewList(w, c.format, selected.Names(), !c.noHeaders)
-			for _, h := range r.GetChecks() {
-				if err := l.Row(selected.Values(h)); err != nil {
-					return writeProblem(err)
-				}
-			}
-			return writeProblem(l.Close())
+			return printRows(c, w, healthColumns, r.GetChecks(), 0)
 		})
 		return errors.Join(err, bad)
 	},
@@ -106,7 +93,7 @@ func (a *app) statusCommand() verb {
 				name = c.args[0]
 			}
 			return c.repeat(func(w io.Writer) error {
-				s, err := c.nodes().GetNodeStatus(c.ctx, &adminv1.GetNodeStatusRequest{Node: name})
+				s, err := c.nodeStatus(name)
 				if err != nil {
 					return err
 				}
@@ -140,12 +127,9 @@ func statusObject(s *adminv1.GetNodeStatusResponse) output.Object {
 		{Name: "messages", Value: messagesOf(s)},
 		{Name: "since the start", Value: fmt.Sprintf("%d published, %d delivered, %d acknowledged, %d unroutable", m.GetPublished(), m.GetDelivered()+m.GetGot(), m.GetAcknowledged(), m.GetReturned()+m.GetDropped())},
 	}
-	var listeners []output.Object
-	for _, l := range s.GetListeners() {
-		listeners = append(listeners, output.Object{{Name: "protocol", Value: l.GetProtocol()}, {Name: "address", Value: l.GetAddress()}})
-	}
-	return append(o, output.Member{Name: "listeners", Value: listeners}, output.Member{Name: "alarms", Value: alarmObjects(s.GetAlarms())},
-		output.Member{Name: "certificates", Value: certificateObjects(s.GetCertificates())})
+	listeners := endpointColumns.Objects(s.GetListeners())
+	return append(o, output.Member{Name: "listeners", Value: listeners}, output.Member{Name: "alarms", Value: alarmColumns.Objects(s.GetAlarms())},
+		output.Member{Name: "certificates", Value: certificateColumns.Objects(s.GetCertificates())})
 }
 
 // messagesOf counts the messages of the queues that a node leads.

@@ -1,15 +1,15 @@
 package main
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 var limitsCommand = noun("limits", "limit", "Limits of virtual hosts and users", limitsList, limitsSet, limitsClear)
@@ -105,10 +105,7 @@ var limitsList = verb{
 		case "":
 			return list(c, limitColumns, chained(c.vhostLimitPages(c.chosenVHost()), c.userLimitPages("")))
 		case kindVHost:
-			if name == "" {
-				name = c.chosenVHost()
-			}
-			return list(c, limitColumns, c.vhostLimitPages(name))
+			return list(c, limitColumns, c.vhostLimitPages(cmp.Or(name, c.chosenVHost())))
 		case kindUser:
 			return list(c, limitColumns, c.userLimitPages(name))
 		}

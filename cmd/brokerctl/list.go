@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,11 +16,12 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/admin/client/output"
+	"github.com/brokerd/brokerd/admin/paging"
 )
 
 // pageSize is how many items are asked for at once: as many as a node gives, for it goes through all of a list for each page. Tests
 // have smaller ones.
-var pageSize uint32 = 10_000
+var pageSize uint32 = paging.MaxSize
 
 // page is a part of a list as the node returns it.
 type page[T any] struct {
@@ -31,21 +33,23 @@ type page[T any] struct {
 // fetcher asks for a page.
 type fetcher[T any] func(token string) (page[T], error)
 
-// eachPage calls fn with all pages and returns the nodes that did not answer for one.
-func eachPage[T any](fetch fetcher[T], fn func([]T) error) (unreachable []string, _ error) {
+// each calls fn for every item, page by page, and returns the nodes that did not answer.
+func (f fetcher[T]) each(fn func(T) error) (unreachable []string, _ error) {
 	token := ""
 	for {
-		p, err := fetch(token)
+		p, err := f(token)
 		if err != nil {
 			return nil, err
 		}
 		for _, n := range p.unreachable {
-			if !contains(unreachable, n) {
+			if !slices.Contains(unreachable, n) {
 				unreachable = append(unreachable, n)
 			}
 		}
-		if err := fn(p.items); err != nil {
-			return nil, err
+		for _, item := range p.items {
+			if err := fn(item); err != nil {
+				return nil, err
+			}
 		}
 		if p.next == "" {
 			return unreachable, nil
@@ -57,33 +61,56 @@ func eachPage[T any](fetch fetcher[T], fn func([]T) error) (unreachable []string
 	}
 }
 
-func contains(list []string, s string) bool {
-	for _, e := range list {
-		if e == s {
-			return true
+// pages returns the fetcher for a list method. items extracts the items from a response.
+func pages[Q paging.Request, R paging.Response, T any](c *call, list paging.Method[Q, R], request Q, items func(R) []T) fetcher[T] {
+	return func(token string) (page[T], error) {
+		r, err := list(c.ctx, paging.At(request, pageSize, token))
+		p := page[T]{items: items(r), next: r.GetNextPageToken()}
+		if partial, ok := any(r).(interface{ GetUnreachableNodes() []string }); ok {
+			p.unreachable = partial.GetUnreachableNodes()
+		}
+		return p, err
+	}
+}
+
+// where returns a fetcher for the items of f that keep accepts.
+func (f fetcher[T]) where(keep func(T) bool) fetcher[T] {
+	return func(token string) (page[T], error) {
+		p, err := f(token)
+		p.items = slices.DeleteFunc(p.items, func(item T) bool { return !keep(item) })
+		return p, err
+	}
+}
+
+// printRows prints items that have been fetched already. A table is cut to width, unless that is 0.
+func printRows[T any](c *call, w io.Writer, columns output.Columns[T], items []T, width int) error {
+	selected, err := columns.Select(c.columns, c.format)
+	if err != nil {
+		return usageError(err)
+	}
+	l := output.NewList(w, c.format, selected.Names(), !c.noHeaders)
+	l.Fit(width)
+	for _, item := range items {
+		if err := l.Row(selected.Values(item)); err != nil {
+			return writeProblem(err)
 		}
 	}
-	return false
+	return writeProblem(l.Close())
 }
 
 // list prints all items, page by page, as often as --watch wants it.
 func list[T any](c *call, columns output.Columns[T], fetch fetcher[T]) error {
 	selected, err := columns.Select(c.columns, c.format)
 	if err != nil {
-		return &usageError{err}
+		return usageError(err)
 	}
 	return c.repeat(func(w io.Writer) error {
 		l := output.NewList(w, c.format, selected.Names(), !c.noHeaders)
 		l.Fit(c.width())
 		rows := 0
-		unreachable, err := eachPage(fetch, func(items []T) error {
-			rows += len(items)
-			for _, item := range items {
-				if err := l.Row(selected.Values(item)); err != nil {
-					return writeProblem(err)
-				}
-			}
-			return nil
+		unreachable, err := fetch.each(func(item T) error {
+			rows++
+			return writeProblem(l.Row(selected.Values(item)))
 		})
 		if err != nil {
 			return err
@@ -124,26 +151,15 @@ func (c *call) warnUnreachable(nodes []string) {
 func (c *call) show(o output.Object) error { return c.showIn(c.out, o) }
 
 func (c *call) showIn(w io.Writer, o output.Object) error {
-	if len(c.columns) > 0 {
-		var chosen output.Object
-		for _, name := range c.columns {
-			found := false
-			for _, m := range o {
-				if m.Name == name {
-					chosen, found = append(chosen, m), true
-				}
-			}
-			if !found {
-				names := make([]string, len(o))
-				for i, m := range o {
-					names[i] = m.Name
-				}
-				return usagef("there is no column %q; there are %s", name, strings.Join(names, ", "))
-			}
-		}
-		o = chosen
+	var members output.Columns[output.Object]
+	for i, m := range o {
+		members = append(members, output.Column[output.Object]{Name: m.Name, Get: func(o output.Object) any { return o[i].Value }})
 	}
-	return writeProblem(output.Item(w, c.format, o))
+	selected, err := members.Select(c.columns, c.format)
+	if err != nil {
+		return usageError(err)
+	}
+	return writeProblem(output.Item(w, c.format, selected.Object(o)))
 }
 
 // repeat shows something once, or again and again with --watch.
@@ -198,4 +214,15 @@ func enum(name, prefix string) string {
 		return "unknown"
 	}
 	return strings.ToLower(name)
+}
+
+// showLive prints the object that get returns, once or repeatedly with --watch.
+func (c *call) showLive(get func() (output.Object, error)) error {
+	return c.repeat(func(w io.Writer) error {
+		o, err := get()
+		if err != nil {
+			return err
+		}
+		return c.showIn(w, o)
+	})
 }

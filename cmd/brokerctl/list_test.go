@@ -38,8 +38,8 @@ func TestPages(t *testing.T) {
 		first := rapid.SliceOfN(rapid.Int(), 0, 30).Draw(t, "first")
 		second := rapid.SliceOfN(rapid.Int(), 0, 30).Draw(t, "second")
 		var got []int
-		unreachable, err := eachPage(chained(paged(first, rapid.IntRange(1, 10).Draw(t, "size"), "n1"), paged(second, 3, "n2", "n1")), func(items []int) error {
-			got = append(got, items...)
+		unreachable, err := chained(paged(first, rapid.IntRange(1, 10).Draw(t, "size"), "n1"), paged(second, 3, "n2", "n1")).each(func(item int) error {
+			got = append(got, item)
 			return nil
 		})
 		if err != nil || !slices.Equal(got, slices.Concat(first, second)) || !slices.Equal(unreachable, []string{"n1", "n2"}) {
@@ -65,11 +65,11 @@ func TestFiguresOfQueueThatIsDown(t *testing.T) {
 func TestPagesThatDoNotEnd(t *testing.T) {
 	t.Parallel()
 	same := func(string) (page[int], error) { return page[int]{next: "x"}, nil }
-	if _, err := eachPage(same, func([]int) error { return nil }); err == nil || !strings.Contains(err.Error(), "same page twice") {
+	if _, err := fetcher[int](same).each(func(int) error { return nil }); err == nil || !strings.Contains(err.Error(), "same page twice") {
 		t.Errorf("the same page: %v", err)
 	}
 	wrong := errors.New("wrong")
-	if _, err := eachPage(paged([]int{1, 2}, 1), func([]int) error { return wrong }); !errors.Is(err, wrong) {
+	if _, err := paged([]int{1, 2}, 1).each(func(int) error { return wrong }); !errors.Is(err, wrong) {
 		t.Errorf("a consumer that fails: %v", err)
 	}
 }

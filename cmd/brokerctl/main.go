@@ -6,7 +6,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -61,25 +60,13 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 			fmt.Fprintf(errs, "%s: %s\n", root.Name(), strings.TrimSuffix(line, "\n"))
 		}
 	}
-	return exitCode(err)
-}
-
-// usageError is a wrong command line.
-type usageError struct{ err error }
-
-func (e *usageError) Error() string { return e.err.Error() }
-
-func (e *usageError) Unwrap() error { return e.err }
-
-func usagef(format string, args ...any) error { return &usageError{fmt.Errorf(format, args...)} }
-
-func exitCode(err error) int {
-	var usage *usageError
-	if errors.As(err, &usage) {
-		return exitUsage
-	}
 	return client.ExitCode(err)
 }
+
+// usageError marks err as a mistake in the command line.
+func usageError(err error) error { return &client.Problem{Code: exitUsage, Err: err} }
+
+func usagef(format string, args ...any) error { return usageError(fmt.Errorf(format, args...)) }
 
 // Groups of commands in the help.
 const (
@@ -109,7 +96,7 @@ func rootCommand(tool string, completing bool) *cobra.Command {
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	root.SetVersionTemplate("{{.Name}} {{.Version}}\n")
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &usageError{err} })
+	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError(err) })
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.AddGroup(
 		&cobra.Group{ID: groupBroker, Title: "What the broker holds:"},

@@ -85,22 +85,6 @@ func propertiesObject(p *adminv1.Properties) output.Object {
 	return o
 }
 
-// listMessages prints messages.
-func (c *call) listMessages(w io.Writer, messages []*adminv1.Message) error {
-	selected, err := messageColumns.Select(c.columns, c.format)
-	if err != nil {
-		return &usageError{err}
-	}
-	l := output.NewList(w, c.format, selected.Names(), !c.noHeaders)
-	l.Fit(c.width())
-	for _, m := range messages {
-		if err := l.Row(selected.Values(m)); err != nil {
-			return writeProblem(err)
-		}
-	}
-	return writeProblem(l.Close())
-}
-
 // messageFilterFlags adds the flags of messageFilter.
 func messageFilterFlags(fs *pflag.FlagSet, body bool) {
 	fs.StringArray("header", nil, "only with this header, k=v or k:=JSON; k:=null for any value; repeatable")
@@ -113,20 +97,12 @@ func messageFilterFlags(fs *pflag.FlagSet, body bool) {
 }
 
 func (c *call) messageFilter() (*adminv1.MessageFilter, error) {
-	headers, err := c.headers()
+	headers, err := c.table("header")
 	if err != nil {
 		return nil, err
 	}
 	return &adminv1.MessageFilter{Headers: headers, RoutingKeyRegex: c.text("key"), BodyContains: c.text("body"),
 		MessageId: c.text("message-id"), CorrelationId: c.text("correlation-id")}, nil
-}
-
-func (c *call) headers() (map[string]*adminv1.Value, error) {
-	m, err := client.ParseArguments(c.list("header"))
-	if err != nil {
-		return nil, usagef("--header: %w", err)
-	}
-	return m, nil
 }
 
 var queuesPeek = verb{
@@ -175,7 +151,7 @@ func runPeek(c *call) error {
 		if err != nil {
 			return err
 		}
-		if err := c.listMessages(w, found.GetMessages()); err != nil {
+		if err := printRows(c, w, messageColumns, found.GetMessages(), c.width()); err != nil {
 			return err
 		}
 		if !found.GetEnd() && len(found.GetMessages()) < int(r.GetCount()) {
@@ -226,13 +202,13 @@ var queuesGet = verb{
 		}
 		// What would fail in printing must fail before messages are taken.
 		if _, err := messageColumns.Select(c.columns, c.format); err != nil {
-			return &usageError{err}
+			return usageError(err)
 		}
 		got, err := c.queues().GetMessages(c.ctx, r)
 		if err != nil {
 			return err
 		}
-		return c.listMessages(c.out, got.GetMessages())
+		return printRows(c, c.out, messageColumns, got.GetMessages(), c.width())
 	},
 }
 
@@ -357,12 +333,11 @@ func (c *call) readFile(file string, most int64) ([]byte, error) {
 func (c *call) properties() (*adminv1.Properties, error) {
 	p := &adminv1.Properties{}
 	var err error
-	if p.Headers, err = c.headers(); err != nil {
+	if p.Headers, err = c.table("header"); err != nil {
 		return nil, err
 	}
 	if c.bool("persistent") {
-		p.DeliveryMode = new(uint32)
-		*p.DeliveryMode = 2
+		p.DeliveryMode = new(uint32(2))
 	}
 	for _, s := range c.list("property") {
 		name, value, ok := strings.Cut(s, "=")
@@ -436,10 +411,7 @@ func runRedrive(c *call) error {
 	if r.Rate, err = c.bounded("rate", 1_000_000); err != nil {
 		return err
 	}
-	if c.changed("exchange") {
-		exchange := c.text("exchange")
-		r.Exchange = &exchange
-	}
+	r.Exchange = optional(c, "exchange", c.text)
 	ctx, cancel := c.bounds()
 	defer cancel()
 	stream, err := c.queues().RedriveMessages(ctx, r)

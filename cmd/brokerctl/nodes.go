@@ -41,22 +41,15 @@ var nodesList = verb{
 	example: "brokerctl nodes list\nbrokerctl nodes list --columns name,state,id",
 	flags:   func(fs *pflag.FlagSet) { filterFlags(fs, "name") },
 	run: func(c *call) error {
-		r := &adminv1.ListNodesRequest{PageSize: pageSize, NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}
-		return list(c, nodeColumns, func(token string) (page[*adminv1.Node], error) {
-			r.PageToken = token
-			answer, err := c.cluster().ListNodes(c.ctx, r)
-			return page[*adminv1.Node]{items: answer.GetNodes(), next: answer.GetNextPageToken()}, err
-		})
+		r := &adminv1.ListNodesRequest{NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}
+		return list(c, nodeColumns, pages(c, c.cluster().ListNodes, r, (*adminv1.ListNodesResponse).GetNodes))
 	},
 }
 
 // nodeStatusObject shows what a node uses and does.
 func nodeStatusObject(s *adminv1.GetNodeStatusResponse) output.Object {
 	u := s.GetUsage()
-	var listeners []output.Object
-	for _, l := range s.GetListeners() {
-		listeners = append(listeners, output.Object{{Name: "protocol", Value: l.GetProtocol()}, {Name: "address", Value: l.GetAddress()}})
-	}
+	listeners := endpointColumns.Objects(s.GetListeners())
 	return append(nodeColumns.Object(s.GetNode()), output.Object{
 		{Name: "started", Value: moment(s.GetStarted())},
 		{Name: "uptime_seconds", Value: int64(s.GetUptime().AsDuration().Seconds())},
@@ -80,18 +73,16 @@ func nodeStatusObject(s *adminv1.GetNodeStatusResponse) output.Object {
 		{Name: "objects", Value: countObject(s.GetObjects())},
 		{Name: "messages", Value: countsObject(s.GetMessages())},
 		{Name: "listeners", Value: listeners},
-		{Name: "alarms", Value: alarmObjects(s.GetAlarms())},
-		{Name: "certificates", Value: certificateObjects(s.GetCertificates())},
+		{Name: "alarms", Value: alarmColumns.Objects(s.GetAlarms())},
+		{Name: "certificates", Value: certificateColumns.Objects(s.GetCertificates())},
 	}...)
 }
 
-func certificateObjects(list []*adminv1.Certificate) []output.Object {
-	var objects []output.Object
-	for _, x := range list {
-		objects = append(objects, output.Object{{Name: "listener", Value: x.GetListener()}, {Name: "subject", Value: x.GetSubject()},
-			{Name: "expires", Value: moment(x.GetExpires())}})
-	}
-	return objects
+// certificateColumns describes the certificates of a node.
+var certificateColumns = output.Columns[*adminv1.Certificate]{
+	{Name: "listener", Get: func(x *adminv1.Certificate) any { return x.GetListener() }},
+	{Name: "subject", Get: func(x *adminv1.Certificate) any { return x.GetSubject() }},
+	{Name: "expires", Get: func(x *adminv1.Certificate) any { return moment(x.GetExpires()) }},
 }
 
 var nodesShow = verb{
@@ -99,12 +90,9 @@ var nodesShow = verb{
 	example: "brokerctl nodes show\nbrokerctl nodes show --output json",
 	subject: "node", optional: true, args: atMost(1, "one node"), complete: completeNodes,
 	run: func(c *call) error {
-		return c.repeat(func(w io.Writer) error {
-			s, err := c.nodes().GetNodeStatus(c.ctx, &adminv1.GetNodeStatusRequest{Node: c.name})
-			if err != nil {
-				return err
-			}
-			return c.showIn(w, nodeStatusObject(s))
+		return c.showLive(func() (output.Object, error) {
+			s, err := c.nodeStatus(c.name)
+			return nodeStatusObject(s), err
 		})
 	},
 }
@@ -229,9 +217,7 @@ var nodesAdjust = verb{
 			}
 			r.Settings[key] = value
 		}
-		if c.changed("refuse-clients") {
-			r.RefuseClients = new(c.bool("refuse-clients"))
-		}
+		r.RefuseClients = optional(c, "refuse-clients", c.bool)
 		got, err := c.nodes().AdjustNode(c.ctx, r)
 		if err != nil {
 			return err
@@ -242,4 +228,14 @@ var nodesAdjust = verb{
 		}
 		return c.show(append(o, output.Member{Name: "refuse_clients", Value: got.GetRefuseClients()}))
 	},
+}
+
+var endpointColumns = output.Columns[*adminv1.Listener]{
+	{Name: "protocol", Get: func(l *adminv1.Listener) any { return l.GetProtocol() }},
+	{Name: "address", Get: func(l *adminv1.Listener) any { return l.GetAddress() }},
+}
+
+// nodeStatus returns the status of a node; "" stands for the one that brokerctl is connected to.
+func (c *call) nodeStatus(node string) (*adminv1.GetNodeStatusResponse, error) {
+	return c.nodes().GetNodeStatus(c.ctx, &adminv1.GetNodeStatusRequest{Node: node})
 }

@@ -25,11 +25,7 @@ func (c *call) parameters() adminv1.ParameterServiceClient {
 
 // parameterPages lists parameters; request is changed.
 func (c *call) parameterPages(request *adminv1.ListParametersRequest) fetcher[*adminv1.Parameter] {
-	return func(token string) (page[*adminv1.Parameter], error) {
-		request.PageSize, request.PageToken = pageSize, token
-		r, err := c.parameters().ListParameters(c.ctx, request)
-		return page[*adminv1.Parameter]{items: r.GetParameters(), next: r.GetNextPageToken()}, err
-	}
+	return pages(c, c.parameters().ListParameters, request, (*adminv1.ListParametersResponse).GetParameters)
 }
 
 var parametersList = verb{
@@ -42,18 +38,14 @@ var parametersList = verb{
 		fs.String("component", "", "only those of this component")
 		fs.Bool("global", false, "only those that are in no virtual host")
 	},
-	run: func(c *call) error {
-		vhost, err := c.listVHost()
-		if err != nil {
-			return err
-		}
+	run: inVHosts(func(c *call, vhost string) error {
 		r := &adminv1.ListParametersRequest{Vhost: vhost, Component: c.text("component"), NamePrefix: c.text("prefix"),
 			NameRegex: c.text("regex"), Global: c.bool("global")}
 		if r.Global {
 			r.Vhost = ""
 		}
 		return list(c, parameterColumns, c.parameterPages(r))
-	},
+	}),
 }
 
 // parameterKey reads COMPONENT NAME, or NAME with --global, and returns the arguments that follow.

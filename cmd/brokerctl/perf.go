@@ -160,15 +160,15 @@ func runPerf(cmd *cobra.Command, o perf.Options, f perfFlags) error {
 	for _, a := range f.queueArgs {
 		name, value, ok := strings.Cut(a, "=")
 		if !ok || name == "" {
-			return &usageError{fmt.Errorf("queue argument %q is not name=value", a)}
+			return usagef("queue argument %q is not name=value", a)
 		}
 		o.QueueArguments = o.QueueArguments.Set(name, argument(value))
 	}
 	if f.output != "text" && f.output != "json" {
-		return &usageError{fmt.Errorf("output %q is neither text nor json", f.output)}
+		return usagef("output %q is neither text nor json", f.output)
 	}
 	if err := o.Validate(); err != nil {
-		return &usageError{err}
+		return usageError(err)
 	}
 	switch {
 	case f.noProgress:

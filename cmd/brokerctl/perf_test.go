@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
@@ -42,8 +43,8 @@ func TestWrongCommandLines(t *testing.T) {
 		{[]string{"perf", "--queue-arg", "x"}, "not name=value"},
 	} {
 		_, err := execute(c.args...)
-		if err == nil || !strings.Contains(err.Error(), c.want) || exitCode(err) != exitUsage {
-			t.Errorf("%q: %v with exit code %d, want %q with 64", c.args, err, exitCode(err), c.want)
+		if err == nil || !strings.Contains(err.Error(), c.want) || client.ExitCode(err) != exitUsage {
+			t.Errorf("%q: %v with exit code %d, want %q with 64", c.args, err, client.ExitCode(err), c.want)
 		}
 	}
 }
@@ -58,8 +59,8 @@ func TestNoBroker(t *testing.T) {
 	l.Close()
 	_, err = execute("perf", "--uri", "amqp://"+address)
 	var refused *net.OpError
-	if !errors.As(err, &refused) || exitCode(err) != exitFailure || !strings.Contains(err.Error(), address) {
-		t.Errorf("%v with exit code %d, want a network error that names %s with 1", err, exitCode(err), address)
+	if !errors.As(err, &refused) || client.ExitCode(err) != exitFailure || !strings.Contains(err.Error(), address) {
+		t.Errorf("%v with exit code %d, want a network error that names %s with 1", err, client.ExitCode(err), address)
 	}
 }
 

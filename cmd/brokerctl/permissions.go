@@ -35,20 +35,12 @@ func (c *call) permissions() adminv1.PermissionServiceClient {
 
 // permissionPages lists permissions; request is changed.
 func (c *call) permissionPages(request *adminv1.ListPermissionsRequest) fetcher[*adminv1.Permission] {
-	return func(token string) (page[*adminv1.Permission], error) {
-		request.PageSize, request.PageToken = pageSize, token
-		r, err := c.permissions().ListPermissions(c.ctx, request)
-		return page[*adminv1.Permission]{items: r.GetPermissions(), next: r.GetNextPageToken()}, err
-	}
+	return pages(c, c.permissions().ListPermissions, request, (*adminv1.ListPermissionsResponse).GetPermissions)
 }
 
 // topicPermissionPages lists topic permissions; request is changed.
 func (c *call) topicPermissionPages(request *adminv1.ListTopicPermissionsRequest) fetcher[*adminv1.TopicPermission] {
-	return func(token string) (page[*adminv1.TopicPermission], error) {
-		request.PageSize, request.PageToken = pageSize, token
-		r, err := c.permissions().ListTopicPermissions(c.ctx, request)
-		return page[*adminv1.TopicPermission]{items: r.GetPermissions(), next: r.GetNextPageToken()}, err
-	}
+	return pages(c, c.permissions().ListTopicPermissions, request, (*adminv1.ListTopicPermissionsResponse).GetPermissions)
 }
 
 var permissionsList = verb{

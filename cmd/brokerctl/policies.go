@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"strings"
 
@@ -19,27 +20,16 @@ var policyColumns = output.Columns[*adminv1.Policy]{
 	{Name: "vhost", Get: func(p *adminv1.Policy) any { return p.GetVhost() }},
 	{Name: "operator", Get: func(p *adminv1.Policy) any { return p.GetOperator() }},
 	{Name: "pattern", Get: func(p *adminv1.Policy) any { return p.GetPattern() }},
-	{Name: "apply_to", Get: func(p *adminv1.Policy) any { return applyTo(p) }},
+	{Name: "apply_to", Get: func(p *adminv1.Policy) any { return cmp.Or(p.GetApplyTo(), "all") }},
 	{Name: "priority", Get: func(p *adminv1.Policy) any { return p.GetPriority() }},
 	{Name: "definition", Get: func(p *adminv1.Policy) any { return json.RawMessage(p.GetDefinition()) }},
-}
-
-func applyTo(p *adminv1.Policy) string {
-	if p.GetApplyTo() == "" {
-		return "all"
-	}
-	return p.GetApplyTo()
 }
 
 func (c *call) policies() adminv1.PolicyServiceClient { return adminv1.NewPolicyServiceClient(c.conn) }
 
 // policyPages lists policies; request is changed.
 func (c *call) policyPages(request *adminv1.ListPoliciesRequest) fetcher[*adminv1.Policy] {
-	return func(token string) (page[*adminv1.Policy], error) {
-		request.PageSize, request.PageToken = pageSize, token
-		r, err := c.policies().ListPolicies(c.ctx, request)
-		return page[*adminv1.Policy]{items: r.GetPolicies(), next: r.GetNextPageToken()}, err
-	}
+	return pages(c, c.policies().ListPolicies, request, (*adminv1.ListPoliciesResponse).GetPolicies)
 }
 
 func operatorFlag(fs *pflag.FlagSet) {
@@ -55,18 +45,11 @@ var policiesList = verb{
 		filterFlags(fs, "name")
 		fs.Bool("operator", false, "only operator policies (=false for only others)")
 	},
-	run: func(c *call) error {
-		vhost, err := c.listVHost()
-		if err != nil {
-			return err
-		}
+	run: inVHosts(func(c *call, vhost string) error {
 		r := &adminv1.ListPoliciesRequest{Vhost: vhost, NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}
-		if c.changed("operator") {
-			operator := c.bool("operator")
-			r.Operator = &operator
-		}
+		r.Operator = optional(c, "operator", c.bool)
 		return list(c, policyColumns, c.policyPages(r))
-	},
+	}),
 }
 
 var policiesShow = verb{
@@ -140,13 +123,13 @@ func (c *call) policy() (*adminv1.Policy, error) {
 	case p.Pattern == "":
 		return nil, usagef("give the regular expression of the policy: --pattern; '.*' matches every name")
 	}
-	if settings := c.list("set"); len(settings) > 0 {
+	if len(c.list("set")) > 0 {
 		if p.Definition != "" {
 			return nil, usagef("the definition is given as JSON and with --set; use one of these")
 		}
-		m, err := client.ParseArguments(settings)
+		m, err := c.table("set")
 		if err != nil {
-			return nil, usagef("--set: %w", err)
+			return nil, err
 		}
 		definition, err := json.Marshal(client.PlainTable(m))
 		if err != nil {
@@ -213,6 +196,6 @@ var policiesEffective = verb{
 			return err
 		}
 		return c.show(output.Object{{Name: "name", Value: c.name}, {Name: "policy", Value: s.GetPolicy()},
-			{Name: "operator_policy", Value: s.GetOperatorPolicy()}, {Name: "settings", Value: settingObjects(s.GetSettings())}})
+			{Name: "operator_policy", Value: s.GetOperatorPolicy()}, {Name: "settings", Value: effectiveColumns.Objects(s.GetSettings())}})
 	},
 }

@@ -1,7 +1,7 @@
 package main
 
 import (
-	"io"
+	"cmp"
 	"slices"
 	"strings"
 
@@ -20,7 +20,7 @@ var queuesCommand = noun("queues", "queue", "Queues and the messages in them",
 var queueColumns = append(output.Columns[*adminv1.Queue]{
 	{Name: "name", Get: func(q *adminv1.Queue) any { return q.GetName() }},
 	{Name: "vhost", Get: func(q *adminv1.Queue) any { return q.GetVhost() }},
-	{Name: "type", Get: func(q *adminv1.Queue) any { return queueType(q) }},
+	{Name: "type", Get: func(q *adminv1.Queue) any { return cmp.Or(q.GetType(), "classic") }},
 	{Name: "durable", Get: func(q *adminv1.Queue) any { return q.GetDurable() }},
 	{Name: "auto_delete", Get: func(q *adminv1.Queue) any { return q.GetAutoDelete() }, Extra: true},
 	{Name: "exclusive", Get: func(q *adminv1.Queue) any { return q.GetExclusive() }, Extra: true},
@@ -62,14 +62,6 @@ func figure(q *adminv1.Queue, n uint64) any {
 	return n
 }
 
-// queueType is the type that a queue without one has.
-func queueType(q *adminv1.Queue) string {
-	if t := q.GetType(); t != "" {
-		return t
-	}
-	return "classic"
-}
-
 func (c *call) queues() adminv1.QueueServiceClient { return adminv1.NewQueueServiceClient(c.conn) }
 
 // queuePages lists queues; request is changed. Bytes are counted only if they are shown, as that disturbs each queue with messages.
@@ -78,9 +70,7 @@ func (c *call) queuePages(request *adminv1.ListQueuesRequest) fetcher[*adminv1.Q
 		request.CountBytes = len(c.columns) == 0 && (c.format == output.JSON || c.format == output.YAML) ||
 			slices.ContainsFunc(c.columns, func(name string) bool { return strings.HasPrefix(name, "message_bytes") })
 		request.WithPolicyDefinition = slices.Contains(c.columns, policyDefinitionColumn)
-		request.PageSize, request.PageToken = pageSize, token
-		r, err := c.queues().ListQueues(c.ctx, request)
-		return page[*adminv1.Queue]{r.GetQueues(), r.GetNextPageToken(), r.GetUnreachableNodes()}, err
+		return pages(c, c.queues().ListQueues, request, (*adminv1.ListQueuesResponse).GetQueues)(token)
 	}
 }
 
@@ -96,14 +86,10 @@ var queuesList = verb{
 		fs.String("node", "", "only those that this node leads (name or id)")
 		fs.Bool("with-messages", false, "only those that hold messages")
 	},
-	run: func(c *call) error {
-		vhost, err := c.listVHost()
-		if err != nil {
-			return err
-		}
+	run: inVHosts(func(c *call, vhost string) error {
 		return list(c, queueColumns, c.queuePages(&adminv1.ListQueuesRequest{Vhost: vhost, NamePrefix: c.text("prefix"),
 			NameRegex: c.text("regex"), Node: c.text("node"), WithMessages: c.bool("with-messages")}))
-	},
+	}),
 }
 
 var queuesShow = verb{
@@ -111,15 +97,12 @@ var queuesShow = verb{
 	example: "brokerctl queues show orders\nbrokerctl queues show --name orders --output yaml",
 	subject: "queue", args: atMost(1, "one name"), complete: completeQueues,
 	run: func(c *call) error {
-		return c.repeat(func(w io.Writer) error {
+		return c.showLive(func() (output.Object, error) {
 			r, err := c.queues().GetQueue(c.ctx, &adminv1.GetQueueRequest{Vhost: c.vhost, Name: c.name})
-			if err != nil {
-				return err
-			}
 			o := queueColumns.Object(r.GetQueue())
 			o = append(o, output.Member{Name: "bindings", Value: r.GetBindings()},
-				output.Member{Name: "settings", Value: settingObjects(r.GetSettings())})
-			return c.showIn(w, o)
+				output.Member{Name: "settings", Value: effectiveColumns.Objects(r.GetSettings())})
+			return o, err
 		})
 	},
 }
@@ -140,7 +123,7 @@ var queuesDeclare = verb{
 		argumentFlag(fs)
 	},
 	run: func(c *call) error {
-		arguments, err := c.arguments()
+		arguments, err := c.table("argument")
 		if err != nil {
 			return err
 		}
@@ -186,10 +169,11 @@ func argumentFlag(fs *pflag.FlagSet) {
 	fs.StringArray("argument", nil, "argument k=v, repeatable; numbers and booleans are such, k:=JSON says exactly what it is")
 }
 
-func (c *call) arguments() (map[string]*adminv1.Value, error) {
-	m, err := client.ParseArguments(c.list("argument"))
+// table parses the values of a repeatable flag of the form k=v or k:=JSON.
+func (c *call) table(flag string) (map[string]*adminv1.Value, error) {
+	m, err := client.ParseArguments(c.list(flag))
 	if err != nil {
-		return nil, usagef("--argument: %w", err)
+		return nil, usagef("--%s: %w", flag, err)
 	}
 	return m, nil
 }

@@ -4,15 +4,15 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // rabbitFlags adds the flags of rabbitmqctl that the others do not have.
@@ -66,15 +66,15 @@ func (c *call) rabbitNode() (err error) {
 
 // nodeNamed returns the name of a node that may be called as RabbitMQ would call it.
 func (c *call) nodeNamed(name string) (string, error) {
-	r, err := c.cluster().ListNodes(c.ctx, &adminv1.ListNodesRequest{PageSize: pageSize})
+	nodes, err := c.members()
 	if err != nil {
 		return "", err
 	}
-	if n := findNode(r.GetNodes(), name); n != nil {
+	if n := findNode(nodes, name); n != nil {
 		return n.GetName(), nil
 	}
 	var known []string
-	for _, n := range r.GetNodes() {
+	for _, n := range nodes {
 		if n.GetAsked() && c.ofThisMachine(name) {
 			return n.GetName(), nil
 		}
@@ -96,12 +96,7 @@ func findNode(nodes []*adminv1.Node, name string) *adminv1.Node {
 			return sameHost(at, host)
 		},
 	} {
-		var found []*adminv1.Node
-		for _, n := range nodes {
-			if matches(n) {
-				found = append(found, n)
-			}
-		}
+		found := slices.DeleteFunc(slices.Clone(nodes), func(n *adminv1.Node) bool { return !matches(n) })
 		if len(found) == 1 {
 			return found[0]
 		}
@@ -157,8 +152,7 @@ func (c *call) say(format string, args ...any) error {
 	if format == "" || c.bool("quiet") || c.bool("silent") || c.format != output.TSV {
 		return nil
 	}
-	_, err := fmt.Fprintln(c.out, output.Clean(fmt.Sprintf(format, args...)))
-	return writeProblem(err)
+	return c.println(output.Clean(fmt.Sprintf(format, args...)))
 }
 
 // tell prints the answer of a command that has no list: a sentence, which --quiet does not suppress.
@@ -170,8 +164,7 @@ func (c *call) tell(format string, args ...any) error {
 	case c.bool("silent"):
 		return nil
 	}
-	_, err := fmt.Fprintln(c.out, text)
-	return writeProblem(err)
+	return c.println(text)
 }
 
 // need returns the arguments of a rabbitmqctl command, whose number is fixed.

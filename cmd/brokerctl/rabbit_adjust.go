@@ -132,8 +132,7 @@ func (a *app) hashPassword() *cobra.Command {
 		salt := make([]byte, 4)
 		_, _ = rand.Read(salt) // it never fails
 		sum := sha256.Sum256(append(salt[:4:4], secret...))
-		_, err = fmt.Fprintln(c.out, base64.StdEncoding.EncodeToString(append(salt, sum[:]...)))
-		return writeProblem(err)
+		return c.println(base64.StdEncoding.EncodeToString(append(salt, sum[:]...)))
 	}
 	return cmd
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"encoding/json"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -10,30 +11,17 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // rabbitCommands are the names of rabbitmqctl that people script.
 func (a *app) rabbitCommands() []*cobra.Command {
-	commands := a.rabbitLists()
-	commands = append(commands, a.rabbitUsers()...)
-	commands = append(commands, a.rabbitVHosts()...)
-	commands = append(commands, a.rabbitLimits()...)
-	commands = append(commands, a.rabbitPoliciesCommands()...)
-	commands = append(commands, a.rabbitQueues()...)
-	commands = append(commands, a.rabbitQuorum()...)
-	commands = append(commands, a.rabbitConnections()...)
-	commands = append(commands, a.rabbitNodes()...)
-	commands = append(commands, a.rabbitMaintenance()...)
-	commands = append(commands, a.rabbitAdjusting()...)
-	commands = append(commands, a.rabbitDiagnostics()...)
-	commands = append(commands, a.rabbitHealth()...)
-	commands = append(commands, a.rabbitChecks()...)
-	commands = append(commands, a.rabbitControl()...)
-	return append(commands, rabbitReplaced()...)
+	return slices.Concat(a.rabbitLists(), a.rabbitUsers(), a.rabbitVHosts(), a.rabbitLimits(),
+		a.rabbitPoliciesCommands(), a.rabbitQueues(), a.rabbitQuorum(), a.rabbitConnections(),
+		a.rabbitNodes(), a.rabbitMaintenance(), a.rabbitAdjusting(), a.rabbitDiagnostics(),
+		a.rabbitHealth(), a.rabbitChecks(), a.rabbitControl(), rabbitReplaced())
 }
 
 // change makes a rabbitmqctl command that takes a fixed number of arguments, says what it does and does it.
@@ -60,13 +48,22 @@ func (a *app) change(name, short, example, heading string, names []string, run f
 		}})
 }
 
-// passwordArgument returns the name and the password that follows it, or the first line of standard input.
-func (c *call) passwordArgument() (name, secret string, err error) {
-	if n := len(c.args); n != 1 && n != 2 {
-		return "", "", usagef("%s needs USER and a password, on standard input best", c.cmd.CommandPath())
+// withPassword adapts a command with the arguments USER [PASSWORD]. It prints heading, a format for
+// the user's name, before it calls run.
+func withPassword(heading string, run func(c *call, name, secret string) error) func(*call) error {
+	return func(c *call) error {
+		if n := len(c.args); n != 1 && n != 2 {
+			return usagef("%s needs USER and a password, on standard input best", c.cmd.CommandPath())
+		}
+		secret, err := c.secretArgument(c.args[1:])
+		if err != nil {
+			return err
+		}
+		if err := c.say(heading, c.args[0]); err != nil {
+			return err
+		}
+		return run(c, c.args[0], secret)
 	}
-	secret, err = c.secretArgument(c.args[1:])
-	return c.args[0], secret, err
 }
 
 // secretArgument returns the argument, or without one the first line of standard input.
@@ -85,11 +82,11 @@ func (c *call) secretArgument(args []string) (string, error) {
 }
 
 // rabbitPassword makes a secret of a password. An empty one is that of a user who cannot log in with one.
-func rabbitPassword(p string) (*adminv1.Secret, error) {
+func rabbitPassword(p string) *adminv1.Secret {
 	if p == "" {
-		return nil, nil
+		return nil
 	}
-	return password(p)
+	return &adminv1.Secret{Secret: &adminv1.Secret_Password{Password: p}}
 }
 
 func (a *app) rabbitUsers() []*cobra.Command {
@@ -99,52 +96,25 @@ func (a *app) rabbitUsers() []*cobra.Command {
 			flags: func(fs *pflag.FlagSet) {
 				fs.Bool("pre-hashed-password", false, "the password is what hash_password prints")
 			},
-			run: func(c *call) error {
-				name, secret, err := c.passwordArgument()
-				if err != nil {
-					return err
-				}
-				if err := c.say("Adding user \"%s\" ...", name); err != nil {
-					return err
-				}
-				s, err := rabbitPassword(secret)
-				if err != nil {
-					return err
-				}
+			run: withPassword("Adding user \"%s\" ...", func(c *call, name, secret string) error {
+				s := rabbitPassword(secret)
 				if c.bool("pre-hashed-password") {
 					s = &adminv1.Secret{Secret: &adminv1.Secret_PasswordHash{PasswordHash: secret}}
 				}
-				_, err = c.users().PutUser(c.ctx, &adminv1.PutUserRequest{Name: name, Secret: s, Mode: adminv1.PutMode_PUT_MODE_CREATE})
+				_, err := c.users().PutUser(c.ctx, &adminv1.PutUserRequest{Name: name, Secret: s, Mode: adminv1.PutMode_PUT_MODE_CREATE})
 				if err != nil {
 					return err
 				}
 				return c.say("Done. Don't forget to grant the user permissions to some virtual hosts! See '%s help set_permissions' to learn more.", c.cmd.Root().Name())
-			}}),
+			})}),
 		a.rabbit(verb{use: "change_password USER [PASSWORD]", short: "users set-password", example: "echo secret | brokerctl change_password app", args: cobra.ArbitraryArgs,
-			run: func(c *call) error {
-				name, secret, err := c.passwordArgument()
-				if err != nil {
-					return err
-				}
-				if err := c.say("Changing password for user \"%s\" ...", name); err != nil {
-					return err
-				}
-				s, err := rabbitPassword(secret)
-				if err != nil {
-					return err
-				}
-				_, err = c.users().SetPassword(c.ctx, &adminv1.SetPasswordRequest{Name: name, Secret: s})
+			run: withPassword("Changing password for user \"%s\" ...", func(c *call, name, secret string) error {
+				s := rabbitPassword(secret)
+				_, err := c.users().SetPassword(c.ctx, &adminv1.SetPasswordRequest{Name: name, Secret: s})
 				return err
-			}}),
+			})}),
 		a.rabbit(verb{use: "authenticate_user USER [PASSWORD]", short: "users authenticate", example: "echo guest | brokerctl authenticate_user guest", args: cobra.ArbitraryArgs,
-			run: func(c *call) error {
-				name, secret, err := c.passwordArgument()
-				if err != nil {
-					return err
-				}
-				if err := c.say("Authenticating user \"%s\" ...", name); err != nil {
-					return err
-				}
+			run: withPassword("Authenticating user \"%s\" ...", func(c *call, name, secret string) error {
 				valid, err := c.checkPassword(name, secret)
 				if err == nil && !valid {
 					return client.Problemf(client.ExitPermission, "failed to authenticate user \"%s\"", name)
@@ -153,7 +123,7 @@ func (a *app) rabbitUsers() []*cobra.Command {
 					return err
 				}
 				return c.tell("Success")
-			}}),
+			})}),
 		a.change("clear_password", "users set-password --no-password", "brokerctl clear_password app", "Clearing password for user \"%s\" ...", user,
 			func(c *call, args []string) error {
 				_, err := c.users().SetPassword(c.ctx, &adminv1.SetPasswordRequest{Name: args[0]})
@@ -177,13 +147,8 @@ func (a *app) rabbitUsers() []*cobra.Command {
 			}),
 		a.change("set_permissions_globally", "permissions set, in every virtual host", "brokerctl set_permissions_globally app '^app' '.*' '.*'",
 			"Setting permissions for user \"%s\" in all virtual hosts ...", []string{"USER", "CONFIGURE", "WRITE", "READ"}, func(c *call, args []string) error {
-				_, err := eachPage(c.vhostPages(&adminv1.ListVHostsRequest{}), func(vhosts []*adminv1.VHost) error {
-					for _, v := range vhosts {
-						if err := c.setPermission(&adminv1.Permission{User: args[0], Vhost: v.GetName(), Configure: args[1], Write: args[2], Read: args[3]}); err != nil {
-							return err
-						}
-					}
-					return nil
+				_, err := c.vhostPages(&adminv1.ListVHostsRequest{}).each(func(v *adminv1.VHost) error {
+					return c.setPermission(&adminv1.Permission{User: args[0], Vhost: v.GetName(), Configure: args[1], Write: args[2], Read: args[3]})
 				})
 				return err
 			}),
@@ -240,9 +205,7 @@ func (a *app) rabbitVHosts() []*cobra.Command {
 			func(c *call, args []string) error {
 				return c.updateVHost(args[0], func(v *adminv1.VHost) {
 					c.changeVHost(v)
-					if c.changed("protected-from-deletion") {
-						v.Protected = c.bool("protected-from-deletion")
-					}
+					override(c, &v.Protected, "protected-from-deletion", c.bool)
 				})
 			}, metadata, func(fs *pflag.FlagSet) { fs.Bool("protected-from-deletion", false, "refuse to delete it") }),
 		a.change("delete_vhost", "vhosts delete", "brokerctl delete_vhost old", "Deleting vhost \"%s\" ...", vhost,
@@ -370,9 +333,7 @@ func (a *app) rabbitQueues() []*cobra.Command {
 				if err != nil {
 					return err
 				}
-				for _, w := range plan.GetWarnings() {
-					c.warn("%s", w)
-				}
+				c.warnAll(plan.GetWarnings())
 				return c.say("Successfully imported the definitions")
 			}}),
 	}

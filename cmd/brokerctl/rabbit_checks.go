@@ -105,7 +105,7 @@ func (c *call) promoted() error {
 func (c *call) led() error {
 	pattern, err := regexp.Compile(strings.Join(c.args, ""))
 	if err != nil {
-		return &usageError{err}
+		return usageError(err)
 	}
 	if err := c.say("Checking if all quorum queues have a leader ..."); err != nil {
 		return err

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"net"
 	"strconv"
@@ -12,11 +11,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
 	"github.com/brokerd/brokerd/admin/features"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // rabbitDiagnostics are the commands that RabbitMQ has in rabbitmq-diagnostics and rabbitmq-queues.
@@ -82,7 +80,7 @@ func (a *app) rabbitDiagnostics() []*cobra.Command {
 func (a *app) ofNode(name, short, example, heading string, run func(*call, *adminv1.GetNodeStatusResponse) error,
 	flags ...func(*pflag.FlagSet)) *cobra.Command {
 	return a.change(name, short, "brokerctl "+example, heading, nil, func(c *call, _ []string) error {
-		s, err := c.nodes().GetNodeStatus(c.ctx, &adminv1.GetNodeStatusRequest{Node: c.node})
+		s, err := c.nodeStatus(c.node)
 		if err != nil {
 			return err
 		}
@@ -133,7 +131,7 @@ func hostPort(l *adminv1.Listener) (host string, port int) {
 func (a *app) checkPortListener() *cobra.Command {
 	return a.change("check_port_listener", "does the node listen on the port?", "brokerctl check_port_listener PORT", "Asking the node if there is a listener on port %s ...", []string{"PORT"},
 		func(c *call, args []string) error {
-			s, err := c.nodes().GetNodeStatus(c.ctx, &adminv1.GetNodeStatusRequest{Node: c.node})
+			s, err := c.nodeStatus(c.node)
 			if err != nil {
 				return err
 			}
@@ -195,7 +193,7 @@ func (a *app) checkCertificates() *cobra.Command {
 			if !ok {
 				return usagef("--unit %q is none of days, weeks, months and years", c.text("unit"))
 			}
-			s, err := c.nodes().GetNodeStatus(c.ctx, &adminv1.GetNodeStatusRequest{Node: c.node})
+			s, err := c.nodeStatus(c.node)
 			if err != nil {
 				return err
 			}
@@ -269,18 +267,8 @@ func (a *app) logTail(name, short, example string, on bool) *cobra.Command {
 			}
 			r.Tail = tail
 		}
-		return follow(c, logColumns, func(ctx context.Context) (func() (*adminv1.WatchLogsResponse, error), error) {
-			stream, err := c.watches().WatchLogs(ctx, r)
-			if err != nil {
-				return nil, err
-			}
-			return func() (*adminv1.WatchLogsResponse, error) {
-				for {
-					if l, err := stream.Recv(); err != nil || c.node == "" || l.GetNode() == c.node {
-						return l, err
-					}
-				}
-			}, nil
+		return follow(c, logColumns, c.watches().WatchLogs, r, func(l *adminv1.WatchLogsResponse) bool {
+			return c.node == "" || l.GetNode() == c.node
 		})
 	}, func(fs *pflag.FlagSet) {
 		if on {
@@ -296,13 +284,7 @@ func (a *app) consumeEvents() *cobra.Command {
 		if !c.changed("output") && c.text("formatter") == "" {
 			c.format = output.JSON
 		}
-		return follow(c, eventColumns, func(ctx context.Context) (func() (*adminv1.WatchEventsResponse, error), error) {
-			stream, err := c.watches().WatchEvents(ctx, &adminv1.WatchEventsRequest{Patterns: []string{c.text("pattern")}})
-			if err != nil {
-				return nil, err
-			}
-			return stream.Recv, nil
-		})
+		return follow(c, eventColumns, c.watches().WatchEvents, &adminv1.WatchEventsRequest{Patterns: []string{c.text("pattern")}}, nil)
 	}, secondsFlag, func(fs *pflag.FlagSet) { fs.String("pattern", "#", "names of events, as of a topic exchange") })
 }
 
@@ -336,7 +318,7 @@ func (c *call) report() error {
 	o := output.Object{{Name: "cluster", Value: clusterObject(s, output.JSON)}}
 	var nodes []output.Object
 	for _, n := range s.GetNodes() {
-		st, err := c.nodes().GetNodeStatus(c.ctx, &adminv1.GetNodeStatusRequest{Node: n.GetId()})
+		st, err := c.nodeStatus(n.GetId())
 		if err != nil {
 			nodes = append(nodes, output.Object{{Name: "name", Value: n.GetName()}, {Name: "error", Value: client.Explain(err, c.target).Error()}})
 			continue
@@ -357,10 +339,7 @@ func (c *call) report() error {
 	if err != nil {
 		return err
 	}
-	var findings []output.Object
-	for _, f := range found.GetFindings() {
-		findings = append(findings, findingColumns.Object(f))
-	}
+	findings := findingColumns.Objects(found.GetFindings())
 	o = append(o, output.Member{Name: "nodes", Value: nodes}, output.Member{Name: "findings", Value: findings})
 	return c.show(o)
 }

@@ -47,7 +47,7 @@ func (a *app) rabbitHealth() []*cobra.Command {
 		}),
 		a.change("check_protocol_listener", "does the node listen for the protocol?", "brokerctl check_protocol_listener amqp",
 			"Asking the node if there is an active listener for protocol %s ...", []string{"PROTOCOL"}, func(c *call, args []string) error {
-				s, err := c.nodes().GetNodeStatus(c.ctx, &adminv1.GetNodeStatusRequest{Node: c.node})
+				s, err := c.nodeStatus(c.node)
 				if err != nil {
 					return err
 				}
@@ -75,7 +75,7 @@ func (c *call) answer(yes bool, format string, args ...any) error {
 // alarms prints the alarms, or that there are none.
 func (c *call) alarms(asked string, alarms []*adminv1.Alarm) error {
 	if c.format == output.JSON {
-		return c.show(output.Object{{Name: "result", Value: "ok"}, {Name: "node", Value: rabbitNodeName(asked)}, {Name: "alarms", Value: alarmObjects(alarms)}})
+		return c.show(output.Object{{Name: "result", Value: "ok"}, {Name: "node", Value: rabbitNodeName(asked)}, {Name: "alarms", Value: alarmColumns.Objects(alarms)}})
 	}
 	if len(alarms) == 0 {
 		return c.tell("The nodes reported no alarms, local or clusterwide")

@@ -1,16 +1,12 @@
 package main
 
 import (
-	"fmt"
-	"slices"
-
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // rabbitLimits are the commands about limits. Those of a virtual host are replaced as a whole, those of a user one by one.
@@ -86,14 +82,12 @@ func (c *call) listLimits(kind, owner string, rows fetcher[limit]) error {
 		return rabbitList(c, limitColumns, []string{"name", "limit", "value"}, rows, "")
 	}
 	var list []owned
-	unreachable, err := eachPage(rows, func(items []limit) error {
-		for _, l := range items {
-			if len(list) == 0 || list[len(list)-1].name != l.name {
-				list = append(list, owned{name: l.name})
-			}
-			last := &list[len(list)-1]
-			last.limits = append(last.limits, output.Member{Name: l.limit, Value: l.value})
+	unreachable, err := rows.each(func(l limit) error {
+		if len(list) == 0 || list[len(list)-1].name != l.name {
+			list = append(list, owned{name: l.name})
 		}
+		last := &list[len(list)-1]
+		last.limits = append(last.limits, output.Member{Name: l.limit, Value: l.value})
 		return nil
 	})
 	if err != nil {
@@ -119,17 +113,7 @@ func (c *call) listLimits(kind, owner string, rows fetcher[limit]) error {
 		}
 		return c.show(o)
 	}
-	_, err = fmt.Fprintln(c.out, text)
-	return writeProblem(err)
-}
-
-// withoutLimits leaves the limits of users out of a list of parameters, where only brokerd keeps them.
-func withoutLimits(all fetcher[*adminv1.Parameter]) fetcher[*adminv1.Parameter] {
-	return func(token string) (page[*adminv1.Parameter], error) {
-		p, err := all(token)
-		p.items = slices.DeleteFunc(p.items, func(x *adminv1.Parameter) bool { return x.GetComponent() != "" })
-		return p, err
-	}
+	return c.println(text)
 }
 
 // parseLimits reads the JSON object of set_vhost_limits and set_user_limits.

@@ -103,11 +103,8 @@ var rabbitConsumerColumns = renamed(consumerColumns, map[string]string{"queue": 
 
 var rabbitUserColumns = output.Columns[*adminv1.User]{
 	{Name: "user", Get: func(u *adminv1.User) any { return u.GetName() }},
-	{Name: "tags", Get: func(u *adminv1.User) any { return tagList(u.GetTags()) }},
+	{Name: "tags", Get: func(u *adminv1.User) any { return rabbitTags(u.GetTags()) }},
 }
-
-// tagList is written [a, b] in text and as a list in JSON.
-func tagList(tags []string) any { return rabbitTags(tags) }
 
 // rabbitTags prints as rabbitmqctl does.
 type rabbitTags []string
@@ -129,7 +126,7 @@ var rabbitVHostColumns = output.Columns[*adminv1.VHost]{
 	{Name: "name", Get: func(v *adminv1.VHost) any { return v.GetName() }},
 	{Name: "tracing", Get: func(v *adminv1.VHost) any { return v.GetTracing() }},
 	{Name: "description", Get: func(v *adminv1.VHost) any { return v.GetDescription() }},
-	{Name: "tags", Get: func(v *adminv1.VHost) any { return tagList(v.GetTags()) }},
+	{Name: "tags", Get: func(v *adminv1.VHost) any { return rabbitTags(v.GetTags()) }},
 	{Name: "default_queue_type", Get: func(v *adminv1.VHost) any { return v.GetDefaultQueueType() }},
 	{Name: "protected_from_deletion", Get: func(v *adminv1.VHost) any { return v.GetProtected() }},
 	{Name: "cluster_state", Get: func(*adminv1.VHost) any { return "running" }},
@@ -231,7 +228,7 @@ func (a *app) rabbitLists() []*cobra.Command {
 		a.rabbit(verb{use: "list_global_parameters", short: "parameters list --global", example: "brokerctl list_global_parameters",
 			run: func(c *call) error {
 				return rabbitList(c, parameterColumns, []string{"name", "value"},
-					withoutLimits(c.parameterPages(&adminv1.ListParametersRequest{Global: true})), "Listing global runtime parameters ...")
+					c.parameterPages(&adminv1.ListParametersRequest{Global: true}).where(isGlobal), "Listing global runtime parameters ...")
 			}}),
 	}
 }
@@ -253,18 +250,9 @@ func rabbitListQueues(c *call, online, offline bool) error {
 	r := &adminv1.ListQueuesRequest{Vhost: c.vhost, LocalOnly: c.bool("local")}
 	fetch := c.queuePages(r)
 	if online != offline {
-		all := fetch
-		fetch = func(token string) (page[*adminv1.Queue], error) {
-			p, err := all(token)
-			var kept []*adminv1.Queue
-			for _, q := range p.items {
-				if (q.GetState() == adminv1.QueueState_QUEUE_STATE_DOWN) == offline {
-					kept = append(kept, q)
-				}
-			}
-			p.items = kept
-			return p, err
-		}
+		fetch = fetch.where(func(q *adminv1.Queue) bool {
+			return (q.GetState() == adminv1.QueueState_QUEUE_STATE_DOWN) == offline
+		})
 	}
 	if err := c.say("Timeout: 60.0 seconds ..."); err != nil {
 		return err
@@ -276,3 +264,6 @@ func (c *call) rabbitPolicies(operator bool, heading string) error {
 	return rabbitList(c, rabbitPolicyColumns, []string{"vhost", "name", "pattern", "apply-to", "definition", "priority"},
 		c.policyPages(&adminv1.ListPoliciesRequest{Vhost: c.vhost, Operator: &operator}), heading, c.vhost)
 }
+
+// isGlobal tells global parameters from the limits of users, which have no virtual host either.
+func isGlobal(p *adminv1.Parameter) bool { return p.GetComponent() == "" }

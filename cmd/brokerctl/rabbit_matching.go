@@ -44,12 +44,10 @@ func (c *call) matchingPolicies(name string) (found []*adminv1.Policy, _ error) 
 	} else if kind != "exchange" {
 		return nil, usagef("--object-type %q is none of queue and exchange", kind)
 	}
-	_, err := eachPage(c.policyPages(&adminv1.ListPoliciesRequest{Vhost: c.vhost, Operator: new(bool)}), func(policies []*adminv1.Policy) error {
-		for _, p := range policies {
-			pattern, err := pcre.Compile(p.GetPattern()) // the node ignores one that does not compile
-			if err == nil && slices.Contains(targets, p.GetApplyTo()) && pattern.MatchString(name) {
-				found = append(found, p)
-			}
+	_, err := c.policyPages(&adminv1.ListPoliciesRequest{Vhost: c.vhost, Operator: new(bool)}).each(func(p *adminv1.Policy) error {
+		pattern, err := pcre.Compile(p.GetPattern()) // the node ignores one that does not compile
+		if err == nil && slices.Contains(targets, p.GetApplyTo()) && pattern.MatchString(name) {
+			found = append(found, p)
 		}
 		return nil
 	})

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,10 +14,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/majority"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // healthText is what checks say that find nothing wrong.
@@ -88,7 +88,7 @@ func (c *call) healthy(local bool) error {
 				of.Checks = append(of.Checks, h)
 			}
 		}
-		if contains(r.GetUnreachableNodes(), c.node) {
+		if slices.Contains(r.GetUnreachableNodes(), c.node) {
 			of.UnreachableNodes = []string{c.node}
 		}
 		r = of
@@ -166,11 +166,9 @@ func running(nodes []*adminv1.Node) (n uint64) {
 
 // quorumQueues counts the quorum queues for which holds is false, and names one of them.
 func (c *call) quorumQueues(holds func(*adminv1.Queue) bool) (n int, one string, err error) {
-	_, err = eachPage(c.queuePages(&adminv1.ListQueuesRequest{}), func(queues []*adminv1.Queue) error {
-		for _, q := range queues {
-			if len(q.GetMembers()) > 0 && !holds(q) {
-				n, one = n+1, q.GetName()
-			}
+	_, err = c.queuePages(&adminv1.ListQueuesRequest{}).each(func(q *adminv1.Queue) error {
+		if len(q.GetMembers()) > 0 && !holds(q) {
+			n, one = n+1, q.GetName()
 		}
 		return nil
 	})
@@ -234,22 +232,15 @@ func (a *app) await(name, short, example string, holds func(*call) error) *cobra
 	}
 	attempt := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		timeout := time.Duration(a.timeout)
-		if timeout == 0 {
-			timeout = awaitTimeout
-		}
+		timeout := cmp.Or(time.Duration(a.timeout), awaitTimeout)
 		a.timeout = 0
-		ctx := cmd.Context()
-		if ctx == nil {
-			ctx = context.Background()
-		}
-		ctx, cancel := context.WithTimeout(ctx, timeout)
+		ctx, cancel := context.WithTimeout(cmp.Or(cmd.Context(), context.Background()), timeout)
 		defer cancel()
 		ticker := time.NewTicker(awaitInterval)
 		defer ticker.Stop()
 		for {
 			err := attempt(cmd, args)
-			if code := exitCode(err); code != client.ExitUnavailable && code != client.ExitTemporary {
+			if code := client.ExitCode(err); code != client.ExitUnavailable && code != client.ExitTemporary {
 				return err
 			}
 			select {

@@ -8,8 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-
 	"github.com/brokerd/brokerd/admin/client/output"
 )
 
@@ -39,7 +37,7 @@ func (c *call) messageSizes() (counts map[uint64]uint64, total uint64, _ error) 
 	nodes, err := c.members()
 	counts = map[uint64]uint64{}
 	for _, n := range nodes {
-		s, err := c.nodes().GetNodeStatus(c.ctx, &adminv1.GetNodeStatusRequest{Node: n.GetId()})
+		s, err := c.nodeStatus(n.GetId())
 		if err != nil && n.GetAsked() {
 			return nil, 0, err
 		}

@@ -25,7 +25,7 @@ var routeExplain = verb{
 		if len(c.args) != 2 {
 			return usagef("name the exchange and the routing key: %s EXCHANGE KEY ('' for the default exchange or no key)", c.cmd.CommandPath())
 		}
-		headers, err := c.headers()
+		headers, err := c.table("header")
 		if err != nil {
 			return err
 		}

@@ -8,17 +8,11 @@ import (
 	"github.com/brokerd/brokerd/admin/client/output"
 )
 
-// settingObjects shows what is in force on a queue or exchange and where it comes from.
-func settingObjects(settings []*adminv1.EffectiveSetting) []output.Object {
-	var list []output.Object
-	for _, s := range settings {
-		list = append(list, output.Object{
-			{Name: "key", Value: s.GetKey()},
-			{Name: "value", Value: json.RawMessage(s.GetValue())},
-			{Name: "origin", Value: enum(s.GetOrigin().String(), "SETTING_ORIGIN_")},
-			{Name: "policy", Value: s.GetPolicy()},
-			{Name: "ignored", Value: s.GetIgnored()},
-		})
-	}
-	return list
+// effectiveColumns describes the settings in force on a queue or exchange, with their origin.
+var effectiveColumns = output.Columns[*adminv1.EffectiveSetting]{
+	{Name: "key", Get: func(s *adminv1.EffectiveSetting) any { return s.GetKey() }},
+	{Name: "value", Get: func(s *adminv1.EffectiveSetting) any { return json.RawMessage(s.GetValue()) }},
+	{Name: "origin", Get: func(s *adminv1.EffectiveSetting) any { return enum(s.GetOrigin().String(), "SETTING_ORIGIN_") }},
+	{Name: "policy", Get: func(s *adminv1.EffectiveSetting) any { return s.GetPolicy() }},
+	{Name: "ignored", Get: func(s *adminv1.EffectiveSetting) any { return s.GetIgnored() }},
 }

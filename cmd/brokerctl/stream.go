@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -32,16 +33,19 @@ func (c *call) watching() (context.Context, context.CancelFunc) {
 	return context.WithCancel(c.ctx)
 }
 
-// follow prints what a stream sends, each row at once, until it ends, --count is reached, or --for has passed. A JSON or YAML list
-// is closed properly in any case.
-func follow[T any](c *call, columns output.Columns[T], open func(context.Context) (func() (T, error), error)) error {
+// streamMethod is a method of a generated client that answers with a stream.
+type streamMethod[Q, T any] = func(context.Context, Q, ...grpc.CallOption) (grpc.ServerStreamingClient[T], error)
+
+// follow prints each item of a stream as it arrives, until the stream ends, --count is reached or
+// --for has passed. keep, unless nil, selects the items. A JSON or YAML list is always closed.
+func follow[Q, T any](c *call, columns output.Columns[*T], open streamMethod[Q, T], request Q, keep func(*T) bool) error {
 	selected, err := columns.Select(c.columns, c.format)
 	if err != nil {
-		return &usageError{err}
+		return usageError(err)
 	}
 	ctx, cancel := c.watching()
 	defer cancel()
-	next, err := open(ctx)
+	stream, err := open(ctx, request)
 	if err != nil {
 		return err
 	}
@@ -49,7 +53,10 @@ func follow[T any](c *call, columns output.Columns[T], open func(context.Context
 	l.Fit(c.width())
 	most := c.number("count")
 	for n := uint64(0); most == 0 || n < most; n++ {
-		item, err := next()
+		item, err := stream.Recv()
+		for err == nil && keep != nil && !keep(item) {
+			item, err = stream.Recv()
+		}
 		if err != nil {
 			if err = streamEnd(c.ctx, ctx, err); err != nil && n == 0 {
 				return err // without the heading of an empty list

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -92,17 +93,7 @@ func runTop(c *call) error {
 	if ok && terminal(in) && terminal(out) && !c.changed("output") && !c.changed("columns") && os.Getenv("TERM") != "dumb" {
 		return c.topScreen(interval, in, out)
 	}
-	return follow(c, rateColumns, func(ctx context.Context) (func() (*adminv1.WatchRatesResponse, error), error) {
-		stream, err := c.rates(ctx, interval)
-		if err != nil {
-			return nil, err
-		}
-		return stream.Recv, nil
-	})
-}
-
-func (c *call) rates(ctx context.Context, interval time.Duration) (adminv1.WatchService_WatchRatesClient, error) {
-	return c.watches().WatchRates(ctx, &adminv1.WatchRatesRequest{Interval: durationpb.New(interval)})
+	return follow(c, rateColumns, c.watches().WatchRates, &adminv1.WatchRatesRequest{Interval: durationpb.New(interval)}, nil)
 }
 
 // maxTopQueues bounds the queues that top looks at; beyond it says that it does not show all.
@@ -112,8 +103,8 @@ const maxTopQueues = 10000
 func (c *call) fullQueues() (queues []*adminv1.Queue, all bool, _ error) {
 	fetch := c.queuePages(&adminv1.ListQueuesRequest{Vhost: c.chosenVHost(), WithMessages: true})
 	errEnough := errors.New("enough")
-	_, err := eachPage(fetch, func(items []*adminv1.Queue) error {
-		queues = append(queues, items...)
+	_, err := fetch.each(func(q *adminv1.Queue) error {
+		queues = append(queues, q)
 		if len(queues) >= maxTopQueues {
 			return errEnough
 		}
@@ -153,7 +144,7 @@ func (c *call) topQueues() (queues []*adminv1.Queue, all bool, err error) {
 func (c *call) topScreen(interval time.Duration, in, out *os.File) (err error) {
 	ctx, cancel := c.watching()
 	defer cancel()
-	stream, err := c.rates(ctx, interval)
+	stream, err := c.watches().WatchRates(ctx, &adminv1.WatchRatesRequest{Interval: durationpb.New(interval)})
 	if err != nil {
 		return err
 	}
@@ -272,15 +263,7 @@ var topSorts = []struct {
 // sortQueues sorts the fullest first, and equal ones by name.
 func sortQueues(queues []*adminv1.Queue, by int) {
 	value := topSorts[by].value
-	slices.SortStableFunc(queues, func(a, b *adminv1.Queue) int {
-		switch x, y := value(a), value(b); {
-		case x > y:
-			return -1
-		case x < y:
-			return 1
-		}
-		return 0
-	})
+	slices.SortStableFunc(queues, func(a, b *adminv1.Queue) int { return cmp.Compare(value(b), value(a)) })
 }
 
 // topTitle is the first line.

@@ -18,17 +18,8 @@ type topScreen struct {
 
 // frame returns the escape sequences and text of a screen: it is drawn over the one before, without flicker.
 func (s *topScreen) frame(width, height int) string {
-	var b strings.Builder
-	b.WriteString("\x1b[H")
-	for i, line := range s.lines(width, height) {
-		if i > 0 {
-			b.WriteString("\r\n")
-		}
-		b.WriteString(line)
-		b.WriteString("\x1b[K")
-	}
-	b.WriteString("\x1b[J")
-	return b.String()
+	const home, clearLine, clearRest = "\x1b[H", "\x1b[K", "\x1b[J"
+	return home + strings.Join(s.lines(width, height), clearLine+"\r\n") + clearLine + clearRest
 }
 
 // nodeFormat and queueFormat fill 80 columns; a wider screen gives the rest to the first one.

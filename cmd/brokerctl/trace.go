@@ -1,8 +1,6 @@
 package main
 
 import (
-	"context"
-
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/admin/client"
@@ -48,16 +46,7 @@ var traceCommand = verb{
 			return err
 		}
 		r := &adminv1.TraceMessagesRequest{Vhost: c.chosenVHost(), Filter: filter, Queue: c.text("queue")}
-		if c.changed("exchange") {
-			exchange := c.text("exchange")
-			r.Exchange = &exchange
-		}
-		return follow(c, traceColumns, func(ctx context.Context) (func() (*adminv1.TraceMessagesResponse, error), error) {
-			stream, err := adminv1.NewMessageServiceClient(c.conn).TraceMessages(ctx, r)
-			if err != nil {
-				return nil, err
-			}
-			return stream.Recv, nil
-		})
+		r.Exchange = optional(c, "exchange", c.text)
+		return follow(c, traceColumns, adminv1.NewMessageServiceClient(c.conn).TraceMessages, r, nil)
 	},
 }

@@ -29,11 +29,7 @@ func (c *call) users() adminv1.UserServiceClient { return adminv1.NewUserService
 
 // userPages lists users; request is changed.
 func (c *call) userPages(request *adminv1.ListUsersRequest) fetcher[*adminv1.User] {
-	return func(token string) (page[*adminv1.User], error) {
-		request.PageSize, request.PageToken = pageSize, token
-		r, err := c.users().ListUsers(c.ctx, request)
-		return page[*adminv1.User]{items: r.GetUsers(), next: r.GetNextPageToken()}, err
-	}
+	return pages(c, c.users().ListUsers, request, (*adminv1.ListUsersResponse).GetUsers)
 }
 
 var usersList = verb{

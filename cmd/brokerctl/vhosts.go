@@ -1,8 +1,6 @@
 package main
 
 import (
-	"io"
-
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/admin/client/output"
@@ -35,11 +33,7 @@ func (c *call) vhosts() adminv1.VHostServiceClient { return adminv1.NewVHostServ
 
 // vhostPages lists virtual hosts; request is changed.
 func (c *call) vhostPages(request *adminv1.ListVHostsRequest) fetcher[*adminv1.VHost] {
-	return func(token string) (page[*adminv1.VHost], error) {
-		request.PageSize, request.PageToken = pageSize, token
-		r, err := c.vhosts().ListVHosts(c.ctx, request)
-		return page[*adminv1.VHost]{r.GetVhosts(), r.GetNextPageToken(), r.GetUnreachableNodes()}, err
-	}
+	return pages(c, c.vhosts().ListVHosts, request, (*adminv1.ListVHostsResponse).GetVhosts)
 }
 
 var vhostsList = verb{
@@ -57,13 +51,10 @@ var vhostsShow = verb{
 	example: "brokerctl vhosts show /\nbrokerctl vhosts show --name / --output json",
 	subject: "virtual host", args: atMost(1, "one name"), complete: completeVHosts,
 	run: func(c *call) error {
-		return c.repeat(func(w io.Writer) error {
+		return c.showLive(func() (output.Object, error) {
 			r, err := c.vhosts().GetVHost(c.ctx, &adminv1.GetVHostRequest{Name: c.name})
-			if err != nil {
-				return err
-			}
 			c.warnUnreachable(r.GetUnreachableNodes())
-			return c.showIn(w, vhostColumns.Object(r.GetVhost()))
+			return vhostColumns.Object(r.GetVhost()), err
 		})
 	},
 }
@@ -79,25 +70,14 @@ func vhostFlags(fs *pflag.FlagSet) {
 
 // changeVHost puts the flags that are given into v.
 func (c *call) changeVHost(v *adminv1.VHost) {
-	if c.changed("description") {
-		v.Description = c.text("description")
-	}
+	override(c, &v.Description, "description", c.text)
 	if c.changed("tags") {
 		v.Tags, _ = c.cmd.Flags().GetStringSlice("tags")
 	}
-	if c.changed("default-queue-type") {
-		v.DefaultQueueType = c.text("default-queue-type")
-	}
-	if c.changed("tracing") {
-		v.Tracing = c.bool("tracing")
-	}
-	if c.changed("protected") {
-		v.Protected = c.bool("protected")
-	}
-	if c.changed("merge-policies") {
-		merge := c.bool("merge-policies")
-		v.MergePolicies = &merge
-	}
+	override(c, &v.DefaultQueueType, "default-queue-type", c.text)
+	override(c, &v.Tracing, "tracing", c.bool)
+	override(c, &v.Protected, "protected", c.bool)
+	v.MergePolicies = optional(c, "merge-policies", c.bool)
 }
 
 var vhostsCreate = verb{

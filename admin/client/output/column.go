@@ -64,3 +64,11 @@ func (c Columns[T]) Object(item T) Object {
 	}
 	return o
 }
+
+// Objects returns each item as an object; nil if there are none.
+func (c Columns[T]) Objects(items []T) (objects []Object) {
+	for _, item := range items {
+		objects = append(objects, c.Object(item))
+	}
+	return objects
+}

@@ -25,27 +25,9 @@ func Item(w io.Writer, format Format, o Object) error {
 		_, err = w.Write(indented.Bytes())
 		return err
 	case YAML:
-		n, err := node(o)
-		if err != nil {
-			return err
-		}
-		b, err := marshalYAML(n)
-		if err != nil {
-			return err
-		}
-		_, err = w.Write(b)
-		return err
+		return writeYAML(w, o)
 	case CSV, TSV:
-		names := make([]string, len(o))
-		values := make([]any, len(o))
-		for i, m := range o {
-			names[i], values[i] = m.Name, m.Value
-		}
-		l := NewList(w, format, names, true)
-		if err := l.Row(values); err != nil {
-			return err
-		}
-		return l.Close()
+		return writeObjects(w, format, []Object{o})
 	}
 	return lines(w, o)
 }
@@ -98,11 +80,16 @@ func section(w io.Writer, name string, list []Object) error {
 	if _, err := fmt.Fprintf(w, "\n%s:\n", name); err != nil {
 		return err
 	}
+	return writeObjects(w, Table, list)
+}
+
+// writeObjects prints a list whose columns are the members of its first object.
+func writeObjects(w io.Writer, format Format, list []Object) error {
 	names := make([]string, len(list[0]))
 	for i, m := range list[0] {
 		names[i] = m.Name
 	}
-	l := NewList(w, Table, names, true)
+	l := NewList(w, format, names, true)
 	for _, o := range list {
 		values := make([]any, len(names))
 		for i := range min(len(names), len(o)) {

@@ -2,7 +2,10 @@ package output
 
 import (
 	"bufio"
+	"bytes"
+	"cmp"
 	"encoding/csv"
+	"errors"
 	"fmt"
 	"io"
 	"regexp"
@@ -105,7 +108,7 @@ func (l *List) Row(values []any) error {
 		_, err = l.w.WriteString(separator + "  " + string(b))
 		return err
 	case YAML:
-		return l.yamlRow(values)
+		return writeYAML(l.w, []any{l.object(values)})
 	case CSV, TSV:
 		if first {
 			if err := l.header(); err != nil {
@@ -141,36 +144,18 @@ func (l *List) Flush() error {
 }
 
 // Close ends the list.
-func (l *List) Close() error {
-	switch l.format {
-	case JSON:
-		end := "\n]\n"
-		if l.rows == 0 {
-			end = "[]\n"
-		}
-		if _, err := l.w.WriteString(end); err != nil {
-			return err
-		}
-	case YAML:
-		if l.rows == 0 {
-			if _, err := l.w.WriteString("[]\n"); err != nil {
-				return err
-			}
-		}
-	case CSV, TSV:
-		if l.rows == 0 {
-			if err := l.header(); err != nil {
-				return err
-			}
-		}
-	case Table:
-		if l.widths == nil {
-			if err := l.release(); err != nil {
-				return err
-			}
-		}
+func (l *List) Close() (err error) {
+	switch empty := l.rows == 0; {
+	case empty && (l.format == JSON || l.format == YAML):
+		_, err = l.w.WriteString("[]\n")
+	case empty && (l.format == CSV || l.format == TSV):
+		err = l.header()
+	case l.format == JSON:
+		_, err = l.w.WriteString("\n]\n")
+	case l.format == Table && l.widths == nil:
+		err = l.release()
 	}
-	return l.Flush()
+	return cmp.Or(err, l.Flush())
 }
 
 func (l *List) object(values []any) Object {
@@ -181,38 +166,35 @@ func (l *List) object(values []any) Object {
 	return o
 }
 
-func (l *List) yamlRow(values []any) error {
-	n, err := sequence([]any{l.object(values)})
+func writeYAML(w io.Writer, v any) error {
+	n, err := node(v)
 	if err != nil {
 		return err
 	}
-	b, err := marshalYAML(n)
-	if err != nil {
+	var b bytes.Buffer // the encoder would turn an error of w into a text
+	e := yaml.NewEncoder(&b)
+	e.SetIndent(2)
+	if err := errors.Join(e.Encode(n), e.Close()); err != nil {
 		return err
 	}
-	_, err = l.w.Write(b)
+	_, err = b.WriteTo(w)
 	return err
 }
 
-func marshalYAML(n *yaml.Node) ([]byte, error) {
-	var b strings.Builder
-	e := yaml.NewEncoder(&b)
-	e.SetIndent(2)
-	if err := e.Encode(n); err != nil {
-		return nil, err
+// anys converts each element of a list to any.
+func anys[T any](list []T) []any {
+	values := make([]any, len(list))
+	for i, v := range list {
+		values[i] = v
 	}
-	return []byte(b.String()), e.Close()
+	return values
 }
 
 func (l *List) header() error {
 	if !l.headers {
 		return nil
 	}
-	values := make([]any, len(l.names))
-	for i, n := range l.names {
-		values[i] = n
-	}
-	return l.cells(values)
+	return l.cells(anys(l.names))
 }
 
 func (l *List) cells(values []any) error {
@@ -261,11 +243,7 @@ func (l *List) release() error {
 		l.narrow()
 	}
 	if l.headers && len(l.names) > 0 {
-		values := make([]any, len(l.names))
-		for i, n := range l.names {
-			values[i] = n
-		}
-		if err := l.tableRow(values); err != nil {
+		if err := l.tableRow(anys(l.names)); err != nil {
 			return err
 		}
 	}

@@ -158,11 +158,7 @@ func node(v any) (*yaml.Node, error) {
 		}
 		return n, nil
 	case []Object:
-		list := make([]any, len(v))
-		for i := range v {
-			list[i] = v[i]
-		}
-		return sequence(list)
+		return sequence(anys(v))
 	case []any:
 		return sequence(v)
 	case string:
