@@ -10,11 +10,14 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
 )
 
 // ErrDamaged says that a backup, or what is read of it, is not as it was written.
@@ -174,11 +177,7 @@ func (r *boundReader) Read(p []byte) (int, error) {
 // Verify reads all of the backup and compares it with its checksums, and what the queues are to have with what is there. The error
 // names everything that is damaged. It tells how far it is, in files.
 func (b *Backup) Verify(ctx context.Context, progress func(done, total int)) error {
-	names := make([]string, 0, len(b.sums))
-	for name := range b.sums {
-		names = append(names, name)
-	}
-	slices.Sort(names)
+	names := slices.Sorted(maps.Keys(b.sums))
 	var damage []error
 	for i, name := range names {
 		progress(i, len(names))
@@ -288,7 +287,7 @@ func (b *Backup) part(p Part, there presence, visit func(Run, []byte) error) (fo
 			return found, err
 		}
 		for i := range uint64(h.Count) {
-			record := records[:recordLen(records)]
+			record := records[:block.RecordLen(records)]
 			records = records[len(record):]
 			run, ok, err := there.at(h.Base + i)
 			if err != nil {

@@ -48,6 +48,3 @@ func cutOff(err error) error {
 	}
 	return err
 }
-
-// recordLen returns the length of the first of records, which were checked.
-func recordLen(records []byte) int { return block.RecordLen(records) }

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -159,7 +160,7 @@ func (c *creation) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := c.files.write(infoFile, append(info, '\n')); err != nil {
+	if err := c.files.write(infoFile, bytes.NewReader(append(info, '\n'))); err != nil {
 		return err
 	}
 	return c.files.finish()
@@ -196,7 +197,7 @@ func (c *creation) list(ctx context.Context) (queues []*adminv1.BackupQueue, err
 	for {
 		part, err := list.Recv()
 		if errors.Is(err, io.EOF) {
-			return queues, c.files.write(definitionsFile, append(definitions, '\n'))
+			return queues, c.files.write(definitionsFile, bytes.NewReader(append(definitions, '\n')))
 		}
 		if err != nil {
 			return nil, err

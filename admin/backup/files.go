@@ -91,12 +91,12 @@ func (w *file) abandon() {
 func (f *files) note(sum, name string) { fmt.Fprintf(&f.sums, "%s  %s\n", sum, name) }
 
 // write writes a small file.
-func (f *files) write(name string, data []byte) error {
+func (f *files) write(name string, content io.Reader) error {
 	w, err := f.create(name)
 	if err != nil {
 		return err
 	}
-	if _, err := w.Write(data); err != nil {
+	if _, err := io.Copy(w, content); err != nil {
 		w.abandon()
 		return err
 	}
@@ -115,22 +115,14 @@ func (f *files) link(from *Backup, name string) error {
 		return err
 	}
 	defer in.Close()
-	w, err := f.create(name)
-	if err != nil {
-		return err
-	}
-	if _, err := io.Copy(w, in); err != nil {
-		w.abandon()
-		return err
-	}
-	return w.finish()
+	return f.write(name, in)
 }
 
 // finish makes what was written a backup.
 func (f *files) finish() error {
 	sums := []byte(f.sums.String())
 	if f.dir == "" {
-		return errors.Join(f.write(sumsFile, sums), f.tar.Close())
+		return errors.Join(f.write(sumsFile, bytes.NewReader(sums)), f.tar.Close())
 	}
 	if err := durable.SyncDir(filepath.Join(f.dir, messagesDir)); err != nil {
 		return err

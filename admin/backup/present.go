@@ -140,17 +140,12 @@ type presentRun struct {
 func newPresence(data, held []byte) (presence, error) {
 	p := make(presence)
 	for all := (runs{data: data, held: held}); ; {
-		before := all
 		run, ok, err := all.read()
 		if err != nil || !ok {
 			return p, err
 		}
 		if priority := run.First >> priorityShift; p[priority] == nil {
-			first := &presentRun{rest: before}
-			if first.run, _, err = first.rest.read(); err != nil {
-				return nil, err
-			}
-			p[priority] = first
+			p[priority] = &presentRun{rest: all, run: run}
 		}
 	}
 }

@@ -1,10 +1,12 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -41,12 +43,8 @@ type restoration struct {
 // among whom may be the one who restores, with another password. The times to live of messages and their delays go on where they were at the moment of their
 // queue.
 func (b *Backup) Restore(ctx context.Context, conn grpc.ClientConnInterface, o RestoreOptions) (Progress, error) {
-	if o.VHost == "" {
-		o.VHost = b.Info.VHost
-	}
-	if o.As == "" {
-		o.As = o.VHost
-	}
+	o.VHost = cmp.Or(o.VHost, b.Info.VHost)
+	o.As = cmp.Or(o.As, o.VHost)
 	r := &restoration{backup: b, conn: conn, opts: o, pace: pace{rate: o.Rate}}
 	if err := r.define(ctx); err != nil {
 		return r.progress, err
@@ -271,9 +269,8 @@ func (s *sending) endBlock() {
 
 // flush sends the blocks, in parts that any node takes.
 func (s *sending) flush() error {
-	for rest := s.blocks; len(rest) > 0; {
-		n := min(len(rest), 4*restorePart)
-		part := &adminv1.RestoreQueueRequest{Blocks: rest[:n]}
+	for blocks := range slices.Chunk(s.blocks, 4*restorePart) {
+		part := &adminv1.RestoreQueueRequest{Blocks: blocks}
 		if s.turned {
 			part.Past = &adminv1.RestoredPast{Redelivered: s.past.Redelivered, Failures: s.past.Failures, Returns: s.past.Returns,
 				RetryDelayMs: s.past.RetryDelay, DeathReason: uint32(s.past.Reason), DeathOrder: s.past.Order}
@@ -282,7 +279,6 @@ func (s *sending) flush() error {
 		if err := s.stream.Send(part); err != nil {
 			return err
 		}
-		rest = rest[n:]
 	}
 	s.blocks = nil // what was sent is not ours any more
 	return nil

@@ -149,14 +149,7 @@ func appendField(b []byte, v wire.Value, sorted bool) []byte {
 	case wire.KindTable:
 		return appendTable(b, v.Table, sorted)
 	case wire.KindArray:
-		b = append(b, '[')
-		for i, e := range v.Array {
-			if i > 0 {
-				b = append(b, ',')
-			}
-			b = appendField(b, e, sorted)
-		}
-		return append(b, ']')
+		return appendArray(b, v.Array, func(b []byte, e wire.Value) []byte { return appendField(b, e, sorted) })
 	}
 	if v.IsInteger() {
 		return strconv.AppendInt(b, v.Int, 10)
@@ -177,25 +170,9 @@ func declared(t wire.Table) wire.Table {
 	return t
 }
 
-// declaredJSON is [argumentsJSON] for a queue or an exchange.
-func declaredJSON(content []byte, sorted bool) []byte {
-	t, err := wire.ParseTable(content)
-	if err != nil {
-		return []byte("{}")
-	}
-	return appendTable(nil, declared(t), sorted)
-}
-
 // argumentsJSON returns stored arguments as a JSON object. Damaged ones are shown as none.
 func argumentsJSON(content []byte, sorted bool) []byte {
-	if len(content) == 0 {
-		return []byte("{}")
-	}
-	t, err := wire.ParseTable(content)
-	if err != nil {
-		return []byte("{}")
-	}
-	return appendTable(nil, t, sorted)
+	return appendTable(nil, table(content), sorted)
 }
 
 // lossy says what of stored arguments JSON changes beyond the widths of numbers; empty for nothing.

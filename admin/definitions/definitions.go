@@ -2,6 +2,7 @@ package definitions
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -29,9 +30,6 @@ func newDefinitions() *Definitions {
 }
 
 func (d *Definitions) add(i item) { d.items[i.kind()] = append(d.items[i.kind()], i) }
-
-// Count returns the number of definitions of one kind; operator policies count as policies.
-func (d *Definitions) Count(k Kind) int { return len(d.items[k]) }
 
 // Detached says that these are definitions of one vhost, which In has to name before they can be compared or applied.
 func (d *Definitions) Detached() bool { return d.detached }
@@ -150,32 +148,20 @@ const (
 
 // appendSection appends a section. Operator policies stand among the parameters.
 func (d *Definitions) appendSection(b []byte, k Kind) []byte {
-	b = append(b, '[')
-	comma := false
-	one := func(i item) {
-		if comma {
-			b = append(b, ',')
-		}
-		comma = true
-		b = i.appendJSON(append(b, '\n'), d.VHost == "" && !d.detached)
-	}
 	isOperator := func(i item) bool { p, ok := i.(*policy); return ok && p.Operator }
-	for _, i := range d.items[k] {
-		if !isOperator(i) {
-			one(i)
+	items := slices.DeleteFunc(slices.Clone(d.items[k]), isOperator)
+	for _, i := range d.items[Policies] {
+		if k == Parameters && isOperator(i) {
+			items = append(items, i)
 		}
 	}
-	if k == Parameters {
-		for _, i := range d.items[Policies] {
-			if isOperator(i) {
-				one(i)
-			}
-		}
+	b = appendArray(b, items, func(b []byte, i item) []byte {
+		return i.appendJSON(append(b, '\n'), d.VHost == "" && !d.detached)
+	})
+	if len(items) > 0 {
+		b = slices.Insert(b, len(b)-1, '\n') // the closing bracket gets its own line
 	}
-	if comma {
-		b = append(b, '\n')
-	}
-	return append(b, ']')
+	return b
 }
 
 // merge adds the definitions of another file. What both define must be the same.
@@ -185,9 +171,7 @@ func (d *Definitions) merge(other *Definitions) {
 	for k, items := range other.items {
 		d.items[k] = append(d.items[k], items...)
 	}
-	for k := range other.sections {
-		d.sections[k] = true
-	}
+	maps.Copy(d.sections, other.sections)
 	d.refused = append(d.refused, other.refused...)
 }
 

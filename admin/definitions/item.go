@@ -1,6 +1,7 @@
 package definitions
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"slices"
@@ -90,7 +91,7 @@ func (v *vhost) label() string { return v.Name }
 func (v *vhost) fields() []Field {
 	return []Field{
 		{"description", quoted(v.Description)},
-		{"tags", string(appendStrings(nil, v.Tags))},
+		{"tags", string(appendArray(nil, v.Tags, appendString))},
 		{"default_queue_type", quoted(v.DefaultQueueType)},
 		{"tracing", strconv.FormatBool(v.Tracing)},
 		{"protected_from_deletion", strconv.FormatBool(v.Protected)},
@@ -159,7 +160,7 @@ func (u *user) fields() []Field {
 	slices.Sort(tags)
 	return []Field{
 		{secretField, u.HashAlgorithm + " " + base64.StdEncoding.EncodeToString(u.PasswordHash)},
-		{"tags", string(appendStrings(nil, tags))},
+		{"tags", string(appendArray(nil, tags, appendString))},
 		{limitsField, string(appendLimits(nil, u.limits))},
 	}
 }
@@ -174,11 +175,7 @@ func (u *user) appendJSON(b []byte, _ bool) []byte {
 	w := startObject(b)
 	w.text("name", u.Name)
 	w.text("password_hash", base64.StdEncoding.EncodeToString(u.PasswordHash))
-	algorithm := u.HashAlgorithm
-	if algorithm == "" {
-		algorithm = meta.HashSHA256
-	}
-	w.text("hashing_algorithm", algorithm)
+	w.text("hashing_algorithm", cmp.Or(u.HashAlgorithm, meta.HashSHA256))
 	w.strings("tags", u.Tags)
 	w.raw("limits", appendLimits(nil, u.limits))
 	return w.end()
@@ -280,10 +277,7 @@ func (p *parameter) path() string {
 	if p.section == VHosts {
 		return pathOf(VHosts, p.index) + ".limits"
 	}
-	if p.section != "" {
-		return pathOf(p.section, p.index)
-	}
-	return pathOf(p.kind(), p.index)
+	return pathOf(cmp.Or(p.section, p.kind()), p.index)
 }
 
 func (p *parameter) in() string { return p.VHost }
@@ -351,12 +345,7 @@ func (p *policy) label() string {
 	return p.Name
 }
 
-func (p *policy) applyTo() string {
-	if p.ApplyTo == "" {
-		return "all"
-	}
-	return p.ApplyTo
-}
+func (p *policy) applyTo() string { return cmp.Or(p.ApplyTo, "all") }
 
 // settings returns the definition as it is exported. All numbers that a policy can have are whole, but may be written as 6e4 or 60000.0, which
 // RabbitMQ's import refuses.

@@ -1,6 +1,7 @@
 package definitions
 
 import (
+	"cmp"
 	"crypto/md5"
 	"encoding/base64"
 	"errors"
@@ -188,10 +189,7 @@ func (p *parser) permission(f *fields) {
 
 func (p *parser) topicPermission(f *fields) {
 	r := &topicPermission{origin: f.origin(), TopicPermission: meta.TopicPermission{User: f.text("user"), VHost: f.text("vhost"),
-		Exchange: f.text("exchange"), Write: f.text("write"), Read: f.text("read")}}
-	if r.Exchange == "" {
-		r.Exchange = defaultExchange
-	}
+		Exchange: cmp.Or(f.text("exchange"), defaultExchange), Write: f.text("write"), Read: f.text("read")}}
 	if !f.bad {
 		p.checked(f, r, cluster.CheckTopicPermission(&r.TopicPermission))
 	}

@@ -40,7 +40,7 @@ func (x *exchange) fields() []Field {
 		{"durable", strconv.FormatBool(x.Durable)},
 		{"auto_delete", strconv.FormatBool(x.AutoDelete)},
 		{"internal", strconv.FormatBool(x.Internal)},
-		{"arguments", string(declaredJSON(args.Encode(), true))},
+		{"arguments", string(appendTable(nil, declared(args), true))},
 	}
 }
 
@@ -54,7 +54,7 @@ func (x *exchange) appendJSON(b []byte, withVHost bool) []byte {
 	w.flag("durable", x.Durable)
 	w.flag("auto_delete", x.AutoDelete)
 	w.flag("internal", x.Internal)
-	w.raw("arguments", declaredJSON(x.Arguments, false))
+	w.raw("arguments", appendTable(nil, declared(table(x.Arguments)), false))
 	return w.end()
 }
 
@@ -118,7 +118,7 @@ func (q *queue) appendJSON(b []byte, withVHost bool) []byte {
 	w.text("type", q.Type)
 	w.flag("durable", q.Durable)
 	w.flag("auto_delete", q.AutoDelete)
-	w.raw("arguments", declaredJSON(q.arguments().Encode(), false))
+	w.raw("arguments", appendTable(nil, declared(q.arguments()), false))
 	return w.end()
 }
 

@@ -53,17 +53,6 @@ func appendFloat(b []byte, f float64) []byte {
 	return append(b, s...)
 }
 
-func appendStrings(b []byte, list []string) []byte {
-	b = append(b, '[')
-	for i, s := range list {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = appendString(b, s)
-	}
-	return append(b, ']')
-}
-
 // objectWriter appends the members of an object in the order in which they come.
 type objectWriter struct {
 	b     []byte
@@ -97,7 +86,7 @@ func (w *objectWriter) integer(name string, n int64) {
 
 func (w *objectWriter) strings(name string, list []string) {
 	w.name(name)
-	w.b = appendStrings(w.b, list)
+	w.b = appendArray(w.b, list, appendString)
 }
 
 // raw appends a member whose value is JSON already.
@@ -116,14 +105,7 @@ func appendValue(b []byte, v *value, sorted bool) []byte {
 	case text:
 		return appendString(b, v.text)
 	case array:
-		b = append(b, '[')
-		for i := range v.items {
-			if i > 0 {
-				b = append(b, ',')
-			}
-			b = appendValue(b, &v.items[i], sorted)
-		}
-		return append(b, ']')
+		return appendArray(b, v.items, func(b []byte, e value) []byte { return appendValue(b, &e, sorted) })
 	case object:
 		members := v.members
 		if sorted {
@@ -166,4 +148,16 @@ func readValue(raw []byte) (v value, ok bool) {
 	s := &scanner{src: &source{data: raw}, data: raw}
 	v, err := s.value()
 	return v, err == nil
+}
+
+// appendArray appends a JSON array, whose elements are written by one.
+func appendArray[T any](b []byte, list []T, one func([]byte, T) []byte) []byte {
+	b = append(b, '[')
+	for i, e := range list {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = one(b, e)
+	}
+	return append(b, ']')
 }
