@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/admin/paging"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -73,9 +74,8 @@ func listAttention(c *call) (any, error) {
 	down, downCount := []*object{}, 0
 	queues := adminv1.NewQueueServiceClient(c.admin)
 	for vhost := range c.scopes() {
-		for token := ""; ; {
-			r, err := queues.ListQueues(c.ctx(), &adminv1.ListQueuesRequest{PageSize: fetched, PageToken: token, Vhost: vhost,
-				WithMessages: true, OrFailing: true})
+		request := &adminv1.ListQueuesRequest{Vhost: vhost, WithMessages: true, OrFailing: true}
+		for r, err := range paging.Pages(c.ctx(), queues.ListQueues, request) {
 			if err != nil {
 				return nil, err
 			}
@@ -89,9 +89,6 @@ func listAttention(c *call) (any, error) {
 					q.Trend = trendOf(q)
 					all = append(all, q)
 				}
-			}
-			if token = r.GetNextPageToken(); token == "" {
-				break
 			}
 		}
 	}

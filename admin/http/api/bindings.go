@@ -50,11 +50,7 @@ func showBinding(b *meta.Binding, only *columns) *object {
 	o.add("source", b.Source)
 	o.add("vhost", b.VHost)
 	o.add("destination", b.Destination)
-	kind := "queue"
-	if b.DestinationKind == meta.ToExchange {
-		kind = "exchange"
-	}
-	o.add("destination_type", kind)
+	o.add("destination_type", end{kind: b.DestinationKind}.kindName())
 	o.add("routing_key", b.RoutingKey)
 	if only.has("arguments") {
 		o.add("arguments", shown(admin.Fields(b.Arguments)))
@@ -66,31 +62,15 @@ func showBinding(b *meta.Binding, only *columns) *object {
 // answerBindings answers with a list of bindings.
 func answerBindings(c *call, bindings iter.Seq[*meta.Binding]) (any, error) {
 	return answerList(c, list[*meta.Binding]{
-		all: func() (all []*meta.Binding, _ error) {
-			for b := range bindings {
-				all = append(all, b)
-			}
-			return all, nil
-		},
+		all:  collected(bindings),
 		show: showBinding,
 	})
 }
 
 func listBindings(c *call) (any, error) {
-	return answerBindings(c, func(yield func(*meta.Binding) bool) {
-		for vhost := range c.vhosts() {
-			for b := range c.bindingsFrom(vhost, "") {
-				if !yield(b) {
-					return
-				}
-			}
-			for b := range c.state().BindingsIn(vhost) {
-				if !yield(b) {
-					return
-				}
-			}
-		}
-	})
+	return answerBindings(c, inVHosts(c, func(vhost string) iter.Seq[*meta.Binding] {
+		return concat(c.bindingsFrom(vhost, ""), c.state().BindingsIn(vhost))
+	}))
 }
 
 // bindingsFrom yields what is bound to an exchange, to the default exchange as well.
@@ -109,16 +89,7 @@ func (c *call) bindingsFrom(vhost, source string) iter.Seq[*meta.Binding] {
 
 func listQueueBindings(c *call) (any, error) {
 	vhost, queue := c.params["vhost"], c.params["name"]
-	return answerBindings(c, func(yield func(*meta.Binding) bool) {
-		if !yield(implicit(vhost, queue)) {
-			return
-		}
-		for b := range c.state().BindingsTo(vhost, meta.ToQueue, queue) {
-			if !yield(b) {
-				return
-			}
-		}
-	})
+	return answerBindings(c, prepend(implicit(vhost, queue), c.state().BindingsTo(vhost, meta.ToQueue, queue)))
 }
 
 func listExchangeSources(c *call) (any, error) {
@@ -146,13 +117,9 @@ func (c *call) between() (iter.Seq[*meta.Binding], error) {
 	if err != nil {
 		return nil, err
 	}
-	return func(yield func(*meta.Binding) bool) {
-		for b := range c.bindingsFrom(c.params["vhost"], source) {
-			if b.Destination == destination && b.DestinationKind == kind && !yield(b) {
-				return
-			}
-		}
-	}, nil
+	return where(c.bindingsFrom(c.params["vhost"], source), func(b *meta.Binding) bool {
+		return b.Destination == destination && b.DestinationKind == kind
+	}), nil
 }
 
 func listPairBindings(c *call) (any, error) {
@@ -201,16 +168,12 @@ func postBinding(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	f, err := c.fields()
-	if err != nil {
-		return nil, err
-	}
+	f := c.fields()
 	b := &adminv1.Binding{Vhost: c.params["vhost"], Source: source, Destination: destination, DestinationType: destinationTypes[kind]}
-	if b.RoutingKey, err = f.text("routing_key"); err != nil {
-		return nil, err
-	}
-	if b.Arguments, err = table("arguments", f["arguments"]); err != nil {
-		return nil, err
+	b.RoutingKey = f.text("routing_key")
+	b.Arguments = f.table("arguments")
+	if f.err != nil {
+		return nil, f.err
 	}
 	if source == "" {
 		return nil, errDefaultExchange

@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
@@ -14,10 +15,19 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/internal/jsonsize"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// fields are the members of a request's body. Unknown ones are ignored: clients send more than a route needs.
-type fields map[string]any
+// fields is the JSON object in the body of a request. Its methods return the zero value for a field
+// that is missing or wrong, and keep the first mistake in err. A handler reads all fields that it
+// needs, and must check err before it acts on them.
+type fields struct {
+	values map[string]any
+	err    error
+}
+
+// refuse records a mistake, unless there is an earlier one.
+func (f *fields) refuse(format string, args ...any) { f.err = cmp.Or(f.err, bad(format, args...)) }
 
 // read reads the whole body of the request.
 func (c *call) read() ([]byte, error) {
@@ -39,34 +49,47 @@ func (c *call) read() ([]byte, error) {
 
 var errTooWide = bad("want at most %d values in a request or a definition", wire.MaxValues)
 
-// fields reads the body as an object. None and null are as good as an empty one. required are the names that must be there.
-func (c *call) fields(required ...string) (fields, error) {
+// fields reads the body, which must be a JSON object with the required fields. An empty body counts
+// as an empty object.
+func (c *call) fields(required ...string) *fields {
 	body, err := c.read()
 	if err != nil {
-		return nil, err
+		return &fields{err: err}
 	}
 	if jsonsize.Values(body) > wire.MaxRequestValues {
-		return nil, errTooWide
+		return &fields{err: errTooWide}
 	}
 	v, err := decode(body)
 	if err != nil {
-		return nil, errNotJSON
+		return &fields{err: errNotJSON}
 	}
-	var f fields
+	f := &fields{}
 	switch v := v.(type) {
 	case nil:
 	case map[string]any:
-		f = v
+		f.values = v
 	case string:
-		return nil, bad("invalid payload: the request body JSON-decoded to a string. Is the input doubly-JSON-encoded?")
+		f.refuse("invalid payload: the request body JSON-decoded to a string. Is the input doubly-JSON-encoded?")
 	default:
-		return nil, errNotJSON
+		f.err = errNotJSON
 	}
-	lacking := slices.DeleteFunc(required, func(name string) bool { _, ok := f[name]; return ok })
-	if len(lacking) > 0 {
-		return nil, bad("missing: %s", strings.Join(lacking, ", "))
+	if lacking := slices.DeleteFunc(required, f.has); len(lacking) > 0 {
+		f.refuse("missing: %s", strings.Join(lacking, ", "))
 	}
-	return f, nil
+	return f
+}
+
+// has reports whether a field is present, even as null.
+func (f *fields) has(name string) bool {
+	_, ok := f.values[name]
+	return ok
+}
+
+// table returns a field that is an AMQP field table.
+func (f *fields) table(name string) map[string]*adminv1.Value {
+	t, err := table(name, f.values[name])
+	f.err = cmp.Or(f.err, err)
+	return t
 }
 
 // trim drops a byte order mark and white space around a body.
@@ -93,39 +116,41 @@ func decode(body []byte) (v any, err error) {
 }
 
 // text returns a string, empty for none.
-func (f fields) text(name string) (string, error) {
-	switch v := f[name].(type) {
+func (f *fields) text(name string) string {
+	switch v := f.values[name].(type) {
 	case nil:
-		return "", nil
+		return ""
 	case string:
-		return v, nil
+		return v
 	case json.Number:
-		return v.String(), nil
+		return v.String()
 	}
-	return "", bad("%s: want a string", name)
+	f.refuse("%s: want a string", name)
+	return ""
 }
 
 // flag returns a boolean, which rabbitmqadmin sends as a string; false for none.
-func (f fields) flag(name string) (bool, error) {
-	switch v := f[name].(type) {
+func (f *fields) flag(name string) bool {
+	switch v := f.values[name].(type) {
 	case nil:
-		return false, nil
+		return false
 	case bool:
-		return v, nil
+		return v
 	case string:
 		if v == "true" || v == "false" {
-			return v == "true", nil
+			return v == "true"
 		}
 	}
-	return false, bad("%s: got %.80s, want true or false", name, appendJSON(nil, f[name]))
+	f.refuse("%s: got %.80s, want true or false", name, appendJSON(nil, f.values[name]))
+	return false
 }
 
 // number returns an integer, which rabbitmqadmin sends as a string; 0 for none.
-func (f fields) number(name string) (int64, error) {
+func (f *fields) number(name string) int64 {
 	var digits string
-	switch v := f[name].(type) {
+	switch v := f.values[name].(type) {
 	case nil:
-		return 0, nil
+		return 0
 	case json.Number:
 		digits = v.String()
 	case string:
@@ -133,19 +158,21 @@ func (f fields) number(name string) (int64, error) {
 	}
 	n, err := strconv.ParseInt(digits, 10, 64)
 	if err != nil {
-		return 0, bad("%s: got %.80s, want an integer", name, appendJSON(nil, f[name]))
+		f.refuse("%s: got %.80s, want an integer", name, appendJSON(nil, f.values[name]))
+		return 0
 	}
-	return n, nil
+	return n
 }
 
 // raw returns a value as JSON, as it came but for white space.
-func (f fields) raw(name string) []byte { return appendJSON(nil, f[name]) }
+func (f *fields) raw(name string) []byte { return appendJSON(nil, f.values[name]) }
 
 // tags returns a list of tags: a list, or one string with commas.
-func (f fields) tags(name string) ([]string, error) {
+func (f *fields) tags(name string) []string {
 	const most = 1000 // far more than the broker accepts; finding repeats takes quadratic time
 	if bytes.Count(f.raw(name), []byte(",")) > most {
-		return nil, bad("%s: too many", name)
+		f.refuse("%s: too many", name)
+		return nil
 	}
 	var list []string
 	add := func(tag string) {
@@ -153,21 +180,32 @@ func (f fields) tags(name string) ([]string, error) {
 			list = append(list, tag)
 		}
 	}
-	switch v := f[name].(type) {
+	switch v := f.values[name].(type) {
 	case string:
 		for tag := range strings.SplitSeq(v, ",") {
 			add(tag)
 		}
-		return list, nil
+		return list
 	case []any:
 		for _, e := range v {
 			tag, ok := e.(string)
 			if !ok {
-				return nil, bad("%s: want a list of strings", name)
+				f.refuse("%s: want a list of strings", name)
+				return nil
 			}
 			add(tag)
 		}
-		return list, nil
+		return list
 	}
-	return nil, bad("%s: want a list, or a string with commas", name)
+	f.refuse("%s: want a list, or a string with commas", name)
+	return nil
+}
+
+// string returns a field that must be a JSON string. Unlike text, it refuses null and numbers.
+func (f *fields) string(name string) string {
+	s, ok := f.values[name].(string)
+	if !ok {
+		f.refuse("%s: want a string", name)
+	}
+	return s
 }

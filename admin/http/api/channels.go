@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/admin/paging"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -39,18 +40,9 @@ func answerChannels(c *call, vhost, connection string, paged bool) (any, error) 
 	return answerList(c, l)
 }
 
-func (c *call) channels(vhost, connection string) (all []*adminv1.Channel, err error) {
-	for token := ""; ; {
-		r, err := adminv1.NewChannelServiceClient(c.admin).ListChannels(c.ctx(), &adminv1.ListChannelsRequest{
-			PageSize: fetched, PageToken: token, Vhost: vhost, Connection: connection})
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, r.GetChannels()...)
-		if token = r.GetNextPageToken(); token == "" {
-			return all, nil
-		}
-	}
+func (c *call) channels(vhost, connection string) ([]*adminv1.Channel, error) {
+	return paging.All(c.ctx(), adminv1.NewChannelServiceClient(c.admin).ListChannels,
+		&adminv1.ListChannelsRequest{Vhost: vhost, Connection: connection}, (*adminv1.ListChannelsResponse).GetChannels)
 }
 
 // channelName names a channel by its connection and number.

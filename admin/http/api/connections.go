@@ -1,10 +1,12 @@
 package api
 
 import (
+	"cmp"
 	"net"
 	"strconv"
 
 	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/admin/paging"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -18,18 +20,9 @@ func listVHostConnections(c *call) (any, error) {
 
 func answerConnections(c *call, vhost, user string, paged bool) (any, error) {
 	l := list[*adminv1.Connection]{
-		all: func() (all []*adminv1.Connection, err error) {
-			for token := ""; ; {
-				r, err := adminv1.NewConnectionServiceClient(c.admin).ListConnections(c.ctx(), &adminv1.ListConnectionsRequest{
-					PageSize: fetched, PageToken: token, Vhost: vhost, User: user})
-				if err != nil {
-					return nil, err
-				}
-				all = append(all, r.GetConnections()...)
-				if token = r.GetNextPageToken(); token == "" {
-					return all, nil
-				}
-			}
+		all: func() ([]*adminv1.Connection, error) {
+			return paging.All(c.ctx(), adminv1.NewConnectionServiceClient(c.admin).ListConnections,
+				&adminv1.ListConnectionsRequest{Vhost: vhost, User: user}, (*adminv1.ListConnectionsResponse).GetConnections)
 		},
 		show: c.showConnection,
 	}
@@ -126,10 +119,7 @@ func getConnection(c *call) (any, error) {
 
 // reason is what a client whose connection is closed gets to know.
 func (c *call) reason() string {
-	if reason := c.r.Header.Get("X-Reason"); reason != "" {
-		return reason
-	}
-	return "Closed via management plugin"
+	return cmp.Or(c.r.Header.Get("X-Reason"), "Closed via management plugin")
 }
 
 func deleteConnection(c *call) (any, error) {

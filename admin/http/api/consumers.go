@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/admin/paging"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -37,18 +38,8 @@ func (c *call) consumersOf(ch *adminv1.Channel) ([]*adminv1.Consumer, error) {
 	return slices.DeleteFunc(all, func(k *adminv1.Consumer) bool { return k.GetChannel() != ch.GetNumber() }), err
 }
 
-func (c *call) findConsumers(r *adminv1.ListConsumersRequest) (all []*adminv1.Consumer, err error) {
-	r.PageSize = fetched
-	for {
-		page, err := adminv1.NewConsumerServiceClient(c.api.observer).ListConsumers(c.ctx(), r)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, page.GetConsumers()...)
-		if r.PageToken = page.GetNextPageToken(); r.PageToken == "" {
-			return all, nil
-		}
-	}
+func (c *call) findConsumers(r *adminv1.ListConsumersRequest) ([]*adminv1.Consumer, error) {
+	return paging.All(c.ctx(), adminv1.NewConsumerServiceClient(c.api.observer).ListConsumers, r, (*adminv1.ListConsumersResponse).GetConsumers)
 }
 
 func (c *call) showConsumers(consumers []*adminv1.Consumer) []*object {

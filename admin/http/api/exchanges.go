@@ -1,10 +1,12 @@
 package api
 
 import (
+	"cmp"
 	"iter"
 	"strings"
 
 	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -68,19 +70,12 @@ func (c *call) exchangeTraffic() (map[[2]string]*adminv1.Exchange, error) {
 		c.query.Has("columns") && !strings.Contains(wanted, "message_stats") {
 		return all, nil
 	}
-	in := &adminv1.ListExchangesRequest{PageSize: fetched, Vhost: c.params["vhost"], WithMessages: true}
-	for {
-		r, err := adminv1.NewExchangeServiceClient(c.viewer()).ListExchanges(c.ctx(), in)
-		if err != nil {
-			return nil, err
-		}
-		for _, x := range r.GetExchanges() {
-			all[[2]string{x.GetVhost(), x.GetName()}] = x
-		}
-		if in.PageToken = r.GetNextPageToken(); in.PageToken == "" {
-			return all, nil
-		}
+	exchanges, err := paging.All(c.ctx(), adminv1.NewExchangeServiceClient(c.viewer()).ListExchanges,
+		&adminv1.ListExchangesRequest{Vhost: c.params["vhost"], WithMessages: true}, (*adminv1.ListExchangesResponse).GetExchanges)
+	for _, x := range exchanges {
+		all[[2]string{x.GetVhost(), x.GetName()}] = x
 	}
+	return all, err
 }
 
 func listExchanges(c *call) (any, error) {
@@ -89,15 +84,9 @@ func listExchanges(c *call) (any, error) {
 		return nil, err
 	}
 	return answerList(c, list[*meta.Exchange]{
-		all: func() (all []*meta.Exchange, _ error) {
-			for vhost := range c.vhosts() {
-				all = append(all, noName(vhost))
-				for x := range c.state().ExchangesIn(vhost) {
-					all = append(all, x)
-				}
-			}
-			return all, nil
-		},
+		all: collected(inVHosts(c, func(vhost string) iter.Seq[*meta.Exchange] {
+			return prepend(noName(vhost), c.state().ExchangesIn(vhost))
+		})),
 		name: func(x *meta.Exchange) string { return x.Name },
 		show: func(x *meta.Exchange, only *columns) *object {
 			return c.showExchange(x, published[[2]string{x.VHost, x.Name}], nil, only)
@@ -159,24 +148,13 @@ func getExchange(c *call) (any, error) {
 }
 
 func putExchange(c *call) (any, error) {
-	f, err := c.fields()
-	if err != nil {
-		return nil, err
-	}
+	f := c.fields()
 	x := &adminv1.Exchange{Vhost: c.params["vhost"], Name: c.exchangeName("name")}
-	if x.Type, err = f.text("type"); err != nil {
-		return nil, err
-	}
-	if x.Type == "" {
-		x.Type = exchange.Direct
-	}
-	if x.Arguments, err = table("arguments", f["arguments"]); err != nil {
-		return nil, err
-	}
-	for name, to := range map[string]*bool{"durable": &x.Durable, "auto_delete": &x.AutoDelete, "internal": &x.Internal} {
-		if *to, err = f.flag(name); err != nil {
-			return nil, err
-		}
+	x.Type = cmp.Or(f.text("type"), exchange.Direct)
+	x.Arguments = f.table("arguments")
+	x.Durable, x.AutoDelete, x.Internal = f.flag("durable"), f.flag("auto_delete"), f.flag("internal")
+	if f.err != nil {
+		return nil, f.err
 	}
 	r, err := adminv1.NewExchangeServiceClient(c.admin).DeclareExchange(c.ctx(), &adminv1.DeclareExchangeRequest{Exchange: x})
 	return created(r.GetCreated()), err

@@ -6,22 +6,16 @@ import (
 
 // explainRoute tells where a message would go. Nothing is published.
 func explainRoute(c *call) (any, error) {
-	f, err := c.fields("exchange", "routing_key")
-	if err != nil {
-		return nil, err
-	}
+	f := c.fields("exchange", "routing_key")
 	r := &adminv1.ExplainRouteRequest{Vhost: c.params["vhost"]}
-	if r.Exchange, err = f.text("exchange"); err != nil {
-		return nil, err
-	}
+	r.Exchange = f.text("exchange")
 	if r.Exchange == defaultExchange {
 		r.Exchange = ""
 	}
-	if r.RoutingKey, err = f.text("routing_key"); err != nil {
-		return nil, err
-	}
-	if r.Headers, err = table("headers", f["headers"]); err != nil {
-		return nil, err
+	r.RoutingKey = f.text("routing_key")
+	r.Headers = f.table("headers")
+	if f.err != nil {
+		return nil, f.err
 	}
 	way, err := adminv1.NewMessageServiceClient(c.admin).ExplainRoute(c.ctx(), r)
 	if err != nil {
@@ -41,9 +35,5 @@ func explainRoute(c *call) (any, error) {
 		steps[i] = obj("exchange", s.GetExchange(), "type", s.GetType(), "depth", s.GetDepth(), "bindings", bindings, "binding_count", s.GetBindingCount(),
 			"alternate_exchange", s.GetAlternateExchange(), "alternate_origin", s.GetAlternateOrigin(), "alternate_used", s.GetAlternateUsed(), "note", s.GetNote())
 	}
-	queues := way.GetQueues()
-	if queues == nil {
-		queues = []string{}
-	}
-	return obj("queues", queues, "unroutable", way.GetUnroutable(), "steps", steps), nil
+	return obj("queues", orEmpty(way.GetQueues()), "unroutable", way.GetUnroutable(), "steps", steps), nil
 }

@@ -47,16 +47,13 @@ func listVHostLimits(c *call) (any, error) {
 
 // limit reads the number of a limit.
 func (c *call) limit() (map[string]int64, error) {
-	f, err := c.fields("value")
-	if err != nil {
-		return nil, err
-	}
-	n, ok := f["value"].(json.Number)
+	f := c.fields("value")
+	n, ok := f.values["value"].(json.Number)
 	value, err := n.Int64()
 	if !ok || err != nil {
-		return nil, bad("Validation failed\n\n%s should be a number, actually was %s\n", c.params["name"], f.raw("value"))
+		f.refuse("Validation failed\n\n%s should be a number, actually was %s\n", c.params["name"], f.raw("value"))
 	}
-	return map[string]int64{c.params["name"]: value}, nil
+	return map[string]int64{c.params["name"]: value}, f.err
 }
 
 func putVHostLimit(c *call) (any, error) {

@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"iter"
 	"math"
 	nethttp "net/http"
 	"regexp"
@@ -284,4 +285,47 @@ func (c *call) columns() (*columns, error) {
 		}
 	}
 	return newColumns(c.query.Get("columns")), nil
+}
+
+// collected returns a list.all for the items of a sequence.
+func collected[T any](items iter.Seq[T]) func() ([]T, error) {
+	return func() ([]T, error) { return slices.Collect(items), nil }
+}
+
+// where yields the items that match.
+func where[T any](items iter.Seq[T], match func(T) bool) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		for item := range items {
+			if match(item) && !yield(item) {
+				return
+			}
+		}
+	}
+}
+
+// concat yields the items of one sequence after the other.
+func concat[T any](parts ...iter.Seq[T]) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		for _, part := range parts {
+			for item := range part {
+				if !yield(item) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// prepend yields first, and then the rest.
+func prepend[T any](first T, rest iter.Seq[T]) iter.Seq[T] {
+	return concat(slices.Values([]T{first}), rest)
+}
+
+// inVHosts yields the items of each virtual host that the request is about.
+func inVHosts[T any](c *call, items func(vhost string) iter.Seq[T]) iter.Seq[T] {
+	var parts []iter.Seq[T]
+	for vhost := range c.vhosts() {
+		parts = append(parts, items(vhost))
+	}
+	return concat(parts...)
 }

@@ -22,29 +22,28 @@ const (
 
 // publish publishes a message.
 func publish(c *call) (any, error) {
-	f, err := c.fields("routing_key", "properties", "payload", "payload_encoding")
-	if err != nil {
-		return nil, err
-	}
+	f := c.fields("routing_key", "properties", "payload", "payload_encoding")
 	m := &adminv1.PublishMessageRequest{Vhost: c.params["vhost"], Exchange: c.exchangeName("name")}
-	if m.RoutingKey, err = f.text("routing_key"); err != nil {
-		return nil, err
-	}
-	payload, ok := f["payload"].(string)
+	m.RoutingKey = f.text("routing_key")
+	payload, ok := f.values["payload"].(string)
 	if !ok {
-		return nil, bad("payload_not_string")
+		f.refuse("payload_not_string")
 	}
-	switch f["payload_encoding"] {
+	var err error
+	switch f.values["payload_encoding"] {
 	case encodedText:
 		m.Body = []byte(payload)
 	case encodedBase64:
 		if m.Body, err = base64.StdEncoding.DecodeString(payload); err != nil {
-			return nil, bad("payload: want base64; %v", err)
+			f.refuse("payload: want base64; %v", err)
 		}
 	default:
-		return nil, bad("payload_encoding: got %s, want string or base64", f.raw("payload_encoding"))
+		f.refuse("payload_encoding: got %s, want string or base64", f.raw("payload_encoding"))
 	}
-	if m.Properties, err = readProperties(f["properties"]); err != nil {
+	if f.err != nil {
+		return nil, f.err
+	}
+	if m.Properties, err = readProperties(f.values["properties"]); err != nil {
 		return nil, err
 	}
 	r, err := adminv1.NewMessageServiceClient(c.admin).PublishMessage(c.ctx(), m)
@@ -88,12 +87,10 @@ func readProperties(v any) (*adminv1.Properties, error) {
 		numbers[name] = i
 	}
 	if n, ok := numbers["delivery_mode"]; ok {
-		mode := uint32(n)
-		p.DeliveryMode = &mode
+		p.DeliveryMode = new(uint32(n))
 	}
 	if n, ok := numbers["priority"]; ok {
-		priority := uint32(n)
-		p.Priority = &priority
+		p.Priority = new(uint32(n))
 	}
 	if n, ok := numbers["timestamp"]; ok {
 		p.Timestamp = &timestamppb.Timestamp{Seconds: n}
@@ -115,28 +112,23 @@ var ackModes = map[string]adminv1.AckMode{
 const mostGot = 10_000
 
 func getMessages(c *call) (any, error) {
-	f, err := c.fields("ackmode", "count", "encoding")
-	if err != nil {
-		return nil, err
-	}
-	modeName, _ := f["ackmode"].(string)
+	f := c.fields("ackmode", "count", "encoding")
+	modeName, _ := f.values["ackmode"].(string)
 	mode, ok := ackModes[modeName]
 	if !ok {
-		return nil, bad("ackmode: got %s, want ack_requeue_true, ack_requeue_false, reject_requeue_true or reject_requeue_false", f.raw("ackmode"))
+		f.refuse("ackmode: got %s, want ack_requeue_true, ack_requeue_false, reject_requeue_true or reject_requeue_false", f.raw("ackmode"))
 	}
-	encoding := f["encoding"]
+	encoding := f.values["encoding"]
 	if encoding != encodedAuto && encoding != encodedBase64 {
-		return nil, bad("Unsupported encoding. Please use auto or base64.")
+		f.refuse("Unsupported encoding. Please use auto or base64.")
 	}
-	count, err := f.number("count")
-	if err != nil {
-		return nil, err
-	}
+	count := f.number("count")
 	shownBytes := int64(math.MaxInt32)
-	if _, given := f["truncate"]; given {
-		if shownBytes, err = f.number("truncate"); err != nil {
-			return nil, err
-		}
+	if f.has("truncate") {
+		shownBytes = f.number("truncate")
+	}
+	if f.err != nil {
+		return nil, f.err
 	}
 	if count < 0 || count > mostGot {
 		count = mostGot

@@ -26,13 +26,10 @@ func (c *call) copies(do func(context.Context) error) (any, error) {
 
 // moveQueue has another node lead a queue.
 func moveQueue(c *call) (any, error) {
-	f, err := c.fields("node")
-	if err != nil {
-		return nil, err
-	}
-	node, err := f.text("node")
-	if err != nil {
-		return nil, err
+	f := c.fields("node")
+	node := f.text("node")
+	if f.err != nil {
+		return nil, f.err
 	}
 	queues, r := adminv1.NewQueueServiceClient(c.admin), &adminv1.MoveQueueRequest{Vhost: c.params["vhost"], Name: c.params["name"], Node: node}
 	return c.copies(func(ctx context.Context) error {
@@ -61,13 +58,10 @@ func convertExchange(c *call) (any, error) {
 
 // convert calls do with the object of the path and the type in the body.
 func (c *call) convert(do func(ctx context.Context, vhost, name, kind string) error) (any, error) {
-	f, err := c.fields("type")
-	if err != nil {
-		return nil, err
-	}
-	kind, err := f.text("type")
-	if err != nil {
-		return nil, err
+	f := c.fields("type")
+	kind := f.text("type")
+	if f.err != nil {
+		return nil, f.err
 	}
 	vhost, name := c.params["vhost"], c.params["name"]
 	return c.copies(func(ctx context.Context) error { return do(ctx, vhost, name, kind) })

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"runtime"
 	"slices"
@@ -15,12 +16,7 @@ import (
 )
 
 // nodeName returns what people call a node.
-func nodeName(n *membership.NodeStatus) string {
-	if n.DisplayName != "" {
-		return n.DisplayName
-	}
-	return n.Name
-}
+func nodeName(n *membership.NodeStatus) string { return cmp.Or(n.DisplayName, n.Name) }
 
 func isNode(name string) func(membership.NodeStatus) bool {
 	return func(n membership.NodeStatus) bool { return nodeName(&n) == name || n.Name == name }

@@ -201,13 +201,10 @@ func getClusterName(c *call) (any, error) { return obj("name", c.api.Broker.Clus
 const clusterName = "cluster_name"
 
 func putClusterName(c *call) (any, error) {
-	f, err := c.fields("name")
-	if err != nil {
-		return nil, err
-	}
-	name, err := f.text("name")
-	if err != nil {
-		return nil, err
+	f := c.fields("name")
+	name := f.text("name")
+	if f.err != nil {
+		return nil, f.err
 	}
 	value, err := json.Marshal(name)
 	if err != nil {

@@ -10,17 +10,9 @@ import (
 // listParameters lists the runtime parameters of a component, or of all, in the virtual host of the path, or in all that the user sees.
 func listParameters(c *call) (any, error) {
 	component, one := c.params["component"]
+	match := func(p *meta.Parameter) bool { return !one || p.Component == component }
 	return answerList(c, list[*meta.Parameter]{
-		all: func() (all []*meta.Parameter, _ error) {
-			for vhost := range c.vhosts() {
-				for p := range c.state().ParametersIn(vhost) {
-					if !one || p.Component == component {
-						all = append(all, p)
-					}
-				}
-			}
-			return all, nil
-		},
+		all:  collected(where(inVHosts(c, c.state().ParametersIn), match)),
 		show: showParameter,
 	})
 }
@@ -53,12 +45,12 @@ func putParameter(c *call) (any, error) {
 }
 
 func changeParameter(c *call, p *adminv1.Parameter) (any, error) {
-	f, err := c.fields("value")
-	if err != nil {
-		return nil, err
+	f := c.fields("value")
+	if definition, ok := f.values["value"].(map[string]any); p.Component == "federation-upstream" && (!ok || definition["uri"] == nil) {
+		f.refuse("Validation failed\n\nKey \"uri\" not found in %s\n", p.Component)
 	}
-	if definition, ok := f["value"].(map[string]any); p.Component == "federation-upstream" && (!ok || definition["uri"] == nil) {
-		return nil, bad("Validation failed\n\nKey \"uri\" not found in %s\n", p.Component)
+	if f.err != nil {
+		return nil, f.err
 	}
 	p.Value = string(f.raw("value"))
 	r, err := adminv1.NewParameterServiceClient(c.admin).PutParameter(c.ctx(), &adminv1.PutParameterRequest{Parameter: p})
@@ -73,16 +65,9 @@ func deleteParameter(c *call) (any, error) {
 
 // listGlobalParameters lists what is in no virtual host. Limits of users are kept there, too, and have a route of their own.
 func listGlobalParameters(c *call) (any, error) {
+	global := where(c.state().ParametersIn(""), func(p *meta.Parameter) bool { return p.Component == "" })
 	return answerList(c, list[*meta.Parameter]{
-		all: func() (all []*meta.Parameter, _ error) {
-			all = append(all, c.clusterID())
-			for p := range c.state().ParametersIn("") {
-				if p.Component == "" {
-					all = append(all, p)
-				}
-			}
-			return all, nil
-		},
+		all:  collected(prepend(c.clusterID(), global)),
 		show: showGlobalParameter,
 	})
 }
@@ -112,9 +97,4 @@ func getGlobalParameter(c *call) (any, error) {
 
 func putGlobalParameter(c *call) (any, error) {
 	return changeParameter(c, &adminv1.Parameter{Name: c.params["name"]})
-}
-
-func deleteGlobalParameter(c *call) (any, error) {
-	_, err := adminv1.NewParameterServiceClient(c.admin).DeleteParameter(c.ctx(), &adminv1.DeleteParameterRequest{Name: c.params["name"]})
-	return nil, err
 }

@@ -1,6 +1,9 @@
 package api
 
 import (
+	"cmp"
+	"slices"
+
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -10,14 +13,7 @@ import (
 
 func answerPermissions(c *call, match func(*meta.Permission) bool) (any, error) {
 	return answerList(c, list[*meta.Permission]{
-		all: func() (all []*meta.Permission, _ error) {
-			for p := range c.state().Permissions() {
-				if match(p) {
-					all = append(all, p)
-				}
-			}
-			return all, nil
-		},
+		all:  collected(where(c.state().Permissions(), match)),
 		show: showPermission,
 	})
 }
@@ -52,29 +48,13 @@ func needUserAndVHost(c *call) error {
 	return nil
 }
 
-// expressions reads the regular expressions of a permission.
-func (f fields) expressions(to map[string]*string) error {
-	for name, expr := range to {
-		text, ok := f[name].(string)
-		if !ok {
-			return bad("%s: want a string", name)
-		}
-		*expr = text
-	}
-	return nil
-}
-
 func putPermission(c *call) (any, error) {
-	f, err := c.fields("configure", "write", "read")
-	if err != nil {
-		return nil, err
-	}
-	if err := needUserAndVHost(c); err != nil {
-		return nil, err
-	}
-	p := &adminv1.Permission{User: c.params["user"], Vhost: c.params["vhost"]}
-	if err := f.expressions(map[string]*string{"configure": &p.Configure, "write": &p.Write, "read": &p.Read}); err != nil {
-		return nil, err
+	f := c.fields("configure", "write", "read")
+	f.err = cmp.Or(f.err, needUserAndVHost(c))
+	p := &adminv1.Permission{User: c.params["user"], Vhost: c.params["vhost"],
+		Configure: f.string("configure"), Write: f.string("write"), Read: f.string("read")}
+	if f.err != nil {
+		return nil, f.err
 	}
 	r, err := adminv1.NewPermissionServiceClient(c.admin).SetPermission(c.ctx(), &adminv1.SetPermissionRequest{Permission: p})
 	return created(r.GetCreated()), err
@@ -96,13 +76,8 @@ func answerTopicPermissions(c *call, match func(*meta.TopicPermission) bool) (an
 	})
 }
 
-func (c *call) topicPermissions(match func(*meta.TopicPermission) bool) (all []*meta.TopicPermission) {
-	for p := range c.state().TopicPermissions() {
-		if match(p) {
-			all = append(all, p)
-		}
-	}
-	return all
+func (c *call) topicPermissions(match func(*meta.TopicPermission) bool) []*meta.TopicPermission {
+	return slices.Collect(where(c.state().TopicPermissions(), match))
 }
 
 func showTopicPermission(p *meta.TopicPermission, only *columns) *object {
@@ -133,17 +108,13 @@ func getTopicPermissions(c *call) (any, error) {
 
 // putTopicPermission says that something is new if the user had no topic permission in the virtual host, for whichever exchange.
 func putTopicPermission(c *call) (any, error) {
-	f, err := c.fields("exchange", "write", "read")
-	if err != nil {
-		return nil, err
-	}
-	if err := needUserAndVHost(c); err != nil {
-		return nil, err
-	}
+	f := c.fields("exchange", "write", "read")
+	f.err = cmp.Or(f.err, needUserAndVHost(c))
 	first := len(c.topicPermissions(c.ofPath)) == 0
-	p := &adminv1.TopicPermission{User: c.params["user"], Vhost: c.params["vhost"]}
-	if err := f.expressions(map[string]*string{"exchange": &p.Exchange, "write": &p.Write, "read": &p.Read}); err != nil {
-		return nil, err
+	p := &adminv1.TopicPermission{User: c.params["user"], Vhost: c.params["vhost"],
+		Exchange: f.string("exchange"), Write: f.string("write"), Read: f.string("read")}
+	if f.err != nil {
+		return nil, f.err
 	}
 	if _, err := adminv1.NewPermissionServiceClient(c.admin).SetTopicPermission(c.ctx(), &adminv1.SetTopicPermissionRequest{Permission: p}); err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"encoding/json"
 
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -11,17 +12,9 @@ func listPolicies(c *call) (any, error)         { return answerPolicies(c, false
 func listOperatorPolicies(c *call) (any, error) { return answerPolicies(c, true) }
 
 func answerPolicies(c *call, operator bool) (any, error) {
+	match := func(p *meta.Policy) bool { return p.Operator == operator }
 	return answerList(c, list[*meta.Policy]{
-		all: func() (all []*meta.Policy, _ error) {
-			for vhost := range c.vhosts() {
-				for p := range c.state().PoliciesIn(vhost) {
-					if p.Operator == operator {
-						all = append(all, p)
-					}
-				}
-			}
-			return all, nil
-		},
+		all:  collected(where(inVHosts(c, c.state().PoliciesIn), match)),
 		name: func(p *meta.Policy) string { return p.Name },
 		show: showPolicy,
 	})
@@ -63,29 +56,19 @@ func changePolicy(c *call, operator bool) (any, error) {
 
 // readPolicy reads a policy from the body of the request. The path has its name.
 func (c *call) readPolicy(operator bool) (*adminv1.Policy, error) {
-	f, err := c.fields("pattern", "definition")
-	if err != nil {
-		return nil, err
-	}
+	f := c.fields("pattern", "definition")
 	p := &adminv1.Policy{Vhost: c.params["vhost"], Name: c.params["name"], Operator: operator, Definition: string(f.raw("definition"))}
-	if p.Pattern, err = f.text("pattern"); err != nil {
-		return nil, err
-	}
-	if p.ApplyTo, err = f.text("apply-to"); err != nil {
-		return nil, err
-	}
-	if p.ApplyTo == "" {
-		p.ApplyTo = "all"
-	}
-	if v, given := f["priority"]; given {
+	p.Pattern = f.text("pattern")
+	p.ApplyTo = cmp.Or(f.text("apply-to"), "all")
+	if v, given := f.values["priority"]; given {
 		n, ok := v.(json.Number)
 		priority, err := n.Int64()
 		if !ok || err != nil || int64(int32(priority)) != priority {
-			return nil, bad("Validation failed\n\npriority should be a number, actually was %s\n", f.raw("priority"))
+			f.refuse("Validation failed\n\npriority should be a number, actually was %s\n", f.raw("priority"))
 		}
 		p.Priority = int32(priority)
 	}
-	return p, nil
+	return p, f.err
 }
 
 func deletePolicy(c *call) (any, error)         { return removePolicy(c, false) }

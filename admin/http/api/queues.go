@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // fetched is how many objects are asked of the admin API at a time, its most.
-const fetched = 10_000
+const fetched = paging.MaxSize
 
 // policies returns the compiled policies of a virtual host.
 func (c *call) policies(vhost string) *policy.Set { return c.api.Broker.Policies(vhost) }
@@ -54,18 +55,12 @@ func (c *call) countsBytes() bool {
 // queues returns the queues of the virtual host of the path, or all that the user sees.
 func (c *call) queues() (all []*adminv1.Queue, err error) {
 	for vhost := range c.scopes() {
-		token := ""
-		for {
-			r, err := adminv1.NewQueueServiceClient(c.api.observer).ListQueues(c.ctx(), &adminv1.ListQueuesRequest{PageSize: fetched,
-				PageToken: token, Vhost: vhost, CountBytes: c.countsBytes()})
-			if err != nil {
-				return nil, err
-			}
-			all = append(all, r.GetQueues()...)
-			if token = r.GetNextPageToken(); token == "" {
-				break
-			}
+		some, err := paging.All(c.ctx(), adminv1.NewQueueServiceClient(c.api.observer).ListQueues,
+			&adminv1.ListQueuesRequest{Vhost: vhost, CountBytes: c.countsBytes()}, (*adminv1.ListQueuesResponse).GetQueues)
+		if err != nil {
+			return nil, err
 		}
+		all = append(all, some...)
 	}
 	return all, nil
 }
@@ -103,8 +98,8 @@ func (c *call) showDeclared(o *object, q *adminv1.Queue) {
 	o.add("type", q.GetType())
 	if q.GetType() == meta.TypeQuorum {
 		o.add("leader", q.GetLeader())
-		o.add("members", nodeNames(q.GetMembers()))
-		o.add("online", nodeNames(q.GetOnline()))
+		o.add("members", orEmpty(q.GetMembers()))
+		o.add("online", orEmpty(q.GetOnline()))
 	}
 	c.showDeliveryLimit(o, q)
 	o.add("vhost", q.GetVhost())
@@ -116,9 +111,6 @@ func (c *call) showDeclared(o *object, q *adminv1.Queue) {
 		o.add("effective_policy_definition", e.Definition())
 	}
 }
-
-// nodeNames is a list that is there even if it is empty.
-func nodeNames(names []string) []string { return append([]string{}, names...) }
 
 // showQueueBriefly leaves the figures out, or all but the numbers of messages.
 func (c *call) showQueueBriefly(q *adminv1.Queue, only *columns) *object {
@@ -216,25 +208,16 @@ func getQueue(c *call) (any, error) {
 }
 
 func putQueue(c *call) (any, error) {
-	f, err := c.fields()
-	if err != nil {
-		return nil, err
-	}
+	f := c.fields()
 	q := &adminv1.Queue{Vhost: c.params["vhost"], Name: c.params["name"]}
-	if q.Arguments, err = table("arguments", f["arguments"]); err != nil {
-		return nil, err
-	}
-	for name, to := range map[string]*bool{"durable": &q.Durable, "auto_delete": &q.AutoDelete} {
-		if *to, err = f.flag(name); err != nil {
-			return nil, err
-		}
-	}
+	q.Arguments = f.table("arguments")
+	q.Durable, q.AutoDelete = f.flag("durable"), f.flag("auto_delete")
 	if len(q.Name) > 255 {
-		return nil, bad("queue should be less than 255 bytes, actually was %d\n", len(q.Name))
+		f.refuse("queue should be less than 255 bytes, actually was %d\n", len(q.Name))
 	}
-	node, err := f.text("node")
-	if err != nil {
-		return nil, err
+	node := f.text("node")
+	if f.err != nil {
+		return nil, f.err
 	}
 	if node != "" { // no more than checked: another node would declare the queue without the user's permissions
 		n, err := c.api.Broker.Cluster().FindNode(node)
@@ -259,11 +242,11 @@ func purgeQueue(c *call) (any, error) {
 
 // actOnQueue answers what RabbitMQ 3 does to mirrored queues, which have nothing to catch up with here.
 func actOnQueue(c *call) (any, error) {
-	f, err := c.fields("action")
-	if err != nil {
-		return nil, err
+	f := c.fields("action")
+	if f.err != nil {
+		return nil, f.err
 	}
-	if action := f["action"]; action != "sync" && action != "cancel_sync" {
+	if action := f.values["action"]; action != "sync" && action != "cancel_sync" {
 		return nil, bad("unknown action %s", f.raw("action"))
 	}
 	if c.state().Queue(c.params["vhost"], c.params["name"]) == nil {

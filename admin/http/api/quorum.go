@@ -76,12 +76,10 @@ func changeMember(c *call) (any, error) {
 	if r.Name == "" { // the admin API would take that for all queues
 		return nil, errNotFound
 	}
-	f, err := c.fields("node")
-	if err != nil {
-		return nil, err
-	}
-	if r.Node, err = f.text("node"); err != nil {
-		return nil, err
+	f := c.fields("node")
+	r.Node = f.text("node")
+	if f.err != nil {
+		return nil, f.err
 	}
 	if _, err := c.api.Broker.Cluster().FindNode(r.Node); err != nil {
 		return nil, bad("Node is not a cluster member: %s", r.Node)
@@ -91,32 +89,28 @@ func changeMember(c *call) (any, error) {
 
 // growQueues gives the matching queues a member on the node of the path.
 func growQueues(c *call) (any, error) {
-	f, err := c.fields("vhost_pattern", "queue_pattern", "strategy")
-	if err != nil {
-		return nil, err
+	f := c.fields("vhost_pattern", "queue_pattern", "strategy")
+	r := &adminv1.ChangeMembersRequest{Node: c.params["node"], Even: f.values["strategy"] == "even"}
+	if !r.Even && f.values["strategy"] != "all" {
+		f.refuse("strategy: got %s, want all or even", f.raw("strategy"))
 	}
-	r := &adminv1.ChangeMembersRequest{Node: c.params["node"], Even: f["strategy"] == "even"}
-	if !r.Even && f["strategy"] != "all" {
-		return nil, bad("strategy: got %s, want all or even", f.raw("strategy"))
-	}
-	if r.VhostRegex, err = f.text("vhost_pattern"); err != nil {
-		return nil, err
-	}
-	if r.NameRegex, err = f.text("queue_pattern"); err != nil {
-		return nil, err
+	r.VhostRegex = f.text("vhost_pattern")
+	r.NameRegex = f.text("queue_pattern")
+	if f.err != nil {
+		return nil, f.err
 	}
 	return c.changeMembers(r, f)
 }
 
 // shrinkQueues removes the node of the path from all queues.
 func shrinkQueues(c *call) (any, error) {
-	return c.changeMembers(&adminv1.ChangeMembersRequest{Node: c.params["node"]}, nil)
+	return c.changeMembers(&adminv1.ChangeMembersRequest{Node: c.params["node"]}, &fields{})
 }
 
 // changeMembers adds members on POST and removes them on DELETE. If one of several queues cannot be
 // changed the others are, and the answer names it.
-func (c *call) changeMembers(r *adminv1.ChangeMembersRequest, body fields) (answer any, err error) {
-	if m := body["membership"]; m != nil && m != "promotable" && m != "voter" {
+func (c *call) changeMembers(r *adminv1.ChangeMembersRequest, body *fields) (answer any, err error) {
+	if m := body.values["membership"]; m != nil && m != "promotable" && m != "voter" {
 		return nil, bad("membership: got %s, want promotable or voter: a member votes once it has caught up", body.raw("membership"))
 	}
 	r.Change = adminv1.MemberChange_MEMBER_CHANGE_ADD

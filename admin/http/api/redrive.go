@@ -12,28 +12,19 @@ const mostRedriven = 1000
 
 // redrive sends dead letters back.
 func redrive(c *call) (any, error) {
-	f, err := c.fields("count")
-	if err != nil {
-		return nil, err
-	}
+	f := c.fields("count")
 	r := &adminv1.RedriveMessagesRequest{Vhost: c.params["vhost"], Name: c.params["name"]}
-	count, err := f.number("count")
-	if err != nil {
-		return nil, err
-	}
+	count := f.number("count")
 	if count < 1 || count > mostRedriven {
-		return nil, bad("count: got %d, want 1 to %d", count, mostRedriven)
+		f.refuse("count: got %d, want 1 to %d", count, mostRedriven)
 	}
 	r.Count = uint64(count)
-	if r.DryRun, err = f.flag("dry_run"); err != nil {
-		return nil, err
+	r.DryRun = f.flag("dry_run")
+	if f.values["exchange"] != nil {
+		r.Exchange = new(f.text("exchange"))
 	}
-	if f["exchange"] != nil {
-		exchange, err := f.text("exchange")
-		if err != nil {
-			return nil, err
-		}
-		r.Exchange = &exchange
+	if f.err != nil {
+		return nil, f.err
 	}
 	progress, err := adminv1.NewQueueServiceClient(c.admin).RedriveMessages(c.ctx(), r)
 	if err != nil {

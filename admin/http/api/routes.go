@@ -131,7 +131,7 @@ var sharedRoutes = []route{
 	{"GET", "global-parameters", policymaker, listGlobalParameters, "parameters of the cluster", false},
 	{"GET", "global-parameters/:name", policymaker, getGlobalParameter, "one of them", false},
 	{"PUT", "global-parameters/:name", policymaker, putGlobalParameter, `{"value": ...}`, false},
-	{"DELETE", "global-parameters/:name", policymaker, deleteGlobalParameter, "", false},
+	{"DELETE", "global-parameters/:name", policymaker, deleteParameter, "", false},
 	{"GET", "vhost-limits", management, listVHostLimits, "limits of virtual hosts", false},
 	{"GET", "vhost-limits/:vhost", inVHost, listVHostLimits, "those of one", false},
 	{"PUT", "vhost-limits/:vhost/:name", administrator, putVHostLimit, `max-connections or max-queues: {"value": 10}`, false},

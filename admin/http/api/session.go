@@ -107,12 +107,12 @@ func postSession(c *call) (any, error) {
 	}
 	c.release() // strangers may be slow, and there are few places
 	c.r.Body = nethttp.MaxBytesReader(c.w, c.r.Body, maxLogin)
-	f, err := c.fields("user", "password")
-	if err != nil {
-		return nil, err
+	f := c.fields("user", "password")
+	if f.err != nil {
+		return nil, f.err
 	}
-	name, ok := f["user"].(string)
-	password, is := f["password"].(string)
+	name, ok := f.values["user"].(string)
+	password, is := f.values["password"].(string)
 	if !ok || !is {
 		return nil, bad("user and password: want strings")
 	}

@@ -109,16 +109,7 @@ func (c *call) around() iter.Seq[*meta.Binding] {
 	vhost, s := c.params["vhost"], c.state()
 	switch center, narrowed := c.center(); {
 	case center.kind == meta.ToExchange:
-		name := center.name
-		return func(yield func(*meta.Binding) bool) {
-			for _, list := range []iter.Seq[*meta.Binding]{s.BindingsTo(vhost, meta.ToExchange, name), c.bindingsFrom(vhost, name)} {
-				for b := range list {
-					if !yield(b) {
-						return
-					}
-				}
-			}
-		}
+		return concat(s.BindingsTo(vhost, meta.ToExchange, center.name), c.bindingsFrom(vhost, center.name))
 	case narrowed:
 		return s.BindingsTo(vhost, meta.ToQueue, center.name)
 	}

@@ -28,22 +28,14 @@ func trace(c *call) (any, error) {
 	if user == nil && c.user.Backend == auth.Internal {
 		return nil, errLoginFailed // deleted this moment
 	}
-	f, err := c.fields("vhost")
-	if err != nil {
-		return nil, err
+	f := c.fields("vhost")
+	r := &adminv1.TraceMessagesRequest{Vhost: f.text("vhost"), Queue: f.text("queue"),
+		Filter: &adminv1.MessageFilter{MessageId: f.text("message_id"), RoutingKeyRegex: f.text("routing_key")}}
+	if f.values["exchange"] != nil {
+		r.Exchange = new(f.text("exchange"))
 	}
-	r := &adminv1.TraceMessagesRequest{Filter: &adminv1.MessageFilter{}}
-	for name, to := range map[string]*string{"vhost": &r.Vhost, "queue": &r.Queue, "message_id": &r.Filter.MessageId, "routing_key": &r.Filter.RoutingKeyRegex} {
-		if *to, err = f.text(name); err != nil {
-			return nil, err
-		}
-	}
-	if f["exchange"] != nil {
-		exchange, err := f.text("exchange")
-		if err != nil {
-			return nil, err
-		}
-		r.Exchange = &exchange
+	if f.err != nil {
+		return nil, f.err
 	}
 	ctx, cancel := context.WithTimeout(c.ctx(), maxTrace)
 	defer cancel()

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"encoding/base64"
 	"iter"
 
@@ -23,12 +24,7 @@ func orEmpty(list []string) []string {
 
 func (c *call) answerUsers(users iter.Seq[*meta.User]) (any, error) {
 	return answerList(c, list[*meta.User]{
-		all: func() (all []*meta.User, _ error) {
-			for u := range users {
-				all = append(all, u)
-			}
-			return all, nil
-		},
+		all:  collected(users),
 		name: func(u *meta.User) string { return u.Name },
 		show: c.showUser,
 	})
@@ -41,13 +37,7 @@ func listUsersWithoutPermissions(c *call) (any, error) {
 	for p := range c.state().Permissions() {
 		permitted[p.User] = true
 	}
-	return c.answerUsers(func(yield func(*meta.User) bool) {
-		for u := range c.state().Users() {
-			if !permitted[u.Name] && !yield(u) {
-				return
-			}
-		}
-	})
+	return c.answerUsers(where(c.state().Users(), func(u *meta.User) bool { return !permitted[u.Name] }))
 }
 
 func (c *call) showUser(u *meta.User, only *columns) *object {
@@ -70,57 +60,39 @@ func getUser(c *call) (any, error) {
 
 // putUser replaces all that a user has: without password and password_hash he cannot log in any more.
 func putUser(c *call) (any, error) {
-	f, err := c.fields()
-	if err != nil {
-		return nil, err
-	}
+	f := c.fields()
 	r := &adminv1.PutUserRequest{Name: c.params["user"]}
-	if _, ok := f["tags"]; !ok {
-		return nil, bad("tags_not_present")
+	if !f.has("tags") {
+		f.refuse("tags_not_present")
 	}
-	if r.Tags, err = f.tags("tags"); err != nil {
-		return nil, err
-	}
-	if r.Secret, err = readSecret(f); err != nil {
-		return nil, err
+	r.Tags = f.tags("tags")
+	r.Secret = readSecret(f)
+	if f.err != nil {
+		return nil, f.err
 	}
 	answer, err := adminv1.NewUserServiceClient(c.admin).PutUser(c.ctx(), r)
 	return created(answer.GetCreated()), err
 }
 
-func readSecret(f fields) (*adminv1.Secret, error) {
-	password, hasPassword := f["password"]
-	hash, hasHash := f["password_hash"]
-	algorithm, err := f.text("hashing_algorithm")
-	if err != nil {
-		return nil, err
-	}
+func readSecret(f *fields) *adminv1.Secret {
+	algorithm := f.text("hashing_algorithm")
 	switch {
-	case hasPassword && hasHash:
-		return nil, bad("both_password_and_password_hash_are_provided")
-	case hasPassword:
-		text, ok := password.(string)
-		if !ok {
-			return nil, bad("password: want a string")
+	case f.has("password") && f.has("password_hash"):
+		f.refuse("both_password_and_password_hash_are_provided")
+	case f.has("password"):
+		if password := f.string("password"); password != "" {
+			algorithm = cmp.Or(algorithm, meta.HashSHA256) // what tools that copy users to RabbitMQ can use there
+			return &adminv1.Secret{HashAlgorithm: algorithm, Secret: &adminv1.Secret_Password{Password: password}}
 		}
-		if text == "" {
-			return nil, nil
+	case f.has("password_hash"):
+		hash, ok := f.values["password_hash"].(string)
+		if _, err := base64.StdEncoding.DecodeString(hash); !ok || err != nil {
+			f.refuse("password_hash: want base64")
+		} else if hash != "" {
+			return &adminv1.Secret{HashAlgorithm: algorithm, Secret: &adminv1.Secret_PasswordHash{PasswordHash: hash}}
 		}
-		if algorithm == "" {
-			algorithm = meta.HashSHA256 // what tools that copy users to RabbitMQ can use there
-		}
-		return &adminv1.Secret{HashAlgorithm: algorithm, Secret: &adminv1.Secret_Password{Password: text}}, nil
-	case hasHash:
-		text, ok := hash.(string)
-		if _, err := base64.StdEncoding.DecodeString(text); !ok || err != nil {
-			return nil, bad("password_hash: want base64")
-		}
-		if text == "" {
-			return nil, nil
-		}
-		return &adminv1.Secret{HashAlgorithm: algorithm, Secret: &adminv1.Secret_PasswordHash{PasswordHash: text}}, nil
 	}
-	return nil, nil
+	return nil
 }
 
 func deleteUser(c *call) (any, error) {
@@ -130,11 +102,11 @@ func deleteUser(c *call) (any, error) {
 
 // deleteUsers skips users that do not exist, and stops at the first that it cannot delete.
 func deleteUsers(c *call) (any, error) {
-	f, err := c.fields("users")
-	if err != nil {
-		return nil, err
+	f := c.fields("users")
+	if f.err != nil {
+		return nil, f.err
 	}
-	names, ok := f["users"].([]any)
+	names, ok := f.values["users"].([]any)
 	if !ok {
 		return nil, bad("users: want a list of names")
 	}

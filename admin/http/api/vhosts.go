@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -21,17 +22,9 @@ func listVHosts(c *call) (any, error) {
 }
 
 // listedVHosts returns the virtual hosts that the user may know of.
-func (c *call) listedVHosts() (all []*adminv1.VHost, err error) {
-	for token := ""; ; {
-		r, err := adminv1.NewVHostServiceClient(c.admin).ListVHosts(c.ctx(), &adminv1.ListVHostsRequest{PageSize: fetched, PageToken: token})
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, r.GetVhosts()...)
-		if token = r.GetNextPageToken(); token == "" {
-			return all, nil
-		}
-	}
+func (c *call) listedVHosts() ([]*adminv1.VHost, error) {
+	return paging.All(c.ctx(), adminv1.NewVHostServiceClient(c.admin).ListVHosts,
+		&adminv1.ListVHostsRequest{}, (*adminv1.ListVHostsResponse).GetVhosts)
 }
 
 func (c *call) showVHost(v *adminv1.VHost, only *columns) *object {
@@ -41,14 +34,8 @@ func (c *call) showVHost(v *adminv1.VHost, only *columns) *object {
 // showVHostWith shows a virtual host with what was counted over time, if that is known.
 func (c *call) showVHostWith(v *adminv1.VHost, h histories, only *columns) *object {
 	o := newObject(only, 16)
-	tags := v.GetTags()
-	if tags == nil {
-		tags = []string{}
-	}
-	kind := v.GetDefaultQueueType()
-	if kind == "" {
-		kind = undefined // as RabbitMQ has it; clients send it back
-	}
+	tags := orEmpty(v.GetTags())
+	kind := cmp.Or(v.GetDefaultQueueType(), undefined) // as RabbitMQ has it; clients send it back
 	running := newObject(only.of("cluster_state"), 3)
 	for _, n := range c.api.Broker.Cluster().Nodes() {
 		if n.Reachable {
@@ -93,33 +80,23 @@ func getVHost(c *call) (any, error) {
 // putVHost replaces all that a virtual host has: what the body lacks is lost, but for its
 // protection from deletion.
 func putVHost(c *call) (any, error) {
-	f, err := c.fields()
-	if err != nil {
-		return nil, err
-	}
+	f := c.fields()
 	v := &adminv1.VHost{Name: c.params["vhost"]}
-	if v.Description, err = f.text("description"); err != nil {
-		return nil, err
+	v.Description = f.text("description")
+	if f.values["tags"] != nil {
+		v.Tags = f.tags("tags")
 	}
-	if f["tags"] != nil {
-		if v.Tags, err = f.tags("tags"); err != nil {
-			return nil, err
-		}
-	}
-	if v.DefaultQueueType, err = f.text("default_queue_type"); err != nil {
-		return nil, err
-	}
+	v.DefaultQueueType = f.text("default_queue_type")
 	if v.DefaultQueueType == undefined {
 		v.DefaultQueueType = ""
 	}
-	if v.Tracing, err = f.flag("tracing"); err != nil {
-		return nil, err
-	}
-	if v.Protected, err = f.flag("protected_from_deletion"); err != nil {
-		return nil, err
-	}
-	if old := c.state().VHost(v.Name); old != nil && f["protected_from_deletion"] == nil {
+	v.Tracing = f.flag("tracing")
+	v.Protected = f.flag("protected_from_deletion")
+	if old := c.state().VHost(v.Name); old != nil && f.values["protected_from_deletion"] == nil {
 		v.Protected = old.Protected
+	}
+	if f.err != nil {
+		return nil, f.err
 	}
 	r, err := adminv1.NewVHostServiceClient(c.admin).PutVHost(c.ctx(), &adminv1.PutVHostRequest{Vhost: v})
 	return created(r.GetCreated()), err
