@@ -8,12 +8,8 @@ import (
 
 // AdjustNode implements adminv1.NodeServiceServer.
 func (a *api) AdjustNode(ctx context.Context, r *adminv1.AdjustNodeRequest) (*adminv1.AdjustNodeResponse, error) {
-	conn, err := a.peer(r.GetNode())
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	if conn != nil {
-		return adminv1.NewNodeServiceClient(conn).AdjustNode(a.forPeer(ctx), r)
+	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.AdjustNode, r); done {
+		return out, err
 	}
 	if len(r.GetSettings()) > 0 {
 		if err := a.Host.Adjust(r.GetSettings()); err != nil {

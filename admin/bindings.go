@@ -22,11 +22,7 @@ func bindingSource(s *meta.State, r *adminv1.ListBindingsRequest) iter.Seq[*meta
 
 // ListBindings implements adminv1.BindingServiceServer.
 func (a *api) ListBindings(ctx context.Context, r *adminv1.ListBindingsRequest) (*adminv1.ListBindingsResponse, error) {
-	p, err := newPage(r.GetPageSize(), r.GetPageToken())
-	if err != nil {
-		return nil, err
-	}
-	f, err := newFilter(r.GetNamePrefix(), r.GetNameRegex())
+	p, f, err := readList(r)
 	if err != nil {
 		return nil, err
 	}
@@ -42,18 +38,8 @@ func (a *api) ListBindings(ctx context.Context, r *adminv1.ListBindingsRequest) 
 		}
 		return f.match(b.Destination) && sees(b.VHost)
 	}
-	list, next, total := take(p, func(yield func(string, *meta.Binding) bool) {
-		for b := range bindingSource(s, r) {
-			if match(b) && !yield(bindingKey(b), b) {
-				return
-			}
-		}
-	})
-	out := &adminv1.ListBindingsResponse{NextPageToken: next, TotalSize: total}
-	for _, b := range list {
-		out.Bindings = append(out.Bindings, bindingOf(b))
-	}
-	return out, f.err
+	list, next, total := takeMatching(p, bindingSource(s, r), match, bindingKey, bindingOf)
+	return &adminv1.ListBindingsResponse{Bindings: list, NextPageToken: next, TotalSize: total}, f.err
 }
 
 // bindingKey sorts as the state does. What comes after the routing key there is a digest of the arguments, in which order bindings
@@ -127,10 +113,7 @@ func (a *api) DeclareBinding(ctx context.Context, r *adminv1.DeclareBindingReque
 			err = access.BindQueue(spec)
 		}
 	}
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	return &adminv1.DeclareBindingResponse{Created: !existed}, nil
+	return &adminv1.DeclareBindingResponse{Created: !existed}, toStatus(err)
 }
 
 // DeleteBinding implements adminv1.BindingServiceServer.
@@ -153,8 +136,5 @@ func (a *api) DeleteBinding(ctx context.Context, r *adminv1.DeleteBindingRequest
 	} else {
 		err = access.UnbindQueue(spec)
 	}
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	return &adminv1.DeleteBindingResponse{Deleted: stored != nil}, nil
+	return &adminv1.DeleteBindingResponse{Deleted: stored != nil}, toStatus(err)
 }

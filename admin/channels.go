@@ -16,15 +16,7 @@ func number(n uint32) string { return fmt.Sprintf("%05d", n) }
 
 // ListChannels implements adminv1.ChannelServiceServer.
 func (a *api) ListChannels(ctx context.Context, r *adminv1.ListChannelsRequest) (*adminv1.ListChannelsResponse, error) {
-	p, err := newPage(r.GetPageSize(), r.GetPageToken())
-	if err != nil {
-		return nil, err
-	}
-	o, err := newOrder(channelColumns, r.GetOrderBy(), r.GetDescending(), r.GetOffset(), p)
-	if err != nil {
-		return nil, err
-	}
-	f, err := newFilter(r.GetNamePrefix(), r.GetNameRegex())
+	p, o, f, err := readOrderedList(r, channelColumns)
 	if err != nil {
 		return nil, err
 	}
@@ -56,18 +48,11 @@ func (a *api) ListChannels(ctx context.Context, r *adminv1.ListChannelsRequest) 
 	in := &adminv1.ListChannelsRequest{PageSize: uint32(p.size + o.offset), PageToken: r.GetPageToken(), Vhost: r.GetVhost(), User: user,
 		Connection: r.GetConnection(), NamePrefix: r.GetNamePrefix(), NameRegex: r.GetNameRegex(), LocalOnly: true, OrderBy: r.GetOrderBy(),
 		Descending: r.GetDescending()}
-	answers, unreachable := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.ListChannelsResponse, error) {
-		return adminv1.NewChannelServiceClient(conn).ListChannels(ctx, in, grpc.MaxCallRecvMsgSize(maxAnswer))
-	})
-	parts, more := [][]*adminv1.Channel{out.Channels}, out.NextPageToken != ""
-	for _, one := range answers {
-		parts = append(parts, one.GetChannels())
-		more = more || one.GetNextPageToken() != ""
-		out.TotalSize += one.GetTotalSize()
-	}
+	answers, unreachable := askPeers(ctx, a, adminv1.NewChannelServiceClient, adminv1.ChannelServiceClient.ListChannels,
+		in, grpc.MaxCallRecvMsgSize(maxAnswer))
 	out.UnreachableNodes = unreachable
 	key := func(c *adminv1.Channel) string { return keyOf(c.GetConnection(), number(c.GetNumber())) }
-	out.Channels, out.NextPageToken = mergePage(p, o, key, parts, more)
+	out.Channels, out.NextPageToken, out.TotalSize = mergeAnswers(p, o, key, (*adminv1.ListChannelsResponse).GetChannels, out, answers)
 	return out, f.err
 }
 

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"regexp"
 	"slices"
@@ -35,11 +36,8 @@ func (a *api) nodes() (list []*adminv1.Node) {
 
 func nodeOf(n *membership.NodeStatus) *adminv1.Node {
 	out := &adminv1.Node{
-		Id: n.Name, Name: text(n.DisplayName), Asked: n.Self, Voter: n.Voter, Leader: n.Leader, Address: n.Address, AmqpAddresses: n.AMQP,
+		Id: n.Name, Name: cmp.Or(text(n.DisplayName), n.Name), Asked: n.Self, Voter: n.Voter, Leader: n.Leader, Address: n.Address, AmqpAddresses: n.AMQP,
 		AdminAddress: n.Admin, Release: n.Release, Runs: n.Incarnation, Queues: uint64(n.Queues), HttpAddress: n.HTTP,
-	}
-	if out.Name == "" {
-		out.Name = n.Name
 	}
 	switch {
 	case n.Incarnation == 0:
@@ -101,9 +99,7 @@ func (a *api) GetClusterStatus(ctx context.Context, _ *adminv1.GetClusterStatusR
 		MetadataIndex: a.Broker.State().Index(), Nodes: a.nodes(), Objects: a.objects(), Alarms: a.alarms(), Time: timestamppb.Now(),
 		Quorum: a.quorumCounts(),
 	}
-	answers, unreachable := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.GetNodeStatusResponse, error) {
-		return adminv1.NewNodeServiceClient(conn).GetNodeStatus(ctx, &adminv1.GetNodeStatusRequest{})
-	})
+	answers, unreachable := askPeers(ctx, a, adminv1.NewNodeServiceClient, adminv1.NodeServiceClient.GetNodeStatus, &adminv1.GetNodeStatusRequest{})
 	for _, one := range answers {
 		out.Objects.Connections += one.GetObjects().GetConnections()
 		out.Objects.Channels += one.GetObjects().GetChannels()
@@ -116,11 +112,7 @@ func (a *api) GetClusterStatus(ctx context.Context, _ *adminv1.GetClusterStatusR
 
 // ListNodes implements adminv1.ClusterServiceServer.
 func (a *api) ListNodes(_ context.Context, r *adminv1.ListNodesRequest) (*adminv1.ListNodesResponse, error) {
-	p, err := newPage(r.GetPageSize(), r.GetPageToken())
-	if err != nil {
-		return nil, err
-	}
-	f, err := newFilter(r.GetNamePrefix(), r.GetNameRegex())
+	p, f, err := readList(r)
 	if err != nil {
 		return nil, err
 	}
@@ -139,19 +131,13 @@ func (a *api) JoinCluster(ctx context.Context, r *adminv1.JoinClusterRequest) (*
 		return nil, notHere("this node cannot join another cluster while it runs: start it with an empty data directory and --join %s", r.GetAddress())
 	}
 	members, err := a.Join(ctx, r.GetAddress())
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	return &adminv1.JoinClusterResponse{Members: members}, nil
+	return &adminv1.JoinClusterResponse{Members: members}, toStatus(err)
 }
 
 // LeaveCluster implements adminv1.ClusterServiceServer.
 func (a *api) LeaveCluster(ctx context.Context, r *adminv1.LeaveClusterRequest) (*adminv1.LeaveClusterResponse, error) {
 	moved, err := a.leave(a.actor(ctx), r.GetForce())
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	return &adminv1.LeaveClusterResponse{QueuesMoved: uint64(moved)}, nil
+	return &adminv1.LeaveClusterResponse{QueuesMoved: uint64(moved)}, toStatus(err)
 }
 
 // RemoveNode implements adminv1.ClusterServiceServer.

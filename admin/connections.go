@@ -1,8 +1,10 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -48,15 +50,7 @@ func askFor(user, own string) (ask string, any bool) {
 
 // ListConnections implements adminv1.ConnectionServiceServer.
 func (a *api) ListConnections(ctx context.Context, r *adminv1.ListConnectionsRequest) (*adminv1.ListConnectionsResponse, error) {
-	p, err := newPage(r.GetPageSize(), r.GetPageToken())
-	if err != nil {
-		return nil, err
-	}
-	o, err := newOrder(connectionColumns, r.GetOrderBy(), r.GetDescending(), r.GetOffset(), p)
-	if err != nil {
-		return nil, err
-	}
-	f, err := newFilter(r.GetNamePrefix(), r.GetNameRegex())
+	p, o, f, err := readOrderedList(r, connectionColumns)
 	if err != nil {
 		return nil, err
 	}
@@ -87,17 +81,11 @@ func (a *api) ListConnections(ctx context.Context, r *adminv1.ListConnectionsReq
 	}
 	in := &adminv1.ListConnectionsRequest{PageSize: uint32(p.size + o.offset), PageToken: r.GetPageToken(), Vhost: r.GetVhost(), User: user,
 		NamePrefix: r.GetNamePrefix(), NameRegex: r.GetNameRegex(), LocalOnly: true, OrderBy: r.GetOrderBy(), Descending: r.GetDescending()}
-	answers, unreachable := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.ListConnectionsResponse, error) {
-		return adminv1.NewConnectionServiceClient(conn).ListConnections(ctx, in, grpc.MaxCallRecvMsgSize(maxAnswer))
-	})
-	parts, more := [][]*adminv1.Connection{out.Connections}, out.NextPageToken != ""
-	for _, one := range answers {
-		parts = append(parts, one.GetConnections())
-		more = more || one.GetNextPageToken() != ""
-		out.TotalSize += one.GetTotalSize()
-	}
+	answers, unreachable := askPeers(ctx, a, adminv1.NewConnectionServiceClient, adminv1.ConnectionServiceClient.ListConnections,
+		in, grpc.MaxCallRecvMsgSize(maxAnswer))
 	out.UnreachableNodes = unreachable
-	out.Connections, out.NextPageToken = mergePage(p, o, func(c *adminv1.Connection) string { return keyOf(c.GetName()) }, parts, more)
+	key := func(c *adminv1.Connection) string { return keyOf(c.GetName()) }
+	out.Connections, out.NextPageToken, out.TotalSize = mergeAnswers(p, o, key, (*adminv1.ListConnectionsResponse).GetConnections, out, answers)
 	return out, f.err
 }
 
@@ -130,10 +118,7 @@ func (a *api) connectionOf(c *frontend.ConnectionStatus) *adminv1.Connection {
 
 func countsOf(c frontend.Counts) *adminv1.MessageCounts {
 	n := countedOf(&c)
-	if shown := n.show(); shown != nil {
-		return shown
-	}
-	return &adminv1.MessageCounts{}
+	return cmp.Or(n.show(), &adminv1.MessageCounts{})
 }
 
 // errNoConnection is NOT_FOUND; to those who may not see a connection it is not there.
@@ -189,13 +174,10 @@ const defaultReason = "closed by the administrator"
 // reasonOf checks the reason for closing connections.
 func reasonOf(reason string) (string, error) {
 	const most = 200
-	if reason == "" {
-		return defaultReason, nil
-	}
 	if len(reason) > most {
 		return "", violation("reason", "got %d bytes, want at most %d", len(reason), most)
 	}
-	return reason, nil
+	return cmp.Or(reason, defaultReason), nil
 }
 
 // CloseConnection implements adminv1.ConnectionServiceServer.
@@ -225,10 +207,8 @@ func (a *api) CloseConnection(ctx context.Context, r *adminv1.CloseConnectionReq
 		_, err := adminv1.NewConnectionServiceClient(conn).CloseConnection(ctx, &adminv1.CloseConnectionRequest{Name: r.GetName(), Reason: reason, LocalOnly: true})
 		return err == nil, foundElsewhere(err)
 	})
-	for _, closed := range answers {
-		if closed {
-			return &adminv1.CloseConnectionResponse{}, nil
-		}
+	if slices.Contains(answers, true) {
+		return &adminv1.CloseConnectionResponse{}, nil
 	}
 	return nil, elsewhere(errNoConnection(r.GetName()), unreachable)
 }
@@ -252,10 +232,9 @@ func (a *api) CloseConnections(ctx context.Context, r *adminv1.CloseConnectionsR
 	if r.GetLocalOnly() {
 		return out, nil
 	}
-	answers, unreachable := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.CloseConnectionsResponse, error) {
-		return adminv1.NewConnectionServiceClient(conn).CloseConnections(ctx, &adminv1.CloseConnectionsRequest{Vhost: r.GetVhost(), User: user,
+	answers, unreachable := askPeers(ctx, a, adminv1.NewConnectionServiceClient, adminv1.ConnectionServiceClient.CloseConnections,
+		&adminv1.CloseConnectionsRequest{Vhost: r.GetVhost(), User: user,
 			Reason: reason, All: r.GetAll(), LocalOnly: true})
-	})
 	for _, one := range answers {
 		out.Closed += one.GetClosed()
 	}

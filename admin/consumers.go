@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/grpc"
 
@@ -12,11 +13,7 @@ import (
 
 // ListConsumers implements adminv1.ConsumerServiceServer.
 func (a *api) ListConsumers(ctx context.Context, r *adminv1.ListConsumersRequest) (*adminv1.ListConsumersResponse, error) {
-	p, err := newPage(r.GetPageSize(), r.GetPageToken())
-	if err != nil {
-		return nil, err
-	}
-	f, err := newFilter(r.GetNamePrefix(), r.GetNameRegex())
+	p, f, err := readList(r)
 	if err != nil {
 		return nil, err
 	}
@@ -38,8 +35,7 @@ func (a *api) ListConsumers(ctx context.Context, r *adminv1.ListConsumersRequest
 		return out, f.err
 	}
 	vhosts := a.vhostsFor(ctx, r.GetVhost())
-	answers, unreachable := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.ListConsumersResponse, error) {
-		sum := &adminv1.ListConsumersResponse{}
+	answers, unreachable := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (pages []*adminv1.ListConsumersResponse, _ error) {
 		for _, vhost := range vhosts {
 			one, err := adminv1.NewConsumerServiceClient(conn).ListConsumers(ctx, &adminv1.ListConsumersRequest{
 				PageSize: uint32(p.size), PageToken: r.GetPageToken(), Vhost: vhost, Queue: r.GetQueue(), Connection: r.GetConnection(),
@@ -47,22 +43,13 @@ func (a *api) ListConsumers(ctx context.Context, r *adminv1.ListConsumersRequest
 			if err != nil {
 				return nil, err
 			}
-			sum.Consumers = append(sum.Consumers, one.GetConsumers()...)
-			sum.TotalSize += one.GetTotalSize()
-			if one.GetNextPageToken() != "" {
-				sum.NextPageToken = one.GetNextPageToken()
-			}
+			pages = append(pages, one)
 		}
-		return sum, nil
+		return pages, nil
 	})
-	parts, more := [][]*adminv1.Consumer{out.Consumers}, out.NextPageToken != ""
-	for _, one := range answers {
-		parts = append(parts, one.GetConsumers())
-		more = more || one.GetNextPageToken() != ""
-		out.TotalSize += one.GetTotalSize()
-	}
 	out.UnreachableNodes = unreachable
-	out.Consumers, out.NextPageToken = merge(p, key, parts, more)
+	out.Consumers, out.NextPageToken, out.TotalSize = mergeAnswers(p, order[*adminv1.Consumer]{}, key,
+		(*adminv1.ListConsumersResponse).GetConsumers, out, slices.Concat(answers...))
 	return out, f.err
 }
 

@@ -57,11 +57,7 @@ func argumentsOf(stored []byte) map[string]*adminv1.Value {
 	if len(stored) == 0 {
 		return nil
 	}
-	t, err := wire.ParseTable(stored)
-	if err != nil {
-		return nil
-	}
-	return fieldsOf(t)
+	return fieldsOf(tableIn(stored))
 }
 
 func valueOf(v wire.Value) *adminv1.Value {
@@ -97,8 +93,6 @@ func valueOf(v wire.Value) *adminv1.Value {
 	}
 	return &adminv1.Value{}
 }
-
-func stringValue(s string) wire.Value { return wire.String(s) }
 
 // tableOf reads a table of a request, sorted by name. The error names the field.
 func tableOf(field string, m map[string]*adminv1.Value) (wire.Table, error) {
@@ -233,17 +227,14 @@ func propertiesOf(raw []byte) *adminv1.Properties {
 		{wire.FlagClusterID, p.ClusterID, &out.ClusterId},
 	} {
 		if p.Has(f.flag) {
-			s := text(f.from)
-			*f.to = &s
+			*f.to = new(text(f.from))
 		}
 	}
 	if p.Has(wire.FlagDeliveryMode) {
-		n := uint32(p.DeliveryMode)
-		out.DeliveryMode = &n
+		out.DeliveryMode = new(uint32(p.DeliveryMode))
 	}
 	if p.Has(wire.FlagPriority) {
-		n := uint32(p.Priority)
-		out.Priority = &n
+		out.Priority = new(uint32(p.Priority))
 	}
 	if p.Has(wire.FlagTimestamp) {
 		out.Timestamp = &timestamppb.Timestamp{Seconds: int64(p.Timestamp)}

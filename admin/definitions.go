@@ -18,9 +18,7 @@ func (a *api) ExportDefinitions(_ context.Context, r *adminv1.ExportDefinitionsR
 	}
 	d := definitions.Export(s, definitions.ExportOptions{VHost: r.GetVhost()})
 	out := &adminv1.ExportDefinitionsResponse{Definitions: d.AppendJSON(nil)}
-	for _, w := range d.Warnings {
-		out.Warnings = append(out.Warnings, text(w.Error()))
-	}
+	out.Warnings = appendProblems(out.Warnings, d.Warnings)
 	return out, nil
 }
 
@@ -96,12 +94,8 @@ func planOf(p definitions.Plan, d *definitions.Definitions, prune bool) *adminv1
 				Vhost: text(step.VHost), Name: text(step.Name), Text: text(step.String())})
 		}
 	}
-	for _, w := range d.Warnings {
-		out.Warnings = append(out.Warnings, text(w.Error()))
-	}
-	for _, p := range d.Skipped {
-		out.Skipped = append(out.Skipped, text(p.Error()))
-	}
+	out.Warnings = appendProblems(out.Warnings, d.Warnings)
+	out.Skipped = appendProblems(out.Skipped, d.Skipped)
 	return out
 }
 
@@ -112,9 +106,7 @@ func (a *api) DiffDefinitions(ctx context.Context, r *adminv1.DiffDefinitionsReq
 		return nil, toStatus(err)
 	}
 	out := planOf(p, d, r.GetPrune())
-	for _, w := range p.TypeWarnings(a.Broker) {
-		out.Warnings = append(out.Warnings, text(w.Error()))
-	}
+	out.Warnings = appendProblems(out.Warnings, p.TypeWarnings(a.Broker))
 	return &adminv1.DiffDefinitionsResponse{Plan: out}, nil
 }
 
@@ -144,18 +136,19 @@ func (a *api) apply(ctx context.Context, data []byte, file, vhost string, skip b
 // ImportDefinitions implements adminv1.DefinitionServiceServer.
 func (a *api) ImportDefinitions(ctx context.Context, r *adminv1.ImportDefinitionsRequest) (*adminv1.ImportDefinitionsResponse, error) {
 	p, err := a.apply(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), r.GetSkipInvalid(), definitions.ApplyOptions{Spread: r.GetSpreadLeaders()})
-	if err != nil {
-		return nil, err
-	}
-	return &adminv1.ImportDefinitionsResponse{Plan: p}, nil
+	return &adminv1.ImportDefinitionsResponse{Plan: p}, err
 }
 
 // ApplyDefinitions implements adminv1.DefinitionServiceServer.
 func (a *api) ApplyDefinitions(ctx context.Context, r *adminv1.ApplyDefinitionsRequest) (*adminv1.ApplyDefinitionsResponse, error) {
 	p, err := a.apply(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), false,
 		definitions.ApplyOptions{Prune: r.GetPrune(), DryRun: r.GetDryRun()})
-	if err != nil {
-		return nil, err
+	return &adminv1.ApplyDefinitionsResponse{Plan: p}, err
+}
+
+func appendProblems(list []string, problems []*definitions.Problem) []string {
+	for _, p := range problems {
+		list = append(list, text(p.Error()))
 	}
-	return &adminv1.ApplyDefinitionsResponse{Plan: p}, nil
+	return list
 }

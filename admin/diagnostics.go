@@ -119,9 +119,8 @@ func (a *api) Diagnose(ctx context.Context, r *adminv1.DiagnoseRequest) (*adminv
 	if !r.GetLocalOnly() {
 		out.Checks = slices.DeleteFunc(names, func(name string) bool { return !want(name) })
 		var answers []*adminv1.DiagnoseResponse
-		answers, out.UnreachableNodes = gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.DiagnoseResponse, error) {
-			return adminv1.NewDiagnosticServiceClient(conn).Diagnose(ctx, &adminv1.DiagnoseRequest{Checks: r.GetChecks(), LocalOnly: true})
-		})
+		answers, out.UnreachableNodes = askPeers(ctx, a, adminv1.NewDiagnosticServiceClient, adminv1.DiagnosticServiceClient.Diagnose,
+			&adminv1.DiagnoseRequest{Checks: r.GetChecks(), LocalOnly: true})
 		for _, one := range answers {
 			d.list = append(d.list, one.GetFindings()...)
 		}
@@ -457,9 +456,8 @@ func (a *api) CheckHealth(ctx context.Context, r *adminv1.CheckHealthRequest) (*
 	if !r.GetLocalOnly() {
 		add("quorum_queues", a.minority())
 		var answers []*adminv1.CheckHealthResponse
-		answers, out.UnreachableNodes = gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.CheckHealthResponse, error) {
-			return adminv1.NewDiagnosticServiceClient(conn).CheckHealth(ctx, &adminv1.CheckHealthRequest{LocalOnly: true})
-		})
+		answers, out.UnreachableNodes = askPeers(ctx, a, adminv1.NewDiagnosticServiceClient, adminv1.DiagnosticServiceClient.CheckHealth,
+			&adminv1.CheckHealthRequest{LocalOnly: true})
 		for _, one := range answers {
 			out.Checks = append(out.Checks, one.GetChecks()...)
 		}

@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -49,18 +50,10 @@ func (a *api) exchangeCounts(ctx context.Context, vhost string, local bool) *exc
 	if local {
 		return c
 	}
-	answers, _ := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (all []*adminv1.Exchange, err error) {
-		in := &adminv1.ListExchangesRequest{PageSize: maxPage, Vhost: vhost, LocalOnly: true, WithMessages: true}
-		for {
-			r, err := adminv1.NewExchangeServiceClient(conn).ListExchanges(ctx, in, grpc.MaxCallRecvMsgSize(maxAnswer))
-			if err != nil {
-				return nil, err
-			}
-			all = append(all, r.GetExchanges()...)
-			if in.PageToken = r.GetNextPageToken(); in.PageToken == "" {
-				return all, nil
-			}
-		}
+	answers, _ := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) ([]*adminv1.Exchange, error) {
+		in := &adminv1.ListExchangesRequest{Vhost: vhost, LocalOnly: true, WithMessages: true}
+		return paging.All(ctx, adminv1.NewExchangeServiceClient(conn).ListExchanges, in,
+			(*adminv1.ListExchangesResponse).GetExchanges, grpc.MaxCallRecvMsgSize(maxAnswer))
 	})
 	for _, list := range answers {
 		for _, x := range list {
@@ -81,9 +74,7 @@ func (a *api) countExchange(ctx context.Context, out *adminv1.GetExchangeRespons
 	}
 	if !r.GetLocalOnly() {
 		in := &adminv1.GetExchangeRequest{Vhost: r.GetVhost(), Name: r.GetName(), WithHistory: r.GetWithHistory(), LocalOnly: true}
-		answers, _ := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.GetExchangeResponse, error) {
-			return adminv1.NewExchangeServiceClient(conn).GetExchange(ctx, in)
-		})
+		answers, _ := askPeers(ctx, a, adminv1.NewExchangeServiceClient, adminv1.ExchangeServiceClient.GetExchange, in)
 		for _, one := range answers {
 			n.add(one.GetExchange().GetMessages())
 			rates = addRates(rates, one.GetExchange().GetRates())

@@ -30,11 +30,7 @@ func (p *policySets) of(vhost string) *policy.Set {
 
 // ListExchanges implements adminv1.ExchangeServiceServer.
 func (a *api) ListExchanges(ctx context.Context, r *adminv1.ListExchangesRequest) (*adminv1.ListExchangesResponse, error) {
-	p, err := newPage(r.GetPageSize(), r.GetPageToken())
-	if err != nil {
-		return nil, err
-	}
-	f, err := newFilter(r.GetNamePrefix(), r.GetNameRegex())
+	p, f, err := readList(r)
 	if err != nil {
 		return nil, err
 	}
@@ -143,10 +139,7 @@ func (a *api) DeclareExchange(ctx context.Context, r *adminv1.DeclareExchangeReq
 	existed := a.Broker.State().Exchange(x.GetVhost(), x.GetName()) != nil
 	err = access.DeclareExchange(cluster.ExchangeSpec{Name: x.GetName(), Type: x.GetType(), Durable: x.GetDurable(),
 		AutoDelete: x.GetAutoDelete(), Internal: x.GetInternal(), Arguments: args})
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	return &adminv1.DeclareExchangeResponse{Created: !existed}, nil
+	return &adminv1.DeclareExchangeResponse{Created: !existed}, toStatus(err)
 }
 
 // defaultExchangeText is what AMQP clients are told who would change the default exchange.

@@ -101,11 +101,7 @@ func (m *meter) sample(now time.Time) {
 			keep(m.vhosts, vhost, s, now, long, most)
 		}
 	}
-	for vhost := range m.vhosts {
-		if state.VHost(vhost) == nil {
-			delete(m.vhosts, vhost)
-		}
-	}
+	maps.DeleteFunc(m.vhosts, func(vhost string, _ series) bool { return state.VHost(vhost) == nil })
 	m.sampleExchanges(now, most)
 	m.node.add(sample{at: now, n: countedOfStats(&stats), ready: all.ready, unacked: all.unacked, received: stats.BytesRead, sent: stats.BytesWritten,
 		node: &nodeSample{n(usage.Memory), n(usage.DiskFree), n(usage.FDs), uint64(stats.Connections), uint64(runtime.NumGoroutine()),
@@ -113,11 +109,7 @@ func (m *meter) sample(now time.Time) {
 	if len(m.node)%slack == 0 {
 		m.node.thin(now, long, mostSamples)
 	}
-	for key, l := range m.looks {
-		if now.Sub(l.at) > forgetLooks {
-			delete(m.looks, key)
-		}
-	}
+	maps.DeleteFunc(m.looks, func(_ lookKey, l *look) bool { return now.Sub(l.at) > forgetLooks })
 	m.last = now
 }
 
@@ -152,11 +144,7 @@ func (m *meter) sampleExchanges(now time.Time, most int) {
 		keep(m.exchanges, key, s, now, short, most)
 		seen[key] = true
 	}
-	for key := range m.exchanges {
-		if !seen[key] {
-			delete(m.exchanges, key)
-		}
-	}
+	maps.DeleteFunc(m.exchanges, func(key exchangeKey, _ series) bool { return !seen[key] })
 }
 
 // keep puts a series back after a sample, unless nothing has happened for as long as it can go back.

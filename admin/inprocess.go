@@ -78,9 +78,6 @@ func share(to, from any) error {
 // Fields returns stored arguments as the API shows them.
 func Fields(stored []byte) map[string]*adminv1.Value { return argumentsOf(stored) }
 
-// After returns the page token that continues a list behind the object with a name, in a virtual host if it is of one.
-func After(parts ...string) string { return pageToken(keyOf(parts...)) }
-
 // Sum adds the counts of two nodes, each of which may be nil.
 func Sum(a, b *adminv1.MessageCounts) *adminv1.MessageCounts {
 	var n counted

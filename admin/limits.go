@@ -31,11 +31,7 @@ func edited(old cluster.Limits, change map[string]int64) cluster.Limits {
 
 // ListVHostLimits implements adminv1.LimitServiceServer.
 func (a *api) ListVHostLimits(ctx context.Context, r *adminv1.ListVHostLimitsRequest) (*adminv1.ListVHostLimitsResponse, error) {
-	p, err := newPage(r.GetPageSize(), r.GetPageToken())
-	if err != nil {
-		return nil, err
-	}
-	f, err := newFilter(r.GetNamePrefix(), r.GetNameRegex())
+	p, f, err := readList(r)
 	if err != nil {
 		return nil, err
 	}
@@ -71,11 +67,7 @@ func (a *api) ClearVHostLimits(ctx context.Context, r *adminv1.ClearVHostLimitsR
 
 // ListUserLimits implements adminv1.LimitServiceServer. Those without the tag monitoring see their own.
 func (a *api) ListUserLimits(ctx context.Context, r *adminv1.ListUserLimitsRequest) (*adminv1.ListUserLimitsResponse, error) {
-	p, err := newPage(r.GetPageSize(), r.GetPageToken())
-	if err != nil {
-		return nil, err
-	}
-	f, err := newFilter(r.GetNamePrefix(), r.GetNameRegex())
+	p, f, err := readList(r)
 	if err != nil {
 		return nil, err
 	}

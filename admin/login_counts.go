@@ -36,12 +36,8 @@ func (a *api) loginCounts(reset bool, u *Usage) []*adminv1.LoginCounts {
 
 // ResetLogins implements adminv1.NodeServiceServer.
 func (a *api) ResetLogins(ctx context.Context, r *adminv1.ResetLoginsRequest) (*adminv1.ResetLoginsResponse, error) {
-	conn, err := a.peer(r.GetNode())
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	if conn != nil {
-		return adminv1.NewNodeServiceClient(conn).ResetLogins(a.forPeer(ctx), r)
+	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.ResetLogins, r); done {
+		return out, err
 	}
 	a.loginCounts(true, new(a.Host.Usage()))
 	return &adminv1.ResetLoginsResponse{}, nil

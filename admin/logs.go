@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -73,9 +74,7 @@ func (l *Logs) watch(n int, level slog.Level, w *logWatcher) (tail []*logLine) {
 			tail = append(tail, line)
 		}
 	}
-	for i, j := 0, len(tail)-1; i < j; i, j = i+1, j-1 {
-		tail[i], tail[j] = tail[j], tail[i]
-	}
+	slices.Reverse(tail)
 	if w != nil {
 		l.watchers[w] = struct{}{}
 	}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -84,9 +83,8 @@ func (a *api) ListMembers(ctx context.Context, r *adminv1.ListMembersRequest) (*
 		return out, nil
 	}
 	out.Leader = a.homeOf(&meta.Queue{Group: g.ID}).leader
-	answers, _ := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.ListMembersResponse, error) {
-		return adminv1.NewMemberServiceClient(conn).ListMembers(ctx, &adminv1.ListMembersRequest{Vhost: r.GetVhost(), Name: r.GetName(), Group: g.ID, LocalOnly: true})
-	})
+	answers, _ := askPeers(ctx, a, adminv1.NewMemberServiceClient, adminv1.MemberServiceClient.ListMembers,
+		&adminv1.ListMembersRequest{Vhost: r.GetVhost(), Name: r.GetName(), Group: g.ID, LocalOnly: true})
 	views := [][]*adminv1.Member{out.Members}
 	for _, one := range answers {
 		views = append(views, one.GetMembers())

@@ -1,9 +1,8 @@
 package admin
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"io"
 	"maps"
 	"math"
 	"os"
@@ -23,12 +22,8 @@ import (
 
 // GetNodeStatus implements adminv1.NodeServiceServer.
 func (a *api) GetNodeStatus(ctx context.Context, r *adminv1.GetNodeStatusRequest) (*adminv1.GetNodeStatusResponse, error) {
-	conn, err := a.peer(r.GetNode())
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	if conn != nil {
-		return adminv1.NewNodeServiceClient(conn).GetNodeStatus(a.forPeer(ctx), r)
+	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.GetNodeStatus, r); done {
+		return out, err
 	}
 	out := a.nodeStatus()
 	out.Rates, out.History = a.meter.ofNode(r.GetWithHistory())
@@ -98,20 +93,13 @@ func churnOf(st *frontend.Stats, f cluster.Stats) *adminv1.Churn {
 // totalsOf shows the counters of a server.
 func totalsOf(st *frontend.Stats) *adminv1.MessageCounts {
 	n := countedOfStats(st)
-	if shown := n.show(); shown != nil {
-		return shown
-	}
-	return &adminv1.MessageCounts{}
+	return cmp.Or(n.show(), &adminv1.MessageCounts{})
 }
 
 // GetEnvironment implements adminv1.NodeServiceServer.
 func (a *api) GetEnvironment(ctx context.Context, r *adminv1.GetEnvironmentRequest) (*adminv1.GetEnvironmentResponse, error) {
-	conn, err := a.peer(r.GetNode())
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	if conn != nil {
-		return adminv1.NewNodeServiceClient(conn).GetEnvironment(a.forPeer(ctx), r)
+	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.GetEnvironment, r); done {
+		return out, err
 	}
 	out := &adminv1.GetEnvironmentResponse{}
 	for _, s := range a.Host.Settings() {
@@ -131,7 +119,7 @@ func (a *api) DrainNode(r *adminv1.DrainNodeRequest, stream grpc.ServerStreaming
 		if err != nil {
 			return err
 		}
-		return relay(steps, stream.Send)
+		return pass(steps.Recv, stream.Send)
 	}
 	if err := a.awaitDrainable(a.actor(stream.Context()), r, stream.Send); err != nil {
 		return toStatus(err)
@@ -195,30 +183,10 @@ func (a *api) drain(ctx context.Context, keepQueues bool, send func(*adminv1.Dra
 	}
 }
 
-// relay passes on what another node streams.
-func relay[T any](from grpc.ServerStreamingClient[T], send func(*T) error) error {
-	for {
-		m, err := from.Recv()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		if err := send(m); err != nil {
-			return err
-		}
-	}
-}
-
 // ResumeNode implements adminv1.NodeServiceServer.
 func (a *api) ResumeNode(ctx context.Context, r *adminv1.ResumeNodeRequest) (*adminv1.ResumeNodeResponse, error) {
-	conn, err := a.peer(r.GetNode())
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	if conn != nil {
-		return adminv1.NewNodeServiceClient(conn).ResumeNode(a.forPeer(ctx), r)
+	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.ResumeNode, r); done {
+		return out, err
 	}
 	return &adminv1.ResumeNodeResponse{}, toStatus(a.Broker.Leaders().Resume(a.actor(ctx)))
 }

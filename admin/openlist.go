@@ -53,13 +53,3 @@ func shallow[T any](p page, o order[T]) error {
 	}
 	return nil
 }
-
-// mergePage makes the page that a request asks for of what several nodes have for it.
-func mergePage[T any](p page, o order[T], key func(T) string, parts [][]T, more bool) (list []T, next string) {
-	if o.by != nil {
-		return mergeOrdered(o, p, key, parts), ""
-	}
-	p.size += o.offset
-	list, next = merge(p, key, parts, more)
-	return list[min(o.offset, len(list)):], next
-}

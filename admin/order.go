@@ -167,3 +167,19 @@ func mergeOrdered[T any](o order[T], p page, key func(T) string, parts [][]T) []
 	from := min(o.offset, len(all))
 	return all[from:min(from+p.size, len(all))]
 }
+
+// orderedRequest is a list request that may ask for an order and an offset.
+type orderedRequest interface {
+	listRequest
+	GetOrderBy() string
+	GetDescending() bool
+	GetOffset() uint32
+}
+
+// readOrderedList is readList for a list that can be ordered by columns.
+func readOrderedList[T any](r orderedRequest, columns map[string]column[T]) (page, order[T], *filter, error) {
+	p, badPage := newPage(r.GetPageSize(), r.GetPageToken())
+	o, badOrder := newOrder(columns, r.GetOrderBy(), r.GetDescending(), r.GetOffset(), p)
+	f, badFilter := newFilter(r.GetNamePrefix(), r.GetNameRegex())
+	return p, o, f, cmp.Or(badPage, badOrder, badFilter)
+}

@@ -1,16 +1,19 @@
 package admin
 
 import (
+	"cmp"
 	"encoding/base64"
 	"iter"
 	"slices"
 	"strings"
+
+	"github.com/brokerd/brokerd/admin/paging"
 )
 
 // Bounds of lists.
 const (
 	defaultPage = 100
-	maxPage     = 10_000
+	maxPage     = paging.MaxSize
 	MaxRegex    = 4096 // bytes of an expression
 )
 
@@ -26,10 +29,7 @@ func newPage(size uint32, token string) (p page, err error) {
 	if size > maxPage {
 		return p, violation("page_size", "got %d, want at most %d", size, maxPage)
 	}
-	p.size = int(size)
-	if size == 0 {
-		p.size = defaultPage
-	}
+	p.size = int(cmp.Or(size, defaultPage))
 	if token != "" {
 		key, err := base64.RawURLEncoding.DecodeString(token)
 		if err != nil || len(key) == 0 || key[0] != tokenVersion {
@@ -101,13 +101,63 @@ func sorted[T any](items []T, key func(T) string) iter.Seq2[string, T] {
 // merge makes one page of the same page of several nodes, each with the number of its items on all pages. more says that a node has
 // more behind its page.
 func merge[T any](p page, key func(T) string, parts [][]T, more bool) (list []T, next string) {
-	var all []T
-	for _, part := range parts {
-		all = append(all, part...)
-	}
-	list, next, _ = take(page{size: p.size}, sorted(all, key))
+	list, next, _ = take(page{size: p.size}, sorted(slices.Concat(parts...), key))
 	if next == "" && more && len(list) > 0 {
 		next = pageToken(key(list[len(list)-1]))
 	}
 	return list, next
+}
+
+// listRequest is what all list requests have in common.
+type listRequest interface {
+	paging.Request
+	GetNamePrefix() string
+	GetNameRegex() string
+}
+
+// readList returns the page and the name filter that r asks for.
+func readList(r listRequest) (page, *filter, error) {
+	p, badPage := newPage(r.GetPageSize(), r.GetPageToken())
+	f, badFilter := newFilter(r.GetNamePrefix(), r.GetNameRegex())
+	return p, f, cmp.Or(badPage, badFilter)
+}
+
+// takeMatching is take for the items that match. all must be in the order of their keys. Only the
+// items on the page are converted by show.
+func takeMatching[I, T any](p page, all iter.Seq[I], match func(I) bool, key func(I) string, show func(I) T) (list []T, next string, total uint64) {
+	items, next, total := take(p, func(yield func(string, I) bool) {
+		for item := range all {
+			if match(item) && !yield(key(item), item) {
+				return
+			}
+		}
+	})
+	for _, item := range items {
+		list = append(list, show(item))
+	}
+	return list, next, total
+}
+
+// listResponse is what all list responses have in common.
+type listResponse interface {
+	paging.Response
+	GetTotalSize() uint64
+}
+
+// mergeAnswers makes one page of the pages that several nodes have returned. items extracts the
+// items from an answer. Without an order, o.offset items are skipped in the order of the keys.
+func mergeAnswers[R listResponse, T any](p page, o order[T], key func(T) string, items func(R) []T, own R, others []R) (list []T, next string, total uint64) {
+	var parts [][]T
+	more := false
+	for _, one := range append([]R{own}, others...) {
+		parts = append(parts, items(one))
+		more = more || one.GetNextPageToken() != ""
+		total += one.GetTotalSize()
+	}
+	if o.by != nil {
+		return mergeOrdered(o, p, key, parts), "", total
+	}
+	p.size += o.offset
+	list, next = merge(p, key, parts, more)
+	return list[min(o.offset, len(list)):], next, total
 }

@@ -13,11 +13,7 @@ import (
 
 // ListParameters implements adminv1.ParameterServiceServer.
 func (a *api) ListParameters(ctx context.Context, r *adminv1.ListParametersRequest) (*adminv1.ListParametersResponse, error) {
-	p, err := newPage(r.GetPageSize(), r.GetPageToken())
-	if err != nil {
-		return nil, err
-	}
-	f, err := newFilter(r.GetNamePrefix(), r.GetNameRegex())
+	p, f, err := readList(r)
 	if err != nil {
 		return nil, err
 	}
@@ -30,18 +26,9 @@ func (a *api) ListParameters(ctx context.Context, r *adminv1.ListParametersReque
 		}
 		return f.match(m.Name) && (r.GetComponent() == "" || m.Component == r.GetComponent())
 	}
-	list, next, total := take(p, func(yield func(string, *meta.Parameter) bool) {
-		for m := range inVHost(r.GetVhost(), s.ParametersIn, s.Parameters) {
-			if match(m) && !yield(keyOf(m.VHost, m.Component, m.Name), m) {
-				return
-			}
-		}
-	})
-	out := &adminv1.ListParametersResponse{NextPageToken: next, TotalSize: total}
-	for _, m := range list {
-		out.Parameters = append(out.Parameters, parameterOf(m))
-	}
-	return out, f.err
+	key := func(m *meta.Parameter) string { return keyOf(m.VHost, m.Component, m.Name) }
+	list, next, total := takeMatching(p, inVHost(r.GetVhost(), s.ParametersIn, s.Parameters), match, key, parameterOf)
+	return &adminv1.ListParametersResponse{Parameters: list, NextPageToken: next, TotalSize: total}, f.err
 }
 
 func parameterOf(p *meta.Parameter) *adminv1.Parameter {

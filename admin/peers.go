@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // PeerTimeout bounds the wait for other nodes in an answer for the whole cluster.
@@ -17,12 +19,12 @@ const PeerTimeout = 2 * time.Second
 
 // gather asks all other nodes at once. It returns their answers and the names of those that gave none in time.
 func gather[T any](ctx context.Context, a *api, ask func(context.Context, grpc.ClientConnInterface) (T, error)) (answers []T, unreachable []string) {
-	answers, down := gatherByNode(ctx, a, func(ctx context.Context, _ string, conn grpc.ClientConnInterface) (T, error) { return ask(ctx, conn) })
+	answers, down := gatherByNode(ctx, a, ask)
 	return answers, a.names(down)
 }
 
 // gatherByNode is gather for those who want to know whom they ask; it returns the ids of the nodes that gave no answer.
-func gatherByNode[T any](ctx context.Context, a *api, ask func(context.Context, string, grpc.ClientConnInterface) (T, error)) (answers []T, down []string) {
+func gatherByNode[T any](ctx context.Context, a *api, ask func(context.Context, grpc.ClientConnInterface) (T, error)) (answers []T, down []string) {
 	conns := a.peers()
 	if len(conns) == 0 {
 		return nil, nil
@@ -33,7 +35,7 @@ func gatherByNode[T any](ctx context.Context, a *api, ask func(context.Context, 
 	var all sync.WaitGroup
 	for id, conn := range conns {
 		all.Go(func() {
-			answer, err := ask(ctx, id, conn)
+			answer, err := ask(ctx, conn)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -101,4 +103,26 @@ func (a *api) nodeName(id string) string {
 		return n.DisplayName
 	}
 	return id
+}
+
+// method is a unary method of the generated client C, such as adminv1.NodeServiceClient.ResumeNode.
+type method[C, Q, R any] = func(C, context.Context, Q, ...grpc.CallOption) (R, error)
+
+// askPeers is gather for one request that is the same for all nodes.
+func askPeers[C, Q, R any](ctx context.Context, a *api, client func(grpc.ClientConnInterface) C, call method[C, Q, R],
+	request Q, opts ...grpc.CallOption) (answers []R, unreachable []string) {
+	return gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (R, error) {
+		return call(client(conn), ctx, request, opts...)
+	})
+}
+
+// forward sends a request about a node to that node. If done is false, the request is about this
+// node and the caller must answer it.
+func forward[Q, R any](ctx context.Context, a *api, node string, call method[adminv1.NodeServiceClient, Q, R], request Q) (out R, done bool, err error) {
+	conn, err := a.peer(node)
+	if conn == nil {
+		return out, err != nil, toStatus(err)
+	}
+	out, err = call(adminv1.NewNodeServiceClient(conn), a.forPeer(ctx), request)
+	return out, true, err
 }

@@ -9,28 +9,19 @@ import (
 
 // ListPermissions implements adminv1.PermissionServiceServer.
 func (a *api) ListPermissions(_ context.Context, r *adminv1.ListPermissionsRequest) (*adminv1.ListPermissionsResponse, error) {
-	p, err := newPage(r.GetPageSize(), r.GetPageToken())
-	if err != nil {
-		return nil, err
-	}
-	f, err := newFilter(r.GetNamePrefix(), r.GetNameRegex())
+	p, f, err := readList(r)
 	if err != nil {
 		return nil, err
 	}
 	s := a.Broker.State()
-	list, next, total := take(p, func(yield func(string, *meta.Permission) bool) {
-		for m := range inVHost(r.GetVhost(), s.PermissionsIn, s.Permissions) {
-			if f.match(m.User) && (r.GetUser() == "" || m.User == r.GetUser()) && !yield(keyOf(m.VHost, m.User), m) {
-				return
-			}
-		}
-	})
-	out := &adminv1.ListPermissionsResponse{NextPageToken: next, TotalSize: total}
-	for _, m := range list {
-		out.Permissions = append(out.Permissions, &adminv1.Permission{User: text(m.User), Vhost: text(m.VHost),
-			Configure: text(m.Configure), Write: text(m.Write), Read: text(m.Read)})
+	match := func(m *meta.Permission) bool { return f.match(m.User) && (r.GetUser() == "" || m.User == r.GetUser()) }
+	key := func(m *meta.Permission) string { return keyOf(m.VHost, m.User) }
+	show := func(m *meta.Permission) *adminv1.Permission {
+		return &adminv1.Permission{User: text(m.User), Vhost: text(m.VHost),
+			Configure: text(m.Configure), Write: text(m.Write), Read: text(m.Read)}
 	}
-	return out, f.err
+	list, next, total := takeMatching(p, inVHost(r.GetVhost(), s.PermissionsIn, s.Permissions), match, key, show)
+	return &adminv1.ListPermissionsResponse{Permissions: list, NextPageToken: next, TotalSize: total}, f.err
 }
 
 // SetPermission implements adminv1.PermissionServiceServer.
@@ -41,10 +32,7 @@ func (a *api) SetPermission(ctx context.Context, r *adminv1.SetPermissionRequest
 	}
 	created, err := a.Broker.SetPermission(a.actor(ctx), meta.Permission{User: p.GetUser(), VHost: p.GetVhost(),
 		Configure: p.GetConfigure(), Write: p.GetWrite(), Read: p.GetRead()})
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	return &adminv1.SetPermissionResponse{Created: created}, nil
+	return &adminv1.SetPermissionResponse{Created: created}, toStatus(err)
 }
 
 // ClearPermission implements adminv1.PermissionServiceServer.
@@ -54,28 +42,21 @@ func (a *api) ClearPermission(ctx context.Context, r *adminv1.ClearPermissionReq
 
 // ListTopicPermissions implements adminv1.PermissionServiceServer.
 func (a *api) ListTopicPermissions(_ context.Context, r *adminv1.ListTopicPermissionsRequest) (*adminv1.ListTopicPermissionsResponse, error) {
-	p, err := newPage(r.GetPageSize(), r.GetPageToken())
-	if err != nil {
-		return nil, err
-	}
-	f, err := newFilter(r.GetNamePrefix(), r.GetNameRegex())
+	p, f, err := readList(r)
 	if err != nil {
 		return nil, err
 	}
 	s := a.Broker.State()
-	list, next, total := take(p, func(yield func(string, *meta.TopicPermission) bool) {
-		for m := range inVHost(r.GetVhost(), s.TopicPermissionsIn, s.TopicPermissions) {
-			if f.match(m.User) && (r.GetUser() == "" || m.User == r.GetUser()) && !yield(keyOf(m.VHost, m.User, m.Exchange), m) {
-				return
-			}
-		}
-	})
-	out := &adminv1.ListTopicPermissionsResponse{NextPageToken: next, TotalSize: total}
-	for _, m := range list {
-		out.Permissions = append(out.Permissions, &adminv1.TopicPermission{User: text(m.User), Vhost: text(m.VHost),
-			Exchange: text(m.Exchange), Write: text(m.Write), Read: text(m.Read)})
+	match := func(m *meta.TopicPermission) bool {
+		return f.match(m.User) && (r.GetUser() == "" || m.User == r.GetUser())
 	}
-	return out, f.err
+	key := func(m *meta.TopicPermission) string { return keyOf(m.VHost, m.User, m.Exchange) }
+	show := func(m *meta.TopicPermission) *adminv1.TopicPermission {
+		return &adminv1.TopicPermission{User: text(m.User), Vhost: text(m.VHost),
+			Exchange: text(m.Exchange), Write: text(m.Write), Read: text(m.Read)}
+	}
+	list, next, total := takeMatching(p, inVHost(r.GetVhost(), s.TopicPermissionsIn, s.TopicPermissions), match, key, show)
+	return &adminv1.ListTopicPermissionsResponse{Permissions: list, NextPageToken: next, TotalSize: total}, f.err
 }
 
 // SetTopicPermission implements adminv1.PermissionServiceServer.
@@ -86,10 +67,7 @@ func (a *api) SetTopicPermission(ctx context.Context, r *adminv1.SetTopicPermiss
 	}
 	created, err := a.Broker.SetTopicPermission(a.actor(ctx), meta.TopicPermission{User: p.GetUser(), VHost: p.GetVhost(),
 		Exchange: p.GetExchange(), Write: p.GetWrite(), Read: p.GetRead()})
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	return &adminv1.SetTopicPermissionResponse{Created: created}, nil
+	return &adminv1.SetTopicPermissionResponse{Created: created}, toStatus(err)
 }
 
 // ClearTopicPermission implements adminv1.PermissionServiceServer.

@@ -26,32 +26,17 @@ func tableIn(stored []byte) wire.Table {
 
 // ListPolicies implements adminv1.PolicyServiceServer.
 func (a *api) ListPolicies(ctx context.Context, r *adminv1.ListPoliciesRequest) (*adminv1.ListPoliciesResponse, error) {
-	p, err := newPage(r.GetPageSize(), r.GetPageToken())
-	if err != nil {
-		return nil, err
-	}
-	f, err := newFilter(r.GetNamePrefix(), r.GetNameRegex())
+	p, f, err := readList(r)
 	if err != nil {
 		return nil, err
 	}
 	s := a.Broker.State()
 	sees := a.visible(a.callerOf(ctx), monitoring)
-	list, next, total := take(p, func(yield func(string, *meta.Policy) bool) {
-		for m := range inVHost(r.GetVhost(), s.PoliciesIn, s.Policies) {
-			kind := "p"
-			if m.Operator {
-				kind = "o"
-			}
-			if f.match(m.Name) && (r.Operator == nil || *r.Operator == m.Operator) && sees(m.VHost) && !yield(keyOf(m.VHost, kind, m.Name), m) {
-				return
-			}
-		}
-	})
-	out := &adminv1.ListPoliciesResponse{NextPageToken: next, TotalSize: total}
-	for _, m := range list {
-		out.Policies = append(out.Policies, policyOf(m))
+	match := func(m *meta.Policy) bool {
+		return f.match(m.Name) && (r.Operator == nil || *r.Operator == m.Operator) && sees(m.VHost)
 	}
-	return out, f.err
+	list, next, total := takeMatching(p, inVHost(r.GetVhost(), s.PoliciesIn, s.Policies), match, policyKey, policyOf)
+	return &adminv1.ListPoliciesResponse{Policies: list, NextPageToken: next, TotalSize: total}, f.err
 }
 
 func policyOf(p *meta.Policy) *adminv1.Policy {
@@ -170,4 +155,12 @@ func settingsOf(list []cluster.Setting) (out []*adminv1.EffectiveSetting) {
 		out = append(out, e)
 	}
 	return out
+}
+
+// policyKey orders policies as the state does: in each virtual host, operator policies come first.
+func policyKey(p *meta.Policy) string {
+	if p.Operator {
+		return keyOf(p.VHost, "o", p.Name)
+	}
+	return keyOf(p.VHost, "p", p.Name)
 }

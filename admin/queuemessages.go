@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -40,13 +41,7 @@ func bounds(count, fallback, mostCount, body, mostBody uint32) (n int, limit int
 	if body > mostBody {
 		return 0, 0, violation("body_bytes", "got %d, want at most %d", body, mostBody)
 	}
-	if count == 0 {
-		count = fallback
-	}
-	if body == 0 {
-		body = defaultBody
-	}
-	return int(count), int(body), nil
+	return int(cmp.Or(count, fallback)), int(cmp.Or(body, defaultBody)), nil
 }
 
 // messageOf shows a message with at most limit bytes of its body.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -282,17 +283,11 @@ func (a *api) addBytes(q *adminv1.Queue) {
 func (a *api) ListQueues(ctx context.Context, r *adminv1.ListQueuesRequest) (*adminv1.ListQueuesResponse, error) {
 	var p queuePage
 	var err error
-	if p.page, err = newPage(r.GetPageSize(), r.GetPageToken()); err != nil {
-		return nil, err
-	}
-	if p.order, err = newOrder(queueColumns, r.GetOrderBy(), r.GetDescending(), r.GetOffset(), p.page); err != nil {
-		return nil, err
-	}
 	f := &queueFilter{withMessages: r.GetWithMessages(), orFailing: r.GetOrFailing(), countBytes: r.GetCountBytes(), policies: r.GetWithPolicyDefinition()}
 	if c := a.callerOf(ctx); !c.has(monitoring) {
 		f.sees = a.visible(c, monitoring)
 	}
-	if f.filter, err = newFilter(r.GetNamePrefix(), r.GetNameRegex()); err != nil {
+	if p.page, p.order, f.filter, err = readOrderedList(r, queueColumns); err != nil {
 		return nil, err
 	}
 	if r.GetNode() != "" {
@@ -322,10 +317,6 @@ func (a *api) ListQueues(ctx context.Context, r *adminv1.ListQueuesRequest) (*ad
 		}
 		return out, f.err
 	}
-	type answer struct {
-		node string
-		*adminv1.ListQueuesResponse
-	}
 	wanted := adminv1.ListQueuesRequest{PageSize: uint32(p.size), PageToken: p.token(), NamePrefix: r.GetNamePrefix(), NameRegex: r.GetNameRegex(),
 		Node: r.GetNode(), LocalOnly: true, WithMessages: r.GetWithMessages(), OrFailing: r.GetOrFailing(), CountBytes: r.GetCountBytes(),
 		WithPolicyDefinition: r.GetWithPolicyDefinition(), OrderBy: r.GetOrderBy(), Descending: r.GetDescending()}
@@ -335,29 +326,25 @@ func (a *api) ListQueues(ctx context.Context, r *adminv1.ListQueuesRequest) (*ad
 	// Who sees what is decided here for all nodes: a peer is asked as by an administrator, but for one page, so what may not be seen
 	// must be left out there, by vhost.
 	vhosts := a.vhostsFor(ctx, r.GetVhost())
-	ask := func(ctx context.Context, id string, conn grpc.ClientConnInterface) (answer, error) {
-		var all answer
-		all.node, all.ListQueuesResponse = id, &adminv1.ListQueuesResponse{}
+	ask := func(ctx context.Context, conn grpc.ClientConnInterface) (pages []*adminv1.ListQueuesResponse, _ error) {
 		for _, vhost := range vhosts {
 			in := proto.CloneOf(&wanted)
 			in.Vhost = vhost
 			one, err := adminv1.NewQueueServiceClient(conn).ListQueues(ctx, in, grpc.MaxCallRecvMsgSize(maxAnswer))
 			if err != nil {
-				return all, err
+				return nil, err
 			}
-			all.Queues = append(all.Queues, one.GetQueues()...)
-			all.TotalSize += one.GetTotalSize()
-			all.GroupsLed = one.GetGroupsLed()
-			if one.GetNextPageToken() != "" {
-				all.NextPageToken = one.GetNextPageToken()
-			}
+			pages = append(pages, one)
 		}
-		return all, nil
+		return pages, nil
 	}
 	answers, down := gatherByNode(ctx, a, ask)
 	listed := map[uint64]bool{} // groups of quorum queues, by their leaders
-	for _, one := range answers {
-		for _, group := range one.GetGroupsLed() {
+	for _, pages := range answers {
+		if len(pages) == 0 {
+			continue // the caller sees no virtual host
+		}
+		for _, group := range pages[len(pages)-1].GetGroupsLed() {
 			listed[group] = true
 		}
 	}
@@ -368,19 +355,14 @@ func (a *api) ListQueues(ctx context.Context, r *adminv1.ListQueuesRequest) (*ad
 		leader := a.leaderID(q)
 		return leader == self || slices.Contains(down, leader) || peers[leader] == nil
 	}
-	list, more, total := a.queues(all, f, p)
-	out := &adminv1.ListQueuesResponse{TotalSize: total, UnreachableNodes: a.names(down)}
-	parts, any := [][]*adminv1.Queue{list}, more != ""
-	for _, one := range answers {
-		parts = append(parts, one.GetQueues())
-		any = any || one.GetNextPageToken() != ""
-		out.TotalSize += one.GetTotalSize()
-	}
+	out := &adminv1.ListQueuesResponse{UnreachableNodes: a.names(down)}
+	out.Queues, out.NextPageToken, out.TotalSize = a.queues(all, f, p)
 	key := func(q *adminv1.Queue) string { return keyOf(q.GetVhost(), q.GetName()) }
 	if p.by == nil {
 		p.offset = 0 // it is in the token
 	}
-	out.Queues, out.NextPageToken = mergePage(p.page, p.order, key, parts, any)
+	out.Queues, out.NextPageToken, out.TotalSize = mergeAnswers(p.page, p.order, key,
+		(*adminv1.ListQueuesResponse).GetQueues, out, slices.Concat(answers...))
 	return out, f.err
 }
 
@@ -412,10 +394,8 @@ const electionTime = 5 * time.Second
 // awaitLeader is leaderOf for a request that can wait.
 func (a *api) awaitLeader(ctx context.Context, q *meta.Queue) (grpc.ClientConnInterface, error) {
 	for end := time.Now().Add(electionTime); a.leaderID(q) == "" && time.Now().Before(end); {
-		select {
-		case <-ctx.Done():
-			return nil, status.FromContextError(ctx.Err()).Err()
-		case <-time.After(electionTime / 100):
+		if err := wait(ctx, electionTime/100); err != nil {
+			return nil, status.FromContextError(err).Err()
 		}
 	}
 	return a.leaderOf(q)
@@ -492,7 +472,7 @@ func (a *api) DeclareQueue(ctx context.Context, r *adminv1.DeclareQueueRequest) 
 			return nil, violation("queue.type", "got %q, but the argument x-queue-type is %q: leave one of them out", q.GetType(), v.Str)
 		}
 		if q.GetType() != meta.TypeClassic {
-			args = args.Set("x-queue-type", stringValue(q.GetType()))
+			args = args.Set("x-queue-type", wire.String(q.GetType()))
 		}
 	}
 	access, err := a.act(ctx, q.GetVhost())
@@ -518,10 +498,7 @@ func (a *api) DeleteQueue(ctx context.Context, r *adminv1.DeleteQueueRequest) (*
 		return nil, err
 	}
 	n, err := access.DeleteQueue(r.GetName(), r.GetIfUnused(), r.GetIfEmpty())
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	return &adminv1.DeleteQueueResponse{Messages: uint64(n)}, nil
+	return &adminv1.DeleteQueueResponse{Messages: uint64(n)}, toStatus(err)
 }
 
 // PurgeQueue implements adminv1.QueueServiceServer.
@@ -531,10 +508,7 @@ func (a *api) PurgeQueue(ctx context.Context, r *adminv1.PurgeQueueRequest) (*ad
 		return nil, err
 	}
 	n, err := access.PurgeQueue(r.GetName())
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	return &adminv1.PurgeQueueResponse{Messages: uint64(n)}, nil
+	return &adminv1.PurgeQueueResponse{Messages: uint64(n)}, toStatus(err)
 }
 
 // ConvertQueue implements adminv1.QueueServiceServer.
@@ -543,10 +517,7 @@ func (a *api) ConvertQueue(ctx context.Context, r *adminv1.ConvertQueueRequest) 
 	if err != nil {
 		return nil, err
 	}
-	if err := access.ConvertQueue(a.actor(ctx), r.GetName(), r.GetType()); err != nil {
-		return nil, toStatus(err)
-	}
-	return &adminv1.ConvertQueueResponse{}, nil
+	return &adminv1.ConvertQueueResponse{}, toStatus(access.ConvertQueue(a.actor(ctx), r.GetName(), r.GetType()))
 }
 
 // MoveQueue implements adminv1.QueueServiceServer.

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/net/netutil"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -179,7 +180,7 @@ func (s *Server) Listen(ctx context.Context, address string, secure *tls.Config,
 	s.mu.Unlock()
 	s.log.Info("listening for administrators", "address", l.Addr().String(), "tls", secure != nil)
 	l = descriptors.KeepSpare(l, descriptors.Spare()/2, func(net.Conn) {})
-	return s.serve(&limited{Listener: l, room: make(chan struct{}, maxConns), end: make(chan struct{})}, secure)
+	return s.serve(netutil.LimitListener(l, maxConns), secure)
 }
 
 // Addr returns the address on TCP, nil if there is none.
@@ -284,48 +285,6 @@ func retire(servers []*grpc.Server, listeners []net.Listener) (flush func()) {
 			}
 		}
 	}
-}
-
-// limited is a listener that has at most so many connections at a time; more wait in the system's queue.
-type limited struct {
-	net.Listener
-	room chan struct{}
-	once sync.Once
-	end  chan struct{} // closed with the listener
-}
-
-// Accept implements net.Listener.
-func (l *limited) Accept() (net.Conn, error) {
-	select {
-	case l.room <- struct{}{}:
-	case <-l.end:
-		return nil, net.ErrClosed
-	}
-	nc, err := l.Listener.Accept()
-	if err != nil {
-		<-l.room
-		return nil, err
-	}
-	return &limitedConn{Conn: nc, leave: func() { <-l.room }}, nil
-}
-
-// Close implements net.Listener.
-func (l *limited) Close() error {
-	l.once.Do(func() { close(l.end) })
-	return l.Listener.Close()
-}
-
-type limitedConn struct {
-	net.Conn
-	once  sync.Once
-	leave func()
-}
-
-// Close implements net.Conn.
-func (c *limitedConn) Close() error {
-	err := c.Conn.Close()
-	c.once.Do(c.leave)
-	return err
 }
 
 // notHere says why a method cannot do what it is for.

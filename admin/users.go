@@ -16,26 +16,14 @@ import (
 
 // ListUsers implements adminv1.UserServiceServer.
 func (a *api) ListUsers(_ context.Context, r *adminv1.ListUsersRequest) (*adminv1.ListUsersResponse, error) {
-	p, err := newPage(r.GetPageSize(), r.GetPageToken())
+	p, f, err := readList(r)
 	if err != nil {
 		return nil, err
 	}
-	f, err := newFilter(r.GetNamePrefix(), r.GetNameRegex())
-	if err != nil {
-		return nil, err
-	}
-	list, next, total := take(p, func(yield func(string, *meta.User) bool) {
-		for u := range a.Broker.State().Users() {
-			if f.match(u.Name) && !yield(keyOf(u.Name), u) {
-				return
-			}
-		}
-	})
-	out := &adminv1.ListUsersResponse{NextPageToken: next, TotalSize: total}
-	for _, u := range list {
-		out.Users = append(out.Users, userOf(u))
-	}
-	return out, f.err
+	match := func(m *meta.User) bool { return f.match(m.Name) }
+	key := func(m *meta.User) string { return keyOf(m.Name) }
+	list, next, total := takeMatching(p, a.Broker.State().Users(), match, key, userOf)
+	return &adminv1.ListUsersResponse{Users: list, NextPageToken: next, TotalSize: total}, f.err
 }
 
 func userOf(u *meta.User) *adminv1.User {
@@ -97,10 +85,7 @@ func (a *api) PutUser(ctx context.Context, r *adminv1.PutUserRequest) (*adminv1.
 		return nil, err
 	}
 	created, err := a.Broker.PutUser(a.actor(ctx), r.GetName(), secret, r.GetTags())
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	return &adminv1.PutUserResponse{Created: created}, nil
+	return &adminv1.PutUserResponse{Created: created}, toStatus(err)
 }
 
 // DeleteUser implements adminv1.UserServiceServer.

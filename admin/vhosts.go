@@ -4,7 +4,6 @@ import (
 	"context"
 	"iter"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -59,9 +58,8 @@ type vhostStats struct {
 // figures sums up what the nodes know of their vhosts.
 func (a *api) figures(ctx context.Context) (sums map[string]*vhostStats, unreachable []string) {
 	sums = a.census().figures()
-	answers, unreachable := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.ListVHostsResponse, error) {
-		return adminv1.NewVHostServiceClient(conn).ListVHosts(ctx, &adminv1.ListVHostsRequest{PageSize: maxPage})
-	})
+	answers, unreachable := askPeers(ctx, a, adminv1.NewVHostServiceClient, adminv1.VHostServiceClient.ListVHosts,
+		&adminv1.ListVHostsRequest{PageSize: maxPage})
 	for _, r := range answers {
 		for _, v := range r.GetVhosts() {
 			f := sums[v.GetName()]
@@ -87,11 +85,7 @@ func (a *api) figures(ctx context.Context) (sums map[string]*vhostStats, unreach
 
 // ListVHosts implements adminv1.VHostServiceServer. A node that asks gets the figures of this node only.
 func (a *api) ListVHosts(ctx context.Context, r *adminv1.ListVHostsRequest) (*adminv1.ListVHostsResponse, error) {
-	p, err := newPage(r.GetPageSize(), r.GetPageToken())
-	if err != nil {
-		return nil, err
-	}
-	f, err := newFilter(r.GetNamePrefix(), r.GetNameRegex())
+	p, f, err := readList(r)
 	if err != nil {
 		return nil, err
 	}
@@ -147,9 +141,7 @@ func (a *api) GetVHost(ctx context.Context, r *adminv1.GetVHostRequest) (*adminv
 	if r.GetWithHistory() {
 		out.Histories = histories(a.meter.vhostHistory(v.Name))
 		in := &adminv1.GetVHostRequest{Name: v.Name, WithHistory: true, LocalOnly: true}
-		answers, _ := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.GetVHostResponse, error) {
-			return adminv1.NewVHostServiceClient(conn).GetVHost(ctx, in)
-		})
+		answers, _ := askPeers(ctx, a, adminv1.NewVHostServiceClient, adminv1.VHostServiceClient.GetVHost, in)
 		for _, one := range answers {
 			out.Histories = append(out.Histories, one.GetHistories()...)
 		}

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -75,7 +76,7 @@ func follow[T any](ctx context.Context, a *api, done *sync.WaitGroup,
 		done.Go(func() {
 			for ctx.Err() == nil {
 				if stream, err := open(ctx, conn); err == nil {
-					_ = relay(stream, func(m *T) error { put(m); return nil })
+					_ = pass(stream.Recv, func(m *T) error { put(m); return nil })
 				}
 				_ = wait(ctx, followPause)
 			}
@@ -135,15 +136,9 @@ func wantedEvent(r *adminv1.WatchEventsRequest, e *events.Event) bool {
 			return false
 		}
 	}
-	if len(r.GetPatterns()) == 0 {
-		return true
-	}
-	for _, p := range r.GetPatterns() {
-		if topicMatch(strings.Split(p, "."), strings.Split(e.Name, ".")) {
-			return true
-		}
-	}
-	return false
+	return len(r.GetPatterns()) == 0 || slices.ContainsFunc(r.GetPatterns(), func(p string) bool {
+		return topicMatch(strings.Split(p, "."), strings.Split(e.Name, "."))
+	})
 }
 
 // topicMatch matches words against a pattern of words, * for one and # for any number.
@@ -211,9 +206,7 @@ func (a *api) rates(ctx context.Context, localOnly bool, before map[string]*admi
 	all := []*adminv1.GetNodeStatusResponse{a.nodeStatus()}
 	if !localOnly {
 		var answers []*adminv1.GetNodeStatusResponse
-		answers, out.UnreachableNodes = gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.GetNodeStatusResponse, error) {
-			return adminv1.NewNodeServiceClient(conn).GetNodeStatus(ctx, &adminv1.GetNodeStatusRequest{})
-		})
+		answers, out.UnreachableNodes = askPeers(ctx, a, adminv1.NewNodeServiceClient, adminv1.NodeServiceClient.GetNodeStatus, &adminv1.GetNodeStatusRequest{})
 		all = append(all, answers...)
 	}
 	for _, now := range all {
@@ -330,7 +323,7 @@ func (a *api) pastLogs(ctx context.Context, r *adminv1.WatchLogsRequest, stream 
 		if err != nil {
 			return nil, err
 		}
-		return list, relay(lines, func(m *adminv1.WatchLogsResponse) error { list = append(list, m); return nil })
+		return list, pass(lines.Recv, func(m *adminv1.WatchLogsResponse) error { list = append(list, m); return nil })
 	})
 	for _, lines := range answers {
 		for _, l := range lines {
