@@ -81,3 +81,26 @@ func TestManyQueues(t *testing.T) {
 		t.Errorf("diff: exit code %d, %s%s", r.code, r.out, r.errs)
 	}
 }
+
+func TestResetLoginCounts(t *testing.T) {
+	t.Parallel()
+	const reset, list = "reset_node_auth_attempt_metrics", "list_node_auth_attempt_stats"
+	const none, once = "amqp091\t0\t0\t0", "amqp091\t1\t0\t1"
+	one := startOwn(t, "one")
+	two := startOwn(t, "two", one.clusterAddress())
+	one.dial()
+	two.dial()
+	one.await(list+" -n rabbit@two", once)
+
+	one.script(reset + " -n rabbit@two")
+	two.expect(list, 0, none)
+	one.expect(list, 0, once)
+	one.script(reset)
+	one.expect(list, 0, none)
+	two.dial()
+	two.expect(list, 0, once)
+
+	one.expect(reset+" -n three", client.ExitNoNode, "no node")
+	two.script("stop_app")
+	one.expect(reset+" -n two", client.ExitUnavailable, "cannot be reached")
+}

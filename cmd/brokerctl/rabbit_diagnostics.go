@@ -31,6 +31,11 @@ func (a *app) rabbitDiagnostics() []*cobra.Command {
 			func(c *call, s *adminv1.GetNodeStatusResponse) error {
 				return rabbitList(c, loginColumns, loginColumns.Names(), onePage(s.GetLogins()), "")
 			}),
+		a.change("reset_node_auth_attempt_metrics", "count the node's logins from 0 again", "brokerctl reset_node_auth_attempt_metrics",
+			"Resetting the counts of authentication attempts ...", nil, func(c *call, _ []string) error {
+				_, err := c.nodes().ResetLogins(c.ctx, &adminv1.ResetLoginsRequest{Node: c.node})
+				return err
+			}),
 		a.listMatchingPolicies(),
 		a.checkCertificates(),
 		a.ofNode("memory_breakdown", "status", "memory_breakdown", "Reporting memory breakdown of the node ...", func(c *call, s *adminv1.GetNodeStatusResponse) error {

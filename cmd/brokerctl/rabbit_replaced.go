@@ -38,7 +38,7 @@ var replaced = []struct {
 	{names: "encode decode encrypt_conf_value decrypt_conf_value", example: "secret", answer: "values in the configuration are not encrypted: give secrets as environment variables, or in a file that only brokerd may read"},
 	{names: "command_line_arguments os_env", answer: "brokerctl environment shows all settings, brokerd config print where they come from"},
 	{names: "list_network_interfaces resolve_hostname resolver_info", answer: "ask the system of the node: ip address, getent hosts"},
-	{names: "reset_node_auth_attempt_metrics enable_auth_attempt_source_tracking disable_auth_attempt_source_tracking",
+	{names: "enable_auth_attempt_source_tracking disable_auth_attempt_source_tracking",
 		answer: "brokerctl logs shows who was refused and from where"},
 	{names: "discover_peers", answer: "cluster.join lists the members that a node asks to take it in: brokerctl environment shows it"},
 	{names: "schema_info", answer: "use brokerctl cluster status"},
