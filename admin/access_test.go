@@ -133,6 +133,7 @@ func allows(rule, tag string, inVHost bool) bool {
 
 // Each method as each kind of user and as nobody: only what docs/behaviour.md 15.4 allows.
 func TestEachMethodAsEachKindOfUser(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	_, err := adminv1.NewVHostServiceClient(r.local).PutVHost(context.Background(), &adminv1.PutVHostRequest{Vhost: &adminv1.VHost{Name: "mine"}})
 	must(t, err)
@@ -187,6 +188,7 @@ func TestEachMethodAsEachKindOfUser(t *testing.T) {
 
 // What a user with few permissions may do with objects is what his connections may.
 func TestPermissionsCount(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx := context.Background()
 	conn := r.user("u", []string{"policymaker"})
@@ -251,6 +253,7 @@ func TestPermissionsCount(t *testing.T) {
 }
 
 func TestHealthAndReflection(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx := context.Background()
 	st, err := healthv1.NewHealthClient(r.dial(r.node.AdminAddr())).Check(ctx, &healthv1.HealthCheckRequest{})
@@ -273,6 +276,7 @@ func TestHealthAndReflection(t *testing.T) {
 }
 
 func TestInsecureAddress(t *testing.T) {
+	t.Parallel()
 	cfg := testnode.Config(t.TempDir())
 	cfg.Admin.Listen = "0.0.0.0:0"
 	n, err := testnode.Open(node.Start, cfg, testlog.New(t))

@@ -17,6 +17,7 @@ import (
 
 // TestAdjustNode changes a running node, and shows that what is not allowed changes nothing.
 func TestAdjustNode(t *testing.T) {
+	t.Parallel()
 	r, ctx := start(t), context.Background()
 	nodes := adminv1.NewNodeServiceClient(r.local)
 	before := node.LogLevel.Level()

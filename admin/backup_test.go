@@ -78,6 +78,7 @@ func TestRestoreSlowly(t *testing.T) {
 
 // TestSaveAgain saves queues twice, the second time from where the first ended: only what one node leads for good has its offsets still.
 func TestSaveAgain(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()

@@ -14,6 +14,7 @@ import (
 )
 
 func TestConnectionsChannelsConsumers(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx := context.Background()
 	conn, ch := r.amqp()
@@ -88,6 +89,7 @@ func TestConnectionsChannelsConsumers(t *testing.T) {
 }
 
 func TestMessages(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx := context.Background()
 	messages, queues := adminv1.NewMessageServiceClient(r.local), adminv1.NewQueueServiceClient(r.local)
@@ -212,6 +214,7 @@ func text(s string) *adminv1.Value {
 }
 
 func TestDefinitions(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx := context.Background()
 	d := adminv1.NewDefinitionServiceClient(r.local)
@@ -248,6 +251,7 @@ func TestDefinitions(t *testing.T) {
 }
 
 func TestClusterAndNode(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx := context.Background()
 	c, n := adminv1.NewClusterServiceClient(r.local), adminv1.NewNodeServiceClient(r.local)

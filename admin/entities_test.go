@@ -10,6 +10,7 @@ import (
 )
 
 func TestVHostsUsersPermissions(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx := context.Background()
 	vhosts := adminv1.NewVHostServiceClient(r.local)
@@ -130,6 +131,7 @@ func TestVHostsUsersPermissions(t *testing.T) {
 }
 
 func TestTopology(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx := context.Background()
 	exchanges, bindings := adminv1.NewExchangeServiceClient(r.local), adminv1.NewBindingServiceClient(r.local)
@@ -252,6 +254,7 @@ func TestTopology(t *testing.T) {
 }
 
 func TestPages(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx := context.Background()
 	queues := adminv1.NewQueueServiceClient(r.local)

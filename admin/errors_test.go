@@ -13,6 +13,7 @@ import (
 
 // TestRefusals has brokerctl tell changes that a lost node stands in the way of from those that are not possible.
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	for _, what := range []error{leadership.ErrCannotMove, leadership.ErrCannotConvert, groups.ErrCannotChange, groups.ErrCannotHandOver} {
 		for later, want := range map[bool]int{false: client.ExitData, true: client.ExitTemporary} {
 			if err := toStatus(&groups.Refusal{What: what, Reason: "x", Later: later}); client.ExitCode(err) != want {

@@ -11,6 +11,7 @@ import (
 )
 
 func TestQuorumQueues(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx := context.Background()
 	queues := adminv1.NewQueueServiceClient(r.local)

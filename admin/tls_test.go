@@ -68,6 +68,7 @@ func write(t *testing.T, dir, name string, c tls.Certificate) (cert, key string)
 
 // The user of a client certificate is its common name; certificates of others, and those that have expired, are nobody's.
 func TestClientCertificates(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	ca, foreign := newAuthority(t, "ca"), newAuthority(t, "foreign")
 	caFile, _ := write(t, dir, "ca", tls.Certificate{Certificate: [][]byte{ca.cert.Raw}})

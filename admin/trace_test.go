@@ -15,6 +15,7 @@ import (
 
 // A message is followed from its publisher to its end, in confirm mode, without it, and in a transaction; others are not.
 func TestTrace(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()

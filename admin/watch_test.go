@@ -15,6 +15,7 @@ import (
 )
 
 func TestWatchEvents(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -38,6 +39,7 @@ func TestWatchEvents(t *testing.T) {
 }
 
 func TestWatchRates(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -64,6 +66,7 @@ func TestWatchRates(t *testing.T) {
 }
 
 func TestWatchLogs(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()

@@ -45,6 +45,7 @@ const shopFile = `{
 "bindings": [{"source": "x", "vhost": "shop", "destination": "q", "destination_type": "queue", "routing_key": "k"}]}`
 
 func TestPlan(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	const first = `+ vhost shop
 + policy p in vhost shop
@@ -103,6 +104,7 @@ func TestPlan(t *testing.T) {
 
 // TestRefused: what does not fit together changes nothing.
 func TestRefused(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	ctx := t.Context()
 	must := func(err error) {
@@ -162,6 +164,7 @@ f.json:1:44: bindings[0].destination = "q": there is no such queue, neither in t
 
 // TestLimitComesLast imports a vhost that has had more queues than its limit allows: that was set later.
 func TestLimitComesLast(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	const file = `{"parameters": [{"vhost": "/", "component": "vhost-limits", "name": "limits", "value": {"max-queues": 1}}],
 		"queues": [{"name": "a", "vhost": "/", "durable": true}, {"name": "b", "vhost": "/", "durable": true}]}`
@@ -197,6 +200,7 @@ func TestInterrupted(t *testing.T) {
 }
 
 func TestLoad(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	dir := t.TempDir()
 	write := func(name, content string) string {

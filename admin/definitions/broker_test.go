@@ -10,10 +10,12 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/test/kit/testlog"
 	"github.com/brokerd/brokerd/test/kit/testnode"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // The clock of patterns that backtrack goes on for a second after the last one.
 func TestMain(m *testing.M) {
+	testwait.Overlap()
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/dlclark/regexp2.runClock"))
 }
 

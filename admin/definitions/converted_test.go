@@ -9,6 +9,7 @@ import (
 
 // TestConvertedQueue: what is exported of a queue that has another type than it was declared with can be imported.
 func TestConvertedQueue(t *testing.T) {
+	t.Parallel()
 	for from, to := range map[string]string{"quorum": "classic", "classic": "quorum"} {
 		args := wire.Table{{Name: queueType, Value: wire.String(from)}, {Name: "x-max-length", Value: wire.Int64(5)}}
 		if from == "quorum" {

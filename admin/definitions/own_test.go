@@ -10,6 +10,7 @@ import (
 
 // TestOwnVHost exports a vhost with its properties and limits, and gives them to another one by an import.
 func TestOwnVHost(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	for _, v := range []meta.VHost{{Name: "shop", Description: "what we sell", Tags: []string{"eu"}, DefaultQueueType: "quorum"}, {Name: "copy", Tracing: true}} {
 		if _, err := b.PutVHost(t.Context(), v); err != nil {

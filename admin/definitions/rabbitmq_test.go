@@ -15,6 +15,7 @@ import (
 
 // TestRabbitMQ imports what a RabbitMQ 3.10.8 exported, a file in the shape of 4.x, and exports them again.
 func TestRabbitMQ(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{"rabbitmq-3.10.json", "rabbitmq-4.json"} {
 		t.Run(name, func(t *testing.T) {
 			b := startBroker(t)
@@ -102,6 +103,7 @@ func lines(t *testing.T, data []byte, bare bool) map[string]bool {
 
 // TestRabbitMQVHost puts the definitions of one vhost into another.
 func TestRabbitMQVHost(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	d := mustParse(t, readFile(t, "rabbitmq-3.10-vhost.json"), "vhost.json")
 	if !d.Detached() {
@@ -148,6 +150,7 @@ func TestRabbitMQVHost(t *testing.T) {
 
 // TestPasswords: hashes from elsewhere work, and plain passwords are hashed.
 func TestPasswords(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	data := readFile(t, "rabbitmq-3.10.json")
 	mustApply(t, b, mustParse(t, data, "f"), ApplyOptions{})
@@ -201,6 +204,7 @@ func TestPasswords(t *testing.T) {
 // TestHashesForRabbitMQ: the export names the users who cannot log in at RabbitMQ: not those who asked for a hash that it knows, nor
 // those who have no password.
 func TestHashesForRabbitMQ(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	put := func(name string, s cluster.Secret) {
 		t.Helper()

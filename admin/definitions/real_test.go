@@ -23,6 +23,7 @@ func utf16File(text string) string {
 
 // TestFilesOfPeople imports what RabbitMQ takes beside its own exports.
 func TestFilesOfPeople(t *testing.T) {
+	t.Parallel()
 	md5Hash := base64.StdEncoding.EncodeToString([]byte("\x01\x02\x03\x04\x37\x81\xba\xe1\xfc\xb9\xb0\xfe\xe8\x8b\x2f\x8d\x33\xf6\x22\xdf"))
 	const noPassword = "has no password and can only log in by other means, such as a certificate"
 	for _, c := range []struct {
@@ -106,6 +107,7 @@ func TestFilesOfPeople(t *testing.T) {
 			[]string{"skipped unless the setting log.exchange"}, func(b *cluster.Broker) bool { return b.State().NumBindings() == 0 }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
 			b := startBroker(t)
 			d := mustParse(t, []byte(c.file), "f.json")
 			texts := make([]string, len(d.Warnings))
@@ -130,6 +132,7 @@ func TestFilesOfPeople(t *testing.T) {
 
 // TestSkipInvalid: what is right is imported, and everything else is named.
 func TestSkipInvalid(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	if err := b.SetVHostLimits(t.Context(), "/", cluster.Limits{cluster.MaxQueues: 3}); err != nil {
 		t.Fatal(err)
@@ -185,6 +188,7 @@ func TestSkipInvalid(t *testing.T) {
 
 // TestMixedClusters: a node that does not know MD5 hashes or patterns with lookahead must not get any.
 func TestMixedClusters(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	old := meta.PutNode{Node: meta.Node{Name: "old", DisplayName: "old", CommandVersion: 3}}
 	if _, err := b.Meta().Propose(t.Context(), old); err != nil {

@@ -156,6 +156,7 @@ func (w *world) topology(ctx context.Context) {
 
 // TestRoundTrip makes random things in one broker and brings another to the same. Deleting everything again is part of it.
 func TestRoundTrip(t *testing.T) {
+	t.Parallel()
 	a, b := startBroker(t), startBroker(t)
 	empty := Export(a.State(), ExportOptions{})
 	reset := func(b *cluster.Broker) { mustApply(t, b, empty, ApplyOptions{Prune: true}) }
@@ -193,6 +194,7 @@ func TestRoundTrip(t *testing.T) {
 // TestWholeNumbers: RabbitMQ's import takes no doubles for what is counted, so whole ones are written as integers. Clients that declare them as
 // doubles go on after an import.
 func TestWholeNumbers(t *testing.T) {
+	t.Parallel()
 	a, b := startBroker(t), startBroker(t)
 	q := cluster.QueueSpec{Name: "q", Durable: true, Arguments: wire.Table{{Name: "x-message-ttl", Value: wire.Double(6e4)},
 		{Name: "x-max-length", Value: wire.Value{Kind: wire.KindFloat, Float: 1e9}}, {Name: "x-ratio", Value: wire.Double(0.5)},
@@ -234,6 +236,7 @@ func TestWholeNumbers(t *testing.T) {
 
 // TestLossy: what JSON cannot hold is exported as near as can be, with a warning.
 func TestLossy(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	declare := func(name string, args wire.Table) {
 		t.Helper()

@@ -138,6 +138,7 @@ func (s *stream) consume(t *testing.T, ch *amqp.Channel) {
 
 // TestBackupUnderLoad saves a cluster of three nodes while clients use it, destroys it, and restores the backup into another one.
 func TestBackupUnderLoad(t *testing.T) {
+	t.Parallel()
 	nodes, stopNodes := startNodes(t, "a1", "a2", "a3")
 	var streams []*stream
 	stop := make(chan struct{})
@@ -222,6 +223,7 @@ func TestBackupUnderLoad(t *testing.T) {
 
 // TestBackupKeepsMessagesAsTheyWere restores a virtual host beside itself and compares everything that can be seen of the messages.
 func TestBackupKeepsMessagesAsTheyWere(t *testing.T) {
+	t.Parallel()
 	nodes, _ := startNodes(t, "node")
 	n := nodes[0]
 	n.must(t, "vhosts", "create", "shop", "--merge-policies", "--description", "what we sell")
@@ -341,6 +343,7 @@ func (n *testNode) peekAll(t *testing.T, vhost, queue string) (list []map[string
 
 // TestBackupSeries makes backups one after another, each of which needs none of those before.
 func TestBackupSeries(t *testing.T) {
+	t.Parallel()
 	nodes, _ := startNodes(t, "node")
 	n := nodes[0]
 	ch := n.channel(t, "/")
@@ -419,6 +422,7 @@ func TestBackupSeries(t *testing.T) {
 
 // TestBackupDamage changes a backup in every way that a disk or a person does, and wants the damage named.
 func TestBackupDamage(t *testing.T) {
+	t.Parallel()
 	nodes, _ := startNodes(t, "node")
 	n := nodes[0]
 	n.must(t, "queues", "declare", "orders")
@@ -520,6 +524,7 @@ func untar(t *testing.T, data, dir string) {
 
 // TestBackupRate wants a limit to be kept: what it lets through in the time until the test gives up is less than there is.
 func TestBackupRate(t *testing.T) {
+	t.Parallel()
 	nodes, _ := startNodes(t, "node")
 	n := nodes[0]
 	n.must(t, "queues", "declare", "orders")

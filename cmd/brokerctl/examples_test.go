@@ -97,15 +97,17 @@ func (e *examples) run(t *testing.T, path, line string, turn int) string {
 	_, answered := refused[path]
 	fixed := harmless.MatchString(path) || answered
 	filled := !strings.Contains(path, "delete") && !answered && messages.MatchString(path)
-	if !e.clean || !fixed || filled != e.filled || replicated.MatchString(path) {
-		e.reset(t, path, filled)
+	if !answered { // a fixed answer does not depend on the cluster
+		if !e.clean || !fixed || filled != e.filled || replicated.MatchString(path) {
+			e.reset(t, path, filled)
+		}
+		e.clean = fixed && !replicated.MatchString(path)
 	}
-	e.clean = fixed && !replicated.MatchString(path)
 	if adjusting.MatchString(path) {
 		defer e.readjust(t)
 	}
 	asked := e.nodes[turn%len(e.nodes):][:1]
-	if fixed {
+	if fixed && !testing.Short() {
 		asked = e.nodes
 	} else if guest := e.guest(t, path); guest != nil {
 		defer e.dismiss(t, guest)
@@ -271,8 +273,12 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 	}
 	n.must(t, "definitions", "apply", e.fixture, "--prune", "--yes")
 	n.must(t, "queues", "purge", "orders", "--yes")
-	n.must(t, "queues", "move", "orders", "--to", "node1")
-	n.must(t, "queues", "move", "orders.dead", "--to", map[bool]string{true: "node1", false: "node2"}[strings.Contains(path, "rebalance")])
+	e.place(t, "orders", n)
+	if strings.Contains(path, "rebalance") {
+		e.place(t, "orders.dead", n)
+	} else {
+		e.place(t, "orders.dead", e.nodes[1])
+	}
 	if replicated.MatchString(path) {
 		n.must(t, "queues", "delete", "orders", "--yes")
 		n.must(t, "queues", "declare", "orders", "--type", "quorum")
@@ -325,6 +331,14 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 	}
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// place moves a queue to a node, unless it is there.
+func (e *examples) place(t *testing.T, queue string, to *testNode) {
+	t.Helper()
+	if n := e.nodes[0]; n.node.Broker().State().Queue("/", queue).Leader != to.node.Broker().NodeID() {
+		n.must(t, "queues", "move", queue, "--to", to.name)
 	}
 }
 

@@ -11,7 +11,11 @@ func TestGetGivesBack(t *testing.T) {
 	leader, other := nodes[0], nodes[1]
 	leader.must(t, "queues", "declare", "lent", "--durable", "--leader", "node1")
 	leader.must(t, "queues", "publish", "lent", "a hat")
-	for n := range 200 {
+	rounds := 200
+	if testing.Short() {
+		rounds = 20
+	}
+	for n := range rounds {
 		other.must(t, "queues", "get", "lent")
 		if got := leader.must(t, "queues", "purge", "lent", "--yes", "--output", "json"); !strings.Contains(got, `"messages": 1`) {
 			t.Fatalf("purged after %d looks: %s", n+1, got)

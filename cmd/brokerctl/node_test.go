@@ -18,6 +18,7 @@ import (
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testnode"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // testNode is a real node in this process, with its data and its socket in dir.
@@ -35,6 +36,7 @@ var shared struct {
 }
 
 func TestMain(m *testing.M) {
+	testwait.Overlap()
 	dir, err := os.MkdirTemp("", "brokerctl-*")
 	if err != nil {
 		panic(err)

@@ -1,7 +1,6 @@
 package api_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -15,11 +14,12 @@ import (
 
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
-	"github.com/brokerd/brokerd/test/kit/testlog"
+	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestMain(m *testing.M) {
+	testwait.Overlap()
 	// Badger's table cache has a goroutine for the life of the process, and regexp2 a clock that goes on for a second after a match.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/golang/glog.(*fileSink).flushDaemon"),
 		goleak.IgnoreAnyFunction("github.com/dlclark/regexp2.runClock"))
@@ -34,31 +34,14 @@ type rig struct {
 
 func start(t testing.TB, edit ...func(*config.Config)) *rig {
 	t.Helper()
-	cfg := config.Default()
-	cfg.DataDir, cfg.Node.Name = t.TempDir(), "one"
-	cfg.AMQP.Listen, cfg.HTTP.Listen = []string{"127.0.0.1:0"}, "127.0.0.1:0"
-	cfg.Admin.Listen, cfg.Cluster.Listen = "", ""
-	cfg.Store.Sync = config.SyncOS
+	cfg := testnode.Config(t.TempDir())
+	cfg.Node.Name, cfg.HTTP.Listen, cfg.Cluster.Listen = "one", "127.0.0.1:0", ""
 	cfg.Memory.Limit = 4 << 30 // the race detector takes a lot of it
 	for _, e := range edit {
 		e(cfg)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	n, err := node.Start(ctx, cfg, testlog.New(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := &rig{t: t, node: n, http: &nethttp.Client{Transport: &nethttp.Transport{DisableKeepAlives: true}, Timeout: 30 * time.Second,
+	return &rig{t: t, node: testnode.Run(t, node.Start, cfg), http: &nethttp.Client{Transport: &nethttp.Transport{DisableKeepAlives: true}, Timeout: 30 * time.Second,
 		CheckRedirect: func(*nethttp.Request, []*nethttp.Request) error { return nethttp.ErrUseLastResponse }}}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-		defer cancel()
-		if err := n.Shutdown(ctx); err != nil {
-			t.Errorf("shutdown: %v", err)
-		}
-	})
-	return r
 }
 
 // answer is what came back.
@@ -134,6 +117,7 @@ func (r *rig) expect(steps ...step) {
 const notFound = `{"error":"Object Not Found","reason":"Not Found"}`
 
 func TestObjects(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for name, steps := range map[string][]step{
 		"vhosts": {
@@ -283,6 +267,7 @@ func TestObjects(t *testing.T) {
 
 // TestNodeOfQueue wishes for another node as the leader of a queue, for which the permissions of the user count all the same.
 func TestNodeOfQueue(t *testing.T) {
+	t.Parallel()
 	r := pair(t)[0]
 	r.user("stranger", "administrator", "")
 	for user, want := range map[string]int{"guest": 201, "stranger": 401} {
@@ -294,6 +279,7 @@ func TestNodeOfQueue(t *testing.T) {
 
 // TestLocation binds a queue and finds the binding where the answer says, as Terraform does.
 func TestLocation(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.expect(step{"PUT", "/api/queues/%2F/q", "", 201, ""})
 	for _, body := range []string{`{}`, `{"routing_key": "a~b"}`, `{"routing_key": "k", "arguments": {"n": 5000000000, "t": {"a": [1.5]}}}`} {
@@ -307,6 +293,7 @@ func TestLocation(t *testing.T) {
 }
 
 func TestDefinitions(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.expect(
 		step{"POST", "/api/definitions", `{"vhosts": [{"name": "v"}], "queues": [{"name": "q", "vhost": "v", "durable": true, "auto_delete": false, "arguments": {}}]}`, 204, ""},
@@ -341,6 +328,7 @@ func TestDefinitions(t *testing.T) {
 }
 
 func TestClients(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	conn, err := amqp.DialConfig("amqp://guest:guest@"+r.node.Addrs()[0], amqp.Config{Properties: amqp.Table{"connection_name": "probe"}})
 	if err != nil {
@@ -402,6 +390,7 @@ func TestClients(t *testing.T) {
 
 // TestExchangeStats publishes to exchanges, also in a transaction, and asks what they got and gave.
 func TestExchangeStats(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	conn, err := amqp.Dial("amqp://guest:guest@" + r.node.Addrs()[0])
 	if err != nil {
@@ -451,6 +440,7 @@ func TestExchangeStats(t *testing.T) {
 }
 
 func TestLists(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for i := range 7 {
 		r.expect(step{"PUT", fmt.Sprintf("/api/queues/%%2F/q%d", i), fmt.Sprintf(`{"arguments": {"x-max-length": %d}}`, 10-i), 201, ""})
@@ -477,6 +467,7 @@ func TestLists(t *testing.T) {
 
 // TestSamples asks for samples of the past, which are bounded whatever the client wants.
 func TestSamples(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for _, c := range []struct{ age, step, want int }{
 		{60, 5, 13}, {1000, 1, 1001}, {1001, 1, 0}, {365 * 24 * 3600, 24 * 3600, 366}, {366 * 24 * 3600, 24 * 3600, 0}, {5, 60, 0},
@@ -498,6 +489,7 @@ func TestSamples(t *testing.T) {
 }
 
 func TestHTTP(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *config.Config) { c.HTTP.Origins, c.HTTP.MaxBody = []string{"https://ops.test"}, 1000 })
 	r.expect(
 		step{"GET", "/api", "", 301, ""}, step{"GET", "/api/index.html", "", 200, "/api/queues/:vhost/:name"},

@@ -69,6 +69,7 @@ func (r *rig) activity(queue string) string {
 
 // TestActivity asks two nodes for the consumers of queues that the first one leads at first; clients are at both.
 func TestActivity(t *testing.T) {
+	t.Parallel()
 	nodes := pair(t)
 	consume := func(r *rig, queue, tag string, exclusive bool) *amqp.Channel {
 		t.Helper()

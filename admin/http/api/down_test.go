@@ -14,6 +14,7 @@ import (
 // TestQueueOfStoppedNode has a message wait at a node that is stopped. The answers of another node have the queue without the figures that only
 // that node knows, and sums of what is known.
 func TestQueueOfStoppedNode(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *config.Config) { c.Cluster.Listen = "127.0.0.1:0" })
 	cfg := testnode.Config(t.TempDir())
 	cfg.Node.Name, cfg.Cluster.Join = "two", []string{r.node.Broker().Cluster().Nodes()[0].Address}

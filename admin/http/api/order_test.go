@@ -27,6 +27,7 @@ func (r *rig) names(path string) (list []string) {
 
 // TestOrder compares pages with the whole list: they are put in order in different ways, the list by what it shows.
 func TestOrder(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.expect(step{"PUT", "/api/vhosts/w", "", 201, ""}, step{"PUT", "/api/permissions/w/guest", `{"configure": ".*", "write": ".*", "read": ".*"}`, 204, ""},
 		step{"PUT", "/api/policies/%2F/few", `{"pattern": "[13]$", "definition": {"max-length": 100}}`, 201, ""},

@@ -26,6 +26,7 @@ func (r *rig) publish(exchange, key, id, payload string) {
 }
 
 func TestMessages(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.expect(step{"PUT", "/api/queues/%2F/dead", "{}", 201, ""},
 		step{"PUT", "/api/queues/%2F/q", `{"arguments": {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}}`, 201, ""})
@@ -75,6 +76,7 @@ func TestMessages(t *testing.T) {
 }
 
 func TestRoutesExplained(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.expect(step{"PUT", "/api/queues/%2F/q", "{}", 201, ""}, step{"PUT", "/api/exchanges/%2F/x", `{"type": "topic"}`, 201, ""},
 		step{"POST", "/api/bindings/%2F/e/x/q/q", `{"routing_key": "a.*"}`, 201, ""},
@@ -89,6 +91,7 @@ func TestRoutesExplained(t *testing.T) {
 }
 
 func TestPreview(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.expect(step{"PUT", "/api/queues/%2F/a1", "{}", 201, ""}, step{"PUT", "/api/queues/%2F/a2", "{}", 201, ""}, step{"PUT", "/api/queues/%2F/b", "{}", 201, ""},
 		step{"PUT", "/api/policies/%2F/old", `{"pattern": "2", "definition": {"max-length": 5}, "priority": 5}`, 201, ""},
@@ -104,6 +107,7 @@ func TestPreview(t *testing.T) {
 }
 
 func TestClusterRoutes(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.expect(step{"GET", "/api/brokerd/cluster", "", 200, `"has_leader":true,"nodes":[{"name":"one","state":"running","asked":true`},
 		step{"GET", "/api/brokerd/doctor", "", 200, `"checks":["`},
@@ -137,6 +141,7 @@ func TestClusterRoutes(t *testing.T) {
 }
 
 func TestTrace(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.expect(step{"PUT", "/api/queues/%2F/q", "{}", 201, ""})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -173,7 +178,7 @@ func TestTrace(t *testing.T) {
 
 // TestTraceEnds takes from a user what he needs to follow messages while he does.
 func TestTraceEnds(t *testing.T) {
-	api.SetTraceBeat(t, 100*time.Millisecond)
+	api.SetTraceBeat(t, 20*time.Millisecond)
 	r := start(t)
 	for name, change := range map[string]step{
 		"deleted":  {"DELETE", "/api/users/deleted", "", 204, ""},

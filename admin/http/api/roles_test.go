@@ -79,6 +79,7 @@ var refusals = []string{"Not management user", "Not monitor user", "Not administ
 // TestRoles uses each route as each kind of user, with permissions in the virtual host and without, and as nobody. What the routes are asked for
 // is not there, so that they change little.
 func TestRoles(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	who := allowed(t)
 	r.expect(step{"PUT", "/api/vhosts/v", "", 201, ""})
@@ -144,6 +145,7 @@ func TestRoles(t *testing.T) {
 
 // TestOwnThings shows users without the tag monitoring nothing of others.
 func TestOwnThings(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.expect(step{"PUT", "/api/vhosts/v", "", 201, ""}, step{"PUT", "/api/queues/v/theirs", "", 201, ""}, step{"PUT", "/api/queues/%2F/other", "", 201, ""})
 	r.user("some", "management", "v")

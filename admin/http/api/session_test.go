@@ -23,6 +23,7 @@ func (r *rig) logIn(user string) []string {
 }
 
 func TestSession(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.user("some", "monitoring", "%2F")
 	r.user("none", "", "%2F")
@@ -80,6 +81,7 @@ func TestSession(t *testing.T) {
 
 // TestAllowedOrigin lets a page of another origin in that http.origins names, but not with the session of the page.
 func TestAllowedOrigin(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *config.Config) { c.HTTP.Origins = []string{"http://other.example"} })
 	session := r.logIn("guest")
 	if a := r.ask("-", "GET", "/api/queues", "", append([]string{"Origin", "http://other.example"}, session...)...); a.status != nethttp.StatusUnauthorized {
