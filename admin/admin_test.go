@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/admin/socket"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -106,7 +107,7 @@ func (r *rig) user(name string, tags []string, vhosts ...string) *grpc.ClientCon
 	r.t.Helper()
 	ctx := context.Background()
 	_, err := adminv1.NewUserServiceClient(r.local).PutUser(ctx, &adminv1.PutUserRequest{Name: name, Tags: tags,
-		Secret: &adminv1.Secret{Secret: &adminv1.Secret_Password{Password: name}}})
+		Secret: &adminv1.Secret{HashAlgorithm: meta.HashSHA256, Secret: &adminv1.Secret_Password{Password: name}}})
 	must(r.t, err)
 	for _, v := range vhosts {
 		_, err := adminv1.NewPermissionServiceClient(r.local).SetPermission(ctx, &adminv1.SetPermissionRequest{

@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	nethttp "net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -81,6 +82,8 @@ var refusals = []string{"Not management user", "Not monitor user", "Not administ
 func TestRoles(t *testing.T) {
 	t.Parallel()
 	r := start(t)
+	r.http.Transport = &nethttp.Transport{} // one connection for more than a thousand requests
+	defer r.http.CloseIdleConnections()
 	who := allowed(t)
 	r.expect(step{"PUT", "/api/vhosts/v", "", 201, ""})
 	letters := map[string]string{"untagged": "-", "management": "u", "policymaker": "p", "monitoring": "m", "administrator": "a"}
