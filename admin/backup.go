@@ -82,7 +82,7 @@ func (a *api) backupQueues(s *meta.State, vhost string) (list []*meta.Queue) {
 		}
 		switch {
 		case store:
-		case a.givesLettersAway(q):
+		case a.hasDeadLetterExchange(q):
 			rank[q] = 1
 		default:
 			rank[q] = 2
@@ -93,8 +93,8 @@ func (a *api) backupQueues(s *meta.State, vhost string) (list []*meta.Queue) {
 	return list
 }
 
-// givesLettersAway reports whether q has a dead-letter exchange.
-func (a *api) givesLettersAway(q *meta.Queue) bool {
+// hasDeadLetterExchange reports whether q has a dead-letter exchange.
+func (a *api) hasDeadLetterExchange(q *meta.Queue) bool {
 	settings, _ := a.Broker.EffectiveSettings(q, nil)
 	for _, s := range settings {
 		if s.Key == "dead-letter-exchange" && s.Ignored == "" {
@@ -122,10 +122,10 @@ func (a *api) engineFor(ctx context.Context, q *meta.Queue) (*queue.Queue, grpc.
 	if engine := a.Broker.QueueEngine(q.ID); engine != nil { // since then
 		return engine, nil, nil
 	}
-	return nil, nil, onItsWay(q)
+	return nil, nil, errMoving(q)
 }
 
-func onItsWay(q *meta.Queue) error {
+func errMoving(q *meta.Queue) error {
 	return status.Errorf(codes.Unavailable, "queue '%s' in vhost '%s' is on its way to another node, try again", text(q.Name), text(q.VHost))
 }
 
@@ -165,7 +165,7 @@ func (a *api) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreaming
 	}, func(r queue.SavedRun) { present.Add(backup.Run(r)) })
 	if errors.Is(err, queue.ErrGone) {
 		if a.Broker.State().QueueByID(q.ID) != nil {
-			return onItsWay(q)
+			return errMoving(q)
 		}
 		return status.Errorf(codes.NotFound, "no queue %d", r.GetId())
 	}

@@ -16,13 +16,13 @@ const (
 
 // census is what this node has, summed up at one time. Nobody may change it.
 type census struct {
-	at                               time.Time
-	queues                           uint64
-	ready, unacked, delayed, letters uint64
-	consumers                        uint64
-	quorumMemory                     uint64                      // bytes of messages
-	vhosts                           map[string]*vhostStats      // by name as text
-	traffic                          map[string]frontend.Traffic // by vhost
+	at                                   time.Time
+	queues                               uint64
+	ready, unacked, delayed, deadLetters uint64
+	consumers                            uint64
+	quorumMemory                         uint64                      // bytes of messages
+	vhosts                               map[string]*vhostStats      // by name as text
+	traffic                              map[string]frontend.Traffic // by vhost
 }
 
 // latest keeps the last census.
@@ -66,7 +66,7 @@ func (a *api) count() *census {
 		}
 		f.ready += uint64(st.Ready)
 		f.unacked += uint64(st.Unacked)
-		f.letters += uint64(st.DeadLetters)
+		f.deadLetters += uint64(st.DeadLetters)
 		f.delayed += uint64(st.Delayed)
 		c.queues++
 		if q.Group != 0 {
@@ -76,7 +76,7 @@ func (a *api) count() *census {
 	for _, f := range c.vhosts {
 		c.ready += f.ready
 		c.unacked += f.unacked
-		c.letters += f.letters
+		c.deadLetters += f.deadLetters
 		c.delayed += f.delayed
 	}
 	c.traffic = a.AMQP.VHostTraffic(func(vhost string) bool { return a.Broker.State().VHost(vhost) != nil })
@@ -96,8 +96,8 @@ func (a *api) count() *census {
 	return c
 }
 
-// figures returns a copy of what the vhosts have, to add that of other nodes to.
-func (c *census) figures() map[string]*vhostStats {
+// cloneStats returns a copy of what the vhosts have, to add that of other nodes to.
+func (c *census) cloneStats() map[string]*vhostStats {
 	sums := make(map[string]*vhostStats, len(c.vhosts))
 	for vhost, f := range c.vhosts {
 		sum := *f

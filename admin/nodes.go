@@ -51,7 +51,7 @@ func (a *api) nodeStatus() *adminv1.GetNodeStatusResponse {
 		Usage: usageOf(&u), Objects: a.objects(), Messages: totalsOf(&st), ReceivedBytes: st.BytesRead, SentBytes: st.BytesWritten,
 		Time: timestamppb.Now(), Churn: churnOf(&st, a.Broker.Stats()), Quorum: a.quorumCounts(),
 	}
-	out.Objects.Queues, out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx = all.queues, all.ready, all.unacked, all.letters
+	out.Objects.Queues, out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx = all.queues, all.ready, all.unacked, all.deadLetters
 	out.MessagesDelayed = all.delayed
 	out.Usage.QuorumMessageMemoryBytes = all.quorumMemory
 	out.Usage.StackBytes, out.Usage.UnusedHeapBytes = memoryuse.Runtime()

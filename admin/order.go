@@ -11,20 +11,20 @@ import (
 type column[T any] struct {
 	number func(T) float64
 	text   func(T) string
-	needs  figures // of queues
+	needs  statKind // of queues
 }
 
 // figures are which figures of a queue an order is about. Those further down take more time to find out.
-type figures uint8
+type statKind uint8
 
 const (
-	gauges   figures = iota // numbers of messages and consumers
-	holders                 // consumers that have the queue to themselves
-	counts                  // messages that were counted, and their rates
-	trends                  // of the last 30 seconds
-	times                   // when something happened
-	policies                // that apply
-	contents                // what the messages are like
+	gauges   statKind = iota // numbers of messages and consumers
+	holders                  // consumers that have the queue to themselves
+	counts                   // messages that were counted, and their rates
+	trends                   // of the last 30 seconds
+	times                    // when something happened
+	policies                 // that apply
+	contents                 // what the messages are like
 )
 
 func (c *column[T]) of(item T) (number float64, text string) {

@@ -19,12 +19,12 @@ const PeerTimeout = 2 * time.Second
 
 // gather asks all other nodes at once. It returns their answers and the names of those that gave none in time.
 func gather[T any](ctx context.Context, a *api, ask func(context.Context, grpc.ClientConnInterface) (T, error)) (answers []T, unreachable []string) {
-	answers, down := gatherByNode(ctx, a, ask)
+	answers, down := gatherIDs(ctx, a, ask)
 	return answers, a.names(down)
 }
 
-// gatherByNode is gather for those who want to know whom they ask; it returns the ids of the nodes that gave no answer.
-func gatherByNode[T any](ctx context.Context, a *api, ask func(context.Context, grpc.ClientConnInterface) (T, error)) (answers []T, down []string) {
+// gatherIDs is gather for those who want to know whom they ask; it returns the ids of the nodes that gave no answer.
+func gatherIDs[T any](ctx context.Context, a *api, ask func(context.Context, grpc.ClientConnInterface) (T, error)) (answers []T, down []string) {
 	conns := a.peers()
 	if len(conns) == 0 {
 		return nil, nil

@@ -84,7 +84,7 @@ func (a *api) PeekMessages(ctx context.Context, r *adminv1.PeekMessagesRequest) 
 			return nil, toStatus(err)
 		}
 		if engine == nil {
-			return nil, onItsWay(q)
+			return nil, errMoving(q)
 		}
 	}
 	from := queue.PeekFrom{}

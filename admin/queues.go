@@ -136,7 +136,7 @@ func (a *api) firstQueues(all []indexed, f *queueFilter, p queuePage) (list []in
 var none cluster.Gauge = new(queue.Queue)
 
 // sketchQueue fills in what queues are ordered by, as far as the order needs it, without allocating for those that are idle.
-func (a *api) sketchQueue(out *adminv1.Queue, q *indexed, needs figures, sets *policySets) {
+func (a *api) sketchQueue(out *adminv1.Queue, q *indexed, needs statKind, sets *policySets) {
 	out.Vhost, out.Name, out.Type, out.Leader, out.Id = q.VHost, q.Name, q.Type, a.leaderID(q.Queue), q.ID
 	out.Durable, out.AutoDelete, out.Exclusive = q.Durable, q.AutoDelete, q.Exclusive
 	if needs == policies {
@@ -338,7 +338,7 @@ func (a *api) ListQueues(ctx context.Context, r *adminv1.ListQueuesRequest) (*ad
 		}
 		return pages, nil
 	}
-	answers, down := gatherByNode(ctx, a, ask)
+	answers, down := gatherIDs(ctx, a, ask)
 	listed := map[uint64]bool{} // groups of quorum queues, by their leaders
 	for _, pages := range answers {
 		if len(pages) == 0 {

@@ -48,16 +48,16 @@ func (a *api) actor(ctx context.Context) context.Context {
 
 // vhostStats are what vhosts have, by name.
 type vhostStats struct {
-	ready, unacked, delayed, letters, connections uint64
-	traffic                                       counted
-	rates                                         *adminv1.MessageRates
-	received, sent                                uint64  // bytes
-	receiveRate, sendRate                         float64 // bytes per second
+	ready, unacked, delayed, deadLetters, connections uint64
+	traffic                                           counted
+	rates                                             *adminv1.MessageRates
+	received, sent                                    uint64  // bytes
+	receiveRate, sendRate                             float64 // bytes per second
 }
 
-// figures sums up what the nodes know of their vhosts.
-func (a *api) figures(ctx context.Context) (sums map[string]*vhostStats, unreachable []string) {
-	sums = a.census().figures()
+// clusterStats sums up what the nodes know of their vhosts.
+func (a *api) clusterStats(ctx context.Context) (sums map[string]*vhostStats, unreachable []string) {
+	sums = a.census().cloneStats()
 	answers, unreachable := askPeers(ctx, a, adminv1.NewVHostServiceClient, adminv1.VHostServiceClient.ListVHosts,
 		&adminv1.ListVHostsRequest{PageSize: maxPage})
 	for _, r := range answers {
@@ -69,7 +69,7 @@ func (a *api) figures(ctx context.Context) (sums map[string]*vhostStats, unreach
 			}
 			f.ready += v.GetMessagesReady()
 			f.unacked += v.GetMessagesUnacknowledged()
-			f.letters += v.GetMessagesDlx()
+			f.deadLetters += v.GetMessagesDlx()
 			f.delayed += v.GetMessagesDelayed()
 			f.connections += v.GetConnections()
 			f.traffic.add(v.GetMessages())
@@ -100,9 +100,9 @@ func (a *api) ListVHosts(ctx context.Context, r *adminv1.ListVHostsRequest) (*ad
 	var sums map[string]*vhostStats
 	out := &adminv1.ListVHostsResponse{NextPageToken: next, TotalSize: total}
 	if a.trusted {
-		sums = a.census().figures()
+		sums = a.census().cloneStats()
 	} else {
-		sums, out.UnreachableNodes = a.figures(ctx)
+		sums, out.UnreachableNodes = a.clusterStats(ctx)
 	}
 	for _, v := range list {
 		out.Vhosts = append(out.Vhosts, a.vhost(v, sums))
@@ -116,7 +116,7 @@ func (a *api) vhost(v *meta.VHost, sums map[string]*vhostStats) *adminv1.VHost {
 		Tracing: v.Tracing, Protected: v.Protected, MergePolicies: proto.Bool(v.MergesPolicies()), Queues: uint64(a.Broker.VHostUsage(v.Name).Queues),
 	}
 	if f := sums[out.Name]; f != nil {
-		out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx, out.Connections = f.ready, f.unacked, f.letters, f.connections
+		out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx, out.Connections = f.ready, f.unacked, f.deadLetters, f.connections
 		out.MessagesDelayed = f.delayed
 		out.Messages, out.Rates, out.ReceivedBytes, out.SentBytes = f.traffic.show(), f.rates, f.received, f.sent
 		out.ReceiveRate, out.SendRate = f.receiveRate, f.sendRate
@@ -134,9 +134,9 @@ func (a *api) GetVHost(ctx context.Context, r *adminv1.GetVHostRequest) (*adminv
 		return nil, status.Errorf(codes.PermissionDenied, "access to vhost '%s' refused for user '%s'", v.Name, c.user.Name)
 	}
 	if r.GetLocalOnly() {
-		return &adminv1.GetVHostResponse{Vhost: a.vhost(v, a.census().figures()), Histories: histories(a.meter.vhostHistory(v.Name))}, nil
+		return &adminv1.GetVHostResponse{Vhost: a.vhost(v, a.census().cloneStats()), Histories: histories(a.meter.vhostHistory(v.Name))}, nil
 	}
-	sums, unreachable := a.figures(ctx)
+	sums, unreachable := a.clusterStats(ctx)
 	out := &adminv1.GetVHostResponse{Vhost: a.vhost(v, sums), UnreachableNodes: unreachable}
 	if r.GetWithHistory() {
 		out.Histories = histories(a.meter.vhostHistory(v.Name))

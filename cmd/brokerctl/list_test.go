@@ -48,8 +48,8 @@ func TestPages(t *testing.T) {
 	})
 }
 
-// TestFiguresOfQueueThatIsDown shows no messages as lost that are only out of reach.
-func TestFiguresOfQueueThatIsDown(t *testing.T) {
+// TestStatsOfQueueThatIsDown shows no messages as lost that are only out of reach.
+func TestStatsOfQueueThatIsDown(t *testing.T) {
 	t.Parallel()
 	for state, want := range map[adminv1.QueueState]any{adminv1.QueueState_QUEUE_STATE_DOWN: nil, adminv1.QueueState_QUEUE_STATE_RUNNING: uint64(0)} {
 		for _, c := range queueColumns {

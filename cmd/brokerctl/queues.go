@@ -24,25 +24,25 @@ var queueColumns = append(output.Columns[*adminv1.Queue]{
 	{Name: "durable", Get: func(q *adminv1.Queue) any { return q.GetDurable() }},
 	{Name: "auto_delete", Get: func(q *adminv1.Queue) any { return q.GetAutoDelete() }, Extra: true},
 	{Name: "exclusive", Get: func(q *adminv1.Queue) any { return q.GetExclusive() }, Extra: true},
-	{Name: "messages", Get: func(q *adminv1.Queue) any { return figure(q, queueMessages(q)) }},
-	{Name: "messages_ready", Get: func(q *adminv1.Queue) any { return figure(q, q.GetMessagesReady()) }},
-	{Name: "messages_unacknowledged", Get: func(q *adminv1.Queue) any { return figure(q, q.GetMessagesUnacknowledged()) }},
-	{Name: "messages_delayed", Get: func(q *adminv1.Queue) any { return figure(q, q.GetMessagesDelayed()) }, Extra: true},
-	{Name: "messages_dlx", Get: func(q *adminv1.Queue) any { return figure(q, q.GetMessagesDlx()) }, Extra: true},
-	{Name: "consumers", Get: func(q *adminv1.Queue) any { return figure(q, q.GetConsumers()) }},
+	{Name: "messages", Get: func(q *adminv1.Queue) any { return knownStat(q, queueMessages(q)) }},
+	{Name: "messages_ready", Get: func(q *adminv1.Queue) any { return knownStat(q, q.GetMessagesReady()) }},
+	{Name: "messages_unacknowledged", Get: func(q *adminv1.Queue) any { return knownStat(q, q.GetMessagesUnacknowledged()) }},
+	{Name: "messages_delayed", Get: func(q *adminv1.Queue) any { return knownStat(q, q.GetMessagesDelayed()) }, Extra: true},
+	{Name: "messages_dlx", Get: func(q *adminv1.Queue) any { return knownStat(q, q.GetMessagesDlx()) }, Extra: true},
+	{Name: "consumers", Get: func(q *adminv1.Queue) any { return knownStat(q, q.GetConsumers()) }},
 	{Name: "state", Get: func(q *adminv1.Queue) any { return enum(q.GetState().String(), "QUEUE_STATE_") }},
 	{Name: "leader", Get: func(q *adminv1.Queue) any { return q.GetLeader() }},
 	{Name: "members", Get: func(q *adminv1.Queue) any { return q.GetMembers() }, Extra: true},
 	{Name: "online", Get: func(q *adminv1.Queue) any { return q.GetOnline() }, Extra: true},
-	{Name: "memory", Get: func(q *adminv1.Queue) any { return figure(q, q.GetMemoryBytes()) }, Extra: true},
+	{Name: "memory", Get: func(q *adminv1.Queue) any { return knownStat(q, q.GetMemoryBytes()) }, Extra: true},
 	{Name: "policy", Get: func(q *adminv1.Queue) any { return q.GetPolicy() }, Extra: true},
 	{Name: "operator_policy", Get: func(q *adminv1.Queue) any { return q.GetOperatorPolicy() }, Extra: true},
 	{Name: "arguments", Get: func(q *adminv1.Queue) any { return client.PlainTable(q.GetArguments()) }, Extra: true},
 	{Name: "message_bytes", Get: func(q *adminv1.Queue) any {
-		return figure(q, q.GetMessageBytesReady()+q.GetMessageBytesUnacknowledged())
+		return knownStat(q, q.GetMessageBytesReady()+q.GetMessageBytesUnacknowledged())
 	}, Extra: true},
-	{Name: "message_bytes_ready", Get: func(q *adminv1.Queue) any { return figure(q, q.GetMessageBytesReady()) }, Extra: true},
-	{Name: "message_bytes_unacknowledged", Get: func(q *adminv1.Queue) any { return figure(q, q.GetMessageBytesUnacknowledged()) }, Extra: true},
+	{Name: "message_bytes_ready", Get: func(q *adminv1.Queue) any { return knownStat(q, q.GetMessageBytesReady()) }, Extra: true},
+	{Name: "message_bytes_unacknowledged", Get: func(q *adminv1.Queue) any { return knownStat(q, q.GetMessageBytesUnacknowledged()) }, Extra: true},
 	{Name: "exclusive_consumer_tag", Get: func(q *adminv1.Queue) any { return q.GetExclusiveConsumerTag() }, Extra: true},
 	{Name: "single_active_consumer_tag", Get: func(q *adminv1.Queue) any { return q.GetSingleActiveConsumerTag() }, Extra: true},
 	{Name: "idle_since", Get: func(q *adminv1.Queue) any { return moment(q.GetIdleSince()) }, Extra: true},
@@ -54,8 +54,8 @@ func queueMessages(q *adminv1.Queue) uint64 {
 	return q.GetMessagesReady() + q.GetMessagesUnacknowledged() + q.GetMessagesDelayed() + q.GetMessagesDlx()
 }
 
-// figure is n, or nothing for a queue whose node does not answer: that it is empty would be a guess.
-func figure(q *adminv1.Queue, n uint64) any {
+// knownStat is n, or nothing for a queue whose node does not answer: that it is empty would be a guess.
+func knownStat(q *adminv1.Queue, n uint64) any {
 	if q.GetState() == adminv1.QueueState_QUEUE_STATE_DOWN {
 		return nil
 	}

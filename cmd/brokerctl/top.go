@@ -19,25 +19,25 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// sum adds up a figure of all nodes.
-func sum[N float64 | uint64](r *adminv1.WatchRatesResponse, figure func(*adminv1.NodeRates) N) N {
+// sum adds up a stat of all nodes.
+func sum[N float64 | uint64](r *adminv1.WatchRatesResponse, stat func(*adminv1.NodeRates) N) N {
 	var total N
 	for _, n := range r.GetNodes() {
-		total += figure(n)
+		total += stat(n)
 	}
 	return total
 }
 
 // rateColumn sums a rate over all nodes.
-func rateColumn(name string, figure func(*adminv1.NodeRates) float64, extra bool) output.Column[*adminv1.WatchRatesResponse] {
+func rateColumn(name string, stat func(*adminv1.NodeRates) float64, extra bool) output.Column[*adminv1.WatchRatesResponse] {
 	return output.Column[*adminv1.WatchRatesResponse]{Name: name, Extra: extra,
-		Get: func(r *adminv1.WatchRatesResponse) any { return rounded(sum(r, figure)) }}
+		Get: func(r *adminv1.WatchRatesResponse) any { return rounded(sum(r, stat)) }}
 }
 
 // gaugeColumn sums a number over all nodes.
-func gaugeColumn(name string, figure func(*adminv1.NodeRates) uint64, extra bool) output.Column[*adminv1.WatchRatesResponse] {
+func gaugeColumn(name string, stat func(*adminv1.NodeRates) uint64, extra bool) output.Column[*adminv1.WatchRatesResponse] {
 	return output.Column[*adminv1.WatchRatesResponse]{Name: name, Extra: extra,
-		Get: func(r *adminv1.WatchRatesResponse) any { return sum(r, figure) }}
+		Get: func(r *adminv1.WatchRatesResponse) any { return sum(r, stat) }}
 }
 
 // rateColumns are what top prints where there is no screen: the figures of all nodes together.

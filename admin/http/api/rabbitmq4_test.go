@@ -123,8 +123,8 @@ func TestMembersOverHTTP(t *testing.T) {
 	}
 }
 
-// TestFiguresOfAKnownLoad compares fields and metrics with what one client has done.
-func TestFiguresOfAKnownLoad(t *testing.T) {
+// TestStatsOfAKnownLoad compares fields and metrics with what one client has done.
+func TestStatsOfAKnownLoad(t *testing.T) {
 	t.Parallel()
 	r := start(t)
 	ch := r.channel()

@@ -54,11 +54,11 @@ func getTopology(c *call) (any, error) {
 			}
 		}
 	}
-	figures, err := c.showEnds(vhost, order)
+	stats, err := c.showEnds(vhost, order)
 	if err != nil {
 		return nil, err
 	}
-	return obj("total_count", total, "bindings", bindings, "ends", figures, "dead_letters_count", lettersTotal, "dead_letters", letters), nil
+	return obj("total_count", total, "bindings", bindings, "ends", stats, "dead_letters_count", lettersTotal, "dead_letters", letters), nil
 }
 
 // deadLetterRoute is where a queue sends its dead letters.
