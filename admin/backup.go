@@ -432,7 +432,7 @@ func (r *restoring) publish(ctx context.Context, p *queue.Publication) error {
 	return nil
 }
 
-// restoreBudget bounds the bytes that are on their way into a queue, but for the block that exceeds it.
+// restoreBudget bounds the bytes in flight to a queue. One block may exceed it.
 const restoreBudget = 8 << 20
 
 // restoreFlow is the queue.Flow of a restore.

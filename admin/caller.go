@@ -26,7 +26,8 @@ type caller struct {
 	local   bool   // over the socket: the administrator of the machine
 	node    string // name of the node that asks for its caller, which it has checked
 	address string
-	// ownPermissions says that an administrator may do to objects of a vhost what his permissions there allow, see Server.As.
+	// ownPermissions limits even an administrator to the permissions that the user has in a virtual
+	// host; see Server.As.
 	ownPermissions bool
 }
 

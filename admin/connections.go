@@ -39,7 +39,7 @@ func (a *api) wanted(ctx context.Context, need tag, vhost, user string) (context
 	}
 }
 
-// askFor returns the user to ask other nodes for, and whether there is anything to ask: a caller who sees his own connections only
+// askFor returns the user to ask other nodes for, and whether there is anything to ask: a caller who sees the user's own connections only
 // and asks for those of somebody else gets none.
 func askFor(user, own string) (ask string, any bool) {
 	if own == "" {

@@ -17,7 +17,7 @@ import (
 const (
 	keptLines    = 1000
 	maxAttribute = 2048 // bytes of a value
-	watchBuffer  = 1024 // lines, events or figures that wait for one reader
+	watchBuffer  = 1024 // lines, events or stats that wait for one reader
 )
 
 // Logs keeps the last log lines of the process and hands new ones to those who watch. It is safe for concurrent use.

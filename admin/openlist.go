@@ -2,7 +2,7 @@ package admin
 
 import "sort"
 
-// openList makes pages of what is open on this node, connections or channels. Figures are found out only of those that are shown, or that an
+// openList makes pages of what is open on this node, connections or channels. Stats are found out only of those that are shown, or that an
 // order needs.
 type openList[I, T any] struct {
 	key    func(*I) string // its order is that of the items

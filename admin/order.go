@@ -14,7 +14,7 @@ type column[T any] struct {
 	needs  statKind // of queues
 }
 
-// figures are which figures of a queue an order is about. Those further down take more time to find out.
+// statKind says which stats of a queue an order needs. Later kinds cost more to obtain.
 type statKind uint8
 
 const (

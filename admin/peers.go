@@ -23,7 +23,7 @@ func gather[T any](ctx context.Context, a *api, ask func(context.Context, grpc.C
 	return answers, a.names(down)
 }
 
-// gatherIDs is gather for those who want to know whom they ask; it returns the ids of the nodes that gave no answer.
+// gatherIDs is like gather, but returns the IDs of the nodes that did not answer.
 func gatherIDs[T any](ctx context.Context, a *api, ask func(context.Context, grpc.ClientConnInterface) (T, error)) (answers []T, down []string) {
 	conns := a.peers()
 	if len(conns) == 0 {

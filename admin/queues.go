@@ -181,7 +181,7 @@ func (a *api) sketchQueue(out *adminv1.Queue, q *indexed, needs statKind, sets *
 	}
 }
 
-// queues returns the queues of a state that pass, a page of them, or the first ones of another order. Figures of those that other nodes
+// queues returns the queues of a state that pass, a page of them, or the first ones of another order. Stats of those that other nodes
 // lead are not known here.
 func (a *api) queues(all []indexed, f *queueFilter, p queuePage) (list []*adminv1.Queue, next string, total uint64) {
 	var found []indexed
@@ -243,7 +243,7 @@ func (a *api) homeOf(q *meta.Queue) *homeNames {
 	return h
 }
 
-// describeQueue fills in what is known of a queue; figures only of those that this node leads.
+// describeQueue fills in what is known of a queue; stats only of those that this node leads.
 func (a *api) describeQueue(out *adminv1.Queue, q *meta.Queue, home *homeNames) {
 	out.Vhost, out.Name, out.Type, out.Id = text(q.VHost), text(q.Name), q.Type, q.ID
 	out.Leader, out.Members, out.Online = home.leader, home.members, home.online
@@ -366,7 +366,7 @@ func (a *api) ListQueues(ctx context.Context, r *adminv1.ListQueuesRequest) (*ad
 	return out, f.err
 }
 
-// vhostsFor returns the vhosts that the caller sees: all of them as the empty name if he sees all.
+// vhostsFor returns the virtual hosts to query for the caller. The empty name stands for all.
 func (a *api) vhostsFor(ctx context.Context, vhost string) (list []string) {
 	c := a.callerOf(ctx)
 	if vhost != "" || c.has(monitoring) {

@@ -8,8 +8,9 @@ import (
 // rule says who may use a method (docs/behaviour.md 15.4).
 type rule struct {
 	tag tag // that the user must have
-	// free is set for methods that are about one vhost, in which the user must have a permission entry unless he has this tag. Lists
-	// of all vhosts show those in which he has one. What he may do there is checked as for his connections.
+	// free is set for methods about one virtual host. A user without this tag needs a permission
+	// entry there, and lists show only the virtual hosts with such an entry. Access to single
+	// objects is checked as for an AMQP connection.
 	free tag
 	// change says that the method changes something, so that it is logged.
 	change bool
@@ -135,7 +136,7 @@ var rules = map[string]rule{
 	"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": {tag: anyTag},
 }
 
-// open methods need no login: whoever supervises a node may ask whether it serves.
+// open methods need no login, so that a supervisor can check the health of a node.
 var open = map[string]bool{
 	"/grpc.health.v1.Health/Check": true,
 	"/grpc.health.v1.Health/Watch": true,

@@ -14,7 +14,8 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// sees says whether the caller may know what is in a vhost: he has permissions there, or the tag that needs none.
+// sees reports whether the caller may look into a virtual host, which takes permissions there or
+// the tag free.
 func (a *api) sees(c *caller, vhost string, free tag) bool {
 	return c.has(free) || c.user.AllowsVHost(vhost)
 }
@@ -83,7 +84,7 @@ func (a *api) clusterStats(ctx context.Context) (sums map[string]*vhostStats, un
 	return sums, unreachable
 }
 
-// ListVHosts implements adminv1.VHostServiceServer. A node that asks gets the figures of this node only.
+// ListVHosts implements adminv1.VHostServiceServer. A node that asks gets the stats of this node only.
 func (a *api) ListVHosts(ctx context.Context, r *adminv1.ListVHostsRequest) (*adminv1.ListVHostsResponse, error) {
 	p, f, err := readList(r)
 	if err != nil {

@@ -167,7 +167,7 @@ const (
 	maxInterval     = time.Hour
 )
 
-// WatchRates implements adminv1.WatchServiceServer. The first figures come at once and have no rates.
+// WatchRates implements adminv1.WatchServiceServer. The first stats come at once and have no rates.
 func (a *api) WatchRates(r *adminv1.WatchRatesRequest, stream grpc.ServerStreamingServer[adminv1.WatchRatesResponse]) error {
 	interval := defaultInterval
 	if r.GetInterval() != nil {
@@ -200,7 +200,7 @@ func (a *api) WatchRates(r *adminv1.WatchRatesRequest, stream grpc.ServerStreami
 	return f.serve(ctx, stream.Send)
 }
 
-// rates takes the figures of the nodes and compares them with those before, which it replaces.
+// rates takes the stats of the nodes and compares them with those before, which it replaces.
 func (a *api) rates(ctx context.Context, localOnly bool, before map[string]*adminv1.GetNodeStatusResponse) *adminv1.WatchRatesResponse {
 	out := &adminv1.WatchRatesResponse{Time: timestamppb.Now()}
 	all := []*adminv1.GetNodeStatusResponse{a.nodeStatus()}
@@ -217,7 +217,7 @@ func (a *api) rates(ctx context.Context, localOnly bool, before map[string]*admi
 	return out
 }
 
-// ratesOf compares two figures of one node; before may be nil, or of an earlier run.
+// ratesOf computes rates from two samples of a node. before may be nil, or predate a restart.
 func ratesOf(before, now *adminv1.GetNodeStatusResponse) *adminv1.NodeRates {
 	out := &adminv1.NodeRates{
 		Node: now.GetNode().GetName(), MessagesReady: now.GetMessagesReady(), MessagesUnacknowledged: now.GetMessagesUnacknowledged(),

@@ -1,35 +1,51 @@
-// Package backup keeps what a cluster has, definitions and messages, in a directory. [Create] and [Restore] speak with the cluster over its
-// admin API (BackupService), [Open] reads a backup and [Backup.Verify] checks all of it. brokerctl is its user; the broker uses [Present] and
-// [Blocks] to speak with it.
+// Package backup saves the definitions and messages of a running cluster to a directory, and
+// restores them. [Create] and [Backup.Restore] talk to the cluster through the admin API
+// (BackupService), and never touch a node's files. [Open] reads a backup, and [Backup.Verify]
+// checks all of it. brokerctl calls these functions. The broker's side of the service uses only
+// [Present] and [Blocks].
+//
+// Queues are saved one after the other, in the caller's goroutine. Each queue is a snapshot of one
+// instant, but different queues have different instants.
 //
 // # Format 1
 //
-//	definitions.json    RabbitMQ's definitions
-//	queues.jsonl        one line of JSON for each queue, see [Queue]
-//	messages/NAME       messages, up to some 16 MiB in each file
-//	backup.json         what the backup is, see [Info]
-//	SHA256SUMS          a checksum of each of these files, as sha256sum writes and checks them
+//	definitions.json   users, queues, exchanges and so on, in RabbitMQ's JSON
+//	queues.jsonl       one line of JSON for each queue, see [Queue]
+//	messages/NAME      messages, about 16 MiB in each file
+//	backup.json        a description of the backup, see [Info]
+//	SHA256SUMS         a checksum of each file above, in the format of sha256sum
 //
-// SHA256SUMS comes last and without it there is no backup. Nothing is changed once it is written. The same files in a tar, in the order in which
-// they are written, are what [Create] sends down a pipe.
+// SHA256SUMS is written last: a directory without it is not a backup. No file changes once it is
+// written. [CreateTar] writes the same files to a tar archive.
 //
-// A file of messages holds blocks as the package amqp/block stores them, each with a checksum of its own, one behind the other. The line of a queue
-// says where its blocks are, and which of their messages were there at the moment of the queue: runs of offsets, in order. A run is the number of
-// offsets between the run before and this one, then the number of messages times 4, plus 1 if they were delivered before, plus 2 if there is a third
-// number, which is how often the delivery of each has failed, plus 2^32 for each requeue that counts
-// for no limit. Numbers are varints. Blocks may hold messages that were gone at the moment.
+// A message file is a sequence of blocks. A block is a batch of consecutive messages of one queue,
+// with its own checksum (see amqp/block). Each message has an offset, which is its sequence number
+// in the queue. A block may contain messages that had left the queue before the snapshot. The
+// queue's line therefore records both where its blocks are and, in the field "present", which
+// offsets were in the queue. That field is a list of runs of consecutive offsets, in ascending
+// order. A run has two or three varints:
 //
-// The field "held" has four varints for each run of dead letters or of messages that waited for a
-// retry: its first offset, the remaining delay in milliseconds, and the reason and order of the
-// deaths. A reader that ignores the field restores them as ready messages.
+//  1. The number of offsets between the previous run and this one.
+//  2. The number of messages times 4, plus 1 if they were delivered before, plus 2 if a third
+//     varint follows.
+//  3. The number of failed deliveries of each message, plus 2^32 for each requeue that does not
+//     count toward the delivery limit.
 //
-// An incremental backup has the files of messages of the one before as well, as hard links, if they hold something that is still there. So each
-// backup is whole, and any can be deleted.
+// The field "held" describes the runs that were waiting to be dead-lettered or retried. It has four
+// varints for each: the first offset, the remaining retry delay in milliseconds, the dead-letter
+// reason, and the position in the order of dead-lettering. A reader that ignores the field restores
+// these messages as ready.
 //
-// Memory: a file of messages when it goes down a pipe, else a block; the runs of one queue; the line of each queue of the backup before.
+// An incremental backup hard-links those message files of the previous backup that it still needs.
+// Every backup is therefore complete, and any one can be deleted.
 //
 // # Format 2
 //
 // A backup has format 2 only if its files may hold messages with an envelope (see block.Record).
 // The layout is the same. Older releases refuse such a backup, and each block with an envelope.
+//
+// # Memory
+//
+// Create holds one block, the runs of one queue, and the queue lines of the previous backup.
+// CreateTar also buffers each file until it is complete.
 package backup

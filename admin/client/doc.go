@@ -1,6 +1,11 @@
-// Package client is what brokerctl is built on: where to connect and as whom (Target, Config), how arguments are written on a command
-// line and shown again (ParseArgument, Plain), and how errors of the admin API become exit codes (Problem, ExitCode).
+// Package client holds the parts of brokerctl that do not depend on a particular command:
 //
-// It knows no command; admin/client/output prints. Nothing here keeps state between calls, and everything may be used by several
-// goroutines at once.
+//   - [Target] says which node to connect to and as which user, and dials it.
+//   - [Config] is brokerctl's configuration file, which stores connection settings under names.
+//   - [ParseArgument] converts a command-line argument to an AMQP field value, and [Plain] converts
+//     such a value for printing.
+//   - [Explain] and [ExitCode] turn errors of the admin API into messages and exit codes.
+//
+// The package prints nothing (see admin/client/output) and has no global state. Its functions may
+// be called concurrently.
 package client

@@ -1,17 +1,23 @@
-// Package definitions reads and writes RabbitMQ's definitions: the JSON in which a broker's vhosts, users, permissions, parameters,
-// policies, queues, exchanges and bindings are exported, kept, compared and imported (docs/behaviour.md 19).
+// Package definitions exports, compares and imports definitions: a broker's virtual hosts, users,
+// permissions, parameters, policies, queues, exchanges and bindings, in RabbitMQ's JSON format
+// (docs/behaviour.md 19). Definitions contain no messages. The admin API calls the package, and so
+// does a node that loads a file when it starts.
 //
-// [Export] makes [Definitions] of a state, [Parse] of a file; [Definitions.AppendJSON] writes them. [Diff] compares a state with
-// definitions and returns a [Plan], whose steps say what is to be created, changed or deleted. [Apply] carries a plan out; an import
-// is that without deletions. [Load] does all of it for a file or directory, for a node that starts.
+// [Export] builds [Definitions] from the cluster's metadata, and [Parse] builds them from a file.
+// [Definitions.AppendJSON] writes them. [Diff] compares them with the metadata and returns a
+// [Plan], which lists what to create, update and delete. [Apply] executes a plan; an import is an
+// Apply that skips the deletions. [Load] parses and imports a file or a directory.
 //
-// A file is wrong as a whole or not at all: Parse and Diff check everything that the broker would check, and nothing is changed
-// before they have. Every problem names file, line, column, field and value, and what is allowed.
+// Parse and Diff make every check that the broker would make, so a file with a mistake changes
+// nothing. Each reported problem names the file, line, column, field and value, and says what is
+// allowed. [ParseValid] and [Fit] skip invalid entries instead. Apply is not atomic: if it fails,
+// the completed steps remain, and applying the file again does the rest.
 //
-// Queues and exchanges that exist stay as they are, as in RabbitMQ; if they differ from the file the plan has a conflict. Field
-// tables become JSON and back by RabbitMQ's rules: integers are longs, numbers with a point or an exponent doubles, null is void.
-// What JSON cannot hold (bytes that are not UTF-8, NaN) is a warning of the export.
+// As in RabbitMQ, an existing queue or exchange is never modified. If it differs from the file, the
+// plan reports a conflict. AMQP field tables map to JSON by RabbitMQ's rules: an integer is a long,
+// a number with a decimal point or an exponent is a double, and null is void. An export warns about
+// values that JSON cannot represent, such as NaN or invalid UTF-8.
 //
-// The package never looks into the broker beside its state, and starts goroutines only in Apply, which waits for them. Definitions
-// and plans do not change once they are made and may be used by several goroutines.
+// Only Apply starts goroutines, and it waits for them. Definitions and plans are immutable and safe
+// for concurrent use.
 package definitions

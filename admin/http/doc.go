@@ -1,5 +1,9 @@
-// Package http is the node's HTTP listener: metrics for Prometheus, health for load balancers and orchestrators, and profiles for
-// administrators. Package api is what it serves below /api.
+// Package http is a node's HTTP listener. It serves health checks for load balancers and Go
+// profiles for administrators. It routes other requests to the Prometheus metrics (admin/metrics),
+// the management API below /api (admin/http/api) and the management page (admin/http/page). It
+// limits the number of connections, and closes idle ones to admit new clients.
 //
-// node starts a [Server] before anything else, so that health can be asked while the node starts, and closes it last.
+// Package node starts a [Server] first and closes it last, so health checks are answered during
+// startup and shutdown. The Server reaches the broker only through the handlers and functions in
+// [Options], which it calls concurrently.
 package http

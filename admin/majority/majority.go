@@ -1,6 +1,10 @@
-// Package majority decides whether the metadata and the quorum queues keep their majorities when a
-// node goes. It judges answers of the admin API and does no I/O, so a node and brokerctl come to
-// the same result, also for nodes of earlier releases.
+// Package majority decides whether a node can stop, leave or be removed without costing a Raft
+// group its majority. The groups in question replicate the cluster's metadata and the quorum
+// queues. A remaining voter counts only if it is running and has caught up.
+//
+// The input is the node and member lists of the admin API. The package does no I/O and keeps no
+// state, so a node and brokerctl reach the same result, even in a cluster with nodes of earlier
+// releases.
 package majority
 
 import (

@@ -1,7 +1,9 @@
-// Package metrics turns the counters of a node into what Prometheus scrapes: own names (brokerd_*), and beside them RabbitMQ's for
-// whatever its dashboards and alert rules use, with the same meaning.
+// Package metrics exports a node's counters to Prometheus. It uses brokerd's own names (brokerd_*)
+// and, with the same meaning as in RabbitMQ, the names that RabbitMQ's dashboards and alert rules
+// need.
 //
-// node gives it a [Source]; admin/http serves the [Exporter]. Nothing is counted here: a scrape reads counters that are
-// kept anyway. /metrics has sums for the node and waits for no queue. The paths below it have series
-// of single objects, and ask queues for the sizes of their messages. All is safe for concurrent use.
+// Package node supplies a [Source], and admin/http serves the [Exporter]. The package counts
+// nothing itself: a scrape reads counters that the broker maintains anyway. /metrics reports totals
+// for the node and never waits for a queue. The paths below it report individual objects, and ask
+// queues for the sizes of their messages. An Exporter is safe for concurrent use.
 package metrics

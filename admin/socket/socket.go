@@ -1,8 +1,9 @@
-// Package socket listens on and connects to the Unix socket through which the administrator of a node's machine reaches it. It is
-// used by admin and by clients that start from a data directory.
+// Package socket listens on and dials the Unix socket in a node's data directory. Package admin
+// serves the admin API there, and brokerctl uses it unless it is given a TCP address.
 //
-// Whoever may open the socket is the administrator, so it is only for the user who runs the node (mode 0600). Paths of any length
-// work, though the system's addresses have room for some 100 bytes.
+// A process that can open the socket has all rights without a login, so only the user who runs the
+// node may open it (mode 0600). The system limits socket addresses to about 100 bytes; on Linux,
+// longer paths work too.
 package socket
 
 import (

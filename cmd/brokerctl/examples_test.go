@@ -33,7 +33,7 @@ var refused = func() map[string]bool {
 var elsewhere = map[string]bool{"perf": true, "perf scenario": true, "backup create": true, "backup verify": true, "backup restore": true,
 	"nodes stop": true, "nodes reset": true, "stop_app": true, "reset": true, "force_reset": true, "stop": true, "shutdown": true}
 
-// restless are the commands whose figures change from run to run: their golden files have 0 for each number.
+// restless are the commands whose stats change from run to run: their golden files have 0 for each number.
 var restless = regexp.MustCompile(`^$|^(status|top|logs|log_tail|events|doctor|health|nodes (show|list|environment|adjust)|queues members|quorum_status|cluster (status|rebalance)|rebalance|cluster_status|metadata_store_status|environment|listeners|memory_breakdown|report|connections|channels|consumers|list_(connections|channels|consumers)|trace|certs|completion|close_|definitions export|export_definitions|hash_password|message_size|list_node_auth)`)
 
 // harmless are the commands that change nothing: each node of the cluster has to give the same answer.

@@ -1,7 +1,13 @@
-// Command brokerctl is the client for those who operate a broker: a thin layer over the admin API (proto/admin/v1), with a file for
-// each noun. Its command perf measures any AMQP 0-9-1 broker, and the names of rabbitmqctl that people script work, too.
+// Command brokerctl operates a brokerd cluster. It is a thin client of the gRPC admin API
+// (proto/admin/v1), which it reaches through a node's Unix socket or over TCP.
 //
-// Exit codes are those of sysexits.h (see admin/client); 1 stands for differences and failed checks.
+// Most commands are a noun and a verb, such as "queues list". Each noun has a file, in which its
+// commands are values of type verb (command.go). The files rabbit*.go add the commands of
+// rabbitmqctl and RabbitMQ's other tools, so that existing scripts work. When it is started under
+// the name of such a tool, brokerctl also imitates the tool's output. "brokerctl perf" generates
+// load on any AMQP 0-9-1 broker.
+//
+// Exit codes follow sysexits.h (see admin/client). Code 1 reports a difference or a failed check.
 package main
 
 import (

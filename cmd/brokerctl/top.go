@@ -40,7 +40,7 @@ func gaugeColumn(name string, stat func(*adminv1.NodeRates) uint64, extra bool) 
 		Get: func(r *adminv1.WatchRatesResponse) any { return sum(r, stat) }}
 }
 
-// rateColumns are what top prints where there is no screen: the figures of all nodes together.
+// rateColumns are what top prints where there is no screen: the stats of all nodes together.
 var rateColumns = output.Columns[*adminv1.WatchRatesResponse]{
 	{Name: "time", Get: func(r *adminv1.WatchRatesResponse) any { return moment(r.GetTime()) }},
 	{Name: "nodes", Get: func(r *adminv1.WatchRatesResponse) any { return len(r.GetNodes()) }},

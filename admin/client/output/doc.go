@@ -1,5 +1,10 @@
-// Package output prints lists and objects as tables for people, and as JSON, YAML, CSV or tab-separated lines for programs.
+// Package output prints brokerctl's lists and objects: as tables for people, and as JSON, YAML, CSV
+// or tab-separated lines for programs.
 //
-// A list is streamed: rows are written as they come, and only the first ones are held to find out how wide the columns of a table
-// are. Names and texts come from clients of the broker, so control characters never reach a terminal as they are.
+// [Columns] describes the fields of a type once for all formats. [Item] prints one object. A [List]
+// writes rows as they arrive, so its memory is bounded; a table buffers only its first rows, to
+// choose the column widths. A List is not safe for concurrent use.
+//
+// Names and message bodies come from the broker's clients and cannot be trusted. Control characters
+// in them are escaped before they reach a terminal.
 package output

@@ -53,7 +53,7 @@ type located string
 // knownMethods are those that some route may have.
 var knownMethods = []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"}
 
-// serve answers the request: first what is wrong with it whoever asks, then who asks, then what for.
+// serve answers the request. It checks method and path, then the login, then the rights.
 func (c *call) serve() {
 	if !slices.Contains(knownMethods, c.r.Method) {
 		c.w.WriteHeader(nethttp.StatusNotImplemented)
@@ -244,8 +244,8 @@ func (c *call) sees(vhost string) bool {
 	return c.isAdministrator() || c.user.AllowsVHost(vhost)
 }
 
-// viewer asks the admin API for what is in the virtual hosts that the user sees. Unlike the admin API itself, he needs permissions there to see
-// them unless he is an administrator.
+// viewer returns a connection to the admin API that shows only the virtual hosts that the user
+// sees. Unlike in the admin API, even a monitoring user needs permissions to see one.
 func (c *call) viewer() grpc.ClientConnInterface {
 	if c.isAdministrator() {
 		return c.api.observer

@@ -10,7 +10,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// listConnections lists the connections that the user sees: all for monitors, his own for others.
+// listConnections lists the connections that the user sees: all for monitors, the user's own for others.
 func listConnections(c *call) (any, error) { return answerConnections(c, "", c.params["user"], true) }
 
 // listVHostConnections has no pages in RabbitMQ either.

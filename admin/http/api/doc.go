@@ -1,15 +1,21 @@
-// Package api is the management API of RabbitMQ over HTTP, below /api: what rabbitmqadmin, Terraform, KEDA, exporters and test suites of client
-// libraries ask a broker (docs/behaviour.md 23).
+// Package api implements RabbitMQ's HTTP management API below /api, for clients such as
+// rabbitmqadmin, Terraform and KEDA (docs/behaviour.md 23). Package node creates one [API] for each
+// node, and admin/http serves it.
 //
-// It translates and decides little. Every change goes to the admin API ([admin.Server.As]) in the name of the user who has logged in, so that
-// both have one set of checks. What the metadata know is read from the broker's state; what only nodes know comes from the
-// admin API as well, which asks all of them. What it does decide, by the table in routes.go, is who may look at a route, because RabbitMQ
-// draws that line a little differently than the admin API.
+// The package mostly translates HTTP to the gRPC admin API, which it calls in the same process
+// ([admin.Server.As]). It requests changes as the logged-in user, so both APIs apply the same
+// checks. It reads definitions, such as users and bindings, from the node's copy of the cluster
+// metadata. Stats, connections and consumers come from the admin API, which queries all nodes. The
+// table in routes.go says which users may call each route, because RabbitMQ's rules differ slightly
+// from those of the admin API.
 //
-// What RabbitMQ's API lacks is below /api/brokerd (ownroutes.go): above all for the management page, which logs in by a session (session.go).
+// Routes that RabbitMQ does not have are below /api/brokerd (ownroutes.go). They mainly serve the
+// management page, which logs in with a session cookie (session.go).
 //
-// There is a file for each noun. A handler returns a value, which becomes JSON, or an error, which becomes RabbitMQ's words for it.
+// Each kind of object has its own file. A handler returns a value, which is encoded as JSON, or an
+// error, which is converted to the status and text that RabbitMQ would send.
 //
-// An [API] belongs to one node and is safe for concurrent use. An answer is made as a whole before it is sent, so a slow reader holds
-// nothing but its own connection.
+// An API is safe for concurrent use. It limits the requests in progress, in total and for each
+// user. Except for message traces, a response is built completely before it is sent, so a slow
+// client does not delay other requests.
 package api

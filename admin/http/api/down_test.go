@@ -11,7 +11,7 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestQueueOfStoppedNode has a message wait at a node that is stopped. The answers of another node have the queue without the figures that only
+// TestQueueOfStoppedNode has a message wait at a node that is stopped. The answers of another node have the queue without the stats that only
 // that node knows, and sums of what is known.
 func TestQueueOfStoppedNode(t *testing.T) {
 	t.Parallel()

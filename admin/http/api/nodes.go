@@ -231,7 +231,7 @@ func getNodeMemory(c *call) (any, error) {
 	return obj("memory", memoryOf(m.status.GetUsage())), nil
 }
 
-// notAvailable is what RabbitMQ has in place of the figures of a node that does not answer.
+// notAvailable is what RabbitMQ has in place of the stats of a node that does not answer.
 const notAvailable = "not_available"
 
 // getNodeShares returns what uses how many percent of the memory.

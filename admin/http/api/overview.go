@@ -15,7 +15,8 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// getOverview returns totals. Who is no monitor gets those of the virtual hosts that he sees, and not what the nodes listen on.
+// getOverview returns totals. A user without monitoring rights gets those of the visible virtual
+// hosts, and no listeners.
 func getOverview(c *call) (any, error) {
 	only, err := c.columns()
 	if err != nil {
@@ -122,7 +123,7 @@ type totals struct {
 // chartedVHosts is of how many virtual hosts the overview of somebody who sees no more than these has samples.
 const chartedVHosts = 16
 
-// ownTotals returns the messages in the virtual hosts that the user sees, and counts his own connections, channels and consumers.
+// ownTotals returns the messages in the virtual hosts that the user sees, and counts the user's own connections, channels and consumers.
 func (c *call) ownTotals(n *adminv1.ObjectCounts) (t totals, err error) {
 	vhosts, err := c.listedVHosts()
 	if err != nil {

@@ -77,7 +77,7 @@ var queueStates = map[adminv1.QueueState]string{
 	adminv1.QueueState_QUEUE_STATE_DOWN:    "down",
 }
 
-// hasStats says whether the node that leads a queue has told what is in it. Figures that are not known are left out of answers, as 0 would be
+// hasStats says whether the node that leads a queue has told what is in it. Stats that are not known are left out of answers, as 0 would be
 // wrong.
 func hasStats(q *adminv1.Queue) bool {
 	return q != nil && q.GetState() != adminv1.QueueState_QUEUE_STATE_DOWN
@@ -112,7 +112,7 @@ func (c *call) showDeclared(o *object, q *adminv1.Queue) {
 	}
 }
 
-// showQueueBriefly leaves the figures out, or all but the numbers of messages.
+// showQueueBriefly leaves the stats out, or all but the numbers of messages.
 func (c *call) showQueueBriefly(q *adminv1.Queue, only *columns) *object {
 	o := newObject(only, 12)
 	c.showDeclared(o, q)

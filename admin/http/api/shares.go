@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Bounds of the requests of one user, so that he leaves room for others.
+// Limits on the requests of one user, which leave room for other users.
 const (
 	// userCalls are worked on at a time; more wait.
 	userCalls = maxCalls / 4

@@ -119,7 +119,7 @@ func (c *call) around() iter.Seq[*meta.Binding] {
 // maxAsked is how many queues are asked for at a time.
 const maxAsked = 8
 
-// showEnds adds the figures of exchanges and queues.
+// showEnds adds the stats of exchanges and queues.
 func (c *call) showEnds(vhost string, ends []end) ([]*object, error) {
 	exchanges, err := adminv1.NewExchangeServiceClient(c.admin).ListExchanges(c.ctx(), &adminv1.ListExchangesRequest{PageSize: fetched, Vhost: vhost})
 	if err != nil {
@@ -139,7 +139,7 @@ func (c *call) showEnds(vhost string, ends []end) ([]*object, error) {
 			continue
 		}
 		asked.Go(func() error {
-			r, _ := adminv1.NewQueueServiceClient(c.admin).GetQueue(c.ctx(), &adminv1.GetQueueRequest{Vhost: vhost, Name: e.name}) // without figures if it is gone
+			r, _ := adminv1.NewQueueServiceClient(c.admin).GetQueue(c.ctx(), &adminv1.GetQueueRequest{Vhost: vhost, Name: e.name}) // without stats if it is gone
 			q := r.GetQueue()
 			if !hasStats(q) {
 				list[i] = obj("kind", "queue", "name", e.name, "type", q.GetType(), "in", nil, "out", nil)

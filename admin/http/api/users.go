@@ -58,7 +58,8 @@ func getUser(c *call) (any, error) {
 	return c.showUser(u, nil), nil
 }
 
-// putUser replaces all that a user has: without password and password_hash he cannot log in any more.
+// putUser replaces a user completely. Without password and password_hash, the user can no longer
+// log in with a password.
 func putUser(c *call) (any, error) {
 	f := c.fields()
 	r := &adminv1.PutUserRequest{Name: c.params["user"]}

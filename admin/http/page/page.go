@@ -1,6 +1,8 @@
-// Package page is the management page: one static application, which uses the management API alone.
+// Package page embeds the management page, a static browser application, for admin/http to serve.
+// The page talks to the broker only through the HTTP management API.
 //
-// Its source is in app, and what Vite makes of it in dist, which is committed so that the broker builds with nothing but Go:
+// The source is in app. Vite builds it into dist, which is committed so that building the broker
+// needs only Go. To rebuild it:
 //
 //	cd app && npm ci && npm run build
 package page

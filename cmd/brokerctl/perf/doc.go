@@ -1,20 +1,25 @@
-// Package perf is the load generator behind "brokerctl perf": it publishes to and consumes from any AMQP 0-9-1 broker and
-// reports rates, latencies and, if asked, whether every message arrived once and in order.
+// Package perf is the load generator behind "brokerctl perf". It publishes to and consumes from any
+// AMQP 0-9-1 broker, and reports rates and latencies. It can also verify that every message arrived
+// once and in order.
 //
-// [Run] takes [Options] and returns a [Report]. It declares queues, exchange and bindings over a control connection, starts
-// the consumers, then the producers, prints a line per interval, and removes what it declared.
+// [Run] accepts [Options] and returns a [Report]. It declares the queues, exchange and bindings on
+// a separate connection, starts the consumers and then the producers, prints a line for each
+// interval, and finally deletes what it declared.
 //
-// A generator that is slower than the broker measures itself. Therefore there is no client library underneath: a producer
-// copies prepared frames into a buffer, patches a stamp of 16 bytes in each and writes many of them with one system call; a
-// consumer parses frames in place in a large read buffer and settles each chunk it has read with few acknowledgements. Neither
-// allocates, locks or reads the clock per message.
+// A generator that is slower than the broker measures only itself, so the package uses no client
+// library. A producer copies prepared frames into a buffer and writes many messages with one system
+// call. In each body it changes only the stamp: 16 bytes that hold the send time and identify the
+// message. A consumer parses frames in place in a large buffer, and acknowledges the messages of
+// one read together. Neither allocates, locks or reads the clock for each message.
 //
-// A connection of producers has two goroutines, one that writes and one that reads confirms; they share a [window] whose
-// fields say who writes them. A connection of consumers has one goroutine. Counters are atomics that are added to once per
-// chunk; latencies go to a few sharded histograms, locked once per chunk. All goroutines have ended when Run returns.
+// A producing connection has two goroutines: one writes, and one reads confirms. They track
+// unconfirmed messages in a shared window. A consuming connection has one goroutine. Counters are
+// atomic, and latencies go to a few histograms with a lock each; both are updated once for each
+// read or write. Run waits for these goroutines.
 //
-// With an [Operation], each client is one goroutine that waits for the broker's answer before it
-// goes on. Such a load measures round trips, and is counted per operation.
+// An [Operation] measures round trips instead. Each client is then one goroutine that waits for the
+// broker's answer before it continues.
 //
-// The parts that decide anything (schedule, window, message stamps, verification, summary) know no socket and no clock.
+// Scheduling, the window, stamps, verification and the summary use neither sockets nor clocks, so
+// they are tested without a broker.
 package perf
