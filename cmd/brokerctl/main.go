@@ -55,11 +55,13 @@ func main() {
 // run executes a command line, which begins with the name of the program, and returns the exit code.
 func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) int {
 	tool := toolName(args[0])
-	root := rootCommand(tool, slices.Contains(args, cobra.ShellCompRequestCmd) || slices.Contains(args, cobra.ShellCompNoDescRequestCmd))
+	args = joinWatch(args[1:])
+	completing := slices.Contains(args, cobra.ShellCompRequestCmd) || slices.Contains(args, cobra.ShellCompNoDescRequestCmd)
+	root := rootCommand(tool, completing, args...)
 	root.SetIn(in)
 	root.SetOut(out)
 	root.SetErr(errs)
-	root.SetArgs(joinWatch(args[1:]))
+	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)
 	if err != nil && !(ctx.Err() != nil && client.ExitCode(err) == client.ExitInterrupted) {
 		for line := range strings.Lines(err.Error()) {
@@ -85,7 +87,7 @@ const (
 
 // rootCommand makes all commands; tool is that of RabbitMQ in whose place brokerctl was started, empty for none. completing says that a shell
 // asks what may come next.
-func rootCommand(tool string, completing bool) *cobra.Command {
+func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
 	a := &app{tool: tool, completing: completing}
 	root := &cobra.Command{
 		Use:   "brokerctl",
@@ -131,7 +133,10 @@ func rootCommand(tool string, completing bool) *cobra.Command {
 	verbs(groupLook, connectionsCommand, channelsCommand, consumersCommand, topCommand, eventsCommand,
 		logsCommand, traceCommand, routeCommand)
 	add(groupTools, perfCommand(), certsCommand(), a.single(configCommand), completionCommand())
-	add(groupRabbit, a.rabbitCommands()...)
+	// Building RabbitMQ's commands is most of the work. It is skipped if args select another command.
+	if cmd, _, _ := root.Find(args); cmd == root {
+		add(groupRabbit, a.rabbitCommands()...)
+	}
 	root.SetHelpCommandGroupID(groupTools)
 	if tool != "" {
 		a.impersonate(root, tool)
