@@ -94,6 +94,11 @@ func LoadConfig(file string) (*Config, error) {
 	if err := v.UnmarshalExact(c); err != nil {
 		return nil, Problemf(ExitConfig, "%s: %s", file, oneLine(err.Error()))
 	}
+	for name := range v.GetStringMap("contexts") {
+		if _, ok := c.Contexts[name]; !ok { // viper drops a context without settings
+			c.Contexts[name] = Context{}
+		}
+	}
 	return c, c.check(file)
 }
 

@@ -14,7 +14,7 @@ func TestConfigRoundTrip(t *testing.T) {
 		t.Fatalf("no file: %v, %v", c, err)
 	}
 	want := Context{Address: "a:1,b:2", User: "admin", Password: "sesame: #1", VHost: "/x", TLSCA: "ca.pem", InsecureSkip: true}
-	c := &Config{Current: "prod.eu-1", Contexts: map[string]Context{"prod.eu-1": want, "local": {DataDir: "/var/lib/brokerd"}}}
+	c := &Config{Current: "prod.eu-1", Contexts: map[string]Context{"prod.eu-1": want, "empty": {}, "local": {DataDir: "/var/lib/brokerd"}}}
 	if err := c.Save(file); err != nil {
 		t.Fatal(err)
 	}
@@ -29,7 +29,7 @@ func TestConfigRoundTrip(t *testing.T) {
 	if got, err := back.Context(""); err != nil || got != want {
 		t.Fatalf("got %+v, %v, want %+v", got, err, want)
 	}
-	if got := strings.Join(back.Names(), " "); got != "local prod.eu-1" {
+	if got := strings.Join(back.Names(), " "); got != "empty local prod.eu-1" {
 		t.Fatalf("names %s", got)
 	}
 	if _, err := back.Context("nowhere"); ExitCode(err) != ExitConfig {

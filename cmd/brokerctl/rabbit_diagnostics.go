@@ -27,7 +27,7 @@ func (a *app) rabbitDiagnostics() []*cobra.Command {
 		a.checkPortListener(),
 		a.checkPortConnectivity(),
 		a.messageSizeStats(),
-		a.ofNode("list_node_auth_attempt_stats", "logins since the node started", "list_node_auth_attempt_stats", "Listing authentication attempts ...",
+		a.ofNode("list_node_auth_attempt_stats", "logins since the start or the last reset", "list_node_auth_attempt_stats", "Listing authentication attempts ...",
 			func(c *call, s *adminv1.GetNodeStatusResponse) error {
 				return rabbitList(c, loginColumns, loginColumns.Names(), onePage(s.GetLogins()), "")
 			}),
