@@ -8,28 +8,30 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// What is gone of a stored segment is written in full each time, and by several: by the queue itself, and together with dead
-// letters by the queues that take those (see Publication.Source). None of them may take back what another one wrote, in whatever
-// order they get to the log. So each adds its own part to what was written so far at the moment when the log claims it.
+// The bitmap of a segment's gone records is always written whole, and it has several writers: the
+// queue itself, and the queues that store its dead letters (Publication.Source). Their ops reach
+// the log in any order, and none may clear a bit that another has set. So each op merges its bits
+// into a shared bitmap at the moment when the log claims it.
 
-// ackedBitmap is what the log was told, or is being told, about a segment.
+// ackedBitmap is the shared bitmap of one segment. mu guards its fields.
 type ackedBitmap struct {
 	mu       sync.Mutex
-	acked    bitset   // claimed by the log; all words of the segment
-	failures []uint64 // the latest, with the times of retries, see appendFailures; not changed afterwards
+	acked    bitset   // bits of all claimed ops; always of full length
+	failures []uint64 // latest result of appendFailures; replaced, never modified
 }
 
-// ackedOp is the owner of an OpGone, which may go with another op. It is written again if the log fails.
+// ackedOp owns an OpGone, which may be part of another op. If the log fails, the bitmap is written
+// again.
 type ackedOp struct {
 	q     *Queue
 	blk   *memBlock
 	log   *ackedBitmap
-	acked bitset // to be added
-	news  bitset // of acked, what the log was not told before; set by Claim
+	acked bitset // bits to add
+	news  bitset // the bits of acked that were not set before; set by Claim
 	op    block.Op
 }
 
-// newAckedOp returns an op that adds gone, which it keeps, to what the log holds about s.
+// newAckedOp returns an op that adds gone to the stored bitmap of s. It takes ownership of gone.
 func (lw *logWriter) newAckedOp(s *segment, gone bitset) *ackedOp {
 	q := lw.q
 	if s.log == nil {
@@ -38,7 +40,7 @@ func (lw *logWriter) newAckedOp(s *segment, gone bitset) *ackedOp {
 	failures := s.blk.appendFailures(nil, s)
 	s.log.mu.Lock()
 	s.log.failures = failures
-	if s.blk.deaths != nil { // no op may drop the death of a letter without recording that it is gone
+	if s.blk.deaths != nil { // no op may omit a record's death without recording it as gone
 		for i, w := range s.blk.ackedIn(s) {
 			s.log.acked[i] |= w
 		}
@@ -65,8 +67,8 @@ func (o *ackedOp) Claim(op *block.Op) bool {
 	return true
 }
 
-// undo takes back what Claim added: the op that this one went with failed, and the records are still where they were. Another op
-// may have written it meanwhile, so Done must follow, which has everything written again.
+// undo clears the bits that Claim added, because the enclosing op failed and the records have not
+// moved. Another op may have written the bits meanwhile, so Done must follow to rewrite the bitmap.
 func (o *ackedOp) undo() {
 	o.log.mu.Lock()
 	defer o.log.mu.Unlock()
@@ -88,8 +90,8 @@ func (o *ackedOp) Done(_ *block.Op, err error) {
 	}})
 }
 
-// flushAcked writes which records of partly acknowledged blocks are gone, and how often records have failed. Records on their way
-// to the dead-letter exchange are left out until they are safe.
+// flushAcked writes the bitmaps and delivery counts of all dirty blocks. Dead letters are not
+// written as gone until their targets have stored them.
 func (lw *logWriter) flushAcked() {
 	lw.flushReturned()
 	for _, b := range lw.dirty {
@@ -100,10 +102,10 @@ func (lw *logWriter) flushAcked() {
 	lw.dirty = lw.dirty[:0]
 }
 
-// returnPause is how long the log is not told of messages that begin to wait for a retry, so that more of a block are told together.
+// returnPause is how long new retry times are collected before they are written.
 var returnPause = 10 * time.Millisecond
 
-// flushReturnedSoon does what flushReturned does, in a moment.
+// flushReturnedSoon schedules flushReturned.
 func (lw *logWriter) flushReturnedSoon() {
 	switch {
 	case len(lw.returned) == 0 || lw.returning:
@@ -121,8 +123,8 @@ func (lw *logWriter) flushReturnedSoon() {
 	}
 }
 
-// flushReturned is flushAcked for the blocks of messages that begin to wait for a retry. It does not wait for other commits: until the log
-// knows of them, a crash has them ready at once. Their memory may be needed meanwhile.
+// flushReturned is flushAcked for the blocks with new retry times. Its writes are not lazy, because
+// a crash before them makes the messages ready too early. It also pages the blocks out if needed.
 func (lw *logWriter) flushReturned() {
 	for _, b := range lw.returned {
 		b.returned = false
@@ -154,7 +156,7 @@ func (lw *logWriter) writeAcked(b *memBlock, lazy bool) {
 	}
 }
 
-// ackedIn returns which records of s are gone for good.
+// ackedIn returns the records of s that the log may forget.
 func (b *memBlock) ackedIn(s *segment) bitset {
 	gone := b.acked.slice(s.first, s.n)
 	if b.deadLetteringN > 0 {
@@ -165,11 +167,11 @@ func (b *memBlock) ackedIn(s *segment) bitset {
 	return gone
 }
 
-// keeps reports whether the log must go on knowing record i.
+// keeps reports whether the log must keep record i.
 func (b *memBlock) keeps(i uint32) bool { return !b.acked.has(i) || b.deadLettering.has(i) }
 
-// The bitmap of a segment is followed by the attempts of its records, see appendAttempts, the times
-// of those that wait for a retry, see retryWord, and the dead letters, see deathWord.
+// appendFailures appends the words that follow the bitmap of s in the log: delivery counts
+// (appendAttempts), retry times (retryWord) and deaths (deathWord).
 
 func (b *memBlock) appendFailures(words []uint64, s *segment) []uint64 {
 	words = b.appendAttempts(words, s.first, s.n)
@@ -189,7 +191,8 @@ func (b *memBlock) failed(s *segment) bool {
 	return false
 }
 
-// restore takes what the log holds about the only segment of a block that was found in it. It returns the times of retries.
+// restore applies the stored bitmap and the words after it to a recovered block, which has one
+// segment. It returns the retry words.
 func (b *memBlock) restore(words []uint64) (waiting []uint64) {
 	s := b.segs[0]
 	n := int(b.count+63) / 64
@@ -200,7 +203,7 @@ func (b *memBlock) restore(words []uint64) (waiting []uint64) {
 	return b.restoreFailures(words[min(n, len(words)):])
 }
 
-// restoreFailures takes the failed deliveries among words and returns the times of retries.
+// restoreFailures applies the delivery counts among words and returns the retry words.
 func (b *memBlock) restoreFailures(words []uint64) (waiting []uint64) {
 	for _, w := range words {
 		if w&retryWord != 0 {

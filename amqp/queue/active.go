@@ -2,11 +2,11 @@ package queue
 
 import "time"
 
-// With Options.SingleActive the consumer that came first gets all messages. A replicated queue goes
-// by priority first, as RabbitMQ's quorum queues do. A consumer that is outranked gets nothing more,
-// and stays the active one until it has settled what it holds: two never work at the same time.
+// With Options.SingleActive the oldest consumer receives all messages. A replicated queue compares
+// consumer priorities first, as RabbitMQ's quorum queues do. An outranked consumer receives nothing
+// more, but stays active until it has settled its deliveries, so two never work at the same time.
 
-// outranks reports whether a is to be the active consumer instead of b, whichever came first.
+// outranks reports whether a takes precedence over b regardless of their age.
 func (cs *consumers) outranks(a, b *Consumer) bool {
 	return cs.q.opts.Replicated && a.Priority > b.Priority
 }
@@ -14,7 +14,7 @@ func (cs *consumers) outranks(a, b *Consumer) bool {
 // enlist makes c, which has just been attached, the active consumer or a waiting one.
 func (cs *consumers) enlist(c *Consumer) {
 	a := cs.active
-	// The one that was active under an earlier leader goes on.
+	// A consumer that was active under the previous leader stays active.
 	if a == nil || a.unacked == 0 && (c.unacked > 0 || c.Served && !a.Served) {
 		cs.activate(c)
 		cs.review()
@@ -52,7 +52,7 @@ func (cs *consumers) review() {
 	}
 }
 
-// first returns the consumer with the best claim to be the active one, nil if there is none.
+// first returns the consumer that should be active, or nil if there is none.
 func (cs *consumers) first() (first *Consumer) {
 	for _, c := range cs.list {
 		if first == nil || cs.outranks(c, first) || !cs.outranks(first, c) && c.joined < first.joined {
@@ -65,11 +65,11 @@ func (cs *consumers) first() (first *Consumer) {
 // promote replaces the active consumer.
 func (cs *consumers) promote() { cs.activate(cs.first()) }
 
-// handoverTime is how long the next active consumer waits for what the last one had not settled. If its channel is closed, or its client gone, that
-// comes back at once, and is to be delivered before what follows it.
+// handoverTime is how long the next active consumer waits for the unsettled deliveries of the last
+// one. A closing channel requeues them at once, and they must be delivered before later messages.
 var handoverTime = 100 * time.Millisecond
 
-// succeed has another consumer take the place of c, which was the active one and has left.
+// replaceActive replaces c, the active consumer, which was cancelled.
 func (cs *consumers) succeed(c *Consumer) {
 	if c.unacked == 0 || handoverTime == 0 {
 		cs.promote()

@@ -1,22 +1,22 @@
 package queue
 
-// Activity says whether a consumer may get messages.
+// Activity says whether a consumer is eligible for messages.
 type Activity uint8
 
 const (
-	Up           Activity = iota // it may; also if the release of the queue's leader does not say
-	SingleActive                 // it may, and no other one of its queue
-	Waiting                      // it may when it is the active one, see Options.SingleActive
+	Up           Activity = iota // eligible, or the leader is too old to report it
+	SingleActive                 // the only eligible consumer of its queue
+	Waiting                      // waits to become active, see Options.SingleActive
 )
 
-// ActivityReceiver is a Receiver that is told when the leader changes the Activity of a consumer, in order with Deliver. Like the methods of Receiver,
-// ActivityChanged must not block.
+// ActivityReceiver is a Receiver that is notified when a consumer's Activity changes. The calls are
+// ordered with Deliver and must not block.
 type ActivityReceiver interface {
 	Receiver
 	ActivityChanged(c *Consumer, now Activity)
 }
 
-// Activity returns what the leader of the queue has said last. Any goroutine may ask.
+// Activity returns the value that the leader last reported. It is safe for concurrent use.
 func (c *Consumer) Activity() Activity {
 	if via := c.via.Load(); via != nil {
 		return via.Activity()
@@ -24,7 +24,7 @@ func (c *Consumer) Activity() Activity {
 	return Activity(c.activity.Load())
 }
 
-// SetActivity is for the queue, or for the link to the node that leads it.
+// SetActivity is called by the queue, or by the connection to the node that leads it.
 func (c *Consumer) SetActivity(now Activity) {
 	if Activity(c.activity.Swap(uint32(now))) == now {
 		return
@@ -34,11 +34,11 @@ func (c *Consumer) SetActivity(now Activity) {
 	}
 }
 
-// AttachedAs says that the queue has c in the shape of another consumer, whose Activity is that of c from now on.
+// AttachedAs records that via represents c at the queue. From now on c reports via's Activity.
 func (c *Consumer) AttachedAs(via *Consumer) { c.via.Store(via) }
 
-// Holders returns the tag of the consumer that has the queue to itself: the exclusive one, or the active one of a queue with a single active consumer. An
-// empty tag stands for none. Any goroutine may ask, and it does not disturb the queue.
+// Holders returns the tags of the exclusive consumer and of the single active consumer, or "" where
+// there is none. It does not wake the runner.
 func (q *Queue) Holders() (exclusive, singleActive string) {
 	c := q.consumers.holder.Load()
 	switch {

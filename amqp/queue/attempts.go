@@ -12,7 +12,7 @@ func (a attempts) total() uint32 { return uint32(min(uint64(a.failed)+uint64(a.f
 // countsAttempts reports whether deliveries carry their number of attempts.
 func (q *Queue) countsAttempts() bool { return q.opts.Replicated || q.set.countsFailures() }
 
-// attemptsOf spares deliveries the call into an empty map.
+// attemptsOf returns the attempts of record i. The nil check saves a map call for each delivery.
 func (b *memBlock) attemptsOf(i uint32) attempts {
 	if b.failures == nil {
 		return attempts{}
@@ -73,7 +73,7 @@ func (b *memBlock) appendAttempts(words []uint64, first, n uint32) []uint64 {
 	return words
 }
 
-// restoreAttempt takes a word that appendAttempts has written, and skips any other.
+// restoreAttempt applies a word that appendAttempts wrote, and skips any other.
 func (b *memBlock) restoreAttempt(w uint64) {
 	kind, i, value := w&attemptKind, uint32(w>>attemptBits&maxRetryRec), w&attemptValue
 	if kind == 0 {

@@ -10,7 +10,7 @@ func (b bitset) has(i uint32) bool {
 	return w < len(b) && b[w]&(1<<(i&63)) != 0
 }
 
-// setRange adds [lo, hi] and returns how many of them were not in the set. n is the capacity that b is grown to at once.
+// setRange adds [lo, hi] and returns how many members are new. It first grows b to n bits.
 func (b *bitset) setRange(lo, hi, n uint32) uint32 {
 	if need := int(n+63) >> 6; len(*b) < need {
 		grown := make(bitset, need)
@@ -33,7 +33,7 @@ func (b *bitset) setRange(lo, hi, n uint32) uint32 {
 	return added
 }
 
-// clearRange takes [lo, hi] out.
+// clearRange removes [lo, hi].
 func (b bitset) clearRange(lo, hi uint32) {
 	for w := lo >> 6; w <= hi>>6 && int(w) < len(b); w++ {
 		mask := ^uint64(0)
@@ -63,7 +63,7 @@ func (b bitset) countRange(lo, hi uint32) uint32 {
 	return n
 }
 
-// each calls fn for every run within [lo, hi] that is in the set. The run may be taken out of it meanwhile.
+// each calls fn for every run of members within [lo, hi]. fn may remove the run.
 func (b bitset) each(lo, hi uint32, fn func(lo, hi uint32)) {
 	for i := lo; i <= hi; i++ {
 		if !b.has(i) {

@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-// consumers is the consumers of a queue and the order in which they get messages.
+// consumers holds the consumers of a queue and the order in which they are served.
 type consumers struct {
 	q      *Queue
 	list   []*Consumer
-	ready  ready                    // those that may be given messages
-	active *Consumer                // of a queue with a single active consumer; it may have left, see succeed
-	left   map[*Consumer]struct{}   // cancelled, with deliveries that are not settled, and not Tracked
-	holder atomic.Pointer[Consumer] // see Queue.Holders; the runner changes it
-	joined uint64                   // consumers so far
-	used   bool                     // there was one
-	// expecting says that consumers may come back that the queue has lost.
+	ready  ready                    // those that can accept messages
+	active *Consumer                // with SingleActive; may be cancelled, see replaceActive
+	left   map[*Consumer]struct{}   // cancelled, not Tracked, with unsettled deliveries
+	holder atomic.Pointer[Consumer] // see Queue.Holders; written by the runner
+	joined uint64                   // number of consumers ever attached
+	used   bool                     // the queue has had a consumer
+	// awaitsReturn is set while consumers of an unreachable node may still re-attach.
 	awaitsReturn bool
-	// outranked says that active gets nothing more, because one with a higher priority waits.
+	// outranked is set while active receives nothing because a consumer of higher priority waits.
 	outranked bool
 }
 
@@ -29,7 +29,7 @@ func (q *Queue) Consume(c *Consumer) (err error) {
 			err = q.closed()
 			return
 		}
-		if q.state == stateMoving { // what a lost link has given back is not ready yet
+		if q.state == stateMoving { // the requeue of its deliveries may still be parked
 			err = ErrUnavailable
 			return
 		}
@@ -50,7 +50,7 @@ func (q *Queue) Consume(c *Consumer) (err error) {
 	return err
 }
 
-// attach adds a consumer that has so many unsettled deliveries.
+// attach adds a consumer with the given number of unsettled deliveries.
 func (cs *consumers) attach(c *Consumer, unacked int) {
 	cs.joined++
 	c.joined = cs.joined
@@ -61,7 +61,7 @@ func (cs *consumers) attach(c *Consumer, unacked int) {
 	}
 	cs.list = append(cs.list, c)
 	cs.used = true
-	if cs.q.state != stateIncoming { // there is an active one since
+	if cs.q.state != stateIncoming { // too late to keep the active role
 		c.Served = false
 	}
 	switch {
@@ -73,13 +73,13 @@ func (cs *consumers) attach(c *Consumer, unacked int) {
 	cs.makeReady(c)
 }
 
-// clear forgets the consumers, which have ended or go on elsewhere.
+// clear forgets all consumers.
 func (cs *consumers) clear() {
 	cs.list, cs.ready, cs.active, cs.left, cs.outranked = nil, ready{}, nil, nil, false
 	cs.holder.Store(nil)
 }
 
-// makeReady puts c in line for messages if it may have some.
+// makeReady adds c to the ready ring if it can accept messages.
 func (cs *consumers) makeReady(c *Consumer) {
 	if c.attached && !c.blocked && c.credit() > 0 && (cs.active == nil || cs.active == c && !cs.outranked) {
 		cs.ready.add(c)
@@ -125,15 +125,16 @@ func (q *Queue) Cancel(c *Consumer) {
 func (cs *consumers) checkUnused() {
 	q := cs.q
 	if len(cs.list) == 0 && cs.used && !cs.awaitsReturn && q.opts.AutoDelete && q.state == stateOpen && q.opts.OnUnused != nil &&
-		!q.letters.leave() { // else when its dead letters have left it
+		!q.letters.leave() { // otherwise checked again when they are sent
 		q.opts.OnUnused()
 	}
 }
 
-// returnTime is how long an auto-delete queue waits for consumers that it has lost. Their nodes try as long as that.
+// returnTime is how long an auto-delete queue waits for lost consumers. Their nodes try to
+// re-attach them for the same time.
 var returnTime = 10 * time.Second
 
-// awaitReturn keeps an auto-delete queue for a while: a consumer that it has lost with a link may come back.
+// awaitReturn postpones the automatic deletion of the queue by returnTime.
 func (cs *consumers) awaitReturn() {
 	q := cs.q
 	if cs.awaitsReturn || !cs.used || !q.opts.AutoDelete {

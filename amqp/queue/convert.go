@@ -5,12 +5,17 @@ import (
 	"slices"
 )
 
-// A classic queue knows one number for each sender (origin.go). A replicated queue knows one for each
-// sender and priority (stream.go), because a failover can leave some priorities of a publication in
-// the log and not the others. A conversion must lose neither, or a resent message is taken twice.
-// So a queue that has become classic keeps its streams until their senders have caught up.
+// A classic queue keeps one number for each sender (origin.go). A replicated queue keeps one for
+// each sender and priority (sequence.go), because a failover can leave only some priorities of a
+// publication in the log. A conversion must lose neither, or a resent message is accepted twice. So
+// a queue that has become classic keeps its sender sequences until their senders have caught up.
+//
+// The two also treat failure differently. A classic queue outlives a failed write, so it tracks
+// which numbers are in memory only, and it stores the numbers of dead letters alone. A replicated
+// queue ends at a failed write, stores all numbers and refusals, and rejects a sender's previous
+// run.
 
-// states returns the streams as the log of a replicated queue has them, by name.
+// states returns the sender sequences as a replicated log stores them, by name.
 func (st *sequences) states() map[uint64][]byte {
 	states := map[uint64][]byte{}
 	for id, s := range st.known.All() {
@@ -23,7 +28,8 @@ func (st *sequences) states() map[uint64][]byte {
 	return states
 }
 
-// replicatedStreams returns the states for the senders of a queue that becomes replicated, by name.
+// replicatedSequences returns the states for the senders of a queue that becomes replicated, by
+// name.
 func (m *MovedQueue) replicatedStreams() map[uint64][]byte {
 	states := map[uint64][]byte{}
 	maps.Copy(states, m.Sequences)
@@ -40,8 +46,8 @@ func (m *MovedQueue) replicatedStreams() map[uint64][]byte {
 	return states
 }
 
-// takeConverted takes out of p what the queue had while it was replicated. The last record of p has
-// the number o.taken. It returns false if nothing is left.
+// takeConverted removes from p the records that the queue received while it was replicated. The
+// last record of p has the number o.taken. It returns false if nothing is left.
 func (og *origins) takeConverted(p *Publication, o *origin) bool {
 	st, from := &og.q.sequences, p.Origin
 	id := streamID{from.Publisher, from.Queue & senderMask}

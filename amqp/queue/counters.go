@@ -6,38 +6,38 @@ import (
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
-// counters is a copy of a queue's figures for the metrics and lists of queues, which must not disturb the runner. The runner writes it after
-// each run of items, so it costs nothing per message; a reader may see some figures from before and some from after such a run.
+// counters is a copy of the queue's stats that monitoring reads without waking the runner. The
+// runner updates it once a round, not for each message. A reader may see values from two rounds.
 type counters struct {
 	ready, unacked, delayed, letters, consumers, resident, unused atomic.Int64
 
 	totals [len(Totals{})]atomic.Uint64
-	shown  Totals // what totals hold; the runner's
-	// sum of totals at the last Sample, and when it was found to have grown.
+	shown  Totals // the runner's copy of totals
+	// sampled is the sum of totals at the last Sample. active is when Sample last saw it grow.
 	sampled, active atomic.Int64
 	// saturated is a stopwatch in one word, see Saturated. Bit 0 is set while it runs. The other
 	// bits hold the milliseconds so far, minus the time of the start while it runs.
 	saturated atomic.Int64
 }
 
-// Totals count messages since this node began to lead a queue, by what has happened to them.
+// Totals counts message events since this node began to lead the queue.
 type Totals [10]uint64
 
-// What Totals count.
+// Indexes into Totals.
 const (
-	Published      = iota // messages that the queue was given
+	Published      = iota // accepted by the queue
 	Delivered             // to consumers that acknowledge
 	DeliveredNoAck        // to other consumers
 	Got                   // by Get, to be acknowledged
 	GotNoAck              // by Get
 	GotNothing            // calls of Get that found no message
 	Acknowledged          // messages
-	Redelivered           // of those delivered and got, those that had been before
+	Redelivered           // deliveries and gets with the redelivered flag
 	Rejected              // by consumers without requeueing, or at the delivery limit
 	Discarded             // expired, or dropped from the head of a full queue
 )
 
-// giveUp counts messages that leave the queue without an acknowledgement.
+// discard counts messages that leave the queue without an acknowledgement.
 func (t *Totals) giveUp(reason deadletter.Reason, runs []run) {
 	kind := Discarded
 	if reason == deadletter.Rejected || reason == deadletter.DeliveryLimit {
@@ -48,7 +48,8 @@ func (t *Totals) giveUp(reason deadletter.Reason, runs []run) {
 	}
 }
 
-// publish is called by the runner. A store that changes nothing would still take the cache line from the readers, so it is left out.
+// publish updates c on the runner. It skips unchanged values, because a store would invalidate the
+// readers' cache line.
 func (c *counters) publish(q *Queue) {
 	set(&c.ready, int64(q.backlog.readyN))
 	set(&c.unacked, int64(q.backlog.unackedN))
@@ -85,8 +86,8 @@ func (q *Queue) waitsForConsumers() bool {
 		(!q.opts.Replicated || q.backlog.deliverable())
 }
 
-// Saturated returns for how many milliseconds in all the queue has had consumers, and messages for
-// which none of them had room. It does not disturb the queue.
+// Saturated returns the total milliseconds during which the queue had consumers, and ready messages
+// for which none of them had room. It does not wake the runner.
 func (q *Queue) Saturated() int64 {
 	watch := q.counters.saturated.Load()
 	if watch&1 == 1 {
@@ -101,14 +102,14 @@ func set(to *atomic.Int64, n int64) {
 	}
 }
 
-// Counters returns what Status does, as of the end of the runner's last turn, without waiting for the queue. The figures of a queue
-// that is gone are zero.
+// Counters returns the Status as of the runner's last round, without waiting. It is zero for an
+// engine that has ended.
 func (q *Queue) Counters() Status {
 	c := &q.counters
 	return Status{Ready: int(c.ready.Load()), Unacked: int(c.unacked.Load()), Delayed: int(c.delayed.Load()), DeadLetters: int(c.letters.Load()), Consumers: int(c.consumers.Load()), Resident: c.resident.Load()}
 }
 
-// Totals returns what the queue has counted, as of the end of the runner's last turn.
+// Totals returns the event counts as of the runner's last round.
 func (q *Queue) Totals() (t Totals) {
 	for i := range t {
 		t[i] = q.counters.totals[i].Load()
@@ -116,8 +117,8 @@ func (q *Queue) Totals() (t Totals) {
 	return t
 }
 
-// Sample says whether the queue has counted more than at the call before. now, in Unix milliseconds, is remembered as
-// the time of it then. One goroutine at a time may call it.
+// Sample reports whether Totals has grown since the previous call. If so it records now, in Unix
+// milliseconds, for LastActive. Calls must not overlap.
 func (q *Queue) Sample(now int64) (changed bool) {
 	sum := q.counters.sum()
 	if sum == q.counters.sampled.Load() {
@@ -148,20 +149,20 @@ func (q *Queue) LastActive() int64 {
 // queue was started on this node.
 func (q *Queue) UnusedSince() int64 { return q.counters.unused.Load() }
 
-// Contents are what the messages of a queue are like. Of a block that has lost some messages, or has persistent and other ones, the
-// figures may be estimates.
+// Contents summarizes the messages of a queue. The share of a block is estimated if some of its
+// messages are gone, or if it mixes persistent and transient ones.
 type Contents struct {
 	ReadyBytes, UnackedBytes       int64 // of bodies
 	Persistent, Resident           int   // messages; resident ones are in memory
 	PersistentBytes, ResidentBytes int64 // of their bodies
 	LetterBytes                    int64 // of the bodies of dead letters that wait
-	// Returned are the ready messages that were delivered before, High the others with a priority above 4.
+	// Returned counts the ready messages that were requeued. High counts the other ready messages
+	// that wait at a priority above 4.
 	Returned, High int
 }
 
-// Contents returns what the messages are like. Nothing is counted while messages move; it is found out
-// on the runner, from the sums of the blocks where all of a block is there. Of a block that is not in memory and has lost some messages
-// it is an estimate. A queue without messages is not disturbed.
+// Contents computes the summary on the runner, so that the message path need not maintain it. It
+// does not wake an empty queue.
 func (q *Queue) Contents() (c Contents) {
 	if n := q.Counters(); n.Ready+n.Unacked+n.Delayed+n.DeadLetters == 0 {
 		return c
@@ -191,7 +192,7 @@ func (q *Queue) Contents() (c Contents) {
 	return c
 }
 
-// add adds records of a block, which may be ready or not.
+// add counts the records [lo, hi] of b, whether or not they are ready.
 func (c *Contents) add(b *memBlock, lo, hi uint32) {
 	n := int(hi - lo + 1)
 	bodies := bodiesOf(b, lo, n)

@@ -7,56 +7,60 @@ import (
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
-// deadLetters is the messages that the queue has given up and that are not safe elsewhere yet.
+// deadLetters tracks the discarded messages that their targets have not stored yet.
 type deadLetters struct {
 	q         *Queue
-	drops     []*drop // to be given up, in this order, once the first is in memory
-	count     int     // in all blocks
-	bytes     int64   // of their bodies, kept while backlog.countBytes is set
-	onWay     int     // of them, those that are not in line for another node
-	routing   int     // bytes of what was given to the dead-letter exchange and is not safe yet
+	drops     []*drop // waiting to be routed, in order
+	count     int     // sum of memBlock.deadLetteringN
+	bytes     int64   // their body bytes, valid while backlog.countBytes is set
+	onWay     int     // the part of count that awaits an answer from a target
+	routing   int     // bytes passed to the dead-letter exchange and not yet stored
 	senders   map[uint64]*sender
-	unrouted  []*drop  // there is no queue for them, see KeepUnrouted; rerouting says when they are tried again
+	unrouted  []*drop  // matched no queue, see KeepUnrouted; retried by rerouting
 	samples   []Sample // of unrouted
-	routes    any      // by which the first of unrouted has found no queue
+	routes    any      // the routes under which the first of unrouted matched no queue
 	rerouting attempt
 	stale     bool          // see Options.WhenCurrent
-	draining  bool          // nothing is given up any more, see drain
-	drained   chan struct{} // closed when nothing is on its way any more; nil: nobody waits
+	draining  bool          // nothing more is sent, see drain
+	drained   chan struct{} // closed when nothing is in flight; nil without a waiter
 
 	order    uint64       // of the latest death, see death.order
 	lastDead uint64       // its offset
-	found    []foundDeath // during the start, or a restore
+	found    []foundDeath // recovered or restored, and not yet routed
 }
 
-// DeadLetterBatch are messages that the queue gives up, on their way to the dead-letter exchange. They are gone from the queue, but the
-// log keeps them until Done, or until what Source returns is stored together with them.
+// DeadLetterBatch holds discarded messages for the dead-letter exchange. They have left the queue,
+// but its log keeps them until Done is called or the ops from Source are stored.
 type DeadLetterBatch struct {
 	Reason  deadletter.Reason
 	Records []DeadLetter
-	// To is the id of the queue that alone is to get them, because they were put in line for it with SendLater; 0 if they are to be routed.
+	// To is the ID of the only target if the records were deferred with SendLater. It is 0 if they
+	// must be routed.
 	To uint64
-	// Done must be called once, from any goroutine, when the letters are safe elsewhere, or no queue is to get them. It never blocks.
+	// Done must be called once, from any goroutine, when all targets have stored the records or
+	// there is no target. It never blocks.
 	Done func()
-	// Refused is called instead of Done if the queue To has not taken the letters with these indexes, ascending, and Gone if there is no such queue
-	// any more. They are nil if the letters are to be routed.
+	// Refused replaces Done if the queue To refused the records with these ascending indexes. Gone
+	// replaces Done if that queue no longer exists. Both are nil if To is 0.
 	Refused func(indexes []uint64)
 	Gone    func()
-	// Failed is called instead of Done if the letters are not safe: with lost if the queue To could not be reached, so that they are sent again;
-	// otherwise the log keeps them for the next start.
+	// Failed replaces Done if the records were not stored. With lost, the queue To was unreachable
+	// and they are resent. Otherwise the log keeps them for the next start.
 	Failed func(lost bool)
 
-	origin Origin // of Records[0], if there is To
+	origin Origin // of Records[0], if To is set
 	queue  *Queue
-	at     []run    // of each of Records, if they are to be routed; of a refused one only if it is in line for another node
-	later  []uint32 // for how many other nodes each of them is in line; nil if none is
-	// refused says that the queue has not taken the messages. batch is counted down when they are safe; nil if their publisher does not wait.
+	at     []run    // location of each record if To is 0; of a refused one only after SendLater
+	later  []uint32 // number of deferred targets of each record; nil if there are none
+	// refused marks messages that the full queue never accepted. batch is counted down when they
+	// are stored, and is nil if their publisher does not wait.
 	refused bool
 	batch   *Batch
 }
 
-// Source returns what removes the given ones of Records, by ascending index, from the queue's log: for the Publication that alone
-// makes them safe. It must only be called while Options.DeadLetter runs.
+// Source returns the ops that remove the records with these ascending indexes from the queue's log.
+// They belong in the Publication to the records' only target. Call it only during
+// Options.DeadLetter.
 func (l *DeadLetterBatch) Source(indexes []int) (ops []*block.Op) {
 	if l.queue == nil || l.refused || l.Apart() {
 		return nil
@@ -89,26 +93,27 @@ type run struct {
 	lo, hi uint32
 }
 
-// A queue gives up messages in one order, whatever the reason, and whether or not they are in memory: what must be loaded first holds up all that
-// is given up after it, but not consumers.
+// Dead letters are routed in the order of their deaths, whatever the reason. One that must be
+// loaded first delays the later ones, but not consumers.
 
-// drop is messages that wait to be given up, in their place in that order.
+// drop is a group of dead letters that waits to be routed.
 type drop struct {
 	ranges []Range
 	reason deadletter.Reason
-	look   *memBlock // what has expired of it is given up here, once it is in memory; nil: ranges are complete
+	look   *memBlock // if set, its expired records are added once it is loaded
 }
 
 const (
-	// maxRouting is how many bytes of dead letters may be on their way to queues of this node. The log reads faster than it writes, so without a bound a long
-	// backlog that dies at once would be in memory, and before everything else that is to be written.
+	// maxRouting bounds the bytes of dead letters in flight to local queues. The log reads faster
+	// than it writes, so a long backlog that expires at once would otherwise fill the memory and
+	// delay all other writes.
 	maxRouting = 16 << 20
-	// routedTogether is from how many bytes on a batch takes no more of what has waited.
+	// routedTogether is the size in bytes at which a batch of waiting dead letters is full.
 	routedTogether = 1 << 20
 )
 
-// giveUp ends the records of runs, which are neither ready nor unacknowledged any more. They go to the dead-letter exchange if there is
-// one: at once if they are in memory and nothing else is to go first.
+// discard removes the records of runs, which no longer count as ready or unacknowledged. If there
+// is a dead-letter exchange they go there, at once if they are in memory and no others wait.
 func (dl *deadLetters) giveUp(reason deadletter.Reason, runs []run) {
 	dl.q.totals.giveUp(reason, runs)
 	if len(runs) == 0 || dl.forget(runs) {
@@ -126,12 +131,12 @@ func (dl *deadLetters) giveUp(reason deadletter.Reason, runs []run) {
 	dl.drops = addDrop(dl.drops, reason, runs...)
 }
 
-// mayRoute reports whether more may be given to the dead-letter exchange now.
+// mayRoute reports whether more records may be passed to the dead-letter exchange now.
 func (dl *deadLetters) mayRoute() bool {
 	return dl.routing < maxRouting && (!dl.stale || !dl.q.set.DeadLetters)
 }
 
-// forget ends the records of runs if the queue has no dead-letter exchange.
+// forget deletes the records of runs and returns true if there is no dead-letter exchange.
 func (dl *deadLetters) forget(runs []run) bool {
 	q := dl.q
 	if q.set.DeadLetters && q.opts.DeadLetter != nil {
@@ -156,7 +161,7 @@ func (d *drop) add(runs []run) {
 	}
 }
 
-// lookLater has b looked at for expired records when it is in memory. Those are given up before all that is from now on.
+// lookLater reserves a position in drops for the expired records of b, which must be loaded first.
 func (dl *deadLetters) lookLater(b *memBlock) {
 	if b.overdue == nil {
 		b.overdue = &drop{look: b, reason: deadletter.Expired}
@@ -164,7 +169,7 @@ func (dl *deadLetters) lookLater(b *memBlock) {
 	}
 }
 
-// expired gives up what has expired of b, at the place in the order that b was given if it had to be loaded.
+// expired discards expired records of b, at the position that lookLater reserved if there is one.
 func (dl *deadLetters) expired(b *memBlock, runs []run) {
 	d := b.overdue
 	if d == nil {
@@ -182,14 +187,14 @@ func (dl *deadLetters) expired(b *memBlock, runs []run) {
 	d.add(runs)
 }
 
-// drop gives up r, which is neither ready nor unacknowledged any more.
+// drop discards r, which no longer counts as ready or unacknowledged.
 func (dl *deadLetters) drop(r Range, reason deadletter.Reason) {
 	var runs []run
 	dl.q.backlog.of(r.First).eachLive(r, func(b *memBlock, lo, hi uint32) { runs = append(runs, run{b, lo, hi}) })
 	dl.giveUp(reason, runs)
 }
 
-// serveDrops gives up what waits for it, as far as it is in memory.
+// serveDrops routes waiting dead letters until it reaches one that is not in memory.
 func (dl *deadLetters) serveDrops() {
 	q := dl.q
 	for len(dl.drops) > 0 {
@@ -200,7 +205,7 @@ func (dl *deadLetters) serveDrops() {
 		if b := d.look; b != nil && !b.dead {
 			if !b.resident() {
 				b.subqueue.loadOne(b)
-				return // its arrival wakes the runner
+				return // the end of the load wakes the runner
 			}
 			q.expiry.expireIn(b, q.opts.Now())
 		}
@@ -222,7 +227,8 @@ func (dl *deadLetters) serveDrops() {
 	q.consumers.checkUnused()
 }
 
-// residentRuns takes out of d what is in memory, up to the first block that is not, which is returned, or to what goes together.
+// residentRuns removes up to one batch of records from the front of d. It stops at the first block
+// that is not in memory and returns it.
 func (dl *deadLetters) residentRuns(d *drop) (runs []run, missing *memBlock) {
 	for size := 0; len(d.ranges) > 0; d.ranges = d.ranges[1:] {
 		r := &d.ranges[0]
@@ -246,20 +252,20 @@ func (dl *deadLetters) residentRuns(d *drop) (runs []run, missing *memBlock) {
 	return runs, nil
 }
 
-// loadOne loads b, unless another block is being loaded: its arrival wakes the runner, too.
+// loadOne loads b unless a load is in progress, whose end also wakes the runner.
 func (l *subqueue) loadOne(b *memBlock) {
 	if !l.loading {
 		l.startLoad(b, 1)
 	}
 }
 
-// route gives records that are marked, and in memory, to the dead-letter exchange.
+// route passes marked records, which must be in memory, to the dead-letter exchange.
 func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 	q := dl.q
 	for _, r := range runs {
 		dl.sendOff(r)
 	}
-	if !q.set.DeadLetters || q.opts.DeadLetter == nil { // not any more
+	if !q.set.DeadLetters || q.opts.DeadLetter == nil { // the exchange was removed meanwhile
 		dl.deadLettered(runs)
 		return
 	}
@@ -274,7 +280,8 @@ func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 			pos += block.RecordLen(r.blk.buf[pos:])
 		}
 	}
-	// Mostly all of them are in line for other nodes, or no queue is to get them, before DeadLetter returns. Then it can go on at once.
+	// Done is often called before DeadLetter returns, because all records were deferred or have no
+	// target. That case skips the inbox.
 	var early atomic.Bool
 	dl.routing += size
 	l.Done = func() {
@@ -294,8 +301,8 @@ func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 	dl.routed(l, runs, done)
 }
 
-// routed notes which of the records of runs, which were given to the dead-letter exchange as l, are in line for other nodes. With done the
-// others are safe, or no queue is to get them; otherwise Done will be called.
+// routed accounts for the deferred targets of l, which holds the records of runs. done means that
+// l.Done was already called.
 func (dl *deadLetters) routed(l *DeadLetterBatch, runs []run, done bool) {
 	q := dl.q
 	if l.later == nil {
@@ -342,7 +349,7 @@ func (b *memBlock) letter(pos int) DeadLetter {
 	return DeadLetter{b.buf[pos:end:end], b.keepTail()}
 }
 
-// removal returns the ops that make runs, which are in one block, gone in the log.
+// removal returns the ops that record runs as gone in the log. All runs are in one block.
 func (dl *deadLetters) removal(runs []run) (ops []*block.Op) {
 	b := runs[0].blk
 	for _, s := range b.segs {
@@ -366,12 +373,12 @@ func (dl *deadLetters) removal(runs []run) (ops []*block.Op) {
 	return ops
 }
 
-// tally counts n records of b from index lo on that are dead letters now, or -n that are none any more.
+// tally counts n records of b from index lo as dead letters. A negative n subtracts them.
 func (dl *deadLetters) tally(b *memBlock, lo uint32, n int) {
 	tally(&dl.count, &dl.bytes, b, lo, n)
 }
 
-// startDeadLettering takes the records of r out of the queue, without a trace in the log so far, until deadLettered is called.
+// startDeadLettering removes r from the queue. The log is unchanged until deadLettered.
 func (dl *deadLetters) startDeadLettering(r run) {
 	dl.mark(r)
 	dl.sendOff(r)
@@ -383,7 +390,7 @@ func (dl *deadLetters) markDeadLettering(r run, reason deadletter.Reason) {
 	dl.noteDeath(r, reason)
 }
 
-// mark takes the records of r out of the queue, but not out of the log.
+// mark removes the records of r from the queue, but not from the log.
 func (dl *deadLetters) mark(r run) {
 	b := r.blk
 	n := int(r.hi - r.lo + 1)
@@ -394,14 +401,14 @@ func (dl *deadLetters) mark(r run) {
 	dl.tally(b, r.lo, n)
 }
 
-// sendOff notes that the records of r, which are marked, are about to be given to the dead-letter exchange.
+// sendOff counts the marked records of r as in flight.
 func (dl *deadLetters) sendOff(r run) {
 	n := int(r.hi - r.lo + 1)
 	r.blk.leaving += n
 	dl.onWay += n
 }
 
-// deadLettered is called when the records are safe elsewhere, but for what is in line for other nodes.
+// deadLettered is called when all targets of the records, except deferred ones, have stored them.
 func (dl *deadLetters) deadLettered(runs []run) {
 	over := dl.q.over()
 	for _, r := range runs {
@@ -415,7 +422,8 @@ func (dl *deadLetters) deadLettered(runs []run) {
 	dl.signalDrained()
 }
 
-// safe notes that one of the queues that are to get the records [lo, hi] of b has them. They are gone in the log, too, when all have.
+// safe notes that one target has stored the records [lo, hi] of b. After the last target they are
+// removed from the log.
 func (dl *deadLetters) safe(b *memBlock, lo, hi uint32) {
 	q := dl.q
 	for i := lo; i <= hi; i++ {

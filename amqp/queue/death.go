@@ -63,14 +63,14 @@ func (b *memBlock) appendDeaths(words []uint64, s *segment) []uint64 {
 	return words
 }
 
-// foundDeath is a death from the log or from a backup whose letters have not been routed yet.
+// foundDeath is a death from the log or a backup whose records have not been routed yet.
 type foundDeath struct {
 	blk *memBlock
 	death
 }
 
-// find takes over the deaths among words, which the log holds about b. The records stay ready until
-// recover has seen which of them are in line for a target.
+// find adopts the deaths among the stored words of b. The records stay ready until recover has seen
+// which of them were already sent to a target.
 func (dl *deadLetters) find(b *memBlock, words []uint64) {
 	for i := int(b.count+63) / 64; i+1 < len(words); i++ {
 		w := words[i]
@@ -102,7 +102,7 @@ func (dl *deadLetters) withdrawFound() {
 	dl.found = rest
 }
 
-// routeFound has the adopted letters routed in the order of their deaths.
+// routeFound schedules the adopted dead letters for routing, in the order of their deaths.
 func (dl *deadLetters) routeFound() {
 	slices.SortFunc(dl.found, func(a, b foundDeath) int {
 		return cmp.Or(cmp.Compare(a.order, b.order), cmp.Compare(a.blk.base, b.blk.base), cmp.Compare(a.lo, b.lo))

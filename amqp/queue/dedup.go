@@ -9,26 +9,28 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// deduplicator is what a queue knows of the messages that it has had, so that it drops those that come again. It is the runner's.
+// deduplicator drops messages whose key the queue has already seen. The runner owns it.
 //
-// The keys of persistent messages are stored in the transaction that stores the messages: one without the other would lose a
-// message, or take it twice, after a crash. A repetition of a message that is on its way to the log is answered together with it:
-// before that, nothing keeps the message for either of its publishers.
+// A persistent message and its key are stored in one transaction. Otherwise a crash could lose the
+// message or accept it twice. A duplicate of a message that is still being written is confirmed
+// together with the original, because until then neither is durable.
 type deduplicator struct {
 	opts    dedup.Options
 	window  *dedup.Window
 	journal *dedup.Journal // nil if the queue is not durable
-	// storing are the segments with the keys that are not in the log yet; nil for a key of the publication that is being looked
-	// through, of which there is no segment yet.
+	// storing maps each key that is being written to its segment. The value is nil while the key's
+	// publication is being filtered and has no segment yet.
 	storing map[dedup.Key]*segment
 	now     func() int64 // Unix milliseconds
-	// restoring is set while messages of a backup come. Those with the same key were all in the queue, so none is a repetition.
+	// restoring is set while a backup is restored. Its messages were all in the queue together, so
+	// none counts as a duplicate.
 	restoring bool
 }
 
-// freshKeys are the keys that must be stored with a Publication, and with Options.Deduplication.Held those of all its records.
+// freshKeys holds the keys to store with a Publication. With Options.Deduplication.Held it holds
+// those of transient records too.
 type freshKeys struct {
-	keys []freshKey // of the records, in their order, as far as there are any; the zero value for those without
+	keys []freshKey // by record index; zero or missing for a record without a key
 	last uint64     // highest number in the window
 	time int64
 	late []late
@@ -40,14 +42,14 @@ type freshKey struct {
 	stored bool
 }
 
-// late is a repetition that came while its message was on its way to the log.
+// late is a duplicate that arrived while the original was being written.
 type late struct {
 	key dedup.Key
 	waiter
 }
 
-// segmentKeys are the keys that are stored with a segment. The segment's mu guards entries until the log claims it, and nothing
-// changes them afterwards; the rest is the runner's.
+// segmentKeys holds the keys that are stored with a segment. segment.mu guards entries until the
+// log claims the segment, and they are immutable afterwards. The runner owns the other fields.
 type segmentKeys struct {
 	record  uint64 // its name in the journal
 	entries []byte // encoded
@@ -56,7 +58,7 @@ type segmentKeys struct {
 	late    []late
 }
 
-// newDeduplicator is for a queue whose messages from before are in their places.
+// newDeduplicator must be called after the queue has recovered its messages.
 func newDeduplicator(q *Queue) *deduplicator {
 	o := &q.opts
 	d := &deduplicator{opts: *o.Deduplication, now: clock.Now}
@@ -75,7 +77,7 @@ func newDeduplicator(q *Queue) *deduplicator {
 	return d
 }
 
-// states returns the keys that the queue had before.
+// states returns the recovered or transferred states that hold deduplication keys.
 func (o *Options) states() []block.State {
 	switch {
 	case o.Incoming != nil:
@@ -89,11 +91,12 @@ func (o *Options) states() []block.State {
 	return nil
 }
 
-// Queues of the first release stored the time at which a message came where its offset is now. No offset gets that far.
+// firstTime tells times from offsets. The first release stored a message's arrival time where later
+// ones store its offset. No serial number gets this high.
 const firstTime = 1_500_000_000_000
 
-// holds tells whether the message at an offset is ready or with a consumer. One that waits to be given up
-// is neither. One that came by its time is taken for one of those that are.
+// holds reports whether the message at an offset is still in the queue. A dead letter is not. A
+// message that is known only by its arrival time counts as present until the queue is empty.
 func (bl *backlog) holds(place int64) bool {
 	if place >= firstTime && place < 1<<subqueueShift {
 		return bl.readyN+bl.unackedN+bl.q.retries.count > 0
@@ -111,7 +114,8 @@ func (bl *backlog) holds(place int64) bool {
 	return !b.dead && offset >= b.base && !b.acked.has(uint32(offset-b.base))
 }
 
-// skip keeps offsets from being used again for which there are keys: those would be taken for the keys of the new messages.
+// skip prevents the reuse of offsets that stored keys refer to. Those keys would seem to belong to
+// the new messages.
 func (bl *backlog) skip(states []block.State) {
 	for _, s := range states {
 		dedup.EachEntry(s.Value, func(e dedup.Entry) {
@@ -124,7 +128,7 @@ func (bl *backlog) skip(states []block.State) {
 	}
 }
 
-// placed notes where the records are that have the keys: from offset on.
+// placed records the offsets for the keys of f, whose first record is at offset.
 func (d *deduplicator) placed(f *freshKeys, offset uint64) {
 	if !d.opts.Held {
 		return
@@ -137,13 +141,14 @@ func (d *deduplicator) placed(f *freshKeys, offset uint64) {
 	}
 }
 
-// filter takes out of p what is known, and remembers the rest if it should. It returns false if nothing is left.
+// filter removes duplicates from p and, with remember, adds the other keys to the window. It
+// returns false if nothing is left.
 func (d *deduplicator) filter(q *Queue, p *Publication, now int64, remember bool) bool {
 	b := &p.Block
 	var kept block.Block
 	var seqs, numbers []uint64
 	var fresh *freshKeys
-	again := 0 // records taken out
+	again := 0 // number of duplicates
 	numbered := p.numbers != nil && p.numbers.each != nil
 	var rec block.Record
 	for i, pos := 0, 0; i < b.Count; i++ {
@@ -162,7 +167,7 @@ func (d *deduplicator) filter(q *Queue, p *Publication, now int64, remember bool
 		}
 		if known {
 			if again++; again == 1 {
-				// From here on the others are copied. Before, none had to be.
+				// Records are copied only once there is a duplicate.
 				kept, seqs = d.head(p, i, start)
 				if numbered {
 					numbers = slices.Clone(p.numbers.each[:i])
@@ -240,12 +245,12 @@ func (d *deduplicator) head(p *Publication, n, bytes int) (kept block.Block, seq
 func (d *deduplicator) keyOf(rec *block.Record) (k dedup.Key, ok bool) {
 	var view wire.PropertyView
 	if err := wire.ScanProperties(rec.Properties, &view); err != nil {
-		return k, false // such a message is no repetition
+		return k, false // such a message is never a duplicate
 	}
 	return d.opts.KeyOf(&view)
 }
 
-// repeated has record i of p answered when the message that has its key is safe.
+// repeated delays the confirm of record i of p until the original with the key k is stored.
 func (d *deduplicator) repeated(p *Publication, i int, k dedup.Key, fresh *freshKeys) {
 	s, storing := d.storing[k]
 	if !storing || p.Batch == nil {
@@ -260,7 +265,7 @@ func (d *deduplicator) repeated(p *Publication, i int, k dedup.Key, fresh *fresh
 	}
 }
 
-// set gives record i a key. Records are given theirs in order.
+// set assigns the key of record i. Calls must be in ascending order of i.
 func (f *freshKeys) set(i int, k freshKey) {
 	for len(f.keys) < i {
 		f.keys = append(f.keys, freshKey{})
@@ -268,7 +273,8 @@ func (f *freshKeys) set(i int, k freshKey) {
 	f.keys = append(f.keys, k)
 }
 
-// move adds to f, which may be nil, what from has of its record i, as record to. It returns f.
+// move copies the key and the waiting duplicates of record i in from to record to in f. It returns
+// f, which it allocates if needed.
 func (f *freshKeys) move(from *freshKeys, i, to int) *freshKeys {
 	if i >= len(from.keys) || from.keys[i] == (freshKey{}) {
 		return f
@@ -285,7 +291,7 @@ func (f *freshKeys) move(from *freshKeys, i, to int) *freshKeys {
 	return f
 }
 
-// remember adds keys to what is stored with the segment, which is not claimed.
+// remember adds keys to the segment, which the log must not have claimed.
 func (s *segment) remember(f *freshKeys) {
 	d := s.q.deduplicator
 	for _, k := range f.keys {
@@ -310,7 +316,7 @@ func (s *segment) remember(f *freshKeys) {
 	s.keys.late = append(s.keys.late, f.late...)
 }
 
-// answer tells the publishers of repetitions what became of the message.
+// answer passes the result of the write to the publishers of duplicates.
 func (k *segmentKeys) answer(err error) {
 	for i := range k.late {
 		k.late[i].done(err)
@@ -318,13 +324,14 @@ func (k *segmentKeys) answer(err error) {
 	k.late = nil
 }
 
-// segmentDone is what is due when the log is done with a segment that has keys. If it failed, its messages may come again.
+// segmentDone handles the completed write of a segment with keys. After a failure it forgets the
+// keys, so that the messages can be resent.
 func (d *deduplicator) segmentDone(q *Queue, s *segment) {
 	keys := s.keys
 	s.keys = nil
 	for _, k := range keys.keys {
 		if d.storing[k] != s {
-			continue // it was pushed out of the window, and came again
+			continue // it was evicted from the window and added again
 		}
 		delete(d.storing, k)
 		if s.err != nil {

@@ -7,17 +7,19 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// The delivered mark is one number for all priorities, and what lies below counts as delivered before. Where that is wrong for some message, the log gets
-// a note beside the mark: which of the messages that are there a client may have had. It counts as long as the log has the mark that it names. An
-// engine that begins with it delivers nothing before a higher mark is stored, so no delivery is missing in a note that counts.
+// The delivered mark is one number for all priorities, so it can cover messages that were never
+// delivered. A graceful stop or a conversion then stores a note that lists the messages that
+// clients may have seen. The note is valid only while the stored mark equals the one in the note.
+// An engine that starts from a note raises the mark before its first delivery, so a valid note is
+// complete.
 
 // deliveredNote is the name of the state with that note.
 const deliveredNote = ReservedState - 1
 
-// maxNoted bounds the ranges of a note. Without one the mark goes beyond all that clients may have had.
+// maxNoted bounds the ranges in a note. With more, a mark above all deliveries is stored instead.
 const maxNoted = 16 << 10
 
-// encodeNote returns the value of a note that counts with the given mark. had must be ascending.
+// encodeNote returns a note that is valid with the given mark. had must be ascending.
 func encodeNote(mark uint64, had []Range) []byte {
 	b := binary.AppendUvarint(nil, mark)
 	next := uint64(0)
@@ -50,7 +52,7 @@ func decodeNote(b []byte) (mark uint64, had []Range, ok bool) {
 	return mark, had, ok
 }
 
-// markWithNote returns what stores a mark, and beside it a note that counts with it, in the place of an earlier one.
+// markWithNote returns an op that stores a mark with its note and replaces the earlier note.
 func markWithNote(queue, mark uint64, had []Range, earlier block.Desc) *block.Op {
 	value := encodeNote(mark, had)
 	note := &block.Op{Kind: block.OpState, Queue: queue, Desc: block.Desc{Base: deliveredNote, Size: uint32(len(value))}, Records: value}
@@ -60,7 +62,7 @@ func markWithNote(queue, mark uint64, had []Range, earlier block.Desc) *block.Op
 	return &block.Op{Kind: block.OpMark, Queue: queue, Mark: mark, With: []*block.Op{note}}
 }
 
-// recoverNote takes what the log notes beside the mark, if that counts. All messages found are in their places.
+// recoverNote applies the stored note if it is valid. The blocks must be recovered first.
 func (m *deliveredMark) recoverNote(r *block.Recovered) {
 	i := slices.IndexFunc(r.States, func(s block.State) bool { return s.Desc.Base == deliveredNote })
 	if i < 0 {
@@ -87,7 +89,8 @@ func (m *deliveredMark) recoverNote(r *block.Recovered) {
 	}
 }
 
-// had returns the messages that a client may have had, ascending, and maybe some that are gone. simple reports whether exactly those lie below the mark.
+// had returns the messages that a client may have seen, ascending. It may include gone ones. simple
+// reports whether they are exactly the messages below mark.
 func (bl *backlog) had(mark uint64) (list []Range, simple bool) {
 	simple = true
 	add := func(first, last uint64) {
@@ -119,12 +122,13 @@ func (bl *backlog) had(mark uint64) (list []Range, simple bool) {
 	return list, simple
 }
 
-// waits reports whether record i of b, which is not gone, is with no client.
+// waits reports whether no client holds record i of b, which must not be gone.
 func (l *subqueue) waits(b *memBlock, i uint32) bool {
 	return b.back.has(i) || b.delayed(i) || b.base+uint64(i) >= l.curOff && !b.reclaimed.has(i)
 }
 
-// last returns the op by which the log learns at the end what was delivered, nil if there is nothing to tell.
+// last returns the op that stores the exact deliveries when the engine stops, or nil if none is
+// needed.
 func (m *deliveredMark) last() *block.Op {
 	q := m.q
 	q.noteUnsure(false)
@@ -138,14 +142,15 @@ func (m *deliveredMark) last() *block.Op {
 		return plain
 	}
 	if q.opts.Replicated {
-		mark = max(mark, implicitMark) // no mark of a group is lower
+		mark = max(mark, implicitMark) // a replicated log has no lower mark
 	}
 	had, simple := q.backlog.had(mark)
 	noted := m.note.Size > 0
 	switch {
 	case simple && !noted:
 		return plain
-	case len(had) <= maxNoted && (noted || !q.opts.Replicated): // else a member of the group may not know notes
+	case len(had) <= maxNoted && (noted || !q.opts.Replicated):
+		// an older replica may not know notes
 		return markWithNote(q.opts.LogID, max(mark, implicitMark), had, m.note)
 	}
 	plain.Mark = max(mark, highest(had))

@@ -1,71 +1,86 @@
-// Package queue is the queue engine: ready and unacknowledged messages, consumers and their credit, requeue to the old
-// position, paging between memory and log.
+// Package queue implements one message queue: its ready and unacknowledged messages, its consumers,
+// expiry, length limits, dead-lettering, and paging between memory and disk.
 //
-// A [Queue] is run by one goroutine at a time (its runner); an idle queue has none. A reader that gives it a little may run it itself, see
-// [Publication].Inline; many busy queues share goroutines, see [Turns]. Everything reaches it through a lock-free inbox; its state needs no lock. The
-// server calls it through [Handle], so that a queue led by another node can stand behind the same interface. The engine knows no sockets and no AMQP frames:
-// it moves pieces of blocks (see amqp/block) to [Receiver]s, which are channels.
+// A [Queue], also called an engine, exists only on the node that leads the queue. Package cluster
+// creates it. Client connections call it through [Handle], an interface that also stands for queues
+// on other nodes. The engine never touches a socket, parses a frame or routes a message.
 //
-// A queue can move to another node while it is used, see [Handoff] and [IncomingQueue]. The engine that it leaves refuses what still reaches it, and
-// leaves what clients of its node have to those who attached them ([Estate]).
+// # Messages
 //
-// A queue with Options.Delays has no consumers: it keeps messages until their deadlines and gives them up in that order, sorted
-// into the slots of a timing wheel, so that millions may wait without being in memory.
+// A record is one encoded message, and a block is a run of records in one buffer (package
+// amqp/block). Publishers pass in blocks. Consumers receive pieces: consecutive records of one
+// block, by reference. The engine stores blocks in a [block.Log], "the log", which is the node's
+// message store or, for a quorum queue, a Raft log.
 //
-// # Order, deadlines, limits
+// A queue has one subqueue for each priority. An offset identifies a message: the top byte is the
+// subqueue and the rest is a serial number. A message is in exactly one of these states:
 //
-// A queue with priorities has a subqueue for each; others have one. The subqueue's number stands above the serial number in an offset, so that the log
-// needs to know nothing of it. Blocks with deadlines are in a heap by the earliest one: messages expire where they are, without waiting for the
-// head. Limits are checked when messages come in, those that refuse, or after consumers had their turn, those that drop the head.
+//   - ready: it waits for a consumer. It is "fresh" until this engine first delivers it.
+//   - unacknowledged: a client holds it.
+//   - delayed: it was requeued and waits for its retry time ([Retry]).
+//   - gone: it was acknowledged, purged or discarded. "Discarded" covers rejected, expired, and
+//     dropped because of a limit.
 //
-// A message that was requeued may have to wait before it is ready again (Settings.Retry). It is delayed meanwhile, neither ready nor unacknowledged.
-// Its block keeps the time, in memory and in the log; the runner is woken when the next one is over (retry.go).
-// A replicated queue counts all requeues (attempts.go) and can requeue to the back (rear.go).
+// Messages expire wherever they are in the queue, not only at the head. A limit that refuses
+// messages is checked when they arrive. A limit that drops the oldest ones is checked after the
+// consumers were served. A queue that has far more ready messages than its consumers can accept
+// tells its publishers so ([Flow]).
 //
-// Transient messages that wait beyond the queue's share of memory are packed (memBlock.packed): whoever needs them loads them like those that are in
-// the log only. They are written out when the node is short of memory.
+// When a queue exceeds its share of [Memory], it frees the blocks that the log holds and loads them
+// again before delivery. It compacts blocks of transient messages, and writes them to the log
+// ("spills" them) only when memory is short.
 //
-// After each run a queue knows whether it is behind: it has consumers, and more than 32,768 messages or 16 MiB are left when they all have what they
-// can take. It says so to its publishers with their budgets ([Flow]), over links between nodes as well.
+// The log does not record each delivery. It stores the delivered mark, a serial number that the
+// engine keeps ahead of its deliveries. After a crash every message below the mark has the
+// redelivered flag, including a few that no consumer saw. New messages then get offsets above the
+// mark, so a late acknowledgement cannot remove one of them.
 //
-// To deliver redelivered right after a crash, the log holds a mark below which everything counts as delivered. It is raised ahead of the deliveries, in
-// windows that follow the rate, so that it costs nothing measurable; a message just above the deliveries may come back as redelivered although no
-// consumer has seen it. Deliveries wait while the log refuses a higher one. A start gives new messages offsets beyond it, so that no acknowledgement
-// from before can be for one of them.
+// # Concurrency
+//
+// The methods of Queue are safe for concurrent use. They push work to a lock-free inbox, which one
+// goroutine at a time drains: the runner. The runner owns the queue's state and needs no lock. An
+// idle queue has no goroutine. A caller with little work may act as the runner itself
+// ([Publication].Inline), and busy queues share goroutines ([Turns]). Callbacks must not block.
+//
+// A queue is paused while it is being deleted, moves to another node ([Handoff], [IncomingQueue])
+// or waits for its clients after a change of leader. It delivers nothing then, and publishes and
+// acknowledgements wait.
 //
 // # Replicated queues
 //
-// The log of a queue with Options.Replicated belongs to several nodes, of which one leads the queue. An engine lives for one such reign, until
-// [Queue.Depose]. What it has promised is in the log, so that the next one, on whichever node, can keep it:
+// The engine of a quorum queue (Options.Replicated) lives for one epoch: from the election of its
+// node until [Queue.StepDown]. The next leader builds a new engine from the log.
 //
-//   - All messages are in the log, whatever their delivery mode, and clients get only those that it has committed. It has a mark above each delivery.
-//   - An engine is held still until [Queue.Begin], like that of a queue that has moved. Meanwhile the clients of all nodes come back with the deliveries that
-//     they hold ([Consumer].Returning, [Queue.Claim]). What nobody holds is ready at its old place.
-//   - Nodes number what their clients publish ([Origin]), and send again what was not answered. The entry with the messages says how far
-//     their numbers go, and which were refused, so that each message is taken once (stream.go).
-//   - The queue shares no transaction with others. Dead letters go to each of their targets like to a queue of another node. The log knows their
-//     numbers before they go (line.go).
-//
-// Publishers that an engine cannot answer any more are told that it is lost ([Batch.Lost]). Whether their messages are in the log, the next engine knows.
+//   - The log holds all messages, transient ones too. Consumers receive only committed messages.
+//   - A new engine is paused until [Queue.Begin]. Meanwhile clients claim the deliveries that they
+//     still hold ([Consumer].Returning, [Queue.Claim]). All other messages are ready at their old
+//     positions.
+//   - Each node numbers the messages that it sends to the queue ([Origin]) and resends unconfirmed
+//     ones ([Batch.Lost]). The log stores the numbers with the messages, so the queue accepts each
+//     message once.
 //
 // # Dead letters
 //
-//  1. A message that is given up is gone from the queue at once, but the log keeps it until its targets have it for good. Messages are given up in one
-//     order: what must be read from the log for that holds up what is given up later, but not the consumers. The log records
-//     the death, so that the next engine routes the message again instead of delivering it (death.go).
-//  2. With one target, the log removes it from the source and adds it to the target in one transaction ([Publication].Source, [block.Op].With).
-//     With several it is removed when all have it, so that a crash in between may leave a copy more, never one less.
-//  3. What is for a queue of another node waits in the blocks of the source, which are paged out like any others, and is sent in order: at most 1,000
-//     messages and 1 MiB are on their way to each target. When that cannot be reached, what was not answered goes first once it can, and other
-//     targets go on. The source numbers what it sends, and the target stores the highest number of each source with the messages (origin.go), so that
-//     it takes each of them once, whenever the link is lost. Messages that a full queue refuses and dead-letters (reject-publish-dlx) wait in its
-//     blocks, too, but only until a restart. What waits counts as messages of the queue (messages_dlx).
-//  4. A queue that would be deleted because it is not used stays until then. A client that deletes it deletes what waits for a node that is down,
-//     too.
+// A discarded message leaves the queue at once. If there is a dead-letter exchange, the message
+// stays in the log until its target queues have stored it. The log records its death, so the next
+// engine routes it again instead of delivering it. Dead letters are routed in the order in which
+// they died. One that must be loaded first delays later ones, but not consumers.
 //
-// # Repetitions
+//   - If the only target uses the same log, one transaction moves the message
+//     ([Publication].Source). With several targets a crash can duplicate the message but not lose
+//     it.
+//   - Dead letters for another node, and all those of a replicated queue, are numbered and sent in
+//     order, with a bounded amount in flight. An unreachable target does not delay the others.
+//   - Messages refused under reject-publish-dlx wait in the same way, but do not survive a restart.
+//   - Waiting dead letters postpone the automatic deletion of a queue. An explicit deletion drops
+//     those that cannot be sent.
 //
-// A queue with x-message-deduplication stores the keys of persistent messages in the transaction that stores the messages ([block.OpState],
-// [block.Op].With). So no crash leaves a key without its message, which would lose the message. A repetition of a message that is on its way is
-// answered when that is.
+// # Deduplication and exchanges
+//
+// With Options.Deduplication the queue drops messages whose key it has seen. It stores key and
+// message in one transaction, because a key without its message would turn a resend into a loss.
+//
+// Two kinds of exchange keep their state in an engine without consumers. A delayed-message exchange
+// holds messages until they are due (Options.Delays). A deduplicating exchange holds only keys
+// (Options.Forward).
 package queue

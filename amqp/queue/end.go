@@ -4,10 +4,10 @@ import (
 	"time"
 )
 
-// lettersPause is the time between two looks whether dead letters have left a queue that is about to be deleted.
+// lettersPause is how often PrepareDelete polls for dead letters that wait to be routed.
 const lettersPause = 10 * time.Millisecond
 
-// PrepareDelete implements Handle. It waits, for quietTime at most, for what was given up and is not on its way to the dead-letter exchange yet.
+// PrepareDelete implements Handle. It waits up to quietTime for dead letters to be routed.
 func (q *Queue) PrepareDelete(ifUnused, ifEmpty bool) (n int, err error) {
 	for began := time.Now(); ; time.Sleep(lettersPause) {
 		if n, ready, err := q.prepareDelete(ifUnused, ifEmpty, time.Since(began) < quietTime); ready {
@@ -16,7 +16,7 @@ func (q *Queue) PrepareDelete(ifUnused, ifEmpty bool) (n int, err error) {
 	}
 }
 
-// prepareDelete is an attempt of PrepareDelete. ready is false if it is to come again.
+// prepareDelete is one attempt of PrepareDelete. ready is false if the caller must try again.
 func (q *Queue) prepareDelete(ifUnused, ifEmpty, patient bool) (n int, ready bool, err error) {
 	q.ask(true, func() {
 		q.afterBatch()
@@ -47,10 +47,10 @@ func (q *Queue) Resume() {
 	}})
 }
 
-// reopen ends the time in which the queue is held still.
+// reopen resumes a paused queue.
 func (q *Queue) reopen() {
 	q.state = stateOpen
-	q.idle.restart() // its time may have passed meanwhile
+	q.idle.restart() // the timer may have fired during the pause
 	q.unpark()
 	if len(q.log.dirty) > 0 {
 		q.log.tick()
@@ -60,7 +60,7 @@ func (q *Queue) reopen() {
 	}
 }
 
-// unpark handles what arrived while the queue was held still.
+// unpark handles the items that arrived while the queue was paused.
 func (q *Queue) unpark() {
 	var first *item
 	for it := q.parked; it != nil; {
@@ -95,7 +95,7 @@ func (q *Queue) Drop() {
 		}
 		q.consumers.clear()
 		q.letters.sendRest()
-		q.log.answerAll(nil) // the queue's end counts as taken (docs/behaviour.md 10.4)
+		q.log.answerAll(nil) // a deleted queue confirms them (docs/behaviour.md 10.4)
 		if q.opts.Replicated {
 			q.log.deleteSpilled(q.pager.spilled())
 		}
@@ -104,7 +104,7 @@ func (q *Queue) Drop() {
 	}})
 }
 
-// drop deletes what the log has of the queue.
+// drop deletes the queue from the log.
 func (lw *logWriter) drop() {
 	q := lw.q
 	if q.forwarder != nil {
@@ -113,7 +113,8 @@ func (lw *logWriter) drop() {
 	q.opts.Log.DropQueue(q.opts.LogID)
 }
 
-// answerAll gives the publishers that wait for the log this answer, as far as the log has not claimed their messages.
+// answerAll cancels all segments that the log has not claimed, and answers their publishers with
+// err.
 func (lw *logWriter) answerAll(err error) {
 	for _, l := range lw.q.backlog.subqueues {
 		for i := range l.idx.len() {
@@ -147,9 +148,9 @@ func (q *Queue) forgetMessages() {
 	q.pager.mem.queues.Delete(q)
 }
 
-// Stop ends the engine and leaves its messages in the log: acknowledgements are written, and what was delivered is marked.
-// It returns when that is handed to the log (which is flushed by closing it) and nothing is being loaded from it any more.
-// Consumers are not told.
+// Stop ends the engine gracefully and leaves its messages in the log. It submits pending
+// acknowledgements and the exact delivered mark, and waits for loads in progress. The caller
+// flushes the log by closing it. Consumers are not notified.
 func (q *Queue) Stop() {
 	if (q.opts.Delays || q.forwarder != nil) && !q.opts.Replicated { // see Quiesce for those
 		q.letters.drain()
@@ -158,7 +159,8 @@ func (q *Queue) Stop() {
 	q.pager.loads.Wait()
 }
 
-// Retire is Stop for the engine of a replicated queue that goes on elsewhere while this node does not stop. Consumers are told as by Depose.
+// Retire is Stop for a replicated queue that continues in another engine while this node keeps
+// running. Consumers are notified as by StepDown.
 func (q *Queue) Retire() {
 	defer Quiesce(q)()
 	q.call(func() { q.stop(true) })
@@ -198,10 +200,10 @@ func (q *Queue) stop(retire bool) {
 	q.consumers.clear()
 	q.forgetMessages()
 	q.transfer.end()
-	q.unpark() // of a queue that is about to move, perhaps: it is refused, for it may belong to the new leader
+	q.unpark() // refuses what a handoff has parked, which may belong to the new leader
 }
 
-// FlushGone hands to the log what it was not told yet of messages that are gone, for which it otherwise waits until there is more.
+// FlushGone submits the acknowledgements and deletions that the queue is still batching.
 func (q *Queue) FlushGone() {
 	q.call(func() {
 		if !q.over() && q.opts.Durable {
@@ -211,8 +213,8 @@ func (q *Queue) FlushGone() {
 	})
 }
 
-// deliveredTo returns the exact delivered mark: the lowest serial number that is not, and above which nothing is, delivered. used
-// is false for a queue that has nothing, and never gave a consumer anything.
+// deliveredTo returns the exact delivered mark: the lowest serial number above all deliveries. used
+// is false if the queue is empty and has never delivered.
 func (bl *backlog) deliveredTo() (mark uint64, used bool) {
 	mark = max(bl.q.mark.redelivered, bl.q.mark.found)
 	for _, l := range bl.subqueues {

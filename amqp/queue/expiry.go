@@ -10,7 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
-// expiry ends messages at their deadlines, wherever they are in the queue.
+// expiry discards messages at their deadlines, wherever they are in the queue.
 type expiry struct {
 	q         *Queue
 	deadlines deadlines
@@ -18,20 +18,18 @@ type expiry struct {
 	alarmAt   int64
 }
 
-// idleTimer ends a queue that has been unused for Settings.Expires.
+// idleTimer reports a queue that has had no consumer, declaration or basic.get for
+// Settings.Expires.
 type idleTimer struct {
 	q       *Queue
 	timer   *time.Timer // nil while the queue is used
-	expires atomic.Bool // Touch matters
+	expires atomic.Bool // Settings.Expires is set; read by Touch
 }
 
-// Messages expire at their deadlines wherever they are in the queue. Blocks with deadlines are in a heap by the earliest one;
-// a timer is set to the top of it.
-
-// deadlines is the heap.
+// deadlines is a min-heap of blocks by minDeadline.
 type deadlines []*memBlock
 
-// less has blocks with the same deadline in the order of the queue.
+// less breaks ties by offset.
 func (h deadlines) less(i, j int) bool {
 	return h[i].minDeadline < h[j].minDeadline || h[i].minDeadline == h[j].minDeadline && h[i].base < h[j].base
 }
@@ -41,7 +39,7 @@ func (h deadlines) swap(i, j int) {
 	h[i].heapAt, h[j].heapAt = i+1, j+1
 }
 
-// set changes the deadline of b; 0 takes b out.
+// set changes the deadline of b. A deadline of 0 removes b from the heap.
 func (h *deadlines) set(b *memBlock, deadline int64) {
 	b.minDeadline = deadline
 	if deadline == 0 {
@@ -86,7 +84,7 @@ func (h deadlines) fix(i int) {
 	}
 }
 
-// applyQueueTTL gives the records of b the queue's own time to live, where they have no earlier deadline.
+// applyQueueTTL applies Settings.MessageTTL to the records of b that have no earlier deadline.
 func (ex *expiry) applyQueueTTL(b *block.Block) {
 	q := ex.q
 	if q.set.MessageTTL < 0 || b.Count == 0 {
@@ -120,8 +118,8 @@ func (ex *expiry) watch(b *memBlock, deadline int64) {
 	}
 }
 
-// expire gives up the ready messages whose deadline is at or before limit. Messages with no time at all are kept until consumers
-// had a chance to get them (docs/behaviour.md 6.3).
+// expire discards the ready and delayed messages whose deadline is at or before limit. A message
+// with a TTL of 0 stays until it was offered to the consumers (docs/behaviour.md 6.3).
 func (ex *expiry) expire(limit int64) {
 	q := ex.q
 	if q.opts.Delays {
@@ -131,7 +129,7 @@ func (ex *expiry) expire(limit int64) {
 	for len(ex.deadlines) > 0 && ex.deadlines[0].minDeadline <= limit {
 		b := ex.deadlines[0]
 		if b.resident() {
-			if b.overdue != nil { // all that was due when its place was kept goes there
+			if b.overdue != nil { // its reserved position is for all records that are due
 				ex.expireIn(b, q.opts.Now())
 			} else {
 				ex.expireIn(b, limit)
@@ -153,8 +151,8 @@ type timed struct {
 	index    uint32
 }
 
-// findTimed lists the records of b that may expire, by deadline, so that blocks with many different deadlines are not searched
-// at each of them. The list is kept until a record is added to it.
+// findTimed fills b.timed, so that a block with many different deadlines is not scanned at each
+// one. The list stays valid until watch adds a record.
 func (b *memBlock) findTimed() {
 	pos := 0
 	for i := uint32(0); i < b.count; i++ {
@@ -170,8 +168,8 @@ func (b *memBlock) findTimed() {
 	slices.SortFunc(b.timed, func(x, y timed) int { return cmp.Compare(x.deadline, y.deadline) })
 }
 
-// expireIn gives up what is due in b, and finds its next deadline. Unacknowledged messages do not count: requeueing looks at
-// theirs.
+// expireIn discards the due records of b and sets its next deadline. Unacknowledged records are
+// checked when they are requeued.
 func (ex *expiry) expireIn(b *memBlock, limit int64) {
 	q, l := ex.q, b.subqueue
 	if b.timed == nil {
@@ -215,7 +213,7 @@ func (ex *expiry) expireIn(b *memBlock, limit int64) {
 	for _, r := range runs {
 		l.withdraw(b, r.lo, r.hi)
 	}
-	if l.ready == 0 && !q.backlog.claimed && q.retries.count == 0 { // else they may name what is not gone, see memBlock.reclaimed
+	if l.ready == 0 && !q.backlog.claimed && q.retries.count == 0 { // see memBlock.reclaimed
 		l.requeued = nil
 		l.rear.clear()
 	}
@@ -223,7 +221,7 @@ func (ex *expiry) expireIn(b *memBlock, limit int64) {
 	l.skipGone()
 }
 
-// withdraw counts the records [lo, hi] of b, each of which is ready or waits for a retry, as neither.
+// withdraw subtracts the records [lo, hi] of b from the ready and delayed counts.
 func (l *subqueue) withdraw(b *memBlock, lo, hi uint32) {
 	if b.retries == nil {
 		l.unready(b, lo, int(hi-lo+1))
@@ -238,7 +236,8 @@ func (l *subqueue) withdraw(b *memBlock, lo, hi uint32) {
 	}
 }
 
-// skipGone passes over blocks of which nothing is left to be delivered, so that memory is for those that come next.
+// skipGone advances curOff past blocks without live records, so that the pager keeps the following
+// ones in memory.
 func (l *subqueue) skipGone() {
 	for l.curOff < l.next {
 		i := l.idx.find(l.curOff)
@@ -253,14 +252,14 @@ func (l *subqueue) skipGone() {
 	}
 }
 
-// expireReturned gives up those of r, which a consumer is giving back, whose time is over by now. Expire alone would let a message with no
-// time at all be delivered again within the millisecond of its arrival.
+// expireReturned discards the expired messages of r, which is being requeued. expire alone would
+// redeliver a message with a TTL of 0 within the millisecond of its arrival.
 func (ex *expiry) expireReturned(r Range) {
 	q := ex.q
 	var runs []run
 	q.backlog.of(r.First).eachLive(r, func(b *memBlock, lo, hi uint32) {
 		if !b.mayExpire || !b.resident() {
-			return // what is not in memory is looked at when it is
+			return // a paged-out block is checked after it is loaded
 		}
 		now := q.opts.Now()
 		for i := lo; i <= hi; i++ {
@@ -272,13 +271,13 @@ func (ex *expiry) expireReturned(r Range) {
 	q.letters.giveUp(deadletter.Expired, runs)
 }
 
-// hasNoTime reports whether record i expires at its arrival.
+// hasZeroTTL reports whether record i expires at its arrival.
 func (b *memBlock) hasNoTime(i uint32) bool {
 	r := b.buf[b.position(i):]
 	return block.DeadlineOf(r) == block.ArrivedOf(r)
 }
 
-// isReady reports whether record i of b, which is not gone and has a deadline, waits for a consumer, or to be ready again.
+// isReady reports whether record i of b, which must not be gone, is ready or delayed.
 func (l *subqueue) isReady(b *memBlock, i uint32) bool {
 	offset := b.base + uint64(i)
 	return offset >= l.curOff && offset < l.committed && !b.reclaimed.has(i) || b.back.has(i) || b.delayed(i)
@@ -299,7 +298,7 @@ func (ex *expiry) next(now int64) int64 {
 		at -= readLead
 	}
 	if at <= now && (q.wheel.heldUp || !first.resident()) {
-		return 0 // its arrival in memory wakes the runner
+		return 0 // the end of the load wakes the runner
 	}
 	return at
 }
@@ -326,8 +325,6 @@ func (ex *expiry) arm(now int64) {
 	ex.alarm = time.AfterFunc(wait, func() { q.post(&item{fn: func() { ex.alarmAt = 0 }}) })
 }
 
-// The queue itself expires when it has had no consumer, declaration or basic.get for Settings.Expires.
-
 // Touch implements Handle.
 func (q *Queue) Touch() {
 	if q.idle.expires.Load() {
@@ -335,7 +332,7 @@ func (q *Queue) Touch() {
 	}
 }
 
-// restart starts the time anew.
+// restart restarts the timer, or stops it if the queue is in use.
 func (it *idleTimer) restart() {
 	q := it.q
 	it.expires.Store(q.set.Expires >= 0)
@@ -351,7 +348,7 @@ func (it *idleTimer) restart() {
 		q.post(&item{fn: func() {
 			switch {
 			case it.timer != t || q.state != stateOpen || len(q.consumers.list) > 0:
-			case q.letters.leave(): // they would go with it
+			case q.letters.leave(): // deleting the queue would lose them
 				t.Reset(retryDelay)
 			default:
 				it.timer = nil

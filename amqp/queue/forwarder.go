@@ -7,31 +7,34 @@ import (
 	"github.com/brokerd/brokerd/amqp/dedup"
 )
 
-// A queue with Options.Forward keeps no messages: it is the sequencer of an exchange that drops repetitions, and passes on what its sequencer lets
-// through. What remains of a queue is that it has one leader, an order, and a state that moves with it.
+// A queue with Options.Forward stores no messages. It filters the publishes of a deduplicating
+// exchange and forwards the new ones. It is a queue so that it has one leader, one order, and state
+// that moves between nodes.
 
-// forwarder is what there is of such a queue. Publishers do the work themselves while the queue is open, and return when it is done, so
-// that what they publish past the queue afterwards does not overtake it. At all other times publications go to the inbox, like those
-// of any queue.
+// forwarder is the state of such a queue. While the queue is open, publishers forward on their own
+// goroutines, so that their later publishes to other exchanges cannot overtake. At other times
+// publications go through the inbox.
 type forwarder struct {
 	q         *Queue
 	sequencer *dedup.Sequencer
 
-	// mu is read-locked while a publication is passed on, or put into the inbox. The runner changes open, with mu locked: it sets it only
-	// when the inbox is empty, so that nothing overtakes what was there.
+	// mu is read-locked while a publication is forwarded or pushed to the inbox. The runner changes
+	// open under the write lock. It sets open only if the inbox is empty, which keeps the order.
 	mu   sync.RWMutex
 	open bool
 
-	// inFlight counts the publications that are passed on and not answered. The runner sets awaited before it looks at inFlight, and a
-	// publication that is answered lowers inFlight before it looks at awaited: one of the two sees the other.
+	// inFlight counts forwarded publications without an answer. The runner sets awaited and then
+	// reads inFlight. An answer decrements inFlight and then reads awaited. So at least one sees
+	// the other.
 	inFlight atomic.Int64
 	awaited  atomic.Bool
 
 	numbering sync.Mutex
-	numbers   map[uint64]origin // of nodes whose clients publish, by sender
+	numbers   map[uint64]origin // by publishing node; guarded by numbering
 }
 
-// follows reports whether nothing is missing before a publication, which was refused on the way and comes again.
+// follows reports whether p continues its sender's numbers. A gap means that an earlier publication
+// was refused in transit and will be resent.
 func (g *forwarder) follows(p *Publication) bool {
 	from := p.Origin
 	if from == nil || !from.Publisher {
@@ -67,7 +70,7 @@ func newForwarder(q *Queue) *forwarder {
 	return &forwarder{q: q, sequencer: s}
 }
 
-// publish is Queue.Publish for a queue that keeps nothing.
+// publish implements Queue.Publish.
 func (g *forwarder) publish(p *Publication) {
 	if !g.follows(p) {
 		w := p.waiter()
@@ -83,7 +86,7 @@ func (g *forwarder) publish(p *Publication) {
 	}
 }
 
-// forward hands p on.
+// forward passes p to Options.Forward.
 func (g *forwarder) forward(p *Publication) {
 	g.inFlight.Add(1)
 	g.q.opts.Forward(g.sequencer, p, g.done)
@@ -96,13 +99,13 @@ func (g *forwarder) done() {
 	}
 }
 
-// busy reports whether publications are passed on and not answered. If so, the runner is told when they are.
+// busy reports whether publications are in flight. If so, the last answer wakes the runner.
 func (g *forwarder) busy() bool {
 	g.awaited.Store(true)
 	return g.inFlight.Load() > 0
 }
 
-// openOrClose lets publishers pass on what they publish, or has them use the inbox, as the queue's state says.
+// openOrClose updates open from the state of the queue.
 func (g *forwarder) openOrClose() {
 	q := g.q
 	if g.open == (q.state == stateOpen) {
@@ -115,7 +118,8 @@ func (g *forwarder) openOrClose() {
 	g.mu.Unlock()
 }
 
-// busy reports whether messages that the queue has given away are not safe elsewhere yet. Once they are, signalDrained is called.
+// busy reports whether dead letters or forwarded publications are in flight. signalDrained is
+// called when they are answered.
 func (dl *deadLetters) busy() bool {
 	q := dl.q
 	return q.forwarder != nil && q.forwarder.busy() || dl.onWay > 0

@@ -13,8 +13,9 @@ type getCall struct {
 	ok        bool
 	err       error
 	done      chan struct{}
-	until     time.Time // nobody waits for it any more then; zero: somebody always does
-	// With a replicated queue asked says that it waits for what the log does not have yet, and current that this was given the time.
+	until     time.Time // when the caller stops waiting; zero for never
+	// asked is set once the call waits for earlier publishes to commit, and current once they have.
+	// Only a replicated queue uses them.
 	asked, current bool
 	recalled       bool // see Queue.recall
 }
@@ -22,7 +23,8 @@ type getCall struct {
 // Get implements Handle.
 func (q *Queue) Get(noAck bool) (Piece, int, bool, error) { return q.GetUntil(noAck, time.Time{}) }
 
-// GetUntil is Get for a caller who waits no longer than until. Nothing is taken for him afterwards: ErrUnavailable.
+// GetUntil is Get with a deadline. If the call's turn comes after until, it takes no message and
+// returns ErrUnavailable.
 func (q *Queue) GetUntil(noAck bool, until time.Time) (Piece, int, bool, error) {
 	g := &getCall{noAck: noAck, until: until, done: make(chan struct{})}
 	q.postInline(&item{fn: func() {
@@ -50,7 +52,7 @@ func (q *Queue) serveGets() {
 			q.stalled = false
 			if q.take(&c, 1) == 0 {
 				if q.stalled {
-					return // again when the block is here
+					return // retried when the stall ends
 				}
 				if q.opts.Replicated && !g.current {
 					q.awaitCommit(g)
@@ -93,8 +95,8 @@ func (q *Queue) Purge() (n int, err error) {
 	return n, err
 }
 
-// purgeThen is Purge without waiting for the log: stored is called, from any goroutine, when no restart can undo it, or with the
-// reason why one may. It is not called if there is an error.
+// purgeThen is Purge without the wait. Unless it returns an error, stored is called from any
+// goroutine when the purge is durable or the write has failed.
 func (q *Queue) purgeThen(stored func(error)) (n int, err error) {
 	q.ask(true, func() {
 		if q.state != stateOpen {

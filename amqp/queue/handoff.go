@@ -10,59 +10,61 @@ import (
 	"time"
 )
 
-// transfer is what a queue knows of its way to another node, see Handoff.
+// transfer is the queue's side of a Handoff.
 type transfer struct {
 	q *Queue
-	// drained is closed when nothing is being given up any more.
+	// drained is closed when the paused queue has no dead letters left. It is nil unless Hold
+	// waits.
 	drained chan struct{}
-	copied  *Handoff // by which the queue is being copied, nil if it is not
+	copied  *Handoff // the handoff that is copying the running queue, or nil
 }
 
-// A queue moves to another node in these steps. Its messages are sent while it goes on (Send), as often as that makes sense: each time
-// what has come and what has changed since. Then it is held still (Hold), so that everything that arrives waits, and the last bit is
-// sent. The other node makes all of it durable. The cluster agrees on the new leader; if it does not, the engine goes on (Abort). If it
-// does, the engine ends, and says what clients have and what has waited (Complete).
-
-// Handoff is a queue on its way to another node. It must be ended with Abort or Complete, and is for one goroutine.
+// Handoff moves a queue to another engine, usually on another node:
+//
+//  1. Send copies the messages while the queue runs. Further calls copy what has changed since.
+//  2. Hold pauses the queue. A last Send and Rest copy the remainder, and the receiver stores it.
+//  3. If the cluster commits the move, Complete ends the engine. Otherwise Abort resumes it.
+//
+// A Handoff must end with Abort or Complete. It is not safe for concurrent use.
 type Handoff struct {
 	q *Queue
-	// copying is set while messages are sent and the queue goes on.
+	// copying is set from the first Send until the queue pauses or the handoff ends.
 	copying atomic.Bool
-	fresh   int // bytes sent since see was called
+	fresh   int // bytes sent since the last onRunner
 
-	// Below is the runner's.
+	// The runner owns the remaining fields.
 
 	held, over bool
-	// sent is the offset behind the last block that was sent, by subqueue.
+	// sent holds the end offset of the last block sent, by subqueue.
 	sent []uint64
-	// changed is blocks that are not any more what was sent of them.
+	// changed lists the blocks whose state has changed since they were sent.
 	changed []*memBlock
-	// owed is budgets of publishers, and paid the bytes of them that may be given back, see repay.
+	// owed lists withheld publisher budgets, and paid is how many bytes may be returned. See repay.
 	owed []waiter
 	paid int
 }
 
-// ErrMoving says that a queue cannot be moved, because it is being moved, or not here yet.
+// ErrMoving means that the queue is already moving to or from this node.
 var ErrMoving = errors.New("queue is on its way to another node")
 
-// quietTime bounds the wait for dead letters to be safe elsewhere.
+// quietTime bounds the wait for targets to store dead letters.
 var quietTime = 5 * time.Second
 
-// errLetters says that a queue has to stay as long as its dead letters cannot be delivered.
+// errLetters means that the queue cannot move while it holds undeliverable dead letters.
 var errLetters = errors.New("its dead letters wait for queues that cannot be reached, or take none")
 
-// StartHandoff begins to move the queue, which goes on until Hold.
+// StartHandoff begins a move. The queue keeps running until Hold.
 func (q *Queue) StartHandoff() *Handoff { return &Handoff{q: q} }
 
-// Hold holds the queue still and waits until the messages that it has given up are safe elsewhere. After an error, which says why that
-// did not come about, there is only Abort. Errors: ErrGone, ErrMoving, that of ctx.
+// Hold pauses the queue and waits until the targets of its dead letters have stored them. After an
+// error the caller must Abort. Errors include ErrGone, ErrMoving and the cause of ctx.
 func (d *Handoff) Hold(ctx context.Context) error {
 	q := d.q
 	var quiet chan struct{}
 	var err error
 	q.ask(true, func() {
 		switch {
-		case q.state == stateOpen && q.letters.stuck(): // nobody is to wait for nothing
+		case q.state == stateOpen && q.letters.stuck(): // do not pause clients in vain
 			err = errLetters
 			return
 		case q.state == stateOpen:
@@ -105,13 +107,13 @@ func (tr *transfer) finishHold() {
 	}
 }
 
-// admits says that p comes in although the queue is held still: while that waits for its dead letters, which may be for itself or for
-// another queue that waits in the same way.
+// admits reports whether the paused queue accepts p. It accepts dead letters while Hold waits, or a
+// cycle of moving queues would deadlock.
 func (tr *transfer) admits(p *Publication) bool {
 	return p.DeadLetters && tr.q.state == stateMoving && tr.drained != nil
 }
 
-// Abort ends the handoff: the queue goes on as if nothing had been.
+// Abort ends the handoff and resumes the queue.
 func (d *Handoff) Abort() {
 	q := d.q
 	q.post(&item{fn: func() {
@@ -124,7 +126,7 @@ func (d *Handoff) Abort() {
 	}})
 }
 
-// end has nobody wait for dead letters any more.
+// end releases a waiting Hold.
 func (tr *transfer) end() {
 	if tr.drained != nil {
 		close(tr.drained)
@@ -132,58 +134,58 @@ func (tr *transfer) end() {
 	}
 }
 
-// MovedBlock is a run of messages of a queue on its way to another node.
+// MovedBlock is a block, or an update to one, in a handoff.
 type MovedBlock struct {
-	Base    uint64 // offset of the first
-	Count   uint32 // 0 for a block that was sent before and of which nothing is left
-	Records []byte // with all bodies; empty if they were sent before, and only the rest has changed
+	Base    uint64 // offset of the first record
+	Count   uint32 // 0 if the block was sent before and all its records are gone
+	Records []byte // including all bodies; empty in an update
 	// Gone and Redelivered are bitmaps: bit i of word i/64 is message Base+i.
 	Gone, Redelivered []uint64
-	// Failures are the attempts of messages, see appendAttempts. The times of those that wait for a retry are
-	// among them, see retryWord.
+	// Failures holds delivery counts (appendAttempts) and retry times (retryWord).
 	Failures []uint64
 }
 
-// MovedSubqueue is the messages of one priority: which of them are fresh, and which are ready again. Others that are not gone are
-// delivered and not settled.
+// MovedSubqueue says which messages of a subqueue are ready: those from Fresh on and those in
+// Requeued. The others are gone or unacknowledged.
 type MovedSubqueue struct {
 	Number   int
-	Next     uint64 // offset of the next message to come
+	Next     uint64 // offset for the next new message
 	Fresh    uint64 // offset of the first message that was never delivered
-	Seen     uint64 // no consumer has kept a message from here on; at most Fresh
+	Seen     uint64 // no client has seen a message at or above it; at most Fresh
 	Requeued []Range
 }
 
-// MovedQueue is what there is to know of a queue beside its messages.
+// MovedQueue is the state of a queue apart from its blocks.
 type MovedQueue struct {
 	Subqueues   []MovedSubqueue
 	Redelivered uint64 // serial numbers below count as delivered before
 	Mark        uint64 // delivered mark
-	// Had is the messages of a classic queue that clients may have had. It is for the log of a group.
+	// Had lists the messages of a classic queue that clients may have seen. A conversion to a
+	// replicated queue stores it.
 	Had     []Range
 	Unacked int  // deliveries that are not settled
 	Used    bool // it had a consumer
-	// EngineID is Queue.Lineage; 0 if it is not known.
+	// EngineID is Queue.EngineID, or 0 if unknown.
 	EngineID uint64
-	// Keys are what its messages are compared with, see dedup.Window.Keys.
+	// Keys holds the deduplication keys, see dedup.Window.Keys.
 	Keys [][]byte
-	// Senders are the queues of other nodes that send it dead letters.
+	// Senders lists the nodes and queues that send numbered messages to the queue.
 	Senders []MovedSender
-	// Sequences is what each priority of a replicated queue has of its senders, see convert.go.
+	// Sequences holds the encoded sender sequences by state name, see convert.go.
 	Sequences map[uint64][]byte
 }
 
-// MovedSender is what a queue knows of one that sends it dead letters, or of a node whose clients publish to it, see Origin.
+// MovedSender says which numbers a queue has received from one sender, see Origin.
 type MovedSender struct {
 	Queue, Run uint64
-	Taken      uint64  // highest number that has come; the last one before all of Refused
-	Highest    uint64  // that has come, if there are Refused
-	Refused    []Range // numbers of what the queue had no room for
+	Taken      uint64  // highest number received that is below all of Refused
+	Highest    uint64  // highest number received; set only with Refused
+	Refused    []Range // numbers refused because the queue was full
 }
 
-// Send gives to emit what has come and what has changed since the last Send: as long as the queue is not held, only blocks that get no
-// more messages. It reads what is not in memory from the log, block by block. Emit's block is its own; an error ends Send. Other
-// errors: ErrGone, and that of the log.
+// Send passes to emit the blocks that are new or have changed since the last Send. Before Hold it
+// omits blocks that can still grow. It reads paged-out blocks from the log one at a time. emit owns
+// its argument. Errors: ErrGone, and those of ctx, emit and the log.
 func (d *Handoff) Send(ctx context.Context, emit func(*MovedBlock) error) error {
 	q := d.q
 	var changes []*MovedBlock
@@ -233,11 +235,12 @@ func (d *Handoff) Send(ctx context.Context, emit func(*MovedBlock) error) error 
 	return nil
 }
 
-// maxBatch bounds the bytes of the blocks that are taken at once. Each time the runner has to get its turn, for which much else may wait on a
-// busy node.
+// maxBatch bounds the bytes that Send collects in one call to the runner. It batches because each
+// call can wait long on a busy node.
 const maxBatch = 1 << 20
 
-// resident returns what is left of the first n blocks, which are in memory.
+// resident collects a batch from the front of blocks, up to the first paged-out one. n is the
+// number of blocks that it has handled.
 func (d *Handoff) resident(blocks []*memBlock) (list []*MovedBlock, n int, err error) {
 	err = d.see(func() {
 		for size := 0; n < len(blocks) && size < maxBatch; n++ {
@@ -256,7 +259,7 @@ func (d *Handoff) resident(blocks []*memBlock) (list []*MovedBlock, n int, err e
 	return list, n, err
 }
 
-// whole returns b, which is in memory.
+// whole returns b with its records, which must be in memory.
 func (d *Handoff) whole(b *memBlock) *MovedBlock {
 	m := d.states(b)
 	m.Records = b.buf[:len(b.buf):len(b.buf)]
@@ -266,13 +269,13 @@ func (d *Handoff) whole(b *memBlock) *MovedBlock {
 	return m
 }
 
-// Rest returns what there is to know beside the messages. It is for a queue that is held.
+// Rest returns the state of the queue apart from its blocks. Call it after Hold.
 func (d *Handoff) Rest() (m *MovedQueue, err error) {
 	err = d.see(func() { m = d.q.transfer.describe() })
 	return m, err
 }
 
-// see runs fn on the runner if the queue still has its messages.
+// onRunner runs fn on the runner, or returns ErrGone if the engine has ended.
 func (d *Handoff) see(fn func()) error {
 	err := ErrGone
 	d.q.call(func() {
@@ -286,7 +289,7 @@ func (d *Handoff) see(fn func()) error {
 	return err
 }
 
-// unsent returns the blocks behind those that were sent.
+// unsent returns the blocks that follow those already sent.
 func (d *Handoff) unsent() (blocks []*memBlock) {
 	for i, l := range d.q.backlog.subqueues {
 		if i == len(d.sent) {
@@ -304,7 +307,7 @@ func (d *Handoff) unsent() (blocks []*memBlock) {
 	return blocks
 }
 
-// changes returns what has become of blocks that were sent.
+// changes returns the updates to blocks already sent.
 func (d *Handoff) changes() (list []*MovedBlock) {
 	for _, b := range d.changed {
 		if b.dead {
@@ -317,7 +320,7 @@ func (d *Handoff) changes() (list []*MovedBlock) {
 	return list
 }
 
-// states returns b without its records, and takes note of it as sent.
+// states returns b without its records and marks it as sent.
 func (d *Handoff) states(b *memBlock) *MovedBlock {
 	b.sent = d
 	m := &MovedBlock{Base: b.base, Count: b.count, Gone: slices.Clone(b.acked), Redelivered: slices.Clone(b.redelivered)}
@@ -325,7 +328,7 @@ func (d *Handoff) states(b *memBlock) *MovedBlock {
 	return m
 }
 
-// touch notes that the state of some message of b changes.
+// touch tells a handoff that has sent b that the state of a record changes.
 func (b *memBlock) touch() {
 	if d := b.sent; d != nil {
 		if b.sent = nil; !d.over {
@@ -334,10 +337,11 @@ func (b *memBlock) touch() {
 	}
 }
 
-// readAttempts is how often a block is looked for again that was merged in the log while it was being read.
+// readAttempts bounds the reads of a block that the running queue may merge or delete meanwhile.
 const readAttempts = 5
 
-// load returns b, which may be in the log only, or nothing if nothing of it is left.
+// load returns b, reading it from the log if needed. It returns nothing if all its records are
+// gone.
 func (d *Handoff) load(b *memBlock) ([]*MovedBlock, error) {
 	for attempt := 1; ; attempt++ {
 		var m *MovedBlock
@@ -366,7 +370,7 @@ func (d *Handoff) load(b *memBlock) ([]*MovedBlock, error) {
 			return []*MovedBlock{m}, nil
 		}
 		if attempt < readAttempts {
-			continue // the queue goes on: its messages may be elsewhere now, or consumed
+			continue // the block may have been merged or consumed meanwhile
 		}
 		if err := d.see(func() { d.q.logError("a stored block is damaged, messages may be lost", b, job.damage) }); err != nil {
 			return nil, err
@@ -381,7 +385,7 @@ func (d *Handoff) load(b *memBlock) ([]*MovedBlock, error) {
 	}
 }
 
-// describe returns what there is to know beside the messages.
+// describe implements Handoff.Rest on the runner.
 func (tr *transfer) describe() *MovedQueue {
 	q := tr.q
 	m := &MovedQueue{Redelivered: q.mark.redelivered, Mark: q.mark.least(), Unacked: q.backlog.unackedN, Used: q.consumers.used, EngineID: q.engineID}
@@ -389,7 +393,8 @@ func (tr *transfer) describe() *MovedQueue {
 		m.Had, _ = q.backlog.had(0)
 	}
 	for i, l := range q.backlog.subqueues {
-		if l.next&serialMask > 0 || l.idx.len() > 0 || i == 0 && q.opts.Delays { // see streams.track
+		// see sequences.track
+		if l.next&serialMask > 0 || l.idx.len() > 0 || i == 0 && q.opts.Delays {
 			if q.opts.Replicated {
 				m.Subqueues, m.Unacked = append(m.Subqueues, l.standing(i)), 0
 			} else {
@@ -416,7 +421,8 @@ func (tr *transfer) describe() *MovedQueue {
 	return m
 }
 
-// returned names what is ready again, and what waits for that: a node that knows of no retries has it ready at once.
+// returned lists the requeued and the delayed messages. A release without retries makes the delayed
+// ones ready at once.
 func (l *subqueue) returned() []Range {
 	list := slices.Collect(l.eachRequeued)
 	for _, r := range l.q.retries.blocks {
@@ -425,7 +431,7 @@ func (l *subqueue) returned() []Range {
 			continue
 		}
 		r.waits.each(0, b.count-1, func(lo, hi uint32) {
-			b.reclaimed.eachOther(lo, hi, func(lo, hi uint32) { // others are named already
+			b.reclaimed.eachOther(lo, hi, func(lo, hi uint32) { // reclaimed ones are already listed
 				list = append(list, Range{b.base + uint64(lo), b.base + uint64(hi)})
 			})
 		})
@@ -433,8 +439,9 @@ func (l *subqueue) returned() []Range {
 	return list
 }
 
-// Complete ends the engine: the cluster has agreed that the queue is elsewhere, with all messages. Publishers that wait for the log are answered. What
-// comes over links to other nodes is as after Depose. It returns what clients of this node have of the queue, nil if the engine has ended already.
+// Complete ends the engine after the cluster has committed the move. It confirms the publishes that
+// wait for the log, since the new engine has stored them. Clients on other nodes are treated as by
+// StepDown. It returns the state of the local clients, or nil if the engine had already ended.
 func (d *Handoff) Complete() (e *HandoffState) {
 	q := d.q
 	q.call(func() {
@@ -453,7 +460,8 @@ func (d *Handoff) Complete() (e *HandoffState) {
 	return e
 }
 
-// take takes what is for the estate out of a list of items, newest first, and returns the rest.
+// take moves the items of local clients from list, which is newest first, to e.Waiting. It returns
+// the other items.
 func (e *HandoffState) take(list *item) (rest *item) {
 	var last **item = &rest
 	for it := list; it != nil; {
@@ -471,7 +479,8 @@ func (e *HandoffState) take(list *item) (rest *item) {
 	return rest
 }
 
-// leave ends an engine whose queue may be elsewhere. answer is what publishers are told that wait for the log. Consumers are told that it ends if tell says so.
+// leave ends an engine whose queue may continue elsewhere. Publishers that wait for the log receive
+// answer. Consumers are notified if tell returns true.
 func (q *Queue) leave(answer error, tell func(*Consumer) bool) {
 	q.state = stateSteppedDown
 	q.transfer.end()

@@ -5,29 +5,30 @@ import (
 	"slices"
 )
 
-// HandoffState is what the engine of a queue that has moved leaves to the clients of its node, see Handoff.Complete. Others know what they have.
+// HandoffState is what local clients need to continue at a queue's new leader, see
+// Handoff.Complete. Other nodes track this for their own clients.
 type HandoffState struct {
-	// Consumers are those that are not Tracked, in the order in which they came. Held says what they have.
+	// Consumers lists those that are not Tracked, oldest first, with Held filled in.
 	Consumers []*Consumer
-	// Loose are deliveries of such consumers that were cancelled.
+	// Loose lists the unsettled deliveries of such consumers that were cancelled.
 	Loose []Range
-	// Waiting is what has reached the queue since it was held still, in order. Either field of each is nil.
+	// Waiting lists the calls that arrived while the queue was paused, in order.
 	Waiting []Arrival
 }
 
-// Arrival is something that was given to a queue: a publication without Origin, or a settlement with Returns.
+// Arrival is either a publication without Origin or a settlement with Returns.
 type Arrival struct {
 	Publication *Publication
 	Settlement  *Settlement
 }
 
-// The queue keeps account of what its own node's consumers have without any work for an acknowledgement: it notes what they are given, and looks when it
-// matters what of that is left.
+// The queue tracks the deliveries of local consumers at no cost to an acknowledgement. It records
+// each delivery in Consumer.had and filters out the gone ones only when it needs the list.
 
-// minHad is up to how many ranges are kept without a look at what is left of them.
+// minHad is the length below which Consumer.had is not compacted.
 const minHad = 64
 
-// hold notes that c was given r.
+// hold records that r was delivered to c.
 func (bl *backlog) hold(c *Consumer, r Range) {
 	if n := len(c.had); n > 0 && c.had[n-1].Last+1 == r.First {
 		c.had[n-1].Last = r.Last
@@ -40,10 +41,10 @@ func (bl *backlog) hold(c *Consumer, r Range) {
 	c.had = append(c.had, r)
 }
 
-// yield notes that c has given ranges back, which others may get now.
+// yield records that c has requeued ranges.
 func (c *Consumer) yield(ranges []Range) { c.had = subtract(c.had, ranges) }
 
-// subtract returns what of list is not in out. Both may be in any order.
+// subtract returns the offsets of list that are not in out. Neither needs to be sorted.
 func subtract(list, out []Range) (rest []Range) {
 	if len(list) == 0 || len(out) == 0 {
 		return list
@@ -68,13 +69,13 @@ func subtract(list, out []Range) (rest []Range) {
 	return rest
 }
 
-// held returns what c has and has not settled, ascending.
+// held returns the unsettled deliveries of c, ascending.
 func (bl *backlog) held(c *Consumer) []Range {
 	slices.SortFunc(c.had, func(a, b Range) int { return cmp.Compare(a.First, b.First) })
 	return bl.withOthers(c.had)
 }
 
-// handoffState returns what the queue leaves to the clients of its node, but for what waits.
+// handoffState returns the HandoffState without Waiting.
 func (cs *consumers) handoffState() *HandoffState {
 	e := &HandoffState{}
 	for _, c := range cs.list {

@@ -2,7 +2,7 @@ package queue
 
 import "github.com/brokerd/brokerd/internal/mpsc"
 
-// inbox is what waits for the runner. Many goroutines push to it and one drains it at a time.
+// inbox holds the runner's pending work. Any goroutine may push, and only the runner drains.
 type inbox struct{ items mpsc.Queue[item, *item] }
 
 func (in *inbox) push(it *item) { in.items.Push(it) }
@@ -17,10 +17,10 @@ type item struct {
 	pub    *Publication
 	settle *Settlement
 	wake   *Consumer
-	seg    *segment // its op is done
+	seg    *segment // the log has completed its op
 	loaded *loadJob
 	fn     func()
-	waits  bool // fn must wait while the queue is held still
+	waits  bool // fn is parked while the queue is paused
 }
 
 // Link implements mpsc.Linked.

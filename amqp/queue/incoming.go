@@ -9,14 +9,15 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// IncomingQueue takes in a queue that comes from another node: it writes everything to the log, where it stays until the cluster has agreed
-// on the new leader. Then it makes the queue (Options.Incoming), or else it is abandoned. Memory is bounded by what is on its way to
-// the log and a description of each block. It is for one goroutine.
+// IncomingQueue is the receiving side of a Handoff. It writes everything to the log. Once the
+// cluster has committed the move, the caller creates the engine (Options.Incoming). Otherwise it
+// calls Abandon. Only the writes in flight and a description of each block stay in memory. It is
+// not safe for concurrent use.
 type IncomingQueue struct {
 	log     block.Log
 	id      uint64 // in the log
 	durable bool
-	// everything is to be there after a restart, see KeepAll.
+	// everything and noted are set by KeepAll.
 	everything, noted bool
 
 	blocks [256][]*incomingBlock // by subqueue and offset
@@ -25,26 +26,28 @@ type IncomingQueue struct {
 
 	mu      sync.Mutex
 	changed sync.Cond // L is mu; broadcast when inflight falls
-	// inflight is the bytes on their way to the log, ops the number of ops; err is the first error.
+	// inflight and ops count the bytes and ops that the log has not completed. err is the first
+	// error. mu guards all three.
 	inflight, ops int
 	err           error
 }
 
-// incomingBlock is a block that has arrived. Nothing but its offset is left once all its messages are gone.
+// incomingBlock describes a received block. Only desc.Base is kept once all its records are gone.
 type incomingBlock struct {
 	desc              block.Desc
 	gone, redelivered bitset
 	failures          []uint64
 }
 
-// maxArriving bounds the bytes on their way to the log. A single block may be larger.
+// maxIncoming bounds the bytes in flight to the log. A single block may be larger.
 const maxIncoming = 8 << 20
 
 // ReservedState is the name of a state that queues do not use themselves: see NewIncomingQueue.
 const ReservedState = ^uint64(0)
 
-// NewIncomingQueue returns an arrival for a queue that the log is to have under id, which it has never had anything under. If identity is
-// not empty it is stored as the state ReservedState, so that the next start of the node knows which queue id stands for.
+// NewIncomingQueue returns a receiver that writes to log under id, which must never have been used.
+// A non-empty identity is stored as ReservedState, so that the node can map id to its queue after a
+// restart.
 func NewIncomingQueue(log block.Log, id uint64, durable bool, identity []byte) *IncomingQueue {
 	a := &IncomingQueue{log: log, id: id, durable: durable}
 	a.changed.L = &a.mu
@@ -54,11 +57,12 @@ func NewIncomingQueue(log block.Log, id uint64, durable bool, identity []byte) *
 	return a
 }
 
-// KeepAll is for a queue that is to be replicated: its log keeps transient messages, too. noted says that all who may lead it know notes beside the delivered
-// mark. Without them messages of one priority may count as delivered because those of another were. It is called before Put.
+// KeepAll prepares for a replicated queue, whose log also keeps transient messages. noted means
+// that all possible leaders understand deliveredNote. Without it, deliveries of one priority can
+// flag messages of another as redelivered. Call KeepAll before Put.
 func (a *IncomingQueue) KeepAll(noted bool) { a.everything, a.noted = true, noted }
 
-// incomingOp is the owner of an op of an arrival.
+// incomingOp owns an op of an IncomingQueue.
 type incomingOp struct {
 	a     *IncomingQueue
 	bytes int
@@ -80,7 +84,7 @@ func (o *incomingOp) Done(_ *block.Op, err error) {
 	a.mu.Unlock()
 }
 
-// submit hands op to the log. It waits while too much is on its way.
+// submit passes op to the log. It waits while too many bytes are in flight.
 func (a *IncomingQueue) submit(op *block.Op) {
 	bytes := len(op.Records)
 	a.mu.Lock()
@@ -100,8 +104,9 @@ func (a *IncomingQueue) failure() error {
 	return a.err
 }
 
-// Put takes a block, which is the arrival's from then on, or what has become of one that it has. Blocks of a subqueue come in the order of
-// their offsets. It may wait for the log. Errors: block.ErrCorrupt, that of the log.
+// Put stores a block or applies an update to one, and takes ownership of m. The blocks of a
+// subqueue must arrive in offset order. Put may wait for the log. Errors: block.ErrCorrupt and
+// those of the log.
 func (a *IncomingQueue) Put(m *MovedBlock) error {
 	list := a.blocks[m.Base>>subqueueShift]
 	words := int(m.Count+63) / 64
@@ -111,7 +116,7 @@ func (a *IncomingQueue) Put(m *MovedBlock) error {
 	if len(m.Records) == 0 {
 		at, ok := slices.BinarySearchFunc(list, m.Base, func(b *incomingBlock, base uint64) int { return cmp.Compare(b.desc.Base, base) })
 		if !ok {
-			return nil // it could not be read where it was
+			return nil // the sender could not read the block
 		}
 		return a.update(list[at], m)
 	}
@@ -149,7 +154,7 @@ func (a *IncomingQueue) Put(m *MovedBlock) error {
 	return a.update(b, m)
 }
 
-// update notes what m says about the messages of b beside their content.
+// update applies the bitmaps and delivery counts of m to b.
 func (a *IncomingQueue) update(b *incomingBlock, m *MovedBlock) error {
 	d := b.desc
 	switch {
@@ -158,7 +163,7 @@ func (a *IncomingQueue) update(b *incomingBlock, m *MovedBlock) error {
 	case m.Count != 0 && m.Count != d.Count:
 		return fmt.Errorf("%w: %d messages at offset %d, there were %d", block.ErrCorrupt, m.Count, m.Base, d.Count)
 	}
-	for i, w := range b.gone { // those that could not be read are gone only here
+	for i, w := range b.gone { // the sender's bitmap omits unreadable records
 		if i < len(m.Gone) {
 			m.Gone[i] |= w
 		} else {
@@ -178,7 +183,7 @@ func (a *IncomingQueue) update(b *incomingBlock, m *MovedBlock) error {
 	return a.failure()
 }
 
-// Flush returns when everything that was put is durable. Errors: that of the log.
+// Flush waits until the log has completed all writes, and returns the first error.
 func (a *IncomingQueue) Flush() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -188,7 +193,8 @@ func (a *IncomingQueue) Flush() error {
 	return a.err
 }
 
-// Finish takes the rest, and returns when everything is durable. Errors: block.ErrCorrupt, that of the log.
+// Finish stores the result of Handoff.Rest and waits until everything is durable. Errors:
+// block.ErrCorrupt and those of the log.
 func (a *IncomingQueue) Finish(m *MovedQueue) error {
 	for i := range m.Subqueues {
 		l := &m.Subqueues[i]
@@ -226,13 +232,14 @@ func (a *IncomingQueue) Finish(m *MovedQueue) error {
 		a.submit(&block.Op{Kind: block.OpMark, Mark: m.Mark})
 	}
 	if a.durable {
-		a.submit(&block.Op{Kind: block.OpSync}) // the other node deletes what it has, which may be durable for long
+		a.submit(&block.Op{Kind: block.OpSync}) // the sender is about to delete its copy
 	}
 	return a.Flush()
 }
 
-// lowestMark stores the mark of a queue that is to be replicated. That of the classic queue is ahead of the deliveries, so it is no use. No offset
-// that was given is used again, see deliveredMark.outlive.
+// lowestMark returns the op that stores the delivered mark of a queue that becomes replicated. The
+// classic queue's mark runs ahead of the deliveries and would flag too many messages. The result is
+// still high enough to prevent the reuse of offsets, see deliveredMark.reserveOffsets.
 func (a *IncomingQueue) lowestMark(m *MovedQueue) *block.Op {
 	mark := uint64(implicitMark)
 	for i := range m.Subqueues {
@@ -246,13 +253,13 @@ func (a *IncomingQueue) lowestMark(m *MovedQueue) *block.Op {
 	return &block.Op{Kind: block.OpMark, Mark: max(mark, highest(m.Had))}
 }
 
-// Abandon deletes what has arrived. It does not wait. The arrival must not be used any more.
+// Abandon deletes everything received, without waiting. a must not be used afterwards.
 func (a *IncomingQueue) Abandon() { a.log.DropQueue(a.id) }
 
-// LogID returns the id under which the log has the queue.
+// LogID returns the queue's ID in the log.
 func (a *IncomingQueue) LogID() uint64 { return a.id }
 
-// takeIncoming places what has arrived.
+// takeIncoming initializes the queue from a.
 func (q *Queue) takeIncoming(a *IncomingQueue) {
 	m := &a.moved
 	for _, l := range m.Subqueues {
@@ -267,7 +274,7 @@ func (q *Queue) takeIncoming(a *IncomingQueue) {
 	}
 	for number, list := range a.blocks {
 		if number >= len(q.backlog.subqueues) {
-			break // nothing can be behind: subqueues with messages were described
+			break // every subqueue with messages is in m.Subqueues
 		}
 		for _, b := range list {
 			if b.desc.Count > 0 {
@@ -296,13 +303,13 @@ func (q *Queue) takeIncoming(a *IncomingQueue) {
 	}
 	q.state = stateIncoming
 	q.unsure = q.backlog.unsettled()
-	for _, r := range q.unsure { // ready at its old place, until its client comes
+	for _, r := range q.unsure { // ready at the old position until a client claims it
 		l := q.backlog.of(r.First)
 		l.eachLive(r, l.pushRequeued)
 	}
 }
 
-// placeIncoming puts a block behind those of its subqueue.
+// placeIncoming appends a block to its subqueue.
 func (q *Queue) placeIncoming(from *incomingBlock) {
 	d := from.desc
 	b := &memBlock{subqueue: q.backlog.of(d.Base), base: d.Base, count: d.Count, size: int(d.Size), bodies: int64(d.Bodies), sealed: true,
@@ -326,7 +333,7 @@ func (q *Queue) placeIncoming(from *incomingBlock) {
 	}
 }
 
-// unsettled returns the offsets of what was delivered and is neither settled nor ready.
+// unsettled returns the offsets of the unacknowledged messages.
 func (bl *backlog) unsettled() (list []Range) {
 	for _, l := range bl.subqueues {
 		ready := make(map[*memBlock]bitset)
@@ -359,24 +366,25 @@ func (bl *backlog) unsettled() (list []Range) {
 	return list
 }
 
-// AllBack says, before Begin, that all clients have come back to a queue that has moved here, with what they have.
+// AllBack tells a queue that has moved here that all its clients have claimed their deliveries.
+// Call it before Begin.
 func (q *Queue) AllBack() { q.post(&item{fn: func() { q.allBack = true }}) }
 
-// Begin ends the time in which a queue waits for the clients that it had before. It does not wait.
+// Begin resumes a new engine that was paused for its clients to re-attach. It does not wait.
 func (q *Queue) Begin() {
 	q.post(&item{fn: func() {
 		if q.state != stateIncoming {
 			return
 		}
 		q.noteUnsure(q.allBack)
-		if len(q.consumers.list) == 0 { // an auto-delete queue would not be here if it had not lost them on the way
+		if len(q.consumers.list) == 0 { // the consumers of an auto-delete queue may still return
 			q.consumers.awaitReturn()
 		}
 		q.reopen()
 	}})
 }
 
-// noteUnsure is noteSeen for all that clients had elsewhere.
+// noteUnsure calls noteSeen for all of q.unsure.
 func (q *Queue) noteUnsure(allBack bool) {
 	for i, l := range q.backlog.subqueues {
 		list := slices.DeleteFunc(slices.Clone(q.unsure), func(r Range) bool { return r.First>>subqueueShift != uint64(i) })
@@ -385,10 +393,11 @@ func (q *Queue) noteUnsure(allBack bool) {
 	q.unsure = nil
 }
 
-// noteSeen has those of unsure, ascending ranges of what clients had elsewhere, come as redelivered that no client has brought along. If all have come
-// back, nobody has seen them: they were on their way. Then the last ones are as if they had never been delivered, as far as nothing behind them was.
+// noteSeen sets the redelivered flag of the unclaimed messages in unsure, which is ascending. With
+// allBack, unclaimed messages were still in flight and no client saw them. They then stay unflagged
+// unless a later message was seen.
 func (l *subqueue) noteSeen(unsure []Range, allBack bool) {
-	unseen := l.curOff // from here on
+	unseen := l.curOff // no client saw this offset or a later one
 	for i := len(unsure) - 1; allBack && i >= 0 && unsure[i].Last+1 == unseen; i-- {
 		for unseen > unsure[i].First {
 			at := l.idx.find(unseen - 1)

@@ -7,8 +7,9 @@ import (
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
-// full reports whether the queue holds more than it may, with extra messages of so many body bytes. What waits for a retry counts, too, unless room is
-// made at the head: there only ready messages can go, so that new ones would make room for old ones that wait. Dead letters count if they stay.
+// full reports whether the queue would exceed a limit with extra more messages and bytes more body
+// bytes. Delayed messages count, except under DropHead: it drops only ready messages, so it would
+// drop new ones in favour of old delayed ones. Dead letters count with AtLeastOnce.
 func (bl *backlog) full(extra int, bytes int64) bool {
 	s, n := &bl.q.set, int64(bl.readyN+extra)
 	bytes += bl.readyBytes
@@ -21,7 +22,8 @@ func (bl *backlog) full(extra int, bytes int64) bool {
 	return s.MaxLength >= 0 && n > s.MaxLength || s.MaxBytes >= 0 && bytes > s.MaxBytes
 }
 
-// hasRoom reports whether a queue that refuses new messages takes n more, with so many body bytes. What consumers get in a moment does not count.
+// hasRoom reports whether n more messages with the given body bytes fit within the limits. Messages
+// that are about to be delivered do not count.
 func (q *Queue) hasRoom(n int, bytes int64) bool {
 	if !q.backlog.full(n, bytes) {
 		return true
@@ -30,7 +32,8 @@ func (q *Queue) hasRoom(n int, bytes int64) bool {
 	return leaving > 0 && !q.backlog.full(n-leaving, bytes-leavingBytes)
 }
 
-// leaving returns how many messages go to consumers as soon as the log has them, or a higher delivered mark, and about the bytes of their bodies.
+// leaving returns the number and estimated body bytes of the messages whose delivery waits only for
+// a commit or a higher delivered mark.
 func (q *Queue) leaving() (n int, bytes int64) {
 	if !q.awaitsMark && (!q.opts.Replicated || q.backlog.deliverable()) {
 		return 0, 0
@@ -52,12 +55,12 @@ func (q *Queue) forwardsRefused() bool {
 	return q.set.Overflow == RejectPublishDLX && q.set.DeadLetters && q.opts.DeadLetter != nil
 }
 
-// inOrder reports whether p is dead letters that come again if they are refused, see Origin.Keeps.
+// inOrder reports whether p holds dead letters that are resent if refused, see Origin.Keeps.
 func (q *Queue) inOrder(p *Publication) bool {
 	return p.Origin != nil && p.Origin.Keeps && !q.forwardsRefused()
 }
 
-// barred reports whether p has to be refused whatever room there is, because letters before it were.
+// barred reports whether p must be refused because earlier dead letters of its sender were.
 func (q *Queue) barred(p *Publication) bool {
 	switch {
 	case !q.inOrder(p):
@@ -68,7 +71,8 @@ func (q *Queue) barred(p *Publication) bool {
 	return len(q.origins.of(p.Origin).refused) > 0
 }
 
-// admit takes in of p what the queue has room for, nothing if it is barred, and refuses the rest. Consumers may make room meanwhile.
+// admit accepts the records of p that fit, or none if barred, and refuses the rest. It dispatches
+// in between, so that consumers can make room.
 func (q *Queue) admit(p *Publication, barred bool) {
 	if len(q.expiry.deadlines) > 0 {
 		q.expiry.expire(q.opts.Now() - 1)
@@ -84,7 +88,7 @@ func (q *Queue) admit(p *Publication, barred bool) {
 	}
 	kept := &Publication{Batch: p.Batch, Flow: p.Flow, DeadLetters: p.DeadLetters}
 	forwards := q.forwardsRefused()
-	passedOn := forwards && p.DeadLetters // the queue that they come from has not to see to them any more
+	passedOn := forwards && p.DeadLetters // their source sees them as accepted
 	var letters []DeadLetter
 	acceptKept := func(before int) {
 		if passedOn { // first, because the numbers that are stored with the kept ones cover them
@@ -132,7 +136,7 @@ func (q *Queue) admit(p *Publication, barred bool) {
 	}
 	forward := forwards && refused > 0
 	if kept.Block.Count > 0 {
-		if !forward { // else the refused ones would go from their source, too
+		if !forward { // Source would also remove the refused ones
 			kept.Source = p.Source
 		}
 		acceptKept(b.Count)
@@ -148,13 +152,13 @@ func (q *Queue) admit(p *Publication, barred bool) {
 	}
 }
 
-// forwardRefused gives records of p that the queue has no room for to its dead-letter exchange.
+// forwardRefused passes refused records of p to the dead-letter exchange.
 func (q *Queue) forwardRefused(p *Publication, letters []DeadLetter) {
 	if len(letters) == 0 {
 		return
 	}
 	l := &DeadLetterBatch{Reason: deadletter.MaxLen, Records: letters, Done: func() {}, Failed: func(bool) {}, queue: q, refused: true}
-	if batch := p.Batch; p.DeadLetters && batch != nil { // the queue that they come from keeps them until they are safe
+	if batch := p.Batch; p.DeadLetters && batch != nil { // their source keeps them until stored
 		batch.Add()
 		l.Done, l.batch = batch.Done, batch
 		l.Failed = func(bool) {
@@ -174,7 +178,8 @@ func (p *Publication) seq(i int) uint64 {
 	return p.Batch.First + uint64(i)
 }
 
-// dropsSoon reports whether a replicated queue gives up messages from its head as soon as the log has them.
+// dropsSoon reports whether a replicated queue is over its limit and will drop messages after the
+// next commit.
 func (q *Queue) dropsSoon() bool {
 	return q.opts.Replicated && q.state == stateOpen && q.set.limited() && q.set.Overflow == DropHead && q.backlog.full(0, 0) &&
 		(q.awaitsMark || slices.ContainsFunc(q.backlog.subqueues, func(l *subqueue) bool { return l.committed < l.next }))
@@ -187,7 +192,7 @@ func (q *Queue) enforceSoon() {
 	}
 }
 
-// enforce gives up messages from the head until the queue is within its limits.
+// enforce discards messages from the head until the queue is within its limits.
 func (q *Queue) enforce() {
 	if !q.set.limited() || q.set.Overflow != DropHead || !q.backlog.full(0, 0) || len(q.letters.drops) > 0 { // those go first
 		return
@@ -195,7 +200,7 @@ func (q *Queue) enforce() {
 	q.stalled = false
 	for q.backlog.readyN > 0 && q.backlog.full(0, 0) && !q.stalled {
 		c := Consumer{Tracked: true}
-		q.pager.pinned = true // what is given up must be in memory
+		q.pager.pinned = true // dead letters are routed from memory
 		for q.backlog.readyN > 0 && q.backlog.full(0, 0) {
 			n := 1
 			if q.set.MaxBytes < 0 { // else bodies differ

@@ -9,23 +9,25 @@ import (
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
-// A replicated queue has its log know which dead letters are on their way, and their numbers, before they go. So the next leader sends what was not
-// answered with the same numbers, and the target takes it once. What only waits is routed again (death.go), and so is what
-// several queues are to get: it may reach some of them twice.
+// A replicated queue logs the offsets and numbers of dead letters before it sends them. The next
+// leader resends unanswered ones with the same numbers, so the target accepts each once. Dead
+// letters that were never sent are routed again (death.go). So are those with several targets,
+// which may receive them twice.
 
-// lineState is a part of the names of states that say what is on its way. The rest is the id of the target.
+// inFlightState is the flag in the name of a state that lists dead letters in flight. The other
+// bits are the ID of the target.
 const lineState = 1 << 62
 
-// isLine tells what the log of a replicated queue holds of letters on their way from its other states.
+// isInFlightState reports whether s lists dead letters in flight.
 func isLine(s block.State) bool { return s.Desc.Base&(originState|lineState) == lineState }
 
-// parcel is the owner of the state that has to be stored before l goes.
+// inFlightOp owns the write that must commit before l is sent.
 type parcel struct {
 	q *Queue
 	l *DeadLetterBatch
 }
 
-// send has l go on its way.
+// send sends l to its target. A replicated queue logs the state of s first.
 func (dl *deadLetters) send(s *sender, l *DeadLetterBatch) {
 	q := dl.q
 	if !q.opts.Replicated {
@@ -72,13 +74,13 @@ func (s *sender) unanswered() []letterRange {
 	return list
 }
 
-// The state is the run, eight bytes, the highest number that was sent, and for each range its first offset, its length, the number of its first message,
-// and the reason.
+// encode returns the stored form of s: the run in eight bytes, the highest number sent, and for
+// each unanswered range its first offset, length, first number and reason.
 
 func (s *sender) encode(bl *backlog) []byte {
 	buf := binary.AppendUvarint(binary.LittleEndian.AppendUint64(nil, s.run), s.through)
 	for _, r := range s.unanswered() {
-		var alone []Range // for no other queue
+		var alone []Range // those with no other target
 		bl.of(r.First).eachBlock(r.Range, func(b *memBlock, lo, hi uint32) {
 			for i := lo; i <= hi; i++ {
 				if b.owed[i] == 0 {
@@ -96,7 +98,7 @@ func (s *sender) encode(bl *backlog) []byte {
 	return buf
 }
 
-// decodeLine reads what encode has written. ok is false for anything else.
+// decodeInFlight reverses sender.encode. ok is false if b is malformed.
 func decodeLine(b []byte) (run, through uint64, list []letterRange, ok bool) {
 	if len(b) < 8 {
 		return 0, 0, nil, false
@@ -124,7 +126,8 @@ func decodeLine(b []byte) (run, through uint64, list []letterRange, ok bool) {
 	return run, through, list, true
 }
 
-// recover puts in line what an earlier leader had sent, as far as the log still has it. It is for messages that were found and not looked at yet.
+// recover rebuilds the senders from the dead letters that an earlier leader had in flight. It must
+// run while all recovered messages still count as ready.
 func (dl *deadLetters) recover(states []block.State) {
 	q := dl.q
 	for _, v := range states {
@@ -136,13 +139,13 @@ func (dl *deadLetters) recover(states []block.State) {
 			q.fault("the log has a damaged state", block.ErrCorrupt)
 			continue
 		}
-		s := &sender{to: v.Desc.Base &^ lineState, run: series, last: through, through: through} // what several queues get has had numbers, too
+		s := &sender{to: v.Desc.Base &^ lineState, run: series, last: through, through: through}
 		for _, r := range list {
 			if r.Last>>subqueueShift >= uint64(len(q.backlog.subqueues)) {
 				continue
 			}
 			l := q.backlog.of(r.First)
-			l.pass(r.Last) // the state stays when they are gone, and is not about the next ones; see also deliveredMark.outlive
+			l.pass(r.Last) // the state outlives the messages, so their offsets must not be reused
 			l.eachLive(r.Range, func(b *memBlock, lo, hi uint32) {
 				first := b.base + uint64(lo)
 				s.waiting = append(s.waiting, letterRange{Range{first, b.base + uint64(hi)}, r.reason, r.number + first - r.First})

@@ -8,7 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// loadJob is a block on its way from the log into memory. The runner makes it; a loading goroutine runs it and hands it back.
+// loadJob reads one block into memory. The runner creates it, and another goroutine runs it.
 type loadJob struct {
 	blk    *memBlock // only for the runner
 	packed []byte
@@ -18,11 +18,11 @@ type loadJob struct {
 	size   int
 
 	buf []byte
-	// lost is the records that are damaged in the log, as pairs of first and last index; in their place buf has filling of the
-	// same length. damage says why.
+	// lost lists the damaged records as pairs of first and last index. buf holds filler of the same
+	// total length in their place. damage is the cause.
 	lost   [][2]uint32
 	damage error
-	// spillLost says that the spilled copy is damaged; what is stored for durability was read instead.
+	// spillLost means that the spilled copy is damaged and the segments were read instead.
 	spillLost bool
 	err       error // the log cannot be read now; nothing else is set
 	last      bool  // the goroutine ends with this job
@@ -101,8 +101,8 @@ func (j *loadJob) place(pos int, records []byte) {
 	copy(j.buf[pos:], records)
 }
 
-// fill notes the records from where from begins up to index end, at position pos, as lost, and puts empty ones in their place,
-// so that the others can be found. If all are lost it leaves buf nil.
+// fill records the range between from and index end, at byte position pos, as lost. It writes empty
+// records there so that later ones can still be found. If all records are lost, buf stays nil.
 func (j *loadJob) fill(from loadPart, end uint32, pos int) {
 	n, size := int(end-from.first), pos-from.pos
 	if n == 0 {
@@ -115,7 +115,7 @@ func (j *loadJob) fill(from loadPart, end uint32, pos int) {
 	j.place(from.pos, filling(n, size))
 }
 
-// filling returns n empty records of so many bytes in all.
+// filling returns n empty records with a total of size bytes.
 func filling(n, size int) []byte {
 	b := make([]byte, size)
 	for i := range n {

@@ -7,21 +7,21 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// logWriter has the log write messages, delete them, and note which are gone.
+// logWriter submits the queue's writes to the log: segments, bitmaps and deletions.
 type logWriter struct {
 	q *Queue
-	// dropped tells the log that nothing more is to be written for the queue.
+	// dropped cancels the bitmap writes that the log has not claimed yet.
 	dropped atomic.Bool
-	// failures counts the deletions and bitmaps that the log could not write. The log adds to it.
+	// failures counts failed deletions and bitmap writes. The log's goroutine increments it.
 	failures atomic.Int64
 
 	deletes      []block.Desc
-	undeleted    []block.Desc // the log failed to delete them; a timer runs
-	dirty        []*memBlock  // their bitmaps are to be written
-	ticking      bool         // a timer for that runs
-	returned     []*memBlock  // the same for blocks with new retries
-	returning    bool         // a timer for that runs
-	unstoredTold int64        // when it was logged last that the log refuses messages, Unix milliseconds
+	undeleted    []block.Desc // failed deletions; a retry timer runs while there are any
+	dirty        []*memBlock  // blocks whose bitmaps must be written
+	ticking      bool         // the timer for dirty is running
+	returned     []*memBlock  // blocks with new retry times
+	returning    bool         // the timer for returned is running
+	unstoredTold int64        // when a failed write was last reported, Unix milliseconds
 }
 
 // segmentDone is the runner's part of a segment's commit; its publishers were answered by Done.
@@ -84,7 +84,7 @@ func (b *memBlock) replace(s *segment, others []*segment) {
 	}
 }
 
-// markDirty has the bitmaps of b written soon.
+// markDirty schedules a write of b's bitmaps.
 func (lw *logWriter) markDirty(b *memBlock) {
 	if (b.ackedN > 0 || len(b.failures) > 0) && len(b.segs) > 0 && !b.dirty {
 		b.dirty = true

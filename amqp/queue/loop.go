@@ -29,9 +29,9 @@ func (q *Queue) watchLoop(b *memBlock, lo, hi uint32) {
 
 func (s *suspect) gone() bool { return s.blk == nil || s.blk.dead || s.blk.acked.has(s.index) }
 
-// Looping returns a message that is still in the queue after consumers have requeued it more than
-// limit times, with that number in Failures. It returns nil if it knows of none. The record is
-// empty if it cannot be read. A queue that has redelivered nothing is not disturbed.
+// Looping returns a message that is still in the queue after more than limit requeues, with that
+// number in Failures, or nil if it knows of none. The record is empty if it cannot be read. It does
+// not wake a queue that has redelivered nothing.
 func (q *Queue) Looping(limit uint32) (m *Peeked) {
 	if q.Totals()[Redelivered] == 0 {
 		return nil

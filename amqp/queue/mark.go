@@ -7,31 +7,34 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// deliveredMark is the serial number up to which the log knows of deliveries. A crash forgets which messages were delivered and not
-// acknowledged. Two promises outlive it all the same: a persistent message that a consumer may have seen comes back with redelivered set, and
-// no message gets the offset of one that a consumer has seen, whose acknowledgement may still come.
+// deliveredMark maintains a stored upper bound on the serial numbers delivered. A crash forgets
+// which messages were unacknowledged, but the mark preserves two guarantees. A persistent message
+// that a consumer may have seen has the redelivered flag. No new message reuses a delivered offset,
+// whose acknowledgement may still arrive.
 //
-// So a persistent message is delivered only below the stored mark, and a transient one, which a crash ends, at most transientReach above it. A start
-// gives new messages offsets beyond that. The mark is raised ahead of the deliveries, in windows that follow their rate. While the log refuses
-// to store a higher one, what lies above waits.
+// Therefore a persistent message is delivered only below the stored mark, and a transient one at
+// most transientReach above it. After a restart new offsets begin beyond that. The mark is raised
+// ahead of the deliveries, by a window that adapts to their rate. If the log cannot store a higher
+// mark, deliveries wait.
 //
-// It is the runner's.
+// The runner owns it.
 type deliveredMark struct {
 	q       *Queue
 	stored  uint64
-	ordered uint64 // the highest that the log was asked for
-	floor   uint64 // of a replicated queue: a lower mark would have the next leader use offsets again, see outlive
-	window  uint64 // by how much the next mark is ahead of the deliveries
-	pending bool   // the log has been asked for a higher mark; after a refusal it is asked again when this is false
-	asked   int64  // when, Unix milliseconds
-	refused bool   // the log has not stored the last one
-	// redelivered is for the messages that were found at the start: those below count as delivered before.
+	ordered uint64 // highest mark submitted to the log
+	floor   uint64 // lowest mark that prevents the reuse of offsets, see reserveOffsets
+	window  uint64 // how far the next mark is ahead of the deliveries
+	pending bool   // a write is in flight, or a failed one waits for its retry
+	asked   int64  // time of the last raise, Unix milliseconds
+	refused bool   // the last write failed
+	// Recovered messages with a serial number below redelivered have the redelivered flag.
 	redelivered uint64
-	refusalTold int64 // when a refusal was logged last, Unix milliseconds
-	// restored is the highest serial number of a message that came in as redelivered, see Queue.Restore. The mark goes beyond it.
+	refusalTold int64 // when a failed write was last reported, Unix milliseconds
+	// restored is the highest serial number that a backup or a note flagged as redelivered. The
+	// mark must be raised above it.
 	restored uint64
-	found    uint64 // the mark with which the log began: all later ones are higher
-	// note describes what the log has beside the mark, see deliveredNote. It is empty if there is nothing.
+	found    uint64 // the recovered mark; no later one is lower
+	// note describes the stored deliveredNote. It is zero if there is none.
 	note block.Desc
 }
 
@@ -48,7 +51,8 @@ func newDeliveredMark(q *Queue) deliveredMark {
 	return deliveredMark{q: q, stored: implicitMark, ordered: implicitMark, window: minMarkWindow}
 }
 
-// recover takes what the log knows. All messages found have serial numbers below found. It returns the lowest one for new messages.
+// recover applies the stored mark. All recovered messages have serial numbers below found. It
+// returns the first serial number for new messages.
 func (m *deliveredMark) recover(r *block.Recovered, found uint64) (next uint64) {
 	switch {
 	case r.Mark > 0:
@@ -63,7 +67,7 @@ func (m *deliveredMark) recover(r *block.Recovered, found uint64) (next uint64) 
 	return max(found, max(r.Mark, implicitMark)+transientReach)
 }
 
-// least returns a mark beyond all that clients may have had.
+// least returns a mark above every message that clients may have seen.
 func (m *deliveredMark) least() uint64 {
 	if m.restored > 0 {
 		return max(m.stored, m.found, m.restored+1)
@@ -71,8 +75,9 @@ func (m *deliveredMark) least() uint64 {
 	return max(m.stored, m.found)
 }
 
-// outlive is called before the log of a replicated queue forgets a block with messages up to the serial number end. Nobody may have seen them, so that the mark
-// says nothing of them, but their offsets must not be used again: members tell blocks apart by them, and what is noted of dead letters names them.
+// reserveOffsets keeps the next leader of a replicated queue from reusing serial numbers below end.
+// It is called before a block is deleted, because the mark does not cover messages that were never
+// delivered. Replicas identify blocks by offset, and so does the state of dead letters in flight.
 func (m *deliveredMark) outlive(end uint64) {
 	if !m.q.opts.Replicated || end <= transientReach {
 		return
@@ -82,7 +87,8 @@ func (m *deliveredMark) outlive(end uint64) {
 	}
 }
 
-// deliverable returns the serial number below which messages may be delivered now, of which serial is the next. It has the mark raised in time.
+// deliverable returns the serial number below which messages may be delivered now. It raises the
+// mark if serial, the next one to deliver, is close to that limit.
 func (m *deliveredMark) deliverable(serial uint64, persistent bool) uint64 {
 	limit, ahead := m.stored, m.window/2
 	if !persistent {
@@ -106,7 +112,7 @@ func (m *deliveredMark) raise(serial uint64) {
 	m.order(max(serial, m.ordered, m.restored, m.found) + m.window)
 }
 
-// order asks the log for a mark.
+// order submits a mark to the log.
 func (m *deliveredMark) order(mark uint64) {
 	m.ordered, m.pending = mark, true
 	o := &markOp{q: m.q}
@@ -114,7 +120,7 @@ func (m *deliveredMark) order(mark uint64) {
 	m.q.opts.Log.Submit(&o.op)
 }
 
-// cover has the mark raised beyond a message that came in as redelivered.
+// cover raises the mark above a message that was restored as redelivered.
 func (m *deliveredMark) cover(serial uint64) {
 	m.restored = max(m.restored, serial)
 	if !m.pending && m.restored > 0 && m.restored >= m.stored && !m.q.over() {
@@ -130,7 +136,7 @@ type markOp struct {
 // Claim implements block.OpOwner.
 func (o *markOp) Claim(*block.Op) bool { return true }
 
-// Done implements block.OpOwner. A mark that the log refused is not raised: it is asked again after a while.
+// Done implements block.OpOwner. A failed write is retried after retryDelay.
 func (o *markOp) Done(_ *block.Op, err error) {
 	q := o.q
 	if err == nil {
@@ -141,7 +147,7 @@ func (o *markOp) Done(_ *block.Op, err error) {
 		return
 	}
 	if q.opts.Replicated {
-		return // the reign is over, and deliveries with it
+		return // the epoch has ended, and deliveries with it
 	}
 	q.post(&item{fn: func() {
 		if q.over() {

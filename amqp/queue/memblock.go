@@ -4,8 +4,9 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// memBlock is a block in its place in the queue: offsets [base, base+count). It is owned by the runner. The bytes in buf are
-// appended to but never changed, so pieces that point into them can be read by connection writers and the log meanwhile.
+// memBlock is a block in the queue, with the offsets [base, base+count). The runner owns it. buf is
+// append-only, so connections and the log may read slices of it concurrently. Bitsets and maps are
+// indexed by record.
 type memBlock struct {
 	subqueue *subqueue
 	base     uint64
@@ -15,55 +16,58 @@ type memBlock struct {
 
 	buf  []byte // records; nil when paged out
 	tail []byte // body of the only record, see block.Block
-	// buffer is what tail is in, nil if that is the garbage collector's.
+	// buffer backs tail. It is nil if tail is garbage-collected.
 	buffer *block.Buffer
-	// packed is the records while they wait in memory and are not needed soon, see pager.pack. buf is nil then: what needs them loads them as if they
-	// were in the log.
+	// packed holds the records in compact form, see pager.pack. buf is then nil, and the block is
+	// loaded like a paged-out one.
 	packed []byte
 
-	// lengths is the bytes of the bodies while the records are not in memory and the queue must know them: clients may have some, and give them back one by one.
-	// nil: not known.
+	// lengths holds the body lengths of a paged-out block, so that a byte limit stays exact when
+	// clients requeue single records. It is nil if they are unknown.
 	lengths []uint32
 
-	// sealed blocks take no more records. Only the last block of a queue may be unsealed.
+	// A sealed block accepts no more records. Only subqueue.tail is unsealed.
 	sealed bool
-	// dead blocks have no live record left; they stay in the index until they reach its front or it is compacted.
+	// A dead block has no live record or dead letter. It stays in the index until it reaches the
+	// front or the index is compacted.
 	dead bool
 
-	acked       bitset // neither ready nor with a consumer any more: acknowledged, given up, or lost
+	acked       bitset // gone records: acknowledged, discarded or lost; ackedN counts them
 	ackedN      uint32
 	redelivered bitset // delivered before and requeued
-	// failures counts the requeues of records, while they matter to the queue. Most are missing: 0.
+	// failures counts the requeues of each record, if the queue needs that. A missing entry means
+	// 0.
 	failures map[uint32]attempts
-	// places is the records that were requeued to the back, until their turn comes. They are in failures.
+	// places holds the records that were requeued to the back, until their turn comes. Each is also
+	// in failures.
 	places map[uint32]rearPlace
 
-	// retries is the records that wait for their next delivery, nil if there are none.
+	// retries holds the delayed records, or nil.
 	retries *blockRetries
 
-	// minDeadline is the earliest deadline of the records that may expire, Unix milliseconds, 0 for none; heapAt is the position
-	// in the queue's deadline heap, from 1.
+	// minDeadline is when expiry must next examine the block, in Unix milliseconds. heapAt is its
+	// 1-based position in expiry.deadlines. Both are 0 if it is not in that heap.
 	minDeadline int64
 	heapAt      int
 	mayExpire   bool    // some record has a deadline
 	back        bitset  // requeued and ready
-	timed       []timed // records that may expire, by deadline; nil: not known
-	immediate   bool    // one of them may expire at its arrival
-	overdue     *drop   // it is to be looked at when it is in memory, and what has expired given up at this place
-	// reclaimed is the records that the ready ranges of the subqueue still name although a client has them, see Claim, or although they wait for a
-	// retry.
+	timed       []timed // records that can expire, by deadline; nil if not computed
+	immediate   bool    // one of them has a TTL of 0
+	overdue     *drop   // position reserved by lookLater, or nil
+	// reclaimed marks records that lie in a ready range of the subqueue but are not ready, because
+	// a client has claimed them (Queue.Claim) or they are delayed.
 	reclaimed bitset
-	// deadLettering is the records, deadLetteringN of them, that were given up and are not yet safe elsewhere. They are gone here, but not in the
-	// log.
+	// deadLettering marks the dead letters that some target has not stored yet, and deadLetteringN
+	// counts them. It is a subset of acked, but the log still holds these records.
 	deadLettering  bitset
 	deadLetteringN int
 	// deaths covers deadLettering, except with Options.Delays. It is nil until the first one.
 	deaths []death
-	// leaving is how many of them may be removed from the log together with what stores them elsewhere. owed says how many queues are to
-	// get a record beside one, or beside those that it is leaving for; most are missing: 0.
+	// leaving counts the dead letters that a target's transaction may be removing from the log.
+	// owed is the number of answers that a record still needs, minus one. A missing entry means 0.
 	leaving int
 	owed    map[uint32]uint32
-	// taken is the records that one of several queues has, with Settings.AtLeastOnce.
+	// taken marks the records that one of several targets has stored, with Settings.AtLeastOnce.
 	taken bitset
 
 	persistent uint32 // records that must survive a restart
@@ -74,10 +78,10 @@ type memBlock struct {
 	spill      *segment // the whole block, written to free memory
 	dirty      bool     // acked changed since it was written to the log
 	returned   bool     // it is in logWriter.returned
-	// sent is the handoff by which another node has the block as it is, nil if there is none.
+	// sent is the handoff that has sent the block's current state, or nil.
 	sent *Handoff
 
-	// Where the last look-up by index ended, to make runs of look-ups cheap.
+	// hintIdx and hintPos cache the last result of position, for sequential lookups.
 	hintIdx uint32
 	hintPos int
 }
@@ -94,7 +98,8 @@ func (b *memBlock) inMemory() int {
 }
 func (b *memBlock) live() uint32 { return b.count - b.ackedN }
 
-// keepTail returns tail for somebody who will not say when he is done with it.
+// keepTail returns tail to a caller that will not release it. The buffer is left to the garbage
+// collector.
 func (b *memBlock) keepTail() []byte {
 	b.buffer = nil
 	return b.tail
@@ -106,7 +111,7 @@ func (b *memBlock) forget() {
 	b.buf, b.tail, b.packed, b.buffer = nil, nil, nil, nil
 }
 
-// noteLengths keeps the lengths of the bodies of b, which is about to leave memory. One that is gone anyway or has one record does not need them.
+// noteLengths fills b.lengths before b is paged out, unless b has only one record or no live one.
 func (b *memBlock) noteLengths() {
 	if b.lengths != nil || !b.resident() || b.count == 1 || b.live() == 0 {
 		return
@@ -122,7 +127,8 @@ func (b *memBlock) noteLengths() {
 // missing reports whether b has something to deliver that must be loaded first.
 func (b *memBlock) missing() bool { return !b.dead && !b.resident() }
 
-// passes reports whether what comes to record i in a range of ready ones has to leave it out. It asks once for each.
+// passes reports whether a scan of the ready ranges must skip record i. It clears the reclaimed
+// bit, so the caller must then remove i from its range.
 func (b *memBlock) passes(i uint32) bool {
 	if b.dead || b.acked.has(i) {
 		return true
@@ -134,7 +140,7 @@ func (b *memBlock) passes(i uint32) bool {
 	return false
 }
 
-// unready returns how many of the records [lo, hi] are gone, or with a client although the ready ranges name them.
+// unready returns how many of the records [lo, hi] are gone or reclaimed.
 func (b *memBlock) unready(lo, hi uint32) (n int) {
 	if b.reclaimed == nil {
 		return int(b.acked.countRange(lo, hi))
@@ -176,18 +182,18 @@ func (b *memBlock) stored() bool {
 	return len(b.segs) > 0
 }
 
-// index is the blocks of a queue in order of offset.
+// index holds the blocks of a subqueue in offset order.
 type index struct {
 	blocks []*memBlock
 	off    int // blocks before off are gone
-	dead   int // dead ones behind off
+	dead   int // number of dead blocks from off on
 }
 
 func (x *index) len() int           { return len(x.blocks) - x.off }
 func (x *index) at(i int) *memBlock { return x.blocks[x.off+i] }
 func (x *index) push(b *memBlock)   { x.blocks = append(x.blocks, b) }
 
-// find returns the position of the block that holds offset, or of the first one behind it.
+// find returns the position of the block that holds offset, or else of the next block.
 func (x *index) find(offset uint64) int {
 	n := x.len()
 	if n > 0 && offset < x.at(0).end() {

@@ -8,10 +8,10 @@ import (
 // Memory is the node's budget for message bytes in queues. Queues page out what lies beyond their share.
 type Memory struct {
 	budget atomic.Int64 // see Budget
-	// PerQueue is the number of bytes that one queue may keep in memory of what the log holds anyway.
+	// PerQueue bounds the bytes of stored messages that one queue caches in memory.
 	PerQueue int64
 
-	floor    int64 // what a queue may keep however short the node is of memory, in bytes
+	floor    int64 // bytes that a queue may keep even when the node is over budget
 	resident atomic.Int64
 	queues   sync.Map // *Queue -> struct{}
 }
@@ -35,14 +35,14 @@ func NewMemory(budget, perQueue int64) *Memory {
 // Budget returns the number of bytes that all queues of the node together may keep in memory.
 func (m *Memory) Budget() int64 { return m.budget.Load() }
 
-// SetBudget changes it. Queues that hold more page out at the next Trim.
+// SetBudget changes the budget. Queues over their share page out at the next Trim.
 func (m *Memory) SetBudget(bytes int64) { m.budget.Store(bytes) }
 
 // Resident returns the bytes of messages that all queues hold in memory.
 func (m *Memory) Resident() int64 { return m.resident.Load() }
 
-// share returns how much a queue may keep of stored messages, and from which size on it writes out messages that would
-// otherwise stay in memory only.
+// share returns two thresholds for a queue's resident bytes. Above stored it frees blocks that the
+// log holds. Above unstored it spills the others.
 func (m *Memory) share() (stored, unstored int64) {
 	r, budget := m.resident.Load(), m.Budget()
 	switch {

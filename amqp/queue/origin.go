@@ -8,51 +8,52 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// origins is the queues of other nodes that send dead letters here.
+// origins lets a classic queue accept each numbered message once. For a replicated queue see
+// sequences, and convert.go for the differences.
 type origins struct {
 	q     *Queue
-	known map[uint64]*origin // by id
-	used  uint64             // counts what has come of them
+	known map[uint64]*origin // by Origin.sender
+	used  uint64             // counts lookups, as a clock for origin.used
 	// passing counts the passages of all origins.
 	passing int
 }
 
-// Dead letters of another node come again when the link was lost before their answers had arrived. The queue that sends them numbers them, and
-// sends what was not answered first, in order. So the queue that gets them has to remember no more than the highest number of each sender
-// to take every letter once.
-
-// Origin says which letters of a queue of another node a Publication has, or which publications of a node's clients.
+// Origin numbers the records of a Publication. The sender is a queue that sends dead letters, or a
+// node that forwards its clients' publishes. After a lost connection it first resends all
+// unanswered records, in order. So the highest number of each sender suffices to detect duplicates.
 type Origin struct {
-	// Publisher says that the numbers are those of what a node's clients publish to this queue. Queue stands for the node
-	// then, and Run for its process.
+	// Publisher means that the sender is a node. Queue then identifies the node and Run its
+	// process.
 	Publisher bool
-	Queue     uint64 // id of the queue that sends them
-	Run       uint64 // names the series of numbers, never 0
-	First     uint64 // number of the first record, from 1; the others follow one by one
-	Open      uint64 // the sender has had the answers for all numbers below
-	// Missing is how many numbers right before First do not come: letters that are damaged, or publications that an earlier leader has answered, which
-	// may happen out of order. A sender without gaps in what it sends to one leader counts from the last number that it sent there, or Open-1.
+	Queue     uint64 // ID of the sender
+	Run       uint64 // identifies the series of numbers; never 0
+	First     uint64 // number of the first record, from 1; the others are consecutive
+	Open      uint64 // the sender has received the answers for all lower numbers
+	// Missing is how many numbers just before First will not be sent. They belong to damaged dead
+	// letters, or to publishes that an earlier leader answered out of order. The gap is counted
+	// from the last number sent to this leader, or from Open-1.
 	Missing uint64
-	// Keeps says that the sender keeps what is refused, and sends it again in a new run. All that follows a refused letter in this run is refused,
-	// too, or it would overtake that one.
+	// Keeps means that the sender resends refused records in a new run. After one refusal the queue
+	// refuses the rest of this run, which would otherwise overtake.
 	Keeps bool
 }
 
-// origin is what a queue knows of one that sends it letters.
+// origin is the state of one sender.
 type origin struct {
 	run    uint64
-	taken  uint64 // highest number that has come: all below have come, too, or were answered
+	taken  uint64 // highest number received; all lower ones were received or answered
 	unkept uint64 // highest number that the log could not store
-	used   uint64 // counts publications of all origins: the one that was not used for longest is forgotten first
-	// refused is the numbers of what the queue had no room for, ascending, as long as their sender may ask again.
+	used   uint64 // time of last use; the least recently used sender is evicted first
+	// refused lists the numbers refused by a full queue, ascending, while the sender may resend
+	// them.
 	refused []Range
 	// passages are the publications in flight, ascending.
 	passages []*passage
 }
 
-// passage is letters that a full queue may have passed on to its own dead-letter exchange and that
-// are not safe yet. Their source has the only durable copy, so no note in the log may cover them,
-// and a repetition must not be confirmed.
+// passage is a range of incoming dead letters that a full queue may have forwarded to its own
+// dead-letter exchange, and that are not stored yet. Their source holds the only durable copy, so
+// no stored number may cover them and a duplicate must not be confirmed.
 type passage struct {
 	Range
 	repetitions []*repetition
@@ -61,17 +62,18 @@ type passage struct {
 const (
 	// maxOrigins bounds the senders that a queue remembers.
 	maxOrigins = 10_000
-	// originState is the highest bit of the names of states that stand for origins. The rest is the sender's id.
+	// originState is the flag in the name of a sender's state. The other bits identify the sender.
 	originState = 1 << 63
-	// originLen is the length of their values: three numbers, the last without its highest byte. So they have no entry for those who take every
-	// state for keys that the queue compares messages with, as the first release does.
+	// originLen is the length of such a state: three numbers, the last without its top byte. The
+	// first release reads every state as deduplication keys, and this is too short to hold one.
 	originLen = 23
 )
 
-// errUnkept says that letters which come again were not stored the first time.
+// errUnstored answers a duplicate whose original could not be stored.
 var errUnkept = errors.New("the letters are in memory only")
 
-// takeOnce takes out of p, which has an Origin, what the queue has had already. It returns false if there is nothing left to be taken.
+// takeOnce removes duplicates from p, which must have an Origin. It returns false if nothing is
+// left.
 func (og *origins) takeOnce(p *Publication) bool {
 	from, n := p.Origin, uint64(p.Block.Count)
 	o := og.of(from)
@@ -86,7 +88,7 @@ func (og *origins) takeOnce(p *Publication) bool {
 		}
 	}
 	switch {
-	case from.First-from.Missing > next || len(o.refused) >= maxRefused: // what was sent before it is lost, and comes again first
+	case from.First-from.Missing > next || len(o.refused) >= maxRefused: // the sender must resend
 		p.Batch.Lose()
 		p.Batch.refuseAll()
 		w := p.waiter()
@@ -106,7 +108,8 @@ func (og *origins) takeOnce(p *Publication) bool {
 	if og.q.sequences.known.Len() > 0 && !og.takeConverted(p, o) {
 		return false
 	}
-	if og.q.opts.Durable && p.Block.Persistent > 0 && !from.Publisher { // who publishes refuses what was not answered when the queue has lost its engine
+	// nodes do not resend after a restart
+	if og.q.opts.Durable && p.Block.Persistent > 0 && !from.Publisher {
 		p.Source = append(slices.Clip(p.Source), og.note(from.sender(), o))
 	}
 	return true
@@ -117,7 +120,8 @@ func (og *origins) refuse(p *Publication, i int) {
 	if p.Origin == nil {
 		return
 	}
-	o, n := og.of(p.Origin), p.Origin.First+p.seq(i)-p.Batch.First // some that were before it may be taken out of p
+	// p may have lost records to filtering
+	o, n := og.of(p.Origin), p.Origin.First+p.seq(i)-p.Batch.First
 	o.refuse(n)
 }
 
@@ -134,7 +138,7 @@ func (o *origin) refuse(n uint64) {
 	}
 }
 
-// sender is what tells the senders of a queue from each other: a node from a queue, as in the log of a replicated queue.
+// sender returns the key of the sender. Nodes and queues are told apart as in a replicated log.
 func (o *Origin) sender() uint64 {
 	if o.Publisher {
 		return publisherState | o.Queue&senderMask
@@ -142,7 +146,7 @@ func (o *Origin) sender() uint64 {
 	return o.Queue
 }
 
-// of returns what is known of a sender.
+// of returns the state of a sender, which it creates or resets for a new run.
 func (og *origins) of(from *Origin) *origin {
 	og.used++
 	o := og.known[from.sender()]
@@ -160,7 +164,7 @@ func (og *origins) of(from *Origin) *origin {
 	return o
 }
 
-// forget forgets the sender that was heard of least recently.
+// forget evicts the least recently used sender.
 func (og *origins) forget() {
 	q := og.q
 	var oldest uint64
@@ -175,12 +179,12 @@ func (og *origins) forget() {
 	}
 }
 
-// answerAgain answers letters of o that have come before, once they are as safe as they were to become then.
+// answerAgain answers duplicates from o once their originals are stored.
 func (og *origins) answerAgain(w waiter, o *origin, numbers Range) {
 	(&repetition{w, og.q, o, numbers}).await()
 }
 
-// await has r answered after the passages of its letters, and after what the log has been given.
+// await answers r after the passages that overlap it and all submitted writes have completed.
 func (r *repetition) await() {
 	q := r.q
 	for _, p := range r.o.passages {
@@ -196,7 +200,7 @@ func (r *repetition) await() {
 	}
 }
 
-// repetition is the owner of the barrier behind letters that have come again.
+// duplicate is a resent range of messages that waits for its answer. It owns a log barrier.
 type repetition struct {
 	waiter
 	q     *Queue
@@ -207,7 +211,8 @@ type repetition struct {
 // Claim implements block.OpOwner.
 func (r *repetition) Claim(*block.Op) bool { return true }
 
-// Done implements block.OpOwner. The runner answers: by then it knows whether the log could store the letters the first time.
+// Done implements block.OpOwner. It answers on the runner, which by then knows whether the
+// originals were stored.
 func (r *repetition) Done(_ *block.Op, err error) { r.q.post(&item{fn: func() { r.answer(err) }}) }
 
 func (r *repetition) answer(err error) {
@@ -217,7 +222,7 @@ func (r *repetition) answer(err error) {
 	r.done(err)
 }
 
-// skip takes the first n records out of p, which has more. Their Batch is not touched. After an error the rest of p is lost.
+// skip removes the first n records of p, which must have more. It does not count Batch down.
 func (p *Publication) skip(n int) (err error) {
 	b := p.Block
 	var kept block.Block
@@ -240,7 +245,8 @@ func (p *Publication) skip(n int) (err error) {
 	return err
 }
 
-// unstored notes that the log has refused something. Publishers who ask again for what has come by now hear that it may be in memory only.
+// unstored records a failed write. Any publish received so far may be in memory only, so its
+// duplicates are not confirmed.
 func (og *origins) unstored() {
 	for id, o := range og.known {
 		if id&publisherState != 0 {
@@ -249,7 +255,7 @@ func (og *origins) unstored() {
 	}
 }
 
-// originOp is the owner of what the log is to know of an origin. It goes with the letters.
+// originOp owns the write of an origin, which is part of the write of its dead letters.
 type originOp struct {
 	q     *Queue
 	o     *origin
@@ -261,7 +267,8 @@ func originDesc(sender uint64) block.Desc {
 	return block.Desc{Base: originState | sender, Size: originLen}
 }
 
-// encode returns o as the log has it. That has no room for refused numbers: from the first of them on, what comes again after a restart is taken.
+// encode returns the stored form of o. That has no room for refusals, so the stored number stays
+// below the first one. After a restart, messages resent from there on are accepted.
 func (o *origin) encode() []byte {
 	taken := o.taken
 	if len(o.refused) > 0 {
@@ -277,7 +284,7 @@ func (o *origin) encode() []byte {
 	return value[:originLen]
 }
 
-// add puts in what is known of a sender.
+// add sets the state of a sender.
 func (og *origins) add(sender uint64, o *origin) {
 	if og.known == nil {
 		og.known = make(map[uint64]*origin)
@@ -292,8 +299,8 @@ func (og *origins) note(sender uint64, o *origin) *block.Op {
 		Owner: &originOp{q, o, o.run, o.taken}}
 }
 
-// noteAfter has the log note what takeOnce has taken of p when all of p is safe, here or elsewhere, instead of with its letters, which do not stay
-// together.
+// noteAfter postpones the write of the sender's number until all of p is stored, here or elsewhere.
+// It is for a publication that admit splits over several transactions.
 func (og *origins) noteAfter(p *Publication) {
 	if len(p.Source) == 0 {
 		return
@@ -337,7 +344,7 @@ func (og *origins) noteAfter(p *Publication) {
 // Claim implements block.OpOwner.
 func (n *originOp) Claim(*block.Op) bool { return true }
 
-// Done implements block.OpOwner. It is called only if the log could not store the letters.
+// Done implements block.OpOwner. It is called only if the write failed.
 func (n *originOp) Done(*block.Op, error) {
 	n.q.post(&item{fn: func() {
 		if n.o.run == n.run {
@@ -348,17 +355,17 @@ func (n *originOp) Done(*block.Op, error) {
 
 func (n *originOp) undo() {}
 
-// numbered reports whether the log is to note with the segment which letters have come.
+// numbered reports whether an origin is stored with the segment.
 func (s *segment) numbered() bool {
 	return slices.ContainsFunc(s.with, func(op *block.Op) bool { _, ok := op.Owner.(*originOp); return ok })
 }
 
-// isOrigin tells what the log holds of origins from its other states.
+// isOrigin reports whether s is a stored origin.
 func isOrigin(s block.State) bool {
 	return s.Desc.Base&originState != 0 && s.Desc.Base < deliveredNote && len(s.Value) == originLen
 }
 
-// recover takes over what the log holds.
+// recover loads the stored origins.
 func (og *origins) recover(states []block.State) {
 	for _, s := range states {
 		if !isOrigin(s) {

@@ -1,9 +1,9 @@
 package queue
 
-// The copy of a queue that moves must come to an end, however much is published meanwhile. So publishers get their budgets back (see Flow)
-// no faster than the copy allows: one byte for two that were copied. Those that are slower than that notice nothing.
+// A handoff must finish however fast clients publish. While it copies, publishers get one byte of
+// their budget (Flow) back for every two bytes copied. Slower publishers are not affected.
 
-// maxPaid bounds the bytes that can be given back at once after publishers were slower for a while.
+// maxPaid bounds the credit in bytes that builds up while publishers are slow.
 const maxPaid = 4 << 20
 
 // pacedFlow is the budget of a publisher of a queue that is being copied.
@@ -27,7 +27,8 @@ func (f *pacedFlow) Done(bytes int) {
 // Behind implements Flow.
 func (f *pacedFlow) Behind(behind bool) { f.flow.Behind(behind) }
 
-// repay gives budgets back, now that so many more bytes were copied; all of them if the copy has ended.
+// repay credits the copied bytes and returns the budgets that they cover, or all budgets if the
+// copy has ended.
 func (d *Handoff) repay(copied int) {
 	d.paid = min(d.paid+copied/2, maxPaid)
 	for len(d.owed) > 0 && (d.paid > 0 || !d.copying.Load()) {
@@ -38,7 +39,7 @@ func (d *Handoff) repay(copied int) {
 	}
 }
 
-// endCopy lets publishers go on as fast as they can.
+// endCopy stops throttling publishers.
 func (tr *transfer) endCopy() {
 	if d := tr.copied; d != nil {
 		tr.copied = nil

@@ -14,14 +14,15 @@ type pager struct {
 	q        *Queue
 	mem      *Memory
 	resident int64       // bytes of the blocks in memory
-	held     []waiter    // publishers of unstored messages kept waiting while memory is short
-	spilling int         // blocks on their way to the log only to free memory
-	pinned   bool        // pageOut does nothing, because the queue gives up messages from its head
-	unpaged  []*memBlock // to be paged out when the wheel has turned
+	held     []waiter    // budgets of publishers, withheld while memory is short
+	spilling int         // spills in flight
+	pinned   bool        // enforce is dropping messages; disables pageOut
+	unpaged  []*memBlock // blocks to page out when timingWheel.expireDue ends
 	scratch  []byte      // for pack
 
-	loaded int // times that loading began
-	// ending tells loading goroutines, which loads counts, that nobody needs their blocks any more.
+	loaded int // number of loads started
+	// ending tells the loading goroutines to skip their remaining jobs. loads counts those
+	// goroutines.
 	ending atomic.Bool
 	loads  sync.WaitGroup
 }
@@ -30,12 +31,12 @@ const (
 	// aheadBlocks and aheadBytes bound how much is loaded ahead of the next fresh message.
 	aheadBlocks = 8
 	aheadBytes  = 1 << 20
-	// maxSpills bounds the spilled blocks on their way to the log.
+	// maxSpills bounds the spills in flight.
 	maxSpills = 32
 )
 
-// pageOut drops b from memory if the queue is over its share and the log has b, or writes b out so that it can be dropped. While there is
-// memory for it, b is packed instead. Blocks that consumers will need next stay.
+// pageOut reduces the memory of b if the queue is over its share. It frees a stored block. It packs
+// any other, or spills it if memory is short. Blocks that consumers need next stay.
 func (pg *pager) pageOut(b *memBlock) {
 	q := pg.q
 	if q.wheel.expiring {
@@ -63,13 +64,13 @@ func (pg *pager) pageOut(b *memBlock) {
 	}
 }
 
-// packable reports whether packing b is likely to save a quarter of its memory at least. It is for messages that wait for consumers and that the log
-// does not have.
+// packable reports whether b is a fresh, unstored block that packing is likely to shrink by at
+// least a quarter.
 func (b *memBlock) packable() bool {
 	return b.resident() && b.tail == nil && len(b.segs) == 0 && b.spill == nil && !b.mayExpire && b.base >= b.subqueue.curOff && b.bodies < int64(b.size)*3/4
 }
 
-// pack keeps the records of b in less memory.
+// pack compacts the records of b in memory.
 func (pg *pager) pack(b *memBlock) {
 	pg.scratch = block.Pack(pg.scratch[:0], b.buf)
 	if len(pg.scratch) < b.size*3/4 {
@@ -123,7 +124,7 @@ func (pg *pager) trim() {
 	}
 }
 
-// readAhead loads the blocks behind b that are not in memory, before consumers come to them.
+// readAhead starts to load the paged-out blocks that follow b.
 func (l *subqueue) readAhead(b *memBlock) {
 	if l.loading {
 		return
@@ -137,7 +138,7 @@ func (l *subqueue) readAhead(b *memBlock) {
 	}
 }
 
-// load brings b, and some blocks behind it, into memory; take stalls until it is there.
+// load starts to load b and the next few blocks, and stalls the queue.
 func (l *subqueue) load(b *memBlock) {
 	l.q.stalled = true
 	if !l.loading {
@@ -145,7 +146,7 @@ func (l *subqueue) load(b *memBlock) {
 	}
 }
 
-// startLoad loads b and the blocks behind it that are next in line, at most n blocks.
+// startLoad loads up to n consecutive blocks, starting with b.
 func (l *subqueue) startLoad(b *memBlock, n int) {
 	var jobs []*loadJob
 	bytes := 0
@@ -164,7 +165,7 @@ func (l *subqueue) startLoad(b *memBlock, n int) {
 	go l.q.pager.loadAll(jobs)
 }
 
-// loadAll carries the jobs out on a goroutine of its own. Stop waits for it.
+// loadAll runs the jobs. It has its own goroutine, which Stop waits for.
 func (pg *pager) loadAll(jobs []*loadJob) {
 	q := pg.q
 	defer pg.loads.Done()
@@ -200,21 +201,21 @@ func (pg *pager) blockLoaded(j *loadJob) {
 	if j.spillLost {
 		q.log.dropSpill(b)
 	}
-	if b.buf = j.buf; b.buf == nil && b.deadLetteringN > 0 { // its dead letters are in line, from where nothing but sending takes them
+	if b.buf = j.buf; b.buf == nil && b.deadLetteringN > 0 { // senders still refer to its records
 		b.buf = filling(int(b.count), b.size)
 	}
 	if b.buf != nil {
 		pg.account(int64(b.size - len(b.packed)))
 		b.packed = nil
 		if b.overdue != nil {
-			q.expiry.deadlines.set(b, 1) // looked at before the next delivery
+			q.expiry.deadlines.set(b, 1) // check before the next delivery
 		}
 	}
 	if j.damage == nil {
 		return
 	}
 	q.logError("a stored block is damaged, messages may be lost", b, j.damage)
-	// Filling has not the lengths of what it stands for.
+	// Filler records have other lengths than the lost ones, so cached positions are invalid.
 	b.hintIdx, b.hintPos = 0, 0
 	if b == l.cur {
 		l.curPos = -1
@@ -226,7 +227,7 @@ func (pg *pager) blockLoaded(j *loadJob) {
 	}
 }
 
-// lose gives up the records [lo, hi] of b, which cannot be read. Deliveries of them that are out stay valid.
+// lose removes the unreadable records [lo, hi] of b. Clients may still settle those that they hold.
 func (l *subqueue) lose(b *memBlock, lo, hi uint32) {
 	first, last := b.base+uint64(lo), b.base+uint64(hi)
 	if last >= l.curOff {

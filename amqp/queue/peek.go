@@ -11,18 +11,18 @@ import (
 type PeekOrder uint8
 
 const (
-	// PeekForward goes from the message that is delivered next to the newest. A message that was
+	// PeekForward lists messages by descending priority, then oldest first. A message that was
 	// requeued to the back is listed at its old position.
 	PeekForward PeekOrder = iota
-	// PeekBackward goes from the newest message to the one that is delivered next.
+	// PeekBackward is the reverse of PeekForward.
 	PeekBackward
 )
 
-// PeekFrom is where Peek starts or goes on. The zero value is the beginning in forward order.
+// PeekFrom is where Peek starts. The zero value is the head, in forward order.
 type PeekFrom struct {
 	Order PeekOrder
-	// At is the offset to start at, if it is set; else Peek starts at the head, or at the tail in backward order. An offset without a
-	// ready message stands for the next one in the order.
+	// At is the offset to start at. Nil means the first message in the order. If no ready message
+	// has the offset, Peek starts at the next one.
 	At *uint64
 }
 
@@ -37,20 +37,20 @@ type Peeked struct {
 
 // Bounds of Peek.
 const (
-	// MaxPeek is the most messages of one call.
+	// MaxPeek bounds the messages that one call returns.
 	MaxPeek = 1000
-	// maxPeekBytes is how many bytes of records one call gathers, but for the message that exceeds it.
+	// maxPeekBytes bounds the bytes that one call returns. The last message may exceed it.
 	maxPeekBytes = 4 << 20
-	// peekAttempts is how often a block is looked for again that was moved in the log while it was being read.
+	// peekAttempts is readAttempts for Peek and Save.
 	peekAttempts = 5
 )
 
-// Peek returns up to n ready messages (at most MaxPeek) and leaves the queue exactly as it is: order, counts, marks and what is in
-// memory. next is where to go on; it is nil at the end of the queue. The records must not be written to.
+// Peek returns up to n ready messages, at most MaxPeek, without changing the queue or what it holds
+// in memory. next is where to continue, or nil at the end. The records are read-only.
 //
-// The runner is asked once for each block and only copies references and indexes; blocks that are not in memory are read by the
-// caller's goroutine, for itself alone. So the result is no picture of one moment: what is consumed meanwhile may or may not be in
-// it. Errors: ErrGone, and what the log says about a block that cannot be read.
+// The runner only copies references, one block at a time. The caller's goroutine reads paged-out
+// blocks. So the result is not a snapshot, and may include messages that were consumed meanwhile.
+// Errors: ErrGone and those of the log.
 func (q *Queue) Peek(from PeekFrom, n int) (list []Peeked, next *uint64, err error) {
 	n = min(n, MaxPeek)
 	bytes, failed := 0, 0
@@ -64,7 +64,7 @@ func (q *Queue) Peek(from PeekFrom, n int) (list []Peeked, next *uint64, err err
 			return list, nil, nil
 		}
 		if err := v.load(q); err != nil {
-			// Blocks are merged and deleted all the time: what was to be read may be elsewhere now, or consumed.
+			// The block may have been merged or consumed meanwhile.
 			if failed++; failed < peekAttempts {
 				continue
 			}
@@ -83,7 +83,8 @@ func (q *Queue) Peek(from PeekFrom, n int) (list []Peeked, next *uint64, err err
 	return list, at, nil
 }
 
-// peekCall runs fn on the runner, also while the queue is held still; false means that the queue is gone.
+// callIfAlive runs fn on the runner, even if the queue is paused. It returns false instead if the
+// engine has ended.
 func (q *Queue) peekCall(fn func()) (ok bool) {
 	q.call(func() {
 		if ok = !q.over(); ok {
@@ -93,7 +94,7 @@ func (q *Queue) peekCall(fn func()) (ok bool) {
 	return ok
 }
 
-// peekView is the ready messages of one block, as Peek takes them from the runner.
+// peekView describes the ready messages of one block, for use outside the runner.
 type peekView struct {
 	base     uint64
 	priority uint8
@@ -105,7 +106,7 @@ type peekView struct {
 	ready    []Range     // of indexes, in order
 	again    bitset      // delivered before
 	failures map[uint32]uint32
-	// after is where the order goes on behind this block, nil: nowhere.
+	// after is the offset at which to continue after this block, or nil at the end.
 	after *uint64
 }
 
@@ -139,7 +140,7 @@ func (bl *backlog) view(order PeekOrder, at *uint64) *peekView {
 
 func (bl *backlog) numberOf(l *subqueue) uint64 { return uint64(slices.Index(bl.subqueues, l)) }
 
-// view is Queue.view within a subqueue.
+// view is backlog.view within a subqueue.
 func (l *subqueue) view(order PeekOrder, from *uint64) *peekView {
 	start := uint64(0)
 	if order == PeekBackward {
@@ -196,7 +197,7 @@ func (l *subqueue) view(order PeekOrder, from *uint64) *peekView {
 	}
 }
 
-// nearest returns the part at or beyond start of the ready range that is the first in the order.
+// nearest returns the first ready range in the order, clipped to begin at start.
 func (l *subqueue) nearest(order PeekOrder, start uint64) (near Range, ok bool) {
 	look := func(r Range) {
 		if order == PeekForward {
@@ -289,7 +290,7 @@ func (l *subqueue) viewOf(b *memBlock, order PeekOrder, start uint64) *peekView 
 // refer gives v the records of b, or the job that loads them.
 func (v *peekView) refer(b *memBlock) {
 	if b.resident() {
-		// Bytes are appended behind these and never changed.
+		// buf is append-only, so it can be shared.
 		v.buf, v.tail = b.buf, b.keepTail()
 	} else {
 		v.job = newLoadJob(b)
@@ -314,7 +315,8 @@ func (v *peekView) load(q *Queue) error {
 	return nil
 }
 
-// each calls visit for the messages in the order until it returns false. It returns the offset to go on at, nil for the end.
+// each calls visit for the messages in order until it returns false. It returns the offset at which
+// to continue, or nil at the end.
 func (v *peekView) each(order PeekOrder, visit func(Peeked) bool) *uint64 {
 	positions := make([]int, 0, v.count)
 	for pos := 0; pos < len(v.buf) && len(positions) < int(v.count); {
@@ -332,7 +334,7 @@ func (v *peekView) each(order PeekOrder, visit func(Peeked) bool) *uint64 {
 			return true
 		}
 		if _, err := block.Parse(v.buf[positions[i]:], v.tail, &m.Record); err != nil {
-			return true // damaged: the queue says so when it comes to it
+			return true // damaged; reported when it is delivered
 		}
 		return visit(m)
 	}

@@ -4,12 +4,12 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// publish takes the records of p into the queue.
+// publish handles a publication on the runner.
 func (q *Queue) publish(p *Publication) {
 	b := &p.Block
 	switch {
 	case q.state == stateStopped && p.DeadLetters:
-		return // they stay where they are
+		return // their source keeps them
 	case q.state == stateStopped:
 		w := p.waiter()
 		w.done(ErrGone)
@@ -18,11 +18,11 @@ func (q *Queue) publish(p *Publication) {
 		w := p.waiter()
 		w.done(ErrUnavailable)
 		return
-	case q.state == stateGone && p.DeadLetters && p.Origin != nil: // their queue learns that this one is gone, and may have another use for them
+	case q.state == stateGone && p.DeadLetters && p.Origin != nil: // their source may reroute them
 		w := p.waiter()
 		w.done(ErrUnavailable)
 		return
-	case q.state == stateGone || b.Count == 0: // a deleted queue counts as having taken the message
+	case q.state == stateGone || b.Count == 0: // a deleted queue confirms
 		w := p.waiter()
 		w.done(nil)
 		return
@@ -43,7 +43,7 @@ func (q *Queue) publish(p *Publication) {
 		return
 	}
 	if q.deduplicator != nil && q.set.refuses() && !q.deduplicator.filter(q, p, q.deduplicator.now(), false) {
-		return // a repetition needs no room; what is refused must not be remembered
+		return // duplicates need no room; keys are remembered only in accept
 	}
 	if barred := q.barred(p); barred || q.set.refuses() && q.backlog.full(b.Count, b.Bodies) && !q.has(p) {
 		q.admit(p, barred)
@@ -52,12 +52,12 @@ func (q *Queue) publish(p *Publication) {
 	}
 }
 
-// has reports whether p is dead letters of this very queue that count for its limits already.
+// has reports whether p holds this queue's own dead letters, which already count for its limits.
 func (q *Queue) has(p *Publication) bool {
 	return q.set.AtLeastOnce && p.DeadLetters && p.Origin != nil && !p.Origin.Publisher && p.Origin.Queue == q.opts.ID
 }
 
-// accept takes in all of p.
+// accept appends p without checking the limits.
 func (q *Queue) accept(p *Publication) {
 	if q.deduplicator != nil && !q.deduplicator.filter(q, p, q.deduplicator.now(), true) {
 		return
@@ -75,8 +75,8 @@ func (q *Queue) accept(p *Publication) {
 		return
 	}
 	if len(p.Source) > 0 {
-		// What was published together with p before must not get to the log after Source, as it would as part of a segment of another
-		// subqueue; so p goes behind all that was submitted.
+		// Source must not reach the log before earlier records, which may wait in a segment of
+		// another subqueue. So p must not join an open segment.
 		for _, l := range q.backlog.subqueues {
 			l.closeSegment()
 		}
@@ -86,7 +86,7 @@ func (q *Queue) accept(p *Publication) {
 	}
 }
 
-// closeSegment has the next records of l reach the log behind all that was submitted so far.
+// closeSegment makes the next records of l reach the log after everything submitted so far.
 func (l *subqueue) closeSegment() {
 	if t := l.tail; t != nil && t.open != nil {
 		t.open.close()
@@ -107,9 +107,9 @@ func (q *Queue) append(l *subqueue, p *Publication) {
 	}
 	n, bodies, deadline, persistent := b.Count, b.Bodies, b.MinDeadline, b.Persistent
 	if q.opts.Replicated {
-		deadline = 0 // the time does not matter until the log has it
+		deadline = 0 // expiry starts at the commit
 		if t := l.tail; t != nil && (t.persistent > 0) != (persistent > 0) {
-			l.seal() // the log must not get what was refused, see keepRefused
+			l.seal() // refused messages must stay out of the log, see keepRefused
 		}
 	}
 	blk, first, pos := l.place(b)
@@ -136,13 +136,13 @@ func (q *Queue) append(l *subqueue, p *Publication) {
 	}
 }
 
-// part is the records for one subqueue.
+// part holds the records of a publication that go to one subqueue.
 type part struct {
 	subqueue int
 	pub      *Publication
 }
 
-// subqueueOf returns the number of the subqueue for the record at the start of b. Priorities above the queue's highest count as that.
+// subqueueOf returns the number of the subqueue for the record at the start of b.
 func (bl *backlog) subqueueOf(b []byte, now int64) int {
 	if bl.q.opts.Delays {
 		return wheelSlot(block.DeadlineOf(b), now)
@@ -195,7 +195,7 @@ func (bl *backlog) split(p *Publication, inOrder bool) []part {
 		}
 	}
 	block.PutArena(b.Records)
-	last := len(parts) - 1 // they are submitted in this order, those with something to store
+	last := len(parts) - 1 // Source goes with the last part that is stored
 	for last > 0 && parts[last].pub.Block.Persistent == 0 {
 		last--
 	}
@@ -233,8 +233,8 @@ func (lw *logWriter) submit(blk *memBlock, first uint32, pos int, b *block.Block
 	s.submit(block.OpPut, nil)
 }
 
-// answer tells the publisher that the queue has its messages, which need no log. While memory is short its flow budget is
-// withheld until messages have been written out.
+// answer confirms messages that need no write. While memory is short it withholds the publisher's
+// budget until blocks have been spilled.
 func (pg *pager) answer(w waiter) {
 	if w.flow != nil {
 		if _, unstored := pg.mem.share(); pg.resident > unstored+unstored/2 {
@@ -245,7 +245,7 @@ func (pg *pager) answer(w waiter) {
 	w.done(nil)
 }
 
-// releaseHeld gives back withheld flow budgets once memory allows, or when nothing is under way that would free some.
+// releaseHeld returns withheld budgets once memory allows, or when no spill is in flight.
 func (pg *pager) releaseHeld() {
 	if len(pg.held) == 0 {
 		return

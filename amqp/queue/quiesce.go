@@ -23,7 +23,7 @@ func Quiesce(engines ...*Queue) (resume func()) {
 			}
 			held, done := context.WithCancel(ctx)
 			quiet.Go(func() { <-held.Done() })
-			go func() { // Hold outlasts ctx while something else holds the queue still
+			go func() { // Hold outlasts ctx if the queue is already paused
 				d := q.StartHandoff()
 				_ = d.Hold(ctx) // on an error the leader changes as it does after a crash
 				done()

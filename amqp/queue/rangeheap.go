@@ -1,7 +1,8 @@
 package queue
 
-// rangeHeap is the requeued offsets as disjoint ranges, lowest first (a binary heap by First). Records that end otherwise than by
-// delivery stay in it, as a search would be slow: the runner skips what is gone when it pops a range.
+// rangeHeap is a min-heap of disjoint ranges of requeued offsets. Records that expire or are
+// claimed stay in it, because a search would be slow. The runner skips them when it pops their
+// range.
 type rangeHeap []Range
 
 func (h rangeHeap) empty() bool { return len(h) == 0 }
@@ -46,7 +47,7 @@ func (h *rangeHeap) pop() Range {
 	return top
 }
 
-// popRun takes out the lowest range together with those that adjoin it, at most limit offsets beyond the first range.
+// popRun pops the lowest range and merges adjacent ones into it until it is longer than limit.
 func (h *rangeHeap) popRun(limit int) Range {
 	r := h.pop()
 	for !h.empty() && (*h)[0].First == r.Last+1 && r.Last-r.First < uint64(limit) {

@@ -2,13 +2,14 @@ package queue
 
 import "slices"
 
-// ready is the consumers that may be given messages, highest priority first, round robin within a priority.
+// ready holds the consumers that can accept messages. They are served by descending priority, and
+// round robin within a priority.
 type ready struct {
 	levels []*level // by priority, descending
 }
 
-// level is the consumers of one priority that wait for their turn, in order. Consumer.slot is the consumer's position, counted
-// from the level's beginning, so that it can be taken out without a search; its place stays empty then.
+// level is the FIFO of waiting consumers of one priority. Consumer.slot is an absolute position in
+// it, so a consumer can be removed without a search. That leaves a nil entry.
 type level struct {
 	priority int32
 	ring     []*Consumer // ring[0] has slot first
@@ -17,7 +18,7 @@ type level struct {
 	n        int // consumers in ring
 }
 
-// maxIdleLevels is how many priorities without a waiting consumer are kept for the next one.
+// maxIdleLevels bounds the empty levels that are kept for reuse.
 const maxIdleLevels = 8
 
 func (r *ready) find(priority int32) (int, bool) {
@@ -50,11 +51,11 @@ func (r *ready) add(c *Consumer) {
 	l.n++
 }
 
-// addFirst puts c, which next has returned, back to where it was.
+// addFirst undoes the call of next that returned c.
 func (r *ready) addFirst(c *Consumer) {
 	i, _ := r.find(c.Priority)
 	l := r.levels[i]
-	if l.head == 0 { // the empty places are gone
+	if l.head == 0 { // the ring was compacted
 		l.ring = slices.Insert(l.ring, 0, nil)
 		l.head = 1
 		l.first--
@@ -97,7 +98,8 @@ func (r *ready) next() (c *Consumer, waiting int) {
 	return nil, 0
 }
 
-// credit returns how many messages the consumers that wait certainly take together, at most limit: each a turn, however many it may have.
+// credit returns how many messages the waiting consumers can accept in one turn each, at most
+// limit.
 func (r *ready) credit(limit int) (n int) {
 	for _, l := range r.levels {
 		for _, c := range l.ring[l.head:] {
@@ -112,7 +114,7 @@ func (r *ready) credit(limit int) (n int) {
 	return n
 }
 
-// remove takes c out.
+// remove removes c if it is waiting.
 func (r *ready) remove(c *Consumer) {
 	if !c.waiting {
 		return

@@ -23,7 +23,7 @@ type rearEntry struct {
 	offset uint64
 }
 
-// rear is the messages that take has passed over. They are all below subqueue.curOff.
+// rear holds the messages that take has passed over. They are all below subqueue.curOff.
 type rear struct {
 	entries []rearEntry
 	// unsorted is how many entries at the end are not in order of turn yet. The first entry always is.
@@ -129,7 +129,7 @@ func (l *subqueue) beforeRear(b *memBlock, n int) int {
 	return int(end - l.curOff)
 }
 
-// mergeRear has requeued name the messages at the back as well. They keep their places.
+// mergeRear moves all entries of rear to requeued. The messages keep their places.
 func (l *subqueue) mergeRear() {
 	for _, e := range l.rear.entries {
 		l.requeued.push(Range{e.offset, e.offset})

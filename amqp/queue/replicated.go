@@ -6,15 +6,17 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// The engine of a replicated queue lives for one reign of its node. It begins with what the log has committed, and everything that it gives
-// to clients is committed, so that the next engine, on whichever node, knows of it. Clients outlive engines: they bring along what they hold.
+// The engine of a replicated queue lives for one epoch. It starts from the committed log and
+// delivers only committed messages, so the next engine knows every message that a client holds.
+// Clients outlive engines and claim their deliveries from the next one.
 
-// Epoch returns Options.Reign.
+// Epoch returns Options.Epoch.
 func (q *Queue) Epoch() uint64 { return q.opts.Epoch }
 
-// EngineID names what the queue was when this engine began: a queue that moves keeps it, one that has lost its engine gets another. What was sent to an
-// engine and not answered can be sent again to another one of the same lineage, which takes it once. It is 0 for replicated queues, whose log
-// knows what it has, and never twice the same for the sequencer of an exchange, which knows no numbers.
+// EngineID identifies the queue's memory of sender numbers. A handoff keeps the ID and a restart
+// changes it. An unanswered publication can safely be resent to an engine with the same ID. It is 0
+// for a replicated queue, whose log holds the numbers. With Options.Forward resends are not
+// detected, so every call returns a new ID.
 func (q *Queue) EngineID() uint64 {
 	if q.forwarder != nil {
 		return newEngineID()
@@ -24,8 +26,8 @@ func (q *Queue) EngineID() uint64 {
 
 func newEngineID() uint64 { return rand.Uint64() | 1 }
 
-// holdForReturn holds a queue still until Begin. What was found in the log is ready, at its old place. What lies below the delivered mark may be with
-// clients.
+// pauseForClients pauses the queue until Begin. All recovered messages are ready, but clients may
+// claim those below the delivered mark.
 func (q *Queue) holdForReturn() {
 	if q.opts.Lead != nil {
 		q.pauses = q.opts.Lead.Pauses()
@@ -36,16 +38,18 @@ func (q *Queue) holdForReturn() {
 	q.state = stateIncoming
 }
 
-// returns reports whether s gives messages back to a queue that waits for its clients. That does not wait: a link that was lost again may come back with
-// what it held.
+// returns reports whether s is a requeue that arrives before Begin. It is not parked, because a
+// node whose connection failed again may claim the same messages once more.
 func (q *Queue) returns(s *Settlement) bool {
 	return q.state == stateIncoming && s.Outcome != Ack && s.Outcome != Drop
 }
 
-// Claim takes messages for clients that got them by Get from an earlier engine, or before a link was lost: they count as delivered and not settled
-// again. void is what others have by now, or what is gone: its settlement is void. held must be ascending. Errors: ErrGone, ErrUnavailable. For
-// those of consumers see Consumer.Held. taken is what of void others have: who has
-// settled that and does not know what came of it learns that nothing did.
+// Claim makes messages unacknowledged again that clients received by Get from an earlier engine or
+// over a lost connection. For consumers see Consumer.Held. held must be ascending.
+//
+// void lists the messages that could not be claimed and must not be settled. taken is the part of
+// void that is still in the queue, so an earlier acknowledgement of it had no effect. Errors:
+// ErrGone, ErrUnavailable.
 func (q *Queue) Claim(held []Range) (void, taken []Range, err error) {
 	q.call(func() {
 		if q.over() {
@@ -62,7 +66,7 @@ func (q *Queue) Claim(held []Range) (void, taken []Range, err error) {
 	return void, taken, err
 }
 
-// withOthers returns those of list that are neither gone nor given up.
+// stillLive returns the messages of list that are not gone.
 func (bl *backlog) withOthers(list []Range) (there []Range) {
 	for _, r := range list {
 		if r.First > r.Last || r.Last>>subqueueShift >= uint64(len(bl.subqueues)) {
@@ -80,13 +84,14 @@ func (bl *backlog) withOthers(list []Range) (there []Range) {
 	return there
 }
 
-// reclaim makes those of held unacknowledged that are ready. It returns their number, and the others.
+// reclaim makes the ready messages of held unacknowledged. It returns their number and the rest of
+// held.
 //
-// It takes time for each message and none for those that wait: the ranges of ready messages are not searched. They go on naming what was
-// claimed, which is left out when its turn comes (memBlock.reclaimed).
+// Its cost does not depend on the backlog, because it leaves the ready ranges unchanged and only
+// sets memBlock.reclaimed.
 func (bl *backlog) reclaim(held []Range) (n int, void []Range) {
 	for _, r := range held {
-		next := r.First // all before are dealt with
+		next := r.First // all lower offsets are handled
 		if r.First > r.Last || r.First>>subqueueShift != r.Last>>subqueueShift || r.Last>>subqueueShift >= uint64(len(bl.subqueues)) {
 			void = appendRange(void, r)
 			continue
@@ -117,7 +122,7 @@ func (bl *backlog) reclaim(held []Range) (n int, void []Range) {
 	return n, void
 }
 
-// appendRange adds r, which lies behind all of list.
+// appendRange appends r to list, or extends the last range if r continues it.
 func appendRange(list []Range, r Range) []Range {
 	if n := len(list); n > 0 && list[n-1].Last+1 == r.First {
 		list[n-1].Last = r.Last
@@ -137,7 +142,7 @@ func (l *subqueue) claimable(b *memBlock, i uint32) bool {
 	return b.back.has(i)
 }
 
-// reclaimIn takes the ready records [lo, hi] of b, for a client that has them.
+// reclaimIn makes the ready records [lo, hi] of b unacknowledged.
 func (l *subqueue) reclaimIn(b *memBlock, lo, hi uint32) {
 	k := int(hi - lo + 1)
 	l.q.backlog.claimed = true
@@ -154,7 +159,7 @@ func (l *subqueue) reclaimIn(b *memBlock, lo, hi uint32) {
 	}
 }
 
-// reach returns the offset behind all messages that clients may have.
+// reach returns an offset above all messages that clients may hold.
 func (l *subqueue) reach() uint64 {
 	end := l.curOff
 	for at := l.idx.find(l.curOff); at < l.idx.len(); at++ {
@@ -164,7 +169,7 @@ func (l *subqueue) reach() uint64 {
 	return end
 }
 
-// eachThere calls fn for the records before end that are not gone.
+// eachLiveBefore calls fn for each record below end that is not gone.
 func (l *subqueue) eachThere(end uint64, fn func(b *memBlock, i uint32)) {
 	for at := range l.idx.len() {
 		b := l.idx.at(at)
@@ -179,7 +184,8 @@ func (l *subqueue) eachThere(end uint64, fn func(b *memBlock, i uint32)) {
 	}
 }
 
-// noteHeld has what clients hold marked as delivered before: the queue is not to be replicated any more, and they get it again.
+// noteHeld flags all unacknowledged messages as redelivered, because a handoff from a replicated
+// queue makes them ready again.
 func (bl *backlog) noteHeld() {
 	for _, l := range bl.subqueues {
 		l.eachThere(l.reach(), func(b *memBlock, i uint32) {
@@ -191,8 +197,8 @@ func (bl *backlog) noteHeld() {
 	}
 }
 
-// standing describes the messages of a queue that is not to be replicated any more: all that clients have had, or have, are ready again. The ranges of
-// requeued ones do not say that: they go on naming what was claimed, and gone since.
+// describeAllReady describes a replicated subqueue for a handoff, with all live messages as ready.
+// It cannot use the requeued ranges, which still include claimed and gone messages.
 func (l *subqueue) standing(number int) MovedSubqueue {
 	m := MovedSubqueue{Number: number, Next: l.next, Fresh: l.reach(), Seen: l.seen}
 	l.eachThere(m.Fresh, func(b *memBlock, i uint32) {
@@ -202,7 +208,7 @@ func (l *subqueue) standing(number int) MovedSubqueue {
 	return m
 }
 
-// putBack makes the records [lo, hi] of b ready, of which some are still named by a range of ready ones.
+// putBack makes the records [lo, hi] of b ready. Reclaimed ones are already in a ready range.
 func (l *subqueue) putBack(b *memBlock, lo, hi uint32) {
 	for i := lo; i <= hi; i++ {
 		offset := b.base + uint64(i)
@@ -217,8 +223,8 @@ func (l *subqueue) putBack(b *memBlock, lo, hi uint32) {
 	}
 }
 
-// passReclaimed moves the fresh messages' beginning, which is in b, beyond what is gone or with clients. It reports whether nothing is left of b. It
-// does not need b in memory.
+// passReclaimed advances curOff, which is in b, past gone and reclaimed records. It reports whether
+// it reached the end of b. b need not be in memory.
 func (l *subqueue) passReclaimed(b *memBlock) bool {
 	for l.curOff < b.end() && b.passes(uint32(l.curOff-b.base)) {
 		l.curOff++
@@ -227,7 +233,7 @@ func (l *subqueue) passReclaimed(b *memBlock) bool {
 	return l.curOff >= b.end()
 }
 
-// committed is segmentDone for a replicated queue. A log that fails has another leader, or none.
+// committed is segmentDone for a replicated queue. A failed write means that leadership is lost.
 func (q *Queue) committed(s *segment) {
 	if s.err != nil {
 		q.stepDown()
@@ -243,7 +249,7 @@ func (q *Queue) committed(s *segment) {
 	}
 }
 
-// deliverable reports whether there is something ready that the log has committed.
+// deliverable reports whether a committed message may be ready.
 func (bl *backlog) deliverable() bool {
 	for _, l := range bl.subqueues {
 		if l.ready > 0 && (!l.requeued.empty() || l.curOff < min(l.next, l.committed) || l.rearDue()) {
@@ -253,7 +259,7 @@ func (bl *backlog) deliverable() bool {
 	return false
 }
 
-// awaitCommit has g answered once the log has what was published before it came.
+// awaitCommit delays g until all earlier publishes are committed.
 func (q *Queue) awaitCommit(g *getCall) {
 	if g.asked {
 		return
@@ -263,15 +269,17 @@ func (q *Queue) awaitCommit(g *getCall) {
 	q.log.after(current)
 }
 
-// Lead is a node's time as the leader of replicated queues. Its methods do not wait.
+// Lead lets an engine verify that its node is still the Raft leader. Its methods do not block.
 type Lead interface {
-	// ProposeNoop has the log get an entry that changes nothing, which only a leader can commit.
+	// ProposeNoop proposes a no-op entry, which only the current leader can commit.
 	ProposeNoop()
-	// Pauses returns a number that grows whenever the process has stood still for so long that there may be another leader.
+	// Pauses counts the times that the process was suspended long enough for another node to be
+	// elected.
 	Pauses() uint32
 }
 
-// doubtAfterPause is doubt if the process has stood still: what waits here may have been delivered and acknowledged elsewhere meanwhile.
+// verifyAfterPause calls verifyLeadership if the process was suspended. Another leader may have
+// delivered the ready messages meanwhile.
 func (q *Queue) doubtAfterPause() {
 	if n := q.opts.Lead.Pauses(); n != q.pauses {
 		q.pauses = n
@@ -279,8 +287,9 @@ func (q *Queue) doubtAfterPause() {
 	}
 }
 
-// doubt has a replicated queue deliver nothing until its log has committed another entry. A node that cannot be reached may have another leader by now,
-// and its clients may have acknowledged there what they had from this one.
+// verifyLeadership stops deliveries until the log commits another entry. An unreachable node may
+// follow a new leader, where its clients may have acknowledged the messages that were just requeued
+// here.
 func (q *Queue) doubt() {
 	if q.opts.Lead == nil {
 		return
@@ -288,13 +297,13 @@ func (q *Queue) doubt() {
 	q.doubts++
 	q.opts.Lead.ProposeNoop()
 	q.log.after(func(err error) {
-		if err == nil { // else the reign is over
+		if err == nil { // otherwise the epoch has ended
 			q.post(&item{fn: func() { q.doubts-- }})
 		}
 	})
 }
 
-// keepAll has the log keep all records of b, whatever their delivery mode.
+// keepAll flags all records of b as persistent. Their delivery-mode property is unchanged.
 func keepAll(b *block.Block) {
 	for pos := 0; pos < len(b.Records); pos += block.RecordLen(b.Records[pos:]) {
 		block.SetPersistent(b.Records[pos:])
@@ -302,9 +311,11 @@ func keepAll(b *block.Block) {
 	b.Persistent = b.Count
 }
 
-// StepDown ends the engine of a replicated queue at the end of its reign. Publishers that wait for it are told so ([Batch.Lose]): what they sent may be
-// in the log or not, and the next engine knows. Calls fail with ErrUnavailable from then on, and nothing more goes to the
-// log. Consumers are told, so that links forget them; sessions know better. It returns when nothing is being loaded from it any more.
+// StepDown ends the engine of a replicated queue at the end of its epoch. Waiting publications are
+// reported as lost ([Batch.Lose]), since only the next engine knows whether they were committed.
+// Later calls fail with ErrUnavailable, and nothing more is replicated. Consumers receive
+// Cancelled, after which their handles re-attach them to the next leader. StepDown waits for loads
+// in progress.
 func (q *Queue) StepDown() {
 	q.call(q.stepDown)
 	q.pager.loads.Wait()
@@ -319,14 +330,15 @@ func (q *Queue) stepDown() {
 	q.log.deleteSpilled(spilled)
 }
 
-// deleteSpilled deletes what was written only to free memory: the log of a replicated queue does not know of it, as it is this node's alone.
+// deleteSpilled deletes spilled blocks. They are local to this node, so the replicated log does not
+// clean them up.
 func (lw *logWriter) deleteSpilled(list []block.Desc) {
 	if len(list) > 0 {
 		lw.q.opts.Log.Submit(&block.Op{Kind: block.OpDelete, Queue: lw.q.opts.LogID, Remove: list, Lazy: true})
 	}
 }
 
-// spilled returns what was written only to free memory.
+// spilled cancels the spills that the log has not claimed, and returns the others.
 func (pg *pager) spilled() (list []block.Desc) {
 	for _, l := range pg.q.backlog.subqueues {
 		for i := range l.idx.len() {

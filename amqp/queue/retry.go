@@ -5,20 +5,20 @@ import (
 	"slices"
 )
 
-// Retry says which messages wait before they are delivered again after a consumer has given them back, and for how long.
+// Retry says which requeued messages are delayed before their next delivery, and for how long.
 type Retry struct {
-	Failed   bool // those that were rejected, or that a consumer had when it went away
-	Returned bool // those that were given back with basic.nack or basic.recover
+	Failed   bool // delay after basic.reject, or when the consumer's channel closed
+	Returned bool // delay after basic.nack or basic.recover
 	// Min is the delay in milliseconds for each failed delivery of the message, Max the longest delay.
 	Min, Max int64
 }
 
-// delays reports whether a message that was settled in this way has to wait.
+// delays reports whether the outcome delays a message.
 func (r *Retry) delays(how Outcome) bool {
 	return (how == Requeue || how == Abandon) && r.Failed || how == Release && r.Returned
 }
 
-// after returns how long a message waits that has failed so many times.
+// after returns the delay in milliseconds for a message with the given number of failures.
 func (r *Retry) after(failures uint32) int64 {
 	if n := int64(max(failures, 1)); r.Min <= r.Max/n {
 		return n * r.Min
@@ -26,23 +26,23 @@ func (r *Retry) after(failures uint32) int64 {
 	return r.Max
 }
 
-// retries is the messages that wait for their next delivery. They are neither ready nor unacknowledged. Like ready ones they expire, count
-// for limits, and are purged.
+// retries holds the delayed messages. They are neither ready nor unacknowledged. Like ready ones
+// they expire, count for limits and are purged.
 //
-// Only their times are in memory, eight bytes each: the blocks may be paged out. The log has the times together with the failed deliveries
-// (memBlock.appendFailures), so that they hold after a restart and for the next leader.
+// Only their retry times stay in memory, eight bytes each. The log stores the times with the
+// delivery counts (memBlock.appendFailures), so they survive a restart or a failover.
 type retries struct {
 	q      *Queue
 	blocks retryHeap
 	count  int
-	bytes  int64 // of bodies, kept while backlog.countBytes is set
+	bytes  int64 // body bytes, valid while backlog.countBytes is set
 }
 
-// blockRetries is those of one block.
+// blockRetries holds the delayed records of one block.
 type blockRetries struct {
 	blk   *memBlock
 	waits bitset
-	// times are retry times, ascending. What has ended before its time is still among them, and not in waits.
+	// times is ascending. A record that is removed early keeps its entry here but leaves waits.
 	times  []retryTime
 	heapAt int
 }
@@ -51,10 +51,10 @@ type blockRetries struct {
 type retryTime uint64
 
 const (
-	// retryIndexBits are enough for the records of a block: there are some 2,000 at most.
+	// retryIndexBits is the width of a record index. A block has at most about 2,000 records.
 	retryIndexBits = 21
-	// retryWord marks a retry time among the words that follow the bitmap of a block in the log. Nodes that know of no retries take it for the
-	// failed deliveries of a record far beyond the block, which they pass over.
+	// retryWord flags a retry time among the words after a stored bitmap. Older releases read it as
+	// the failure count of a record beyond the block and skip it.
 	retryWord   = 1 << 63
 	maxRetryAt  = 1<<(63-retryIndexBits) - 1
 	maxRetryRec = 1<<retryIndexBits - 1
@@ -67,7 +67,7 @@ func newRetryTime(at int64, i uint32) retryTime {
 func (t retryTime) at() int64     { return int64(t >> retryIndexBits) }
 func (t retryTime) index() uint32 { return uint32(t & maxRetryRec) }
 
-// retryHeap is blocks, the one with the earliest time first.
+// retryHeap is a min-heap of blocks by their earliest retry time.
 type retryHeap []*blockRetries
 
 func (h retryHeap) Len() int           { return len(h) }
@@ -93,7 +93,8 @@ func (h *retryHeap) Pop() any {
 	return b
 }
 
-// ShiftRetries moves the times of retries among the words of a [MovedBlock]'s Failures, which come from a node with another clock.
+// ShiftRetries adds ms to the retry times in [MovedBlock].Failures, to correct for the sender's
+// clock.
 func ShiftRetries(words []uint64, ms int64) {
 	for i, w := range words {
 		if t := retryTime(w &^ retryWord); w&retryWord != 0 {
@@ -102,7 +103,7 @@ func ShiftRetries(words []uint64, ms int64) {
 	}
 }
 
-// add has record i of b, which is neither ready nor unacknowledged, wait for its time.
+// add delays the record of b that t names. It must not count as ready or unacknowledged.
 func (rt *retries) add(b *memBlock, t retryTime) {
 	r := b.retries
 	if r == nil {
@@ -122,22 +123,23 @@ func (rt *retries) add(b *memBlock, t retryTime) {
 	rt.tally(b, i, 1)
 }
 
-// end has the records [lo, hi] of b, which wait, wait no more.
+// end removes the delayed records [lo, hi] of b.
 func (rt *retries) end(b *memBlock, lo, hi uint32) {
 	b.touch()
 	b.retries.waits.clearRange(lo, hi)
 	rt.tally(b, lo, -int(hi-lo+1))
 }
 
-// tally counts n records of b from index lo on that begin to wait, or -n that wait no more.
+// tally counts n records of b from index lo as delayed. A negative n subtracts them.
 func (rt *retries) tally(b *memBlock, lo uint32, n int) { tally(&rt.count, &rt.bytes, b, lo, n) }
 
-// tally adds n records of b from index lo on to a count of messages and, if the queue counts them, of the bytes of their bodies, or takes -n out.
+// tally adds n records of b from index lo to count and, with backlog.countBytes, their body bytes
+// to bytes. A negative n subtracts them.
 func tally(count *int, bytes *int64, b *memBlock, lo uint32, n int) {
 	*count += n
 	switch {
 	case *count == 0:
-		*bytes = 0 // estimates leave no trace
+		*bytes = 0 // reset the error of estimates
 	case !b.subqueue.q.backlog.countBytes:
 	case n > 0:
 		*bytes += bodiesOf(b, lo, n)
@@ -157,7 +159,7 @@ func (rt *retries) next() int64 {
 	return max(1, rt.blocks[0].times[0].at())
 }
 
-// serve makes ready, at its old place, what has waited long enough.
+// serve makes the messages that are due ready at their old positions.
 func (rt *retries) serve(now int64) {
 	for len(rt.blocks) > 0 && rt.blocks[0].times[0].at() <= now {
 		r := rt.blocks[0]
@@ -174,7 +176,7 @@ func (rt *retries) serve(now int64) {
 	}
 }
 
-// resume makes ready those of the records [lo, hi] that are in list. They wait.
+// resume makes the members of list within [lo, hi] ready. They must be delayed.
 func (rt *retries) resume(r *blockRetries, list bitset, lo, hi uint32) {
 	list.each(lo, hi, func(lo, hi uint32) {
 		rt.end(r.blk, lo, hi)
@@ -182,19 +184,19 @@ func (rt *retries) resume(r *blockRetries, list bitset, lo, hi uint32) {
 	})
 }
 
-// resumeIn makes ready those of the records [lo, hi] of b that wait: a client has them after all, and claims them.
+// resumeIn makes the delayed records within [lo, hi] of b ready, so that a client can claim them.
 func (rt *retries) resumeIn(b *memBlock, lo, hi uint32) {
 	r := b.retries
 	if r == nil || r.waits.countRange(lo, hi) == 0 {
 		return
 	}
 	rt.resume(r, slices.Clone(r.waits), lo, hi)
-	// They may wait again, and then not until these times.
+	// The old times must not apply if the records are delayed again.
 	r.times = slices.DeleteFunc(r.times, func(t retryTime) bool { return !r.waits.has(t.index()) })
 	rt.trimmed(r)
 }
 
-// trimmed finds the new place of r, of which some times were taken out.
+// trimmed restores the heap order after times were removed from r.
 func (rt *retries) trimmed(r *blockRetries) {
 	if len(r.times) == 0 {
 		rt.forget(r)
@@ -209,7 +211,7 @@ func (rt *retries) forget(r *blockRetries) {
 	r.blk.retries = nil
 }
 
-// release forgets b, of which nothing is left.
+// release forgets the dead block b.
 func (rt *retries) release(b *memBlock) {
 	if r := b.retries; r != nil {
 		r.waits.each(0, b.count-1, func(lo, hi uint32) { rt.end(b, lo, hi) })
@@ -217,7 +219,7 @@ func (rt *retries) release(b *memBlock) {
 	}
 }
 
-// purge settles all messages that wait and returns their number.
+// purge removes all delayed messages and returns their number.
 func (rt *retries) purge() int {
 	n := rt.count
 	for _, r := range slices.Clone(rt.blocks) {
@@ -229,7 +231,7 @@ func (rt *retries) purge() int {
 	return n
 }
 
-// sumBodies returns the bytes of the bodies of what waits.
+// sumBodies returns the body bytes of the delayed messages.
 func (rt *retries) sumBodies() (n int64) {
 	for _, r := range rt.blocks {
 		r.waits.each(0, r.blk.count-1, func(lo, hi uint32) { n += bodiesOf(r.blk, lo, int(hi-lo+1)) })
@@ -237,7 +239,8 @@ func (rt *retries) sumBodies() (n int64) {
 	return n
 }
 
-// appendRetries appends what the log, or another node, has to know of the records [first, first+n) that wait. Their indexes are counted from first.
+// appendRetries appends a word for each delayed record in [first, first+n), with indexes relative
+// to first.
 func (b *memBlock) appendRetries(words []uint64, first, n uint32) []uint64 {
 	if b.retries == nil {
 		return words
@@ -250,8 +253,9 @@ func (b *memBlock) appendRetries(words []uint64, first, n uint32) []uint64 {
 	return words
 }
 
-// restore has a record of b wait of which appendRetries has told, unless its time has come. It is ready now, and a range goes on naming it, see
-// memBlock.reclaimed. It reports whether the record waits.
+// restore applies a word from appendRetries to a ready record, unless its time has passed. The
+// record stays in its ready range, see memBlock.reclaimed. It reports whether the record is now
+// delayed.
 func (rt *retries) restore(b *memBlock, word uint64) bool {
 	t := retryTime(word &^ retryWord)
 	i := t.index()

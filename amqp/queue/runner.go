@@ -12,18 +12,19 @@ func (q *Queue) post(it *item) {
 	q.ensureRunner()
 }
 
-// ensureRunner sees to it that there is a runner for what has been pushed.
+// ensureRunner starts a runner unless there is one.
 func (q *Queue) ensureRunner() {
 	if q.running.CompareAndSwap(0, 1) {
 		q.start()
 	}
 }
 
-// inlineBacklog is the number of ready messages up to which a reader or link that gives the queue something runs it: they may all be
-// delivered then.
+// inlineBacklog is the largest number of ready messages with which a caller runs the queue inline.
+// It bounds the caller's work, since one round may deliver them all.
 const inlineBacklog = 256
 
-// postInline is post for a goroutine that may run the queue itself. While little happens that costs less than waking up another one.
+// postInline is post, but the caller runs one round itself if the queue is idle. Under light load
+// that is cheaper than waking a goroutine.
 func (q *Queue) postInline(it *item) {
 	q.in.push(it)
 	if !q.running.CompareAndSwap(0, 1) {
@@ -37,7 +38,7 @@ func (q *Queue) postInline(it *item) {
 	q.quit()
 }
 
-// quit ends the work of a runner that is no goroutine of its own. What came meanwhile is not its business.
+// quit ends an inline runner. It starts a goroutine for items that arrived meanwhile.
 func (q *Queue) quit() {
 	if q.running.Store(0); !q.in.empty() && q.running.CompareAndSwap(0, 1) {
 		q.start()
@@ -51,21 +52,22 @@ func (q *Queue) call(fn func()) {
 	<-done
 }
 
-// ask runs fn on the runner and waits for it; if waits is set, after the time in which the queue is held still.
+// ask runs fn on the runner and waits for it. With waits, fn is parked while the queue is paused.
 func (q *Queue) ask(waits bool, fn func()) {
 	done := make(chan struct{})
 	q.post(&item{fn: func() { fn(); close(done) }, waits: waits})
 	<-done
 }
 
-// runnerLabels tells the time of runners from others' in CPU profiles.
+// runnerLabels identifies runners in CPU profiles.
 var runnerLabels = pprof.WithLabels(context.Background(), pprof.Labels("subsystem", "queue"))
 
-// runners is how many runners there are that are goroutines of their own, or wait for their turn.
+// runners counts the runners of the process that are not inline, including those that wait in
+// Turns.
 var runners atomic.Int32
 
-// crowd is how many of them surely keep all processors busy. Consumers of one connection may then get something from many queues in a moment, and that is sent
-// together.
+// crowd is the number of runners above which all processors are assumed to be busy. Runners then do
+// not write to sockets, so that a connection can batch the deliveries of many queues.
 var crowd = 4 * int32(runtime.GOMAXPROCS(0))
 
 func crowded() bool { return runners.Load() > crowd }
@@ -85,8 +87,9 @@ func (q *Queue) start() {
 // runnerStack is about how many bytes of stack a runner needs that delivers something.
 const runnerStack = 6 << 10
 
-// growStack has the stack of a new goroutine grow to runnerStack at once, by having room for so much. It would do so anyway, but step by step, and copy more
-// and more: that was a tenth of the work of a node with many queues. needed is false.
+// growStack grows the stack of a new goroutine to runnerStack in one step, by having a frame of
+// that size. Growing it step by step cost a tenth of the CPU time of a node with many queues.
+// needed is always false.
 //
 //go:noinline
 func growStack(needed bool) byte {
@@ -99,19 +102,19 @@ func growStack(needed bool) byte {
 //go:noinline
 func first(b [runnerStack]byte) byte { return b[0] }
 
-// prepareRunner is the first thing that a goroutine does which is to run queues.
+// prepareRunner sets up a new goroutine to run queues.
 func prepareRunner() {
 	growStack(false)
 	pprof.SetGoroutineLabels(runnerLabels)
 }
 
-// run is the runner.
+// run runs rounds until the inbox is empty.
 func (q *Queue) run() {
 	defer runners.Add(-1)
 	for {
 		for patient := true; q.round(); {
 			if patient && q.in.empty() && !crowded() {
-				runtime.Gosched() // others may be about to push: let them, once, before this goroutine ends. In a crowd that takes long
+				runtime.Gosched() // yield once before exiting, since more work is likely
 				patient = false
 			}
 		}
@@ -138,7 +141,7 @@ func (q *Queue) round() bool {
 	return true
 }
 
-// afterBatch does what is due once after a run of items.
+// afterBatch does the work that is due once a round: expiry, deliveries, limits and writes.
 func (q *Queue) afterBatch() {
 	if q.forwarder != nil {
 		q.forwarder.openOrClose()
@@ -148,11 +151,12 @@ func (q *Queue) afterBatch() {
 			q.retries.serve(q.opts.Now())
 		}
 		if len(q.expiry.deadlines) > 0 {
-			// Before deliveries, so that nothing expired is delivered; messages of this very millisecond have a chance first.
+			// Expire before delivering. Messages that are due in this millisecond are offered
+			// first.
 			q.expiry.expire(q.opts.Now() - 1)
 		}
 		if len(q.gets) > 0 && (q.gets[0].recalled || q.recalling != nil) {
-			q.serveGets() // before what has come back is sent ahead to the next consumer
+			q.serveGets() // before recalled messages go to the next consumer
 		}
 		q.dispatch()
 		q.behind = q.lagging()
@@ -169,10 +173,10 @@ func (q *Queue) afterBatch() {
 		} else if len(q.retries.blocks) > 0 {
 			q.expiry.arm(q.opts.Now())
 		}
-		q.serveGets() // after that: a message with no time at all is for consumers only, and this may be the run that brought it
+		q.serveGets() // after expiry, because a message with a TTL of 0 is for consumers only
 		if len(q.letters.drops) > 0 {
 			if q.letters.serveDrops(); len(q.letters.drops) == 0 {
-				q.enforceSoon() // what had to wait for them
+				q.enforceSoon() // enforce waits while drops is not empty
 			}
 		}
 	}

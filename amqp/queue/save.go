@@ -10,22 +10,23 @@ import (
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
-// A backup has a queue as of one moment, and the queue goes on meanwhile. Save reads its blocks one after another, each message once. What
-// comes in the meantime is read as well, until all that is left fits into one turn of the runner. That turn is the moment: Save then tells
-// which of the messages that it has read are still there. So nothing has to be held still or kept for the backup.
+// A backup is a snapshot of a queue that keeps running. Save reads the blocks one by one, including
+// those that arrive meanwhile, until the remainder fits into one call to the runner. That call is
+// the moment of the snapshot: it lists which of the messages read are still in the queue. So a
+// backup neither pauses the queue nor retains messages.
 
 // SavedBlock is a run of messages with consecutive offsets, some of which may be gone. Its bytes must not be written to.
 type SavedBlock struct {
-	Base    uint64 // offset of the first
+	Base    uint64 // offset of the first record
 	Count   uint32
 	Records []byte
 	Tail    []byte // body of the only record, see block.Block
 }
 
-// SavedRun is messages that were there at the moment, with consecutive offsets.
+// SavedRun describes consecutive messages that were in the same state at the snapshot.
 type SavedRun struct {
 	First, Last uint64
-	Redelivered bool   // they were delivered before, or a consumer has them
+	Redelivered bool   // they were requeued or unacknowledged
 	Failures    uint32 // failed deliveries of each
 	Returns     uint32 // further requeues of each, which count for no limit
 	// RetryDelay is how many milliseconds they still had to wait for their retry.
@@ -62,29 +63,31 @@ func (b *memBlock) withheld(now int64) []SavedRun {
 	return list
 }
 
-// Saved is what there is to know of a queue beside its messages.
+// Saved describes a completed snapshot.
 type Saved struct {
 	Moment int64 // Unix milliseconds
-	// Next is the offsets up to which messages were read, one for each priority. A later Save can begin there if Log is the same.
+	// Next holds the offset at which reading ended in each subqueue. An incremental Save can start
+	// there if Log is unchanged.
 	Next []uint64
 	Log  uint64
-	Lost uint64 // messages that were there, and could not be read because they are damaged
+	Lost uint64 // number of messages that were damaged and could not be read
 }
 
-// saveBatch bounds the bytes that are taken in one turn of the runner, but for the block that exceeds it.
+// saveBatch bounds the bytes collected in one call to the runner. The last block may exceed it.
 const saveBatch = 1 << 20
 
 // saver is one call of Save.
 type saver struct {
 	q    *Queue
-	next []uint64 // by subqueue: offset up to which all is read
+	next []uint64 // first unread offset, by subqueue
 	lost []Range  // what could not be read
 }
 
-// Save reads the messages of the queue as of one moment and leaves it as it is. It gives to emit all messages from the offsets in from on,
-// those of each priority in their order, and in the end to each, from the runner, those that are there: by offset, also the ones below
-// from. Each must not block. With limits on emit, Save ends only if the queue does not grow faster. Errors: ErrGone, also when the queue
-// moves to another node; those of ctx, emit and the log.
+// Save takes a snapshot without changing the queue. It passes the blocks to emit, in order within
+// each subqueue and starting at the offsets in from. At the end it calls each for all messages in
+// the snapshot, by offset and including those below from. each runs on the runner and must not
+// block. Save ends only if emit is faster than the queue grows. Errors: ErrGone, also if the queue
+// moves, and those of ctx, emit and the log.
 func (q *Queue) Save(ctx context.Context, from []uint64, emit func(*SavedBlock) error, each func(SavedRun)) (*Saved, error) {
 	s := &saver{q: q, next: slices.Clone(from)}
 	for failed := 0; ; {
@@ -114,7 +117,7 @@ func (q *Queue) Save(ctx context.Context, from []uint64, emit func(*SavedBlock) 
 		}
 		b, err := missing.read(q)
 		if err != nil {
-			// Blocks are merged and deleted all the time: what was to be read may be elsewhere now, or consumed.
+			// The block may have been merged or consumed meanwhile.
 			if failed++; failed < peekAttempts {
 				continue
 			}
@@ -135,7 +138,7 @@ func (q *Queue) Save(ctx context.Context, from []uint64, emit func(*SavedBlock) 
 	}
 }
 
-// SaveSize returns about how many bytes Save would give to emit now.
+// SaveSize estimates the bytes that Save would emit now.
 func (q *Queue) SaveSize(from []uint64) (n int64) {
 	q.peekCall(func() {
 		for i, l := range q.backlog.subqueues {
@@ -173,7 +176,7 @@ func (j *savedJob) read(q *Queue) (*SavedBlock, error) {
 	return &SavedBlock{Base: j.from, Count: j.count - uint32(j.from-j.base), Records: j.buf[pos:]}, nil
 }
 
-// take notes that j was read, as far as that was possible.
+// take advances past the block of j and records its damaged messages.
 func (s *saver) take(j *savedJob) {
 	s.next[j.subqueue] = j.base + uint64(j.count)
 	for _, l := range j.lost {
@@ -181,7 +184,8 @@ func (s *saver) take(j *savedJob) {
 	}
 }
 
-// gather takes the next blocks that are in memory, or says which one is not. It is for the runner.
+// gather returns the next batch of blocks in memory, or a job for the next block if that is paged
+// out. It runs on the runner.
 func (s *saver) gather() (list []*SavedBlock, missing *savedJob) {
 	size := 0
 	for i, l := range s.q.backlog.subqueues {
@@ -203,7 +207,7 @@ func (s *saver) gather() (list []*SavedBlock, missing *savedJob) {
 			if size >= saveBatch {
 				return list, nil
 			}
-			// Bytes are appended behind these and never changed.
+			// buf is append-only, so it can be shared.
 			records := b.buf[b.position(uint32(from-b.base)):len(b.buf):len(b.buf)]
 			list = append(list, &SavedBlock{Base: from, Count: b.count - uint32(from-b.base), Records: records, Tail: b.keepTail()})
 			size += len(records) + len(b.tail)
@@ -213,7 +217,7 @@ func (s *saver) gather() (list []*SavedBlock, missing *savedJob) {
 	return list, nil
 }
 
-// complete reports whether all that the queue has was read. It is for the runner.
+// complete reports whether all blocks were read. It runs on the runner.
 func (s *saver) complete() bool {
 	for i, l := range s.q.backlog.subqueues {
 		if i >= len(s.next) {
@@ -228,7 +232,7 @@ func (s *saver) complete() bool {
 	return true
 }
 
-// finish tells which messages are there. It is for the runner.
+// finish reports the messages that are in the queue now. It runs on the runner.
 func (s *saver) finish(each func(SavedRun)) *Saved {
 	saved := &Saved{Moment: s.q.opts.Now(), Log: s.q.opts.LogID}
 	var run SavedRun
@@ -288,15 +292,15 @@ func (s *saver) finish(each func(SavedRun)) *Saved {
 	return saved
 }
 
-// uniform reports whether all messages of b are there and alike, so that they need not be looked at one by one, and whether they were
-// delivered before. Requeued are the ranges from b on that are ready again.
+// uniform reports whether all records of b are live and in the same state, and if so whether they
+// were delivered. requeued lists the requeued ranges from b on.
 func (l *subqueue) uniform(b *memBlock, requeued []Range) (redelivered, same bool) {
 	if b.ackedN > 0 || len(b.failures) > 0 || len(b.redelivered) > 0 || len(requeued) > 0 && requeued[0].First < b.end() {
 		return false, false
 	}
 	found := l.q.mark.redelivered
 	if b.base < l.curOff {
-		return true, b.end() <= l.curOff // consumers have them
+		return true, b.end() <= l.curOff // unacknowledged
 	}
 	if b.base&serialMask < found {
 		return true, b.end()&serialMask <= found
@@ -308,9 +312,9 @@ func (s *saver) damaged(r Range) bool {
 	return slices.ContainsFunc(s.lost, func(l Range) bool { return l.First <= r.Last && r.First <= l.Last })
 }
 
-// Restore puts messages into the queue as Save has found them. It is Publish but for what they have behind them: they count as delivered
-// before if run says so, with so many failed deliveries each, a full queue does not refuse them, and none is taken for a repetition. p must
-// have a Batch. Retry delays go on. Dead letters wait for EndRestore.
+// Restore publishes messages from a backup, with the redelivered flag, delivery counts and retry
+// delay of run. They are neither refused by a full queue nor dropped as duplicates. p must have a
+// Batch. Dead letters wait for EndRestore.
 func (q *Queue) Restore(p *Publication, run SavedRun) {
 	q.post(&item{waits: true, fn: func() {
 		if q.over() || q.forwarder != nil {
@@ -340,8 +344,8 @@ func (q *Queue) Restore(p *Publication, run SavedRun) {
 	}})
 }
 
-// EndRestore lets the dead letters that Restore was given go to their targets. It calls done, from any
-// goroutine, when the log has the past of all restored messages, or with the reason why it may not.
+// EndRestore starts to route the restored dead letters. It calls done, from any goroutine, when the
+// state of all restored messages is durable or a write has failed.
 func (q *Queue) EndRestore(done func(error)) {
 	q.post(&item{waits: true, fn: func() {
 		if q.over() {
@@ -353,7 +357,7 @@ func (q *Queue) EndRestore(done func(error)) {
 	}})
 }
 
-// age gives new messages their past.
+// restoreHistory applies past to the newly restored messages in r.
 func (l *subqueue) age(r Range, past SavedRun) {
 	q := l.q
 	l.eachLive(r, func(b *memBlock, lo, hi uint32) {
@@ -383,7 +387,7 @@ func (l *subqueue) age(r Range, past SavedRun) {
 	}
 }
 
-// Deleted reports whether the queue was deleted. Messages that it gets afterwards count as taken.
+// Deleted reports whether the queue was deleted. A deleted queue confirms and drops publishes.
 func (q *Queue) Deleted() (gone bool) {
 	q.call(func() { gone = q.state == stateGone })
 	return gone

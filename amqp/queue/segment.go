@@ -6,15 +6,15 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// segment is a run of records of one memBlock that goes to the log as one stored block. Until the log claims it, it grows
-// with the block; when all its records are settled before that, it is cancelled and never written.
+// segment is a run of records of one memBlock that the log stores as one block. It grows with the
+// memBlock until the log claims it, that is, begins to write it. If all its records are settled
+// before that, it is cancelled and never written.
 //
-// op is the log's from Submit to Done; the log may look at it at any time, so that the runner must not touch it in between.
-// What the segment holds is kept beside it, and becomes part of op when the log claims it.
+// The log owns op from Submit to Done, and the runner must not touch it. So the growing content is
+// kept in separate fields, which Claim copies into op.
 //
-// mu guards the fields that the runner and the log's goroutine both touch before the claim: state, desc, records, waiters.
-// The runner alone changes them, so it reads them without the lock. After the claim they do not change; waiters are then
-// only read, by Done. Everything below the comment is the runner's.
+// mu guards the fields that Claim reads, from state to notes. Apart from state only the runner
+// writes them, so it reads them without the lock. They do not change between Claim and Done.
 type segment struct {
 	mu      sync.Mutex
 	state   segmentState
@@ -22,12 +22,12 @@ type segment struct {
 	records []byte
 	waiters []waiter
 	with    []*block.Op
-	keys    *segmentKeys // to be remembered with the records, nil if there are none
-	notes   []streamNote // what the log is to know with them of their senders
+	keys    *segmentKeys // deduplication keys stored with the records, or nil
+	notes   []streamNote // sender numbers stored with the records
 	op      block.Op
-	buffer  *block.Buffer // of op.Tail, nil: none
+	buffer  *block.Buffer // backs op.Tail, or nil
 
-	// runner
+	// The runner owns the remaining fields. Done sets err before it notifies the runner.
 	q      *Queue
 	blk    *memBlock
 	first  uint32 // index of the first record in blk
@@ -50,7 +50,7 @@ const (
 	segmentClosed // not claimed, but must not grow any more
 )
 
-// waiter is a publication that waits for a segment to be safe.
+// waiter is a publication that waits for its confirm.
 type waiter struct {
 	batch *Batch
 	seqs  []uint64 // to refuse if the log fails; nil means the whole batch
@@ -117,7 +117,8 @@ func (s *segment) Claim(op *block.Op) bool {
 	return true
 }
 
-// companion is the owner of an op that goes with a segment. It is told only if that fails: undo before Done.
+// companion owns an op that is written with a segment. It is called only on failure: undo, then
+// Done.
 type companion interface {
 	block.OpOwner
 	undo()
@@ -135,11 +136,13 @@ func (s *segment) Done(op *block.Op, err error) {
 		}
 	}
 	if err != nil && s.q.opts.Replicated && !s.desc.Spill {
-		err = ErrUnavailable // the log may have them all the same, and another leader knows
+		err = ErrUnavailable // they may still commit; the next leader knows
 	}
 	s.err = err
 	waiters := s.waiters
-	s.q.in.push(&item{seg: s}) // ahead of whatever a publisher does once it is answered: a replicated queue delivers only what it knows to be committed
+	// Push before confirming, so that the runner knows of the commit before the publisher's next
+	// request.
+	s.q.in.push(&item{seg: s})
 	for i := range waiters {
 		waiters[i].done(err)
 	}
@@ -173,7 +176,7 @@ func (s *segment) extend(added, persistent uint32, bodies int64, minDeadline int
 	return true
 }
 
-// keepWith has what is to be remembered of the records of p stored with them. The segment is not claimed.
+// keepWith adds the keys and sender numbers of p to the segment, which must be unclaimed.
 func (s *segment) keepWith(p *Publication) {
 	if p.fresh != nil {
 		s.remember(p.fresh)
@@ -192,13 +195,13 @@ func (s *segment) close() {
 	s.mu.Unlock()
 }
 
-// cancel takes the segment back from the log if it was not claimed yet, and answers its publishers: their messages are
-// settled. Not so if there is something to be remembered with it, nor if the log is replicated: all that was taken is in it.
+// cancel withdraws a segment whose records are all gone, and confirms them. It returns false if the
+// log has claimed the segment, if keys or numbers must be stored with it, or if it is replicated.
 func (s *segment) cancel() bool {
 	return s.keys == nil && !s.numbered() && (!s.q.opts.Replicated || s.desc.Spill) && s.end(nil)
 }
 
-// end is cancel whatever there is to be remembered, and with this answer.
+// end withdraws any unclaimed segment and answers its publishers with err.
 func (s *segment) end(err error) bool {
 	s.mu.Lock()
 	if s.state == segmentClaimed || s.state == segmentCancelled {

@@ -10,52 +10,56 @@ import (
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
-// A queue sends the messages that it gives up for queues of other nodes itself, however many there are and however long such a node is away.
-// They stay in the queue's blocks, which are written out to free memory like any others, until the other queue has them. Some are on
-// their way at a time; the rest waits as ranges of offsets.
+// Dead letters for a queue on another node stay in the source's blocks, which are paged out as
+// usual, until the target has stored them. A bounded number is in flight and the rest wait as
+// offset ranges, so an outage of any length needs little memory.
 //
-// The order stays: when the target cannot be reached, nothing more is sent before everything that was on its way has come back, and that goes
-// first then.
+// Order is preserved. When the target is unreachable, nothing more is sent until all batches in
+// flight are answered, and the failed ones are resent first.
 
 const (
-	// maxLetters and maxLetterBytes bound what is on its way to one queue. A single message may be larger.
+	// maxLetters and maxLetterBytes bound what is in flight to one target. A single message may be
+	// larger.
 	maxLetters     = 1000
 	maxLetterBytes = 1 << 20
-	// parcelLetters and parcelBytes bound what goes together. It is one block for the target, mostly, though death makes messages longer: what
-	// was taken already of a parcel whose link is lost comes again.
+	// parcelLetters and parcelBytes bound one batch. It should fit one block at the target even
+	// with the added x-death headers, because a partly accepted batch is resent whole.
 	parcelLetters = 100
 	parcelBytes   = block.TargetLen / 2
 )
 
-// sender is the messages that were given up for one queue of another node.
+// sender sends numbered dead letters to one target queue.
 type sender struct {
 	to      uint64
-	run     uint64        // names the numbers, see Origin
+	run     uint64        // see Origin.Run
 	waiting []letterRange // by number
-	last    uint64        // number of the last one that has come
-	open    []uint64      // first numbers of what was sent and not answered, in order
+	last    uint64        // highest number assigned
+	open    []uint64      // first number of each batch in flight, ascending
 	onWay   int           // messages that were sent and not answered
-	bytes   int           // theirs
-	// away says that the target could not be reached: nothing is sent for the time being. back is what did not arrive.
+	bytes   int           // size of those messages
+	// away is set while the target is unreachable, and stops sending. back lists what must be
+	// resent.
 	away bool
 	back []letterRange
-	// full says that the target has refused letters, which are in back, too: all that is on its way has to be answered, and then the rest waits for retry.
-	// Up to window letters go at a time after that, 0 for as many as may.
+	// full is set from a refusal until all batches in flight are answered. The refused messages are
+	// in back. Sending resumes after retry, with at most window messages in flight. A window of 0
+	// means maxLetters.
 	full   bool
 	retry  attempt
 	window int
 
-	// Of a replicated queue, see line.go: what was sent and not answered, by its first number, the highest number that was ever sent, and the one
-	// behind the last that was sent.
+	// Only a replicated queue uses these fields, see sender_state.go. sent holds the batches in
+	// flight by first number. through is the highest number ever sent, and next follows the latest
+	// batch.
 	sent          map[uint64][]letterRange
 	through, next uint64
 }
 
-// letterRange is messages that were given up one after the other for the same reason.
+// letterRange is a range of dead letters with consecutive numbers and the same reason.
 type letterRange struct {
 	Range
 	reason deadletter.Reason
-	number uint64 // of the first, counted by the sender
+	number uint64 // of the first one
 }
 
 // continues reports whether the message at offset with that number follows those of r.
@@ -63,9 +67,9 @@ func (r *letterRange) continues(offset uint64, reason deadletter.Reason, number 
 	return r.Last+1 == offset && r.reason == reason && r.number+(r.Last-r.First)+1 == number
 }
 
-// SendLater says that Records[i] is for a queue that another node leads: DeadLetter will be called for it again, with To set, when it may go
-// there. It returns false if the caller has to see to that, because the queue does not have the message. It must only be called while
-// Options.DeadLetter runs, and before Done.
+// SendLater defers Records[i] for the queue to. Options.DeadLetter is called for it again, with To
+// set, when it can be sent. SendLater returns false if no queue holds the record, and the caller
+// must then send it. Call it only during Options.DeadLetter and before Done.
 func (l *DeadLetterBatch) SendLater(to uint64, i int) bool {
 	if l.queue == nil {
 		return false
@@ -84,20 +88,20 @@ func (l *DeadLetterBatch) SendLater(to uint64, i int) bool {
 	return true
 }
 
-// InLine reports whether letters that were given up before are in line for a queue, or on their way there. It must only be called while
-// Options.DeadLetter runs, and before Done.
+// InLine reports whether earlier dead letters for the queue to are waiting or in flight. Call it
+// only during Options.DeadLetter and before Done.
 func (l *DeadLetterBatch) InLine(to uint64) bool {
 	return l.queue != nil && l.queue.letters.senders[to] != nil
 }
 
-// Apart reports whether letters cannot move in one transaction, because the queue shares its log with no other queue, or may have to keep them. All
-// are to be put in line.
+// Apart reports whether all records must go through SendLater. One transaction cannot move them if
+// the queue is replicated or may have to keep them (Settings.AtLeastOnce).
 func (l *DeadLetterBatch) Apart() bool {
 	return l.queue != nil && (l.queue.opts.Replicated || l.queue.set.AtLeastOnce)
 }
 
-// Origin returns which letters of the queue a Publication has that begins with Records[i], and goes on with those behind it; nil if they are to be
-// routed. So many before it are damaged and not sent.
+// Origin returns the Origin for a Publication of consecutive records from Records[i], or nil if To
+// is 0. damaged is the number of records just before i that are not sent.
 func (l *DeadLetterBatch) Origin(i, damaged int) *Origin {
 	if l.origin.Run == 0 {
 		return nil
@@ -111,7 +115,7 @@ func (l *DeadLetterBatch) Origin(i, damaged int) *Origin {
 	return &o
 }
 
-// sendLater puts a message, which was given up, in line for the queue with the id to.
+// sendLater appends one dead letter to the sender for the queue to.
 func (dl *deadLetters) sendLater(to uint64, reason deadletter.Reason, r run) {
 	s := dl.senders[to]
 	if s == nil {
@@ -130,9 +134,9 @@ func (dl *deadLetters) sendLater(to uint64, reason deadletter.Reason, r run) {
 	s.waiting = append(s.waiting, letterRange{Range{off, off}, reason, s.last})
 }
 
-// keepRefused puts a message that the queue has refused into its blocks, where it waits to be sent to other nodes like those that were given up.
-// If a publisher waits for batch that is counted down once the message is stored; otherwise it is void after a restart, since the publisher was
-// told that it was refused.
+// keepRefused adds a refused message to the queue's blocks as a dead letter, so that a sender can
+// send it. If batch is set, it is counted down when the message is stored. Otherwise the publisher
+// was nacked, and the message does not survive a restart.
 func (dl *deadLetters) keepRefused(letter DeadLetter, batch *Batch) run {
 	q := dl.q
 	p := &Publication{Batch: batch}
@@ -143,7 +147,7 @@ func (dl *deadLetters) keepRefused(letter DeadLetter, batch *Batch) run {
 	if batch != nil {
 		batch.Add()
 	} else {
-		rec.Flags &^= block.Persistent // its properties say how the target is to keep it
+		rec.Flags &^= block.Persistent // the target goes by the delivery-mode property
 	}
 	rec.Deadline = 0
 	p.Block.Append(&rec)
@@ -158,7 +162,8 @@ func (dl *deadLetters) keepRefused(letter DeadLetter, batch *Batch) run {
 	return r
 }
 
-// waitRefused notes for how many other nodes refused messages are in line. The queue has nothing to do with what else becomes of them.
+// waitRefused records how many deferred targets each refused message has. The queue does not wait
+// for their other targets.
 func (dl *deadLetters) waitRefused(l *DeadLetterBatch) {
 	for i, n := range l.later {
 		if n > 0 {
@@ -168,7 +173,7 @@ func (dl *deadLetters) waitRefused(l *DeadLetterBatch) {
 	}
 }
 
-// owe notes that n queues are to get record i beside the one that every record in deadLettering is for.
+// owe records that record i needs n+1 answers.
 func (b *memBlock) owe(i, n uint32) {
 	if n == 0 {
 		return
@@ -179,14 +184,14 @@ func (b *memBlock) owe(i, n uint32) {
 	b.owed[i] = n
 }
 
-// serveSenders sends what may go and is in memory.
+// serveSenders sends waiting dead letters as far as the limits allow.
 func (dl *deadLetters) serveSenders() {
 	q := dl.q
 	for _, s := range dl.senders {
 		for !s.held() && !dl.draining && !dl.stale && s.room(0, 0) {
 			l := dl.pack(s, s.room)
 			if l == nil {
-				break // its arrival in memory wakes the runner
+				break // the end of the load wakes the runner
 			}
 			dl.send(s, l)
 		}
@@ -199,7 +204,8 @@ func (dl *deadLetters) serveSenders() {
 	}
 }
 
-// sendRest sends what can be sent at once, as the queue is deleted. The other dead letters go with it.
+// sendRest is called when the queue is deleted. It sends the dead letters that are in memory and
+// have an available target. The others are lost.
 func (dl *deadLetters) sendRest() {
 	q := dl.q
 	for _, s := range dl.senders {
@@ -208,7 +214,7 @@ func (dl *deadLetters) sendRest() {
 			if l == nil {
 				break
 			}
-			dl.send(s, l) // behind those that wait for the log
+			dl.send(s, l) // ordered after batches that wait for the log
 		}
 	}
 	if n := dl.waiting(); n > 0 {
@@ -216,18 +222,18 @@ func (dl *deadLetters) sendRest() {
 	}
 }
 
-// room reports whether one more message may go when n of so many bytes are about to.
+// room reports whether another message may join a batch of n messages and the given size.
 func (s *sender) room(n, bytes int) bool {
 	return s.onWay+n < maxLetters && s.bytes+bytes < maxLetterBytes && (s.window == 0 || s.onWay+n < s.window)
 }
 
-// held reports whether nothing is sent for the time being.
+// held reports whether sending is suspended.
 func (s *sender) held() bool { return s.away || s.full || s.retry.waits }
 
 // waiting returns how many messages wait to be sent.
 func (dl *deadLetters) waiting() int { return max(dl.count-dl.onWay, 0) }
 
-// shown returns how many dead letters the queue says it has: those that it has to keep whatever becomes of them, or those that wait.
+// shown returns Status.DeadLetters.
 func (dl *deadLetters) shown() int {
 	if dl.q.set.AtLeastOnce {
 		return dl.count
@@ -235,27 +241,27 @@ func (dl *deadLetters) shown() int {
 	return dl.waiting()
 }
 
-// idle reports whether all of b waits, and nothing can go for now.
+// idle reports whether b holds only waiting dead letters while some cannot be sent.
 func (dl *deadLetters) idle(b *memBlock) bool {
 	return b.live() == 0 && b.leaving == 0 && dl.stuck()
 }
 
-// leave reports whether dead letters are still to leave the queue.
+// pending reports whether dead letters remain to be routed or sent.
 func (dl *deadLetters) leave() bool { return len(dl.senders)+len(dl.drops)+len(dl.unrouted) > 0 }
 
-// pack takes messages out of line that go on their way together: as long as there is room, with one reason, as far as they are in memory.
-// It returns nil if there is none, or if the first one must be loaded.
+// pack removes the next batch from s.waiting: consecutive numbers with one reason that fit and are
+// in memory. It returns nil if nothing waits or the first message must be loaded.
 func (dl *deadLetters) pack(s *sender, room func(n, bytes int) bool) *DeadLetterBatch {
 	q := dl.q
 	fits := func(n, bytes int) bool { return n < parcelLetters && bytes < parcelBytes && room(n, bytes) }
 	l := &DeadLetterBatch{To: s.to, queue: q}
 	var sent []letterRange
-	var next uint64 // number behind those that are packed
+	var next uint64 // the number after the batch
 	bytes := 0
 	for len(s.waiting) > 0 && (len(sent) == 0 || s.waiting[0].reason == l.Reason && s.waiting[0].number == next) && fits(len(l.Records), bytes) {
 		w := &s.waiting[0]
 		sub := q.backlog.of(w.First)
-		b := sub.idx.at(sub.idx.find(w.First)) // it stays as long as it holds something that was given up
+		b := sub.idx.at(sub.idx.find(w.First)) // a block with dead letters stays in the index
 		if !b.resident() {
 			if len(sent) == 0 && !sub.loading {
 				sub.startLoad(b, 1)
@@ -289,7 +295,7 @@ func (dl *deadLetters) pack(s *sender, room func(n, bytes int) bool) *DeadLetter
 			s.sent = make(map[uint64][]letterRange)
 		}
 		s.sent[first] = sent
-		if s.next > 0 && first > s.next { // an earlier leader has had the answers for those between
+		if s.next > 0 && first > s.next { // an earlier leader received the answers in between
 			l.origin.Missing = first - s.next
 		}
 		s.next, s.through = next, max(s.through, next-1)
@@ -326,12 +332,12 @@ type letterOutcome uint8
 const (
 	lettersSafe letterOutcome = iota
 	lettersLost
-	lettersUnkept  // the target may have them, but not for good
+	lettersUnkept  // the target may hold them in memory only
 	lettersRefused // some of them
 	lettersAstray  // the target is gone
 )
 
-// answered notes what has become of messages that were sent. refused are the indexes of those that the target has not taken.
+// answered handles the outcome of a batch. refused holds the indexes that the target refused.
 func (dl *deadLetters) answered(s *sender, sent []letterRange, o letterOutcome, refused []uint64) {
 	q := dl.q
 	if q.over() {

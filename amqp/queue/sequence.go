@@ -8,64 +8,68 @@ import (
 	"github.com/brokerd/brokerd/internal/few"
 )
 
-// sequences is what a replicated queue has had of those who number what they send to it: nodes, with what their clients publish, and queues, with
-// their dead letters. After a failover, or when a link was lost, they send again what was not answered, in order. So all that there is to know is
-// the highest number of each, and which of the last ones were refused.
+// sequences lets a replicated queue accept each numbered message once, see Origin. For each sender
+// it keeps the highest number and the recent refusals, and stores them in the same log entry as the
+// messages.
 //
-// The log gets that in the entry that has the messages. Messages of different priorities go to the log on their own, so each subqueue
-// has a state of its own for each sender: of a publication of which the log has only a part, the rest is taken when it comes again.
+// Each subqueue writes its own entries, so it has its own state for each sender. If only some
+// priorities of a publication were committed, a resend adds exactly the others.
 type sequences struct {
 	q     *Queue
 	known few.Map[streamID, *senderSequence]
-	used  uint64 // counts publications
+	used  uint64 // counts lookups, as a clock for senderSequence.used
 }
 
 type streamID struct {
 	publisher bool
-	from      uint64 // as far as it is part of a state's name
+	from      uint64 // Origin.Queue & senderMask
 }
 
-// senderSequence is what one sender sends.
+// senderSequence is the state of one sender.
 type senderSequence struct {
 	id  streamID
-	run uint64 // 0 until something comes after a start
-	// past is the run before, of which something may still be on its way. Whoever has sent it does not wait for the answer.
+	run uint64 // Origin.Run; 0 until this engine hears from the sender
+	// past is the previous run. Its publications may still arrive, but no sender waits for them.
 	past uint64
-	// came is the highest number that has come: all below have come to this engine, too, or were answered.
+	// received is the highest number that this engine has received. All lower ones were also
+	// received or answered.
 	came uint64
-	// high is the highest number that may have come to this engine or an earlier one.
+	// high is the highest number that this or an earlier engine may have received.
 	high uint64
-	used uint64      // the one that was not used for longest is forgotten first
-	subs []*progress // by subqueue, nil where there is nothing
+	used uint64      // time of last use; the least recently used sender is evicted first
+	subs []*progress // by subqueue; entries may be nil
 }
 
-// progress is what a subqueue has of a stream.
+// progress is the state of one sender in one subqueue.
 type progress struct {
 	run     uint64
-	taken   uint64  // every message for the subqueue up to this number was taken, but for the refused ones
-	refused []Range // numbers that the sender may ask for again, ascending
+	taken   uint64  // the subqueue's messages up to this number were accepted or are in refused
+	refused []Range // refused numbers that the sender may resend, ascending
 }
 
 const (
-	// publisherState tells the names of states for nodes from those for queues. Below are eight bits for the subqueue; the rest is the sender.
+	// publisherState flags the state of a node, as opposed to a queue. Below it the name has eight
+	// bits for the subqueue, and then the sender.
 	publisherState = 1 << 62
 	streamShift    = 54
 	senderMask     = 1<<streamShift - 1
-	// maxRefused bounds the ranges of refused numbers of a stream and subqueue.
+	// maxRefused bounds the ranges of refused numbers for one sender and subqueue.
 	maxRefused = 10_000
 )
 
-// numbers are those of the records of a publication.
+// numbers holds the sender's numbers for a publication.
 type numbers struct {
 	senderSequence *senderSequence
-	// last is the highest: no record of the stream up to it comes behind these ones to the same subqueue.
+	// last is the highest number. No later record of the sender in the same subqueue has a number
+	// up to it.
 	last uint64
-	each []uint64 // of all records, while the queue refuses some
+	each []uint64 // by record; set only if records may be refused or duplicates
 }
 
-// takeIn prepares p for a replicated queue, and takes out of it what the queue has had already. It returns false if there is nothing left to be taken.
+// takeIn prepares p for a replicated queue and removes duplicates. It returns false if nothing is
+// left.
 func (st *sequences) takeIn(p *Publication) bool {
-	p.Source = nil // which is another log's: where p comes from is told by its Batch
+	p.Source = nil // those ops belong to another log; the source waits for Batch
 	keepAll(&p.Block)
 	from := p.Origin
 	if from == nil {
@@ -73,7 +77,7 @@ func (st *sequences) takeIn(p *Publication) bool {
 	}
 	s := st.of(from)
 	first, last := from.First, from.First+uint64(p.Block.Count)-1
-	if s == nil || first-from.Missing > s.came+1 || s.crowded() { // what was sent before it is lost, and comes again first
+	if s == nil || first-from.Missing > s.came+1 || s.crowded() { // the sender must resend
 		w := p.waiter()
 		w.done(ErrUnavailable)
 		return false
@@ -90,7 +94,7 @@ func (st *sequences) takeIn(p *Publication) bool {
 	return !repeated || st.takeRest(p)
 }
 
-// of returns what is known of a sender, nil if the run is over.
+// of returns the state of a sender, or nil if from belongs to its previous run.
 func (st *sequences) of(from *Origin) *senderSequence {
 	st.used++
 	id := streamID{from.Publisher, from.Queue & senderMask}
@@ -119,12 +123,13 @@ func (st *sequences) of(from *Origin) *senderSequence {
 	return s
 }
 
-// senders says for a queue that is not to be replicated any more up to which number it has taken
-// everything. For the numbers above see convert.go.
+// senders returns, for a conversion to a classic queue, the number up to which each sender's
+// messages were all accepted. For higher numbers see convert.go.
 func (st *sequences) senders() (list []MovedSender) {
 	for id, s := range st.known.All() {
 		run, taken := s.run, s.came
-		if g := s.had(0); g != nil && (len(st.q.backlog.subqueues) == 1 || st.q.opts.Delays) && (run == 0 || run == g.run) { // an earlier leader may have had more
+		// an earlier leader may have accepted more
+		if g := s.had(0); g != nil && (len(st.q.backlog.subqueues) == 1 || st.q.opts.Delays) && (run == 0 || run == g.run) {
 			run, taken = g.run, max(taken, g.taken)
 		}
 		if run == 0 {
@@ -147,7 +152,7 @@ func (st *sequences) add(id streamID) *senderSequence {
 	return s
 }
 
-// begin is for the first publication of a run: to this engine, or at all.
+// begin handles the first publication of a run that this engine sees.
 func (s *senderSequence) begin(run uint64) {
 	s.past, s.run, s.came, s.high = s.run, run, 0, 0
 	for sub, g := range s.subs {
@@ -162,7 +167,7 @@ func (s *senderSequence) begin(run uint64) {
 	}
 }
 
-// crowded reports whether no more refused numbers can be remembered, until the sender has had its answers.
+// crowded reports whether s has reached maxRefused. That lasts until the sender has its answers.
 func (s *senderSequence) crowded() bool {
 	for _, g := range s.subs {
 		if g != nil && len(g.refused) >= maxRefused {
@@ -172,12 +177,12 @@ func (s *senderSequence) crowded() bool {
 	return false
 }
 
-// hasRefused reports whether something was refused for which the sender may not have had the answer.
+// hasRefused reports whether there is a refusal that the sender may not have received.
 func (s *senderSequence) hasRefused() bool {
 	return slices.ContainsFunc(s.subs, func(g *progress) bool { return g != nil && len(g.refused) > 0 })
 }
 
-// forget forgets the sender that was heard of least recently.
+// forget evicts the least recently used sender.
 func (st *sequences) forget() {
 	var oldest *senderSequence
 	for _, s := range st.known.All() {
@@ -197,8 +202,8 @@ func (st *sequences) forget() {
 	}
 }
 
-// track returns the index in stream.subs that counts for a subqueue. The slots of a timing wheel
-// share one, see timingWheel.appendInOrder.
+// track returns the index in senderSequence.subs for a subqueue. The slots of a timing wheel share
+// one, see timingWheel.appendInOrder.
 func (st *sequences) track(subqueue int) int {
 	if st.q.opts.Delays {
 		return 0
@@ -206,7 +211,7 @@ func (st *sequences) track(subqueue int) int {
 	return subqueue
 }
 
-// in returns what a subqueue has of s.
+// in returns the progress of s in a subqueue, and creates it if needed.
 func (s *senderSequence) in(subqueue int) *progress {
 	g := s.had(subqueue)
 	if g == nil {
@@ -216,7 +221,7 @@ func (s *senderSequence) in(subqueue int) *progress {
 	return g
 }
 
-// had is in without making anything: it returns nil if there is nothing.
+// had returns the progress of s in a subqueue, or nil.
 func (s *senderSequence) had(subqueue int) *progress {
 	if subqueue < len(s.subs) {
 		return s.subs[subqueue]
@@ -231,7 +236,8 @@ func (s *senderSequence) set(subqueue int, g *progress) {
 	s.subs[subqueue] = g
 }
 
-// takeRest takes out of p what has come before, and has it answered as it was then. It returns false if nothing is left.
+// takeRest removes duplicates from p and repeats their original answers. It returns false if
+// nothing is left.
 func (st *sequences) takeRest(p *Publication) bool {
 	q, b, s := st.q, &p.Block, p.numbers.senderSequence
 	var kept block.Block
@@ -272,7 +278,7 @@ func (st *sequences) takeRest(p *Publication) bool {
 	return kept.Count > 0
 }
 
-// answerAgain answers what has come before once the log has it for good.
+// answerAgain answers duplicates once their originals are committed.
 func (st *sequences) answerAgain(w waiter, refused []uint64) {
 	st.q.log.after(func(err error) {
 		if err == nil && len(refused) > 0 {
@@ -295,8 +301,8 @@ func (g *progress) refuses(number uint64) bool {
 	return ok
 }
 
-// refuse notes that the queue has no room for record i of p, which is at the start of b.
-// For its sender a letter that is passed on counts as taken.
+// refuse records the refusal of record i of p, which is at the start of b. A dead letter that is
+// passed on to the dead-letter exchange counts as accepted.
 func (st *sequences) refuse(p *Publication, i int, b []byte, passedOn bool) {
 	if p.numbers == nil {
 		return
@@ -317,14 +323,14 @@ func (p *Publication) upTo(i int) *numbers {
 	return &numbers{senderSequence: p.numbers.senderSequence, last: p.numbers.each[i-1]}
 }
 
-// streamNote is what the log is to have of a stream with a segment.
+// sequenceNote is a copy of a sender's progress that is stored with a segment.
 type streamNote struct {
 	senderSequence *senderSequence
 	name           uint64
 	value          progress
 }
 
-// note adds to what is stored with the segment, which is not claimed, how far its subqueue has the stream.
+// note advances the sender's progress to n and adds it to the segment, which must be unclaimed.
 func (s *segment) note(n *numbers) {
 	sub := uint64(s.q.sequences.track(int(s.blk.base >> subqueueShift)))
 	g := n.senderSequence.in(int(sub))
@@ -354,7 +360,8 @@ func (n *streamNote) op(queue uint64) *block.Op {
 	return &block.Op{Kind: block.OpState, Queue: queue, Desc: block.Desc{Base: n.name, Size: uint32(len(value))}, Records: value}
 }
 
-// A state is run and taken, eight bytes each, and the ranges of refused numbers: how many numbers lie before each, and how many it has.
+// encode returns the stored form of g: run and taken in eight bytes each, then the gap before and
+// the length of each refused range as varints.
 
 func (g *progress) encode() []byte {
 	b := make([]byte, 0, 16+4*len(g.refused))
@@ -388,19 +395,19 @@ func decodeProgress(b []byte) *progress {
 	return g
 }
 
-// isStream tells what the log of a replicated queue holds of streams from its other states.
+// isSequence reports whether s is the stored progress of a sender.
 func isStream(s block.State) bool {
 	return s.Desc.Base&originState != 0 && s.Desc.Base < deliveredNote
 }
 
-// recover takes over what the log holds.
+// recover loads the stored sender sequences.
 func (st *sequences) recover(states []block.State) {
 	for _, v := range states {
 		if !isStream(v) {
 			continue
 		}
 		g, subs := decodeProgress(v.Value), []int{int(v.Desc.Base >> streamShift & 0xff)}
-		if g == nil && isOrigin(v) { // an older release has converted the queue: the number is for all priorities
+		if g == nil && isOrigin(v) { // converted by an older release: one number for all priorities
 			g, subs = &progress{run: binary.LittleEndian.Uint64(v.Value), taken: binary.LittleEndian.Uint64(v.Value[8:])}, nil
 			for sub := range st.q.backlog.subqueues {
 				subs = append(subs, sub)

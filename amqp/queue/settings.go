@@ -3,20 +3,23 @@ package queue
 // None stands for a limit or a time that is not set.
 const None = -1
 
-// Settings are what arguments and policies make of a queue. They can change while it runs.
+// Settings come from a queue's arguments and policies. They can change while it runs.
 type Settings struct {
-	MessageTTL    int64 // milliseconds that a message may wait, None
-	Expires       int64 // milliseconds that the queue may be unused, None
-	MaxLength     int64 // ready messages, None
-	MaxBytes      int64 // bytes of the bodies of ready messages, None
-	Overflow      Overflow
-	DeadLetters   bool  // messages that are given up go to Options.DeadLetter
-	AtLeastOnce   bool  // they stay, and count for the limits, until all their queues have taken them; Overflow must be RejectPublish
-	DeliveryLimit int64 // failed deliveries after which a message is given up, None
-	// ReturnsAreFree says that a Release counts as no failed delivery, unless the message has to wait for its retry.
+	MessageTTL  int64 // milliseconds that a message may wait, or None
+	Expires     int64 // milliseconds that the queue may be unused, or None
+	MaxLength   int64 // limit on ready messages, or None
+	MaxBytes    int64 // limit on the body bytes of ready messages, or None
+	Overflow    Overflow
+	DeadLetters bool // discarded messages go to Options.DeadLetter
+	// AtLeastOnce keeps dead letters, and counts them for the limits, until all their targets have
+	// accepted them. Overflow must be RejectPublish.
+	AtLeastOnce   bool
+	DeliveryLimit int64 // a message with more failed deliveries is discarded; or None
+	// ReturnsAreFree means that a Release is not a failed delivery, unless Retry delays it.
 	ReturnsAreFree bool
-	// RequeueToBack has a replicated queue put a message behind the ready ones at a Requeue or Release,
-	// if there is no DeliveryLimit or the message has outlived it by free returns.
+	// RequeueToBack makes a replicated queue put a message behind the ready ones on Requeue or
+	// Release. It applies if there is no DeliveryLimit, or free returns have taken the message
+	// beyond it.
 	RequeueToBack bool
 	Retry         Retry
 }
@@ -27,25 +30,25 @@ var NoSettings = Settings{MessageTTL: None, Expires: None, MaxLength: None, MaxB
 // countsFailures reports whether failed deliveries matter.
 func (s *Settings) countsFailures() bool { return s.DeliveryLimit >= 0 || s.Retry != (Retry{}) }
 
-// byClient reports whether a requeue is the client's doing.
+// byClient reports whether the client caused the requeue.
 func (o Outcome) byClient() bool { return o != Return && o != Cut }
 
-// fails reports whether a message that is settled in this way has failed once more.
+// fails reports whether the outcome counts as a failed delivery.
 func (s *Settings) fails(how Outcome) bool {
 	return s.countsFailures() && how.byClient() && (how != Release || !s.ReturnsAreFree || s.Retry.delays(how))
 }
 
-// Overflow says what a full queue does with a message more.
+// Overflow says what a full queue does with a new message.
 type Overflow uint8
 
 const (
-	DropHead         Overflow = iota // the oldest ready messages are given up
+	DropHead         Overflow = iota // the oldest ready messages are discarded
 	RejectPublish                    // the new one is refused
 	RejectPublishDLX                 // the new one is refused, and dead-lettered
 )
 
-// Configure changes the settings. What is in the queue already keeps the deadlines it has (docs/behaviour.md 6.5); shorter limits take
-// effect at once. It does not wait.
+// Configure changes the settings without waiting. Queued messages keep their deadlines
+// (docs/behaviour.md 6.5). Lower limits take effect at once.
 func (q *Queue) Configure(s Settings) {
 	q.post(&item{fn: func() {
 		if q.over() {
@@ -66,7 +69,7 @@ func (q *Queue) configure(s Settings) {
 	q.idle.restart()
 }
 
-// countReadyBytes finds readyBytes, retries.bytes and letters.bytes anew if they are kept.
+// countReadyBytes recomputes the body bytes of ready messages, delayed messages and dead letters.
 func (bl *backlog) countReadyBytes() {
 	bl.readyBytes, bl.q.retries.bytes, bl.q.letters.bytes = 0, 0, 0
 	if bl.countBytes {

@@ -59,7 +59,8 @@ func (q *Queue) settle(s *Settlement) {
 	}
 	switch {
 	case s.Done == nil:
-	case len(s.Ranges) == 0 && !q.opts.Replicated: // a question whether the queue has what was settled before
+	case len(s.Ranges) == 0 && !q.opts.Replicated:
+		// only waits for earlier settlements to be handled
 		s.Done()
 	default:
 		q.log.commit(func(err error) {
@@ -71,31 +72,32 @@ func (q *Queue) settle(s *Settlement) {
 	}
 }
 
-// commit writes which records are gone, and calls done from any goroutine when that is durable, or with the reason why it may not be.
+// commit writes all pending bitmaps and deletions. It calls done, from any goroutine, when they are
+// durable or one has failed.
 func (lw *logWriter) commit(done func(error)) {
 	q := lw.q
-	b := &barrier{q: q, before: lw.failures.Load(), done: done} // the log may be done with the first op before the last is submitted
+	b := &barrier{q: q, before: lw.failures.Load(), done: done} // read before an op can fail
 	lw.deleteAgain()
 	lw.flushAcked()
 	lw.flushDeletes()
 	q.opts.Log.Submit(&block.Op{Kind: block.OpBarrier, Queue: q.opts.LogID, Owner: b})
 }
 
-// after calls done, from any goroutine, when everything submitted before is durable, or cannot be.
+// after calls done, from any goroutine, when all earlier ops are durable or have failed.
 func (lw *logWriter) after(done func(error)) {
 	b := &barrier{q: lw.q, before: lw.failures.Load(), done: done}
 	lw.q.opts.Log.Submit(&block.Op{Kind: block.OpBarrier, Queue: lw.q.opts.LogID, Owner: b})
 }
 
-// barrier calls done when everything submitted before is durable. The log is done with the ops of a queue in order, so failures
-// has counted by then what failed of them.
+// barrier owns an OpBarrier. The log completes a queue's ops in order, so logWriter.failures
+// includes all earlier ops when Done is called.
 type barrier struct {
 	q      *Queue
-	before int64 // failures before the first of the ops that it stands for was submitted
+	before int64 // logWriter.failures before the ops that the barrier covers
 	done   func(error)
 }
 
-// errNotWritten says that a deletion failed, which is tried again.
+// errNotWritten means that a deletion failed and will be retried.
 var errNotWritten = errors.New("not all deletions are stored")
 
 func (b *barrier) Claim(*block.Op) bool { return true }
@@ -110,14 +112,14 @@ func (b *barrier) Done(_ *block.Op, err error) {
 	b.done(err)
 }
 
-// takeBack requeues what no consumer has seen. If nothing behind it was seen either, it is as if it had never been delivered. Otherwise
-// it is late, and says so: who gets a message for the first time knows that no later one was delivered before. What is gone behind it
-// counts as seen.
+// takeBack requeues deliveries that never reached a client. They keep a clear redelivered flag only
+// if no later message was seen or is gone. That preserves the guarantee that unflagged messages
+// arrive in order.
 func (q *Queue) takeBack(ranges []Range) {
 	highestFirst := func(a, b Range) int { return cmp.Compare(b.First, a.First) }
 	for _, r := range slices.SortedFunc(slices.Values(ranges), highestFirst) {
 		l := q.backlog.of(r.First)
-		if r.Last+1 >= l.seen { // nothing behind r was seen; something within may have been
+		if r.Last+1 >= l.seen { // nothing after r was seen, but a part of r may have been
 			unseen := l.unseenFrom(r)
 			if unseen <= r.Last {
 				q.requeue(Range{unseen, r.Last}, false, Return)
@@ -133,7 +135,8 @@ func (q *Queue) takeBack(ranges []Range) {
 	}
 }
 
-// unseenFrom returns the offset in r from which on nothing was delivered before: a consumer may have seen those that were.
+// unseenFrom returns the offset after the last redelivered message of r, or r.First if there is
+// none.
 func (l *subqueue) unseenFrom(r Range) uint64 {
 	from := r.First
 	l.eachLive(r, func(b *memBlock, lo, hi uint32) {
@@ -147,8 +150,8 @@ func (l *subqueue) unseenFrom(r Range) uint64 {
 	return from
 }
 
-// requeue makes r ready again, at its old position, at once or after a while. again says that it counts as delivered before. It counts as a
-// failed delivery unless it is a Return. Records that were lost meanwhile stay lost; those that have failed too often, or are too old, are given up.
+// requeue makes the live messages of r ready or delayed, and discards those over the delivery
+// limit. again sets their redelivered flag.
 func (q *Queue) requeue(r Range, again bool, how Outcome) {
 	l := q.backlog.of(r.First)
 	var exhausted []Range
@@ -174,8 +177,8 @@ func (q *Queue) requeue(r Range, again bool, how Outcome) {
 	}
 }
 
-// countFailures counts one more failed delivery of each record and requeues it, or has it wait for its retry, unless the limit is passed: those
-// are returned.
+// countFailures counts a failed delivery of each record and requeues or delays it. It returns the
+// records that exceed the delivery limit instead.
 func (q *Queue) countFailures(b *memBlock, lo, hi uint32, how Outcome) (exhausted []Range) {
 	now, delayed := int64(0), q.set.Retry.delays(how)
 	if delayed {
@@ -223,13 +226,13 @@ func (l *subqueue) pushRequeued(b *memBlock, lo, hi uint32) {
 	l.watchReturned(b, lo, hi)
 }
 
-// watchReturned sees to it that the records [lo, hi] of b, which consumers had, expire at their deadlines.
+// watchReturned schedules the expiry of the requeued records [lo, hi] of b.
 func (l *subqueue) watchReturned(b *memBlock, lo, hi uint32) {
 	if !b.resident() {
 		if b.mayExpire {
 			b.timed = nil
 			if b.overdue == nil {
-				l.q.expiry.watch(b, 1) // look when it is here
+				l.q.expiry.watch(b, 1) // load it to read the deadlines
 			}
 		}
 		return
@@ -261,7 +264,8 @@ func (q *Queue) settleIn(b *memBlock, lo, hi uint32) {
 	q.log.markDirty(b)
 }
 
-// cancelSettled takes back segments of b within reach of [lo, hi] that hold nothing live and were not claimed by the log.
+// cancelSettled withdraws the unclaimed segments of b that overlap [lo, hi] and have no live
+// record.
 func (lw *logWriter) cancelSettled(b *memBlock, lo, hi uint32) {
 	for i := 0; i < len(b.segs); i++ {
 		s := b.segs[i]
@@ -279,8 +283,8 @@ func (lw *logWriter) cancelSettled(b *memBlock, lo, hi uint32) {
 	}
 }
 
-// release ends a block whose records are all gone: its memory is released, what the log holds of it is deleted, what the log
-// has not claimed yet is taken back.
+// release frees a block whose records are all gone. It withdraws unclaimed writes and deletes the
+// rest from the log.
 func (q *Queue) release(b *memBlock) {
 	q.mark.outlive(b.end() & serialMask)
 	b.ackedN = b.count
@@ -306,8 +310,9 @@ func (q *Queue) release(b *memBlock) {
 	b.subqueue.idx.released()
 }
 
-// discard has the log delete what it holds of s. A claimed segment is deleted after it was written: ops of a queue take effect
-// in the order of submission. One that was taken back before leaves only its bitmap, and what it was to replace.
+// discard schedules the deletion of s. The ops of a queue apply in order, so a claimed segment is
+// deleted after its write. A withdrawn one leaves only its bitmap and the segments that it was to
+// replace.
 func (lw *logWriter) discard(s *segment, claimed bool) {
 	if claimed || s.marked {
 		lw.deletes = append(lw.deletes, s.desc)
@@ -317,7 +322,7 @@ func (lw *logWriter) discard(s *segment, claimed bool) {
 	}
 }
 
-// dropSpill gives up the copy of b that was written to free memory.
+// dropSpill withdraws or deletes the spilled copy of b.
 func (lw *logWriter) dropSpill(b *memBlock) {
 	if b.spill == nil {
 		return
@@ -334,7 +339,7 @@ func (lw *logWriter) dropSpill(b *memBlock) {
 // maxDeletes bounds the blocks in one OpDelete.
 const maxDeletes = 256
 
-// flushDeletes hands the deletion of dead blocks to the log. Nobody waits for it.
+// flushDeletes submits the scheduled deletions as lazy ops.
 func (lw *logWriter) flushDeletes() {
 	q := lw.q
 	for len(lw.deletes) > 0 {
@@ -347,8 +352,8 @@ func (lw *logWriter) flushDeletes() {
 	lw.deletes = nil
 }
 
-// deletion is the owner of an OpDelete. What a full disk did not take is tried again, so that acknowledged messages do not come
-// back with the next start.
+// deletion owns an OpDelete. A failed one is retried, so that acknowledged messages do not return
+// after a restart.
 type deletion struct {
 	q  *Queue
 	op block.Op
@@ -364,10 +369,10 @@ func (d *deletion) Done(_ *block.Op, err error) {
 	d.q.post(&item{fn: func() { d.q.log.retry(d.op.Remove) }})
 }
 
-// retryDelay is the time between attempts at what the log cannot do for the moment.
+// retryDelay is the time before a failed log operation is retried.
 var retryDelay = time.Second
 
-// retry has remove deleted after a while.
+// retry schedules another attempt to delete remove.
 func (lw *logWriter) retry(remove []block.Desc) {
 	q := lw.q
 	if q.over() {
@@ -385,11 +390,11 @@ func (lw *logWriter) deleteAgain() {
 	lw.undeleted = nil
 }
 
-// goneDelay is how long acknowledgements of single messages stay in memory before they are written as bitmaps. Most blocks
-// are acknowledged as a whole by then and are deleted instead.
+// ackedDelay is how long acknowledgements stay in memory before they are written as bitmaps. Most
+// blocks are fully acknowledged by then and are deleted instead.
 const ackedDelay = 200 * time.Millisecond
 
-// tick arms one timer that ends in flushAcked.
+// tick schedules flushAcked unless it is already scheduled.
 func (lw *logWriter) tick() {
 	q := lw.q
 	if lw.ticking {

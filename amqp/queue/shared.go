@@ -42,7 +42,7 @@ func (s *SharedPrefetch) Set(limit uint32) {
 	}
 }
 
-// WatchShared has changed called after each change of c.Shared. Nil ends that.
+// WatchShared registers changed to be called after each change of c.Shared. Nil unregisters it.
 func (c *Consumer) WatchShared(changed func()) {
 	s := c.Shared
 	if s == nil {
@@ -60,7 +60,7 @@ func (c *Consumer) WatchShared(changed func()) {
 	}
 }
 
-// RemoteReceiver is a Receiver that takes messages before the channel has said that it has room.
+// RemoteReceiver is a Receiver that accepts messages without knowing whether the channel has room.
 type RemoteReceiver interface {
 	Receiver
 	// Recall asks for the deliveries that the channel has not taken. If it returns true, done is called

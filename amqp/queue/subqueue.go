@@ -7,40 +7,48 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// backlog is the messages of a queue: those that wait for consumers, and those that consumers have.
+// backlog holds the messages of a queue. readyN is the sum of subqueue.ready.
 type backlog struct {
 	q         *Queue
-	subqueues []*subqueue // by priority; with Options.Delays by the time when messages are due
+	subqueues []*subqueue // by priority, or with Options.Delays by due time
 	readyN    int
 	unackedN  int
-	// readyBytes is the bytes of the bodies of ready messages, kept while countBytes is set.
+	// readyBytes is the body bytes of the ready messages. It is maintained only while countBytes is
+	// set.
 	countBytes bool
 	readyBytes int64
-	claimed    bool // ready ranges may name what is not ready, see memBlock.reclaimed
+	claimed    bool // a client has claimed messages, see memBlock.reclaimed
 }
 
-// subqueue is the messages of one priority, in order. A queue without priorities has one subqueue, number 0. Offsets are unique in the
-// queue: the number of the subqueue is above subqueueShift, a serial number below it.
+// subqueue holds the messages of one priority in order. A queue without priorities has only
+// subqueue 0. An offset has the number of the subqueue above subqueueShift and a serial number
+// below.
+//
+// The ready ranges are [curOff, next), requeued and rear. A message in them is ready unless it is
+// gone or in memBlock.reclaimed.
 type subqueue struct {
 	q       *Queue
 	idx     index
-	tail    *memBlock // last block of idx, while it takes records
+	tail    *memBlock // last block of idx while it is unsealed, else nil
 	next    uint64    // offset of the next record
 	ready   int
 	loading bool
 
-	// Fresh messages, those never delivered, start at curOff; cur is its block (nil: look it up) and curPos its byte position.
+	// Fresh messages start at curOff, which is at most next. cur caches its block, or is nil.
+	// curPos is its byte position there, or -1 if unknown.
 	curOff   uint64
 	cur      *memBlock
 	curPos   int
 	requeued rangeHeap // delivered before, ready again; all below curOff
 	rear     rear      // the same, but requeued to the back
-	seen     uint64    // no consumer has kept a message from here on; at most curOff
-	// committed is the offset from which on consumers get nothing yet: a replicated queue gives them only what its log has for good.
+	// no client has seen this engine deliver this offset or a later one; at most curOff
+	seen uint64
+	// committed is the end of the committed messages, and nothing from there on is delivered. It is
+	// the maximum value unless the queue is replicated.
 	committed uint64
-	// The start gave no offsets from found, the end of what was there, up to begin.
+	// Recovery skipped the offsets [found, begin) between the recovered messages and new ones.
 	found, begin uint64
-	offered      uint64 // consumers had the chance to get messages below; kept while there are deadlines
+	offered      uint64 // lower offsets were offered to consumers; valid while there are deadlines
 }
 
 const (
@@ -69,7 +77,7 @@ func (l *subqueue) unready(b *memBlock, lo uint32, k int) {
 	if l.q.backlog.countBytes {
 		l.q.backlog.readyBytes -= bodiesOf(b, lo, k)
 		if l.q.backlog.readyN == 0 {
-			l.q.backlog.readyBytes = 0 // estimates leave no trace
+			l.q.backlog.readyBytes = 0 // reset the error of estimates
 		}
 	}
 }
@@ -79,7 +87,8 @@ func (l *subqueue) count(n int) {
 	l.q.backlog.readyN += n
 }
 
-// bodiesOf returns the bytes of the bodies of k records from index lo on; an estimate if b is not in memory, and was not since the queue has a limit for them.
+// bodiesOf returns the body bytes of k records from index lo. It estimates them for a part of a
+// paged-out block without memBlock.lengths.
 func bodiesOf(b *memBlock, lo uint32, k int) (n int64) {
 	switch {
 	case k == int(b.count):
@@ -128,7 +137,7 @@ func (l *subqueue) place(b *block.Block) (blk *memBlock, first uint32, pos int) 
 	return blk, first, pos
 }
 
-// pass keeps offset from being given to a message. It is for the start, before there are any new ones.
+// pass makes new messages start above offset. Call it only during recovery.
 func (l *subqueue) pass(offset uint64) {
 	if offset < l.next {
 		return
@@ -197,7 +206,7 @@ func (l *subqueue) eachLive(r Range, fn func(b *memBlock, lo, hi uint32)) {
 	})
 }
 
-// purge settles all ready messages.
+// purge removes all ready messages.
 func (l *subqueue) purge() {
 	l.mergeRear()
 	for !l.requeued.empty() {
@@ -210,7 +219,7 @@ func (l *subqueue) purge() {
 	l.count(-l.ready)
 }
 
-// purgeIn settles those of the records [lo, hi] of b that no client has.
+// purgeIn removes the records within [lo, hi] of b that are not reclaimed.
 func (l *subqueue) purgeIn(b *memBlock, lo, hi uint32) {
 	if b.reclaimed == nil {
 		l.q.settleIn(b, lo, hi)
@@ -225,7 +234,7 @@ func (l *subqueue) purgeIn(b *memBlock, lo, hi uint32) {
 	})
 }
 
-// purge settles all messages that are ready, or wait for a retry, and returns their number.
+// purge removes all ready and delayed messages and returns their number.
 func (bl *backlog) purge() int {
 	n := bl.readyN
 	for _, l := range bl.subqueues {

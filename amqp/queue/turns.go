@@ -2,17 +2,19 @@ package queue
 
 import "sync"
 
-// Turns lets the queues of a node share goroutines while there are more runners than processors can serve. A goroutine for each would only wait, and to
-// start it and grow its stack is a fifth of the work of a node whose queues get a few messages at a time. The zero value is ready for use.
+// Turns lets the queues of a node share goroutines while there are more runners than the processors
+// can serve. Starting a goroutine for each runner costs a fifth of the CPU time when many queues
+// receive a few messages each. The zero value is ready for use.
 //
-// No queue waits for another one, however long that runs or blocks: whenever one is in line, a goroutine is about to begin that has none yet.
+// A slow runner never delays another queue: whenever a queue waits, a spare goroutine has been
+// started.
 type Turns struct {
 	mu          sync.Mutex
-	first, last *Queue // in line, linked by Queue.nextTurn
-	spare       bool   // a goroutine is about to begin
+	first, last *Queue // waiting queues, linked by Queue.nextTurn
+	spare       bool   // a goroutine was started and has not taken a queue yet
 }
 
-// add puts a queue in line that needs a runner.
+// add appends a queue that needs a runner.
 func (t *Turns) add(q *Queue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -25,7 +27,7 @@ func (t *Turns) add(q *Queue) {
 	t.provide()
 }
 
-// provide sees to it that there is a goroutine for the first in line. mu is held.
+// provide starts a spare goroutine if a queue waits and there is none. mu must be held.
 func (t *Turns) provide() {
 	if t.first != nil && !t.spare {
 		t.spare = true
@@ -33,7 +35,7 @@ func (t *Turns) provide() {
 	}
 }
 
-// serve is the runner of one queue after the other, until none is in line.
+// serve runs waiting queues until none is left.
 func (t *Turns) serve() {
 	prepareRunner()
 	t.mu.Lock()

@@ -10,35 +10,36 @@ import (
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
-// With Settings.AtLeastOnce a queue keeps the dead letters that their target refuses, and those for which there is no queue. They wait in its
-// blocks, like those for nodes that are down, and count for its limits. They are tried again when that may help, see Options.WhenChanged.
+// With Settings.AtLeastOnce a queue keeps the dead letters that their target refuses or that match
+// no queue. They stay in its blocks and count for its limits. Options.WhenChanged triggers the
+// retries.
 //
-// A target that has refused something gets one letter then, and twice as many each time that it has taken all. So one that stays full costs next
-// to nothing, however many wait for it. For their order see Origin.Keeps for a target that gets room while letters are on their way,
-// and DeadLetterBatch.Unrouted for a route that comes between two letters.
+// After a refusal the target is sent one message, and twice as many after each success. So a target
+// that stays full costs little, however many messages wait. Origin.Keeps preserves the order when a
+// target gains room, and DeadLetterBatch.Unrouted when a route appears.
 
 const (
-	// firstRetry is the pause before dead letters are tried again. Each attempt that helps none of them doubles it, up to lastRetry.
+	// firstRetry is the initial backoff. Each attempt without progress doubles it, up to lastRetry.
 	firstRetry = 100 * time.Millisecond
 	lastRetry  = 2 * time.Second
-	// retryEach is how much longer the pause is for each letter that has found no queue: all of them are routed then.
+	// retryEach extends the backoff for each dead letter, because a retry routes them all again.
 	retryEach = 20 * time.Microsecond
-	// maxLineRanges bounds what the log of a replicated queue knows of letters that wait for a full queue.
+	// maxLoggedRanges bounds the ranges that a replicated queue logs for a full target.
 	maxLineRanges = 1000
-	// maxSamples bounds the routing keys for which a queue remembers a letter that has found no queue.
+	// maxSamples bounds deadLetters.samples.
 	maxSamples = 32
 )
 
-// attempt says when dead letters that could not go are tried again.
+// backoff schedules the retries of undeliverable dead letters.
 type attempt struct {
 	waits bool
-	turn  uint64        // of the wait: one that was cut short must not end a later one
-	pause time.Duration // the last one, 0 if letters have gone since
+	turn  uint64        // identifies the wait, so that a cancelled one cannot end a later one
+	pause time.Duration // the last backoff, or 0 after progress
 	seen  any           // see Options.WhenChanged
 }
 
-// tryLater has a wait until it makes sense to send letters to the queue with the id to again, or to route them if that is 0. Then it calls retry,
-// which may be nil.
+// tryLater starts a wait for the queue to, or for new routes if to is 0. At its end the runner
+// calls retry, which may be nil.
 func (dl *deadLetters) tryLater(a *attempt, to uint64, extra time.Duration, retry func()) {
 	q := dl.q
 	a.waits = true
@@ -62,7 +63,7 @@ func (dl *deadLetters) tryLater(a *attempt, to uint64, extra time.Duration, retr
 	q.opts.WhenChanged(to, a.seen, a.pause+extra, again)
 }
 
-// tryNow ends all waits: the queue has other settings.
+// tryNow ends all backoffs after a change of settings.
 func (dl *deadLetters) tryNow() {
 	dl.rerouting.cut()
 	dl.reroute()
@@ -73,11 +74,13 @@ func (dl *deadLetters) tryNow() {
 
 func (a *attempt) cut() { *a = attempt{turn: a.turn + 1} }
 
-// helped notes that letters have gone. So what was seen before says nothing any more: the target may look the same when it has room again.
+// helped resets the backoff after progress. It also forgets seen, because the target may show the
+// same state when it next has room.
 func (a *attempt) helped() { a.pause, a.seen = 0, nil }
 
-// KeepUnrouted says that there is no queue for Records[i] by these routes. It returns true if the letter stays until there may be one: then DeadLetter will be
-// called for it again. It must only be called while Options.DeadLetter runs, and before Done.
+// KeepUnrouted reports that Records[i] matches no queue under routes. It returns true if the queue
+// keeps the record and will pass it to Options.DeadLetter again. Call it only during
+// Options.DeadLetter and before Done.
 func (l *DeadLetterBatch) KeepUnrouted(i int, routes any) bool {
 	if !l.mayStay() {
 		return false
@@ -98,21 +101,23 @@ func (l *DeadLetterBatch) KeepUnrouted(i int, routes any) bool {
 	return true
 }
 
-// mayStay reports whether l is to be routed, and its queue keeps what finds no queue.
+// mayStay reports whether the queue keeps unroutable records of l.
 func (l *DeadLetterBatch) mayStay() bool {
 	return l.queue != nil && !l.refused && l.To == 0 && l.queue.set.AtLeastOnce
 }
 
-// Sample is a letter that has found no queue, without its body.
+// Sample is an unroutable dead letter without its body.
 type Sample struct {
 	DeadLetter
 	Reason deadletter.Reason
 	key    string
 }
 
-// Unrouted tells of the letters that wait for a route, so that those of l can wait behind them, with KeepUnrouted. samples are the first one for each of
-// maxSamples routing keys: if one of them has a route by now, all of l has to wait. routes are those by which the first one has found no queue: a letter
-// that finds none by them has to wait, as others like it may. It must only be called while Options.DeadLetter runs, and before Done.
+// Unrouted describes the dead letters that wait for a route, so that the caller can keep l from
+// overtaking them with KeepUnrouted. samples holds the first one for each of up to maxSamples
+// routing keys. If any has a route by now, all of l must wait. routes is what the oldest one failed
+// to match. A record that also matches nothing under routes must wait. Call it only during
+// Options.DeadLetter and before Done.
 func (l *DeadLetterBatch) Unrouted() (samples []Sample, routes any) {
 	if !l.mayStay() {
 		return nil, nil
@@ -120,7 +125,7 @@ func (l *DeadLetterBatch) Unrouted() (samples []Sample, routes any) {
 	return l.queue.letters.samples, l.queue.letters.routes
 }
 
-// sample remembers a letter that has found no queue, if it is the first with its routing key.
+// sample remembers an unroutable dead letter if it is the first with its routing key.
 func (dl *deadLetters) sample(letter DeadLetter, reason deadletter.Reason) {
 	if len(dl.samples) == maxSamples {
 		return
@@ -134,7 +139,7 @@ func (dl *deadLetters) sample(letter DeadLetter, reason deadletter.Reason) {
 	dl.samples = append(dl.samples, Sample{DeadLetter{Record: block.AppendRecord(nil, &rec)}, reason, string(rec.RoutingKey)})
 }
 
-// addDrop adds runs to what is given up last.
+// addDrop appends runs to drops, and extends the last drop if it can.
 func addDrop(drops []*drop, reason deadletter.Reason, runs ...run) []*drop {
 	if n := len(drops); n == 0 || drops[n-1].look != nil || drops[n-1].reason != reason {
 		drops = append(drops, &drop{reason: reason})
@@ -143,13 +148,13 @@ func addDrop(drops []*drop, reason deadletter.Reason, runs ...run) []*drop {
 	return drops
 }
 
-// reroute has what found no queue routed again, before all that was given up since.
+// reroute schedules the unroutable dead letters for routing, ahead of newer ones.
 func (dl *deadLetters) reroute() {
 	dl.drops = append(dl.unrouted, dl.drops...)
 	dl.unrouted, dl.samples, dl.routes = nil, nil, nil
 }
 
-// arrived notes that a queue has the records [lo, hi] of b.
+// arrived notes that a target has accepted the records [lo, hi] of b.
 func (dl *deadLetters) arrived(b *memBlock, lo, hi uint32) {
 	if len(b.owed) > 0 && dl.q.set.AtLeastOnce {
 		b.taken.setRange(lo, hi, b.count)
@@ -157,7 +162,7 @@ func (dl *deadLetters) arrived(b *memBlock, lo, hi uint32) {
 	dl.safe(b, lo, hi)
 }
 
-// refused notes that the target of s has taken what was sent, but for the letters with these indexes.
+// refused handles a batch of which the target refused the records with these indexes.
 func (dl *deadLetters) refused(s *sender, sent []letterRange, indexes []uint64) {
 	first, i, all := sent[0].number, 0, 0
 	for _, r := range sent {
@@ -185,7 +190,8 @@ func (dl *deadLetters) refused(s *sender, sent []letterRange, indexes []uint64) 
 	}
 }
 
-// restart puts all letters of s in line again, with new numbers: its target has had those of before, and remembers what it has refused.
+// restart renumbers list in a new run and makes it s.waiting. The target would repeat its refusals
+// for the old numbers.
 func (s *sender) restart(list []letterRange) {
 	slices.SortFunc(list, func(a, b letterRange) int { return cmp.Compare(a.number, b.number) })
 	s.run, s.waiting, s.last, s.through, s.next = rand.Uint64()|1, nil, 0, 0, 0
@@ -198,12 +204,13 @@ func (s *sender) restart(list []letterRange) {
 			s.waiting = append(s.waiting, r)
 		}
 		if len(s.waiting) <= maxLineRanges {
-			s.through = s.last // the next leader goes on with them
+			s.through = s.last // logged, so that the next leader resumes them
 		}
 	}
 }
 
-// targetGone notes that the target of s is gone. Of what was sent, and all that is in line, is routed again what no other queue has, or is to get.
+// targetGone handles the deletion of the target of s. With AtLeastOnce, the dead letters that have
+// no other target are routed again.
 func (dl *deadLetters) targetGone(s *sender, sent []letterRange) {
 	list := slices.Concat(sent, s.back, s.waiting)
 	s.back, s.waiting = nil, nil
@@ -225,7 +232,7 @@ func (dl *deadLetters) targetGone(s *sender, sent []letterRange) {
 	}
 }
 
-// stuck reports whether messages wait for nodes that cannot be reached, for room in a queue, or for a queue.
+// stuck reports whether dead letters wait for an unreachable node, a full queue or a route.
 func (dl *deadLetters) stuck() bool {
 	for _, s := range dl.senders {
 		if s.away || s.retry.waits {

@@ -9,22 +9,23 @@ import (
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
-// timingWheel gives up the messages of a queue with Options.Delays when they are due.
+// timingWheel releases the messages of a queue with Options.Delays when they are due.
 type timingWheel struct {
 	q        *Queue
-	heldUp   bool  // something is due that is not in memory
-	lookedAt int64 // time of the last look at what is due, Unix milliseconds
-	expiring bool  // that look is under way: blocks must stay in memory, pager.unpaged are those that need not afterwards
+	heldUp   bool  // a due block is not in memory
+	lookedAt int64 // time of the last expireDue, Unix milliseconds
+	expiring bool  // expireDue is running; pageOut defers blocks to pager.unpaged
 	latest   uint8 // slot that appendInOrder used last
 }
 
-// A queue with Options.Delays keeps its messages until their deadlines. So that millions of them need not be in memory, and that
-// none is read from the log over and over, they are sorted roughly when they come in: each subqueue stands for a span of time, and a
-// block in it has only records that are due within that span. Subqueues are the slots of a timing wheel with several levels: a slot
-// of the lowest level is one second long, and one of the next level as long as many of those. Some time before a slot of a higher level
-// begins, its records move on to subqueues of lower levels, each in one transaction of the log.
+// A queue with Options.Delays sorts messages roughly by deadline when they arrive, so that millions
+// can stay on disk and none is read often. Its subqueues are the slots of a hierarchical timing
+// wheel. A slot of the lowest level spans about a second, and each level's slots are 32 times
+// longer. Shortly before a higher slot begins it is dissolved: its records move to lower levels,
+// each in one log transaction.
 //
-// A subqueue says nothing but what is likely to be needed together: what counts is the deadline in each record.
+// Slots only group records that are needed together. The deadline in a record decides when it is
+// due.
 
 const (
 	wheelLevels = 5
@@ -32,8 +33,8 @@ const (
 	// The slots of level n are 1 << (wheelShift + n*wheelStep) milliseconds long.
 	wheelShift = 10
 	wheelStep  = 5
-	// wheelLead is how many slots of the level below a slot is dissolved ahead of its begin. Together with the slots of the level
-	// below that make up the slot it stays under wheelSlots, so that all records do find a place further down.
+	// wheelLead is how early a slot is dissolved, in slots of the level below. wheelLead +
+	// 1<<wheelStep is less than wheelSlots, so all its records fit into the lower level.
 	wheelLead = 8
 
 	wheelSubqueues = wheelLevels * wheelSlots
@@ -42,7 +43,7 @@ const (
 // readLead is how long before their deadlines messages are read from the log, in milliseconds.
 const readLead = 1000
 
-// maxDue bounds the messages that are given up at a time, so that they are stored elsewhere in steps.
+// maxDue bounds the messages in one batch, so that their targets store them in steps.
 const maxDue = 1024
 
 // wheelSlot returns the subqueue for a message that comes in at now and is due at deadline, in Unix milliseconds.
@@ -76,11 +77,11 @@ func (tw *timingWheel) appendInOrder(p *Publication) {
 	}
 }
 
-// level is that of the slot which l stands for.
+// level returns the wheel level of l.
 func (l *subqueue) level() int { return int(l.next>>subqueueShift) / wheelSlots }
 
-// lookAt returns when b must be looked at, of which the first record is due at deadline: then, or when its slot is dissolved. That takes half of the time that
-// there is for it, block by block: all of them together may be more than the memory holds.
+// lookAt returns when to examine b, whose first record is due at deadline. The blocks of a higher
+// slot are spread over half of wheelLead, because together they may not fit in memory.
 func (b *memBlock) lookAt(deadline int64) int64 {
 	at := b.subqueue.lookAt(deadline)
 	if level := b.subqueue.level(); level > 0 {
@@ -90,10 +91,11 @@ func (b *memBlock) lookAt(deadline int64) int64 {
 	return at
 }
 
-// spread is an odd number by which offsets that follow each other become ones that do not.
+// spread is a multiplier that hashes offsets.
 const spread = 0x9e3779b97f4a7c15
 
-// lookAt returns when the slot of a message that is due at deadline begins to be dissolved; without one that is the deadline.
+// lookAt returns when to start dissolving the slot for deadline. On the lowest level it returns
+// deadline.
 func (l *subqueue) lookAt(deadline int64) int64 {
 	level := l.level()
 	if level == 0 {
@@ -103,7 +105,7 @@ func (l *subqueue) lookAt(deadline int64) int64 {
 	return max(1, deadline>>shift<<shift-wheelLead<<(shift-wheelStep))
 }
 
-// ensureDeadline sees to it that every record of b has a deadline: one without is due at once.
+// ensureDeadline makes the records of b that have no deadline due at once.
 func ensureDeadline(b *block.Block) {
 	for pos := 0; pos < len(b.Records); pos += block.RecordLen(b.Records[pos:]) {
 		r := b.Records[pos:]
@@ -117,7 +119,7 @@ func ensureDeadline(b *block.Block) {
 	}
 }
 
-// upTo calls visit for the blocks that must be looked at until the given time, in no particular order. i is where to begin.
+// upTo visits, in no order, the blocks in the subtree at i whose minDeadline is at most until.
 func (h deadlines) upTo(i int, until int64, visit func(*memBlock)) {
 	if i >= len(h) || h[i].minDeadline > until {
 		return
@@ -134,8 +136,8 @@ type dueRecord struct {
 	i                 uint32
 }
 
-// expireDue gives up what is due, in the order of the deadlines, and loads what is about to be. A block that is not in memory yet
-// holds up everything that is due later than its first record.
+// expireDue releases due messages in deadline order and loads those that are due soon. A paged-out
+// block delays all messages that are due after its first record.
 func (tw *timingWheel) expireDue(now int64) {
 	q := tw.q
 	if q.letters.draining {
@@ -151,11 +153,11 @@ func (tw *timingWheel) expireDue(now int64) {
 	q.pager.unpaged = q.pager.unpaged[:0]
 }
 
-// giveUpDue is the work of expireDue, during which no block is paged out.
+// discardDue is the part of expireDue during which no block is paged out.
 func (tw *timingWheel) giveUpDue(now int64) {
 	q := tw.q
 	var here []*memBlock
-	var missing *memBlock // the first of them
+	var missing *memBlock // the earliest paged-out block
 	q.expiry.deadlines.upTo(0, now+readLead, func(b *memBlock) {
 		switch {
 		case !b.resident():
@@ -172,11 +174,11 @@ func (tw *timingWheel) giveUpDue(now int64) {
 		if tw.heldUp = missing.minDeadline <= now; tw.heldUp {
 			limit = missing.minDeadline - 1
 		}
-		// What is due keeps its place in memory only for a moment, so just the reading ahead needs room.
+		// Due blocks leave memory again at once, so only reading ahead needs room.
 		stored, _ := q.pager.mem.share()
 		if !missing.subqueue.loading && (tw.heldUp || q.pager.resident <= stored) {
 			ahead := aheadBlocks
-			if missing.subqueue.level() > 0 { // those behind it have their turns at other times
+			if missing.subqueue.level() > 0 { // the following blocks are dissolved at other times
 				ahead = 1
 			}
 			missing.subqueue.startLoad(missing, ahead)
@@ -205,8 +207,9 @@ func (tw *timingWheel) giveUpDue(now int64) {
 	}
 }
 
-// collectDue takes out of the ready messages of b what is due at or before limit, and appends it to due. If b is in a slot that is
-// to be dissolved, what is due after now moves on. What stays sets the time of the next look.
+// collectDue appends the records of b that are due by limit to due, and stops counting them as
+// ready. If b's slot is being dissolved, it moves the records that are due after now. It then
+// reschedules b.
 func (tw *timingWheel) collectDue(due []dueRecord, b *memBlock, now, limit int64) []dueRecord {
 	l := b.subqueue
 	dissolve := l.lookAt(now) != now
@@ -240,7 +243,8 @@ func (tw *timingWheel) collectDue(due []dueRecord, b *memBlock, now, limit int64
 	return due
 }
 
-// moveOn puts records of b into the subqueues where they belong by now. They are gone from b as soon as they are safe there.
+// moveOn moves records of b to their current slots. The log keeps them in b until they are stored
+// there.
 func (tw *timingWheel) moveOn(b *memBlock, moving []dueRecord, now int64) {
 	q := tw.q
 	if len(moving) == 0 {
@@ -294,10 +298,11 @@ func (tw *timingWheel) moveOn(b *memBlock, moving []dueRecord, now int64) {
 	batch.Done()
 }
 
-// drainTime bounds how long drain waits. It is a part of what a node has to stop.
+// drainTime bounds the wait in drain. It counts against the node's shutdown time.
 const drainTime = 2 * time.Second
 
-// drain lets nothing more become due, and waits until what was given up is safe elsewhere, so that the log will not bring it back.
+// drain stops releasing messages and waits until those in flight are stored, so that a restart does
+// not repeat them.
 func (dl *deadLetters) drain() {
 	q := dl.q
 	drained := make(chan struct{})

@@ -1,4 +1,7 @@
-// Package offsets has sets of offsets of a queue.
+// Package offsets implements a set of offsets, the numbers that identify messages within a queue.
+// The code that connects consumers to a queue's leader uses it to track their unacknowledged
+// deliveries, so that they can be requeued or claimed again after a failure. A set holds no
+// messages and is not safe for concurrent use.
 package offsets
 
 import (
@@ -8,8 +11,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 )
 
-// Set is a set of offsets: the deliveries of a consumer that are not settled. They come and go in runs, mostly in order, but
-// any order costs the same. The zero value is empty. It is for one goroutine at a time.
+// Set is a set of offsets, stored as a sparse bitmap. Ranges can be added and removed in any order
+// at the same cost. The zero value is empty.
 type Set struct {
 	chunks map[uint64]chunk // by offset / chunkOffsets; none is empty
 	n      int
@@ -22,7 +25,7 @@ const (
 
 type chunk [chunkWords]uint64
 
-// Len returns how many offsets there are.
+// Len returns the number of offsets in the set.
 func (o *Set) Len() int { return o.n }
 
 // mask returns the bits [lo, hi] of word w of a chunk; lo and hi are bits of the chunk.
@@ -34,7 +37,7 @@ func mask(w, lo, hi int) uint64 {
 	return ^uint64(0) << lo & (^uint64(0) >> (63 - hi))
 }
 
-// each calls fn for the part of r in each chunk.
+// eachChunk calls fn for the part of r in each chunk.
 func eachChunk(r queue.Range, fn func(key uint64, lo, hi int)) {
 	for first := r.First; ; {
 		key := first / chunkOffsets
@@ -47,7 +50,7 @@ func eachChunk(r queue.Range, fn func(key uint64, lo, hi int)) {
 	}
 }
 
-// Add adds r, of which nothing is in the set.
+// Add adds the offsets of r.
 func (o *Set) Add(r queue.Range) {
 	if o.chunks == nil {
 		o.chunks = make(map[uint64]chunk)
@@ -63,12 +66,14 @@ func (o *Set) Add(r queue.Range) {
 	})
 }
 
-// Remove takes the ranges out of the set and returns what of them was in it: the same slice if that is all.
+// Remove removes ranges and returns the parts that were in the set. If all were, it returns ranges
+// itself.
 func (o *Set) Remove(ranges []queue.Range) []queue.Range {
 	whole := true
 	var found []queue.Range
 	for i, r := range ranges {
-		if r.Last < r.First || r.Last-r.First >= uint64(o.n) { // more than there is: it cannot be whole, nor cost more than there is
+		// bounds the work by the size of the set
+		if r.Last < r.First || r.Last-r.First >= uint64(o.n) {
 			if whole {
 				whole, found = false, slices.Clone(ranges[:i])
 			}
@@ -91,7 +96,7 @@ func (o *Set) Remove(ranges []queue.Range) []queue.Range {
 	return found
 }
 
-// removeWhole takes r out if all of it is in the set.
+// removeWhole removes r and returns true if all of r is in the set.
 func (o *Set) removeWhole(r queue.Range) bool {
 	all := true
 	eachChunk(r, func(key uint64, lo, hi int) {
@@ -124,7 +129,7 @@ func (o *Set) clear(key uint64, lo, hi int) {
 	}
 }
 
-// removeSome takes out what of r is in the set and appends it to found.
+// removeSome removes the members within r and appends them to found.
 func (o *Set) removeSome(found []queue.Range, r queue.Range) []queue.Range {
 	for _, f := range o.All() {
 		f.First, f.Last = max(f.First, r.First), min(f.Last, r.Last)
