@@ -2,6 +2,7 @@ package queue
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
@@ -456,4 +457,42 @@ func (dl *deadLetters) safe(b *memBlock, lo, hi uint32) {
 	q.log.markDirty(b)
 	q.log.merge(b)
 	q.pager.pageOut(b)
+}
+
+// busy reports whether dead letters or forwarded publications are in flight. signalDrained is
+// called when they are answered.
+func (dl *deadLetters) busy() bool {
+	q := dl.q
+	return q.forwarder != nil && q.forwarder.busy() || dl.onWay > 0
+}
+
+// signalDrained ends drain if the queue is not busy any more.
+func (dl *deadLetters) signalDrained() {
+	if dl.drained != nil && !dl.busy() {
+		close(dl.drained)
+		dl.drained = nil
+	}
+}
+
+// drainTime bounds the wait in drain. It counts against the node's shutdown time.
+const drainTime = 2 * time.Second
+
+// drain stops releasing messages and waits until those in flight are stored, so that a restart does
+// not repeat them.
+func (dl *deadLetters) drain() {
+	q := dl.q
+	drained := make(chan struct{})
+	q.post(&item{fn: func() {
+		if dl.draining = true; !dl.busy() || q.over() {
+			close(drained)
+			return
+		}
+		dl.drained = drained
+	}})
+	limit := time.NewTimer(drainTime)
+	defer limit.Stop()
+	select {
+	case <-drained:
+	case <-limit.C:
+	}
 }

@@ -117,18 +117,3 @@ func (g *forwarder) openOrClose() {
 	}
 	g.mu.Unlock()
 }
-
-// busy reports whether dead letters or forwarded publications are in flight. signalDrained is
-// called when they are answered.
-func (dl *deadLetters) busy() bool {
-	q := dl.q
-	return q.forwarder != nil && q.forwarder.busy() || dl.onWay > 0
-}
-
-// signalDrained ends drain if the queue is not busy any more.
-func (dl *deadLetters) signalDrained() {
-	if dl.drained != nil && !dl.busy() {
-		close(dl.drained)
-		dl.drained = nil
-	}
-}

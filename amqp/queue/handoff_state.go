@@ -44,31 +44,6 @@ func (bl *backlog) hold(c *Consumer, r Range) {
 // yield records that c has requeued ranges.
 func (c *Consumer) yield(ranges []Range) { c.had = subtract(c.had, ranges) }
 
-// subtract returns the offsets of list that are not in out. Neither needs to be sorted.
-func subtract(list, out []Range) (rest []Range) {
-	if len(list) == 0 || len(out) == 0 {
-		return list
-	}
-	byOffset := func(a, b Range) int { return cmp.Compare(a.First, b.First) }
-	list = slices.SortedFunc(slices.Values(list), byOffset)
-	out = slices.SortedFunc(slices.Values(out), byOffset)
-	for _, r := range list {
-		for len(out) > 0 && out[0].Last < r.First {
-			out = out[1:]
-		}
-		for i := 0; i < len(out) && out[i].First <= r.Last && r.First <= r.Last; i++ {
-			if out[i].First > r.First {
-				rest = append(rest, Range{r.First, out[i].First - 1})
-			}
-			r.First = out[i].Last + 1
-		}
-		if r.First <= r.Last {
-			rest = append(rest, r)
-		}
-	}
-	return rest
-}
-
 // held returns the unsettled deliveries of c, ascending.
 func (bl *backlog) held(c *Consumer) []Range {
 	slices.SortFunc(c.had, func(a, b Range) int { return cmp.Compare(a.First, b.First) })

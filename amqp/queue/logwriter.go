@@ -1,8 +1,10 @@
 package queue
 
 import (
+	"errors"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 )
@@ -136,4 +138,191 @@ func (lw *logWriter) merge(b *memBlock) {
 		s.marked = true
 	}
 	s.submit(block.OpReplace, remove)
+}
+
+// commit writes all pending bitmaps and deletions. It calls done, from any goroutine, when they are
+// durable or one has failed.
+func (lw *logWriter) commit(done func(error)) {
+	q := lw.q
+	b := &barrier{q: q, before: lw.failures.Load(), done: done} // read before an op can fail
+	lw.deleteAgain()
+	lw.flushAcked()
+	lw.flushDeletes()
+	q.opts.Log.Submit(&block.Op{Kind: block.OpBarrier, Queue: q.opts.LogID, Owner: b})
+}
+
+// after calls done, from any goroutine, when all earlier ops are durable or have failed.
+func (lw *logWriter) after(done func(error)) {
+	b := &barrier{q: lw.q, before: lw.failures.Load(), done: done}
+	lw.q.opts.Log.Submit(&block.Op{Kind: block.OpBarrier, Queue: lw.q.opts.LogID, Owner: b})
+}
+
+// barrier owns an OpBarrier. The log completes a queue's ops in order, so logWriter.failures
+// includes all earlier ops when Done is called.
+type barrier struct {
+	q      *Queue
+	before int64 // logWriter.failures before the ops that the barrier covers
+	done   func(error)
+}
+
+// errNotWritten means that a deletion failed and will be retried.
+var errNotWritten = errors.New("not all deletions are stored")
+
+func (b *barrier) Claim(*block.Op) bool { return true }
+
+func (b *barrier) Done(_ *block.Op, err error) {
+	if err == nil && b.q.log.failures.Load() != b.before {
+		err = errNotWritten
+	}
+	if err != nil && b.q.opts.Replicated {
+		err = ErrUnavailable // the next leader knows
+	}
+	b.done(err)
+}
+
+// cancelSettled withdraws the unclaimed segments of b that overlap [lo, hi] and have no live
+// record.
+func (lw *logWriter) cancelSettled(b *memBlock, lo, hi uint32) {
+	for i := 0; i < len(b.segs); i++ {
+		s := b.segs[i]
+		if s.stored || s.first > hi || s.first+s.n <= lo || s.live() > 0 || !s.cancel() {
+			continue
+		}
+		lw.discard(s, false)
+		b.inflight--
+		b.covered -= s.n
+		if b.open == s {
+			b.open = nil
+		}
+		b.segs = append(b.segs[:i], b.segs[i+1:]...)
+		i--
+	}
+}
+
+// discard schedules the deletion of s. The ops of a queue apply in order, so a claimed segment is
+// deleted after its write. A withdrawn one leaves only its bitmap and the segments that it was to
+// replace.
+func (lw *logWriter) discard(s *segment, claimed bool) {
+	if claimed || s.marked {
+		lw.deletes = append(lw.deletes, s.desc)
+	}
+	for _, old := range s.merged {
+		lw.deletes = append(lw.deletes, old.desc)
+	}
+}
+
+// dropSpill withdraws or deletes the spilled copy of b.
+func (lw *logWriter) dropSpill(b *memBlock) {
+	if b.spill == nil {
+		return
+	}
+	if b.spill.cancel() {
+		lw.q.pager.spilling-- // otherwise its completion counts it
+		b.inflight--
+	} else {
+		lw.deletes = append(lw.deletes, b.spill.desc)
+	}
+	b.spill = nil
+}
+
+// maxDeletes bounds the blocks in one OpDelete.
+const maxDeletes = 256
+
+// flushDeletes submits the scheduled deletions as lazy ops.
+func (lw *logWriter) flushDeletes() {
+	q := lw.q
+	for len(lw.deletes) > 0 {
+		n := min(len(lw.deletes), maxDeletes)
+		d := &deletion{q: q}
+		d.op = block.Op{Kind: block.OpDelete, Queue: q.opts.LogID, Remove: slices.Clone(lw.deletes[:n]), Lazy: true, Owner: d}
+		lw.deletes = lw.deletes[n:]
+		q.opts.Log.Submit(&d.op)
+	}
+	lw.deletes = nil
+}
+
+// deletion owns an OpDelete. A failed one is retried, so that acknowledged messages do not return
+// after a restart.
+type deletion struct {
+	q  *Queue
+	op block.Op
+}
+
+func (d *deletion) Claim(*block.Op) bool { return true }
+
+func (d *deletion) Done(_ *block.Op, err error) {
+	if err == nil {
+		return
+	}
+	d.q.log.failures.Add(1)
+	d.q.post(&item{fn: func() { d.q.log.retry(d.op.Remove) }})
+}
+
+// retryDelay is the time before a failed log operation is retried.
+var retryDelay = time.Second
+
+// retry schedules another attempt to delete remove.
+func (lw *logWriter) retry(remove []block.Desc) {
+	q := lw.q
+	if q.over() {
+		return
+	}
+	lw.undeleted = append(lw.undeleted, remove...)
+	if len(lw.undeleted) > len(remove) {
+		return // the timer runs
+	}
+	time.AfterFunc(retryDelay, func() { q.post(&item{fn: lw.deleteAgain}) })
+}
+
+func (lw *logWriter) deleteAgain() {
+	lw.deletes = append(lw.deletes, lw.undeleted...)
+	lw.undeleted = nil
+}
+
+// ackedDelay is how long acknowledgements stay in memory before they are written as bitmaps. Most
+// blocks are fully acknowledged by then and are deleted instead.
+const ackedDelay = 200 * time.Millisecond
+
+// tick schedules flushAcked unless it is already scheduled.
+func (lw *logWriter) tick() {
+	q := lw.q
+	if lw.ticking {
+		return
+	}
+	lw.ticking = true
+	time.AfterFunc(ackedDelay, func() {
+		q.post(&item{fn: func() {
+			lw.ticking = false
+			if q.state == stateOpen {
+				lw.flushAcked()
+			}
+		}})
+	})
+}
+
+// submit hands the records [first, first+b.Count) of blk to the log, within the segment that is still open if there is one.
+func (lw *logWriter) submit(blk *memBlock, first uint32, pos int, b *block.Block, w waiter, p *Publication) {
+	n := uint32(b.Count)
+	blk.covered += n
+	if s := blk.open; s != nil && s.first+s.n == first &&
+		s.extend(n, uint32(b.Persistent), b.Bodies, b.MinDeadline, blk.buf[s.pos:], w, p) {
+		return
+	}
+	s := &segment{q: lw.q, blk: blk, first: first, pos: pos, n: n, records: blk.buf[pos:], with: w.source}
+	s.desc = block.Desc{
+		Base: blk.base + uint64(first), Count: n, Persistent: uint32(b.Persistent),
+		Size: uint32(b.Size()), Bodies: uint32(b.Bodies), MinDeadline: b.MinDeadline,
+	}
+	if w.waits() {
+		s.waiters = append(s.waiters, w)
+	}
+	s.keepWith(p)
+	blk.segs = append(blk.segs, s)
+	blk.inflight++
+	if !blk.sealed {
+		blk.open = s
+	} else {
+		s.state = segmentClosed
+	}
+	s.submit(block.OpPut, nil)
 }

@@ -258,3 +258,33 @@ func (l *subqueue) lose(b *memBlock, lo, hi uint32) {
 	l.q.settleIn(b, lo, hi)
 	l.q.backlog.countReadyBytes()
 }
+
+// answer confirms messages that need no write. While memory is short it withholds the publisher's
+// budget until blocks have been spilled.
+func (pg *pager) answer(w waiter) {
+	if w.flow != nil {
+		if _, unstored := pg.mem.share(); pg.resident > unstored+unstored/2 {
+			pg.held = append(pg.held, waiter{flow: w.flow, bytes: w.bytes})
+			w.flow = nil
+		}
+	}
+	w.done(nil)
+}
+
+// releaseHeld returns withheld budgets once memory allows, or when no spill is in flight.
+func (pg *pager) releaseHeld() {
+	if len(pg.held) == 0 {
+		return
+	}
+	if _, unstored := pg.mem.share(); pg.resident <= unstored || pg.spilling == 0 {
+		for i := range pg.held {
+			pg.held[i].done(nil)
+		}
+		pg.held = pg.held[:0]
+	}
+}
+
+func (pg *pager) account(bytes int64) {
+	pg.resident += bytes
+	pg.mem.resident.Add(bytes)
+}

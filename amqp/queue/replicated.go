@@ -122,15 +122,6 @@ func (bl *backlog) reclaim(held []Range) (n int, void []Range) {
 	return n, void
 }
 
-// appendRange appends r to list, or extends the last range if r continues it.
-func appendRange(list []Range, r Range) []Range {
-	if n := len(list); n > 0 && list[n-1].Last+1 == r.First {
-		list[n-1].Last = r.Last
-		return list
-	}
-	return append(list, r)
-}
-
 // claimable reports whether record i of b is ready, and may have been delivered before.
 func (l *subqueue) claimable(b *memBlock, i uint32) bool {
 	if b.acked.has(i) || b.reclaimed.has(i) {

@@ -243,3 +243,48 @@ func (bl *backlog) purge() int {
 	bl.readyBytes = 0
 	return n + bl.q.retries.purge()
 }
+
+// countReadyBytes recomputes the body bytes of ready messages, delayed messages and dead letters.
+func (bl *backlog) countReadyBytes() {
+	bl.readyBytes, bl.q.retries.bytes, bl.q.letters.bytes = 0, 0, 0
+	if bl.countBytes {
+		bl.readyBytes, bl.q.retries.bytes, bl.q.letters.bytes = bl.sumReady(), bl.q.retries.sumBodies(), bl.sumLetters()
+	}
+}
+
+// sumLetters adds up the bodies of dead letters.
+func (bl *backlog) sumLetters() (n int64) {
+	for _, l := range bl.subqueues {
+		for i := range l.idx.len() {
+			if b := l.idx.at(i); b.deadLetteringN > 0 {
+				b.deadLettering.each(0, b.count-1, func(lo, hi uint32) { n += bodiesOf(b, lo, int(hi-lo+1)) })
+			}
+		}
+	}
+	return n
+}
+
+// sumReady adds up the bodies of ready messages.
+func (bl *backlog) sumReady() (n int64) {
+	for _, l := range bl.subqueues {
+		l.eachReady(func(b *memBlock, lo, hi uint32) { n += bodiesOf(b, lo, int(hi-lo+1)) })
+	}
+	return n
+}
+
+// eachReady calls fn for every run of ready records.
+func (l *subqueue) eachReady(fn func(b *memBlock, lo, hi uint32)) {
+	unclaimed := func(b *memBlock, lo, hi uint32) {
+		if b.reclaimed == nil {
+			fn(b, lo, hi)
+		} else {
+			b.reclaimed.eachOther(lo, hi, func(lo, hi uint32) { fn(b, lo, hi) })
+		}
+	}
+	for r := range l.eachRequeued {
+		l.eachLive(r, unclaimed)
+	}
+	if l.curOff < l.next {
+		l.eachLive(Range{l.curOff, l.next - 1}, unclaimed)
+	}
+}

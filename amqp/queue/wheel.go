@@ -3,7 +3,6 @@ package queue
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
@@ -296,27 +295,4 @@ func (tw *timingWheel) moveOn(b *memBlock, moving []dueRecord, now int64) {
 		q.append(subs[k], p)
 	}
 	batch.Done()
-}
-
-// drainTime bounds the wait in drain. It counts against the node's shutdown time.
-const drainTime = 2 * time.Second
-
-// drain stops releasing messages and waits until those in flight are stored, so that a restart does
-// not repeat them.
-func (dl *deadLetters) drain() {
-	q := dl.q
-	drained := make(chan struct{})
-	q.post(&item{fn: func() {
-		if dl.draining = true; !dl.busy() || q.over() {
-			close(drained)
-			return
-		}
-		dl.drained = drained
-	}})
-	limit := time.NewTimer(drainTime)
-	defer limit.Stop()
-	select {
-	case <-drained:
-	case <-limit.C:
-	}
 }

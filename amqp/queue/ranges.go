@@ -1,5 +1,10 @@
 package queue
 
+import (
+	"cmp"
+	"slices"
+)
+
 // rangeHeap is a min-heap of disjoint ranges of requeued offsets. Records that expire or are
 // claimed stay in it, because a search would be slow. The runner skips them when it pops their
 // range.
@@ -54,4 +59,38 @@ func (h *rangeHeap) popRun(limit int) Range {
 		r.Last = h.pop().Last
 	}
 	return r
+}
+
+// appendRange appends r to list, or extends the last range if r continues it.
+func appendRange(list []Range, r Range) []Range {
+	if n := len(list); n > 0 && list[n-1].Last+1 == r.First {
+		list[n-1].Last = r.Last
+		return list
+	}
+	return append(list, r)
+}
+
+// subtract returns the offsets of list that are not in out. Neither needs to be sorted.
+func subtract(list, out []Range) (rest []Range) {
+	if len(list) == 0 || len(out) == 0 {
+		return list
+	}
+	byOffset := func(a, b Range) int { return cmp.Compare(a.First, b.First) }
+	list = slices.SortedFunc(slices.Values(list), byOffset)
+	out = slices.SortedFunc(slices.Values(out), byOffset)
+	for _, r := range list {
+		for len(out) > 0 && out[0].Last < r.First {
+			out = out[1:]
+		}
+		for i := 0; i < len(out) && out[i].First <= r.Last && r.First <= r.Last; i++ {
+			if out[i].First > r.First {
+				rest = append(rest, Range{r.First, out[i].First - 1})
+			}
+			r.First = out[i].Last + 1
+		}
+		if r.First <= r.Last {
+			rest = append(rest, r)
+		}
+	}
+	return rest
 }
