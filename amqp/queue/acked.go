@@ -84,7 +84,7 @@ func (o *ackedOp) Done(_ *block.Op, err error) {
 	}
 	o.q.log.failures.Add(1)
 	o.q.post(&item{fn: func() {
-		if !o.q.over() {
+		if !o.q.ended() {
 			o.q.log.markDirty(o.blk)
 		}
 	}})
@@ -115,7 +115,7 @@ func (lw *logWriter) flushReturnedSoon() {
 		lw.returning = true
 		time.AfterFunc(returnPause, func() {
 			lw.q.post(&item{fn: func() {
-				if lw.returning = false; !lw.q.over() {
+				if lw.returning = false; !lw.q.ended() {
 					lw.flushReturned()
 				}
 			}})

@@ -70,7 +70,7 @@ func (cs *consumers) promote() { cs.activate(cs.first()) }
 var handoverTime = 100 * time.Millisecond
 
 // replaceActive replaces c, the active consumer, which was cancelled.
-func (cs *consumers) succeed(c *Consumer) {
+func (cs *consumers) replaceActive(c *Consumer) {
 	if c.unacked == 0 || handoverTime == 0 {
 		cs.promote()
 		return

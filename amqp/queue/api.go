@@ -132,10 +132,10 @@ type Batch struct {
 	// Completed is reserved for the creator of the batch.
 	Completed bool
 
-	pending atomic.Int32
-	refused atomic.Pointer[[]uint64]
-	lost    atomic.Bool
-	unkept  atomic.Bool
+	pending  atomic.Int32
+	refused  atomic.Pointer[[]uint64]
+	lost     atomic.Bool
+	unstored atomic.Bool
 }
 
 // Add counts one more Publication.
@@ -171,12 +171,12 @@ func (b *Batch) Lose() { b.lost.Store(true) }
 func (b *Batch) Lost() bool { return b.lost.Load() }
 
 // SetUnstored records that a queue could not store messages, see Unstored. Call it before Done.
-func (b *Batch) SetUnstored() { b.unkept.Store(true) }
+func (b *Batch) SetUnstored() { b.unstored.Store(true) }
 
 // Unstored reports whether a queue could not store messages because its log failed or it was
 // stopped. A sender that still holds them must keep them, although a queue whose log failed may
 // deliver them from memory.
-func (b *Batch) Unstored() bool { return b.unkept.Load() }
+func (b *Batch) Unstored() bool { return b.unstored.Load() }
 
 // refuseAll records that every message of the batch must be nacked.
 func (b *Batch) refuseAll() {

@@ -13,11 +13,11 @@ func long(l *scriptLog, s Settings, deadLetter func(*DeadLetterBatch)) *Queue {
 	return New(Options{ID: 1, Durable: true, Log: l, Memory: NewMemory(1<<20, 64<<10), Settings: s, DeadLetter: deadLetter})
 }
 
-// TestDeadLettersGoInSteps has a long backlog die at once. What is on its way to the dead-letter exchange is bounded, and all comes in order.
+// TestDeadLettersGoInSteps has a long backlog die at once. What is in flight to the dead-letter exchange is bounded, and all comes in order.
 func TestDeadLettersGoInSteps(t *testing.T) {
 	const messages, size = 3000, 16 << 10
 	l := newScriptLog()
-	var onWay []*DeadLetterBatch // the runner's
+	var inFlight []*DeadLetterBatch // the runner's
 	bytes, most, next := 0, 0, uint64(0)
 	q := long(l, Settings{MaxLength: None, MaxBytes: None}, func(b *DeadLetterBatch) {
 		for _, letter := range b.Records {
@@ -32,7 +32,7 @@ func TestDeadLettersGoInSteps(t *testing.T) {
 			bytes += len(letter.Record) + len(letter.Tail)
 		}
 		most = max(most, bytes)
-		onWay = append(onWay, b)
+		inFlight = append(inFlight, b)
 	})
 	defer q.Drop()
 	for id := uint64(0); id < messages; id += 100 {
@@ -44,7 +44,7 @@ func TestDeadLettersGoInSteps(t *testing.T) {
 		l.flush(q)
 		var safe []*DeadLetterBatch
 		q.call(func() {
-			safe, onWay, bytes = onWay, nil, 0
+			safe, inFlight, bytes = inFlight, nil, 0
 			done = next == messages && len(safe) == 0
 		})
 		for _, b := range safe {
@@ -52,7 +52,7 @@ func TestDeadLettersGoInSteps(t *testing.T) {
 		}
 	}
 	if limit := maxRouting + 2*routedTogether; most > limit {
-		t.Errorf("%d bytes were on their way at once, want %d at most", most, limit)
+		t.Errorf("%d bytes were in flight at once, want %d at most", most, limit)
 	}
 	if n := q.Totals(); n[Got] > 0 || n[Delivered] > 0 {
 		t.Errorf("%d messages count as got and %d as delivered that nobody had", n[Got], n[Delivered])

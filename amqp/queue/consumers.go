@@ -25,7 +25,7 @@ type consumers struct {
 // Consume implements Handle.
 func (q *Queue) Consume(c *Consumer) (err error) {
 	q.ask(!c.Returning, func() {
-		if q.over() || q.state != stateOpen && !c.Returning {
+		if q.ended() || q.state != stateOpen && !c.Returning {
 			err = q.closed()
 			return
 		}
@@ -104,7 +104,7 @@ func (q *Queue) Cancel(c *Consumer) {
 			q.idle.restart()
 		}
 		if q.consumers.active == c {
-			q.consumers.succeed(c)
+			q.consumers.replaceActive(c)
 		} else if q.consumers.outranked {
 			q.consumers.review()
 		}
@@ -125,7 +125,7 @@ func (q *Queue) Cancel(c *Consumer) {
 func (cs *consumers) checkUnused() {
 	q := cs.q
 	if len(cs.list) == 0 && cs.used && !cs.awaitsReturn && q.opts.AutoDelete && q.state == stateOpen && q.opts.OnUnused != nil &&
-		!q.letters.leave() { // otherwise checked again when they are sent
+		!q.deadLetters.pending() { // otherwise checked again when they are sent
 		q.opts.OnUnused()
 	}
 }

@@ -30,11 +30,11 @@ func (st *sequences) states() map[uint64][]byte {
 
 // replicatedSequences returns the states for the senders of a queue that becomes replicated, by
 // name.
-func (m *MovedQueue) replicatedStreams() map[uint64][]byte {
+func (m *MovedQueue) replicatedSequences() map[uint64][]byte {
 	states := map[uint64][]byte{}
 	maps.Copy(states, m.Sequences)
 	for _, s := range m.Senders {
-		id := streamID{s.Queue&publisherState != 0, s.Queue & senderMask}
+		id := senderID{s.Queue&publisherState != 0, s.Queue & senderMask}
 		g := progress{run: s.Run, taken: max(s.Taken, s.Highest), refused: s.Refused}
 		for _, l := range m.Subqueues {
 			name := id.state(uint64(l.Number))
@@ -50,7 +50,7 @@ func (m *MovedQueue) replicatedStreams() map[uint64][]byte {
 // last record of p has the number o.taken. It returns false if nothing is left.
 func (og *origins) takeConverted(p *Publication, o *origin) bool {
 	st, from := &og.q.sequences, p.Origin
-	id := streamID{from.Publisher, from.Queue & senderMask}
+	id := senderID{from.Publisher, from.Queue & senderMask}
 	s := st.known.Get(id)
 	if s == nil {
 		return true

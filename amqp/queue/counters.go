@@ -9,7 +9,7 @@ import (
 // counters is a copy of the queue's stats that monitoring reads without waking the runner. The
 // runner updates it once a round, not for each message. A reader may see values from two rounds.
 type counters struct {
-	ready, unacked, delayed, letters, consumers, resident, unused atomic.Int64
+	ready, unacked, delayed, deadLetters, consumers, resident, unused atomic.Int64
 
 	totals [len(Totals{})]atomic.Uint64
 	shown  Totals // the runner's copy of totals
@@ -38,7 +38,7 @@ const (
 )
 
 // discard counts messages that leave the queue without an acknowledgement.
-func (t *Totals) giveUp(reason deadletter.Reason, runs []run) {
+func (t *Totals) discard(reason deadletter.Reason, runs []run) {
 	kind := Discarded
 	if reason == deadletter.Rejected || reason == deadletter.DeliveryLimit {
 		kind = Rejected
@@ -54,7 +54,7 @@ func (c *counters) publish(q *Queue) {
 	set(&c.ready, int64(q.backlog.readyN))
 	set(&c.unacked, int64(q.backlog.unackedN))
 	set(&c.delayed, int64(q.retries.count))
-	set(&c.letters, int64(q.letters.shown()))
+	set(&c.deadLetters, int64(q.deadLetters.shown()))
 	set(&c.resident, q.pager.resident)
 	if q.totals != c.shown {
 		for i, n := range q.totals {
@@ -106,7 +106,7 @@ func set(to *atomic.Int64, n int64) {
 // engine that has ended.
 func (q *Queue) Counters() Status {
 	c := &q.counters
-	return Status{Ready: int(c.ready.Load()), Unacked: int(c.unacked.Load()), Delayed: int(c.delayed.Load()), DeadLetters: int(c.letters.Load()), Consumers: int(c.consumers.Load()), Resident: c.resident.Load()}
+	return Status{Ready: int(c.ready.Load()), Unacked: int(c.unacked.Load()), Delayed: int(c.delayed.Load()), DeadLetters: int(c.deadLetters.Load()), Consumers: int(c.consumers.Load()), Resident: c.resident.Load()}
 }
 
 // Totals returns the event counts as of the runner's last round.
@@ -168,11 +168,11 @@ func (q *Queue) Contents() (c Contents) {
 		return c
 	}
 	q.ask(false, func() {
-		if q.over() {
+		if q.ended() {
 			return
 		}
 		c.ReadyBytes = q.backlog.sumReady()
-		if q.letters.count > 0 {
+		if q.deadLetters.count > 0 {
 			c.LetterBytes = q.backlog.sumLetters()
 		}
 		for priority, l := range q.backlog.subqueues {

@@ -14,13 +14,13 @@ type deadLetters struct {
 	drops     []*drop // waiting to be routed, in order
 	count     int     // sum of memBlock.deadLetteringN
 	bytes     int64   // their body bytes, valid while backlog.countBytes is set
-	onWay     int     // the part of count that awaits an answer from a target
+	inFlight  int     // the part of count that awaits an answer from a target
 	routing   int     // bytes passed to the dead-letter exchange and not yet stored
 	senders   map[uint64]*sender
 	unrouted  []*drop  // matched no queue, see KeepUnrouted; retried by rerouting
 	samples   []Sample // of unrouted
 	routes    any      // the routes under which the first of unrouted matched no queue
-	rerouting attempt
+	rerouting backoff
 	stale     bool          // see Options.WhenCurrent
 	draining  bool          // nothing more is sent, see drain
 	drained   chan struct{} // closed when nothing is in flight; nil without a waiter
@@ -71,7 +71,7 @@ func (l *DeadLetterBatch) Source(indexes []int) (ops []*block.Op) {
 		r := l.at[i]
 		switch n := len(runs); {
 		case n > 0 && runs[n-1].blk != r.blk:
-			ops = append(ops, l.queue.letters.removal(runs)...)
+			ops = append(ops, l.queue.deadLetters.removal(runs)...)
 			runs = []run{r}
 		case n > 0 && runs[n-1].hi+1 == r.lo:
 			runs[n-1].hi = r.hi
@@ -80,7 +80,7 @@ func (l *DeadLetterBatch) Source(indexes []int) (ops []*block.Op) {
 		}
 	}
 	if len(runs) > 0 {
-		ops = append(ops, l.queue.letters.removal(runs)...)
+		ops = append(ops, l.queue.deadLetters.removal(runs)...)
 	}
 	return ops
 }
@@ -115,8 +115,8 @@ const (
 
 // discard removes the records of runs, which no longer count as ready or unacknowledged. If there
 // is a dead-letter exchange they go there, at once if they are in memory and no others wait.
-func (dl *deadLetters) giveUp(reason deadletter.Reason, runs []run) {
-	dl.q.totals.giveUp(reason, runs)
+func (dl *deadLetters) discard(reason deadletter.Reason, runs []run) {
+	dl.q.totals.discard(reason, runs)
 	if len(runs) == 0 || dl.forget(runs) {
 		return
 	}
@@ -174,11 +174,11 @@ func (dl *deadLetters) lookLater(b *memBlock) {
 func (dl *deadLetters) expired(b *memBlock, runs []run) {
 	d := b.overdue
 	if d == nil {
-		dl.giveUp(deadletter.Expired, runs)
+		dl.discard(deadletter.Expired, runs)
 		return
 	}
 	d.look, b.overdue = nil, nil
-	dl.q.totals.giveUp(deadletter.Expired, runs)
+	dl.q.totals.discard(deadletter.Expired, runs)
 	if dl.forget(runs) {
 		return
 	}
@@ -192,7 +192,7 @@ func (dl *deadLetters) expired(b *memBlock, runs []run) {
 func (dl *deadLetters) drop(r Range, reason deadletter.Reason) {
 	var runs []run
 	dl.q.backlog.of(r.First).eachLive(r, func(b *memBlock, lo, hi uint32) { runs = append(runs, run{b, lo, hi}) })
-	dl.giveUp(reason, runs)
+	dl.discard(reason, runs)
 }
 
 // serveDrops routes waiting dead letters until it reaches one that is not in memory.
@@ -331,7 +331,7 @@ func (dl *deadLetters) routed(l *DeadLetterBatch, runs []run, done bool) {
 	}
 	for _, r := range runs {
 		n := int(r.hi - r.lo + 1)
-		dl.onWay -= n
+		dl.inFlight -= n
 		r.blk.leaving -= n
 	}
 	for _, r := range safe {
@@ -406,15 +406,15 @@ func (dl *deadLetters) mark(r run) {
 func (dl *deadLetters) sendOff(r run) {
 	n := int(r.hi - r.lo + 1)
 	r.blk.leaving += n
-	dl.onWay += n
+	dl.inFlight += n
 }
 
 // deadLettered is called when all targets of the records, except deferred ones, have stored them.
 func (dl *deadLetters) deadLettered(runs []run) {
-	over := dl.q.over()
+	over := dl.q.ended()
 	for _, r := range runs {
 		n := int(r.hi - r.lo + 1)
-		dl.onWay -= n
+		dl.inFlight -= n
 		if !over {
 			r.blk.leaving -= n
 			dl.safe(r.blk, r.lo, r.hi)
@@ -463,7 +463,7 @@ func (dl *deadLetters) safe(b *memBlock, lo, hi uint32) {
 // called when they are answered.
 func (dl *deadLetters) busy() bool {
 	q := dl.q
-	return q.forwarder != nil && q.forwarder.busy() || dl.onWay > 0
+	return q.forwarder != nil && q.forwarder.busy() || dl.inFlight > 0
 }
 
 // signalDrained ends drain if the queue is not busy any more.
@@ -483,7 +483,7 @@ func (dl *deadLetters) drain() {
 	q := dl.q
 	drained := make(chan struct{})
 	q.post(&item{fn: func() {
-		if dl.draining = true; !dl.busy() || q.over() {
+		if dl.draining = true; !dl.busy() || q.ended() {
 			close(drained)
 			return
 		}

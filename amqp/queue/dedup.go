@@ -84,7 +84,7 @@ func (o *Options) states() []block.State {
 		return o.Incoming.states
 	case o.Durable && o.Recovered != nil:
 		if o.Replicated {
-			return slices.DeleteFunc(slices.Clone(o.Recovered.States), func(s block.State) bool { return isStream(s) || isLine(s) || s.Desc.Base == deliveredNote })
+			return slices.DeleteFunc(slices.Clone(o.Recovered.States), func(s block.State) bool { return isSequence(s) || isInFlightState(s) || s.Desc.Base == deliveredNote })
 		}
 		return slices.DeleteFunc(slices.Clone(o.Recovered.States), func(s block.State) bool { return isOrigin(s) || s.Desc.Base == deliveredNote })
 	}
@@ -343,7 +343,7 @@ func (d *deduplicator) segmentDone(q *Queue, s *segment) {
 		return
 	}
 	op := d.journal.Stored(block.Desc{Base: keys.record, Size: uint32(len(keys.entries))}, keys.entries, keys.last, d.window)
-	if op != nil && !q.over() {
+	if op != nil && !q.ended() {
 		q.opts.Log.Submit(op)
 	}
 }

@@ -254,7 +254,7 @@ func TestOriginsAndKeysInOneLog(t *testing.T) {
 	}
 	q = start(l.recovered(true))
 	defer q.Stop()
-	if o := q.origins.known; len(o) != 1 || o[5] == nil || o[5].run != 1<<63 || o[5].taken != 1 || o[5].unkept != 0 {
+	if o := q.origins.known; len(o) != 1 || o[5] == nil || o[5].run != 1<<63 || o[5].taken != 1 || o[5].unstored != 0 {
 		t.Errorf("origins %+v, want one", o)
 	}
 	put(q, marked(3, "a", true))

@@ -261,7 +261,7 @@ func TestDeliveredNote(t *testing.T) {
 			t.Errorf("%v is taken for a note", bad)
 		}
 	}
-	if isStream(block.State{Desc: block.Desc{Base: deliveredNote}}) {
-		t.Error("a note is taken for a stream")
+	if isSequence(block.State{Desc: block.Desc{Base: deliveredNote}}) {
+		t.Error("a note is taken for a sender sequence")
 	}
 }

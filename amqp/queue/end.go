@@ -26,9 +26,9 @@ func (q *Queue) prepareDelete(ifUnused, ifEmpty, patient bool) (n int, ready boo
 			err = q.closed()
 		case ifUnused && len(q.consumers.list) > 0:
 			err = ErrInUse
-		case ifEmpty && (q.backlog.readyN+q.retries.count > 0 || q.letters.stuck()):
+		case ifEmpty && (q.backlog.readyN+q.retries.count > 0 || q.deadLetters.stuck()):
 			err = ErrNotEmpty
-		case patient && len(q.letters.drops) > 0:
+		case patient && len(q.deadLetters.drops) > 0:
 			ready = false
 		default:
 			q.state = statePrepared
@@ -80,7 +80,7 @@ func (q *Queue) unpark() {
 // Drop implements Handle.
 func (q *Queue) Drop() {
 	q.post(&item{fn: func() {
-		if q.over() {
+		if q.ended() {
 			return
 		}
 		q.state = stateGone
@@ -94,7 +94,7 @@ func (q *Queue) Drop() {
 			c.Receiver.Cancelled(c)
 		}
 		q.consumers.clear()
-		q.letters.sendRest()
+		q.deadLetters.sendRest()
 		q.log.answerAll(nil) // a deleted queue confirms them (docs/behaviour.md 10.4)
 		if q.opts.Replicated {
 			q.log.deleteSpilled(q.pager.spilled())
@@ -137,9 +137,9 @@ func (q *Queue) forgetMessages() {
 		q.backlog.subqueues[i] = newSubqueue(q, i)
 		q.backlog.subqueues[i].next, q.backlog.subqueues[i].curOff = l.next, l.next
 	}
-	q.log.dirty, q.log.deletes, q.log.undeleted, q.expiry.deadlines, q.letters.drops = nil, nil, nil, nil, nil
-	q.backlog.readyN, q.backlog.unackedN, q.backlog.readyBytes, q.letters.count, q.letters.senders = 0, 0, 0, 0, nil
-	q.letters.bytes, q.letters.unrouted, q.letters.found = 0, nil, nil
+	q.log.dirty, q.log.deletes, q.log.undeleted, q.expiry.deadlines, q.deadLetters.drops = nil, nil, nil, nil, nil
+	q.backlog.readyN, q.backlog.unackedN, q.backlog.readyBytes, q.deadLetters.count, q.deadLetters.senders = 0, 0, 0, 0, nil
+	q.deadLetters.bytes, q.deadLetters.unrouted, q.deadLetters.found = 0, nil, nil
 	q.retries, q.log.returned, q.suspect = retries{q: q}, nil, suspect{}
 	if q.expiry.alarm != nil {
 		q.expiry.alarm.Stop()
@@ -153,7 +153,7 @@ func (q *Queue) forgetMessages() {
 // flushes the log by closing it. Consumers are not notified.
 func (q *Queue) Stop() {
 	if (q.opts.Delays || q.forwarder != nil) && !q.opts.Replicated { // see Quiesce for those
-		q.letters.drain()
+		q.deadLetters.drain()
 	}
 	q.call(func() { q.stop(false) })
 	q.pager.loads.Wait()
@@ -168,7 +168,7 @@ func (q *Queue) Retire() {
 }
 
 func (q *Queue) stop(retire bool) {
-	if q.over() {
+	if q.ended() {
 		return
 	}
 	for q.state == statePrepared || q.state == stateIncoming { // what is parked may prepare once more
@@ -206,7 +206,7 @@ func (q *Queue) stop(retire bool) {
 // FlushGone submits the acknowledgements and deletions that the queue is still batching.
 func (q *Queue) FlushGone() {
 	q.call(func() {
-		if !q.over() && q.opts.Durable {
+		if !q.ended() && q.opts.Durable {
 			q.log.flushAcked()
 			q.log.flushDeletes()
 		}

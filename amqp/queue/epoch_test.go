@@ -9,7 +9,7 @@ import (
 
 var errSteppedDown = errors.New("another node leads")
 
-// epochLog is the log of a replicated queue while one node leads it. Like scriptLog it commits when the test says so; when the reign is over
+// epochLog is the log of a replicated queue while one node leads it. Like scriptLog it commits when the test says so; when the epoch is over
 // all that is left fails, though the next leader may have some of it.
 type epochLog struct {
 	*scriptLog
@@ -34,14 +34,14 @@ func (l *epochLog) Submit(op *block.Op) {
 	}
 }
 
-// fail answers op as a log does whose reign is over: marks are not answered.
+// fail answers op as a log does whose epoch is over: marks are not answered.
 func fail(op *block.Op) {
 	if op.Owner != nil && op.Kind != block.OpMark {
 		op.Owner.Done(op, errSteppedDown)
 	}
 }
 
-// end ends the reign. The first ops that were claimed are committed all the same, unheard. It returns the log of the next reign.
+// end ends the epoch. The first ops that were claimed are committed all the same, unheard. It returns the log of the next epoch.
 func (l *epochLog) end(unheard int) *epochLog {
 	l.mu.Lock()
 	claimed := l.claimed

@@ -134,14 +134,14 @@ func (ex *expiry) expire(limit int64) {
 			} else {
 				ex.expireIn(b, limit)
 			}
-			again := b.minDeadline != 0 && b.minDeadline <= limit+1 || b.deadLetteringN > 0 && len(q.letters.drops) > 0
+			again := b.minDeadline != 0 && b.minDeadline <= limit+1 || b.deadLetteringN > 0 && len(q.deadLetters.drops) > 0
 			if !again { // else it is needed at once
 				q.pager.pageOut(b)
 			}
 			continue
 		}
 		ex.deadlines.set(b, 0)
-		q.letters.lookLater(b)
+		q.deadLetters.lookLater(b)
 	}
 }
 
@@ -183,7 +183,7 @@ func (ex *expiry) expireIn(b *memBlock, limit int64) {
 		n++
 		switch {
 		case b.acked.has(t.index) || !l.isReady(b, t.index):
-		case b.immediate && b.base+uint64(t.index) >= l.offered && b.hasNoTime(t.index):
+		case b.immediate && b.base+uint64(t.index) >= l.offered && b.hasZeroTTL(t.index):
 			later = append(later, t)
 		default:
 			due = append(due, t.index)
@@ -217,7 +217,7 @@ func (ex *expiry) expireIn(b *memBlock, limit int64) {
 		l.requeued = nil
 		l.rear.clear()
 	}
-	q.letters.expired(b, runs)
+	q.deadLetters.expired(b, runs)
 	l.skipGone()
 }
 
@@ -268,11 +268,11 @@ func (ex *expiry) expireReturned(r Range) {
 			}
 		}
 	})
-	q.letters.giveUp(deadletter.Expired, runs)
+	q.deadLetters.discard(deadletter.Expired, runs)
 }
 
 // hasZeroTTL reports whether record i expires at its arrival.
-func (b *memBlock) hasNoTime(i uint32) bool {
+func (b *memBlock) hasZeroTTL(i uint32) bool {
 	r := b.buf[b.position(i):]
 	return block.DeadlineOf(r) == block.ArrivedOf(r)
 }
@@ -289,7 +289,7 @@ const maxAlarm = 1 << 30
 // next returns the next deadline for which a timer is needed, 0 if there is none.
 func (ex *expiry) next(now int64) int64 {
 	q := ex.q
-	if len(ex.deadlines) == 0 || q.letters.draining {
+	if len(ex.deadlines) == 0 || q.deadLetters.draining {
 		return 0
 	}
 	first := ex.deadlines[0]
@@ -340,7 +340,7 @@ func (it *idleTimer) restart() {
 		it.timer.Stop()
 		it.timer = nil
 	}
-	if q.set.Expires < 0 || len(q.consumers.list) > 0 || q.opts.OnExpired == nil || q.over() {
+	if q.set.Expires < 0 || len(q.consumers.list) > 0 || q.opts.OnExpired == nil || q.ended() {
 		return
 	}
 	var t *time.Timer
@@ -348,7 +348,7 @@ func (it *idleTimer) restart() {
 		q.post(&item{fn: func() {
 			switch {
 			case it.timer != t || q.state != stateOpen || len(q.consumers.list) > 0:
-			case q.letters.leave(): // deleting the queue would lose them
+			case q.deadLetters.pending(): // deleting the queue would lose them
 				t.Reset(retryDelay)
 			default:
 				it.timer = nil

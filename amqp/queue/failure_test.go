@@ -223,11 +223,11 @@ func TestSettlementFails(t *testing.T) {
 func TestLetterThatIsNotStored(t *testing.T) {
 	l := newPairLog(sourceID, targetID)
 	target := New(Options{ID: targetID, Durable: true, Log: l})
-	var unkept bool
+	var unstored bool
 	source := New(Options{ID: sourceID, Durable: true, Log: l, Settings: Settings{MessageTTL: None, Expires: None, MaxLength: None,
 		MaxBytes: None, DeliveryLimit: None, DeadLetters: true}, DeadLetter: func(x *DeadLetterBatch) {
 		b := &Batch{First: 1, Last: 1, Complete: func(b *Batch) {
-			if unkept = b.Unstored(); !unkept {
+			if unstored = b.Unstored(); !unstored {
 				x.Done()
 			}
 		}}
@@ -262,7 +262,7 @@ func TestLetterThatIsNotStored(t *testing.T) {
 	rest()
 	source.call(source.log.flushAcked) // in the same commit
 	commit()
-	if !unkept {
+	if !unstored {
 		t.Error("the failure was not told")
 	}
 	l.fail = nil

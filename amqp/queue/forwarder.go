@@ -95,7 +95,7 @@ func (g *forwarder) forward(p *Publication) {
 // done notes that a publication is answered.
 func (g *forwarder) done() {
 	if g.inFlight.Add(-1) == 0 && g.awaited.Load() {
-		g.q.post(&item{fn: g.q.letters.signalDrained})
+		g.q.post(&item{fn: g.q.deadLetters.signalDrained})
 	}
 }
 

@@ -53,7 +53,7 @@ func publishNumber(q *Queue, n uint64) *Batch {
 	return b
 }
 
-// TestForwarder has a queue that only passes on be held still, go on, and move, with what it knows.
+// TestForwarder has a queue that only passes on be paused, go on, and move, with what it knows.
 func TestForwarder(t *testing.T) {
 	s := &passer{}
 	o := Options{ID: 1, Log: newScriptLog(), Deduplication: &dedup.Options{}, Forward: s.pass}

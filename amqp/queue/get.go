@@ -30,7 +30,7 @@ func (q *Queue) GetUntil(noAck bool, until time.Time) (Piece, int, bool, error) 
 	q.postInline(&item{fn: func() {
 		q.idle.restart()
 		q.gets = append(q.gets, g)
-		if q.over() {
+		if q.ended() {
 			q.failGets()
 		}
 	}})

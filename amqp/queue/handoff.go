@@ -64,11 +64,11 @@ func (d *Handoff) Hold(ctx context.Context) error {
 	var err error
 	q.ask(true, func() {
 		switch {
-		case q.state == stateOpen && q.letters.stuck(): // do not pause clients in vain
+		case q.state == stateOpen && q.deadLetters.stuck(): // do not pause clients in vain
 			err = errLetters
 			return
 		case q.state == stateOpen:
-		case q.over():
+		case q.ended():
 			err = q.closed()
 			return
 		default:
@@ -98,10 +98,10 @@ func (d *Handoff) Hold(ctx context.Context) error {
 // finishHold is afterBatch for a queue that waits for its dead letters.
 func (tr *transfer) finishHold() {
 	q := tr.q
-	if q.state == stateMoving && len(q.letters.drops) > 0 {
-		q.letters.serveDrops()
+	if q.state == stateMoving && len(q.deadLetters.drops) > 0 {
+		q.deadLetters.serveDrops()
 	}
-	if q.state != stateMoving || !q.letters.busy() && q.letters.count == 0 && len(q.letters.drops) == 0 && q.origins.passing == 0 {
+	if q.state != stateMoving || !q.deadLetters.busy() && q.deadLetters.count == 0 && len(q.deadLetters.drops) == 0 && q.origins.passing == 0 {
 		close(tr.drained)
 		tr.drained = nil
 	}
@@ -191,8 +191,8 @@ func (d *Handoff) Send(ctx context.Context, emit func(*MovedBlock) error) error 
 	var changes []*MovedBlock
 	var blocks []*memBlock
 	var stays error
-	if err := d.see(func() {
-		if d.sent == nil && q.letters.stuck() {
+	if err := d.onRunner(func() {
+		if d.sent == nil && q.deadLetters.stuck() {
 			stays = errLetters
 			return
 		}
@@ -242,7 +242,7 @@ const maxBatch = 1 << 20
 // resident collects a batch from the front of blocks, up to the first paged-out one. n is the
 // number of blocks that it has handled.
 func (d *Handoff) resident(blocks []*memBlock) (list []*MovedBlock, n int, err error) {
-	err = d.see(func() {
+	err = d.onRunner(func() {
 		for size := 0; n < len(blocks) && size < maxBatch; n++ {
 			b := blocks[n]
 			if b.dead || b.live() == 0 {
@@ -271,15 +271,15 @@ func (d *Handoff) whole(b *memBlock) *MovedBlock {
 
 // Rest returns the state of the queue apart from its blocks. Call it after Hold.
 func (d *Handoff) Rest() (m *MovedQueue, err error) {
-	err = d.see(func() { m = d.q.transfer.describe() })
+	err = d.onRunner(func() { m = d.q.transfer.describe() })
 	return m, err
 }
 
 // onRunner runs fn on the runner, or returns ErrGone if the engine has ended.
-func (d *Handoff) see(fn func()) error {
+func (d *Handoff) onRunner(fn func()) error {
 	err := ErrGone
 	d.q.call(func() {
-		if !d.q.over() {
+		if !d.q.ended() {
 			err = nil
 			d.repay(d.fresh)
 			d.fresh = 0
@@ -346,7 +346,7 @@ func (d *Handoff) load(b *memBlock) ([]*MovedBlock, error) {
 	for attempt := 1; ; attempt++ {
 		var m *MovedBlock
 		var job *loadJob
-		err := d.see(func() {
+		err := d.onRunner(func() {
 			if b.dead || b.live() == 0 {
 				return
 			}
@@ -372,7 +372,7 @@ func (d *Handoff) load(b *memBlock) ([]*MovedBlock, error) {
 		if attempt < readAttempts {
 			continue // the block may have been merged or consumed meanwhile
 		}
-		if err := d.see(func() { d.q.logError("a stored block is damaged, messages may be lost", b, job.damage) }); err != nil {
+		if err := d.onRunner(func() { d.q.logError("a stored block is damaged, messages may be lost", b, job.damage) }); err != nil {
 			return nil, err
 		}
 		for _, r := range job.lost {
@@ -396,7 +396,7 @@ func (tr *transfer) describe() *MovedQueue {
 		// see sequences.track
 		if l.next&serialMask > 0 || l.idx.len() > 0 || i == 0 && q.opts.Delays {
 			if q.opts.Replicated {
-				m.Subqueues, m.Unacked = append(m.Subqueues, l.standing(i)), 0
+				m.Subqueues, m.Unacked = append(m.Subqueues, l.describeAllReady(i)), 0
 			} else {
 				m.Subqueues = append(m.Subqueues, MovedSubqueue{Number: i, Next: l.next, Fresh: l.curOff, Seen: l.seen, Requeued: l.returned()})
 			}

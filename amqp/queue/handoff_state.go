@@ -35,7 +35,7 @@ func (bl *backlog) hold(c *Consumer, r Range) {
 		return
 	}
 	if len(c.had) >= max(minHad, 2*c.hadLive) {
-		c.had = bl.withOthers(c.had)
+		c.had = bl.stillLive(c.had)
 		c.hadLive = len(c.had)
 	}
 	c.had = append(c.had, r)
@@ -47,7 +47,7 @@ func (c *Consumer) yield(ranges []Range) { c.had = subtract(c.had, ranges) }
 // held returns the unsettled deliveries of c, ascending.
 func (bl *backlog) held(c *Consumer) []Range {
 	slices.SortFunc(c.had, func(a, b Range) int { return cmp.Compare(a.First, b.First) })
-	return bl.withOthers(c.had)
+	return bl.stillLive(c.had)
 }
 
 // handoffState returns the HandoffState without Waiting.

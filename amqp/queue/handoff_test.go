@@ -55,7 +55,7 @@ func carry(d *Handoff, durable bool) (*IncomingQueue, *scriptLog, error) {
 	return a, log, err
 }
 
-// finish sends the rest of a queue that is held still.
+// finish sends the rest of a queue that is paused.
 func finish(d *Handoff, a *IncomingQueue) error {
 	if err := d.Send(context.Background(), a.Put); err != nil {
 		return err
@@ -347,7 +347,7 @@ func TestKeysMove(t *testing.T) {
 	}
 }
 
-// TestHoldIsShort sends no more while a queue is held still than what has changed since the copy, however much there is.
+// TestHoldIsShort sends no more while a queue is paused than what has changed since the copy, however much there is.
 func TestHoldIsShort(t *testing.T) {
 	const size = 40 << 10 // such messages have blocks of their own
 	var held []int
@@ -388,7 +388,7 @@ func TestHoldIsShort(t *testing.T) {
 		q.Drop()
 	}
 	if held[0] != held[1] || held[0] < size || held[0] > 2*size {
-		t.Errorf("%d bytes are sent while the queue is held still, want the same, and little more than one message", held)
+		t.Errorf("%d bytes are sent while the queue is paused, want the same, and little more than one message", held)
 	}
 }
 

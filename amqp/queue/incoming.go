@@ -217,7 +217,7 @@ func (a *IncomingQueue) Finish(m *MovedQueue) error {
 		}
 	}
 	if a.everything {
-		for name, value := range m.replicatedStreams() {
+		for name, value := range m.replicatedSequences() {
 			a.submit(&block.Op{Kind: block.OpState, Desc: block.Desc{Base: name, Size: uint32(len(value))}, Records: value})
 		}
 	} else if a.durable {

@@ -17,7 +17,7 @@ func (bl *backlog) full(extra int, bytes int64) bool {
 		n, bytes = n+int64(bl.q.retries.count), bytes+bl.q.retries.bytes
 	}
 	if s.AtLeastOnce {
-		n, bytes = n+int64(bl.q.letters.count), bytes+bl.q.letters.bytes
+		n, bytes = n+int64(bl.q.deadLetters.count), bytes+bl.q.deadLetters.bytes
 	}
 	return s.MaxLength >= 0 && n > s.MaxLength || s.MaxBytes >= 0 && bytes > s.MaxBytes
 }
@@ -167,7 +167,7 @@ func (q *Queue) forwardRefused(p *Publication, letters []DeadLetter) {
 		}
 	}
 	q.opts.DeadLetter(l)
-	q.letters.waitRefused(l)
+	q.deadLetters.waitRefused(l)
 }
 
 // seq returns the publish sequence number of record i.
@@ -194,7 +194,7 @@ func (q *Queue) enforceSoon() {
 
 // enforce discards messages from the head until the queue is within its limits.
 func (q *Queue) enforce() {
-	if !q.set.limited() || q.set.Overflow != DropHead || !q.backlog.full(0, 0) || len(q.letters.drops) > 0 { // those go first
+	if !q.set.limited() || q.set.Overflow != DropHead || !q.backlog.full(0, 0) || len(q.deadLetters.drops) > 0 { // those go first
 		return
 	}
 	q.stalled = false
@@ -217,12 +217,12 @@ func (q *Queue) enforce() {
 				runs = append(runs, run{b, lo, hi})
 			})
 		}
-		q.letters.giveUp(deadletter.MaxLen, runs)
+		q.deadLetters.discard(deadletter.MaxLen, runs)
 		q.pager.pinned = false
 		for _, r := range runs {
 			q.pager.pageOut(r.blk)
 		}
-		if len(runs) == 0 || len(q.letters.drops) > 0 {
+		if len(runs) == 0 || len(q.deadLetters.drops) > 0 {
 			return
 		}
 	}

@@ -40,7 +40,7 @@ func (lw *logWriter) segmentDone(s *segment) {
 	if q.opts.Replicated && !s.desc.Spill {
 		q.committed(s)
 	}
-	if b.dead || q.over() {
+	if b.dead || q.ended() {
 		return
 	}
 	if b.open == s {
@@ -264,7 +264,7 @@ var retryDelay = time.Second
 // retry schedules another attempt to delete remove.
 func (lw *logWriter) retry(remove []block.Desc) {
 	q := lw.q
-	if q.over() {
+	if q.ended() {
 		return
 	}
 	lw.undeleted = append(lw.undeleted, remove...)

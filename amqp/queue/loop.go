@@ -37,7 +37,7 @@ func (q *Queue) Looping(limit uint32) (m *Peeked) {
 		return nil
 	}
 	var v *peekView
-	q.peekCall(func() {
+	q.callIfAlive(func() {
 		if s := q.suspect; !s.gone() && s.requeues > limit {
 			i := uint64(s.index)
 			m = &Peeked{Offset: s.blk.base + i, Priority: uint8(s.blk.base >> subqueueShift), Redelivered: true, Failures: s.requeues}

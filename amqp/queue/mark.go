@@ -78,7 +78,7 @@ func (m *deliveredMark) least() uint64 {
 // reserveOffsets keeps the next leader of a replicated queue from reusing serial numbers below end.
 // It is called before a block is deleted, because the mark does not cover messages that were never
 // delivered. Replicas identify blocks by offset, and so does the state of dead letters in flight.
-func (m *deliveredMark) outlive(end uint64) {
+func (m *deliveredMark) reserveOffsets(end uint64) {
 	if !m.q.opts.Replicated || end <= transientReach {
 		return
 	}
@@ -123,7 +123,7 @@ func (m *deliveredMark) order(mark uint64) {
 // cover raises the mark above a message that was restored as redelivered.
 func (m *deliveredMark) cover(serial uint64) {
 	m.restored = max(m.restored, serial)
-	if !m.pending && m.restored > 0 && m.restored >= m.stored && !m.q.over() {
+	if !m.pending && m.restored > 0 && m.restored >= m.stored && !m.q.ended() {
 		m.raise(m.restored)
 	}
 }
@@ -150,7 +150,7 @@ func (o *markOp) Done(_ *block.Op, err error) {
 		return // the epoch has ended, and deliveries with it
 	}
 	q.post(&item{fn: func() {
-		if q.over() {
+		if q.ended() {
 			return
 		}
 		q.mark.refused, q.mark.ordered = true, q.mark.stored

@@ -301,7 +301,7 @@ func (w *world) doPrepare(t *rapid.T) {
 	w.doCommit(t)
 	settled(w.q)
 	if s, _ := w.q.Status(); s.Ready != n {
-		t.Fatalf("%d messages ready in a queue that is held still, were %d", s.Ready, n)
+		t.Fatalf("%d messages ready in a queue that is paused, were %d", s.Ready, n)
 	}
 	if rapid.IntRange(0, 4).Draw(t, "stop") == 0 && w.durable {
 		w.restart()

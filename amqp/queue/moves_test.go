@@ -341,7 +341,7 @@ func (w *moves) check() {
 	for _, q := range w.q {
 		q.call(func() {
 			stalled, marking = stalled || q.stalled, marking || q.mark.pending
-			dropping = dropping || len(q.letters.drops) > 0
+			dropping = dropping || len(q.deadLetters.drops) > 0
 		})
 	}
 	w.mu.Lock()
@@ -683,9 +683,9 @@ func (w *moves) drain(t *rapid.T) {
 			w.failf("%d blocks, %d bitmaps of queue %d are left", len(l.blocks), len(l.gone), q.opts.ID)
 		}
 		q.call(func() {
-			if len(q.expiry.deadlines)+len(q.letters.drops) > 0 || q.backlog.readyBytes != 0 || q.pager.resident != 0 {
+			if len(q.expiry.deadlines)+len(q.deadLetters.drops) > 0 || q.backlog.readyBytes != 0 || q.pager.resident != 0 {
 				w.failf("left in queue %d: %d deadlines, %d drops, %d ready bytes, %d resident", q.opts.ID,
-					len(q.expiry.deadlines), len(q.letters.drops), q.backlog.readyBytes, q.pager.resident)
+					len(q.expiry.deadlines), len(q.deadLetters.drops), q.backlog.readyBytes, q.pager.resident)
 			}
 			for _, sub := range q.backlog.subqueues {
 				if sub.idx.len() > 0 {

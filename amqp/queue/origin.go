@@ -40,10 +40,10 @@ type Origin struct {
 
 // origin is the state of one sender.
 type origin struct {
-	run    uint64
-	taken  uint64 // highest number received; all lower ones were received or answered
-	unkept uint64 // highest number that the log could not store
-	used   uint64 // time of last use; the least recently used sender is evicted first
+	run      uint64
+	taken    uint64 // highest number received; all lower ones were received or answered
+	unstored uint64 // highest number that the log could not store
+	used     uint64 // time of last use; the least recently used sender is evicted first
 	// refused lists the numbers refused by a full queue, ascending, while the sender may resend
 	// them.
 	refused []Range
@@ -56,7 +56,7 @@ type origin struct {
 // no stored number may cover them and a duplicate must not be confirmed.
 type passage struct {
 	Range
-	repetitions []*repetition
+	duplicates []*duplicate
 }
 
 const (
@@ -70,7 +70,7 @@ const (
 )
 
 // errUnstored answers a duplicate whose original could not be stored.
-var errUnkept = errors.New("the letters are in memory only")
+var errUnstored = errors.New("the letters are in memory only")
 
 // takeOnce removes duplicates from p, which must have an Origin. It returns false if nothing is
 // left.
@@ -181,15 +181,15 @@ func (og *origins) forget() {
 
 // answerAgain answers duplicates from o once their originals are stored.
 func (og *origins) answerAgain(w waiter, o *origin, numbers Range) {
-	(&repetition{w, og.q, o, numbers}).await()
+	(&duplicate{w, og.q, o, numbers}).await()
 }
 
 // await answers r after the passages that overlap it and all submitted writes have completed.
-func (r *repetition) await() {
+func (r *duplicate) await() {
 	q := r.q
 	for _, p := range r.o.passages {
 		if p.First <= r.Last && r.First <= p.Last {
-			p.repetitions = append(p.repetitions, r)
+			p.duplicates = append(p.duplicates, r)
 			return
 		}
 	}
@@ -201,7 +201,7 @@ func (r *repetition) await() {
 }
 
 // duplicate is a resent range of messages that waits for its answer. It owns a log barrier.
-type repetition struct {
+type duplicate struct {
 	waiter
 	q     *Queue
 	o     *origin
@@ -209,15 +209,15 @@ type repetition struct {
 }
 
 // Claim implements block.OpOwner.
-func (r *repetition) Claim(*block.Op) bool { return true }
+func (r *duplicate) Claim(*block.Op) bool { return true }
 
 // Done implements block.OpOwner. It answers on the runner, which by then knows whether the
 // originals were stored.
-func (r *repetition) Done(_ *block.Op, err error) { r.q.post(&item{fn: func() { r.answer(err) }}) }
+func (r *duplicate) Done(_ *block.Op, err error) { r.q.post(&item{fn: func() { r.answer(err) }}) }
 
-func (r *repetition) answer(err error) {
-	if err == nil && r.First <= r.o.unkept {
-		err = errUnkept
+func (r *duplicate) answer(err error) {
+	if err == nil && r.First <= r.o.unstored {
+		err = errUnstored
 	}
 	r.done(err)
 }
@@ -250,7 +250,7 @@ func (p *Publication) skip(n int) (err error) {
 func (og *origins) unstored() {
 	for id, o := range og.known {
 		if id&publisherState != 0 {
-			o.unkept = o.taken
+			o.unstored = o.taken
 		}
 	}
 }
@@ -278,7 +278,7 @@ func (o *origin) encode() []byte {
 		taken = min(taken, o.passages[0].First-1)
 	}
 	value := make([]byte, 0, originLen+1)
-	for _, n := range []uint64{o.run, taken, o.unkept} {
+	for _, n := range []uint64{o.run, taken, o.unstored} {
 		value = binary.LittleEndian.AppendUint64(value, n)
 	}
 	return value[:originLen]
@@ -315,13 +315,13 @@ func (og *origins) noteAfter(p *Publication) {
 		whole.Refuse(parts.Refused()...)
 		if parts.Unstored() {
 			whole.SetUnstored()
-			n.Done(nil, errUnkept)
+			n.Done(nil, errUnstored)
 		}
 		q.post(&item{fn: func() {
 			og.passing--
 			n.o.passages = slices.DeleteFunc(n.o.passages, func(p *passage) bool { return p == way })
-			if q.over() {
-				for _, r := range way.repetitions {
+			if q.ended() {
+				for _, r := range way.duplicates {
 					r.done(ErrUnavailable)
 				}
 				whole.Done()
@@ -333,7 +333,7 @@ func (og *origins) noteAfter(p *Publication) {
 				q.opts.Log.Submit(op)
 			}
 			og.answerAgain(waiter{batch: whole}, n.o, way.Range)
-			for _, r := range way.repetitions {
+			for _, r := range way.duplicates {
 				r.await()
 			}
 		}})
@@ -348,7 +348,7 @@ func (n *originOp) Claim(*block.Op) bool { return true }
 func (n *originOp) Done(*block.Op, error) {
 	n.q.post(&item{fn: func() {
 		if n.o.run == n.run {
-			n.o.unkept = max(n.o.unkept, n.taken)
+			n.o.unstored = max(n.o.unstored, n.taken)
 		}
 	}})
 }
@@ -373,6 +373,6 @@ func (og *origins) recover(states []block.State) {
 		}
 		value := append(slices.Clip(s.Value), 0)
 		number := func(i int) uint64 { return binary.LittleEndian.Uint64(value[8*i:]) }
-		og.add(s.Desc.Base&^originState, &origin{run: number(0), taken: number(1), unkept: number(2)})
+		og.add(s.Desc.Base&^originState, &origin{run: number(0), taken: number(1), unstored: number(2)})
 	}
 }

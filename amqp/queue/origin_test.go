@@ -99,7 +99,7 @@ func (c *letterCall) arrive(n *line) {
 	c.batch.Done()
 }
 
-// cut loses what is on its way, in both directions. The source learns of it last to first.
+// cut loses what is in flight, in both directions. The source learns of it last to first.
 func (n *line) cut() {
 	n.mu.Lock()
 	lost := append(n.arrived, n.sent...)
@@ -122,7 +122,7 @@ func (n *line) up() {
 }
 
 // TestLettersArriveOnce cuts the link between two queues at each moment of a transfer, or ends the target's node there, or loses the first of
-// what is on its way while the rest arrives: every letter arrives once and in order.
+// what is in flight while the rest arrives: every letter arrives once and in order.
 func TestLettersArriveOnce(t *testing.T) {
 	const count = 700
 	faults := map[string]func(*line, *scriptLog, func(*block.Recovered) *Queue){
@@ -185,7 +185,7 @@ func TestLettersArriveOnce(t *testing.T) {
 						if !passed && !n.pass() {
 							n.up()
 							left := 0
-							q.call(func() { left = q.letters.count })
+							q.call(func() { left = q.deadLetters.count })
 							if left == 0 {
 								done = turn < moment
 								break

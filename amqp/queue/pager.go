@@ -47,7 +47,7 @@ func (pg *pager) pageOut(b *memBlock) {
 		return
 	}
 	stored, unstored := pg.mem.share()
-	if !q.letters.idle(b) && (pg.resident <= stored || b.subqueue.near(b)) {
+	if !q.deadLetters.idle(b) && (pg.resident <= stored || b.subqueue.near(b)) {
 		return
 	}
 	switch {
@@ -185,7 +185,7 @@ func (pg *pager) blockLoaded(j *loadJob) {
 	q := pg.q
 	b := j.blk
 	l := b.subqueue
-	if q.over() {
+	if q.ended() {
 		l.loading = false
 		return
 	}

@@ -57,7 +57,7 @@ func (q *Queue) Peek(from PeekFrom, n int) (list []Peeked, next *uint64, err err
 	at := from.At
 	for len(list) < n && bytes < maxPeekBytes {
 		var v *peekView
-		if !q.peekCall(func() { v = q.backlog.view(from.Order, at) }) {
+		if !q.callIfAlive(func() { v = q.backlog.view(from.Order, at) }) {
 			return nil, nil, ErrGone
 		}
 		if v == nil {
@@ -85,9 +85,9 @@ func (q *Queue) Peek(from PeekFrom, n int) (list []Peeked, next *uint64, err err
 
 // callIfAlive runs fn on the runner, even if the queue is paused. It returns false instead if the
 // engine has ended.
-func (q *Queue) peekCall(fn func()) (ok bool) {
+func (q *Queue) callIfAlive(fn func()) (ok bool) {
 	q.call(func() {
-		if ok = !q.over(); ok {
+		if ok = !q.ended(); ok {
 			fn()
 		}
 	})

@@ -56,7 +56,7 @@ func TestGetWithTheMessage(t *testing.T) {
 	}
 }
 
-// A spilled block that is consumed before the log has taken it must not count as on its way for ever.
+// A spilled block that is consumed before the log has taken it must not count as in flight for ever.
 func TestSpillTakenBack(t *testing.T) {
 	l, m := newScriptLog(), tiny()
 	q := newQueue(l, m)
@@ -294,7 +294,7 @@ func TestLoadIsRetried(t *testing.T) {
 	equal(t, "delivered", s.taken(), span(0, 30))
 }
 
-// What comes while the queue is held still waits until it is known whether the queue goes.
+// What comes while the queue is paused waits until it is known whether the queue goes.
 func TestPreparedHoldsStill(t *testing.T) {
 	for _, resume := range []bool{true, false} {
 		l := newScriptLog()

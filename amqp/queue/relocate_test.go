@@ -12,7 +12,7 @@ type tester interface {
 	Errorf(format string, args ...any)
 }
 
-// relocate ends the engine of a queue that has moved, and has its clients go on with next, as sessions do. loose are deliveries that are not settled
+// relocate ends the engine of a queue that has moved, and has its clients go on with next, as handles do. loose are deliveries that are not settled
 // of which the queue keeps no account: those of Get, and of consumers that were cancelled before an earlier move.
 func relocate(t tester, d *Handoff, next *Queue, loose ...Range) {
 	t.Helper()
@@ -54,8 +54,8 @@ func comeBack(t tester, e *HandoffState, next *Queue, loose []Range) {
 	}
 }
 
-// TestEstate has a queue move whose messages are with consumers of this node, with one of another node, and with a client that got some one by one.
-func TestEstate(t *testing.T) {
+// TestHandoffState has a queue move whose messages are with consumers of this node, with one of another node, and with a client that got some one by one.
+func TestHandoffState(t *testing.T) {
 	q := New(Options{ID: 1, Log: newScriptLog(), MaxPriority: 1})
 	publish(q, 1, 11, 16, false)
 	first, second, far := newSink(), newSink(), newSink()

@@ -28,7 +28,7 @@ func newEngineID() uint64 { return rand.Uint64() | 1 }
 
 // pauseForClients pauses the queue until Begin. All recovered messages are ready, but clients may
 // claim those below the delivered mark.
-func (q *Queue) holdForReturn() {
+func (q *Queue) pauseForClients() {
 	if q.opts.Lead != nil {
 		q.pauses = q.opts.Lead.Pauses()
 	}
@@ -52,7 +52,7 @@ func (q *Queue) returns(s *Settlement) bool {
 // ErrGone, ErrUnavailable.
 func (q *Queue) Claim(held []Range) (void, taken []Range, err error) {
 	q.call(func() {
-		if q.over() {
+		if q.ended() {
 			err = q.closed()
 			return
 		}
@@ -61,13 +61,13 @@ func (q *Queue) Claim(held []Range) (void, taken []Range, err error) {
 			return
 		}
 		_, void = q.backlog.reclaim(held)
-		taken = q.backlog.withOthers(void)
+		taken = q.backlog.stillLive(void)
 	})
 	return void, taken, err
 }
 
 // stillLive returns the messages of list that are not gone.
-func (bl *backlog) withOthers(list []Range) (there []Range) {
+func (bl *backlog) stillLive(list []Range) (there []Range) {
 	for _, r := range list {
 		if r.First > r.Last || r.Last>>subqueueShift >= uint64(len(bl.subqueues)) {
 			continue
@@ -161,7 +161,7 @@ func (l *subqueue) reach() uint64 {
 }
 
 // eachLiveBefore calls fn for each record below end that is not gone.
-func (l *subqueue) eachThere(end uint64, fn func(b *memBlock, i uint32)) {
+func (l *subqueue) eachLiveBefore(end uint64, fn func(b *memBlock, i uint32)) {
 	for at := range l.idx.len() {
 		b := l.idx.at(at)
 		if b.dead || b.base >= end {
@@ -179,7 +179,7 @@ func (l *subqueue) eachThere(end uint64, fn func(b *memBlock, i uint32)) {
 // queue makes them ready again.
 func (bl *backlog) noteHeld() {
 	for _, l := range bl.subqueues {
-		l.eachThere(l.reach(), func(b *memBlock, i uint32) {
+		l.eachLiveBefore(l.reach(), func(b *memBlock, i uint32) {
 			if !l.waits(b, i) && !b.redelivered.has(i) {
 				b.touch()
 				b.redelivered.setRange(i, i, b.count)
@@ -190,9 +190,9 @@ func (bl *backlog) noteHeld() {
 
 // describeAllReady describes a replicated subqueue for a handoff, with all live messages as ready.
 // It cannot use the requeued ranges, which still include claimed and gone messages.
-func (l *subqueue) standing(number int) MovedSubqueue {
+func (l *subqueue) describeAllReady(number int) MovedSubqueue {
 	m := MovedSubqueue{Number: number, Next: l.next, Fresh: l.reach(), Seen: l.seen}
-	l.eachThere(m.Fresh, func(b *memBlock, i uint32) {
+	l.eachLiveBefore(m.Fresh, func(b *memBlock, i uint32) {
 		offset := b.base + uint64(i)
 		m.Requeued = appendRange(m.Requeued, Range{offset, offset})
 	})
@@ -271,25 +271,25 @@ type Lead interface {
 
 // verifyAfterPause calls verifyLeadership if the process was suspended. Another leader may have
 // delivered the ready messages meanwhile.
-func (q *Queue) doubtAfterPause() {
+func (q *Queue) verifyAfterPause() {
 	if n := q.opts.Lead.Pauses(); n != q.pauses {
 		q.pauses = n
-		q.doubt()
+		q.verifyLeadership()
 	}
 }
 
 // verifyLeadership stops deliveries until the log commits another entry. An unreachable node may
 // follow a new leader, where its clients may have acknowledged the messages that were just requeued
 // here.
-func (q *Queue) doubt() {
+func (q *Queue) verifyLeadership() {
 	if q.opts.Lead == nil {
 		return
 	}
-	q.doubts++
+	q.verifying++
 	q.opts.Lead.ProposeNoop()
 	q.log.after(func(err error) {
 		if err == nil { // otherwise the epoch has ended
-			q.post(&item{fn: func() { q.doubts-- }})
+			q.post(&item{fn: func() { q.verifying-- }})
 		}
 	})
 }
@@ -313,7 +313,7 @@ func (q *Queue) StepDown() {
 }
 
 func (q *Queue) stepDown() {
-	if q.over() {
+	if q.ended() {
 		return
 	}
 	spilled := q.pager.spilled()

@@ -559,7 +559,7 @@ func (n *clusterNode) sendAgain() {
 func (w *cluster) doFailover(t *rapid.T) {
 	old := w.q
 	w.log.claim(rapid.IntRange(0, 5).Draw(t, "claimed"))
-	first := rapid.Bool().Draw(t, "deposed first")
+	first := rapid.Bool().Draw(t, "steps down first")
 	if first {
 		old.StepDown()
 	}
@@ -574,7 +574,7 @@ func (w *cluster) doFailover(t *rapid.T) {
 		m.gone = false // what was not committed may come back
 	}
 	if n := w.mem.Resident(); n != 0 {
-		w.failf("%d bytes resident after the end of a reign", n)
+		w.failf("%d bytes resident after the end of an epoch", n)
 	}
 	w.mu.Unlock()
 	w.refind()

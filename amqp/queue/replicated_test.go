@@ -12,7 +12,7 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// leading returns an engine over what l has, held still.
+// leading returns an engine over what l has, paused.
 func leading(l *epochLog, change func(*Options)) *Queue {
 	o := Options{ID: 1, Name: "q", Replicated: true, Log: l, Recovered: l.recovered(false)}
 	if change != nil {
@@ -21,7 +21,7 @@ func leading(l *epochLog, change func(*Options)) *Queue {
 	return New(o)
 }
 
-// failover ends the reign of q. The first ops that its log has claimed are committed unheard.
+// failover ends the epoch of q. The first ops that its log has claimed are committed unheard.
 func failover(q *Queue, l *epochLog, unheard int, change func(*Options)) (*Queue, *epochLog) {
 	next := l.end(unheard)
 	q.StepDown()
@@ -183,7 +183,7 @@ func TestGetWaitsForWhatWasPublishedBefore(t *testing.T) {
 
 // TestWaitingGetGoesToNextEngine ends an engine while a basic.get waits for the log. The queue is still there, so the caller must not hear that it is gone.
 func TestWaitingGetGoesToNextEngine(t *testing.T) {
-	for name, end := range map[string]func(*Queue){"Depose": (*Queue).StepDown, "Retire": (*Queue).Retire, "Stop": (*Queue).Stop} {
+	for name, end := range map[string]func(*Queue){"StepDown": (*Queue).StepDown, "Retire": (*Queue).Retire, "Stop": (*Queue).Stop} {
 		q := leading(newEpochLog(), nil)
 		q.Begin()
 		publish(q, 1, 2, 16, true)
@@ -358,7 +358,7 @@ func TestHalfStoredPublicationIsCompleted(t *testing.T) {
 			l.claim(10)
 			q, l = failover(q, l, unheard, priorities)
 			if !before.Lost() || !before.Completed {
-				t.Fatalf("lost %v, answered %v after the end of the reign", before.Lost(), before.Completed)
+				t.Fatalf("lost %v, answered %v after the end of the epoch", before.Lost(), before.Completed)
 			}
 			again := publishFrom(q, 1, 1, 2, 3, 4, 5, 6, 7)
 			q.Begin()
@@ -537,10 +537,10 @@ func TestExpiryKeepsWhatClientsHold(t *testing.T) {
 	q.Drop()
 }
 
-func TestDeposedQueue(t *testing.T) {
+func TestQueueAfterStepDown(t *testing.T) {
 	l := newEpochLog()
 	q := leading(l, nil)
-	waits := publish(q, 1, 2, 16, true) // held still
+	waits := publish(q, 1, 2, 16, true) // paused
 	s := newSink()
 	if err := q.Consume(&Consumer{Receiver: s, Returning: true}); err != nil {
 		t.Fatal(err)
@@ -567,7 +567,7 @@ func TestDeposedQueue(t *testing.T) {
 	}
 }
 
-// TestLettersForSeveralKeepTheirNumbers has letters for two queues on their way when the leader goes. They are routed again, and no
+// TestLettersForSeveralKeepTheirNumbers has letters for two queues in flight when the leader goes. They are routed again, and no
 // letter may have their former numbers: a queue that has got them would take those for repetitions.
 func TestLettersForSeveralKeepTheirNumbers(t *testing.T) {
 	const to, other = 8, 9
@@ -730,7 +730,7 @@ func TestOffsetsAreUsedOnce(t *testing.T) {
 	}
 }
 
-func TestStreamStates(t *testing.T) {
+func TestSequenceStates(t *testing.T) {
 	g := &progress{run: 1<<63 + 5, taken: 300, refused: []Range{{1, 1}, {7, 200}, {299, 299}}}
 	b := g.encode()
 	got := decodeProgress(b)

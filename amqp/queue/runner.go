@@ -174,14 +174,14 @@ func (q *Queue) afterBatch() {
 			q.expiry.arm(q.opts.Now())
 		}
 		q.serveGets() // after expiry, because a message with a TTL of 0 is for consumers only
-		if len(q.letters.drops) > 0 {
-			if q.letters.serveDrops(); len(q.letters.drops) == 0 {
+		if len(q.deadLetters.drops) > 0 {
+			if q.deadLetters.serveDrops(); len(q.deadLetters.drops) == 0 {
 				q.enforceSoon() // enforce waits while drops is not empty
 			}
 		}
 	}
-	if len(q.letters.senders) > 0 && !q.over() {
-		q.letters.serveSenders()
+	if len(q.deadLetters.senders) > 0 && !q.ended() {
+		q.deadLetters.serveSenders()
 	}
 	if q.transfer.drained != nil {
 		q.transfer.finishHold()
@@ -193,7 +193,7 @@ func (q *Queue) afterBatch() {
 }
 
 func (q *Queue) handle(it *item) {
-	if q.state.held() && (it.pub != nil && !q.transfer.admits(it.pub) || it.settle != nil && !q.returns(it.settle) || it.waits) {
+	if q.state.paused() && (it.pub != nil && !q.transfer.admits(it.pub) || it.settle != nil && !q.returns(it.settle) || it.waits) {
 		it.next = q.parked
 		q.parked = it
 		return

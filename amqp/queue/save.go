@@ -97,7 +97,7 @@ func (q *Queue) Save(ctx context.Context, from []uint64, emit func(*SavedBlock) 
 		var list []*SavedBlock
 		var missing *savedJob
 		var saved *Saved
-		if !q.peekCall(func() {
+		if !q.callIfAlive(func() {
 			if list, missing = s.gather(); missing == nil && s.complete() {
 				saved = s.finish(each)
 			}
@@ -140,7 +140,7 @@ func (q *Queue) Save(ctx context.Context, from []uint64, emit func(*SavedBlock) 
 
 // SaveSize estimates the bytes that Save would emit now.
 func (q *Queue) SaveSize(from []uint64) (n int64) {
-	q.peekCall(func() {
+	q.callIfAlive(func() {
 		for i, l := range q.backlog.subqueues {
 			start := uint64(0)
 			if i < len(from) {
@@ -317,7 +317,7 @@ func (s *saver) damaged(r Range) bool {
 // Batch. Dead letters wait for EndRestore.
 func (q *Queue) Restore(p *Publication, run SavedRun) {
 	q.post(&item{waits: true, fn: func() {
-		if q.over() || q.forwarder != nil {
+		if q.ended() || q.forwarder != nil {
 			q.publish(p)
 			return
 		}
@@ -338,7 +338,7 @@ func (q *Queue) Restore(p *Publication, run SavedRun) {
 		}
 		for i, l := range q.backlog.subqueues {
 			if i < len(before) && l.next > before[i] {
-				l.age(Range{before[i], l.next - 1}, run)
+				l.restoreHistory(Range{before[i], l.next - 1}, run)
 			}
 		}
 	}})
@@ -348,23 +348,23 @@ func (q *Queue) Restore(p *Publication, run SavedRun) {
 // state of all restored messages is durable or a write has failed.
 func (q *Queue) EndRestore(done func(error)) {
 	q.post(&item{waits: true, fn: func() {
-		if q.over() {
+		if q.ended() {
 			done(q.closed())
 			return
 		}
-		q.letters.routeFound()
+		q.deadLetters.routeFound()
 		q.log.commit(done)
 	}})
 }
 
 // restoreHistory applies past to the newly restored messages in r.
-func (l *subqueue) age(r Range, past SavedRun) {
+func (l *subqueue) restoreHistory(r Range, past SavedRun) {
 	q := l.q
 	l.eachLive(r, func(b *memBlock, lo, hi uint32) {
 		if past.Reason != 0 && q.set.DeadLetters {
 			l.unready(b, lo, int(hi-lo+1))
-			q.letters.mark(run{b, lo, hi})
-			q.letters.adopt(b, death{lo, hi, past.Reason, past.Order})
+			q.deadLetters.mark(run{b, lo, hi})
+			q.deadLetters.adopt(b, death{lo, hi, past.Reason, past.Order})
 			q.log.markDirty(b)
 			return
 		}

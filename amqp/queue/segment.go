@@ -22,8 +22,8 @@ type segment struct {
 	records []byte
 	waiters []waiter
 	with    []*block.Op
-	keys    *segmentKeys // deduplication keys stored with the records, or nil
-	notes   []streamNote // sender numbers stored with the records
+	keys    *segmentKeys   // deduplication keys stored with the records, or nil
+	notes   []sequenceNote // sender numbers stored with the records
 	op      block.Op
 	buffer  *block.Buffer // backs op.Tail, or nil
 

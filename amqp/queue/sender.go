@@ -30,13 +30,13 @@ const (
 
 // sender sends numbered dead letters to one target queue.
 type sender struct {
-	to      uint64
-	run     uint64        // see Origin.Run
-	waiting []letterRange // by number
-	last    uint64        // highest number assigned
-	open    []uint64      // first number of each batch in flight, ascending
-	onWay   int           // messages that were sent and not answered
-	bytes   int           // size of those messages
+	to       uint64
+	run      uint64        // see Origin.Run
+	waiting  []letterRange // by number
+	last     uint64        // highest number assigned
+	open     []uint64      // first number of each batch in flight, ascending
+	inFlight int           // messages that were sent and not answered
+	bytes    int           // size of those messages
 	// away is set while the target is unreachable, and stops sending. back lists what must be
 	// resent.
 	away bool
@@ -45,7 +45,7 @@ type sender struct {
 	// in back. Sending resumes after retry, with at most window messages in flight. A window of 0
 	// means maxLetters.
 	full   bool
-	retry  attempt
+	retry  backoff
 	window int
 
 	// Only a replicated queue uses these fields, see sender_state.go. sent holds the batches in
@@ -81,17 +81,17 @@ func (l *DeadLetterBatch) SendLater(to uint64, i int) bool {
 		}
 	}
 	if l.at[i].blk == nil {
-		l.at[i] = l.queue.letters.keepRefused(l.Records[i], l.batch)
+		l.at[i] = l.queue.deadLetters.keepRefused(l.Records[i], l.batch)
 	}
 	l.later[i]++
-	l.queue.letters.sendLater(to, l.Reason, l.at[i])
+	l.queue.deadLetters.sendLater(to, l.Reason, l.at[i])
 	return true
 }
 
 // InLine reports whether earlier dead letters for the queue to are waiting or in flight. Call it
 // only during Options.DeadLetter and before Done.
 func (l *DeadLetterBatch) InLine(to uint64) bool {
-	return l.queue != nil && l.queue.letters.senders[to] != nil
+	return l.queue != nil && l.queue.deadLetters.senders[to] != nil
 }
 
 // Apart reports whether all records must go through SendLater. One transaction cannot move them if
@@ -195,7 +195,7 @@ func (dl *deadLetters) serveSenders() {
 			}
 			dl.send(s, l)
 		}
-		if s.onWay == 0 && len(s.waiting) == 0 {
+		if s.inFlight == 0 && len(s.waiting) == 0 {
 			delete(dl.senders, s.to)
 		}
 	}
@@ -224,14 +224,14 @@ func (dl *deadLetters) sendRest() {
 
 // room reports whether another message may join a batch of n messages and the given size.
 func (s *sender) room(n, bytes int) bool {
-	return s.onWay+n < maxLetters && s.bytes+bytes < maxLetterBytes && (s.window == 0 || s.onWay+n < s.window)
+	return s.inFlight+n < maxLetters && s.bytes+bytes < maxLetterBytes && (s.window == 0 || s.inFlight+n < s.window)
 }
 
 // held reports whether sending is suspended.
 func (s *sender) held() bool { return s.away || s.full || s.retry.waits }
 
 // waiting returns how many messages wait to be sent.
-func (dl *deadLetters) waiting() int { return max(dl.count-dl.onWay, 0) }
+func (dl *deadLetters) waiting() int { return max(dl.count-dl.inFlight, 0) }
 
 // shown returns Status.DeadLetters.
 func (dl *deadLetters) shown() int {
@@ -247,7 +247,7 @@ func (dl *deadLetters) idle(b *memBlock) bool {
 }
 
 // pending reports whether dead letters remain to be routed or sent.
-func (dl *deadLetters) leave() bool { return len(dl.senders)+len(dl.drops)+len(dl.unrouted) > 0 }
+func (dl *deadLetters) pending() bool { return len(dl.senders)+len(dl.drops)+len(dl.unrouted) > 0 }
 
 // pack removes the next batch from s.waiting: consecutive numbers with one reason that fit and are
 // in memory. It returns nil if nothing waits or the first message must be loaded.
@@ -300,13 +300,13 @@ func (dl *deadLetters) pack(s *sender, room func(n, bytes int) bool) *DeadLetter
 		}
 		s.next, s.through = next, max(s.through, next-1)
 	}
-	s.onWay += n
+	s.inFlight += n
 	s.bytes += bytes
-	dl.onWay += n
+	dl.inFlight += n
 	answer := func(o letterOutcome, refused ...uint64) {
 		q.post(&item{fn: func() {
-			dl.onWay -= n
-			s.onWay -= n
+			dl.inFlight -= n
+			s.inFlight -= n
 			s.bytes -= bytes
 			s.open = slices.DeleteFunc(s.open, func(number uint64) bool { return number == first })
 			delete(s.sent, first)
@@ -316,12 +316,12 @@ func (dl *deadLetters) pack(s *sender, room func(n, bytes int) bool) *DeadLetter
 	}
 	l.Done = func() { answer(lettersSafe) }
 	l.Refused = func(indexes []uint64) { answer(lettersRefused, indexes...) }
-	l.Gone = func() { answer(lettersAstray) }
+	l.Gone = func() { answer(lettersTargetGone) }
 	l.Failed = func(lost bool) {
 		if lost {
 			answer(lettersLost)
 		} else {
-			answer(lettersUnkept)
+			answer(lettersUnstored)
 		}
 	}
 	return l
@@ -332,15 +332,15 @@ type letterOutcome uint8
 const (
 	lettersSafe letterOutcome = iota
 	lettersLost
-	lettersUnkept  // the target may hold them in memory only
-	lettersRefused // some of them
-	lettersAstray  // the target is gone
+	lettersUnstored   // the target may hold them in memory only
+	lettersRefused    // some of them
+	lettersTargetGone // the target is gone
 )
 
 // answered handles the outcome of a batch. refused holds the indexes that the target refused.
 func (dl *deadLetters) answered(s *sender, sent []letterRange, o letterOutcome, refused []uint64) {
 	q := dl.q
-	if q.over() {
+	if q.ended() {
 		return
 	}
 	switch o {
@@ -357,10 +357,10 @@ func (dl *deadLetters) answered(s *sender, sent []letterRange, o letterOutcome, 
 		s.back = append(s.back, sent...)
 	case lettersRefused:
 		dl.refused(s, sent, refused)
-	case lettersAstray:
+	case lettersTargetGone:
 		dl.targetGone(s, sent)
 	}
-	if !s.away && !s.full || s.onWay > 0 {
+	if !s.away && !s.full || s.inFlight > 0 {
 		return
 	}
 	if s.full {

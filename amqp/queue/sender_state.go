@@ -16,13 +16,15 @@ import (
 
 // inFlightState is the flag in the name of a state that lists dead letters in flight. The other
 // bits are the ID of the target.
-const lineState = 1 << 62
+const inFlightState = 1 << 62
 
 // isInFlightState reports whether s lists dead letters in flight.
-func isLine(s block.State) bool { return s.Desc.Base&(originState|lineState) == lineState }
+func isInFlightState(s block.State) bool {
+	return s.Desc.Base&(originState|inFlightState) == inFlightState
+}
 
 // inFlightOp owns the write that must commit before l is sent.
-type parcel struct {
+type inFlightOp struct {
 	q *Queue
 	l *DeadLetterBatch
 }
@@ -38,15 +40,15 @@ func (dl *deadLetters) send(s *sender, l *DeadLetterBatch) {
 	q.log.flushAcked() // what was answered must be gone before the log forgets its number
 	q.log.flushDeletes()
 	value := s.encode(&q.backlog)
-	q.opts.Log.Submit(&block.Op{Kind: block.OpState, Queue: q.opts.LogID, Desc: block.Desc{Base: lineState | s.to, Size: uint32(len(value))},
-		Records: value, Owner: &parcel{q, l}})
+	q.opts.Log.Submit(&block.Op{Kind: block.OpState, Queue: q.opts.LogID, Desc: block.Desc{Base: inFlightState | s.to, Size: uint32(len(value))},
+		Records: value, Owner: &inFlightOp{q, l}})
 }
 
 // Claim implements block.OpOwner.
-func (p *parcel) Claim(*block.Op) bool { return true }
+func (p *inFlightOp) Claim(*block.Op) bool { return true }
 
 // Done implements block.OpOwner.
-func (p *parcel) Done(_ *block.Op, err error) {
+func (p *inFlightOp) Done(_ *block.Op, err error) {
 	if err != nil {
 		return // the next leader sends it
 	}
@@ -99,7 +101,7 @@ func (s *sender) encode(bl *backlog) []byte {
 }
 
 // decodeInFlight reverses sender.encode. ok is false if b is malformed.
-func decodeLine(b []byte) (run, through uint64, list []letterRange, ok bool) {
+func decodeInFlight(b []byte) (run, through uint64, list []letterRange, ok bool) {
 	if len(b) < 8 {
 		return 0, 0, nil, false
 	}
@@ -131,15 +133,15 @@ func decodeLine(b []byte) (run, through uint64, list []letterRange, ok bool) {
 func (dl *deadLetters) recover(states []block.State) {
 	q := dl.q
 	for _, v := range states {
-		if !isLine(v) || q.opts.DeadLetter == nil {
+		if !isInFlightState(v) || q.opts.DeadLetter == nil {
 			continue
 		}
-		series, through, list, ok := decodeLine(v.Value)
+		series, through, list, ok := decodeInFlight(v.Value)
 		if !ok {
 			q.fault("the log has a damaged state", block.ErrCorrupt)
 			continue
 		}
-		s := &sender{to: v.Desc.Base &^ lineState, run: series, last: through, through: through}
+		s := &sender{to: v.Desc.Base &^ inFlightState, run: series, last: through, through: through}
 		for _, r := range list {
 			if r.Last>>subqueueShift >= uint64(len(q.backlog.subqueues)) {
 				continue

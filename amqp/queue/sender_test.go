@@ -15,15 +15,15 @@ import (
 
 // postOffice takes the dead letters of a queue: they are for queues of other nodes, which answer when the test says so.
 type postOffice struct {
-	mu     sync.Mutex
-	to     []uint64                      // ids of the targets
-	down   map[uint64]bool               // targets that cannot be reached
-	sent   map[uint64][]*DeadLetterBatch // not answered, by target
-	got    map[uint64][]uint64
-	again  map[uint64]func() // from Reach
-	onWay  int
-	most   int // that were on their way at a time
-	routed []uint64
+	mu       sync.Mutex
+	to       []uint64                      // ids of the targets
+	down     map[uint64]bool               // targets that cannot be reached
+	sent     map[uint64][]*DeadLetterBatch // not answered, by target
+	got      map[uint64][]uint64
+	again    map[uint64]func() // from Reach
+	inFlight int
+	most     int // that were in flight at a time
+	routed   []uint64
 }
 
 func newPostOffice(to ...uint64) *postOffice {
@@ -48,8 +48,8 @@ func (o *postOffice) deadLetter(l *DeadLetterBatch) {
 		return
 	}
 	o.sent[l.To] = append(o.sent[l.To], l)
-	o.onWay += len(l.Records)
-	o.most = max(o.most, o.onWay)
+	o.inFlight += len(l.Records)
+	o.most = max(o.most, o.inFlight)
 }
 
 func (o *postOffice) reach(to uint64, again func()) {
@@ -64,7 +64,7 @@ func (o *postOffice) answer(to uint64, n int) {
 	list := o.sent[to]
 	o.sent[to] = nil
 	for i, l := range list {
-		o.onWay -= len(l.Records)
+		o.inFlight -= len(l.Records)
 		if i < n {
 			for _, r := range l.Records {
 				o.got[to] = append(o.got[to], ids(Piece{Records: r.Record, Tail: r.Tail, Count: 1})...)
@@ -132,7 +132,7 @@ func TestLettersForNodeThatIsDown(t *testing.T) {
 				t.Errorf("delete if empty: %v, want %v", err, ErrNotEmpty)
 			}
 			o.up(7)
-			for turn := 0; status(t, q).DeadLetters > 0 || o.onWay > 0; turn++ {
+			for turn := 0; status(t, q).DeadLetters > 0 || o.inFlight > 0; turn++ {
 				if turn > 10*count {
 					t.Fatalf("%d messages have arrived", len(o.got[7]))
 				}
@@ -147,7 +147,7 @@ func TestLettersForNodeThatIsDown(t *testing.T) {
 			}
 			equal(t, "at the target", o.got[7], span(0, count))
 			if o.most > maxLetters || o.most*1000 > 2*maxLetterBytes {
-				t.Errorf("%d messages were on their way at a time", o.most)
+				t.Errorf("%d messages were in flight at a time", o.most)
 			}
 			q.call(q.log.flushAcked)
 			log.flush(q)

@@ -16,24 +16,24 @@ import (
 // priorities of a publication were committed, a resend adds exactly the others.
 type sequences struct {
 	q     *Queue
-	known few.Map[streamID, *senderSequence]
+	known few.Map[senderID, *senderSequence]
 	used  uint64 // counts lookups, as a clock for senderSequence.used
 }
 
-type streamID struct {
+type senderID struct {
 	publisher bool
 	from      uint64 // Origin.Queue & senderMask
 }
 
 // senderSequence is the state of one sender.
 type senderSequence struct {
-	id  streamID
+	id  senderID
 	run uint64 // Origin.Run; 0 until this engine hears from the sender
 	// past is the previous run. Its publications may still arrive, but no sender waits for them.
 	past uint64
 	// received is the highest number that this engine has received. All lower ones were also
 	// received or answered.
-	came uint64
+	received uint64
 	// high is the highest number that this or an earlier engine may have received.
 	high uint64
 	used uint64      // time of last use; the least recently used sender is evicted first
@@ -51,8 +51,8 @@ const (
 	// publisherState flags the state of a node, as opposed to a queue. Below it the name has eight
 	// bits for the subqueue, and then the sender.
 	publisherState = 1 << 62
-	streamShift    = 54
-	senderMask     = 1<<streamShift - 1
+	sequenceShift  = 54
+	senderMask     = 1<<sequenceShift - 1
 	// maxRefused bounds the ranges of refused numbers for one sender and subqueue.
 	maxRefused = 10_000
 )
@@ -77,7 +77,7 @@ func (st *sequences) takeIn(p *Publication) bool {
 	}
 	s := st.of(from)
 	first, last := from.First, from.First+uint64(p.Block.Count)-1
-	if s == nil || first-from.Missing > s.came+1 || s.crowded() { // the sender must resend
+	if s == nil || first-from.Missing > s.received+1 || s.crowded() { // the sender must resend
 		w := p.waiter()
 		w.done(ErrUnavailable)
 		return false
@@ -90,14 +90,14 @@ func (st *sequences) takeIn(p *Publication) bool {
 		}
 	}
 	repeated := first <= s.high
-	s.came, s.high = max(s.came, last), max(s.high, last)
+	s.received, s.high = max(s.received, last), max(s.high, last)
 	return !repeated || st.takeRest(p)
 }
 
 // of returns the state of a sender, or nil if from belongs to its previous run.
 func (st *sequences) of(from *Origin) *senderSequence {
 	st.used++
-	id := streamID{from.Publisher, from.Queue & senderMask}
+	id := senderID{from.Publisher, from.Queue & senderMask}
 	s := st.known.Get(id)
 	if s == nil {
 		if st.known.Len() >= maxOrigins {
@@ -114,7 +114,7 @@ func (st *sequences) of(from *Origin) *senderSequence {
 	}
 	s.used = st.used
 	open := max(from.Open, 1)
-	s.came = max(s.came, open-1)
+	s.received = max(s.received, open-1)
 	for _, g := range s.subs {
 		for g != nil && len(g.refused) > 0 && g.refused[0].Last < open {
 			g.refused = g.refused[1:]
@@ -127,7 +127,7 @@ func (st *sequences) of(from *Origin) *senderSequence {
 // messages were all accepted. For higher numbers see convert.go.
 func (st *sequences) senders() (list []MovedSender) {
 	for id, s := range st.known.All() {
-		run, taken := s.run, s.came
+		run, taken := s.run, s.received
 		// an earlier leader may have accepted more
 		if g := s.had(0); g != nil && (len(st.q.backlog.subqueues) == 1 || st.q.opts.Delays) && (run == 0 || run == g.run) {
 			run, taken = g.run, max(taken, g.taken)
@@ -146,7 +146,7 @@ func (st *sequences) senders() (list []MovedSender) {
 	return list
 }
 
-func (st *sequences) add(id streamID) *senderSequence {
+func (st *sequences) add(id senderID) *senderSequence {
 	s := &senderSequence{id: id}
 	st.known.Set(id, s)
 	return s
@@ -154,7 +154,7 @@ func (st *sequences) add(id streamID) *senderSequence {
 
 // begin handles the first publication of a run that this engine sees.
 func (s *senderSequence) begin(run uint64) {
-	s.past, s.run, s.came, s.high = s.run, run, 0, 0
+	s.past, s.run, s.received, s.high = s.run, run, 0, 0
 	for sub, g := range s.subs {
 		if g == nil || g.run != run {
 			s.subs[sub] = nil
@@ -324,7 +324,7 @@ func (p *Publication) upTo(i int) *numbers {
 }
 
 // sequenceNote is a copy of a sender's progress that is stored with a segment.
-type streamNote struct {
+type sequenceNote struct {
 	senderSequence *senderSequence
 	name           uint64
 	value          progress
@@ -342,12 +342,12 @@ func (s *segment) note(n *numbers) {
 			return
 		}
 	}
-	s.notes = append(s.notes, streamNote{n.senderSequence, n.senderSequence.id.state(sub), value})
+	s.notes = append(s.notes, sequenceNote{n.senderSequence, n.senderSequence.id.state(sub), value})
 }
 
 // state returns the name of the state for a subqueue.
-func (id streamID) state(subqueue uint64) uint64 {
-	name := originState | subqueue<<streamShift | id.from
+func (id senderID) state(subqueue uint64) uint64 {
+	name := originState | subqueue<<sequenceShift | id.from
 	if id.publisher {
 		name |= publisherState
 	}
@@ -355,7 +355,7 @@ func (id streamID) state(subqueue uint64) uint64 {
 }
 
 // op returns the op that stores n.
-func (n *streamNote) op(queue uint64) *block.Op {
+func (n *sequenceNote) op(queue uint64) *block.Op {
 	value := n.value.encode()
 	return &block.Op{Kind: block.OpState, Queue: queue, Desc: block.Desc{Base: n.name, Size: uint32(len(value))}, Records: value}
 }
@@ -396,17 +396,17 @@ func decodeProgress(b []byte) *progress {
 }
 
 // isSequence reports whether s is the stored progress of a sender.
-func isStream(s block.State) bool {
+func isSequence(s block.State) bool {
 	return s.Desc.Base&originState != 0 && s.Desc.Base < deliveredNote
 }
 
 // recover loads the stored sender sequences.
 func (st *sequences) recover(states []block.State) {
 	for _, v := range states {
-		if !isStream(v) {
+		if !isSequence(v) {
 			continue
 		}
-		g, subs := decodeProgress(v.Value), []int{int(v.Desc.Base >> streamShift & 0xff)}
+		g, subs := decodeProgress(v.Value), []int{int(v.Desc.Base >> sequenceShift & 0xff)}
 		if g == nil && isOrigin(v) { // converted by an older release: one number for all priorities
 			g, subs = &progress{run: binary.LittleEndian.Uint64(v.Value), taken: binary.LittleEndian.Uint64(v.Value[8:])}, nil
 			for sub := range st.q.backlog.subqueues {
@@ -417,7 +417,7 @@ func (st *sequences) recover(states []block.State) {
 			st.q.fault("the log has a damaged state", block.ErrCorrupt)
 			continue
 		}
-		id := streamID{v.Desc.Base&publisherState != 0, v.Desc.Base & senderMask}
+		id := senderID{v.Desc.Base&publisherState != 0, v.Desc.Base & senderMask}
 		s := st.known.Get(id)
 		if s == nil {
 			s = st.add(id)

@@ -51,7 +51,7 @@ const (
 // (docs/behaviour.md 6.5). Lower limits take effect at once.
 func (q *Queue) Configure(s Settings) {
 	q.post(&item{fn: func() {
-		if q.over() {
+		if q.ended() {
 			return
 		}
 		q.configure(s)
@@ -65,6 +65,6 @@ func (q *Queue) configure(s Settings) {
 	if counted != q.backlog.countBytes {
 		q.backlog.countReadyBytes()
 	}
-	q.letters.tryNow()
+	q.deadLetters.tryNow()
 	q.idle.restart()
 }

@@ -27,7 +27,7 @@ func (q *Queue) settle(s *Settlement) {
 		case Ack:
 			q.backlog.of(r.First).eachBlock(r, q.settleIn)
 		case Drop:
-			q.letters.drop(r, deadletter.Rejected)
+			q.deadLetters.drop(r, deadletter.Rejected)
 		case Requeue, Release, Cut, Abandon:
 			q.expiry.expireReturned(r)
 			q.requeue(r, true, s.Outcome)
@@ -39,7 +39,7 @@ func (q *Queue) settle(s *Settlement) {
 	case Return:
 		q.takeBack(s.Ranges)
 	case Cut:
-		q.doubt()
+		q.verifyLeadership()
 	}
 	q.backlog.unackedN -= n
 	if c := s.Consumer; c != nil {
@@ -131,7 +131,7 @@ func (q *Queue) requeue(r Range, again bool, how Outcome) {
 		}
 	})
 	for _, r := range exhausted {
-		q.letters.drop(r, deadletter.DeliveryLimit)
+		q.deadLetters.drop(r, deadletter.DeliveryLimit)
 	}
 }
 
@@ -225,7 +225,7 @@ func (q *Queue) settleIn(b *memBlock, lo, hi uint32) {
 // release frees a block whose records are all gone. It withdraws unclaimed writes and deletes the
 // rest from the log.
 func (q *Queue) release(b *memBlock) {
-	q.mark.outlive(b.end() & serialMask)
+	q.mark.reserveOffsets(b.end() & serialMask)
 	b.ackedN = b.count
 	b.dead = true
 	b.sealed = true

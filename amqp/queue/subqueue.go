@@ -246,9 +246,9 @@ func (bl *backlog) purge() int {
 
 // countReadyBytes recomputes the body bytes of ready messages, delayed messages and dead letters.
 func (bl *backlog) countReadyBytes() {
-	bl.readyBytes, bl.q.retries.bytes, bl.q.letters.bytes = 0, 0, 0
+	bl.readyBytes, bl.q.retries.bytes, bl.q.deadLetters.bytes = 0, 0, 0
 	if bl.countBytes {
-		bl.readyBytes, bl.q.retries.bytes, bl.q.letters.bytes = bl.sumReady(), bl.q.retries.sumBodies(), bl.sumLetters()
+		bl.readyBytes, bl.q.retries.bytes, bl.q.deadLetters.bytes = bl.sumReady(), bl.q.retries.sumBodies(), bl.sumLetters()
 	}
 }
 

@@ -108,7 +108,7 @@ func TestReturnsAreFree(t *testing.T) {
 	}
 }
 
-// TestGetEndsWithItsCaller: who has stopped waiting takes no message with him.
+// TestGetEndsWithItsCaller: a call whose deadline has passed takes no message.
 func TestGetEndsWithItsCaller(t *testing.T) {
 	q := New(Options{ID: 1, Name: "q", Log: newScriptLog()})
 	defer q.Drop()

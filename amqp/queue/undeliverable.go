@@ -25,13 +25,13 @@ const (
 	// retryEach extends the backoff for each dead letter, because a retry routes them all again.
 	retryEach = 20 * time.Microsecond
 	// maxLoggedRanges bounds the ranges that a replicated queue logs for a full target.
-	maxLineRanges = 1000
+	maxLoggedRanges = 1000
 	// maxSamples bounds deadLetters.samples.
 	maxSamples = 32
 )
 
 // backoff schedules the retries of undeliverable dead letters.
-type attempt struct {
+type backoff struct {
 	waits bool
 	turn  uint64        // identifies the wait, so that a cancelled one cannot end a later one
 	pause time.Duration // the last backoff, or 0 after progress
@@ -40,7 +40,7 @@ type attempt struct {
 
 // tryLater starts a wait for the queue to, or for new routes if to is 0. At its end the runner
 // calls retry, which may be nil.
-func (dl *deadLetters) tryLater(a *attempt, to uint64, extra time.Duration, retry func()) {
+func (dl *deadLetters) tryLater(a *backoff, to uint64, extra time.Duration, retry func()) {
 	q := dl.q
 	a.waits = true
 	a.turn++
@@ -72,11 +72,11 @@ func (dl *deadLetters) tryNow() {
 	}
 }
 
-func (a *attempt) cut() { *a = attempt{turn: a.turn + 1} }
+func (a *backoff) cut() { *a = backoff{turn: a.turn + 1} }
 
 // helped resets the backoff after progress. It also forgets seen, because the target may show the
 // same state when it next has room.
-func (a *attempt) helped() { a.pause, a.seen = 0, nil }
+func (a *backoff) helped() { a.pause, a.seen = 0, nil }
 
 // KeepUnrouted reports that Records[i] matches no queue under routes. It returns true if the queue
 // keeps the record and will pass it to Options.DeadLetter again. Call it only during
@@ -89,7 +89,7 @@ func (l *DeadLetterBatch) KeepUnrouted(i int, routes any) bool {
 		l.later = make([]uint32, len(l.Records))
 	}
 	l.later[i]++
-	dl := &l.queue.letters
+	dl := &l.queue.deadLetters
 	if len(dl.unrouted) == 0 {
 		dl.routes = routes
 	}
@@ -122,7 +122,7 @@ func (l *DeadLetterBatch) Unrouted() (samples []Sample, routes any) {
 	if !l.mayStay() {
 		return nil, nil
 	}
-	return l.queue.letters.samples, l.queue.letters.routes
+	return l.queue.deadLetters.samples, l.queue.deadLetters.routes
 }
 
 // sample remembers an unroutable dead letter if it is the first with its routing key.
@@ -203,7 +203,7 @@ func (s *sender) restart(list []letterRange) {
 		} else {
 			s.waiting = append(s.waiting, r)
 		}
-		if len(s.waiting) <= maxLineRanges {
+		if len(s.waiting) <= maxLoggedRanges {
 			s.through = s.last // logged, so that the next leader resumes them
 		}
 	}

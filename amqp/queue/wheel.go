@@ -139,11 +139,11 @@ type dueRecord struct {
 // block delays all messages that are due after its first record.
 func (tw *timingWheel) expireDue(now int64) {
 	q := tw.q
-	if q.letters.draining {
+	if q.deadLetters.draining {
 		return
 	}
 	tw.lookedAt, tw.expiring = now, true
-	tw.giveUpDue(now)
+	tw.discardDue(now)
 	tw.expiring = false
 	for i, b := range q.pager.unpaged {
 		q.pager.pageOut(b)
@@ -153,7 +153,7 @@ func (tw *timingWheel) expireDue(now int64) {
 }
 
 // discardDue is the part of expireDue during which no block is paged out.
-func (tw *timingWheel) giveUpDue(now int64) {
+func (tw *timingWheel) discardDue(now int64) {
 	q := tw.q
 	var here []*memBlock
 	var missing *memBlock // the earliest paged-out block
@@ -202,7 +202,7 @@ func (tw *timingWheel) giveUpDue(now int64) {
 				runs = append(runs, run{d.blk, d.i, d.i})
 			}
 		}
-		q.letters.giveUp(deadletter.Expired, runs)
+		q.deadLetters.discard(deadletter.Expired, runs)
 	}
 }
 
@@ -255,7 +255,7 @@ func (tw *timingWheel) moveOn(b *memBlock, moving []dueRecord, now int64) {
 	var all, part []run
 	batch := &Batch{First: 1, Last: 1, Complete: func(b *Batch) {
 		if !b.Unstored() && !b.Lost() { // else the log keeps them where they were, for the next start
-			q.post(&item{fn: func() { q.letters.deadLettered(all) }})
+			q.post(&item{fn: func() { q.deadLetters.deadLettered(all) }})
 		}
 	}}
 	batch.Add()
@@ -277,12 +277,12 @@ func (tw *timingWheel) moveOn(b *memBlock, moving []dueRecord, now int64) {
 			part = append(part, run{b, m.i, m.i})
 		}
 		if k+1 == len(moving) || q.backlog.subqueues[wheelSlot(moving[k+1].deadline, now)] != to {
-			pubs[len(pubs)-1].Source = q.letters.removal(part)
+			pubs[len(pubs)-1].Source = q.deadLetters.removal(part)
 			all, part = append(all, part...), nil
 		}
 	}
 	for _, r := range all {
-		q.letters.startDeadLettering(r)
+		q.deadLetters.startDeadLettering(r)
 	}
 	for k, p := range pubs {
 		if p.Block.Count == 0 {

@@ -242,7 +242,7 @@ func TestDelayMoveFails(t *testing.T) {
 		if len(d.pending) < 30 {
 			t.Fatal("nothing has moved on before it was due")
 		}
-		d.q.call(func() { refused = d.q.letters.count > 0 })
+		d.q.call(func() { refused = d.q.deadLetters.count > 0 })
 	}
 	old := d.log
 	d.log = newScriptLog()
