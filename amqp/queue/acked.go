@@ -113,12 +113,10 @@ func (lw *logWriter) flushReturnedSoon() {
 		lw.flushReturned()
 	default:
 		lw.returning = true
-		time.AfterFunc(returnPause, func() {
-			lw.q.post(&item{fn: func() {
-				if lw.returning = false; !lw.q.ended() {
-					lw.flushReturned()
-				}
-			}})
+		lw.q.after(returnPause, func() {
+			if lw.returning = false; !lw.q.ended() {
+				lw.flushReturned()
+			}
 		})
 	}
 }
@@ -148,11 +146,7 @@ func (lw *logWriter) writeAcked(b *memBlock, lazy bool) {
 		o := lw.newAckedOp(s, gone)
 		o.op.Lazy = lazy
 		lw.q.opts.Log.Submit(&o.op)
-		s.marked = true
-		if b.open == s { // its description must not change any more
-			s.close()
-			b.open = nil
-		}
+		s.markAcked()
 	}
 }
 

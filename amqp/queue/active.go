@@ -75,11 +75,9 @@ func (cs *consumers) replaceActive(c *Consumer) {
 		cs.promote()
 		return
 	}
-	time.AfterFunc(handoverTime, func() {
-		cs.q.post(&item{fn: func() {
-			if cs.active == c {
-				cs.promote()
-			}
-		}})
+	cs.q.after(handoverTime, func() {
+		if cs.active == c {
+			cs.promote()
+		}
 	})
 }

@@ -85,7 +85,7 @@ func TestDeliveredLeaveMemory(t *testing.T) {
 		q.Settle(&Settlement{Consumer: c, Outcome: Requeue, Ranges: []Range{{offset, offset}}})
 	}
 	l.flush(q)
-	if ready, _ := q.Bytes(); ready != sizes {
+	if ready := q.Contents().ReadyBytes; ready != sizes {
 		t.Errorf("%d bytes are ready, want %d", ready, sizes)
 	}
 }

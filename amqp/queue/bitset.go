@@ -10,6 +10,18 @@ func (b bitset) has(i uint32) bool {
 	return w < len(b) && b[w]&(1<<(i&63)) != 0
 }
 
+// wordMask returns the bits of word w that lie within [lo, hi], which must overlap the word.
+func wordMask(w, lo, hi uint32) uint64 {
+	mask := ^uint64(0)
+	if w == lo>>6 {
+		mask <<= lo & 63
+	}
+	if w == hi>>6 {
+		mask &= ^uint64(0) >> (63 - hi&63)
+	}
+	return mask
+}
+
 // setRange adds [lo, hi] and returns how many members are new. It first grows b to n bits.
 func (b *bitset) setRange(lo, hi, n uint32) uint32 {
 	if need := int(n+63) >> 6; len(*b) < need {
@@ -20,13 +32,7 @@ func (b *bitset) setRange(lo, hi, n uint32) uint32 {
 	s := *b
 	var added uint32
 	for w := lo >> 6; w <= hi>>6; w++ {
-		mask := ^uint64(0)
-		if w == lo>>6 {
-			mask &= ^uint64(0) << (lo & 63)
-		}
-		if w == hi>>6 {
-			mask &= ^uint64(0) >> (63 - hi&63)
-		}
+		mask := wordMask(w, lo, hi)
 		added += uint32(bits.OnesCount64(mask &^ s[w]))
 		s[w] |= mask
 	}
@@ -36,14 +42,7 @@ func (b *bitset) setRange(lo, hi, n uint32) uint32 {
 // clearRange removes [lo, hi].
 func (b bitset) clearRange(lo, hi uint32) {
 	for w := lo >> 6; w <= hi>>6 && int(w) < len(b); w++ {
-		mask := ^uint64(0)
-		if w == lo>>6 {
-			mask &= ^uint64(0) << (lo & 63)
-		}
-		if w == hi>>6 {
-			mask &= ^uint64(0) >> (63 - hi&63)
-		}
-		b[w] &^= mask
+		b[w] &^= wordMask(w, lo, hi)
 	}
 }
 
@@ -51,40 +50,24 @@ func (b bitset) clearRange(lo, hi uint32) {
 func (b bitset) countRange(lo, hi uint32) uint32 {
 	var n uint32
 	for w := lo >> 6; w <= hi>>6 && int(w) < len(b); w++ {
-		mask := ^uint64(0)
-		if w == lo>>6 {
-			mask &= ^uint64(0) << (lo & 63)
-		}
-		if w == hi>>6 {
-			mask &= ^uint64(0) >> (63 - hi&63)
-		}
-		n += uint32(bits.OnesCount64(b[w] & mask))
+		n += uint32(bits.OnesCount64(b[w] & wordMask(w, lo, hi)))
 	}
 	return n
 }
 
 // each calls fn for every run of members within [lo, hi]. fn may remove the run.
-func (b bitset) each(lo, hi uint32, fn func(lo, hi uint32)) {
-	for i := lo; i <= hi; i++ {
-		if !b.has(i) {
-			continue
-		}
-		first := i
-		for i < hi && b.has(i+1) {
-			i++
-		}
-		fn(first, i)
-	}
-}
+func (b bitset) each(lo, hi uint32, fn func(lo, hi uint32)) { b.eachRun(true, lo, hi, fn) }
 
 // eachOther calls fn for every run within [lo, hi] that is not in the set.
-func (b bitset) eachOther(lo, hi uint32, fn func(lo, hi uint32)) {
+func (b bitset) eachOther(lo, hi uint32, fn func(lo, hi uint32)) { b.eachRun(false, lo, hi, fn) }
+
+func (b bitset) eachRun(member bool, lo, hi uint32, fn func(lo, hi uint32)) {
 	for i := lo; i <= hi; i++ {
-		if b.has(i) {
+		if b.has(i) != member {
 			continue
 		}
 		first := i
-		for i < hi && !b.has(i+1) {
+		for i < hi && b.has(i+1) == member {
 			i++
 		}
 		fn(first, i)

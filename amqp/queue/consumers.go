@@ -73,8 +73,13 @@ func (cs *consumers) attach(c *Consumer, unacked int) {
 	cs.makeReady(c)
 }
 
-// clear forgets all consumers.
-func (cs *consumers) clear() {
+// detachAll detaches all consumers when the engine ends. It notifies those for which tell is true.
+func (cs *consumers) detachAll(tell func(*Consumer) bool) {
+	for _, c := range cs.list {
+		if c.attached = false; tell(c) {
+			c.Receiver.Cancelled(c)
+		}
+	}
 	cs.list, cs.ready, cs.active, cs.left, cs.outranked = nil, ready{}, nil, nil, false
 	cs.holder.Store(nil)
 }
@@ -88,7 +93,7 @@ func (cs *consumers) makeReady(c *Consumer) {
 
 // Cancel implements Handle.
 func (q *Queue) Cancel(c *Consumer) {
-	q.ask(false, func() {
+	q.call(func() {
 		if !c.attached {
 			return
 		}
@@ -141,10 +146,8 @@ func (cs *consumers) awaitReturn() {
 		return
 	}
 	cs.awaitsReturn = true
-	time.AfterFunc(returnTime, func() {
-		q.post(&item{fn: func() {
-			cs.awaitsReturn = false
-			cs.checkUnused()
-		}})
+	q.after(returnTime, func() {
+		cs.awaitsReturn = false
+		cs.checkUnused()
 	})
 }

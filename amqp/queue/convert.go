@@ -68,7 +68,7 @@ func (og *origins) takeConverted(p *Publication, o *origin) bool {
 	p.numbers = &numbers{senderSequence: s}
 	for n := first; n <= o.taken; n++ {
 		p.numbers.each = append(p.numbers.each, n)
-		if slices.ContainsFunc(s.subs, func(g *progress) bool { return g != nil && g.refuses(n) }) {
+		if slices.ContainsFunc(s.subs, func(g *progress) bool { return g != nil && inRanges(g.refused, n) }) {
 			o.refuse(n)
 		}
 	}

@@ -167,10 +167,7 @@ func (q *Queue) Contents() (c Contents) {
 	if n := q.Counters(); n.Ready+n.Unacked+n.Delayed+n.DeadLetters == 0 {
 		return c
 	}
-	q.ask(false, func() {
-		if q.ended() {
-			return
-		}
+	q.callIfAlive(func() {
 		c.ReadyBytes = q.backlog.sumReady()
 		if q.deadLetters.count > 0 {
 			c.LetterBytes = q.backlog.sumLetters()
@@ -203,10 +200,4 @@ func (c *Contents) add(b *memBlock, lo, hi uint32) {
 		c.Resident += n
 		c.ResidentBytes += bodies
 	}
-}
-
-// Bytes returns the bytes of the bodies of ready and of unacknowledged messages, see Contents.
-func (q *Queue) Bytes() (ready, unacked int64) {
-	c := q.Contents()
-	return c.ReadyBytes, c.UnackedBytes
 }

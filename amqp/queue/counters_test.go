@@ -13,7 +13,8 @@ func TestBytes(t *testing.T) {
 	check := func(when string, ready, unacked int64) {
 		t.Helper()
 		settled(q)
-		if r, u := q.Bytes(); r != ready || u != unacked {
+		c := q.Contents()
+		if r, u := c.ReadyBytes, c.UnackedBytes; r != ready || u != unacked {
 			t.Errorf("%s: %d ready, %d unacknowledged, want %d and %d", when, r, u, ready, unacked)
 		}
 	}

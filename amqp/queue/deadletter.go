@@ -69,15 +69,11 @@ func (l *DeadLetterBatch) Source(indexes []int) (ops []*block.Op) {
 	var runs []run // in one block
 	for _, i := range indexes {
 		r := l.at[i]
-		switch n := len(runs); {
-		case n > 0 && runs[n-1].blk != r.blk:
+		if len(runs) > 0 && runs[0].blk != r.blk {
 			ops = append(ops, l.queue.deadLetters.removal(runs)...)
-			runs = []run{r}
-		case n > 0 && runs[n-1].hi+1 == r.lo:
-			runs[n-1].hi = r.hi
-		default:
-			runs = append(runs, r)
+			runs = runs[:0]
 		}
+		runs = appendRun(runs, r)
 	}
 	if len(runs) > 0 {
 		ops = append(ops, l.queue.deadLetters.removal(runs)...)
@@ -92,6 +88,15 @@ type DeadLetter struct{ Record, Tail []byte }
 type run struct {
 	blk    *memBlock
 	lo, hi uint32
+}
+
+// appendRun appends r to runs, or extends the last run if r continues it.
+func appendRun(runs []run, r run) []run {
+	if n := len(runs); n > 0 && runs[n-1].blk == r.blk && runs[n-1].hi+1 == r.lo {
+		runs[n-1].hi = r.hi
+		return runs
+	}
+	return append(runs, r)
 }
 
 // Dead letters are routed in the order of their deaths, whatever the reason. One that must be
@@ -153,12 +158,7 @@ func (dl *deadLetters) forget(runs []run) bool {
 
 func (d *drop) add(runs []run) {
 	for _, r := range runs {
-		first, last := r.blk.base+uint64(r.lo), r.blk.base+uint64(r.hi)
-		if n := len(d.ranges); n > 0 && d.ranges[n-1].Last+1 == first {
-			d.ranges[n-1].Last = last
-		} else {
-			d.ranges = append(d.ranges, Range{first, last})
-		}
+		d.ranges = appendRange(d.ranges, r.blk.offsets(r.lo, r.hi))
 	}
 }
 
@@ -320,10 +320,8 @@ func (dl *deadLetters) routed(l *DeadLetterBatch, runs []run, done bool) {
 			r.blk.owe(r.lo, n)
 		case n > 0:
 			r.blk.owe(r.lo, n-1)
-		case len(safe) > 0 && safe[len(safe)-1].blk == r.blk && safe[len(safe)-1].hi+1 == r.lo:
-			safe[len(safe)-1].hi = r.hi
 		default:
-			safe = append(safe, r)
+			safe = appendRun(safe, r)
 		}
 	}
 	if !done {
@@ -365,11 +363,7 @@ func (dl *deadLetters) removal(runs []run) (ops []*block.Op) {
 			continue
 		}
 		ops = append(ops, &dl.q.log.newAckedOp(s, gone).op)
-		s.marked = true
-		if b.open == s { // its description must not change any more
-			s.close()
-			b.open = nil
-		}
+		s.markAcked()
 	}
 	return ops
 }

@@ -152,7 +152,6 @@ func (d *deduplicator) filter(q *Queue, p *Publication, now int64, remember bool
 	numbered := p.numbers != nil && p.numbers.each != nil
 	var rec block.Record
 	for i, pos := 0, 0; i < b.Count; i++ {
-		start := pos
 		n, err := block.Parse(b.Records[pos:], b.Tail, &rec)
 		if err != nil {
 			q.fault("a published message is damaged", err)
@@ -168,7 +167,7 @@ func (d *deduplicator) filter(q *Queue, p *Publication, now int64, remember bool
 		if known {
 			if again++; again == 1 {
 				// Records are copied only once there is a duplicate.
-				kept, seqs = d.head(p, i, start)
+				kept, seqs = q.copyRecords(p, 0, i)
 				if numbered {
 					numbers = slices.Clone(p.numbers.each[:i])
 				}
@@ -212,10 +211,8 @@ func (d *deduplicator) filter(q *Queue, p *Publication, now int64, remember bool
 		p.fresh = fresh
 		return true
 	}
-	if p.Flow != nil {
-		p.Flow.Done(b.Size() - kept.Size())
-	}
-	p.Block, p.Seqs, p.fresh = kept, seqs, fresh
+	p.shrinkTo(kept, seqs)
+	p.fresh = fresh
 	if numbered {
 		p.numbers.each = numbers
 	}
@@ -223,23 +220,6 @@ func (d *deduplicator) filter(q *Queue, p *Publication, now int64, remember bool
 		p.Batch.Done()
 	}
 	return kept.Count > 0
-}
-
-// head returns a block of the first n records of p, which take so many bytes, and their sequence numbers.
-func (d *deduplicator) head(p *Publication, n, bytes int) (kept block.Block, seqs []uint64) {
-	var rec block.Record
-	for i, pos := 0, 0; i < n && pos < bytes; i++ {
-		m, err := block.Parse(p.Block.Records[pos:], p.Block.Tail, &rec)
-		if err != nil {
-			break // filter says so
-		}
-		pos += m
-		kept.Append(&rec)
-		if p.Batch != nil {
-			seqs = append(seqs, p.seq(i))
-		}
-	}
-	return kept, seqs
 }
 
 func (d *deduplicator) keyOf(rec *block.Record) (k dedup.Key, ok bool) {

@@ -69,12 +69,7 @@ func (q *Queue) unpark() {
 		first, it = it, next
 	}
 	q.parked = nil
-	for it := first; it != nil; {
-		next := it.next
-		it.next = nil
-		q.handle(it)
-		it = next
-	}
+	q.handleAll(first)
 }
 
 // Drop implements Handle.
@@ -83,17 +78,7 @@ func (q *Queue) Drop() {
 		if q.ended() {
 			return
 		}
-		q.state = stateGone
-		q.transfer.end()
-		q.pager.ending.Store(true)
-		q.log.dropped.Store(true)
-		q.unpark()
-		q.failGets()
-		for _, c := range q.consumers.list {
-			c.attached = false
-			c.Receiver.Cancelled(c)
-		}
-		q.consumers.clear()
+		q.dismissClients(stateGone, func(*Consumer) bool { return true })
 		q.deadLetters.sendRest()
 		q.log.answerAll(nil) // a deleted queue confirms them (docs/behaviour.md 10.4)
 		if q.opts.Replicated {
@@ -102,6 +87,17 @@ func (q *Queue) Drop() {
 		q.forgetMessages()
 		q.log.drop()
 	}})
+}
+
+// dismissClients enters a final state, answers all waiting calls and detaches the consumers.
+func (q *Queue) dismissClients(final state, tell func(*Consumer) bool) {
+	q.state = final
+	q.transfer.end()
+	q.pager.ending.Store(true)
+	q.log.dropped.Store(true)
+	q.unpark()
+	q.failGets()
+	q.consumers.detachAll(tell)
 }
 
 // drop deletes the queue from the log.
@@ -192,12 +188,7 @@ func (q *Queue) stop(retire bool) {
 	}
 	q.failGets() // with the error of that state
 	q.pager.ending.Store(true)
-	for _, c := range q.consumers.list {
-		if c.attached = false; retire {
-			c.Receiver.Cancelled(c)
-		}
-	}
-	q.consumers.clear()
+	q.consumers.detachAll(func(*Consumer) bool { return retire })
 	q.forgetMessages()
 	q.transfer.end()
 	q.unpark() // refuses what a handoff has parked, which may belong to the new leader

@@ -84,6 +84,14 @@ func (h deadlines) fix(i int) {
 	}
 }
 
+// earlier returns the earlier of two deadlines, where 0 means none.
+func earlier(a, b int64) int64 {
+	if a == 0 || b != 0 && b < a {
+		return b
+	}
+	return a
+}
+
 // applyQueueTTL applies Settings.MessageTTL to the records of b that have no earlier deadline.
 func (ex *expiry) applyQueueTTL(b *block.Block) {
 	q := ex.q
@@ -99,9 +107,7 @@ func (ex *expiry) applyQueueTTL(b *block.Block) {
 		} else {
 			block.SetDeadline(r, d)
 		}
-		if b.MinDeadline == 0 || d < b.MinDeadline {
-			b.MinDeadline = d
-		}
+		b.MinDeadline = earlier(b.MinDeadline, d)
 	}
 }
 
@@ -204,11 +210,7 @@ func (ex *expiry) expireIn(b *memBlock, limit int64) {
 	slices.Sort(due)
 	var runs []run
 	for _, i := range due {
-		if n := len(runs); n > 0 && runs[n-1].hi+1 == i {
-			runs[n-1].hi = i
-		} else {
-			runs = append(runs, run{b, i, i})
-		}
+		runs = appendRun(runs, run{b, i, i})
 	}
 	for _, r := range runs {
 		l.withdraw(b, r.lo, r.hi)
@@ -306,10 +308,7 @@ func (ex *expiry) next(now int64) int64 {
 // arm sets the timer to the next deadline or retry.
 func (ex *expiry) arm(now int64) {
 	q := ex.q
-	at, retry := ex.next(now), q.retries.next()
-	if at == 0 || retry != 0 && retry < at {
-		at = retry
-	}
+	at := earlier(ex.next(now), q.retries.next())
 	if at == 0 {
 		return
 	}
@@ -322,7 +321,7 @@ func (ex *expiry) arm(now int64) {
 	if ex.alarm != nil {
 		ex.alarm.Stop()
 	}
-	ex.alarm = time.AfterFunc(wait, func() { q.post(&item{fn: func() { ex.alarmAt = 0 }}) })
+	ex.alarm = q.after(wait, func() { ex.alarmAt = 0 })
 }
 
 // Touch implements Handle.
@@ -344,17 +343,15 @@ func (it *idleTimer) restart() {
 		return
 	}
 	var t *time.Timer
-	t = time.AfterFunc(time.Duration(q.set.Expires)*time.Millisecond, func() {
-		q.post(&item{fn: func() {
-			switch {
-			case it.timer != t || q.state != stateOpen || len(q.consumers.list) > 0:
-			case q.deadLetters.pending(): // deleting the queue would lose them
-				t.Reset(retryDelay)
-			default:
-				it.timer = nil
-				q.opts.OnExpired(q)
-			}
-		}})
+	t = q.after(time.Duration(q.set.Expires)*time.Millisecond, func() {
+		switch {
+		case it.timer != t || q.state != stateOpen || len(q.consumers.list) > 0:
+		case q.deadLetters.pending(): // deleting the queue would lose them
+			t.Reset(retryDelay)
+		default:
+			it.timer = nil
+			q.opts.OnExpired(q)
+		}
 	})
 	it.timer = t
 }

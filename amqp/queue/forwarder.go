@@ -73,8 +73,7 @@ func newForwarder(q *Queue) *forwarder {
 // publish implements Queue.Publish.
 func (g *forwarder) publish(p *Publication) {
 	if !g.follows(p) {
-		w := p.waiter()
-		w.done(ErrUnavailable)
+		p.answer(ErrUnavailable)
 		return
 	}
 	g.mu.RLock()

@@ -102,8 +102,7 @@ func (tr *transfer) finishHold() {
 		q.deadLetters.serveDrops()
 	}
 	if q.state != stateMoving || !q.deadLetters.busy() && q.deadLetters.count == 0 && len(q.deadLetters.drops) == 0 && q.origins.passing == 0 {
-		close(tr.drained)
-		tr.drained = nil
+		tr.end()
 	}
 }
 
@@ -432,7 +431,7 @@ func (l *subqueue) returned() []Range {
 		}
 		r.waits.each(0, b.count-1, func(lo, hi uint32) {
 			b.reclaimed.eachOther(lo, hi, func(lo, hi uint32) { // reclaimed ones are already listed
-				list = append(list, Range{b.base + uint64(lo), b.base + uint64(hi)})
+				list = append(list, b.offsets(lo, hi))
 			})
 		})
 	}
@@ -482,18 +481,7 @@ func (e *HandoffState) take(list *item) (rest *item) {
 // leave ends an engine whose queue may continue elsewhere. Publishers that wait for the log receive
 // answer. Consumers are notified if tell returns true.
 func (q *Queue) leave(answer error, tell func(*Consumer) bool) {
-	q.state = stateSteppedDown
-	q.transfer.end()
-	q.pager.ending.Store(true)
-	q.log.dropped.Store(true)
-	q.unpark()
-	q.failGets()
-	for _, c := range q.consumers.list {
-		if c.attached = false; tell(c) {
-			c.Receiver.Cancelled(c)
-		}
-	}
-	q.consumers.clear()
+	q.dismissClients(stateSteppedDown, tell)
 	q.log.answerAll(answer)
 	q.forgetMessages()
 }

@@ -46,7 +46,7 @@ func (c *Consumer) yield(ranges []Range) { c.had = subtract(c.had, ranges) }
 
 // held returns the unsettled deliveries of c, ascending.
 func (bl *backlog) held(c *Consumer) []Range {
-	slices.SortFunc(c.had, func(a, b Range) int { return cmp.Compare(a.First, b.First) })
+	slices.SortFunc(c.had, byFirst)
 	return bl.stillLive(c.had)
 }
 

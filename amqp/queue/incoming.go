@@ -137,9 +137,7 @@ func (a *IncomingQueue) Put(m *MovedBlock) error {
 		if r.Flags&block.Persistent != 0 {
 			d.Persistent++
 		}
-		if r.Deadline != 0 && (d.MinDeadline == 0 || r.Deadline < d.MinDeadline) {
-			d.MinDeadline = r.Deadline
-		}
+		d.MinDeadline = earlier(d.MinDeadline, r.Deadline)
 	}
 	if len(rest) > 0 {
 		return fmt.Errorf("%w: %d bytes behind the messages at offset %d", block.ErrCorrupt, len(rest), m.Base)
@@ -336,31 +334,9 @@ func (q *Queue) placeIncoming(from *incomingBlock) {
 // unsettled returns the offsets of the unacknowledged messages.
 func (bl *backlog) unsettled() (list []Range) {
 	for _, l := range bl.subqueues {
-		ready := make(map[*memBlock]bitset)
-		for _, r := range l.requeued {
-			l.eachBlock(r, func(b *memBlock, lo, hi uint32) {
-				s := ready[b]
-				s.setRange(lo, hi, b.count)
-				ready[b] = s
-			})
-		}
-		for i := range l.idx.len() {
-			b := l.idx.at(i)
-			if b.dead || b.base >= l.curOff {
-				continue
-			}
-			waits := ready[b]
-			for i := uint32(0); i < uint32(min(b.end(), l.curOff)-b.base); i++ {
-				if b.acked.has(i) || waits.has(i) {
-					continue
-				}
-				off := b.base + uint64(i)
-				if n := len(list); n > 0 && list[n-1].Last+1 == off {
-					list[n-1].Last = off
-				} else {
-					list = append(list, Range{off, off})
-				}
-			}
+		if l.idx.len() > 0 && l.idx.at(0).base < l.curOff {
+			delivered := bl.stillLive([]Range{{l.idx.at(0).base, l.curOff - 1}})
+			list = append(list, subtract(delivered, l.requeued)...)
 		}
 	}
 	return list

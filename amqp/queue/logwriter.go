@@ -122,9 +122,7 @@ func (lw *logWriter) merge(b *memBlock) {
 			s.desc.Persistent++
 		}
 		s.desc.Bodies += uint32(block.BodyLenOf(r))
-		if d := block.DeadlineOf(r); d != 0 && (s.desc.MinDeadline == 0 || d < s.desc.MinDeadline) {
-			s.desc.MinDeadline = d
-		}
+		s.desc.MinDeadline = earlier(s.desc.MinDeadline, block.DeadlineOf(r))
 	}
 	remove := make([]block.Desc, len(b.segs))
 	for i, o := range b.segs {
@@ -271,7 +269,7 @@ func (lw *logWriter) retry(remove []block.Desc) {
 	if len(lw.undeleted) > len(remove) {
 		return // the timer runs
 	}
-	time.AfterFunc(retryDelay, func() { q.post(&item{fn: lw.deleteAgain}) })
+	q.after(retryDelay, lw.deleteAgain)
 }
 
 func (lw *logWriter) deleteAgain() {
@@ -290,13 +288,11 @@ func (lw *logWriter) tick() {
 		return
 	}
 	lw.ticking = true
-	time.AfterFunc(ackedDelay, func() {
-		q.post(&item{fn: func() {
-			lw.ticking = false
-			if q.state == stateOpen {
-				lw.flushAcked()
-			}
-		}})
+	q.after(ackedDelay, func() {
+		lw.ticking = false
+		if q.state == stateOpen {
+			lw.flushAcked()
+		}
 	})
 }
 

@@ -1,8 +1,6 @@
 package queue
 
 import (
-	"time"
-
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/clock"
 )
@@ -157,11 +155,9 @@ func (o *markOp) Done(_ *block.Op, err error) {
 		if q.due(&q.mark.refusalTold) {
 			q.opts.Logger.Error("delivered mark could not be stored; deliveries wait for it", "queue", q.opts.Name, "queue_id", q.opts.ID, "error", err)
 		}
-		time.AfterFunc(retryDelay, func() {
-			q.post(&item{fn: func() {
-				q.mark.pending = false
-				q.mark.cover(0)
-			}})
+		q.after(retryDelay, func() {
+			q.mark.pending = false
+			q.mark.cover(0)
 		})
 	}})
 }

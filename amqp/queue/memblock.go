@@ -89,6 +89,11 @@ type memBlock struct {
 func (b *memBlock) end() uint64    { return b.base + uint64(b.count) }
 func (b *memBlock) resident() bool { return b.buf != nil }
 
+// offsets returns the offsets of the records [lo, hi].
+func (b *memBlock) offsets(lo, hi uint32) Range {
+	return Range{b.base + uint64(lo), b.base + uint64(hi)}
+}
+
 // inMemory is how many bytes of memory the records take.
 func (b *memBlock) inMemory() int {
 	if b.resident() {

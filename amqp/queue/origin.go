@@ -83,7 +83,7 @@ func (og *origins) takeOnce(p *Publication) bool {
 	}
 	next := o.taken + 1
 	for i := uint64(0); len(o.refused) > 0 && i < n && from.First+i < next; i++ {
-		if (&progress{refused: o.refused}).refuses(from.First + i) {
+		if inRanges(o.refused, from.First+i) {
 			p.Refuse(i)
 		}
 	}
@@ -91,8 +91,7 @@ func (og *origins) takeOnce(p *Publication) bool {
 	case from.First-from.Missing > next || len(o.refused) >= maxRefused: // the sender must resend
 		p.Batch.Lose()
 		p.Batch.refuseAll()
-		w := p.waiter()
-		w.done(nil)
+		p.answer(nil)
 		return false
 	case from.First+n <= next:
 		og.answerAgain(p.waiter(), o, Range{from.First, from.First + n - 1})
@@ -100,9 +99,7 @@ func (og *origins) takeOnce(p *Publication) bool {
 	case from.First < next:
 		p.Batch.Add()
 		og.answerAgain(waiter{batch: p.Batch}, o, Range{from.First, next - 1})
-		if err := p.skip(int(next - from.First)); err != nil {
-			og.q.fault("a dead letter is damaged", err)
-		}
+		p.shrinkTo(og.q.copyRecords(p, int(next-from.First), p.Block.Count))
 	}
 	o.taken = from.First + n - 1
 	if og.q.sequences.known.Len() > 0 && !og.takeConverted(p, o) {
@@ -220,29 +217,6 @@ func (r *duplicate) answer(err error) {
 		err = errUnstored
 	}
 	r.done(err)
-}
-
-// skip removes the first n records of p, which must have more. It does not count Batch down.
-func (p *Publication) skip(n int) (err error) {
-	b := p.Block
-	var kept block.Block
-	var seqs []uint64
-	var rec block.Record
-	for i, pos := 0, 0; i < b.Count; i++ {
-		var size int
-		if size, err = block.Parse(b.Records[pos:], b.Tail, &rec); err != nil {
-			break
-		}
-		if pos += size; i >= n {
-			kept.Append(&rec)
-			seqs = append(seqs, p.seq(i))
-		}
-	}
-	if p.Flow != nil {
-		p.Flow.Done(b.Size() - kept.Size())
-	}
-	p.Block, p.Seqs = kept, seqs
-	return err
 }
 
 // unstored records a failed write. Any publish received so far may be in memory only, so its

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 )
@@ -191,7 +190,7 @@ func (pg *pager) blockLoaded(j *loadJob) {
 	}
 	if j.err != nil {
 		q.logError("stored messages cannot be read for the moment, trying again", b, j.err)
-		time.AfterFunc(retryDelay, func() { q.post(&item{fn: func() { l.loading = false }}) })
+		q.after(retryDelay, func() { l.loading = false })
 		return
 	}
 	l.loading = !j.last

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -41,8 +40,6 @@ const (
 	MaxPeek = 1000
 	// maxPeekBytes bounds the bytes that one call returns. The last message may exceed it.
 	maxPeekBytes = 4 << 20
-	// peekAttempts is readAttempts for Peek and Save.
-	peekAttempts = 5
 )
 
 // Peek returns up to n ready messages, at most MaxPeek, without changing the queue or what it holds
@@ -65,7 +62,7 @@ func (q *Queue) Peek(from PeekFrom, n int) (list []Peeked, next *uint64, err err
 		}
 		if err := v.load(q); err != nil {
 			// The block may have been merged or consumed meanwhile.
-			if failed++; failed < peekAttempts {
+			if failed++; failed < readAttempts {
 				continue
 			}
 			return nil, nil, err
@@ -81,17 +78,6 @@ func (q *Queue) Peek(from PeekFrom, n int) (list []Peeked, next *uint64, err err
 		}
 	}
 	return list, at, nil
-}
-
-// callIfAlive runs fn on the runner, even if the queue is paused. It returns false instead if the
-// engine has ended.
-func (q *Queue) callIfAlive(fn func()) (ok bool) {
-	q.call(func() {
-		if ok = !q.ended(); ok {
-			fn()
-		}
-	})
-	return ok
 }
 
 // peekView describes the ready messages of one block, for use outside the runner.
@@ -160,28 +146,14 @@ func (l *subqueue) view(order PeekOrder, from *uint64) *peekView {
 		}
 		i := l.idx.find(off)
 		if i == l.idx.len() || l.idx.at(i).base > off {
-			// The range holds nothing here any more: go on with the next block in the order.
-			if order == PeekForward {
-				if i == l.idx.len() || l.idx.at(i).base > r.Last {
-					start = r.Last + 1
-				} else {
-					start = l.idx.at(i).base
-				}
-				continue
-			}
-			if i == 0 {
-				if r.First == 0 {
-					return nil
-				}
-				start = r.First - 1
-				continue
-			}
-			start = max(l.idx.at(i-1).end(), 1) - 1
-			if start < r.First {
-				if r.First == 0 {
-					return nil
-				}
-				start = r.First - 1
+			// The range holds nothing here any more: continue with the next block in the order.
+			switch {
+			case order == PeekForward && i < l.idx.len():
+				start = l.idx.at(i).base
+			case order == PeekBackward && i > 0:
+				start = l.idx.at(i-1).end() - 1
+			default:
+				return nil
 			}
 			continue
 		}
@@ -218,11 +190,8 @@ func (l *subqueue) nearest(order PeekOrder, start uint64) (near Range, ok bool) 
 			near, ok = r, true
 		}
 	}
-	for r := range l.eachRequeued {
+	for r := range l.readyRanges {
 		look(r)
-	}
-	if l.curOff < l.next {
-		look(Range{l.curOff, l.next - 1})
 	}
 	return near, ok
 }
@@ -232,11 +201,11 @@ func (l *subqueue) viewOf(b *memBlock, order PeekOrder, start uint64) *peekView 
 	q := l.q
 	v := &peekView{base: b.base, priority: uint8(q.backlog.numberOf(l)), count: b.count}
 	if order == PeekForward {
-		v.after = offset(b.end())
+		v.after = new(b.end())
 	} else if b.base > q.backlog.numberOf(l)<<subqueueShift {
-		v.after = offset(b.base - 1)
+		v.after = new(b.base - 1)
 	} else if q.backlog.numberOf(l)+1 < uint64(len(q.backlog.subqueues)) {
-		v.after = offset((q.backlog.numberOf(l)+2)<<subqueueShift - 1)
+		v.after = new((q.backlog.numberOf(l)+2)<<subqueueShift - 1)
 	}
 	if b.dead {
 		return v
@@ -253,23 +222,16 @@ func (l *subqueue) viewOf(b *memBlock, order PeekOrder, start uint64) *peekView 
 			if b.ackedN > 0 && b.acked.has(i) || b.reclaimed.has(i) {
 				continue
 			}
-			if n := len(v.ready); n > 0 && v.ready[n-1].Last+1 == uint64(i) {
-				v.ready[n-1].Last++
-			} else {
-				v.ready = append(v.ready, Range{uint64(i), uint64(i)})
-			}
+			v.ready = appendRange(v.ready, Range{uint64(i), uint64(i)})
 		}
 	}
-	for r := range l.eachRequeued {
+	for r := range l.readyRanges {
 		add(r)
-	}
-	if l.curOff < l.next {
-		add(Range{l.curOff, l.next - 1})
 	}
 	if len(v.ready) == 0 {
 		return v
 	}
-	slices.SortFunc(v.ready, func(a, b Range) int { return cmp.Compare(a.First, b.First) })
+	slices.SortFunc(v.ready, byFirst)
 	for _, r := range v.ready {
 		for i := r.First; i <= r.Last; i++ {
 			if q.wasDelivered(b, uint32(i)) {
@@ -296,8 +258,6 @@ func (v *peekView) refer(b *memBlock) {
 		v.job = newLoadJob(b)
 	}
 }
-
-func offset(o uint64) *uint64 { return &o }
 
 // load reads the block if it is not in memory.
 func (v *peekView) load(q *Queue) error {
@@ -342,7 +302,7 @@ func (v *peekView) each(order PeekOrder, visit func(Peeked) bool) *uint64 {
 		for _, r := range v.ready {
 			for i := r.First; i <= r.Last; i++ {
 				if !one(i) {
-					return offset(v.base + i + 1)
+					return new(v.base + i + 1)
 				}
 			}
 		}
@@ -352,7 +312,7 @@ func (v *peekView) each(order PeekOrder, visit func(Peeked) bool) *uint64 {
 		for i := r.Last + 1; i > r.First; i-- {
 			if !one(i - 1) {
 				if off := v.base + i - 1; off&serialMask > 0 {
-					return offset(off - 1)
+					return new(off - 1)
 				}
 				return v.after
 			}

@@ -11,20 +11,16 @@ func (q *Queue) publish(p *Publication) {
 	case q.state == stateStopped && p.DeadLetters:
 		return // their source keeps them
 	case q.state == stateStopped:
-		w := p.waiter()
-		w.done(ErrGone)
+		p.answer(ErrGone)
 		return
 	case q.state == stateSteppedDown:
-		w := p.waiter()
-		w.done(ErrUnavailable)
+		p.answer(ErrUnavailable)
 		return
 	case q.state == stateGone && p.DeadLetters && p.Origin != nil: // their source may reroute them
-		w := p.waiter()
-		w.done(ErrUnavailable)
+		p.answer(ErrUnavailable)
 		return
 	case q.state == stateGone || b.Count == 0: // a deleted queue confirms
-		w := p.waiter()
-		w.done(nil)
+		p.answer(nil)
 		return
 	}
 	if q.forwarder != nil {
@@ -96,6 +92,40 @@ func (l *subqueue) closeSegment() {
 
 func (p *Publication) waiter() waiter {
 	return waiter{batch: p.Batch, seqs: p.Seqs, flow: p.Flow, bytes: p.Block.Size(), source: p.Source}
+}
+
+// answer completes p without queueing it: it confirms p if err is nil and refuses it otherwise.
+func (p *Publication) answer(err error) {
+	w := p.waiter()
+	w.done(err)
+}
+
+// copyRecords returns a block of the records [from, to) of p, and their publish sequence numbers.
+func (q *Queue) copyRecords(p *Publication, from, to int) (kept block.Block, seqs []uint64) {
+	var rec block.Record
+	for i, pos := 0, 0; i < to; i++ {
+		n, err := block.Parse(p.Block.Records[pos:], p.Block.Tail, &rec)
+		if err != nil {
+			q.fault("a dead letter is damaged", err)
+			break
+		}
+		if pos += n; i < from {
+			continue
+		}
+		kept.Append(&rec)
+		if p.Batch != nil {
+			seqs = append(seqs, p.seq(i))
+		}
+	}
+	return kept, seqs
+}
+
+// shrinkTo replaces the records of p by a subset, and returns the budget for the others.
+func (p *Publication) shrinkTo(kept block.Block, seqs []uint64) {
+	if p.Flow != nil {
+		p.Flow.Done(p.Block.Size() - kept.Size())
+	}
+	p.Block, p.Seqs = kept, seqs
 }
 
 // append puts the records of p at the end of a subqueue.

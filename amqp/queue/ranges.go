@@ -75,9 +75,8 @@ func subtract(list, out []Range) (rest []Range) {
 	if len(list) == 0 || len(out) == 0 {
 		return list
 	}
-	byOffset := func(a, b Range) int { return cmp.Compare(a.First, b.First) }
-	list = slices.SortedFunc(slices.Values(list), byOffset)
-	out = slices.SortedFunc(slices.Values(out), byOffset)
+	list = slices.SortedFunc(slices.Values(list), byFirst)
+	out = slices.SortedFunc(slices.Values(out), byFirst)
 	for _, r := range list {
 		for len(out) > 0 && out[0].Last < r.First {
 			out = out[1:]
@@ -93,4 +92,12 @@ func subtract(list, out []Range) (rest []Range) {
 		}
 	}
 	return rest
+}
+
+func byFirst(a, b Range) int { return cmp.Compare(a.First, b.First) }
+
+// inRanges reports whether n is in list, which must be ascending.
+func inRanges(list []Range, n uint64) bool {
+	i, _ := slices.BinarySearchFunc(list, n, func(r Range, n uint64) int { return cmp.Compare(r.Last, n) })
+	return i < len(list) && list[i].First <= n
 }

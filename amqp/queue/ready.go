@@ -1,6 +1,9 @@
 package queue
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // ready holds the consumers that can accept messages. They are served by descending priority, and
 // round robin within a priority.
@@ -23,13 +26,7 @@ const maxIdleLevels = 8
 
 func (r *ready) find(priority int32) (int, bool) {
 	return slices.BinarySearchFunc(r.levels, priority, func(l *level, p int32) int {
-		switch {
-		case l.priority > p:
-			return -1
-		case l.priority < p:
-			return 1
-		}
-		return 0
+		return cmp.Compare(p, l.priority)
 	})
 }
 

@@ -73,12 +73,7 @@ func (bl *backlog) stillLive(list []Range) (there []Range) {
 			continue
 		}
 		bl.of(r.First).eachLive(r, func(b *memBlock, lo, hi uint32) {
-			for i := lo; i <= hi; i++ {
-				if !b.deadLettering.has(i) {
-					offset := b.base + uint64(i)
-					there = appendRange(there, Range{offset, offset})
-				}
-			}
+			there = appendRange(there, b.offsets(lo, hi))
 		})
 	}
 	return there
@@ -193,8 +188,7 @@ func (bl *backlog) noteHeld() {
 func (l *subqueue) describeAllReady(number int) MovedSubqueue {
 	m := MovedSubqueue{Number: number, Next: l.next, Fresh: l.reach(), Seen: l.seen}
 	l.eachLiveBefore(m.Fresh, func(b *memBlock, i uint32) {
-		offset := b.base + uint64(i)
-		m.Requeued = appendRange(m.Requeued, Range{offset, offset})
+		m.Requeued = appendRange(m.Requeued, b.offsets(i, i))
 	})
 	return m
 }

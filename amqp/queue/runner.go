@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"runtime/pprof"
 	"sync/atomic"
+	"time"
 )
 
 func (q *Queue) post(it *item) {
@@ -45,18 +46,30 @@ func (q *Queue) quit() {
 	}
 }
 
-// call runs fn on the runner and waits for it.
-func (q *Queue) call(fn func()) {
-	done := make(chan struct{})
-	q.post(&item{fn: func() { fn(); close(done) }})
-	<-done
+// after runs fn on the runner when d has passed.
+func (q *Queue) after(d time.Duration, fn func()) *time.Timer {
+	return time.AfterFunc(d, func() { q.post(&item{fn: fn}) })
 }
+
+// call runs fn on the runner and waits for it.
+func (q *Queue) call(fn func()) { q.ask(false, fn) }
 
 // ask runs fn on the runner and waits for it. With waits, fn is parked while the queue is paused.
 func (q *Queue) ask(waits bool, fn func()) {
 	done := make(chan struct{})
 	q.post(&item{fn: func() { fn(); close(done) }, waits: waits})
 	<-done
+}
+
+// callIfAlive runs fn on the runner, even if the queue is paused. It returns false instead if the
+// engine has ended.
+func (q *Queue) callIfAlive(fn func()) (ok bool) {
+	q.call(func() {
+		if ok = !q.ended(); ok {
+			fn()
+		}
+	})
+	return ok
 }
 
 // runnerLabels identifies runners in CPU profiles.
@@ -131,12 +144,7 @@ func (q *Queue) round() bool {
 	if it == nil {
 		return false
 	}
-	for it != nil {
-		next := it.next
-		it.next = nil
-		q.handle(it)
-		it = next
-	}
+	q.handleAll(it)
 	q.afterBatch()
 	return true
 }
@@ -190,6 +198,16 @@ func (q *Queue) afterBatch() {
 	q.log.flushDeletes()
 	q.pager.releaseHeld()
 	q.counters.publish(q)
+}
+
+// handleAll handles a list of items in order.
+func (q *Queue) handleAll(it *item) {
+	for it != nil {
+		next := it.next
+		it.next = nil
+		q.handle(it)
+		it = next
+	}
 }
 
 func (q *Queue) handle(it *item) {

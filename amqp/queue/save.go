@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -118,13 +117,13 @@ func (q *Queue) Save(ctx context.Context, from []uint64, emit func(*SavedBlock) 
 		b, err := missing.read(q)
 		if err != nil {
 			// The block may have been merged or consumed meanwhile.
-			if failed++; failed < peekAttempts {
+			if failed++; failed < readAttempts {
 				continue
 			}
 			return nil, fmt.Errorf("messages from offset %d cannot be read: %w", missing.from, err)
 		}
 		if missing.damage != nil {
-			if failed++; failed < peekAttempts {
+			if failed++; failed < readAttempts {
 				continue
 			}
 		}
@@ -250,7 +249,7 @@ func (s *saver) finish(each func(SavedRun)) *Saved {
 	for i, l := range s.q.backlog.subqueues {
 		saved.Next = append(saved.Next, max(s.next[i], l.next))
 		requeued := slices.Collect(l.eachRequeued)
-		slices.SortFunc(requeued, func(a, b Range) int { return cmp.Compare(a.First, b.First) })
+		slices.SortFunc(requeued, byFirst)
 		for n := range l.idx.len() {
 			b := l.idx.at(n)
 			if b.dead {

@@ -164,9 +164,7 @@ func (s *segment) extend(added, persistent uint32, bodies int64, minDeadline int
 	d.Persistent += persistent
 	d.Bodies += uint32(bodies)
 	d.Size = uint32(len(records))
-	if minDeadline != 0 && (d.MinDeadline == 0 || minDeadline < d.MinDeadline) {
-		d.MinDeadline = minDeadline
-	}
+	d.MinDeadline = earlier(d.MinDeadline, minDeadline)
 	s.records = records
 	s.with = append(s.with, w.source...)
 	if w.waits() {
@@ -183,6 +181,16 @@ func (s *segment) keepWith(p *Publication) {
 	}
 	if p.numbers != nil {
 		s.note(p.numbers)
+	}
+}
+
+// markAcked notes that a bitmap was submitted for s. The bitmap names s by its description, so s
+// must not grow any more.
+func (s *segment) markAcked() {
+	s.marked = true
+	if s.blk.open == s {
+		s.close()
+		s.blk.open = nil
 	}
 }
 

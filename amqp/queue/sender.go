@@ -62,6 +62,8 @@ type letterRange struct {
 	number uint64 // of the first one
 }
 
+func byNumber(a, b letterRange) int { return cmp.Compare(a.number, b.number) }
+
 // continues reports whether the message at offset with that number follows those of r.
 func (r *letterRange) continues(offset uint64, reason deadletter.Reason, number uint64) bool {
 	return r.Last+1 == offset && r.reason == reason && r.number+(r.Last-r.First)+1 == number
@@ -371,7 +373,7 @@ func (dl *deadLetters) answered(s *sender, sent []letterRange, o letterOutcome, 
 	if !s.away {
 		return
 	}
-	slices.SortFunc(s.back, func(a, b letterRange) int { return cmp.Compare(a.number, b.number) })
+	slices.SortFunc(s.back, byNumber)
 	s.waiting, s.back = append(s.back, s.waiting...), nil
 	again := func() { q.post(&item{fn: func() { s.away = false }}) }
 	if q.opts.WhenReachable == nil {

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -72,7 +71,7 @@ func (s *sender) unanswered() []letterRange {
 		w.Last = min(w.Last, w.First+s.through-w.number)
 		list = append(list, w)
 	}
-	slices.SortFunc(list, func(a, b letterRange) int { return cmp.Compare(a.number, b.number) })
+	slices.SortFunc(list, byNumber)
 	return list
 }
 
@@ -86,7 +85,7 @@ func (s *sender) encode(bl *backlog) []byte {
 		bl.of(r.First).eachBlock(r.Range, func(b *memBlock, lo, hi uint32) {
 			for i := lo; i <= hi; i++ {
 				if b.owed[i] == 0 {
-					alone = appendRange(alone, Range{b.base + uint64(i), b.base + uint64(i)})
+					alone = appendRange(alone, b.offsets(i, i))
 				}
 			}
 		})

@@ -78,8 +78,7 @@ func (st *sequences) takeIn(p *Publication) bool {
 	s := st.of(from)
 	first, last := from.First, from.First+uint64(p.Block.Count)-1
 	if s == nil || first-from.Missing > s.received+1 || s.crowded() { // the sender must resend
-		w := p.waiter()
-		w.done(ErrUnavailable)
+		p.answer(ErrUnavailable)
 		return false
 	}
 	p.numbers = &numbers{senderSequence: s, last: last}
@@ -253,7 +252,7 @@ func (st *sequences) takeRest(p *Publication) bool {
 		g, number := s.had(st.track(q.backlog.subqueueOf(b.Records[pos:], 0))), p.numbers.each[i]
 		pos += n
 		switch {
-		case g != nil && g.refuses(number):
+		case g != nil && inRanges(g.refused, number):
 			refused = append(refused, p.seq(i))
 			again++
 		case g != nil && number <= g.taken:
@@ -270,10 +269,8 @@ func (st *sequences) takeRest(p *Publication) bool {
 	if kept.Count > 0 {
 		p.Batch.Add()
 	}
-	if p.Flow != nil {
-		p.Flow.Done(b.Size() - kept.Size())
-	}
-	p.Block, p.Seqs, p.numbers.each = kept, seqs, each
+	p.shrinkTo(kept, seqs)
+	p.numbers.each = each
 	st.answerAgain(w, refused)
 	return kept.Count > 0
 }
@@ -286,19 +283,6 @@ func (st *sequences) answerAgain(w waiter, refused []uint64) {
 		}
 		w.done(err)
 	})
-}
-
-func (g *progress) refuses(number uint64) bool {
-	_, ok := slices.BinarySearchFunc(g.refused, number, func(r Range, n uint64) int {
-		switch {
-		case r.Last < n:
-			return -1
-		case r.First > n:
-			return 1
-		}
-		return 0
-	})
-	return ok
 }
 
 // refuse records the refusal of record i of p, which is at the start of b. A dead letter that is

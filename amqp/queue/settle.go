@@ -155,12 +155,7 @@ func (q *Queue) countFailures(b *memBlock, lo, hi uint32, how Outcome) (exhauste
 			}
 			continue
 		}
-		off := b.base + uint64(i)
-		if n := len(exhausted); n > 0 && exhausted[n-1].Last+1 == off {
-			exhausted[n-1].Last = off
-		} else {
-			exhausted = append(exhausted, Range{off, off})
-		}
+		exhausted = appendRange(exhausted, b.offsets(i, i))
 	}
 	if delayed {
 		b.subqueue.watchReturned(b, lo, hi)
@@ -177,7 +172,7 @@ func (l *subqueue) pushRequeued(b *memBlock, lo, hi uint32) {
 	if b.reclaimed != nil {
 		l.putBack(b, lo, hi)
 	} else {
-		l.requeued.push(Range{b.base + uint64(lo), b.base + uint64(hi)})
+		l.requeued.push(b.offsets(lo, hi))
 		b.back.setRange(lo, hi, b.count)
 	}
 	l.addReady(b, lo, int(hi-lo+1))

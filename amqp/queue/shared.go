@@ -100,7 +100,7 @@ func (q *Queue) recall(g *getCall) bool {
 		}
 	}
 	if open > 0 {
-		timer = time.AfterFunc(recallTime, func() { q.post(&item{fn: end}) })
+		timer = q.after(recallTime, end)
 		q.recalling = timer
 	}
 	return open > 0

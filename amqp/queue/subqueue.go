@@ -153,13 +153,10 @@ func (l *subqueue) pass(offset uint64) {
 
 // seal closes the tail block.
 func (l *subqueue) seal() {
+	l.closeSegment()
 	t := l.tail
 	l.tail = nil
 	t.sealed = true
-	if t.open != nil {
-		t.open.close()
-		t.open = nil
-	}
 	l.q.log.merge(t)
 	l.q.pager.pageOut(t)
 }
@@ -272,6 +269,13 @@ func (bl *backlog) sumReady() (n int64) {
 	return n
 }
 
+// readyRanges yields all ready ranges, in no order.
+func (l *subqueue) readyRanges(yield func(Range) bool) {
+	if l.curOff >= l.next || yield(Range{l.curOff, l.next - 1}) {
+		l.eachRequeued(yield)
+	}
+}
+
 // eachReady calls fn for every run of ready records.
 func (l *subqueue) eachReady(fn func(b *memBlock, lo, hi uint32)) {
 	unclaimed := func(b *memBlock, lo, hi uint32) {
@@ -281,10 +285,7 @@ func (l *subqueue) eachReady(fn func(b *memBlock, lo, hi uint32)) {
 			b.reclaimed.eachOther(lo, hi, func(lo, hi uint32) { fn(b, lo, hi) })
 		}
 	}
-	for r := range l.eachRequeued {
+	for r := range l.readyRanges {
 		l.eachLive(r, unclaimed)
-	}
-	if l.curOff < l.next {
-		l.eachLive(Range{l.curOff, l.next - 1}, unclaimed)
 	}
 }

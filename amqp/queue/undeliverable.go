@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -193,7 +192,7 @@ func (dl *deadLetters) refused(s *sender, sent []letterRange, indexes []uint64) 
 // restart renumbers list in a new run and makes it s.waiting. The target would repeat its refusals
 // for the old numbers.
 func (s *sender) restart(list []letterRange) {
-	slices.SortFunc(list, func(a, b letterRange) int { return cmp.Compare(a.number, b.number) })
+	slices.SortFunc(list, byNumber)
 	s.run, s.waiting, s.last, s.through, s.next = rand.Uint64()|1, nil, 0, 0, 0
 	for _, r := range list {
 		r.number = s.last + 1
@@ -214,7 +213,7 @@ func (s *sender) restart(list []letterRange) {
 func (dl *deadLetters) targetGone(s *sender, sent []letterRange) {
 	list := slices.Concat(sent, s.back, s.waiting)
 	s.back, s.waiting = nil, nil
-	slices.SortFunc(list, func(a, b letterRange) int { return cmp.Compare(a.number, b.number) })
+	slices.SortFunc(list, byNumber)
 	for _, r := range list {
 		dl.q.backlog.of(r.First).eachBlock(r.Range, func(b *memBlock, lo, hi uint32) {
 			if !dl.q.set.AtLeastOnce {

@@ -111,9 +111,7 @@ func ensureDeadline(b *block.Block) {
 		if block.DeadlineOf(r) == 0 {
 			d := max(1, block.ArrivedOf(r))
 			block.SetDeadline(r, d)
-			if b.MinDeadline == 0 || d < b.MinDeadline {
-				b.MinDeadline = d
-			}
+			b.MinDeadline = earlier(b.MinDeadline, d)
 		}
 	}
 }
@@ -196,11 +194,7 @@ func (tw *timingWheel) discardDue(now int64) {
 	for part := range slices.Chunk(due, maxDue) {
 		var runs []run
 		for _, d := range part {
-			if n := len(runs); n > 0 && runs[n-1].blk == d.blk && runs[n-1].hi+1 == d.i {
-				runs[n-1].hi = d.i
-			} else {
-				runs = append(runs, run{d.blk, d.i, d.i})
-			}
+			runs = appendRun(runs, run{d.blk, d.i, d.i})
 		}
 		q.deadLetters.discard(deadletter.Expired, runs)
 	}

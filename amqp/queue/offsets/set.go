@@ -5,6 +5,7 @@
 package offsets
 
 import (
+	"maps"
 	"math/bits"
 	"slices"
 
@@ -73,16 +74,8 @@ func (o *Set) Remove(ranges []queue.Range) []queue.Range {
 	var found []queue.Range
 	for i, r := range ranges {
 		// bounds the work by the size of the set
-		if r.Last < r.First || r.Last-r.First >= uint64(o.n) {
-			if whole {
-				whole, found = false, slices.Clone(ranges[:i])
-			}
-			if r.Last >= r.First {
-				found = o.removeSome(found, r)
-			}
-			continue
-		}
-		if whole && o.removeWhole(r) {
+		// The size check bounds the work of removeWhole by the size of the set.
+		if whole && r.First <= r.Last && r.Last-r.First < uint64(o.n) && o.removeWhole(r) {
 			continue
 		}
 		if whole {
@@ -113,10 +106,7 @@ func (o *Set) removeWhole(r queue.Range) bool {
 }
 
 func (o *Set) clear(key uint64, lo, hi int) {
-	c, ok := o.chunks[key]
-	if !ok {
-		return
-	}
+	c := o.chunks[key]
 	for w := lo / 64; w <= hi/64; w++ {
 		m := mask(w, lo, hi)
 		o.n -= bits.OnesCount64(c[w] & m)
@@ -143,13 +133,8 @@ func (o *Set) removeSome(found []queue.Range, r queue.Range) []queue.Range {
 
 // All returns the set as ascending ranges.
 func (o *Set) All() []queue.Range {
-	keys := make([]uint64, 0, len(o.chunks))
-	for k := range o.chunks {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
 	var list []queue.Range
-	for _, k := range keys {
+	for _, k := range slices.Sorted(maps.Keys(o.chunks)) {
 		for w, word := range o.chunks[k] {
 			for at := k*chunkOffsets + uint64(w)*64; word != 0; {
 				skip := bits.TrailingZeros64(word)
