@@ -12,7 +12,7 @@ import (
 type pager struct {
 	q        *Queue
 	mem      *Memory
-	resident int64       // bytes of the blocks in memory
+	resident int64       // bytes of the blocks in memory, plus rearCost for each place
 	held     []waiter    // budgets of publishers, withheld while memory is short
 	spilling int         // spills in flight
 	pinned   bool        // enforce is dropping messages; disables pageOut

@@ -39,12 +39,31 @@ func (q *Queue) chooseRear(b *memBlock, i uint32, a attempts, how Outcome) {
 	}
 }
 
+// rearCost estimates the bytes of memory that a message at the back needs beside its record: its
+// entries in memBlock.places, memBlock.failures and subqueue.rear. They cannot be paged out, so
+// they count as resident and make the pager free blocks instead.
+const rearCost = 100
+
 func (b *memBlock) setPlace(i uint32, p rearPlace) {
 	if b.places == nil {
 		b.places = make(map[uint32]rearPlace)
 	}
+	if _, ok := b.places[i]; !ok {
+		b.subqueue.q.pager.account(rearCost)
+	}
 	b.places[i] = p
 	b.subqueue.rear.turns = max(b.subqueue.rear.turns, p.turn)
+}
+
+// clearPlace removes the place of record i, if it has one.
+func (b *memBlock) clearPlace(i uint32) {
+	if _, ok := b.places[i]; !ok {
+		return
+	}
+	b.subqueue.q.pager.account(-rearCost)
+	if delete(b.places, i); len(b.places) == 0 {
+		b.places = nil // an emptied map keeps its memory
+	}
 }
 
 // atRear reports whether record i has a place at the back.
@@ -102,7 +121,7 @@ func (l *subqueue) advanceRear(n int) {
 		r.entries, last = r.entries[1:], e.offset
 		l.eachBlock(Range{last, last}, func(b *memBlock, i, _ uint32) {
 			if b.places[i] == e.rearPlace {
-				delete(b.places, i)
+				b.clearPlace(i)
 			}
 			l.requeued.push(Range{last, last})
 		})

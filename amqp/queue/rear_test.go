@@ -198,3 +198,41 @@ func TestRearLoadsBlocksOnce(t *testing.T) {
 		t.Errorf("%d loads for %d requeued messages", loads, n)
 	}
 }
+
+// TestRearCountsAsMemory follows the node's memory count through a requeue to the back, a failover,
+// a redelivery and a purge.
+func TestRearCountsAsMemory(t *testing.T) {
+	t.Parallel()
+	const n = 500
+	memory := NewMemory(0, 0)
+	back := func(o *Options) { o.Settings, o.Memory = NoSettings, memory; o.Settings.RequeueToBack = true }
+	l, s := newEpochLog(), newSink()
+	q := leading(l, back)
+	expect := func(when string, want int64) {
+		t.Helper()
+		if l.flush(q); memory.Resident() != want {
+			t.Errorf("%s: %d bytes resident, want %d", when, memory.Resident(), want)
+		}
+	}
+	q.Begin()
+	publish(q, 0, n, 16, true)
+	c := consume(t, q, s)
+	l.flush(q)
+	q.Cancel(c)
+	records := memory.Resident()
+	returned(q, c, Release, s.offsets[0], s.offsets[n-1])
+	q.FlushGone()
+	expect("after the requeue", records+n*rearCost)
+
+	q, l = failover(q, l, 0, back)
+	defer q.Drop()
+	q.Begin()
+	expect("after a failover", n*rearCost)
+	p := takeOne(q, l)
+	ack(q, nil, p.First, p.First)
+	expect("after one delivery", records+(n-1)*rearCost)
+	if _, err := q.purgeThen(func(error) {}); err != nil {
+		t.Fatal(err)
+	}
+	expect("after a purge", 0)
+}

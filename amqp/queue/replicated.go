@@ -135,7 +135,7 @@ func (l *subqueue) reclaimIn(b *memBlock, lo, hi uint32) {
 	b.reclaimed.setRange(lo, hi, b.count)
 	b.back.clearRange(lo, hi)
 	for i := lo; i <= hi && len(b.places) > 0; i++ {
-		delete(b.places, i)
+		b.clearPlace(i)
 	}
 	l.unready(b, lo, k)
 	l.q.backlog.unackedN += k

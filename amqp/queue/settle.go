@@ -236,7 +236,7 @@ func (q *Queue) release(b *memBlock) {
 		q.log.discard(s, !s.cancel())
 	}
 	q.log.dropSpill(b)
-	q.pager.account(-int64(b.inMemory()))
+	q.pager.account(-int64(b.inMemory() + rearCost*len(b.places)))
 	b.forget()
 	b.segs, b.open, b.spill, b.acked, b.redelivered, b.failures = nil, nil, nil, nil, nil, nil
 	b.back, b.reclaimed, b.deadLettering, b.owed, b.taken, b.timed = nil, nil, nil, nil, nil, nil
