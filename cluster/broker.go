@@ -74,6 +74,9 @@ type Options struct {
 	// RequeueToBack makes quorum queues without a delivery limit requeue behind their ready
 	// messages.
 	RequeueToBack bool
+	// TwoPriorities sets meta.Queue.TwoPriorities for the quorum queues without x-max-priority that
+	// are declared through this node.
+	TwoPriorities bool
 	// GroupSize is the default number of replicas of a quorum queue; DefaultGroupSize if 0.
 	GroupSize int
 	// PublishTimeout is how long a publication waits for a leader of its quorum queue before it is

@@ -175,6 +175,9 @@ func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, 
 		Exclusive:  s.Exclusive,
 		Arguments:  s.Arguments.Encode(),
 	}
+	if _, own := s.Arguments.Get("x-max-priority"); !own && kind == typeQuorum {
+		declared.TwoPriorities = a.broker.opts.TwoPriorities && a.broker.State().KnowsTwoPriorities()
+	}
 	propose := func() (meta.Result, error) { return a.propose(meta.DeclareQueue{Queue: declared}) }
 	if declared.Exclusive {
 		declared.Connection = a.conn.id

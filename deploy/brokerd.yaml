@@ -127,6 +127,8 @@ queue:
 #  resident_bytes: 32MiB
 ## Type of a new queue for which neither x-queue-type nor its virtual host says one. quorum queues have copies on several nodes. Queues that are exclusive, transient, auto-delete or named by the broker are classic in any case. It must be the same on all nodes.
 #  default_type: classic
+## Priorities of a new quorum queue without x-max-priority. none keeps the order. two is what RabbitMQ 4.2 does: it delivers two messages with a priority above 4 for each other one. A queue keeps the value of the node that declared it.
+#  quorum_priorities: none
 ## Where a quorum queue without a delivery limit puts a requeued message. front keeps the order. back is what RabbitMQ 4.2 does: a message that always fails does not hold up the others. It must be the same on all nodes.
 #  quorum_requeue: front
 

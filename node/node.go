@@ -158,6 +158,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 		Balanced:         cfg.Cluster.LeaderLocator == config.Balanced,
 		DefaultQueueType: string(cfg.Queue.DefaultType), GroupSize: cfg.Quorum.GroupSize,
 		RequeueToBack:  cfg.Queue.QuorumRequeue == config.RequeueBack,
+		TwoPriorities:  cfg.Queue.QuorumPriorities == config.TwoPriorities,
 		PublishTimeout: cfg.Quorum.PublishTimeout, ReplaceAfter: cfg.Quorum.ReplaceAfter,
 		ScrubInterval: cfg.Store.ScrubInterval, RecoveryWait: cfg.Quorum.RecoveryWait,
 		Opened: func(b *cluster.Broker) { n.clustered.Store(b) },

@@ -172,11 +172,11 @@ func (q *Queue) Contents() (c Contents) {
 		if q.deadLetters.count > 0 {
 			c.LetterBytes = q.backlog.sumLetters()
 		}
-		for priority, l := range q.backlog.subqueues {
+		for _, l := range q.backlog.subqueues {
 			l.eachReady(func(b *memBlock, lo, hi uint32) {
 				if b.base+uint64(lo) < l.curOff {
 					c.Returned += int(hi - lo + 1)
-				} else if priority > 4 {
+				} else if l.priority() >= highPriority {
 					c.High += int(hi - lo + 1)
 				}
 			})

@@ -40,7 +40,7 @@ func (q *Queue) Looping(limit uint32) (m *Peeked) {
 	q.callIfAlive(func() {
 		if s := q.suspect; !s.gone() && s.requeues > limit {
 			i := uint64(s.index)
-			m = &Peeked{Offset: s.blk.base + i, Priority: uint8(s.blk.base >> subqueueShift), Redelivered: true, Failures: s.requeues}
+			m = &Peeked{Offset: s.blk.base + i, Priority: s.blk.subqueue.priority(), Redelivered: true, Failures: s.requeues}
 			v = &peekView{count: s.blk.count, ready: []Range{{i, i}}}
 			v.refer(s.blk)
 		}

@@ -28,7 +28,7 @@ type PeekFrom struct {
 // Peeked is a ready message.
 type Peeked struct {
 	Offset      uint64
-	Priority    uint8 // of the queue's subqueue
+	Priority    uint8 // lowest priority of the message's subqueue
 	Record      block.Record
 	Redelivered bool
 	Failures    uint32 // failed deliveries, see Piece.Failures
@@ -106,7 +106,7 @@ func (bl *backlog) view(order PeekOrder, at *uint64) *peekView {
 		}
 		from := (*uint64)(nil)
 		if at != nil {
-			mine, theirs := bl.numberOf(l), *at>>subqueueShift
+			mine, theirs := l.number(), *at>>subqueueShift
 			if order == PeekForward && mine > theirs || order == PeekBackward && mine < theirs {
 				continue // passed
 			}
@@ -123,8 +123,6 @@ func (bl *backlog) view(order PeekOrder, at *uint64) *peekView {
 	}
 	return nil
 }
-
-func (bl *backlog) numberOf(l *subqueue) uint64 { return uint64(slices.Index(bl.subqueues, l)) }
 
 // view is backlog.view within a subqueue.
 func (l *subqueue) view(order PeekOrder, from *uint64) *peekView {
@@ -199,13 +197,13 @@ func (l *subqueue) nearest(order PeekOrder, start uint64) (near Range, ok bool) 
 // viewOf gathers what is ready in b at or beyond start.
 func (l *subqueue) viewOf(b *memBlock, order PeekOrder, start uint64) *peekView {
 	q := l.q
-	v := &peekView{base: b.base, priority: uint8(q.backlog.numberOf(l)), count: b.count}
+	v := &peekView{base: b.base, priority: l.priority(), count: b.count}
 	if order == PeekForward {
 		v.after = new(b.end())
-	} else if b.base > q.backlog.numberOf(l)<<subqueueShift {
+	} else if b.base > l.number()<<subqueueShift {
 		v.after = new(b.base - 1)
-	} else if q.backlog.numberOf(l)+1 < uint64(len(q.backlog.subqueues)) {
-		v.after = new((q.backlog.numberOf(l)+2)<<subqueueShift - 1)
+	} else if l.number()+1 < uint64(len(q.backlog.subqueues)) {
+		v.after = new((l.number()+2)<<subqueueShift - 1)
 	}
 	if b.dead {
 		return v

@@ -177,7 +177,7 @@ func (bl *backlog) subqueueOf(b []byte, now int64) int {
 	if bl.q.opts.Delays {
 		return wheelSlot(block.DeadlineOf(b), now)
 	}
-	return min(int(block.PriorityOf(b)), len(bl.subqueues)-1)
+	return bl.subqueueFor(block.PriorityOf(b))
 }
 
 // split splits p, so that each part is for one subqueue. With inOrder a part has only records that

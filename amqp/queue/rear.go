@@ -113,10 +113,10 @@ func (l *subqueue) rearDue() bool {
 
 // advanceRear moves up to n messages whose turn has come to requeued, which is empty. It stops at a
 // lower offset, which would overtake the others there.
-func (l *subqueue) advanceRear(n int) {
+func (l *subqueue) advanceRear(n int) (moved int) {
 	r := &l.rear
 	r.sort()
-	for last := uint64(0); n > 0 && l.rearDue() && r.entries[0].offset >= last; n-- {
+	for last := uint64(0); moved < n && l.rearDue() && r.entries[0].offset >= last; moved++ {
 		e := r.entries[0]
 		r.entries, last = r.entries[1:], e.offset
 		l.eachBlock(Range{last, last}, func(b *memBlock, i, _ uint32) {
@@ -129,6 +129,7 @@ func (l *subqueue) advanceRear(n int) {
 	if len(r.entries) == 0 {
 		r.clear()
 	}
+	return moved
 }
 
 func (r *rear) clear() { r.entries, r.unsorted = nil, 0 }

@@ -31,6 +31,7 @@ func TestReplicatedModel(t *testing.T) {
 		{"tiny memory", tiny, Options{MaxPriority: 1}},
 		{"refusals", tiny, Options{MaxPriority: 2, Settings: *settings(func(s *Settings) { s.MaxLength, s.Overflow = 5, RejectPublish })}},
 		{"requeue to the back", tiny, Options{MaxPriority: 1, Settings: *settings(func(s *Settings) { s.RequeueToBack = true })}},
+		{"two priorities", tiny, Options{MaxPriority: 1, TwoPriorities: true, Settings: *settings(func(s *Settings) { s.RequeueToBack = true })}},
 		{"single active", tiny, Options{SingleActive: true}},
 		{"retries", tiny, Options{MaxPriority: 1, Settings: *settings(func(s *Settings) { s.Retry = Retry{Failed: true, Returned: true, Min: 100, Max: 100} })}},
 	} {
@@ -207,7 +208,9 @@ func (n *clusterNode) send(p *clusterPublication) {
 	n.through = p.first + uint64(len(p.list)) - 1
 	for _, m := range p.list {
 		r := rec(m.id, 8+int(m.id%5)*900, m.id%3 == 0)
-		r.Priority = uint8(m.sub)
+		if r.Priority = uint8(m.sub); w.o.TwoPriorities {
+			r.Priority *= highPriority
+		}
 		pub.Block.Append(r)
 	}
 	w.mu.Unlock()

@@ -153,7 +153,7 @@ func (dl *deadLetters) keepRefused(letter DeadLetter, batch *Batch) run {
 	}
 	rec.Deadline = 0
 	p.Block.Append(&rec)
-	l := q.backlog.subqueues[min(int(rec.Priority), len(q.backlog.subqueues)-1)]
+	l := q.backlog.subqueues[q.backlog.subqueueFor(rec.Priority)]
 	first := l.next
 	q.append(l, p)
 	b := l.idx.at(l.idx.find(first))

@@ -17,7 +17,8 @@ type backlog struct {
 	// set.
 	countBytes bool
 	readyBytes int64
-	claimed    bool // a client has claimed messages, see memBlock.reclaimed
+	claimed    bool  // a client has claimed messages, see memBlock.reclaimed
+	cycle      uint8 // turns used of the current cycle, with Options.TwoPriorities
 }
 
 // subqueue holds the messages of one priority in order. A queue without priorities has only
@@ -60,6 +61,9 @@ func newSubqueue(q *Queue, number int) *subqueue {
 	start := uint64(number) << subqueueShift
 	return &subqueue{q: q, next: start, curOff: start, committed: math.MaxUint64}
 }
+
+// number returns the index of l in backlog.subqueues.
+func (l *subqueue) number() uint64 { return l.next >> subqueueShift }
 
 // of returns the subqueue of an offset.
 func (bl *backlog) of(offset uint64) *subqueue { return bl.subqueues[offset>>subqueueShift] }

@@ -77,7 +77,7 @@ func (tw *timingWheel) appendInOrder(p *Publication) {
 }
 
 // level returns the wheel level of l.
-func (l *subqueue) level() int { return int(l.next>>subqueueShift) / wheelSlots }
+func (l *subqueue) level() int { return int(l.number()) / wheelSlots }
 
 // lookAt returns when to examine b, whose first record is due at deadline. The blocks of a higher
 // slot are spread over half of wheelLead, because together they may not fit in memory.

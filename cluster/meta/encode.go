@@ -86,7 +86,7 @@ func (q *Queue) encode() *metav1.Queue {
 	return &metav1.Queue{
 		Id: q.ID, Vhost: []byte(q.VHost), Name: []byte(q.Name), Type: q.Type, Durable: q.Durable, AutoDelete: q.AutoDelete,
 		Exclusive: q.Exclusive, Arguments: q.Arguments, Leader: q.Leader, Owner: q.Owner.encode(), Connection: q.Connection,
-		Group: q.Group, Attempt: q.Attempt, Generation: q.Generation,
+		Group: q.Group, Attempt: q.Attempt, Generation: q.Generation, TwoPriorities: q.TwoPriorities,
 	}
 }
 
@@ -95,7 +95,7 @@ func decodeQueue(m *metav1.Queue) *Queue {
 		ID: m.GetId(), VHost: string(m.GetVhost()), Name: string(m.GetName()), Type: m.GetType(), Durable: m.GetDurable(),
 		AutoDelete: m.GetAutoDelete(), Exclusive: m.GetExclusive(), Arguments: m.GetArguments(), Leader: m.GetLeader(),
 		Owner: decodeOwner(m.GetOwner()), Connection: m.GetConnection(), Group: m.GetGroup(), Attempt: m.GetAttempt(),
-		Generation: m.GetGeneration(),
+		Generation: m.GetGeneration(), TwoPriorities: m.GetTwoPriorities(),
 	}
 }
 

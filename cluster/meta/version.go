@@ -28,6 +28,7 @@ import (
 //	10 RegroupQueue, DeclareReplicaGroup with Exact
 //	11 PutPolicy, SetPermission, SetTopicPermission with a pattern that needs translation
 //	   DropReplicaGroup
+//	   DeclareQueue with TwoPriorities
 //	   DeclareExchange with a Group, ConvertQueue with Store, RemoveNode with KeepExchanges
 const CommandVersion = 11
 
@@ -52,6 +53,9 @@ const versionOfNotes = 9
 
 // versionOfRegrouping is the version since which a quorum queue can go to another group.
 const versionOfRegrouping = 10
+
+// versionOfTwoPriorities is the version that introduced Queue.TwoPriorities.
+const versionOfTwoPriorities = 11
 
 // versionOf returns the least version that can apply c.
 func versionOf(c Command) uint32 {
@@ -85,6 +89,9 @@ func versionOf(c Command) uint32 {
 		}
 		return versionOfReplicas
 	case DeclareQueue:
+		if c.Queue.TwoPriorities {
+			return versionOfTwoPriorities
+		}
 		if c.Queue.Group != 0 {
 			return versionOfReplicas
 		}
@@ -158,6 +165,9 @@ func (s *State) KnowsNotes() bool { return s.checkVersion(versionOfNotes) == nil
 
 // KnowsRegrouping reports whether all nodes know RegroupQueue.
 func (s *State) KnowsRegrouping() bool { return s.checkVersion(versionOfRegrouping) == nil }
+
+// KnowsTwoPriorities reports whether all nodes know Queue.TwoPriorities.
+func (s *State) KnowsTwoPriorities() bool { return s.checkVersion(versionOfTwoPriorities) == nil }
 
 // checkVersion returns ErrTooNew, naming an outdated node, unless all registered nodes can apply
 // commands of this version.

@@ -149,10 +149,20 @@ type Memory struct {
 
 // Queue configures every queue of the node.
 type Queue struct {
-	ResidentBytes int64     // message memory of one queue before it pages to disk
-	DefaultType   QueueType // of queues for which nobody says one
-	QuorumRequeue Requeue   // of quorum queues without a delivery limit
+	ResidentBytes    int64      // message memory of one queue before it pages to disk
+	DefaultType      QueueType  // of queues for which nobody says one
+	QuorumRequeue    Requeue    // of quorum queues without a delivery limit
+	QuorumPriorities Priorities // of new quorum queues without x-max-priority
 }
+
+// Priorities says how the priority of a message affects the order of delivery.
+type Priorities string
+
+// The values of queue.quorum_priorities.
+const (
+	NoPriorities  Priorities = "none" // it has no effect
+	TwoPriorities Priorities = "two"  // two messages above priority 4 for each other one
+)
 
 // Requeue says where a requeued message goes.
 type Requeue string

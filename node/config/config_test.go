@@ -54,7 +54,7 @@ func TestDefaults(t *testing.T) {
 		Admin: Admin{Listen: "127.0.0.1:8672"},
 		HTTP:  HTTP{Listen: "127.0.0.1:15672", MaxBody: 20 * mib},
 		Store: Store{Sync: SyncAlways, Interval: 100 * time.Millisecond, MinFree: 256 * mib, ScrubInterval: 6 * time.Hour},
-		Queue: Queue{ResidentBytes: 32 * mib, DefaultType: Classic, QuorumRequeue: RequeueFront}, Quorum: QuorumQueues{GroupSize: 3, PublishTimeout: 30 * time.Second, ReplaceAfter: 10 * time.Minute, RecoveryWait: 30 * time.Second},
+		Queue: Queue{ResidentBytes: 32 * mib, DefaultType: Classic, QuorumRequeue: RequeueFront, QuorumPriorities: NoPriorities}, Quorum: QuorumQueues{GroupSize: 3, PublishTimeout: 30 * time.Second, ReplaceAfter: 10 * time.Minute, RecoveryWait: 30 * time.Second},
 		Cluster: Cluster{
 			Listen: "127.0.0.1:7672", LeaderLocator: ClientLocal, FailureTimeout: 1500 * time.Millisecond, FoundingWait: 2 * time.Second, NodeTimeout: 5 * time.Second, CommitTimeout: 5 * time.Second,
 		},

@@ -73,7 +73,7 @@ var meanings = []struct {
 	given given
 	want  string // key=value, separated by spaces; without "notes" there must be none
 }{
-	{nil, "amqp.listen=:5672 http.listen=:15672 http.insecure=true metrics.listen=:15692 loopback_users= node.name=rabbit@b cluster.listen= queue.quorum_requeue=back"},
+	{nil, "amqp.listen=:5672 http.listen=:15672 http.insecure=true metrics.listen=:15692 loopback_users= node.name=rabbit@b cluster.listen= queue.quorum_requeue=back queue.quorum_priorities=two"},
 	{given{defaultsVariable: "ROOT/hidden.conf"}, "loopback_users=guest"},
 	{given{defaultsVariable: "ROOT/etc/rabbitmq/conf.d/1.conf", "conf.d/1.conf": "loopback_users.guest = false", "rabbitmq.conf": "loopback_users.guest = true"}, "loopback_users=guest"},
 	{conf("loopback_users.ops = true;loopback_users.app = false"), "loopback_users=ops"},

@@ -15,6 +15,7 @@ var locators = map[string]string{"client-local": "client-local", "balanced": "ba
 
 // translate takes all entries that do not depend on which node this is.
 func (t *translator) translate() {
+	t.set("queue.quorum_priorities", "two", nil)
 	t.set("queue.quorum_requeue", "back", nil)
 	t.set("store.min_free", "50000000", nil)
 

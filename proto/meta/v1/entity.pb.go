@@ -576,8 +576,9 @@ type Queue struct {
 	// The replica group that stores the queue and elects its leader, or 0 for a queue with a single
 	// copy. Since version 5.
 	Group         uint64 `protobuf:"varint,12,opt,name=group,proto3" json:"group,omitempty"`
-	Attempt       uint64 `protobuf:"varint,13,opt,name=attempt,proto3" json:"attempt,omitempty"`       // counts attempts to take it out of its group. Since version 7
-	Generation    uint64 `protobuf:"varint,14,opt,name=generation,proto3" json:"generation,omitempty"` // incremented by each RegroupQueue. Since version 10
+	Attempt       uint64 `protobuf:"varint,13,opt,name=attempt,proto3" json:"attempt,omitempty"`                                  // counts attempts to take it out of its group. Since version 7
+	Generation    uint64 `protobuf:"varint,14,opt,name=generation,proto3" json:"generation,omitempty"`                            // incremented by each RegroupQueue. Since version 10
+	TwoPriorities bool   `protobuf:"varint,15,opt,name=two_priorities,json=twoPriorities,proto3" json:"two_priorities,omitempty"` // fixed at the declaration. Since version 11
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -708,6 +709,13 @@ func (x *Queue) GetGeneration() uint64 {
 		return x.Generation
 	}
 	return 0
+}
+
+func (x *Queue) GetTwoPriorities() bool {
+	if x != nil {
+		return x.TwoPriorities
+	}
+	return false
 }
 
 // ReplicaGroup is a Raft group that replicates a set of quorum queues. Since version 5.
@@ -1211,7 +1219,7 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x06leader\x18\t \x01(\tR\x06leader\x12\x14\n" +
 	"\x05guard\x18\n" +
 	" \x01(\tR\x05guard\x12\x14\n" +
-	"\x05group\x18\v \x01(\x04R\x05group\"\x82\x03\n" +
+	"\x05group\x18\v \x01(\x04R\x05group\"\xa9\x03\n" +
 	"\x05Queue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\fR\x05vhost\x12\x12\n" +
@@ -1232,7 +1240,8 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\aattempt\x18\r \x01(\x04R\aattempt\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x0e \x01(\x04R\n" +
-	"generation\"\x86\x01\n" +
+	"generation\x12%\n" +
+	"\x0etwo_priorities\x18\x0f \x01(\bR\rtwoPriorities\"\x86\x01\n" +
 	"\fReplicaGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x1c\n" +
