@@ -133,7 +133,7 @@ func (j *journey) move() {
 	j.q.Begin()
 }
 
-// stop ends the engine in order.
+// stop ends the engine gracefully.
 func (j *journey) stop() {
 	j.q.Stop()
 	j.log.claim(1 << 30)
@@ -174,7 +174,11 @@ func TestOnlyWhatClientsHadIsRedelivered(t *testing.T) {
 		"held":       func(j *journey) { j.add(20); j.get(8, true) },
 		"last one is gone": func(j *journey) {
 			j.add(20)
-			j.q.Settle(&Settlement{Ranges: []Range{{19, 19}}})
+			j.q.call(func() { // as if it had expired
+				l := j.q.backlog.subqueues[0]
+				l.withdraw(l.tail, l.tail.count-1, l.tail.count-1)
+				j.q.settleIn(l.tail, l.tail.count-1, l.tail.count-1)
+			})
 			j.log.flush(j.q)
 		},
 		"restored": func(j *journey) {

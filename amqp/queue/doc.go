@@ -46,6 +46,8 @@
 // or waits for its clients after a change of leader. It delivers nothing then, and publishes and
 // acknowledgements wait.
 //
+// In test binaries the runner asserts the invariants of its state (invariants.go).
+//
 // # Replicated queues
 //
 // The engine of a quorum queue (Options.Replicated) lives for one epoch: from the election of its

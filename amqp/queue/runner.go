@@ -6,6 +6,8 @@ import (
 	"runtime/pprof"
 	"sync/atomic"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/invariant"
 )
 
 func (q *Queue) post(it *item) {
@@ -146,6 +148,9 @@ func (q *Queue) round() bool {
 	}
 	q.handleAll(it)
 	q.afterBatch()
+	if invariant.Checking {
+		q.checkInvariants()
+	}
 	return true
 }
 

@@ -41,7 +41,9 @@ func (q *Queue) settle(s *Settlement) {
 	case Cut:
 		q.verifyLeadership()
 	}
-	q.backlog.unackedN -= n
+	if q.backlog.unackedN -= n; q.backlog.unackedN < 0 {
+		q.oversettled = true
+	}
 	if c := s.Consumer; c != nil {
 		c.unacked -= n
 		if s.Outcome != Ack && s.Outcome != Drop && !c.Tracked {

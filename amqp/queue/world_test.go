@@ -556,7 +556,7 @@ func (w *world) reopen(clean bool) {
 	w.start(r)
 }
 
-// restart ends the engine in order.
+// restart ends the engine gracefully.
 func (w *world) restart() {
 	w.q.Stop()
 	w.log.fail = nil
@@ -599,7 +599,7 @@ func (w *world) crash(done int) {
 	old.blocks, old.gone = map[block.Desc][]byte{}, map[uint64][]uint64{}
 	old.mu.Unlock()
 	dead := w.q
-	dead.call(func() { dead.state = stateSteppedDown }) // its timers go on, and must not deliver anything
+	dead.call(func() { dead.state, dead.uncheckedRounds = stateSteppedDown, 1<<30 }) // its timers go on, and must not deliver anything
 	m := NewMemory(w.mem.Budget(), w.mem.PerQueue)
 	m.floor = w.mem.floor
 	w.mem = m
