@@ -118,3 +118,23 @@ func TestConversionAfterRefusal(t *testing.T) {
 		})
 	}
 }
+
+// A client claims a message from a new leader and then returns it unseen. That must not make the
+// queue's description invalid.
+func TestConversionAfterReturnedClaim(t *testing.T) {
+	log := newEpochLog()
+	q := leading(log, threePriorities)
+	q.Begin()
+	publish(q, 1, 3, 16, true)
+	p := takeOne(q, log)
+	q, _ = failover(q, log, 0, threePriorities)
+	if void, _, err := q.Claim([]Range{{p.First, p.First}}); err != nil || len(void) > 0 {
+		t.Fatalf("claim: %v is void, error %v", void, err)
+	}
+	q.Begin()
+	returned(q, nil, Return, p.First, p.First)
+	q, log = convert(t, q, false)
+	defer q.Drop()
+	got, _ := all(t, q, log)
+	equal(t, "messages", got, span(1, 3))
+}

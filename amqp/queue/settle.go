@@ -84,7 +84,8 @@ func (q *Queue) takeBack(ranges []Range) {
 			if unseen <= r.Last {
 				q.requeue(Range{unseen, r.Last}, false, Return)
 			}
-			if l.seen = unseen; unseen == l.begin {
+			// A claimed message can lie above curOff.
+			if l.seen = min(unseen, l.curOff); unseen == l.begin {
 				l.seen = l.found
 			}
 			if r.Last = unseen - 1; unseen == r.First {
