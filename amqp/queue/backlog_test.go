@@ -15,6 +15,7 @@ func long(l *scriptLog, s Settings, deadLetter func(*DeadLetterBatch)) *Queue {
 
 // TestDeadLettersGoInSteps has a long backlog die at once. What is in flight to the dead-letter exchange is bounded, and all comes in order.
 func TestDeadLettersGoInSteps(t *testing.T) {
+	t.Parallel()
 	const messages, size = 3000, 16 << 10
 	l := newScriptLog()
 	var inFlight []*DeadLetterBatch // the runner's

@@ -112,6 +112,7 @@ func (u *user) wait(t *rapid.T) {
 // TestMoveWithEverything moves a queue while it is used, and compares what the new leader knows of the messages with what the former one
 // did.
 func TestMoveWithEverything(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		u := &user{got: newSink(), out: map[uint64]bool{}}
 		u.clock.Store(1000)

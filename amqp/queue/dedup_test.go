@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/dedup"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/store"
-	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 var byID = &dedup.Options{Header: "message_id"}
@@ -27,14 +27,15 @@ func marked(id uint64, messageID string, persistent bool) *block.Record {
 
 // answered is what became of a batch.
 type answered struct {
-	batch *Batch
-	done  atomic.Bool
+	batch     *Batch
+	done      atomic.Bool
+	completed chan struct{} // closed after done is set
 }
 
 // put publishes records as one batch, numbered from 1.
 func put(q *Queue, records ...*block.Record) *answered {
-	a := &answered{}
-	p := &Publication{Batch: &Batch{First: 1, Last: uint64(len(records)), Complete: func(*Batch) { a.done.Store(true) }}}
+	a := &answered{completed: make(chan struct{})}
+	p := &Publication{Batch: &Batch{First: 1, Last: uint64(len(records)), Complete: func(*Batch) { a.done.Store(true); close(a.completed) }}}
 	a.batch = p.Batch
 	for _, r := range records {
 		p.Block.Append(r)
@@ -47,7 +48,11 @@ func put(q *Queue, records ...*block.Record) *answered {
 // confirmed fails the test unless exactly these of the batch are refused.
 func (a *answered) confirmed(t *testing.T, refused ...uint64) {
 	t.Helper()
-	testwait.Until(t, "the answer", a.done.Load)
+	select {
+	case <-a.completed:
+	case <-time.After(time.Minute):
+		t.Fatal("no answer")
+	}
 	set := map[uint64]bool{}
 	for _, s := range a.batch.Refused() {
 		set[s] = true
@@ -174,6 +179,7 @@ func TestRepetitionAfterTime(t *testing.T) {
 
 // TestDeduplicationOnStore repeats messages over restarts with the real store, with enough records that they are merged.
 func TestDeduplicationOnStore(t *testing.T) {
+	t.Parallel()
 	opt := store.Options{Dir: t.TempDir(), Sync: store.SyncOS, MinFree: 32 << 20}
 	const window, each = 3000, 2000
 	next := uint64(1)

@@ -145,6 +145,7 @@ func (w *world) doMove(t *rapid.T) {
 
 // TestHandoffs feeds random events to a queue that moves from log to log, and compares it with a list of messages.
 func TestHandoffs(t *testing.T) {
+	t.Parallel()
 	for _, v := range []struct {
 		name    string
 		durable bool

@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 	set := false
 	flag.Visit(func(f *flag.Flag) { set = set || f.Name == "rapid.checks" })
 	if !set {
-		_ = flag.Set("rapid.checks", "60")
+		_ = flag.Set("rapid.checks", "60") // rapid runs a fifth of them with -short
 	}
 	retryDelay, handoverTime, returnPause = time.Millisecond, 0, 0 // the models have no time
 	onFault = func(msg string, err error) { panic(fmt.Sprintf("%s: %v", msg, err)) }

@@ -77,7 +77,7 @@ func TestOldAcknowledgementRemovesNothing(t *testing.T) {
 		count      uint64
 		persistent bool
 		refuse     bool // the log stores no mark
-		stop       bool // in order; else the node crashes
+		stop       bool // gracefully; else the node crashes
 	}{
 		"transient messages":          {count: 10},
 		"no mark was stored":          {count: 10, persistent: true},

@@ -12,6 +12,7 @@ import (
 
 // TestModel feeds the engine random events and compares it with a list of messages after each.
 func TestModel(t *testing.T) {
+	t.Parallel()
 	for _, v := range []struct {
 		name    string
 		durable bool

@@ -702,6 +702,7 @@ func (w *moves) drain(t *rapid.T) {
 
 // TestMoves lets a queue give up messages in every way, at random, and follows each of them.
 func TestMoves(t *testing.T) {
+	t.Parallel()
 	for _, v := range []struct {
 		name     string
 		memory   func() *Memory

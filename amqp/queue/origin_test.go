@@ -255,9 +255,9 @@ func TestLetterBetweenLost(t *testing.T) {
 
 // sendLetters publishes dead letters of another node, whose ids are their numbers.
 func sendLetters(q *Queue, ids ...uint64) *answered {
-	a := &answered{}
+	a := &answered{completed: make(chan struct{})}
 	p := &Publication{DeadLetters: true, Origin: &Origin{Queue: 1, Run: 1, First: ids[0], Open: 1}}
-	p.Batch = &Batch{First: 1, Last: uint64(len(ids)), Complete: func(*Batch) { a.done.Store(true) }}
+	p.Batch = &Batch{First: 1, Last: uint64(len(ids)), Complete: func(*Batch) { a.done.Store(true); close(a.completed) }}
 	for _, id := range ids {
 		p.Block.Append(rec(id, 16, true))
 	}

@@ -148,6 +148,7 @@ func TestBitmapOfBlockTakenBack(t *testing.T) {
 	q := newQueue(l, nil)
 	c := consume(t, q, newSink())
 	publish(q, 0, 10, 16, true)
+	settled(q)
 	ack(q, c, 0, 3)
 	q.call(q.log.flushAcked)
 	ack(q, c, 4, 9)
@@ -341,6 +342,7 @@ func TestPreparedHoldsStill(t *testing.T) {
 
 // Acknowledgements that came before PrepareDelete are written after Resume.
 func TestResumeWritesAcknowledgements(t *testing.T) {
+	t.Parallel()
 	l := newScriptLog()
 	q := newQueue(l, nil)
 	c := consume(t, q, newSink())

@@ -16,6 +16,7 @@ import (
 // TestReplicatedModel has nodes with clients use a replicated queue while its leader changes and links break. A node keeps what it has sent until
 // it has the answer, and sends it again; its clients keep what they were given.
 func TestReplicatedModel(t *testing.T) {
+	t.Parallel()
 	settings := func(change func(*Settings)) *Settings {
 		s := NoSettings
 		change(&s)

@@ -78,6 +78,7 @@ func idOf(record []byte) uint64 {
 // TestSaveAndRestore saves a queue in two steps after whatever happened to it, and has another queue get it: that has all that is ready and all
 // that consumers have, in order.
 func TestSaveAndRestore(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(r *rapid.T) {
 		memory := int64(0)
 		if rapid.Bool().Draw(r, "paged") {
@@ -199,6 +200,7 @@ func peeked(t testing.TB, q *Queue, requeued map[uint64]bool) (list []string) {
 // TestSaveIsOneMoment saves a queue whose messages go round: each is published again before it is acknowledged. So at any moment all are
 // there, and no moment is one at which a message is between its two places.
 func TestSaveIsOneMoment(t *testing.T) {
+	t.Parallel()
 	q := New(Options{ID: 3, Log: newScriptLog()})
 	defer func() {
 		q.Drop()

@@ -106,6 +106,7 @@ func (o *postOffice) queue(log block.Log, change func(*Options)) *Queue {
 // TestLettersForNodeThatIsDown gives up many times what may be in memory, for a queue that cannot be reached. All of it is counted, waits in the
 // log, and arrives in order when the other node is there, though links are lost on the way.
 func TestLettersForNodeThatIsDown(t *testing.T) {
+	t.Parallel()
 	for name, change := range map[string]func(*Options){
 		"messages": nil,
 		"bytes":    func(o *Options) { o.Settings.MaxLength, o.Settings.MaxBytes = -1, 0 },

@@ -14,6 +14,7 @@ import (
 
 // TestOnStore runs the engine on the real store, with a budget that has most of it paged out, through several restarts.
 func TestOnStore(t *testing.T) {
+	t.Parallel()
 	opt := store.Options{Dir: t.TempDir(), Sync: store.SyncOS, MinFree: 32 << 20}
 	rnd := rand.New(rand.NewPCG(1, 2))
 	var want []uint64 // persistent messages that are not acknowledged, in order

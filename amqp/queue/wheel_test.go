@@ -131,6 +131,7 @@ func (d *delays) turn() {
 // TestDelays publishes messages with all kinds of delays, of which little may stay in memory, and lets the time pass: each must come
 // once, not too early, and in order. After a crash, some may come again, but nothing that has not come may be lost or doubled.
 func TestDelays(t *testing.T) {
+	t.Parallel()
 	for _, crash := range []bool{false, true} {
 		start := time.Now().Add(time.Hour).UnixMilli()
 		d := &delays{t: t, log: newScriptLog(), memory: NewMemory(1<<20, 64<<10), now: start, pending: make(map[uint64]int64)}
@@ -166,6 +167,7 @@ func TestDelays(t *testing.T) {
 
 // TestSlotIsDissolvedInSteps has much more become due within a long slot of the wheel than may be in memory.
 func TestSlotIsDissolvedInSteps(t *testing.T) {
+	t.Parallel()
 	const slot = 1 << (wheelShift + 2*wheelStep)
 	now := (time.Now().Add(time.Hour).UnixMilli()/slot + 1) * slot
 	d := &delays{t: t, log: newScriptLog(), memory: NewMemory(1<<20, 64<<10), now: now, pending: make(map[uint64]int64)}
@@ -268,6 +270,7 @@ func TestDelayMoveFails(t *testing.T) {
 // TestDueWithoutRoom checks that a message comes though there was no room to read it ahead of its time, and nothing else happens to the
 // queue.
 func TestDueWithoutRoom(t *testing.T) {
+	t.Parallel()
 	var skew atomic.Int64
 	clock := func() int64 { return time.Now().UnixMilli() + skew.Load() }
 	came := make(chan struct{})
