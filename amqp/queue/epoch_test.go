@@ -26,7 +26,7 @@ func (l *epochLog) Submit(op *block.Op) {
 	l.mu.Lock()
 	over := l.over
 	if !over {
-		l.pending = append(l.pending, op)
+		l.enqueue(op)
 	}
 	l.mu.Unlock()
 	if over && (op.Owner == nil || op.Owner.Claim(op)) {

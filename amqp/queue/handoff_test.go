@@ -26,18 +26,18 @@ func elsewhere(durable bool) (a *IncomingQueue, log *scriptLog, end func()) {
 func keepCommitting(log interface {
 	claim(n int)
 	finish()
+	submitted() <-chan struct{}
 }) (end func()) {
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
 		for {
+			log.claim(1 << 30)
+			log.finish()
 			select {
 			case <-stop:
 				return
-			default:
-				log.claim(1 << 30)
-				log.finish()
-				runtime.Gosched()
+			case <-log.submitted():
 			}
 		}
 	}()

@@ -41,6 +41,7 @@ type scriptLog struct {
 	fail    func(op *block.Op) error // may be nil
 	loadErr error                    // what Load returns, if set
 	gate    chan struct{}            // Load waits until it is closed, if set
+	wake    chan struct{}            // signalled for each new op
 	loads   int
 	off     bool // after a crash nothing reaches the log any more
 
@@ -52,16 +53,27 @@ type scriptLog struct {
 }
 
 func newScriptLog() *scriptLog {
-	return &scriptLog{blocks: map[block.Desc][]byte{}, gone: map[uint64][]uint64{}, states: map[block.Desc][]byte{}}
+	return &scriptLog{wake: make(chan struct{}, 1), blocks: map[block.Desc][]byte{}, gone: map[uint64][]uint64{}, states: map[block.Desc][]byte{}}
 }
 
 func (l *scriptLog) Submit(op *block.Op) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.off {
-		l.pending = append(l.pending, op)
+		l.enqueue(op)
 	}
 }
+
+// enqueue adds op to the pending ones. mu must be held.
+func (l *scriptLog) enqueue(op *block.Op) {
+	l.pending = append(l.pending, op)
+	select {
+	case l.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (l *scriptLog) submitted() <-chan struct{} { return l.wake }
 
 func (l *scriptLog) DropQueue(uint64) {
 	l.mu.Lock()
