@@ -3,19 +3,10 @@ package replica
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"slices"
-	"strings"
-	"testing"
 
 	"github.com/brokerd/brokerd/internal/invariant"
 )
-
-// checking enables the assertions in this file. It is true in the test binary of any package,
-// unless that runs benchmarks.
-var checking = testing.Testing() && !slices.ContainsFunc(os.Args, func(arg string) bool {
-	return strings.HasPrefix(arg, "-test.bench")
-})
 
 // checkedBlocks is the average number of blocks per queue that checkEntry visits at most. It checks
 // longer queues only at some entries, so that tests with a backlog do not take quadratic time.

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/invariant"
 )
 
 // TestInvariantsCanFail breaks one rule at a time in a valid state.
@@ -64,7 +65,7 @@ func TestInvariantsCanFail(t *testing.T) {
 // TestMemberChecksInvariants shows that a plain test run reaches the assertions.
 func TestMemberChecksInvariants(t *testing.T) {
 	if flag.Lookup("test.bench").Value.String() != "" {
-		if checking {
+		if invariant.Checking {
 			t.Fatal("the assertions slow the benchmarks down")
 		}
 		t.Skip("benchmarks run without assertions")

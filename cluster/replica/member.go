@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/store/journal"
 )
 
@@ -90,7 +91,7 @@ func (m *member) ApplyBatch(list []*raft.Log) []any {
 
 // apply calls state.apply, and checks the result in tests. The caller holds mu.
 func (m *member) apply(l *raft.Log) (ok bool, unused []garbage, err error) {
-	if !checking {
+	if !invariant.Checking {
 		return m.state.apply(l.Index, l.Term, l.Data)
 	}
 	before := *m.state
@@ -138,7 +139,7 @@ func (m *member) Restore(io.ReadCloser) error { return nil }
 // install replaces the state with one received from the leader. The caller holds copying and
 // applying.
 func (m *member) install(next *state) {
-	if checking {
+	if invariant.Checking {
 		assert(next.check(next.index + 1))
 	}
 	var unused []garbage

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/store/journal"
 )
 
@@ -333,7 +334,7 @@ func (i *fsmSnapshot) Persist(to raft.SnapshotSink) error {
 	if err := i.m.copyOld(st, before); err != nil {
 		return err
 	}
-	if checking {
+	if invariant.Checking {
 		i.m.mu.RLock()
 		// The live state keeps the old location of a block that was too damaged to copy.
 		assert(errors.Join(st.check(before), i.m.state.check(0)))
