@@ -12,8 +12,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestTwoPrioritiesStayWithQueue sets queue.quorum_priorities on one node only. Each queue keeps the
-// order that it was declared with, through conversions and the loss of that node.
+// TestTwoPrioritiesStayWithQueue sets queue.quorum_priorities on one node only. Each queue keeps
+// the order that it was declared with, through conversions and the loss of that node.
 func TestTwoPrioritiesStayWithQueue(t *testing.T) {
 	t.Parallel()
 	q := newQuorum(t, func(c *config.Config) {

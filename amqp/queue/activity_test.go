@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestActivity follows who gets the messages of a queue, by the activities of the consumers and by the tag that the queue names.
+// TestActivity follows who gets the messages of a queue, by the activities of the consumers and by
+// the tag that the queue names.
 func TestActivity(t *testing.T) {
 	handoverTime = 0
 	names := map[Activity]string{Up: "up", SingleActive: "single_active", Waiting: "waiting"}

@@ -6,7 +6,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// behind has ask wait in the inbox behind what publish gives the queue, so that both are handled in one run, and returns when ask has.
+// behind has ask wait in the inbox behind what publish gives the queue, so that both are handled in
+// one run, and returns when ask has.
 func behind(t *testing.T, q *Queue, publish, ask func()) {
 	t.Helper()
 	busy, free := make(chan struct{}), make(chan struct{})

@@ -32,8 +32,9 @@ type Handle interface {
 	Cancel(c *Consumer)
 	// Wake tells the queue that c's receiver has room again (see Receiver.Reserve).
 	Wake(c *Consumer)
-	// Get takes one message. ok is false when none is ready. With noAck it is settled at once, otherwise the caller must
-	// settle piece.First later. remaining is the number of ready messages left.
+	// Get takes one message. ok is false when none is ready. With noAck it is settled at once,
+	// otherwise the caller must settle piece.First later. remaining is the number of ready messages
+	// left.
 	Get(noAck bool) (piece Piece, remaining int, ok bool, err error)
 	// Purge removes all ready and delayed messages and returns their number. The removal is durable
 	// unless there is an error.
@@ -211,8 +212,8 @@ const (
 // Range is the offsets [First, Last].
 type Range struct{ First, Last uint64 }
 
-// Settlement settles deliveries of one consumer, or of basic.get when Consumer is nil. Ranges must not be changed after
-// the call.
+// Settlement settles deliveries of one consumer, or of basic.get when Consumer is nil. Ranges must
+// not be changed after the call.
 type Settlement struct {
 	Handle   Handle // the queue; reserved for the creator of the settlement
 	Consumer *Consumer
@@ -232,7 +233,8 @@ type Settlement struct {
 	Failed func(error)
 }
 
-// Piece is a run of records of one block: Count records with offsets First, First+1, ... Records starts at the first of them.
+// Piece is a run of records of one block: Count records with offsets First, First+1, ... Records
+// starts at the first of them.
 type Piece struct {
 	Records     []byte        // encoded records, at least Count of them
 	Tail        []byte        // body of the only record, see block.Block
@@ -253,7 +255,8 @@ type Consumer struct {
 	Priority  int32
 	Prefetch  int // messages, 0 for no limit
 	Receiver  Receiver
-	// Shared is the prefetch limit of the channel, nil for none. The queue applies it to a RemoteReceiver.
+	// Shared is the prefetch limit of the channel, nil for none. The queue applies it to a
+	// RemoteReceiver.
 	Shared *SharedPrefetch
 	// Returning marks a consumer that re-attaches after a change of leader or a lost connection
 	// between nodes. Held lists its unsettled deliveries, ascending. Consume assigns them to it
@@ -311,7 +314,8 @@ func (c *Consumer) credit() int {
 
 const maxCredit = 1 << 30
 
-// Receiver is the channel behind a consumer. All methods are called by queue runners and must not block.
+// Receiver is the channel behind a consumer. All methods are called by queue runners and must not
+// block.
 type Receiver interface {
 	// Reserve asks for room for up to n messages and returns how many may be delivered now. If that
 	// is less than n, the receiver calls Wake once it has room. Bytes are accounted for by Deliver.

@@ -13,7 +13,8 @@ func long(l *scriptLog, s Settings, deadLetter func(*DeadLetterBatch)) *Queue {
 	return New(Options{ID: 1, Durable: true, Log: l, Memory: NewMemory(1<<20, 64<<10), Settings: s, DeadLetter: deadLetter})
 }
 
-// TestDeadLettersGoInSteps has a long backlog die at once. What is in flight to the dead-letter exchange is bounded, and all comes in order.
+// TestDeadLettersGoInSteps has a long backlog die at once. What is in flight to the dead-letter
+// exchange is bounded, and all comes in order.
 func TestDeadLettersGoInSteps(t *testing.T) {
 	t.Parallel()
 	const messages, size = 3000, 16 << 10
@@ -60,7 +61,8 @@ func TestDeadLettersGoInSteps(t *testing.T) {
 	}
 }
 
-// TestDeliveredLeaveMemory has a consumer without a prefetch take a backlog of a queue that counts bytes, and give back a part of it.
+// TestDeliveredLeaveMemory has a consumer without a prefetch take a backlog of a queue that counts
+// bytes, and give back a part of it.
 func TestDeliveredLeaveMemory(t *testing.T) {
 	const messages = 400
 	l := newScriptLog()

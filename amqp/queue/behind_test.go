@@ -8,14 +8,16 @@ type told struct{ behind bool }
 func (f *told) Done(int)           {}
 func (f *told) Behind(behind bool) { f.behind = behind }
 
-// A publisher hears that the queue is behind when there are consumers, and more is left than they can take for a while.
+// A publisher hears that the queue is behind when there are consumers, and more is left than they
+// can take for a while.
 func TestBehind(t *testing.T) {
 	for name, c := range map[string]struct{ size, enough int }{"many": {16, maxAhead + 1}, "large": {1 << 20, maxAheadBytes>>20 + 2}} {
 		t.Run(name, func(t *testing.T) {
 			q := New(Options{ID: 1, Log: newScriptLog()})
 			flow := &told{}
 			next := uint64(0)
-			// hears publishes n messages one after the other, and returns what the publisher has heard last.
+			// hears publishes n messages one after the other, and returns what the publisher has
+			// heard last.
 			hears := func(n int) bool {
 				for range n {
 					p := &Publication{Flow: flow}

@@ -23,7 +23,8 @@ func (instantLog) Submit(op *block.Op) {
 func (instantLog) Load(uint64, block.Desc) ([]byte, error) { return nil, errDisk }
 func (instantLog) DropQueue(uint64)                        {}
 
-// counter is a receiver that only counts, and acknowledges runs of every messages, none if that is 0.
+// counter is a receiver that only counts, and acknowledges runs of every messages, none if that is
+// 0.
 type counter struct {
 	q     *Queue
 	every int
@@ -74,7 +75,8 @@ func liveHeap() uint64 {
 	return m.HeapAlloc
 }
 
-// BenchmarkWaiting publishes transient 16-byte messages that nobody consumes, and reports how many bytes of memory each takes.
+// BenchmarkWaiting publishes transient 16-byte messages that nobody consumes, and reports how many
+// bytes of memory each takes.
 func BenchmarkWaiting(b *testing.B) {
 	const count, size = 5_000_000, 500
 	var one block.Block
@@ -195,7 +197,8 @@ func BenchmarkRequeue(b *testing.B) {
 	}
 }
 
-// BenchmarkAck publishes, delivers and acknowledges 100,000 messages in runs; ack-ns/msg is what the acknowledging takes.
+// BenchmarkAck publishes, delivers and acknowledges 100,000 messages in runs; ack-ns/msg is what
+// the acknowledging takes.
 func BenchmarkAck(b *testing.B) {
 	for _, run := range []uint64{1, 10, 1000} {
 		b.Run(fmt.Sprintf("run=%d", run), func(b *testing.B) {

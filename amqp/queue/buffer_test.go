@@ -15,7 +15,8 @@ type holder struct {
 
 func (h *holder) Deliver(_ *Consumer, pieces []Piece) { h.pieces = append(h.pieces, pieces...) }
 
-// TestBufferOfBody publishes a message whose body is in a buffer: this is for another one when log, queue and consumer are done with it.
+// TestBufferOfBody publishes a message whose body is in a buffer: this is for another one when log,
+// queue and consumer are done with it.
 func TestBufferOfBody(t *testing.T) {
 	const size = 555_555
 	for _, persistent := range []bool{false, true} {

@@ -14,7 +14,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// inventory lists everything that a queue must know of its messages wherever it is, one line for each.
+// inventory lists everything that a queue must know of its messages wherever it is, one line for
+// each.
 func inventory(q *Queue) string {
 	var b strings.Builder
 	q.call(func() {
@@ -109,8 +110,8 @@ func (u *user) wait(t *rapid.T) {
 	u.q.call(func() {})
 }
 
-// TestMoveWithEverything moves a queue while it is used, and compares what the new leader knows of the messages with what the former one
-// did.
+// TestMoveWithEverything moves a queue while it is used, and compares what the new leader knows of
+// the messages with what the former one did.
 func TestMoveWithEverything(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

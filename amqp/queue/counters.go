@@ -145,8 +145,8 @@ func (q *Queue) LastActive() int64 {
 	return q.counters.active.Load()
 }
 
-// UnusedSince returns when the last consumer left, in Unix milliseconds; 0 if there are consumers, or there were none since the
-// queue was started on this node.
+// UnusedSince returns when the last consumer left, in Unix milliseconds; 0 if there are consumers,
+// or there were none since the queue was started on this node.
 func (q *Queue) UnusedSince() int64 { return q.counters.unused.Load() }
 
 // Contents summarizes the messages of a queue. The share of a block is estimated if some of its

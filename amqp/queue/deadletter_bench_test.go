@@ -26,8 +26,8 @@ func benchPublish(b *testing.B, q *Queue, change func(i int, r *block.Record)) {
 	settled(q)
 }
 
-// BenchmarkExpire publishes messages with random times to live, and lets them expire in steps of a millisecond; ns/op is per
-// message.
+// BenchmarkExpire publishes messages with random times to live, and lets them expire in steps of a
+// millisecond; ns/op is per message.
 func BenchmarkExpire(b *testing.B) {
 	var clock atomic.Int64
 	clock.Store(1)

@@ -7,9 +7,10 @@ import (
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
-// A dead letter stays in the log until its targets have it, which can take arbitrarily long. The log
-// therefore records each death behind the bitmap of its segment, as promptly as an acknowledgement.
-// The next engine routes those messages again instead of delivering them to consumers.
+// A dead letter stays in the log until its targets have it, which can take arbitrarily long. The
+// log therefore records each death behind the bitmap of its segment, as promptly as an
+// acknowledgement. The next engine routes those messages again instead of delivering them to
+// consumers.
 
 // death says why and when the records [lo, hi] of a block were dead-lettered.
 type death struct {
@@ -89,7 +90,8 @@ func (dl *deadLetters) adopt(b *memBlock, d death) {
 	dl.order = max(dl.order, d.order+1)
 }
 
-// withdrawFound makes dead letters of the records that find has taken over and that are still ready.
+// withdrawFound makes dead letters of the records that find has taken over and that are still
+// ready.
 func (dl *deadLetters) withdrawFound() {
 	var rest []foundDeath
 	for _, d := range dl.found {

@@ -177,7 +177,8 @@ func TestRepetitionAfterTime(t *testing.T) {
 	equal(t, "taken", drain(t, q), []uint64{0, 2, 4})
 }
 
-// TestDeduplicationOnStore repeats messages over restarts with the real store, with enough records that they are merged.
+// TestDeduplicationOnStore repeats messages over restarts with the real store, with enough records
+// that they are merged.
 func TestDeduplicationOnStore(t *testing.T) {
 	t.Parallel()
 	opt := store.Options{Dir: t.TempDir(), Sync: store.SyncOS, MinFree: 32 << 20}
@@ -229,8 +230,8 @@ func TestDeduplicationOnStore(t *testing.T) {
 	}
 }
 
-// TestOriginsAndKeysInOneLog has the log hold a single key under the name of an origin, as after a while with the first release, beside an origin.
-// None is taken for the other.
+// TestOriginsAndKeysInOneLog has the log hold a single key under the name of an origin, as after a
+// while with the first release, beside an origin. None is taken for the other.
 func TestOriginsAndKeysInOneLog(t *testing.T) {
 	l := newScriptLog()
 	start := func(r *block.Recovered) *Queue {
@@ -270,7 +271,8 @@ func TestOriginsAndKeysInOneLog(t *testing.T) {
 	}
 }
 
-// BenchmarkDeduplicate is a transient message with a new id through the window: the cost over a plain publish.
+// BenchmarkDeduplicate is a transient message with a new id through the window: the cost over a
+// plain publish.
 func BenchmarkDeduplicate(b *testing.B) {
 	q := New(Options{ID: 1, Log: newScriptLog(), Deduplication: byID})
 	r := marked(1, "12345678", false)

@@ -51,7 +51,8 @@ func (j *journey) restore(redelivered bool) {
 	j.log.flush(j.q)
 }
 
-// get has a client take n messages. It acknowledges one of three and gives the next one back, and keeps the third one if it should.
+// get has a client take n messages. It acknowledges one of three and gives the next one back, and
+// keeps the third one if it should.
 func (j *journey) get(n int, keep bool) {
 	for i := range n {
 		var p Piece
@@ -154,7 +155,8 @@ func (j *journey) restarted(clean bool) {
 	j.q.Begin()
 }
 
-// TestOnlyWhatClientsHadIsRedelivered takes queues to another type, node or run. Clients had some of their messages, among fresh ones.
+// TestOnlyWhatClientsHadIsRedelivered takes queues to another type, node or run. Clients had some
+// of their messages, among fresh ones.
 func TestOnlyWhatClientsHadIsRedelivered(t *testing.T) {
 	ways := map[string]func(*journey){
 		"to a quorum queue":            func(j *journey) { j.convert(true) },
@@ -204,7 +206,8 @@ func TestOnlyWhatClientsHadIsRedelivered(t *testing.T) {
 	}
 }
 
-// TestSeenIsRedelivered has the leader of a converted queue fail after deliveries, and members of the group that do not know notes.
+// TestSeenIsRedelivered has the leader of a converted queue fail after deliveries, and members of
+// the group that do not know notes.
 func TestSeenIsRedelivered(t *testing.T) {
 	for _, noted := range []bool{false, true} {
 		j := newJourney(t, 2)

@@ -9,8 +9,9 @@ import (
 
 var errSteppedDown = errors.New("another node leads")
 
-// epochLog is the log of a replicated queue while one node leads it. Like scriptLog it commits when the test says so; when the epoch is over
-// all that is left fails, though the next leader may have some of it.
+// epochLog is the log of a replicated queue while one node leads it. Like scriptLog it commits when
+// the test says so; when the epoch is over all that is left fails, though the next leader may have
+// some of it.
 type epochLog struct {
 	*scriptLog
 	over bool
@@ -41,7 +42,8 @@ func fail(op *block.Op) {
 	}
 }
 
-// end ends the epoch. The first ops that were claimed are committed all the same, unheard. It returns the log of the next epoch.
+// end ends the epoch. The first ops that were claimed are committed all the same, unheard. It
+// returns the log of the next epoch.
 func (l *epochLog) end(unheard int) *epochLog {
 	l.mu.Lock()
 	claimed := l.claimed

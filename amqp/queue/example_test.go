@@ -36,7 +36,8 @@ func (p printer) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 func (p printer) Flush(*queue.Consumer, bool) {}
 func (p printer) Cancelled(*queue.Consumer)   { fmt.Println("the queue was deleted") }
 
-// A durable queue gets two messages, confirms them once they are stored, and delivers them to a consumer, which acknowledges them.
+// A durable queue gets two messages, confirms them once they are stored, and delivers them to a
+// consumer, which acknowledges them.
 func ExampleHandle() {
 	dir, err := os.MkdirTemp("", "queue")
 	if err != nil {

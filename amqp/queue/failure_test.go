@@ -22,7 +22,8 @@ func refuseKind(kind block.OpKind, queue uint64) func(*block.Op) error {
 	}
 }
 
-// A purge is answered when no crash can bring the messages back, those of partly acknowledged blocks included.
+// A purge is answered when no crash can bring the messages back, those of partly acknowledged
+// blocks included.
 func TestPurgeIsDurable(t *testing.T) {
 	l := newScriptLog()
 	q := newQueue(l, nil)
@@ -64,7 +65,8 @@ func TestPurgeIsDurable(t *testing.T) {
 	}
 }
 
-// What was acknowledged of a block is written on its own, and is of no use in the log when that refused the block.
+// What was acknowledged of a block is written on its own, and is of no use in the log when that
+// refused the block.
 func TestBitmapOfRefusedBlock(t *testing.T) {
 	l := newScriptLog()
 	q := newQueue(l, nil)
@@ -145,7 +147,8 @@ func TestPurgeFails(t *testing.T) {
 	}
 }
 
-// quickLog is done with each op before Submit returns, as the store may be when the runner loses the processor between two submissions.
+// quickLog is done with each op before Submit returns, as the store may be when the runner loses
+// the processor between two submissions.
 type quickLog struct {
 	fail func(*block.Op) error
 	ops  []block.OpKind
@@ -164,7 +167,8 @@ func (l *quickLog) Submit(op *block.Op) {
 func (l *quickLog) Load(uint64, block.Desc) ([]byte, error) { return nil, block.ErrCorrupt }
 func (l *quickLog) DropQueue(uint64)                        {}
 
-// A deletion that fails before the barrier behind it is submitted counts for that, and the next purge has it done although nothing is left.
+// A deletion that fails before the barrier behind it is submitted counts for that, and the next
+// purge has it done although nothing is left.
 func TestPurgeFailsAtOnce(t *testing.T) {
 	defer func(d time.Duration) { retryDelay = d }(retryDelay)
 	retryDelay = time.Hour
@@ -219,7 +223,8 @@ func TestSettlementFails(t *testing.T) {
 	}
 }
 
-// A dead letter that its target could not store stays in the log of its source, whatever else is written about the block it is in.
+// A dead letter that its target could not store stays in the log of its source, whatever else is
+// written about the block it is in.
 func TestLetterThatIsNotStored(t *testing.T) {
 	l := newPairLog(sourceID, targetID)
 	target := New(Options{ID: targetID, Durable: true, Log: l})
@@ -284,7 +289,8 @@ func TestLetterThatIsNotStored(t *testing.T) {
 	commit()
 }
 
-// Dead letters that their target refuses and dead-letters in turn stay in the log of their source until they are safe elsewhere.
+// Dead letters that their target refuses and dead-letters in turn stay in the log of their source
+// until they are safe elsewhere.
 func TestLettersThatAreRefused(t *testing.T) {
 	l := newPairLog(sourceID, targetID)
 	set := NoSettings

@@ -75,7 +75,8 @@ func (w *world) disturb(t *rapid.T) {
 	settled(w.q)
 }
 
-// doMove moves the queue to another log, or nearly does. It is used while it is copied; what reaches it afterwards waits.
+// doMove moves the queue to another log, or nearly does. It is used while it is copied; what
+// reaches it afterwards waits.
 func (w *world) doMove(t *rapid.T) {
 	a, log, end := elsewhere(w.durable)
 	defer func() { end() }()
@@ -94,8 +95,9 @@ func (w *world) doMove(t *rapid.T) {
 	if err := d.Hold(t.Context()); err != nil {
 		t.Fatalf("hold: %v", err)
 	}
-	// The new leader delivers what is ready, and maybe what is published, before it hears of a message that is requeued. So that comes first, and
-	// only if nothing is ready that waits but for the delivered mark.
+	// The new leader delivers what is ready, and maybe what is published, before it hears of a
+	// message that is requeued. So that comes first, and only if nothing is ready that waits but
+	// for the delivered mark.
 	w.mu.Lock()
 	for _, m := range w.msgs {
 		m.maySeen = m.maySeen || m.state == msgOut // it may be given back unseen to the new leader, which does not know that
@@ -143,7 +145,8 @@ func (w *world) doMove(t *rapid.T) {
 	}
 }
 
-// TestHandoffs feeds random events to a queue that moves from log to log, and compares it with a list of messages.
+// TestHandoffs feeds random events to a queue that moves from log to log, and compares it with a
+// list of messages.
 func TestHandoffs(t *testing.T) {
 	t.Parallel()
 	for _, v := range []struct {
@@ -255,7 +258,8 @@ func TestHandoffWithDeadLettersToItself(t *testing.T) {
 	q.Stop()
 }
 
-// TestStopWhileMoving refuses what waits: it may belong to the new leader. Acknowledgements have failed.
+// TestStopWhileMoving refuses what waits: it may belong to the new leader. Acknowledgements have
+// failed.
 func TestStopWhileMoving(t *testing.T) {
 	log := newScriptLog()
 	q := New(Options{ID: 1, Log: log, Durable: true})
@@ -348,7 +352,8 @@ func TestKeysMove(t *testing.T) {
 	}
 }
 
-// TestHoldIsShort sends no more while a queue is paused than what has changed since the copy, however much there is.
+// TestHoldIsShort sends no more while a queue is paused than what has changed since the copy,
+// however much there is.
 func TestHoldIsShort(t *testing.T) {
 	const size = 40 << 10 // such messages have blocks of their own
 	var held []int
@@ -400,7 +405,8 @@ func (b *budget) Done(bytes int) { b.Add(int64(bytes)) }
 
 func (b *budget) Behind(bool) {}
 
-// TestCopyIsNotOvertaken has publishers wait for the copy of a queue, and for nothing any more when it has ended.
+// TestCopyIsNotOvertaken has publishers wait for the copy of a queue, and for nothing any more when
+// it has ended.
 func TestCopyIsNotOvertaken(t *testing.T) {
 	const messages, size = 100, 40 << 10
 	q := New(Options{ID: 1, Log: newScriptLog()})

@@ -32,8 +32,8 @@ func TestMain(m *testing.M) {
 
 var errDisk = errors.New("disk on fire")
 
-// scriptLog is a log whose commits happen when the test says so: what was submitted is claimed by claim and becomes
-// effective, in order, by finish. A crash is leaving both out.
+// scriptLog is a log whose commits happen when the test says so: what was submitted is claimed by
+// claim and becomes effective, in order, by finish. A crash is leaving both out.
 type scriptLog struct {
 	mu      sync.Mutex
 	pending []*block.Op
@@ -102,7 +102,8 @@ func (l *scriptLog) Load(_ uint64, d block.Desc) ([]byte, error) {
 	return slices.Clone(records), err
 }
 
-// claim claims up to n of the ops submitted. Like a real log it looks at an op before it asks for it.
+// claim claims up to n of the ops submitted. Like a real log it looks at an op before it asks for
+// it.
 func (l *scriptLog) claim(n int) {
 	for ; n > 0; n-- {
 		l.mu.Lock()
@@ -206,7 +207,8 @@ func (l *scriptLog) apply(op *block.Op) {
 	}
 }
 
-// recovered is what a log with this content knows after a restart. Spilled blocks and transient records are void then.
+// recovered is what a log with this content knows after a restart. Spilled blocks and transient
+// records are void then.
 func (l *scriptLog) recovered(clean bool) *block.Recovered {
 	r := &block.Recovered{Gone: map[uint64][]uint64{}, Mark: l.mark, Clean: clean}
 	for d := range l.blocks {
@@ -248,8 +250,8 @@ func (l *scriptLog) recovered(clean bool) *block.Recovered {
 	return r
 }
 
-// settled waits until the runner of q has nothing to do but what needs the log or a timer: it has dispatched, and nothing was
-// or is being loaded for that.
+// settled waits until the runner of q has nothing to do but what needs the log or a timer: it has
+// dispatched, and nothing was or is being loaded for that.
 func settled(q *Queue) {
 	deadline := time.Now().Add(30 * time.Second)
 	last := -1
@@ -370,7 +372,8 @@ func consume(t testing.TB, q *Queue, r Receiver) *Consumer {
 	return c
 }
 
-// publish pushes the messages from to to-1 as one block and returns its batch, nil for transient ones.
+// publish pushes the messages from to to-1 as one block and returns its batch, nil for transient
+// ones.
 func publish(q *Queue, from, to uint64, size int, persistent bool) *Batch {
 	p := &Publication{Batch: &Batch{First: from, Last: to - 1}}
 	p.Batch.Complete = func(b *Batch) { b.Completed = true }

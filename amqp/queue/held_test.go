@@ -25,7 +25,8 @@ func again(t *testing.T, q *Queue, l *scriptLog, persistent bool) bool {
 	return count() > before
 }
 
-// TestKeyIsFreeOnceItsMessageLeft has a message leave the queue in each way that there is, before and after it is stored.
+// TestKeyIsFreeOnceItsMessageLeft has a message leave the queue in each way that there is, before
+// and after it is stored.
 func TestKeyIsFreeOnceItsMessageLeft(t *testing.T) {
 	full := NoSettings
 	full.MaxLength = 0
@@ -75,8 +76,9 @@ func TestKeyIsFreeOnceItsMessageLeft(t *testing.T) {
 	}
 }
 
-// TestHeldKeysAfterRestart has queues know after a restart what they still have, and nothing else: neither keys of messages that left, at
-// whose offsets others may be, nor those that have the time of their message in the log, once the queue was empty.
+// TestHeldKeysAfterRestart has queues know after a restart what they still have, and nothing else:
+// neither keys of messages that left, at whose offsets others may be, nor those that have the time
+// of their message in the log, once the queue was empty.
 func TestHeldKeysAfterRestart(t *testing.T) {
 	for _, from := range []*dedup.Options{whileHeld, byID} {
 		t.Run(fmt.Sprintf("held before %t", from.Held), func(t *testing.T) {
@@ -137,7 +139,8 @@ func TestManyHeldKeys(t *testing.T) {
 	})
 }
 
-// TestKeyIsFreeWhileItsMessageIsRejected publishes a message again right behind its rejection, before the queue has given it up.
+// TestKeyIsFreeWhileItsMessageIsRejected publishes a message again right behind its rejection,
+// before the queue has given it up.
 func TestKeyIsFreeWhileItsMessageIsRejected(t *testing.T) {
 	set := NoSettings
 	set.DeadLetters = true

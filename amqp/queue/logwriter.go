@@ -98,8 +98,8 @@ func (lw *logWriter) markDirty(b *memBlock) {
 // maxSegments is how many stored segments a block may have before they are merged into one.
 const maxSegments = 64
 
-// merge replaces the stored segments of b by one when there are many of them, so that a backlog that came in slowly costs
-// the log no more than one that came in fast.
+// merge replaces the stored segments of b by one when there are many of them, so that a backlog
+// that came in slowly costs the log no more than one that came in fast.
 func (lw *logWriter) merge(b *memBlock) {
 	if b.inflight > 0 || !b.resident() || b.tail != nil || b.leaving > 0 {
 		return
@@ -296,7 +296,8 @@ func (lw *logWriter) tick() {
 	})
 }
 
-// submit hands the records [first, first+b.Count) of blk to the log, within the segment that is still open if there is one.
+// submit hands the records [first, first+b.Count) of blk to the log, within the segment that is
+// still open if there is one.
 func (lw *logWriter) submit(blk *memBlock, first uint32, pos int, b *block.Block, w waiter, p *Publication) {
 	n := uint32(b.Count)
 	blk.covered += n

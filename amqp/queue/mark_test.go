@@ -11,7 +11,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// crashed returns the log as the next start finds it: the engines of before do not reach it any more.
+// crashed returns the log as the next start finds it: the engines of before do not reach it any
+// more.
 func (l *scriptLog) crashed() *scriptLog {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -22,7 +23,8 @@ func (l *scriptLog) crashed() *scriptLog {
 	return next
 }
 
-// What lies above the mark waits for as long as the log refuses a higher one, and the operator reads why.
+// What lies above the mark waits for as long as the log refuses a higher one, and the operator
+// reads why.
 func TestDeliveriesWaitForMark(t *testing.T) {
 	const count = implicitMark + 1000
 	l := newScriptLog()
@@ -50,7 +52,8 @@ func TestDeliveriesWaitForMark(t *testing.T) {
 	}
 }
 
-// After a crash what a consumer has seen says so, and nothing else does, although the log has refused every mark.
+// After a crash what a consumer has seen says so, and nothing else does, although the log has
+// refused every mark.
 func TestRedeliveredAfterRefusedMarks(t *testing.T) {
 	const count = implicitMark + 1000
 	l := newScriptLog()
@@ -71,7 +74,8 @@ func TestRedeliveredAfterRefusedMarks(t *testing.T) {
 	}
 }
 
-// An acknowledgement from before a restart, however that came about, removes no message that has come since.
+// An acknowledgement from before a restart, however that came about, removes no message that has
+// come since.
 func TestOldAcknowledgementRemovesNothing(t *testing.T) {
 	for name, c := range map[string]struct {
 		count      uint64

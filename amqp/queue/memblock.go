@@ -216,7 +216,8 @@ func (x *index) find(offset uint64) int {
 	return lo
 }
 
-// released notes that one block died, and drops dead ones from the front, or everywhere once they are the majority.
+// released notes that one block died, and drops dead ones from the front, or everywhere once they
+// are the majority.
 func (x *index) released() {
 	x.dead++
 	for x.len() > 0 && x.at(0).dead {

@@ -5,7 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// Memory is the node's budget for message bytes in queues. Queues page out what lies beyond their share.
+// Memory is the node's budget for message bytes in queues. Queues page out what lies beyond their
+// share.
 type Memory struct {
 	budget atomic.Int64 // see Budget
 	// PerQueue bounds the bytes of stored messages that one queue caches in memory.
@@ -55,7 +56,8 @@ func (m *Memory) share() (stored, unstored int64) {
 	}
 }
 
-// Trim asks every queue to page out what lies beyond its share. Call it now and then while Resident is above half the budget.
+// Trim asks every queue to page out what lies beyond its share. Call it now and then while Resident
+// is above half the budget.
 func (m *Memory) Trim() {
 	if m.resident.Load() <= m.Budget()/2 {
 		return

@@ -13,8 +13,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
-// pairLog is one log for several queues, scripted like scriptLog: ops of all queues are claimed and become effective in order,
-// with everything that goes with them.
+// pairLog is one log for several queues, scripted like scriptLog: ops of all queues are claimed and
+// become effective in order, with everything that goes with them.
 type pairLog struct {
 	scriptLog
 	of map[uint64]*scriptLog
@@ -95,8 +95,8 @@ type moved struct {
 	returned   bool // it had failed too often, and came back with a restart because its letter was not safe yet
 }
 
-// moves is a queue and its dead-letter queue on one log. What one gives up must be in the other: at any time every message is in
-// exactly one place.
+// moves is a queue and its dead-letter queue on one log. What one gives up must be in the other: at
+// any time every message is in exactly one place.
 type moves struct {
 	t        *rapid.T
 	log      *pairLog
@@ -258,7 +258,8 @@ func (w *moves) options(i int) Options {
 	return o
 }
 
-// doTransfer has one of the queues move while it is used, or nearly. Its new place is in the same log.
+// doTransfer has one of the queues move while it is used, or nearly. Its new place is in the same
+// log.
 func (w *moves) doTransfer(t *rapid.T) {
 	i, copies := rapid.IntRange(0, 1).Draw(t, "queue"), 0
 	if i == 0 {

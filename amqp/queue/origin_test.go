@@ -10,7 +10,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// line is the link from a queue to the one that gets its dead letters. What is sent, and the answers, are passed on when the test says so.
+// line is the link from a queue to the one that gets its dead letters. What is sent, and the
+// answers, are passed on when the test says so.
 type line struct {
 	t      *testing.T
 	target *Queue
@@ -48,7 +49,8 @@ func (n *line) reach(_ uint64, again func()) {
 	n.again = again
 }
 
-// pass has the next of what was sent arrive, or else the next answer. It returns false if there is nothing to be passed.
+// pass has the next of what was sent arrive, or else the next answer. It returns false if there is
+// nothing to be passed.
 func (n *line) pass() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -121,8 +123,9 @@ func (n *line) up() {
 	}
 }
 
-// TestLettersArriveOnce cuts the link between two queues at each moment of a transfer, or ends the target's node there, or loses the first of
-// what is in flight while the rest arrives: every letter arrives once and in order.
+// TestLettersArriveOnce cuts the link between two queues at each moment of a transfer, or ends the
+// target's node there, or loses the first of what is in flight while the rest arrives: every letter
+// arrives once and in order.
 func TestLettersArriveOnce(t *testing.T) {
 	const count = 700
 	faults := map[string]func(*line, *scriptLog, func(*block.Recovered) *Queue){
@@ -209,7 +212,8 @@ func TestLettersArriveOnce(t *testing.T) {
 	}
 }
 
-// TestLetterBetweenLost rejects a message that lies between two others, of which one has to be sent again: it gets a number of its own.
+// TestLetterBetweenLost rejects a message that lies between two others, of which one has to be sent
+// again: it gets a number of its own.
 func TestLetterBetweenLost(t *testing.T) {
 	log, source := newScriptLog(), newScriptLog()
 	n := &line{t: t, target: New(Options{ID: lineTo, Durable: true, Log: log})}
@@ -268,7 +272,8 @@ func sendLetters(q *Queue, ids ...uint64) *answered {
 	return a
 }
 
-// TestRepetitionBeforeFailure has letters come again before the log fails to store them: neither copy is confirmed.
+// TestRepetitionBeforeFailure has letters come again before the log fails to store them: neither
+// copy is confirmed.
 func TestRepetitionBeforeFailure(t *testing.T) {
 	log := newScriptLog()
 	q := New(Options{ID: lineTo, Durable: true, Log: log})
@@ -292,8 +297,8 @@ func TestRepetitionBeforeFailure(t *testing.T) {
 	}
 }
 
-// TestLettersForFullQueueComeOnce has a queue keep some dead letters of another node, and pass the rest on for want of room. They come again after a
-// crash, because the answer was lost.
+// TestLettersForFullQueueComeOnce has a queue keep some dead letters of another node, and pass the
+// rest on for want of room. They come again after a crash, because the answer was lost.
 func TestLettersForFullQueueComeOnce(t *testing.T) {
 	log := newScriptLog()
 	o := newPostOffice()
@@ -324,7 +329,8 @@ func TestLettersForFullQueueComeOnce(t *testing.T) {
 	equal(t, "passed on", o.routed, []uint64{3, 4})
 }
 
-// TestOriginsMove moves a queue that has had dead letters whose answers were lost: they come again to the new leader, and after a restart of that.
+// TestOriginsMove moves a queue that has had dead letters whose answers were lost: they come again
+// to the new leader, and after a restart of that.
 func TestOriginsMove(t *testing.T) {
 	q := New(Options{ID: lineTo, Durable: true, Log: newScriptLog()})
 	sendLetters(q, 1, 2, 3)
@@ -361,7 +367,8 @@ func TestOriginsMove(t *testing.T) {
 	again(next, next, 4)
 }
 
-// TestUnstoredPublicationAgain has a node ask again, since the answer was lost, for a message that is in memory only: it is not confirmed.
+// TestUnstoredPublicationAgain has a node ask again, since the answer was lost, for a message that
+// is in memory only: it is not confirmed.
 func TestUnstoredPublicationAgain(t *testing.T) {
 	log := newScriptLog()
 	q := New(Options{ID: 1, Durable: true, Log: log})

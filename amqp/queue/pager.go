@@ -8,7 +8,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// pager moves blocks between memory and log, so that the queue keeps to its share of the node's memory.
+// pager moves blocks between memory and log, so that the queue keeps to its share of the node's
+// memory.
 type pager struct {
 	q        *Queue
 	mem      *Memory

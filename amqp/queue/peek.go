@@ -96,7 +96,8 @@ type peekView struct {
 	after *uint64
 }
 
-// view returns the ready messages of the first block in the order that has some at or beyond at; nil if there are none.
+// view returns the ready messages of the first block in the order that has some at or beyond at;
+// nil if there are none.
 func (bl *backlog) view(order PeekOrder, at *uint64) *peekView {
 	subs := len(bl.subqueues)
 	for i := range subs {

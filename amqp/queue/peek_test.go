@@ -46,7 +46,8 @@ func committing(log *scriptLog, q *Queue, fn func()) {
 	}
 }
 
-// Whatever happened to a queue, Peek shows what consumers will get, in their order, and changes nothing.
+// Whatever happened to a queue, Peek shows what consumers will get, in their order, and changes
+// nothing.
 func TestPeekShowsWhatComes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		memory := int64(0)

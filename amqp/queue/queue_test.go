@@ -56,7 +56,8 @@ func TestGetWithTheMessage(t *testing.T) {
 	}
 }
 
-// A spilled block that is consumed before the log has taken it must not count as in flight for ever.
+// A spilled block that is consumed before the log has taken it must not count as in flight for
+// ever.
 func TestSpillTakenBack(t *testing.T) {
 	l, m := newScriptLog(), tiny()
 	q := newQueue(l, m)
@@ -76,7 +77,8 @@ func TestSpillTakenBack(t *testing.T) {
 	}
 }
 
-// slowly publishes n persistent messages, each in a stored block of its own, all in one block of the queue.
+// slowly publishes n persistent messages, each in a stored block of its own, all in one block of
+// the queue.
 func slowly(q *Queue, l *scriptLog, from, n uint64) {
 	for id := from; id < from+n; id++ {
 		publish(q, id, id+1, 16, true)
@@ -87,7 +89,8 @@ func slowly(q *Queue, l *scriptLog, from, n uint64) {
 	settled(q)
 }
 
-// When a merged block is taken back because all of it was acknowledged, what it was to replace has to go.
+// When a merged block is taken back because all of it was acknowledged, what it was to replace has
+// to go.
 func TestMergeTakenBack(t *testing.T) {
 	l := newScriptLog()
 	q := newQueue(l, nil)
@@ -396,7 +399,8 @@ func TestPrioritiesAreForgotten(t *testing.T) {
 	})
 }
 
-// A backlog that came in slowly is stored in few blocks, even what is stored when its block is full.
+// A backlog that came in slowly is stored in few blocks, even what is stored when its block is
+// full.
 func TestSlowBacklogIsMerged(t *testing.T) {
 	l := newScriptLog()
 	q := newQueue(l, nil)
@@ -411,7 +415,8 @@ func TestSlowBacklogIsMerged(t *testing.T) {
 	}
 }
 
-// An idle queue has delivered when an inline Publish returns; one that is at work is not waited for.
+// An idle queue has delivered when an inline Publish returns; one that is at work is not waited
+// for.
 func TestInline(t *testing.T) {
 	q := newQueue(newScriptLog(), nil)
 	s := newSink()
@@ -440,7 +445,8 @@ func TestInline(t *testing.T) {
 	}
 }
 
-// TestReturnIsLate says that a message comes late although the one behind it, which somebody has seen, was returned unseen the next time.
+// TestReturnIsLate says that a message comes late although the one behind it, which somebody has
+// seen, was returned unseen the next time.
 func TestReturnIsLate(t *testing.T) {
 	q := newQueue(newScriptLog(), nil)
 	publish(q, 0, 2, 16, false)
@@ -463,7 +469,8 @@ func TestReturnIsLate(t *testing.T) {
 	q.Stop()
 }
 
-// TestLostConsumers is about an auto-delete queue that loses its last consumer with a link: it waits for a while, in case that comes back.
+// TestLostConsumers is about an auto-delete queue that loses its last consumer with a link: it
+// waits for a while, in case that comes back.
 func TestLostConsumers(t *testing.T) {
 	defer func(d time.Duration) { returnTime = d }(returnTime)
 	unused := make(chan struct{}, 1)
@@ -491,7 +498,8 @@ func TestLostConsumers(t *testing.T) {
 	<-unused // at once when it was cancelled
 }
 
-// TestReturnBehindSeen returns messages that a consumer has not seen, one of which others had seen before: those ahead of it are late.
+// TestReturnBehindSeen returns messages that a consumer has not seen, one of which others had seen
+// before: those ahead of it are late.
 func TestReturnBehindSeen(t *testing.T) {
 	q := New(Options{ID: 1, Log: newScriptLog()})
 	publish(q, 1, 5, 16, false)
@@ -524,7 +532,8 @@ func TestExpiresAtOnce(t *testing.T) {
 	}
 }
 
-// A message that is requeued while its block is being read, because another one in it has expired, expires as well.
+// A message that is requeued while its block is being read, because another one in it has expired,
+// expires as well.
 func TestRequeuedWhileBlockIsRead(t *testing.T) {
 	l := newScriptLog()
 	var now atomic.Int64

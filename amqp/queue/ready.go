@@ -76,7 +76,8 @@ func (r *ready) prune() {
 	}
 }
 
-// next takes the consumer whose turn it is, nil if none waits, and reports how many waited in its ring.
+// next takes the consumer whose turn it is, nil if none waits, and reports how many waited in its
+// ring.
 func (r *ready) next() (c *Consumer, waiting int) {
 	for _, l := range r.levels {
 		if l.n > 0 {

@@ -26,7 +26,8 @@ type rearEntry struct {
 // rear holds the messages that take has passed over. They are all below subqueue.curOff.
 type rear struct {
 	entries []rearEntry
-	// unsorted is how many entries at the end are not in order of turn yet. The first entry always is.
+	// unsorted is how many entries at the end are not in order of turn yet. The first entry always
+	// is.
 	unsorted int
 	turns    uint64 // the highest turn so far
 }

@@ -12,8 +12,9 @@ type tester interface {
 	Errorf(format string, args ...any)
 }
 
-// relocate ends the engine of a queue that has moved, and has its clients go on with next, as handles do. loose are deliveries that are not settled
-// of which the queue keeps no account: those of Get, and of consumers that were cancelled before an earlier move.
+// relocate ends the engine of a queue that has moved, and has its clients go on with next, as
+// handles do. loose are deliveries that are not settled of which the queue keeps no account: those
+// of Get, and of consumers that were cancelled before an earlier move.
 func relocate(t tester, d *Handoff, next *Queue, loose ...Range) {
 	t.Helper()
 	comeBack(t, d.Complete(), next, loose)
@@ -54,7 +55,8 @@ func comeBack(t tester, e *HandoffState, next *Queue, loose []Range) {
 	}
 }
 
-// TestHandoffState has a queue move whose messages are with consumers of this node, with one of another node, and with a client that got some one by one.
+// TestHandoffState has a queue move whose messages are with consumers of this node, with one of
+// another node, and with a client that got some one by one.
 func TestHandoffState(t *testing.T) {
 	q := New(Options{ID: 1, Log: newScriptLog(), MaxPriority: 1})
 	publish(q, 1, 11, 16, false)
@@ -136,7 +138,8 @@ func TestHandoffState(t *testing.T) {
 	next.Drop()
 }
 
-// TestGoneBeforeBegin has a queue that has moved lose its only message before it begins: the client gives it back for the last time that is allowed.
+// TestGoneBeforeBegin has a queue that has moved lose its only message before it begins: the client
+// gives it back for the last time that is allowed.
 func TestGoneBeforeBegin(t *testing.T) {
 	settings := NoSettings
 	settings.DeliveryLimit = 1
@@ -164,8 +167,9 @@ func TestGoneBeforeBegin(t *testing.T) {
 	next.Drop()
 }
 
-// TestRefusedMoves has a queue move that has refused a message of another node for want of room, and taken the one behind it: when the node has no answers and
-// sends both again, they are what they were.
+// TestRefusedMoves has a queue move that has refused a message of another node for want of room,
+// and taken the one behind it: when the node has no answers and sends both again, they are what
+// they were.
 func TestRefusedMoves(t *testing.T) {
 	settings := NoSettings
 	settings.MaxLength, settings.Overflow = 1, RejectPublish

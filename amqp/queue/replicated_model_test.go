@@ -13,8 +13,9 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// TestReplicatedModel has nodes with clients use a replicated queue while its leader changes and links break. A node keeps what it has sent until
-// it has the answer, and sends it again; its clients keep what they were given.
+// TestReplicatedModel has nodes with clients use a replicated queue while its leader changes and
+// links break. A node keeps what it has sent until it has the answer, and sends it again; its
+// clients keep what they were given.
 func TestReplicatedModel(t *testing.T) {
 	t.Parallel()
 	settings := func(change func(*Settings)) *Settings {
@@ -72,7 +73,8 @@ type clusterMessage struct {
 	seen   bool           // by a client
 	before bool           // what seen was before the last delivery
 	holder *clusterClient // by the engine's knowledge
-	// settled says that it was settled or purged, or may have been. gone is the same for certain, by this engine, and over once that is committed.
+	// settled says that it was settled or purged, or may have been. gone is the same for certain,
+	// by this engine, and over once that is committed.
 	settled, gone, over bool
 	safe, refused       bool  // its publisher was told so
 	due                 int64 // it was returned, and waits until then
@@ -260,7 +262,8 @@ func (c *clusterClient) Unreserve(*Consumer, int) {}
 // Flush implements Receiver.
 func (c *clusterClient) Flush(*Consumer, bool) {}
 
-// Cancelled implements Receiver. It is for links: a client whose leader is none any more waits for the next one.
+// Cancelled implements Receiver. It is for links: a client whose leader is none any more waits for
+// the next one.
 func (c *clusterClient) Cancelled(*Consumer) {}
 
 // Deliver implements Receiver.
@@ -513,7 +516,8 @@ func (n *clusterNode) attach() {
 		next := &clusterClient{node: n, gets: c.gets, held: c.held}
 		next.Receiver, next.Prefetch, next.Returning, next.Held = next, c.Prefetch, true, held
 		n.clients[i], next.Priority = next, c.Priority
-		// The engine may deliver before Consume returns, so what the test expects of the claim counts before.
+		// The engine may deliver before Consume returns, so what the test expects of the claim
+		// counts before.
 		var want []Range
 		kept := next.held[:0:0]
 		for _, m := range next.held {

@@ -28,7 +28,8 @@ func failover(q *Queue, l *epochLog, unheard int, change func(*Options)) (*Queue
 	return leading(next, change), next
 }
 
-// publishFrom publishes messages with these ids, which are their numbers, too, with priority id%3 if there are priorities.
+// publishFrom publishes messages with these ids, which are their numbers, too, with priority id%3
+// if there are priorities.
 func publishFrom(q *Queue, open uint64, list ...uint64) *Batch {
 	p := &Publication{
 		Batch:  &Batch{First: list[0], Last: list[len(list)-1], Complete: func(b *Batch) { b.Completed = true }},
@@ -91,7 +92,8 @@ type testLead struct {
 func (l *testLead) ProposeNoop()   { l.noopWanted++ }
 func (l *testLead) Pauses() uint32 { return l.pauses }
 
-// TestPausedLeaderMayHaveSuccessor has the process stand still while messages wait. Another leader may have had them acknowledged by now.
+// TestPausedLeaderMayHaveSuccessor has the process stand still while messages wait. Another leader
+// may have had them acknowledged by now.
 func TestPausedLeaderMayHaveSuccessor(t *testing.T) {
 	for _, leads := range []bool{true, false} {
 		l, lead := newEpochLog(), &testLead{pauses: 7}
@@ -118,8 +120,9 @@ func TestPausedLeaderMayHaveSuccessor(t *testing.T) {
 	}
 }
 
-// TestLostConsumerMayHaveAnotherLeader takes messages back from a node that cannot be reached. Its consumer may have acknowledged them to another leader by
-// now, so nobody gets them before the log has shown that there is none.
+// TestLostConsumerMayHaveAnotherLeader takes messages back from a node that cannot be reached. Its
+// consumer may have acknowledged them to another leader by now, so nobody gets them before the log
+// has shown that there is none.
 func TestLostConsumerMayHaveAnotherLeader(t *testing.T) {
 	for _, leads := range []bool{true, false} {
 		l, lead := newEpochLog(), &testLead{}
@@ -181,7 +184,8 @@ func TestGetWaitsForWhatWasPublishedBefore(t *testing.T) {
 	q.Drop()
 }
 
-// TestWaitingGetGoesToNextEngine ends an engine while a basic.get waits for the log. The queue is still there, so the caller must not hear that it is gone.
+// TestWaitingGetGoesToNextEngine ends an engine while a basic.get waits for the log. The queue is
+// still there, so the caller must not hear that it is gone.
 func TestWaitingGetGoesToNextEngine(t *testing.T) {
 	for name, end := range map[string]func(*Queue){"StepDown": (*Queue).StepDown, "Retire": (*Queue).Retire, "Stop": (*Queue).Stop} {
 		q := leading(newEpochLog(), nil)
@@ -200,7 +204,8 @@ func TestWaitingGetGoesToNextEngine(t *testing.T) {
 	}
 }
 
-// TestReturningClients has a consumer and a client of basic.get come back with what they hold, while a new consumer waits.
+// TestReturningClients has a consumer and a client of basic.get come back with what they hold,
+// while a new consumer waits.
 func TestReturningClients(t *testing.T) {
 	l := newEpochLog()
 	q := leading(l, nil)
@@ -290,7 +295,8 @@ func TestReturningExclusiveConsumer(t *testing.T) {
 	q.Drop()
 }
 
-// TestRefusedPublicationStaysRefused has the answers for a refused message, and for a later one that was taken, be lost with the leader.
+// TestRefusedPublicationStaysRefused has the answers for a refused message, and for a later one
+// that was taken, be lost with the leader.
 func TestRefusedPublicationStaysRefused(t *testing.T) {
 	limited := func(o *Options) {
 		o.Settings = NoSettings
@@ -323,7 +329,8 @@ func TestRefusedPublicationStaysRefused(t *testing.T) {
 	q.Drop()
 }
 
-// TestPurgedPublicationIsNotTakenAgain purges a message before the log has it. Its publisher has no answer, and sends it to the next leader.
+// TestPurgedPublicationIsNotTakenAgain purges a message before the log has it. Its publisher has no
+// answer, and sends it to the next leader.
 func TestPurgedPublicationIsNotTakenAgain(t *testing.T) {
 	l := newEpochLog()
 	q := leading(l, nil)
@@ -373,7 +380,8 @@ func TestHalfStoredPublicationIsCompleted(t *testing.T) {
 	}
 }
 
-// TestNumbersComeBeforeKeys sends a message again that the log has, to a queue that drops repetitions by their keys.
+// TestNumbersComeBeforeKeys sends a message again that the log has, to a queue that drops
+// repetitions by their keys.
 func TestNumbersComeBeforeKeys(t *testing.T) {
 	byKey := func(o *Options) { o.Deduplication = byID }
 	send := func(q *Queue, number uint64, key string) *Batch {
@@ -504,7 +512,8 @@ func TestExpiryWaitsForTheLog(t *testing.T) {
 	q.Drop()
 }
 
-// TestExpiryKeepsWhatClientsHold has the last ready message expire while a client holds one that was requeued when its link was lost.
+// TestExpiryKeepsWhatClientsHold has the last ready message expire while a client holds one that
+// was requeued when its link was lost.
 func TestExpiryKeepsWhatClientsHold(t *testing.T) {
 	now := time.Now().UnixMilli()
 	l := newEpochLog()
@@ -567,8 +576,9 @@ func TestQueueAfterStepDown(t *testing.T) {
 	}
 }
 
-// TestLettersForSeveralKeepTheirNumbers has letters for two queues in flight when the leader goes. They are routed again, and no
-// letter may have their former numbers: a queue that has got them would take those for repetitions.
+// TestLettersForSeveralKeepTheirNumbers has letters for two queues in flight when the leader goes.
+// They are routed again, and no letter may have their former numbers: a queue that has got them
+// would take those for repetitions.
 func TestLettersForSeveralKeepTheirNumbers(t *testing.T) {
 	const to, other = 8, 9
 	office := newPostOffice(to)
@@ -613,7 +623,8 @@ func TestLettersForSeveralKeepTheirNumbers(t *testing.T) {
 	settled(q)
 }
 
-// TestLettersSurviveTheirLeader has dead letters arrive whose answers are lost with the leader of the queue that sent them.
+// TestLettersSurviveTheirLeader has dead letters arrive whose answers are lost with the leader of
+// the queue that sent them.
 func TestLettersSurviveTheirLeader(t *testing.T) {
 	const to = 8
 	office := newPostOffice(to)
@@ -668,8 +679,8 @@ func TestLettersSurviveTheirLeader(t *testing.T) {
 	l.claim(10)
 }
 
-// TestOffsetsAreUsedOnce has a queue give up all that it gets, unseen, and then lose its leader twice: what comes to the next one must not be taken for dead
-// letters that have arrived.
+// TestOffsetsAreUsedOnce has a queue give up all that it gets, unseen, and then lose its leader
+// twice: what comes to the next one must not be taken for dead letters that have arrived.
 func TestOffsetsAreUsedOnce(t *testing.T) {
 	const to = 8
 	for _, c := range []struct {
@@ -744,7 +755,8 @@ func TestSequenceStates(t *testing.T) {
 	}
 }
 
-// BenchmarkReclaim has 10,000 consumers come back, each with 100 messages that lie apart. ns/op is for one message.
+// BenchmarkReclaim has 10,000 consumers come back, each with 100 messages that lie apart. ns/op is
+// for one message.
 func BenchmarkReclaim(b *testing.B) {
 	const each = 100
 	for _, consumers := range []int{1000, 10_000} {
@@ -779,7 +791,8 @@ func BenchmarkReclaim(b *testing.B) {
 	}
 }
 
-// BenchmarkReplicated publishes numbered messages of 16 bytes to a replicated queue and delivers them; ns/op is per message.
+// BenchmarkReplicated publishes numbered messages of 16 bytes to a replicated queue and delivers
+// them; ns/op is per message.
 func BenchmarkReplicated(b *testing.B) {
 	for _, size := range []int{1, 100} {
 		b.Run(fmt.Sprintf("block=%d", size), func(b *testing.B) {

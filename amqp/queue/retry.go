@@ -9,7 +9,8 @@ import (
 type Retry struct {
 	Failed   bool // delay after basic.reject, or when the consumer's channel closed
 	Returned bool // delay after basic.nack or basic.recover
-	// Min is the delay in milliseconds for each failed delivery of the message, Max the longest delay.
+	// Min is the delay in milliseconds for each failed delivery of the message, Max the longest
+	// delay.
 	Min, Max int64
 }
 
@@ -47,7 +48,8 @@ type blockRetries struct {
 	heapAt int
 }
 
-// retryTime is when a record is to be ready again: Unix milliseconds above retryIndexBits, and its index in the block below.
+// retryTime is when a record is to be ready again: Unix milliseconds above retryIndexBits, and its
+// index in the block below.
 type retryTime uint64
 
 const (

@@ -37,7 +37,8 @@ func returned(q *Queue, c *Consumer, how Outcome, first, last uint64) {
 	settled(q)
 }
 
-// TestRetryWaitsLongerEachTime returns a message again and again: it comes in the very millisecond when its time is over, not before.
+// TestRetryWaitsLongerEachTime returns a message again and again: it comes in the very millisecond
+// when its time is over, not before.
 func TestRetryWaitsLongerEachTime(t *testing.T) {
 	clock := newClock(1_000_000)
 	q, _ := retrying(t, clock, Retry{Failed: true, Returned: true, Min: 100, Max: 250}, nil)
@@ -103,8 +104,9 @@ func TestRetryDelayDoesNotOverflow(t *testing.T) {
 	}
 }
 
-// TestRetryAfterRestart crashes a queue while messages wait: the next engine, of a classic and of a replicated queue, has them wait for the rest
-// of the time. One that knows of no retries would have them ready, with their failed deliveries.
+// TestRetryAfterRestart crashes a queue while messages wait: the next engine, of a classic and of a
+// replicated queue, has them wait for the rest of the time. One that knows of no retries would have
+// them ready, with their failed deliveries.
 func TestRetryAfterRestart(t *testing.T) {
 	for _, replicated := range []bool{false, true} {
 		clock := newClock(1_000_000)
@@ -232,7 +234,8 @@ func TestRetryCounts(t *testing.T) {
 	}
 }
 
-// TestRetryBesideDropHead has as many messages wait as the queue may hold. New ones are not dropped for that, but when all are ready.
+// TestRetryBesideDropHead has as many messages wait as the queue may hold. New ones are not dropped
+// for that, but when all are ready.
 func TestRetryBesideDropHead(t *testing.T) {
 	clock := newClock(1_000_000)
 	q, _ := retrying(t, clock, Retry{Returned: true, Min: 1000, Max: 1000}, func(o *Options) { o.Settings.MaxLength = 2 })
@@ -249,14 +252,16 @@ func TestRetryBesideDropHead(t *testing.T) {
 	equal(t, "left of all four", drain(t, q), []uint64{3, 4})
 }
 
-// TestShiftRetries moves the time of a retry, and leaves the count of failed deliveries beside it alone.
+// TestShiftRetries moves the time of a retry, and leaves the count of failed deliveries beside it
+// alone.
 func TestShiftRetries(t *testing.T) {
 	words := []uint64{3<<32 | 2, retryWord | uint64(newRetryTime(5000, 7))}
 	ShiftRetries(words, -1500)
 	equal(t, "words", words, []uint64{3<<32 | 2, retryWord | uint64(newRetryTime(3500, 7))})
 }
 
-// TestRetryOfPagedOut has many messages wait with next to no memory. They come back in their old order.
+// TestRetryOfPagedOut has many messages wait with next to no memory. They come back in their old
+// order.
 func TestRetryOfPagedOut(t *testing.T) {
 	clock := newClock(1_000_000)
 	q, log := retrying(t, clock, Retry{Failed: true, Min: 1000, Max: 1000}, func(o *Options) { o.Memory = tiny() })
@@ -279,7 +284,8 @@ func TestRetryOfPagedOut(t *testing.T) {
 	equal(t, "delivered", s.taken(), span(1, count+1))
 }
 
-// TestRetryClaimed has a client come back to a replicated queue with a delivery that the queue took back when the link was lost.
+// TestRetryClaimed has a client come back to a replicated queue with a delivery that the queue took
+// back when the link was lost.
 func TestRetryClaimed(t *testing.T) {
 	clock := newClock(1_000_000)
 	log := newScriptLog()

@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// TestReplicatedQueueBecomesClassic carries a queue from the log of a group to that of a node, with messages that clients have from an earlier leader,
-// and publications of which the publisher does not know what has become.
+// TestReplicatedQueueBecomesClassic carries a queue from the log of a group to that of a node, with
+// messages that clients have from an earlier leader, and publications of which the publisher does
+// not know what has become.
 func TestReplicatedQueueBecomesClassic(t *testing.T) {
 	l := newEpochLog()
 	q := leading(l, nil)

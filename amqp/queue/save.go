@@ -14,7 +14,8 @@ import (
 // the moment of the snapshot: it lists which of the messages read are still in the queue. So a
 // backup neither pauses the queue nor retains messages.
 
-// SavedBlock is a run of messages with consecutive offsets, some of which may be gone. Its bytes must not be written to.
+// SavedBlock is a run of messages with consecutive offsets, some of which may be gone. Its bytes
+// must not be written to.
 type SavedBlock struct {
 	Base    uint64 // offset of the first record
 	Count   uint32

@@ -75,8 +75,8 @@ func idOf(record []byte) uint64 {
 	return binary.BigEndian.Uint64(r.Body)
 }
 
-// TestSaveAndRestore saves a queue in two steps after whatever happened to it, and has another queue get it: that has all that is ready and all
-// that consumers have, in order.
+// TestSaveAndRestore saves a queue in two steps after whatever happened to it, and has another
+// queue get it: that has all that is ready and all that consumers have, in order.
 func TestSaveAndRestore(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(r *rapid.T) {
@@ -197,8 +197,9 @@ func peeked(t testing.TB, q *Queue, requeued map[uint64]bool) (list []string) {
 	}
 }
 
-// TestSaveIsOneMoment saves a queue whose messages go round: each is published again before it is acknowledged. So at any moment all are
-// there, and no moment is one at which a message is between its two places.
+// TestSaveIsOneMoment saves a queue whose messages go round: each is published again before it is
+// acknowledged. So at any moment all are there, and no moment is one at which a message is between
+// its two places.
 func TestSaveIsOneMoment(t *testing.T) {
 	t.Parallel()
 	q := New(Options{ID: 3, Log: newScriptLog()})
@@ -270,7 +271,8 @@ func TestSaveSaysWhatIsLost(t *testing.T) {
 	}
 }
 
-// TestRestoreRepetitions restores messages with the same key, which were in the queue together as the key was forgotten in between.
+// TestRestoreRepetitions restores messages with the same key, which were in the queue together as
+// the key was forgotten in between.
 func TestRestoreRepetitions(t *testing.T) {
 	for _, held := range []bool{false, true} {
 		for _, priority := range []uint8{0, 3} {

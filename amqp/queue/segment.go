@@ -149,8 +149,8 @@ func (s *segment) Done(op *block.Op, err error) {
 	s.q.ensureRunner()
 }
 
-// extend adds the records of p that were appended to blk since the segment was made. It returns false if the segment can grow no
-// more.
+// extend adds the records of p that were appended to blk since the segment was made. It returns
+// false if the segment can grow no more.
 func (s *segment) extend(added, persistent uint32, bodies int64, minDeadline int64, records []byte, w waiter,
 	p *Publication) bool {
 	s.mu.Lock()

@@ -13,7 +13,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// postOffice takes the dead letters of a queue: they are for queues of other nodes, which answer when the test says so.
+// postOffice takes the dead letters of a queue: they are for queues of other nodes, which answer
+// when the test says so.
 type postOffice struct {
 	mu       sync.Mutex
 	to       []uint64                      // ids of the targets
@@ -103,8 +104,9 @@ func (o *postOffice) queue(log block.Log, change func(*Options)) *Queue {
 	return New(opts)
 }
 
-// TestLettersForNodeThatIsDown gives up many times what may be in memory, for a queue that cannot be reached. All of it is counted, waits in the
-// log, and arrives in order when the other node is there, though links are lost on the way.
+// TestLettersForNodeThatIsDown gives up many times what may be in memory, for a queue that cannot
+// be reached. All of it is counted, waits in the log, and arrives in order when the other node is
+// there, though links are lost on the way.
 func TestLettersForNodeThatIsDown(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*Options){
@@ -159,8 +161,8 @@ func TestLettersForNodeThatIsDown(t *testing.T) {
 	}
 }
 
-// TestLettersForSeveralNodes has one of two targets down: the other one gets everything at once, and the messages stay in the log until both
-// have them, whatever happens to the node.
+// TestLettersForSeveralNodes has one of two targets down: the other one gets everything at once,
+// and the messages stay in the log until both have them, whatever happens to the node.
 func TestLettersForSeveralNodes(t *testing.T) {
 	log := newScriptLog()
 	o := newPostOffice(7, 8)
@@ -191,8 +193,8 @@ func TestLettersForSeveralNodes(t *testing.T) {
 	equal(t, "after a restart", o.got[8], span(0, 3000))
 }
 
-// TestLettersOutliveUse checks that a queue which goes when nobody uses it stays until its dead letters have left it, and that one which is deleted
-// sends first what can be sent.
+// TestLettersOutliveUse checks that a queue which goes when nobody uses it stays until its dead
+// letters have left it, and that one which is deleted sends first what can be sent.
 func TestLettersOutliveUse(t *testing.T) {
 	o := newPostOffice(7)
 	o.down[7] = true
@@ -256,7 +258,8 @@ func TestLettersExpireInOrder(t *testing.T) {
 	equal(t, "dead-lettered", o.routed, span(0, 3000))
 }
 
-// TestLettersLostOnDisk has the log lose what waits for a node that is down: the queue gives it up, instead of reading it again and again.
+// TestLettersLostOnDisk has the log lose what waits for a node that is down: the queue gives it up,
+// instead of reading it again and again.
 func TestLettersLostOnDisk(t *testing.T) {
 	log := newScriptLog()
 	o := newPostOffice(7)
@@ -296,8 +299,9 @@ func TestLettersLostOnDisk(t *testing.T) {
 	})
 }
 
-// TestLettersExpireInOrderFromDisk has messages expire of which some are in memory and the others are read from the log, which takes its time:
-// none overtakes another, and consumers go on meanwhile.
+// TestLettersExpireInOrderFromDisk has messages expire of which some are in memory and the others
+// are read from the log, which takes its time: none overtakes another, and consumers go on
+// meanwhile.
 func TestLettersExpireInOrderFromDisk(t *testing.T) {
 	const count = 4000
 	log := newScriptLog()
@@ -341,7 +345,8 @@ func TestLettersExpireInOrderFromDisk(t *testing.T) {
 	equal(t, "dead-lettered", o.routed, span(0, count))
 }
 
-// TestExpiredIsReadOnce has many times what may be in memory expire at once, behind messages that take all of it: no block is read more than once.
+// TestExpiredIsReadOnce has many times what may be in memory expire at once, behind messages that
+// take all of it: no block is read more than once.
 func TestExpiredIsReadOnce(t *testing.T) {
 	const kept, count = 1000, 8000
 	log := newScriptLog()
@@ -400,8 +405,9 @@ func TestLettersCostNoMemory(t *testing.T) {
 	})
 }
 
-// TestRefusedLettersWait has a full queue refuse many times what may be in memory, for a node that is down: the messages wait like others, and are
-// not there after a restart, because their publishers were told.
+// TestRefusedLettersWait has a full queue refuse many times what may be in memory, for a node that
+// is down: the messages wait like others, and are not there after a restart, because their
+// publishers were told.
 func TestRefusedLettersWait(t *testing.T) {
 	const count = 8000
 	log := newScriptLog()
@@ -453,8 +459,8 @@ func TestLettersDeletedAreLogged(t *testing.T) {
 	}
 }
 
-// TestRefusedLettersAreVoid has a queue refuse messages between those that it keeps, in one block whose parts the log merges: a restart brings
-// back only what it has kept.
+// TestRefusedLettersAreVoid has a queue refuse messages between those that it keeps, in one block
+// whose parts the log merges: a restart brings back only what it has kept.
 func TestRefusedLettersAreVoid(t *testing.T) {
 	const count = 2 * maxSegments
 	log := newScriptLog()

@@ -8,10 +8,11 @@ import (
 	"time"
 )
 
-// A channel enforces its global prefetch limit in Receiver.Reserve. The leader of a queue cannot ask
-// a channel on another node for each message, so it sends ahead. Two rules keep ready messages from
-// being stranded there: such a consumer never has more than the channel's limit, and a basic.get
-// that finds nothing first recalls what the channel had no room for because of its other consumers.
+// A channel enforces its global prefetch limit in Receiver.Reserve. The leader of a queue cannot
+// ask a channel on another node for each message, so it sends ahead. Two rules keep ready messages
+// from being stranded there: such a consumer never has more than the channel's limit, and a
+// basic.get that finds nothing first recalls what the channel had no room for because of its other
+// consumers.
 
 // SharedPrefetch is the prefetch limit of all consumers of a channel together. It is safe for
 // concurrent use. The zero value and nil have no limit.
@@ -63,8 +64,8 @@ func (c *Consumer) WatchShared(changed func()) {
 // RemoteReceiver is a Receiver that accepts messages without knowing whether the channel has room.
 type RemoteReceiver interface {
 	Receiver
-	// Recall asks for the deliveries that the channel has not taken. If it returns true, done is called
-	// from any goroutine after those have been settled with Return. Neither may block.
+	// Recall asks for the deliveries that the channel has not taken. If it returns true, done is
+	// called from any goroutine after those have been settled with Return. Neither may block.
 	Recall(done func()) bool
 }
 

@@ -12,7 +12,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestOnStore runs the engine on the real store, with a budget that has most of it paged out, through several restarts.
+// TestOnStore runs the engine on the real store, with a budget that has most of it paged out,
+// through several restarts.
 func TestOnStore(t *testing.T) {
 	t.Parallel()
 	opt := store.Options{Dir: t.TempDir(), Sync: store.SyncOS, MinFree: 32 << 20}
@@ -144,7 +145,8 @@ func TestPeekMoved(t *testing.T) {
 	}
 }
 
-// TestPackedBacklog has transient messages wait in a fraction of the memory that they take when they are delivered, and come back as they were.
+// TestPackedBacklog has transient messages wait in a fraction of the memory that they take when
+// they are delivered, and come back as they were.
 func TestPackedBacklog(t *testing.T) {
 	const count = 40_000
 	q := New(Options{ID: 1, Log: newScriptLog(), Memory: NewMemory(1<<30, 64<<10)})

@@ -113,8 +113,8 @@ func bodiesOf(b *memBlock, lo uint32, k int) (n int64) {
 	return n
 }
 
-// place puts the records of b at the end of the subqueue. Small blocks are copied into the open tail block and their arena goes
-// back to the pool; others are taken as they are.
+// place puts the records of b at the end of the subqueue. Small blocks are copied into the open
+// tail block and their arena goes back to the pool; others are taken as they are.
 func (l *subqueue) place(b *block.Block) (blk *memBlock, first uint32, pos int) {
 	small := b.Tail == nil && len(b.Records) < block.TargetLen/2
 	if t := l.tail; t != nil && (!small || len(t.buf)+len(b.Records) > block.TargetLen) {
@@ -165,7 +165,8 @@ func (l *subqueue) seal() {
 	l.q.pager.pageOut(t)
 }
 
-// eachBlock calls fn for every block that still holds records of r, with the record indexes of r in it.
+// eachBlock calls fn for every block that still holds records of r, with the record indexes of r in
+// it.
 func (l *subqueue) eachBlock(r Range, fn func(b *memBlock, lo, hi uint32)) {
 	for off := r.First; off <= r.Last; {
 		i := l.idx.find(off)

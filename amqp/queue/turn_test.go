@@ -10,7 +10,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestConsumersBeforeLimits: what a consumer with room would get at once, were it not for the log, is neither given up nor in the way of others.
+// TestConsumersBeforeLimits: what a consumer with room would get at once, were it not for the log,
+// is neither given up nor in the way of others.
 func TestConsumersBeforeLimits(t *testing.T) {
 	for _, engine := range []struct {
 		name string
@@ -61,7 +62,8 @@ func TestConsumersBeforeLimits(t *testing.T) {
 	}
 }
 
-// TestSingleActiveConsumerKeepsOrder: when the channel of the active consumer closes, the next one gets what it had before all else.
+// TestSingleActiveConsumerKeepsOrder: when the channel of the active consumer closes, the next one
+// gets what it had before all else.
 func TestSingleActiveConsumerKeepsOrder(t *testing.T) {
 	handoverTime = time.Hour
 	defer func() { handoverTime = 0 }()

@@ -6,7 +6,8 @@ import (
 	"testing/synctest"
 )
 
-// inCrowd returns n queues that share Turns, and has it look as if the processors were busy with other runners.
+// inCrowd returns n queues that share Turns, and has it look as if the processors were busy with
+// other runners.
 func inCrowd(t *testing.T, n int) (list []*Queue) {
 	runners.Add(crowd)
 	t.Cleanup(func() { runners.Add(-crowd) })

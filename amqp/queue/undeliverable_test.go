@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// fullOffice is a postOffice for one target, which takes so many letters and refuses the rest. It is the runner's.
+// fullOffice is a postOffice for one target, which takes so many letters and refuses the rest. It
+// is the runner's.
 type fullOffice struct {
 	room, calls int
 	unrouted    bool // no queue is found
@@ -74,8 +75,9 @@ func rejectAll(t *testing.T, q *Queue, log *scriptLog, from, to uint64, size int
 	}
 }
 
-// TestRefusedLettersStay gives up many times what may be in memory, for a queue that is full. Nothing is sent as long as nothing changes. Then one
-// letter goes, and all others behind it in order once there is room.
+// TestRefusedLettersStay gives up many times what may be in memory, for a queue that is full.
+// Nothing is sent as long as nothing changes. Then one letter goes, and all others behind it in
+// order once there is room.
 func TestRefusedLettersStay(t *testing.T) {
 	const count = 8000
 	log, o := newScriptLog(), &fullOffice{}
@@ -104,8 +106,8 @@ func TestRefusedLettersStay(t *testing.T) {
 	equal(t, "taken", o.got, span(0, count))
 }
 
-// TestLettersBehindRefusedOnes has a queue refuse a letter, and then have room for those behind it. It takes them only if the refused one is
-// not going to come again.
+// TestLettersBehindRefusedOnes has a queue refuse a letter, and then have room for those behind it.
+// It takes them only if the refused one is not going to come again.
 func TestLettersBehindRefusedOnes(t *testing.T) {
 	for _, replicated := range []bool{false, true} {
 		for _, keeps := range []bool{false, true} {
@@ -163,7 +165,8 @@ func drainLetters(t *testing.T, q *Queue, log *scriptLog, count int) {
 	}
 }
 
-// TestUnroutedLettersStay gives up messages for which there is no queue. They are routed again when something has changed, in order.
+// TestUnroutedLettersStay gives up messages for which there is no queue. They are routed again when
+// something has changed, in order.
 func TestUnroutedLettersStay(t *testing.T) {
 	const count = 400
 	log, o := newScriptLog(), &fullOffice{unrouted: true, room: count}
@@ -181,7 +184,8 @@ func TestUnroutedLettersStay(t *testing.T) {
 	equal(t, "taken", o.got, span(0, count))
 }
 
-// TestKeptLettersCount has a queue with limits refuse messages for the sake of its dead letters, until it no longer keeps those.
+// TestKeptLettersCount has a queue with limits refuse messages for the sake of its dead letters,
+// until it no longer keeps those.
 func TestKeptLettersCount(t *testing.T) {
 	for name, limit := range map[string]func(*Settings){
 		"messages": func(s *Settings) { s.MaxLength = 10 },
@@ -209,7 +213,8 @@ func TestKeptLettersCount(t *testing.T) {
 	}
 }
 
-// TestNextLeaderKeepsLetters has the leader of a queue change while its dead letters wait for room: they are dead letters still.
+// TestNextLeaderKeepsLetters has the leader of a queue change while its dead letters wait for room:
+// they are dead letters still.
 func TestNextLeaderKeepsLetters(t *testing.T) {
 	const count = 30
 	log, o := newEpochLog(), &fullOffice{}

@@ -47,7 +47,8 @@ func TestInboxModel(t *testing.T) {
 	})
 }
 
-// Nothing is lost or doubled under contention, and the items of one pusher keep their order. Run with -race.
+// Nothing is lost or doubled under contention, and the items of one pusher keep their order. Run
+// with -race.
 func TestInboxContended(t *testing.T) {
 	const pushers, each = 8, 2000
 	var in inbox
@@ -89,7 +90,8 @@ func TestInboxContended(t *testing.T) {
 	}
 }
 
-// Calls from many goroutines while the runner comes and goes: none may be forgotten between its last look and its end.
+// Calls from many goroutines while the runner comes and goes: none may be forgotten between its
+// last look and its end.
 func TestRunnerForgetsNothing(t *testing.T) {
 	q := newQueue(newScriptLog(), nil)
 	var wg sync.WaitGroup
@@ -404,8 +406,8 @@ func TestIndexModel(t *testing.T) {
 	})
 }
 
-// A claim, an extension and a cancellation race: a publisher is answered exactly once, and what is claimed is what its
-// publisher was promised. Run with -race.
+// A claim, an extension and a cancellation race: a publisher is answered exactly once, and what is
+// claimed is what its publisher was promised. Run with -race.
 func TestSegmentRace(t *testing.T) {
 	for round := range 2000 {
 		q := newQueue(newScriptLog(), nil)

@@ -45,7 +45,8 @@ const readLead = 1000
 // maxDue bounds the messages in one batch, so that their targets store them in steps.
 const maxDue = 1024
 
-// wheelSlot returns the subqueue for a message that comes in at now and is due at deadline, in Unix milliseconds.
+// wheelSlot returns the subqueue for a message that comes in at now and is due at deadline, in Unix
+// milliseconds.
 func wheelSlot(deadline, now int64) int {
 	deadline = max(deadline, now)
 	for level := range wheelLevels {

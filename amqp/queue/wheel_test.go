@@ -13,8 +13,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestWheelSlot checks that a record finds a subqueue of a lower level whenever its slot is dissolved, until it is in the lowest, and
-// that no subqueue is looked at too late.
+// TestWheelSlot checks that a record finds a subqueue of a lower level whenever its slot is
+// dissolved, until it is in the lowest, and that no subqueue is looked at too late.
 func TestWheelSlot(t *testing.T) {
 	q := New(Options{Delays: true, Log: newScriptLog()})
 	rapid.Check(t, func(t *rapid.T) {
@@ -107,7 +107,8 @@ func (d *delays) publish(from, n uint64, delay func() int64) {
 	}
 }
 
-// turn moves the clock on to the next moment at which there is something to do, and lets everything happen that is due then.
+// turn moves the clock on to the next moment at which there is something to do, and lets everything
+// happen that is due then.
 func (d *delays) turn() {
 	d.q.call(func() {
 		if len(d.q.expiry.deadlines) > 0 {
@@ -128,8 +129,9 @@ func (d *delays) turn() {
 	}
 }
 
-// TestDelays publishes messages with all kinds of delays, of which little may stay in memory, and lets the time pass: each must come
-// once, not too early, and in order. After a crash, some may come again, but nothing that has not come may be lost or doubled.
+// TestDelays publishes messages with all kinds of delays, of which little may stay in memory, and
+// lets the time pass: each must come once, not too early, and in order. After a crash, some may
+// come again, but nothing that has not come may be lost or doubled.
 func TestDelays(t *testing.T) {
 	t.Parallel()
 	for _, crash := range []bool{false, true} {
@@ -165,7 +167,8 @@ func TestDelays(t *testing.T) {
 	}
 }
 
-// TestSlotIsDissolvedInSteps has much more become due within a long slot of the wheel than may be in memory.
+// TestSlotIsDissolvedInSteps has much more become due within a long slot of the wheel than may be
+// in memory.
 func TestSlotIsDissolvedInSteps(t *testing.T) {
 	t.Parallel()
 	const slot = 1 << (wheelShift + 2*wheelStep)
@@ -183,7 +186,8 @@ func TestSlotIsDissolvedInSteps(t *testing.T) {
 	d.q.Drop()
 }
 
-// TestPagingWhileDue checks that blocks stay in memory while what is due in them is given up in steps, however short memory is.
+// TestPagingWhileDue checks that blocks stay in memory while what is due in them is given up in
+// steps, however short memory is.
 func TestPagingWhileDue(t *testing.T) {
 	start := time.Now().Add(time.Hour).UnixMilli()
 	d := &delays{t: t, log: newScriptLog(), memory: NewMemory(0, 0), now: start, pending: make(map[uint64]int64)}
@@ -198,7 +202,8 @@ func TestPagingWhileDue(t *testing.T) {
 	d.q.Stop()
 }
 
-// TestDelaysAreDue checks with the real clock that messages come when they are due, those without a delay at once.
+// TestDelaysAreDue checks with the real clock that messages come when they are due, those without a
+// delay at once.
 func TestDelaysAreDue(t *testing.T) {
 	came := make(chan int64, 100)
 	q := New(Options{ID: 1, Delays: true, Log: newScriptLog(),
@@ -230,7 +235,8 @@ func TestDelaysAreDue(t *testing.T) {
 	}
 }
 
-// TestDelayMoveFails has the log refuse a message that moves on to another subqueue: it must still be where it was after a crash.
+// TestDelayMoveFails has the log refuse a message that moves on to another subqueue: it must still
+// be where it was after a crash.
 func TestDelayMoveFails(t *testing.T) {
 	d := &delays{t: t, log: newScriptLog(), memory: NewMemory(1<<20, 64<<10), now: time.Now().Add(time.Hour).UnixMilli(),
 		pending: make(map[uint64]int64)}
@@ -267,8 +273,8 @@ func TestDelayMoveFails(t *testing.T) {
 	d.q.Drop()
 }
 
-// TestDueWithoutRoom checks that a message comes though there was no room to read it ahead of its time, and nothing else happens to the
-// queue.
+// TestDueWithoutRoom checks that a message comes though there was no room to read it ahead of its
+// time, and nothing else happens to the queue.
 func TestDueWithoutRoom(t *testing.T) {
 	t.Parallel()
 	var skew atomic.Int64

@@ -40,8 +40,8 @@ const (
 	msgGone
 )
 
-// world is an engine together with the model that it must agree with. The model is a list of messages; everything that the
-// engine does must be possible for a list.
+// world is an engine together with the model that it must agree with. The model is a list of
+// messages; everything that the engine does must be possible for a list.
 type world struct {
 	t       *rapid.T
 	durable bool
@@ -311,7 +311,8 @@ func (w *world) publish(n, size, parts int, kind string) {
 	b.Done()
 }
 
-// nextOffset returns where the next message goes; the queue is at rest. Messages that wait for Resume come first.
+// nextOffset returns where the next message goes; the queue is at rest. Messages that wait for
+// Resume come first.
 func (w *world) nextOffset() (off uint64) {
 	w.mu.Unlock()
 	w.q.call(func() {
@@ -417,7 +418,8 @@ func (w *world) advance(ms int64) {
 	settled(w.q)
 }
 
-// counts returns the ready messages that must be there, those that may, and the unacknowledged ones.
+// counts returns the ready messages that must be there, those that may, and the unacknowledged
+// ones.
 func (w *world) counts() (must, may, out int) {
 	for _, m := range w.msgs {
 		switch {
@@ -586,7 +588,8 @@ func (w *world) confirmed() {
 	w.completed = w.completed[:0]
 }
 
-// crash leaves the engine as it is and goes on with what the log holds; of the ops that the log was at, done took effect.
+// crash leaves the engine as it is and goes on with what the log holds; of the ops that the log was
+// at, done took effect.
 func (w *world) crash(done int) {
 	old := w.log
 	old.mu.Lock()
