@@ -20,7 +20,8 @@ type Disk interface {
 	// Open opens a file for reading and writing. The error is fs.ErrNotExist if there is none.
 	Open(name string) (File, error)
 	// Create atomically and durably creates a file that starts with head and is padded with zeros
-	// to size.
+	// to size. The zeros are written: fallocate made quorum queues 10% faster on ext4 without a
+	// journal, but 8% slower with one and 24% slower on XFS.
 	Create(name string, head []byte, size int64) (File, error)
 	Remove(name string) error
 	// Boot returns a number that changes whenever unsynced writes may have been lost, 0 if there is

@@ -71,7 +71,7 @@ func (o *osFile) WriteAt(b []byte, at int64) (int, error) {
 }
 
 // writeDirect extends b to whole disk blocks, with the existing bytes in front and zeros behind,
-// and writes them.
+// and writes them. Writing from huge pages gained 3%, which is within the noise.
 func (o *osFile) writeDirect(b []byte, at int64) error {
 	buf := directBuffers.Get().(*[maxDirect]byte)
 	defer directBuffers.Put(buf)
