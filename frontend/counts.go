@@ -171,7 +171,7 @@ func (p *Publisher) report() {
 		s.publishers.Add(1)
 	}
 	s.received.Add(t.received)
-	p.sizes.report(&p.c.srv.sizes)
+	p.sizes.report(&s.sizes)
 	if p.mode == ModeConfirm {
 		s.receivedConfirm.Add(t.received)
 	}

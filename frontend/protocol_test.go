@@ -1,8 +1,11 @@
 package frontend_test
 
 import (
+	"testing"
+
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/test/kit/protocolsuite"
 )
 
 func init() {
@@ -11,4 +14,20 @@ func init() {
 		panic(err)
 	}
 	frontend.AMQP = p
+}
+
+// drivers lists every protocol. A new one adds itself here.
+func drivers() []protocolsuite.Driver {
+	return []protocolsuite.Driver{protocolsuite.AMQP091(frontend.AMQP), protocolsuite.Local()}
+}
+
+func TestProtocols(t *testing.T) {
+	for _, d := range drivers() {
+		t.Run(d.Title, func(t *testing.T) { protocolsuite.Run(t, d) })
+	}
+}
+
+func TestProtocolMatrix(t *testing.T) {
+	t.Parallel()
+	protocolsuite.Matrix(t, drivers()...)
 }

@@ -31,7 +31,6 @@ type Server struct {
 	protocols       sync.Map // *stats by Names.Label
 	io              transport.Stats
 	dispatchLatency transport.Histogram
-	sizes           Sizes
 
 	pausing atomic.Int32 // publishers that pause for the sake of consumers, see publisher_share.go
 

@@ -82,5 +82,14 @@ func (s *Sizes) Buckets() (count, sum uint64, below map[float64]uint64) {
 	return count, sum, below
 }
 
-// Sizes returns the sizes of published messages, which go on being counted.
-func (s *Server) Sizes() *Sizes { return &s.sizes }
+// Sizes returns a snapshot of the sizes of the messages of all protocols.
+func (s *Server) Sizes() *Sizes {
+	all := new(Sizes)
+	for _, p := range s.ProtocolStats() {
+		all.sum.Add(p.Sizes.sum.Load())
+		for i := range all.counts {
+			all.counts[i].Add(p.Sizes.counts[i].Load())
+		}
+	}
+	return all
+}

@@ -51,6 +51,7 @@ type stats struct {
 	_                                    [64]byte
 	confirmed, refused                   atomic.Uint64
 	classic, quorum                      deliveryStats
+	sizes                                Sizes
 }
 
 // readerLabels marks the readers' time in CPU profiles, including the handling of what they read.
@@ -74,12 +75,18 @@ func (s *Server) Stats() Stats {
 	return st
 }
 
-// ProtocolStats returns the stats of each protocol by Names.Label, without BytesWritten and Writes.
-func (s *Server) ProtocolStats() map[string]*Stats {
-	all := make(map[string]*Stats)
+// ProtocolStats is one protocol's share of the stats. BytesWritten and Writes are not set.
+type ProtocolStats struct {
+	Stats
+	Sizes *Sizes
+}
+
+// ProtocolStats returns the stats of each protocol by Names.Label.
+func (s *Server) ProtocolStats() map[string]ProtocolStats {
+	all := make(map[string]ProtocolStats)
 	for label, c := range s.protocols.Range {
-		st := new(Stats)
-		c.(*stats).addTo(st)
+		st := ProtocolStats{Sizes: &c.(*stats).sizes}
+		c.(*stats).addTo(&st.Stats)
 		all[label.(string)] = st
 	}
 	return all

@@ -77,3 +77,27 @@ func TestStats(t *testing.T) {
 		return s.Connections == 0 && s.Channels == 0 && s.Publishers == 0 && s.ConnectionsClosed == 1
 	})
 }
+
+// renamed is a protocol under other names.
+type renamed struct{ Protocol }
+
+func (renamed) Names() *Names { return &Names{Service: "other", Label: "other"} }
+
+func TestStatsByProtocol(t *testing.T) {
+	s := startServer(t, Options{})
+	check(s.Listen(t.Context(), renamed{AMQP}, nil, "127.0.0.1:0"))
+	other := testfront.Endpoint{T: t, Addr: s.Addrs("other", false)[0].String()}
+	for _, e := range []testfront.Endpoint{s.Endpoint, other, other} {
+		c := e.OpenChannel()
+		c.Raw(testfront.Publish(1, "", "nowhere", "x"))
+		syncReader(c)
+	}
+	all := s.ProtocolStats()
+	all["sum"] = ProtocolStats{s.Stats(), s.Sizes()}
+	for label, want := range map[string]uint64{"amqp091": 1, "other": 2, "sum": 3} {
+		st := all[label]
+		if sized, _, _ := st.Sizes.Buckets(); st.Received != want || st.LoginsAccepted != want || sized != want {
+			t.Errorf("%s: %+v and %d sizes, want %d", label, st.Stats, sized, want)
+		}
+	}
+}

@@ -1,0 +1,118 @@
+package frontend
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/test/kit/testfront"
+	"github.com/brokerd/brokerd/test/kit/testwait"
+)
+
+// answers is a Confirmer that describes its calls.
+type answers chan string
+
+func (a answers) Confirm(first, last uint64, refused []uint64, _ bool) {
+	for seq := first; seq <= last; seq++ {
+		a <- fmt.Sprint("confirm ", seq, !slices.Contains(refused, seq))
+	}
+}
+
+func (a answers) Return(seq uint64, r block.Record) { a <- fmt.Sprintf("return %d %s", seq, r.Body) }
+
+func (a answers) expect(t *testing.T, want ...string) {
+	t.Helper()
+	for _, w := range want {
+		var got string
+		testwait.Returned(t, w, func() { got = <-a })
+		if got != w {
+			t.Fatalf("got %q, want %q", got, w)
+		}
+	}
+}
+
+// openLocal returns a connection and the name of an exclusive queue of it.
+func openLocal(t *testing.T, to Confirmer, arguments ...wire.Field) (l *Local, queue string) {
+	user, err := node.Authenticate("guest", "guest", true)
+	check(err)
+	l, err = startServer(t, Options{}).Local(user, "/", t.Name(), to)
+	check(err)
+	t.Cleanup(l.Close)
+	check(l.Do(func(c *Conn) error {
+		info, err := c.DeclareQueue(cluster.QueueSpec{Exclusive: true, Arguments: arguments})
+		queue = info.Name
+		return err
+	}))
+	return l, queue
+}
+
+func message(key, body string) Message {
+	return Message{RoutingKey: key, Mandatory: true, Properties: []byte{0, 0}, Body: []byte(body)}
+}
+
+func wantCode(t *testing.T, err error, code wire.ReplyCode) {
+	t.Helper()
+	if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != code {
+		t.Errorf("got %v, want %v", err, code)
+	}
+}
+
+// A message that fails a check takes no sequence number, and the connection stays usable.
+func TestLocalAnswers(t *testing.T) {
+	a := make(answers, 10)
+	l, q := openLocal(t, a, wire.Field{Name: "x-max-length", Value: wire.Int32(1)},
+		wire.Field{Name: "x-overflow", Value: wire.String("reject-publish")})
+	longest := strings.Repeat("k", 255)
+	n, err := l.Publish(message(q, "fits"), message(longest, "back"), message(longest+"k", ""), message(q, "skipped"))
+	if wantCode(t, err, wire.PreconditionFailed); n != 2 {
+		t.Errorf("%d messages accepted, want 2", n)
+	}
+	got := []string{<-a, <-a} // the queue's answer races with the return
+	if slices.Sort(got); !slices.Equal(got, []string{"confirm 1 true", "return 2 back"}) {
+		t.Errorf("got %q", got)
+	}
+	_, err = l.Publish(Message{Exchange: longest + "x"})
+	wantCode(t, err, wire.PreconditionFailed)
+	_, err = l.Publish(message(q, "overflows"))
+	check(err)
+	a.expect(t, "confirm 2 true", "confirm 3 false")
+	wantCode(t, l.Settle(7, false, queue.Ack), wire.PreconditionFailed)
+}
+
+func TestLocalEndsWithItsQueue(t *testing.T) {
+	l, q := openLocal(t, nil)
+	check(l.Consume(q, 0, Subscription{}))
+	check(l.Do(func(c *Conn) error {
+		_, err := c.Access.DeleteQueue(q, false, false)
+		return err
+	}))
+	testwait.Closed(t, "the connection", l.Closed())
+	_, err := l.Receive(t.Context())
+	wantCode(t, err, wire.NotFound)
+	_, err = l.Publish(message(q, ""))
+	wantCode(t, err, wire.NotFound)
+}
+
+// The publishers of a channel number their messages separately and are counted together.
+func TestSeveralPublishers(t *testing.T) {
+	r := newRig(t, &testfront.Sink{})
+	r.Queue("q", &testfront.TakingQueue{})
+	ch, a := r.open(1), make(answers, 2)
+	for range 2 {
+		p := ch.NewPublisher(a)
+		p.SelectConfirm()
+		check(p.publish(new(message("q", ""))))
+	}
+	ch.Flush(false)
+	a.expect(t, "confirm 1 true", "confirm 1 true")
+	ch.publishers[1].Close()
+	if got := r.c.counts(); got != (Counts{Published: 2, Confirmed: 2}) || len(ch.publishers) != 2 {
+		t.Errorf("%+v with %d publishers", got, len(ch.publishers))
+	}
+}
