@@ -5,7 +5,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// ackRun is a run of acknowledgements as they came from the client.
+// ackRun is a run of consecutive delivery tags that the client settled in the same way.
 type ackRun struct {
 	lo, hi   uint64
 	multiple bool
@@ -13,21 +13,16 @@ type ackRun struct {
 	method   wire.MethodKey
 }
 
-// heldAck is an acknowledgement that waits for tx.commit.
+// heldAck is an acknowledgement resolved to its queue. In a transaction it waits for the commit.
 type heldAck struct {
 	handle   queue.Handle
 	consumer *Consumer
 	outcome  queue.Outcome
 	lo, hi   uint64 // delivery tags
-	offset   uint64 // of lo
+	offset   uint64 // queue offset of the delivery lo
 }
 
-// ack, nack and reject gather what the client sends; flush, or the next method that may wait, carries it out.
-
-// A client that requeues with basic.nack has nothing against the message, one that does it with basic.reject has: queues with retries may tell them
-// apart (docs/behaviour.md 11.19).
-
-// maxAckRuns bounds what gather keeps.
+// maxAckRuns is the number of runs at which Settle applies them.
 const maxAckRuns = 1024
 
 // Settle records the client's outcome for a delivery; with multiple, for all up to tag, and for all
@@ -46,8 +41,9 @@ func (d *Deliveries) Settle(tag uint64, multiple bool, o queue.Outcome, k wire.M
 	return nil
 }
 
-// Apply carries out the gathered acknowledgements. The error is a 406 for a tag that is not outstanding; what came after it
-// is dropped.
+// Apply checks the outcomes recorded by Settle and frees their share of the channel's prefetch
+// limit. The queues learn of them at the next Channel.Flush. A tag that is not outstanding fails
+// with 406, and later outcomes are dropped.
 func (d *Deliveries) Apply() error {
 	if len(d.acks) == 0 {
 		return nil
@@ -70,7 +66,7 @@ func (d *Deliveries) Apply() error {
 	return failure
 }
 
-// applyRun settles one run; n is how many deliveries of consumers the queues will hear of. mu is held.
+// applyRun settles one run and returns the result of settleRange. mu is held.
 func (d *Deliveries) applyRun(a ackRun) (int, error) {
 	lo, hi := a.lo, a.hi
 	unknown := func(tag uint64) error {
@@ -96,8 +92,8 @@ func (d *Deliveries) applyRun(a ackRun) (int, error) {
 	return d.settleRange(lo, hi, a.outcome, d.tx), nil
 }
 
-// settleRange settles what is outstanding in [lo, hi], or notes that for commit when held is set. n is how many deliveries of
-// consumers the queues will hear of. mu is held.
+// settleRange settles the outstanding tags in [lo, hi], or with held keeps them for the commit. It
+// returns how much of the channel's prefetch limit that frees. mu is held.
 func (d *Deliveries) settleRange(lo, hi uint64, o queue.Outcome, held bool) (n int) {
 	d.unacked.settle(lo, hi, func(e *delivery, lo, hi uint64) {
 		d.tally.settled(e.consumer, hi-lo+1)
@@ -129,11 +125,11 @@ func (d *Deliveries) release(n int) []*Consumer {
 	return d.limiter.release(n)
 }
 
-// joinable is how many settlements are looked at for one that another acknowledgement belongs to.
+// joinable is the number of recent settlements that add searches.
 const joinable = 16
 
-// add puts a settlement in line for its queue, joining it to a recent one if they belong together: in which order different
-// messages are settled makes no difference.
+// add queues a settlement for push, merging it into a recent one if possible. The order in which
+// different messages are settled does not matter.
 func (d *Deliveries) add(h heldAck) {
 	r := h.offsets()
 	var by *queue.Consumer
@@ -165,8 +161,8 @@ func (h *heldAck) offsets() queue.Range {
 	return queue.Range{First: h.offset, Last: h.offset + h.hi - h.lo}
 }
 
-// flush carries out what was gathered and pushes it to the queues. An error closes the channel. With inline the caller has time to run
-// a queue.
+// flush applies the recorded outcomes and pushes them to the queues. An error fails the channel.
+// With inline the caller may run an idle queue itself.
 func (d *Deliveries) flush(inline bool) {
 	if err := d.Apply(); err != nil {
 		d.ch.owner.Fail(err)
@@ -200,7 +196,8 @@ func (d *Deliveries) push(inline bool) {
 	d.c.stats.settled(classic, quorum, rejected)
 }
 
-// Recover requeues everything unsettled, at once in a transaction, too; what that has acknowledged stays acknowledged. how is Abandon or Release.
+// Recover requeues all unsettled deliveries with the outcome Abandon or Release. It acts at once,
+// even in a transaction, and leaves the transaction's acknowledgements alone.
 func (d *Deliveries) Recover(how queue.Outcome) {
 	d.flush(false)
 	d.mu.Lock()
@@ -210,11 +207,11 @@ func (d *Deliveries) Recover(how queue.Outcome) {
 	wakeAll(wake)
 }
 
-// SelectTx makes acknowledgements wait for commit.
+// SelectTx makes acknowledgements wait for Publisher.Commit.
 func (d *Deliveries) SelectTx() { d.tx = true }
 
-// commit carries out the acknowledgements of the transaction. Each queue that has some is counted in b until it has them for
-// good.
+// commit pushes the transaction's acknowledgements. b completes only after every queue has made
+// them durable.
 func (d *Deliveries) commit(b *queue.Batch) {
 	d.mu.Lock()
 	freed := 0
@@ -225,7 +222,7 @@ func (d *Deliveries) commit(b *queue.Batch) {
 	d.held = d.held[:0]
 	wake := d.release(freed)
 	d.mu.Unlock()
-	type line struct { // what is settled in order
+	type line struct { // settlements with the same key complete in order
 		handle queue.Handle
 		by     *queue.Consumer
 	}

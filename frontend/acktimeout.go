@@ -9,14 +9,16 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// How long a client may take to acknowledge a delivery (docs/behaviour.md 11.18) is what basic.consume asked for, or else the smaller of what
-// the queue's argument and the policies say now, or else Options.ConsumerTimeout. 0 stands for no limit.
+// The acknowledgement timeout (docs/behaviour.md 11.18) is the first that is set of: the consumer's
+// argument, the smaller of the queue's argument and its current policies, and
+// Options.ConsumerTimeout. 0 means no limit.
 
-// ackWatch tells how long deliveries of a channel have not been acknowledged. Deliveries carry no time: now and then it is noted which
-// delivery tag is next, so that everything below it is known to be at least as old as the note.
+// ackWatch estimates the age of a channel's unacknowledged deliveries. Deliveries carry no
+// timestamp. Instead each check records the next delivery tag in a mark, and all lower tags are at
+// least as old as that mark.
 type ackWatch struct {
-	timer *time.Timer   // nil: not watching; it runs from the first delivery until there is none to wait for
-	every time.Duration // what it was set to
+	timer *time.Timer   // nil while no delivery is outstanding
+	every time.Duration // the timer's interval
 	marks []ackMark     // in order of time and tags
 }
 
@@ -27,17 +29,18 @@ type ackMark struct {
 }
 
 const (
-	// ackChecks is how often a channel is looked at within the timeout. Deliveries time out by so much later.
+	// ackChecks is the number of checks per timeout. A timeout fires up to one interval late.
 	ackChecks = 10
-	// The time between two looks is bounded: a policy may shorten a timeout at any time, and a client may ask for any.
+	// The interval is bounded, because a client may ask for any timeout and a policy may shorten it
+	// at any time.
 	minAckCheck = 20 * time.Millisecond
 	maxAckCheck = time.Minute
-	// maxAckMarks bounds the notes. Beyond that every other of the older half is forgotten, and deliveries of that time pass for
-	// younger.
+	// maxAckMarks bounds the marks. At the bound every second mark of the older half is dropped,
+	// which makes those deliveries look younger.
 	maxAckMarks = 256
 )
 
-// ackCheckInterval returns how often to look at deliveries with this timeout, 0 for none.
+// ackCheckInterval returns the check interval for a timeout, which may be 0.
 func ackCheckInterval(timeout time.Duration) time.Duration {
 	if timeout == 0 {
 		return maxAckCheck
@@ -62,7 +65,7 @@ func (w *ackWatch) mark(next uint64, now time.Time) {
 	w.marks = append(w.marks, ackMark{next, now})
 }
 
-// forget drops the notes that say nothing about tags from oldest on.
+// forget drops the marks that cover only tags below oldest.
 func (w *ackWatch) forget(oldest uint64) {
 	passed := 0
 	for passed < len(w.marks) && w.marks[passed].next <= oldest {
@@ -71,7 +74,7 @@ func (w *ackWatch) forget(oldest uint64) {
 	w.marks = slices.Delete(w.marks, 0, passed)
 }
 
-// age returns how long ago the delivery with the given tag was sent, at least.
+// age returns a lower bound for the age of a delivery.
 func (w *ackWatch) age(tag uint64, now time.Time) time.Duration {
 	i := sort.Search(len(w.marks), func(i int) bool { return w.marks[i].next > tag })
 	if i == len(w.marks) {
@@ -80,13 +83,14 @@ func (w *ackWatch) age(tag uint64, now time.Time) time.Duration {
 	return now.Sub(w.marks[i].at)
 }
 
-// ackTimeoutKey is deliveries with one timeout: those of a consumer, or those of basic.get from a queue if there is none.
+// ackTimeoutKey identifies deliveries that share a timeout: a consumer's, or those that Get took
+// from one queue.
 type ackTimeoutKey struct {
 	handle   queue.Handle
 	consumer *Consumer
 }
 
-// timeoutOf returns what is in effect now, 0 for no limit. mu should not be held.
+// timeoutOf returns the current timeout, 0 for no limit. mu should not be held.
 func (d *Deliveries) timeoutOf(p ackTimeoutKey) time.Duration {
 	ms := int64(queue.None)
 	if p.consumer != nil {
@@ -101,8 +105,8 @@ func (d *Deliveries) timeoutOf(p ackTimeoutKey) time.Duration {
 	return time.Duration(min(ms, maxExpiration)) * time.Millisecond
 }
 
-// track notes a delivery that has to be acknowledged, and is to be looked at so often. mu is held, and nextTag is behind the
-// delivery.
+// track records an unacknowledged delivery and ensures a check at the given interval. mu is held,
+// and nextTag is already past the delivery.
 func (d *Deliveries) track(e delivery, every time.Duration) {
 	d.unacked.add(e)
 	d.tally.tracked(e.consumer, uint64(e.n))
@@ -158,7 +162,7 @@ func (d *Deliveries) checkAcks() {
 	for p, tag := range tags {
 		timeout, known := timeouts[p]
 		if !known {
-			every = minAckCheck // it came just now
+			every = minAckCheck // delivered while mu was released
 			continue
 		}
 		if timeout > 0 && d.watch.age(tag, now) >= timeout {

@@ -6,13 +6,14 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// Bodies on their way in. A body that comes in one frame is used where it is in the read buffer. Others are put together in
-// memory of their own, which becomes the queues' when the body is large; most of a large frame is read straight into it (see also [block.Buffer]).
+// A body that arrives in one part is used in place in the read buffer. Other bodies are assembled
+// in Publisher.own. If they are large, that memory is a [block.Buffer] and passes to the queues
+// without a copy.
 
 // claimLimit bounds the bytes that a node allocates for announced bodies ahead of their arrival.
 const claimLimit = 64 << 20
 
-// claims counts the bytes that bodies have memory for and that did not come yet.
+// claims counts the bytes that are allocated for bodies but have not arrived.
 type claims struct{ bytes atomic.Int64 }
 
 // take claims n more bytes unless that would be too much.
@@ -26,7 +27,8 @@ func (c *claims) take(n int64) bool {
 
 func (c *claims) giveBack(n int64) { c.bytes.Add(-n) }
 
-// Body takes the payload of a body frame, which is only used until finish if it is the whole body.
+// Body adds a part of the body. The parts must add up to the size passed to Properties. A part that
+// is the whole body is not copied and must stay valid until Finish.
 func (p *Publisher) Body(b []byte) {
 	if p.bodyGot == nil && uint64(len(b)) == p.bodySize {
 		p.bodyGot = b
@@ -63,7 +65,8 @@ func (p *Publisher) room(n int) {
 	if p.admitted != nil {
 		p.admitted.begun.Store(true)
 	}
-	// The size is only a claim until the body is here. A large body becomes shared memory of its own, so it gets just what it needs.
+	// The announced size may be a lie, so allocate all of it only within claimLimit. Never allocate
+	// more: queues keep a large body's memory.
 	p.giveBackClaim()
 	size := p.bodySize
 	if rest := int64(size) - int64(have); p.c.srv.claims.take(rest) {

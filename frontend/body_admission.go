@@ -8,35 +8,38 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// A large message is in memory before any queue can write it to disk. So that many clients who send large ones at a time do not need more
-// than the node has, only as many are read at a time as have room when they are complete; the others wait in their sockets.
+// A message must be complete in memory before a queue can write it to disk. To bound that memory,
+// the node reads only as many large bodies at a time as fit in Options.ArrivingBytes. The others
+// wait in their sockets.
 
 const (
-	// largeArrival is the size in bytes from which bodies count.
+	// largeArrival is the size in bytes from which a body needs admission.
 	largeArrival = 1 << 20
-	// arrivalPatience bounds the wait for others. What they hold on to for longer is a matter of the memory alarm.
+	// arrivalPatience bounds the wait for admission. After that only the memory alarm protects the
+	// node.
 	arrivalPatience = 30 * time.Second
-	// arrivalPause is the time without a byte after which a client is not waited for.
+	// arrivalPause is the silence after which a client's body no longer delays others.
 	arrivalPause = time.Second
 )
 
-// bodyAdmission are the large bodies that are being received.
+// bodyAdmission tracks the large bodies that are being received.
 type bodyAdmission struct {
 	limit int64 // bytes
 
 	mu   sync.Mutex
 	open map[*admittedBody]struct{}
-	left chan struct{} // closed when one is complete or given up; nil while no connection waits
+	left chan struct{} // closed when a body leaves; nil while no connection waits
 }
 
-// admittedBody is one of them.
+// admittedBody is a large body that is being received.
 type admittedBody struct {
 	c     *Conn
 	size  int64
-	begun atomic.Bool // there is memory for it
+	begun atomic.Bool // its memory is allocated
 }
 
-// enter notes a body of c, unless it has to wait for those of others. Those of the same connection cannot go on before it does.
+// enter admits a body of c, or returns a channel to wait on. Other bodies of c do not count,
+// because they cannot progress while its reader waits.
 func (l *bodyAdmission) enter(c *Conn, size int64) (a *admittedBody, left <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -76,7 +79,7 @@ func (l *bodyAdmission) leave(a *admittedBody) {
 	}
 }
 
-// admit returns when the body that a header has announced may be read.
+// admit blocks until a body of the given size may be read.
 func (p *Publisher) admit(size int64) {
 	l := &p.c.srv.bodies
 	a, left := l.enter(p.c, size)

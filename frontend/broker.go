@@ -10,21 +10,23 @@ import (
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
-// Broker is what the server needs from the cluster. Errors are *wire.Error with the code and text for the client, unless said.
+// Broker is the server's view of the cluster. Unless noted, errors are *wire.Error with the code
+// and text for the client.
 type Broker interface {
-	// Authenticate checks a password. loopback says that the client is on this machine. Any failure is an error whose text
-	// is for the log only; it takes as long for unknown users as for wrong passwords.
+	// Authenticate checks a password. loopback reports that the client is on this machine. The
+	// error's text is for the log only. An unknown user takes as long as a wrong password.
 	Authenticate(user, password string, loopback bool) (*auth.Identity, error)
 	// AuthenticateExternal finds a user whose identity was proven otherwise, by a certificate. Errors are like Authenticate's.
 	AuthenticateExternal(user string, loopback bool) (*auth.Identity, error)
-	// Open gives a connection access to a vhost. connection is unique on this node and run. Errors are 530.
+	// Open grants a connection access to a vhost. connection is unique until the node restarts.
+	// Errors are 530.
 	Open(user *auth.Identity, vhost string, connection uint64) (Access, error)
 	// ClusterName is announced in the server properties.
 	ClusterName() string
 }
 
-// Access is one connection's way to one vhost. Methods that change or ask something may wait; the others never do.
-// All are safe for concurrent use by the channels of the connection.
+// Access is one connection's handle on its vhost. It checks the user's permissions. Methods that
+// declare, delete, bind or purge may block. All are safe for concurrent use.
 type Access interface {
 	DeclareExchange(s cluster.ExchangeSpec) error
 	DeleteExchange(name string, ifUnused bool) error
@@ -35,8 +37,8 @@ type Access interface {
 	PurgeQueue(name string) (messages int, err error)
 	BindQueue(b cluster.BindingSpec) error
 	UnbindQueue(b cluster.BindingSpec) error
-	// QueueForRead finds a queue for basic.consume and basic.get: exists (404), may be read (403), is not another
-	// connection's exclusive queue (405).
+	// QueueForRead finds a queue to consume from. It fails if the queue is missing (404), not
+	// readable (403), or exclusive to another connection (405).
 	QueueForRead(name string) (queue.Handle, error)
 	// Routes returns the current routing state of the vhost, nil when the vhost is gone. It never waits.
 	Routes() *routing.VHost
@@ -49,16 +51,16 @@ type Access interface {
 	Exists(queueID uint64) bool
 	// IsQuorum reports whether a queue is a quorum queue. It never waits.
 	IsQuorum(queueID uint64) bool
-	// FindExchange is for an exchange that Routes does not have: nil says that it has it now. It may wait for the cluster. Errors
-	// are 404 and 541.
+	// FindExchange waits for an exchange that Routes lacks but another node may just have declared.
+	// After nil, Routes includes it. Errors are 404 and 541.
 	FindExchange(name string) error
 	// CheckPublish checks the write permission on an exchange. It never waits.
 	CheckPublish(exchange string) error
 	// CheckTopicWrite checks the topic permission on the messages of an exchange with this routing key. It never waits and does
 	// not keep key. Errors are 403.
 	CheckTopicWrite(exchange string, key []byte) error
-	// HidesKeys reports whether records may have hidden keys, and headers octets that only this release and later ones read: all nodes know
-	// them. It never waits.
+	// HidesKeys reports whether all nodes can read records with BCC keys and with the field types L
+	// and U. It never waits.
 	HidesKeys() bool
 	// CheckUserID checks the user-id property of a message.
 	CheckUserID(userID []byte) error
@@ -69,8 +71,8 @@ type Access interface {
 	OpenChannel() error
 	// CloseChannel is the counterpart of a successful OpenChannel. It never waits.
 	CloseChannel()
-	// Announce says on the event exchange that the connection is open. details, which is called only if events have listeners, tells
-	// what only the server knows. It never waits.
+	// Announce publishes the connection.created event. It calls details only if the event has
+	// listeners. It never waits.
 	Announce(details func() wire.Table)
 	// Close deletes the connection's exclusive queues; it returns when they are gone. It is called once.
 	Close()

@@ -8,15 +8,15 @@ import (
 	"github.com/brokerd/brokerd/frontend/transport"
 )
 
-// confirms answers the publishes of a channel in confirm mode. The batches of the channel complete in any order and on any
-// goroutine; they are answered in order, so that an answer can cover a run of batches with one basic.ack.
+// confirms orders a publisher's confirms. Batches complete in any order and on any goroutine. They
+// are confirmed in publish order, so that one confirm can cover several.
 type confirms struct {
 	out   *transport.Outbox
 	to    Confirmer
 	stats *stats
 
 	mu      sync.Mutex
-	batches []awaited // not answered yet, from off on
+	batches []awaited // batches[off:] are not confirmed yet
 	off     int
 	stopped bool
 	// confirmed is the last publish sequence number that was answered.
@@ -26,11 +26,12 @@ type confirms struct {
 // awaited is a batch that is not answered yet.
 type awaited struct {
 	*queue.Batch
-	singly bool // each publish has an answer of its own
+	singly bool // see Confirmer.Confirm
 }
 
-// add announces a batch before any of its blocks is pushed. singly is for messages that no queue gets, and for those around a returned
-// one: RabbitMQ answers each of them, and there are clients that count.
+// add registers a batch before any of its blocks is pushed. singly is set for unroutable messages
+// and those around a returned one: RabbitMQ confirms them one by one, and some clients count the
+// confirms.
 func (f *confirms) add(b *queue.Batch, singly bool) {
 	f.mu.Lock()
 	if !f.stopped {
@@ -62,7 +63,8 @@ func (f *confirms) complete(b *queue.Batch) {
 	}
 }
 
-// answer answers the first batch, which is complete, and with it those behind it that can have the same answer. mu and out.mu are held.
+// answer confirms the first batch, which is complete, together with the complete batches behind it.
+// mu is held and the outbox is locked.
 func (f *confirms) answer() {
 	first, last, singly := f.batches[f.off].First, uint64(0), f.batches[f.off].singly
 	var refused []uint64
@@ -83,7 +85,7 @@ func (f *confirms) answer() {
 	f.to.Confirm(first, last, refused, singly)
 }
 
-// stop drops what is not answered: the channel is closing.
+// stop drops all outstanding and future confirms.
 func (f *confirms) stop() {
 	f.mu.Lock()
 	f.stopped = true

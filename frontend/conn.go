@@ -102,7 +102,7 @@ func (s *Server) newConn(t transport.Conn, id uint64, names *Names) *Conn {
 // Options returns the server's options with defaults applied. The caller must not change them.
 func (c *Conn) Options() *Options { return c.opts }
 
-// serve runs the connection to its end and releases everything it has.
+// serve is the reader goroutine. It runs the connection to its end.
 func (c *Conn) serve(handshake, read func() error) {
 	pprof.SetGoroutineLabels(readerLabels)
 	err := handshake()
@@ -111,7 +111,7 @@ func (c *Conn) serve(handshake, read func() error) {
 		c.stats.connectionsOpened.Add(1)
 		err = read()
 		c.In.Turns.Rest()
-		// Channels that wait for the client to read need not hope for long.
+		// Bound the wait of channels that are blocked on a client that does not read.
 		hurry := time.AfterFunc(c.opts.CloseTimeout, func() { c.End(errAborted) })
 		c.client.Flush()
 		c.finish(err)
@@ -121,7 +121,7 @@ func (c *Conn) serve(handshake, read func() error) {
 	}
 	c.stats.handshakesFailed.Add(1)
 	c.finish(err)
-	c.srv.handshakeDone() // only now, as a refused client is kept waiting
+	c.srv.handshakeDone() // a refused client counts against MaxHandshakes while it is delayed
 }
 
 // finish releases all that the connection holds before it says goodbye, so that a client that
@@ -143,7 +143,7 @@ func (c *Conn) finish(cause error) {
 // read handles frames until the connection ends and returns why.
 func (c *Conn) read() error {
 	for {
-		// The client may have sent frames right behind its connection.open.
+		// Parse first: the client may have sent frames right behind its handshake.
 		begin := c.sample.Begin()
 		need, err := c.client.Parse()
 		if err != nil {
@@ -168,7 +168,8 @@ func (c *Conn) reportRead() {
 	c.reported = c.In.Total
 }
 
-// receive waits for more bytes, need unread ones or those of the direct frame, and does meanwhile what other goroutines ask for.
+// receive waits for more bytes, with room for need unread ones, and meanwhile serves RunOnReader
+// and End.
 func (c *Conn) receive(need int) error {
 	for {
 		if err := c.attend(); err != nil {
@@ -199,13 +200,13 @@ func (c *Conn) receive(need int) error {
 	}
 }
 
-// attend looks after what other goroutines asked the reader for and returns why the connection must end, if it must.
+// attend runs the functions passed to RunOnReader, or returns the cause passed to End.
 func (c *Conn) attend() error {
 	c.mu.Lock()
 	cause, list := c.cause, c.attention
 	c.attention = nil
 	if cause == nil && len(list) > 0 {
-		// A call of wake from here on sets it again.
+		// Under mu, so that a later wake-up is not lost.
 		c.SetReadDeadline(time.Time{})
 	}
 	c.mu.Unlock()
@@ -218,7 +219,8 @@ func (c *Conn) attend() error {
 	return nil
 }
 
-// RunOnReader makes the reader look at ch, at once when wake is set.
+// RunOnReader makes the reader call f between two reads: at once with wake, otherwise after the
+// next read. f is dropped if the connection ends first. Any goroutine may call it.
 func (c *Conn) RunOnReader(f func(), wake bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -238,7 +240,8 @@ func (c *Conn) Cause() error {
 	return c.cause
 }
 
-// abort ends the connection without a word to the client, even if it waits for the client's part of closing. It never waits.
+// abort drops the connection without telling the client, even during Client.Goodbye. It never
+// blocks.
 func (c *Conn) abort() {
 	c.End(errAborted)
 	c.Break()
@@ -257,7 +260,7 @@ func (c *Conn) End(cause error) {
 	c.WakeReader()
 }
 
-// Interrupted reports whether the connection is being ended from outside its reader.
+// Interrupted reports whether End was called.
 func (c *Conn) Interrupted() bool {
 	select {
 	case <-c.interrupt:
@@ -267,7 +270,7 @@ func (c *Conn) Interrupted() bool {
 	}
 }
 
-// published tells the connection that a message is being published on it, which matters during an alarm.
+// published makes the reader stop after this chunk if an alarm is raised.
 func (c *Conn) published() {
 	if c.srv.alarm.Load() != nil {
 		c.blockDue.Store(true)
@@ -285,7 +288,7 @@ func (c *Conn) waitForAlarm() {
 	c.client.Blocked(alarm.reason)
 	c.Log.Info("publishing connection blocked", "reason", alarm.reason)
 	c.blocked.Store(true)
-	c.In.Park() // it may be a long time
+	c.In.Park() // the wait may be long
 	c.Suspend()
 	select {
 	case <-alarm.cleared:
@@ -296,7 +299,8 @@ func (c *Conn) waitForAlarm() {
 	c.blocked.Store(false)
 }
 
-// Suspend says that the connection is being held up, so that the peer's heartbeats may wait unread in the socket. resume ends that.
+// Suspend stops the heartbeat timeout until Resume. Call it before blocking the reader, because the
+// client's heartbeats then stay unread. Calls may overlap.
 func (c *Conn) Suspend() { c.paused.Add(1) }
 
 // Resume undoes one Suspend.
@@ -315,7 +319,7 @@ func isDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, io.ErrClosedPipe) || isReset(err)
 }
 
-// logEnd writes one line about the end of the connection. Clients that come and go are not worth a line in production.
+// logEnd logs the end of the connection. Ordinary ends are logged at debug level.
 func (c *Conn) logEnd(err error) {
 	log := c.Log.With("user", c.UserName(), "vhost", c.VHost, "name", c.Name, "duration", time.Since(c.born).Round(time.Millisecond))
 	switch {

@@ -13,33 +13,32 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 )
 
-// Consumer is a basic.consume of a channel.
+// Consumer is one subscription of a channel to a queue. Protocols only read its Tag and NoAck; its
+// methods are for the queue and the outbox.
 type Consumer struct {
 	queue.Consumer
 	handle    queue.Handle
-	queue     string // its name
+	queue     string // the queue's name
 	del       *Deliveries
-	quorum    bool          // the type of the queue when the consumer began
-	timeout   int64         // for acknowledgements in milliseconds, as the client asked; queue.None if it did not
-	every     time.Duration // how often its acknowledgements are looked at, at most; guarded by deliveries.mu
-	announced bool          // consume-ok is sent, or not wanted; guarded by deliveries.mu
-	place     place         // in the channel's limiter; guarded by deliveries.mu
-	arguments []byte        // of basic.consume, encoded
+	quorum    bool          // the queue was a quorum queue when the consumer started
+	timeout   int64         // x-consumer-timeout in milliseconds, or queue.None
+	every     time.Duration // interval of timeout checks; guarded by del.mu
+	announced bool          // Sender.Started was called or is not wanted; guarded by del.mu
+	place     place         // in the channel's limiter; guarded by del.mu
+	arguments []byte        // Subscription.Arguments, encoded
 
-	// For status reports, guarded by deliveries.mu: messages delivered, and those of them that are unacknowledged.
+	// Message counts for status reports, guarded by del.mu.
 	delivered, unacked uint64
 }
 
 // Wake implements transport.Waker.
 func (c *Consumer) Wake() { c.handle.Wake(&c.Consumer) }
 
-// Reserve, Unreserve, Deliver and Cancelled make a consumer the queue.Receiver of itself.
-
 // Reserve implements queue.Receiver.
 func (c *Consumer) Reserve(_ *queue.Consumer, n int) int {
 	out := c.del.c.Out
 	if out.Broken() || !out.Admit(c) {
-		return 0 // what is sent to a broken connection would be lost if it needs no acknowledgement
+		return 0 // a NoAck delivery to a broken connection would be lost
 	}
 	c.del.mu.Lock()
 	if c.NoAck {
@@ -65,8 +64,8 @@ func (c *Consumer) Unreserve(_ *queue.Consumer, n int) {
 	wakeAll(wake)
 }
 
-// Deliver implements queue.Receiver: it gives the messages their delivery tags, notes them as unacknowledged and queues the
-// frames, all under the channel's lock, so that tags are in order on the wire.
+// Deliver implements queue.Receiver. It assigns delivery tags, tracks the deliveries and encodes
+// them under one lock, so that tags are in order on the wire.
 func (c *Consumer) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	d := c.del
 	if v := d.c.firehose(); v != nil {
@@ -122,37 +121,39 @@ func wakeAll(list []*Consumer) {
 	}
 }
 
-// Deliveries is the consuming side of a channel: its consumers, its unacknowledged deliveries, its prefetch limits.
+// Deliveries is the consuming side of a Channel: consumers, delivery tags, unacknowledged
+// deliveries and prefetch limits. Tags count up from 1.
 type Deliveries struct {
 	c  *Conn
 	ch *Channel
-	// shared is limiter.limit for the queues of other nodes.
+	// shared passes limiter.limit to queues on other nodes.
 	shared queue.SharedPrefetch
 
-	mu        sync.Mutex // guards what queue runners touch, too
+	mu        sync.Mutex // guards this group, which queues use too; taken before the outbox's lock
 	nextTag   uint64
 	unacked   unacked
 	watch     ackWatch
 	limiter   limiter
 	consumers map[string]*Consumer
-	reply     *replyConsumer // nil: none; changed by the channel's owner only
-	holding   bool           // a method that may cancel consumers is being answered
+	reply     *replyConsumer // nil if none; changed only by the channel's goroutine
+	holding   bool           // see HoldCancels
 	cancels   []*Consumer
 	tally     deliverTally
-	copies    []tracedCopy // see trace
-	copied    atomic.Bool  // there are some
+	copies    []tracedCopy // firehose copies that wait for publishTraced
+	copied    atomic.Bool  // copies is not empty
 
-	// The channel's owner:
-	prefetch int // of consumers to come; it is changed under mu
+	// Only the goroutine that uses the channel changes the rest.
+	prefetch int // limit of future consumers; changed under mu
 	lastGet  queueType
 	acks     []ackRun
-	settled  []*queue.Settlement // on their way to the queues
+	settled  []*queue.Settlement // not pushed to the queues yet
 	tx       bool
 	held     []heldAck // acknowledgements of the open transaction
 }
 
-// SetPrefetch sets the prefetch limit: of the whole channel, at once, or of consumers that are started later. 0 means no limit. It answers with qos-ok, ahead of
-// the first delivery that the limit allows.
+// SetPrefetch sets the prefetch limit of each future consumer, or with global that of the whole
+// channel at once. 0 means no limit. It calls answer, which must not block, before any delivery
+// that the new limit allows.
 func (d *Deliveries) SetPrefetch(count uint16, global bool, answer func()) {
 	if global {
 		defer d.shared.Set(uint32(count))
@@ -223,7 +224,7 @@ func errTagInUse(tag string) error {
 	return wire.Errorf(wire.NotAllowed, "attempt to reuse consumer tag '%s'", tag)
 }
 
-// announce sends consume-ok unless it was sent. mu is held.
+// announce calls Sender.Started at most once. mu is held.
 func (d *Deliveries) announce(c *Consumer) {
 	if !c.announced {
 		c.announced = true
@@ -238,7 +239,7 @@ func randomName() string {
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }
 
-// Cancel ends a consumer and answers with cancel-ok, after its last delivery. Unknown tags are fine. It waits for the queue.
+// Cancel ends a consumer and returns after its last delivery. It ignores unknown tags.
 func (d *Deliveries) Cancel(tag string) {
 	if d.reply != nil && d.reply.consumer.Tag == tag {
 		d.endReplies()
@@ -248,21 +249,21 @@ func (d *Deliveries) Cancel(tag string) {
 	delete(d.consumers, tag)
 	d.mu.Unlock()
 	if c != nil {
-		// What the client has acknowledged before makes room for messages that come before cancel-ok, as in RabbitMQ. Counting them has
-		// the queue look after its consumers.
+		// As in RabbitMQ, earlier acknowledgements release further deliveries before the
+		// cancellation. Status makes the queue serve its consumers first.
 		_, _ = c.handle.Status()
 		c.handle.Cancel(&c.Consumer)
 	}
 }
 
-// cancelled handles the end of a consumer whose queue is deleted, or cannot be reached: clients that understand it are told.
+// cancelled ends a consumer whose queue is deleted or unreachable.
 func (d *Deliveries) cancelled(c *Consumer) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.consumers[c.Tag] != c {
 		return
 	}
-	d.announce(c) // the queue may be gone before consume has come to that
+	d.announce(c) // the queue may be gone before Consume returns
 	delete(d.consumers, c.Tag)
 	if d.holding {
 		d.cancels = append(d.cancels, c)
@@ -280,7 +281,8 @@ func (d *Deliveries) forget(c *Consumer) {
 	d.mu.Unlock()
 }
 
-// HoldCancels keeps back basic.cancel until resume, so that it follows the answer to the method that caused it (queue.delete).
+// HoldCancels delays Sender.Cancelled until ResumeCancels, so that a protocol can first answer the
+// request that deletes the queue.
 func (d *Deliveries) HoldCancels() {
 	d.mu.Lock()
 	d.holding = true
@@ -386,6 +388,6 @@ func (d *Deliveries) close() {
 	d.mu.Unlock()
 	d.Recover(queue.Abandon)
 	d.mu.Lock()
-	d.tally.Rejected = rejected // the client did not ask for that
+	d.tally.Rejected = rejected // these requeues are not the client's
 	d.mu.Unlock()
 }

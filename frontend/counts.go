@@ -8,7 +8,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
-// Counts are messages since a channel or connection was opened.
+// Counts are the message counts of a channel or connection since it was opened.
 type Counts struct {
 	Published    uint64 // by the client
 	Confirmed    uint64 // publishes answered with ack or nack
@@ -40,7 +40,7 @@ func (c *Counts) add(o Counts) {
 	c.Redelivered += o.Redelivered
 }
 
-// publishStats are a publisher's figures for status reports. The publisher writes them once in each read chunk.
+// publishStats are a publisher's counts for status reports. It updates them once per read chunk.
 type publishStats struct {
 	published, returned, dropped, sequence, uncommitted atomic.Uint64
 
@@ -59,7 +59,7 @@ func (f *publishStats) add(t *publishCounts) {
 	}
 }
 
-// show is called by the publisher's owner.
+// show makes the publisher's mode and progress visible to status reports.
 func (f *publishStats) show(p *Publisher) {
 	if f.mode.Load() != int32(p.mode) {
 		f.confirms.Store(p.confirms)
@@ -84,7 +84,7 @@ func (f *publishStats) answered() uint64 {
 	return c.confirmed
 }
 
-// deliverTally is what the consuming side of a channel counts. It is guarded by deliveries.mu.
+// deliverTally holds the counts of a Deliveries, guarded by its mu.
 type deliverTally struct {
 	Counts
 	unacked uint64
@@ -98,7 +98,7 @@ func (t *deliverTally) tracked(c *Consumer, n uint64) {
 	}
 }
 
-// settled notes that n of them wait no more.
+// settled undoes tracked.
 func (t *deliverTally) settled(c *Consumer, n uint64) {
 	t.unacked -= n
 	if c != nil {
@@ -129,10 +129,10 @@ func (f *publishStats) counts() Counts {
 	return Counts{Published: f.published.Load(), Returned: f.returned.Load(), Dropped: f.dropped.Load(), Confirmed: f.answered()}
 }
 
-// publishCounts is what was published since the last report, so that counting costs no atomic operation per message.
+// publishCounts accumulates counts between reports, so that a message costs no atomic operation.
 type publishCounts struct{ received, routed, dropped, returned uint64 }
 
-// countFor has what comes now counted for an exchange.
+// countFor attributes the following messages to x.
 func (p *Publisher) countFor(x *routing.Exchange) {
 	if t := x.Traffic(); t != p.into {
 		p.attribute()
@@ -140,7 +140,7 @@ func (p *Publisher) countFor(x *routing.Exchange) {
 	}
 }
 
-// attribute gives an exchange what was counted for it.
+// attribute adds the counts since its last call to the current exchange.
 func (p *Publisher) attribute() {
 	if in := p.unreported.received - p.attributed.received; in > 0 && p.into != nil {
 		p.into.In.Add(in)

@@ -1,54 +1,58 @@
-// Package amqp091 speaks AMQP 0-9-1 to clients: it accepts connections, performs the handshake, keeps the state of connections and
-// channels, and turns methods into calls of a [Broker]. It knows nothing about how the broker does what is asked.
+// Package frontend is the part of serving clients that is the same for every wire protocol:
+// connections, logins, limits, alarms, routing and batching of published messages, confirms,
+// consumers, acknowledgements, direct replies, tracing and stats. It parses no frames and stores no
+// messages, and it leaves permissions and topology to a [Broker].
 //
-// node makes a [Server] with [New], opens its listeners with [Server.Listen] and ends it with [Server.Shutdown]. Nothing
-// here stores messages, decides about permissions or routes.
+// Package node creates one [Server] and calls [Server.Listen] for each [Protocol]. Package admin
+// reads the server's stats and closes connections. Code inside the node connects with [Server.Local].
 //
-// Each connection has one goroutine that reads (the reader). It parses frames in place in its read buffer and runs whatever
-// cannot wait: publishing with its content, ack, nack, reject, qos and the like. A method that may wait runs on a goroutine of its
-// channel; frames of that channel are kept meanwhile (see channel). Writing is the outbox's business and never blocks a reader.
-// The state of a channel is touched by one goroutine at a time: the reader, or the channel's goroutine while there is one.
+// # Adding a protocol
 //
-// # The way of a message
+// A protocol translates between its bytes and four structs, each of which calls back through an
+// interface:
 //
-//  1. The reader parses frames in place in its read buffer. For basic.publish the channel finds the route in the current snapshot
-//     (cluster/routing), or remembers it from the message before.
-//  2. The message is encoded once, as a record, into the channel's pending block of each target queue.
-//  3. At the end of the read chunk each pending block is pushed to its queue. Everything that a channel publishes in one chunk is one batch of
-//     publish sequence numbers, first to last. Each block pushed for it counts one, and counts down when the queue has completed, cancelled or
-//     refused it.
-//  4. The batches of a channel are confirmed in order: at zero the channel sends one basic.ack with the last number and multiple, and between
-//     those a nack for each message that a queue refused.
-//  5. A queue gives a consumer pieces of blocks. They go to the connection's outbox, whose writer encodes many deliveries for each write.
-//  6. The channel remembers a delivery by piece: its first delivery tag, count, queue and first offset. The acknowledgements of a read chunk are
-//     merged to ranges of offsets and go to each queue at once.
+//	Conn        one connection                  Client
+//	Channel     one scope of delivery tags      Owner
+//	Deliveries  a channel's consumers           Sender
+//	Publisher   one sequence of messages        Confirmer
 //
-// Waking up goroutines and threads costs more than moving a few messages. So what is little goes all the way in the goroutine of the publisher's
-// reader: if a chunk was for one queue and nobody runs that queue, the reader does ([queue.Publication].Inline), and a reader that delivers a
-// little writes what the client's socket takes at once ([queue.Receiver].Flush). The rest is for the writer, so that no client ever holds up another.
+// Callbacks happen per read or per batch, not per message. Properties use the encoding of AMQP
+// 0-9-1, and errors are *wire.Error with its reply codes; other protocols translate both. Before a
+// reader calls something that waits for the cluster, it must Push its publishers and Suspend the
+// connection. Every protocol must pass test/kit/protocolsuite.
 //
-// # Methods that wait
+// # The path of a message
 //
-// The reader handles publish, ack, nack and reject itself. A method that may wait, because it asks Raft or a queue for an answer, is handed to a
-// goroutine of its channel. While that runs, further frames of the channel are kept, up to a limit, and handled by it later. So a channel that waits
-// never stalls the others.
+//  1. Each connection has one goroutine, the reader. It reads as much as the socket has (a read
+//     chunk), and the protocol parses that in place.
+//  2. The Publisher routes each message and appends it to a block for each target queue. A block is
+//     a run of encoded messages (records) in one buffer.
+//  3. At the end of the chunk the blocks are pushed to their queues. They form one batch, which
+//     completes when every queue has accepted or refused its block. Batches are confirmed in order.
+//  4. A queue passes a consumer pieces: runs of consecutive records of a block. The protocol encodes
+//     them into the connection's outbox, which writes many deliveries at once.
+//  5. Deliveries tracks each piece as one entry. The acknowledgements of a chunk are merged into
+//     ranges and pushed to each queue together.
 //
-// A mandatory direct reply to another node may have to go back to its publisher, which is known when that node has answered. Methods of the channel that
-// are answered themselves wait for it in the same way; what is published and acknowledged meanwhile does not.
+// Waking a goroutine costs more than moving a few messages. So if a small chunk goes to one idle
+// queue, the reader runs that queue itself ("inline"), and also writes the deliveries as far as the
+// consumer's socket accepts them without blocking.
 //
-// # Publishers beside consumers
+// # Backpressure and fairness
 //
-// Delivering comes before accepting more.
+// A reader stops while too many of its bytes are in flight to queues, while its client leaves too
+// many confirms unread, and after a publish during an alarm. Everything else on that connection
+// waits too, acknowledgements included. A consumer whose outbox is full gets no deliveries, so a
+// slow client never blocks a queue.
 //
-//  1. A publisher that waits for no confirms always has something for its reader. With as many of them as processors everybody else would wait: Go
-//     looks at the network when a processor has nothing to run, or every 10 ms. So readers that never wait for their socket let the network be
-//     polled every 100 microseconds (internal/socket: Turns), those of links between nodes, too.
-//  2. That gives consumers their turns, but not the time that publishers use up. A queue says when it is behind (amqp/queue). Publishers without
-//     confirms to such queues may then use amqp.publisher_share of the processors' time together: their readers pause after each piece of work,
-//     for a time that the clock alone ends, so that a consumer that never acknowledges cannot stop them.
-//  3. None of this applies while fewer readers than there are processors find something each time, and publishers of other queues notice nothing.
-//     A reader that pauses counts as one that does, so consumers that are slow by themselves have their publishers held, too, although
-//     processors are idle.
+// Go polls the network only when a processor is idle, or every 10 ms. Readers that always find
+// input therefore yield to the poller every 100 microseconds (socket.Turns). While there are as many
+// of them as processors, those that publish without confirms to queues with lagging consumers are
+// also held to [Options].PublisherShare. A paused reader still counts as busy, so slow consumers
+// can throttle their publishers although processors are idle.
 //
-// What a connection carries besides waits with its reader: acknowledgements behind its own publications, and messages for other queues.
+// # Concurrency
+//
+// One goroutine at a time uses a Channel, usually the reader. Queues deliver and confirm from
+// their own goroutines. The lock order is Deliveries.mu or confirms.mu, then the outbox's lock.
 package frontend

@@ -24,10 +24,10 @@ type tracedMessage struct {
 	channel    uint16
 	exchange   []byte
 	routingKey []byte
-	further    [][]byte // routing keys
+	further    [][]byte // CC and BCC keys
 	properties []byte
 	body       []byte
-	more       wire.Table // headers of the copy
+	more       wire.Table // extra headers of the copy
 }
 
 // firehose returns the routing state of the vhost if tracing is on, else nil.
@@ -38,7 +38,7 @@ func (c *Conn) firehose() *routing.VHost {
 	return nil
 }
 
-// tracedCopy is a copy of a message on its way to a queue.
+// tracedCopy is a firehose copy and its target queue.
 type tracedCopy struct {
 	to *routing.Queue
 	*queue.Publication
@@ -158,8 +158,8 @@ func (p *Publisher) trace() {
 	}))
 }
 
-// trace copies messages that are delivered from a queue. Whoever delivers them may hold what a publication to that queue waits for, so the copies wait for
-// publishTraced.
+// trace makes firehose copies of deliveries. They wait for publishTraced, because the caller may
+// hold a lock that publishing to the same queue needs.
 func (d *Deliveries) trace(v *routing.VHost, queueName string, pieces []queue.Piece) {
 	var list []tracedCopy
 	defer func() {

@@ -5,10 +5,10 @@ import (
 	"sync/atomic"
 )
 
-// flow is the bytes that a connection has published and that queues have not taken over.
+// flow bounds a connection's bytes in flight: published, but not yet accepted by their queues.
 type flow struct {
 	limit  int
-	behind atomic.Bool // the queue that took something last, see queue.Flow
+	behind atomic.Bool // the latest queue reported that its consumers lag; see queue.Flow
 
 	mu       sync.Mutex
 	inFlight int
@@ -45,7 +45,7 @@ func (f *flow) full() bool {
 	return f.inFlight > f.limit
 }
 
-// wait returns when less than the limit is in flight, or when interrupt is closed.
+// wait blocks, if more than the limit is in flight, until half of it is or interrupt is closed.
 func (f *flow) wait(interrupt <-chan struct{}) {
 	f.mu.Lock()
 	if f.inFlight <= f.limit {

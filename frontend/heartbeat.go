@@ -6,13 +6,13 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// idleCheck is how often a connection without heartbeats is looked at, in case writing to it failed.
+// idleCheck is the interval at which a connection without heartbeats is checked for a failed write.
 const idleCheck = 30 * time.Second
 
-// StartMonitor begins to watch the connection: it sends a heartbeat when nothing was written for half the agreed interval, and
-// ends the connection when nothing was read for two intervals, or when the client has not taken anything of what is written to it for
-// longer than Options.StallTimeout: its heartbeats say that it lives, but its messages would wait for ever. It uses a timer, not a goroutine,
-// as idle connections are many.
+// StartMonitor starts watching the connection with the negotiated heartbeat interval, 0 for none.
+// An idle connection gets a heartbeat every half interval. The connection is dropped after two
+// intervals of silence, or when the client has read nothing for Options.StallTimeout, which would
+// hold its messages forever. The monitor is a timer, so it costs no goroutine.
 func (c *Conn) StartMonitor(heartbeat time.Duration) {
 	c.Heartbeat = heartbeat
 	tick := idleCheck
@@ -25,7 +25,7 @@ func (c *Conn) StartMonitor(heartbeat time.Duration) {
 	c.monitor = time.AfterFunc(tick, func() { c.check(tick) })
 }
 
-// stopMonitor ends the watch; a check that runs at the moment changes nothing any more.
+// stopMonitor stops the timer. A check in progress does not restart it.
 func (c *Conn) stopMonitor() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -43,7 +43,8 @@ func (c *Conn) check(tick time.Duration) {
 	now := time.Now()
 	if c.Heartbeat > 0 {
 		if c.paused.Load() > 0 {
-			c.lastRead.Store(clock.Steady(now)) // the peer is not to blame
+			// the server is not reading, so silence means nothing
+			c.lastRead.Store(clock.Steady(now))
 		}
 		if silent := time.Duration(clock.Steady(now) - c.lastRead.Load()); silent > 2*c.Heartbeat {
 			c.Log.Warn("missed heartbeats from client", "timeout", 2*c.Heartbeat)
@@ -67,14 +68,14 @@ func (c *Conn) check(tick time.Duration) {
 	}
 }
 
-// stall is since when a client takes nothing of what is written to it. Only check uses it.
+// stall records since when a client has read nothing. Only check uses it.
 type stall struct {
 	taken uint64 // bytes
 	since time.Time
 }
 
-// lasts reports whether nothing was taken for longer than limit. waits says that something is being written, of which so many bytes are
-// taken.
+// lasts reports whether a write has made no progress for limit. taken and waits come from
+// Outbox.Progress.
 func (s *stall) lasts(taken uint64, waits bool, now time.Time, limit time.Duration) bool {
 	if !waits || s.since.IsZero() || taken != s.taken {
 		*s = stall{taken: taken, since: now}

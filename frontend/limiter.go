@@ -5,26 +5,27 @@ import (
 	"slices"
 )
 
-// limiter is a channel's prefetch limit over all its consumers (basic.qos with global set). It is guarded by deliveries.mu.
+// limiter is the prefetch limit that all consumers of a channel share. Deliveries.mu guards it.
 //
-// When room comes back all consumers that were refused are told, as one of them may have nothing to deliver. First comes the one
-// that has waited longest for its turn, and what it gets is its share, so that none is starved by another with a backlog.
+// When room frees up, all refused consumers are woken, because some may have nothing to deliver.
+// The one served longest ago goes first and each gets only its share, so a queue with a backlog
+// cannot starve the others.
 type limiter struct {
 	limit   int // 0: none
 	used    int
 	held    []*Consumer // to be woken when there is room
-	awaited int         // consumers that were woken and have not come yet, at most
-	turns   uint64      // times that a woken consumer got something
+	awaited int         // upper bound on woken consumers that have not asked yet
+	turns   uint64      // counts the grants to woken consumers
 }
 
 // place is a consumer's place in the limiter's order.
 type place struct {
 	woken bool
-	turn  uint64 // when it last got something after it was woken
+	turn  uint64 // limiter.turns at its last grant after a wake-up
 }
 
-// reserve takes up to n and returns how many. When they are fewer, c is remembered, or again is set: then c got its share and may
-// ask for what the others leave.
+// reserve grants up to n deliveries. If it grants fewer, either c is woken later, or again is set:
+// c got its share and should ask again for what the others leave.
 func (l *limiter) reserve(c *Consumer, n int) (granted int, again bool) {
 	if l.limit == 0 {
 		l.used += n
@@ -50,8 +51,8 @@ func (l *limiter) reserve(c *Consumer, n int) (granted int, again bool) {
 	return granted, false
 }
 
-// pass returns how many of n a consumer without acknowledgements may have. They do not count, but when others have used up the limit it
-// gets nothing either, and is remembered.
+// pass is reserve for a NoAck consumer. Its deliveries do not count, but it also waits while others
+// have used up the limit.
 func (l *limiter) pass(c *Consumer, n int) int {
 	l.awaited = max(0, l.awaited-1)
 	c.place.woken = false
@@ -62,13 +63,13 @@ func (l *limiter) pass(c *Consumer, n int) int {
 	return 0
 }
 
-// release gives n back and returns the consumers that may go on.
+// release frees n deliveries and returns the consumers to wake.
 func (l *limiter) release(n int) []*Consumer {
 	l.used -= n
 	return l.freed()
 }
 
-// set changes the limit and returns the consumers that may go on.
+// set changes the limit and returns the consumers to wake.
 func (l *limiter) set(limit int) []*Consumer {
 	l.limit = limit
 	return l.freed()

@@ -12,7 +12,7 @@ import (
 // handshake runs the PROXY, TLS and protocol handshakes within Options.HandshakeTimeout.
 func (c *Conn) handshake() error {
 	c.SetReadDeadline(time.Now().Add(c.opts.HandshakeTimeout))
-	if c.Interrupted() { // the deadline may have replaced the one that end has set
+	if c.Interrupted() { // the deadline may have replaced the one that End set
 		return errAborted
 	}
 	if proxy := c.Peer; transport.IsProxy(proxy, c.opts.ProxyTrusted) {
@@ -30,7 +30,8 @@ func (c *Conn) handshake() error {
 	if err := c.opened(); err != nil {
 		return err
 	}
-	// The deletion of a vhost or user ends this connection, too, from now on. It may have come too late for that.
+	// From now on, deleting the vhost or user closes this connection. Catch a deletion that came
+	// earlier.
 	if err := c.Access.Revoked(); err != nil {
 		return err
 	}
@@ -77,7 +78,7 @@ func (c *Conn) opened() error {
 	return nil
 }
 
-// title names the connection to people, as RabbitMQ does.
+// title returns Connection.Title.
 func (c *Conn) title() string {
 	if t := c.titled.Load(); t != nil {
 		return *t
@@ -90,7 +91,7 @@ func (c *Conn) title() string {
 // titleArrow stands between the addresses of a title.
 const titleArrow = " -> "
 
-// announcement is what the event of an open connection says beside user and vhost, by RabbitMQ's names.
+// announcement returns the fields of the connection.created event, under RabbitMQ's names.
 func (c *Conn) announcement() wire.Table {
 	peer, local := c.Peer.String(), c.Local.String()
 	t := wire.Table{

@@ -10,22 +10,22 @@ import (
 
 // Options configures a Server. The zero value of a field stands for its default.
 type Options struct {
-	// NodeID names this node in the cluster, at most 128 bytes. It is part of the names of reply consumers and of what the firehose
-	// tells. Default: brokerd.
+	// NodeID identifies this node in reply consumers' names and in the firehose, at most 128 bytes.
+	// Default: brokerd.
 	NodeID string
-	// SendReply hands a message for a consumer of direct replies to the node that the consumer's name tells, and says whether that
-	// can be reached. It must not wait, nor keep the slices. nil: there are no other nodes.
+	// SendReply sends a direct reply to the requester's node and reports whether that is reachable.
+	// It must not block or keep the slices. It is nil without a cluster.
 	SendReply func(node, vhost string, name, record, tail []byte) bool
-	// FindReplies asks a node which of these consumers of direct replies, whose names tell that node, are there. It waits for the answer.
-	// nil: there are no other nodes.
+	// FindReplies asks a node which of the named reply consumers exist, and waits for the answer.
+	// It is nil without a cluster.
 	FindReplies func(node, vhost string, names [][]byte) []bool
 	// AnonymousUser and AnonymousPass are the credentials that SASL ANONYMOUS stands for. Without a
 	// user the mechanism is not offered.
 	AnonymousUser, AnonymousPass string
-	// HandshakeTimeout bounds the time from accept to connection.open. Default: 10 s.
+	// HandshakeTimeout bounds the time from accept to the end of the handshake. Default: 10 s.
 	HandshakeTimeout time.Duration
-	// StallTimeout is how long a client with heartbeats may take nothing of what is being written to it before its connection is ended.
-	// Default: 30 s.
+	// StallTimeout is how long a client with heartbeats may read none of its pending output before
+	// it is disconnected. Default: 30 s.
 	StallTimeout time.Duration
 	// LoginDelay is how long a connection that failed to log in is kept before it is closed, so that guessing is slow.
 	// Default: 3 s.
@@ -38,22 +38,24 @@ type Options struct {
 	ConsumerTimeout time.Duration
 	// MaxConnections bounds the open connections, 0 for no limit.
 	MaxConnections int
-	// SpareDescriptors is how many file descriptors connections leave to the rest of the process: those that would take one of the last are
-	// closed at once. 0 for no such limit.
+	// SpareDescriptors is the number of file descriptors reserved for the rest of the process. A
+	// connection that would use one is closed at once.
 	SpareDescriptors int
 	// MaxHandshakes bounds the connections that are not open yet; more are closed at once. Default: 4096.
 	MaxHandshakes int
 	// MaxMessageSize bounds the body of a message in bytes, at most 512 MiB. Default: 128 MiB.
 	MaxMessageSize int64
-	// ArrivingBytes is how much all large bodies that clients are sending at a time may have, complete. Others wait before they are read.
-	// Default: 512 MiB.
+	// ArrivingBytes bounds the total size of the large bodies that are read at a time. Others wait
+	// in their sockets. Default: 512 MiB.
 	ArrivingBytes int64
 	// OutboxBytes is how much may wait to be written to one connection before its consumers are held back. Default: 1 MiB.
 	OutboxBytes int
-	// InflightBytes is how much one connection may have published that queues have not taken over yet. Default: 16 MiB.
+	// InflightBytes bounds a connection's published bytes that queues have not accepted yet.
+	// Default: 16 MiB.
 	InflightBytes int
-	// PublisherShare is the part of the processors' time, in percent, that publishers without confirms may use together for queues whose
-	// consumers have much to do yet, while as many of them as there are processors always have something to send; 100 for no limit. Default: 5.
+	// PublisherShare is the percentage of CPU time that publishers without confirms may spend
+	// together on queues whose consumers lag. It applies only while readers saturate all
+	// processors. 100 means no limit. Default: 5.
 	PublisherShare int
 	// Mechanisms are the SASL mechanisms that clients may use. Default: all.
 	Mechanisms []string
@@ -66,7 +68,7 @@ type Options struct {
 	TCP transport.TCPOptions
 }
 
-// maxNodeID is the most bytes of Options.NodeID, so that the name of a reply consumer is no longer than a routing key can be.
+// maxNodeID bounds Options.NodeID, so that a reply consumer's name fits in a routing key.
 const maxNodeID = 128
 
 // maxMessageSizeCap is the largest value of Options.MaxMessageSize.

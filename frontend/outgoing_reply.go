@@ -13,68 +13,69 @@ import (
 	"github.com/brokerd/brokerd/internal/invariant"
 )
 
-// outgoingReplies are the direct replies of a channel to requesters on other nodes. They are sent at once, and lost if the requester is not
-// there, except for mandatory ones that nothing else takes: those wait until the other node has said whether the requester is there, while the
-// channel goes on. What the channel sends to that node meanwhile stays behind them, so each requester gets its replies in their order.
+// outgoingReplies sends a publisher's direct replies to requesters on other nodes. Most are sent at
+// once and are lost if the requester is gone. A mandatory reply with no other target waits until
+// the node has said whether the requester exists; the channel continues meanwhile. Later replies to
+// that node queue behind it, so each requester gets its replies in order.
 //
-// Returns keep their order, too: a message goes back to the client when everything published before it is decided, and an unroutable one that is
-// published meanwhile waits in the same line. The batch of a message is counted down after its return, and before the return of a later one. As
-// batches are confirmed in order, confirms and returns come as if nothing had waited.
-//
-// The methods that the channel's owner calls may be called for nil: then there were no such replies.
+// Returns stay in order too. A message is returned only when all earlier ones are decided, and an
+// unroutable message published meanwhile joins the same line. A message's batch is counted down
+// after its own return and before the next. Batches are confirmed in order, so the client sees
+// confirms and returns as if nothing had waited.
 type outgoingReplies struct {
 	c   *Conn
 	pub *Publisher
 
-	mu        sync.Mutex
-	lines     map[string][]waitingReply // by node. As long as an entry is there, even an empty one, a goroutine sees to it
-	mandatory []*mandatoryReply         // in the order in which they were published
-	releasing bool                      // a goroutine answers those at the front that are decided
-	answered  chan struct{}             // closed when mandatory is empty; nil while the channel does not wait
-	stopped   bool                      // the channel is closed: nothing more is returned
+	mu sync.Mutex
+	// by node; each entry, even an empty one, has a goroutine in attend
+	lines     map[string][]waitingReply
+	mandatory []*mandatoryReply // in publish order
+	releasing bool              // a goroutine is in release
+	answered  chan struct{}     // closed when mandatory is empty; nil while the channel does not wait
+	stopped   bool              // the channel is closed: nothing more is returned
 }
 
 // remoteReply is a reply consumer on another node. For publishers it is a queue, which gets one message.
 type remoteReply struct {
 	queue.Handle // not used, see replyConsumer
 	from         *outgoingReplies
-	node         string // "" stands for no requester
+	node         string // empty for an unroutable message that waits for its return
 	name         []byte
-	mandatory    *mandatoryReply // nil: what is lost is not returned
+	mandatory    *mandatoryReply // nil unless the message may be returned
 }
 
-// mandatoryReply is a mandatory message that may have to go back to the client.
+// mandatoryReply is a mandatory message that may have to be returned.
 type mandatoryReply struct {
 	seq        uint64           // in confirm mode
 	properties []byte           // as they were received
-	into       *routing.Traffic // of the exchange; may be nil
-	requesters int              // that the message may go to
+	into       *routing.Traffic // the exchange's counters; may be nil
+	requesters int              // number of targets
 
 	// outgoingReplies.mu guards the rest until all requesters are done with it.
-	done    []waitingReply // the message, for each requester that is done with it; none once it is finished for all
+	done    []waitingReply // one per finished requester; nil once the message needs no return
 	sent    int            // requesters that it went to
-	decided bool           // it is finished, or has to go back
+	decided bool           // all requesters are finished
 }
 
 // waitingReply is a message that waits for a requester's node.
 type waitingReply struct {
 	to      *remoteReply
 	message *queue.Publication
-	charge  int // what its publisher is charged beside the size of the message
+	charge  int // bytes added to the flow beyond the message's size
 }
 
 const (
 	// waitingOverhead is about how much memory a waiting reply needs beside its content, in bytes.
 	waitingOverhead = 1 << 10
-	// maxAsked bounds the replies for which a node is asked at a time, and so the length of the question.
+	// maxAsked bounds the names in one call of Options.FindReplies.
 	maxAsked = 1000
-	// A link that is being made anew, or has much to send, takes nothing for a moment: mandatory replies are tried again so many times, after
-	// such a pause.
+	// A connection between nodes refuses messages while it reconnects or is congested, so mandatory
+	// replies are retried.
 	sendAttempts = 100
 	sendPause    = 10 * time.Millisecond
 )
 
-// remoteReply returns what stands for a reply consumer on another node, whether it is there or not.
+// remoteReply returns a routing target for a reply consumer on another node, which may not exist.
 func (p *Publisher) remoteReply(node, name string) *routing.Queue {
 	if p.outgoing == nil {
 		p.outgoing = &outgoingReplies{c: p.c, pub: p, lines: make(map[string][]waitingReply)}
@@ -88,10 +89,11 @@ func isRemoteReply(q *routing.Queue) bool {
 	return ok
 }
 
-// awaitReturn has the message, which must be pushed next, go back to the client in its turn, unless one of its requesters is there.
+// awaitReturn arranges for the current message to be returned in order, unless one of its
+// requesters exists. The message must be pushed next.
 func (p *Publisher) awaitReturn() {
 	r, o := &p.route, p.outgoing
-	if !r.undecided { // it has none
+	if !r.undecided { // it has no requester
 		r.to = append(slices.Clip(r.to), p.remoteReply("", ""))
 		r.undecided = true
 		r.vhost, r.epoch = nil, 0 // this route is for this message only
@@ -108,7 +110,8 @@ func (p *Publisher) awaitReturn() {
 	o.mu.Unlock()
 }
 
-// waiting reports whether something may still have to go back to the client.
+// ReturnsPending reports whether a pushed message may still be returned. That happens while another
+// node is asked about a mandatory direct reply.
 func (p *Publisher) ReturnsPending() bool {
 	o := p.outgoing
 	if o == nil {
@@ -119,7 +122,7 @@ func (p *Publisher) ReturnsPending() bool {
 	return len(o.mandatory) > 0
 }
 
-// wait waits until everything that has to go back to the client has done so. It returns false when the connection is being ended.
+// WaitForReturns blocks while ReturnsPending. It returns false if the connection ends first.
 func (p *Publisher) WaitForReturns() bool {
 	o := p.outgoing
 	if o == nil {
@@ -141,7 +144,7 @@ func (p *Publisher) WaitForReturns() bool {
 	}
 }
 
-// stop has nothing more go back to the client: the channel is closed. What waits for requesters still goes to them.
+// stop suppresses further returns. Waiting replies are still sent. o may be nil.
 func (o *outgoingReplies) stop() {
 	if o == nil {
 		return
@@ -184,7 +187,7 @@ func (w *waitingReply) send() bool {
 	return c.srv.replies.send(w.to.node, c.VHost, w.to.name, b.Records, b.Tail)
 }
 
-// finish tells the publisher that nothing more happens to the messages.
+// finish completes the messages in their batches and in the flow.
 func (o *outgoingReplies) finish(list ...waitingReply) {
 	for _, w := range list {
 		size := w.charge + w.message.Block.Size()
@@ -195,7 +198,7 @@ func (o *outgoingReplies) finish(list ...waitingReply) {
 	}
 }
 
-// attend sees to what waits for a node until there is nothing more.
+// attend sends the replies that wait for a node until none is left.
 func (o *outgoingReplies) attend(node string) {
 	for {
 		o.mu.Lock()
@@ -235,7 +238,7 @@ func (o *outgoingReplies) sendAll(node string, list []waitingReply) {
 	}
 }
 
-// find returns the names of the requesters on a node that are there, of those that mandatory replies go to.
+// find asks a node which requesters of the mandatory replies in list exist.
 func (o *outgoingReplies) find(node string, list []waitingReply) (there map[string]bool) {
 	there = make(map[string]bool)
 	var names [][]byte
@@ -254,7 +257,7 @@ func (o *outgoingReplies) find(node string, list []waitingReply) (there map[stri
 	return there
 }
 
-// decide notes that a requester of m is done with it, as w, and whether it was sent there.
+// decide records whether m was sent to one of its requesters.
 func (o *outgoingReplies) decide(m *mandatoryReply, w waitingReply, sent bool) {
 	o.mu.Lock()
 	m.done = append(m.done, w)
@@ -288,7 +291,8 @@ func (o *outgoingReplies) decide(m *mandatoryReply, w waitingReply, sent bool) {
 	}
 }
 
-// release answers the messages at the front that are decided. mu is held, but not all the time.
+// release returns and completes the decided messages at the front. mu is held, and released in
+// between.
 func (o *outgoingReplies) release() {
 	for len(o.mandatory) > 0 && o.mandatory[0].decided {
 		if m := o.mandatory[0]; len(m.done) > 0 {

@@ -31,10 +31,10 @@ func (b *pendingBlock) note(seq uint64) {
 	}
 }
 
-// firstSeqs is the least room for sequence numbers when a run ends: where one ends, more will.
+// firstSeqs is the initial capacity of seqs. One gap usually means more.
 const firstSeqs = 16
 
-// list writes the sequence numbers of a run out, with room for others up to n in all.
+// list expands the run into seqs, with capacity n.
 func (b *pendingBlock) list(n int) {
 	b.seqs = make([]uint64, b.block.Count, n)
 	for i := range b.seqs {
@@ -42,8 +42,8 @@ func (b *pendingBlock) list(n int) {
 	}
 }
 
-// mayRepeat reports whether something is pending for a queue that drops repetitions. Such a queue must know first what has left it: the
-// client may have acknowledged a message and published it again.
+// mayRepeat reports whether a block is pending for a deduplicating queue. Such a queue must get
+// acknowledgements first: the client may have acknowledged a message and published it again.
 func (p *Publisher) mayRepeat() bool {
 	return slices.ContainsFunc(p.pending, func(b pendingBlock) bool { return b.queue.DropsRepetitions() })
 }
@@ -116,7 +116,7 @@ func (p *Publisher) take() {
 		}
 		deadline := rec.Deadline
 		if q.History() {
-			rec.Deadline = 0 // it counts from the arrival in a queue
+			rec.Deadline = 0 // the TTL starts when the history is replayed to a queue
 		}
 		b.block.Append(&rec)
 		rec.Deadline = deadline
@@ -124,8 +124,8 @@ func (p *Publisher) take() {
 	}
 }
 
-// takeDelayed encodes the message for the store of an x-delayed-message exchange, where it expires when it is due. All its
-// properties are kept for then, those that only count in routing too.
+// takeDelayed encodes the message for the internal queue of an x-delayed-message exchange, where it
+// expires when it is due. It keeps the BCC header for routing at that time.
 func (p *Publisher) takeDelayed(q *routing.Queue, rec block.Record) {
 	rec.Deadline = rec.Arrived + exchange.Delay(p.props.view.Headers)
 	rec.Properties = p.props.full
@@ -139,13 +139,15 @@ func (p *Publisher) takeDelayed(q *routing.Queue, rec block.Record) {
 		b.note(p.seq)
 	}
 	if large {
-		p.buffer.Hold() // for good: the store shares bodies with the queues that they go to, and nobody counts them there
+		// never released: the target queues share the body without counting references
+		p.buffer.Hold()
 	}
 	b.block.Append(&rec)
 	p.bytes += size
 }
 
-// part keeps what is published from now on behind what is pending: it may come to the same queues by another way, past or through sequencer.
+// part seals the pending blocks when the sequencer changes. Later messages may reach the same
+// queues by another path and must not join earlier blocks.
 func (p *Publisher) part(sequencer *routing.Queue) {
 	p.sequencer = sequencer
 	p.sealed = len(p.pending)

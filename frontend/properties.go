@@ -9,21 +9,23 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// propsMemo is what is known about the last properties.
+// propsMemo caches the analysis of the last message's properties.
 type propsMemo struct {
 	raw       []byte // copy; as received
-	full      []byte // with the name of the channel's reply consumer
+	full      []byte // raw with reply-to resolved
 	out       []byte // as stored: full without BCC
 	view      wire.PropertyView
 	failure   *wire.Error // raised when the message is complete
 	keys      [][]byte    // further routing keys (CC, BCC)
-	hidden    []byte      // those of BCC, for the records
-	deadline  int64       // milliseconds from now, -1: none
+	hidden    []byte      // the BCC keys, encoded for the record
+	deadline  int64       // TTL in milliseconds, -1 for none
 	persist   bool
-	unchanged bool // the same as those of the message before
+	unchanged bool // equal to the previous message's
 }
 
-// Properties takes the content header. properties is only used during the call.
+// Properties sets the body size and the properties, in 0-9-1 encoding, which it copies. It may
+// block until there is memory for a large body. A body above Options.MaxMessageSize is refused with
+// 406. After an error the message is abandoned.
 func (p *Publisher) Properties(bodySize uint64, properties []byte) error {
 	if limit := p.c.opts.MaxMessageSize; bodySize > uint64(limit) {
 		return wire.Errorf(wire.PreconditionFailed, "message size %d is larger than configured max size %d", bodySize, limit)
@@ -49,14 +51,15 @@ func (p *Publisher) Properties(bodySize uint64, properties []byte) error {
 	return nil
 }
 
-// forgetProperties makes the next properties be looked at anew: the channel's reply consumer has changed.
+// forgetProperties clears the publishers' caches after the reply consumer has changed.
 func (ch *Channel) forgetProperties() {
 	for _, p := range ch.publishers {
 		p.props.raw = nil
 	}
 }
 
-// learnProperties fills the memo from its view. What is wrong is raised by finish, in its turn.
+// learnProperties fills the memo from its view. Errors are kept for Finish, which reports them in
+// RabbitMQ's order.
 func (p *Publisher) learnProperties() {
 	m := &p.props
 	m.failure, m.keys, m.hidden, m.full, m.out, m.deadline = nil, nil, nil, m.raw, m.raw, -1
@@ -87,7 +90,7 @@ func (p *Publisher) learnProperties() {
 	}
 }
 
-// learnCopies takes the routing keys in the headers, and removes those that consumers must not see.
+// learnCopies extracts the CC and BCC keys and removes the BCC header.
 func (p *Publisher) learnCopies() {
 	m := &p.props
 	copies, failure := exchange.CopiesOf(m.view.Headers)
@@ -108,8 +111,8 @@ func (p *Publisher) learnCopies() {
 	}
 }
 
-// forOlderNodes returns properties whose headers nodes can read that know no other octets than RabbitMQ's: else they would drop the message when
-// they have to dead-letter or delay it.
+// forOlderNodes rewrites the header field types that older nodes cannot parse. They would drop the
+// message when they dead-letter or delay it.
 func forOlderNodes(raw []byte) []byte {
 	out := bytes.Clone(raw)
 	var view wire.PropertyView

@@ -11,11 +11,13 @@ import (
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
-// Publisher is the publishing side of a channel. The conn feeds it basic.publish, content header and body frames; finish checks
-// and routes the message and encodes it, once, into the pending block of each target queue; flush pushes the blocks.
+// Publisher checks, routes and batches published messages. For each message, a protocol calls
+// SameRoute or Route, then Properties, Body for each part, and Finish. Finish copies the message
+// into a pending block for each target queue, and Channel.Flush pushes the blocks.
 //
-// Most publishes repeat: the same exchange, routing key and properties. So what was found out about the last arguments and the
-// last properties is kept and used again when the bytes are equal and the routing state is the same.
+// Most messages repeat the exchange, routing key and properties of the one before. The publisher
+// caches the route and the parsed properties, and reuses them while the bytes and the routing state
+// are unchanged.
 type Publisher struct {
 	c         *Conn
 	ch        *Channel
@@ -24,64 +26,64 @@ type Publisher struct {
 	// The message being received.
 	bodySize uint64
 	bodyGot  []byte        // the body so far: points into the read buffer if it came in one frame, else into own
-	own      []byte        // body that arrives in parts; one byte of its capacity is not needed for it
-	buffer   *block.Buffer // of the message's large body
-	claimed  int64         // of own, what is counted in Server.claims
-	admitted *admittedBody // nil: the body is not large
+	own      []byte        // assembles a body that arrives in parts; has one spare byte
+	buffer   *block.Buffer // backs a large body
+	claimed  int64         // bytes of own that are counted in Server.claims
+	admitted *admittedBody // nil unless the body needed admission
 	route    routeMemo
 	props    propsMemo
 
 	// Since the last flush.
 	pending   []pendingBlock
 	byQueue   map[*routing.Queue]int // positions in pending, when there are many
-	sealed    int                    // so many blocks of pending get nothing more, see part
-	sequencer *routing.Queue         // by way of which the last message goes, nil for none
+	sealed    int                    // pending[:sealed] accept no more records; see part
+	sequencer *routing.Queue         // routeMemo.sequencer of the last message
 	bytes     int
 	first     uint64 // first publish sequence number of the batch; 0 when there is none
-	epoch     uint64 // counts pushes
+	epoch     uint64 // incremented whenever positions in pending become invalid
 
-	// Since the last call of flush, which is after each read chunk. What came in one read was sent after whatever its sender knew to
-	// be done, so one look at the routing state and the clock does for all of it.
+	// Cached until the next Push. A client sent all of one read chunk before the server handled any
+	// of it, so one lookup of the routing state and the clock serves the whole chunk.
 	vhost *routing.VHost // nil: not looked up
 	now   int64          // Unix milliseconds; 0: not looked up
-	chunk uint64         // counts calls of flush
+	chunk uint64         // counts calls of Push
 
-	unreported publishCounts    // of what the server counts
-	attributed publishCounts    // of it, what the exchanges know already
-	into       *routing.Traffic // of the exchange of the last message; the rest is for that
+	unreported publishCounts    // not yet added to the server's stats
+	attributed publishCounts    // the part of unreported that was added to exchanges
+	into       *routing.Traffic // counters of the last message's exchange
 	sizes      sizeRun
-	active     bool // counted among the publishers
+	active     bool // counted in Stats.Publishers
 
-	outgoing *outgoingReplies // nil: there were none
+	outgoing *outgoingReplies // nil until the first reply to another node
 
 	mode     Mode
 	seq      uint64 // publish sequence number of the last message in confirm mode
 	confirms *confirms
-	complete func(*queue.Batch) // of confirms
+	complete func(*queue.Batch) // called when a batch completes
 	singly   bool               // each message since the last flush is confirmed on its own
 	held     []heldPublish      // the open transaction
 
 	gathered  uint64 // messages since the last push
 	stats     *publishStats
-	following []followed // messages that are followed, since the last push
+	following []followed // traced messages since the last push
 }
 
-// routeMemo is what is known about the arguments of the last basic.publish.
+// routeMemo caches the route of the last message.
 type routeMemo struct {
 	raw       []byte // see SameRoute
 	parsed    wire.PublishArgs
-	vhost     *routing.VHost // routing state that the rest was found in; nil: not resolved
-	basis     exchange.Basis // of the route; ByChance only if it is not resolved
+	vhost     *routing.VHost // the routing state that the route is valid for; nil if unresolved
+	basis     exchange.Basis // what the route depends on
 	targets   []*routing.Queue
-	to        []*routing.Queue  // where the message is put: the targets, or the sequencer of the exchange, which routes it on
-	sequencer *routing.Queue    // nil: none
-	through   [1]*routing.Queue // memory for to
-	unheard   bool              // the targets are nothing but histories of exchanges
-	undecided bool              // the message is mandatory, and the targets are nothing but reply consumers on other nodes
+	to        []*routing.Queue  // where the message is pushed: targets, or the sequencer
+	sequencer *routing.Queue    // the exchange's internal queue that forwards its messages, or nil
+	through   [1]*routing.Queue // backs to
+	unheard   bool              // no target is a real queue; there are at most exchange histories
+	undecided bool              // mandatory, and all targets are reply consumers on other nodes
 	slots     []int             // positions in pending, for to
-	epoch     uint64            // of slots: they hold as long as it is the publisher's
+	epoch     uint64            // slots is valid while this equals Publisher.epoch
 	exchange  string
-	found     *routing.Exchange // what has that name, in foundIn
+	found     *routing.Exchange // the exchange, as looked up in foundIn
 	foundIn   *routing.VHost
 	checkedIn uint64 // chunk in which the write permission on exchange was checked
 	topicIn   uint64 // chunk in which the topic permission on the routing key was checked
@@ -92,7 +94,7 @@ const (
 	maxPendingBytes = 1 << 20
 	// maxTxBytes bounds the messages of one transaction.
 	maxTxBytes = 256 << 20
-	// keptTargets bounds the targets of a chunk for which the bookkeeping is kept.
+	// keptTargets is the largest pending list that is reused.
 	keptTargets = 1024
 	// manyTargets is the number of pending blocks from which they are found by map.
 	manyTargets = 8
@@ -135,8 +137,9 @@ func (p *Publisher) Mode() Mode { return p.mode }
 // PendingBlocks returns the number of blocks that the next Push passes to queues.
 func (p *Publisher) PendingBlocks() int { return len(p.pending) }
 
-// Finish checks, routes and takes the message whose body is complete. The checks are in the order of docs/behaviour.md 9.1; the size was
-// checked before.
+// Finish checks and routes the complete message, in the order of docs/behaviour.md 9.1. In confirm
+// mode the message gets the next sequence number, unless there is an error. Finish may block like
+// Channel.Flush.
 func (p *Publisher) Finish() error {
 	defer p.release()
 	if p.mode != ModeConfirm {
@@ -147,7 +150,7 @@ func (p *Publisher) Finish() error {
 		p.first = p.seq
 	}
 	err := p.accept()
-	if err != nil { // it is answered by the error alone
+	if err != nil { // a failed message gets no confirm
 		if p.first == p.seq {
 			p.first = 0
 		}
@@ -223,15 +226,16 @@ func (p *Publisher) accept() error {
 			r.vhost = nil // this route is for this message only
 		}
 	}
-	returned := r.unheard && r.parsed.Mandatory || r.undecided // or it may be
+	// undecided ones may be returned later
+	returned := r.unheard && r.parsed.Mandatory || r.undecided
 	if returned && p.mode == ModeConfirm && p.first < p.seq {
-		// What came before is answered before the message comes back.
+		// Push the earlier messages first, so that their confirms can precede the return.
 		p.seq--
 		p.singly = true
 		p.Push(false)
 		p.seq++
 		p.first = p.seq
-		return p.accept() // by what is there now
+		return p.accept() // route again: Push dropped the routing state
 	}
 	p.unreported.received++
 	p.sizes.add(p.bodySize)
@@ -254,13 +258,14 @@ func (p *Publisher) accept() error {
 		p.singly = returned
 		p.flush(false)
 		if p.c.Interrupted() {
-			return ErrEnding // the rest of the read chunk may go to thousands of queues, and no client has got a confirm for it
+			// skip the rest of the chunk: it is unconfirmed and may go to thousands of queues
+			return ErrEnding
 		}
 	}
 	return nil
 }
 
-// lead has the message go to the targets, by way of the sequencer of its exchange if there is one.
+// lead derives the rest of the route from targets and the exchange's sequencer, which may be nil.
 func (r *routeMemo) lead(sequencer *routing.Queue) {
 	r.epoch = 0
 	r.unheard = !slices.ContainsFunc(r.targets, func(q *routing.Queue) bool { return !q.History() })
@@ -271,7 +276,7 @@ func (r *routeMemo) lead(sequencer *routing.Queue) {
 	}
 }
 
-// put gives the message to its targets, or back to the client if that wants it and there are none.
+// put adds the message to its targets' blocks, or returns it if it is mandatory and unroutable.
 func (p *Publisher) put() {
 	r := &p.route
 	if !r.undecided {
@@ -315,7 +320,8 @@ func (p *Publisher) giveBack(seq uint64, r block.Record) {
 	p.c.Out.UnlockAndWrite()
 }
 
-// flush is give, and then waits while the connection has too much in flight, or while its client does not read what it is owed.
+// flush calls Push, then blocks while too much is in flight or the client leaves too many confirms
+// and returns unread.
 func (p *Publisher) flush(inline bool) {
 	p.Push(inline)
 	if p.mode == ModeTx {
@@ -333,15 +339,14 @@ func (p *Publisher) flush(inline bool) {
 	}
 }
 
-// suspend has the connection held up by this channel. If it is its reader that is about to wait, the other channels must not have
-// anything left: queues may wait for it, see routingEpoch.
+// suspend prepares for a wait; see Owner.Waiting and Conn.Suspend.
 func (p *Publisher) suspend() {
 	p.ch.owner.Waiting()
 	p.c.Suspend()
 }
 
-// Push ends a read chunk: it pushes the pending blocks to their queues, unless they belong to a transaction. With inline the caller has
-// time to run a queue.
+// Push passes the pending blocks to their queues, except in a transaction. Unlike Channel.Flush, it
+// does not wait for the connection's limits. With inline the caller may run an idle queue itself.
 func (p *Publisher) Push(inline bool) {
 	p.vhost, p.now = nil, 0
 	p.chunk++
@@ -353,10 +358,12 @@ func (p *Publisher) Push(inline bool) {
 	p.push(nil, inline)
 }
 
-// littleInput is how many bytes of messages a reader takes through a queue himself. Waking up another goroutine for them costs more.
+// littleInput is the largest block, in bytes, for which the reader runs the queue inline. Waking
+// another goroutine would cost more.
 const littleInput = 8 << 10
 
-// push gives the pending blocks to their queues. tx is the batch to count for a transaction.
+// push passes the pending blocks to their queues. tx is the batch of a committing transaction, or
+// nil.
 func (p *Publisher) push(tx *queue.Batch, inline bool) {
 	inline = inline && len(p.pending) == 1 && p.pending[0].block.Size() <= littleInput
 	batch := tx
@@ -394,7 +401,7 @@ func (p *Publisher) push(tx *queue.Batch, inline bool) {
 	}
 }
 
-// empty makes pending ready for the next messages; what was in it belongs to the queue now.
+// empty resets the batch. It does not release the blocks.
 func (p *Publisher) empty() {
 	if len(p.pending) > keptTargets {
 		p.pending, p.byQueue = nil, nil
@@ -406,7 +413,7 @@ func (p *Publisher) empty() {
 	p.epoch++
 }
 
-// SelectConfirm starts confirm mode.
+// SelectConfirm switches from ModePlain to ModeConfirm. Sequence numbers start at 1.
 func (p *Publisher) SelectConfirm() {
 	if p.mode == ModePlain {
 		p.flush(false)
@@ -427,7 +434,8 @@ func (p *Publisher) drop() {
 	p.empty()
 }
 
-// Close drops an incomplete message and an uncommitted transaction, and stops the confirms: the channel is closing.
+// Close drops all that is not pushed, including an open transaction, stops confirms and returns,
+// and removes the publisher from its channel. It must be called at most once.
 func (p *Publisher) Close() {
 	p.report()
 	if p.active {
@@ -449,7 +457,8 @@ func (p *Publisher) StopConfirms() {
 	}
 }
 
-// Mode is what confirm.select or tx.select made of a channel.
+// Mode says how a publisher learns that its messages are safe: not at all, by confirms, or by
+// commits.
 type Mode uint8
 
 const (

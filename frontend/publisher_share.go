@@ -8,19 +8,21 @@ import (
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
-// Delivering comes before accepting more. Publishers that wait for no confirms can keep all processors busy, and the acknowledgements of
-// consumers wait then. So while all processors may be busy that way, connections that publish to queues that are behind (see queue.Flow) share
-// Options.PublisherShare of the processors' time: after each piece of work their readers pause. Every pause ends by the clock, so that
-// no publisher waits for a consumer that never comes.
+// Publishers without confirms can saturate all processors and starve consumers. While they do, the
+// connections that publish to lagging queues (see queue.Flow) share Options.PublisherShare of the
+// CPU time: their readers pause after each read chunk. Only the clock ends a pause, so a consumer
+// that never acknowledges cannot stop a publisher.
 
 const (
-	// maxWork bounds what handling a small read buffer counts: its goroutine may have been interrupted.
+	// maxWork caps the time charged per small read buffer, because the goroutine may have been
+	// preempted.
 	maxWork = 500 * time.Microsecond
 	// shareSlack is how far a publisher may be ahead of its share: timers are not more exact.
 	shareSlack = time.Millisecond
 )
 
-// takeTurn is called by the reader when it has something to handle. It lets others go first if they need it.
+// takeTurn runs after each read. It yields to other goroutines, and pauses a publisher that is over
+// its share.
 func (c *Conn) takeTurn(now time.Time) {
 	took := c.In.Turns.Next(now.Sub(c.born))
 	gave := c.gave.Load()
@@ -42,11 +44,11 @@ func (c *Conn) takeTurn(now time.Time) {
 		c.Resume()
 		c.srv.pausing.Add(-1)
 	}
-	c.In.Turns.Begin(time.Since(c.born)) // waiting is no work
+	c.In.Turns.Begin(time.Since(c.born)) // do not charge the pause
 }
 
-// charge counts work for queues that are behind and returns how long to pause before the next. The connections that pause share alike, each
-// with a debt of its own, so that one that publishes little hardly waits.
+// charge accounts for work on lagging queues and returns how long to pause. Each connection has its
+// own debt, so a light publisher hardly waits.
 func (c *Conn) charge(work, now time.Duration) time.Duration {
 	sharers := 1 + time.Duration(c.srv.pausing.Load())
 	cost := work * sharers * 100 / time.Duration(c.opts.PublisherShare*runtime.GOMAXPROCS(0))

@@ -21,14 +21,14 @@ import (
 const (
 	// ReplyQueue is the queue name and the reply-to property that requesters use.
 	ReplyQueue = "amq.rabbitmq.reply-to"
-	// replyPrefix is what the names of reply consumers begin with; g1 is the version of what follows: the node's tag, a dot, and
-	// a random key. With the tag the node of a name can be told when there are several.
+	// replyPrefix starts the name of every reply consumer. g1 is the version of the rest: the node
+	// ID in base64, a dot, and a random key.
 	replyPrefix = ReplyQueue + ".g1"
-	// replySuffix is what RabbitMQ's names end with, as the key is base64 with its padding there.
+	// replySuffix imitates the base64 padding of RabbitMQ's names.
 	replySuffix = "=="
 )
 
-// replies are the reply consumers of a server.
+// replies is the registry of a server's reply consumers.
 type replies struct {
 	node   string
 	prefix string // of the names of this node
@@ -69,7 +69,7 @@ func replyNode(name []byte) string {
 	return string(node)
 }
 
-// HasReply says whether there is a reply consumer with that name in the vhost, for another node that asks. It does not wait.
+// HasReply answers another node's Options.FindReplies for one name. It does not block.
 func (s *Server) HasReply(vhost string, name []byte) bool { return s.replies.find(name, vhost) != nil }
 
 // DeliverReply hands a message that was published on another node to the reply consumer with that name. record is as block.Parse
@@ -102,9 +102,9 @@ func (r *replies) remove(c *replyConsumer) {
 	delete(r.byName, c.name)
 }
 
-// replyTargets adds to the route of a message to the default exchange the reply consumers that its routing keys name, each once, and says
-// whether the message has such a key: then its route is good for this message only, as consumers come and go. A consumer on another node is
-// taken for there; see outgoingReplies.
+// replyTargets adds the reply consumers named by the message's routing keys to its targets, each
+// once. It reports whether any key is a reply name; such a route cannot be cached, because
+// consumers come and go. A consumer on another node is assumed to exist; see outgoingReplies.
 func (p *Publisher) replyTargets() (some bool) {
 	all, r := p.c.srv.replies, &p.route
 	look := func(key []byte) {
@@ -133,13 +133,13 @@ func (p *Publisher) replyTargets() (some bool) {
 
 // replyConsumer is the consumer of a channel's replies. For publishers it is a queue.
 type replyConsumer struct {
-	queue.Handle // not used: of a queue's methods, publishers call Publish only
+	queue.Handle // nil: publishers only call Publish
 	del          *Deliveries
 	consumer     Consumer    // what the Sender sees; it has no queue
 	piece        queue.Piece // scratch space of deliver; guarded by del.mu
 	name         string
 	target       routing.Queue // in routes: its Handle is the consumer itself
-	lossy        bool          // it has lost messages; guarded by del.mu
+	lossy        bool          // a dropped reply was logged; guarded by del.mu
 }
 
 // Publish implements queue.Handle.
@@ -157,7 +157,7 @@ func (r *replyConsumer) Publish(p *queue.Publication) {
 	}
 }
 
-// deliver sends the messages to the requester, as far as it reads.
+// deliver sends the messages to the requester, or drops them if its outbox overflows.
 func (r *replyConsumer) deliver(b *block.Block) {
 	d := r.del
 	d.mu.Lock()
@@ -181,7 +181,8 @@ func (r *replyConsumer) deliver(b *block.Block) {
 	}
 }
 
-// ConsumeReplies starts the reply consumer of the channel and answers with consume-ok. It does not wait.
+// ConsumeReplies starts the channel's consumer of ReplyQueue, which must have NoAck. It does not
+// block.
 func (d *Deliveries) ConsumeReplies(m Subscription) error {
 	tag := m.tag()
 	d.mu.Lock()
@@ -203,7 +204,7 @@ func (d *Deliveries) ConsumeReplies(m Subscription) error {
 	r.consumer.Tag, r.consumer.NoAck, r.consumer.announced = tag, true, m.Silent
 	d.announce(&r.consumer)
 	d.mu.Unlock()
-	all.add(r) // only now, as consume-ok comes first
+	all.add(r) // last, so that no reply precedes Sender.Started
 	d.ch.forgetProperties()
 	return nil
 }
@@ -220,7 +221,7 @@ func (d *Deliveries) endReplies() {
 	}
 }
 
-// has says whether there is a reply consumer with that name. It asks the node that the name tells.
+// has reports whether a reply consumer exists. It may ask another node.
 func (r *replies) has(name, vhost string) bool {
 	if r.find([]byte(name), vhost) != nil {
 		return true
@@ -234,7 +235,7 @@ func (r *replies) has(name, vhost string) bool {
 
 func isReplyQueue(name string) bool { return strings.HasPrefix(name, ReplyQueue) }
 
-// withReplyTo returns properties that have a reply-to with another value for it; everything else stays as the client sent it.
+// withReplyTo returns a copy of the properties in which only the value of reply-to is replaced.
 func withReplyTo(raw []byte, view *wire.PropertyView, value string) []byte {
 	at := 2 // the flags
 	for _, p := range []struct {

@@ -10,7 +10,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 )
 
-// Mechanisms are offered in connection.start.
+// Mechanisms returns the SASL mechanisms to offer to this client.
 func (c *Conn) Mechanisms() []string {
 	all := []string{"AMQPLAIN", "PLAIN", "EXTERNAL", "ANONYMOUS"} // some clients take the first they know
 	return slices.DeleteFunc(all, func(m string) bool { return !c.allows(m) })
@@ -22,7 +22,7 @@ func (c *Conn) allows(mechanism string) bool {
 	return enabled && (mechanism != "EXTERNAL" || c.hasCertificate()) && (mechanism != "ANONYMOUS" || c.opts.AnonymousUser != "")
 }
 
-// hasCertificate reports whether the client has shown a certificate, which was found good.
+// hasCertificate reports whether the client presented a verified certificate.
 func (c *Conn) hasCertificate() bool { return c.TLS != nil && c.TLS.Certificate != nil }
 
 // ErrLoginRefused is returned for wrong credentials. The details go to the log only.
@@ -48,8 +48,7 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 	return nil
 }
 
-// authenticate finds the user that a response of start-ok stands for. name is the one that was claimed, as far as it is known. A
-// *refusal says that the response is not understood.
+// authenticate checks a SASL response. name is the claimed user name, if known.
 func (c *Conn) authenticate(mechanism string, response []byte) (user *auth.Identity, name string, err error) {
 	if mechanism == "EXTERNAL" && c.allows(mechanism) {
 		// The response would be an identity to act as, which can only be that of the certificate here.
@@ -81,7 +80,7 @@ var (
 	errOtherIdentity  = errors.New("nobody may act as somebody else")
 )
 
-// credentials reads user and password from the response of start-ok. known is false for a mechanism that has none.
+// credentials parses user and password from a SASL response. known is false for other mechanisms.
 func credentials(mechanism string, response []byte) (user, password string, known bool, err error) {
 	switch mechanism {
 	case "PLAIN":

@@ -16,7 +16,8 @@ import (
 	"github.com/brokerd/brokerd/frontend/transport"
 )
 
-// Server accepts AMQP connections and serves them. All methods are safe for concurrent use.
+// Server serves the client connections of a node, for all protocols. All methods are safe for
+// concurrent use.
 type Server struct {
 	opts    *Options
 	broker  Broker
@@ -25,27 +26,29 @@ type Server struct {
 	replies *replies
 	claims  claims
 	bodies  bodyAdmission
-	tracers atomic.Pointer[[]*Tracer] // nil: none; the list does not change
+	tracers atomic.Pointer[[]*Tracer] // nil if none; replaced, never changed in place
 
 	listeners       transport.Listeners
 	protocols       sync.Map // *stats by Names.Label
 	io              transport.Stats
 	dispatchLatency transport.Histogram
 
-	pausing atomic.Int32 // publishers that pause for the sake of consumers, see publisher_share.go
+	pausing atomic.Int32 // readers that pause in takeTurn
 
 	nextID atomic.Uint64
 	open   atomic.Int64  // connections that count against MaxConnections
-	ended  atomic.Uint64 // connections that have given back what they held
+	ended  atomic.Uint64 // connections that have released their resources
 
 	mu         sync.Mutex
 	conns      map[*Conn]struct{}
-	handshakes int                     // of conns
-	ending     map[*Conn]chan struct{} // connections that give back what they hold; closed when they have
-	stopping   bool
-	refusing   bool               // new connections, see Refuse
-	past       map[string]Traffic // of connections that have ended, by virtual host
-	running    sync.WaitGroup     // accept loops and connections, added to under mu while not stopping, and what connections have left to do
+	handshakes int // connections that are in their handshake
+	// connections that are releasing their resources; closed when done
+	ending   map[*Conn]chan struct{}
+	stopping bool
+	refusing bool               // see Refuse
+	past     map[string]Traffic // of connections that have ended, by virtual host
+	// readers, started under mu while not stopping, and their reply senders
+	running sync.WaitGroup
 }
 
 // alarm is a shortage during which publishers are blocked.
@@ -148,8 +151,8 @@ func (s *Server) CloseConnections(explanation string, match func(Connection) boo
 	return s.forceClose(wire.Errorf(wire.ConnectionForced, "%s", explanation), func(c *Conn) bool { return match(c.describe()) })
 }
 
-// Refuse closes the listeners, so that clients, and whatever balances them, go elsewhere at once, or opens them again. Connections that are
-// open are not affected, those in their handshake are cut.
+// Refuse closes the listeners, so that clients and load balancers move on at once, or reopens them.
+// Closing drops the connections in their handshake and leaves open ones alone.
 func (s *Server) Refuse(refuse bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -189,14 +192,15 @@ func (s *Server) forceClose(e *wire.Error, match func(*Conn) bool) int {
 			n++
 			c.End(e)
 		case !open && s.stopping:
-			c.abort() // not open yet, or on its way out
+			c.abort() // in its handshake, or already ending
 		}
 	}
 	return n
 }
 
-// Blocked raises an alarm, or changes the reason of the one that is raised: connections are not read any more as soon as they
-// publish, and those that understand it are told the reason ("low on memory"). Others are not affected.
+// Blocked raises an alarm or changes its reason, such as "low on memory", which must not be empty.
+// The server stops reading from each connection that publishes, and tells it the reason. Other
+// connections are not affected.
 func (s *Server) Blocked(reason string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -227,12 +231,12 @@ type Connection struct {
 	Peer          string // address of the client, as a trusted proxy has announced it if there is one
 	Local         string // address that the client has connected to
 	User, VHost   string
-	Mechanism     string // of the login
+	Mechanism     string // SASL mechanism
 	TLSVersion    string // such as "TLS 1.3"; empty: plain
 	TLSCipher     string
 	Certificate   string // subject of the client's certificate, empty without
 	Name          string // as the client calls it, may be empty
-	Channels      int    // open
+	Channels      int    // number of open channels
 	Since         time.Time
 	FrameMax      uint32
 	Heartbeat     time.Duration
@@ -241,7 +245,7 @@ type Connection struct {
 	title string
 }
 
-// Title names the connection to people as RabbitMQ does: both addresses.
+// Title returns RabbitMQ's name for the connection: "peer -> local".
 func (c Connection) Title() string { return c.title }
 
 // Connections returns the open connections in no particular order.
@@ -295,7 +299,7 @@ func (s *Server) handshakeDone() {
 	s.handshakes--
 }
 
-// closing notes that c begins to give back what it holds.
+// closing records that c starts to release its resources.
 func (s *Server) closing(c *Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -315,8 +319,8 @@ func (s *Server) closed(c *Conn) {
 	s.ended.Add(1)
 }
 
-// waitForEnding waits, but not long, for the connections that are giving back what they hold now. It returns false if there
-// are none and nothing has changed since ended had the given value.
+// waitForEnding waits up to endingWait for the connections that are releasing their resources. It
+// returns false if there are none and s.ended still equals ended.
 func (s *Server) waitForEnding(ended uint64, interrupt <-chan struct{}) bool {
 	s.mu.Lock()
 	list := slices.Collect(maps.Values(s.ending))
@@ -336,5 +340,5 @@ func (s *Server) waitForEnding(ended uint64, interrupt <-chan struct{}) bool {
 	return changed || len(list) > 0
 }
 
-// endingWait bounds waitForEnding. A client that lost its connection and comes back at once is worth this much patience.
+// endingWait bounds waitForEnding.
 const endingWait = 2 * time.Second

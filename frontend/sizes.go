@@ -8,16 +8,16 @@ import (
 // sizeBounds are the upper bounds of the buckets by which sizes of messages are counted, in bytes of the body; RabbitMQ has the same.
 var sizeBounds = [...]uint64{100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000}
 
-// sizeRun counts the sizes of published messages. Most are as large as the one before, so what a message costs is one comparison and one addition.
-// The publisher owns it.
+// sizeRun counts one publisher's messages by size. Most fall in the same bucket as the one before,
+// which costs one comparison and no search.
 type sizeRun struct {
-	from   uint64 // least size of the run
-	width  uint64 // number of sizes that belong to it; 0 before the first message
+	from   uint64 // lower bound of the current bucket
+	width  uint64 // width of the current bucket; 0 before the first message
 	bucket int
 	n      uint64 // messages of the run
-	bytes  uint64 // of all since the last report
+	bytes  uint64 // sum of all sizes since the last report
 	past   [len(sizeBounds) + 1]uint64
-	mixed  bool // past has something
+	mixed  bool // past is not all zero
 }
 
 func (s *sizeRun) add(size uint64) {

@@ -8,26 +8,26 @@ import (
 	"github.com/brokerd/brokerd/frontend/transport"
 )
 
-// Stats are what a server has done since it was made. Messages are counted once per read chunk or hand-over, so figures of messages
-// that are on their way at the moment may be missing.
+// Stats are a server's counters since its start. Messages are counted per batch, so those in flight
+// may be missing.
 type Stats struct {
 	Connections, Channels, Publishers int // gauges: open now; publishers are channels that have published
 
-	ConnectionsOpened, ConnectionsClosed uint64 // after connection.open-ok
+	ConnectionsOpened, ConnectionsClosed uint64 // with a complete handshake
 	ChannelsOpened, ChannelsClosed       uint64
 	LoginsAccepted, LoginsRefused        uint64
-	HandshakesFailed                     uint64 // connections that ended before connection.open-ok, refused logins included
+	HandshakesFailed                     uint64 // including refused logins
 
 	BytesRead, BytesWritten uint64 // of frames, above TLS
 	Reads, Writes           uint64 // read chunks handled, and writes
 
 	Received        uint64 // messages published by clients
 	ReceivedConfirm uint64 // of them, those on channels in confirm mode
-	Routed          uint64 // copies that were given to queues
-	Dropped         uint64 // messages that no queue took
-	Returned        uint64 // messages that no queue took and that were returned
-	Confirmed       uint64 // messages confirmed with basic.ack
-	Refused         uint64 // messages answered with basic.nack
+	Routed          uint64 // copies pushed to queues
+	Dropped         uint64 // unroutable and dropped
+	Returned        uint64 // unroutable and returned
+	Confirmed       uint64 // positive confirms
+	Refused         uint64 // negative confirms
 
 	DeliveryStats               // of all queues
 	Quorum        DeliveryStats // the share of quorum queues
@@ -36,7 +36,8 @@ type Stats struct {
 	QueuesDeclared uint64 // declarations answered, whether the queue was there or not
 }
 
-// stats are the counters behind Stats. Those that different goroutines add to are apart, so that they do not share cache lines.
+// stats are one protocol's counters. Padding keeps those of different goroutines on different cache
+// lines.
 type stats struct {
 	connectionsOpened, connectionsClosed atomic.Uint64
 	channelsOpened, channelsClosed       atomic.Uint64
@@ -120,14 +121,14 @@ func (c *stats) addTo(st *Stats) {
 	st.Channels = max(0, int(st.ChannelsOpened)-int(st.ChannelsClosed))
 }
 
-// Latencies are the histograms of a server. One read or write in sampleEvery of a connection is measured.
+// Latencies are histograms of a sample of each connection's reads and writes.
 type Latencies struct {
 	Read     *transport.Histogram // the system call that reads frames from a socket
 	Write    *transport.Histogram // the one that writes frames, or all of them if TLS needs more
 	Dispatch *transport.Histogram // handling all frames of one read, until their messages are with their queues
 }
 
-// Latencies returns the histograms, which go on being filled.
+// Latencies returns the live histograms.
 func (s *Server) Latencies() Latencies {
 	return Latencies{Read: &s.io.ReadLatency, Write: &s.io.WriteLatency, Dispatch: &s.dispatchLatency}
 }

@@ -11,42 +11,43 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// What the server has at the moment, for operators. Looking takes the lock of one connection or channel after the other, each for
-// the time of a few loads, and never one that the message path holds for long.
+// Status reports lock one connection or channel at a time, for a few loads each, so monitoring does
+// not stall messages.
 
 // maxClientProperties bounds the client properties that are kept of a connection, in bytes. Longer ones are not shown.
 const maxClientProperties = 4 << 10
 
-// ConnectionState says how an open connection is.
+// ConnectionState says whether the server reads from a connection.
 type ConnectionState uint8
 
 const (
-	ConnectionRunning ConnectionState = iota // it is read
-	ConnectionFlow                           // it is not read, because it publishes faster than queues take, or reads too slowly
-	ConnectionBlocked                        // it is not read, because of an alarm
+	ConnectionRunning ConnectionState = iota // reading
+	// paused: the client publishes too fast or reads too slowly
+	ConnectionFlow
+	ConnectionBlocked // paused by an alarm
 )
 
-// ConnectionStatus is an open connection with its figures.
+// ConnectionStatus is a snapshot of a connection and its stats.
 type ConnectionStatus struct {
 	Connection
 	State          ConnectionState
 	ChannelMax     uint16
 	Received, Sent uint64 // bytes
-	Reads, Writes  uint64 // in so many pieces
-	// ReceiveRate and SendRate are bytes per second, since the look before if that is a second ago or more.
+	Reads, Writes  uint64 // number of reads and writes
+	// ReceiveRate and SendRate are bytes per second between status reports at least a second apart.
 	ReceiveRate, SendRate float64
 	Counts                Counts
 
 	properties []byte
 }
 
-// ClientProperties returns what the client has told of itself, nil if that was too long to keep.
+// ClientProperties returns the properties from the handshake, nil if they were too long to keep.
 func (s *ConnectionStatus) ClientProperties() wire.Table {
 	t, _ := wire.ParseTable(s.properties) // they were parsed before
 	return t
 }
 
-// ChannelStatus is an open channel with its figures.
+// ChannelStatus is a snapshot of a channel and its stats.
 type ChannelStatus struct {
 	Connection    uint64 // id
 	Title         string // of the connection
@@ -54,7 +55,7 @@ type ChannelStatus struct {
 	Since         time.Time // when the connection was opened
 	Number        uint16
 	Consumers     int
-	Prefetch      int // of consumers to come, 0 for no limit
+	Prefetch      int // limit of each future consumer, 0 for none
 	Global        int // prefetch of all consumers together, 0 for no limit
 	Unacked       uint64
 	Unconfirmed   uint64
@@ -64,7 +65,7 @@ type ChannelStatus struct {
 	Counts        Counts
 }
 
-// ConsumerStatus is a consumer with its figures.
+// ConsumerStatus is a snapshot of a consumer and its stats.
 type ConsumerStatus struct {
 	Connection  uint64 // id
 	Title       string // of the connection
@@ -83,7 +84,7 @@ type ConsumerStatus struct {
 	Arguments   wire.Table
 }
 
-// traffic remembers the figures of a connection at the last look, to tell rates. It is guarded by conn.mu.
+// traffic holds a connection's byte counts at the last status report, for rates. Conn.mu guards it.
 type traffic struct {
 	at             time.Time
 	received, sent uint64
@@ -113,13 +114,14 @@ func (s *Server) openConns() []*Conn {
 	return slices.DeleteFunc(all, func(c *Conn) bool { return !c.ready() })
 }
 
-// OpenConnection is a connection that was open when it was looked for.
+// OpenConnection refers to a connection that was open when it was listed.
 type OpenConnection struct {
 	Title string // see Connection.Title
 	conn  *Conn
 }
 
-// OpenConnections returns the open connections for which match returns true, by title. That costs much less than their figures.
+// OpenConnections returns the matching open connections, sorted by title. It is much cheaper than
+// calling Status for each.
 func (s *Server) OpenConnections(match func(Connection) bool) []OpenConnection {
 	open := s.openConns()
 	list := make([]OpenConnection, 0, len(open))
@@ -134,7 +136,7 @@ func (s *Server) OpenConnections(match func(Connection) bool) []OpenConnection {
 	return list
 }
 
-// Status returns the connection with its figures.
+// Status returns a snapshot of the connection.
 func (o *OpenConnection) Status() ConnectionStatus {
 	c := o.conn
 	st := ConnectionStatus{Connection: c.describe(), ChannelMax: c.ChannelMax, properties: c.properties,
@@ -153,7 +155,7 @@ func (o *OpenConnection) Status() ConnectionStatus {
 	return st
 }
 
-// Traffic is what the clients of a virtual host have done since the server was made.
+// Traffic sums the counts of a virtual host's connections since the server started.
 type Traffic struct {
 	Counts
 	Received, Sent uint64 // bytes
@@ -170,7 +172,7 @@ func (t *Traffic) sum(o Traffic) {
 	t.Sent += o.Sent
 }
 
-// VHostTraffic returns the traffic of all virtual hosts that have had any, by name. What was in those that do not exist any more is forgotten.
+// VHostTraffic returns the traffic by virtual host, and forgets that of deleted ones.
 func (s *Server) VHostTraffic(exists func(vhost string) bool) map[string]Traffic {
 	s.mu.Lock()
 	maps.DeleteFunc(s.past, func(vhost string, _ Traffic) bool { return !exists(vhost) })
@@ -187,7 +189,7 @@ func (s *Server) VHostTraffic(exists func(vhost string) bool) map[string]Traffic
 	return sums
 }
 
-// keepTraffic adds what a connection that has ended did. The caller holds s.mu.
+// keepTraffic adds the final counts of a connection. mu is held.
 func (s *Server) keepTraffic(vhost string, last Traffic) {
 	t := s.past[vhost]
 	t.sum(last)
@@ -204,7 +206,7 @@ func (c *Conn) channelsOf() []*Channel {
 	return slices.Clone(c.listed)
 }
 
-// OpenChannel is a channel that was open when it was looked for.
+// OpenChannel refers to a channel that was open when it was listed.
 type OpenChannel struct {
 	Title  string // of the connection
 	Number uint16
@@ -230,7 +232,7 @@ func (s *Server) OpenChannels(match func(Connection) bool) []OpenChannel {
 	return list
 }
 
-// Status returns the channel with its figures.
+// Status returns a snapshot of the channel.
 func (k *OpenChannel) Status() ChannelStatus {
 	c, o := k.conn, k.open
 	st := ChannelStatus{Connection: c.id, Title: k.Title, User: c.UserName(), VHost: c.VHost, Since: c.born, Number: o.id, Counts: o.counts()}

@@ -11,18 +11,18 @@ import (
 	"github.com/brokerd/brokerd/internal/invariant"
 )
 
-// Operators follow messages by tracers. While there is none, that costs one load of a pointer per message that is published and per
-// hand-over of deliveries. Beside the firehose, which copies messages to an exchange, a tracer sees each step and only what it asks for.
+// Tracers let operators follow selected messages step by step. Without a tracer the cost is one
+// pointer load per published message and per batch of deliveries.
 
-// TraceStep is a step on the way of a message.
+// TraceStep is a stage in a message's path through the broker.
 type TraceStep uint8
 
 const (
 	TracePublish TraceStep = iota // a client has published it
 	TraceRoute                    // its queues are known
-	TraceEnqueue                  // a queue is given it
-	TraceCommit                   // a queue has taken it: persistent messages in durable queues are on disk
-	TraceDeliver                  // a client is given it
+	TraceEnqueue                  // it is pushed to a queue
+	TraceCommit                   // the queue has accepted it, on disk if it is persistent
+	TraceDeliver                  // it is delivered to a client
 	TraceAck                      // a client has acknowledged it
 )
 
@@ -32,8 +32,8 @@ type Traced struct {
 	Step                     TraceStep
 	VHost                    string
 	Exchange, RoutingKey     string
-	Queue                    string   // that the step is about, empty for TracePublish and TraceRoute
-	Queues                   []string // that the message is routed to, for TracePublish and TraceRoute
+	Queue                    string   // empty for TracePublish and TraceRoute
+	Queues                   []string // the targets, for TracePublish and TraceRoute
 	MessageID, CorrelationID string
 	Connection               string // title; of the publisher, or of the consumer for TraceDeliver and TraceAck
 	Channel                  uint16
@@ -53,16 +53,16 @@ type Tracer struct {
 	out map[deliveryID]Traced // deliveries that wait for an acknowledgement
 }
 
-// deliveryID tells deliveries of all queues apart.
+// deliveryID identifies a delivery across all queues.
 type deliveryID struct{ queue, offset uint64 }
 
-// Bounds of what is kept to follow messages; what is beyond them is not followed to its end.
+// Messages beyond these bounds are not traced to their end.
 const (
 	maxFollowed    = 1000   // publishes of a channel between two pushes
 	maxOutstanding = 10_000 // deliveries of a tracer
 )
 
-// Follow begins to follow messages. The returned function ends that; calls that are under way may still come.
+// Follow installs a tracer until stop is called. Calls in flight may still arrive after that.
 func (s *Server) Follow(t *Tracer) (stop func()) {
 	t.out = make(map[deliveryID]Traced)
 	change := func(edit func([]*Tracer) []*Tracer) {
@@ -125,8 +125,9 @@ func (p *Publisher) follow(list []*Tracer) {
 	}
 }
 
-// followTo tells the tracers of the messages that are about to be pushed, and has them told when the batch is done, which it returns:
-// outer, or one of its own if that is nil. single says that sequence numbers do not tell its messages apart.
+// followTo emits TraceEnqueue for the traced messages and arranges TraceCommit for when the batch
+// completes. It returns outer, or a new batch if that is nil. single means that the messages have
+// no sequence numbers.
 func (p *Publisher) followTo(outer *queue.Batch, single bool) *queue.Batch {
 	list := p.following
 	p.following = nil
@@ -196,7 +197,7 @@ func (t *Tracer) await(id deliveryID, m Traced) {
 	}
 }
 
-// settled tells of the deliveries in r that were acknowledged, and forgets them whatever became of them.
+// settled forgets the deliveries in r, and emits TraceAck if they were acknowledged.
 func (t *Tracer) settled(queueID uint64, r queue.Range, outcome queue.Outcome) {
 	t.mu.Lock()
 	var done []Traced

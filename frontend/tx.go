@@ -10,16 +10,17 @@ import (
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
-// The publishing side of transactions; that of acknowledgements is in acks.go. As in RabbitMQ a message is checked and routed when it is
-// published. Whether the queues are there, and from when on its time to live counts, is seen when the transaction is committed.
+// As in RabbitMQ, a transactional message is checked and routed when it is published. Its TTL
+// starts at the commit, and it goes to the targets that still exist then. acks.go has the consuming
+// side.
 
-// heldPublish is a message of the open transaction. Messages that follow each other share what they have in common.
+// heldPublish is a message of the open transaction. Consecutive messages share equal slices.
 type heldPublish struct {
 	exchange   string
 	key        []byte
 	mandatory  bool
 	properties []byte           // as they were received
-	targets    []*routing.Queue // as they were then
+	targets    []*routing.Queue // at the time of the publish
 	sequencer  *routing.Queue   // of the exchange; nil: none
 	body       []byte           // owned by the transaction
 }
@@ -27,7 +28,7 @@ type heldPublish struct {
 // heldOverhead is about how much memory a held message needs beside its content, in bytes.
 const heldOverhead = 133
 
-// SelectTx makes publishes wait for commit.
+// SelectTx switches from ModePlain to ModeTx, in which messages wait for Commit.
 func (p *Publisher) SelectTx() {
 	p.flush(false)
 	p.mode = ModeTx
@@ -61,9 +62,10 @@ func (p *Publisher) hold() {
 	p.bytes += (heldOverhead + len(h.exchange) + len(h.key) + len(h.properties) + len(h.body)) * max(1, len(h.targets))
 }
 
-// Commit publishes and acknowledges what the transaction has gathered. Returns of unroutable messages are sent at once. done is
-// called once, from any goroutine, when the queues have everything for good. Its error is a 406 if a queue refused a message; the
-// others have theirs nevertheless (docs/behaviour.md 12.3).
+// Commit pushes the transaction's messages and the channel's held acknowledgements, and returns
+// unroutable messages. It calls done once, on any goroutine, when the queues have made everything
+// durable. The error is 406 if a queue refused a message; the other queues keep theirs
+// (docs/behaviour.md 12.3).
 func (p *Publisher) Commit(done func(error)) {
 	if err := p.ch.Deliveries.Apply(); err != nil {
 		done(err)
@@ -105,14 +107,14 @@ func (p *Publisher) putHeld(b *queue.Batch) {
 	p.report()
 }
 
-// putAgain puts a message as if it had just been published, to those of its targets that are there.
+// putAgain adds a held message to those of its targets that still exist.
 func (p *Publisher) putAgain(h *heldPublish) {
 	// Both were checked when the client sent them.
 	_ = p.Route(nil, []byte(h.exchange), h.key, h.mandatory)
 	_ = p.Properties(0, h.properties) // the body needs no second admission
 	p.bodyGot = h.body
 	if len(h.body) >= block.LargeBody {
-		p.own = h.body // for the queues to have it without a copy
+		p.own = h.body // passes to the queues without a copy
 	}
 	r := &p.route
 	if x := p.vhost.Exchange(r.exchange); x != nil {
@@ -121,7 +123,7 @@ func (p *Publisher) putAgain(h *heldPublish) {
 	r.vhost = nil // this route is for this message only
 	r.targets = r.targets[:0]
 	for _, q := range h.targets {
-		if !isReplyQueue(q.Def.Name) { // a consumer of replies is no queue, and loses them if it is gone
+		if !isReplyQueue(q.Def.Name) { // reply consumers are not in the routing state
 			q = p.vhost.Present(q)
 		}
 		if q != nil {

@@ -99,7 +99,7 @@ func (d *delivery) unsettle(lo, hi uint64) {
 type unacked struct {
 	list []delivery
 	off  int
-	dead int // deliveries of list[off:] that are settled altogether
+	dead int // fully settled entries in list[off:]
 }
 
 func (u *unacked) add(d delivery) {
@@ -198,7 +198,7 @@ func (u *unacked) unsettle(lo, hi uint64) {
 	d.unsettle(lo, hi)
 }
 
-// manyDead is the number of settled deliveries from which unsettled ones that are older do not keep them in memory.
+// manyDead is the number of settled entries from which compact may move the others.
 const manyDead = 64
 
 // compact forgets deliveries that are settled: the oldest ones at once, others when they are the majority.

@@ -8,7 +8,8 @@ import (
 	"github.com/brokerd/brokerd/frontend"
 )
 
-// maxBacklog is how many bytes of frames a busy channel keeps. When they are used up, the whole connection waits for it.
+// maxBacklog bounds the bytes of frames that a busy channel buffers. At the bound the reader
+// blocks.
 const maxBacklog = 1 << 20
 
 type channelState uint8
@@ -19,34 +20,35 @@ const (
 	channelClosing                     // the server sent channel.close and waits for close-ok
 )
 
-// channel is the state of one channel number of a connection.
+// channel is the state of one channel number. It implements frontend.Owner and frontend.Confirmer.
 //
-// It is owned by one goroutine at a time. The reader owns it as long as busy is false. A method that may wait makes the reader
-// set busy and start a goroutine, which owns the channel until it has handled that method and all frames that came meanwhile, and
-// then clears busy. Only the reader sets busy, so what it finds false stays false; the goroutine clears it under mu, with nothing
-// in backlog, so a frame is either kept while the goroutine is sure to look again, or handled by the reader.
+// One goroutine owns it at a time: the reader while busy is false. For a method that may block, the
+// reader sets busy and starts a goroutine. That goroutine handles the method and all frames that
+// arrive meanwhile, then clears busy. Only the reader sets busy, so a false that it loads stays
+// false. The goroutine clears busy under mu and only with an empty backlog, so no frame is left
+// behind.
 type channel struct {
 	conn *conn
 	id   uint16
 
 	busy    atomic.Bool
-	done    chan struct{} // of the reader: closed when the goroutine of this channel has ended
+	done    chan struct{} // closed when the channel's goroutine ends; set by the reader
 	room    chan struct{} // signals that backlog was taken
 	mu      sync.Mutex
 	backlog []byte // whole frames, in order; guarded by mu
 
-	failure atomic.Pointer[wire.Error] // set by fail, until the channel is opened again
+	failure atomic.Pointer[wire.Error] // set by Fail; cleared when the channel is reopened
 
-	dirty bool // of the reader: listed in conn.dirty
+	dirty bool // listed in conn.dirty; used by the reader only
 
-	// The rest is the owner's.
+	// Only the owning goroutine uses the rest.
 	state     channelState
 	shared    *frontend.Channel // nil while the channel is closed
 	pub       *frontend.Publisher
 	del       *frontend.Deliveries
 	content   content
 	lastQueue string // what an empty queue name stands for
-	left      bool   // the client has closed it, see note
+	left      bool   // the client has sent channel.close; see note
 }
 
 func newChannel(c *conn, id uint16) *channel {
@@ -87,7 +89,7 @@ func (ch *channel) keep(frame []byte) bool {
 	defer ch.mu.Unlock()
 	for ch.busy.Load() && len(ch.backlog) > 0 && len(ch.backlog)+len(frame) > maxBacklog {
 		ch.mu.Unlock()
-		ch.conn.giveAll()
+		ch.conn.pushAll()
 		ch.conn.Suspend() // the peer's heartbeats are in the socket and cannot be seen
 		select {
 		case <-ch.room:
@@ -149,7 +151,7 @@ func (ch *channel) replay(frames []byte) {
 	for len(frames) > 0 && !ch.conn.Interrupted() {
 		f, n, err := wire.ParseFrame(frames, 0)
 		if n == 0 {
-			ch.conn.End(err) // cannot be: the reader parsed it before
+			ch.conn.End(err) // unreachable: the reader has parsed the frame before
 			return
 		}
 		frames = frames[n:]
@@ -179,8 +181,8 @@ func (ch *channel) attempt(m wire.Method) {
 	}
 }
 
-// note takes note of a method that is not carried out because the channel is about to be closed with an error: if it is the client's own channel.close it is
-// answered all the same, as some clients wait for that and for nothing else.
+// note records a method that is skipped because the channel has failed. A channel.close is still
+// answered, because some clients wait for nothing else.
 func (ch *channel) note(m wire.Method) {
 	if _, ok := m.(*wire.ChannelClose); ok {
 		ch.left = true
@@ -196,7 +198,7 @@ func (ch *channel) raise(err error) {
 	ch.conn.End(ch.conn.classify(err))
 }
 
-// flush pushes what was published and settled to the queues. With inline the caller has time to run one of them.
+// flush is frontend.Channel.Flush for an open channel.
 func (ch *channel) flush(inline bool) {
 	if ch.state == channelOpen {
 		ch.shared.Flush(inline)
@@ -206,7 +208,7 @@ func (ch *channel) flush(inline bool) {
 // Waiting implements frontend.Owner. A busy channel waits on its own goroutine, not on the reader.
 func (ch *channel) Waiting() {
 	if !ch.busy.Load() {
-		ch.conn.giveAll()
+		ch.conn.pushAll()
 	}
 }
 
@@ -232,7 +234,7 @@ func (ch *channel) closeWith(e *wire.Error) {
 	ch.pub.WaitForReturns() // returns come before channel.close
 	log := ch.conn.Log.Warn
 	if e.Code == wire.NotFound && (e.Method == wire.KeyQueueDeclare || e.Method == wire.KeyExchangeDeclare) {
-		log = ch.conn.Log.Info // the client has asked whether something exists, and no is an answer
+		log = ch.conn.Log.Info // a passive declare is how clients test for existence
 	}
 	log("channel closed", "channel", ch.id, "user", ch.conn.UserName(), "vhost", ch.conn.VHost,
 		"name", ch.conn.Name, "cause", e)
@@ -253,7 +255,7 @@ func (ch *channel) closed() {
 	ch.shared = nil
 }
 
-// release gives back what the channel holds when its connection ends.
+// release closes the channel when its connection ends.
 func (ch *channel) release() {
 	if ch.state == channelOpen {
 		ch.end()

@@ -31,7 +31,7 @@ func (c *conn) Parse() (need int, err error) {
 // ask makes the reader look at a failed or closed channel, at once if wake is set.
 func (c *conn) ask(ch *channel, wake bool) { c.RunOnReader(func() { c.settle(ch) }, wake) }
 
-// capabilities are what a client says it understands.
+// capabilities are the protocol extensions that the client announced.
 type capabilities struct {
 	consumerCancelNotify       bool
 	connectionBlocked          bool
@@ -59,7 +59,7 @@ func (c *conn) chunk() (need int, err error) {
 				c.In.Consume(len(data))
 				return 0, nil
 			}
-			// A frame that is wrong stays unread: finish skips it by its length.
+			// A malformed frame stays unread: linger skips it by its length.
 			c.In.Consume(handled)
 			return frameNeed(rest), err
 		}
@@ -101,7 +101,7 @@ func (c *conn) frame(f wire.Frame, whole []byte) error {
 	return c.handled(ch, wait, err)
 }
 
-// touch has ch flushed at the end of the read chunk.
+// touch marks ch for the next Flush.
 func (c *conn) touch(ch *channel) {
 	if !ch.dirty {
 		ch.dirty = true
@@ -109,7 +109,8 @@ func (c *conn) touch(ch *channel) {
 	}
 }
 
-// handled does what a frame of ch left to be done: a method that may wait, or an error. It returns an error that ends the connection.
+// handled starts the channel's goroutine if a frame yielded a blocking method or a channel error.
+// It returns an error that ends the connection.
 func (c *conn) handled(ch *channel, wait wire.Method, err error) error {
 	if wait == nil && err == nil {
 		return nil
@@ -151,10 +152,11 @@ func (c *conn) control(f wire.Frame) error {
 	return wire.Errorf(wire.ChannelError, "unexpected method in connection state running").WithMethod(m.Key())
 }
 
-// manyQueues is the number of queues from which on it pays to read more at once: each of them then gets more messages at a time.
+// manyQueues is the number of target queues from which a larger read buffer pays off, because each
+// queue then gets larger batches.
 const manyQueues = 16
 
-// spreads reports whether a client has more to publish than was read, and to many queues.
+// spreads reports whether the last read filled the buffer and its messages go to many queues.
 func (c *conn) spreads() bool {
 	if !c.In.Full() {
 		return false
@@ -168,12 +170,12 @@ func (c *conn) spreads() bool {
 	return n >= manyQueues
 }
 
-// Flush ends a read chunk: what channels gathered goes to their queues.
+// Flush implements frontend.Client.
 func (c *conn) Flush() {
 	for i, ch := range c.dirty {
 		ch.dirty = false
 		c.dirty[i] = nil
-		// A busy channel was flushed before its goroutine began, and by that since.
+		// A busy channel is flushed by its own goroutine.
 		if !ch.busy.Load() {
 			ch.flush(len(c.dirty) == 1)
 		}
@@ -181,8 +183,9 @@ func (c *conn) Flush() {
 	c.dirty = c.dirty[:0]
 }
 
-// giveAll gives what channels have published to its queues. The reader calls it before it waits in the middle of a read chunk.
-func (c *conn) giveAll() {
+// pushAll pushes the pending messages of all channels that the reader owns. The reader calls it
+// before it blocks in the middle of a read chunk.
+func (c *conn) pushAll() {
 	for _, ch := range c.dirty {
 		if ch != nil && !ch.busy.Load() && ch.state == channelOpen {
 			ch.pub.Push(false)
@@ -193,7 +196,7 @@ func (c *conn) giveAll() {
 // settle closes a failed channel, or forgets a closed one.
 func (c *conn) settle(ch *channel) {
 	if ch.busy.Load() {
-		return // its goroutine sees to it, or asks again
+		return // its goroutine handles it, or asks again
 	}
 	if e := ch.failure.Load(); e != nil && ch.state == channelOpen {
 		ch.start(nil, e)

@@ -21,12 +21,12 @@ type content struct {
 	expect    expectation
 	method    wire.MethodKey
 	discard   bool        // the body is read and dropped
-	failure   *wire.Error // why; raised after the body, as clients expect
+	failure   *wire.Error // the reason to discard; raised after the body, as clients expect
 	remaining uint64      // bytes of the body to come
 	overrun   bool        // the body is longer than announced
 }
 
-// begin starts the content of a method. A failure is raised once the content was consumed.
+// beginContent starts the content of a method. A failure is raised once the content is consumed.
 func (ch *channel) beginContent(key wire.MethodKey, failure *wire.Error) {
 	ch.content = content{expect: expectHeader, method: key, discard: failure != nil, failure: failure}
 }
@@ -71,7 +71,8 @@ func (ch *channel) body(b []byte) error {
 		return ch.misplaced()
 	}
 	if uint64(len(b)) > k.remaining || k.overrun {
-		// RabbitMQ goes on waiting for the end of a body that is longer than announced. What came is no message.
+		// RabbitMQ keeps waiting for the end of a body that is longer than announced. The message
+		// is never published.
 		k.overrun = true
 		return nil
 	}
@@ -120,15 +121,15 @@ func (ch *channel) misplaced() *wire.Error {
 // directRead is the number of missing bytes from which a body frame is read straight into the body.
 const directRead = 16 << 10
 
-// directFrame is a body frame the rest of which is read straight into the body. Meanwhile nothing else of the connection is read.
+// directFrame is a body frame that is being read straight into the message body.
 type directFrame struct {
-	ch    *channel // nil: there is none
+	ch    *channel // nil if there is no such frame
 	pub   *frontend.Publisher
 	frame []byte // its payload and end octet, inside the body; Conn.Direct is the unread part
 }
 
-// startDirect begins to read the frame at the start of b, which is not all there, straight into its body. It returns false if that
-// cannot or need not be done. b is copied.
+// startDirect makes the incomplete frame at the start of b a directFrame and copies the part that
+// has arrived. It returns false if the frame does not qualify.
 func (c *conn) startDirect(b []byte) bool {
 	if len(b) < wire.FrameHeaderLen {
 		return false
@@ -153,7 +154,7 @@ func (k *content) wants(size uint64) bool {
 	return k.expect == expectBody && !k.discard && !k.overrun && size <= k.remaining
 }
 
-// endDirect takes the frame that was read.
+// endDirect handles the directFrame once it is complete.
 func (c *conn) endDirect() error {
 	f := c.direct
 	c.direct, c.Direct = directFrame{}, nil
@@ -163,7 +164,7 @@ func (c *conn) endDirect() error {
 	}
 	ch := f.ch
 	if ch.busy.Load() || ch.state != channelOpen || ch.pub != f.pub {
-		return nil // the channel was closed meanwhile because of something else, and drops what still comes
+		return nil // the channel has failed meanwhile and drops its frames
 	}
 	f.pub.BodyFilled(end)
 	c.touch(ch)

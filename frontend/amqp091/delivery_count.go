@@ -14,7 +14,8 @@ const (
 	maxCounted = 8 << 10
 )
 
-// count sets x-delivery-count in r, whose properties are valid until the next call. mu is held.
+// count sets x-delivery-count in r, whose properties are then valid until the next call. The outbox
+// is locked.
 func (c *conn) count(r *block.Record, n uint32) {
 	var view wire.PropertyView
 	if err := wire.ScanProperties(r.Properties, &view); err != nil {

@@ -5,8 +5,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// frame handles a frame of this channel. It returns a method that may wait, which the caller must have executed by the channel's
-// goroutine. Only the owner calls it.
+// frame handles a frame on the owning goroutine. It returns a method that may block, which must run
+// on the channel's goroutine.
 func (ch *channel) frame(f wire.Frame) (wait wire.Method, err error) {
 	if ch.state != channelOpen {
 		return nil, ch.frameNotOpen(f)
@@ -22,11 +22,12 @@ func (ch *channel) frame(f wire.Frame) (wait wire.Method, err error) {
 	return nil, unexpectedFrame(f) // a heartbeat
 }
 
-// methodIDs is the length of class and method id, which stand before the arguments.
+// methodIDs is the length of the class and method IDs that precede the arguments.
 const methodIDs = 4
 
-// dispatch handles a method frame: what cannot wait at once, the rest it decodes and returns. The methods of the hot path come
-// first and are not decoded into structs. Acknowledgements are only gathered there; whatever else comes next sees to them first.
+// dispatch handles a method frame, or returns the decoded method if it may block. Hot-path methods
+// are not decoded into structs. Acknowledgements are only recorded, so every other method applies
+// them first.
 func (ch *channel) dispatch(payload []byte) (wait wire.Method, err error) {
 	key, ok := wire.ParseMethodKey(payload)
 	if !ok {
@@ -37,7 +38,7 @@ func (ch *channel) dispatch(payload []byte) (wait wire.Method, err error) {
 	}
 	switch key {
 	case wire.KeyBasicPublish:
-		// What follows an acknowledgement that closes the channel is not published.
+		// A message behind an invalid acknowledgement must not be published.
 		if err := ch.del.Apply(); err != nil {
 			return nil, err
 		}
@@ -92,7 +93,7 @@ func (ch *channel) dispatch(payload []byte) (wait wire.Method, err error) {
 		return nil, err
 	}
 	if !ch.conn.Out.HasRoom() || ch.pub.ReturnsPending() {
-		return m, nil // its answer has to wait, so the channel's goroutine does
+		return m, nil // the answer must wait, and the reader must not
 	}
 	return nil, named(ch.immediate(m), key)
 }
@@ -128,7 +129,7 @@ func (ch *channel) immediate(m wire.Method) error {
 	return unimplemented
 }
 
-// execute runs a method that may wait, or one whose answer had to, on the channel's goroutine.
+// execute runs a method on the channel's goroutine.
 func (ch *channel) execute(m wire.Method) error {
 	switch m := m.(type) {
 	case *wire.BasicGet:
@@ -191,7 +192,7 @@ func (ch *channel) frameNotOpen(f wire.Frame) error {
 			ch.closed()
 			ch.conn.ask(ch, false)
 		}
-		return nil // was sent before the client knew
+		return nil // the client sent it before it saw channel.close
 	}
 	if n := ch.conn.Channels(); n >= int(ch.conn.ChannelMax) {
 		return wire.Errorf(wire.NotAllowed, "number of channels opened (%d) has reached the negotiated channel_max (%d)",

@@ -9,10 +9,10 @@ import (
 	"github.com/brokerd/brokerd/frontend"
 )
 
-// errUnreadable: the client sent something after which RabbitMQ just closes the socket.
+// errUnreadable marks input for which RabbitMQ closes the socket without an error frame.
 var errUnreadable = errors.New("unreadable method")
 
-// errInternal is what a client is told when something failed that should not.
+// errInternal is sent to the client for an unexpected failure.
 var errInternal = &wire.Error{Code: wire.InternalError, Text: wire.InternalError.String()}
 
 // parseMethod decodes a method. The error is a *wire.Error, or errUnreadable.

@@ -9,7 +9,8 @@ import (
 	"github.com/brokerd/brokerd/frontend"
 )
 
-// refusal is an error of the handshake that the client is not told: the connection is closed after a pause.
+// refusal is a handshake error after which the socket stays open for Options.LoginDelay. The client
+// is told only if it wraps a *wire.Error.
 type refusal struct{ err error }
 
 func (r *refusal) Error() string { return r.err.Error() }
@@ -60,7 +61,7 @@ func (c *conn) Release() {
 // linger reads and drops what the client still sends until it closes the socket, or until connection.close-ok when closeOk is
 // set, but at most for timeout. Closing a socket at once could destroy what was written to it.
 func (c *conn) linger(timeout time.Duration, closeOk bool) {
-	// The connection may have been ended from outside: that is what is being done. From here on only abort ends it earlier.
+	// This replaces the expired deadline that End may have set.
 	c.SetReadDeadline(time.Now().Add(timeout))
 	skip := len(c.Direct) // bytes of a frame that are still to come
 	need := wire.FrameOverhead

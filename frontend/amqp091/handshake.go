@@ -32,8 +32,8 @@ func (c *conn) Handshake() error {
 	return c.openVHost()
 }
 
-// protocolHeader reads the protocol header and answers it with connection.start, or with the header of the version that is
-// spoken here.
+// protocolHeader reads the protocol header and answers with connection.start, or with the 0-9-1
+// header if the client speaks something else.
 func (c *conn) protocolHeader() error {
 	var version [2]byte
 	for len(c.In.Unread()) < len(wire.ProtocolHeader) {
@@ -46,7 +46,8 @@ func (c *conn) protocolHeader() error {
 	case wire.ProtocolHeader, "AMQP\x01\x01\x00\x09":
 		version = [2]byte{0, 9}
 	case "AMQP\x01\x01\x08\x00":
-		// RabbitMQ greets clients of AMQP 0-8 in kind. They get this far, and as long as they use what 0-9-1 did not change.
+		// RabbitMQ answers 0-8 clients in their version. They work as long as they use nothing that
+		// 0-9-1 changed.
 		version = [2]byte{8, 0}
 	default:
 		c.Log.Warn("client does not speak AMQP 0-9-1", "header", fmt.Sprintf("%q", header), "looks like", transport.GuessProtocol(header))
@@ -97,7 +98,7 @@ func (c *conn) expect() (wire.Method, error) {
 	return parseMethod(f.Payload)
 }
 
-// expectBeforeLogin reads a method as long as nothing a client does wrong is answered.
+// expectBeforeLogin reads a method in the phase in which errors are not reported to the client.
 func expectBeforeLogin[M wire.Method](c *conn) (M, error) {
 	var none M
 	m, err := c.expect()

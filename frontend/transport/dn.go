@@ -14,8 +14,8 @@ var attributeNames = map[string]string{
 	"2.5.4.65": "PSEUDONYM", "0.9.2342.19200300.100.1.25": "DC", "0.9.2342.19200300.100.1.1": "UID", "1.2.840.113549.1.9.1": "EMAILADDRESS",
 }
 
-// distinguishedName returns a subject in the form of RFC 4514, the last part first, as RabbitMQ does: users who were made for it are
-// called so. It is empty for one that cannot be read.
+// distinguishedName formats a subject as in RFC 4514, last part first, exactly like RabbitMQ, so
+// that imported user names match. It returns "" for a malformed subject.
 func distinguishedName(raw []byte) string {
 	var subject pkix.RDNSequence
 	if rest, err := asn1.Unmarshal(raw, &subject); err != nil || len(rest) > 0 {

@@ -27,13 +27,13 @@ var (
 	largeInputs = sync.Pool{New: func() any { return new([LargeInput]byte) }}
 )
 
-// Input is the receiving side of a connection: a pooled buffer that is filled by large reads and given back while there is
-// nothing to read. It is used by one goroutine at a time, the reader.
+// Input is the receiving side of a connection. It reads into a pooled buffer, which it releases
+// while the socket is idle. Only the reader may use it.
 type Input struct {
 	nc    net.Conn
 	raw   syscall.RawConn // nil when nc cannot be read directly
-	plain io.Reader       // nc for then
-	tls   *tlsBuffer      // below nc when that is TLS; nc is not waited for then, but this
+	plain io.Reader       // reads nc when raw is nil
+	tls   *tlsBuffer      // below nc with TLS, and then waited on in its place
 	ready func(fd uintptr) bool
 
 	buf    []byte // nil, or from a pool
@@ -44,10 +44,10 @@ type Input struct {
 	// Turns measures the reader's work and makes it yield to other connections.
 	Turns socket.Turns
 
-	need   int    // unread bytes to make room for; set by fill
-	direct []byte // where to read to instead of buf; set by readTo
+	need   int    // unread bytes to make room for; set by Fill
+	direct []byte // read target in place of buf; set by ReadTo
 	got    int    // bytes that were read to direct
-	Sparse bool   // the next fill reads sparseRead bytes at most
+	Sparse bool   // set it to keep the next Fill short, when another ReadTo is likely
 	Total  uint64 // bytes that were read
 	err    error
 }
@@ -72,7 +72,8 @@ func (in *Input) Prepend(b []byte) { in.parked = b }
 // Size returns the size of the read buffer in bytes, 0 while none is held.
 func (in *Input) Size() int { return len(in.buf) }
 
-// Unread returns what was read and not yet consumed, valid until the next call of fill or release.
+// Unread returns the bytes that are read but not consumed. They are valid until the next Fill,
+// ReadTo or Park.
 func (in *Input) Unread() []byte {
 	if in.buf == nil {
 		return in.parked
@@ -80,7 +81,7 @@ func (in *Input) Unread() []byte {
 	return in.buf[in.r:in.w]
 }
 
-// Full reports whether the last fill has used all the room that there was.
+// Full reports whether the last Fill filled the buffer, so that more is probably waiting.
 func (in *Input) Full() bool { return in.buf != nil && in.w == len(in.buf) }
 
 // Consume drops the first n unread bytes.
@@ -92,7 +93,8 @@ func (in *Input) Consume(n int) {
 	in.r += n
 }
 
-// Fill waits for more bytes and reads as many as there are and fit. There is room for at least need unread bytes afterwards.
+// Fill waits for bytes and reads as many as are available and fit. It makes room for need unread
+// bytes, which the caller must bound, but may return with fewer.
 func (in *Input) Fill(need int) error {
 	in.need, in.direct, in.err = need, nil, nil
 	if in.raw != nil {
@@ -110,12 +112,13 @@ func (in *Input) Fill(need int) error {
 	in.Total += uint64(n)
 	in.Sparse = false
 	if n > 0 {
-		return nil // an error comes again
+		return nil // the next read repeats the error
 	}
 	return err
 }
 
-// fillSecure is fill for TLS: it reads records as long as there are some, and waits without a buffer.
+// fillSecure is Fill for TLS. It decrypts all available records, and holds no buffer while it
+// waits.
 func (in *Input) fillSecure() error {
 	for got := 0; ; {
 		in.acquire()
@@ -127,7 +130,7 @@ func (in *Input) fillSecure() error {
 		switch {
 		case got > 0 && (err != nil || n == len(room) || in.Sparse):
 			in.Sparse = false
-			return nil // an error comes again
+			return nil // the next read repeats the error
 		case err == nil:
 		case errors.Is(err, errNoRecord):
 			in.Park()
@@ -140,7 +143,7 @@ func (in *Input) fillSecure() error {
 	}
 }
 
-// readSecureTo is readTo for TLS.
+// readSecureTo is ReadTo for TLS.
 func (in *Input) readSecureTo(b []byte) (int, error) {
 	for got := 0; ; {
 		n, err := in.nc.Read(b[got:])
@@ -160,8 +163,8 @@ func (in *Input) readSecureTo(b []byte) (int, error) {
 	}
 }
 
-// ReadTo waits for bytes that belong to b, before which there is nothing unread, and reads as many as there are and fit. It returns how many they
-// are. Some of what comes behind them may be unread then.
+// ReadTo waits for bytes, reads them into b and returns their number. Unread must be empty. Bytes
+// beyond b may appear in Unread afterwards.
 func (in *Input) ReadTo(b []byte) (int, error) {
 	if in.tls != nil {
 		return in.readSecureTo(b)
@@ -169,7 +172,7 @@ func (in *Input) ReadTo(b []byte) (int, error) {
 	if in.raw == nil {
 		n, err := in.plain.Read(b)
 		if n > 0 {
-			err = nil // it comes again
+			err = nil // the next read repeats it
 		}
 		in.Total += uint64(n)
 		return n, err
@@ -183,7 +186,7 @@ func (in *Input) ReadTo(b []byte) (int, error) {
 	return in.got, err
 }
 
-// free returns what fill may read to.
+// free returns the part of the buffer that Fill may read into.
 func (in *Input) free() []byte {
 	b := in.buf[in.w:]
 	if in.Sparse {
@@ -251,7 +254,7 @@ func (in *Input) acquire() {
 	in.buf, in.r, in.w = next, 0, n
 }
 
-// Park gives the buffer back unless a long partial frame is in it.
+// Park releases the buffer, unless it holds a long partial frame. Unread bytes are kept.
 func (in *Input) Park() {
 	have := in.Unread()
 	if in.buf == nil || len(have) > maxParked {
@@ -265,7 +268,7 @@ func (in *Input) Park() {
 	in.parked = parked
 }
 
-// release gives the buffer back and forgets what is unread.
+// release returns the buffer to its pool and drops the unread bytes.
 func (in *Input) release() {
 	switch len(in.buf) {
 	case SmallInput:

@@ -81,7 +81,8 @@ func (s *Listeners) Listen(ctx context.Context, service Service, addresses []str
 	return nil
 }
 
-// lacksIPv6 reports whether err says of the address, if that is of the IPv6 loopback, that there is no IPv6.
+// lacksIPv6 reports whether address is the IPv6 loopback and err means that the machine has no
+// IPv6.
 func lacksIPv6(address string, err error) bool {
 	host, _, _ := net.SplitHostPort(address)
 	return host == net.IPv6loopback.String() && (errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.EAFNOSUPPORT))
@@ -103,10 +104,10 @@ func (s *Listeners) socket(ctx context.Context, address string) (net.Listener, e
 	}), nil
 }
 
-// ErrStopped is returned for listeners that come too late.
+// ErrStopped is returned by Listen after Close.
 var ErrStopped = errors.New("server is stopped")
 
-// listener is where connections come from.
+// listener is one listening socket.
 type listener struct {
 	net.Listener
 	Service

@@ -15,11 +15,10 @@ import (
 const (
 	// ChunkSize is the size in bytes of the buffers in which frames are gathered for one write.
 	ChunkSize = 64 << 10
-	// ShareBody is the length in bytes of a frame's part of a body from which it is not copied to a chunk but written from the
-	// block itself.
+	// ShareBody is the length in bytes from which Share is cheaper than a copy.
 	ShareBody = 16 << 10
-	// MaxOwed is how many bytes of confirms and returned messages may wait for a client that publishes and does not read, before
-	// it is not read from either. Direct replies may take as much.
+	// MaxOwed bounds the bytes of confirms and returns that a client may leave unread before the
+	// server stops reading from it. Direct replies get the same allowance.
 	MaxOwed = 16 << 20
 	// keptSegments bounds the memory that the writer keeps from one write to the next.
 	keptSegments = 256
@@ -27,9 +26,9 @@ const (
 
 var chunks = sync.Pool{New: func() any { return new([ChunkSize]byte) }}
 
-// Outbox is the sending side of a connection. The sender encodes its frames under mu, so the order of the calls is the order
-// on the wire; a writer, which exists only while there is something to write, writes all that has gathered with one system call.
-// Senders never wait. Consumers are held back by Reserve while limit bytes wait.
+// Outbox is the sending side of a connection. Senders encode frames into it under its lock, so lock
+// order is wire order. A writer exists only while there is output, and writes all of it with one
+// system call. Senders never wait for the socket; Admit holds consumers back instead.
 type Outbox struct {
 	nc     net.Conn
 	direct *socket.Socket  // nil when nc cannot be written to without waiting
@@ -41,33 +40,33 @@ type Outbox struct {
 	chunk   []byte    // frames are appended here; nil when there are none
 	from    int       // chunk[:from] is in sealed already
 	sealed  []segment // before the rest of chunk, in order: parts of chunks and shared bodies
-	pending int       // bytes in sealed and chunk and in the write under way
-	owed    int       // of them, bytes of confirms and returns
-	fresh   int       // of owed, those that are not in the write under way
+	pending int       // bytes in sealed, in chunk and in the current write
+	owed    int       // the part of pending from AppendOwed
+	fresh   int       // the part of owed that is not in the current write
 	writing bool      // there is a writer
 	written uint64    // bytes that were handed to the socket
-	writes  uint64    // in so many pieces
-	stopped bool      // nothing more is taken
+	writes  uint64    // number of writes
+	stopped bool      // Close was called
 	idle    chan struct{}
 	held    []Waker // to be woken when there is room
 
 	broken    atomic.Bool
-	lastNanos atomic.Int64 // end of the last write, as clock.Steady has it
+	lastNanos atomic.Int64 // end of the last write, by clock.Steady
 
 	stats  *Stats // nil: nothing is counted
 	sample Sampler
 
-	// The writer's:
+	// Only the writer uses these.
 	taken []segment
 	parts net.Buffers
 	rest  net.Buffers // what is left of parts during a write
 }
 
-// segment is a part of what is to be written: some of a chunk, or of a body that belongs to a queue, too.
+// segment is a part of a chunk, or of a body that is shared with a queue.
 type segment struct {
 	b     []byte
-	chunk []byte // the chunk that is not needed any more once b is written; nil if there is none
-	// buffer is the body's, which is not needed any more then; nil if there is none.
+	chunk []byte // recycled once b is written; may be nil
+	// buffer is released once b is written. It may be nil.
 	buffer *block.Buffer
 }
 
@@ -77,7 +76,7 @@ func newOutbox(nc net.Conn, limit int) *Outbox {
 	return o
 }
 
-// Send sends bytes, which are copied.
+// Send queues a copy of b. The outbox must not be locked.
 func (o *Outbox) Send(b []byte) {
 	if len(b) == 0 {
 		return
@@ -87,8 +86,8 @@ func (o *Outbox) Send(b []byte) {
 	o.UnlockAndWrite()
 }
 
-// Append lets fn append to the chunk. What outgrows a chunk becomes a buffer of its own. It returns the number of bytes
-// that were appended. mu is held.
+// Append queues what fn appends to its argument, of any length, and returns the number of bytes.
+// After Close it does nothing. The outbox must be locked.
 func (o *Outbox) Append(fn func([]byte) []byte) int {
 	if o.stopped {
 		return 0
@@ -101,21 +100,22 @@ func (o *Outbox) Append(fn func([]byte) []byte) int {
 	return n
 }
 
-// AppendOwed is appendFrames for what a client causes by publishing: confirms and returns. mu is held.
+// AppendOwed is Append for confirms and returns, which count against MaxOwed.
 func (o *Outbox) AppendOwed(fn func([]byte) []byte) {
 	n := o.Append(fn)
 	o.owed += n
 	o.fresh += n
 }
 
-// Crowded reports whether a client has to read before it may publish more.
+// Crowded reports whether more than MaxOwed bytes of confirms and returns are waiting.
 func (o *Outbox) Crowded() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.owed > MaxOwed
 }
 
-// Room returns the chunk with room for n more bytes, n at most ChunkSize. mu is held.
+// Room returns a buffer to append to and pass to Commit, with capacity for n more bytes, at most
+// ChunkSize. The outbox must be locked and not Stopped.
 func (o *Outbox) Room(n int) []byte {
 	if o.chunk != nil && cap(o.chunk)-len(o.chunk) >= n {
 		return o.chunk
@@ -127,7 +127,7 @@ func (o *Outbox) Room(n int) []byte {
 	return o.chunk
 }
 
-// seal puts in line what was appended to the chunk since it was sealed last. done says that nothing more will be appended to it.
+// seal moves the new part of the chunk to sealed. done means that the chunk is finished.
 func (o *Outbox) seal(done bool) {
 	s := segment{b: o.chunk[o.from:]}
 	o.from = len(o.chunk)
@@ -217,11 +217,11 @@ func (o *Outbox) SinceWrite(now time.Time) time.Duration {
 	return time.Duration(clock.Steady(now) - o.lastNanos.Load())
 }
 
-// Close takes nothing more, waits at most timeout for what is queued to be written, and for the writer to end. It does not
-// close the socket, but breaks a write that takes longer than timeout.
+// Close refuses further output and waits until the queued output is written. It aborts the write
+// after timeout. It does not close the socket.
 func (o *Outbox) Close(timeout time.Duration) {
 	o.mu.Lock()
-	start := o.begin() // the caller is about to flush
+	start := o.begin() // a sender may not have called Flush yet
 	o.stopped = true
 	o.held = nil
 	if !o.writing {
@@ -239,18 +239,18 @@ func (o *Outbox) Close(timeout time.Duration) {
 	timer.Stop()
 }
 
-// Progress returns how many bytes the client has taken, and whether a write is under way.
+// Progress returns how many bytes the client has received, and whether a write is in progress.
 func (o *Outbox) Progress() (taken uint64, waits bool) {
 	o.mu.Lock()
 	taken, waits = o.written, o.writing
 	o.mu.Unlock()
 	if acked, ok := socket.Acked(o.raw); ok {
-		taken = acked // also of a long write that goes on slowly
+		taken = acked // advances during a long, slow write too
 	}
 	return taken, waits
 }
 
-// Sent returns how many bytes were handed to the socket, and in how many pieces.
+// Sent returns the bytes written to the socket and the number of writes.
 func (o *Outbox) Sent() (bytes, writes uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -17,8 +17,8 @@ import (
 // version 1 has, which must come in one piece.
 const proxyBuffer = 512
 
-// IsProxy reports whether a connection from addr begins with a header of the PROXY protocol. From all others such a header is as
-// wrong as any other protocol.
+// IsProxy reports whether addr is a trusted proxy, whose connections must begin with a PROXY
+// header.
 func IsProxy(addr net.Addr, trusted []netip.Prefix) bool {
 	t, ok := addr.(*net.TCPAddr)
 	if !ok {
@@ -34,8 +34,8 @@ func IsProxy(addr net.Addr, trusted []netip.Prefix) bool {
 	return false
 }
 
-// ReadProxyHeader reads the header with which a trusted proxy announces its client. The read deadline is set already. What the proxy
-// sent behind the header is left for the next layer.
+// ReadProxyHeader reads a PROXY header of version 1 or 2 and updates Peer, Local and Loopback. The
+// caller sets the read deadline.
 func (c *Conn) ReadProxyHeader() error {
 	r := bufio.NewReaderSize(c.Socket, proxyBuffer)
 	h, err := proxyproto.Read(r)
@@ -52,10 +52,10 @@ func (c *Conn) ReadProxyHeader() error {
 	} else {
 		c.In.Prepend(bytes.Clone(rest))
 	}
-	// A proxy that speaks for itself, or for a client of which it does not know the address, is no user on this machine.
+	// A connection without a client address never counts as loopback.
 	c.Loopback = false
 	if src, dst, ok := h.TCPAddrs(); ok && h.Command.IsProxy() {
-		// What is loopback to a proxy elsewhere is that machine's.
+		// A remote proxy's loopback is not ours.
 		c.Peer, c.Local, c.Loopback = src, dst, socket.IsLoopback(src) && socket.IsLoopback(c.Socket.RemoteAddr())
 	}
 	return nil

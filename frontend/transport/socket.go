@@ -9,8 +9,9 @@ import (
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
-// nearBuffer is the size in bytes of the receive buffers for clients on this machine: larger ones only push each other out of the processor's cache. Their send
-// buffers are the system's choice like all others. With small ones the writer falls behind the reader, and bodies have left the cache before their turn comes.
+// nearBuffer is the receive buffer size for loopback clients, in bytes. Larger buffers only evict
+// each other from the CPU cache. Send buffers are left to the system: with small ones the writer
+// lags, and bodies leave the cache before they are written.
 const nearBuffer = 256 << 10
 
 // buffers returns the sizes for clients that connect to address, 0 if the system is to adapt them.
@@ -42,7 +43,7 @@ func (o *TCPOptions) tune(nc net.Conn, address string) error {
 			return err
 		}
 	} else {
-		_ = boundUnsent(tc) // a system that cannot do that serves its clients all the same
+		_ = boundUnsent(tc) // best effort
 	}
 	idle := cmp.Or(o.KeepAlive, 30*time.Second)
 	return tc.SetKeepAliveConfig(net.KeepAliveConfig{Enable: idle > 0, Idle: idle, Interval: idle})
@@ -52,8 +53,9 @@ func (o *TCPOptions) tune(nc net.Conn, address string) error {
 type TCPOptions struct {
 	// Delay leaves Nagle's algorithm on; the default is TCP_NODELAY.
 	Delay bool
-	// ReceiveBuffer and SendBuffer are SO_RCVBUF and SO_SNDBUF in bytes. Default: the system adapts them to the distance of each client, which it
-	// does only as long as nobody sets them. On loopback addresses the receive buffer has 256 KiB.
+	// ReceiveBuffer and SendBuffer are SO_RCVBUF and SO_SNDBUF in bytes. Setting one disables the
+	// system's autotuning, which is the default. On loopback addresses the receive buffer defaults
+	// to 256 KiB.
 	ReceiveBuffer, SendBuffer int
 	// KeepAlive is the idle time before the first keepalive probe and between probes; negative turns them off. Default: 30 s.
 	KeepAlive time.Duration

@@ -17,23 +17,23 @@ type Stats struct {
 // writerLabels marks the writers' time in CPU profiles.
 var writerLabels = pprof.WithLabels(context.Background(), pprof.Labels("subsystem", "writer"))
 
-// sampleEvery is how many reads or writes of a connection one is measured of. A power of two.
+// sampleEvery is the sampling interval in operations, a power of two.
 const sampleEvery = 1024
 
-// Sampler chooses what is measured. The zero value chooses nothing.
+// Sampler times one in sampleEvery operations of one goroutine. The zero value times none.
 type Sampler struct {
 	to    *Histogram
 	count uint32
 }
 
-// NewSampler returns a sampler that begins somewhere in its round, which differs between connections, so that those that come and
-// go are measured, too.
+// NewSampler returns a sampler whose phase depends on the connection, so that short-lived
+// connections are sampled too.
 func NewSampler(to *Histogram, connection uint64) Sampler {
 	const golden = 0x9E3779B97F4A7C15 // spreads consecutive numbers
 	return Sampler{to: to, count: uint32(connection * golden >> 54)}
 }
 
-// Begin returns the time if what comes now is to be measured, and the zero time otherwise.
+// Begin returns the current time if this operation is sampled, otherwise the zero time.
 func (s *Sampler) Begin() (t time.Time) {
 	if s.count++; s.count%sampleEvery == 0 && s.to != nil {
 		t = time.Now()
@@ -41,7 +41,7 @@ func (s *Sampler) Begin() (t time.Time) {
 	return t
 }
 
-// End takes what begin has returned.
+// End records the operation, given the result of Begin.
 func (s *Sampler) End(begin time.Time) {
 	if !begin.IsZero() {
 		s.to.Observe(time.Since(begin))

@@ -19,7 +19,7 @@ import (
 // UserFrom says which name in a client certificate is the user of SASL EXTERNAL.
 type UserFrom string
 
-// The values of Options.UserFrom. Of several names of a kind the first one counts.
+// If a certificate has several names of a kind, the first one counts.
 const (
 	UserFromCN    UserFrom = "cn"    // common name of the subject
 	UserFromDN    UserFrom = "dn"    // the whole subject, as RabbitMQ writes it
@@ -63,14 +63,15 @@ func (f UserFrom) User(cert *x509.Certificate) (string, error) {
 	return name, nil
 }
 
-// TLSSession is what is known of a connection's TLS after its handshake.
+// TLSSession describes a completed TLS handshake.
 type TLSSession struct {
 	Version, Cipher string
-	// certificate is the client's, verified; nil when it has shown none.
+	// Certificate is the client's verified certificate, or nil.
 	Certificate *x509.Certificate
 }
 
-// HandshakeTLS performs the TLS handshake. The read deadline is set already.
+// HandshakeTLS performs the TLS handshake, if the connection has TLS, and sets c.TLS. timeout
+// bounds the writes; the caller sets the read deadline.
 func (c *Conn) HandshakeTLS(timeout time.Duration) error {
 	if c.tls == nil {
 		return nil
@@ -101,19 +102,19 @@ func (s *TLSSession) Subject() string {
 	return s.Certificate.Subject.String()
 }
 
-// tlsBuffer lies between TLS and the socket and gives TLS what plain connections have: large reads into buffers that an idle
-// connection does not hold, and one system call for all that is written at a time. Reading is done by one goroutine, the reader
-// of the connection. Writing is done by the outbox's writer, and by TLS itself for its alerts.
+// tlsBuffer sits between TLS and the socket. Like a plain connection, it reads into large pooled
+// buffers that it releases when idle, and gathers writes into one system call. Only the reader
+// reads. The outbox's writer writes, and so does TLS for its alerts.
 type tlsBuffer struct {
 	net.Conn
 	raw   syscall.RawConn // nil when the socket cannot be read directly
 	ready func(fd uintptr) bool
 	turns *socket.Turns // of the reader
 
-	// polled: Read takes from buf only, which wait fills. During the handshake it reads the socket.
+	// polled makes Read serve only from buf, which wait fills. It is false during the handshake.
 	polled bool
 	ahead  []byte // read before the handshake, to be taken first
-	buf    []byte // nil, or from smallInputs
+	buf    []byte // nil, or from a pool
 	r, w   int    // buf[r:w] was not taken yet
 	err    error  // of the last try to read
 
@@ -170,7 +171,7 @@ func (r *tlsBuffer) wait() error {
 		n, err := socket.Reader(r.Conn, nil, r.turns).Read(r.buf)
 		r.w = n
 		if n > 0 {
-			return nil // an error comes again
+			return nil // the next read repeats the error
 		}
 		return err
 	}
@@ -231,7 +232,7 @@ func (r *tlsBuffer) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// cork has records gathered until uncork, which writes what is left of them.
+// cork gathers records until uncork.
 func (r *tlsBuffer) cork() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -260,7 +261,8 @@ func (r *tlsBuffer) writeOut() error {
 	return err
 }
 
-// GuessProtocol names the protocols that are often sent to the AMQP port by mistake.
+// GuessProtocol names the protocol of a client that came to the wrong port, from at least two of
+// its first bytes.
 func GuessProtocol(header []byte) string {
 	switch {
 	case bytes.HasPrefix(header, []byte("GET ")), bytes.HasPrefix(header, []byte("POST ")), bytes.HasPrefix(header, []byte("HEAD ")):

@@ -6,12 +6,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxUnsent is how much the kernel takes, in bytes, beyond what is on its way to the client. The answers of a distant one come in bursts, and what they make
-// room for must be there already, or the kernel takes the line for slower than it is: with a quarter of this a client at 100 ms got a sixth less.
+// maxUnsent bounds the bytes that the kernel buffers beyond those in flight. A distant client's
+// ACKs arrive in bursts, and the kernel underestimates the bandwidth unless data is ready for them:
+// with a quarter of this, throughput at 100 ms fell by a sixth.
 const maxUnsent = 1 << 20
 
-// boundUnsent has a send buffer that grows with the distance of its client hold little for one who does not read: what waits there can go to no
-// other consumer.
+// boundUnsent keeps an autotuned send buffer small for a client that does not read. Messages in it
+// cannot go to another consumer.
 func boundUnsent(tc *net.TCPConn) error {
 	rc, err := tc.SyscallConn()
 	if err != nil {

@@ -9,16 +9,18 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// The writer of an outbox is the goroutine that has set writing: one of its own, or, for a little output, the sender. A sender writes what the
-// socket takes at once, so that it never waits for the client; the rest is for a goroutine.
+// The writer is the goroutine that set Outbox.writing: a dedicated one or, for small output, the
+// sender. A sender writes only what the socket accepts without blocking, and starts a goroutine for
+// the rest.
 
-// littleOutput is how many bytes a sender writes himself. Waking up another goroutine for them costs more.
+// littleOutput is the most bytes that a sender writes inline. Waking another goroutine would cost
+// more.
 const littleOutput = 16 << 10
 
 // Lock begins a run of appends that stay together on the wire.
 func (o *Outbox) Lock() { o.mu.Lock() }
 
-// UnlockAndWrite releases mu and starts a writer unless there is one.
+// UnlockAndWrite unlocks the outbox and starts a writer if one is needed.
 func (o *Outbox) UnlockAndWrite() {
 	start := o.begin()
 	o.mu.Unlock()
@@ -27,7 +29,7 @@ func (o *Outbox) UnlockAndWrite() {
 	}
 }
 
-// UnlockForFlush releases mu. The caller will call flush, so that only much output needs a writer already.
+// UnlockForFlush unlocks the outbox but leaves small output for Flush, which the caller must call.
 func (o *Outbox) UnlockForFlush() {
 	start := o.pending > littleOutput && o.begin()
 	o.mu.Unlock()
@@ -36,7 +38,8 @@ func (o *Outbox) UnlockForFlush() {
 	}
 }
 
-// Flush starts a writer unless there is one. With inline that may be the caller.
+// Flush starts a writer if one is needed. With inline the caller may write itself, without
+// blocking.
 func (o *Outbox) Flush(inline bool) {
 	o.mu.Lock()
 	inline = inline && o.direct != nil && o.pending <= littleOutput
@@ -68,7 +71,7 @@ func (o *Outbox) begin() bool {
 	return true
 }
 
-// retire ends the caller's being the writer. It returns false when there is more to write.
+// retire gives up the writer role. It returns false if there is more to write.
 func (o *Outbox) retire() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -121,7 +124,8 @@ func (o *Outbox) takeAll() bool {
 	return true
 }
 
-// writeTaken writes taken. Without wait that is a single segment, of which the rest stays that the socket does not take now.
+// writeTaken writes taken. Without wait, taken must be one segment, and keeps what the socket does
+// not accept at once.
 func (o *Outbox) writeTaken(wait bool) {
 	size := 0
 	for _, s := range o.taken {
@@ -168,7 +172,8 @@ func (o *Outbox) recycle() {
 	o.taken = o.taken[:0]
 }
 
-// Release notes that n bytes are not pending any more, and tells consumers that wait for that.
+// Release subtracts n pending bytes, and wakes the waiters once half the limit is free. The outbox
+// must not be locked.
 func (o *Outbox) Release(n int) {
 	o.mu.Lock()
 	o.pending -= n
