@@ -120,7 +120,7 @@ func (l *Local) Publish(messages ...Message) (n int, err error) {
 }
 
 func (p *Publisher) publish(m *Message) error {
-	if err := p.Route(nil, []byte(m.Exchange), []byte(m.RoutingKey), m.Mandatory); err != nil {
+	if err := p.Route([]byte(m.Exchange), []byte(m.RoutingKey), m.Mandatory); err != nil {
 		return err
 	}
 	if err := p.Properties(uint64(len(m.Body)), m.Properties); err != nil {

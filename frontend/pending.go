@@ -99,6 +99,7 @@ func (p *Publisher) take() {
 		}
 		at := r.slots[i]
 		b := &p.pending[at]
+		// This is !Block.Fits, without computing the size again for each target.
 		if b.block.Count > 0 && (large || b.block.Tail != nil || len(b.block.Records)+size > block.TargetLen) {
 			at = p.open(q)
 			r.slots[i] = at
@@ -131,7 +132,7 @@ func (p *Publisher) takeDelayed(q *routing.Queue, rec block.Record) {
 	rec.Properties = p.props.full
 	at := p.slot(q)
 	size, large := rec.Len(), len(rec.Body) >= block.LargeBody
-	if b := &p.pending[at].block; b.Count > 0 && (large || b.Tail != nil || len(b.Records)+size > block.TargetLen) {
+	if !p.pending[at].block.Fits(&rec) {
 		at = p.open(q)
 	}
 	b := &p.pending[at]

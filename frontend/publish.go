@@ -12,7 +12,7 @@ import (
 )
 
 // Publisher checks, routes and batches published messages. For each message, a protocol calls
-// SameRoute or Route, then Properties, Body for each part, and Finish. Finish copies the message
+// Route, then Properties, Body for each part, and Finish. Finish copies the message
 // into a pending block for each target queue, and Channel.Flush pushes the blocks.
 //
 // Most messages repeat the exchange, routing key and properties of the one before. The publisher
@@ -70,7 +70,7 @@ type Publisher struct {
 
 // routeMemo caches the route of the last message.
 type routeMemo struct {
-	raw       []byte // see SameRoute
+	args      []byte // a copy of the argument of RouteEncoded
 	parsed    wire.PublishArgs
 	vhost     *routing.VHost // the routing state that the route is valid for; nil if unresolved
 	basis     exchange.Basis // what the route depends on
@@ -100,34 +100,45 @@ const (
 	manyTargets = 8
 )
 
-// SameRoute begins a message with the previous message's route if raw equals the bytes that were
-// passed to Route for it. This saves parsing them. If it returns false, call Route.
-func (p *Publisher) SameRoute(raw []byte) bool {
-	if len(raw) == 0 || string(raw) != string(p.route.raw) {
-		return false
-	}
-	p.c.published()
-	return true
-}
-
-// Route begins a message. raw is the protocol's encoding of the other arguments, for SameRoute, or
-// nil. All are copied. An exchange name or routing key of more than 255 bytes is refused with 406.
-func (p *Publisher) Route(raw, exchange, key []byte, mandatory bool) error {
+// Route begins a message. It copies its arguments. An exchange name or routing key of more than 255
+// bytes, which a record cannot hold, is refused with 406.
+func (p *Publisher) Route(exchange, key []byte, mandatory bool) error {
 	if n := max(len(exchange), len(key)); n > maxRoutingKey {
 		return wire.Errorf(wire.PreconditionFailed, "exchange name or routing key of %d bytes is longer than %d", n, maxRoutingKey)
 	}
+	b := make([]byte, 2, 5+2*maxRoutingKey) // on the stack; two reserved bytes come first
+	b = append(append(b, byte(len(exchange))), exchange...)
+	b = append(append(b, byte(len(key))), key...)
+	var flags byte
+	if mandatory {
+		flags = 1
+	}
+	return p.RouteEncoded(append(b, flags))
+}
+
+// RouteEncoded is Route for arguments that are encoded as in basic.publish. That encoding is the
+// key of the cached route, so a repeated route costs one comparison and no parsing.
+func (p *Publisher) RouteEncoded(args []byte) error {
 	p.c.published()
 	r := &p.route
-	r.raw = append(r.raw[:0], raw...)
-	if r.exchange != string(exchange) {
-		r.exchange, r.checkedIn, r.foundIn = string(exchange), 0, nil
-		r.parsed.Exchange = append(r.parsed.Exchange[:0], exchange...)
-	} else if raw == nil && mandatory == r.parsed.Mandatory && bytes.Equal(key, r.parsed.RoutingKey) {
+	if r.args != nil && bytes.Equal(args, r.args) {
 		return nil
 	}
 	r.vhost, r.targets, r.topicIn = nil, r.targets[:0], 0
-	r.parsed.RoutingKey = append(r.parsed.RoutingKey[:0], key...)
-	r.parsed.Mandatory = mandatory
+	r.args = append(r.args[:0], args...)
+	parsed, err := wire.ParsePublish(r.args)
+	if err != nil {
+		r.args = nil
+		return err
+	}
+	r.parsed = parsed
+	if r.exchange != string(parsed.Exchange) {
+		r.exchange, r.checkedIn, r.foundIn = string(parsed.Exchange), 0, nil
+	}
+	if parsed.Immediate {
+		r.args = nil
+		return wire.Errorf(wire.NotImplemented, "immediate=true")
+	}
 	return nil
 }
 

@@ -16,9 +16,7 @@ import (
 
 // heldPublish is a message of the open transaction. Consecutive messages share equal slices.
 type heldPublish struct {
-	exchange   string
-	key        []byte
-	mandatory  bool
+	args       []byte           // see RouteEncoded
 	properties []byte           // as they were received
 	targets    []*routing.Queue // at the time of the publish
 	sequencer  *routing.Queue   // of the exchange; nil: none
@@ -26,7 +24,7 @@ type heldPublish struct {
 }
 
 // heldOverhead is about how much memory a held message needs beside its content, in bytes.
-const heldOverhead = 133
+const heldOverhead = 128
 
 // SelectTx switches from ModePlain to ModeTx, in which messages wait for Commit.
 func (p *Publisher) SelectTx() {
@@ -41,10 +39,9 @@ func (p *Publisher) hold() {
 	if n := len(p.held); n > 0 {
 		last = p.held[n-1]
 	}
-	h := heldPublish{exchange: r.exchange, key: last.key, mandatory: r.parsed.Mandatory,
-		properties: last.properties, targets: last.targets, sequencer: r.sequencer}
-	if !bytes.Equal(h.key, r.parsed.RoutingKey) {
-		h.key = bytes.Clone(r.parsed.RoutingKey)
+	h := heldPublish{args: last.args, properties: last.properties, targets: last.targets, sequencer: r.sequencer}
+	if !bytes.Equal(h.args, r.args) {
+		h.args = bytes.Clone(r.args)
 	}
 	if !bytes.Equal(h.properties, p.props.raw) {
 		h.properties = bytes.Clone(p.props.raw)
@@ -59,7 +56,7 @@ func (p *Publisher) hold() {
 	}
 	p.held = append(p.held, h)
 	// The queues get all their copies at once with the commit.
-	p.bytes += (heldOverhead + len(h.exchange) + len(h.key) + len(h.properties) + len(h.body)) * max(1, len(h.targets))
+	p.bytes += (heldOverhead + len(h.args) + len(h.properties) + len(h.body)) * max(1, len(h.targets))
 }
 
 // Commit pushes the transaction's messages and the channel's held acknowledgements, and returns
@@ -110,7 +107,7 @@ func (p *Publisher) putHeld(b *queue.Batch) {
 // putAgain adds a held message to those of its targets that still exist.
 func (p *Publisher) putAgain(h *heldPublish) {
 	// Both were checked when the client sent them.
-	_ = p.Route(nil, []byte(h.exchange), h.key, h.mandatory)
+	_ = p.RouteEncoded(h.args)
 	_ = p.Properties(0, h.properties) // the body needs no second admission
 	p.bodyGot = h.body
 	if len(h.body) >= block.LargeBody {

@@ -36,7 +36,6 @@ type capabilities struct {
 	consumerCancelNotify       bool
 	connectionBlocked          bool
 	authenticationFailureClose bool
-	basicNack                  bool
 }
 
 // chunk handles the frames in the read buffer and returns how long the incomplete one behind them will be.

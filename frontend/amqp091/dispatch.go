@@ -42,17 +42,8 @@ func (ch *channel) dispatch(payload []byte) (wait wire.Method, err error) {
 		if err := ch.del.Apply(); err != nil {
 			return nil, err
 		}
-		if args := payload[methodIDs:]; !ch.pub.SameRoute(args) {
-			m, err := wire.ParsePublish(args)
-			if m.Immediate {
-				err = wire.Errorf(wire.NotImplemented, "immediate=true")
-			}
-			if err == nil {
-				err = ch.pub.Route(args, m.Exchange, m.RoutingKey, m.Mandatory)
-			}
-			if err != nil {
-				return nil, named(err, key)
-			}
+		if err := ch.pub.RouteEncoded(payload[methodIDs:]); err != nil {
+			return nil, named(err, key)
 		}
 		ch.beginContent(key, nil)
 		return nil, nil

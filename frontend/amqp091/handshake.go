@@ -151,7 +151,6 @@ func clientCapabilities(properties wire.Table) capabilities {
 		consumerCancelNotify:       has("consumer_cancel_notify"),
 		connectionBlocked:          has("connection.blocked"),
 		authenticationFailureClose: has("authentication_failure_close"),
-		basicNack:                  has("basic.nack"),
 	}
 }
 
