@@ -346,7 +346,7 @@ func (d *redrive) origin(rec *block.Record) (m frontend.Message, reason string) 
 	if err != nil {
 		return m, "damaged: " + err.Error()
 	}
-	m = frontend.Message{Exchange: string(rec.Exchange), RoutingKey: string(rec.RoutingKey), Body: rec.Body}
+	m = frontend.Message{Exchange: string(rec.Exchange), RoutingKey: string(rec.RoutingKey), Envelope: rec.Envelope, Body: rec.Body}
 	deaths, dead := p.Headers.Get("x-death")
 	if d.request.Exchange != nil {
 		m.Exchange = d.request.GetExchange()

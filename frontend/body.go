@@ -98,7 +98,7 @@ func (p *Publisher) release() {
 		p.c.srv.bodies.leave(p.admitted)
 		p.admitted = nil
 	}
-	p.bodyGot = nil
+	p.bodyGot, p.envelope = nil, nil
 	p.buffer.Done()
 	p.buffer = nil
 	if cap(p.own) > block.LargeBody {

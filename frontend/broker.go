@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"context"
 	"errors"
 
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -23,6 +24,9 @@ type Broker interface {
 	Open(user *auth.Identity, vhost string, connection uint64) (Access, error)
 	// ClusterName is announced in the server properties.
 	ClusterName() string
+	// EnableEnvelopes allows records with envelopes in the cluster. It fails with meta.ErrTooNew
+	// while a node could not read them.
+	EnableEnvelopes(ctx context.Context) error
 }
 
 // Access is one connection's handle on its vhost. It checks the user's permissions. Methods that

@@ -23,6 +23,7 @@ type Message struct {
 	Exchange, RoutingKey string // at most 255 bytes each
 	Mandatory            bool   // pass it to Confirmer.Return if it reaches no queue
 	Properties           []byte // encoded by wire.Properties.Append
+	Envelope             []byte // optional; see Publisher.Envelope
 	Body                 []byte
 }
 
@@ -120,6 +121,9 @@ func (l *Local) Publish(messages ...Message) (n int, err error) {
 }
 
 func (p *Publisher) publish(m *Message) error {
+	if err := p.Envelope(m.Envelope); err != nil {
+		return err
+	}
 	if err := p.Route([]byte(m.Exchange), []byte(m.RoutingKey), m.Mandatory); err != nil {
 		return err
 	}

@@ -59,6 +59,7 @@ func (p *Publisher) take() {
 		Exchange:   r.parsed.Exchange,
 		RoutingKey: r.parsed.RoutingKey,
 		HiddenKeys: p.props.hidden,
+		Envelope:   p.envelope,
 		Properties: p.props.out,
 		Body:       p.bodyGot,
 	}

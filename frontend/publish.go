@@ -24,6 +24,7 @@ type Publisher struct {
 	confirmer Confirmer
 
 	// The message being received.
+	envelope []byte // not copied
 	bodySize uint64
 	bodyGot  []byte        // the body so far: points into the read buffer if it came in one frame, else into own
 	own      []byte        // assembles a body that arrives in parts; has one spare byte
@@ -54,7 +55,8 @@ type Publisher struct {
 	sizes      sizeRun
 	active     bool // counted in Stats.Publishers
 
-	outgoing *outgoingReplies // nil until the first reply to another node
+	mayEnvelop bool             // Conn.EnableEnvelopes has succeeded
+	outgoing   *outgoingReplies // nil until the first reply to another node
 
 	mode     Mode
 	seq      uint64 // publish sequence number of the last message in confirm mode
@@ -298,7 +300,8 @@ func (p *Publisher) put() {
 		p.awaitReturn()
 	case r.unheard && r.parsed.Mandatory:
 		p.unreported.returned++
-		p.giveBack(p.seq, block.Record{Exchange: r.parsed.Exchange, RoutingKey: r.parsed.RoutingKey, Properties: p.props.raw, Body: p.bodyGot})
+		p.giveBack(p.seq, block.Record{Exchange: r.parsed.Exchange, RoutingKey: r.parsed.RoutingKey,
+			Envelope: p.envelope, Properties: p.props.raw, Body: p.bodyGot})
 	case len(r.targets) == 0:
 		p.unreported.dropped++
 	}

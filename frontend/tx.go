@@ -20,7 +20,8 @@ type heldPublish struct {
 	properties []byte           // as they were received
 	targets    []*routing.Queue // at the time of the publish
 	sequencer  *routing.Queue   // of the exchange; nil: none
-	body       []byte           // owned by the transaction
+	envelope   []byte
+	body       []byte // owned by the transaction
 }
 
 // heldOverhead is about how much memory a held message needs beside its content, in bytes.
@@ -54,9 +55,10 @@ func (p *Publisher) hold() {
 	} else {
 		h.body = bytes.Clone(p.bodyGot)
 	}
+	h.envelope = bytes.Clone(p.envelope)
 	p.held = append(p.held, h)
 	// The queues get all their copies at once with the commit.
-	p.bytes += (heldOverhead + len(h.args) + len(h.properties) + len(h.body)) * max(1, len(h.targets))
+	p.bytes += (heldOverhead + len(h.args) + len(h.envelope) + len(h.properties) + len(h.body)) * max(1, len(h.targets))
 }
 
 // Commit pushes the transaction's messages and the channel's held acknowledgements, and returns
@@ -109,7 +111,7 @@ func (p *Publisher) putAgain(h *heldPublish) {
 	// Both were checked when the client sent them.
 	_ = p.RouteEncoded(h.args)
 	_ = p.Properties(0, h.properties) // the body needs no second admission
-	p.bodyGot = h.body
+	p.bodyGot, p.envelope = h.body, h.envelope
 	if len(h.body) >= block.LargeBody {
 		p.own = h.body // passes to the queues without a copy
 	}

@@ -115,7 +115,10 @@ func (c *amqpClient) Receive() (m Message, err error) {
 	if b, err = c.payload(); err != nil {
 		return m, err
 	}
-	_, _, size, _, err := wire.ParseContentHeader(b)
+	_, _, size, properties, err := wire.ParseContentHeader(b)
+	if err == nil {
+		err = wire.ScanProperties(properties, new(wire.PropertyView))
+	}
 	for c.body = c.body[:0]; err == nil && uint64(len(c.body)) < size; {
 		b, err = c.payload()
 		c.body = append(c.body, b...)

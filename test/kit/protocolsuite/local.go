@@ -13,7 +13,7 @@ import (
 
 // Local drives frontend.Local.
 func Local() Driver {
-	return Driver{Title: "Direct 0-9-1", Dial: func(n *Node, name string) (Client, error) {
+	return Driver{Title: "Direct 0-9-1", Envelope: envelope, Dial: func(n *Node, name string) (Client, error) {
 		user, err := n.Broker.Authenticate(name, name, true)
 		if err != nil {
 			return nil, err
@@ -27,6 +27,8 @@ func Local() Driver {
 	}}
 }
 
+var envelope = []byte("\xffopaque to the broker")
+
 var persistent = (&wire.Properties{DeliveryMode: 2}).Append(nil)
 
 type localClient struct {
@@ -39,7 +41,7 @@ type localClient struct {
 }
 
 func (c *localClient) Publish(queue string, body []byte, n int) error {
-	n, err := c.conn.Publish(slices.Repeat([]frontend.Message{{RoutingKey: queue, Properties: persistent, Body: body}}, n)...)
+	n, err := c.conn.Publish(slices.Repeat([]frontend.Message{{RoutingKey: queue, Envelope: envelope, Properties: persistent, Body: body}}, n)...)
 	for c.published += uint64(n); err == nil && c.accepted.Load() < c.published; {
 		select {
 		case <-c.answered:
@@ -69,7 +71,7 @@ func (c *localClient) Consume(queue string, prefetch uint16) error {
 func (c *localClient) Receive() (Message, error) {
 	d, err := c.conn.Receive(c.ctx)
 	c.tag = d.Tag
-	return Message{Body: d.Body, Redelivered: d.Redelivered}, err
+	return Message{Body: d.Body, Envelope: d.Envelope, Redelivered: d.Redelivered}, err
 }
 
 func (c *localClient) Settle(accept bool) error {

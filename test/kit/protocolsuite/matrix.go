@@ -26,9 +26,15 @@ func Matrix(t *testing.T, drivers ...Driver) {
 		}
 	}
 	receive := func(n *Node, from, to Driver, queue string) Client {
+		var envelope []byte
+		if from.Title == to.Title {
+			envelope = from.Envelope
+		}
 		c := n.consumer(to, queue, 0)
 		for _, body := range bodies {
-			n.expect(c, body, 1)
+			if got := n.expect(c, body, 1).Envelope; !bytes.Equal(got, envelope) {
+				n.t.Errorf("got the envelope %q, want %q", got, envelope)
+			}
 		}
 		return c
 	}

@@ -22,6 +22,8 @@ type Driver struct {
 	Title string
 	// Protocol is served on a loopback address. It is nil for a client inside the node.
 	Protocol frontend.Protocol
+	// Envelope is what the protocol attaches to each of the client's messages, nil for nothing.
+	Envelope []byte
 	// Dial logs in to the vhost "/". The user's password is its name.
 	Dial func(n *Node, user string) (Client, error)
 }
@@ -45,6 +47,7 @@ type Client interface {
 // Message is a delivery as a Client sees it.
 type Message struct {
 	Body        []byte
+	Envelope    []byte // only if the message was published with the same protocol
 	Redelivered bool
 }
 
