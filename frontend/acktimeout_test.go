@@ -79,6 +79,7 @@ func TestAckWatchModel(t *testing.T) {
 
 // TestConsumerTimeout leaves a delivery unacknowledged, of a consumer and of basic.get, while others are acknowledged.
 func TestConsumerTimeout(t *testing.T) {
+	t.Parallel()
 	const timeout = 200 * time.Millisecond
 	s := startServer(t, Options{ConsumerTimeout: timeout})
 	for _, get := range []bool{false, true} {
@@ -141,6 +142,7 @@ func TestAckMarksAreBounded(t *testing.T) {
 // TestConsumerTimeoutSources has the timeout come from the argument of basic.consume, that of the queue, and a policy that is set
 // while the delivery waits. Consumers with more patience do not mind.
 func TestConsumerTimeoutSources(t *testing.T) {
+	t.Parallel()
 	timeout := func(ms int) wire.Table { return wire.Table{{Name: "x-consumer-timeout", Value: wire.Int64(int64(ms))}} }
 	for _, c := range []struct {
 		name           string
@@ -163,6 +165,7 @@ func TestConsumerTimeoutSources(t *testing.T) {
 		{name: "policy raises that of the node", node: time.Second, policy: `{"consumer-timeout":3600000}`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
 			s := startServer(t, Options{ConsumerTimeout: c.node})
 			cl := s.OpenChannel()
 			q := "patience " + c.name

@@ -123,6 +123,7 @@ func TestConnectionEndsWithinBody(t *testing.T) {
 
 // TestChannelEndsWithinBody lets a channel time out while the rest of a frame is awaited: only the message is lost.
 func TestChannelEndsWithinBody(t *testing.T) {
+	t.Parallel()
 	const q = "times out within a body"
 	s := startServer(t, Options{ConsumerTimeout: 10 * time.Second}) // and looks every second whether there is another one
 	c := s.OpenChannel()

@@ -38,6 +38,7 @@ func TestReconnectWithExclusiveQueue(t *testing.T) {
 }
 
 func TestHeartbeats(t *testing.T) {
+	t.Parallel()
 	s := startServer(t, Options{})
 	c := s.OpenWith(wire.ConnectionTuneOk{ChannelMax: 10, FrameMax: 4096, Heartbeat: 1}, nil)
 	start := time.Now()

@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testnode"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // One broker with its store serves all tests; each has a server of its own, and uses exclusive queues.
@@ -32,6 +33,7 @@ func TestMain(m *testing.M) {
 	broker, stop, err := testnode.OpenBroker(dir, slog.New(slog.DiscardHandler))
 	check(err)
 	node = broker
+	testwait.Overlap()
 	code := m.Run()
 	check(stop())
 	check(os.RemoveAll(dir))

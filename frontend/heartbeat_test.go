@@ -13,6 +13,7 @@ import (
 
 // TestClientThatDoesNotRead has a consumer send heartbeats and read nothing.
 func TestClientThatDoesNotRead(t *testing.T) {
+	t.Parallel()
 	s := startServer(t, Options{StallTimeout: time.Second, OutboxBytes: 64 << 20})
 	c := s.OpenWith(wire.ConnectionTuneOk{ChannelMax: 10, FrameMax: 131072, Heartbeat: 1}, nil)
 	c.Channel(1)

@@ -167,6 +167,7 @@ func TestProxyProtocolRefused(t *testing.T) {
 
 // TestSilentProxy connects from a trusted address and says nothing.
 func TestSilentProxy(t *testing.T) {
+	t.Parallel()
 	o := trusting("127.0.0.1/32")
 	o.HandshakeTimeout = 100 * time.Millisecond
 	s := startServer(t, o)

@@ -246,6 +246,7 @@ func TestClientCertificateRequired(t *testing.T) {
 
 // TestSilentTLSClient has clients connect that never begin TLS: they keep no other client waiting, count as handshakes, and are dropped.
 func TestSilentTLSClient(t *testing.T) {
+	t.Parallel()
 	s := startTLS(t, Options{HandshakeTimeout: 300 * time.Millisecond, MaxHandshakes: 3}, tls.NoClientCert)
 	var silent []net.Conn
 	for range 2 {
