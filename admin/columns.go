@@ -128,7 +128,8 @@ var (
 			host, _, _ := net.SplitHostPort(c.GetPeerAddress())
 			return host
 		}},
-		"protocol": {}, "type": {}, // all connections have the same
+		"protocol": {text: ProtocolOf},
+		"type":     {}, // all connections have the same
 	}
 	channelColumns = withStatistics(map[string]column[*adminv1.Channel]{
 		"name":                    {},

@@ -95,7 +95,7 @@ func (a *api) sketchConnection(c *frontend.OpenConnection) *adminv1.Connection {
 	return &adminv1.Connection{Vhost: st.VHost, User: st.User, Channels: uint32(max(st.Channels, 0)), Connected: timestamppb.New(st.Since),
 		ReceivedBytes: st.Received, SentBytes: st.Sent, ReceiveRate: st.ReceiveRate, SendRate: st.SendRate, State: connectionStates[st.State],
 		Tls: st.TLSVersion != "", Mechanism: st.Mechanism, ClientName: text(st.Name), PeerAddress: st.Peer, ChannelMax: uint32(st.ChannelMax),
-		FrameMax: st.FrameMax, HeartbeatSeconds: uint32(st.Heartbeat / time.Second)}
+		FrameMax: st.FrameMax, HeartbeatSeconds: uint32(st.Heartbeat / time.Second), Protocol: st.Protocol.Title}
 }
 
 var connectionStates = map[frontend.ConnectionState]adminv1.ConnectionState{
@@ -112,7 +112,7 @@ func (a *api) connectionOf(c *frontend.ConnectionStatus) *adminv1.Connection {
 		ClientProperties: fieldsOf(c.ClientProperties()), ClientName: text(c.Name), Mechanism: text(c.Mechanism), Tls: c.TLSVersion != "",
 		HeartbeatSeconds: uint32(c.Heartbeat / time.Second), FrameMax: c.FrameMax, ChannelMax: uint32(c.ChannelMax),
 		ReceivedBytes: c.Received, SentBytes: c.Sent, ReceiveRate: c.ReceiveRate, SendRate: c.SendRate, Messages: countsOf(c.Counts),
-		Reads: c.Reads, Writes: c.Writes, Rates: rates,
+		Reads: c.Reads, Writes: c.Writes, Rates: rates, Protocol: c.Protocol.Title, ProtocolTerm: c.Protocol.Term,
 	}
 }
 
@@ -244,3 +244,6 @@ func (a *api) CloseConnections(ctx context.Context, r *adminv1.CloseConnectionsR
 
 // errSlow is returned to those who do not read what they watch.
 var errSlow = errors.New("the reader is too slow")
+
+// ProtocolOf returns the name of a connection's protocol. Older nodes send none and speak only one.
+func ProtocolOf(c *adminv1.Connection) string { return cmp.Or(c.GetProtocol(), "AMQP 0-9-1") }

@@ -2,6 +2,8 @@ package admin
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -11,7 +13,7 @@ import (
 // the metrics read them too.
 type loginBase struct {
 	mu                sync.Mutex
-	accepted, refused [2]uint64 // AMQP and HTTP
+	accepted, refused map[string]uint64 // by protocol
 }
 
 // loginCounts returns the logins since the last reset, which is now if reset is set.
@@ -19,17 +21,21 @@ func (a *api) loginCounts(reset bool, u *Usage) []*adminv1.LoginCounts {
 	base := &a.meter.logins
 	base.mu.Lock()
 	defer base.mu.Unlock()
-	st := a.AMQP.Stats()
-	counts := []*adminv1.LoginCounts{
-		{Protocol: "amqp091", Accepted: st.LoginsAccepted, Refused: st.LoginsRefused},
-		{Protocol: "http", Accepted: u.HTTPLoginsAccepted, Refused: u.HTTPLoginsRefused},
+	var counts []*adminv1.LoginCounts
+	stats := a.AMQP.ProtocolStats()
+	for _, p := range slices.Sorted(maps.Keys(stats)) {
+		counts = append(counts, &adminv1.LoginCounts{Protocol: p, Accepted: stats[p].LoginsAccepted, Refused: stats[p].LoginsRefused})
 	}
-	for i, c := range counts {
+	counts = append(counts, &adminv1.LoginCounts{Protocol: "http", Accepted: u.HTTPLoginsAccepted, Refused: u.HTTPLoginsRefused})
+	if reset {
+		base.accepted, base.refused = make(map[string]uint64), make(map[string]uint64)
+	}
+	for _, c := range counts {
 		if reset {
-			base.accepted[i], base.refused[i] = c.Accepted, c.Refused
+			base.accepted[c.Protocol], base.refused[c.Protocol] = c.Accepted, c.Refused
 		}
-		c.Accepted -= min(base.accepted[i], c.Accepted) // u may be older than the reset
-		c.Refused -= min(base.refused[i], c.Refused)
+		c.Accepted -= min(base.accepted[c.Protocol], c.Accepted) // u may be older than the reset
+		c.Refused -= min(base.refused[c.Protocol], c.Refused)
 	}
 	return counts
 }

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"maps"
 	"net/http"
 	"regexp"
 	"runtime"
@@ -61,7 +62,13 @@ func newNodeCollector(source Source, endpoint string) *nodeCollector {
 			own = prometheus.NewDesc(f.own, f.help, nil, nil)
 		}
 		if f.rabbit != "" {
-			rabbit = prometheus.NewDesc(f.rabbit, f.help, nil, f.labels)
+			var variable []string
+			fixed := maps.Clone(f.labels)
+			if fixed["protocol"] != "" {
+				variable = []string{"protocol"}
+				delete(fixed, "protocol")
+			}
+			rabbit = prometheus.NewDesc(f.rabbit, f.help, variable, fixed)
 		}
 		c.own, c.rabbit = append(c.own, own), append(c.rabbit, rabbit)
 	}
@@ -69,7 +76,7 @@ func newNodeCollector(source Source, endpoint string) *nodeCollector {
 	c.write = prometheus.NewDesc("brokerd_frame_write_seconds", "Time of a write of frames to a client, of a sample.", nil, nil)
 	c.dispatch = prometheus.NewDesc("brokerd_dispatch_seconds",
 		"Time from a read until its frames are handled and its messages are with their queues, of a sample.", nil, nil)
-	c.sizes = prometheus.NewDesc("rabbitmq_message_size_bytes", "Bodies of messages published by clients.", nil, protocol)
+	c.sizes = prometheus.NewDesc("rabbitmq_message_size_bytes", "Bodies of messages published by clients.", []string{"protocol"}, nil)
 	c.expires = prometheus.NewDesc("brokerd_tls_certificate_expiry_timestamp_seconds",
 		"When the certificate of the AMQP listener expires.", nil, nil)
 	c.build = prometheus.NewDesc("brokerd_build_info", "The version of the node; always 1.", []string{"version"}, nil)
@@ -103,10 +110,19 @@ func (c *nodeCollector) Collect(to chan<- prometheus.Metric) {
 	for i := range c.families {
 		f := &c.families[i]
 		v := f.value(s)
-		for _, d := range []*prometheus.Desc{c.own[i], c.rabbit[i]} {
-			if d != nil {
-				to <- prometheus.MustNewConstMetric(d, f.kind, v)
+		if d := c.own[i]; d != nil {
+			to <- prometheus.MustNewConstMetric(d, f.kind, v)
+		}
+		switch d, label := c.rabbit[i], f.labels["protocol"]; {
+		case d == nil:
+		case label == "":
+			to <- prometheus.MustNewConstMetric(d, f.kind, v)
+		case label == eachProtocol:
+			for label, p := range s.Protocols {
+				to <- prometheus.MustNewConstMetric(d, f.kind, f.value(&Snapshot{Server: p.Stats}), label)
 			}
+		default:
+			to <- prometheus.MustNewConstMetric(d, f.kind, v, label)
 		}
 	}
 	l := &s.Latencies
@@ -117,8 +133,10 @@ func (c *nodeCollector) Collect(to chan<- prometheus.Metric) {
 		count, sum, below := h.of.Buckets()
 		to <- prometheus.MustNewConstHistogram(h.desc, count, sum.Seconds(), below)
 	}
-	count, sum, below := s.Sizes.Buckets()
-	to <- prometheus.MustNewConstHistogram(c.sizes, count, float64(sum), below)
+	for label, p := range s.Protocols {
+		count, sum, below := p.Sizes.Buckets()
+		to <- prometheus.MustNewConstHistogram(c.sizes, count, float64(sum), below, label)
+	}
 	if !s.CertificateExpires.IsZero() {
 		to <- prometheus.MustNewConstMetric(c.expires, gauge, float64(s.CertificateExpires.Unix()))
 	}

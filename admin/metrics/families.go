@@ -20,9 +20,13 @@ const (
 	gauge   = prometheus.GaugeValue
 )
 
+// eachProtocol, as the value of the label protocol, repeats a family for every client protocol.
+// Its value function then finds only that protocol's stats in Snapshot.Server.
+const eachProtocol = "*"
+
 // Labels of RabbitMQ's global counters, and of the Raft group of its metadata.
 var (
-	protocol      = prometheus.Labels{"protocol": "amqp091"}
+	protocol      = prometheus.Labels{"protocol": eachProtocol}
 	metadataGroup = prometheus.Labels{"module": "rabbit_khepri", "ra_system": "coordination"}
 )
 
@@ -71,7 +75,8 @@ func families() []family {
 			func(s *Snapshot) float64 { return float64(s.Server.Publishers) }},
 		{"brokerd_consumers", "rabbitmq_consumers", nil, gauge, "Consumers of the queues that this node leads.",
 			func(s *Snapshot) float64 { return float64(s.Queues.Consumers) }},
-		{"", "rabbitmq_global_consumers", protocol, gauge, "Consumers of the queues that this node leads.",
+		// Queues do not know the protocols of their consumers.
+		{"", "rabbitmq_global_consumers", prometheus.Labels{"protocol": "amqp091"}, gauge, "Consumers of the queues that this node leads.",
 			func(s *Snapshot) float64 { return float64(s.Queues.Consumers) }},
 
 		{"brokerd_received_bytes_total", "rabbitmq_connection_incoming_bytes_total", nil, counter, "Bytes of AMQP frames read from clients.",
@@ -114,7 +119,7 @@ func families() []family {
 			func(s *Snapshot) float64 { return float64(s.Bindings) }},
 	}
 	return slices.Concat(list, publishFamilies(), deliveryFamilies(), deadLetterFamilies(), channelFamilies(),
-		loginFamilies("amqp091", func(s *Snapshot) (uint64, uint64) { return s.Server.LoginsAccepted, s.Server.LoginsRefused }),
+		loginFamilies(eachProtocol, func(s *Snapshot) (uint64, uint64) { return s.Server.LoginsAccepted, s.Server.LoginsRefused }),
 		loginFamilies("http", func(s *Snapshot) (uint64, uint64) { return s.HTTPLoginsAccepted, s.HTTPLoginsRefused }),
 		quorumFamilies(), metadataFamilies(), resourceFamilies())
 }

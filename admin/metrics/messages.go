@@ -112,7 +112,7 @@ func byQueueType(name, help string, all, quorum func(*Snapshot) float64) []famil
 	classic := func(s *Snapshot) float64 { return all(s) - quorum(s) }
 	return []family{
 		{"brokerd_" + name, "", nil, counter, help, all},
-		{"", "rabbitmq_global_" + name, prometheus.Labels{"protocol": "amqp091", "queue_type": classicQueue}, counter, help, classic},
-		{"", "rabbitmq_global_" + name, prometheus.Labels{"protocol": "amqp091", "queue_type": quorumQueue}, counter, help, quorum},
+		{"", "rabbitmq_global_" + name, prometheus.Labels{"protocol": eachProtocol, "queue_type": classicQueue}, counter, help, classic},
+		{"", "rabbitmq_global_" + name, prometheus.Labels{"protocol": eachProtocol, "queue_type": quorumQueue}, counter, help, quorum},
 	}
 }

@@ -47,7 +47,11 @@ func world(n int) Source {
 	return Source{Snapshot: func() *Snapshot {
 		return &Snapshot{
 			Node: "n1", Cluster: "c\xff", ClusterID: "id", Release: "brokerd 1", Compatible: "4.1.0", Ready: true,
-			Server: frontend.Stats{Connections: 7, Received: 100}, Latencies: latencies, Sizes: new(frontend.Sizes), Uptime: time.Minute,
+			Server: frontend.Stats{Connections: 7, Received: 100}, Latencies: latencies, Uptime: time.Minute,
+			Protocols: map[string]frontend.ProtocolStats{
+				"amqp091": {Stats: frontend.Stats{Received: 70}, Sizes: new(frontend.Sizes)},
+				"other":   {Stats: frontend.Stats{Received: 30}, Sizes: new(frontend.Sizes)},
+			},
 			Broker: cluster.Stats{DeadLettered: map[deadletter.Reason]uint64{deadletter.Expired: 5}},
 			Store:  store.Stats{Free: 1 << 30}, Queues: Sum(queues()), CertificateExpires: time.Unix(2e9, 0),
 			Quorum:          groups.Stats{Groups: 3, Led: 1, Lag: groups.Lag{Entries: 7, Time: 1500 * time.Millisecond}, Standing: replica.Standing{Committed: 40}},
@@ -112,7 +116,8 @@ func TestNodeMetrics(t *testing.T) {
 	text := scrape(t, newExporter(t, world(10)).Handler(), "/metrics")
 	expectLines(t, text,
 		"brokerd_connections 7", "rabbitmq_connections 7",
-		`rabbitmq_global_messages_received_total{protocol="amqp091"} 100`, "brokerd_messages_received_total 100",
+		`rabbitmq_global_messages_received_total{protocol="amqp091"} 70`,
+		`rabbitmq_global_messages_received_total{protocol="other"} 30`, "brokerd_messages_received_total 100",
 		"brokerd_queues 10", "rabbitmq_queue_messages_ready 45", "rabbitmq_queue_messages_unacked 10", "rabbitmq_queue_messages 75", "brokerd_queue_messages_dlx 20",
 		"rabbitmq_consumers 20", "rabbitmq_disk_space_available_bytes 1.073741824e+09",
 		`rabbitmq_global_messages_dead_lettered_expired_total{dead_letter_strategy="at_most_once",queue_type="rabbit_classic_queue"} 5`,

@@ -46,7 +46,7 @@ type Snapshot struct {
 
 	Server    frontend.Stats
 	Latencies frontend.Latencies
-	Sizes     *frontend.Sizes
+	Protocols map[string]frontend.ProtocolStats // by label
 	Uptime    time.Duration
 	Broker    cluster.Stats
 	Store     store.Stats

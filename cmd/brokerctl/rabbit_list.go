@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -10,10 +11,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // renamed returns columns under other names, with more behind them; a column whose new name is empty keeps its old one.
@@ -68,7 +68,7 @@ var rabbitConnectionColumns = withUnknown(renamed(connectionColumns, map[string]
 	addressColumn("port", (*adminv1.Connection).GetLocalAddress, 1),
 	output.Column[*adminv1.Connection]{Name: "user_provided_name", Get: func(x *adminv1.Connection) any { return x.GetClientName() }},
 	output.Column[*adminv1.Connection]{Name: "pid", Get: func(x *adminv1.Connection) any { return x.GetName() }},
-	output.Column[*adminv1.Connection]{Name: "protocol", Get: func(*adminv1.Connection) any { return "{0,9,1}" }},
+	output.Column[*adminv1.Connection]{Name: "protocol", Get: func(c *adminv1.Connection) any { return cmp.Or(c.GetProtocolTerm(), "{0,9,1}") }},
 	output.Column[*adminv1.Connection]{Name: "connected_at", Get: func(x *adminv1.Connection) any { return x.GetConnected().AsTime().UnixMilli() }},
 ), "ssl_protocol ssl_key_exchange ssl_cipher ssl_hash peer_cert_subject peer_cert_issuer peer_cert_validity recv_cnt send_cnt send_pend channels")
 

@@ -84,7 +84,7 @@ func (c *call) showConnection(n *adminv1.Connection, only *columns) *object {
 	o.add("peer_host", peer)
 	o.add("peer_port", peerPort)
 	o.add("port", port)
-	o.add("protocol", "AMQP 0-9-1")
+	o.add("protocol", admin.ProtocolOf(n))
 	o.add("recv_cnt", n.GetReads())
 	o.add("send_cnt", n.GetWrites())
 	o.add("recv_oct", n.GetReceivedBytes())

@@ -139,7 +139,11 @@ type Connection struct {
 	// How often something was written.
 	Writes uint64 `protobuf:"varint,24,opt,name=writes,proto3" json:"writes,omitempty"`
 	// How fast the counts of messages grow.
-	Rates         *MessageRates `protobuf:"bytes,25,opt,name=rates,proto3" json:"rates,omitempty"`
+	Rates *MessageRates `protobuf:"bytes,25,opt,name=rates,proto3" json:"rates,omitempty"`
+	// Protocol, as the management API names it. Older nodes leave it empty, which means "AMQP 0-9-1".
+	Protocol string `protobuf:"bytes,26,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	// The same as rabbitmqctl prints it. Empty means "{0,9,1}".
+	ProtocolTerm  string `protobuf:"bytes,27,opt,name=protocol_term,json=protocolTerm,proto3" json:"protocol_term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -347,6 +351,20 @@ func (x *Connection) GetRates() *MessageRates {
 		return x.Rates
 	}
 	return nil
+}
+
+func (x *Connection) GetProtocol() string {
+	if x != nil {
+		return x.Protocol
+	}
+	return ""
+}
+
+func (x *Connection) GetProtocolTerm() string {
+	if x != nil {
+		return x.ProtocolTerm
+	}
+	return ""
 }
 
 // ListConnectionsRequest asks for connections.
@@ -893,7 +911,7 @@ var File_proto_admin_v1_connection_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_connection_proto_rawDesc = "" +
 	"\n" +
-	"\x1fproto/admin/v1/connection.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\"\xe7\a\n" +
+	"\x1fproto/admin/v1/connection.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\"\xa8\b\n" +
 	"\n" +
 	"Connection\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
@@ -924,7 +942,9 @@ const file_proto_admin_v1_connection_proto_rawDesc = "" +
 	"\bmessages\x18\x16 \x01(\v2\x1f.brokerd.admin.v1.MessageCountsR\bmessages\x12\x14\n" +
 	"\x05reads\x18\x17 \x01(\x04R\x05reads\x12\x16\n" +
 	"\x06writes\x18\x18 \x01(\x04R\x06writes\x124\n" +
-	"\x05rates\x18\x19 \x01(\v2\x1e.brokerd.admin.v1.MessageRatesR\x05rates\x1a\\\n" +
+	"\x05rates\x18\x19 \x01(\v2\x1e.brokerd.admin.v1.MessageRatesR\x05rates\x12\x1a\n" +
+	"\bprotocol\x18\x1a \x01(\tR\bprotocol\x12#\n" +
+	"\rprotocol_term\x18\x1b \x01(\tR\fprotocolTerm\x1a\\\n" +
 	"\x15ClientPropertiesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\"\xb0\x02\n" +
