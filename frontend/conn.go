@@ -154,6 +154,7 @@ func (c *Conn) read() error {
 		c.stats.reads.Add(1)
 		c.reportRead()
 		if c.blockDue.Load() {
+			c.In.Park() // the wait may be long
 			c.waitForAlarm()
 		}
 		if err := c.receive(need); err != nil {
@@ -288,7 +289,6 @@ func (c *Conn) waitForAlarm() {
 	c.client.Blocked(alarm.reason)
 	c.Log.Info("publishing connection blocked", "reason", alarm.reason)
 	c.blocked.Store(true)
-	c.In.Park() // the wait may be long
 	c.Suspend()
 	select {
 	case <-alarm.cleared:
