@@ -64,7 +64,6 @@ type settledTag struct {
 // TestAcksModel acknowledges deliveries in all ways, in transactions too, and compares what queues are told with a model that
 // handles one delivery tag at a time.
 func TestAcksModel(t *testing.T) {
-	t.Parallel()
 	type pending struct {
 		tag     uint64
 		outcome queue.Outcome

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -69,6 +70,10 @@ type testServer struct {
 	logs *testfront.LogLines
 }
 
+// servers gives each server its own range of connection IDs: the broker knows the owner of an
+// exclusive queue only by its ID.
+var servers atomic.Uint64
+
 func startServer(t *testing.T, o Options) *testServer {
 	t.Helper()
 	if o.LoginDelay == 0 {
@@ -80,6 +85,7 @@ func startServer(t *testing.T, o Options) *testServer {
 	if err != nil {
 		t.Fatal(err)
 	}
+	s.nextID.Store(servers.Add(1) << 20)
 	if err := s.Listen(t.Context(), AMQP, nil, "127.0.0.1:0"); err != nil {
 		t.Fatal(err)
 	}

@@ -287,7 +287,6 @@ func (m *mayhem) settle(rng *rand.Rand, c *consuming, quiet bool) {
 // TestMayhem runs publishers and consumers against the real broker. Nothing that was confirmed may be lost, nothing that was
 // acknowledged may come back, each channel's messages keep their order, and each publish is confirmed once.
 func TestMayhem(t *testing.T) {
-	t.Parallel()
 	seed := *mayhemSeed
 	if seed == 0 {
 		seed = rand.Uint64()

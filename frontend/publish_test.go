@@ -82,7 +82,6 @@ func strings1(values ...string) wire.Value {
 // TestPublisherModel publishes the same messages on two channels, of which one forgets everything between messages, while the
 // topology changes. Both must give the same records to the same queues, return the same messages and confirm all of them.
 func TestPublisherModel(t *testing.T) {
-	t.Parallel()
 	names := []string{"q0", "q1", "q2", "q3"}
 	properties := []wire.Properties{
 		{}, {DeliveryMode: 2}, {DeliveryMode: 1, Priority: 7, MessageID: "m"}, {Expiration: "100"}, {Expiration: "0", DeliveryMode: 2},
