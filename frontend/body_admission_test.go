@@ -16,6 +16,7 @@ func TestArrivals(t *testing.T) {
 	l := &bodyAdmission{limit: 100}
 	busy, idle, next := &Conn{}, &Conn{}, &Conn{}
 	busy.lastRead.Store(math.MaxInt64)
+	idle.lastRead.Store(math.MinInt64)
 	enter := func(c *Conn, size int64) *admittedBody {
 		a, left := l.enter(c, size)
 		if (a == nil) == (left == nil) {

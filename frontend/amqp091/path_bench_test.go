@@ -140,6 +140,7 @@ func BenchmarkAckPath(b *testing.B) {
 	r.c.Out.Close(flushTimeout) // deliveries are tracked but not encoded
 	var frames []byte
 	b.ReportAllocs()
+	b.ResetTimer()
 	for i := 0; i < b.N; i += n {
 		b.StopTimer()
 		pieces[0].First = tag
