@@ -139,7 +139,7 @@ func user(n *Node, d Driver, queue string) {
 	c := n.dial(d, "reader")
 	n.must(c.Consume(queue, 0))
 	n.refused(n.dial(d, "reader").Publish(queue, small, 1), "refused for user 'reader'")
-	n.must(n.Broker.SetUserLimit(n.t.Context(), "reader", cluster.MaxConnections, 1))
+	n.must(n.Broker.SetUserLimits(n.t.Context(), "reader", cluster.Limits{cluster.MaxChannels: 2}))
 	_, err := d.Dial(n, "reader")
 	n.refused(err, "limit")
 	n.must(n.Broker.DeleteUser(n.t.Context(), "reader"))
