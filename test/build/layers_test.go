@@ -1,0 +1,87 @@
+package build
+
+import (
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+)
+
+const modulePath = "github.com/brokerd/brokerd/"
+
+// layers lists the top-level folders. Each may import only itself and those after it.
+var layers = []string{"test", "examples", "deploy",
+	"cmd", "node", "admin", "frontend", "cluster", "store", "amqp", "internal", "proto"}
+
+func layer(pkg string) int {
+	top, _, _ := strings.Cut(pkg, "/")
+	return slices.Index(layers, top)
+}
+
+// mayImport reports whether product code in package from may import package to. Only node, and the
+// code above it, names a protocol; all other packages use the protocol-neutral frontend.
+func mayImport(from, to string) bool {
+	if strings.HasPrefix(to, "frontend/") && to != "frontend/transport" && layer(from) > layer("node") {
+		return strings.HasPrefix(to+"/", from+"/") && from != "frontend"
+	}
+	return layer(from) >= 0 && layer(from) <= layer(to)
+}
+
+// wrongImports checks every Go file but the tests, whatever its build tags.
+func wrongImports(t *testing.T, tree fs.FS) (wrong []string) {
+	t.Helper()
+	err := fs.WalkDir(tree, ".", func(name string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && slices.Contains([]string{".git", "dist", "node_modules", "testdata"}, d.Name()):
+			return fs.SkipDir
+		case path.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go"):
+			return nil
+		}
+		source, err := fs.ReadFile(tree, name)
+		if err != nil {
+			return err
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), name, source, parser.ImportsOnly)
+		if err != nil {
+			return err
+		}
+		for _, spec := range file.Imports {
+			to, ours := strings.CutPrefix(strings.Trim(spec.Path.Value, `"`), modulePath)
+			if ours && !mayImport(path.Dir(name), to) {
+				wrong = append(wrong, name+" imports "+to)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return wrong
+}
+
+func TestImportOrder(t *testing.T) {
+	t.Parallel()
+	for _, wrong := range wrongImports(t, os.DirFS("../..")) {
+		t.Errorf("%s; docs/architecture.md has the order of the layers", wrong)
+	}
+}
+
+func TestWrongImportsAreFound(t *testing.T) {
+	t.Parallel()
+	for from, to := range map[string]string{
+		"store/journal": "cluster/meta", "internal/clock": "amqp/wire", "node": "test/kit/testwait",
+		"admin": "frontend/amqp091", "frontend": "frontend/amqp091", "util": "proto", "cmd/brokerd": "util",
+	} {
+		tree := fstest.MapFS{from + "/a.go": {Data: []byte(`package a; import "` + modulePath + to + `"`)}}
+		if got := wrongImports(t, tree); len(got) != 1 {
+			t.Errorf("%s imports %s: got %q, want one finding", from, to, got)
+		}
+	}
+}
