@@ -143,7 +143,7 @@ accidents = {
     "Definitions": run_rabbit,
     "A disk is full": fill_disk,
     "Replace a node": upgrade_beside_loss,
-    "A majority is lost for ever": lambda: lose("node2", "node4"),
+    "A majority is permanently lost": lambda: lose("node2", "node4"),
 }
 
 # The documents in the order in which they build on each other, and where they are typed if they do not say it.

@@ -82,17 +82,24 @@ func reference() []byte {
 	var b bytes.Buffer
 	b.WriteString(`# Configuration
 
-A value comes from a command line flag, an environment variable, the configuration file (YAML, named by ` + "`--config`" + ` or
-` + "`BROKERD_CONFIG`" + `) or the default, in this order of precedence. ` + "`brokerd config print`" + ` shows every value with where it comes
-from, ` + "`brokerd config check`" + ` checks them, and the certificates and definitions that they name, without starting anything. A key, variable or value that is not understood keeps
-brokerd from starting. [deploy/brokerd.yaml](../deploy/brokerd.yaml) is an example file with all defaults.
+Each setting comes from a command-line flag, an environment variable, the configuration file or its
+default, in this order of precedence. The file is YAML, and is named by ` + "`--config`" + ` or
+` + "`BROKERD_CONFIG`" + `. [deploy/brokerd.yaml](../deploy/brokerd.yaml) is an example with all defaults.
 
-- Keys with dots are sections in the file: ` + "`log.level`" + ` is ` + "`level`" + ` below ` + "`log`" + `. The variable of a key is its name in capitals with
-  ` + "`BROKERD_`" + ` in front and ` + "`_`" + ` for dots: ` + "`BROKERD_LOG_LEVEL`" + `.
-- A *size* is a number of bytes, or a whole number with KiB, MiB, GiB or TiB. A *duration* is written as 500ms, 10s or 1m30s. A
-  *list* is a YAML list, or one text with commas; its flag can also be repeated.
-- ` + "`SIGHUP`" + ` makes brokerd read the configuration again. The keys marked *live* are applied; for the others it logs that a restart
-  is needed. The default user and virtual host matter only at the first start with an empty data directory.
+` + "`brokerd config print`" + ` shows every value and its source. ` + "`brokerd config check`" + ` validates the
+settings, and the certificates and definitions that they name, without starting a node. brokerd
+refuses to start with an unknown key or variable, or an invalid value.
+
+- Dots in a key stand for nesting in the file: ` + "`log.level`" + ` is ` + "`level`" + ` under ` + "`log`" + `. The environment
+  variable is the key in upper case, with the prefix ` + "`BROKERD_`" + ` and ` + "`_`" + ` for dots:
+  ` + "`BROKERD_LOG_LEVEL`" + `.
+- A *size* is a number of bytes, or a whole number with KiB, MiB, GiB or TiB. A *duration* is
+  written as 500ms, 10s or 1m30s. A *list* is a YAML list or a comma-separated string; its flag can
+  also be repeated.
+- ` + "`SIGHUP`" + ` reloads the configuration. Keys marked *live* take effect immediately. For other changes,
+  brokerd logs that a restart is needed.
+- The default user and virtual host are created only at the first start with an empty data
+  directory.
 
 This page is generated from the table of keys in ` + "`node/config/keys.go`" + `.
 
