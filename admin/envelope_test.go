@@ -131,14 +131,14 @@ func TestEnvelopesInBackups(t *testing.T) {
 	must(t, ch.TxCommit())
 	plain := from.backUp(nil, 1)
 	p, err := plain.Restore(t.Context(), from.local, backup.RestoreOptions{VHost: "/", As: "copy"})
-	if err != nil || p.Messages != 1 || from.node.Broker().State().AllowsEnvelopes() {
+	if err != nil || p.Messages != 1 || from.node.Broker().Cluster().Meta().State().AllowsEnvelopes() {
 		t.Fatalf("restored %+v, %v; want one message and envelopes still disabled", p, err)
 	}
 	from.putEnveloped("q")
 	linked := from.backUp(from.backUp(plain, 2), 2) // reads no message again
 	_, err = linked.Restore(t.Context(), to.local, backup.RestoreOptions{})
 	must(t, err)
-	if !to.node.Broker().State().AllowsEnvelopes() {
+	if !to.node.Broker().Cluster().Meta().State().AllowsEnvelopes() {
 		t.Error("envelopes were restored without being enabled")
 	}
 	to.takeEnveloped("q")

@@ -13,7 +13,8 @@ import (
 // release that would misread envelopes. It fails with meta.ErrTooNew while a node runs such a
 // release. Once the change is committed, calls return at once.
 func (b *Broker) EnableEnvelopes(ctx context.Context) error {
-	if b.State().AllowsEnvelopes() {
+	// b.State skips commands that change no entity, such as this one.
+	if b.cluster.Meta().State().AllowsEnvelopes() {
 		return nil
 	}
 	_, err := b.cluster.Propose(ctx, meta.EnableEnvelopes())
