@@ -182,11 +182,14 @@ func TestCriticalBesideMemberBehind(t *testing.T) {
 	}
 	testwait.Until(t, "no node to be critical", func() bool { return answers([3]int{http.StatusOK, http.StatusOK, http.StatusOK}) })
 	q.stop(2)
-	if err := os.RemoveAll(filepath.Join(q.cfgs[2].DataDir, "replicas")); err != nil {
+	// A member repairs a journal that is merely missing. A file in its place keeps the member closed.
+	journal := filepath.Join(q.cfgs[2].DataDir, "replicas")
+	if err := errors.Join(os.RemoveAll(journal), os.WriteFile(journal, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	q.start(2)
 	q.linked()
+	testwait.Until(t, "node 2 to fail to open its journal", func() bool { return q.replicas(2).Trouble() != nil })
 	q.channel(t, 0).send("", "q", nil, "m")
 	testwait.Until(t, "the other two to be critical", func() bool {
 		return answers([3]int{http.StatusServiceUnavailable, http.StatusServiceUnavailable, http.StatusOK})
