@@ -166,7 +166,6 @@ func (b *memBlock) keeps(i uint32) bool { return !b.acked.has(i) || b.deadLetter
 
 // appendFailures appends the words that follow the bitmap of s in the log: delivery counts
 // (appendAttempts), retry times (retryWord) and deaths (deathWord).
-
 func (b *memBlock) appendFailures(words []uint64, s *segment) []uint64 {
 	words = b.appendAttempts(words, s.first, s.n)
 	return b.appendDeaths(b.appendRetries(words, s.first, s.n), s)

@@ -73,7 +73,6 @@ func (o *Set) Remove(ranges []queue.Range) []queue.Range {
 	whole := true
 	var found []queue.Range
 	for i, r := range ranges {
-		// bounds the work by the size of the set
 		// The size check bounds the work of removeWhole by the size of the set.
 		if whole && r.First <= r.Last && r.Last-r.First < uint64(o.n) && o.removeWhole(r) {
 			continue
