@@ -45,7 +45,7 @@ type Log struct {
 	dropped   atomic.Int64 // since the last report
 	// inFlight is kept per queue ID, so that a stalled queue does not cost other queues their
 	// lines. Only the goroutine of run uses the map.
-	inFlight map[uint64]*logFlow
+	inFlight map[uint64]*atomic.Int64
 }
 
 type logLine struct {
@@ -54,18 +54,26 @@ type logLine struct {
 	text  []byte
 }
 
-// logFlow counts the bytes in flight to one queue.
-type logFlow struct{ atomic.Int64 }
+// logFlow takes one line off the bytes in flight to a queue.
+type logFlow struct {
+	inFlight *atomic.Int64
+	returned atomic.Int64 // negative while the line's publisher is asked to pause
+}
 
-// Done implements queue.Flow.
-func (f *logFlow) Done(bytes int) { f.Add(-int64(bytes)) }
+// Done implements queue.Flow. A line never counts for more than its size. A busy link pauses its
+// publishers with a huge charge, which would otherwise drop all lines until the link is free.
+func (f *logFlow) Done(bytes int) {
+	after := f.returned.Add(int64(bytes))
+	before := after - int64(bytes)
+	f.inFlight.Add(max(before, 0) - max(after, 0))
+}
 
 // Behind implements queue.Flow. A log cannot slow down for consumers.
 func (*logFlow) Behind(bool) {}
 
 // NewLog returns a Log that publishes nothing until Start.
 func NewLog(o LogOptions) *Log {
-	return &Log{LogOptions: o, lines: make(chan logLine, maxLogLines), inFlight: make(map[uint64]*logFlow)}
+	return &Log{LogOptions: o, lines: make(chan logLine, maxLogLines), inFlight: make(map[uint64]*atomic.Int64)}
 }
 
 // Logger returns a logger that writes to both Console and the exchange.
@@ -91,7 +99,7 @@ func (l *Log) run(stop <-chan struct{}) {
 		case line := <-l.lines:
 			l.send(line)
 		case <-report:
-			maps.DeleteFunc(l.inFlight, func(_ uint64, f *logFlow) bool { return f.Load() == 0 })
+			maps.DeleteFunc(l.inFlight, func(_ uint64, n *atomic.Int64) bool { return n.Load() == 0 })
 			if n := l.dropped.Swap(0); n > 0 {
 				l.Console.Warn("log lines were not published because too many were waiting", "lines", n)
 			}
@@ -131,18 +139,18 @@ func (l *Log) send(line logLine) {
 		Body:       line.text,
 	}
 	for _, q := range v.Route(nil, x, r.RoutingKey, nil, headers.Encode()) {
-		flow := l.inFlight[q.Def.ID]
-		if flow == nil {
-			flow = new(logFlow)
-			l.inFlight[q.Def.ID] = flow
+		inFlight := l.inFlight[q.Def.ID]
+		if inFlight == nil {
+			inFlight = new(atomic.Int64)
+			l.inFlight[q.Def.ID] = inFlight
 		}
-		if flow.Load() >= maxLogInFlight {
+		if inFlight.Load() >= maxLogInFlight {
 			l.dropped.Add(1)
 			continue
 		}
 		pub := publicationOf(&r)
-		pub.Flow = flow
-		flow.Add(int64(pub.Block.Size()))
+		pub.Flow = &logFlow{inFlight: inFlight}
+		inFlight.Add(int64(pub.Block.Size()))
 		q.Handle.Publish(pub)
 	}
 }

@@ -88,3 +88,39 @@ func TestLogIsBounded(t *testing.T) {
 		}
 	})
 }
+
+// congestedQueue pauses its publishers, as a busy link to another node does.
+type congestedQueue struct {
+	queue.Handle
+	held []*queue.Publication
+}
+
+const pauseCharge = 1 << 30
+
+func (q *congestedQueue) Publish(p *queue.Publication) {
+	p.Flow.Done(-pauseCharge)
+	q.held = append(q.held, p)
+}
+
+func TestLogKeepsLinesOnBusyLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		l := r.newLog(LogOptions{})
+		var remote congestedQueue
+		must(t, r.routes.PutQueue(&meta.Queue{VHost: "/", Name: "remote", ID: 2}, &remote))
+		must(t, r.routes.PutBinding(meta.Binding{VHost: "/", Source: LogExchange, Destination: "remote", RoutingKey: "#"}))
+		const lines = 3
+		for range lines {
+			l.Logger().Info("hello")
+		}
+		go r.run()
+		synctest.Wait()
+		for _, p := range remote.held {
+			p.Flow.Done(p.Block.Size())
+			p.Flow.Done(pauseCharge)
+		}
+		if left := l.inFlight[2].Load(); len(remote.held) != lines || left != 0 {
+			t.Errorf("%d lines arrived and %d bytes are in flight, want %d and 0", len(remote.held), left, lines)
+		}
+	})
+}
