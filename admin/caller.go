@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -93,7 +94,7 @@ func (a *api) callerOf(ctx context.Context) *caller {
 		return &caller{} // cannot be: the interceptors have put one into ctx. It may do nothing.
 	}
 	if md, ok := metadata.FromIncomingContext(ctx); ok {
-		c.user.Name = first(md.Get(userHeader))
+		c.user.Name = cmp.Or(first(md.Get(userHeader)), first(md.Get(binaryUserHeader)))
 		c.user.Backend = first(md.Get(ownerHeader))
 		c.ownOnly = len(md.Get(ownerHeader)) > 0
 		if n := first(md.Get(nodeHeader)); n != "" {
@@ -107,6 +108,9 @@ func (a *api) callerOf(ctx context.Context) *caller {
 const (
 	userHeader = "brokerd-user"
 	nodeHeader = "brokerd-node"
+	// binaryUserHeader replaces userHeader for a name that is not printable ASCII, which gRPC refuses
+	// in other headers. Older nodes ignore it and do not learn the name.
+	binaryUserHeader = "brokerd-user-bin"
 	// ownerHeader limits the call to the user's own connections. Its value is the user's backend.
 	ownerHeader = "brokerd-owner"
 )

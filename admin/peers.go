@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -62,7 +63,11 @@ func (a *api) names(ids []string) []string {
 
 // forPeer tells the other node for whom this one asks.
 func (a *api) forPeer(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, userHeader, a.callerOf(ctx).user.Name, nodeHeader, a.nodeName(a.Broker.NodeID()))
+	header, user := userHeader, a.callerOf(ctx).user.Name
+	if strings.ContainsFunc(user, func(r rune) bool { return r < ' ' || r > '~' }) {
+		header = binaryUserHeader
+	}
+	return metadata.AppendToOutgoingContext(ctx, header, user, nodeHeader, a.nodeName(a.Broker.NodeID()))
 }
 
 // peers returns connections to the other nodes, by id.
