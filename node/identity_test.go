@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"io"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -116,6 +117,7 @@ func TestRightsBelongToTheIdentity(t *testing.T) {
 	t.Run("AMQP", c.testAMQP)
 	t.Run("gRPC", c.testGRPC)
 	t.Run("HTTP", c.testHTTP)
+	t.Run("consumers", c.testConsumers)
 	t.Run("limits and deletion", c.testDeletion)
 }
 
@@ -236,6 +238,34 @@ func (c namesakes) testHTTP(t *testing.T) {
 		}
 		if err := c[0].administrator("admin", password, true); (err == nil) != (password == storedPassword) {
 			t.Errorf("profiling with password %s: %v", password, err)
+		}
+	}
+}
+
+// Users without the tag monitoring see their own consumers on all nodes, and no others.
+func (c namesakes) testConsumers(t *testing.T) {
+	consume := func(user, password, tag string) {
+		for _, n := range c {
+			conn := orPanic(amqp.Dial("amqp://" + url.UserPassword(user, password).String() + "@" + n.Addrs()[0]))
+			t.Cleanup(func() { _ = conn.Close() })
+			ch := orPanic(conn.Channel())
+			orPanic(ch.QueueDeclare("own", true, false, false, false, nil))
+			orPanic(ch.Consume("own", tag, true, false, false, false, nil))
+		}
+	}
+	consume("admin", storedPassword, "stored")
+	for user, tag := range map[string]string{"admin": "namesake", "jürgen": "not-ascii"} {
+		consume(user, foreignPassword, tag)
+		for path, item := range map[string]string{"consumers": `"consumer_tag":"` + tag, "channels": `"consumer_count":1`} {
+			r := orPanic(http.NewRequestWithContext(t.Context(), "GET", "http://"+c[0].HTTPAddr()+"/api/"+path, nil))
+			r.Close = true
+			r.SetBasicAuth(user, foreignPassword)
+			answer := orPanic(http.DefaultClient.Do(r))
+			got := string(orPanic(io.ReadAll(answer.Body)))
+			testmust.Succeed(t, answer.Body.Close())
+			if strings.Count(got, item) != len(c) || strings.Contains(got, `"stored"`) {
+				t.Errorf("%s of %s: want only its own, one on each node; got %s", path, user, got)
+			}
 		}
 	}
 }

@@ -18,12 +18,15 @@ func listVHostConnections(c *call) (any, error) {
 	return answerConnections(c, c.params["vhost"], "", false)
 }
 
+// connections returns the connections that the caller may see. An empty vhost or user matches all.
+func (c *call) connections(vhost, user string) ([]*adminv1.Connection, error) {
+	return paging.All(c.ctx(), adminv1.NewConnectionServiceClient(c.admin).ListConnections,
+		&adminv1.ListConnectionsRequest{Vhost: vhost, User: user}, (*adminv1.ListConnectionsResponse).GetConnections)
+}
+
 func answerConnections(c *call, vhost, user string, paged bool) (any, error) {
 	l := list[*adminv1.Connection]{
-		all: func() ([]*adminv1.Connection, error) {
-			return paging.All(c.ctx(), adminv1.NewConnectionServiceClient(c.admin).ListConnections,
-				&adminv1.ListConnectionsRequest{Vhost: vhost, User: user}, (*adminv1.ListConnectionsResponse).GetConnections)
-		},
+		all:  func() ([]*adminv1.Connection, error) { return c.connections(vhost, user) },
 		show: c.showConnection,
 	}
 	if paged {

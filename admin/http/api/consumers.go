@@ -18,13 +18,24 @@ func listConsumers(c *call) (any, error) {
 				}
 				all = append(all, some...)
 			}
-			if !c.isMonitor() { // others see their own
-				all = slices.DeleteFunc(all, func(k *adminv1.Consumer) bool { return k.GetUser() != c.user.Name })
+			if !c.isMonitor() {
+				return c.ownConsumers(all)
 			}
 			return all, nil
 		},
 		show: showConsumer,
 	})
+}
+
+// ownConsumers keeps the consumers on the user's own connections. A consumer's user name does not
+// decide that, because another backend may have a user of the same name.
+func (c *call) ownConsumers(all []*adminv1.Consumer) ([]*adminv1.Consumer, error) {
+	connections, err := c.connections(c.params["vhost"], "")
+	own := make(map[[2]string]bool)
+	for _, n := range connections {
+		own[[2]string{n.GetNode(), n.GetName()}] = true
+	}
+	return slices.DeleteFunc(all, func(k *adminv1.Consumer) bool { return !own[[2]string{k.GetNode(), k.GetConnection()}] }), err
 }
 
 // consumers returns the consumers in a virtual host, of one queue if it is not empty.
