@@ -116,22 +116,10 @@ func (v *view) writeClients() (leftOut int) {
 }
 
 // channelFamilies are the sums of channelGauges.
-func channelFamilies() (list []family) {
-	for i, g := range channelGauges {
-		list = append(list, family{rabbit: "rabbitmq_" + g.name, kind: gauge, help: g.help,
-			value: func(s *Snapshot) float64 { return s.channelSums[i] }})
+func channelFamilies(s *Snapshot) []family {
+	list, add := summed(channelGauges)
+	for _, open := range s.Objects.OpenChannels(func(frontend.Connection) bool { return true }) {
+		add(open.Status())
 	}
 	return list
-}
-
-// sumChannels fills in s.channelSums.
-func (s *Snapshot) sumChannels() {
-	s.channelSums = make([]float64, len(channelGauges))
-	var c frontend.ChannelStatus
-	for _, open := range s.Objects.OpenChannels(func(frontend.Connection) bool { return true }) {
-		c = open.Status()
-		for i, g := range channelGauges {
-			s.channelSums[i] += g.value(&c)
-		}
-	}
 }

@@ -1,7 +1,6 @@
 package metrics
 
 import (
-	"maps"
 	"net/http"
 	"regexp"
 	"runtime"
@@ -22,14 +21,14 @@ type Exporter struct {
 	registry *prometheus.Registry
 }
 
-// New returns an exporter of what source knows, of the Go runtime and of the process. It fails if two metrics have one name.
+// New returns an exporter for source, the Go runtime and the process.
 func New(source Source) (*Exporter, error) {
 	e := &Exporter{source: source, registry: prometheus.NewRegistry()}
 	goRuntime := collectors.NewGoCollector(collectors.WithGoCollectorRuntimeMetrics(
 		// Pauses, scheduling latencies and time waiting for locks; allocations and CPU time by what it was spent for.
 		collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/(sched|gc|sync|cpu/classes|memory/classes)/.*`)},
 	))
-	for _, c := range []prometheus.Collector{newNodeCollector(source, "aggregated"), goRuntime,
+	for _, c := range []prometheus.Collector{nodeCollector{source, "aggregated"}, goRuntime,
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})} {
 		if err := e.registry.Register(c); err != nil {
 			return nil, err
@@ -43,104 +42,56 @@ func (e *Exporter) Handler() http.Handler {
 	return promhttp.HandlerFor(e.registry, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes})
 }
 
-// nodeCollector collects the figures of a Snapshot.
+// nodeCollector collects the metrics of a Snapshot.
 type nodeCollector struct {
-	source   Source
-	families []family
-	own      []*prometheus.Desc // of families, nil for those without
-	rabbit   []*prometheus.Desc
-
-	read, write, dispatch, sizes, expires, build, rabbitBuild, identity *prometheus.Desc
+	source Source
+	// endpoint names the path. RabbitMQ's dashboards use it to choose one scrape job.
+	endpoint string
 }
 
-// newNodeCollector takes the name of the path, by which RabbitMQ's dashboards choose one scrape job.
-func newNodeCollector(source Source, endpoint string) *nodeCollector {
-	c := &nodeCollector{source: source, families: families()}
-	for _, f := range c.families {
-		var own, rabbit *prometheus.Desc
-		if f.own != "" {
-			own = prometheus.NewDesc(f.own, f.help, nil, nil)
-		}
-		if f.rabbit != "" {
-			var variable []string
-			fixed := maps.Clone(f.labels)
-			if fixed["protocol"] != "" {
-				variable = []string{"protocol"}
-				delete(fixed, "protocol")
-			}
-			rabbit = prometheus.NewDesc(f.rabbit, f.help, variable, fixed)
-		}
-		c.own, c.rabbit = append(c.own, own), append(c.rabbit, rabbit)
-	}
-	c.read = prometheus.NewDesc("brokerd_frame_read_seconds", "Time of a read from a client that brings frames, of a sample.", nil, nil)
-	c.write = prometheus.NewDesc("brokerd_frame_write_seconds", "Time of a write of frames to a client, of a sample.", nil, nil)
-	c.dispatch = prometheus.NewDesc("brokerd_dispatch_seconds",
-		"Time from a read until its frames are handled and its messages are with their queues, of a sample.", nil, nil)
-	c.sizes = prometheus.NewDesc("rabbitmq_message_size_bytes", "Bodies of messages published by clients.", []string{"protocol"}, nil)
-	c.expires = prometheus.NewDesc("brokerd_tls_certificate_expiry_timestamp_seconds",
-		"When the certificate of the AMQP listener expires.", nil, nil)
-	c.build = prometheus.NewDesc("brokerd_build_info", "The version of the node; always 1.", []string{"version"}, nil)
-	c.rabbitBuild = prometheus.NewDesc("rabbitmq_build_info", "The versions that clients are told; always 1.",
-		[]string{"rabbitmq_version", "product_name", "product_version"}, prometheus.Labels{"erlang_version": runtime.Version()})
-	c.identity = prometheus.NewDesc("rabbitmq_identity_info", "The names of node and cluster; always 1.",
-		[]string{"rabbitmq_node", "rabbitmq_cluster", "rabbitmq_cluster_permanent_id"}, prometheus.Labels{"rabbitmq_endpoint": endpoint})
-	return c
-}
-
-// Describe implements prometheus.Collector.
-func (c *nodeCollector) Describe(to chan<- *prometheus.Desc) {
-	for _, list := range [][]*prometheus.Desc{c.own, c.rabbit,
-		{c.read, c.write, c.dispatch, c.sizes, c.expires, c.build, c.rabbitBuild, c.identity}} {
-		for _, d := range list {
-			if d != nil {
-				to <- d
-			}
-		}
-	}
-}
+// Describe implements prometheus.Collector. It declares nothing, so the registry checks the metrics
+// at each scrape.
+func (nodeCollector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector. There is nothing to collect while the node is starting.
-func (c *nodeCollector) Collect(to chan<- prometheus.Metric) {
+func (c nodeCollector) Collect(to chan<- prometheus.Metric) {
 	s := c.source.Snapshot()
 	if s == nil {
 		return
 	}
 	s.process()
-	s.sumChannels()
-	for i := range c.families {
-		f := &c.families[i]
-		v := f.value(s)
-		if d := c.own[i]; d != nil {
-			to <- prometheus.MustNewConstMetric(d, f.kind, v)
-		}
-		switch d, label := c.rabbit[i], f.labels["protocol"]; {
-		case d == nil:
-		case label == "":
-			to <- prometheus.MustNewConstMetric(d, f.kind, v)
-		case label == eachProtocol:
-			for label, p := range s.Protocols {
-				to <- prometheus.MustNewConstMetric(d, f.kind, f.value(&Snapshot{Server: p.Stats}), label)
-			}
-		default:
-			to <- prometheus.MustNewConstMetric(d, f.kind, v, label)
+	send := func(name, help string, labels prometheus.Labels, kind prometheus.ValueType, value float64) {
+		if name != "" {
+			to <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, labels), kind, value)
 		}
 	}
-	l := &s.Latencies
-	for _, h := range []struct {
-		desc *prometheus.Desc
-		of   *transport.Histogram
-	}{{c.read, l.Read}, {c.write, l.Write}, {c.dispatch, l.Dispatch}} {
-		count, sum, below := h.of.Buckets()
-		to <- prometheus.MustNewConstHistogram(h.desc, count, sum.Seconds(), below)
-	}
-	for label, p := range s.Protocols {
-		count, sum, below := p.Sizes.Buckets()
-		to <- prometheus.MustNewConstHistogram(c.sizes, count, float64(sum), below, label)
+	for _, f := range families(s) {
+		send(f.own, f.help, nil, f.kind, f.value)
+		send(f.rabbit, f.help, f.labels, f.kind, f.value)
 	}
 	if !s.CertificateExpires.IsZero() {
-		to <- prometheus.MustNewConstMetric(c.expires, gauge, float64(s.CertificateExpires.Unix()))
+		send("brokerd_tls_certificate_expiry_timestamp_seconds", "When the certificate of the AMQP listener expires.",
+			nil, gauge, float64(s.CertificateExpires.Unix()))
 	}
-	to <- prometheus.MustNewConstMetric(c.build, gauge, 1, valid(s.Release))
-	to <- prometheus.MustNewConstMetric(c.rabbitBuild, gauge, 1, valid(s.Compatible), "brokerd", valid(s.Release))
-	to <- prometheus.MustNewConstMetric(c.identity, gauge, 1, valid(s.Node), valid(s.Cluster), valid(s.ClusterID))
+	send("brokerd_build_info", "The version of the node; always 1.", prometheus.Labels{"version": valid(s.Release)}, gauge, 1)
+	send("rabbitmq_build_info", "The versions that clients are told; always 1.", prometheus.Labels{
+		"rabbitmq_version": valid(s.Compatible), "erlang_version": runtime.Version(),
+		"product_name": "brokerd", "product_version": valid(s.Release)}, gauge, 1)
+	send("rabbitmq_identity_info", "The names of node and cluster; always 1.", prometheus.Labels{
+		"rabbitmq_node": valid(s.Node), "rabbitmq_endpoint": c.endpoint,
+		"rabbitmq_cluster": valid(s.Cluster), "rabbitmq_cluster_permanent_id": valid(s.ClusterID)}, gauge, 1)
+
+	latency := func(name, help string, h *transport.Histogram) {
+		count, sum, below := h.Buckets()
+		to <- prometheus.MustNewConstHistogram(prometheus.NewDesc(name, help, nil, nil), count, sum.Seconds(), below)
+	}
+	latency("brokerd_frame_read_seconds", "Time of a read from a client that brings frames, of a sample.", s.Latencies.Read)
+	latency("brokerd_frame_write_seconds", "Time of a write of frames to a client, of a sample.", s.Latencies.Write)
+	latency("brokerd_dispatch_seconds",
+		"Time from a read until its frames are handled and its messages are with their queues, of a sample.", s.Latencies.Dispatch)
+	sizes := prometheus.NewDesc("rabbitmq_message_size_bytes", "Bodies of messages published by clients.", []string{"protocol"}, nil)
+	for protocol, p := range s.Protocols {
+		count, sum, below := p.Sizes.Buckets()
+		to <- prometheus.MustNewConstHistogram(sizes, count, float64(sum), below, protocol)
+	}
 }

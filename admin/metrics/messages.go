@@ -4,7 +4,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/brokerd/brokerd/amqp/deadletter"
-	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
 )
 
@@ -16,15 +15,21 @@ type messageCounter[T any] struct {
 	value          func(*T) uint64
 }
 
-// sums returns the counter under its names for kinds of objects.
-func (c messageCounter[T]) sums(value func(*Snapshot) float64, kinds ...string) (list []family) {
-	if c.summed == "" {
-		return nil
-	}
-	for _, kind := range kinds {
-		list = append(list, family{"", "rabbitmq_" + kind + "_" + c.summed + "_total", nil, counter, c.help, value})
+// sums returns the counter of stats under its own name, and as the sum over each kind of object.
+func (c messageCounter[T]) sums(stats *T, kinds ...string) []family {
+	value := float64(c.value(stats))
+	list := []family{{"brokerd_messages_" + c.global + "_total", "", nil, counter, c.help, value}}
+	if c.summed != "" {
+		for _, kind := range kinds {
+			list = append(list, family{"", "rabbitmq_" + kind + "_" + c.summed + "_total", nil, counter, c.help, value})
+		}
 	}
 	return list
+}
+
+// labelled returns one series of RabbitMQ's global counter.
+func (c messageCounter[T]) labelled(labels prometheus.Labels, n uint64) family {
+	return family{"", "rabbitmq_global_messages_" + c.global + "_total", labels, counter, c.help, float64(n)}
 }
 
 var publishCounters = []messageCounter[frontend.Stats]{
@@ -40,22 +45,6 @@ var publishCounters = []messageCounter[frontend.Stats]{
 		func(s *frontend.Stats) uint64 { return s.Returned }},
 	{"confirmed", "messages_confirmed", "Messages confirmed to publishers.",
 		func(s *frontend.Stats) uint64 { return s.Confirmed }},
-}
-
-func publishFamilies() []family {
-	routed := func(s *Snapshot) float64 { return float64(s.Server.Routed) }
-	list := []family{
-		{"brokerd_messages_refused_total", "", nil, counter, "Messages answered with basic.nack.",
-			func(s *Snapshot) float64 { return float64(s.Server.Refused) }},
-		{"", "rabbitmq_queue_messages_published_total", nil, counter, "Messages that queues were given.", routed},
-		{"", "rabbitmq_queue_exchange_messages_published_total", nil, counter, "Messages that queues were given.", routed},
-	}
-	for _, c := range publishCounters {
-		name, value := "messages_"+c.global+"_total", func(s *Snapshot) float64 { return float64(c.value(&s.Server)) }
-		list = append(list, family{"brokerd_" + name, "rabbitmq_global_" + name, protocol, counter, c.help, value})
-		list = append(list, c.sums(value, "channel", "exchange")...)
-	}
-	return list
 }
 
 var deliveryCounters = []messageCounter[frontend.DeliveryStats]{
@@ -79,40 +68,51 @@ var deliveryCounters = []messageCounter[frontend.DeliveryStats]{
 		func(s *frontend.DeliveryStats) uint64 { return s.Acknowledged }},
 }
 
-func deliveryFamilies() (list []family) {
+// messageFamilies count the publishes and deliveries of all protocols.
+func messageFamilies(s *frontend.Stats) []family {
+	list := []family{
+		{"brokerd_messages_refused_total", "", nil, counter, "Messages answered with basic.nack.", float64(s.Refused)},
+		{"", "rabbitmq_queue_messages_published_total", nil, counter, "Messages that queues were given.", float64(s.Routed)},
+		{"", "rabbitmq_queue_exchange_messages_published_total", nil, counter, "Messages that queues were given.", float64(s.Routed)},
+	}
+	for _, c := range publishCounters {
+		list = append(list, c.sums(s, "channel", "exchange")...)
+	}
 	for _, c := range deliveryCounters {
-		all := func(s *Snapshot) float64 { return float64(c.value(&s.Server.DeliveryStats)) }
-		quorum := func(s *Snapshot) float64 { return float64(c.value(&s.Server.Quorum)) }
-		list = append(list, byQueueType(c.global, c.help, all, quorum)...)
-		list = append(list, c.sums(all, "channel", "queue")...)
+		list = append(list, c.sums(&s.DeliveryStats, "channel", "queue")...)
 	}
 	return list
 }
 
-func deadLetterFamilies() (list []family) {
+// protocolFamilies are RabbitMQ's global counters for one client protocol.
+func protocolFamilies(protocol string, s *frontend.Stats) []family {
+	labels := prometheus.Labels{"protocol": protocol}
+	list := append(loginFamilies(protocol, s.LoginsAccepted, s.LoginsRefused),
+		family{"", "rabbitmq_global_publishers", labels, gauge, "Open channels that have published.", float64(s.Publishers)})
+	for _, c := range publishCounters {
+		list = append(list, c.labelled(labels, c.value(s)))
+	}
+	for _, c := range deliveryCounters {
+		all, quorum := c.value(&s.DeliveryStats), c.value(&s.Quorum)
+		list = append(list,
+			c.labelled(prometheus.Labels{"protocol": protocol, "queue_type": classicQueue}, all-quorum),
+			c.labelled(prometheus.Labels{"protocol": protocol, "queue_type": quorumQueue}, quorum))
+	}
+	return list
+}
+
+func deadLetterFamilies(s *Snapshot) (list []family) {
+	b := &s.Broker
+	add := func(name, help, kind, strategy string, n uint64) {
+		labels := prometheus.Labels{"queue_type": kind, "dead_letter_strategy": strategy}
+		list = append(list, family{"", "rabbitmq_global_" + name, labels, counter, help, float64(n)})
+	}
 	for _, r := range []deadletter.Reason{deadletter.MaxLen, deadletter.Expired, deadletter.Rejected, deadletter.DeliveryLimit} {
 		name, help := "messages_dead_lettered_"+r.String()+"_total", "Messages given to a dead-letter exchange for the reason "+r.String()+"."
-		share := func(kind, strategy string, count func(*cluster.Stats) uint64) family {
-			return family{"", "rabbitmq_global_" + name, prometheus.Labels{"queue_type": kind, "dead_letter_strategy": strategy}, counter, help,
-				func(s *Snapshot) float64 { return float64(count(&s.Broker)) }}
-		}
-		list = append(list,
-			family{"brokerd_" + name, "", nil, counter, help, func(s *Snapshot) float64 { return float64(s.Broker.DeadLettered[r]) }},
-			share(classicQueue, "at_most_once", func(f *cluster.Stats) uint64 { return f.DeadLettered[r] - f.QuorumDeadLettered[r] }),
-			share(quorumQueue, "at_most_once", func(f *cluster.Stats) uint64 { return f.QuorumDeadLettered[r] - f.AtLeastOnce[r] }),
-			share(quorumQueue, "at_least_once", func(f *cluster.Stats) uint64 { return f.AtLeastOnce[r] }))
+		list = append(list, family{"brokerd_" + name, "", nil, counter, help, float64(b.DeadLettered[r])})
+		add(name, help, classicQueue, "at_most_once", b.DeadLettered[r]-b.QuorumDeadLettered[r])
+		add(name, help, quorumQueue, "at_most_once", b.QuorumDeadLettered[r]-b.AtLeastOnce[r])
+		add(name, help, quorumQueue, "at_least_once", b.AtLeastOnce[r])
 	}
 	return list
-}
-
-// byQueueType returns a counter of messages under its own name, and for each type of queue under
-// RabbitMQ's.
-func byQueueType(name, help string, all, quorum func(*Snapshot) float64) []family {
-	name = "messages_" + name + "_total"
-	classic := func(s *Snapshot) float64 { return all(s) - quorum(s) }
-	return []family{
-		{"brokerd_" + name, "", nil, counter, help, all},
-		{"", "rabbitmq_global_" + name, prometheus.Labels{"protocol": eachProtocol, "queue_type": classicQueue}, counter, help, classic},
-		{"", "rabbitmq_global_" + name, prometheus.Labels{"protocol": eachProtocol, "queue_type": quorumQueue}, counter, help, quorum},
-	}
 }

@@ -122,7 +122,7 @@ func (v *view) memory() {
 // writeNode writes the identity of the node, and those of its rabbitmq_ metrics that are wanted.
 func (v *view) writeNode(wanted func(name string) bool) {
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(newNodeCollector(Source{Snapshot: func() *Snapshot { return v.node }}, v.endpoint))
+	registry.MustRegister(nodeCollector{Source{Snapshot: func() *Snapshot { return v.node }}, v.endpoint})
 	list, _ := registry.Gather() // /metrics has the same collector, and reports its errors
 	for _, f := range list {
 		name, ok := strings.CutPrefix(f.GetName(), "rabbitmq_")

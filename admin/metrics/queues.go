@@ -25,9 +25,13 @@ func (q *ledQueue) contents() *queue.Contents {
 	return q.asked
 }
 
-func (q *ledQueue) total(which int) uint64 { return q.source.QueueTotals(q.def.ID)[which] }
-func (q *ledQueue) capacity() float64      { return q.source.ConsumerCapacity(q.def.ID, q.Consumers) }
-func (q *ledQueue) bytes() int64           { return q.contents().ReadyBytes + q.contents().UnackedBytes }
+// total returns a function that reads one of a queue's Totals.
+func total(index int) func(*ledQueue) float64 {
+	return func(q *ledQueue) float64 { return float64(q.source.QueueTotals(q.def.ID)[index]) }
+}
+
+func (q *ledQueue) capacity() float64 { return q.source.ConsumerCapacity(q.def.ID, q.Consumers) }
+func (q *ledQueue) bytes() int64      { return q.contents().ReadyBytes + q.contents().UnackedBytes }
 
 var perQueue = []series[ledQueue]{
 	{"queue_coarse_metrics", "queue_messages", "Messages in the queue.",
@@ -69,26 +73,17 @@ var perQueue = []series[ledQueue]{
 	{"queue_metrics", "queue_messages_paged_out_bytes", "Bodies of messages that are only on disk.",
 		func(q *ledQueue) float64 { return float64(max(q.bytes()-q.contents().ResidentBytes, 0)) }},
 
-	{"queue_delivery_metrics", "queue_get_ack_total", "Messages delivered by basic.get, to be acknowledged.",
-		func(q *ledQueue) float64 { return float64(q.total(queue.Got)) }},
-	{"queue_delivery_metrics", "queue_get_total", "Messages delivered by basic.get without acknowledgement.",
-		func(q *ledQueue) float64 { return float64(q.total(queue.GotNoAck)) }},
-	{"queue_delivery_metrics", "queue_get_empty_total", "Times that basic.get found nothing.",
-		func(q *ledQueue) float64 { return float64(q.total(queue.GotNothing)) }},
-	{"queue_delivery_metrics", "queue_messages_delivered_ack_total", "Messages delivered to consumers that acknowledge.",
-		func(q *ledQueue) float64 { return float64(q.total(queue.Delivered)) }},
-	{"queue_delivery_metrics", "queue_messages_delivered_total", "Messages delivered to consumers that do not acknowledge.",
-		func(q *ledQueue) float64 { return float64(q.total(queue.DeliveredNoAck)) }},
-	{"queue_delivery_metrics", "queue_messages_redelivered_total", "Messages delivered again.",
-		func(q *ledQueue) float64 { return float64(q.total(queue.Redelivered)) }},
-	{"queue_delivery_metrics", "queue_messages_acked_total", "Messages acknowledged by consumers.",
-		func(q *ledQueue) float64 { return float64(q.total(queue.Acknowledged)) }},
+	{"queue_delivery_metrics", "queue_get_ack_total", "Messages delivered by basic.get, to be acknowledged.", total(queue.Got)},
+	{"queue_delivery_metrics", "queue_get_total", "Messages delivered by basic.get without acknowledgement.", total(queue.GotNoAck)},
+	{"queue_delivery_metrics", "queue_get_empty_total", "Times that basic.get found nothing.", total(queue.GotNothing)},
+	{"queue_delivery_metrics", "queue_messages_delivered_ack_total", "Messages delivered to consumers that acknowledge.", total(queue.Delivered)},
+	{"queue_delivery_metrics", "queue_messages_delivered_total", "Messages delivered to consumers that do not acknowledge.", total(queue.DeliveredNoAck)},
+	{"queue_delivery_metrics", "queue_messages_redelivered_total", "Messages delivered again.", total(queue.Redelivered)},
+	{"queue_delivery_metrics", "queue_messages_acked_total", "Messages acknowledged by consumers.", total(queue.Acknowledged)},
 
-	{"queue_exchange_metrics", "queue_exchange_messages_published_total", "Messages that the queue was given.",
-		func(q *ledQueue) float64 { return float64(q.total(queue.Published)) }},
+	{"queue_exchange_metrics", "queue_exchange_messages_published_total", "Messages that the queue was given.", total(queue.Published)},
 
-	{"channel_queue_exchange_metrics", "queue_messages_published_total", "Messages that the queue was given.",
-		func(q *ledQueue) float64 { return float64(q.total(queue.Published)) }},
+	{"channel_queue_exchange_metrics", "queue_messages_published_total", "Messages that the queue was given.", total(queue.Published)},
 
 	{"", "brokerd_queue_messages_delayed", "Messages that wait for their next delivery after consumers gave them back.",
 		func(q *ledQueue) float64 { return float64(q.Delayed) }},

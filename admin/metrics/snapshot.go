@@ -73,8 +73,6 @@ type Snapshot struct {
 	FewFiles                      bool      // so few file descriptors are left that clients are refused
 	CertificateExpires            time.Time // of the AMQP listener; zero without TLS
 	OpenFiles, MaxFiles, Resident float64   // of the process; 0 where that is not known
-
-	channelSums []float64 // see channelGauges
 }
 
 // Totals are sums over the queues that a node leads.
