@@ -46,6 +46,15 @@ func (b *Broker) LedQueues() iter.Seq2[*meta.Queue, queue.Status] {
 	}
 }
 
+// LastContents yields queue.Queue.LastContents for each of LedQueues.
+func (b *Broker) LastContents(yield func(queue.Status, queue.Contents) bool) {
+	for _, e := range b.engines.all() {
+		if e.def.Type != meta.TypeStore && !yield(e.queue.LastContents()) {
+			return
+		}
+	}
+}
+
 // LoopingMessages yields the queues that this node leads and that have a message which was requeued
 // more than limit times, see queue.Queue.Looping.
 func (b *Broker) LoopingMessages(limit uint32) iter.Seq2[*meta.Queue, *queue.Peeked] {

@@ -71,6 +71,8 @@ func (onlyQueues) ConsumerCapacity(uint64, int) float64              { return 0.
 func (onlyQueues) QueueTotals(uint64) queue.Totals                   { return queue.Totals{} }
 func (onlyQueues) QueueContents(uint64) queue.Contents               { return queue.Contents{} }
 
+func (onlyQueues) LastContents(func(queue.Status, queue.Contents) bool) {}
+
 func (onlyQueues) OpenConnections(func(frontend.Connection) bool) []frontend.OpenConnection {
 	return nil
 }

@@ -50,6 +50,29 @@ var perQueue = []series[ledQueue]{
 	{"queue_metrics", "queue_consumer_utilisation", "The former name of the consumer capacity.", (*ledQueue).capacity},
 	{"queue_metrics", "queue_process_memory_bytes", "Memory that the messages of the queue take.",
 		func(q *ledQueue) float64 { return float64(q.Resident) }},
+
+	{"queue_delivery_metrics", "queue_get_ack_total", "Messages delivered by basic.get, to be acknowledged.", total(queue.Got)},
+	{"queue_delivery_metrics", "queue_get_total", "Messages delivered by basic.get without acknowledgement.", total(queue.GotNoAck)},
+	{"queue_delivery_metrics", "queue_get_empty_total", "Times that basic.get found nothing.", total(queue.GotNothing)},
+	{"queue_delivery_metrics", "queue_messages_delivered_ack_total", "Messages delivered to consumers that acknowledge.", total(queue.Delivered)},
+	{"queue_delivery_metrics", "queue_messages_delivered_total", "Messages delivered to consumers that do not acknowledge.", total(queue.DeliveredNoAck)},
+	{"queue_delivery_metrics", "queue_messages_redelivered_total", "Messages delivered again.", total(queue.Redelivered)},
+	{"queue_delivery_metrics", "queue_messages_acked_total", "Messages acknowledged by consumers.", total(queue.Acknowledged)},
+
+	{"queue_exchange_metrics", "queue_exchange_messages_published_total", "Messages that the queue was given.", total(queue.Published)},
+
+	{"channel_queue_exchange_metrics", "queue_messages_published_total", "Messages that the queue was given.", total(queue.Published)},
+
+	{"", "brokerd_queue_messages_delayed", "Messages that wait for their next delivery after consumers gave them back.",
+		func(q *ledQueue) float64 { return float64(q.Delayed) }},
+	{"", "brokerd_queue_messages_dlx", "Dead letters that wait for the queues that are to get them.",
+		func(q *ledQueue) float64 { return float64(q.DeadLetters) }},
+	{"", "brokerd_queue_resident_bytes", "Messages of the queue in memory.",
+		func(q *ledQueue) float64 { return float64(q.Resident) }},
+}
+
+// contentGauges need the contents of a queue. They are also added up for /metrics.
+var contentGauges = []series[ledQueue]{
 	{"queue_metrics", "queue_messages_bytes", "Bodies of ready and unacknowledged messages.",
 		func(q *ledQueue) float64 { return float64(q.bytes()) }},
 	{"queue_metrics", "queue_messages_ready_bytes", "Bodies of ready messages.",
@@ -72,25 +95,16 @@ var perQueue = []series[ledQueue]{
 		func(q *ledQueue) float64 { return float64(max(q.Ready+q.Unacked-q.contents().Resident, 0)) }},
 	{"queue_metrics", "queue_messages_paged_out_bytes", "Bodies of messages that are only on disk.",
 		func(q *ledQueue) float64 { return float64(max(q.bytes()-q.contents().ResidentBytes, 0)) }},
+}
 
-	{"queue_delivery_metrics", "queue_get_ack_total", "Messages delivered by basic.get, to be acknowledged.", total(queue.Got)},
-	{"queue_delivery_metrics", "queue_get_total", "Messages delivered by basic.get without acknowledgement.", total(queue.GotNoAck)},
-	{"queue_delivery_metrics", "queue_get_empty_total", "Times that basic.get found nothing.", total(queue.GotNothing)},
-	{"queue_delivery_metrics", "queue_messages_delivered_ack_total", "Messages delivered to consumers that acknowledge.", total(queue.Delivered)},
-	{"queue_delivery_metrics", "queue_messages_delivered_total", "Messages delivered to consumers that do not acknowledge.", total(queue.DeliveredNoAck)},
-	{"queue_delivery_metrics", "queue_messages_redelivered_total", "Messages delivered again.", total(queue.Redelivered)},
-	{"queue_delivery_metrics", "queue_messages_acked_total", "Messages acknowledged by consumers.", total(queue.Acknowledged)},
-
-	{"queue_exchange_metrics", "queue_exchange_messages_published_total", "Messages that the queue was given.", total(queue.Published)},
-
-	{"channel_queue_exchange_metrics", "queue_messages_published_total", "Messages that the queue was given.", total(queue.Published)},
-
-	{"", "brokerd_queue_messages_delayed", "Messages that wait for their next delivery after consumers gave them back.",
-		func(q *ledQueue) float64 { return float64(q.Delayed) }},
-	{"", "brokerd_queue_messages_dlx", "Dead letters that wait for the queues that are to get them.",
-		func(q *ledQueue) float64 { return float64(q.DeadLetters) }},
-	{"", "brokerd_queue_resident_bytes", "Messages of the queue in memory.",
-		func(q *ledQueue) float64 { return float64(q.Resident) }},
+// contentFamilies are the sums of contentGauges as of the previous scrape.
+func contentFamilies(s *Snapshot) []family {
+	list, add := summed(contentGauges)
+	q := ledQueue{asked: new(queue.Contents)}
+	for q.Status, *q.asked = range s.Objects.LastContents {
+		add(q)
+	}
+	return list
 }
 
 // perMember are the figures of this node's member of a Raft group. Queues that share a group show
@@ -156,7 +170,7 @@ func (v *view) writeQueues() (leftOut int) {
 			}
 		}
 	})
-	return writeTable(v, perQueue, func(add func(ledQueue, ...string)) {
+	return writeTable(v, slices.Concat(perQueue, contentGauges), func(add func(ledQueue, ...string)) {
 		for _, q := range led {
 			add(q, "queue", q.def.Name, "vhost", q.def.VHost)
 		}

@@ -31,6 +31,8 @@ type Objects interface {
 	ConsumerCapacity(id uint64, consumers int) float64
 	// QueueContents is the only method that waits for a queue.
 	QueueContents(id uint64) queue.Contents
+	// LastContents yields the contents of the led queues as of the previous call.
+	LastContents(yield func(queue.Status, queue.Contents) bool)
 	// Copies yields the quorum queues of which this node is a member, by name.
 	Copies() iter.Seq2[*meta.Queue, replica.Standing]
 	ExchangeTraffic() iter.Seq[cluster.ExchangeTraffic]

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/deadletter"
@@ -18,6 +19,9 @@ type counters struct {
 	// saturated is a stopwatch in one word, see Saturated. Bit 0 is set while it runs. The other
 	// bits hold the milliseconds so far, minus the time of the start while it runs.
 	saturated atomic.Int64
+
+	summary     atomic.Pointer[summary] // see LastContents; may be nil
+	summarizing atomic.Bool             // a request for a new summary is in the inbox
 }
 
 // Totals counts message events since this node began to lead the queue.
@@ -167,25 +171,58 @@ func (q *Queue) Contents() (c Contents) {
 	if n := q.Counters(); n.Ready+n.Unacked+n.Delayed+n.DeadLetters == 0 {
 		return c
 	}
-	q.callIfAlive(func() {
-		c.ReadyBytes = q.backlog.sumReady()
-		if q.deadLetters.count > 0 {
-			c.LetterBytes = q.backlog.sumLetters()
-		}
-		for _, l := range q.backlog.subqueues {
-			l.eachReady(func(b *memBlock, lo, hi uint32) {
-				if b.base+uint64(lo) < l.curOff {
-					c.Returned += int(hi - lo + 1)
-				} else if l.priority() >= highPriority {
-					c.High += int(hi - lo + 1)
-				}
-			})
-			if l.idx.len() > 0 {
-				l.eachLive(Range{l.idx.at(0).base, l.next - 1}, c.add)
+	q.callIfAlive(func() { c = q.contents() })
+	return c
+}
+
+// summary is the Contents of a queue, with the counters at the time that they were computed.
+type summary struct {
+	status   Status
+	events   int64 // sum of Totals
+	contents Contents
+}
+
+// LastContents returns the last summary that it requested and the Status of that moment, or zeros
+// if there is none or the queue is empty. If the queue has changed since, it requests a new summary
+// for the next call. It never waits.
+func (q *Queue) LastContents() (Status, Contents) {
+	c, now := &q.counters, q.Counters()
+	if now.Ready+now.Unacked+now.Delayed+now.DeadLetters == 0 {
+		c.summary.Store(nil)
+		return Status{}, Contents{}
+	}
+	last := cmp.Or(c.summary.Load(), &summary{})
+	if (last.status != now || last.events != c.sum()) && !c.summarizing.Swap(true) {
+		q.post(&item{fn: func() {
+			if !q.ended() {
+				c.publish(q)
+				c.summary.Store(&summary{q.Counters(), c.sum(), q.contents()})
 			}
+			c.summarizing.Store(false)
+		}})
+	}
+	return last.status, last.contents
+}
+
+// contents walks the queue's blocks. It runs on the runner.
+func (q *Queue) contents() (c Contents) {
+	c.ReadyBytes = q.backlog.sumReady()
+	if q.deadLetters.count > 0 {
+		c.LetterBytes = q.backlog.sumLetters()
+	}
+	for _, l := range q.backlog.subqueues {
+		l.eachReady(func(b *memBlock, lo, hi uint32) {
+			if b.base+uint64(lo) < l.curOff {
+				c.Returned += int(hi - lo + 1)
+			} else if l.priority() >= highPriority {
+				c.High += int(hi - lo + 1)
+			}
+		})
+		if l.idx.len() > 0 {
+			l.eachLive(Range{l.idx.at(0).base, l.next - 1}, c.add)
 		}
-		c.UnackedBytes = max(c.UnackedBytes-c.ReadyBytes-c.LetterBytes-q.retries.sumBodies(), 0)
-	})
+	}
+	c.UnackedBytes = max(c.UnackedBytes-c.ReadyBytes-c.LetterBytes-q.retries.sumBodies(), 0)
 	return c
 }
 
