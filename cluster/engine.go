@@ -66,6 +66,8 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	case store:
 		o.Delays, o.Settings.DeadLetters = true, true
 		o.DeadLetter = func(l *queue.DeadLetterBatch) { b.sender.RouteDue(q.VHost, name, l) }
+	default:
+		o.Discards = b.sender.Discards(q.Group != 0)
 	}
 	e.queue = queue.New(o)
 	if convertible(q) {

@@ -19,6 +19,8 @@ type Stats struct {
 	QuorumDeadLettered map[deadletter.Reason]uint64
 	// AtLeastOnce is the share of that strategy in QuorumDeadLettered.
 	AtLeastOnce map[deadletter.Reason]uint64
+	// ClassicDiscards and QuorumDiscards are the live counters of each queue type.
+	ClassicDiscards, QuorumDiscards *queue.DiscardCounts
 }
 
 // stats holds the counters behind Stats.
@@ -30,6 +32,7 @@ type stats struct {
 func (b *Broker) Stats() Stats {
 	f := Stats{QueuesCreated: b.stats.created.Load(), QueuesDeleted: b.stats.deleted.Load()}
 	f.DeadLettered, f.QuorumDeadLettered, f.AtLeastOnce = b.sender.DeadLetterCounts()
+	f.ClassicDiscards, f.QuorumDiscards = b.sender.Discards(false), b.sender.Discards(true)
 	return f
 }
 

@@ -110,9 +110,14 @@ func deadLetterFamilies(s *Snapshot) (list []family) {
 	for _, r := range []deadletter.Reason{deadletter.MaxLen, deadletter.Expired, deadletter.Rejected, deadletter.DeliveryLimit} {
 		name, help := "messages_dead_lettered_"+r.String()+"_total", "Messages given to a dead-letter exchange for the reason "+r.String()+"."
 		list = append(list, family{"brokerd_" + name, "", nil, counter, help, float64(b.DeadLettered[r])})
+		help += " With the strategy disabled, those dropped for lack of one."
+		add(name, help, classicQueue, "disabled", b.ClassicDiscards.Dropped[r].Load())
+		add(name, help, quorumQueue, "disabled", b.QuorumDiscards.Dropped[r].Load())
 		add(name, help, classicQueue, "at_most_once", b.DeadLettered[r]-b.QuorumDeadLettered[r])
 		add(name, help, quorumQueue, "at_most_once", b.QuorumDeadLettered[r]-b.AtLeastOnce[r])
 		add(name, help, quorumQueue, "at_least_once", b.AtLeastOnce[r])
 	}
+	add("messages_dead_lettered_confirmed_total", "Dead letters that all their target queues have confirmed.",
+		quorumQueue, "at_least_once", b.QuorumDiscards.Confirmed.Load())
 	return list
 }

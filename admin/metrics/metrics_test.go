@@ -52,8 +52,9 @@ func world(n int) Source {
 				"amqp091": {Stats: frontend.Stats{Received: 70}, Sizes: new(frontend.Sizes)},
 				"other":   {Stats: frontend.Stats{Received: 30}, Sizes: new(frontend.Sizes)},
 			},
-			Broker: cluster.Stats{DeadLettered: map[deadletter.Reason]uint64{deadletter.Expired: 5}},
-			Store:  store.Stats{Free: 1 << 30}, Queues: Sum(queues()), CertificateExpires: time.Unix(2e9, 0),
+			Broker: cluster.Stats{DeadLettered: map[deadletter.Reason]uint64{deadletter.Expired: 5},
+				ClassicDiscards: new(queue.DiscardCounts), QuorumDiscards: new(queue.DiscardCounts)},
+			Store: store.Stats{Free: 1 << 30}, Queues: Sum(queues()), CertificateExpires: time.Unix(2e9, 0),
 			Quorum:          groups.Stats{Groups: 3, Led: 1, Lag: groups.Lag{Entries: 7, Time: 1500 * time.Millisecond}, Standing: replica.Standing{Committed: 40}},
 			WithoutMajority: 2, Objects: onlyQueues{led: queues()},
 		}

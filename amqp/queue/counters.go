@@ -41,14 +41,31 @@ const (
 	Discarded             // expired, or dropped from the head of a full queue
 )
 
-// discard counts messages that leave the queue without an acknowledgement.
-func (t *Totals) discard(reason deadletter.Reason, runs []run) {
-	kind := Discarded
+// DiscardCounts counts the fate of discarded messages. Many queues may share it.
+type DiscardCounts struct {
+	// Dropped counts, by reason, those for which there was no dead-letter exchange.
+	Dropped [deadletter.DeliveryLimit + 1]atomic.Uint64
+	// Confirmed counts the dead letters that all their targets accepted under Settings.AtLeastOnce.
+	Confirmed atomic.Uint64
+}
+
+// countDiscarded counts messages that leave the queue without an acknowledgement.
+func (q *Queue) countDiscarded(reason deadletter.Reason, runs []run) {
+	kind, n := Discarded, 0
 	if reason == deadletter.Rejected || reason == deadletter.DeliveryLimit {
 		kind = Rejected
 	}
 	for _, r := range runs {
-		t[kind] += uint64(r.hi - r.lo + 1)
+		n += int(r.hi - r.lo + 1)
+	}
+	q.totals[kind] += uint64(n)
+	q.countDropped(reason, n)
+}
+
+// countDropped counts n messages as dropped unless the queue has a dead-letter exchange.
+func (q *Queue) countDropped(reason deadletter.Reason, n int) {
+	if c := q.opts.Discards; c != nil && n > 0 && !q.set.DeadLetters {
+		c.Dropped[reason].Add(uint64(n))
 	}
 }
 

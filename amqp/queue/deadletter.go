@@ -121,7 +121,7 @@ const (
 // discard removes the records of runs, which no longer count as ready or unacknowledged. If there
 // is a dead-letter exchange they go there, at once if they are in memory and no others wait.
 func (dl *deadLetters) discard(reason deadletter.Reason, runs []run) {
-	dl.q.totals.discard(reason, runs)
+	dl.q.countDiscarded(reason, runs)
 	if len(runs) == 0 || dl.forget(runs) {
 		return
 	}
@@ -178,7 +178,7 @@ func (dl *deadLetters) expired(b *memBlock, runs []run) {
 		return
 	}
 	d.look, b.overdue = nil, nil
-	dl.q.totals.discard(deadletter.Expired, runs)
+	dl.q.countDiscarded(deadletter.Expired, runs)
 	if dl.forget(runs) {
 		return
 	}
@@ -420,7 +420,7 @@ func (dl *deadLetters) deadLettered(runs []run) {
 // safe notes that one target has stored the records [lo, hi] of b. After the last target they are
 // removed from the log.
 func (dl *deadLetters) safe(b *memBlock, lo, hi uint32) {
-	q := dl.q
+	q, before := dl.q, dl.count
 	for i := lo; i <= hi; i++ {
 		if len(b.owed) == 0 {
 			b.deadLettering.clearRange(i, hi)
@@ -440,6 +440,9 @@ func (dl *deadLetters) safe(b *memBlock, lo, hi uint32) {
 		default:
 			b.owed[i]--
 		}
+	}
+	if c := q.opts.Discards; c != nil && q.set.AtLeastOnce {
+		c.Confirmed.Add(uint64(before - dl.count))
 	}
 	if b.deadLetteringN == 0 {
 		b.deadLettering, b.owed, b.taken, b.deaths = nil, nil, nil, b.deaths[:0]

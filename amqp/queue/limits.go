@@ -143,6 +143,8 @@ func (q *Queue) admit(p *Publication, barred bool) {
 	}
 	if forward {
 		q.forwardRefused(p, letters)
+	} else if q.set.Overflow == RejectPublishDLX && !q.inOrder(p) {
+		q.countDropped(deadletter.MaxLen, len(letters))
 	}
 	if p.Flow != nil && refused > 0 {
 		q.pager.answer(waiter{flow: p.Flow, bytes: refused}) // the refused ones may be in memory still

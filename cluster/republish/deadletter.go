@@ -32,6 +32,14 @@ func (s *Sender) DeadLetterCounts() (all, quorum, atLeastOnce map[deadletter.Rea
 	return all, quorum, atLeastOnce
 }
 
+// Discards returns the counters that the node's quorum queues share, or those of its classic queues.
+func (s *Sender) Discards(quorum bool) *queue.DiscardCounts {
+	if quorum {
+		return &s.quorumDiscards
+	}
+	return &s.classicDiscards
+}
+
 // DeadLetter routes l through the source's dead-letter exchange. Messages that cannot be sent at
 // once stay with the source queue, which passes them again with l.To set. They then go to that
 // queue even if the exchange has changed since they were routed.
@@ -51,6 +59,9 @@ func (s *Sender) DeadLetter(from Source, l *queue.DeadLetterBatch) {
 			for i := range l.Records {
 				l.KeepUnrouted(i, present)
 			}
+		}
+		if vhost != nil && x == nil && !from.AtLeastOnce && l.Reason <= deadletter.DeliveryLimit {
+			s.Discards(from.Quorum).Dropped[l.Reason].Add(uint64(len(l.Records)))
 		}
 		l.Done()
 		return

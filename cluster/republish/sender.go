@@ -40,6 +40,8 @@ type Sender struct {
 	// Dead letters by reason, for each kind of source queue. A message counts in one of the three.
 	classic, quorum, atLeastOnce [deadletter.DeliveryLimit + 1]atomic.Uint64
 
+	classicDiscards, quorumDiscards queue.DiscardCounts // see Discards
+
 	// followers holds the callbacks of Follow, nil if there are none. The list is copied on write.
 	followers atomic.Pointer[[]*func(*Letter)]
 	mu        sync.Mutex // serializes writers of followers

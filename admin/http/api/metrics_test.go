@@ -40,3 +40,42 @@ func TestMetricsSumQueueContents(t *testing.T) {
 	r.expect(step{"DELETE", "/api/queues/%2F/classic/contents", "", 204, ""}, step{"DELETE", "/api/queues/%2F/quorum", "", 204, ""})
 	r.shows("/metrics", "queue_messages_bytes 5\n")
 }
+
+func TestMetricsOfDiscardedMessages(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	ch := r.channel()
+	expect := func(name, strategy, kind string, n int) {
+		t.Helper()
+		r.shows("/metrics", fmt.Sprintf("lettered_%s_total{dead_letter_strategy=%q,queue_type=\"rabbit_%s_queue\"} %d\n", name, strategy, kind, n))
+	}
+	for i, c := range []struct {
+		kind, arguments, reason string
+		total                   int
+	}{
+		{"classic", `, "x-max-length": 1`, "maxlen", 4},
+		{"classic", `, "x-max-length": 2, "x-overflow": "reject-publish-dlx"`, "maxlen", 7},
+		{"quorum", `, "x-max-length": 3`, "maxlen", 2},
+		{"quorum", `, "x-message-ttl": 1`, "expired", 5},
+		{"classic", `, "x-message-ttl": 1, "x-dead-letter-exchange": "missing"`, "expired", 5},
+	} {
+		r.declareDurable(fmt.Sprint(i), c.kind, c.arguments)
+		r.sendFiveBytes(ch, "", fmt.Sprint(i), 5)
+		expect(c.reason, "disabled", c.kind, c.total)
+		expect(c.reason, "at_most_once", c.kind, 0)
+	}
+
+	// One of two targets has room for only two of three dead letters.
+	for name, room := range map[string]string{"small": "2", "large": "9"} {
+		r.declareDurable(name, "classic", `, "x-overflow": "reject-publish", "x-max-length": `+room)
+		r.expect(step{"POST", "/api/bindings/%2F/e/amq.fanout/q/" + name, "{}", 201, ""})
+	}
+	r.declareDurable("q", "quorum", `, "x-message-ttl": 1, "x-overflow": "reject-publish",
+		"x-dead-letter-strategy": "at-least-once", "x-dead-letter-exchange": "amq.fanout"`)
+	r.sendFiveBytes(ch, "", "q", 3)
+	expect("expired", "at_least_once", "quorum", 3)
+	expect("confirmed", "at_least_once", "quorum", 2)
+	r.expect(step{"DELETE", "/api/queues/%2F/small/contents", "", 204, ""})
+	expect("confirmed", "at_least_once", "quorum", 3)
+	expect("expired", "disabled", "quorum", 5)
+}
