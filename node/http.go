@@ -154,6 +154,7 @@ func (n *Node) snapshot() *metrics.Snapshot {
 	m.Objects = objects{n.broker, n.server, n.admin}
 	at := &m.Metadata
 	at.Term, at.Last, at.Committed, at.Applied, at.Cut = group.Progress()
+	at.CommitLatency = group.CommitLatency()
 	m.HTTPLoginsAccepted, m.HTTPLoginsRefused = n.httpLogins()
 	m.MetadataDamages, _ = n.broker.Cluster().MetadataDamage() // the doctor shows what is left
 	if err := n.storeTrouble(); err != nil {

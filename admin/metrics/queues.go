@@ -120,6 +120,8 @@ var perMember = []series[replica.Standing]{
 		func(s *replica.Standing) float64 { return float64(s.Applied) }},
 	{"ra_metrics", "raft_snapshot_index", "Last entry that was cut off the log on this node.",
 		func(s *replica.Standing) float64 { return float64(s.Cut) }},
+	{"ra_metrics", "raft_commit_latency_seconds", "Time that the last entry took to commit; 0 on followers.",
+		func(s *replica.Standing) float64 { return s.CommitLatency.Seconds() }},
 }
 
 const queueInfoHelp = "The type of a queue, and whether this node leads it or has a copy; always 1."

@@ -29,6 +29,8 @@ func quorumFamilies(s *Snapshot) []family {
 			float64(s.Quorum.Standing.Applied)},
 		{"", "rabbitmq_raft_log_snapshot_index", nil, gauge, "Last entries that were cut off the logs on this node, added up.",
 			float64(s.Quorum.Standing.Cut)},
+		{"", "rabbitmq_raft_max_commit_latency_seconds", map[string]string{"ra_system": "quorum_queues"}, gauge,
+			"Highest commit latency of the groups that this node leads.", s.Quorum.Standing.CommitLatency.Seconds()},
 	}
 }
 

@@ -33,6 +33,7 @@ type Group struct {
 	fence     *raftfence.Fence
 	damage    atomic.Pointer[error] // see Damage
 	damages   atomic.Int64
+	latency   atomic.Int64 // see CommitLatency
 
 	// ctx is cancelled to stop background work.
 	ctx    context.Context

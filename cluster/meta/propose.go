@@ -334,10 +334,12 @@ func (g *Group) dispatch(b batch, release func()) {
 		}
 		// Apply returns when Raft has taken the entry, so entries are in the order of their
 		// batches.
+		proposed := time.Now()
 		future := g.raft.Apply(appendBatch(make([]byte, 0, b.bytes+8*len(b.proposals)+8), b.proposals), proposeTimeout)
 		g.batches.Go(func() {
 			defer release()
 			g.awaitBatch(&b, t, future)
+			g.latency.Store(int64(time.Since(proposed)))
 		})
 		return
 	}
@@ -364,6 +366,15 @@ func (g *Group) dispatch(b batch, release func()) {
 		defer release()
 		g.forward(l, b)
 	})
+}
+
+// CommitLatency returns how long the last entry took from proposal to application, or 0 unless this
+// member leads.
+func (g *Group) CommitLatency() time.Duration {
+	if !g.IsLeader() {
+		return 0
+	}
+	return time.Duration(g.latency.Load())
 }
 
 // awaitBatch waits for the entry of a batch and answers its proposals. t is nil while the leader is

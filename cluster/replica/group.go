@@ -134,6 +134,7 @@ type Group struct {
 	close      sync.Once
 	closed     error
 	yielding   atomic.Bool
+	latency    atomic.Int64 // see Standing.CommitLatency
 	scrubber   scrubber
 	pauses     pauses
 

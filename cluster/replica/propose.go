@@ -52,6 +52,7 @@ type proposal struct {
 	future raft.ApplyFuture
 	ops    []*block.Op
 	late   bool
+	at     time.Time // when the entry was proposed
 }
 
 func newProposer(r *LeaderLog) *proposer {
@@ -219,7 +220,7 @@ func (p *proposer) send() {
 	if p.confirmEarly(ops) {
 		ops = nil
 	}
-	p.sent <- proposal{future: p.r.g.raft.Apply(p.entry.buf, 0), ops: ops}
+	p.sent <- proposal{at: time.Now(), future: p.r.g.raft.Apply(p.entry.buf, 0), ops: ops}
 	p.begin()
 }
 
@@ -232,6 +233,8 @@ func (p *proposer) answer() {
 			if failure := s.future.Error(); failure != nil || s.future.Response() != true {
 				err = ErrSteppedDown
 				p.r.g.stepDown(p.r)
+			} else {
+				p.r.g.latency.Store(int64(time.Since(s.at)))
 			}
 			if <-p.slots; p.held.Load() {
 				signal(p.r.wake)

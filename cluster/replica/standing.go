@@ -1,6 +1,10 @@
 package replica
 
-import "github.com/hashicorp/raft"
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
 
 // Role is a member's current Raft role.
 type Role string
@@ -19,6 +23,9 @@ type Standing struct {
 	// The indexes of the last entry that is stored, known to be committed, applied, and removed by
 	// compaction.
 	Last, Committed, Applied, Cut uint64
+	// CommitLatency is how long the last entry took from proposal to application. It is 0 unless
+	// this member leads.
+	CommitLatency time.Duration
 	// Fault is the result of Group.Fault. Fenced is true if the member may lack entries that it has
 	// acknowledged.
 	Fault  error
@@ -31,7 +38,7 @@ func (g *Group) Standing() Standing {
 	s.Fault, s.Fenced = g.Fault(), g.fence.Raised()
 	switch g.raft.State() {
 	case raft.Leader:
-		s.Role = Leads
+		s.Role, s.CommitLatency = Leads, time.Duration(g.latency.Load())
 	case raft.Candidate:
 		s.Role = Stands
 	}

@@ -2,9 +2,13 @@ package api_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // declareDurable declares a queue of a type. more continues the JSON object of its arguments.
@@ -78,4 +82,24 @@ func TestMetricsOfDiscardedMessages(t *testing.T) {
 	r.expect(step{"DELETE", "/api/queues/%2F/small/contents", "", 204, ""})
 	expect("confirmed", "at_least_once", "quorum", 3)
 	expect("expired", "disabled", "quorum", 5)
+}
+
+func TestMetricsOfCommitLatency(t *testing.T) {
+	t.Parallel()
+	began := time.Now()
+	r := start(t)
+	r.declareDurable("q", "quorum", "")
+	r.sendFiveBytes(r.channel(), "", "q", 1)
+	for series, path := range map[string]string{
+		`raft_max_commit_latency_seconds{ra_system="quorum_queues"}`:                   "/metrics",
+		`raft_commit_latency_seconds{module="rabbit_khepri",ra_system="coordination"}`: "/metrics",
+		`raft_commit_latency_seconds{queue="q",vhost="/"}`:                             "/metrics/per-object",
+	} {
+		testwait.Until(t, series+" is positive and less than the age of the node", func() bool {
+			var seconds float64
+			_, rest, _ := strings.Cut(r.ask("-", "GET", path, "").body, series)
+			_, err := fmt.Sscan(rest, &seconds)
+			return err == nil && seconds > 0 && seconds < time.Since(began).Seconds()
+		})
+	}
 }

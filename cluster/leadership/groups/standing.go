@@ -68,7 +68,7 @@ type Stats struct {
 	Damages uint64
 	// Lag is the maximum over all members of the groups that this node leads.
 	Lag Lag
-	// Standing holds the sum of each counter.
+	// Standing holds the sum of each counter, and the highest commit latency.
 	Standing replica.Standing
 }
 
@@ -90,6 +90,7 @@ func (g *Groups) Stats() (f Stats) {
 		f.Standing.Committed += s.Committed
 		f.Standing.Applied += s.Applied
 		f.Standing.Cut += s.Cut
+		f.Standing.CommitLatency = max(f.Standing.CommitLatency, s.CommitLatency)
 		if p.ledGroup == nil {
 			continue
 		}
