@@ -75,7 +75,21 @@ type ExchangeTraffic struct {
 	VHost, Name string // the name is empty for the default exchange
 	In, Out     uint64 // see routing.Traffic
 
-	Returned, Dropped uint64
+	Confirmed, Returned, Dropped uint64
+}
+
+func readTraffic(vhost, name string, t *routing.Traffic) ExchangeTraffic {
+	return ExchangeTraffic{vhost, name, t.In.Load(), t.Out.Load(), t.Confirmed.Load(), t.Returned.Load(), t.Dropped.Load()}
+}
+
+// Inflow returns what this node's clients have published to q, whichever node leads it.
+func (b *Broker) Inflow(q *meta.Queue) *routing.Inflow {
+	if v := b.routing.Load().VHost(q.VHost); v != nil {
+		if target := v.Queue(q.Name); target != nil {
+			return target.Inflow
+		}
+	}
+	return new(routing.Inflow)
 }
 
 // ExchangeTraffic yields the exchanges that clients of this node have published to, in no order.
@@ -89,8 +103,8 @@ func (b *Broker) ExchangeTraffic() iter.Seq[ExchangeTraffic] {
 			}
 			more := true
 			visit := func(x *routing.Exchange) bool {
-				if in := x.Traffic().In.Load(); in > 0 {
-					more = yield(ExchangeTraffic{v.Name, x.Def.Name, in, x.Traffic().Out.Load(), x.Traffic().Returned.Load(), x.Traffic().Dropped.Load()})
+				if t := readTraffic(v.Name, x.Def.Name, x.Traffic()); t.In > 0 {
+					more = yield(t)
 				}
 				return more
 			}
@@ -109,8 +123,7 @@ func (b *Broker) TrafficOf(vhost, name string) (t ExchangeTraffic) {
 	t.VHost, t.Name = vhost, name
 	if v := b.routing.Load().VHost(vhost); v != nil {
 		if x := v.Exchange(name); x != nil {
-			t.In, t.Out = x.Traffic().In.Load(), x.Traffic().Out.Load()
-			t.Returned, t.Dropped = x.Traffic().Returned.Load(), x.Traffic().Dropped.Load()
+			return readTraffic(vhost, name, x.Traffic())
 		}
 	}
 	return t

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/frontend/transport"
 )
 
@@ -21,6 +22,15 @@ type confirms struct {
 	stopped bool
 	// confirmed is the last publish sequence number that was answered.
 	confirmed uint64
+	// runs covers the messages after confirmed, in order. The last run stays when it is used up, so
+	// that a publisher with one exchange allocates nothing.
+	runs []exchangeRun
+}
+
+// exchangeRun is n consecutive messages that were published to one exchange.
+type exchangeRun struct {
+	into *routing.Traffic
+	n    uint64
 }
 
 // awaited is a batch that is not answered yet.
@@ -32,12 +42,36 @@ type awaited struct {
 // add registers a batch before any of its blocks is pushed. singly is set for unroutable messages
 // and those around a returned one: RabbitMQ confirms them one by one, and some clients count the
 // confirms.
-func (f *confirms) add(b *queue.Batch, singly bool) {
+func (f *confirms) add(b *queue.Batch, singly bool, runs ...exchangeRun) {
 	f.mu.Lock()
-	if !f.stopped {
-		f.batches = append(f.batches, awaited{b, singly})
+	defer f.mu.Unlock()
+	if f.stopped {
+		return
 	}
-	f.mu.Unlock()
+	f.batches = append(f.batches, awaited{b, singly})
+	for _, r := range runs {
+		if i := len(f.runs) - 1; i >= 0 && (f.runs[i].into == r.into || f.runs[i].n == 0) {
+			f.runs[i] = exchangeRun{r.into, f.runs[i].n + r.n}
+		} else {
+			f.runs = append(f.runs, r)
+		}
+	}
+}
+
+// attribute counts the messages [first, last] as confirmed for their exchanges, except those in
+// refused, which is sorted. mu is held.
+func (f *confirms) attribute(first, last uint64, refused []uint64) {
+	for first <= last && len(f.runs) > 0 && f.runs[0].n > 0 {
+		r := &f.runs[0]
+		n := min(r.n, last-first+1)
+		first += n
+		nacks, _ := slices.BinarySearch(refused, first)
+		refused = refused[nacks:]
+		r.into.Confirmed.Add(n - uint64(nacks))
+		if r.n -= n; r.n == 0 && len(f.runs) > 1 {
+			f.runs = f.runs[1:]
+		}
+	}
 }
 
 // complete is queue.Batch.Complete.
@@ -82,6 +116,7 @@ func (f *confirms) answer() {
 		f.stats.refused.Add(uint64(len(refused)))
 	}
 	f.stats.confirmed.Add(last - first + 1 - uint64(len(refused)))
+	f.attribute(first, last, refused)
 	f.to.Confirm(first, last, refused, singly)
 }
 

@@ -144,6 +144,9 @@ func (p *Publisher) countFor(x *routing.Exchange) {
 func (p *Publisher) attribute() {
 	if in := p.unreported.received - p.attributed.received; in > 0 && p.into != nil {
 		p.into.In.Add(in)
+		if p.mode == ModeConfirm {
+			p.runs = append(p.runs, exchangeRun{p.into, in})
+		}
 	}
 	if out := p.unreported.routed - p.attributed.routed; out > 0 && p.into != nil {
 		p.into.Out.Add(out)

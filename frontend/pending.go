@@ -16,6 +16,18 @@ type pendingBlock struct {
 	buffer *block.Buffer // of the only body, if that is large
 	first  uint64        // sequence number of the first record
 	seqs   []uint64
+
+	counted int              // records that were added to the queue's Inflow
+	from    *routing.Traffic // the exchange of the other records
+}
+
+// countInflow adds the new records of b to its queue's Inflow. It is called when b is pushed, and
+// before a record from another exchange joins it.
+func (p *Publisher) countInflow(b *pendingBlock) {
+	if n := b.block.Count - b.counted; n > 0 {
+		b.queue.Count(&b.from.Source, n)
+	}
+	b.counted, b.from = b.block.Count, p.into
 }
 
 // note records the sequence number of the record that is about to be appended. Runs need no list.
@@ -88,7 +100,11 @@ func (p *Publisher) take() {
 	if r.epoch != p.epoch {
 		r.slots = r.slots[:0]
 		for _, q := range r.to {
-			r.slots = append(r.slots, p.slot(q))
+			at := p.slot(q)
+			if b := &p.pending[at]; b.from != p.into {
+				p.countInflow(b)
+			}
+			r.slots = append(r.slots, at)
 		}
 		r.epoch = p.epoch
 	}
@@ -184,7 +200,7 @@ func (p *Publisher) slot(q *routing.Queue) int {
 // open starts a new block for q.
 func (p *Publisher) open(q *routing.Queue) int {
 	i := len(p.pending)
-	p.pending = append(p.pending, pendingBlock{queue: q})
+	p.pending = append(p.pending, pendingBlock{queue: q, from: p.into})
 	if len(p.byQueue) > 0 {
 		p.byQueue[q] = i
 	}

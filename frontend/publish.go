@@ -52,6 +52,7 @@ type Publisher struct {
 	unreported publishCounts    // not yet added to the server's stats
 	attributed publishCounts    // the part of unreported that was added to exchanges
 	into       *routing.Traffic // counters of the last message's exchange
+	runs       []exchangeRun    // the exchanges of the batch, in confirm mode
 	sizes      sizeRun
 	active     bool // counted in Stats.Publishers
 
@@ -383,8 +384,8 @@ func (p *Publisher) push(tx *queue.Batch, inline bool) {
 	batch := tx
 	if p.first != 0 {
 		batch = &queue.Batch{First: p.first, Last: p.seq, Complete: p.complete}
-		p.confirms.add(batch, p.singly || len(p.pending) == 0)
-		p.singly = false
+		p.confirms.add(batch, p.singly || len(p.pending) == 0, p.runs...)
+		p.singly, p.runs = false, p.runs[:0]
 	}
 	if len(p.following) > 0 {
 		batch = p.followTo(batch, p.first == 0)
@@ -405,6 +406,7 @@ func (p *Publisher) push(tx *queue.Batch, inline bool) {
 			pub.Seqs = b.seqs
 			batch.Add()
 		}
+		p.countInflow(b)
 		p.c.flow.add(pub.Block.Size())
 		b.queue.Handle.Publish(pub)
 		*b = pendingBlock{}

@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/frontend"
 )
 
@@ -44,6 +45,15 @@ func (o objects) Copies() iter.Seq2[*meta.Queue, replica.Standing] {
 			if s, ok := members[q.Group]; ok && !yield(q, s) {
 				return
 			}
+		}
+	}
+}
+
+// Inflows implements metrics.Objects.
+func (o objects) Inflows(yield func(*meta.Queue, *routing.Inflow) bool) {
+	for q := range o.State().Queues() {
+		if !yield(q, o.Inflow(q)) {
+			return
 		}
 	}
 }

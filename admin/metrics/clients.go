@@ -12,6 +12,8 @@ import (
 var perExchange = []series[cluster.ExchangeTraffic]{
 	{"exchange_metrics", "exchange_messages_published_total", "Messages published by clients of this node.",
 		func(x *cluster.ExchangeTraffic) float64 { return float64(x.In) }},
+	{"exchange_metrics", "exchange_messages_confirmed_total", "Messages confirmed to their publishers.",
+		func(x *cluster.ExchangeTraffic) float64 { return float64(x.Confirmed) }},
 	{"exchange_metrics", "exchange_messages_unroutable_returned_total", "Messages that no queue took and that were returned.",
 		func(x *cluster.ExchangeTraffic) float64 { return float64(x.Returned) }},
 	{"exchange_metrics", "exchange_messages_unroutable_dropped_total", "Messages that no queue took and that were dropped.",

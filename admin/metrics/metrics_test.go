@@ -21,6 +21,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/store"
@@ -72,6 +73,7 @@ func (onlyQueues) ConsumerCapacity(uint64, int) float64              { return 0.
 func (onlyQueues) QueueTotals(uint64) queue.Totals                   { return queue.Totals{} }
 func (onlyQueues) QueueContents(uint64) queue.Contents               { return queue.Contents{} }
 
+func (onlyQueues) Inflows(func(*meta.Queue, *routing.Inflow) bool)      {}
 func (onlyQueues) LastContents(func(queue.Status, queue.Contents) bool) {}
 
 func (onlyQueues) OpenConnections(func(frontend.Connection) bool) []frontend.OpenConnection {

@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -58,8 +59,6 @@ var perQueue = []series[ledQueue]{
 	{"queue_delivery_metrics", "queue_messages_delivered_total", "Messages delivered to consumers that do not acknowledge.", total(queue.DeliveredNoAck)},
 	{"queue_delivery_metrics", "queue_messages_redelivered_total", "Messages delivered again.", total(queue.Redelivered)},
 	{"queue_delivery_metrics", "queue_messages_acked_total", "Messages acknowledged by consumers.", total(queue.Acknowledged)},
-
-	{"queue_exchange_metrics", "queue_exchange_messages_published_total", "Messages that the queue was given.", total(queue.Published)},
 
 	{"channel_queue_exchange_metrics", "queue_messages_published_total", "Messages that the queue was given.", total(queue.Published)},
 
@@ -175,6 +174,27 @@ func (v *view) writeQueues() (leftOut int) {
 	return writeTable(v, slices.Concat(perQueue, contentGauges), func(add func(ledQueue, ...string)) {
 		for _, q := range led {
 			add(q, "queue", q.def.Name, "vhost", q.def.VHost)
+		}
+	})
+}
+
+var perQueueAndExchange = []series[uint64]{
+	{"queue_exchange_metrics", "queue_exchange_messages_published_total",
+		"Messages that clients of this node published to the exchange and that were routed to the queue.",
+		func(n *uint64) float64 { return float64(*n) }},
+}
+
+// writeInflows writes the pairs of queue and exchange, and returns how many it left out.
+func (v *view) writeInflows() (leftOut int) {
+	return writeTable(v, perQueueAndExchange, func(add func(uint64, ...string)) {
+		for q, inflow := range v.node.Objects.Inflows {
+			if !v.wantsQueue(q.VHost, q.Name) {
+				continue
+			}
+			counts := inflow.ByExchange()
+			for _, exchange := range slices.Sorted(maps.Keys(counts)) {
+				add(counts[exchange], "exchange", exchange, "queue", q.Name, "vhost", q.VHost)
+			}
 		}
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/memoryuse"
 	"github.com/brokerd/brokerd/store"
@@ -35,6 +36,8 @@ type Objects interface {
 	LastContents(yield func(queue.Status, queue.Contents) bool)
 	// Copies yields the quorum queues of which this node is a member, by name.
 	Copies() iter.Seq2[*meta.Queue, replica.Standing]
+	// Inflows yields all queues of the cluster by name, with what this node has published to them.
+	Inflows(yield func(*meta.Queue, *routing.Inflow) bool)
 	ExchangeTraffic() iter.Seq[cluster.ExchangeTraffic]
 	OpenConnections(match func(frontend.Connection) bool) []frontend.OpenConnection
 	OpenChannels(match func(frontend.Connection) bool) []frontend.OpenChannel

@@ -159,6 +159,7 @@ func (b *Builder) PutExchange(def *meta.Exchange) error {
 	x := b.exchange(v, def.Name)
 	if x == nil {
 		node := &exchangeNode{id: b.newID(), name: def.Name}
+		node.traffic.name = def.Name
 		x = &Exchange{typ: typ, table: typ.New(def.Arguments), node: node, cache: newCache(typ), fresh: true}
 		b.freshExchanges = append(b.freshExchanges, x)
 		v.exchanges = v.exchanges.With(def.Name, x)
@@ -228,6 +229,7 @@ func (b *Builder) DeleteExchange(vhost, name string) {
 		unlink(bind)
 	}
 	x.node.out = nil
+	x.node.traffic.Retire()
 	for x.node.in != nil {
 		b.unbind(v, x.node.in)
 	}
@@ -255,9 +257,9 @@ func (b *Builder) PutQueue(def *meta.Queue, h queue.Handle) error {
 	v = b.vhost(def.VHost)
 	q := &Queue{Def: def, Handle: h, local: def.Leader == b.Node}
 	if old == nil {
-		q.id = b.newID()
+		q.id, q.Inflow = b.newID(), new(Inflow)
 	} else {
-		q.id, q.in = old.id, old.in
+		q.id, q.in, q.Inflow = old.id, old.in, old.Inflow
 		for bind := q.in; bind != nil; bind = bind.next {
 			x := b.exchange(v, bind.from.name)
 			x.table = x.table.Without(bind.compiled)

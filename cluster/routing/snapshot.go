@@ -83,6 +83,7 @@ func (v *VHost) EachExchange(visit func(*Exchange) bool) {
 type Queue struct {
 	Def    *meta.Queue
 	Handle queue.Handle
+	Inflow *Inflow // the same in all snapshots; nil for internal queues and reply consumers
 
 	id    uint64 // see ID
 	local bool
@@ -143,9 +144,12 @@ func (x *Exchange) Bindings() int { return x.table.Len() }
 // Traffic counts an exchange's messages since this node learned of it. Publishers add to it in
 // batches.
 type Traffic struct {
+	Source // retired when the exchange is deleted
+
 	In  atomic.Uint64 // published to the exchange by clients of this node
 	Out atomic.Uint64 // copies of these passed to queues
 
+	Confirmed         atomic.Uint64 // the part of In that was confirmed and not refused
 	Returned, Dropped atomic.Uint64 // the unroutable part of In
 }
 

@@ -103,3 +103,35 @@ func TestMetricsOfCommitLatency(t *testing.T) {
 		})
 	}
 }
+
+// TestMetricsByExchange interleaves three exchanges on one channel of a node that leads no queue.
+func TestMetricsByExchange(t *testing.T) {
+	t.Parallel()
+	nodes := pair(t)
+	nodes[0].declareDurable("q", "classic", `, "x-queue-leader-locator": "client-local"`)
+	nodes[0].declareDurable("full", "classic", `, "x-queue-leader-locator": "client-local", "x-max-length": 7, "x-overflow": "reject-publish"`)
+	r := nodes[1]
+	r.expect(step{"PUT", "/api/exchanges/%2F/x", `{"type": "fanout"}`, 201, ""},
+		step{"POST", "/api/bindings/%2F/e/x/q/q", "{}", 201, ""},
+		step{"POST", "/api/bindings/%2F/e/x/q/full", "{}", 201, ""})
+	ch := r.channel()
+	r.sendFiveBytes(ch, "", "q", 5)
+	if err := ch.Confirm(false); err != nil {
+		t.Fatal(err)
+	}
+	for range 100 {
+		r.sendFiveBytes(ch, "", "q", 3)
+		r.sendFiveBytes(ch, "x", "", 2)
+		r.sendFiveBytes(ch, "amq.direct", "nowhere", 1)
+	}
+	const path = "/metrics/detailed?family=exchange_metrics&family=queue_exchange_metrics"
+	r.shows(path,
+		`confirmed_total{exchange="amq.direct",vhost="/"} 100`+"\n",
+		`confirmed_total{exchange="",vhost="/"} 300`+"\n",
+		`confirmed_total{exchange="x",vhost="/"} 7`+"\n",
+		`published_total{exchange="",queue="q",vhost="/"} 305`+"\n",
+		`published_total{exchange="x",queue="q",vhost="/"} 200`+"\n",
+		`published_total{exchange="x",queue="full",vhost="/"} 200`+"\n")
+	r.expect(step{"DELETE", "/api/exchanges/%2F/x", "", 204, ""})
+	testwait.Until(t, "the series of x are gone", func() bool { return !strings.Contains(r.ask("-", "GET", path, "").body, `"x"`) })
+}
