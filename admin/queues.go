@@ -444,6 +444,37 @@ func (a *api) GetQueue(ctx context.Context, r *adminv1.GetQueueRequest) (*adminv
 	return out, nil
 }
 
+// CountPublishers implements adminv1.QueueServiceServer. A leader does not know the channels of
+// other nodes, so each node counts its own.
+func (a *api) CountPublishers(ctx context.Context, r *adminv1.CountPublishersRequest) (*adminv1.CountPublishersResponse, error) {
+	counts := map[uint64]uint64{}
+	count := func(q *meta.Queue) {
+		if q == nil || q.Group == 0 {
+			return
+		}
+		if n := a.Broker.Inflow(q).Publishers(); n > 0 {
+			counts[q.ID] = n
+		}
+	}
+	if s := a.Broker.State(); r.GetName() != "" {
+		count(s.Queue(r.GetVhost(), r.GetName()))
+	} else {
+		for _, q := range a.index.in(s, r.GetVhost()) {
+			count(q.Queue)
+		}
+	}
+	if !r.GetLocalOnly() {
+		in := &adminv1.CountPublishersRequest{Vhost: r.GetVhost(), Name: r.GetName(), LocalOnly: true}
+		answers, _ := askPeers(ctx, a, adminv1.NewQueueServiceClient, adminv1.QueueServiceClient.CountPublishers, in)
+		for _, one := range answers {
+			for id, n := range one.GetPublishers() {
+				counts[id] += n
+			}
+		}
+	}
+	return &adminv1.CountPublishersResponse{Publishers: counts}, nil
+}
+
 // DeclareQueue implements adminv1.QueueServiceServer. A queue that another node shall lead is declared there.
 func (a *api) DeclareQueue(ctx context.Context, r *adminv1.DeclareQueueRequest) (*adminv1.DeclareQueueResponse, error) {
 	q := r.GetQueue()

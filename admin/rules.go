@@ -66,6 +66,7 @@ var rules = map[string]rule{
 
 	prefix + "QueueService/ListQueues":      {tag: management, free: monitoring},
 	prefix + "QueueService/GetQueue":        {tag: management, free: monitoring},
+	prefix + "QueueService/CountPublishers": {tag: monitoring},
 	prefix + "QueueService/DeclareQueue":    {tag: management, free: administrator, change: true},
 	prefix + "QueueService/DeleteQueue":     {tag: management, free: administrator, change: true},
 	prefix + "QueueService/PurgeQueue":      {tag: management, free: administrator, change: true},

@@ -1,6 +1,10 @@
 package frontend
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/brokerd/brokerd/cluster/routing"
+)
 
 // Channel is a scope of delivery tags with any number of publishers: a channel of AMQP 0-9-1, a
 // session of AMQP 1.0, or the whole connection in a protocol without either. One goroutine at a
@@ -41,7 +45,7 @@ func (c *Conn) Channels() int { return int(c.openChannels.Load()) }
 
 // NewPublisher adds a publisher with sequence numbers of its own.
 func (ch *Channel) NewPublisher(to Confirmer) *Publisher {
-	p := &Publisher{c: ch.c, ch: ch, confirmer: to, epoch: 1, chunk: 1, stats: new(publishStats)}
+	p := &Publisher{c: ch.c, ch: ch, confirmer: to, source: new(routing.Source), epoch: 1, chunk: 1, stats: new(publishStats)}
 	ch.c.mu.Lock()
 	defer ch.c.mu.Unlock()
 	ch.publishers = append(slices.Clip(ch.publishers), p)

@@ -25,7 +25,7 @@ type pendingBlock struct {
 // before a record from another exchange joins it.
 func (p *Publisher) countInflow(b *pendingBlock) {
 	if n := b.block.Count - b.counted; n > 0 {
-		b.queue.Count(&b.from.Source, n)
+		b.queue.Count(&b.from.Source, p.source, n)
 	}
 	b.counted, b.from = b.block.Count, p.into
 }

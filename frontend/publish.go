@@ -22,6 +22,7 @@ type Publisher struct {
 	c         *Conn
 	ch        *Channel
 	confirmer Confirmer
+	source    *routing.Source // a separate allocation, because queues may retain it
 
 	// The message being received.
 	envelope []byte // not copied
@@ -454,6 +455,7 @@ func (p *Publisher) drop() {
 // and removes the publisher from its channel. It must be called at most once.
 func (p *Publisher) Close() {
 	p.report()
+	p.source.Retire()
 	if p.active {
 		p.c.stats.publishers.Add(-1)
 	}

@@ -18,12 +18,13 @@ func (s *Source) Retire() { s.gone.Store(true) }
 // Inflow records where the messages come from that this node's clients publish to a queue. It is
 // safe for concurrent use. Its memory is proportional to the sources that are not retired.
 type Inflow struct {
-	mu        sync.Mutex
-	exchanges tally
+	mu         sync.Mutex
+	exchanges  tally
+	publishers tally // only of a quorum queue
 }
 
 // Count adds a run of n messages to the Inflow of q, if it has one.
-func (q *Queue) Count(exchange *Source, n int) {
+func (q *Queue) Count(exchange, publisher *Source, n int) {
 	f := q.Inflow
 	if f == nil {
 		return
@@ -31,6 +32,17 @@ func (q *Queue) Count(exchange *Source, n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.exchanges.add(exchange, n)
+	if q.Def.Group != 0 {
+		f.publishers.add(publisher, n)
+	}
+}
+
+// Publishers returns the number of open publishers that have sent to a quorum queue.
+func (f *Inflow) Publishers() (n uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.publishers.each(func(*Source, uint64) { n++ })
+	return n
 }
 
 // ByExchange returns the number of messages by the name of the exchange they were published to.

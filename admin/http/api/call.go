@@ -16,6 +16,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // call is one request.
@@ -33,6 +34,8 @@ type call struct {
 	release func()                   // lets another request be worked on; nil before this one is
 	leave   func()                   // ends the request for its user; nil before he is known
 	wait    time.Duration            // see patient
+
+	publishers *adminv1.CountPublishersResponse // cached by showPublishers
 }
 
 // ctx is the context of the request.

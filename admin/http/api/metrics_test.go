@@ -135,3 +135,30 @@ func TestMetricsByExchange(t *testing.T) {
 	r.expect(step{"DELETE", "/api/exchanges/%2F/x", "", 204, ""})
 	testwait.Until(t, "the series of x are gone", func() bool { return !strings.Contains(r.ask("-", "GET", path, "").body, `"x"`) })
 }
+
+func TestPublishersOfAQuorumQueue(t *testing.T) {
+	t.Parallel()
+	nodes := pair(t)
+	r := nodes[0]
+	r.declareDurable("idle", "quorum", "")
+	r.declareDurable("q", "quorum", "")
+	expect := func(n int) {
+		t.Helper()
+		for _, r := range nodes {
+			r.shows("/api/queues/%2F/q", fmt.Sprintf(`"publishers":%d,`, n))
+			r.shows("/api/queues?columns=publishers", fmt.Sprintf(`[{"publishers":0},{"publishers":%d}]`, n))
+		}
+	}
+	channels := []*amqp.Channel{r.channel(), nodes[1].channel(), nodes[1].channel()}
+	for i, ch := range channels {
+		expect(i)
+		r.sendFiveBytes(ch, "", "q", 10)
+	}
+	for i, ch := range channels {
+		expect(len(channels) - i)
+		if err := ch.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	expect(0)
+}

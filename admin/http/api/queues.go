@@ -163,6 +163,7 @@ func (c *call) showQueueWith(q *adminv1.Queue, history histories, only *columns)
 	o.add("messages_unacknowledged_ram", delivered)
 	o.add("messages_ready_ram", q.GetMessagesInMemory()-delivered)
 	if q.GetType() == meta.TypeQuorum {
+		c.showPublishers(o, q)
 		o.add("messages_dlx", q.GetMessagesDlx())
 		o.add("message_bytes_dlx", q.GetMessageBytesDlx())
 		high, returned := q.GetMessagesReadyHigh(), q.GetMessagesReadyReturned()
@@ -172,6 +173,22 @@ func (c *call) showQueueWith(q *adminv1.Queue, history histories, only *columns)
 		o.add("single_active_consumer_ctag", orNull(q.GetSingleActiveConsumerTag()))
 	}
 	return o
+}
+
+// showPublishers adds the number of channels that publish to a quorum queue. It asks the nodes at
+// most once in a request.
+func (c *call) showPublishers(o *object, q *adminv1.Queue) {
+	if !o.only.has("publishers") {
+		return
+	}
+	if c.publishers == nil {
+		in := &adminv1.CountPublishersRequest{Vhost: c.params["vhost"], Name: c.params["name"]}
+		var err error
+		if c.publishers, err = adminv1.NewQueueServiceClient(c.api.observer).CountPublishers(c.ctx(), in); err != nil {
+			return // unknown stats are left out, see hasStats
+		}
+	}
+	o.add("publishers", c.publishers.GetPublishers()[q.GetId()])
 }
 
 func orNull(s string) any {

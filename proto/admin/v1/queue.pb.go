@@ -2066,6 +2066,116 @@ func (x *RedriveMessagesResponse) GetReason() string {
 	return ""
 }
 
+// CountPublishersRequest selects quorum queues.
+type CountPublishersRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only those in this virtual host; empty means all.
+	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// Only the queue with this name in vhost; empty means all.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Count only the channels of the node that is asked.
+	LocalOnly     bool `protobuf:"varint,3,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountPublishersRequest) Reset() {
+	*x = CountPublishersRequest{}
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountPublishersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountPublishersRequest) ProtoMessage() {}
+
+func (x *CountPublishersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountPublishersRequest.ProtoReflect.Descriptor instead.
+func (*CountPublishersRequest) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *CountPublishersRequest) GetVhost() string {
+	if x != nil {
+		return x.Vhost
+	}
+	return ""
+}
+
+func (x *CountPublishersRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CountPublishersRequest) GetLocalOnly() bool {
+	if x != nil {
+		return x.LocalOnly
+	}
+	return false
+}
+
+// CountPublishersResponse holds the sums over the nodes that answered.
+type CountPublishersResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Channels by the id of the queue. Queues without any are left out.
+	Publishers    map[uint64]uint64 `protobuf:"bytes,1,rep,name=publishers,proto3" json:"publishers,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountPublishersResponse) Reset() {
+	*x = CountPublishersResponse{}
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountPublishersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountPublishersResponse) ProtoMessage() {}
+
+func (x *CountPublishersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountPublishersResponse.ProtoReflect.Descriptor instead.
+func (*CountPublishersResponse) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *CountPublishersResponse) GetPublishers() map[uint64]uint64 {
+	if x != nil {
+		return x.Publishers
+	}
+	return nil
+}
+
 var File_proto_admin_v1_queue_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_queue_proto_rawDesc = "" +
@@ -2236,7 +2346,19 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x04sent\x18\x01 \x01(\x04R\x04sent\x12\x18\n" +
 	"\askipped\x18\x02 \x01(\x04R\askipped\x12\x14\n" +
 	"\x05total\x18\x03 \x01(\x04R\x05total\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason*X\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"a\n" +
+	"\x16CountPublishersRequest\x12\x14\n" +
+	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"local_only\x18\x03 \x01(\bR\tlocalOnly\"\xb3\x01\n" +
+	"\x17CountPublishersResponse\x12Y\n" +
+	"\n" +
+	"publishers\x18\x01 \x03(\v29.brokerd.admin.v1.CountPublishersResponse.PublishersEntryR\n" +
+	"publishers\x1a=\n" +
+	"\x0fPublishersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01*X\n" +
 	"\n" +
 	"QueueState\x12\x1b\n" +
 	"\x17QUEUE_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +
@@ -2251,11 +2373,12 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x14ACK_MODE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10ACK_MODE_REQUEUE\x10\x01\x12\x18\n" +
 	"\x14ACK_MODE_ACKNOWLEDGE\x10\x02\x12\x13\n" +
-	"\x0fACK_MODE_REJECT\x10\x032\xa8\a\n" +
+	"\x0fACK_MODE_REJECT\x10\x032\x90\b\n" +
 	"\fQueueService\x12W\n" +
 	"\n" +
 	"ListQueues\x12#.brokerd.admin.v1.ListQueuesRequest\x1a$.brokerd.admin.v1.ListQueuesResponse\x12Q\n" +
-	"\bGetQueue\x12!.brokerd.admin.v1.GetQueueRequest\x1a\".brokerd.admin.v1.GetQueueResponse\x12]\n" +
+	"\bGetQueue\x12!.brokerd.admin.v1.GetQueueRequest\x1a\".brokerd.admin.v1.GetQueueResponse\x12f\n" +
+	"\x0fCountPublishers\x12(.brokerd.admin.v1.CountPublishersRequest\x1a).brokerd.admin.v1.CountPublishersResponse\x12]\n" +
 	"\fDeclareQueue\x12%.brokerd.admin.v1.DeclareQueueRequest\x1a&.brokerd.admin.v1.DeclareQueueResponse\x12Z\n" +
 	"\vDeleteQueue\x12$.brokerd.admin.v1.DeleteQueueRequest\x1a%.brokerd.admin.v1.DeleteQueueResponse\x12W\n" +
 	"\n" +
@@ -2279,7 +2402,7 @@ func file_proto_admin_v1_queue_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proto_admin_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_proto_admin_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_proto_admin_v1_queue_proto_goTypes = []any{
 	(QueueState)(0),                 // 0: brokerd.admin.v1.QueueState
 	(PeekFrom)(0),                   // 1: brokerd.admin.v1.PeekFrom
@@ -2306,64 +2429,70 @@ var file_proto_admin_v1_queue_proto_goTypes = []any{
 	(*GetMessagesResponse)(nil),     // 22: brokerd.admin.v1.GetMessagesResponse
 	(*RedriveMessagesRequest)(nil),  // 23: brokerd.admin.v1.RedriveMessagesRequest
 	(*RedriveMessagesResponse)(nil), // 24: brokerd.admin.v1.RedriveMessagesResponse
-	nil,                             // 25: brokerd.admin.v1.Queue.ArgumentsEntry
-	nil,                             // 26: brokerd.admin.v1.Queue.PolicyDefinitionEntry
-	(*timestamppb.Timestamp)(nil),   // 27: google.protobuf.Timestamp
-	(*MessageCounts)(nil),           // 28: brokerd.admin.v1.MessageCounts
-	(*MessageRates)(nil),            // 29: brokerd.admin.v1.MessageRates
-	(*EffectiveSetting)(nil),        // 30: brokerd.admin.v1.EffectiveSetting
-	(*Sample)(nil),                  // 31: brokerd.admin.v1.Sample
-	(*MessageFilter)(nil),           // 32: brokerd.admin.v1.MessageFilter
-	(*Message)(nil),                 // 33: brokerd.admin.v1.Message
-	(*Value)(nil),                   // 34: brokerd.admin.v1.Value
+	(*CountPublishersRequest)(nil),  // 25: brokerd.admin.v1.CountPublishersRequest
+	(*CountPublishersResponse)(nil), // 26: brokerd.admin.v1.CountPublishersResponse
+	nil,                             // 27: brokerd.admin.v1.Queue.ArgumentsEntry
+	nil,                             // 28: brokerd.admin.v1.Queue.PolicyDefinitionEntry
+	nil,                             // 29: brokerd.admin.v1.CountPublishersResponse.PublishersEntry
+	(*timestamppb.Timestamp)(nil),   // 30: google.protobuf.Timestamp
+	(*MessageCounts)(nil),           // 31: brokerd.admin.v1.MessageCounts
+	(*MessageRates)(nil),            // 32: brokerd.admin.v1.MessageRates
+	(*EffectiveSetting)(nil),        // 33: brokerd.admin.v1.EffectiveSetting
+	(*Sample)(nil),                  // 34: brokerd.admin.v1.Sample
+	(*MessageFilter)(nil),           // 35: brokerd.admin.v1.MessageFilter
+	(*Message)(nil),                 // 36: brokerd.admin.v1.Message
+	(*Value)(nil),                   // 37: brokerd.admin.v1.Value
 }
 var file_proto_admin_v1_queue_proto_depIdxs = []int32{
-	25, // 0: brokerd.admin.v1.Queue.arguments:type_name -> brokerd.admin.v1.Queue.ArgumentsEntry
+	27, // 0: brokerd.admin.v1.Queue.arguments:type_name -> brokerd.admin.v1.Queue.ArgumentsEntry
 	0,  // 1: brokerd.admin.v1.Queue.state:type_name -> brokerd.admin.v1.QueueState
-	27, // 2: brokerd.admin.v1.Queue.idle_since:type_name -> google.protobuf.Timestamp
-	26, // 3: brokerd.admin.v1.Queue.policy_definition:type_name -> brokerd.admin.v1.Queue.PolicyDefinitionEntry
-	28, // 4: brokerd.admin.v1.Queue.messages:type_name -> brokerd.admin.v1.MessageCounts
-	29, // 5: brokerd.admin.v1.Queue.rates:type_name -> brokerd.admin.v1.MessageRates
-	27, // 6: brokerd.admin.v1.Queue.last_active:type_name -> google.protobuf.Timestamp
+	30, // 2: brokerd.admin.v1.Queue.idle_since:type_name -> google.protobuf.Timestamp
+	28, // 3: brokerd.admin.v1.Queue.policy_definition:type_name -> brokerd.admin.v1.Queue.PolicyDefinitionEntry
+	31, // 4: brokerd.admin.v1.Queue.messages:type_name -> brokerd.admin.v1.MessageCounts
+	32, // 5: brokerd.admin.v1.Queue.rates:type_name -> brokerd.admin.v1.MessageRates
+	30, // 6: brokerd.admin.v1.Queue.last_active:type_name -> google.protobuf.Timestamp
 	4,  // 7: brokerd.admin.v1.Queue.trend:type_name -> brokerd.admin.v1.QueueTrend
 	3,  // 8: brokerd.admin.v1.ListQueuesResponse.queues:type_name -> brokerd.admin.v1.Queue
 	3,  // 9: brokerd.admin.v1.GetQueueResponse.queue:type_name -> brokerd.admin.v1.Queue
-	30, // 10: brokerd.admin.v1.GetQueueResponse.settings:type_name -> brokerd.admin.v1.EffectiveSetting
-	31, // 11: brokerd.admin.v1.GetQueueResponse.history:type_name -> brokerd.admin.v1.Sample
+	33, // 10: brokerd.admin.v1.GetQueueResponse.settings:type_name -> brokerd.admin.v1.EffectiveSetting
+	34, // 11: brokerd.admin.v1.GetQueueResponse.history:type_name -> brokerd.admin.v1.Sample
 	3,  // 12: brokerd.admin.v1.DeclareQueueRequest.queue:type_name -> brokerd.admin.v1.Queue
 	1,  // 13: brokerd.admin.v1.PeekMessagesRequest.from:type_name -> brokerd.admin.v1.PeekFrom
-	32, // 14: brokerd.admin.v1.PeekMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	33, // 15: brokerd.admin.v1.PeekMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
+	35, // 14: brokerd.admin.v1.PeekMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	36, // 15: brokerd.admin.v1.PeekMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
 	2,  // 16: brokerd.admin.v1.GetMessagesRequest.ack_mode:type_name -> brokerd.admin.v1.AckMode
-	33, // 17: brokerd.admin.v1.GetMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
-	32, // 18: brokerd.admin.v1.RedriveMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	34, // 19: brokerd.admin.v1.Queue.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
-	34, // 20: brokerd.admin.v1.Queue.PolicyDefinitionEntry.value:type_name -> brokerd.admin.v1.Value
-	5,  // 21: brokerd.admin.v1.QueueService.ListQueues:input_type -> brokerd.admin.v1.ListQueuesRequest
-	7,  // 22: brokerd.admin.v1.QueueService.GetQueue:input_type -> brokerd.admin.v1.GetQueueRequest
-	9,  // 23: brokerd.admin.v1.QueueService.DeclareQueue:input_type -> brokerd.admin.v1.DeclareQueueRequest
-	11, // 24: brokerd.admin.v1.QueueService.DeleteQueue:input_type -> brokerd.admin.v1.DeleteQueueRequest
-	13, // 25: brokerd.admin.v1.QueueService.PurgeQueue:input_type -> brokerd.admin.v1.PurgeQueueRequest
-	15, // 26: brokerd.admin.v1.QueueService.MoveQueue:input_type -> brokerd.admin.v1.MoveQueueRequest
-	17, // 27: brokerd.admin.v1.QueueService.ConvertQueue:input_type -> brokerd.admin.v1.ConvertQueueRequest
-	19, // 28: brokerd.admin.v1.QueueService.PeekMessages:input_type -> brokerd.admin.v1.PeekMessagesRequest
-	21, // 29: brokerd.admin.v1.QueueService.GetMessages:input_type -> brokerd.admin.v1.GetMessagesRequest
-	23, // 30: brokerd.admin.v1.QueueService.RedriveMessages:input_type -> brokerd.admin.v1.RedriveMessagesRequest
-	6,  // 31: brokerd.admin.v1.QueueService.ListQueues:output_type -> brokerd.admin.v1.ListQueuesResponse
-	8,  // 32: brokerd.admin.v1.QueueService.GetQueue:output_type -> brokerd.admin.v1.GetQueueResponse
-	10, // 33: brokerd.admin.v1.QueueService.DeclareQueue:output_type -> brokerd.admin.v1.DeclareQueueResponse
-	12, // 34: brokerd.admin.v1.QueueService.DeleteQueue:output_type -> brokerd.admin.v1.DeleteQueueResponse
-	14, // 35: brokerd.admin.v1.QueueService.PurgeQueue:output_type -> brokerd.admin.v1.PurgeQueueResponse
-	16, // 36: brokerd.admin.v1.QueueService.MoveQueue:output_type -> brokerd.admin.v1.MoveQueueResponse
-	18, // 37: brokerd.admin.v1.QueueService.ConvertQueue:output_type -> brokerd.admin.v1.ConvertQueueResponse
-	20, // 38: brokerd.admin.v1.QueueService.PeekMessages:output_type -> brokerd.admin.v1.PeekMessagesResponse
-	22, // 39: brokerd.admin.v1.QueueService.GetMessages:output_type -> brokerd.admin.v1.GetMessagesResponse
-	24, // 40: brokerd.admin.v1.QueueService.RedriveMessages:output_type -> brokerd.admin.v1.RedriveMessagesResponse
-	31, // [31:41] is the sub-list for method output_type
-	21, // [21:31] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	36, // 17: brokerd.admin.v1.GetMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
+	35, // 18: brokerd.admin.v1.RedriveMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	29, // 19: brokerd.admin.v1.CountPublishersResponse.publishers:type_name -> brokerd.admin.v1.CountPublishersResponse.PublishersEntry
+	37, // 20: brokerd.admin.v1.Queue.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
+	37, // 21: brokerd.admin.v1.Queue.PolicyDefinitionEntry.value:type_name -> brokerd.admin.v1.Value
+	5,  // 22: brokerd.admin.v1.QueueService.ListQueues:input_type -> brokerd.admin.v1.ListQueuesRequest
+	7,  // 23: brokerd.admin.v1.QueueService.GetQueue:input_type -> brokerd.admin.v1.GetQueueRequest
+	25, // 24: brokerd.admin.v1.QueueService.CountPublishers:input_type -> brokerd.admin.v1.CountPublishersRequest
+	9,  // 25: brokerd.admin.v1.QueueService.DeclareQueue:input_type -> brokerd.admin.v1.DeclareQueueRequest
+	11, // 26: brokerd.admin.v1.QueueService.DeleteQueue:input_type -> brokerd.admin.v1.DeleteQueueRequest
+	13, // 27: brokerd.admin.v1.QueueService.PurgeQueue:input_type -> brokerd.admin.v1.PurgeQueueRequest
+	15, // 28: brokerd.admin.v1.QueueService.MoveQueue:input_type -> brokerd.admin.v1.MoveQueueRequest
+	17, // 29: brokerd.admin.v1.QueueService.ConvertQueue:input_type -> brokerd.admin.v1.ConvertQueueRequest
+	19, // 30: brokerd.admin.v1.QueueService.PeekMessages:input_type -> brokerd.admin.v1.PeekMessagesRequest
+	21, // 31: brokerd.admin.v1.QueueService.GetMessages:input_type -> brokerd.admin.v1.GetMessagesRequest
+	23, // 32: brokerd.admin.v1.QueueService.RedriveMessages:input_type -> brokerd.admin.v1.RedriveMessagesRequest
+	6,  // 33: brokerd.admin.v1.QueueService.ListQueues:output_type -> brokerd.admin.v1.ListQueuesResponse
+	8,  // 34: brokerd.admin.v1.QueueService.GetQueue:output_type -> brokerd.admin.v1.GetQueueResponse
+	26, // 35: brokerd.admin.v1.QueueService.CountPublishers:output_type -> brokerd.admin.v1.CountPublishersResponse
+	10, // 36: brokerd.admin.v1.QueueService.DeclareQueue:output_type -> brokerd.admin.v1.DeclareQueueResponse
+	12, // 37: brokerd.admin.v1.QueueService.DeleteQueue:output_type -> brokerd.admin.v1.DeleteQueueResponse
+	14, // 38: brokerd.admin.v1.QueueService.PurgeQueue:output_type -> brokerd.admin.v1.PurgeQueueResponse
+	16, // 39: brokerd.admin.v1.QueueService.MoveQueue:output_type -> brokerd.admin.v1.MoveQueueResponse
+	18, // 40: brokerd.admin.v1.QueueService.ConvertQueue:output_type -> brokerd.admin.v1.ConvertQueueResponse
+	20, // 41: brokerd.admin.v1.QueueService.PeekMessages:output_type -> brokerd.admin.v1.PeekMessagesResponse
+	22, // 42: brokerd.admin.v1.QueueService.GetMessages:output_type -> brokerd.admin.v1.GetMessagesResponse
+	24, // 43: brokerd.admin.v1.QueueService.RedriveMessages:output_type -> brokerd.admin.v1.RedriveMessagesResponse
+	33, // [33:44] is the sub-list for method output_type
+	22, // [22:33] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_queue_proto_init() }
@@ -2381,7 +2510,7 @@ func file_proto_admin_v1_queue_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_queue_proto_rawDesc), len(file_proto_admin_v1_queue_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   24,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,6 +21,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	QueueService_ListQueues_FullMethodName      = "/brokerd.admin.v1.QueueService/ListQueues"
 	QueueService_GetQueue_FullMethodName        = "/brokerd.admin.v1.QueueService/GetQueue"
+	QueueService_CountPublishers_FullMethodName = "/brokerd.admin.v1.QueueService/CountPublishers"
 	QueueService_DeclareQueue_FullMethodName    = "/brokerd.admin.v1.QueueService/DeclareQueue"
 	QueueService_DeleteQueue_FullMethodName     = "/brokerd.admin.v1.QueueService/DeleteQueue"
 	QueueService_PurgeQueue_FullMethodName      = "/brokerd.admin.v1.QueueService/PurgeQueue"
@@ -42,6 +43,8 @@ type QueueServiceClient interface {
 	ListQueues(ctx context.Context, in *ListQueuesRequest, opts ...grpc.CallOption) (*ListQueuesResponse, error)
 	// GetQueue shows a queue.
 	GetQueue(ctx context.Context, in *GetQueueRequest, opts ...grpc.CallOption) (*GetQueueResponse, error)
+	// CountPublishers counts the open channels that have published to quorum queues. It needs the tag monitoring.
+	CountPublishers(ctx context.Context, in *CountPublishersRequest, opts ...grpc.CallOption) (*CountPublishersResponse, error)
 	// DeclareQueue makes a queue, or checks that the one there is has the same properties.
 	DeclareQueue(ctx context.Context, in *DeclareQueueRequest, opts ...grpc.CallOption) (*DeclareQueueResponse, error)
 	// DeleteQueue deletes a queue with its messages.
@@ -82,6 +85,16 @@ func (c *queueServiceClient) GetQueue(ctx context.Context, in *GetQueueRequest, 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetQueueResponse)
 	err := c.cc.Invoke(ctx, QueueService_GetQueue_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queueServiceClient) CountPublishers(ctx context.Context, in *CountPublishersRequest, opts ...grpc.CallOption) (*CountPublishersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CountPublishersResponse)
+	err := c.cc.Invoke(ctx, QueueService_CountPublishers_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -188,6 +201,8 @@ type QueueServiceServer interface {
 	ListQueues(context.Context, *ListQueuesRequest) (*ListQueuesResponse, error)
 	// GetQueue shows a queue.
 	GetQueue(context.Context, *GetQueueRequest) (*GetQueueResponse, error)
+	// CountPublishers counts the open channels that have published to quorum queues. It needs the tag monitoring.
+	CountPublishers(context.Context, *CountPublishersRequest) (*CountPublishersResponse, error)
 	// DeclareQueue makes a queue, or checks that the one there is has the same properties.
 	DeclareQueue(context.Context, *DeclareQueueRequest) (*DeclareQueueResponse, error)
 	// DeleteQueue deletes a queue with its messages.
@@ -219,6 +234,9 @@ func (UnimplementedQueueServiceServer) ListQueues(context.Context, *ListQueuesRe
 }
 func (UnimplementedQueueServiceServer) GetQueue(context.Context, *GetQueueRequest) (*GetQueueResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetQueue not implemented")
+}
+func (UnimplementedQueueServiceServer) CountPublishers(context.Context, *CountPublishersRequest) (*CountPublishersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CountPublishers not implemented")
 }
 func (UnimplementedQueueServiceServer) DeclareQueue(context.Context, *DeclareQueueRequest) (*DeclareQueueResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeclareQueue not implemented")
@@ -297,6 +315,24 @@ func _QueueService_GetQueue_Handler(srv interface{}, ctx context.Context, dec fu
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(QueueServiceServer).GetQueue(ctx, req.(*GetQueueRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QueueService_CountPublishers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CountPublishersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).CountPublishers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_CountPublishers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).CountPublishers(ctx, req.(*CountPublishersRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -452,6 +488,10 @@ var QueueService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetQueue",
 			Handler:    _QueueService_GetQueue_Handler,
+		},
+		{
+			MethodName: "CountPublishers",
+			Handler:    _QueueService_CountPublishers_Handler,
 		},
 		{
 			MethodName: "DeclareQueue",
