@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// family is one figure of a node under its own name and, if it has one, RabbitMQ's.
+// family is one metric of a node under its own name and, if it has one, RabbitMQ's.
 type family struct {
 	own, rabbit string // either may be empty
 	labels      prometheus.Labels
@@ -29,7 +29,7 @@ const (
 	quorumQueue  = "rabbit_quorum_queue"
 )
 
-// families returns the table of all figures of a node but histograms and information.
+// families returns the table of all metrics of a node except histograms and info metrics.
 func families(s *Snapshot) []family {
 	list := []family{
 		{"brokerd_ready", "", nil, gauge, "Whether the node serves clients.", truth(s.Ready)},

@@ -143,7 +143,7 @@ func TestNodeMetrics(t *testing.T) {
 	}
 }
 
-// TestStarting scrapes a node that has no figures yet.
+// TestStarting scrapes a node that has no metrics yet.
 func TestStarting(t *testing.T) {
 	text := scrape(t, newExporter(t, Source{Snapshot: func() *Snapshot { return nil }}).Handler(), "/metrics")
 	if strings.Contains(text, "brokerd_") || !strings.Contains(text, "go_goroutines") {

@@ -75,7 +75,7 @@ func (e *Exporter) PerObject(standalone bool) http.Handler {
 	})
 }
 
-// perObject writes all families of objects. Beside /metrics it must not repeat the node's figures:
+// perObject writes all families of objects. Beside /metrics it must not repeat the node's metrics:
 // sums would count them twice, and joins on rabbitmq_identity_info would fail.
 func (v *view) perObject() {
 	v.prefix, v.all = "rabbitmq_", true
@@ -90,7 +90,7 @@ func (v *view) perObject() {
 	}
 }
 
-// nodeFamilies are the families of /metrics/detailed that consist of figures of the node.
+// nodeFamilies are the families of /metrics/detailed that consist of metrics of the node.
 var nodeFamilies = map[string][]string{
 	"connection_churn_metrics": {"connections_opened_total", "connections_closed_total", "channels_opened_total",
 		"channels_closed_total", "queues_declared_total", "queues_created_total", "queues_deleted_total"},

@@ -106,7 +106,7 @@ func contentFamilies(s *Snapshot) []family {
 	return list
 }
 
-// perMember are the figures of this node's member of a Raft group. Queues that share a group show
+// perMember are the metrics of this node's member of a Raft group. Queues that share a group show
 // the same ones.
 var perMember = []series[replica.Standing]{
 	{"ra_metrics", "raft_term", "Current term of the Raft group.",

@@ -17,13 +17,13 @@ import (
 	"github.com/brokerd/brokerd/store"
 )
 
-// Source is where the figures come from. Scrapes call it at any time, so it must be cheap.
+// Source is where the metrics come from. Scrapes call it at any time, so it must be cheap.
 type Source struct {
-	// Snapshot returns the node's figures; nil while the node is starting. The process's are filled in by the Exporter.
+	// Snapshot returns the node's metrics; nil while the node is starting. The process's are filled in by the Exporter.
 	Snapshot func() *Snapshot
 }
 
-// Objects gives the single objects of a node that serves.
+// Objects lists the queues, exchanges and clients of a running node.
 type Objects interface {
 	State() *meta.State
 	// LedQueues yields the queues that this node leads, in any order.
@@ -43,7 +43,7 @@ type Objects interface {
 	OpenChannels(match func(frontend.Connection) bool) []frontend.OpenChannel
 }
 
-// Snapshot is the figures of a node at one moment. Sizes are bytes.
+// Snapshot holds the stats of a node at one moment. Sizes are bytes.
 type Snapshot struct {
 	Node, Cluster, ClusterID string // names, and the cluster's permanent id
 	Release, Compatible      string // own version, and RabbitMQ's that clients are told
