@@ -253,7 +253,7 @@ func TestPublishRefusedFanOut(t *testing.T) {
 	}
 	b.open[0].Batch.Refuse(4)
 	b.answer(0)
-	if r.c.srv.Stats().Confirmed != 0 {
+	if r.c.srv.Stats().Confirmed != 0 || testfront.InspectOutbox(r.c.Out).Owed != 0 {
 		t.Error("confirmed before both queues have the messages")
 	}
 	a.answer(0)
@@ -409,8 +409,8 @@ func TestOutboxOwed(t *testing.T) {
 	}()
 	<-done
 	r.c.Out.Close(5 * time.Second)
-	if r.c.Out.Crowded() {
-		t.Error("the client has read everything and is still held up")
+	if n := testfront.InspectOutbox(r.c.Out).Owed; n != 0 {
+		t.Errorf("%d bytes are owed at the end", n)
 	}
 	_ = nc.Close()
 	if n := <-got; n < messages*100_000 {

@@ -20,10 +20,16 @@ func TestRefuse(t *testing.T) {
 		_ = nc.Close()
 		return true
 	}
+	before := s.OpenChannel()
 	s.Refuse(true)
-	if !s.Refusing() {
-		t.Error("the server does not say that it refuses")
+	if !s.Refusing() || reachable() {
+		t.Error("new connections are not refused")
 	}
+	s.Refuse(false)
+	if s.Refusing() || !reachable() {
+		t.Error("new connections are still refused")
+	}
+	s.Refuse(true)
 	thief, err := net.Listen("tcp", address)
 	if err != nil {
 		t.Fatal(err)
@@ -36,6 +42,7 @@ func TestRefuse(t *testing.T) {
 	if s.Refusing() {
 		t.Error("the server still says that it refuses")
 	}
+	before.Sync(1)
 }
 
 func TestListenOnIPv6(t *testing.T) {

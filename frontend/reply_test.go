@@ -217,8 +217,8 @@ func TestRepliesToSlowRequester(t *testing.T) {
 	for range (2*transport.MaxOwed + r.c.opts.OutboxBytes) / len(body) {
 		r.feed(testfront.PublishWith(2, "", a.Deliveries.reply.name, body, false, wire.Properties{}))
 	}
-	pending := int(a.Deliveries.nextTag-1) * len(body)
-	if limit := r.c.opts.OutboxBytes + transport.MaxOwed; pending < limit-len(body) || pending > limit+len(body) {
+	pending := testfront.InspectOutbox(r.c.Out).Pending
+	if limit := r.c.opts.OutboxBytes + transport.MaxOwed; pending < limit || pending > limit+2*len(body) {
 		t.Errorf("%d bytes of replies wait, want about %d", pending, limit)
 	}
 	if n := b.pub.c.flow.inFlight; n != 0 {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -99,11 +98,8 @@ func TestOutboxStream(t *testing.T) {
 		if sent, _ := out.Sent(); sent != uint64(len(want)) {
 			t.Fatalf("%d bytes counted as sent, want %d", sent, len(want))
 		}
-		out.Lock()
-		out.Charge(1<<20 - 1) // leaves room only if nothing is pending
-		out.UnlockAndWrite()
-		if _, writing := out.Progress(); writing || !out.HasRoom() {
-			t.Fatal("the closed outbox is not idle and empty")
+		if s := testfront.InspectOutbox(out); s != (testfront.OutboxState{}) {
+			t.Fatalf("left over: %+v", s)
 		}
 		_ = nc.Close()
 		if b := <-got; !bytes.Equal(b, want) {
@@ -277,16 +273,11 @@ func consumerTagged(tag string) *frontend.Consumer {
 // TestOutboxMemory checks that a large body in small frames takes little more than its size.
 func TestOutboxMemory(t *testing.T) {
 	c, body := sending(&testfront.Sink{}, 4096), make([]byte, 4<<20)
-	runtime.GC() // twice, to empty the pool of chunks
-	runtime.GC()
-	var before, after runtime.MemStats
+	defer c.Out.Close(flushTimeout)
 	c.Out.Lock()
-	runtime.ReadMemStats(&before)
 	c.appendContent(1, []byte{0, 0}, body, nil)
-	runtime.ReadMemStats(&after)
-	c.Out.UnlockAndWrite()
-	c.Out.Close(flushTimeout)
-	if n := int(after.TotalAlloc - before.TotalAlloc); n > len(body)+len(body)/8 {
+	c.Out.UnlockForFlush()
+	if n := testfront.InspectOutbox(c.Out).ChunkBytes; n < len(body) || n > len(body)+len(body)/8 {
 		t.Errorf("%d bytes of memory for a body of %d", n, len(body))
 	}
 }
