@@ -2,6 +2,8 @@ package admin_test
 
 import (
 	"bytes"
+	"errors"
+	"io"
 	"path/filepath"
 	"testing"
 
@@ -22,7 +24,8 @@ func (r *rig) putEnveloped(queue string) {
 	var records []byte
 	for _, body := range envelopedBodies {
 		p := wire.Properties{DeliveryMode: 2, MessageID: string(body[:1]), Headers: wire.Table{{Name: "x-delay", Value: wire.Int32(1)}}}
-		records = block.AppendRecord(records, &block.Record{Flags: block.Persistent, Envelope: body[:1], Properties: p.Append(nil), Body: body})
+		records = block.AppendRecord(records, &block.Record{Flags: block.Persistent, RoutingKey: []byte(queue),
+			Envelope: body[:1], Properties: p.Append(nil), Body: body})
 	}
 	stream, err := adminv1.NewBackupServiceClient(r.local).RestoreQueue(r.t.Context())
 	must(r.t, err)
@@ -142,4 +145,31 @@ func TestEnvelopesInBackups(t *testing.T) {
 		t.Error("envelopes were restored without being enabled")
 	}
 	to.takeEnveloped("q")
+}
+
+// A redrive publishes dead letters again with their envelopes.
+func TestRedriveKeepsEnvelopes(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	_, ch := r.amqp()
+	for name, args := range map[string]amqp.Table{"dead": nil, "q": {"x-dead-letter-exchange": "amq.fanout"}} {
+		_, err := ch.QueueDeclare(name, true, false, false, false, args)
+		must(t, err)
+	}
+	must(t, ch.QueueBind("dead", "", "amq.fanout", false, nil))
+	r.putEnveloped("q")
+	for range envelopedBodies {
+		d, _, err := ch.Get("q", false)
+		must(t, err)
+		must(t, d.Reject(false))
+	}
+	r.awaitEnveloped("dead")
+	stream, err := adminv1.NewQueueServiceClient(r.local).RedriveMessages(t.Context(), &adminv1.RedriveMessagesRequest{Vhost: "/", Name: "dead"})
+	for err == nil {
+		_, err = stream.Recv()
+	}
+	if !errors.Is(err, io.EOF) {
+		t.Fatal(err)
+	}
+	r.takeEnveloped("q")
 }

@@ -5,7 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/test/kit/testfront"
 )
 
 // Publishers that always have work get the share that is set, all together, and one that has little hardly waits.
@@ -52,5 +54,44 @@ func TestPauseIsNoWork(t *testing.T) {
 	}
 	if took := c.In.Turns.Next(time.Since(c.born)); took > pause/2 {
 		t.Errorf("%v count as work after a pause of %v", took, pause)
+	}
+}
+
+// laggingQueue tells its publishers whether its consumers lag.
+type laggingQueue struct {
+	testfront.TakingQueue
+	behind bool
+}
+
+func (q *laggingQueue) Publish(p *queue.Publication) {
+	p.Flow.Behind(q.behind)
+	q.TakingQueue.Publish(p)
+}
+
+// A busy reader is charged only for publishing without confirms to a queue that lags.
+func TestShareAppliesToUnconfirmedFloods(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // one busy reader crowds the node
+	for _, tc := range []struct {
+		share                    int
+		behind, confirm, charged bool
+	}{
+		{share: 5, behind: true, charged: true},
+		{share: 5},
+		{share: 5, behind: true, confirm: true},
+		{share: 100, behind: true},
+	} {
+		r := newRig(t, &testfront.Sink{})
+		r.c.opts.PublisherShare = tc.share
+		r.Queue("q", &laggingQueue{behind: tc.behind})
+		if ch := r.open(1); tc.confirm {
+			ch.pub.SelectConfirm()
+		}
+		r.c.In.Turns.Next(0)
+		r.feed(testfront.Publish(1, "", "q", "body"))
+		r.c.takeTurn(r.c.born.Add(time.Millisecond))
+		r.c.In.Turns.Rest()
+		if (r.c.due > 0) != tc.charged {
+			t.Errorf("%+v: the next turn is due at %v", tc, r.c.due)
+		}
 	}
 }
