@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -115,7 +116,7 @@ func (l *Local) Publish(messages ...Message) (n int, err error) {
 		return nil
 	})
 	if errors.Is(err, ErrEnding) {
-		err = l.c.Cause()
+		return n + 1, l.c.Cause() // that message was pushed and may be confirmed
 	}
 	return n, err
 }
@@ -143,7 +144,7 @@ func (l *Local) Consume(queue string, prefetch uint16, s Subscription) error {
 	})
 }
 
-// Receive waits for the next delivery. Its bytes are shared with the queue and must not be changed.
+// Receive waits for the next delivery. A large body is shared with the queue: do not change it.
 func (l *Local) Receive(ctx context.Context) (Delivery, error) {
 	p := &l.current
 	for l.c.Interrupted() || p.Count == 0 && !l.nextPiece() {
@@ -231,7 +232,10 @@ func (l localClient) Goodbye(cause error) {
 
 func (l localClient) Send(_ *Consumer, firstTag uint64, p *queue.Piece) {
 	l.c.Out.Charge(p.Bytes)
-	l.inbox = append(l.inbox, taggedPiece{*p, firstTag})
+	kept := taggedPiece{*p, firstTag}
+	// Without a copy the piece would keep its whole block alive, which is not charged.
+	kept.Records = bytes.Clone(p.Records[:p.Bytes-len(p.Tail)])
+	l.inbox = append(l.inbox, kept)
 	select {
 	case l.arrived <- struct{}{}:
 	default:

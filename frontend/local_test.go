@@ -3,9 +3,11 @@ package frontend
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"weak"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -114,5 +116,69 @@ func TestSeveralPublishers(t *testing.T) {
 	ch.publishers[1].Close()
 	if got := r.c.counts(); got != (Counts{Published: 2, Confirmed: 2}) || len(ch.publishers) != 2 {
 		t.Errorf("%+v with %d publishers", got, len(ch.publishers))
+	}
+}
+
+// A message that is refused and sent again must not take the route of the message before it.
+func TestRouteAfterRefusal(t *testing.T) {
+	r := newRig(t, &testfront.Sink{})
+	r.Exchange("x", "headers")
+	to := func(name string) wire.Field { return wire.Field{Name: "to", Value: wire.String(name)} }
+	queues := map[string]*testfront.TakingQueue{"a": {}, "b": {}}
+	for name, q := range queues {
+		r.Queue(name, q)
+		r.Bind("x", name, "", to(name))
+	}
+	p := r.open(1).pub
+	publish := func(name string) error {
+		defer p.Push(false)
+		properties := wire.Properties{Headers: wire.Table{to(name)}}
+		return p.publish(&Message{Exchange: "x", Properties: properties.Append(nil)})
+	}
+	r.Must(publish("a"))
+	r.Denied["x"] = true
+	wantCode(t, publish("b"), wire.AccessRefused)
+	r.Denied["x"] = false
+	r.Must(publish("b"))
+	for name, q := range queues {
+		if q.Messages != 1 {
+			t.Errorf("queue %s got %d messages, want 1", name, q.Messages)
+		}
+	}
+}
+
+// endOnReturn is a Confirmer that ends its connection in the middle of a Publish.
+type endOnReturn struct {
+	answers
+	c *Conn
+}
+
+func (e *endOnReturn) Return(uint64, block.Record) { e.c.End(errAborted) }
+
+// Publish counts every message that may be confirmed, even if the connection ends meanwhile.
+func TestLocalEndsWhilePublishing(t *testing.T) {
+	e := &endOnReturn{answers: make(answers, 2)}
+	l, q := openLocal(t, e)
+	e.c = l.c
+	n, err := l.Publish(message("nowhere", ""), message(q, "skipped"))
+	e.expect(t, "confirm 1 true")
+	if n != 1 || !errors.Is(err, errAborted) {
+		t.Errorf("got %d, %v; want 1, %v", n, err, errAborted)
+	}
+}
+
+// Only a delivery's own bytes count against OutboxBytes, so it must not keep its whole block alive.
+func TestLocalKeepsNoBlock(t *testing.T) {
+	l, _ := openLocal(t, nil)
+	records := block.AppendRecord(make([]byte, 0, block.TargetLen), &block.Record{Body: []byte("body")})
+	memory := weak.Make(&records[0])
+	l.c.Out.Lock()
+	l.ch.owner.Send(nil, 1, &queue.Piece{Records: records, Count: 1, Bytes: len(records)})
+	l.c.Out.UnlockForFlush()
+	if runtime.GC(); memory.Value() != nil {
+		t.Error("the block is still referenced")
+	}
+	if d, err := l.Receive(t.Context()); err != nil || string(d.Body) != "body" {
+		t.Errorf("got %q, %v", d.Body, err)
 	}
 }

@@ -11,16 +11,15 @@ import (
 
 // propsMemo caches the analysis of the last message's properties.
 type propsMemo struct {
-	raw       []byte // copy; as received
-	full      []byte // raw with reply-to resolved
-	out       []byte // as stored: full without BCC
-	view      wire.PropertyView
-	failure   *wire.Error // raised when the message is complete
-	keys      [][]byte    // further routing keys (CC, BCC)
-	hidden    []byte      // the BCC keys, encoded for the record
-	deadline  int64       // TTL in milliseconds, -1 for none
-	persist   bool
-	unchanged bool // equal to the previous message's
+	raw      []byte // copy; as received
+	full     []byte // raw with reply-to resolved
+	out      []byte // as stored: full without BCC
+	view     wire.PropertyView
+	failure  *wire.Error // raised when the message is complete
+	keys     [][]byte    // further routing keys (CC, BCC)
+	hidden   []byte      // the BCC keys, encoded for the record
+	deadline int64       // TTL in milliseconds, -1 for none
+	persist  bool
 }
 
 // Properties sets the body size and the properties, in 0-9-1 encoding, which it copies. It may
@@ -37,10 +36,11 @@ func (p *Publisher) Properties(bodySize uint64, properties []byte) error {
 	p.bodyGot = nil
 	m := &p.props
 	if m.raw != nil && bytes.Equal(properties, m.raw) {
-		m.unchanged = true
 		return nil
 	}
-	m.unchanged = false
+	if p.route.basis != exchange.ByKeys {
+		p.route.vhost = nil // the cached route depends on the old properties
+	}
 	m.raw = append(m.raw[:0], properties...)
 	if err := wire.ScanProperties(m.raw, &m.view); err != nil {
 		m.raw = nil

@@ -154,7 +154,7 @@ func (p *Publisher) PendingBlocks() int { return len(p.pending) }
 
 // Finish checks and routes the complete message, in the order of docs/behaviour.md 9.1. In confirm
 // mode the message gets the next sequence number, unless there is an error. Finish may block like
-// Channel.Flush.
+// Channel.Flush. ErrEnding means that this message was accepted and must be the last.
 func (p *Publisher) Finish() error {
 	defer p.release()
 	if p.mode != ModeConfirm {
@@ -187,7 +187,7 @@ func (p *Publisher) accept() error {
 		}
 		r.checkedIn = p.chunk
 	}
-	known := r.vhost == p.vhost && (r.basis == exchange.ByKeys || p.props.unchanged) && len(p.props.keys) == 0
+	known := r.vhost == p.vhost && len(p.props.keys) == 0
 	var x *routing.Exchange
 	if !known {
 		if r.foundIn != p.vhost {
