@@ -6,7 +6,6 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// AdjustNode implements adminv1.NodeServiceServer.
 func (a *api) AdjustNode(ctx context.Context, r *adminv1.AdjustNodeRequest) (*adminv1.AdjustNodeResponse, error) {
 	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.AdjustNode, r); done {
 		return out, err

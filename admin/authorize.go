@@ -20,7 +20,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// check says whether the caller may use the method, with this request if that is not nil.
+// check returns an error unless c may call the method. request is nil if it has not arrived yet.
 func (s *Server) check(c *caller, method string, request any) error {
 	r, ok := rules[method]
 	if !ok {
@@ -40,14 +40,15 @@ func (s *Server) check(c *caller, method string, request any) error {
 	if r.free != "" && !c.has(r.free) && !c.user.AllowsVHost(vhost) {
 		return status.Errorf(codes.PermissionDenied, "access to vhost '%s' refused for user '%s'", vhost, c.user.Name)
 	}
-	if strings.HasPrefix(path.Base(method), "List") && state.VHost(vhost) == nil { // an empty list would say that nothing is in it
+	// an empty list would suggest that the vhost exists
+	if strings.HasPrefix(path.Base(method), "List") && state.VHost(vhost) == nil {
 		return toStatus(noVHost(vhost))
 	}
 	return nil
 }
 
-// admit is called when the header of a request has come, and before anything of its body is read: nobody unknown can make the node
-// hold large messages. It finds out who asks; what the request says about vhosts is checked when it is there.
+// admit authenticates a call before its body is read, so that strangers cannot make the node buffer
+// large messages. Access to the vhost is checked later, when the request has arrived.
 func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, error) {
 	if open[info.FullMethodName] {
 		return ctx, nil
@@ -63,16 +64,16 @@ func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, er
 	return context.WithValue(ctx, callerKey{}, c), nil
 }
 
-// admitted returns whom admit has found.
+// admitted returns the caller that admit stored in ctx.
 func admitted(ctx context.Context) (*caller, error) {
 	c, ok := ctx.Value(callerKey{}).(*caller)
 	if !ok {
-		return nil, status.Error(codes.Unauthenticated, "the caller is not known") // cannot be: admit has put it there
+		return nil, status.Error(codes.Unauthenticated, "the caller is not known") // unreachable
 	}
 	return c, nil
 }
 
-// unary is the interceptor for methods with one answer.
+// unary intercepts unary calls.
 func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	if open[info.FullMethod] {
 		return handler(ctx, request)
@@ -97,7 +98,7 @@ func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerI
 	return response, err
 }
 
-// stream is the interceptor for methods with many answers.
+// stream intercepts streaming calls.
 func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	if open[info.FullMethod] {
 		return handler(srv, ss)
@@ -124,7 +125,7 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	return err
 }
 
-// checkedStream checks the request when it has come.
+// checkedStream authorizes each request that it receives.
 type checkedStream struct {
 	grpc.ServerStream
 	ctx     context.Context // ends with the stream, and when the server is released
@@ -134,15 +135,13 @@ type checkedStream struct {
 	request any
 }
 
-// Context implements grpc.ServerStream.
 func (c *checkedStream) Context() context.Context { return c.ctx }
 
-// RecvMsg implements grpc.ServerStream.
 func (c *checkedStream) RecvMsg(m any) error {
 	if err := c.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
-	if c.request == nil { // only the first part of a stream says what it is about
+	if c.request == nil { // only the first request names the object
 		c.request = m
 	}
 	if err := c.server.check(c.caller, c.method, m); err != nil {
@@ -152,12 +151,11 @@ func (c *checkedStream) RecvMsg(m any) error {
 	return nil
 }
 
-// refused logs an attempt that was not allowed.
 func (s *Server) refused(c *caller, method string, err error) {
 	s.log.Warn("admin request refused", "user", c.title(), "address", c.address, "method", method, "error", status.Convert(err).Message())
 }
 
-// changed logs what was changed, or could not be.
+// changed writes the audit log line for a change, successful or not.
 func (s *Server) changed(c *caller, method string, request any, begin time.Time, err error) {
 	args := []any{"user", c.title(), "address", c.address, "method", method, "request", describe(request, err != nil),
 		"took", time.Since(begin).Round(time.Millisecond)}
@@ -174,12 +172,12 @@ const maxDescription = 1000
 // maxDescribed is the size in bytes beyond which only the size of a failed request is logged.
 const maxDescribed = 256 << 10
 
-// hidden are the fields of requests that are not logged: secrets, contents of messages and files, and settings, which may have secrets; the
-// node logs those that it changes.
+// hidden fields are not logged: secrets, message and file contents, and settings, which may hold
+// secrets. The node itself logs the settings that it changes.
 var hidden = map[protoreflect.Name]bool{"secret": true, "password": true, "body": true, "definitions": true, "properties": true, "settings": true,
 	"blocks": true}
 
-// describe returns what the log says about a request.
+// describe formats a request for the log.
 func describe(request any, failed bool) string {
 	m, ok := request.(proto.Message)
 	if !ok {

@@ -32,7 +32,6 @@ const (
 	backupQueues = 1000      // queues in one part of the list
 )
 
-// ListBackup implements adminv1.BackupServiceServer.
 func (a *api) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreamingServer[adminv1.ListBackupResponse]) error {
 	s := a.Broker.State()
 	if v := r.GetVhost(); v != "" && s.VHost(v) == nil {
@@ -42,7 +41,7 @@ func (a *api) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreami
 	first := &adminv1.ListBackupResponse{}
 	for _, w := range d.Warnings {
 		if w.Field == string(definitions.Users) {
-			continue // that RabbitMQ does not know their hashes is nothing to a backup
+			continue // RabbitMQ's support for password hashes does not matter to a backup
 		}
 		first.Warnings = append(first.Warnings, text(w.Error()))
 	}
@@ -66,8 +65,9 @@ func (a *api) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreami
 	return nil
 }
 
-// backupQueues returns the queues that the definitions bring back, in the order in which a backup should have them. Each is saved as of a moment
-// of its own, so a message that one passes on to another in between is in the backup twice if the giver was saved first, and else not at all.
+// backupQueues returns the queues that the definitions restore, with sources of messages first.
+// Each is saved at its own instant, so a message that moves between two may be saved twice. In the
+// opposite order it would be lost.
 func (a *api) backupQueues(s *meta.State, vhost string) (list []*meta.Queue) {
 	rank := make(map[*meta.Queue]int)
 	for q := range s.AllQueues() {
@@ -93,7 +93,6 @@ func (a *api) backupQueues(s *meta.State, vhost string) (list []*meta.Queue) {
 	return list
 }
 
-// hasDeadLetterExchange reports whether q has a dead-letter exchange.
 func (a *api) hasDeadLetterExchange(q *meta.Queue) bool {
 	settings, _ := a.Broker.EffectiveSettings(q, nil)
 	for _, s := range settings {
@@ -104,7 +103,7 @@ func (a *api) hasDeadLetterExchange(q *meta.Queue) bool {
 	return false
 }
 
-// engineFor returns the engine of a queue if this node leads it, else a connection to the node that does.
+// engineFor returns a queue's engine if this node leads it, or else a connection to its leader.
 func (a *api) engineFor(ctx context.Context, q *meta.Queue) (*queue.Queue, grpc.ClientConnInterface, error) {
 	if engine := a.Broker.QueueEngine(q.ID); engine != nil {
 		return engine, nil, nil
@@ -119,7 +118,7 @@ func (a *api) engineFor(ctx context.Context, q *meta.Queue) (*queue.Queue, grpc.
 	if q.Group != 0 {
 		a.replicas().Led(q) // starts the engine of a queue that nobody has used yet
 	}
-	if engine := a.Broker.QueueEngine(q.ID); engine != nil { // since then
+	if engine := a.Broker.QueueEngine(q.ID); engine != nil {
 		return engine, nil, nil
 	}
 	return nil, nil, errMoving(q)
@@ -129,7 +128,7 @@ func errMoving(q *meta.Queue) error {
 	return status.Errorf(codes.Unavailable, "queue '%s' in vhost '%s' is on its way to another node, try again", text(q.Name), text(q.VHost))
 }
 
-// SaveQueue implements adminv1.BackupServiceServer. The node that leads the queue answers.
+// SaveQueue runs on the queue's leader.
 func (a *api) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreamingServer[adminv1.SaveQueueResponse]) error {
 	ctx := stream.Context()
 	q := a.Broker.State().QueueByID(r.GetId())
@@ -152,7 +151,7 @@ func (a *api) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreaming
 	var present backup.Present
 	epoch := func(log uint64) string { return fmt.Sprintf("%s.%d.%x", run.Node, run.Incarnation, log) }
 	from := r.GetFrom()
-	// The next leader of a replicated queue may give offsets again to other messages.
+	// The next leader of a replicated queue may reuse offsets for other messages.
 	partial := q.Group == 0 && len(from) > 0 && r.GetEpoch() == epoch(engine.LogID())
 	if !partial {
 		from = nil
@@ -189,7 +188,7 @@ func (a *api) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreaming
 		Messages: present.Messages, Lost: saved.Lost, Next: saved.Next, Epoch: epoch(saved.Log), Partial: partial}})
 }
 
-// pass gives everything that receive returns to send, up to io.EOF.
+// pass copies messages from receive to send until io.EOF.
 func pass[T any](receive func() (*T, error), send func(*T) error) error {
 	for {
 		m, err := receive()
@@ -205,7 +204,7 @@ func pass[T any](receive func() (*T, error), send func(*T) error) error {
 	}
 }
 
-// blockWriter sends stored blocks in parts of some size.
+// blockWriter batches stored blocks into chunks.
 type blockWriter struct {
 	buf  []byte
 	send func([]byte) error
@@ -221,7 +220,7 @@ func (w *blockWriter) add(h block.Header, parts ...[]byte) error {
 
 func (w *blockWriter) flush() error {
 	all := w.buf
-	w.buf = nil // what was sent is not ours any more
+	w.buf = nil // send takes ownership
 	for part := range slices.Chunk(all, 4*backupChunk) {
 		if err := w.send(part); err != nil {
 			return err
@@ -230,7 +229,7 @@ func (w *blockWriter) flush() error {
 	return nil
 }
 
-// RestoreQueue implements adminv1.BackupServiceServer. The node that leads the queue does it.
+// RestoreQueue runs on the queue's leader.
 func (a *api) RestoreQueue(stream grpc.ClientStreamingServer[adminv1.RestoreQueueRequest, adminv1.RestoreQueueResponse]) error {
 	ctx := stream.Context()
 	first, err := stream.Recv()
@@ -257,7 +256,8 @@ func (a *api) RestoreQueue(stream grpc.ClientStreamingServer[adminv1.RestoreQueu
 			}
 			return stream.Recv()
 		}
-		if err := pass(receive, to.Send); err != nil && !errors.Is(err, io.EOF) { // then the answer says why
+		// after io.EOF, CloseAndRecv returns the cause
+		if err := pass(receive, to.Send); err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
 		answer, err := to.CloseAndRecv()
@@ -286,15 +286,14 @@ type restoring struct {
 	count  uint64
 }
 
-// requestReader is the blocks of requests as one stream.
+// requestReader reads the blocks of successive requests as one byte stream.
 type requestReader struct {
-	next    *adminv1.RestoreQueueRequest // not looked at yet
+	next    *adminv1.RestoreQueueRequest // not read yet
 	receive func() (*adminv1.RestoreQueueRequest, error)
 	data    []byte
-	past    queue.SavedRun // of the block that is being read: it changes between blocks only
+	past    queue.SavedRun // delivery history of the current block
 }
 
-// Read implements io.Reader.
 func (r *requestReader) Read(b []byte) (int, error) {
 	for len(r.data) == 0 {
 		m := r.next
@@ -325,7 +324,7 @@ func (a *api) restoreQueue(ctx context.Context, engine *queue.Queue, first *admi
 	if m := first.GetMoment(); m != nil {
 		r.shift = time.Since(m.AsTime()).Milliseconds()
 	}
-	// All of it is one message to the batch, as a transaction is: either everything is there or the restore has failed.
+	// Like a transaction, the restore counts as one message in the batch, and fails as a whole.
 	r.batch = queue.Batch{First: 1, Last: 1, Complete: func(*queue.Batch) { close(done) }}
 	r.batch.Add()
 	end := sync.OnceFunc(func() {
@@ -396,7 +395,7 @@ func keepUsed(engine *queue.Queue) (stop func()) {
 	}
 }
 
-// restore gives the records of a block to the queue.
+// restore publishes the records of a block to the queue.
 func (r *restoring) restore(ctx context.Context, count uint32, records []byte) error {
 	p := &queue.Publication{}
 	for range count {
@@ -442,7 +441,6 @@ type restoreFlow struct {
 	freed chan struct{}
 }
 
-// Done implements queue.Flow.
 func (f *restoreFlow) Done(n int) {
 	f.mu.Lock()
 	f.taken -= n
@@ -453,10 +451,10 @@ func (f *restoreFlow) Done(n int) {
 	}
 }
 
-// Behind implements queue.Flow. A restore does not wait for consumers.
+// Behind is a no-op: a restore does not wait for consumers.
 func (f *restoreFlow) Behind(bool) {}
 
-// take waits until there is room, and takes n bytes.
+// take waits for room in the budget, and reserves n bytes.
 func (f *restoreFlow) take(ctx context.Context, n int) error {
 	for {
 		f.mu.Lock()

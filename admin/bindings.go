@@ -9,7 +9,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// bindingSource yields the bindings that a request asks for, from the shortest list that has them.
+// bindingSource returns the narrowest index that holds the requested bindings.
 func bindingSource(s *meta.State, r *adminv1.ListBindingsRequest) iter.Seq[*meta.Binding] {
 	switch {
 	case r.GetVhost() == "":
@@ -20,7 +20,6 @@ func bindingSource(s *meta.State, r *adminv1.ListBindingsRequest) iter.Seq[*meta
 	return s.BindingsIn(r.GetVhost())
 }
 
-// ListBindings implements adminv1.BindingServiceServer.
 func (a *api) ListBindings(ctx context.Context, r *adminv1.ListBindingsRequest) (*adminv1.ListBindingsResponse, error) {
 	p, f, err := readList(r)
 	if err != nil {
@@ -42,8 +41,8 @@ func (a *api) ListBindings(ctx context.Context, r *adminv1.ListBindingsRequest) 
 	return &adminv1.ListBindingsResponse{Bindings: list, NextPageToken: next, TotalSize: total}, f.err
 }
 
-// bindingKey sorts as the state does. What comes after the routing key there is a digest of the arguments, in which order bindings
-// that differ in nothing else are; the page token has to find its place among them again.
+// bindingKey sorts as the metadata does. It ends with a digest of the arguments, so that a page
+// token can tell apart bindings that differ in nothing else.
 func bindingKey(b *meta.Binding) string { return string(b.Key()) }
 
 func bindingOf(b *meta.Binding) *adminv1.Binding {
@@ -55,7 +54,6 @@ func bindingOf(b *meta.Binding) *adminv1.Binding {
 		RoutingKey: text(b.RoutingKey), Arguments: argumentsOf(b.Arguments)}
 }
 
-// readBinding reads a binding of a request.
 func readBinding(b *adminv1.Binding) (spec cluster.BindingSpec, kind meta.DestinationKind, err error) {
 	if b == nil {
 		return spec, kind, violation("binding", "want a binding")
@@ -78,7 +76,7 @@ func readBinding(b *adminv1.Binding) (spec cluster.BindingSpec, kind meta.Destin
 	return spec, kind, err
 }
 
-// findBinding returns the stored binding that equals spec for people, nil if there is none: integers of different widths are equal.
+// findBinding returns the stored binding that equals spec, ignoring integer widths, or nil.
 func findBinding(s *meta.State, vhost string, spec *cluster.BindingSpec, kind meta.DestinationKind) *meta.Binding {
 	want := meta.Binding{VHost: vhost, Source: spec.Source, Destination: spec.Destination, DestinationKind: kind,
 		RoutingKey: spec.RoutingKey, Arguments: spec.Arguments.Encode()}
@@ -94,7 +92,6 @@ func findBinding(s *meta.State, vhost string, spec *cluster.BindingSpec, kind me
 	return nil
 }
 
-// DeclareBinding implements adminv1.BindingServiceServer.
 func (a *api) DeclareBinding(ctx context.Context, r *adminv1.DeclareBindingRequest) (*adminv1.DeclareBindingResponse, error) {
 	spec, kind, err := readBinding(r.GetBinding())
 	if err != nil {
@@ -116,7 +113,6 @@ func (a *api) DeclareBinding(ctx context.Context, r *adminv1.DeclareBindingReque
 	return &adminv1.DeclareBindingResponse{Created: !existed}, toStatus(err)
 }
 
-// DeleteBinding implements adminv1.BindingServiceServer.
 func (a *api) DeleteBinding(ctx context.Context, r *adminv1.DeleteBindingRequest) (*adminv1.DeleteBindingResponse, error) {
 	spec, kind, err := readBinding(r.GetBinding())
 	if err != nil {

@@ -18,22 +18,21 @@ import (
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
-// caller is who asks.
+// caller is the authenticated sender of a request.
 type caller struct {
 	// user is zero over the socket. In a call from another node it has no tags and no grants.
 	user auth.Identity
 	// ownOnly limits a call from another node to the connections of user.
 	ownOnly bool
-	local   bool   // over the socket: the administrator of the machine
-	node    string // name of the node that asks for its caller, which it has checked
+	local   bool   // on the Unix socket, with all rights
+	node    string // the node that forwards the call, and has authorized it
 	address string
 	// ownPermissions limits even an administrator to the permissions that the user has in a virtual
 	// host; see Server.As.
 	ownPermissions bool
 }
 
-// tag is what a user must have to use a method. Each includes those before it, but that policymaker and monitoring do not include each
-// other (docs/behaviour.md 15.4).
+// tag is a role that a method requires (docs/behaviour.md 15.4).
 type tag string
 
 const (
@@ -44,7 +43,7 @@ const (
 	administrator tag = "administrator"
 )
 
-// includes are the tags that stand for a tag.
+// includes lists the user tags that satisfy each tag.
 var includes = map[tag][]string{
 	anyTag:        {"management", "policymaker", "monitoring", "administrator"},
 	management:    {"management", "policymaker", "monitoring", "administrator"},
@@ -53,7 +52,6 @@ var includes = map[tag][]string{
 	administrator: {"administrator"},
 }
 
-// has says whether the caller has a tag, or one that includes it.
 func (c *caller) has(t tag) bool {
 	if c.local || c.node != "" {
 		return true
@@ -84,14 +82,14 @@ func (c *caller) title() string {
 
 type callerKey struct{}
 
-// callerOf returns who asks. On the services for other nodes that is a node.
+// callerOf returns the caller of a request. For PeerServices that is another node.
 func (a *api) callerOf(ctx context.Context) *caller {
 	if c, ok := ctx.Value(callerKey{}).(*caller); ok {
 		return c
 	}
 	c := &caller{node: "another node"}
 	if !a.trusted {
-		return &caller{} // cannot be: the interceptors have put one into ctx. It may do nothing.
+		return &caller{} // unreachable; this caller has no rights
 	}
 	if md, ok := metadata.FromIncomingContext(ctx); ok {
 		c.user.Name = cmp.Or(first(md.Get(userHeader)), first(md.Get(binaryUserHeader)))
@@ -104,7 +102,7 @@ func (a *api) callerOf(ctx context.Context) *caller {
 	return c
 }
 
-// Metadata with which nodes tell each other for whom they ask.
+// Metadata keys that tell another node on whose behalf a call is made.
 const (
 	userHeader = "brokerd-user"
 	nodeHeader = "brokerd-node"
@@ -122,10 +120,10 @@ func first(list []string) string {
 	return list[0]
 }
 
-// maxLogins bounds the password hashes that are computed at a time, as each takes some 20 ms of a core.
+// maxLogins bounds concurrent password checks, each of which takes about 20 ms of CPU.
 const maxLogins = 4
 
-// identify finds out who asks on a listener for users. Errors are UNAUTHENTICATED, and PERMISSION_DENIED for users without a tag.
+// identify authenticates a caller. Errors: UNAUTHENTICATED, PERMISSION_DENIED without a tag.
 func (s *Server) identify(ctx context.Context) (*caller, error) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {

@@ -8,13 +8,14 @@ import (
 )
 
 const (
-	// manyObjects is from how many queues and connections on they are not counted for each answer: 100,000 take tens of milliseconds.
+	// manyObjects is the number of queues and connections from which the census is cached. Counting
+	// 100,000 takes tens of milliseconds.
 	manyObjects = 5000
-	// freshCensus is for how long a count of many is as good as new.
+	// freshCensus is the age at which a cached census is refreshed.
 	freshCensus = time.Second
 )
 
-// census is what this node has, summed up at one time. Nobody may change it.
+// census is an immutable snapshot of this node's totals.
 type census struct {
 	at                                   time.Time
 	queues                               uint64
@@ -25,14 +26,14 @@ type census struct {
 	traffic                              map[string]frontend.Traffic // by vhost
 }
 
-// latest keeps the last census.
+// latest caches the last census.
 type latest struct {
 	census atomic.Pointer[census]
-	wanted chan struct{} // asks for another one
+	wanted chan struct{} // requests a refresh
 }
 
-// census returns what this node has: as of now, or, where there is much, as of the last count. Such a count is repeated in the background
-// while somebody asks, and with each sample of the meter.
+// census returns this node's totals. With many objects they come from the cache, which is refreshed
+// in the background on demand and with each sample of the meter.
 func (a *api) census() *census {
 	last := a.latest.census.Load()
 	if last == nil || last.queues+uint64(a.AMQP.Stats().Connections) < manyObjects {
@@ -96,7 +97,7 @@ func (a *api) count() *census {
 	return c
 }
 
-// cloneStats returns a copy of what the vhosts have, to add that of other nodes to.
+// cloneStats returns a copy of the vhost stats, which the caller may modify.
 func (c *census) cloneStats() map[string]*vhostStats {
 	sums := make(map[string]*vhostStats, len(c.vhosts))
 	for vhost, f := range c.vhosts {

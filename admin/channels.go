@@ -11,10 +11,9 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// number makes a key of a channel's number that sorts as the numbers do.
+// number formats a channel number so that it sorts numerically.
 func number(n uint32) string { return fmt.Sprintf("%05d", n) }
 
-// ListChannels implements adminv1.ChannelServiceServer.
 func (a *api) ListChannels(ctx context.Context, r *adminv1.ListChannelsRequest) (*adminv1.ListChannelsResponse, error) {
 	p, o, f, err := readOrderedList(r, channelColumns)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// nodes returns the nodes of the cluster by name.
+// nodes returns the nodes of the cluster, sorted by name.
 func (a *api) nodes() (list []*adminv1.Node) {
 	replicated := make(map[string]int) // quorum queues that nodes lead
 	s := a.Broker.State()
@@ -54,7 +54,6 @@ func nodeOf(n *membership.NodeStatus) *adminv1.Node {
 	return out
 }
 
-// alarms returns what the nodes are short of.
 func (a *api) alarms() (list []*adminv1.Alarm) {
 	for id, resources := range a.Broker.Cluster().Alarms() {
 		for _, r := range resources {
@@ -77,7 +76,7 @@ func alarmText(resource string) string {
 	return "publishers are blocked on all nodes"
 }
 
-// objects counts what the cluster has; clients are those of this node.
+// objects counts the cluster's definitions and this node's clients.
 func (a *api) objects() *adminv1.ObjectCounts {
 	s, st := a.Broker.State(), a.AMQP.Stats()
 	out := &adminv1.ObjectCounts{Exchanges: uint64(s.NumExchanges()), Bindings: uint64(s.NumBindings()),
@@ -92,7 +91,6 @@ func (a *api) objects() *adminv1.ObjectCounts {
 	return out
 }
 
-// GetClusterStatus implements adminv1.ClusterServiceServer.
 func (a *api) GetClusterStatus(ctx context.Context, _ *adminv1.GetClusterStatusRequest) (*adminv1.GetClusterStatusResponse, error) {
 	out := &adminv1.GetClusterStatusResponse{
 		ClusterName: text(a.Broker.ClusterName()), ClusterId: a.Broker.Cluster().ID(), Leader: a.Broker.Meta().Leader(),
@@ -110,7 +108,6 @@ func (a *api) GetClusterStatus(ctx context.Context, _ *adminv1.GetClusterStatusR
 	return out, nil
 }
 
-// ListNodes implements adminv1.ClusterServiceServer.
 func (a *api) ListNodes(_ context.Context, r *adminv1.ListNodesRequest) (*adminv1.ListNodesResponse, error) {
 	p, f, err := readList(r)
 	if err != nil {
@@ -122,7 +119,6 @@ func (a *api) ListNodes(_ context.Context, r *adminv1.ListNodesRequest) (*adminv
 	return out, f.err
 }
 
-// JoinCluster implements adminv1.ClusterServiceServer.
 func (a *api) JoinCluster(ctx context.Context, r *adminv1.JoinClusterRequest) (*adminv1.JoinClusterResponse, error) {
 	if r.GetAddress() == "" {
 		return nil, violation("address", "want the cluster address (host:port) of a member")
@@ -134,13 +130,11 @@ func (a *api) JoinCluster(ctx context.Context, r *adminv1.JoinClusterRequest) (*
 	return &adminv1.JoinClusterResponse{Members: members}, toStatus(err)
 }
 
-// LeaveCluster implements adminv1.ClusterServiceServer.
 func (a *api) LeaveCluster(ctx context.Context, r *adminv1.LeaveClusterRequest) (*adminv1.LeaveClusterResponse, error) {
 	moved, err := a.leave(a.actor(ctx), r.GetForce())
 	return &adminv1.LeaveClusterResponse{QueuesMoved: uint64(moved)}, toStatus(err)
 }
 
-// RemoveNode implements adminv1.ClusterServiceServer.
 func (a *api) RemoveNode(ctx context.Context, r *adminv1.RemoveNodeRequest) (*adminv1.RemoveNodeResponse, error) {
 	n, err := a.Broker.Cluster().FindNode(r.GetNode())
 	if err != nil {
@@ -162,7 +156,7 @@ func (a *api) RemoveNode(ctx context.Context, r *adminv1.RemoveNodeRequest) (*ad
 	return &adminv1.RemoveNodeResponse{QueuesLost: uint64(lost), Lost: losses(s, a.Broker.State(), n.Name)}, nil
 }
 
-// TransferLeader implements adminv1.ClusterServiceServer. The node that leads is asked.
+// TransferLeader runs on the metadata leader.
 func (a *api) TransferLeader(ctx context.Context, r *adminv1.TransferLeaderRequest) (*adminv1.TransferLeaderResponse, error) {
 	leader, to := a.Broker.Meta().Leader(), ""
 	if r.GetNode() != "" {
@@ -190,7 +184,6 @@ func (a *api) leads(id string) *adminv1.TransferLeaderResponse {
 	return &adminv1.TransferLeaderResponse{Leader: id, Name: a.nodeName(id)}
 }
 
-// RebalanceQueues implements adminv1.ClusterServiceServer.
 func (a *api) RebalanceQueues(r *adminv1.RebalanceQueuesRequest, stream grpc.ServerStreamingServer[adminv1.RebalanceQueuesResponse]) error {
 	if _, err := newRegex("name_regex", r.GetNameRegex()); err != nil {
 		return err
@@ -216,7 +209,7 @@ func (a *api) RebalanceQueues(r *adminv1.RebalanceQueuesRequest, stream grpc.Ser
 		}
 		if err := stream.Send(out); err != nil && broken == nil {
 			broken = err
-			cancel() // nobody watches any more
+			cancel() // the client is gone
 		}
 	}
 	var err error

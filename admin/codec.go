@@ -23,7 +23,6 @@ func newBoundedCodec() boundedCodec { return boundedCodec{encoding.GetCodecV2(gr
 // notDecoded is the mark: an unknown field with the highest number.
 var notDecoded = protowire.AppendVarint(protowire.AppendTag(nil, protowire.MaxValidNumber, protowire.VarintType), 1)
 
-// Unmarshal implements encoding.CodecV2.
 func (c boundedCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	m, ok := v.(proto.Message)
 	if !ok || data.Len() <= wire.MaxRequestValues {

@@ -6,14 +6,14 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// Statistic is a number of message_stats, which RabbitMQ's management API shows of everything that messages pass.
+// Statistic is one counter of message_stats in RabbitMQ's management API.
 type Statistic struct {
 	Name  string // RabbitMQ's
 	Count func(*adminv1.MessageCounts) uint64
 	Rate  func(*adminv1.MessageRates) float64
 }
 
-// Statistics by what they are about.
+// Statistics, grouped by subject.
 var (
 	PublishStatistics = []Statistic{
 		{"publish", (*adminv1.MessageCounts).GetPublished, (*adminv1.MessageRates).GetPublished},
@@ -38,7 +38,7 @@ var (
 	}
 )
 
-// measured is what has message_stats.
+// measured is an object with message_stats.
 type measured interface {
 	GetMessages() *adminv1.MessageCounts
 	GetRates() *adminv1.MessageRates
@@ -150,7 +150,7 @@ var (
 	})
 )
 
-// Whether lists can be ordered by a column of RabbitMQ's management API.
+// These report whether a list can be ordered by a column of RabbitMQ's management API.
 func OrdersQueues(by string) bool      { _, ok := queueColumns[by]; return ok }
 func OrdersConnections(by string) bool { _, ok := connectionColumns[by]; return ok }
 func OrdersChannels(by string) bool    { _, ok := channelColumns[by]; return ok }

@@ -17,7 +17,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// ownUser returns the user whose connections the caller sees, empty for all: those without the tag need see their own.
+// ownUser returns "" if the caller has the tag need, or else the user that it is limited to.
 func (a *api) ownUser(ctx context.Context, need tag) string {
 	if c := a.callerOf(ctx); !c.has(need) {
 		return c.user.Name
@@ -25,9 +25,9 @@ func (a *api) ownUser(ctx context.Context, need tag) string {
 	return ""
 }
 
-// wanted returns a filter for this node's connections by vhost and user name; an empty value matches
-// all. A caller without the tag need is also limited to the connections of its own identity, and the
-// returned context passes that limit on to other nodes.
+// wanted returns a filter for this node's connections by vhost and user name; an empty value
+// matches all. A caller without the tag need is also limited to the connections of its own
+// identity, and the returned context passes that limit on to other nodes.
 func (a *api) wanted(ctx context.Context, need tag, vhost, user string) (context.Context, func(frontend.Connection) bool) {
 	var own map[uint64]bool
 	if c := a.callerOf(ctx); c.ownOnly || !c.has(need) {
@@ -39,8 +39,7 @@ func (a *api) wanted(ctx context.Context, need tag, vhost, user string) (context
 	}
 }
 
-// askFor returns the user to ask other nodes for, and whether there is anything to ask: a caller who sees the user's own connections only
-// and asks for those of somebody else gets none.
+// askFor combines the requested user with ownUser. any is false if they exclude each other.
 func askFor(user, own string) (ask string, any bool) {
 	if own == "" {
 		return user, true
@@ -48,7 +47,6 @@ func askFor(user, own string) (ask string, any bool) {
 	return own, user == "" || user == own
 }
 
-// ListConnections implements adminv1.ConnectionServiceServer.
 func (a *api) ListConnections(ctx context.Context, r *adminv1.ListConnectionsRequest) (*adminv1.ListConnectionsResponse, error) {
 	p, o, f, err := readOrderedList(r, connectionColumns)
 	if err != nil {
@@ -89,7 +87,7 @@ func (a *api) ListConnections(ctx context.Context, r *adminv1.ListConnectionsReq
 	return out, f.err
 }
 
-// sketchConnection returns what connections are ordered by.
+// sketchConnection fills in only the fields that connections can be ordered by.
 func (a *api) sketchConnection(c *frontend.OpenConnection) *adminv1.Connection {
 	st := c.Status()
 	return &adminv1.Connection{Vhost: st.VHost, User: st.User, Channels: uint32(max(st.Channels, 0)), Connected: timestamppb.New(st.Since),
@@ -121,12 +119,11 @@ func countsOf(c frontend.Counts) *adminv1.MessageCounts {
 	return cmp.Or(n.show(), &adminv1.MessageCounts{})
 }
 
-// errNoConnection is NOT_FOUND; to those who may not see a connection it is not there.
+// errNoConnection is also returned for a connection that the caller may not see.
 func errNoConnection(name string) error {
 	return status.Errorf(codes.NotFound, "no connection '%s'", name)
 }
 
-// GetConnection implements adminv1.ConnectionServiceServer.
 func (a *api) GetConnection(ctx context.Context, r *adminv1.GetConnectionRequest) (*adminv1.GetConnectionResponse, error) {
 	own := a.ownUser(ctx, monitoring)
 	ctx, match := a.wanted(ctx, monitoring, "", own)
@@ -152,7 +149,7 @@ func (a *api) GetConnection(ctx context.Context, r *adminv1.GetConnectionRequest
 	return nil, elsewhere(errNoConnection(r.GetName()), unreachable)
 }
 
-// foundElsewhere takes NOT_FOUND for an answer: the connection is not on that node.
+// foundElsewhere treats NOT_FOUND as a valid answer: the connection is not on that node.
 func foundElsewhere(err error) error {
 	if status.Code(err) == codes.NotFound {
 		return nil
@@ -160,7 +157,7 @@ func foundElsewhere(err error) error {
 	return err
 }
 
-// elsewhere says that what was not found may be on a node that did not answer.
+// elsewhere turns notFound into UNAVAILABLE if some nodes did not answer.
 func elsewhere(notFound error, unreachable []string) error {
 	if len(unreachable) == 0 {
 		return notFound
@@ -168,10 +165,8 @@ func elsewhere(notFound error, unreachable []string) error {
 	return status.Errorf(codes.Unavailable, "%s on the nodes that answered; %v did not", status.Convert(notFound).Message(), unreachable)
 }
 
-// defaultReason is what clients are told when the operator gives none.
 const defaultReason = "closed by the administrator"
 
-// reasonOf checks the reason for closing connections.
 func reasonOf(reason string) (string, error) {
 	const most = 200
 	if len(reason) > most {
@@ -180,14 +175,13 @@ func reasonOf(reason string) (string, error) {
 	return cmp.Or(reason, defaultReason), nil
 }
 
-// CloseConnection implements adminv1.ConnectionServiceServer.
 func (a *api) CloseConnection(ctx context.Context, r *adminv1.CloseConnectionRequest) (*adminv1.CloseConnectionResponse, error) {
 	reason, err := reasonOf(r.GetReason())
 	if err != nil {
 		return nil, err
 	}
 	if own := a.ownUser(ctx, administrator); own != "" {
-		// Whose it is must be known before another node is asked to close it.
+		// Check the owner before another node is asked to close the connection.
 		c, err := a.GetConnection(ctx, &adminv1.GetConnectionRequest{Name: r.GetName()})
 		if err != nil {
 			return nil, err
@@ -213,7 +207,7 @@ func (a *api) CloseConnection(ctx context.Context, r *adminv1.CloseConnectionReq
 	return nil, elsewhere(errNoConnection(r.GetName()), unreachable)
 }
 
-// CloseConnections implements adminv1.ConnectionServiceServer. Those who are no administrators close their own.
+// CloseConnections closes only the caller's own connections, unless it is an administrator.
 func (a *api) CloseConnections(ctx context.Context, r *adminv1.CloseConnectionsRequest) (*adminv1.CloseConnectionsResponse, error) {
 	reason, err := reasonOf(r.GetReason())
 	if err != nil {
@@ -242,7 +236,6 @@ func (a *api) CloseConnections(ctx context.Context, r *adminv1.CloseConnectionsR
 	return out, nil
 }
 
-// errSlow is returned to those who do not read what they watch.
 var errSlow = errors.New("the reader is too slow")
 
 // ProtocolOf returns the name of a connection's protocol. Older nodes send none and speak only one.

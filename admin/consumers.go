@@ -11,7 +11,6 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// ListConsumers implements adminv1.ConsumerServiceServer.
 func (a *api) ListConsumers(ctx context.Context, r *adminv1.ListConsumersRequest) (*adminv1.ListConsumersResponse, error) {
 	p, f, err := readList(r)
 	if err != nil {
@@ -69,7 +68,7 @@ var activities = [...]adminv1.ConsumerActivity{
 	queue.Waiting:      adminv1.ConsumerActivity_CONSUMER_ACTIVITY_WAITING,
 }
 
-// ActivityOf returns what RabbitMQ says of a consumer: whether it is active, and its activity_status.
+// ActivityOf returns RabbitMQ's fields active and activity_status for a consumer.
 func ActivityOf(c *adminv1.Consumer) (active bool, status string) {
 	switch c.GetActivity() {
 	case adminv1.ConsumerActivity_CONSUMER_ACTIVITY_SINGLE_ACTIVE:

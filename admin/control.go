@@ -22,7 +22,6 @@ func checkAction(action adminv1.NodeAction) error {
 	return nil
 }
 
-// ControlNode implements adminv1.NodeServiceServer.
 func (a *api) ControlNode(ctx context.Context, r *adminv1.ControlNodeRequest) (*adminv1.ControlNodeResponse, error) {
 	if err := checkAction(r.GetAction()); err != nil {
 		return nil, err
@@ -48,8 +47,8 @@ func (s *Server) Leave(ctx context.Context) error {
 	return err
 }
 
-// Standby is the admin API of a stopped node. It serves on the socket only: without metadata no login
-// can be checked. The fields must not change after Listen.
+// Standby is the admin API of a stopped node. It serves on the socket only: without metadata no
+// login can be checked. The fields must not change after Listen.
 type Standby struct {
 	Nodes   []*adminv1.Node // as of the stop
 	Reason  string          // why it does not run, unless a command stopped it

@@ -16,7 +16,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// text returns s for a field of type string, which must be UTF-8.
+// text makes s valid UTF-8, as protobuf strings must be.
 func text(s string) string {
 	if utf8.ValidString(s) {
 		return s
@@ -32,7 +32,7 @@ func texts(list []string) []string {
 	return out
 }
 
-// timeOf returns a time of Unix milliseconds, nil for 0.
+// timeOf converts Unix milliseconds, and 0 to nil.
 func timeOf(ms int64) *timestamppb.Timestamp {
 	if ms == 0 {
 		return nil
@@ -40,7 +40,7 @@ func timeOf(ms int64) *timestamppb.Timestamp {
 	return timestamppb.New(time.UnixMilli(ms))
 }
 
-// fieldsOf shows a table; of fields with the same name the last one counts.
+// fieldsOf converts a table. The last of several fields with the same name wins.
 func fieldsOf(t wire.Table) map[string]*adminv1.Value {
 	if len(t) == 0 {
 		return nil
@@ -52,7 +52,7 @@ func fieldsOf(t wire.Table) map[string]*adminv1.Value {
 	return m
 }
 
-// argumentsOf shows stored arguments. Those in the state were checked before they got there.
+// argumentsOf converts stored arguments.
 func argumentsOf(stored []byte) map[string]*adminv1.Value {
 	if len(stored) == 0 {
 		return nil
@@ -94,7 +94,7 @@ func valueOf(v wire.Value) *adminv1.Value {
 	return &adminv1.Value{}
 }
 
-// tableOf reads a table of a request, sorted by name. The error names the field.
+// tableOf converts a table in a request, and sorts it by name. Errors name field.
 func tableOf(field string, m map[string]*adminv1.Value) (wire.Table, error) {
 	if size := proto.Size(&adminv1.Table{Fields: m}); size > maxProtoTable {
 		return nil, violation(field, "got %d bytes, want at most %d", size, wire.MaxTableLen)
@@ -142,7 +142,7 @@ func tableAt(field string, m map[string]*adminv1.Value, depth int) (wire.Table, 
 // maxShort is the length of a short string of AMQP in bytes.
 const maxShort = 255
 
-// within names a part of a field for errors. Far inside it names what the part is in: thousands of long names would take gigabytes.
+// within extends a field path for errors, up to a limit: deep paths could take gigabytes.
 func within(field, part string) string {
 	if len(field) > maxShort {
 		return field
@@ -203,11 +203,10 @@ func readDecimal(field, s string) (wire.Value, error) {
 	return wire.Value{Kind: wire.KindDecimal, Scale: uint8(len(fraction)), Int: digits.Int64()}, nil
 }
 
-// propertiesOf shows the properties of a message.
 func propertiesOf(raw []byte) *adminv1.Properties {
 	p, err := wire.ParseProperties(raw)
 	if err != nil {
-		return &adminv1.Properties{} // cannot be: they were checked when the message came in
+		return &adminv1.Properties{} // unreachable: validated when published
 	}
 	out := &adminv1.Properties{Headers: fieldsOf(p.Headers)}
 	for _, f := range []struct {
@@ -242,7 +241,6 @@ func propertiesOf(raw []byte) *adminv1.Properties {
 	return out
 }
 
-// readProperties reads the properties of a message to be published.
 func readProperties(p *adminv1.Properties) (out wire.Properties, err error) {
 	if p == nil {
 		return out, nil

@@ -27,7 +27,6 @@ func (a *api) describeStores(out *adminv1.Exchange, stores []*meta.Queue) {
 	}
 }
 
-// ConvertExchange implements adminv1.ExchangeServiceServer.
 func (a *api) ConvertExchange(ctx context.Context, r *adminv1.ConvertExchangeRequest) (*adminv1.ConvertExchangeResponse, error) {
 	access, err := a.act(ctx, r.GetVhost())
 	if err != nil {
@@ -47,14 +46,14 @@ func (a *api) findQueueOrStore(vhost, name string) (*meta.Queue, error) {
 // maxLosses bounds RemoveNodeResponse.Lost.
 const maxLosses = 1000
 
-// losses returns what went with a node, given the states before and after its removal.
+// losses returns what was lost with a node, given the states before and after its removal.
 func losses(before, after *meta.State, node string) (list []*adminv1.Loss) {
 	add := func(vhost, name, what string) {
 		if len(list) < maxLosses {
 			list = append(list, &adminv1.Loss{Vhost: text(vhost), Name: text(name), What: what})
 		}
 	}
-	for x := range before.Exchanges() { // transient ones, and auto-delete ones that lost their queues
+	for x := range before.Exchanges() { // transient, or auto-deleted with their queues
 		if after.Exchange(x.VHost, x.Name) == nil {
 			add(x.VHost, x.Name, "exchange")
 		}

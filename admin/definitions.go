@@ -10,7 +10,6 @@ import (
 // maxSteps bounds the steps of a plan that are shown.
 const maxSteps = 100_000
 
-// ExportDefinitions implements adminv1.DefinitionServiceServer.
 func (a *api) ExportDefinitions(_ context.Context, r *adminv1.ExportDefinitionsRequest) (*adminv1.ExportDefinitionsResponse, error) {
 	s := a.Broker.State()
 	if v := r.GetVhost(); v != "" && s.VHost(v) == nil {
@@ -22,7 +21,7 @@ func (a *api) ExportDefinitions(_ context.Context, r *adminv1.ExportDefinitionsR
 	return out, nil
 }
 
-// plan reads a file and compares it with the cluster. With skip, what is wrong is left out.
+// plan parses a file and compares it with the cluster. skip leaves out invalid entries.
 func (a *api) plan(ctx context.Context, data []byte, file, vhost string, skip bool) (definitions.Plan, *definitions.Definitions, error) {
 	if file == "" {
 		file = "definitions"
@@ -61,14 +60,12 @@ var definitionActions = map[definitions.Action]adminv1.DefinitionAction{
 	definitions.Conflict: adminv1.DefinitionAction_DEFINITION_ACTION_CONFLICT,
 }
 
-// definitionKinds name the kinds of objects.
 var definitionKinds = map[definitions.Kind]string{
 	definitions.VHosts: "vhost", definitions.Users: "user", definitions.Permissions: "permission",
 	definitions.TopicPermissions: "topic_permission", definitions.Parameters: "parameter", definitions.GlobalParameters: "global_parameter",
 	definitions.Policies: "policy", definitions.Exchanges: "exchange", definitions.Queues: "queue", definitions.Bindings: "binding",
 }
 
-// planOf shows a plan; without prune deletions are left out.
 func planOf(p definitions.Plan, d *definitions.Definitions, prune bool) *adminv1.DefinitionPlan {
 	out := &adminv1.DefinitionPlan{}
 	for i := range p {
@@ -99,7 +96,6 @@ func planOf(p definitions.Plan, d *definitions.Definitions, prune bool) *adminv1
 	return out
 }
 
-// DiffDefinitions implements adminv1.DefinitionServiceServer.
 func (a *api) DiffDefinitions(ctx context.Context, r *adminv1.DiffDefinitionsRequest) (*adminv1.DiffDefinitionsResponse, error) {
 	p, d, err := a.plan(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), false)
 	if err != nil {
@@ -110,7 +106,6 @@ func (a *api) DiffDefinitions(ctx context.Context, r *adminv1.DiffDefinitionsReq
 	return &adminv1.DiffDefinitionsResponse{Plan: out}, nil
 }
 
-// apply compares a file and carries the differences out.
 func (a *api) apply(ctx context.Context, data []byte, file, vhost string, skip bool, o definitions.ApplyOptions) (*adminv1.DefinitionPlan, error) {
 	p, d, err := a.plan(ctx, data, file, vhost, skip)
 	if err != nil {
@@ -133,13 +128,11 @@ func (a *api) apply(ctx context.Context, data []byte, file, vhost string, skip b
 	return out, nil
 }
 
-// ImportDefinitions implements adminv1.DefinitionServiceServer.
 func (a *api) ImportDefinitions(ctx context.Context, r *adminv1.ImportDefinitionsRequest) (*adminv1.ImportDefinitionsResponse, error) {
 	p, err := a.apply(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), r.GetSkipInvalid(), definitions.ApplyOptions{Spread: r.GetSpreadLeaders()})
 	return &adminv1.ImportDefinitionsResponse{Plan: p}, err
 }
 
-// ApplyDefinitions implements adminv1.DefinitionServiceServer.
 func (a *api) ApplyDefinitions(ctx context.Context, r *adminv1.ApplyDefinitionsRequest) (*adminv1.ApplyDefinitionsResponse, error) {
 	p, err := a.apply(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), false,
 		definitions.ApplyOptions{Prune: r.GetPrune(), DryRun: r.GetDryRun()})

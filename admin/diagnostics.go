@@ -16,14 +16,13 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// maxFindings bounds the findings of an answer.
 const maxFindings = 1000
 
 // Thresholds of the checks.
 const (
 	manyReady     = 10_000 // messages that nobody consumes
 	manyUnacked   = 10_000 // deliveries of one queue without an acknowledgement
-	unboundedOver = 1_000  // ready messages from which on a queue without limits is worth a word
+	unboundedOver = 1_000  // ready messages in a queue without limits
 	churnPerHour  = 3_600  // connections
 	fdShare       = 0.8    // of the limit
 	diskFactor    = 2      // times the alarm's limit
@@ -36,12 +35,11 @@ const (
 type diagnosis struct {
 	api    *api
 	node   string
-	global bool            // the check that is being made looks at the whole cluster
+	global bool            // the current check covers the whole cluster
 	wanted map[string]bool // empty: all
 	list   []*adminv1.Finding
 }
 
-// found adds a finding of a check.
 func (d *diagnosis) found(check string, severity adminv1.Severity, f *adminv1.Finding) {
 	f.Check, f.Severity = check, severity
 	if !d.global {
@@ -50,7 +48,7 @@ func (d *diagnosis) found(check string, severity adminv1.Severity, f *adminv1.Fi
 	d.list = append(d.list, f)
 }
 
-// checks are what Diagnose does, by name. Those that are global look at the whole cluster and are made by the node that is asked.
+// checks are run by Diagnose. Global ones cover the cluster, and run only on the node called.
 var checks = []struct {
 	name   string
 	global bool
@@ -85,7 +83,7 @@ var checks = []struct {
 	{"merged_policies", true, (*diagnosis).mergedPolicies},
 }
 
-// skewCheck is made while the other nodes are asked.
+// skewCheck is not in checks, because it queries the other nodes.
 const skewCheck = "clock_skew"
 
 const (
@@ -94,7 +92,6 @@ const (
 	critical = adminv1.Severity_SEVERITY_CRITICAL
 )
 
-// Diagnose implements adminv1.DiagnosticServiceServer.
 func (a *api) Diagnose(ctx context.Context, r *adminv1.DiagnoseRequest) (*adminv1.DiagnoseResponse, error) {
 	d := &diagnosis{api: a, node: a.nodeName(a.Broker.NodeID()), wanted: make(map[string]bool)}
 	names := []string{skewCheck}
@@ -139,7 +136,7 @@ func (a *api) Diagnose(ctx context.Context, r *adminv1.DiagnoseRequest) (*adminv
 	return out, nil
 }
 
-// limits says whether a queue has some bound, by its own arguments or by policies.
+// limits reports whether the settings bound a queue's growth.
 func limits(set *policy.Settings) bool {
 	return set.MaxLength >= 0 || set.MaxLengthBytes >= 0 || set.MessageTTL >= 0 || set.Expires >= 0
 }
@@ -164,7 +161,6 @@ func (d *diagnosis) queueLimits() {
 	}
 }
 
-// idleQueues finds queues with messages that nobody takes.
 func (d *diagnosis) idleQueues() {
 	for q, st := range d.api.Broker.LedQueues() {
 		if st.Ready == 0 || st.Consumers > 0 {
@@ -182,7 +178,6 @@ func (d *diagnosis) idleQueues() {
 	}
 }
 
-// unacknowledged finds queues whose consumers do not acknowledge.
 func (d *diagnosis) unacknowledged() {
 	for q, st := range d.api.Broker.LedQueues() {
 		if st.Unacked < manyUnacked {
@@ -196,7 +191,7 @@ func (d *diagnosis) unacknowledged() {
 	}
 }
 
-// prefetch finds consumers that take whatever there is.
+// prefetch finds consumers without a prefetch limit.
 func (d *diagnosis) prefetch() {
 	global := make(map[string]bool)
 	for _, open := range d.api.AMQP.OpenChannels(allConnections) {
@@ -240,7 +235,6 @@ func (d *diagnosis) deadLetters() {
 	}
 }
 
-// churn finds clients that connect again and again.
 func (d *diagnosis) churn() {
 	st := d.api.AMQP.Stats()
 	hours := time.Since(d.api.started).Hours()
@@ -292,7 +286,7 @@ func (d *diagnosis) store() {
 	}
 }
 
-// dataDirectory finds a node that was started with an older copy of its data, or has damaged metadata.
+// dataDirectory finds an outdated copy of the data directory, and damaged metadata.
 func (d *diagnosis) dataDirectory() {
 	if _, err := d.api.Broker.Cluster().MetadataDamage(); err != nil {
 		d.found("data_directory", critical, &adminv1.Finding{Finding: "the files of the metadata are damaged, and not yet written anew",
@@ -361,7 +355,7 @@ func (d *diagnosis) reachable() {
 	}
 }
 
-// missing says what is not available while a node cannot be reached, and how bad that is.
+// missing describes what is unavailable while a node is unreachable.
 func (d *diagnosis) missing(n *adminv1.Node) (severity adminv1.Severity, evidence string) {
 	led := membership.Holdings{Queues: int(n.GetQueues())}
 	for q := range d.api.Broker.State().AllQueues() {
@@ -375,7 +369,7 @@ func (d *diagnosis) missing(n *adminv1.Node) (severity adminv1.Severity, evidenc
 	return critical, "it leads " + led.Text("queue") + ", not available until it is back"
 }
 
-// defaultUser finds the password that everybody knows, where it can be used from elsewhere.
+// defaultUser finds a guest who can log in remotely with the default password.
 func (d *diagnosis) defaultUser() {
 	u := d.api.Broker.State().User("guest")
 	if u == nil || !meta.VerifyPassword(u, "guest") {
@@ -387,15 +381,15 @@ func (d *diagnosis) defaultUser() {
 	}
 }
 
-// reading is a look at the clock of another node.
+// reading is one measurement of another node's clock.
 type reading struct {
 	node  string
-	sent  time.Time // when it was asked, by the clock here
+	sent  time.Time // by the local clock
 	took  time.Duration
-	there time.Time // what it said
+	there time.Time // by the remote clock
 }
 
-// skew returns how far the other clock is ahead at least: it was read at some time between question and answer.
+// skew returns the least offset of the remote clock, which was read during the round trip.
 func (r *reading) skew() time.Duration {
 	received := r.sent.Add(r.took)
 	switch {
@@ -423,7 +417,6 @@ func (d *diagnosis) clocks(ctx context.Context) {
 	}
 }
 
-// CheckHealth implements adminv1.DiagnosticServiceServer.
 func (a *api) CheckHealth(ctx context.Context, r *adminv1.CheckHealthRequest) (*adminv1.CheckHealthResponse, error) {
 	node := a.nodeName(a.Broker.NodeID())
 	out := &adminv1.CheckHealthResponse{}

@@ -28,13 +28,13 @@ func violation(field, format string, args ...any) error {
 
 func withViolations(text string, list ...*errdetails.BadRequest_FieldViolation) error {
 	st, err := status.New(codes.InvalidArgument, text).WithDetails(&errdetails.BadRequest{FieldViolations: list})
-	if err != nil { // cannot be: the detail is a message of its own
+	if err != nil { // unreachable
 		return status.Error(codes.InvalidArgument, text)
 	}
 	return st.Err()
 }
 
-// toStatus turns what the broker says into a status. Texts stay as AMQP clients get them.
+// toStatus converts a broker error to a gRPC status, with the text that AMQP clients get.
 func toStatus(err error) error {
 	if err == nil {
 		return nil
@@ -71,16 +71,16 @@ func toStatus(err error) error {
 	return status.Error(codeOf(err), err.Error())
 }
 
-// noNode is NOT_FOUND for a node, which callers may want to tell from other things that are not there.
+// noNode is NOT_FOUND with a detail that lets clients tell a node from other objects.
 func noNode(text, name string) error {
 	st, err := status.New(codes.NotFound, text).WithDetails(&errdetails.ResourceInfo{ResourceType: "node", ResourceName: name})
-	if err != nil { // cannot be: the detail is a message of its own
+	if err != nil { // unreachable
 		return status.Error(codes.NotFound, text)
 	}
 	return st.Err()
 }
 
-// amqpCodes are the codes of AMQP errors; INTERNAL_ERROR is what the cluster could not do at the moment.
+// amqpCodes maps AMQP reply codes. INTERNAL_ERROR means a temporary failure of the cluster.
 var amqpCodes = map[wire.ReplyCode]codes.Code{
 	wire.AccessRefused:      codes.PermissionDenied,
 	wire.NotFound:           codes.NotFound,
@@ -95,7 +95,7 @@ var amqpCodes = map[wire.ReplyCode]codes.Code{
 	wire.ConnectionForced:   codes.Unavailable,
 }
 
-// statusCodes are the codes of other errors, the first that matches.
+// statusCodes maps all other errors. The first match wins.
 var statusCodes = []struct {
 	err  error
 	code codes.Code
@@ -136,7 +136,7 @@ var statusCodes = []struct {
 	{queue.ErrNotEmpty, codes.FailedPrecondition},
 	{queue.ErrExclusiveUse, codes.FailedPrecondition},
 	{frontend.ErrBlocked, codes.Unavailable},
-	// Others wrap these when their time was up, and say more.
+	// These come last, because more specific errors wrap them.
 	{context.DeadlineExceeded, codes.DeadlineExceeded},
 	{context.Canceled, codes.Canceled},
 }

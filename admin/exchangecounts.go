@@ -10,7 +10,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// exchangeCounts are the messages of exchanges, summed up over nodes. Exchanges without any are not there.
+// exchangeCounts holds message counts, summed over nodes, of the exchanges with any traffic.
 type exchangeCounts struct {
 	of map[exchangeKey]*exchangeCount
 }
@@ -32,14 +32,13 @@ func (c *exchangeCounts) add(key exchangeKey, n counted, rates *adminv1.MessageR
 	sum.rates = addRates(sum.rates, rates)
 }
 
-// show adds what was counted to an exchange.
 func (c *exchangeCounts) show(out *adminv1.Exchange, x *meta.Exchange) {
 	if sum := c.of[exchangeKey{x.VHost, x.Name}]; sum != nil {
 		out.Messages, out.Rates = sum.n.show(), sum.rates
 	}
 }
 
-// exchangeCounts asks all nodes, or only this one, what was published to the exchanges of a virtual host, or all if it is empty.
+// exchangeCounts sums the traffic of a vhost ("" for all) over all nodes, or only the local one.
 func (a *api) exchangeCounts(ctx context.Context, vhost string, local bool) *exchangeCounts {
 	c := &exchangeCounts{of: make(map[exchangeKey]*exchangeCount)}
 	for t := range a.Broker.ExchangeTraffic() {
@@ -65,7 +64,7 @@ func (a *api) exchangeCounts(ctx context.Context, vhost string, local bool) *exc
 	return c
 }
 
-// countExchange adds to an answer what was published to its exchange, and over time if that is wanted.
+// countExchange adds the exchange's traffic, and its history if requested, to out.
 func (a *api) countExchange(ctx context.Context, out *adminv1.GetExchangeResponse, r *adminv1.GetExchangeRequest) {
 	n := countedOfExchange(a.Broker.TrafficOf(r.GetVhost(), r.GetName()))
 	rates := a.meter.ofExchange(r.GetVhost(), r.GetName())
@@ -84,7 +83,6 @@ func (a *api) countExchange(ctx context.Context, out *adminv1.GetExchangeRespons
 	out.Exchange.Messages, out.Exchange.Rates = n.show(), rates
 }
 
-// histories makes a list of the samples of this node, none if there are none.
 func histories(samples []*adminv1.Sample) []*adminv1.History {
 	if len(samples) == 0 {
 		return nil

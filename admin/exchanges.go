@@ -10,7 +10,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// policySets are the compiled policies of vhosts, for one answer.
+// policySets caches the compiled policies of vhosts during one request.
 type policySets struct {
 	broker *cluster.Broker
 	sets   map[string]*policy.Set
@@ -28,7 +28,6 @@ func (p *policySets) of(vhost string) *policy.Set {
 	return set
 }
 
-// ListExchanges implements adminv1.ExchangeServiceServer.
 func (a *api) ListExchanges(ctx context.Context, r *adminv1.ListExchangesRequest) (*adminv1.ListExchangesResponse, error) {
 	p, f, err := readList(r)
 	if err != nil {
@@ -66,7 +65,7 @@ func (a *api) ListExchanges(ctx context.Context, r *adminv1.ListExchangesRequest
 	return out, f.err
 }
 
-// defaultExchange stands for the default exchange of a vhost, which the state does not have.
+// defaultExchange returns a vhost's default exchange, which is not stored in the metadata.
 func defaultExchange(vhost string) *meta.Exchange {
 	return &meta.Exchange{VHost: vhost, Type: exchange.Direct, Durable: true}
 }
@@ -85,7 +84,6 @@ func (a *api) exchangeOf(s *meta.State, x *meta.Exchange, sets *policySets) *adm
 	return out
 }
 
-// GetExchange implements adminv1.ExchangeServiceServer.
 func (a *api) GetExchange(ctx context.Context, r *adminv1.GetExchangeRequest) (*adminv1.GetExchangeResponse, error) {
 	s := a.Broker.State()
 	if s.VHost(r.GetVhost()) == nil {
@@ -107,7 +105,7 @@ func (a *api) GetExchange(ctx context.Context, r *adminv1.GetExchangeRequest) (*
 	return out, nil
 }
 
-// act returns what the caller may do in a vhost.
+// act opens a vhost with the caller's permissions.
 func (a *api) act(ctx context.Context, vhost string) (*cluster.Access, error) {
 	if vhost == "" {
 		return nil, violation("vhost", "want the name of a virtual host")
@@ -116,7 +114,6 @@ func (a *api) act(ctx context.Context, vhost string) (*cluster.Access, error) {
 	return access, toStatus(err)
 }
 
-// DeclareExchange implements adminv1.ExchangeServiceServer.
 func (a *api) DeclareExchange(ctx context.Context, r *adminv1.DeclareExchangeRequest) (*adminv1.DeclareExchangeResponse, error) {
 	x := r.GetExchange()
 	if x == nil {
@@ -142,10 +139,9 @@ func (a *api) DeclareExchange(ctx context.Context, r *adminv1.DeclareExchangeReq
 	return &adminv1.DeclareExchangeResponse{Created: !existed}, toStatus(err)
 }
 
-// defaultExchangeText is what AMQP clients are told who would change the default exchange.
+// defaultExchangeText matches the error that AMQP clients get.
 const defaultExchangeText = "ACCESS_REFUSED - operation not permitted on the default exchange"
 
-// DeleteExchange implements adminv1.ExchangeServiceServer.
 func (a *api) DeleteExchange(ctx context.Context, r *adminv1.DeleteExchangeRequest) (*adminv1.DeleteExchangeResponse, error) {
 	if r.GetName() == "" {
 		return nil, violation("name", "want the name of an exchange: %s", defaultExchangeText)

@@ -10,7 +10,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// messageFilter says which messages pass. A nil filter lets all pass.
+// messageFilter selects messages. A nil filter matches all.
 type messageFilter struct {
 	key                      *regexp.Regexp
 	headers                  map[string]*adminv1.Value
@@ -33,7 +33,7 @@ func newMessageFilter(f *adminv1.MessageFilter) (*messageFilter, error) {
 		correlationID: f.GetCorrelationId()}, nil
 }
 
-// match says whether a message passes. Properties are read only if the filter is about them.
+// match parses the properties only if the filter needs them.
 func (f *messageFilter) match(routingKey, properties, body []byte) bool {
 	if f == nil {
 		return true
@@ -46,7 +46,7 @@ func (f *messageFilter) match(routingKey, properties, body []byte) bool {
 	}
 	p, err := wire.ParseProperties(properties)
 	if err != nil {
-		return false // cannot be: they were checked when the message came in
+		return false // unreachable: validated when published
 	}
 	if f.messageID != "" && p.MessageID != f.messageID || f.correlationID != "" && p.CorrelationID != f.correlationID {
 		return false

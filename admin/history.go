@@ -14,22 +14,21 @@ import (
 )
 
 const (
-	// sampleEvery is the time between two samples, over which rates are told.
+	// sampleEvery is the sampling interval, over which rates are computed.
 	sampleEvery = 5 * time.Second
-	// mostSamples bounds the samples of all queues, exchanges and virtual hosts together; at 192 bytes each. Where more happens, histories are
-	// shorter.
+	// mostSamples bounds all series together, at 192 bytes a sample. More series get shorter.
 	mostSamples = 130_000
-	// leastSamples are kept of each in any case: rates need them.
+	// leastSamples is the minimum for each series; rates need that many.
 	leastSamples = 3
-	// forgetLooks is after how long what was seen of a channel or connection is forgotten, if nobody looks again.
+	// forgetLooks is how long a look is kept without being renewed.
 	forgetLooks = 2 * time.Minute
 )
 
-// counted are the numbers of adminv1.MessageCounts in the order of its fields.
+// counted holds the fields of adminv1.MessageCounts, in order.
 type counted [13]uint64
 
-// meter samples what this node counts. What does not change costs it nothing: a queue has samples when something has happened to it, until
-// that is an hour ago. All methods are safe for concurrent use.
+// meter samples this node's counters. Idle objects cost nothing: a queue has samples only for an
+// hour after its last activity. It is safe for concurrent use.
 type meter struct {
 	logins loginBase
 
@@ -44,7 +43,6 @@ type meter struct {
 	looks     map[lookKey]*look
 }
 
-// exchangeKey names an exchange.
 type exchangeKey struct{ vhost, name string }
 
 // lookKey names a connection, or a channel of it if number is not 0.
@@ -53,12 +51,12 @@ type lookKey struct {
 	number     uint16
 }
 
-// look is what was seen of a connection or channel. Its rates are over the time between two looks of a second or more.
+// look is the last reading of a connection or channel. Its rates span at least a second.
 type look struct {
 	at     time.Time
 	n      counted
 	rates  *adminv1.MessageRates
-	active time.Time // when n was seen to have grown
+	active time.Time // when n last grew
 }
 
 func newMeter(a *api) *meter {
@@ -66,7 +64,6 @@ func newMeter(a *api) *meter {
 		looks: make(map[lookKey]*look)}
 }
 
-// run samples until end is closed.
 func (m *meter) run(end <-chan struct{}) {
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()
@@ -83,7 +80,6 @@ func (m *meter) run(end <-chan struct{}) {
 	}
 }
 
-// sample takes one sample of everything.
 func (m *meter) sample(now time.Time) {
 	a := m.api
 	all, stats, usage := a.count(), a.AMQP.Stats(), a.Host.Usage()
@@ -113,7 +109,7 @@ func (m *meter) sample(now time.Time) {
 	m.last = now
 }
 
-// sampleQueues samples the queues to which something has happened lately. It looks none of them up unless one has gone: that would take most of the time.
+// sampleQueues samples active queues. It does slow lookups by ID only when a queue has gone.
 func (m *meter) sampleQueues(now time.Time, most int) {
 	b, missing := m.api.Broker, len(m.queues)
 	for id, q := range b.SampleQueues(now.UnixMilli()) {
@@ -134,7 +130,6 @@ func (m *meter) sampleQueues(now time.Time, most int) {
 	}
 }
 
-// sampleExchanges samples the exchanges to which something was published.
 func (m *meter) sampleExchanges(now time.Time, most int) {
 	seen := make(map[exchangeKey]bool, len(m.exchanges))
 	for t := range m.api.Broker.ExchangeTraffic() {
@@ -147,7 +142,7 @@ func (m *meter) sampleExchanges(now time.Time, most int) {
 	maps.DeleteFunc(m.exchanges, func(key exchangeKey, _ series) bool { return !seen[key] })
 }
 
-// keep puts a series back after a sample, unless nothing has happened for as long as it can go back.
+// keep stores a series, or drops it if it has been idle for its whole retention time.
 func keep[K comparable](all map[K]series, key K, s series, now time.Time, tiers []tier, most int) {
 	if now.Sub(s[len(s)-1].at) > min(tiers[len(tiers)-1].age, time.Duration(most)*sampleEvery) {
 		delete(all, key)
@@ -172,7 +167,6 @@ func (m *meter) queueHistory(id uint64) []*adminv1.Sample {
 	return m.queues[id].history()
 }
 
-// ofExchange returns the rates of an exchange, nil for none.
 func (m *meter) ofExchange(vhost, name string) *adminv1.MessageRates {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -185,7 +179,7 @@ func (m *meter) exchangeHistory(vhost, name string) []*adminv1.Sample {
 	return m.exchanges[exchangeKey{vhost, name}].history()
 }
 
-// ofVHost returns the rates of a virtual host, nil for none, and those of the bytes that it receives and sends.
+// ofVHost returns the message rates of a vhost, nil if idle, and its byte rates.
 func (m *meter) ofVHost(name string) (rates *adminv1.MessageRates, received, sent float64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -199,7 +193,6 @@ func (m *meter) vhostHistory(name string) []*adminv1.Sample {
 	return m.vhosts[name].history()
 }
 
-// ofNode returns the rates of the node, nil for none, and its samples if they are wanted.
 func (m *meter) ofNode(history bool) (*adminv1.MessageRates, []*adminv1.Sample) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -209,7 +202,7 @@ func (m *meter) ofNode(history bool) (*adminv1.MessageRates, []*adminv1.Sample) 
 	return m.node.rates(m.last), m.node.history()
 }
 
-// look returns the rates of a connection or channel since the look before, or since it was opened, and when it was last seen to do something.
+// look returns a connection's or channel's rates since the previous look, and its last activity.
 func (m *meter) look(key lookKey, since time.Time, counts *frontend.Counts) (*adminv1.MessageRates, time.Time) {
 	now, n := time.Now(), countedOf(counts)
 	m.mu.Lock()
@@ -246,7 +239,7 @@ func countedOfQueue(t *queue.Totals) counted {
 		t[queue.DeliveredNoAck], t[queue.GotNoAck], t[queue.GotNothing], t[queue.Redelivered]}
 }
 
-// show returns the numbers for an answer, nil if all are 0.
+// show converts n, to nil if all counts are 0.
 func (n *counted) show() *adminv1.MessageCounts {
 	if *n == (counted{}) {
 		return nil
@@ -255,7 +248,7 @@ func (n *counted) show() *adminv1.MessageCounts {
 		Rejected: n[7], DeliveredAutoAck: n[8], GotAutoAck: n[9], GetEmpty: n[10], Redelivered: n[11], Routed: n[12]}
 }
 
-// growth returns how fast numbers have grown in a time, nil if they have not. Some fall for a moment, when what counted them is just being closed.
+// growth returns rates, nil if nothing changed. Counts may dip while their source is closing.
 func growth(n, before *counted, passed time.Duration) *adminv1.MessageRates {
 	if *n == *before || passed <= 0 {
 		return nil
@@ -268,7 +261,6 @@ func growth(n, before *counted, passed time.Duration) *adminv1.MessageRates {
 		Rejected: r[7], DeliveredAutoAck: r[8], GotAutoAck: r[9], GetEmpty: r[10], Redelivered: r[11], Routed: r[12]}
 }
 
-// add adds the numbers of another node.
 func (n *counted) add(m *adminv1.MessageCounts) {
 	for i, v := range [len(counted{})]uint64{m.GetPublished(), m.GetConfirmed(), m.GetReturned(), m.GetDropped(), m.GetDelivered(), m.GetGot(),
 		m.GetAcknowledged(), m.GetRejected(), m.GetDeliveredAutoAck(), m.GetGotAutoAck(), m.GetGetEmpty(), m.GetRedelivered(), m.GetRouted()} {

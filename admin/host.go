@@ -2,7 +2,7 @@ package admin
 
 import "time"
 
-// Host is the process that the node runs in. Methods are safe for concurrent use and do not wait.
+// Host is the node's process. Its methods are safe for concurrent use and do not block.
 type Host interface {
 	// Usage returns what the process uses.
 	Usage() Usage
@@ -10,15 +10,15 @@ type Host interface {
 	Listeners() []Listener
 	// Settings returns the configuration in force.
 	Settings() []Setting
-	// Adjust gives live keys of the configuration other values. After an error nothing has changed.
+	// Adjust changes live settings. On error it changes none.
 	Adjust(values map[string]string) error
 	// DataDir returns the absolute path of the data directory.
 	DataDir() string
-	// Certificates returns the certificates that listeners show.
+	// Certificates returns the certificates of the listeners.
 	Certificates() []Certificate
 }
 
-// Usage is what a process uses, in bytes unless said; 0 stands for not known.
+// Usage is the resource usage of a process, in bytes unless noted. 0 means unknown.
 type Usage struct {
 	Memory, MemoryLimit  int64
 	MessageMemory        int64
@@ -26,9 +26,9 @@ type Usage struct {
 	Store                int64
 	FDs, MaxFDs          int64  // file descriptors
 	FewFDs               bool   // so few are left that clients are refused
-	StoreTrouble         string // what keeps the store from storing messages or giving space back, empty if there is nothing
+	StoreTrouble         string // why the store cannot write or reclaim space, if so
 	StoreRemedy          string // what to do about that
-	Damage               string // what the disk has lost of messages since the start, empty for nothing
+	Damage               string // messages lost on disk since the start, if any
 	DamageRemedy         string // what to do about that
 	Release              string // name and version of the program
 	MemoryAlarm          bool
@@ -37,7 +37,7 @@ type Usage struct {
 
 	HTTPLoginsAccepted, HTTPLoginsRefused uint64 // since the start
 
-	Mechanisms []string // of SASL, those that are enabled
+	Mechanisms []string // the enabled SASL mechanisms
 }
 
 // Listener is an open port.

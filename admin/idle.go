@@ -8,7 +8,6 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// warningsOf returns what there is to say about a change.
 func warningsOf(why string) []string {
 	if why == "" {
 		return nil
@@ -16,7 +15,7 @@ func warningsOf(why string) []string {
 	return []string{text(why)}
 }
 
-// idle finds what RabbitMQ would act on and nobody does here.
+// idle finds parameters and policies that have an effect only in RabbitMQ.
 func (d *diagnosis) idle() {
 	s := d.api.Broker.State()
 	found := func(kind, vhost, name, why string) {

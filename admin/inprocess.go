@@ -14,9 +14,9 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// As returns the API for a listener of this process that speaks another protocol, in the name of a user whom it has authenticated. Calls are
-// checked and logged as if they came over the network, but for one thing, which is as in RabbitMQ's HTTP API: what administrators do to
-// exchanges, queues, bindings and messages needs permissions of their own in the virtual host. address says where the user is.
+// As returns an in-process connection for a user at address, whom another listener has
+// authenticated. Calls are authorized and logged as usual, except that administrators need their
+// own permissions for exchanges, queues, bindings and messages, as in RabbitMQ's HTTP API.
 func (s *Server) As(u *auth.Identity, address string) grpc.ClientConnInterface {
 	return &inProcess{server: s, caller: &caller{user: *u, address: address, ownPermissions: true}}
 }
@@ -27,7 +27,7 @@ type inProcess struct {
 	caller *caller
 }
 
-// methodTable collects the methods of services by their full names: those with one answer, and those with many.
+// methodTable holds the methods of all services by full name.
 type methodTable struct {
 	unary   map[string]grpc.MethodDesc
 	streams map[string]grpc.StreamDesc
@@ -37,7 +37,6 @@ func newMethodTable() *methodTable {
 	return &methodTable{make(map[string]grpc.MethodDesc), make(map[string]grpc.StreamDesc)}
 }
 
-// RegisterService implements grpc.ServiceRegistrar.
 func (t *methodTable) RegisterService(d *grpc.ServiceDesc, _ any) {
 	for _, m := range d.Methods {
 		t.unary["/"+d.ServiceName+"/"+m.MethodName] = m
@@ -47,7 +46,7 @@ func (t *methodTable) RegisterService(d *grpc.ServiceDesc, _ any) {
 	}
 }
 
-// Invoke implements grpc.ClientConnInterface. What is in the request and in the answer is shared with the handler, not copied.
+// Invoke shares the fields of the request and the answer with the handler, without copying.
 func (p *inProcess) Invoke(ctx context.Context, method string, request, answer any, _ ...grpc.CallOption) error {
 	m, ok := p.server.methods.unary[method]
 	if !ok {

@@ -10,8 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// NewStream implements grpc.ClientConnInterface for methods with one request and many answers. As over a network, the caller reads to the end
-// or ends ctx.
+// NewStream supports only server streaming. The caller must read to the end or cancel ctx.
 func (p *inProcess) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
 	m, ok := p.server.methods.streams[method]
 	if !ok || m.ClientStreams {
@@ -26,32 +25,28 @@ func (p *inProcess) NewStream(ctx context.Context, _ *grpc.StreamDesc, method st
 	return &callerEnd{s}, nil
 }
 
-// inStream is a method under way in this process.
+// inStream is a streaming call in progress.
 type inStream struct {
 	ctx     context.Context // of the caller
-	request chan any        // holds the request
-	answers chan any        // taken one by one
-	begun   chan struct{}   // closed by the first answer or the header
-	ended   chan struct{}   // closed when the handler has returned
-	err     error           // what it returned; set before ended is closed
+	request chan any
+	answers chan any
+	begun   chan struct{} // closed by the first answer or the header
+	ended   chan struct{} // closed when the handler has returned
+	err     error         // what it returned; set before ended is closed
 }
 
-// callerEnd is where the request is sent and the answers come.
+// callerEnd is the grpc.ClientStream of an inStream.
 type callerEnd struct{ *inStream }
 
-// SendMsg implements grpc.ClientStream.
 func (s *callerEnd) SendMsg(m any) error { s.request <- m; return nil }
 
-// CloseSend implements grpc.ClientStream.
 func (s *callerEnd) CloseSend() error { return nil }
 
-// Context implements grpc.ClientStream.
 func (s *callerEnd) Context() context.Context { return s.ctx }
 
-// Trailer implements grpc.ClientStream.
 func (s *callerEnd) Trailer() metadata.MD { return nil }
 
-// Header implements grpc.ClientStream. It waits until the handler has begun.
+// Header waits until the handler has sent something.
 func (s *callerEnd) Header() (metadata.MD, error) {
 	select {
 	case <-s.begun:
@@ -61,7 +56,6 @@ func (s *callerEnd) Header() (metadata.MD, error) {
 	}
 }
 
-// RecvMsg implements grpc.ClientStream.
 func (s *callerEnd) RecvMsg(m any) error {
 	select {
 	case answer := <-s.answers:
@@ -74,22 +68,18 @@ func (s *callerEnd) RecvMsg(m any) error {
 	}
 }
 
-// handlerEnd is where the handler reads and answers. Only its goroutine uses it, and one that it has started to send.
+// handlerEnd is the grpc.ServerStream. Only the handler and its sending goroutine use it.
 type handlerEnd struct {
 	*inStream
 	told bool // begun is closed
 }
 
-// Context implements grpc.ServerStream.
 func (s *handlerEnd) Context() context.Context { return s.ctx }
 
-// SetHeader implements grpc.ServerStream.
 func (s *handlerEnd) SetHeader(metadata.MD) error { return nil }
 
-// SetTrailer implements grpc.ServerStream.
 func (s *handlerEnd) SetTrailer(metadata.MD) {}
 
-// SendHeader implements grpc.ServerStream.
 func (s *handlerEnd) SendHeader(metadata.MD) error {
 	if !s.told {
 		s.told = true
@@ -98,7 +88,6 @@ func (s *handlerEnd) SendHeader(metadata.MD) error {
 	return nil
 }
 
-// SendMsg implements grpc.ServerStream.
 func (s *handlerEnd) SendMsg(m any) error {
 	if err := s.SendHeader(nil); err != nil {
 		return err
@@ -113,7 +102,6 @@ func (s *handlerEnd) SendMsg(m any) error {
 	}
 }
 
-// RecvMsg implements grpc.ServerStream.
 func (s *handlerEnd) RecvMsg(m any) error {
 	select {
 	case r := <-s.request:

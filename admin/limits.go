@@ -17,7 +17,7 @@ func limitsOf(l cluster.Limits) map[string]int64 {
 	return out
 }
 
-// edited returns old with what was asked for. Negative limits are none.
+// edited returns a copy of old with change applied. A negative value means no limit.
 func edited(old cluster.Limits, change map[string]int64) cluster.Limits {
 	next := maps.Clone(old)
 	if next == nil {
@@ -29,7 +29,6 @@ func edited(old cluster.Limits, change map[string]int64) cluster.Limits {
 	return next
 }
 
-// ListVHostLimits implements adminv1.LimitServiceServer.
 func (a *api) ListVHostLimits(ctx context.Context, r *adminv1.ListVHostLimitsRequest) (*adminv1.ListVHostLimitsResponse, error) {
 	p, f, err := readList(r)
 	if err != nil {
@@ -50,7 +49,6 @@ func (a *api) ListVHostLimits(ctx context.Context, r *adminv1.ListVHostLimitsReq
 	return &adminv1.ListVHostLimitsResponse{Limits: list, NextPageToken: next, TotalSize: total}, f.err
 }
 
-// SetVHostLimits implements adminv1.LimitServiceServer.
 func (a *api) SetVHostLimits(ctx context.Context, r *adminv1.SetVHostLimitsRequest) (*adminv1.SetVHostLimitsResponse, error) {
 	l := r.GetLimits()
 	if len(l.GetLimits()) == 0 {
@@ -60,12 +58,11 @@ func (a *api) SetVHostLimits(ctx context.Context, r *adminv1.SetVHostLimitsReque
 	return &adminv1.SetVHostLimitsResponse{}, toStatus(err)
 }
 
-// ClearVHostLimits implements adminv1.LimitServiceServer.
 func (a *api) ClearVHostLimits(ctx context.Context, r *adminv1.ClearVHostLimitsRequest) (*adminv1.ClearVHostLimitsResponse, error) {
 	return &adminv1.ClearVHostLimitsResponse{}, toStatus(a.Broker.SetVHostLimits(a.actor(ctx), r.GetVhost(), nil))
 }
 
-// ListUserLimits implements adminv1.LimitServiceServer. Those without the tag monitoring see their own.
+// ListUserLimits shows only the caller's own limits, unless it has the tag monitoring.
 func (a *api) ListUserLimits(ctx context.Context, r *adminv1.ListUserLimitsRequest) (*adminv1.ListUserLimitsResponse, error) {
 	p, f, err := readList(r)
 	if err != nil {
@@ -86,7 +83,6 @@ func (a *api) ListUserLimits(ctx context.Context, r *adminv1.ListUserLimitsReque
 	return &adminv1.ListUserLimitsResponse{Limits: list, NextPageToken: next, TotalSize: total}, f.err
 }
 
-// SetUserLimits implements adminv1.LimitServiceServer.
 func (a *api) SetUserLimits(ctx context.Context, r *adminv1.SetUserLimitsRequest) (*adminv1.SetUserLimitsResponse, error) {
 	l := r.GetLimits()
 	if len(l.GetLimits()) == 0 {
@@ -96,7 +92,6 @@ func (a *api) SetUserLimits(ctx context.Context, r *adminv1.SetUserLimitsRequest
 	return &adminv1.SetUserLimitsResponse{}, toStatus(err)
 }
 
-// ClearUserLimits implements adminv1.LimitServiceServer.
 func (a *api) ClearUserLimits(ctx context.Context, r *adminv1.ClearUserLimitsRequest) (*adminv1.ClearUserLimitsResponse, error) {
 	if a.Broker.State().User(r.GetUser()) == nil {
 		return nil, toStatus(&meta.NameError{Err: meta.ErrNoUser, Name: r.GetUser()})

@@ -40,7 +40,6 @@ func (a *api) loginCounts(reset bool, u *Usage) []*adminv1.LoginCounts {
 	return counts
 }
 
-// ResetLogins implements adminv1.NodeServiceServer.
 func (a *api) ResetLogins(ctx context.Context, r *adminv1.ResetLoginsRequest) (*adminv1.ResetLoginsResponse, error) {
 	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.ResetLogins, r); done {
 		return out, err

@@ -20,7 +20,7 @@ const (
 	watchBuffer  = 1024 // lines, events or stats that wait for one reader
 )
 
-// Logs keeps the last log lines of the process and hands new ones to those who watch. It is safe for concurrent use.
+// Logs keeps recent log lines and passes new ones to watchers. It is safe for concurrent use.
 type Logs struct {
 	mu       sync.Mutex
 	lines    []*logLine // a ring once it is full
@@ -33,7 +33,7 @@ type logLine struct {
 	line  *adminv1.WatchLogsResponse // without the node
 }
 
-// logWatcher gets lines until it is too slow for them.
+// logWatcher receives lines until it falls behind.
 type logWatcher struct {
 	lines  chan *logLine
 	lagged chan struct{}
@@ -42,10 +42,10 @@ type logWatcher struct {
 // NewLogs returns Logs without lines.
 func NewLogs() *Logs { return &Logs{watchers: make(map[*logWatcher]struct{})} }
 
-// Handler returns a handler that hands on to next, and keeps what next takes.
+// Handler wraps next, and keeps the lines that next accepts.
 func (l *Logs) Handler(next slog.Handler) slog.Handler { return &logHandler{logs: l, next: next} }
 
-// add keeps a line. It never waits.
+// add never blocks on a watcher.
 func (l *Logs) add(line *logLine) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -65,7 +65,7 @@ func (l *Logs) add(line *logLine) {
 	}
 }
 
-// watch returns the last lines of at least the given level, n at most, and gives w what comes after them.
+// watch returns the last n lines at level or above, and subscribes w, if not nil, to later ones.
 func (l *Logs) watch(n int, level slog.Level, w *logWatcher) (tail []*logLine) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -87,7 +87,7 @@ func (l *Logs) unwatch(w *logWatcher) {
 	delete(l.watchers, w)
 }
 
-// logHandler is slog's handler in front of another one.
+// logHandler is the slog.Handler that feeds Logs.
 type logHandler struct {
 	logs  *Logs
 	next  slog.Handler
@@ -95,12 +95,10 @@ type logHandler struct {
 	group string // prefix of keys, with its dot
 }
 
-// Enabled implements slog.Handler.
 func (h *logHandler) Enabled(ctx context.Context, level slog.Level) bool {
 	return h.next.Enabled(ctx, level)
 }
 
-// Handle implements slog.Handler.
 func (h *logHandler) Handle(ctx context.Context, r slog.Record) error {
 	line := &adminv1.WatchLogsResponse{Time: timestamppb.New(r.Time), Level: r.Level.String(), Message: text(r.Message)}
 	line.Attributes = append(line.Attributes, h.attrs...)
@@ -112,7 +110,6 @@ func (h *logHandler) Handle(ctx context.Context, r slog.Record) error {
 	return h.next.Handle(ctx, r)
 }
 
-// WithAttrs implements slog.Handler.
 func (h *logHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	next := *h
 	next.next = h.next.WithAttrs(attrs)
@@ -123,7 +120,6 @@ func (h *logHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return &next
 }
 
-// WithGroup implements slog.Handler.
 func (h *logHandler) WithGroup(name string) slog.Handler {
 	next := *h
 	next.next = h.next.WithGroup(name)

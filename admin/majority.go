@@ -23,7 +23,7 @@ const (
 	spareTime = 30 * time.Second
 	// removeTime bounds the same for a node that is down: its groups may be electing leaders.
 	removeTime = 10 * time.Second
-	// sparePause is the least time between two looks. Up to as much is added at random.
+	// sparePause is the minimum time between checks. Up to as much is added at random.
 	sparePause = 250 * time.Millisecond
 )
 
@@ -49,7 +49,7 @@ func (s *Server) Irremovable(ctx context.Context, node string) string {
 // needOf asks the members of all groups with queues whether they can do without a node.
 func (a *api) needOf(ctx context.Context, node string, way majority.Way) (n need) {
 	s, d := a.Broker.State(), majority.Departure{Node: a.nodeName(node), Way: way, Nodes: a.nodes()}
-	var samples []*meta.Queue // one of each group: earlier releases know groups by their queues only
+	var samples []*meta.Queue // one for each group: older releases find a group by a queue
 	for q := range s.AllQueues() {
 		if q.Group != 0 && !slices.ContainsFunc(samples, func(o *meta.Queue) bool { return o.Group == q.Group }) {
 			samples = append(samples, q)
@@ -139,7 +139,7 @@ func (a *api) dropClaim(ctx context.Context) error {
 	return err
 }
 
-// awaitDrainable returns when this node may be drained, and tells meanwhile what it waits for.
+// awaitDrainable waits until this node may be drained, and tells the client what it waits for.
 func (a *api) awaitDrainable(ctx context.Context, r *adminv1.DrainNodeRequest, send func(*adminv1.DrainNodeResponse) error) error {
 	wait, told := r.GetWait().AsDuration(), ""
 	if r.GetWait() == nil && !r.GetForce() {

@@ -17,17 +17,16 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// replicas are the groups of quorum queues, as this node sees them.
 func (a *api) replicas() *groups.Groups { return a.Broker.Leaders().Replicas() }
 
-// findQuorumQueue returns a quorum queue and its group. Errors: NOT_FOUND, FAILED_PRECONDITION for a queue of another type.
+// findQuorumQueue fails with NOT_FOUND, or FAILED_PRECONDITION for a queue of another type.
 func (a *api) findQuorumQueue(vhost, name string) (*meta.Queue, *meta.ReplicaGroup, error) {
 	q, err := a.findQueueOrStore(vhost, name)
 	if err != nil {
 		return nil, nil, err
 	}
 	s := a.Broker.State()
-	q = cmp.Or(s.QueueByID(q.ID), q) // its group may have gone since, when it left that
+	q = cmp.Or(s.QueueByID(q.ID), q) // it may have left a group that is now deleted
 	g := s.ReplicaGroup(q.Group)
 	if g == nil {
 		return nil, nil, status.Errorf(codes.FailedPrecondition, "queue '%s' in vhost '%s' is a %s queue, which has one copy: only quorum queues have members",
@@ -41,7 +40,8 @@ var memberRoles = map[replica.Role]adminv1.MemberRole{
 	replica.Stands: adminv1.MemberRole_MEMBER_ROLE_CANDIDATE,
 }
 
-// membersHere returns what this node knows of the members of a group. Its own has a role. A new one is not in its own log yet.
+// membersHere returns this node's view of a group. Only its own member has a role, and is added if
+// it is too new to be in its own log.
 func (a *api) membersHere(group uint64) (list []*adminv1.Member) {
 	self := a.Broker.NodeID()
 	members := a.replicas().Members(group)
@@ -66,7 +66,7 @@ func (a *api) membersHere(group uint64) (list []*adminv1.Member) {
 	return list
 }
 
-// ListMembers implements adminv1.MemberServiceServer. Each member says how far it is, and the leader how far the others are behind.
+// ListMembers asks each member for its log position, and the leader for the followers' lag.
 func (a *api) ListMembers(ctx context.Context, r *adminv1.ListMembersRequest) (*adminv1.ListMembersResponse, error) {
 	g := a.Broker.State().ReplicaGroup(r.GetGroup())
 	if r.GetGroup() == 0 {
@@ -100,8 +100,8 @@ func (a *api) ListMembers(ctx context.Context, r *adminv1.ListMembersRequest) (*
 	return out, nil
 }
 
-// mergeMembers makes one list of what several nodes know of the members of a group, and those that it is to have. Who leads knows best who they are, or
-// else who has the longest log.
+// mergeMembers merges several nodes' views of a group, and adds missing wanted members. The
+// membership comes from the leader, or else from the member with the longest log.
 func mergeMembers(views [][]*adminv1.Member, wanted []string) (list []*adminv1.Member) {
 	own := map[string]*adminv1.Member{} // what members say of themselves
 	best := -1
@@ -140,7 +140,6 @@ func mergeMembers(views [][]*adminv1.Member, wanted []string) (list []*adminv1.M
 	return list
 }
 
-// ChangeMembers implements adminv1.MemberServiceServer.
 func (a *api) ChangeMembers(ctx context.Context, r *adminv1.ChangeMembersRequest) (*adminv1.ChangeMembersResponse, error) {
 	c := cluster.MembersChange{Remove: r.GetChange() == adminv1.MemberChange_MEMBER_CHANGE_REMOVE, Even: r.GetEven(), DryRun: r.GetDryRun()}
 	if r.GetChange() == adminv1.MemberChange_MEMBER_CHANGE_UNSPECIFIED {
@@ -176,7 +175,6 @@ func (a *api) ChangeMembers(ctx context.Context, r *adminv1.ChangeMembersRequest
 	return out, nil
 }
 
-// wantedQueues returns which queues a change is for.
 func (a *api) wantedQueues(r *adminv1.ChangeMembersRequest) (func(*meta.Queue) bool, error) {
 	if r.GetName() != "" {
 		q, _, err := a.findQuorumQueue(r.GetVhost(), r.GetName())
@@ -192,7 +190,7 @@ func (a *api) wantedQueues(r *adminv1.ChangeMembersRequest) (func(*meta.Queue) b
 	}, err
 }
 
-// TransferLeadership implements adminv1.MemberServiceServer. The leader is asked.
+// TransferLeadership runs on the group's leader.
 func (a *api) TransferLeadership(ctx context.Context, r *adminv1.TransferLeadershipRequest) (*adminv1.TransferLeadershipResponse, error) {
 	q, g, err := a.findQuorumQueue(r.GetVhost(), r.GetName())
 	if err != nil {
@@ -210,7 +208,7 @@ func (a *api) TransferLeadership(ctx context.Context, r *adminv1.TransferLeaders
 		return nil, err
 	}
 	out := &adminv1.TransferLeadershipResponse{Leader: a.nodeName(n.Name), Queues: 1}
-	if !gone && a.replicas().Leader(g.ID) != n.Name { // others come along, or back to where they belong
+	if !gone && a.replicas().Leader(g.ID) != n.Name { // the group's other queues move too
 		out.Queues = uint64(a.Broker.State().QueuesInGroup(g.ID))
 	}
 	conn, err := a.awaitLeader(ctx, q)
@@ -227,7 +225,7 @@ func (a *api) TransferLeadership(ctx context.Context, r *adminv1.TransferLeaders
 	return out, nil
 }
 
-// leaderLost returns what a call to the leader says that was to give the lead to another member. The leader may be lost.
+// leaderLost turns an unavailable leader into a refusal that the client may retry.
 func leaderLost(err error) error {
 	if status.Code(err) != codes.Unavailable {
 		return err
@@ -235,7 +233,6 @@ func leaderLost(err error) error {
 	return toStatus(&groups.Refusal{What: groups.ErrCannotHandOver, Reason: status.Convert(err).Message(), Later: true})
 }
 
-// groupsLed returns the groups that this node leads.
 func (a *api) groupsLed() (ids []uint64) {
 	for g := range a.Broker.State().ReplicaGroups() {
 		if a.replicas().Leader(g.ID) == a.Broker.NodeID() {
@@ -245,14 +242,13 @@ func (a *api) groupsLed() (ids []uint64) {
 	return ids
 }
 
-// quorumCounts says how the quorum queues are that this node leads.
 func (a *api) quorumCounts() *adminv1.QuorumCounts {
 	f := a.replicas().Stats()
 	return &adminv1.QuorumCounts{GroupsLed: uint64(f.Led), QueuesWithoutMajority: uint64(a.Broker.WithoutMajority()),
 		LagEntries: f.Lag.Entries, Lag: durationpb.New(f.Lag.Time)}
 }
 
-// addQuorumCounts adds those of another node. Each counts all queues without a majority, as far as it sees the others.
+// addQuorumCounts skips QueuesWithoutMajority, which every node counts for the whole cluster.
 func addQuorumCounts(sum, one *adminv1.QuorumCounts) {
 	sum.GroupsLed += one.GetGroupsLed()
 	sum.LagEntries = max(sum.LagEntries, one.GetLagEntries())

@@ -11,7 +11,6 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// PublishMessage implements adminv1.MessageServiceServer.
 func (a *api) PublishMessage(ctx context.Context, r *adminv1.PublishMessageRequest) (*adminv1.PublishMessageResponse, error) {
 	for _, f := range []struct{ name, value string }{{"exchange", r.GetExchange()}, {"routing_key", r.GetRoutingKey()}} {
 		if len(f.value) > maxShort {
@@ -38,7 +37,7 @@ func (a *api) PublishMessage(ctx context.Context, r *adminv1.PublishMessageReque
 	return out, nil
 }
 
-// whyRefused names a queue or exchange on the way of a message whose node cannot be reached, empty if there is none.
+// whyRefused names an unreachable queue or exchange on a message's route, or returns "".
 func (a *api) whyRefused(access *cluster.Access, exchange, key string, headers wire.Table) string {
 	stops, _, err := access.ExplainRoute(exchange, key, headers)
 	if err != nil {
@@ -62,7 +61,6 @@ func (a *api) whyRefused(access *cluster.Access, exchange, key string, headers w
 	return ""
 }
 
-// ExplainRoute implements adminv1.MessageServiceServer.
 func (a *api) ExplainRoute(ctx context.Context, r *adminv1.ExplainRouteRequest) (*adminv1.ExplainRouteResponse, error) {
 	headers, err := tableOf("headers", r.GetHeaders())
 	if err != nil {
@@ -71,7 +69,7 @@ func (a *api) ExplainRoute(ctx context.Context, r *adminv1.ExplainRouteRequest) 
 	if r.GetVhost() == "" {
 		return nil, violation("vhost", "want the name of a virtual host")
 	}
-	// Who may look at the bindings may look at what they make of a message.
+	// A caller that may list the bindings needs no further permission.
 	access, err := a.Broker.Act(ctx, nil, r.GetVhost())
 	if err != nil {
 		return nil, toStatus(err)

@@ -9,19 +9,19 @@ import (
 )
 
 const (
-	// regexTime bounds the time that an expression takes for all names of a list.
+	// regexTime bounds the time spent matching all names of a list.
 	regexTime = 2 * time.Second
-	// regexLooks is after how many names the time is looked at.
+	// regexLooks is the number of names between clock readings.
 	regexLooks = 16
 )
 
-// filter is name_prefix and name_regex. It is for one list: after that, err says whether there was enough time.
+// filter applies name_prefix and name_regex to one list. Check err afterwards.
 type filter struct {
 	prefix string
 	expr   *regexp.Regexp // nil: all
-	part   string         // what expr looks for in any case, if it is as simple as that; in small letters
-	looked int            // names
-	until  time.Time      // from the first name on
+	part   string         // see foldedLiteral
+	looked int            // names matched against expr
+	until  time.Time      // deadline, set at the first name
 	err    error          // set when time is up; from then on nothing matches
 }
 
@@ -31,7 +31,7 @@ func newFilter(prefix, expr string) (f *filter, err error) {
 	return f, err
 }
 
-// foldedLiteral returns the text that an expression stands for in any case, empty if it is another expression.
+// foldedLiteral returns expr's text in lower case if it is a case-insensitive ASCII literal.
 func foldedLiteral(expr string) string {
 	re, err := syntax.Parse(expr, syntax.Perl)
 	if err != nil || re.Op != syntax.OpLiteral || re.Flags&syntax.FoldCase == 0 {
@@ -60,10 +60,9 @@ func newRegex(field, expr string) (*regexp.Regexp, error) {
 	return re, nil
 }
 
-// all says whether all names pass.
+// all reports whether all names pass.
 func (f *filter) all() bool { return f.prefix == "" && f.expr == nil }
 
-// match says whether a name passes.
 func (f *filter) match(name string) bool {
 	return strings.HasPrefix(name, f.prefix) && (f.expr == nil || f.matchExpr(name))
 }
@@ -87,8 +86,8 @@ func (f *filter) matchExpr(name string) bool {
 	return f.err == nil && f.expr.MatchString(name)
 }
 
-// containsFolded says whether a name has a part, which is in small letters, in any case. ascii is false if the name has other letters: some of
-// them count as the small ones of ASCII.
+// containsFolded searches name for the lower-case part, ignoring case. It gives up, with ascii
+// false, at a non-ASCII character, because some of those fold to ASCII letters.
 func containsFolded(name, part string) (found, ascii bool) {
 	for i := range len(name) {
 		if name[i] >= utf8.RuneSelf {

@@ -20,7 +20,6 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// GetNodeStatus implements adminv1.NodeServiceServer.
 func (a *api) GetNodeStatus(ctx context.Context, r *adminv1.GetNodeStatusRequest) (*adminv1.GetNodeStatusResponse, error) {
 	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.GetNodeStatus, r); done {
 		return out, err
@@ -42,7 +41,6 @@ func sizesOf(sizes *frontend.Sizes) map[uint64]uint64 {
 	return counts
 }
 
-// nodeStatus is that of this node.
 func (a *api) nodeStatus() *adminv1.GetNodeStatusResponse {
 	u, st, all := a.Host.Usage(), a.AMQP.Stats(), a.census()
 	out := &adminv1.GetNodeStatusResponse{
@@ -84,19 +82,16 @@ func usageOf(u *Usage) *adminv1.NodeUsage {
 	}
 }
 
-// churnOf shows what has come and gone.
 func churnOf(st *frontend.Stats, f cluster.Stats) *adminv1.Churn {
 	return &adminv1.Churn{ConnectionsOpened: st.ConnectionsOpened, ConnectionsClosed: st.ConnectionsClosed, ChannelsOpened: st.ChannelsOpened,
 		ChannelsClosed: st.ChannelsClosed, QueuesDeclared: st.QueuesDeclared, QueuesCreated: f.QueuesCreated, QueuesDeleted: f.QueuesDeleted}
 }
 
-// totalsOf shows the counters of a server.
 func totalsOf(st *frontend.Stats) *adminv1.MessageCounts {
 	n := countedOfStats(st)
 	return cmp.Or(n.show(), &adminv1.MessageCounts{})
 }
 
-// GetEnvironment implements adminv1.NodeServiceServer.
 func (a *api) GetEnvironment(ctx context.Context, r *adminv1.GetEnvironmentRequest) (*adminv1.GetEnvironmentResponse, error) {
 	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.GetEnvironment, r); done {
 		return out, err
@@ -108,7 +103,7 @@ func (a *api) GetEnvironment(ctx context.Context, r *adminv1.GetEnvironmentReque
 	return out, nil
 }
 
-// DrainNode implements adminv1.NodeServiceServer. The node itself is asked.
+// DrainNode runs on the node to be drained.
 func (a *api) DrainNode(r *adminv1.DrainNodeRequest, stream grpc.ServerStreamingServer[adminv1.DrainNodeResponse]) error {
 	conn, err := a.peer(r.GetNode())
 	if err != nil {
@@ -132,10 +127,10 @@ func (a *api) DrainNode(r *adminv1.DrainNodeRequest, stream grpc.ServerStreaming
 	return err
 }
 
-// drainTell is the time between answers of a drain.
+// drainTell is the interval between progress reports.
 const drainTell = 200 * time.Millisecond
 
-// drain drains this node and tells how many of its queues have moved.
+// drain drains this node, and reports how many queues have moved.
 func (a *api) drain(ctx context.Context, keepQueues bool, send func(*adminv1.DrainNodeResponse) error) error {
 	led := func() (n uint64) {
 		for q := range a.Broker.State().Queues() {
@@ -183,7 +178,6 @@ func (a *api) drain(ctx context.Context, keepQueues bool, send func(*adminv1.Dra
 	}
 }
 
-// ResumeNode implements adminv1.NodeServiceServer.
 func (a *api) ResumeNode(ctx context.Context, r *adminv1.ResumeNodeRequest) (*adminv1.ResumeNodeResponse, error) {
 	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.ResumeNode, r); done {
 		return out, err

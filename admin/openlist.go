@@ -2,16 +2,15 @@ package admin
 
 import "sort"
 
-// openList makes pages of what is open on this node, connections or channels. Stats are found out only of those that are shown, or that an
-// order needs.
+// openList pages this node's connections or channels. It fetches stats only where needed.
 type openList[I, T any] struct {
-	key    func(*I) string // its order is that of the items
-	sketch func(*I) T      // with what they can be ordered by
+	key    func(*I) string // the items are sorted by it
+	sketch func(*I) T      // fills in the fields to order by
 	show   func(*I) T
 }
 
-// page returns a page of items, and counts all. Unless it is for the caller as it is, it has what is in front of it, too: other nodes may have
-// what belongs there.
+// page returns a page and the total. Unless whole is set, it keeps the items before the offset,
+// which are needed for merging with other nodes' pages.
 func (l *openList[I, T]) page(all []I, p page, o order[T], whole bool) (list []T, next string, total uint64) {
 	var found []*I
 	if o.by != nil {
@@ -46,7 +45,7 @@ func (l *openList[I, T]) page(all []I, p page, o order[T], whole bool) (list []T
 	return list, next, uint64(len(all))
 }
 
-// shallow checks that nodes can be asked for all that is in front of a page.
+// shallow checks that a page and all items before it fit into one answer from a node.
 func shallow[T any](p page, o order[T]) error {
 	if o.offset+p.size > maxPage {
 		return violation("offset", "got %d and a page_size of %d, want at most %d together", o.offset, p.size, maxPage)

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// column is what a list can be ordered by: a number or a text of its items; neither for the order of the names.
+// column extracts a sort key: a number, a text, or neither to sort by name.
 type column[T any] struct {
 	number func(T) float64
 	text   func(T) string
@@ -37,14 +37,13 @@ func (c *column[T]) of(item T) (number float64, text string) {
 	return number, text
 }
 
-// order is how a list is wanted. by is nil for the order of the names.
+// order is the requested order of a list. by is nil for the order of the names.
 type order[T any] struct {
 	by         *column[T]
 	descending bool
 	offset     int
 }
 
-// newOrder reads order_by, descending and offset of a request for a page.
 func newOrder[T any](columns map[string]column[T], by string, descending bool, offset uint32, p page) (o order[T], err error) {
 	o.descending, o.offset = descending, int(offset)
 	if offset > 0 && p.after != "" {
@@ -64,7 +63,7 @@ func newOrder[T any](columns map[string]column[T], by string, descending bool, o
 	return o, shallow(p, o)
 }
 
-// ranked is an item with what it is ordered by. Of equal ones, the one with the lower place is first.
+// ranked is an item with its sort key. place breaks ties.
 type ranked[I any] struct {
 	number float64
 	text   string
@@ -72,22 +71,19 @@ type ranked[I any] struct {
 	item   I
 }
 
-// selection keeps those items of a list that come first in an order. They are a heap with the last of them in front, so that most others are
-// refused after one comparison.
+// selection keeps the first items of an order in a max-heap, so one comparison rejects most others.
 type selection[I any] struct {
 	most       int
 	descending bool
 	heap       []ranked[I]
 }
 
-// before says whether a comes before b.
 func (f *selection[I]) before(a, b *ranked[I]) bool {
 	c := cmp.Or(cmp.Compare(a.number, b.number), strings.Compare(a.text, b.text), cmp.Compare(a.place, b.place))
 	return c < 0 != f.descending
 }
 
-// places yields the places of n items, those in front that come first if all are equal, as most queues are: the others are then refused after
-// one comparison.
+// places yields 0 to n-1 in tie-break order. Most queues tie, and are then rejected at once.
 func (f *selection[I]) places(n int) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		for i := range n {
@@ -101,7 +97,7 @@ func (f *selection[I]) places(n int) iter.Seq[int] {
 	}
 }
 
-// offer adds an item if it is one of the first so far. No two have the same place.
+// offer adds an item if it is among the first so far. Places must be unique.
 func (f *selection[I]) offer(r ranked[I]) {
 	if len(f.heap) < f.most {
 		f.heap = append(f.heap, r)
@@ -149,7 +145,7 @@ func (f *selection[I]) items() []I {
 	return list
 }
 
-// mergeOrdered makes the page that o asks for of the first items of several nodes.
+// mergeOrdered merges the first items of several nodes into the requested page.
 func mergeOrdered[T any](o order[T], p page, key func(T) string, parts [][]T) []T {
 	all := slices.Concat(parts...)
 	slices.SortStableFunc(all, func(a, b T) int {

@@ -17,14 +17,13 @@ const (
 	MaxRegex    = 4096 // bytes of an expression
 )
 
-// page is which part of a list is wanted: size items behind the key after. Keys order the list and do not change, so that pages fit
-// together whatever is made and deleted in between.
+// page selects size items that follow the key after. Keys are immutable and order the list, so
+// pages line up even if objects are created or deleted in between.
 type page struct {
 	size  int
 	after string
 }
 
-// newPage reads page_size and page_token.
 func newPage(size uint32, token string) (p page, err error) {
 	if size > maxPage {
 		return p, violation("page_size", "got %d, want at most %d", size, maxPage)
@@ -58,7 +57,7 @@ func pageToken(key string) string {
 // keyOf joins the parts of a key. It sorts as the parts do.
 func keyOf(parts ...string) string { return strings.Join(parts, "\x00") }
 
-// take returns the items of a page and the token of the next one; all is in the order of the keys. total counts all.
+// take returns a page, the next page's token and the total. all must be sorted by key.
 func take[T any](p page, all iter.Seq2[string, T]) (list []T, next string, total uint64) {
 	last, more := "", false
 	for key, item := range all {
@@ -98,8 +97,8 @@ func sorted[T any](items []T, key func(T) string) iter.Seq2[string, T] {
 	}
 }
 
-// merge makes one page of the same page of several nodes, each with the number of its items on all pages. more says that a node has
-// more behind its page.
+// merge makes one page of the same page of several nodes, each with the number of its items on all
+// pages. more says that a node has more behind its page.
 func merge[T any](p page, key func(T) string, parts [][]T, more bool) (list []T, next string) {
 	list, next, _ = take(page{size: p.size}, sorted(slices.Concat(parts...), key))
 	if next == "" && more && len(list) > 0 {
@@ -108,7 +107,6 @@ func merge[T any](p page, key func(T) string, parts [][]T, more bool) (list []T,
 	return list, next
 }
 
-// listRequest is what all list requests have in common.
 type listRequest interface {
 	paging.Request
 	GetNamePrefix() string
@@ -138,7 +136,6 @@ func takeMatching[I, T any](p page, all iter.Seq[I], match func(I) bool, key fun
 	return list, next, total
 }
 
-// listResponse is what all list responses have in common.
 type listResponse interface {
 	paging.Response
 	GetTotalSize() uint64

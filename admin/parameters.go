@@ -11,7 +11,6 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// ListParameters implements adminv1.ParameterServiceServer.
 func (a *api) ListParameters(ctx context.Context, r *adminv1.ListParametersRequest) (*adminv1.ListParametersResponse, error) {
 	p, f, err := readList(r)
 	if err != nil {
@@ -35,7 +34,7 @@ func parameterOf(p *meta.Parameter) *adminv1.Parameter {
 	return &adminv1.Parameter{Vhost: text(p.VHost), Component: text(p.Component), Name: text(p.Name), Value: text(string(p.Value))}
 }
 
-// globalParameter refuses those who are no administrators.
+// globalParameter requires the tag need for a parameter outside any vhost.
 func (a *api) globalParameter(ctx context.Context, vhost string, need tag) error {
 	if c := a.callerOf(ctx); vhost == "" && !c.has(need) {
 		return status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s for global parameters", c.user.Name, need)
@@ -43,7 +42,6 @@ func (a *api) globalParameter(ctx context.Context, vhost string, need tag) error
 	return nil
 }
 
-// GetParameter implements adminv1.ParameterServiceServer.
 func (a *api) GetParameter(ctx context.Context, r *adminv1.GetParameterRequest) (*adminv1.GetParameterResponse, error) {
 	if err := a.globalParameter(ctx, r.GetVhost(), monitoring); err != nil {
 		return nil, err
@@ -55,7 +53,6 @@ func (a *api) GetParameter(ctx context.Context, r *adminv1.GetParameterRequest) 
 	return &adminv1.GetParameterResponse{Parameter: parameterOf(p)}, nil
 }
 
-// PutParameter implements adminv1.ParameterServiceServer.
 func (a *api) PutParameter(ctx context.Context, r *adminv1.PutParameterRequest) (*adminv1.PutParameterResponse, error) {
 	p := r.GetParameter()
 	if p == nil {
@@ -72,7 +69,6 @@ func (a *api) PutParameter(ctx context.Context, r *adminv1.PutParameterRequest) 
 	return &adminv1.PutParameterResponse{Created: created, Warnings: warningsOf(cluster.IdleParameter(&parameter))}, nil
 }
 
-// DeleteParameter implements adminv1.ParameterServiceServer.
 func (a *api) DeleteParameter(ctx context.Context, r *adminv1.DeleteParameterRequest) (*adminv1.DeleteParameterResponse, error) {
 	if err := a.globalParameter(ctx, r.GetVhost(), administrator); err != nil {
 		return nil, err

@@ -10,8 +10,8 @@ import (
 	"github.com/brokerd/brokerd/admin/socket"
 )
 
-// peerConn is a connection to another node whose transport errors name that node. A client would take
-// gRPC's own text for a failure of the connection to the node that it asked.
+// peerConn is a connection to another node whose transport errors name that node. A client would
+// take gRPC's own text for a failure of the connection to the node that it asked.
 type peerConn struct {
 	grpc.ClientConnInterface
 	node string
@@ -24,12 +24,10 @@ func (c peerConn) blame(err error) error {
 	return err
 }
 
-// Invoke implements grpc.ClientConnInterface.
 func (c peerConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	return c.blame(c.ClientConnInterface.Invoke(ctx, method, args, reply, opts...))
 }
 
-// NewStream implements grpc.ClientConnInterface.
 func (c peerConn) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	s, err := c.ClientConnInterface.NewStream(ctx, d, method, opts...)
 	if err != nil {
@@ -43,5 +41,4 @@ type peerStream struct {
 	conn peerConn
 }
 
-// RecvMsg implements grpc.ClientStream.
 func (s peerStream) RecvMsg(m any) error { return s.conn.blame(s.ClientStream.RecvMsg(m)) }

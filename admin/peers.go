@@ -18,7 +18,7 @@ import (
 // PeerTimeout bounds the wait for other nodes in an answer for the whole cluster.
 const PeerTimeout = 2 * time.Second
 
-// gather asks all other nodes at once. It returns their answers and the names of those that gave none in time.
+// gather queries all other nodes in parallel, and names those that did not answer in time.
 func gather[T any](ctx context.Context, a *api, ask func(context.Context, grpc.ClientConnInterface) (T, error)) (answers []T, unreachable []string) {
 	answers, down := gatherIDs(ctx, a, ask)
 	return answers, a.names(down)
@@ -51,7 +51,7 @@ func gatherIDs[T any](ctx context.Context, a *api, ask func(context.Context, grp
 	return answers, down
 }
 
-// names returns the names of nodes in order.
+// names returns the sorted names of nodes.
 func (a *api) names(ids []string) []string {
 	var list []string
 	for _, id := range ids {
@@ -61,7 +61,7 @@ func (a *api) names(ids []string) []string {
 	return list
 }
 
-// forPeer tells the other node for whom this one asks.
+// forPeer adds the caller's identity to outgoing calls.
 func (a *api) forPeer(ctx context.Context) context.Context {
 	header, user := userHeader, a.callerOf(ctx).user.Name
 	if strings.ContainsFunc(user, func(r rune) bool { return r < ' ' || r > '~' }) {
@@ -82,8 +82,7 @@ func (a *api) peers() map[string]grpc.ClientConnInterface {
 	return conns
 }
 
-// peer returns the connection to a node, by name or id; nil for this one, which the empty name stands for. Errors: NOT_FOUND,
-// UNAVAILABLE.
+// peer finds a node by name or ID; nil for this node or "". Errors: NOT_FOUND, UNAVAILABLE.
 func (a *api) peer(name string) (grpc.ClientConnInterface, error) {
 	if name == "" {
 		return nil, nil
@@ -102,7 +101,6 @@ func (a *api) peer(name string) (grpc.ClientConnInterface, error) {
 	return conn, nil
 }
 
-// nodeName returns what people call a node.
 func (a *api) nodeName(id string) string {
 	if n := a.Broker.State().Node(id); n != nil && n.DisplayName != "" {
 		return n.DisplayName

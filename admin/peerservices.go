@@ -9,17 +9,17 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// PeerServices are the services as other nodes reach them. They are registered before there is a broker, because nodes must be able
-// to find each other first; until Open they answer UNAVAILABLE.
+// PeerServices are the services that other nodes call. They are registered before the broker
+// exists, because nodes must find each other first. Until Open they return UNAVAILABLE.
 type PeerServices struct {
 	api   *api
-	ready atomic.Bool // set once api is complete, which nobody reads before
+	ready atomic.Bool // set once api is initialized and may be read
 }
 
 // NewPeerServices returns services that are not open.
 func NewPeerServices() *PeerServices { return &PeerServices{api: &api{trusted: true}} }
 
-// Register adds the services to the gRPC server for other nodes, which authenticates them: whoever can call it may do everything.
+// Register adds the services to r, which must authenticate nodes: callers have all rights.
 func (p *PeerServices) Register(r grpc.ServiceRegistrar) { p.api.register(&gate{r, p}) }
 
 // Open lets the services answer for s. It is called once.
@@ -36,13 +36,12 @@ func (p *PeerServices) check() error {
 	return nil
 }
 
-// gate registers services whose methods wait for nothing, but refuse until the services are open.
+// gate registers services whose methods fail at once until Open is called.
 type gate struct {
 	grpc.ServiceRegistrar
 	services *PeerServices
 }
 
-// RegisterService implements grpc.ServiceRegistrar.
 func (g *gate) RegisterService(d *grpc.ServiceDesc, impl any) {
 	gated := *d
 	gated.Methods = append([]grpc.MethodDesc(nil), d.Methods...)

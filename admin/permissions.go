@@ -7,7 +7,6 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// ListPermissions implements adminv1.PermissionServiceServer.
 func (a *api) ListPermissions(_ context.Context, r *adminv1.ListPermissionsRequest) (*adminv1.ListPermissionsResponse, error) {
 	p, f, err := readList(r)
 	if err != nil {
@@ -24,7 +23,6 @@ func (a *api) ListPermissions(_ context.Context, r *adminv1.ListPermissionsReque
 	return &adminv1.ListPermissionsResponse{Permissions: list, NextPageToken: next, TotalSize: total}, f.err
 }
 
-// SetPermission implements adminv1.PermissionServiceServer.
 func (a *api) SetPermission(ctx context.Context, r *adminv1.SetPermissionRequest) (*adminv1.SetPermissionResponse, error) {
 	p := r.GetPermission()
 	if p == nil {
@@ -35,12 +33,10 @@ func (a *api) SetPermission(ctx context.Context, r *adminv1.SetPermissionRequest
 	return &adminv1.SetPermissionResponse{Created: created}, toStatus(err)
 }
 
-// ClearPermission implements adminv1.PermissionServiceServer.
 func (a *api) ClearPermission(ctx context.Context, r *adminv1.ClearPermissionRequest) (*adminv1.ClearPermissionResponse, error) {
 	return &adminv1.ClearPermissionResponse{}, toStatus(a.Broker.ClearPermission(a.actor(ctx), r.GetUser(), r.GetVhost()))
 }
 
-// ListTopicPermissions implements adminv1.PermissionServiceServer.
 func (a *api) ListTopicPermissions(_ context.Context, r *adminv1.ListTopicPermissionsRequest) (*adminv1.ListTopicPermissionsResponse, error) {
 	p, f, err := readList(r)
 	if err != nil {
@@ -59,7 +55,6 @@ func (a *api) ListTopicPermissions(_ context.Context, r *adminv1.ListTopicPermis
 	return &adminv1.ListTopicPermissionsResponse{Permissions: list, NextPageToken: next, TotalSize: total}, f.err
 }
 
-// SetTopicPermission implements adminv1.PermissionServiceServer.
 func (a *api) SetTopicPermission(ctx context.Context, r *adminv1.SetTopicPermissionRequest) (*adminv1.SetTopicPermissionResponse, error) {
 	p := r.GetPermission()
 	if p == nil {
@@ -70,7 +65,6 @@ func (a *api) SetTopicPermission(ctx context.Context, r *adminv1.SetTopicPermiss
 	return &adminv1.SetTopicPermissionResponse{Created: created}, toStatus(err)
 }
 
-// ClearTopicPermission implements adminv1.PermissionServiceServer.
 func (a *api) ClearTopicPermission(ctx context.Context, r *adminv1.ClearTopicPermissionRequest) (*adminv1.ClearTopicPermissionResponse, error) {
 	var err error
 	if r.GetExchange() == "" {

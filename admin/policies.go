@@ -15,7 +15,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// tableIn reads stored arguments, which were checked before they got there.
+// tableIn decodes stored arguments, which were validated when they were declared.
 func tableIn(stored []byte) wire.Table {
 	t, err := wire.ParseTable(stored)
 	if err != nil {
@@ -24,7 +24,6 @@ func tableIn(stored []byte) wire.Table {
 	return t
 }
 
-// ListPolicies implements adminv1.PolicyServiceServer.
 func (a *api) ListPolicies(ctx context.Context, r *adminv1.ListPoliciesRequest) (*adminv1.ListPoliciesResponse, error) {
 	p, f, err := readList(r)
 	if err != nil {
@@ -44,7 +43,6 @@ func policyOf(p *meta.Policy) *adminv1.Policy {
 		Priority: p.Priority, Definition: text(string(p.Definition))}
 }
 
-// GetPolicy implements adminv1.PolicyServiceServer.
 func (a *api) GetPolicy(_ context.Context, r *adminv1.GetPolicyRequest) (*adminv1.GetPolicyResponse, error) {
 	p := a.Broker.State().Policy(r.GetVhost(), r.GetName(), r.GetOperator())
 	if p == nil {
@@ -53,7 +51,7 @@ func (a *api) GetPolicy(_ context.Context, r *adminv1.GetPolicyRequest) (*adminv
 	return &adminv1.GetPolicyResponse{Policy: policyOf(p)}, nil
 }
 
-// operatorPolicy refuses those who are no administrators.
+// operatorPolicy requires an administrator for operator policies.
 func (a *api) operatorPolicy(ctx context.Context, operator bool) error {
 	if c := a.callerOf(ctx); operator && !c.has(administrator) {
 		return status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s for operator policies", c.user.Name, administrator)
@@ -61,7 +59,6 @@ func (a *api) operatorPolicy(ctx context.Context, operator bool) error {
 	return nil
 }
 
-// PutPolicy implements adminv1.PolicyServiceServer.
 func (a *api) PutPolicy(ctx context.Context, r *adminv1.PutPolicyRequest) (*adminv1.PutPolicyResponse, error) {
 	p := r.GetPolicy()
 	if p == nil {
@@ -89,7 +86,6 @@ func (a *api) PutPolicy(ctx context.Context, r *adminv1.PutPolicyRequest) (*admi
 	return &adminv1.PutPolicyResponse{Created: created, Warnings: warningsOf(cluster.IdlePolicy(&policy))}, nil
 }
 
-// DeletePolicy implements adminv1.PolicyServiceServer.
 func (a *api) DeletePolicy(ctx context.Context, r *adminv1.DeletePolicyRequest) (*adminv1.DeletePolicyResponse, error) {
 	if err := a.operatorPolicy(ctx, r.GetOperator()); err != nil {
 		return nil, err
@@ -97,7 +93,6 @@ func (a *api) DeletePolicy(ctx context.Context, r *adminv1.DeletePolicyRequest) 
 	return &adminv1.DeletePolicyResponse{}, toStatus(a.Broker.DeletePolicy(a.actor(ctx), r.GetVhost(), r.GetName(), r.GetOperator()))
 }
 
-// GetEffectiveSettings implements adminv1.PolicyServiceServer.
 func (a *api) GetEffectiveSettings(_ context.Context, r *adminv1.GetEffectiveSettingsRequest) (*adminv1.GetEffectiveSettingsResponse, error) {
 	s := a.Broker.State()
 	var q *meta.Queue
@@ -125,7 +120,6 @@ var origins = map[policy.Source]adminv1.SettingOrigin{
 	policy.OperatorPolicy: adminv1.SettingOrigin_SETTING_ORIGIN_OPERATOR_POLICY,
 }
 
-// definitionOf shows what policies set.
 func definitionOf(e *policy.Effective) map[string]*adminv1.Value {
 	if len(e.Values) == 0 {
 		return nil
@@ -141,14 +135,13 @@ func definitionOf(e *policy.Effective) map[string]*adminv1.Value {
 	return out
 }
 
-// settingsOf shows effective settings.
 func settingsOf(list []cluster.Setting) (out []*adminv1.EffectiveSetting) {
 	for _, s := range list {
 		e := &adminv1.EffectiveSetting{Key: text(s.Key), Origin: origins[s.Origin.Source], Policy: text(s.Origin.Policy), Ignored: text(s.Ignored)}
 		if s.Value != nil {
 			value, err := json.Marshal(s.Value)
 			if err != nil {
-				value = fmt.Appendf(nil, "%q", fmt.Sprint(s.Value)) // a number that JSON does not have
+				value = fmt.Appendf(nil, "%q", fmt.Sprint(s.Value)) // NaN or infinity
 			}
 			e.Value = text(string(value))
 		}

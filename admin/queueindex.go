@@ -11,23 +11,23 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// indexed is a queue with its gauge, which is nil if another node leads the queue, or if it was just being made.
+// indexed is a queue and its gauge, which is nil if it is led elsewhere or was being created.
 type indexed struct {
 	*meta.Queue
 	gauge cluster.Gauge
 }
 
-// queueIndex has all queues in the order of virtual host and name, so that a page is found without a walk through the metadata, which takes
-// tens of milliseconds for 100,000 queues. It is made when somebody asks for it after the queues have changed, and not kept for long.
+// queueIndex caches all queues sorted by vhost and name, because walking the metadata takes tens of
+// milliseconds for 100,000. It is rebuilt on demand after a change, and dropped when unused.
 type queueIndex struct {
 	broker *cluster.Broker
 	mu     sync.Mutex
-	state  *meta.State // that queues are of; nil for none
+	state  *meta.State // the source of queues, or nil
 	queues []indexed
 	used   time.Time
 }
 
-// in returns the queues of a virtual host, or all if it is empty. Nobody may change the list.
+// in returns the queues of a vhost, or all for "". The caller must not modify the list.
 func (x *queueIndex) in(s *meta.State, vhost string) []indexed {
 	all := x.all(s)
 	if vhost == "" {
@@ -48,7 +48,7 @@ func (x *queueIndex) all(s *meta.State) []indexed {
 	return x.queues
 }
 
-// renew returns the queues of a state. Most are those of the list before, whose gauges are kept: looking them up takes most of the time.
+// renew rebuilds the list. It reuses the gauges of unchanged queues, because lookups are slow.
 func (x *queueIndex) renew(s *meta.State) []indexed {
 	list, before := make([]indexed, 0, s.NumQueues()), x.queues
 	for q := range s.Queues() {
@@ -64,7 +64,7 @@ func (x *queueIndex) renew(s *meta.State) []indexed {
 	return list
 }
 
-// forget drops the list if nobody has asked for it since a time.
+// forget drops the list if it is unused since the given time.
 func (x *queueIndex) forget(since time.Time) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -73,7 +73,7 @@ func (x *queueIndex) forget(since time.Time) {
 	}
 }
 
-// behind returns how many queues of a list come before the first one of a page.
+// behind returns the index of the first queue whose key follows after.
 func behind(list []indexed, after string) int {
 	if after == "" {
 		return 0
@@ -83,7 +83,8 @@ func behind(list []indexed, after string) int {
 
 // gaugeOf returns the gauge of a queue, nil if there is none.
 func (a *api) gaugeOf(q *indexed) cluster.Gauge {
-	if q.Group != 0 || q.gauge == nil && q.Leader == a.Broker.NodeID() { // the leader of a quorum queue changes without the metadata
+	// The leader of a quorum queue changes without a change in the metadata.
+	if q.Group != 0 || q.gauge == nil && q.Leader == a.Broker.NodeID() {
 		return a.Broker.Gauge(q.ID)
 	}
 	return q.gauge

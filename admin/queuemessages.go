@@ -23,14 +23,14 @@ import (
 // Bounds of what is shown of messages.
 const (
 	defaultCount = 10
-	maxCount     = 1000     // that a peek shows
-	maxTaken     = 10_000   // that are taken at a time
+	maxCount     = 1000     // messages in a peek
+	maxTaken     = 10_000   // messages in a get
 	defaultBody  = 64 << 10 // bytes
-	maxBody      = 1 << 20  // bytes of a message that is only looked at
+	maxBody      = 1 << 20  // bytes of a peeked body
 	maxExamined  = 10_000   // messages that a filtered peek looks at
 	peekBatch    = 256
-	maxShown     = 32 << 20 // bytes of bodies in one answer, from which on no more messages are added
-	maxMessage   = 1 << 30  // bytes, more than any has
+	maxShown     = 32 << 20 // body bytes at which an answer is full
+	maxMessage   = 1 << 30  // bytes; exceeds any message
 )
 
 // bounds checks count and body_bytes.
@@ -44,7 +44,6 @@ func bounds(count, fallback, mostCount, body, mostBody uint32) (n int, limit int
 	return int(cmp.Or(count, fallback)), int(cmp.Or(body, defaultBody)), nil
 }
 
-// messageOf shows a message with at most limit bytes of its body.
 func messageOf(r *block.Record, offset uint64, lane uint8, redelivered bool, failures uint32, limit int) *adminv1.Message {
 	return &adminv1.Message{
 		Exchange: text(string(r.Exchange)), RoutingKey: text(string(r.RoutingKey)), Properties: propertiesOf(r.Properties),
@@ -54,7 +53,7 @@ func messageOf(r *block.Record, offset uint64, lane uint8, redelivered bool, fai
 	}
 }
 
-// PeekMessages implements adminv1.QueueServiceServer. The node that leads the queue answers.
+// PeekMessages runs on the queue's leader.
 func (a *api) PeekMessages(ctx context.Context, r *adminv1.PeekMessagesRequest) (*adminv1.PeekMessagesResponse, error) {
 	count, limit, err := bounds(r.GetCount(), defaultCount, maxCount, r.GetBodyBytes(), maxBody)
 	if err != nil {
@@ -111,7 +110,7 @@ func (a *api) PeekMessages(ctx context.Context, r *adminv1.PeekMessagesRequest) 
 		full := false
 		for i := range list {
 			m := &list[i]
-			if len(out.Messages) == count || shown >= maxShown { // go on here the next time
+			if len(out.Messages) == count || shown >= maxShown { // the next request resumes here
 				out.NextOffset, full = m.Offset, true
 				break
 			}
@@ -134,7 +133,7 @@ func (a *api) PeekMessages(ctx context.Context, r *adminv1.PeekMessagesRequest) 
 	return out, ctx.Err()
 }
 
-// GetMessages implements adminv1.QueueServiceServer. What cannot be settled because the call is cut off goes back to the queue.
+// GetMessages returns the messages to the queue if the call is canceled.
 func (a *api) GetMessages(ctx context.Context, r *adminv1.GetMessagesRequest) (*adminv1.GetMessagesResponse, error) {
 	count, limit, err := bounds(r.GetCount(), 1, maxTaken, r.GetBodyBytes(), maxMessage)
 	if err != nil {
@@ -181,8 +180,7 @@ func (a *api) GetMessages(ctx context.Context, r *adminv1.GetMessagesRequest) (*
 	return out, nil
 }
 
-// settle settles what a call has taken out of a queue, and waits until the queue has it: the caller's next request finds it so, by way of
-// whichever node.
+// settle waits for the queue, so that the caller's next request to any node sees the outcome.
 func settle(ctx context.Context, h queue.Handle, o queue.Outcome, taken []queue.Range) {
 	if len(taken) == 0 {
 		return
@@ -195,11 +193,11 @@ func settle(ctx context.Context, h queue.Handle, o queue.Outcome, taken []queue.
 	}
 }
 
-// redriveTell is how many messages are looked at between two answers.
+// redriveTell is the number of messages between progress reports.
 const redriveTell = 100
 
-// RedriveMessages implements adminv1.QueueServiceServer. Each message is published where it came from, with a confirm, and only then
-// taken out of the queue, so that a crash in between leaves a copy more and never one less.
+// RedriveMessages republishes each message to its origin, and removes it from the queue only after
+// the confirm. A crash may duplicate a message, but never loses one.
 func (a *api) RedriveMessages(r *adminv1.RedriveMessagesRequest, stream grpc.ServerStreamingServer[adminv1.RedriveMessagesResponse]) error {
 	ctx := stream.Context()
 	f, err := newMessageFilter(r.GetFilter())
@@ -224,7 +222,7 @@ func (a *api) RedriveMessages(r *adminv1.RedriveMessagesRequest, stream grpc.Ser
 		d.progress.Total = min(d.progress.Total, c)
 	}
 	err = d.run(stream, uint64(st.Ready))
-	settle(ctx, h, queue.Return, d.kept) // nobody has seen it, so it does not count as a failed delivery
+	settle(ctx, h, queue.Return, d.kept) // does not count as a failed delivery
 	if err != nil {
 		return err
 	}
@@ -240,14 +238,14 @@ type redrive struct {
 	filter   *messageFilter
 	handle   queue.Handle
 	progress adminv1.RedriveMessagesResponse
-	kept     []queue.Range // what stays, given back at the end so that it is not met again
+	kept     []queue.Range // skipped; held until the end so that they are not fetched again
 }
 
 func (d *redrive) shown() *adminv1.RedriveMessagesResponse {
 	return &adminv1.RedriveMessagesResponse{Sent: d.progress.Sent, Skipped: d.progress.Skipped, Total: d.progress.Total, Reason: d.progress.Reason}
 }
 
-// run looks at so many messages, or fewer if that is enough.
+// run examines at most ready messages.
 func (d *redrive) run(stream grpc.ServerStreamingServer[adminv1.RedriveMessagesResponse], ready uint64) error {
 	for looked := uint64(1); looked <= ready; looked++ {
 		if c := d.request.GetCount(); c > 0 && d.progress.Sent >= c {
@@ -279,7 +277,7 @@ func (d *redrive) keep(offset uint64, reason string) {
 	d.kept = append(d.kept, queue.Range{First: offset, Last: offset})
 }
 
-// next looks at one message. more is false when there is none.
+// next handles one message. more is false if the queue is empty.
 func (d *redrive) next(ctx context.Context) (more bool, err error) {
 	if err := ctx.Err(); err != nil {
 		return false, err
@@ -336,11 +334,11 @@ func (d *redrive) next(ctx context.Context) (more bool, err error) {
 	return true, nil
 }
 
-// deathHeaders are what dead-lettering has added to a message; a message that is sent back has them no more.
+// deathHeaders are added by dead-lettering, and removed by a redrive.
 var deathHeaders = []string{"x-death", "x-first-death-exchange", "x-first-death-queue", "x-first-death-reason",
 	"x-last-death-exchange", "x-last-death-queue", "x-last-death-reason"}
 
-// origin makes the message that goes back to where rec came from before its first death; reason says why there is none.
+// origin addresses rec as it was before it was first dead-lettered, or says why it cannot.
 func (d *redrive) origin(rec *block.Record) (m frontend.Message, reason string) {
 	p, err := wire.ParseProperties(rec.Properties)
 	if err != nil {
@@ -365,7 +363,7 @@ func (d *redrive) origin(rec *block.Record) (m frontend.Message, reason string) 
 	if len(p.Headers) == 0 {
 		p.Clear(wire.FlagHeaders)
 	}
-	p.Clear(wire.FlagUserID) // of the first publisher, whom nobody impersonates
+	p.Clear(wire.FlagUserID) // do not impersonate the original publisher
 	m.Properties = p.Append(nil)
 	return m, ""
 }

@@ -17,25 +17,23 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// queueFilter is what ListQueues looks for.
 type queueFilter struct {
 	*filter
 	node         string // id, empty for all
 	withMessages bool
 	orFailing    bool
 	countBytes   bool
-	policies     bool                    // say what they set
+	policies     bool                    // include the policy definition
 	sees         func(vhost string) bool // nil: all
 	led          func(*meta.Queue) bool  // nil: all
 }
 
-// queuePage is which part of the queues is wanted, and in which order.
 type queuePage struct {
 	page
 	order[*adminv1.Queue]
 }
 
-// plain says whether all queues of a virtual host pass.
+// plain reports whether f matches all queues.
 func (f *queueFilter) plain() bool {
 	return f.led == nil && f.sees == nil && f.node == "" && !f.withMessages && f.all()
 }
@@ -55,7 +53,7 @@ func (a *api) passes(f *queueFilter, q *indexed) bool {
 	return true
 }
 
-// skip turns an offset into the page behind the queue before. It needs no other node: all know the names.
+// skip converts an offset to a page key. It needs no other node, because all know the names.
 func (a *api) skip(all []indexed, f *queueFilter, p *queuePage) {
 	if p.by != nil || p.offset == 0 {
 		return
@@ -80,7 +78,7 @@ func (a *api) skip(all []indexed, f *queueFilter, p *queuePage) {
 	}
 }
 
-// pageOfQueues returns a page in the order of the names, and counts all that pass.
+// pageOfQueues returns a page in name order, and the number of matches.
 func (a *api) pageOfQueues(all []indexed, f *queueFilter, p page) (list []indexed, next string, total uint64) {
 	from := behind(all, p.after)
 	if f.plain() {
@@ -112,7 +110,7 @@ func (a *api) pageOfQueues(all []indexed, f *queueFilter, p page) (list []indexe
 	return list, next, total
 }
 
-// firstQueues returns the first queues of an order up to the end of a page, and counts all that pass.
+// firstQueues returns the ordered queues up to the end of a page, and the number of matches.
 func (a *api) firstQueues(all []indexed, f *queueFilter, p queuePage) (list []indexed, total uint64) {
 	top := selection[indexed]{most: p.offset + p.size, descending: p.descending}
 	sketch, plain, sets := new(adminv1.Queue), f.plain(), policySets{broker: a.Broker}
@@ -135,7 +133,7 @@ func (a *api) firstQueues(all []indexed, f *queueFilter, p queuePage) (list []in
 // none is the gauge of queues that this node does not lead.
 var none cluster.Gauge = new(queue.Queue)
 
-// sketchQueue fills in what queues are ordered by, as far as the order needs it, without allocating for those that are idle.
+// sketchQueue fills in the fields that an order needs. It does not allocate for idle queues.
 func (a *api) sketchQueue(out *adminv1.Queue, q *indexed, needs statKind, sets *policySets) {
 	out.Vhost, out.Name, out.Type, out.Leader, out.Id = q.VHost, q.Name, q.Type, a.leaderID(q.Queue), q.ID
 	out.Durable, out.AutoDelete, out.Exclusive = q.Durable, q.AutoDelete, q.Exclusive
@@ -181,8 +179,7 @@ func (a *api) sketchQueue(out *adminv1.Queue, q *indexed, needs statKind, sets *
 	}
 }
 
-// queues returns the queues of a state that pass, a page of them, or the first ones of another order. Stats of those that other nodes
-// lead are not known here.
+// queues describes the result of pageOfQueues or firstQueues. Only queues led here have stats.
 func (a *api) queues(all []indexed, f *queueFilter, p queuePage) (list []*adminv1.Queue, next string, total uint64) {
 	var found []indexed
 	if p.by != nil {
@@ -190,7 +187,7 @@ func (a *api) queues(all []indexed, f *queueFilter, p queuePage) (list []*adminv
 	} else {
 		found, next, total = a.pageOfQueues(all, f, p.page)
 	}
-	// Dashboards list thousands of queues every second, so they cost one allocation, and their few leaders and groups are looked up once.
+	// Dashboards list thousands of queues a second: allocate once, and look up each home once.
 	shown, homes := make([]adminv1.Queue, len(found)), make(map[queueHome]*homeNames)
 	list = make([]*adminv1.Queue, len(found))
 	for i, q := range found {
@@ -216,19 +213,18 @@ func (a *api) queues(all []indexed, f *queueFilter, p queuePage) (list []*adminv
 // leaderID returns the id of the node that leads a queue, "" if that is not known.
 func (a *api) leaderID(q *meta.Queue) string { return a.Broker.Leaders().LeaderOf(q) }
 
-// queueHome is what queues with the same homeNames have in common: their leader, or their replica group.
+// queueHome is the cache key of homeNames.
 type queueHome struct {
 	leader string
 	group  uint64
 }
 
-// homeNames are the names of the nodes that have a queue: see adminv1.Queue.
+// homeNames names the nodes that hold a queue; see adminv1.Queue.
 type homeNames struct {
 	leader          string
 	members, online []string
 }
 
-// homeOf returns the names of the nodes that have a queue.
 func (a *api) homeOf(q *meta.Queue) *homeNames {
 	h := &homeNames{}
 	if leader := a.leaderID(q); leader != "" {
@@ -237,13 +233,13 @@ func (a *api) homeOf(q *meta.Queue) *homeNames {
 	if g := a.Broker.State().ReplicaGroup(q.Group); g != nil {
 		online := slices.DeleteFunc(slices.Clone(g.Members), func(m string) bool { return !a.Broker.Cluster().Reachable(m) })
 		if h.members, h.online = a.names(g.Members), a.names(online); a.replicas().Quorum(g).Stalled() {
-			h.leader = "" // who did lead cannot any more, and may not have said so
+			h.leader = "" // the last leader has lost its majority, perhaps without announcing it
 		}
 	}
 	return h
 }
 
-// describeQueue fills in what is known of a queue; stats only of those that this node leads.
+// describeQueue fills in a queue's definition and, if this node leads it, its stats.
 func (a *api) describeQueue(out *adminv1.Queue, q *meta.Queue, home *homeNames) {
 	out.Vhost, out.Name, out.Type, out.Id = text(q.VHost), text(q.Name), q.Type, q.ID
 	out.Leader, out.Members, out.Online = home.leader, home.members, home.online
@@ -278,8 +274,7 @@ func (a *api) addBytes(q *adminv1.Queue) {
 	q.MessageBytesDlx, q.MessagesReadyReturned, q.MessagesReadyHigh = uint64(c.LetterBytes), uint64(c.Returned), uint64(c.High)
 }
 
-// ListQueues implements adminv1.QueueServiceServer. Each node lists the queues that it leads; those of nodes that do not answer come
-// from the metadata.
+// ListQueues has each node list the queues that it leads. The rest come from the metadata.
 func (a *api) ListQueues(ctx context.Context, r *adminv1.ListQueuesRequest) (*adminv1.ListQueuesResponse, error) {
 	var p queuePage
 	var err error
@@ -320,11 +315,10 @@ func (a *api) ListQueues(ctx context.Context, r *adminv1.ListQueuesRequest) (*ad
 	wanted := adminv1.ListQueuesRequest{PageSize: uint32(p.size), PageToken: p.token(), NamePrefix: r.GetNamePrefix(), NameRegex: r.GetNameRegex(),
 		Node: r.GetNode(), LocalOnly: true, WithMessages: r.GetWithMessages(), OrFailing: r.GetOrFailing(), CountBytes: r.GetCountBytes(),
 		WithPolicyDefinition: r.GetWithPolicyDefinition(), OrderBy: r.GetOrderBy(), Descending: r.GetDescending()}
-	if p.by != nil { // any node may have all that are on the pages before
+	if p.by != nil { // one node may hold all queues of the earlier pages
 		wanted.PageSize += uint32(p.offset)
 	}
-	// Who sees what is decided here for all nodes: a peer is asked as by an administrator, but for one page, so what may not be seen
-	// must be left out there, by vhost.
+	// Peers check no rights and return only one page, so query each visible vhost separately.
 	vhosts := a.vhostsFor(ctx, r.GetVhost())
 	ask := func(ctx context.Context, conn grpc.ClientConnInterface) (pages []*adminv1.ListQueuesResponse, _ error) {
 		for _, vhost := range vhosts {
@@ -339,7 +333,7 @@ func (a *api) ListQueues(ctx context.Context, r *adminv1.ListQueuesRequest) (*ad
 		return pages, nil
 	}
 	answers, down := gatherIDs(ctx, a, ask)
-	listed := map[uint64]bool{} // groups of quorum queues, by their leaders
+	listed := map[uint64]bool{} // groups whose leaders have listed their queues
 	for _, pages := range answers {
 		if len(pages) == 0 {
 			continue // the caller sees no virtual host
@@ -380,7 +374,6 @@ func (a *api) vhostsFor(ctx context.Context, vhost string) (list []string) {
 	return list
 }
 
-// findQueue returns a queue of the state. The error is NOT_FOUND.
 func (a *api) findQueue(vhost, name string) (*meta.Queue, error) {
 	if q := a.Broker.State().Queue(vhost, name); q != nil {
 		return q, nil
@@ -388,7 +381,7 @@ func (a *api) findQueue(vhost, name string) (*meta.Queue, error) {
 	return nil, status.Errorf(codes.NotFound, "NOT_FOUND - no queue '%s' in vhost '%s'", name, vhost)
 }
 
-// electionTime is how long a request waits for the leader of a quorum queue: a new one, or one whose node has died, has none for a moment.
+// electionTime is how long a request waits while a quorum queue elects a leader.
 const electionTime = 5 * time.Second
 
 // awaitLeader is leaderOf for a request that can wait.
@@ -401,7 +394,7 @@ func (a *api) awaitLeader(ctx context.Context, q *meta.Queue) (grpc.ClientConnIn
 	return a.leaderOf(q)
 }
 
-// leaderOf returns the connection to the node that leads q, nil if that is this one. The error is UNAVAILABLE.
+// leaderOf returns a connection to q's leader, nil for this node. The error is UNAVAILABLE.
 func (a *api) leaderOf(q *meta.Queue) (grpc.ClientConnInterface, error) {
 	leader := a.leaderID(q)
 	if leader == a.Broker.NodeID() {
@@ -417,7 +410,6 @@ func (a *api) leaderOf(q *meta.Queue) (grpc.ClientConnInterface, error) {
 		a.nodeName(leader), q.Name, q.VHost)
 }
 
-// GetQueue implements adminv1.QueueServiceServer.
 func (a *api) GetQueue(ctx context.Context, r *adminv1.GetQueueRequest) (*adminv1.GetQueueResponse, error) {
 	q, err := a.findQueue(r.GetVhost(), r.GetName())
 	if err != nil {
@@ -444,8 +436,7 @@ func (a *api) GetQueue(ctx context.Context, r *adminv1.GetQueueRequest) (*adminv
 	return out, nil
 }
 
-// CountPublishers implements adminv1.QueueServiceServer. A leader does not know the channels of
-// other nodes, so each node counts its own.
+// CountPublishers asks every node, because a leader does not know the channels of other nodes.
 func (a *api) CountPublishers(ctx context.Context, r *adminv1.CountPublishersRequest) (*adminv1.CountPublishersResponse, error) {
 	counts := map[uint64]uint64{}
 	count := func(q *meta.Queue) {
@@ -475,7 +466,7 @@ func (a *api) CountPublishers(ctx context.Context, r *adminv1.CountPublishersReq
 	return &adminv1.CountPublishersResponse{Publishers: counts}, nil
 }
 
-// DeclareQueue implements adminv1.QueueServiceServer. A queue that another node shall lead is declared there.
+// DeclareQueue runs on the requested leader, if there is one.
 func (a *api) DeclareQueue(ctx context.Context, r *adminv1.DeclareQueueRequest) (*adminv1.DeclareQueueResponse, error) {
 	q := r.GetQueue()
 	switch {
@@ -519,7 +510,6 @@ func (a *api) DeclareQueue(ctx context.Context, r *adminv1.DeclareQueueRequest) 
 	return &adminv1.DeclareQueueResponse{Created: !existed}, nil
 }
 
-// DeleteQueue implements adminv1.QueueServiceServer.
 func (a *api) DeleteQueue(ctx context.Context, r *adminv1.DeleteQueueRequest) (*adminv1.DeleteQueueResponse, error) {
 	access, err := a.act(ctx, r.GetVhost())
 	if err != nil {
@@ -532,7 +522,6 @@ func (a *api) DeleteQueue(ctx context.Context, r *adminv1.DeleteQueueRequest) (*
 	return &adminv1.DeleteQueueResponse{Messages: uint64(n)}, toStatus(err)
 }
 
-// PurgeQueue implements adminv1.QueueServiceServer.
 func (a *api) PurgeQueue(ctx context.Context, r *adminv1.PurgeQueueRequest) (*adminv1.PurgeQueueResponse, error) {
 	access, err := a.act(ctx, r.GetVhost())
 	if err != nil {
@@ -542,7 +531,6 @@ func (a *api) PurgeQueue(ctx context.Context, r *adminv1.PurgeQueueRequest) (*ad
 	return &adminv1.PurgeQueueResponse{Messages: uint64(n)}, toStatus(err)
 }
 
-// ConvertQueue implements adminv1.QueueServiceServer.
 func (a *api) ConvertQueue(ctx context.Context, r *adminv1.ConvertQueueRequest) (*adminv1.ConvertQueueResponse, error) {
 	access, err := a.act(ctx, r.GetVhost())
 	if err != nil {
@@ -551,7 +539,6 @@ func (a *api) ConvertQueue(ctx context.Context, r *adminv1.ConvertQueueRequest) 
 	return &adminv1.ConvertQueueResponse{}, toStatus(access.ConvertQueue(a.actor(ctx), r.GetName(), r.GetType()))
 }
 
-// MoveQueue implements adminv1.QueueServiceServer.
 func (a *api) MoveQueue(ctx context.Context, r *adminv1.MoveQueueRequest) (*adminv1.MoveQueueResponse, error) {
 	q, err := a.findQueue(r.GetVhost(), r.GetName())
 	if err != nil {

@@ -9,10 +9,10 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// lagLong is how long a member of a quorum queue may be behind before that is worth a word.
+// lagLong is the lag at which a member of a quorum queue is reported.
 const lagLong = 10 * time.Second
 
-// minority says that quorum queues have no majority, empty if all have.
+// minority describes the quorum queues without a majority, "" if there are none.
 func (a *api) minority() string {
 	if n := a.Broker.WithoutMajority(); n > 0 {
 		return fmt.Sprintf("%d quorum queues have no majority of their members, or no leader", n)
@@ -20,7 +20,7 @@ func (a *api) minority() string {
 	return ""
 }
 
-// quorumMajority finds groups of quorum queues that stand still.
+// quorumMajority finds stalled groups.
 func (d *diagnosis) quorumMajority() {
 	s := d.api.Broker.State()
 	for def := range s.ReplicaGroups() {
@@ -46,7 +46,7 @@ func (d *diagnosis) quorumMajority() {
 	}
 }
 
-// quorumLag finds members that do not keep up with this node. The check "nodes" has those that are down.
+// quorumLag finds lagging followers. The check "nodes" reports those that are down.
 func (d *diagnosis) quorumLag() {
 	s := d.api.Broker.State()
 	for def := range s.ReplicaGroups() {
@@ -64,7 +64,7 @@ func (d *diagnosis) quorumLag() {
 	}
 }
 
-// quorumCopies finds quorum queues with an even number of copies though there are nodes for another one.
+// quorumCopies finds groups with an even number of members that could have one more.
 func (d *diagnosis) quorumCopies() {
 	s := d.api.Broker.State()
 	for def := range s.ReplicaGroups() {

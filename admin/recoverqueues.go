@@ -13,7 +13,6 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// RecoverQueues implements adminv1.MemberServiceServer.
 func (a *api) RecoverQueues(ctx context.Context, r *adminv1.RecoverQueuesRequest) (*adminv1.RecoverQueuesResponse, error) {
 	if r.GetGroup() != 0 {
 		if !a.trusted {
@@ -60,10 +59,11 @@ func (a *api) RecoverQueues(ctx context.Context, r *adminv1.RecoverQueuesRequest
 	return out, nil
 }
 
-// votersOf returns the ids of the members that have a vote, and of those that are fenced. The ids of
-// nodes that were removed are their names.
+// votersOf returns the ids of the members that have a vote, and of those that are fenced. The ids
+// of nodes that were removed are their names.
 func (a *api) votersOf(r *adminv1.ListMembersResponse) (ids, fenced []string) {
-	known := slices.ContainsFunc(r.GetMembers(), (*adminv1.Member).GetVoter) // not if all logs are gone
+	// The voters are unknown if all logs are gone.
+	known := slices.ContainsFunc(r.GetMembers(), (*adminv1.Member).GetVoter)
 	for _, m := range r.GetMembers() {
 		if known && !m.GetVoter() {
 			continue
@@ -79,7 +79,7 @@ func (a *api) votersOf(r *adminv1.ListMembersResponse) (ids, fenced []string) {
 	return ids, fenced
 }
 
-// silentMember returns the name of a member with a vote that the cluster still has and that does not say how far it is, empty if there is none.
+// silentMember names a voter that is still in the cluster but reports no log position, if any.
 func (a *api) silentMember(members []*adminv1.Member) string {
 	i := slices.IndexFunc(members, func(m *adminv1.Member) bool {
 		_, err := a.Broker.Cluster().FindNode(m.GetNode())
@@ -91,7 +91,7 @@ func (a *api) silentMember(members []*adminv1.Member) string {
 	return members[i].GetNode()
 }
 
-// latestMember returns the name of the member that answers and has the latest entry, empty if none does. Only such may go on alone.
+// latestMember names the online member with the latest entry, if any. Only it may lead alone.
 func latestMember(members []*adminv1.Member) string {
 	members = slices.DeleteFunc(slices.Clone(members), func(m *adminv1.Member) bool { return !m.GetOnline() || m.GetLastIndex() == 0 && !m.GetFenced() })
 	if len(members) == 0 {

@@ -7,7 +7,7 @@ import (
 
 // rule says who may use a method (docs/behaviour.md 15.4).
 type rule struct {
-	tag tag // that the user must have
+	tag tag
 	// free is set for methods about one virtual host. A user without this tag needs a permission
 	// entry there, and lists show only the virtual hosts with such an entry. Access to single
 	// objects is checked as for an AMQP connection.
@@ -18,8 +18,8 @@ type rule struct {
 
 const prefix = "/brokerd.admin.v1."
 
-// rules is everything that may be asked for. Handlers narrow down what needs more than a tag and a vhost: one's own connections, the
-// vhosts that one may see, operator policies, global parameters.
+// rules lists all methods. Handlers make the finer checks: ownership of connections, visibility of
+// vhosts, operator policies and global parameters.
 var rules = map[string]rule{
 	prefix + "ClusterService/GetClusterStatus": {tag: monitoring},
 	prefix + "ClusterService/ListNodes":        {tag: monitoring},
@@ -132,7 +132,7 @@ var rules = map[string]rule{
 	prefix + "WatchService/WatchRates":  {tag: monitoring},
 	prefix + "WatchService/WatchLogs":   {tag: administrator},
 
-	// Reflection tells what the source code tells.
+	// Reflection reveals no more than the source code.
 	"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo":      {tag: anyTag},
 	"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": {tag: anyTag},
 }
@@ -144,7 +144,7 @@ var open = map[string]bool{
 	"/grpc.health.v1.Health/List":  true,
 }
 
-// vhostOf returns the vhost that a request is about: its field vhost, or that of the object in it. ok is false if it names none.
+// vhostOf returns the field vhost of a request or of the object in it. ok is false if empty.
 func vhostOf(request any) (vhost string, ok bool) {
 	m, is := request.(proto.Message)
 	if !is {

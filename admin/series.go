@@ -9,7 +9,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// sample is what was counted until a time.
+// sample holds the counters at one instant.
 type sample struct {
 	at             time.Time
 	n              counted
@@ -21,23 +21,22 @@ type sample struct {
 	node *nodeSample
 }
 
-// nodeSample is what only a node has.
 type nodeSample struct {
 	memory, disk, fds, connections, goroutines uint64
 	churn                                      *adminv1.Churn
 }
 
-// same says whether the numbers of two samples are equal.
+// same reports whether two samples differ only in their time.
 func (s *sample) same(as *sample) bool {
 	other := *as
 	other.at = s.at
 	return *s == other
 }
 
-// series are samples, oldest first. Between two nothing has changed.
+// series holds samples, oldest first. Unchanged samples are left out.
 type series []sample
 
-// tier says how far apart samples are until they reach an age.
+// tier is the spacing of samples up to an age.
 type tier struct{ step, age time.Duration }
 
 // Tiers as RabbitMQ has them: short for queues and exchanges, long for virtual hosts and nodes.
@@ -46,10 +45,11 @@ var (
 	long  = append(slices.Clone(short), tier{10 * time.Minute, 8 * time.Hour}, tier{30 * time.Minute, 24 * time.Hour})
 )
 
-// slack is how many samples too many a series may have before the old ones are thinned out.
+// slack is the number of samples between two thinnings.
 const slack = 32
 
-// add adds a sample, if anything has changed. before is when the one before it was taken, which is not there if nothing had changed then.
+// add appends a sample if it differs from the last. After an idle period it first repeats the last
+// one at before, the previous sampling time.
 func (s *series) add(one sample, before time.Time) {
 	if n := len(*s); n > 0 {
 		last := (*s)[n-1]
@@ -64,7 +64,7 @@ func (s *series) add(one sample, before time.Time) {
 	*s = append(*s, one)
 }
 
-// thin drops the samples that no chart of their age shows, and all but the latest most ones.
+// thin keeps one sample for each step of its tier, and no more than the newest most.
 func (s *series) thin(now time.Time, tiers []tier, most int) {
 	list := *s
 	from := len(list) // samples from here on are kept
@@ -74,7 +74,7 @@ func (s *series) thin(now time.Time, tiers []tier, most int) {
 		if at < 0 {
 			break
 		}
-		// Of those in one step the latest stays.
+		// The latest sample of a step stays.
 		place := list[i].at.UnixNano() / int64(tiers[at].step)
 		if at > 0 && at == of && place == kept {
 			continue
@@ -88,7 +88,7 @@ func (s *series) thin(now time.Time, tiers []tier, most int) {
 	*s = list
 }
 
-// rates returns how fast the numbers have grown until the last sample of all was taken, nil for not at all.
+// rates returns the rates of the interval that ends at last, nil if nothing changed.
 func (s series) rates(last time.Time) *adminv1.MessageRates {
 	if len(s) < 2 || !s[len(s)-1].at.Equal(last) {
 		return nil
@@ -111,7 +111,7 @@ func slope(n, before uint64, passed time.Duration) float64 {
 	return float64(int64(n-before)) / passed.Seconds()
 }
 
-// bytes returns how many bytes are received and sent each second, as rates does.
+// bytes is like rates for the bytes received and sent.
 func (s series) bytes(last time.Time) (received, sent float64) {
 	if len(s) < 2 || !s[len(s)-1].at.Equal(last) {
 		return 0, 0
@@ -121,7 +121,6 @@ func (s series) bytes(last time.Time) (received, sent float64) {
 	return max(float64(int64(one.received-before.received))/passed, 0), max(float64(int64(one.sent-before.sent))/passed, 0)
 }
 
-// history returns the samples for an answer.
 func (s series) history() (list []*adminv1.Sample) {
 	for i := range s {
 		one := &s[i]

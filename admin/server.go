@@ -28,19 +28,19 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// Options make a Server.
+// Options configure a Server.
 type Options struct {
 	Broker *cluster.Broker  // must not be nil
 	AMQP   *frontend.Server // must not be nil
 	Host   Host             // must not be nil
-	// Peers returns connections to the other nodes of the cluster, by id, over which their PeerServices are reached. nil: alone.
+	// Peers returns connections to the other nodes' PeerServices, by ID. It may be nil.
 	Peers func() map[string]grpc.ClientConnInterface
-	// Join makes this node a member of the cluster of the node at address and returns the ids of all members. The node begins anew for
-	// it: whoever calls it has released the Server by then (see Server.Release). nil: it cannot.
+	// Join joins the cluster of the node at address, and returns the IDs of all members. It
+	// restarts the node, and so releases the Server (see Server.Release). nil if unsupported.
 	Join func(ctx context.Context, address string) (members []string, err error)
-	// Control stops the node or ends its process. It releases the Server as Join does. nil: it cannot.
+	// Control stops the node or its process, and releases the Server. nil if unsupported.
 	Control func(context.Context, adminv1.NodeAction) error
-	// Logs is where log lines can be watched; nil for nowhere.
+	// Logs feeds WatchLogs. It may be nil.
 	Logs   *Logs
 	Logger *slog.Logger // slog.Default() if nil
 }
@@ -54,7 +54,7 @@ const (
 	dialTimeout = 10 * time.Second
 )
 
-// api implements all services. trusted is set for those that other nodes reach.
+// api implements all services of adminv1. trusted is set for the instance that other nodes call.
 type api struct {
 	Options
 	log     *slog.Logger
@@ -86,7 +86,6 @@ type api struct {
 	adminv1.UnimplementedWatchServiceServer
 }
 
-// register adds all services to r.
 func (a *api) register(r grpc.ServiceRegistrar) {
 	adminv1.RegisterBackupServiceServer(r, a)
 	adminv1.RegisterBindingServiceServer(r, a)
@@ -116,8 +115,8 @@ type Server struct {
 	log     *slog.Logger
 	api     *api
 	methods *methodTable  // for As
-	logins  chan struct{} // filled by those who compute password hashes
-	streams chan struct{} // filled by open streams
+	logins  chan struct{} // semaphore for password checks
+	streams chan struct{} // semaphore for open streams
 	health  *health.Server
 
 	mu        sync.Mutex
@@ -152,7 +151,7 @@ func New(o Options) (*Server, error) {
 	return s, nil
 }
 
-// ListenLocal serves on the Unix socket in the data directory, for the administrator of the machine.
+// ListenLocal serves on the Unix socket in the data directory, without logins.
 func (s *Server) ListenLocal(dataDir string) error {
 	l, err := socket.Listen(dataDir)
 	if err != nil {
@@ -164,8 +163,8 @@ func (s *Server) ListenLocal(dataDir string) error {
 // ErrInsecure is returned by Listen for an address beyond loopback without TLS.
 var ErrInsecure = errors.New("the admin API would be open to eavesdroppers")
 
-// Listen serves on TCP, for users with passwords and, if secure verifies client certificates, for those whose name is the common
-// name of one. secure may be nil on a loopback address, or if insecure is set.
+// Listen serves on TCP. Users log in with a password or, if secure verifies client certificates, by
+// the common name. secure may be nil on a loopback address, or if insecure is set.
 func (s *Server) Listen(ctx context.Context, address string, secure *tls.Config, insecure bool) error {
 	if secure == nil && !insecure && !netsocket.IsLoopbackAddress(address) {
 		return fmt.Errorf("%w: admin.listen is %s, beyond loopback, and there is no TLS: set admin.tls.cert and admin.tls.key, listen "+
@@ -190,7 +189,7 @@ func (s *Server) Addr() net.Addr {
 	return s.addr
 }
 
-// serve starts a gRPC server on l, which belongs to it from then on.
+// serve starts a gRPC server, which takes ownership of l.
 func (s *Server) serve(l net.Listener, secure *tls.Config) error {
 	o := []grpc.ServerOption{
 		grpc.InTapHandle(s.admit), grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.stream),
@@ -221,10 +220,10 @@ func (s *Server) serve(l net.Listener, secure *tls.Config) error {
 	return nil
 }
 
-// closeGrace is what answers under way get before they are cut.
+// closeGrace is how long calls in flight may take to finish.
 const closeGrace = time.Second
 
-// Close ends the listeners, and what is under way after a second or when ctx ends.
+// Close closes the listeners. It cancels calls in flight after a second, or when ctx ends.
 func (s *Server) Close(ctx context.Context) error {
 	servers, _, first := s.end()
 	if !first {
@@ -245,7 +244,7 @@ func (s *Server) Close(ctx context.Context) error {
 	return nil
 }
 
-// end lets nothing new begin. first says whether nobody has done that before.
+// end marks the server closed. first reports whether it was open.
 func (s *Server) end() (servers []*grpc.Server, listeners []net.Listener, first bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -257,9 +256,9 @@ func (s *Server) end() (servers []*grpc.Server, listeners []net.Listener, first 
 	return s.servers, s.listeners, first
 }
 
-// Release ends the listeners, so that another Server can take their places, and all streams. It returns
-// at once, and calls in flight are still answered. A process that is about to exit calls flush, which
-// gives the answers a moment to go out. Close does nothing afterwards.
+// Release ends the listeners, so that another Server can take their places, and all streams. It
+// returns at once, and calls in flight are still answered. A process that is about to exit calls
+// flush, which gives the answers a moment to go out. Close does nothing afterwards.
 func (s *Server) Release() (flush func()) {
 	servers, listeners, _ := s.end()
 	s.release()
@@ -287,7 +286,6 @@ func retire(servers []*grpc.Server, listeners []net.Listener) (flush func()) {
 	}
 }
 
-// notHere says why a method cannot do what it is for.
 func notHere(format string, args ...any) error {
 	return status.Errorf(codes.FailedPrecondition, format, args...)
 }

@@ -24,7 +24,7 @@ var traceSteps = map[frontend.TraceStep]adminv1.TraceStep{
 	frontend.TraceAck:     adminv1.TraceStep_TRACE_STEP_ACK,
 }
 
-// TraceMessages implements adminv1.MessageServiceServer. Each node tells the steps of its clients and of the queues that it leads.
+// TraceMessages has each node report the steps of its clients and of the queues that it leads.
 func (a *api) TraceMessages(r *adminv1.TraceMessagesRequest, stream grpc.ServerStreamingServer[adminv1.TraceMessagesResponse]) error {
 	if r.GetFilter().GetBodyContains() != "" {
 		return violation("filter.body_contains", "want nothing: bodies are not looked into")

@@ -6,12 +6,10 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// trendWindow is the time that a trend describes. The rates of a single sample vary too much for a
-// diagnosis.
+// trendWindow is the span of a trend. A single sample's rates vary too much for a diagnosis.
 const trendWindow = 30 * time.Second
 
-// trendOf returns the trend of a queue that this node leads, nil if it has neither samples nor
-// consumers.
+// trendOf returns the trend of a queue led here, nil if it has neither samples nor consumers.
 func (m *meter) trendOf(id uint64, consumers int) *adminv1.QueueTrend {
 	m.mu.Lock()
 	defer m.mu.Unlock()

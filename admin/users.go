@@ -14,7 +14,6 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// ListUsers implements adminv1.UserServiceServer.
 func (a *api) ListUsers(_ context.Context, r *adminv1.ListUsersRequest) (*adminv1.ListUsersResponse, error) {
 	p, f, err := readList(r)
 	if err != nil {
@@ -30,7 +29,6 @@ func userOf(u *meta.User) *adminv1.User {
 	return &adminv1.User{Name: text(u.Name), Tags: texts(u.Tags), HasPassword: len(u.PasswordHash) > 0, HashAlgorithm: u.HashAlgorithm}
 }
 
-// GetUser implements adminv1.UserServiceServer.
 func (a *api) GetUser(_ context.Context, r *adminv1.GetUserRequest) (*adminv1.GetUserResponse, error) {
 	u := a.Broker.State().User(r.GetName())
 	if u == nil {
@@ -39,7 +37,6 @@ func (a *api) GetUser(_ context.Context, r *adminv1.GetUserRequest) (*adminv1.Ge
 	return &adminv1.GetUserResponse{User: userOf(u)}, nil
 }
 
-// GetCurrentUser implements adminv1.UserServiceServer.
 func (a *api) GetCurrentUser(ctx context.Context, _ *adminv1.GetCurrentUserRequest) (*adminv1.GetCurrentUserResponse, error) {
 	c := a.callerOf(ctx)
 	if c.local || c.node != "" {
@@ -55,7 +52,6 @@ func (a *api) GetCurrentUser(ctx context.Context, _ *adminv1.GetCurrentUserReque
 	return &adminv1.GetCurrentUserResponse{User: userOf(u)}, nil
 }
 
-// secretOf reads a secret.
 func secretOf(s *adminv1.Secret) (out cluster.Secret, err error) {
 	switch k := s.GetSecret().(type) {
 	case *adminv1.Secret_Password:
@@ -75,7 +71,6 @@ func secretOf(s *adminv1.Secret) (out cluster.Secret, err error) {
 	return out, nil
 }
 
-// PutUser implements adminv1.UserServiceServer.
 func (a *api) PutUser(ctx context.Context, r *adminv1.PutUserRequest) (*adminv1.PutUserResponse, error) {
 	secret, err := secretOf(r.GetSecret())
 	if err != nil {
@@ -88,7 +83,6 @@ func (a *api) PutUser(ctx context.Context, r *adminv1.PutUserRequest) (*adminv1.
 	return &adminv1.PutUserResponse{Created: created}, toStatus(err)
 }
 
-// DeleteUser implements adminv1.UserServiceServer.
 func (a *api) DeleteUser(ctx context.Context, r *adminv1.DeleteUserRequest) (*adminv1.DeleteUserResponse, error) {
 	if c := a.callerOf(ctx); c.user.Name != "" && c.user.Key() == r.GetName() {
 		return nil, notHere("user '%s' cannot delete himself", c.user.Name)
@@ -96,7 +90,6 @@ func (a *api) DeleteUser(ctx context.Context, r *adminv1.DeleteUserRequest) (*ad
 	return &adminv1.DeleteUserResponse{}, toStatus(a.Broker.DeleteUser(a.actor(ctx), r.GetName()))
 }
 
-// SetPassword implements adminv1.UserServiceServer.
 func (a *api) SetPassword(ctx context.Context, r *adminv1.SetPasswordRequest) (*adminv1.SetPasswordResponse, error) {
 	secret, err := secretOf(r.GetSecret())
 	if err != nil {
@@ -105,12 +98,10 @@ func (a *api) SetPassword(ctx context.Context, r *adminv1.SetPasswordRequest) (*
 	return &adminv1.SetPasswordResponse{}, toStatus(a.Broker.SetUserSecret(a.actor(ctx), r.GetName(), secret))
 }
 
-// SetUserTags implements adminv1.UserServiceServer.
 func (a *api) SetUserTags(ctx context.Context, r *adminv1.SetUserTagsRequest) (*adminv1.SetUserTagsResponse, error) {
 	return &adminv1.SetUserTagsResponse{}, toStatus(a.Broker.SetUserTags(a.actor(ctx), r.GetName(), r.GetTags()))
 }
 
-// CheckPassword implements adminv1.UserServiceServer.
 func (a *api) CheckPassword(_ context.Context, r *adminv1.CheckPasswordRequest) (*adminv1.CheckPasswordResponse, error) {
 	_, err := a.Broker.Authenticate(r.GetName(), r.GetPassword(), true)
 	if errors.Is(err, auth.ErrLoginDelayed) {

@@ -14,13 +14,12 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// sees reports whether the caller may look into a virtual host, which takes permissions there or
-// the tag free.
+// sees reports whether the caller has permissions in a vhost, or the tag free.
 func (a *api) sees(c *caller, vhost string, free tag) bool {
 	return c.has(free) || c.user.AllowsVHost(vhost)
 }
 
-// visible returns sees for one caller, with what was found out for the last vhost: lists go vhost by vhost.
+// visible returns sees for one caller. It caches the last result: lists are sorted by vhost.
 func (a *api) visible(c *caller, free tag) func(vhost string) bool {
 	last, known, sees := "", false, false
 	return func(vhost string) bool {
@@ -31,7 +30,7 @@ func (a *api) visible(c *caller, free tag) func(vhost string) bool {
 	}
 }
 
-// putMode checks what a put does with what is there.
+// putMode enforces the create-only and update-only modes.
 func putMode(mode adminv1.PutMode, exists bool, kind, name string) error {
 	switch {
 	case mode == adminv1.PutMode_PUT_MODE_CREATE && exists:
@@ -42,12 +41,11 @@ func putMode(mode adminv1.PutMode, exists bool, kind, name string) error {
 	return nil
 }
 
-// actor returns ctx in the name of the caller, which events show.
+// actor adds the caller's name to ctx, for events.
 func (a *api) actor(ctx context.Context) context.Context {
 	return membership.WithActor(ctx, a.callerOf(ctx).user.Name)
 }
 
-// vhostStats are what vhosts have, by name.
 type vhostStats struct {
 	ready, unacked, delayed, deadLetters, connections uint64
 	traffic                                           counted
@@ -56,7 +54,7 @@ type vhostStats struct {
 	receiveRate, sendRate                             float64 // bytes per second
 }
 
-// clusterStats sums up what the nodes know of their vhosts.
+// clusterStats sums the vhost stats of all nodes.
 func (a *api) clusterStats(ctx context.Context) (sums map[string]*vhostStats, unreachable []string) {
 	sums = a.census().cloneStats()
 	answers, unreachable := askPeers(ctx, a, adminv1.NewVHostServiceClient, adminv1.VHostServiceClient.ListVHosts,
@@ -84,7 +82,7 @@ func (a *api) clusterStats(ctx context.Context) (sums map[string]*vhostStats, un
 	return sums, unreachable
 }
 
-// ListVHosts implements adminv1.VHostServiceServer. A node that asks gets the stats of this node only.
+// ListVHosts returns only this node's stats if the caller is another node.
 func (a *api) ListVHosts(ctx context.Context, r *adminv1.ListVHostsRequest) (*adminv1.ListVHostsResponse, error) {
 	p, f, err := readList(r)
 	if err != nil {
@@ -125,7 +123,6 @@ func (a *api) vhost(v *meta.VHost, sums map[string]*vhostStats) *adminv1.VHost {
 	return out
 }
 
-// GetVHost implements adminv1.VHostServiceServer.
 func (a *api) GetVHost(ctx context.Context, r *adminv1.GetVHostRequest) (*adminv1.GetVHostResponse, error) {
 	v := a.Broker.State().VHost(r.GetName())
 	if v == nil {
@@ -150,7 +147,7 @@ func (a *api) GetVHost(ctx context.Context, r *adminv1.GetVHostRequest) (*adminv
 	return out, nil
 }
 
-// policyChoice reads whether policies are merged; nil leaves that as it is.
+// policyChoice converts merge_policies; nil keeps the current choice.
 func policyChoice(merge *bool) meta.PolicyChoice {
 	switch {
 	case merge == nil:
@@ -161,7 +158,6 @@ func policyChoice(merge *bool) meta.PolicyChoice {
 	return meta.PoliciesFirst
 }
 
-// PutVHost implements adminv1.VHostServiceServer.
 func (a *api) PutVHost(ctx context.Context, r *adminv1.PutVHostRequest) (*adminv1.PutVHostResponse, error) {
 	v := r.GetVhost()
 	if v == nil {
@@ -183,12 +179,10 @@ func (a *api) PutVHost(ctx context.Context, r *adminv1.PutVHostRequest) (*adminv
 	return &adminv1.PutVHostResponse{Created: created}, toStatus(err)
 }
 
-// DeleteVHost implements adminv1.VHostServiceServer.
 func (a *api) DeleteVHost(ctx context.Context, r *adminv1.DeleteVHostRequest) (*adminv1.DeleteVHostResponse, error) {
 	return &adminv1.DeleteVHostResponse{}, toStatus(a.Broker.DeleteVHost(a.actor(ctx), r.GetName()))
 }
 
-// all matches every connection.
 func allConnections(frontend.Connection) bool { return true }
 
 // inVHost yields what is in one vhost, or in all.

@@ -18,7 +18,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// feed is a bounded queue of answers for one reader. It lags for good when the reader is too slow.
+// feed is a bounded queue for one reader. lagged is closed when it overflows.
 type feed[T any] struct {
 	items  chan T
 	lagged chan struct{}
@@ -29,7 +29,7 @@ func newFeed[T any]() *feed[T] {
 	return &feed[T]{items: make(chan T, watchBuffer), lagged: make(chan struct{})}
 }
 
-// put adds an item and never waits.
+// put never blocks.
 func (f *feed[T]) put(item T) {
 	select {
 	case f.items <- item:
@@ -38,8 +38,7 @@ func (f *feed[T]) put(item T) {
 	}
 }
 
-// serve sends the items until the stream ends or the reader lags: then the stream is ended from here, which also ends a Send that
-// waits for the reader.
+// serve sends items until ctx ends or the reader lags. Ending the stream releases a blocked send.
 func (f *feed[T]) serve(ctx context.Context, send func(T) error) error {
 	failed := make(chan error, 1)
 	done := make(chan struct{})
@@ -67,8 +66,8 @@ func (f *feed[T]) serve(ctx context.Context, send func(T) error) error {
 	}
 }
 
-// follow feeds from the streams of all other nodes, and opens those that break again until ctx ends. It returns at once; done is
-// to be waited for.
+// follow passes the streams of all other nodes to put, and reopens broken ones until ctx ends. It
+// returns at once; done tracks its goroutines.
 func follow[T any](ctx context.Context, a *api, done *sync.WaitGroup,
 	open func(context.Context, grpc.ClientConnInterface) (grpc.ServerStreamingClient[T], error), put func(*T)) {
 	ctx = a.forPeer(ctx)
@@ -87,7 +86,6 @@ func follow[T any](ctx context.Context, a *api, done *sync.WaitGroup,
 // followPause is the time between attempts to follow another node.
 const followPause = time.Second
 
-// WatchEvents implements adminv1.WatchServiceServer.
 func (a *api) WatchEvents(r *adminv1.WatchEventsRequest, stream grpc.ServerStreamingServer[adminv1.WatchEventsResponse]) error {
 	if len(r.GetPatterns()) > 100 {
 		return violation("patterns", "got %d, want at most 100", len(r.GetPatterns()))
@@ -126,10 +124,9 @@ func (a *api) WatchEvents(r *adminv1.WatchEventsRequest, stream grpc.ServerStrea
 	return f.serve(ctx, stream.Send)
 }
 
-// begin sends the header, so that the caller knows that from now on nothing is missed.
+// begin sends the header, which tells the client that it will miss nothing from now on.
 func begin(stream grpc.ServerStream) error { return stream.SendHeader(nil) }
 
-// wantedEvent says whether an event passes the request.
 func wantedEvent(r *adminv1.WatchEventsRequest, e *events.Event) bool {
 	if v := r.GetVhost(); v != "" {
 		if in, ok := e.Details.Get("vhost"); !ok || in.Str != v {
@@ -167,7 +164,7 @@ const (
 	maxInterval     = time.Hour
 )
 
-// WatchRates implements adminv1.WatchServiceServer. The first stats come at once and have no rates.
+// WatchRates sends the first stats at once, without rates.
 func (a *api) WatchRates(r *adminv1.WatchRatesRequest, stream grpc.ServerStreamingServer[adminv1.WatchRatesResponse]) error {
 	interval := defaultInterval
 	if r.GetInterval() != nil {
@@ -187,7 +184,7 @@ func (a *api) WatchRates(r *adminv1.WatchRatesRequest, stream grpc.ServerStreami
 		for {
 			rates := a.rates(ctx, r.GetLocalOnly(), before)
 			if end, ok := ctx.Deadline(); ctx.Err() != nil || ok && len(rates.GetUnreachableNodes()) > 0 && time.Until(end) < minInterval {
-				return // the others were not given the time to answer
+				return // the other nodes had no time to answer
 			}
 			f.put(rates)
 			select {
@@ -200,7 +197,7 @@ func (a *api) WatchRates(r *adminv1.WatchRatesRequest, stream grpc.ServerStreami
 	return f.serve(ctx, stream.Send)
 }
 
-// rates takes the stats of the nodes and compares them with those before, which it replaces.
+// rates compares the nodes' current stats with before, which it updates.
 func (a *api) rates(ctx context.Context, localOnly bool, before map[string]*adminv1.GetNodeStatusResponse) *adminv1.WatchRatesResponse {
 	out := &adminv1.WatchRatesResponse{Time: timestamppb.Now()}
 	all := []*adminv1.GetNodeStatusResponse{a.nodeStatus()}
@@ -245,7 +242,7 @@ func ratesOf(before, now *adminv1.GetNodeStatusResponse) *adminv1.NodeRates {
 	return out
 }
 
-// WatchLogs implements adminv1.WatchServiceServer. Lines of the past come node by node.
+// WatchLogs sends past lines node by node.
 func (a *api) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.ServerStreamingServer[adminv1.WatchLogsResponse]) error {
 	if a.Logs == nil {
 		return notHere("this node keeps no log lines")
@@ -312,7 +309,7 @@ func (a *api) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.ServerStreaming
 	return f.serve(ctx, stream.Send)
 }
 
-// pastLogs sends the lines of the past of the other nodes.
+// pastLogs sends the other nodes' past lines.
 func (a *api) pastLogs(ctx context.Context, r *adminv1.WatchLogsRequest, stream grpc.ServerStreamingServer[adminv1.WatchLogsResponse]) error {
 	if r.GetLocalOnly() {
 		return nil

@@ -20,7 +20,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// ErrDamaged says that a backup, or what is read of it, is not as it was written.
+// ErrDamaged reports that a backup is corrupt or incomplete.
 var ErrDamaged = errors.New("damaged")
 
 // A backup has the lowest format that can hold it, so that older releases read it if they can.
@@ -38,20 +38,20 @@ const (
 	messagesDir     = "messages"
 )
 
-// Info is what a backup says about itself.
+// Info describes a backup.
 type Info struct {
 	Format   int       `json:"format"`
 	ID       string    `json:"id"`
 	Created  time.Time `json:"created"`
-	VHost    string    `json:"vhost,omitempty"`          // the only one that it has, empty for all
-	Settings *Settings `json:"vhost_settings,omitempty"` // of that vhost, with which it is made anew
-	Since    string    `json:"since,omitempty"`          // id of the backup that an incremental one began with
-	Queues   int       `json:"queues"`                   // with those in which exchanges keep messages; CountQueues is without
+	VHost    string    `json:"vhost,omitempty"`          // empty for the whole cluster
+	Settings *Settings `json:"vhost_settings,omitempty"` // of VHost
+	Since    string    `json:"since,omitempty"`          // ID of an incremental backup's base
+	Queues   int       `json:"queues"`                   // includes the stores of exchanges
 	Messages uint64    `json:"messages"`
-	Lost     uint64    `json:"lost,omitempty"` // messages that were damaged in the cluster
+	Lost     uint64    `json:"lost,omitempty"` // messages damaged in the cluster
 }
 
-// Settings are what a vhost has beside what is in it.
+// Settings are the properties of a vhost.
 type Settings struct {
 	Description      string   `json:"description,omitempty"`
 	Tags             []string `json:"tags,omitempty"`
@@ -60,12 +60,12 @@ type Settings struct {
 	MergePolicies    bool     `json:"merge_policies,omitempty"`
 }
 
-// Queue is a queue in a backup. Exchanges keep messages in queues of their own, whose names begin with amq.
+// Queue is a saved queue. A name that begins with "amq." belongs to an exchange's store.
 type Queue struct {
 	ID       uint64    `json:"id"`
 	VHost    string    `json:"vhost"`
 	Name     string    `json:"name"`
-	Moment   time.Time `json:"moment"` // as of which it was like this
+	Moment   time.Time `json:"moment"` // time of the snapshot
 	Messages uint64    `json:"messages"`
 	Lost     uint64    `json:"lost,omitempty"`
 	Present  []byte    `json:"present,omitempty"` // see the package comment
@@ -85,14 +85,14 @@ type Part struct {
 	Last  uint64 `json:"last"`
 }
 
-// Backup is a backup in a directory. Its methods may be used by several goroutines.
+// Backup is a backup in a directory. It is safe for concurrent use.
 type Backup struct {
 	Info Info
 	dir  string
 	sums map[string]string // by name of the file
 }
 
-// Open reads what a backup is. The error says what is wrong with it, and wraps ErrDamaged unless the directory cannot be read.
+// Open reads a backup's description. The error wraps ErrDamaged if the files are corrupt.
 func Open(dir string) (*Backup, error) {
 	b := &Backup{dir: dir}
 	data, err := os.ReadFile(filepath.Join(dir, sumsFile))
@@ -160,13 +160,12 @@ func (b *Backup) check(ctx context.Context, name string) error {
 	return nil
 }
 
-// boundReader ends with its context.
+// boundReader fails once its context ends.
 type boundReader struct {
 	ctx  context.Context
 	from io.Reader
 }
 
-// Read implements io.Reader.
 func (r *boundReader) Read(p []byte) (int, error) {
 	if err := r.ctx.Err(); err != nil {
 		return 0, context.Cause(r.ctx)
@@ -174,8 +173,8 @@ func (r *boundReader) Read(p []byte) (int, error) {
 	return r.from.Read(p)
 }
 
-// Verify reads all of the backup and compares it with its checksums, and what the queues are to have with what is there. The error
-// names everything that is damaged. It tells how far it is, in files.
+// Verify checks all checksums, and that each queue has its messages. The error names all damaged
+// files. progress counts files.
 func (b *Backup) Verify(ctx context.Context, progress func(done, total int)) error {
 	names := slices.Sorted(maps.Keys(b.sums))
 	var damage []error
@@ -232,7 +231,7 @@ func (b *Backup) Queues(visit func(*Queue) error) error {
 	}
 }
 
-// CountQueues returns how many queues the backup has, without those in which exchanges keep messages.
+// CountQueues returns the number of queues, without the stores of exchanges.
 func (b *Backup) CountQueues() (n int, err error) {
 	err = b.Queues(func(q *Queue) error {
 		n += countQueue(q.Name)
@@ -249,7 +248,7 @@ func countQueue(name string) int {
 	return 1
 }
 
-// messages calls visit for each message of q that was there at its moment, in order, with its encoded record, which is valid during the call.
+// messages visits the records in q's snapshot, in order. Each is valid only during the call.
 func (b *Backup) messages(q *Queue, visit func(Run, []byte) error) error {
 	there, err := newPresence(q.Present, q.Held)
 	if err != nil {
@@ -304,7 +303,7 @@ func (b *Backup) part(p Part, there presence, visit func(Run, []byte) error) (fo
 	}
 }
 
-// Finished reports whether a directory has a backup that was written to its end.
+// Finished reports whether dir holds a completely written backup.
 func Finished(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, sumsFile))
 	return err == nil

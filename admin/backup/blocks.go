@@ -9,17 +9,17 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// Blocks reads stored blocks that stand one behind the other.
+// Blocks reads a sequence of stored blocks.
 type Blocks struct {
 	from io.Reader
 	buf  []byte
 }
 
-// NewBlocks returns the blocks that r has.
+// NewBlocks returns a Blocks that reads from r.
 func NewBlocks(r io.Reader) *Blocks { return &Blocks{from: r} }
 
-// Next returns the next block: as it is stored, and its header and records, which are valid until the next call and the caller's to change.
-// The error is io.EOF behind the last one, and wraps ErrDamaged for what is no whole block.
+// Next returns the next block, stored and parsed. The caller may use and modify the slices until
+// the next call. The error is io.EOF at the end, and wraps ErrDamaged for a corrupt block.
 func (b *Blocks) Next() (stored []byte, h block.Header, records []byte, err error) {
 	b.buf = slices.Grow(b.buf[:0], block.HeaderLen)[:block.HeaderLen]
 	if _, err := io.ReadFull(b.from, b.buf); err != nil {

@@ -20,28 +20,28 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// CreateOptions say how to make a backup. The zero value stands for a whole one of everything.
+// CreateOptions configure a backup. The zero value makes a full backup of the cluster.
 type CreateOptions struct {
 	VHost string // the only one to save, empty for all
-	// Since is a backup of the same cluster whose messages need not be read again. Not for a tar.
+	// Since is the base of an incremental backup of the same cluster. CreateTar refuses it.
 	Since *Backup
-	// Rate is the most bytes of messages to read in a second, 0 for no limit. A queue that grows faster is read faster, or it would never end.
+	// Rate limits bytes per second, 0 for no limit. It is exceeded to outrun a growing queue.
 	Rate     int64
-	Progress func(Progress) // told now and then, may be nil
-	Warn     func(string)   // told what the backup cannot hold or waits for, may be nil
+	Progress func(Progress) // may be nil
+	Warn     func(string)   // reports omissions and waits; may be nil
 }
 
 // Progress is how far a backup or a restore is.
 type Progress struct {
-	Queues, Total int // queues that are done, and all, as CountQueues counts them
+	Queues, Total int // done and total, as CountQueues counts them
 	Messages      uint64
-	Bytes         int64 // of messages, with what belongs to them
+	Bytes         int64 // of messages, including overhead
 }
 
-// fileSize is the size in bytes from which on a file of messages gets no more blocks.
+// fileSize is the size in bytes at which a message file is full.
 const fileSize = 16 << 20
 
-// moveTime is how long a queue may be on its way to another node, or its node be restarting, before the backup is given up.
+// moveTime is how long to wait for a queue that is moving, or whose node is restarting.
 const moveTime = time.Minute
 
 // creation is a backup that is being made.
@@ -54,12 +54,12 @@ type creation struct {
 	messages *file // nil: the next block needs a new one
 	number   int   // of files of messages
 	before   map[uint64]*Queue
-	linked   map[string]bool // files of the backup before that this one has, too
+	linked   map[string]bool // files shared with the base backup
 	pace     pace
 	progress Progress
 }
 
-// Create makes a backup in a directory, which must be empty or not there. After an error nothing is left of it.
+// Create writes a backup to dir, which must be empty or missing. On error it removes dir.
 func Create(ctx context.Context, conn grpc.ClientConnInterface, dir string, o CreateOptions) (Info, error) {
 	f, err := newDir(dir)
 	if err != nil {
@@ -72,7 +72,7 @@ func Create(ctx context.Context, conn grpc.ClientConnInterface, dir string, o Cr
 	return info, err
 }
 
-// CreateTar writes a backup as a tar. After an error that is cut off: it has no checksums.
+// CreateTar writes a backup as a tar archive. On error the archive lacks its checksums.
 func CreateTar(ctx context.Context, conn grpc.ClientConnInterface, w io.Writer, o CreateOptions) (Info, error) {
 	if o.Since != nil {
 		return Info{}, errors.New("an incremental backup needs a directory")
@@ -172,7 +172,6 @@ func (c *creation) tell() {
 	}
 }
 
-// readSince reads what the backup before has.
 func (c *creation) readSince() error {
 	b := c.opts.Since
 	if b == nil {
@@ -212,8 +211,8 @@ func (c *creation) list(ctx context.Context) (queues []*adminv1.BackupQueue, err
 	}
 }
 
-// retry calls do until the queue that it is about can be reached. do returns how far it got: each time that is further than before, there
-// is moveTime again. warn, which may be nil, is told once what retry waits for.
+// retry repeats do while its queue is unavailable. do returns how far it got, and each new maximum
+// restarts moveTime. warn, if not nil, is called once.
 func retry(ctx context.Context, warn func(string), do func() (int64, error)) error {
 	var since time.Time // zero until the queue cannot be reached
 	for furthest := int64(0); ; {
@@ -239,13 +238,12 @@ func retry(ctx context.Context, warn func(string), do func() (int64, error)) err
 	}
 }
 
-// save reads a queue.
 func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue) (*Queue, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	request := &adminv1.SaveQueueRequest{Id: q.GetId()}
 	before := c.before[q.GetId()]
-	if before != nil && before.Lost == 0 { // else nobody knows later which messages it lacks
+	if before != nil && before.Lost == 0 { // the base does not record which messages were lost
 		request.From, request.Epoch = before.Next, before.Epoch
 	}
 	stream, err := c.client.SaveQueue(ctx, request)
@@ -289,7 +287,6 @@ func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue) (*Queue, er
 	return out, nil
 }
 
-// put writes a block.
 func (c *creation) put(q *Queue, stored []byte, base, count uint64) (err error) {
 	if c.messages != nil && c.messages.size >= fileSize {
 		if err := c.endMessages(); err != nil {
@@ -323,7 +320,7 @@ func (c *creation) endMessages() error {
 	return m.finish()
 }
 
-// reuse takes over what the backup before has of a queue, if something of it is still there.
+// reuse links the parts of the base backup that hold messages still in the queue.
 func (c *creation) reuse(q, before *Queue) error {
 	var old []Part
 	for _, p := range before.Parts {
@@ -347,7 +344,7 @@ func (c *creation) reuse(q, before *Queue) error {
 	return nil
 }
 
-// answerReader is the blocks of answers as one stream. At its end the rest of the answers was read, too.
+// answerReader reads the blocks of responses as one byte stream, and collects the other fields.
 type answerReader struct {
 	receive func() (*adminv1.SaveQueueResponse, error)
 	data    []byte
@@ -357,7 +354,6 @@ type answerReader struct {
 	end     *adminv1.SavedQueue
 }
 
-// Read implements io.Reader.
 func (r *answerReader) Read(b []byte) (int, error) {
 	for len(r.data) == 0 {
 		m, err := r.receive()

@@ -24,7 +24,7 @@ type files struct {
 	sums strings.Builder
 }
 
-// newDir makes a directory for a backup. It may be there if it is empty.
+// newDir creates the directory, or accepts an empty one.
 func newDir(dir string) (*files, error) {
 	if list, err := os.ReadDir(dir); err == nil && len(list) > 0 {
 		return nil, fmt.Errorf("%s is not empty: name a directory that is not there", dir)
@@ -37,7 +37,7 @@ func newDir(dir string) (*files, error) {
 
 func newTar(w io.Writer) *files { return &files{tar: tar.NewWriter(w)} }
 
-// file is a file that is being written. Down a pipe it is kept in memory until it is complete, because a tar has the size first.
+// file is a file being written. For a tar it is buffered, because the header needs the size.
 type file struct {
 	files *files
 	name  string
@@ -57,7 +57,6 @@ func (f *files) create(name string) (*file, error) {
 	return out, err
 }
 
-// Write implements io.Writer.
 func (w *file) Write(b []byte) (int, error) {
 	w.size += int64(len(b))
 	w.sum.Write(b)
@@ -81,16 +80,14 @@ func (w *file) finish() error {
 	return err
 }
 
-// abandon gives up what cannot be finished.
 func (w *file) abandon() {
 	if w != nil && w.disk != nil {
-		_ = w.disk.Close() // it is deleted
+		_ = w.disk.Close() // the file is about to be deleted
 	}
 }
 
 func (f *files) note(sum, name string) { fmt.Fprintf(&f.sums, "%s  %s\n", sum, name) }
 
-// write writes a small file.
 func (f *files) write(name string, content io.Reader) error {
 	w, err := f.create(name)
 	if err != nil {
@@ -118,7 +115,7 @@ func (f *files) link(from *Backup, name string) error {
 	return f.write(name, in)
 }
 
-// finish makes what was written a backup.
+// finish writes the checksums, which complete the backup.
 func (f *files) finish() error {
 	sums := []byte(f.sums.String())
 	if f.dir == "" {
@@ -130,9 +127,8 @@ func (f *files) finish() error {
 	return durable.Replace(filepath.Join(f.dir, sumsFile), sums, 0o600)
 }
 
-// remove deletes what was written.
 func (f *files) remove() {
 	if f.dir != "" {
-		_ = os.RemoveAll(f.dir) // it was empty or not there; without its checksums it is no backup anyway
+		_ = os.RemoveAll(f.dir) // leftovers without checksums are not a backup
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// pace keeps to a rate.
+// pace is a rate limiter.
 type pace struct {
 	rate int64     // bytes in a second, 0 for no limit
 	next time.Time // when the next byte may go
@@ -14,7 +14,7 @@ type pace struct {
 // paceAhead is how far a pace may run ahead, so that it does not wait for each block.
 const paceAhead = 50 * time.Millisecond
 
-// wait waits until n bytes more fit the rate. With twice the size of a queue read, twice the rate is allowed, and so on.
+// wait waits until n more bytes fit the rate. times, if above 1, multiplies the rate.
 func (p *pace) wait(ctx context.Context, n int, times int64) error {
 	if p.rate <= 0 {
 		return nil

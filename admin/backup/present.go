@@ -7,7 +7,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
-// Run is messages of a queue that were there at its moment, with consecutive offsets.
+// Run is a range of consecutive messages in a queue's snapshot.
 type Run struct {
 	First, Last uint64
 	Redelivered bool   // delivered before
@@ -20,13 +20,13 @@ type Run struct {
 	Order  uint64
 }
 
-// Present is the runs of a queue in the order of their offsets, encoded (see the package comment). The zero value has none.
+// Present encodes the runs of a queue (see the package comment). The zero value is empty.
 type Present struct {
 	Data     []byte
 	Held     []byte
 	Messages uint64
 
-	next uint64 // offset behind the last run
+	next uint64 // the offset after the last run
 }
 
 // Bits of the second number of a run.
@@ -36,7 +36,7 @@ const (
 	runBits = iota
 )
 
-// Add adds a run behind the others.
+// Add appends a run. Offsets must ascend.
 func (p *Present) Add(r Run) {
 	n := r.Last - r.First + 1
 	p.Data = binary.AppendUvarint(p.Data, r.First-p.next)
@@ -125,13 +125,13 @@ func (s *runs) number() (uint64, error) {
 	return v, nil
 }
 
-// priorityShift is where the number of the priority is in an offset. Blocks are in order within a priority only.
+// priorityShift locates the priority in an offset. Blocks are ordered only within a priority.
 const priorityShift = 56
 
-// presence tells which messages were there, for offsets that grow within each priority.
+// presence looks up offsets in a snapshot. They must ascend within each priority.
 type presence map[uint64]*presentRun
 
-// presentRun is where presence is with a priority.
+// presentRun is the cursor of one priority.
 type presentRun struct {
 	rest runs
 	run  Run
@@ -150,7 +150,7 @@ func newPresence(data, held []byte) (presence, error) {
 	}
 }
 
-// at returns the run of a message; ok is false if it was not there.
+// at returns the run of a message; ok is false if it is not in the snapshot.
 func (p presence) at(offset uint64) (run Run, ok bool, err error) {
 	s := p[offset>>priorityShift]
 	if s == nil {
@@ -166,7 +166,7 @@ func (p presence) at(offset uint64) (run Run, ok bool, err error) {
 	return s.run, offset >= s.run.First, nil
 }
 
-// anyWithin reports whether some message from first to last was there.
+// anyWithin reports whether the snapshot holds an offset from first to last.
 func anyWithin(present []byte, first, last uint64) (bool, error) {
 	for s := (runs{data: present}); ; {
 		r, ok, err := s.read()

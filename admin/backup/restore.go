@@ -17,16 +17,16 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// RestoreOptions say what to restore. The zero value stands for everything, into an empty cluster.
+// RestoreOptions configure a restore. The zero value restores everything into an empty cluster.
 type RestoreOptions struct {
-	VHost    string         // the only one to restore; it must not be there
-	As       string         // another name for it, empty for its own
-	Rate     int64          // the most bytes of messages to send in a second, 0 for no limit
-	Progress func(Progress) // told now and then, may be nil
-	Warn     func(string)   // told what the cluster does not have in the end, may be nil
+	VHost    string         // the only vhost to restore; the target must not exist
+	As       string         // a new name for VHost, if not empty
+	Rate     int64          // bytes per second, 0 for no limit
+	Progress func(Progress) // may be nil
+	Warn     func(string)   // reports what was not restored; may be nil
 }
 
-// ErrNotEmpty says that a cluster has queues, so that it cannot take a whole backup.
+// ErrNotEmpty refuses a full restore into a cluster that has queues.
 var ErrNotEmpty = errors.New("the cluster is not empty")
 
 // restoration is a backup that is being restored.
@@ -39,9 +39,8 @@ type restoration struct {
 	people   []byte // definitions of the users, nil if they stay as they are
 }
 
-// Restore puts back what a backup has, which should have been verified: first the definitions, then the messages of one queue after another, and then the users,
-// among whom may be the one who restores, with another password. The times to live of messages and their delays go on where they were at the moment of their
-// queue.
+// Restore restores a verified backup: first definitions, then messages, and users last, because the
+// caller's own password may change. TTLs and delays resume from each queue's snapshot.
 func (b *Backup) Restore(ctx context.Context, conn grpc.ClientConnInterface, o RestoreOptions) (Progress, error) {
 	o.VHost = cmp.Or(o.VHost, b.Info.VHost)
 	o.As = cmp.Or(o.As, o.VHost)
@@ -49,7 +48,7 @@ func (b *Backup) Restore(ctx context.Context, conn grpc.ClientConnInterface, o R
 	if err := r.define(ctx); err != nil {
 		return r.progress, err
 	}
-	// Held dead letters go behind the messages that their targets had, and only if those have room.
+	// Held dead letters come last: they follow their targets' own messages, if there is room.
 	err := r.fill(ctx, false)
 	if err == nil {
 		err = r.fill(ctx, true)
@@ -62,7 +61,7 @@ func (b *Backup) Restore(ctx context.Context, conn grpc.ClientConnInterface, o R
 	return r.progress, err
 }
 
-// fill restores the messages of the queues that held some back, or of all others.
+// fill restores the queues with held messages, or those without.
 func (r *restoration) fill(ctx context.Context, holding bool) error {
 	o := &r.opts
 	return r.backup.Queues(func(q *Queue) error {
@@ -72,7 +71,7 @@ func (r *restoration) fill(ctx context.Context, holding bool) error {
 		if q.Messages > 0 {
 			before := r.progress
 			err := r.queue(ctx, q)
-			if status.Code(err) == codes.NotFound { // it has expired, or somebody has deleted it
+			if status.Code(err) == codes.NotFound { // expired or deleted
 				r.progress = before
 				r.progress.Total -= countQueue(q.Name)
 				r.warn(fmt.Sprintf("queue '%s' in vhost '%s' is gone again, and its %d messages with it", q.Name, q.VHost, q.Messages))
@@ -139,7 +138,6 @@ func (r *restoration) define(ctx context.Context) error {
 	return r.load(ctx, request)
 }
 
-// load imports definitions.
 func (r *restoration) load(ctx context.Context, request *adminv1.ImportDefinitionsRequest) error {
 	answer, err := adminv1.NewDefinitionServiceClient(r.conn).ImportDefinitions(ctx, request)
 	if err != nil {
@@ -167,10 +165,9 @@ func (r *restoration) checkEmpty(ctx context.Context) error {
 	return nil
 }
 
-// restorePart is the size in bytes from which on what was gathered is sent.
+// restorePart is the size in bytes at which buffered blocks are sent.
 const restorePart = 256 << 10
 
-// queue restores the messages of a queue.
 func (r *restoration) queue(ctx context.Context, q *Queue) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -208,7 +205,7 @@ func (r *restoration) queue(ctx context.Context, q *Queue) error {
 		s.endBlock()
 		err = s.flush()
 	}
-	if err != nil && !errors.Is(err, io.EOF) { // then the answer says why
+	if err != nil && !errors.Is(err, io.EOF) { // after io.EOF, CloseAndRecv returns the cause
 		return err
 	}
 	answer, err := stream.CloseAndRecv()
@@ -221,7 +218,7 @@ func (r *restoration) queue(ctx context.Context, q *Queue) error {
 	return nil
 }
 
-// open begins a stream to a queue. A first one without messages waits for the node that is about to lead it.
+// open opens a stream to a queue. It first probes with empty ones until the queue has a leader.
 func (r *restoration) open(ctx context.Context, q *Queue) (grpc.ClientStreamingClient[adminv1.RestoreQueueRequest, adminv1.RestoreQueueResponse], error) {
 	vhost := q.VHost
 	if r.opts.VHost != "" {
@@ -250,7 +247,7 @@ func (r *restoration) open(ctx context.Context, q *Queue) (grpc.ClientStreamingC
 	return stream, stream.Send(first)
 }
 
-// sending is what was gathered of a queue and not sent yet.
+// sending buffers the messages for one queue.
 type sending struct {
 	stream  grpc.ClientStreamingClient[adminv1.RestoreQueueRequest, adminv1.RestoreQueueResponse]
 	past    Run // of what is in records and blocks
@@ -267,7 +264,7 @@ func (s *sending) endBlock() {
 	}
 }
 
-// flush sends the blocks, in parts that any node takes.
+// flush sends the blocks in chunks that any node accepts.
 func (s *sending) flush() error {
 	for blocks := range slices.Chunk(s.blocks, 4*restorePart) {
 		part := &adminv1.RestoreQueueRequest{Blocks: blocks}
@@ -280,6 +277,6 @@ func (s *sending) flush() error {
 			return err
 		}
 	}
-	s.blocks = nil // what was sent is not ours any more
+	s.blocks = nil // Send takes ownership
 	return nil
 }

@@ -7,10 +7,10 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// vhostSections are the parts of definitions whose items are in a vhost and go with it. Permissions do not: the users may be others.
+// vhostSections are restored with a vhost. Permissions are not, because the users may differ.
 var vhostSections = []string{"parameters", "policies", "exchanges", "queues", "bindings"}
 
-// ofVHost returns what the definitions of a cluster say of one vhost, as an export of it alone would.
+// ofVHost extracts one vhost from a cluster's definitions, as if it were exported alone.
 func ofVHost(data []byte, name string) (*adminv1.VHost, []byte, error) {
 	var all map[string]json.RawMessage
 	if err := json.Unmarshal(data, &all); err != nil {
@@ -44,7 +44,7 @@ func ofVHost(data []byte, name string) (*adminv1.VHost, []byte, error) {
 	}
 	one := map[string]any{"rabbitmq_definition_format": "single_virtual_host"}
 	if vhost.DefaultQueueType != "" {
-		one["default_queue_type"] = vhost.DefaultQueueType // the import warns if it overrides quorum
+		one["default_queue_type"] = vhost.DefaultQueueType // for the import's type warning
 	}
 	for _, section := range vhostSections {
 		var items []map[string]json.RawMessage
@@ -67,7 +67,6 @@ func ofVHost(data []byte, name string) (*adminv1.VHost, []byte, error) {
 	return vhost, data, err
 }
 
-// vhost returns the vhost that a backup of one has.
 func (i *Info) vhost() *adminv1.VHost {
 	v := &adminv1.VHost{Name: i.VHost}
 	if s := i.Settings; s != nil { // backups of earlier releases have none
@@ -76,10 +75,9 @@ func (i *Info) vhost() *adminv1.VHost {
 	return v
 }
 
-// userSections are the parts of definitions that say who may log in, and do what.
 var userSections = []string{"users", "permissions", "topic_permissions"}
 
-// withoutUsers divides the definitions of a cluster.
+// withoutUsers splits userSections off a cluster's definitions.
 func withoutUsers(data []byte) (rest, users []byte, err error) {
 	var all map[string]json.RawMessage
 	if err := json.Unmarshal(data, &all); err != nil {

@@ -20,12 +20,11 @@ import (
 // Config is the configuration file of brokerctl: named contexts, each a place to connect to.
 type Config struct {
 	// Current is the context that is used if none is named, empty for none.
-	Current string `yaml:"current,omitempty" mapstructure:"current"`
-	// Contexts by name.
+	Current  string             `yaml:"current,omitempty" mapstructure:"current"`
 	Contexts map[string]Context `yaml:"contexts,omitempty" mapstructure:"contexts"`
 }
 
-// Context is where to connect to and as whom. What is empty is not set.
+// Context holds connection settings. Empty fields are unset.
 type Context struct {
 	// Address is host:port, or several with commas.
 	Address string `yaml:"address,omitempty" mapstructure:"address"`
@@ -47,10 +46,10 @@ type Context struct {
 	InsecurePlaintext bool   `yaml:"insecure-plaintext,omitempty" mapstructure:"insecure-plaintext"`
 }
 
-// contextName is what a context may be called: viper knows keys in lower case only.
+// contextName allows only lower case, because viper folds its keys.
 var contextName = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,62}$`)
 
-// CheckContextName says why a context cannot have a name, nil if it can.
+// CheckContextName returns an error if name is not valid for a context.
 func CheckContextName(name string) error {
 	if !contextName.MatchString(name) {
 		return Problemf(ExitUsage, "a context cannot be called %q: use 1 to 63 lower-case letters, digits and . _ -", name)
@@ -61,7 +60,7 @@ func CheckContextName(name string) error {
 // maxConfig bounds the size of the configuration file in bytes.
 const maxConfig = 1 << 20
 
-// DefaultConfigFile returns where the configuration file is if nothing else is said.
+// DefaultConfigFile returns the default path of the configuration file.
 func DefaultConfigFile() string {
 	dir, err := os.UserConfigDir()
 	if err != nil {
@@ -70,8 +69,8 @@ func DefaultConfigFile() string {
 	return filepath.Join(dir, "brokerctl", "config.yaml")
 }
 
-// LoadConfig reads the configuration file; one that is not there, or an empty name, is empty. A file with a password must be
-// readable for its owner only. Errors carry exit codes.
+// LoadConfig reads the configuration file. A missing or unnamed file counts as empty. Only its
+// owner may have access to a file with a password. Errors carry exit codes.
 func LoadConfig(file string) (*Config, error) {
 	c := &Config{Contexts: map[string]Context{}}
 	if file == "" {
@@ -124,7 +123,7 @@ func (c *Config) check(file string) error {
 	return nil
 }
 
-// Context returns a context by name; an empty name stands for the current one, or an empty one if there is none.
+// Context returns the named context. For "" it returns the current one, or the zero Context.
 func (c *Config) Context(name string) (Context, error) {
 	name = cmp.Or(name, c.Current)
 	if name == "" {
@@ -151,8 +150,7 @@ func (x Context) Settings() map[string]any {
 // Names returns the names of the contexts in order.
 func (c *Config) Names() []string { return slices.Sorted(maps.Keys(c.Contexts)) }
 
-// Save writes the configuration file, readable for its owner only, so that a crash leaves the old or the new one. Errors carry exit
-// codes.
+// Save replaces the configuration file as WriteFile does.
 func (c *Config) Save(file string) error {
 	if file == "" {
 		return Problemf(ExitConfig, "the home directory is not known: name a file with --config")
@@ -168,7 +166,7 @@ func (c *Config) Save(file string) error {
 	return WriteFile(file, data)
 }
 
-// WriteFile writes a file with mode 0600 next to its place, syncs it and moves it there. Errors carry exit codes.
+// WriteFile atomically replaces a file with a synced one of mode 0600. Errors carry exit codes.
 func WriteFile(file string, data []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+"-*") // mode 0600
 	if err != nil {

@@ -16,36 +16,21 @@ import (
 
 // Exit codes of brokerctl, as in sysexits.h where that has one.
 const (
-	// ExitFailure says that a comparison found differences, or that a check failed.
-	ExitFailure = 1
-	// ExitUsage says that the command line is wrong.
-	ExitUsage = 64
-	// ExitData says that a value, a file or the state of an object does not allow it.
-	ExitData = 65
-	// ExitNoInput says that a file cannot be read.
-	ExitNoInput = 66
-	// ExitNotThere says that what was asked for is not there: a queue, a user and so on.
-	ExitNotThere = 67
-	// ExitNoNode says that the cluster has no such node.
-	ExitNoNode = 68
-	// ExitUnavailable says that the node cannot be reached or is not healthy.
-	ExitUnavailable = 69
-	// ExitInternal says that the node or brokerctl made a mistake.
-	ExitInternal = 70
-	// ExitCannotCreate says that a file or an object cannot be made because it is there.
-	ExitCannotCreate = 73
-	// ExitIO says that reading or writing failed on the way.
-	ExitIO = 74
-	// ExitTemporary says that it may work later: a timeout, a shortage, no leader.
-	ExitTemporary = 75
-	// ExitProtocol says that the node does not know what was asked: it runs another release.
-	ExitProtocol = 76
-	// ExitPermission says that the user or password is wrong or that the user may not do it.
-	ExitPermission = 77
-	// ExitConfig says that the configuration file of brokerctl is wrong.
-	ExitConfig = 78
-	// ExitInterrupted says that a signal ended the command, as shells have it.
-	ExitInterrupted = 130
+	ExitFailure      = 1   // a comparison found differences, or a check failed
+	ExitUsage        = 64  // invalid command line
+	ExitData         = 65  // invalid value or file, or an object in the wrong state
+	ExitNoInput      = 66  // a file cannot be read
+	ExitNotThere     = 67  // no such queue, user or other object
+	ExitNoNode       = 68  // no such node in the cluster
+	ExitUnavailable  = 69  // the node is unreachable or unhealthy
+	ExitInternal     = 70  // a bug in the node or in brokerctl
+	ExitCannotCreate = 73  // a file cannot be created, or an object already exists
+	ExitIO           = 74  // reading or writing failed
+	ExitTemporary    = 75  // a retry may succeed: timeout, shortage or no leader
+	ExitProtocol     = 76  // the node runs a release that lacks the request
+	ExitPermission   = 77  // login or access refused
+	ExitConfig       = 78  // invalid configuration file
+	ExitInterrupted  = 130 // ended by a signal, as in shells
 )
 
 // Problem is an error with its exit code.
@@ -106,8 +91,7 @@ func exitOfStatus(c codes.Code) int {
 	return ExitInternal
 }
 
-// Explain makes an error of a call to the node that target names into one line that says what to do, and gives it its exit code.
-// Errors that are no gRPC status are returned as they are.
+// Explain adds advice and an exit code to a gRPC error from target. Other errors are unchanged.
 func Explain(err error, target Target) error {
 	// Only the status counts: status.FromError would add the text of the errors that wrap it.
 	var carrier interface{ GRPCStatus() *status.Status }
@@ -124,7 +108,7 @@ func Explain(err error, target Target) error {
 	return &Problem{code, &statusError{explainStatus(s, target), err}}
 }
 
-// statusError has another text than the error that it wraps.
+// statusError replaces the text of the error that it wraps.
 type statusError struct {
 	text string
 	err  error
@@ -141,7 +125,7 @@ func explainStatus(s *status.Status, target Target) string {
 	switch s.Code() {
 	case codes.Unavailable:
 		if !socket.Unreached(text) {
-			break // the node said it, about others
+			break // the node answered, and reports on another node
 		}
 		return fmt.Sprintf("cannot reach %s: %s; is brokerd running there? (--address, --data-dir)", target, dialText(text))
 	case codes.DeadlineExceeded:
@@ -164,7 +148,7 @@ func explainStatus(s *status.Status, target Target) string {
 	return text
 }
 
-// several says whether the message has a line for each of several mistakes, as for a file of definitions.
+// several reports whether the message lists several violations, one on each line.
 func several(s *status.Status) bool {
 	for _, d := range s.Details() {
 		if bad, ok := d.(*errdetails.BadRequest); ok {
@@ -174,7 +158,7 @@ func several(s *status.Status) bool {
 	return false
 }
 
-// dialText takes what matters out of what gRPC says of a connection that failed.
+// dialText extracts the cause from gRPC's message about a failed connection.
 func dialText(text string) string {
 	const dialing, handshake = "error while dialing: ", "authentication handshake failed: "
 	for _, mark := range []string{dialing, handshake} {
@@ -206,7 +190,7 @@ func oneLine(s string) string {
 	return strings.Join(strings.FieldsFunc(s, func(r rune) bool { return r == '\n' || r == '\r' }), "; ")
 }
 
-// FileProblem gives an error about a file that was to be read its exit code.
+// FileProblem adds an exit code to an error from reading a file.
 func FileProblem(err error) error {
 	if err == nil {
 		return nil

@@ -33,10 +33,10 @@ const DefaultPort = 8672
 // DefaultDataDir is the data directory of a node that was started without one.
 const DefaultDataDir = "./brokerd-data"
 
-// SystemDataDir is the data directory of a node that the system starts, from a package or the unit in deploy.
+// SystemDataDir is the data directory that the packages and the systemd unit use.
 const SystemDataDir = "/var/lib/brokerd"
 
-// FindDataDir returns the first of some data directories whose node runs, as far as one may see; if there is none, the first that exists.
+// FindDataDir returns the first of dirs with a socket or no access, else the first that exists.
 func FindDataDir(dirs ...string) string {
 	for _, path := range []func(string) string{socket.Path, filepath.Clean} {
 		for _, dir := range dirs {
@@ -48,7 +48,7 @@ func FindDataDir(dirs ...string) string {
 	return dirs[0]
 }
 
-// MaxRequest is the most bytes that a node takes, and gives, at once; definitions travel as one message.
+// MaxRequest bounds requests and responses in bytes. Definitions travel as one message.
 const MaxRequest = 256 << 20
 
 const (
@@ -56,30 +56,29 @@ const (
 	connectTimeout = 3 * time.Second // for each address, before the next one is tried
 )
 
-// Target is a node, or several of one cluster, and how to be let in.
+// Target names one or more nodes of a cluster, and the credentials for them.
 type Target struct {
-	// Addresses of admin listeners (host:port; without a port DefaultPort); the first that answers is used. Without any, the socket
-	// in DataDir is.
+	// Addresses (host[:port]) are tried in order. Without any, the socket in DataDir is used.
 	Addresses []string
 	// DataDir is the data directory of the node on this machine.
 	DataDir string
 	// User and Password to log in with; unused for the socket.
 	User, Password string
-	// TLS says to encrypt.
+	// TLS enables encryption.
 	TLS bool
-	// CA is a file with the authorities that may vouch for the node; empty for those of the system.
+	// CA is a file of trusted authorities; empty for the system's.
 	CA string
-	// Cert and Key are files with a certificate to show, both or none.
+	// Cert and Key are the files of a client certificate. Set both or neither.
 	Cert, Key string
-	// ServerName is the name that the node's certificate must have; empty for the host of the address.
+	// ServerName is expected in the node's certificate; empty for the host of the address.
 	ServerName string
-	// SkipVerify takes any certificate.
+	// SkipVerify accepts any certificate.
 	SkipVerify bool
-	// Plaintext allows to send the password to other machines without TLS.
+	// Plaintext allows sending the password to other machines without TLS.
 	Plaintext bool
 }
 
-// Local says whether the target is the socket of the node on this machine.
+// Local reports whether the target is the socket of the node on this machine.
 func (t Target) Local() bool { return len(t.Addresses) == 0 }
 
 // String names the target for errors.
@@ -90,7 +89,7 @@ func (t Target) String() string {
 	return strings.Join(t.Addresses, ",")
 }
 
-// Validate normalizes the addresses and checks what does not need a connection. Errors carry exit codes.
+// Validate normalizes the addresses and checks t without connecting. Errors carry exit codes.
 func (t *Target) Validate() error {
 	if len(t.Addresses) > maxAddresses {
 		return Problemf(ExitUsage, "%d addresses are given, at most %d can be used", len(t.Addresses), maxAddresses)
@@ -207,10 +206,9 @@ func (t Target) tlsConfig() (*tls.Config, error) {
 // basic sends user and password with each request.
 type basic struct{ user, password string }
 
-// GetRequestMetadata implements credentials.PerRPCCredentials.
 func (b basic) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
 	return map[string]string{"authorization": "Basic " + base64.StdEncoding.EncodeToString([]byte(b.user+":"+b.password))}, nil
 }
 
-// RequireTransportSecurity implements credentials.PerRPCCredentials; Target.Validate has decided that.
+// RequireTransportSecurity is false because Target.Validate makes that decision.
 func (b basic) RequireTransportSecurity() bool { return false }

@@ -18,8 +18,7 @@ import (
 	"github.com/brokerd/brokerd/admin/client/output"
 )
 
-// Names of the members that stand for what JSON has no value for: {"$bytes": "base64"}, {"$timestamp": seconds},
-// {"$decimal": "12.50"}.
+// Types that JSON lacks: {"$bytes": "base64"}, {"$timestamp": seconds}, {"$decimal": "12.50"}.
 const (
 	bytesMember     = "$bytes"
 	timestampMember = "$timestamp"
@@ -29,8 +28,8 @@ const (
 // maxDepth bounds how deep tables and arrays may be nested.
 const maxDepth = 16
 
-// ParseArgument reads name=value or name:=JSON. Of name=value, an integer is one, a number with a decimal point or an exponent is a
-// double, true and false are booleans and everything else is text; name:="5" makes a text of what looks like a number.
+// ParseArgument parses name=value or name:=JSON. The first form infers an integer, a double (with a
+// point or an exponent), a boolean or a string. name:="5" forces a string.
 func ParseArgument(s string) (name string, _ *adminv1.Value, _ error) {
 	name, value, ok := strings.Cut(s, "=")
 	forced := strings.HasSuffix(name, ":")
@@ -51,7 +50,7 @@ func ParseArgument(s string) (name string, _ *adminv1.Value, _ error) {
 	return name, v, nil
 }
 
-// ParseArguments reads arguments as ParseArgument does; a name that comes twice is refused.
+// ParseArguments applies ParseArgument to a list, and refuses duplicate names.
 func ParseArguments(list []string) (map[string]*adminv1.Value, error) {
 	if len(list) == 0 {
 		return nil, nil
@@ -149,7 +148,7 @@ func valueOf(v any, depth int) (*adminv1.Value, error) {
 }
 
 func numberOf(n json.Number) (*adminv1.Value, error) {
-	if !strings.ContainsAny(n.String(), ".eE") && n != "-0" { // which only a double can be
+	if !strings.ContainsAny(n.String(), ".eE") && n != "-0" { // only a double can be -0
 		i, err := n.Int64()
 		if err != nil {
 			return nil, fmt.Errorf("%s is not within 64 bits", n)
@@ -180,7 +179,7 @@ func objectOf(m map[string]any, depth int) (*adminv1.Value, error) {
 	return &adminv1.Value{Kind: &adminv1.Value_TableValue{TableValue: t}}, nil
 }
 
-// special reads the objects that stand for other values; nil for other objects.
+// special parses $bytes, $timestamp and $decimal. It returns nil for other objects.
 func special(m map[string]any) (*adminv1.Value, error) {
 	for name, v := range m {
 		switch name {
@@ -209,7 +208,7 @@ func special(m map[string]any) (*adminv1.Value, error) {
 	return nil, nil
 }
 
-// Plain returns what output shows of a value.
+// Plain converts a value for package output.
 func Plain(v *adminv1.Value) any {
 	switch k := v.GetKind().(type) {
 	case *adminv1.Value_BoolValue:
@@ -241,7 +240,7 @@ func Plain(v *adminv1.Value) any {
 	return nil
 }
 
-// PlainTable returns what output shows of a table: an object with its names in order.
+// PlainTable converts a table for package output, sorted by name.
 func PlainTable(t map[string]*adminv1.Value) output.Object {
 	o := make(output.Object, 0, len(t))
 	for name, v := range t {

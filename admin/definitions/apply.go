@@ -16,37 +16,36 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// ApplyOptions say how to carry a plan out.
+// ApplyOptions configure Apply.
 type ApplyOptions struct {
-	// Prune carries the deletions out, too. Queues are deleted with their messages.
+	// Prune enables deletions. Queues are deleted with their messages.
 	Prune bool
 	// DryRun checks everything and changes nothing.
 	DryRun bool
-	// Spread gives new queues to all nodes in turn.
+	// Spread assigns new queues to all nodes in turn.
 	Spread bool
-	// Actor is the user in whose name the changes are made. He is never deleted.
+	// Actor is the user who makes the changes, and is never deleted.
 	Actor string
-	// Progress is told how many steps of how many are done, from several goroutines, one at a time. May be nil.
+	// Progress, if not nil, is called after each step. Calls are serialized.
 	Progress func(done, total int)
 }
 
-// Report says what became of a plan.
+// Report is the result of Apply.
 type Report struct {
-	// Counts are the steps that were done; with DryRun, those that would be. Deletions that were not asked for do not count.
+	// Counts counts the completed or, with DryRun, planned steps. Deletions need Prune.
 	Counts Counts `json:"counts"`
-	// Conflicts are the queues and exchanges that differ from their definitions and were left as they are.
+	// Conflicts are queues and exchanges that differ from the file and were left unchanged.
 	Conflicts []Step `json:"conflicts,omitempty"`
-	// Warnings say what may be a surprise.
+	// Warnings describe effects that may be unexpected.
 	Warnings []*Problem    `json:"-"`
 	DryRun   bool          `json:"dry_run,omitempty"`
 	Took     time.Duration `json:"-"`
 }
 
-// inFlight is how many changes are under way at a time. All that wait share the next entry of the Raft log, so this is nearly the
-// number of changes per sync.
+// inFlight bounds concurrent changes. They share Raft entries, so about this many share a sync.
 const inFlight = 512
 
-// phases are the kinds that do not depend on each other; each phase needs those before it.
+// phases groups independent kinds. Each phase depends on the earlier ones.
 var phases = [][]Kind{
 	{VHosts},
 	{Users},
@@ -57,10 +56,9 @@ var phases = [][]Kind{
 	{lowerLimits},
 }
 
-// lowerLimits stands for those parameters that would keep queues of the file out, see lowersLimit.
+// lowerLimits is the phase of limits that would refuse the file's queues; see lowersLimit.
 const lowerLimits Kind = "lower limits"
 
-// phaseOf returns the kind by which a step has its place in phases.
 func phaseOf(s *meta.State, step *Step) Kind {
 	if p, ok := step.item.(*parameter); ok && step.Action != Delete && lowersLimit(s, &p.Parameter) {
 		return lowerLimits
@@ -68,10 +66,10 @@ func phaseOf(s *meta.State, step *Step) Kind {
 	return step.Kind
 }
 
-// Apply carries a plan out: what is new or different in the order of dependence, then, with Prune, what is to go in the reverse
-// order. Before the first change it checks that no deletion takes away what the definitions need, a protected vhost, the actor, or
-// the last administrator; then the error is an [Errors]. An error in between leaves what was done, which the report counts;
-// applying again does the rest. The report is never nil.
+// Apply executes a plan in dependency order, then, with Prune, its deletions in reverse. It first
+// refuses, with [Errors], to delete a referenced object, a protected vhost, the actor or the last
+// administrator. After a later error the completed steps remain, and applying again does the rest.
+// The report counts them, and is never nil.
 func Apply(ctx context.Context, b *cluster.Broker, plan Plan, o ApplyOptions) (*Report, error) {
 	start := time.Now()
 	a := &application{b: b, o: o, report: &Report{DryRun: o.DryRun, Warnings: plan.TypeWarnings(b)}}
@@ -123,7 +121,7 @@ func (a *application) run(ctx context.Context, plan Plan) error {
 	return nil
 }
 
-// phase carries the steps of some kinds out, all at once.
+// phase executes the steps of the given kinds concurrently.
 func (a *application) phase(ctx context.Context, plan Plan, kinds []Kind, deletions bool) error {
 	group, running := errgroup.WithContext(ctx)
 	group.SetLimit(inFlight)
@@ -154,7 +152,6 @@ func (a *application) summary() string {
 	return fmt.Sprintf("%d created, %d updated, %d deleted", c.Create, c.Update, c.Delete)
 }
 
-// finish counts a step.
 func (a *application) finish(step *Step, as Action) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -178,7 +175,7 @@ func (a *application) step(ctx context.Context, step *Step) error {
 	as := step.Action
 	var amqp *wire.Error
 	if step.Action == Create && errors.As(err, &amqp) && (amqp.Code == wire.PreconditionFailed || amqp.Code == wire.ResourceLocked) {
-		// Somebody else has declared it since, in another way.
+		// A client has meanwhile declared it differently.
 		found := *step
 		found.Changes = []FieldChange{{Field: amqp.Text}}
 		a.finish(&found, Conflict)
@@ -195,7 +192,6 @@ func (a *application) step(ctx context.Context, step *Step) error {
 	return nil
 }
 
-// put creates or changes what a step says.
 func (a *application) put(ctx context.Context, step *Step) (err error) {
 	switch i := step.item.(type) {
 	case *vhost:
@@ -224,7 +220,7 @@ func (a *application) put(ctx context.Context, step *Step) (err error) {
 	return err
 }
 
-// putUser leaves alone what does not change: a hash that is put again ends the log-ins that were remembered.
+// putUser writes only what changes, because rewriting a hash invalidates cached logins.
 func (a *application) putUser(ctx context.Context, step *Step, u *user) error {
 	changes := func(field string) bool {
 		return step.Action == Create || slices.ContainsFunc(step.Changes, func(c FieldChange) bool { return c.Field == field })
@@ -244,7 +240,7 @@ func (a *application) putUser(ctx context.Context, step *Step, u *user) error {
 	return nil
 }
 
-// delete deletes an item of the state. One that is gone already is no error.
+// delete ignores an item that is already gone.
 func (a *application) delete(ctx context.Context, i item) (err error) {
 	switch i := i.(type) {
 	case *vhost:

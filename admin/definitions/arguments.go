@@ -12,7 +12,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// Bounds of what one item may hold, well below those of a change of the metadata (meta.MaxCommandLen).
+// Bounds of one item, well below meta.MaxCommandLen.
 const (
 	maxFieldName = 255              // bytes of the name of an argument
 	maxRaw       = wire.MaxTableLen // bytes of the JSON of a parameter or policy
@@ -96,7 +96,7 @@ func numberOf(v *value) (wire.Value, *argumentError) {
 	return wire.Double(f), nil
 }
 
-// appendTable appends a field table as a JSON object; of fields of the same name the first counts.
+// appendTable appends a table as a JSON object. The first of several equal names wins.
 func appendTable(b []byte, t wire.Table, sorted bool) []byte {
 	if sorted {
 		t = slices.Clone(t)
@@ -111,7 +111,7 @@ func appendTable(b []byte, t wire.Table, sorted bool) []byte {
 	return w.end()
 }
 
-// unrepeated returns t with the first of the fields of each name, and the name of one that is there several times, empty for none.
+// unrepeated keeps the first field of each name, and returns one repeated name, if any.
 func unrepeated(t wire.Table) (u wire.Table, name string) {
 	if len(t) < 2 {
 		return t, ""
@@ -135,7 +135,7 @@ func appendField(b []byte, v wire.Value, sorted bool) []byte {
 	case wire.KindString, wire.KindBinary:
 		return appendString(b, v.Str)
 	case wire.KindFloat:
-		// The shortest number that is the same in 32 bits, as it was most likely written.
+		// The shortest decimal that round-trips in 32 bits is most likely the original.
 		if f, err := strconv.ParseFloat(strconv.FormatFloat(v.Float, 'g', -1, 32), 64); err == nil {
 			return appendFloat(b, f)
 		}
@@ -157,9 +157,8 @@ func appendField(b []byte, v wire.Value, sorted bool) []byte {
 	return append(b, "null"...)
 }
 
-// declared returns the arguments of a queue or exchange as they are exported. Clients write numbers as doubles, too, which RabbitMQ's import
-// refuses for arguments such as x-message-ttl; those without a fraction are integers here. The names of applications do not begin with x-,
-// and their doubles stay doubles.
+// declared prepares arguments for export. Whole doubles in x- arguments become integers, because
+// RabbitMQ's import refuses doubles for x-message-ttl and the like. Other arguments are unchanged.
 func declared(t wire.Table) wire.Table {
 	t = slices.Clone(t)
 	for i := range t {
@@ -175,7 +174,7 @@ func argumentsJSON(content []byte, sorted bool) []byte {
 	return appendTable(nil, table(content), sorted)
 }
 
-// lossy says what of stored arguments JSON changes beyond the widths of numbers; empty for nothing.
+// lossy describes what JSON loses of stored arguments, apart from number widths, or returns "".
 func lossy(content []byte) string {
 	if len(content) == 0 {
 		return ""

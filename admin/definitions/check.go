@@ -10,21 +10,20 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// checker finds out whether definitions fit together and to a state. Single definitions were checked when they were parsed.
+// checker checks definitions against each other and a state. The parser checks each by itself.
 type checker struct {
 	s    *meta.State
-	d    *Definitions // what was found to fit, once a kind is checked
+	d    *Definitions // the definitions that have passed
 	want map[Kind]map[string]item
-	// needed is what the state has and the definitions refer to without having it themselves; by kind and id, a definition that
-	// refers to it.
+	// needed maps referenced objects that are only in the state to a definition that uses them.
 	needed map[Kind]map[string]item
 	wrong  problems
-	skip   bool // whoever asks goes on with what fits
-	// refused are definitions with a mistake, by kind and id. Without skip, what refers to them is no mistake of its own.
+	skip   bool // the caller continues with the valid definitions
+	// refused holds invalid definitions. References to them are reported only with skip.
 	refused map[Kind]map[string]bool
 }
 
-// check checks definitions in the order of dependence, so that what refers to something that does not fit does not fit either.
+// check works in dependency order, so that a reference to an invalid definition is invalid too.
 func check(s *meta.State, d *Definitions, skip bool) *checker {
 	fitting := *d
 	fitting.items = make(map[Kind][]item, len(d.items))
@@ -54,7 +53,6 @@ func check(s *meta.State, d *Definitions, skip bool) *checker {
 	return c
 }
 
-// refuse notes a definition that others may refer to.
 func (c *checker) refuse(k Kind, id string) {
 	if c.refused[k] != nil {
 		c.refused[k][id] = true
@@ -83,7 +81,7 @@ func lacksLogExchange(s *meta.State, i item) bool {
 	return ok && b.Source == events.LogExchange && s.Exchange(b.VHost, b.Source) == nil
 }
 
-// refer notes that i refers to another definition by name in a field, and says whether that is defined or exists.
+// refer records a reference from a field of i, and reports whether its target will exist.
 func (c *checker) refer(i item, k Kind, id, field string, exists bool) bool {
 	if c.want[k][id] != nil {
 		return true
@@ -106,7 +104,7 @@ func (c *checker) refer(i item, k Kind, id, field string, exists bool) bool {
 	return false
 }
 
-// binding checks the ends of a binding, and what the types of the ends say about it.
+// binding checks that both ends exist, and that their types allow the binding.
 func (c *checker) binding(b *binding) bool {
 	source := c.exchange(b, b.Source, "source")
 	destinationType := ""
@@ -137,7 +135,7 @@ func (c *checker) binding(b *binding) bool {
 var predeclared = map[string]string{"amq.direct": "direct", "amq.fanout": "fanout", "amq.headers": "headers", "amq.match": "headers",
 	"amq.rabbitmq.trace": "topic", "amq.topic": "topic"}
 
-// exchange returns the exchange of this name that there will be, nil for none. One that exists stays as it is.
+// exchange returns the exchange as it will be after the import, or nil. An existing one wins.
 func (c *checker) exchange(b *binding, name, field string) *meta.Exchange {
 	x := c.s.Exchange(b.VHost, name)
 	if typ, ok := predeclared[name]; ok && x == nil {
@@ -153,7 +151,7 @@ func (c *checker) exchange(b *binding, name, field string) *meta.Exchange {
 	return x
 }
 
-// queueLimits refuses more new queues than the limits of their vhosts allow (docs/behaviour.md 19.4).
+// queueLimits refuses new queues beyond their vhost's limit (docs/behaviour.md 19.4).
 func (c *checker) queueLimits() {
 	added := make(map[string][]item)
 	for _, i := range c.d.items[Queues] {
@@ -179,7 +177,7 @@ func (c *checker) queueLimits() {
 	}
 }
 
-// tooMany leaves queues out if the rest is wanted; otherwise the first stands for all.
+// tooMany refuses all surplus queues with skip, and otherwise only the first.
 func (c *checker) tooMany(queues []item, why string) {
 	if !c.skip {
 		queues = queues[:1]
@@ -194,8 +192,8 @@ func (c *checker) tooMany(queues []item, why string) {
 	c.d.items[Queues] = slices.DeleteFunc(c.d.items[Queues], func(i item) bool { return surplus[i] })
 }
 
-// limit returns how many queues a vhost may have while they are declared. A limit of the file that is lower than the present one comes after them: the file is
-// of a vhost that had them when it was set.
+// limit returns a vhost's queue limit during the import. A lower limit in the file applies only
+// afterwards, because the exported vhost may have had more queues when it was set.
 func (c *checker) limit(v string) (n int64, limited bool) {
 	n, limited = maxQueues(c.s.Parameter(v, cluster.VHostLimitsComponent, cluster.VHostLimitsName))
 	if i := c.want[Parameters][join(v, cluster.VHostLimitsComponent, cluster.VHostLimitsName)]; i != nil && !lowersLimit(c.s, &i.(*parameter).Parameter) {
@@ -204,7 +202,7 @@ func (c *checker) limit(v string) (n int64, limited bool) {
 	return n, limited
 }
 
-// lowersLimit says whether a parameter has a vhost get fewer new queues than now.
+// lowersLimit reports whether p lowers its vhost's queue limit.
 func lowersLimit(s *meta.State, p *meta.Parameter) bool {
 	if p.Component != cluster.VHostLimitsComponent {
 		return false
@@ -214,7 +212,6 @@ func lowersLimit(s *meta.State, p *meta.Parameter) bool {
 	return limited && (!was || wanted < now)
 }
 
-// maxQueues returns the limit of queues that a parameter sets; nil is none.
 func maxQueues(p *meta.Parameter) (n int64, limited bool) {
 	if p == nil {
 		return 0, false

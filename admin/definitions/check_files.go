@@ -2,8 +2,7 @@ package definitions
 
 import "context"
 
-// Check says what is wrong with the definitions of a file, or of a directory, as far as that does not depend on a cluster. The error is an
-// [Errors].
+// Check validates a file or directory without a cluster. The error is an [Errors].
 func Check(path string) error {
 	files, err := read(path)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Definitions are what a file or a state defines. They do not change; any number of goroutines may use them.
+// Definitions are the objects of a file or a state. They are immutable.
 type Definitions struct {
 	// VHost is the vhost that all of them are in, empty for those of a whole cluster.
 	VHost string
@@ -16,11 +16,10 @@ type Definitions struct {
 	Skipped []*Problem
 
 	items map[Kind][]item
-	// refused are those that were left out for a mistake of their own.
+	// refused lists the invalid items that were left out.
 	refused []refused
-	// sections are the kinds that stand in the file, if only as an empty list: deletions are made only among these.
+	// sections are the kinds present in the file, even if empty. Only these are pruned.
 	sections map[Kind]bool
-	// detached is set for the definitions of one vhost that do not say which one, and not yet been told by In.
 	detached bool
 	cluster  string // original name
 }
@@ -31,13 +30,13 @@ func newDefinitions() *Definitions {
 
 func (d *Definitions) add(i item) { d.items[i.kind()] = append(d.items[i.kind()], i) }
 
-// Detached says that these are definitions of one vhost, which In has to name before they can be compared or applied.
+// Detached reports whether d belongs to one vhost that In must name before Diff or Apply.
 func (d *Definitions) Detached() bool { return d.detached }
 
-// kinds are all kinds in the order of dependence.
+// kinds lists all kinds in dependency order.
 var kinds = []Kind{VHosts, Users, Permissions, TopicPermissions, Parameters, GlobalParameters, Policies, Exchanges, Queues, Bindings}
 
-// In returns the definitions of one vhost as those of another. The error says that they are of a whole cluster.
+// In moves the definitions of one vhost to another. It fails for those of a whole cluster.
 func (d *Definitions) In(vhost string) (*Definitions, error) {
 	if !d.detached && d.VHost == "" {
 		return nil, fmt.Errorf("these are definitions of a whole cluster; they cannot go into the vhost %s alone: import them without a vhost, "+
@@ -97,7 +96,7 @@ const (
 	product       = "RabbitMQ"
 )
 
-// AppendJSON appends the definitions as RabbitMQ writes them: its sections in its order, one definition a line.
+// AppendJSON appends d in RabbitMQ's format and section order, one definition on each line.
 func (d *Definitions) AppendJSON(b []byte) []byte {
 	w := startObject(b)
 	line := func(name string) {
@@ -146,7 +145,7 @@ const (
 	formatVHost   = "single_virtual_host"
 )
 
-// appendSection appends a section. Operator policies stand among the parameters.
+// appendSection writes operator policies among the parameters.
 func (d *Definitions) appendSection(b []byte, k Kind) []byte {
 	isOperator := func(i item) bool { p, ok := i.(*policy); return ok && p.Operator }
 	items := slices.DeleteFunc(slices.Clone(d.items[k]), isOperator)
@@ -175,7 +174,7 @@ func (d *Definitions) merge(other *Definitions) {
 	d.refused = append(d.refused, other.refused...)
 }
 
-// unique removes what is defined twice, and says what is defined twice in different ways.
+// unique removes duplicates, and reports those that conflict.
 func (d *Definitions) unique(wrong *problems) {
 	for _, k := range kinds {
 		first := make(map[string]item, len(d.items[k]))

@@ -7,11 +7,10 @@ import (
 	"github.com/brokerd/brokerd/internal/redact"
 )
 
-// Diff compares a state with definitions. The plan has a step for each definition, and one to delete whatever the state has beyond
-// them in the sections that the definitions have. Passwords in plain text are compared by hashing, which takes some 20 ms each.
+// Diff returns a step for each definition, and a deletion for each other object in the sections
+// that d has. Each plain-text password is hashed for comparison, which takes about 20 ms.
 //
-// The error is an [Errors] with what could not be applied: definitions that refer to what is neither defined nor there, more queues
-// than a vhost may have, and definitions of one vhost that were not put [Definitions.In] one.
+// The error is an [Errors]: dangling references, too many queues, or [Definitions.Detached].
 func Diff(s *meta.State, d *Definitions) (Plan, error) {
 	if d.detached {
 		return nil, Errors{{Text: "definitions of one vhost; say into which vhost they go"}}
@@ -32,7 +31,7 @@ func Diff(s *meta.State, d *Definitions) (Plan, error) {
 	return append(plan, deletions(s, d, c)...), nil
 }
 
-// Fit returns the definitions without those that Diff would refuse for this state; Skipped says which, too.
+// Fit returns d without the definitions that Diff would refuse, which it adds to Skipped.
 func Fit(s *meta.State, d *Definitions) *Definitions {
 	if d.detached {
 		return d
@@ -42,7 +41,6 @@ func Fit(s *meta.State, d *Definitions) *Definitions {
 	return c.d
 }
 
-// index finds items by kind and id.
 func index(d *Definitions) map[Kind]map[string]item {
 	all := make(map[Kind]map[string]item, len(kinds))
 	for _, k := range kinds {
@@ -54,19 +52,18 @@ func index(d *Definitions) map[Kind]map[string]item {
 	return all
 }
 
-// newStep makes a step without an action.
 func newStep(i item) Step {
 	return Step{Kind: i.kind(), VHost: i.in(), Name: i.label(), item: i}
 }
 
-// compare makes the step for a definition; have is what the state has of it, nil for nothing.
+// compare returns the step from have, which is nil for a new object, to want.
 func compare(s *meta.State, have, want item) Step {
 	want = inherit(s, have, want)
 	step := newStep(want)
 	if have == nil {
 		step.Action = Create
 		if p, ok := want.(*parameter); ok && p.isLimits() && p.fields()[0].Value == "{}" {
-			step.Action = Unchanged // limits that are none
+			step.Action = Unchanged // sets no limit
 		}
 		return step
 	}
@@ -92,7 +89,7 @@ func compare(s *meta.State, have, want item) Step {
 	return step
 }
 
-// inherit returns a definition in which what the file leaves open is as the state has it.
+// inherit fills in the fields that the file omits from the existing object.
 func inherit(s *meta.State, have, want item) item {
 	switch w := want.(type) {
 	case *vhost:
@@ -147,8 +144,7 @@ func inherit(s *meta.State, have, want item) item {
 	return want
 }
 
-// deletions returns the steps that delete what the definitions do not have, what depends on others first. What goes with its vhost
-// or user needs no step.
+// deletions returns steps for what d lacks, dependents first. Cascaded deletions need no step.
 func deletions(s *meta.State, d *Definitions, c *checker) (plan Plan) {
 	// Bindings that JSON cannot tell apart have one id, so each is looked up by its own.
 	have := collect(s, d.VHost, false)
@@ -174,7 +170,7 @@ func deletions(s *meta.State, d *Definitions, c *checker) (plan Plan) {
 	return plan
 }
 
-// gone says whether i goes with a user, an exchange or a queue that is deleted.
+// gone reports whether i is deleted along with a user, an exchange or a queue.
 func gone(i item, going map[Kind]map[string]bool) bool {
 	switch v := i.(type) {
 	case *permission:
@@ -191,8 +187,7 @@ func gone(i item, going map[Kind]map[string]bool) bool {
 	return false
 }
 
-// kept says whether a definition is not to be deleted although the file does not have it. Operator policies stand among
-// the parameters, so a file with policies alone says nothing about them.
+// kept protects operator policies from a file without parameters, the section that lists them.
 func kept(i item, d *Definitions) bool {
 	if p, ok := i.(*policy); ok && p.Operator {
 		return !d.sections[Parameters]

@@ -12,20 +12,21 @@ import (
 
 // ExportOptions say what to export.
 type ExportOptions struct {
-	// VHost is the only vhost to export; empty for the whole cluster. One that does not exist has nothing in it.
+	// VHost is the only vhost to export; empty for the whole cluster. One that does not exist has
+	// nothing in it.
 	VHost string
 }
 
-// clusterName is the global parameter with the cluster's name; names that start with internalPrefix are the broker's own business
-// and neither exported nor imported.
+// Names of global parameters. Those with internalPrefix are neither exported nor imported.
 const (
 	clusterName    = "cluster_name"
 	internalPrefix = "internal"
 )
 
-// Export returns what a state defines, sorted by vhost and name. As in RabbitMQ, exclusive queues, what has a name with amq., the
-// bindings that lead to these and the implicit bindings are left out (docs/behaviour.md 19.3); internal exchanges are not, for the bindings
-// between exchanges need them. Warnings say which arguments JSON cannot hold as they are, and who cannot log in at RabbitMQ.
+// Export returns the definitions of a vhost, or of the cluster for "", sorted by vhost and name.
+// Like RabbitMQ it omits exclusive queues, amq. names, bindings to omitted queues and implicit
+// bindings (docs/behaviour.md 19.3). It keeps internal exchanges, which bindings may need. Warnings
+// name arguments that JSON cannot represent, and users who cannot log in to RabbitMQ.
 func Export(s *meta.State, o ExportOptions) *Definitions {
 	d := collect(s, o.VHost, false)
 	d.sortBindings()
@@ -33,7 +34,7 @@ func Export(s *meta.State, o ExportOptions) *Definitions {
 	return d
 }
 
-// warnOfHashes names the users whose passwords RabbitMQ cannot check, because it does not know argon2id.
+// warnOfHashes names the users with argon2id hashes, which RabbitMQ does not support.
 func (d *Definitions) warnOfHashes() {
 	var names []string
 	for _, i := range d.items[Users] {
@@ -54,8 +55,8 @@ func (d *Definitions) warnOfHashes() {
 			"brokerctl users set-password --hash-algorithm " + meta.HashSHA256})
 }
 
-// sortBindings sorts the bindings by what JSON shows of them, because the state sorts them by the bytes of their arguments. Of those
-// that JSON cannot tell apart, whose arguments differ in the width of a number alone, it leaves one.
+// sortBindings sorts by the JSON form, whereas the state sorts by encoded arguments. It keeps one
+// of several bindings that differ only in number widths.
 func (d *Definitions) sortBindings() {
 	type keyed struct {
 		id string
@@ -78,7 +79,7 @@ func (d *Definitions) sortBindings() {
 	d.items[Bindings] = sorted
 }
 
-// collect makes definitions of a state; with hidden, of what Export leaves out as well.
+// collect reads the definitions of a state. hidden includes those that Export omits.
 func collect(s *meta.State, only string, hidden bool) *Definitions {
 	c := &collector{d: newDefinitions(), s: s, only: only, hidden: hidden}
 	c.d.VHost = only
@@ -140,7 +141,7 @@ func (c *collector) parameters() {
 		case p.VHost == "" && c.only == "" && p.Component == "" && !strings.HasPrefix(p.Name, internalPrefix):
 			c.d.add(&parameter{Parameter: *p})
 			if p.Name == clusterName {
-				// A name of another type is no name.
+				// A name that is not a string is ignored.
 				_ = json.Unmarshal(p.Value, &c.d.cluster)
 			}
 		}
@@ -170,7 +171,7 @@ func (c *collector) topology() {
 	}
 }
 
-// exported says whether a queue can be declared again elsewhere.
+// exported reports whether a queue can be declared again elsewhere.
 func exported(q *meta.Queue) bool { return !q.Exclusive && !reserved(q.Name) }
 
 func (c *collector) exportedBinding(b *meta.Binding) bool {

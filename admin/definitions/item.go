@@ -12,7 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// Kind is a kind of definition, by the name that its section has in a file.
+// Kind is a kind of definition, named after its section in a file.
 type Kind string
 
 // The kinds in the order in which they depend on each other.
@@ -29,13 +29,13 @@ const (
 	Bindings         Kind = "bindings"
 )
 
-// item is one definition: *vhost, *user and so on. Items do not change once their Definitions are made.
+// item is one definition, such as a *vhost. It is immutable once its Definitions are built.
 type item interface {
 	kind() Kind
 	where() place
 	// path is the item's field in its file, such as queues[3].
 	path() string
-	// in is the vhost, empty for what is in none.
+	// in returns the vhost, or "" for a global item.
 	in() string
 	// id identifies the item among those of its kind.
 	id() string
@@ -76,11 +76,11 @@ func quoted(s string) string { return string(appendString(nil, s)) }
 type vhost struct {
 	origin
 	meta.VHost
-	// given says which of the properties stand in the file: what does not is left as it is.
+	// given holds the properties present in the file. The others are left unchanged.
 	given map[string]bool
 }
 
-// mergePolicies is the property of a vhost in which all policies that match apply. RabbitMQ has none of this name.
+// mergePolicies is brokerd's own vhost property that applies all matching policies.
 const mergePolicies = "merge_policies"
 
 func (v *vhost) kind() Kind    { return VHosts }
@@ -99,7 +99,7 @@ func (v *vhost) fields() []Field {
 	}
 }
 
-// appendJSON has the properties where RabbitMQ 4 has them; without any the vhost is just its name, as in RabbitMQ 3.10.
+// appendJSON uses RabbitMQ 4's layout or, without properties, only the name as in 3.10.
 func (v *vhost) appendJSON(b []byte, _ bool) []byte {
 	w := startObject(b)
 	w.text("name", v.Name)
@@ -112,7 +112,7 @@ func (v *vhost) appendJSON(b []byte, _ bool) []byte {
 	return w.end()
 }
 
-// describe appends what RabbitMQ 4 has in metadata and beside it.
+// describe writes the properties that RabbitMQ 4 has both inside and outside metadata.
 func (v *vhost) describe(to *objectWriter) {
 	to.text("description", v.Description)
 	to.strings("tags", v.Tags)
@@ -143,8 +143,8 @@ func (v *vhost) metadata() []byte {
 type user struct {
 	origin
 	meta.User
-	password    string         // in plain text, as hand-written files have it; empty for none
-	limits      cluster.Limits // nil: not in the file, so they are left as they are
+	password    string         // plain text from a hand-written file, or empty
+	limits      cluster.Limits // nil if the file omits them
 	limitsGiven bool
 }
 
@@ -154,7 +154,7 @@ func (u *user) in() string    { return "" }
 func (u *user) id() string    { return u.Name }
 func (u *user) label() string { return u.Name }
 
-// fields have the hash in full, for it is compared; Diff hides it.
+// fields includes the hash for comparison; Diff hides it.
 func (u *user) fields() []Field {
 	tags := slices.Clone(u.Tags)
 	slices.Sort(tags)
@@ -224,7 +224,7 @@ func (p *permission) appendJSON(b []byte, _ bool) []byte {
 	return w.end()
 }
 
-// defaultExchange stands for the default exchange in topic permissions, as in other permissions. Files have an empty name.
+// defaultExchange is the name in stored permissions. Files use the empty name.
 const defaultExchange = "amq.default"
 
 type topicPermission struct {
@@ -255,12 +255,11 @@ func (p *topicPermission) appendJSON(b []byte, _ bool) []byte {
 	return w.end()
 }
 
-// parameter is a runtime parameter of a vhost, or a global one. Operator policies are policies here, although files have them
-// among the parameters.
+// parameter is a vhost or global parameter. Operator policies have the type policy instead.
 type parameter struct {
 	origin
 	meta.Parameter
-	section Kind // where it stands in the file, if not among the parameters: the limits of RabbitMQ 4 stand in the vhost
+	section Kind // in the file; RabbitMQ 4 writes limits among the vhosts
 }
 
 func (p *parameter) kind() Kind {
@@ -270,7 +269,7 @@ func (p *parameter) kind() Kind {
 	return Parameters
 }
 
-// global says that p is in no vhost. One of a file of one vhost need not name that, and is in none until it is put In one.
+// global is false for a parameter of detached definitions, although it has no vhost yet.
 func (p *parameter) global() bool { return p.VHost == "" && p.section != Parameters }
 
 func (p *parameter) path() string {
@@ -314,7 +313,7 @@ func (p *parameter) appendJSON(b []byte, _ bool) []byte {
 	return w.end()
 }
 
-// appendVHost writes the vhost of a parameter, which RabbitMQ 3 does even in the definitions of one vhost.
+// appendVHost writes a parameter's vhost, as RabbitMQ 3 does even in a single-vhost export.
 func appendVHost(w *objectWriter, vhost string) {
 	if vhost != "" {
 		w.text("vhost", vhost)
@@ -347,8 +346,7 @@ func (p *policy) label() string {
 
 func (p *policy) applyTo() string { return cmp.Or(p.ApplyTo, "all") }
 
-// settings returns the definition as it is exported. All numbers that a policy can have are whole, but may be written as 6e4 or 60000.0, which
-// RabbitMQ's import refuses.
+// settings returns the definition with numbers like 6e4 as integers, as RabbitMQ's import needs.
 func (p *policy) settings() []byte {
 	v, ok := readValue(p.Definition)
 	if !ok {
@@ -397,7 +395,7 @@ func (p *policy) appendJSON(b []byte, withVHost bool) []byte {
 	return w.end()
 }
 
-// same says whether two items of the same id have the same fields.
+// same reports whether two items of the same id have the same fields.
 func same(a, b item) bool {
 	if x, ok := a.(*user); ok && x.password != b.(*user).password {
 		return false
@@ -405,5 +403,5 @@ func same(a, b item) bool {
 	return slices.Equal(a.fields(), b.fields())
 }
 
-// reserved says whether a name of a queue or exchange is for the broker to give.
+// reserved reports whether only the broker may use a queue or exchange name.
 func reserved(name string) bool { return strings.HasPrefix(name, "amq.") }

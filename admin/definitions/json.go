@@ -8,9 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// JSON is read into values that know where they stand, one item of a section at a time, so that a mistake can be shown in the file
-// and a large file need not be in memory twice. The grammar is that of RFC 8259; beyond it a member may not occur twice, and text
-// must be UTF-8. As in RabbitMQ, a comma may stand behind the last element, and comments as in C++ between any two.
+// This JSON parser records positions for error messages. It reads one item at a time, so a large
+// file is not in memory twice. It follows RFC 8259, but refuses duplicate members and invalid
+// UTF-8. Like RabbitMQ, it accepts trailing commas and C++ comments.
 
 type kind uint8
 
@@ -36,14 +36,12 @@ type value struct {
 	members []member
 }
 
-// member is one name and value of an object.
 type member struct {
 	name  string
 	at    int // of the name
 	value value
 }
 
-// get returns a member, nil if there is none.
 func (v *value) get(name string) *value {
 	for i := range v.members {
 		if v.members[i].name == name {
@@ -53,7 +51,7 @@ func (v *value) get(name string) *value {
 	return nil
 }
 
-// whole returns the integer that v is, which spreadsheets and scripts write as 1.0, too.
+// whole returns v as an integer. It accepts 1.0, which spreadsheets and scripts write.
 func (v *value) whole() (n int64, ok bool) {
 	if v.kind != number {
 		return 0, false
@@ -65,7 +63,7 @@ func (v *value) whole() (n int64, ok bool) {
 	return field.Whole()
 }
 
-// find returns the first member whose name is right, of v or within its members; nil if there is none.
+// find searches v recursively for a member whose name matches, or returns nil.
 func (v *value) find(right func(name string) bool) *value {
 	for i := range v.members {
 		if right(v.members[i].name) {
@@ -80,10 +78,10 @@ func (v *value) find(right func(name string) bool) *value {
 	return nil
 }
 
-// maxNesting bounds how deep arrays and objects are nested. Field tables may be nested a little deeper (wire.MaxDepth).
+// maxNesting bounds the depth of arrays and objects. It is a little below wire.MaxDepth.
 const maxNesting = 100
 
-// scanner reads JSON from the start of a source to its end. The first error is a *Problem and ends it.
+// scanner reads JSON, and stops at the first error, which is a *Problem.
 type scanner struct {
 	src   *source
 	data  []byte
@@ -100,7 +98,7 @@ func (s *scanner) wrong(at int, format string, args ...any) error {
 	return &Problem{Position: place{s.src, at}.position(), Text: fmt.Sprintf(format, args...)}
 }
 
-// found shows what stands at the current position.
+// found describes the input at the current position.
 func (s *scanner) found() string {
 	if s.pos >= len(s.data) {
 		return "the end of the file"
@@ -130,7 +128,7 @@ func (s *scanner) space() {
 	}
 }
 
-// comment returns the length of the comment with which data begins, 0 if there is none or it has no end.
+// comment returns the length of a complete comment at the start of data, or 0.
 func comment(data []byte) int {
 	for _, c := range []struct{ open, end string }{{"//", "\n"}, {"/*", "*/"}} {
 		if rest, ok := bytes.CutPrefix(data, []byte(c.open)); ok {
@@ -145,7 +143,7 @@ func comment(data []byte) int {
 	return 0
 }
 
-// next skips space and says whether c follows, which it takes.
+// next skips space, and consumes c if it follows.
 func (s *scanner) next(c byte) bool {
 	s.space()
 	if s.pos < len(s.data) && s.data[s.pos] == c {
@@ -222,7 +220,6 @@ func (s *scanner) sequence(open, end byte, element func() error) error {
 	}
 }
 
-// value reads one value of any kind.
 func (s *scanner) value() (v value, err error) {
 	s.space()
 	s.values++
@@ -270,7 +267,7 @@ func (s *scanner) word() (kind, string, error) {
 	return null, "", s.wrong(s.pos, "found %s, want a JSON value", s.found())
 }
 
-// digits takes digits and returns how many.
+// digits consumes digits and counts them.
 func (s *scanner) digits() (n int) {
 	for s.pos < len(s.data) && s.data[s.pos] >= '0' && s.data[s.pos] <= '9' {
 		s.pos++
@@ -349,8 +346,7 @@ func (s *scanner) unquote(start int, escaped bool) (string, error) {
 	return text, nil
 }
 
-// loneSurrogate returns where a \u escape for half of a character stands alone, which encoding/json would silently replace; -1 for
-// nowhere.
+// loneSurrogate finds an unpaired \u escape, which encoding/json would replace, or returns -1.
 func loneSurrogate(raw []byte) int {
 	high := -1
 	for i := 0; i < len(raw); i++ {

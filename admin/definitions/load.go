@@ -16,19 +16,19 @@ import (
 	"github.com/brokerd/brokerd/internal/folder"
 )
 
-// loadedParameter is the global parameter that says which content was loaded last. Its name keeps it out of exports.
+// loadedParameter holds the digest of the last load. Its prefix keeps it out of exports.
 const loadedParameter = internalPrefix + "_definitions_load"
 
-// Loaded says what Load did.
+// Loaded is the result of Load.
 type Loaded struct {
-	// Skipped is set when the content is that which was loaded last; then nothing was parsed.
+	// Skipped is set if the content is unchanged since the last load.
 	Skipped     bool
 	Definitions *Definitions // nil if skipped
 	Report      *Report      // nil if skipped
 }
 
-// Load imports the definitions of a file, or of all *.json files in a directory together, unless the cluster has loaded the same
-// content before. What is wrong with the content or the path is an [Errors], and nothing was changed.
+// Load imports a file, or all *.json files in a directory, unless the cluster last loaded the same
+// content. For an invalid path or content it returns [Errors] and changes nothing.
 func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) {
 	files, err := read(path)
 	if err != nil {
@@ -66,7 +66,6 @@ func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) 
 	return &Loaded{Definitions: d, Report: report}, nil
 }
 
-// file is a file that was read.
 type file struct {
 	name string
 	data []byte
@@ -106,7 +105,7 @@ func read(path string) ([]file, error) {
 	return files, nil
 }
 
-// plainError drops the path of an error, which stands in front of it anyway.
+// plainError drops the path from an error, because the Problem already shows it.
 func plainError(err error) error {
 	var path *fs.PathError
 	if errors.As(err, &path) {
@@ -115,7 +114,7 @@ func plainError(err error) error {
 	return err
 }
 
-// digestOf stands for the content of files, not for their names.
+// digestOf hashes the contents of files, but not their names.
 func digestOf(files []file) string {
 	h := sha256.New()
 	for _, f := range files {
@@ -134,7 +133,6 @@ func loadedBefore(s *meta.State, digest string) bool {
 	return json.Unmarshal(p.Value, &stored) == nil && stored["sha256"] == digest
 }
 
-// parseAll parses files and puts their definitions together.
 func parseAll(ctx context.Context, files []file, parse func(context.Context, []byte, string) (*Definitions, error)) (*Definitions, error) {
 	all := newDefinitions()
 	var wrong problems
@@ -162,7 +160,7 @@ func parseAll(ctx context.Context, files []file, parse func(context.Context, []b
 	return all, wrong.err()
 }
 
-// User returns the tags of a user that the definitions have; ok is false for others.
+// User returns the tags of a user; ok is false if d does not define it.
 func (d *Definitions) User(name string) (tags []string, ok bool) {
 	for _, i := range d.items[Users] {
 		if u := i.(*user); u.Name == name {

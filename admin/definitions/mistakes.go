@@ -9,10 +9,9 @@ import (
 // refused is a definition with a mistake.
 type refused struct {
 	kind        Kind
-	vhost, name string // as far as it says them
+	vhost, name string // empty if missing
 }
 
-// id is that of the definition.
 func (r refused) id() string {
 	if r.kind == Exchanges || r.kind == Queues {
 		return join(r.vhost, r.name)
@@ -20,8 +19,8 @@ func (r refused) id() string {
 	return r.name
 }
 
-// AllMistakes returns what [Parse] has found to be wrong with a file together with what [Diff] would say about the rest of it, so that all can be
-// mended at once. err is that of Parse. The definitions of one vhost are those of vhost.
+// AllMistakes extends err, which is from [Parse], with the problems that [Diff] finds in the rest
+// of the file, so that all can be fixed at once. vhost is the target of a single-vhost file.
 func AllMistakes(ctx context.Context, s *meta.State, data []byte, file, vhost string, err error) error {
 	d, broken := ParseValid(ctx, data, file)
 	if broken != nil {
@@ -35,7 +34,7 @@ func AllMistakes(ctx context.Context, s *meta.State, data []byte, file, vhost st
 	return allMistakes(s, d)
 }
 
-// allMistakes returns what was left out of definitions, and what of the rest does not fit to a state.
+// allMistakes returns d.Skipped and the problems of the remaining definitions.
 func allMistakes(s *meta.State, d *Definitions) error {
 	var wrong problems
 	for _, p := range d.Skipped {
@@ -49,7 +48,7 @@ func allMistakes(s *meta.State, d *Definitions) error {
 	return wrong.err()
 }
 
-// textOf returns a member of an object, empty if it is no text.
+// textOf returns a string member of an object, or "".
 func textOf(v *value, name string) string {
 	if m := v.get(name); m != nil && m.kind == text {
 		return m.text

@@ -2,11 +2,10 @@ package definitions
 
 import "slices"
 
-// OfOneVHost are the top-level fields that say how the vhost is of which all definitions in a file are. RabbitMQ writes metadata, description and
-// limits.
+// OfOneVHost lists the top-level fields that describe the vhost of a single-vhost file.
 var OfOneVHost = []string{"metadata", "description", "tags", "default_queue_type", "limits"}
 
-// ownVHost reads what a file of one vhost says of that. It is a definition like others, whose name In sets.
+// ownVHost parses the OfOneVHost fields as a vhost definition, which In names later.
 func (p *parser) ownVHost() {
 	if slices.ContainsFunc(p.d.items[Parameters], func(i item) bool { return i.(*parameter).isLimits() }) {
 		// RabbitMQ writes the limits twice.
@@ -20,7 +19,7 @@ func (p *parser) ownVHost() {
 	p.vhost(&fields{p: p, v: &p.own, section: VHosts})
 }
 
-// eachOwn visits the fields that ownVHost reads, in RabbitMQ's order. Those that say nothing are left out, so that an import leaves them as they are.
+// eachOwn visits RabbitMQ's OfOneVHost fields. It omits empty ones, so an import keeps theirs.
 func (d *Definitions) eachOwn(visit func(name string, value []byte)) {
 	for _, i := range d.items[VHosts] {
 		if v := i.(*vhost); v.metadata() != nil {

@@ -19,19 +19,17 @@ const maxFile = 512 << 20
 // maxMistakes ends the reading of a file. Each mistake costs time and memory, also when not shown.
 const maxMistakes = 100_000
 
-// Parse reads definitions: a file that RabbitMQ 3.8 to 4.x or [Definitions.AppendJSON] wrote, or one by hand. file is the name for
-// messages. Everything that can be checked without a broker is checked; the error is an [Errors] with every problem found, up to a
-// bound. data must not be changed as long as the definitions or plans made of them are in use.
-// When ctx ends, Parse stops and returns its error.
+// Parse reads definitions in the format of RabbitMQ 3.8 to 4.x; file names them in messages. It
+// makes all checks that need no broker, and returns a bounded [Errors], or the error of ctx. data
+// must not change while the definitions or their plans are in use.
 //
-// What RabbitMQ ignores is ignored and a warning: fields that it does not know, and queues and exchanges with names of the broker. So is
-// what does nothing here.
+// Unknown fields and reserved names, which RabbitMQ ignores too, cause warnings. So do definitions
+// that have no effect here.
 func Parse(ctx context.Context, data []byte, file string) (*Definitions, error) {
 	return parse(ctx, data, file, false)
 }
 
-// ParseValid is Parse for those who want what is right in a file: definitions with mistakes are left out, and Skipped says which. The
-// error is an [Errors] if the file is no JSON with definitions.
+// ParseValid is like Parse, but lists invalid definitions in Skipped. Syntax errors still fail.
 func ParseValid(ctx context.Context, data []byte, file string) (*Definitions, error) {
 	return parse(ctx, data, file, true)
 }
@@ -51,7 +49,7 @@ func parse(ctx context.Context, data []byte, file string, skip bool) (*Definitio
 		if !errors.As(err, &problem) {
 			return nil, err
 		}
-		if skip { // this one is what counts
+		if skip { // only this problem is fatal
 			return nil, Errors{problem}
 		}
 		p.wrong.add(problem)
@@ -72,7 +70,6 @@ func parse(ctx context.Context, data []byte, file string, skip bool) (*Definitio
 	return p.d, nil
 }
 
-// parser makes definitions of one file.
 type parser struct {
 	ctx      context.Context
 	d        *Definitions
@@ -82,7 +79,7 @@ type parser struct {
 	warnings problems
 
 	format string // rabbitmq_definition_format
-	own    value  // an object with what stands in the file of OfOneVHost
+	own    value  // the file's OfOneVHost fields
 	// without are items that name no vhost; with says that others do.
 	without []item
 	with    bool
@@ -92,7 +89,7 @@ type parser struct {
 var ignored = []string{"rabbit_version", "rabbitmq_version", "product_name", "product_version", "original_cluster_name", "explanation",
 	"original_vhost_name", "vhost", "lavinmq_version"}
 
-// file reads the whole file. The error is a *Problem in the JSON itself, after which nothing can be read.
+// file parses the whole file. It returns only fatal errors, such as bad syntax.
 func (p *parser) file() error {
 	if p.s.peek() != '{' {
 		return p.s.wrong(p.s.pos, "found %s, want an object with definitions, which starts with {", p.s.found())
@@ -180,12 +177,11 @@ func (p *parser) section(k Kind, read func(*parser, *fields)) error {
 	})
 }
 
-// reject notes that a value is wrong.
 func (p *parser) reject(v *value, field, want string) {
 	p.wrong.add(&Problem{Position: place{p.src, v.at}.position(), Field: field, Value: p.shown(v), Text: "found " + v.kind.String() + ", " + want})
 }
 
-// shown returns a value as it stands in the file, shortened; of lists and objects nothing, for they say little.
+// shown returns a shortened scalar for a message. Lists and objects would not help the reader.
 func (p *parser) shown(v *value) string {
 	switch v.kind {
 	case text:
@@ -212,7 +208,7 @@ func (p *parser) checked(f *fields, i item, err error) {
 	p.wrong.add(refusal(place{p.src, culprit(f.v, err).at}, i.path(), err))
 }
 
-// culprit returns the value in an item that a check complains about, the item if it cannot be told.
+// culprit returns the value in v that err is about, or v if that is unknown.
 func culprit(v *value, err error) *value {
 	var argument *cluster.ArgumentError
 	if errors.As(err, &argument) {
@@ -230,7 +226,7 @@ func culprit(v *value, err error) *value {
 	return v
 }
 
-// homeless notes whether an item names its vhost, which those of a whole cluster must.
+// homeless records whether an item names its vhost, as it must in a cluster's file.
 func (p *parser) homeless(i item, given bool) {
 	if given {
 		p.with = true
@@ -239,7 +235,7 @@ func (p *parser) homeless(i item, given bool) {
 	}
 }
 
-// checkFormat finds out whether the file is of one vhost: if it says so, or if nothing in it names a vhost.
+// checkFormat detects a single-vhost file: it declares that format, or names no vhost.
 func (p *parser) checkFormat() {
 	d := p.d
 	whole := p.format == formatCluster || p.with
@@ -272,13 +268,13 @@ func (p *parser) checkFormat() {
 	}
 }
 
-// fields reads the members of one item. What is wrong goes to the parser, and the zero value is returned.
+// fields reads the members of one item. Its methods report mistakes to p and return zero values.
 type fields struct {
 	p       *parser
 	v       *value
 	section Kind
 	index   int
-	prefix  string // of the member that v is, such as .value; empty for the item itself
+	prefix  string // path of v within the item, such as .value
 	known   []string
 	bad     bool
 }
@@ -287,7 +283,7 @@ func (f *fields) path() string { return pathOf(f.section, f.index) + f.prefix }
 
 func (f *fields) origin() origin { return origin{place{f.p.src, f.v.at}, f.index} }
 
-// take returns a member and notes that it is known.
+// take returns a member and marks it as known.
 func (f *fields) take(name string) *value {
 	f.known = append(f.known, name)
 	return f.v.get(name)
@@ -309,7 +305,7 @@ func (f *fields) missing(name, want string) {
 	f.p.wrong.add(&Problem{Position: place{f.p.src, f.v.at}.position(), Field: f.path() + "." + name, Text: "missing; want " + want})
 }
 
-// text returns a string that must be there.
+// text returns a required string.
 func (f *fields) text(name string) string {
 	v := f.take(name)
 	if v == nil {
@@ -344,7 +340,7 @@ func (f *fields) bool(v *value, name string) bool {
 	return v.text == "true"
 }
 
-// flag returns a boolean, which is otherwise if it is missing or null.
+// flag returns a boolean, or otherwise if it is missing or null.
 func (f *fields) flag(name string, otherwise bool) bool {
 	v := f.take(name)
 	if v == nil || v.kind == null {
@@ -410,7 +406,6 @@ func (f *fields) raw(v *value, name string) []byte {
 	return content
 }
 
-// vhost returns the name of the item's vhost; given is false if it has none.
 func (f *fields) vhost() (name string, given bool) {
 	name, given = f.optional("vhost")
 	if given && name == "" && !f.bad {
@@ -419,7 +414,7 @@ func (f *fields) vhost() (name string, given bool) {
 	return name, given
 }
 
-// unknown warns of members that nothing has asked for. They would be lost.
+// unknown warns about members that were not read, and would be lost silently.
 func (f *fields) unknown() {
 	for i := range f.v.members {
 		if m := &f.v.members[i]; !slices.Contains(f.known, m.name) {

@@ -13,8 +13,8 @@ const (
 	Create    Action = "create"
 	Update    Action = "update"
 	Delete    Action = "delete"    // only with ApplyOptions.Prune
-	Unchanged Action = "unchanged" // it is there already, as it should be
-	Conflict  Action = "conflict"  // a queue or exchange that differs, and is left as it is
+	Unchanged Action = "unchanged" // the object already matches
+	Conflict  Action = "conflict"  // a queue or exchange differs, and is left unchanged
 )
 
 // FieldChange is a field that differs. Values are JSON; those of secrets are empty.
@@ -24,32 +24,29 @@ type FieldChange struct {
 	To    string `json:"to,omitempty"`
 }
 
-// Step is what a plan says about one definition.
+// Step is the planned action for one definition.
 type Step struct {
 	Action  Action        `json:"action"`
 	Kind    Kind          `json:"kind"`
 	VHost   string        `json:"vhost,omitempty"`
-	Name    string        `json:"name"` // for people; of a binding its ends, key and arguments
+	Name    string        `json:"name"` // for display; of a binding, its ends, key and arguments
 	Changes []FieldChange `json:"changes,omitempty"`
 
 	item item
-	// neededBy is what the definitions have that would not work without the thing that is deleted.
+	// neededBy is a definition that refers to the object to be deleted.
 	neededBy item
 }
 
-// Position returns where the definition stands in its file; the zero Position for what is to be deleted.
+// Position returns the definition's place in its file, or zero for a deletion.
 func (s *Step) Position() Position { return s.item.where().position() }
 
-// marks stand in front of the lines of a plan.
 var marks = map[Action]string{Create: "+", Update: "~", Delete: "-", Unchanged: "=", Conflict: "!"}
 
-// nouns name one of a kind.
 var nouns = map[Kind]string{VHosts: "vhost", Users: "user", Permissions: "permission", TopicPermissions: "topic permission",
 	Parameters: "parameter", GlobalParameters: "global parameter", Policies: "policy", Exchanges: "exchange", Queues: "queue",
 	Bindings: "binding"}
 
-// String returns one line: a mark, what it is, and what changes, such as
-// "~ policy ttl in vhost /: priority 0 -> 1".
+// String returns one line, such as "~ policy ttl in vhost /: priority 0 -> 1".
 func (s *Step) String() string {
 	var b strings.Builder
 	b.WriteString(marks[s.Action] + " " + nouns[s.Kind] + " " + s.Name)
@@ -68,8 +65,7 @@ func (s *Step) String() string {
 	return b.String()
 }
 
-// Plan is what is to be done to make a cluster match definitions. Steps are in the order of dependence of what is created, then
-// deletions in the reverse one. A plan does not change.
+// Plan is an immutable list of steps in dependency order, followed by deletions in reverse.
 type Plan []Step
 
 // Counts is how many steps there are of each action.

@@ -16,13 +16,13 @@ import (
 	"github.com/brokerd/brokerd/internal/redact"
 )
 
-// Position is a place in a file. Line and column count from 1, the column in characters; 0 for none.
+// Position is a place in a file. Lines and characters count from 1; 0 means unknown.
 type Position struct {
 	File         string `json:"file,omitempty"`
 	Line, Column int
 }
 
-// String returns file:line:column, or what there is of it.
+// String returns file:line:column, or only the file.
 func (p Position) String() string {
 	if p.Line == 0 {
 		return p.File
@@ -30,22 +30,21 @@ func (p Position) String() string {
 	return fmt.Sprintf("%s:%d:%d", p.File, p.Line, p.Column)
 }
 
-// source is a file that was parsed.
 type source struct {
 	name string
 	data []byte
 
 	index sync.Once
-	marks []mark // one for every markEvery bytes, made when the first position is asked for
+	marks []mark // one for every markEvery bytes; built on first use
 }
 
-// mark is the line and column behind some bytes of a source: both count from 1.
+// mark is the line and column of a byte offset, both counted from 1.
 type mark struct{ line, column int }
 
 // markEvery bounds what is read for one position. Exports are often one line of many megabytes.
 const markEvery = 4 << 10
 
-// pass returns the mark behind more bytes. A character counts where it begins.
+// pass advances m over data. A character counts at its first byte.
 func (m mark) pass(data []byte) mark {
 	for _, c := range data {
 		switch {
@@ -85,11 +84,11 @@ func (p place) position() Position {
 	return Position{File: s.name, Line: m.line, Column: m.column}
 }
 
-// Problem is one thing that is wrong with definitions, or that is left out of them.
+// Problem is an error or a warning about definitions.
 type Problem struct {
 	Position
 	Field string // path, such as queues[3].durable; empty for the file as a whole
-	Value string // as it stands in the file, shortened; empty when there is none to show
+	Value string // from the file, shortened; may be empty
 	Text  string // what is wrong and what is allowed
 }
 
@@ -112,7 +111,7 @@ func (p *Problem) Error() string {
 	return strings.Join(append(parts, p.Text), ": ")
 }
 
-// Errors is what is wrong with definitions, at least one problem. Nothing was changed.
+// Errors is a non-empty list of problems. It implies that nothing was changed.
 type Errors []*Problem
 
 // Error returns one line per problem.
@@ -133,10 +132,10 @@ func (e Errors) Unwrap() []error {
 	return list
 }
 
-// maxProblems bounds the problems and the warnings of one file; what is wrong beyond them is most likely the same again.
+// maxProblems bounds a file's problems and warnings. Further ones are most likely repeats.
 const maxProblems = 50
 
-// maxSkipped bounds the list of what was left out of a file, which people work through to the end.
+// maxSkipped is higher, because operators work through all skipped definitions.
 const maxSkipped = 10_000
 
 // problems collects problems up to a bound.
@@ -154,7 +153,7 @@ func (p *problems) add(q *Problem) {
 	}
 }
 
-// all returns what was collected, with a word about the rest.
+// all returns the problems, and one that counts those beyond the bound.
 func (p *problems) all() []*Problem {
 	if p.more == 0 {
 		return p.list
@@ -162,7 +161,6 @@ func (p *problems) all() []*Problem {
 	return append(p.list[:len(p.list):len(p.list)], &Problem{Position: Position{File: p.list[0].File}, Text: fmt.Sprintf("and %d more like these", p.more)})
 }
 
-// err returns the problems as an error, nil if there are none.
 func (p *problems) err() error {
 	if len(p.list) == 0 {
 		return nil
@@ -170,7 +168,7 @@ func (p *problems) err() error {
 	return Errors(p.all())
 }
 
-// quote shows text from a file.
+// quote quotes text from a file, shortened and without passwords.
 func quote(s string) string {
 	const most = 80
 	if strings.Contains(s, ":") { // names are quoted often, and few of them are URIs
@@ -186,7 +184,7 @@ func quote(s string) string {
 	return strconv.Quote(s)
 }
 
-// refusal makes a problem of what a check of package cluster says about the item at a place.
+// refusal converts a validation error of package cluster to a Problem.
 func refusal(at place, field string, err error) *Problem {
 	p := &Problem{Position: at.position(), Field: field, Text: err.Error()}
 	var argument *cluster.ArgumentError

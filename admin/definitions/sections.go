@@ -31,7 +31,7 @@ var sections = map[Kind]func(*parser, *fields){
 	Bindings:         (*parser).binding,
 }
 
-// vhost reads a vhost. RabbitMQ 4 has its properties twice, in metadata and beside it; those in metadata count.
+// vhost reads properties from inside and outside metadata, as RabbitMQ 4 has both. Inside wins.
 func (p *parser) vhost(f *fields) {
 	v := &vhost{origin: f.origin(), given: make(map[string]bool)}
 	v.Name = f.text("name")
@@ -65,7 +65,6 @@ func (p *parser) vhost(f *fields) {
 	p.checked(f, l, cluster.CheckParameter(&l.Parameter))
 }
 
-// vhostProperties takes the properties that stand in f.
 func vhostProperties(v *vhost, f *fields) {
 	given := func(name string) *value {
 		m := f.v.get(name)
@@ -100,7 +99,7 @@ func vhostProperties(v *vhost, f *fields) {
 	}
 }
 
-// limits reads the field limits: an object, or a list of names and values, as RabbitMQ 3.10 writes those of vhosts.
+// limits reads an object, or the list of pairs that RabbitMQ 3.10 writes for vhosts.
 func (p *parser) limits(f *fields) (l cluster.Limits, given bool) {
 	v := f.take("limits")
 	if v == nil || v.kind == null {
@@ -165,7 +164,7 @@ func (p *parser) user(f *fields) {
 	p.checked(f, u, errors.Join(err, cluster.CheckUserLimits(u.limits)))
 }
 
-// hashAlgorithm returns the algorithm of a hash of some length. Versions before RabbitMQ 3.6 had MD5 and did not say so.
+// hashAlgorithm infers a missing algorithm. RabbitMQ before 3.6 used MD5 without naming it.
 func hashAlgorithm(named string, length int) string {
 	switch {
 	case named == "" && length == saltLen+md5.Size:
@@ -209,7 +208,7 @@ func (p *parser) parameter(f *fields) {
 	if f.bad {
 		return
 	}
-	// RabbitMQ 3 writes the vhost of parameters and policies into the definitions of one vhost as well, so it tells nothing.
+	// RabbitMQ 3 writes this vhost even in a single-vhost file, so it does not set p.with.
 	if !given {
 		p.without = append(p.without, r)
 	}
@@ -252,7 +251,7 @@ func (p *parser) operatorPolicy(f *fields, v *value, vhost, name string, given b
 	p.addPolicy(f, r)
 }
 
-// addPolicy adds a policy unless something is wrong with it, and says which of its keys do nothing.
+// addPolicy adds a valid policy, and warns about keys without effect.
 func (p *parser) addPolicy(f *fields, r *policy) {
 	err := cluster.CheckPolicy(&r.Policy)
 	p.checked(f, r, err)
@@ -264,7 +263,7 @@ func (p *parser) addPolicy(f *fields, r *policy) {
 func (p *parser) globalParameter(f *fields) {
 	r := &parameter{origin: f.origin(), section: GlobalParameters, Parameter: meta.Parameter{Name: f.text("name"), Value: f.raw(f.take("value"), "value")}}
 	f.known = append(f.known, "component", "vhost")
-	if f.bad || strings.HasPrefix(r.Name, internalPrefix) { // the other cluster's own, such as its id
+	if f.bad || strings.HasPrefix(r.Name, internalPrefix) { // specific to the source cluster
 		return
 	}
 	if why := cluster.IdleParameter(&r.Parameter); why != "" {
@@ -290,7 +289,7 @@ func (p *parser) policy(f *fields) {
 	p.addPolicy(f, r)
 }
 
-// policyOf reads what policies and operator policies have in common. It is nil if the policy has no keys but those that are dropped.
+// policyOf reads a policy or an operator policy. It returns nil if all keys were dropped.
 func policyOf(f *fields) *policy {
 	r := &policy{}
 	r.Pattern = f.text("pattern")
@@ -316,15 +315,14 @@ func policyOf(f *fields) *policy {
 	return r
 }
 
-// foreignKeys are keys of policies that RabbitMQ has and brokerd does not, beside those that mirror queues, and what to say about them.
+// foreignKeys maps RabbitMQ's unsupported policy keys, other than mirroring, to warnings.
 var foreignKeys = map[string]string{
 	"queue-master-locator": "is a key of RabbitMQ 3; queue-leader-locator says which node leads new queues",
 	"shards-per-node":      "makes no queues here: declare and bind them",
 	"routing-key":          "belongs to shards-per-node, which makes no queues here",
 }
 
-// withoutDropped returns the definition of a policy without the keys that mirror queues and without foreign ones, and whether there were
-// any.
+// withoutDropped removes the mirroring keys and foreignKeys from a policy's definition.
 func (f *fields) withoutDropped(d *value) (rest *value, dropped bool) {
 	if d == nil {
 		return nil, false
@@ -399,7 +397,7 @@ func (p *parser) queue(f *fields) {
 	p.checked(f, q, cluster.CheckQueue(q.VHost, q.spec()))
 }
 
-// typeQueue gives a queue the type that its file says, in the field of RabbitMQ 4 or in its arguments. classic needs no argument.
+// typeQueue takes the type from RabbitMQ 4's field or the argument. Classic needs no argument.
 func (p *parser) typeQueue(f *fields, q *queue, typ string, typed bool) bool {
 	t := table(q.Arguments)
 	argument, has := t.Get(queueType)

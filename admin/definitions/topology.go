@@ -78,7 +78,7 @@ func table(content []byte) wire.Table {
 type queue struct {
 	origin
 	meta.Queue
-	typed bool // the file says its type; otherwise it is that of the queue that is there, or the default one
+	typed bool // the file names the type; otherwise the existing or the default type applies
 }
 
 func (q *queue) kind() Kind    { return Queues }
@@ -87,13 +87,13 @@ func (q *queue) in() string    { return q.VHost }
 func (q *queue) id() string    { return join(q.VHost, q.Name) }
 func (q *queue) label() string { return q.Name }
 
-// queueType is the argument that says of which type a queue is; classic stands for none.
+// The argument that holds a queue's type, and its default.
 const (
 	queueType = "x-queue-type"
 	classic   = meta.TypeClassic
 )
 
-// arguments are those that a queue of its type is declared with: it may have been converted.
+// arguments returns arguments for the queue's current type, which a conversion may have changed.
 func (q *queue) arguments() wire.Table { return cluster.ArgumentsOfType(q.Type, table(q.Arguments)) }
 
 func (q *queue) fields() []Field {
@@ -147,7 +147,7 @@ func (b *binding) label() string {
 	return s
 }
 
-// fields are none: all of a binding is its identity.
+// fields is empty, because every field of a binding is part of its ID.
 func (b *binding) fields() []Field { return nil }
 
 func (b *binding) destinationType() string {

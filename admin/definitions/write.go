@@ -41,7 +41,7 @@ func appendString(b []byte, s string) []byte {
 	return append(b, '"')
 }
 
-// appendFloat appends a number that is read as a float again: 2 is written as 2.0. What JSON has no number for becomes null.
+// appendFloat writes 2 as 2.0, so that it is read back as a float. NaN and infinity become null.
 func appendFloat(b []byte, f float64) []byte {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
 		return append(b, "null"...)
@@ -53,7 +53,7 @@ func appendFloat(b []byte, f float64) []byte {
 	return append(b, s...)
 }
 
-// objectWriter appends the members of an object in the order in which they come.
+// objectWriter appends the members of a JSON object.
 type objectWriter struct {
 	b     []byte
 	comma bool
@@ -97,7 +97,7 @@ func (w *objectWriter) raw(name string, v []byte) {
 
 func (w *objectWriter) end() []byte { return append(w.b, '}') }
 
-// appendValue appends v without white space, with the members of objects in their order or sorted by name.
+// appendValue appends v without white space. sorted orders object members by name.
 func appendValue(b []byte, v *value, sorted bool) []byte {
 	switch v.kind {
 	case null:
@@ -122,7 +122,7 @@ func appendValue(b []byte, v *value, sorted bool) []byte {
 	return append(b, v.text...)
 }
 
-// canonical returns JSON in a form in which values that are the same are the same bytes; what is not JSON is returned as it is.
+// canonical normalizes JSON for comparison. It returns invalid JSON unchanged.
 func canonical(raw []byte) string {
 	v, ok := readValue(raw)
 	if !ok {
@@ -131,7 +131,7 @@ func canonical(raw []byte) string {
 	return string(appendValue(nil, &v, true))
 }
 
-// compact returns stored JSON without white space, null for what is not JSON: it must not spoil the rest of an export.
+// compact strips white space. Invalid JSON becomes null, so that it cannot corrupt an export.
 func compact(raw []byte) []byte {
 	v, ok := readValue(raw)
 	if !ok {
@@ -140,7 +140,7 @@ func compact(raw []byte) []byte {
 	return appendValue(nil, &v, false)
 }
 
-// readValue reads JSON that is no part of a file.
+// readValue parses JSON that does not come from a file.
 func readValue(raw []byte) (v value, ok bool) {
 	if !json.Valid(raw) {
 		return v, false

@@ -11,7 +11,7 @@ import (
 const (
 	// idleGrace is how long a connection may wait for a request before it can lose its place.
 	idleGrace = 250 * time.Millisecond
-	// admitPause is the time between two looks for a place.
+	// admitPause is the interval between attempts to admit a connection.
 	admitPause = 5 * time.Millisecond
 )
 
@@ -19,7 +19,7 @@ const (
 // the one that has been without a request for longest, so idle clients do not keep probes out.
 type connLimit struct {
 	mu sync.Mutex
-	// idle has all connections, with the time since which each has no request; zero while it has one.
+	// idle maps each connection to the time when it became idle, or zero while it is active.
 	idle    map[net.Conn]time.Time
 	waiting bool // a connection waits for a place
 	closed  bool

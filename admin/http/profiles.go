@@ -12,7 +12,7 @@ import (
 const (
 	// maxProfile bounds the time that a profile takes, in seconds.
 	maxProfile = 300
-	// loginDelay is how long a refused login waits for its answer. As logins are checked one at a time, it bounds guessing.
+	// loginDelay delays a refusal. Logins are serialized, so it bounds password guessing.
 	loginDelay = time.Second
 )
 
@@ -34,7 +34,7 @@ func (s *Server) profiles(mux *nethttp.ServeMux) {
 	}
 }
 
-// admit answers whoever is not an administrator, and returns false then.
+// admit reports whether the client is an administrator. If not, it writes the refusal.
 func (s *Server) admit(w nethttp.ResponseWriter, r *nethttp.Request, login chan struct{}) bool {
 	if !socket.IsLoopbackAddress(r.RemoteAddr) {
 		nethttp.Error(w, "profiles are only for clients on this machine, as passwords would be sent unencrypted: use a tunnel",

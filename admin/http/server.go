@@ -27,11 +27,11 @@ const (
 	maxHeader = 64 << 10
 	// readTimeout bounds the wait for the header of a request, and for a body that is not wanted.
 	readTimeout = 5 * time.Second
-	// writeTimeout bounds an answer. Profiles get the time that they take on top of it.
+	// writeTimeout bounds a response. Profiles add their own duration.
 	writeTimeout = 30 * time.Second
 )
 
-// Options make a Server. Functions are called by many goroutines at a time.
+// Options configure a Server. The functions are called concurrently.
 type Options struct {
 	// Key is the setting that Listen comes from, for errors; "" for http.listen.
 	Key string
@@ -47,10 +47,9 @@ type Options struct {
 	API nethttp.Handler
 	// Insecure serves the management page to other machines without TLS.
 	Insecure bool
-	// TLS is what everything is served by; nil: in plain.
+	// TLS is nil for plain HTTP.
 	TLS *tls.Config
-	// Administrator checks name and password of somebody who wants profiles; loopback says that he is on this machine. The error is
-	// for the log. It is called one at a time.
+	// Administrator checks a login for profiles. Calls are serialized; the error is only logged.
 	Administrator func(name, password string, loopback bool) error
 	// Logger is slog.Default() if nil.
 	Logger *slog.Logger
@@ -66,7 +65,7 @@ type Server struct {
 	served   sync.WaitGroup
 }
 
-// Listen opens the listener and serves it. Its error names the configuration key and the way out.
+// Listen opens the listener and serves it. Errors name the setting to change.
 func Listen(ctx context.Context, o Options) (*Server, error) {
 	if o.Logger == nil {
 		o.Logger = slog.Default()
@@ -81,11 +80,13 @@ func Listen(ctx context.Context, o Options) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", key, err)
 	}
-	l = socket.KeepSpare(l, socket.Spare()/2, func(net.Conn) {}) // clients leave some more, so that they do not keep operators out
+	// AMQP clients leave more descriptors spare, so they cannot lock operators out.
+	l = socket.KeepSpare(l, socket.Spare()/2, func(net.Conn) {})
 	s := &Server{opts: o, log: o.Logger, listener: l, limit: connLimit{idle: map[net.Conn]time.Time{}}}
 	s.http = &nethttp.Server{
-		Handler:           o.Scope.apply(s.handler()),
-		ReadHeaderTimeout: readTimeout, // a deadline for bodies would cut long profiles off; the API has one of its own
+		Handler: o.Scope.apply(s.handler()),
+		// A body deadline would cut off long profiles. The API sets its own.
+		ReadHeaderTimeout: readTimeout,
 		ConnState:         s.limit.track,
 		TLSConfig:         o.TLS,
 		WriteTimeout:      writeTimeout,
@@ -108,7 +109,7 @@ func Listen(ctx context.Context, o Options) (*Server, error) {
 // Addr returns the address of the listener.
 func (s *Server) Addr() net.Addr { return s.listener.Addr() }
 
-// Close ends the listener and lets answers be finished until ctx is done. Then it cuts them off.
+// Close shuts down gracefully, and cuts off the remaining requests when ctx ends.
 func (s *Server) Close(ctx context.Context) error {
 	err := s.http.Shutdown(ctx)
 	if err != nil {
@@ -118,12 +119,12 @@ func (s *Server) Close(ctx context.Context) error {
 	return err
 }
 
-// isAPI says whether a path is for the management API, which has rules of its own for paths: what mux would tidy up can be the name of a queue.
+// isAPI selects the paths that bypass the mux, whose path cleaning would corrupt queue names.
 func isAPI(path string) bool {
 	return path == "/api" || path == "/cli" || strings.HasPrefix(path, "/api/") || strings.HasPrefix(path, "/cli/")
 }
 
-// handler returns the routes. Beside the API nothing but GET and HEAD is answered.
+// handler returns the routes. Outside the API, only GET and HEAD are served.
 func (s *Server) handler() nethttp.Handler {
 	mux := nethttp.NewServeMux()
 	mux.Handle("GET /metrics", s.opts.Metrics)
@@ -144,7 +145,8 @@ func (s *Server) handler() nethttp.Handler {
 			w.Header().Set("Connection", "close")
 		}
 		if r.ContentLength != 0 { // the server waits also for a body that no handler reads
-			_ = nethttp.NewResponseController(w).SetReadDeadline(time.Now().Add(readTimeout)) // the API sets its own
+			// The API sets its own deadline.
+			_ = nethttp.NewResponseController(w).SetReadDeadline(time.Now().Add(readTimeout))
 		}
 		if s.opts.API != nil && isAPI(r.URL.Path) {
 			s.opts.API.ServeHTTP(w, r)
@@ -154,7 +156,7 @@ func (s *Server) handler() nethttp.Handler {
 	})
 }
 
-// private serves the management page where passwords cannot be overheard. Elsewhere it tells what there is and why the page is not.
+// private serves the management page where passwords are safe, and overview elsewhere.
 func (s *Server) private(page nethttp.Handler) nethttp.Handler {
 	return nethttp.HandlerFunc(func(w nethttp.ResponseWriter, r *nethttp.Request) {
 		if s.opts.Insecure || r.TLS != nil || socket.IsLoopbackAddress(r.RemoteAddr) {
@@ -166,7 +168,6 @@ func (s *Server) private(page nethttp.Handler) nethttp.Handler {
 	})
 }
 
-// overview is for those who may not see the management page.
 const overview = `<!DOCTYPE html>
 <html lang="en"><meta charset="utf-8"><title>brokerd</title>
 <h1>brokerd</h1>

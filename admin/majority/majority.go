@@ -15,17 +15,17 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// Way is how a node goes.
+// Way is the kind of a departure.
 type Way int
 
-// The ways in which a node goes.
+// The kinds of departure.
 const (
 	Stop   Way = iota // it stops and keeps its votes
 	Leave             // it gives up its votes while it runs
 	Remove            // it is down, and the other voters take its votes away
 )
 
-// Departure is a node that is to go.
+// Departure describes a node that is about to stop, leave or be removed.
 type Departure struct {
 	Node  string // its name
 	Way   Way

@@ -22,12 +22,12 @@ const Name = "admin.sock"
 // Path returns the path of the socket of the node with the given data directory.
 func Path(dataDir string) string { return filepath.Join(dataDir, Name) }
 
-// Listen opens the socket in a data directory that this process has for itself; one that an earlier process left behind is replaced.
-// Closing the listener removes it. The socket is made in a directory that nobody else may enter and moved when its mode is set, so
-// that there is no moment in which others could open it.
+// Listen opens the socket in a data directory that this process owns, and replaces a stale one.
+// Closing the listener removes it. The socket is created in a private directory and moved once its
+// mode is set, so other users can never open it.
 func Listen(dataDir string) (net.Listener, error) {
 	path := Path(dataDir)
-	if runtime.GOOS == "windows" { // the socket has no mode there, but the directory's access list
+	if runtime.GOOS == "windows" { // the directory's ACL protects the socket
 		_ = os.Remove(path) // Listen reports one that stays
 		return net.Listen("unix", path)
 	}
@@ -45,7 +45,7 @@ func Listen(dataDir string) (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("admin socket %s: %w", path, err)
 	}
-	l.SetUnlinkOnClose(false) // it knows the socket by a name that is gone by then
+	l.SetUnlinkOnClose(false) // the socket is about to be renamed
 	made := filepath.Join(private, Name)
 	if err = os.Chmod(made, 0o600); err == nil {
 		err = os.Rename(made, path)
@@ -63,7 +63,6 @@ type listener struct {
 	path string
 }
 
-// Close implements net.Listener.
 func (l *listener) Close() error {
 	err := l.UnixListener.Close()
 	if err == nil {
@@ -85,6 +84,6 @@ func Dial(ctx context.Context, path string) (net.Conn, error) {
 
 var unreached = regexp.MustCompile(`(?i)^(last connection error|connection error|closing transport|error reading from server|transport|name resolver error|(read|write) (tcp|unix))`)
 
-// Unreached reports whether gRPC made the message of a status because it had no connection, or lost it.
-// A node's own message, which may quote such a one about another node, begins differently.
+// Unreached reports whether gRPC made the message of a status because it had no connection, or lost
+// it. A node's own message, which may quote such a one about another node, begins differently.
 func Unreached(message string) bool { return unreached.MatchString(message) }

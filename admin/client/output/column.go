@@ -12,7 +12,7 @@ type Column[T any] struct {
 	Name string
 	// Get returns the value of an item (see Member).
 	Get func(T) any
-	// Extra says that a table and CSV have it only when it is asked for.
+	// Extra hides the column from tables and CSV unless it is requested.
 	Extra bool
 }
 
@@ -28,7 +28,7 @@ func (c Columns[T]) Names() []string {
 	return names
 }
 
-// Select returns the named columns in the order of the names; without names, those that the format has by itself.
+// Select returns the named columns in that order or, without names, the format's defaults.
 func (c Columns[T]) Select(names []string, format Format) (Columns[T], error) {
 	if len(names) == 0 {
 		if format == JSON || format == YAML {

@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 )
 
-// Item prints one object: as a table it is a line for each member, with lists of objects as tables below.
+// Item prints one object. Table prints a line for each member, and nested lists below.
 func Item(w io.Writer, format Format, o Object) error {
 	switch format {
 	case JSON:
@@ -72,7 +72,6 @@ func lineText(v any) string {
 	return strings.Join(counts, ", ")
 }
 
-// section prints a list within an object; the members of its first object name the columns.
 func section(w io.Writer, name string, list []Object) error {
 	if len(list) == 0 {
 		return nil

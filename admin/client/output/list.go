@@ -31,7 +31,7 @@ const (
 // Formats are those that --output takes.
 var Formats = []Format{Table, JSON, YAML, CSV}
 
-// sample is how many rows of a table are held to find the widths of its columns; wider cells of later rows push the rest aside.
+// sample is the number of rows that determine column widths. Wider cells in later rows overflow.
 const sample = 1000
 
 // List prints rows as they come.
@@ -44,11 +44,11 @@ type List struct {
 	held    [][]any
 	widths  []int
 	right   []bool
-	fit     int // characters that a line of a table may have, 0 for any number
+	fit     int // maximum line width, 0 for none
 	csv     *csv.Writer
 }
 
-// NewList starts a list with the given columns. Without headers a table and CSV have no line of names.
+// NewList starts a list with the given columns. headers adds their names to a table or CSV.
 func NewList(w io.Writer, format Format, names []string, headers bool) *List {
 	l := &List{w: bufio.NewWriter(w), format: format, names: names, headers: headers}
 	if format == CSV {
@@ -57,13 +57,13 @@ func NewList(w io.Writer, format Format, names []string, headers bool) *List {
 	return l
 }
 
-// Fit has a table cut what is long, so that its lines have at most so many characters; 0 is no limit. It is called before the first row.
+// Fit truncates a table's cells to fit a line width, 0 for none. Call it before the first row.
 func (l *List) Fit(width int) { l.fit = width }
 
-// leastWidth is what is left of a column that is cut.
+// leastWidth is the minimum width of a truncated column.
 const leastWidth = 8
 
-// narrow takes from the widest columns what is too much.
+// narrow shrinks the widest columns until a line fits.
 func (l *List) narrow() {
 	total := 2 * (len(l.widths) - 1)
 	for _, w := range l.widths {
@@ -83,7 +83,6 @@ func (l *List) narrow() {
 	}
 }
 
-// cut shortens a text to a width.
 func cut(text string, width int) string {
 	if utf8.RuneCountInString(text) <= width {
 		return text
@@ -127,7 +126,7 @@ func (l *List) Row(values []any) error {
 	return l.tableRow(values)
 }
 
-// Flush writes what is ready, for those who watch rows come. A table is laid out by the rows so far.
+// Flush writes the buffered rows. They determine a table's column widths.
 func (l *List) Flush() error {
 	if l.format == Table && l.widths == nil && len(l.held) > 0 {
 		if err := l.release(); err != nil {
@@ -181,7 +180,6 @@ func writeYAML(w io.Writer, v any) error {
 	return err
 }
 
-// anys converts each element of a list to any.
 func anys[T any](list []T) []any {
 	values := make([]any, len(list))
 	for i, v := range list {

@@ -13,8 +13,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Member is a named value of an Object. A value is nil, a bool, a number, a string, a []string, a time.Time (zero for none), a
-// json.RawMessage, an Object, an []Object, or an []any of these.
+// Member is a named value of an Object. A value is nil, a bool, a number, a string, a []string, a
+// time.Time (zero for none), a json.RawMessage, an Object, an []Object, or an []any of these.
 type Member struct {
 	Name  string
 	Value any
@@ -84,7 +84,7 @@ func jsonValue(v any) any {
 	return v
 }
 
-// Text returns a value as one cell of a table or CSV file. Control characters are written as escapes.
+// Text formats a value as a cell of a table or CSV file, and escapes control characters.
 func Text(v any) string {
 	switch v := v.(type) {
 	case nil:
@@ -114,7 +114,7 @@ func Text(v any) string {
 	return Clean(fmt.Sprint(v))
 }
 
-// Clean writes control characters and bytes that are not UTF-8 as escapes, so that a name cannot steer a terminal or break a line.
+// Clean escapes control characters and invalid UTF-8, so that s is safe on a terminal line.
 func Clean(s string) string {
 	if strings.IndexFunc(s, hostile) < 0 {
 		return s
@@ -135,8 +135,7 @@ func Clean(s string) string {
 	return b.String()
 }
 
-// hostile says whether a character does something else than to be seen: control characters and those that turn the direction of
-// the text.
+// hostile reports whether r is invalid, or a control or format character such as a bidi override.
 func hostile(r rune) bool {
 	return r == utf8.RuneError || unicode.IsControl(r) || unicode.Is(unicode.Cf, r) || r == '\u2028' || r == '\u2029'
 }
@@ -187,7 +186,7 @@ func rawNode(v any) (*yaml.Node, error) {
 	return n, n.Encode(numbers(v))
 }
 
-// numbers replaces the numbers in what was decoded from JSON by those that YAML writes plainly.
+// numbers converts each json.Number in v to a type that YAML does not quote.
 func numbers(v any) any {
 	switch v := v.(type) {
 	case json.Number:

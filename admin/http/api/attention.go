@@ -104,7 +104,7 @@ func listAttention(c *call) (any, error) {
 	return obj("total_count", len(all), "items", items, "down_count", downCount, "down", down), nil
 }
 
-// givenUp is the rate of messages that a queue dead-letters, or drops if it has no exchange for them.
+// givenUp is the rate at which a queue dead-letters or drops messages.
 func givenUp(t *adminv1.QueueTrend) float64 { return t.GetRejected() + t.GetDiscarded() }
 
 func showAttention(q *adminv1.Queue) *object {

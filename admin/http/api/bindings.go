@@ -12,7 +12,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// propertiesKey identifies a binding among those between the same two: its routing key, and a digest of its arguments if there are any.
+// propertiesKey identifies a binding between two ends, by routing key and argument digest.
 func propertiesKey(b *meta.Binding) string {
 	key := quotePlus(b.RoutingKey)
 	if len(b.Arguments) > 0 {
@@ -27,7 +27,6 @@ func propertiesKey(b *meta.Binding) string {
 // quotePlus encodes a routing key: a space becomes a plus, and a tilde is encoded, too.
 func quotePlus(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "~", "%7E") }
 
-// digestLength is how many characters of a digest are shown.
 const digestLength = 6
 
 func argumentsDigest(arguments []byte) string {
@@ -35,12 +34,12 @@ func argumentsDigest(arguments []byte) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:])[:digestLength]
 }
 
-// hasPlainKey says whether a binding is the one that a client names who has not encoded the routing key.
+// hasPlainKey matches the key from a client that did not encode the routing key.
 func hasPlainKey(b *meta.Binding, key string) bool {
 	return len(b.Arguments) == 0 && b.RoutingKey != "" && b.RoutingKey == key
 }
 
-// implicit is the binding of a queue to the default exchange, which the state does not have.
+// implicit returns a queue's binding to the default exchange, which is not stored.
 func implicit(vhost, queue string) *meta.Binding {
 	return &meta.Binding{VHost: vhost, Destination: queue, DestinationKind: meta.ToQueue, RoutingKey: queue}
 }
@@ -59,7 +58,6 @@ func showBinding(b *meta.Binding, only *columns) *object {
 	return o
 }
 
-// answerBindings answers with a list of bindings.
 func answerBindings(c *call, bindings iter.Seq[*meta.Binding]) (any, error) {
 	return answerList(c, list[*meta.Binding]{
 		all:  collected(bindings),
@@ -73,7 +71,7 @@ func listBindings(c *call) (any, error) {
 	}))
 }
 
-// bindingsFrom yields what is bound to an exchange, to the default exchange as well.
+// bindingsFrom yields the bindings of an exchange, which may be the default exchange.
 func (c *call) bindingsFrom(vhost, source string) iter.Seq[*meta.Binding] {
 	if source != "" {
 		return c.state().BindingsFrom(vhost, source)
@@ -100,7 +98,7 @@ func listExchangeDestinations(c *call) (any, error) {
 	return answerBindings(c, c.state().BindingsTo(c.params["vhost"], meta.ToExchange, c.exchangeName("name")))
 }
 
-// pair returns the two ends of the path's binding. The error is about a kind of destination that there is not.
+// pair returns the two ends of the binding in the path.
 func (c *call) pair() (source, destination string, kind meta.DestinationKind, err error) {
 	switch c.params["kind"] {
 	case "q":
@@ -181,7 +179,7 @@ func postBinding(c *call) (any, error) {
 	if _, err := adminv1.NewBindingServiceClient(c.admin).DeclareBinding(c.ctx(), &adminv1.DeclareBindingRequest{Binding: b}); err != nil {
 		return nil, missing(err)
 	}
-	// The arguments may be stored with numbers of other widths than they came, so the key is that of the binding that there is now.
+	// The stored arguments may have other number widths, so take the key from the stored binding.
 	want := string(appendJSON(nil, shown(b.Arguments)))
 	for stored := range c.state().BindingsFrom(b.Vhost, source) {
 		if stored.Destination == destination && stored.DestinationKind == kind && stored.RoutingKey == b.RoutingKey &&
@@ -189,7 +187,7 @@ func postBinding(c *call) (any, error) {
 			return located(url.PathEscape(c.params["destination"]) + "/" + url.QueryEscape(propertiesKey(stored))), nil
 		}
 	}
-	return created(true), nil // somebody has deleted it already
+	return created(true), nil // already deleted again
 }
 
 func deleteBinding(c *call) (any, error) {

@@ -29,7 +29,6 @@ type fields struct {
 // refuse records a mistake, unless there is an earlier one.
 func (f *fields) refuse(format string, args ...any) { f.err = cmp.Or(f.err, bad(format, args...)) }
 
-// read reads the whole body of the request.
 func (c *call) read() ([]byte, error) {
 	most := c.api.MaxBody
 	body, err := io.ReadAll(io.LimitReader(c.r.Body, most+1))
@@ -39,9 +38,11 @@ func (c *call) read() ([]byte, error) {
 	if err != nil {
 		return nil, bad("the request ended early: %v", err)
 	}
-	_ = nethttp.NewResponseController(c.w).SetReadDeadline(time.Time{}) // it would end the request, however long that takes
+	// it would cancel a slow handler
+	_ = nethttp.NewResponseController(c.w).SetReadDeadline(time.Time{})
 	if int64(len(body)) > most {
-		_, _ = io.CopyN(io.Discard, c.r.Body, most) // many clients read no answer before they have sent everything
+		// many clients read only after sending everything
+		_, _ = io.CopyN(io.Discard, c.r.Body, most)
 		return nil, bad("Exceeded HTTP request body size limit: http.max_body is %d bytes", most)
 	}
 	return body, c.ctx().Err()
@@ -95,7 +96,7 @@ func (f *fields) table(name string) map[string]*adminv1.Value {
 // trim drops a byte order mark and white space around a body.
 func trim(body []byte) []byte { return bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\uFEFF"))) }
 
-// decode reads one JSON value, nil for nothing. Numbers stay as they are written.
+// decode parses one JSON value, or returns nil for an empty body. Numbers stay json.Number.
 func decode(body []byte) (v any, err error) {
 	body = trim(body)
 	if len(body) == 0 {
@@ -164,10 +165,10 @@ func (f *fields) number(name string) int64 {
 	return n
 }
 
-// raw returns a value as JSON, as it came but for white space.
+// raw returns a field as compact JSON.
 func (f *fields) raw(name string) []byte { return appendJSON(nil, f.values[name]) }
 
-// tags returns a list of tags: a list, or one string with commas.
+// tags accepts a list or a comma-separated string.
 func (f *fields) tags(name string) []string {
 	const most = 1000 // far more than the broker accepts; finding repeats takes quadratic time
 	if bytes.Count(f.raw(name), []byte(",")) > most {

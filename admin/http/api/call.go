@@ -27,33 +27,30 @@ type call struct {
 	query   url.Values
 	params  map[string]string // of the path
 	route   *route
-	user    *auth.Identity           // nil for nobody
+	user    *auth.Identity           // nil without a login
 	admin   grpc.ClientConnInterface // for user
-	foreign bool                     // asked by a page of another origin, which may have the answer
-	samples int                      // that the answer has so far
-	release func()                   // lets another request be worked on; nil before this one is
-	leave   func()                   // ends the request for its user; nil before he is known
+	foreign bool                     // sent by a page of an allowed foreign origin
+	samples int                      // in the response so far
+	release func()                   // frees the worker slot; nil until work
+	leave   func()                   // ends the request in the user's share; may be nil
 	wait    time.Duration            // see patient
 
 	publishers *adminv1.CountPublishersResponse // cached by showPublishers
 }
 
-// ctx is the context of the request.
 func (c *call) ctx() context.Context { return c.r.Context() }
 
-// state returns the metadata.
 func (c *call) state() *meta.State { return c.api.Broker.State() }
 
-// created is the answer to a PUT: whether there is something new.
+// created answers a PUT, and is true if the object is new.
 type created bool
 
-// accepted answers a change that may go on afterwards.
+// accepted answers a change that may continue in the background.
 type accepted struct{}
 
-// located answers a POST that has made something with where that is.
+// located answers a POST with the location of the new object.
 type located string
 
-// knownMethods are those that some route may have.
 var knownMethods = []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"}
 
 // serve answers the request. It checks method and path, then the login, then the rights.
@@ -99,7 +96,7 @@ func (c *call) serve() {
 	}()
 	answer, err := c.handle()
 	if c.ctx().Err() != nil {
-		c.w.WriteHeader(nethttp.StatusServiceUnavailable) // mostly nobody waits for an answer
+		c.w.WriteHeader(nethttp.StatusServiceUnavailable) // the client is usually gone
 		return
 	}
 	if err != nil {
@@ -109,7 +106,7 @@ func (c *call) serve() {
 	c.answer(answer)
 }
 
-// options tells which methods a path has, and a browser what another page may send.
+// options answers OPTIONS, including CORS preflights.
 func (c *call) options(p *pathRoutes) {
 	h := c.w.Header()
 	if c.foreign {
@@ -122,7 +119,7 @@ func (c *call) options(p *pathRoutes) {
 	c.w.WriteHeader(nethttp.StatusOK)
 }
 
-// work waits until the request may be worked on.
+// work waits for a worker slot.
 func (c *call) work() (err error) {
 	done := func() {}
 	if c.user != nil {
@@ -140,7 +137,7 @@ func (c *call) work() (err error) {
 	}
 }
 
-// handle checks who asks and lets the route answer.
+// handle authorizes the request and calls its handler.
 func (c *call) handle() (any, error) {
 	if c.route.need != anybody || c.logsInToProbe() {
 		if err := c.login(); err != nil {
@@ -166,10 +163,9 @@ func (c *call) handle() (any, error) {
 	return c.route.handle(c)
 }
 
-// errNotAcceptable refuses clients that want something else than JSON. It has no body.
+// errNotAcceptable refuses clients that do not accept JSON. It has no body.
 var errNotAcceptable = &problem{status: nethttp.StatusNotAcceptable}
 
-// accepts says whether a client takes JSON.
 func accepts(headers []string) bool {
 	if len(headers) == 0 {
 		return true
@@ -191,7 +187,6 @@ var (
 	errLoginFailed    = &problem{nethttp.StatusUnauthorized, "not_authorized", "Login failed"}
 )
 
-// login finds out who asks.
 func (c *call) login() error {
 	if c.ofPage() {
 		return c.resume()
@@ -212,7 +207,6 @@ func (c *call) login() error {
 	return c.authenticate(name, password)
 }
 
-// authenticate logs a user in who gives a password.
 func (c *call) authenticate(name, password string) error {
 	select {
 	case c.api.logins <- struct{}{}:
@@ -234,7 +228,6 @@ func (c *call) authenticate(name, password string) error {
 	return nil
 }
 
-// has says whether the user has one of some tags.
 func (c *call) has(tags ...string) bool {
 	return slices.ContainsFunc(tags, func(t string) bool { return slices.Contains(c.user.Tags, t) })
 }
@@ -242,7 +235,7 @@ func (c *call) has(tags ...string) bool {
 func (c *call) isAdministrator() bool { return c.has("administrator") }
 func (c *call) isMonitor() bool       { return c.has("monitoring", "administrator") }
 
-// sees says whether the user may know what is in a virtual host: administrators always, others with permissions there.
+// sees reports whether the user may list the contents of a vhost.
 func (c *call) sees(vhost string) bool {
 	return c.isAdministrator() || c.user.AllowsVHost(vhost)
 }
@@ -258,7 +251,6 @@ func (c *call) viewer() grpc.ClientConnInterface {
 	return c.api.Admin.As(&user, c.r.RemoteAddr)
 }
 
-// permit checks whether the user may use the route.
 func (c *call) permit() error {
 	refuse := func(reason string) error {
 		return &problem{nethttp.StatusUnauthorized, "not_authorised", reason}
@@ -285,11 +277,11 @@ func (c *call) permit() error {
 	return nil
 }
 
-// fail answers with an error.
 func (c *call) fail(err error) {
 	p := problemOf(err)
 	h := c.w.Header()
-	if (p == errNoLogin || p == errLoginFailed) && !c.ofPage() { // or the browser would ask for the password itself
+	// the page must not trigger the browser's password dialog
+	if (p == errNoLogin || p == errLoginFailed) && !c.ofPage() {
 		h.Set("WWW-Authenticate", `Basic realm="RabbitMQ Management"`)
 	}
 	if p.status >= nethttp.StatusInternalServerError {
@@ -339,13 +331,12 @@ func (c *call) answer(v any) {
 	c.send(nethttp.StatusOK, v)
 }
 
-// errTooBusy refuses answers for which there is no room.
 var errTooBusy = &problem{nethttp.StatusServiceUnavailable, "service_unavailable", "too many clients are reading large answers: try again later"}
 
-// patient has the answer wait for room as long as the client does: what is in it exists nowhere else.
+// patient makes send wait longer for memory, because the response holds the only copy of its data.
 func (c *call) patient() { c.wait = maxSending }
 
-// send sends a JSON answer. Until there is room for it the request counts as worked on, so that few answers wait in memory.
+// send writes JSON. It holds the worker slot while it waits for memory, to bound waiting bodies.
 func (c *call) send(code int, v any) {
 	body := appendJSON(nil, v)
 	if len(body) > smallAnswer {

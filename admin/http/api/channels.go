@@ -29,7 +29,7 @@ func answerChannels(c *call, vhost, connection string, paged bool) (any, error) 
 	if paged {
 		l.name = channelName
 	}
-	if paged && c.query.Get("name") == "" { // the admin API knows channels by the names of their connections
+	if paged && c.query.Get("name") == "" { // the admin API filters by connection name
 		l.orders, l.named = admin.OrdersChannels, true
 		l.part = func(s selection) ([]*adminv1.Channel, int, error) {
 			r, err := adminv1.NewChannelServiceClient(c.admin).ListChannels(c.ctx(), &adminv1.ListChannelsRequest{PageSize: uint32(s.size),
@@ -45,7 +45,6 @@ func (c *call) channels(vhost, connection string) ([]*adminv1.Channel, error) {
 		&adminv1.ListChannelsRequest{Vhost: vhost, Connection: connection}, (*adminv1.ListChannelsResponse).GetChannels)
 }
 
-// channelName names a channel by its connection and number.
 func channelName(ch *adminv1.Channel) string { return nameChannel(ch.GetConnection(), ch.GetNumber()) }
 
 func nameChannel(connection string, number uint32) string {

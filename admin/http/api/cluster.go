@@ -44,7 +44,7 @@ func (c *call) findMember() (*membership.NodeStatus, error) {
 // drainWait is how long a request waits until no majority needs the node.
 const drainWait = 5 * time.Second
 
-// drainNode begins to drain a node. That takes as long as its queues need to move, so the answer does not wait for it.
+// drainNode starts a drain. It does not wait for the queues to move, which may take long.
 func drainNode(c *call) (any, error) {
 	n, err := c.findMember()
 	if err != nil {
@@ -52,7 +52,7 @@ func drainNode(c *call) (any, error) {
 	}
 	ctx, cancel := context.WithCancel(c.api.life)
 	steps, err := adminv1.NewNodeServiceClient(c.admin).DrainNode(ctx, &adminv1.DrainNodeRequest{Node: n.Name, Wait: durationpb.New(drainWait)})
-	for waiting := true; waiting && err == nil; { // until the drain begins, or cannot
+	for waiting := true; waiting && err == nil; { // until the drain begins or fails
 		var step *adminv1.DrainNodeResponse
 		step, err = steps.Recv()
 		waiting = step.GetWaiting()

@@ -2,12 +2,12 @@ package api
 
 import "strings"
 
-// columns are the fields of an object that a client wants to see, and what it wants of them; nil stands for everything.
+// columns is the tree of fields that a client has selected. nil selects everything.
 type columns struct {
 	fields map[string]*columns
 }
 
-// newColumns reads names with commas between them, and with points between the names of an object and its field.
+// newColumns parses a comma-separated list of dotted paths.
 func newColumns(list string) *columns {
 	root := &columns{fields: make(map[string]*columns)}
 	for path := range strings.SplitSeq(list, ",") {
@@ -32,7 +32,7 @@ func (c *columns) want(path string) {
 	}
 }
 
-// has says whether something of a field is wanted.
+// has reports whether any part of a field is selected.
 func (c *columns) has(name string) bool {
 	if c == nil {
 		return true
@@ -49,7 +49,7 @@ func (c *columns) count(n int) int {
 	return len(c.fields)
 }
 
-// of returns what is wanted of a field.
+// of returns the selection within a field.
 func (c *columns) of(name string) *columns {
 	if c == nil {
 		return nil
@@ -57,7 +57,7 @@ func (c *columns) of(name string) *columns {
 	return c.fields[name]
 }
 
-// top returns c with all of each field that something is wanted of.
+// top widens the selection to whole top-level fields.
 func (c *columns) top() *columns {
 	if c == nil {
 		return nil

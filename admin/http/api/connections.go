@@ -10,7 +10,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// listConnections lists the connections that the user sees: all for monitors, the user's own for others.
+// listConnections lists all connections for monitors, and the user's own for others.
 func listConnections(c *call) (any, error) { return answerConnections(c, "", c.params["user"], true) }
 
 // listVHostConnections has no pages in RabbitMQ either.
@@ -48,7 +48,6 @@ func answerConnections(c *call, vhost, user string, paged bool) (any, error) {
 	return answerList(c, l)
 }
 
-// endpoint splits an address into a host and a port.
 func endpoint(address string) (host string, port int) {
 	host, text, err := net.SplitHostPort(address)
 	if err != nil {
@@ -120,7 +119,7 @@ func getConnection(c *call) (any, error) {
 	return c.showConnection(r.GetConnection(), nil), nil
 }
 
-// reason is what a client whose connection is closed gets to know.
+// reason returns the text for a client whose connection is closed.
 func (c *call) reason() string {
 	return cmp.Or(c.r.Header.Get("X-Reason"), "Closed via management plugin")
 }

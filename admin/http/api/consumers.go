@@ -43,7 +43,6 @@ func (c *call) consumers(vhost, queue string) ([]*adminv1.Consumer, error) {
 	return c.findConsumers(&adminv1.ListConsumersRequest{Vhost: vhost, Queue: queue})
 }
 
-// consumersOf returns the consumers of a channel.
 func (c *call) consumersOf(ch *adminv1.Channel) ([]*adminv1.Consumer, error) {
 	all, err := c.findConsumers(&adminv1.ListConsumersRequest{Vhost: ch.GetVhost(), Connection: ch.GetConnection()})
 	return slices.DeleteFunc(all, func(k *adminv1.Consumer) bool { return k.GetChannel() != ch.GetNumber() }), err

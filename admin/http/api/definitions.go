@@ -65,8 +65,7 @@ var errNoDefinitions = bad("failed_to_parse_json")
 // ofVHost are the sections that the definitions of one virtual host have.
 var ofVHost = []string{"parameters", "policies", "queues", "exchanges", "bindings"}
 
-// postDefinitions imports definitions. A mistake in them is refused before anything changes. As in RabbitMQ, what exists in another form
-// stays as it is.
+// postDefinitions validates before it changes anything. As in RabbitMQ, it ignores conflicts.
 func postDefinitions(c *call) (any, error) {
 	file, err := c.upload()
 	if err != nil {
@@ -110,8 +109,8 @@ func (c *call) warn(warnings []string) {
 	}
 }
 
-// inOneVHost makes definitions of one virtual host of others: what is in none is left out, and so is where things were.
-// sections is a valid JSON object. Only one definition is decoded at a time.
+// inOneVHost reduces definitions to one vhost, by dropping global sections and vhost fields.
+// sections must be a valid JSON object. Only one definition is decoded at a time.
 func inOneVHost(ctx context.Context, sections []byte) ([]byte, error) {
 	file := map[string]json.RawMessage{"rabbitmq_definition_format": []byte(`"single_virtual_host"`)}
 	err := eachValue(ctx, sections, func(name string, v json.RawMessage) (err error) {

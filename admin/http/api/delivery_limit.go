@@ -7,8 +7,8 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// showDeliveryLimit adds the limit in effect, for a classic queue only if it has one. Clients take a
-// missing field for no limit, so it comes from the metadata and is there while the queue is down.
+// showDeliveryLimit adds the limit in effect, for a classic queue only if it has one. Clients take
+// a missing field for no limit, so it comes from the metadata and is there while the queue is down.
 func (c *call) showDeliveryLimit(o *object, q *adminv1.Queue) {
 	if !o.only.has("delivery_limit") {
 		return

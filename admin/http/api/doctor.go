@@ -6,7 +6,6 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// diagnose looks for trouble.
 func diagnose(c *call) (any, error) {
 	r, err := adminv1.NewDiagnosticServiceClient(c.admin).Diagnose(c.ctx(), &adminv1.DiagnoseRequest{})
 	if err != nil {

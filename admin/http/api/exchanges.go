@@ -23,7 +23,7 @@ func (c *call) exchangeName(param string) string {
 	return ""
 }
 
-// vhosts yields the virtual hosts that a list is about: that of the path, or all whose contents the user sees.
+// vhosts yields the vhost of the path, or all that the user sees.
 func (c *call) vhosts() iter.Seq[string] {
 	return func(yield func(string) bool) {
 		if vhost, ok := c.params["vhost"]; ok {
@@ -38,7 +38,6 @@ func (c *call) vhosts() iter.Seq[string] {
 	}
 }
 
-// oneVHost says whether a list is about one virtual host.
 func (c *call) oneVHost() bool {
 	n := 0
 	for range c.vhosts() {
@@ -49,7 +48,7 @@ func (c *call) oneVHost() bool {
 	return true
 }
 
-// scopes yields the virtual hosts as the admin API is to be asked for them: all of them at once, as the empty name, for who sees them all.
+// scopes is like vhosts, but yields only "" if one admin API call can cover them all.
 func (c *call) scopes() iter.Seq[string] {
 	if _, one := c.params["vhost"]; one || !c.isAdministrator() {
 		return c.vhosts()
@@ -57,13 +56,13 @@ func (c *call) scopes() iter.Seq[string] {
 	return func(yield func(string) bool) { yield("") }
 }
 
-// exchangeStats are what message_stats of exchanges have.
+// exchangeStats are the message_stats of an exchange.
 var exchangeStats = []admin.Statistic{
 	{Name: "publish_in", Count: (*adminv1.MessageCounts).GetPublished, Rate: (*adminv1.MessageRates).GetPublished},
 	{Name: "publish_out", Count: (*adminv1.MessageCounts).GetRouted, Rate: (*adminv1.MessageRates).GetRouted},
 }
 
-// exchangeTraffic returns the exchanges of a list that messages were published to, by virtual host and name.
+// exchangeTraffic returns the exchanges with traffic, by vhost and name.
 func (c *call) exchangeTraffic() (map[[2]string]*adminv1.Exchange, error) {
 	all := make(map[[2]string]*adminv1.Exchange)
 	if wanted := c.query.Get("columns") + c.query.Get("sort"); c.query.Get("disable_stats") == "true" ||
@@ -94,12 +93,12 @@ func listExchanges(c *call) (any, error) {
 	})
 }
 
-// noName stands for the default exchange, which the state does not have.
+// noName returns the default exchange, which is not stored in the metadata.
 func noName(vhost string) *meta.Exchange {
 	return &meta.Exchange{VHost: vhost, Type: exchange.Direct, Durable: true}
 }
 
-// showExchange shows an exchange with the messages that were counted, which may be nil.
+// showExchange formats x with the counts in n, which may be nil.
 func (c *call) showExchange(x *meta.Exchange, n *adminv1.Exchange, h histories, only *columns) *object {
 	o := newObject(only, 10)
 	if o.only.has("arguments") {

@@ -4,7 +4,6 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// explainRoute tells where a message would go. Nothing is published.
 func explainRoute(c *call) (any, error) {
 	f := c.fields("exchange", "routing_key")
 	r := &adminv1.ExplainRouteRequest{Vhost: c.params["vhost"]}

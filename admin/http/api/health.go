@@ -23,7 +23,6 @@ func failed(reason string, more ...any) (any, error) {
 
 func (c *call) isSelf(n membership.NodeStatus) bool { return n.Self }
 
-// checkAlarms fails if a node is short of memory or disk.
 func checkAlarms(c *call) (any, error) {
 	return answerAlarms(c, func(membership.NodeStatus) bool { return true }, "There are alarms in effect in the cluster")
 }
@@ -76,10 +75,10 @@ func checkNode(c *call) (any, error) {
 	return checkServing(c)
 }
 
-// checkVHosts has nothing to find: all virtual hosts run where the node does.
+// checkVHosts always passes: every node serves all vhosts.
 func checkVHosts(*call) (any, error) { return healthy(), nil }
 
-// checkMirrors has nothing to find either: nothing is mirrored.
+// checkMirrors always passes: nothing is mirrored.
 func checkMirrors(c *call) (any, error) {
 	if len(c.api.Broker.Cluster().Nodes()) == 1 {
 		return healthy("reason", "single node cluster"), nil
@@ -179,7 +178,7 @@ func checkMetadataWithData(c *call) (any, error) {
 	return checkMetadata(c)
 }
 
-// within are the units of the time that a certificate must still be good.
+// within holds the time units of checkCertificates.
 var within = map[string]func(time.Time, int) time.Time{
 	"days":   func(t time.Time, n int) time.Time { return t.AddDate(0, 0, n) },
 	"weeks":  func(t time.Time, n int) time.Time { return t.AddDate(0, 0, 7*n) },
@@ -243,7 +242,7 @@ func (c *call) protocols() (names []string) {
 	return names
 }
 
-// checkProtocol takes one protocol, or several with commas between them.
+// checkProtocol accepts a comma-separated list.
 func checkProtocol(c *call) (any, error) {
 	spoken, asked := c.protocols(), strings.Split(strings.ToLower(c.params["protocol"]), ",")
 	var lacking []string
@@ -264,7 +263,6 @@ func checkProtocol(c *call) (any, error) {
 // alivenessQueue is left behind by the test, as by RabbitMQ's.
 const alivenessQueue = "aliveness-test"
 
-// testAliveness declares a queue, and publishes and takes a message.
 func testAliveness(c *call) (any, error) {
 	vhost := c.params["vhost"]
 	queues := adminv1.NewQueueServiceClient(c.admin)

@@ -45,7 +45,6 @@ func listVHostLimits(c *call) (any, error) {
 	return answerLimits(c, "vhost", all)
 }
 
-// limit reads the number of a limit.
 func (c *call) limit() (map[string]int64, error) {
 	f := c.fields("value")
 	n, ok := f.values["value"].(json.Number)
@@ -72,13 +71,13 @@ func deleteVHostLimit(c *call) (any, error) {
 	if _, set := l[cluster.Limit(name)]; !set {
 		return nil, nil
 	}
-	// There is no call for one of them: a negative number is none.
+	// No method clears a single limit, but a negative value removes it.
 	_, err := adminv1.NewLimitServiceClient(c.admin).SetVHostLimits(c.ctx(), &adminv1.SetVHostLimitsRequest{
 		Limits: &adminv1.VHostLimits{Vhost: vhost, Limits: map[string]int64{name: -1}}})
 	return nil, err
 }
 
-// listUserLimits lists the limits of the path's user, or of all. Those who are no monitors see their own.
+// listUserLimits shows only the user's own limits, unless the user is a monitor.
 func listUserLimits(c *call) (any, error) {
 	one, named := c.params["user"]
 	if named {

@@ -16,45 +16,44 @@ import (
 	"github.com/brokerd/brokerd/internal/pcre"
 )
 
-// Sizes of pages.
 const (
 	defaultPage = 100
 	maxPage     = 500
 )
 
-// list is what a route lists, in the order of virtual host and name.
+// list describes the items of a route, which are sorted by vhost and name.
 type list[T any] struct {
 	all  func() ([]T, error)
-	name func(T) string // what the client's filter looks at; nil: the list has no pages
+	name func(T) string // for the name filter; nil disables paging
 	show func(T, *columns) *object
-	// part returns one page without making the rest, and counts what matches. nil: it is made from all.
+	// part, if set, fetches one page without building the rest.
 	part func(selection) (items []T, matching int, err error)
-	// orders says whether part knows an order, and total counts all items without making them.
+	// orders reports whether part supports an order. total counts all items cheaply.
 	orders func(by string) bool
 	total  func() (int, error)
-	far    bool // part knows all pages in the order of the names, not only those in front
-	named  bool // no two virtual hosts are in the list, so that it has the order of the names
+	far    bool // part can reach any page in name order
+	named  bool // the natural order is by name alone
 }
 
-// selection is a page as the admin API is to be asked for it.
+// selection is a page request to the admin API.
 type selection struct {
-	expr       string // of package regexp, that names match; empty for all
+	expr       string // RE2 for the names; empty for all
 	by         string // empty for the order of the names
 	descending bool
 	skip, size int
 }
 
-// near says whether a page can be had without those in front of it.
+// near reports whether the page is within the admin API's limit on offsets.
 func (s *selection) near() bool { return s.skip+s.size <= fetched }
 
 // page is the part of a list that a client asks for.
 type page struct {
 	number, size int
 	name         pcre.Matcher // nil: all
-	expr         string       // name for package regexp, if that knows it
+	expr         string       // name as RE2; empty if it needs PCRE
 }
 
-// newPage reads the parameters of pages; nil if the client wants none.
+// newPage parses the paging parameters. It returns nil if there are none.
 func (c *call) newPage() (*page, error) {
 	q := c.query
 	if !q.Has("page") {
@@ -95,10 +94,9 @@ func (c *call) newPage() (*page, error) {
 	return p, nil
 }
 
-// skip returns how many items are on the pages before. No list has more than it can count.
+// skip returns the number of items on earlier pages, clamped against overflow.
 func (p *page) skip() int { return (min(p.number, math.MaxInt/maxPage) - 1) * p.size }
 
-// answer returns the page as clients get it.
 func (p *page) answer(items []*object, matching, total int) (any, error) {
 	pages := (matching + p.size - 1) / p.size
 	if p.number > max(pages, 1) {
@@ -109,12 +107,11 @@ func (p *page) answer(items []*object, matching, total int) (any, error) {
 		"page_count", pages, "items", items), nil
 }
 
-// patience bounds the time that the expression of a client takes for all names of a list.
+// patience bounds the time spent matching all names of a list.
 const patience = time.Second
 
 var errTooDear = bad("name: the expression takes too long for this list")
 
-// filter matches the names of a list.
 type filter struct {
 	ctx   context.Context // of the request
 	expr  pcre.Matcher
@@ -134,7 +131,7 @@ func (f *filter) match(name string) bool {
 	return f.expr.MatchString(name)
 }
 
-// answerList answers with a list, or a page of it, sorted and with the columns that the client wants.
+// answerList applies the client's filter, order, page and columns to a list.
 func answerList[T any](c *call, l list[T]) (any, error) {
 	order, err := c.newOrder()
 	if err != nil {
@@ -189,8 +186,8 @@ func answerList[T any](c *call, l list[T]) (any, error) {
 		}
 	}
 	items = sorted(order, items, l.show)
-	c.samples = 0 // those that sorting has looked at are not in the answer
-	if p == nil { // which may be long, so the objects do not wait for each other
+	c.samples = 0 // samples made for sorting are not in the response
+	if p == nil { // the list may be long, so build one object at a time
 		out := []byte{'['}
 		for i, item := range items {
 			if i > 0 {
@@ -204,9 +201,8 @@ func answerList[T any](c *call, l list[T]) (any, error) {
 	return p.answer(showAll(items[from:min(from+p.size, len(items))]), len(items), total)
 }
 
-// order is how a client wants a list sorted.
 type order struct {
-	by      string // a field, with the names of the objects that it is in; empty for the natural order
+	by      string // a dotted path; empty for the natural order
 	reverse bool
 }
 
@@ -218,7 +214,7 @@ func (c *call) newOrder() (order, error) {
 	return order{c.query.Get("sort"), reverse == "true"}, nil
 }
 
-// sorted sorts items; those that are equal stay as they are.
+// sorted sorts stably.
 func sorted[T any](o order, items []T, show func(T, *columns) *object) []T {
 	if o.by != "" {
 		type keyed struct {
@@ -242,7 +238,7 @@ func sorted[T any](o order, items []T, show func(T, *columns) *object) []T {
 	return items
 }
 
-// compare orders values as Erlang does: numbers, then words that stand for something, then text. What is missing counts as 0.
+// compare orders as Erlang does: numbers, atoms, then strings. A missing value counts as 0.
 func compare(a, b any) int {
 	x, xText, xRank := rank(a)
 	y, yText, yRank := rank(b)
@@ -274,7 +270,6 @@ func rank(v any) (n float64, text string, rank int) {
 	return n, "", 0
 }
 
-// columns reads which fields the client wants.
 func (c *call) columns() (*columns, error) {
 	if !c.query.Has("columns") {
 		return nil, nil
@@ -292,7 +287,6 @@ func collected[T any](items iter.Seq[T]) func() ([]T, error) {
 	return func() ([]T, error) { return slices.Collect(items), nil }
 }
 
-// where yields the items that match.
 func where[T any](items iter.Seq[T], match func(T) bool) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		for item := range items {
@@ -303,7 +297,6 @@ func where[T any](items iter.Seq[T], match func(T) bool) iter.Seq[T] {
 	}
 }
 
-// concat yields the items of one sequence after the other.
 func concat[T any](parts ...iter.Seq[T]) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		for _, part := range parts {
@@ -316,7 +309,6 @@ func concat[T any](parts ...iter.Seq[T]) iter.Seq[T] {
 	}
 }
 
-// prepend yields first, and then the rest.
 func prepend[T any](first T, rest iter.Seq[T]) iter.Seq[T] {
 	return concat(slices.Values([]T{first}), rest)
 }

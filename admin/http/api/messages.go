@@ -13,14 +13,13 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// Ways in which payloads are written.
+// Payload encodings.
 const (
 	encodedText   = "string"
 	encodedBase64 = "base64"
 	encodedAuto   = "auto"
 )
 
-// publish publishes a message.
 func publish(c *call) (any, error) {
 	f := c.fields("routing_key", "properties", "payload", "payload_encoding")
 	m := &adminv1.PublishMessageRequest{Vhost: c.params["vhost"], Exchange: c.exchangeName("name")}
@@ -53,7 +52,7 @@ func publish(c *call) (any, error) {
 	return obj("routed", r.GetRouted()), nil
 }
 
-// readProperties reads the properties of a message. Unknown ones are ignored.
+// readProperties ignores unknown properties.
 func readProperties(v any) (*adminv1.Properties, error) {
 	m, ok := v.(map[string]any)
 	if !ok {
@@ -100,7 +99,6 @@ func readProperties(v any) (*adminv1.Properties, error) {
 	return p, err
 }
 
-// ackModes are what becomes of messages that a client has got.
 var ackModes = map[string]adminv1.AckMode{
 	"ack_requeue_true":     adminv1.AckMode_ACK_MODE_REQUEUE,
 	"reject_requeue_true":  adminv1.AckMode_ACK_MODE_REQUEUE,
@@ -108,7 +106,7 @@ var ackModes = map[string]adminv1.AckMode{
 	"reject_requeue_false": adminv1.AckMode_ACK_MODE_REJECT,
 }
 
-// mostGot is how many messages a client gets that asks for all.
+// mostGot bounds the messages of one get.
 const mostGot = 10_000
 
 func getMessages(c *call) (any, error) {

@@ -10,10 +10,10 @@ import (
 // moveWait is how long a request waits for the messages of a queue to be copied.
 const moveWait = 5 * time.Second
 
-// copies answers a request for which the messages of a queue are copied. A long one goes on after the answer.
+// copies runs an operation that copies messages. After moveWait it continues in the background.
 func (c *call) copies(do func(context.Context) error) (any, error) {
 	a, done := c.api, make(chan error, 1)
-	a.errand.Go(func() { done <- do(a.life) }) // a failure is logged there
+	a.errand.Go(func() { done <- do(a.life) }) // the admin API logs a failure
 	wait := time.NewTimer(moveWait)
 	defer wait.Stop()
 	select {
@@ -24,7 +24,6 @@ func (c *call) copies(do func(context.Context) error) (any, error) {
 	}
 }
 
-// moveQueue has another node lead a queue.
 func moveQueue(c *call) (any, error) {
 	f := c.fields("node")
 	node := f.text("node")
@@ -38,7 +37,6 @@ func moveQueue(c *call) (any, error) {
 	})
 }
 
-// convertQueue gives a queue another type.
 func convertQueue(c *call) (any, error) {
 	queues := adminv1.NewQueueServiceClient(c.admin)
 	return c.convert(func(ctx context.Context, vhost, name, kind string) error {

@@ -15,14 +15,12 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// nodeName returns what people call a node.
 func nodeName(n *membership.NodeStatus) string { return cmp.Or(n.DisplayName, n.Name) }
 
 func isNode(name string) func(membership.NodeStatus) bool {
 	return func(n membership.NodeStatus) bool { return nodeName(&n) == name || n.Name == name }
 }
 
-// ownName returns the name of this node.
 func (c *call) ownName() string {
 	all := c.api.Broker.Cluster().Nodes()
 	if i := slices.IndexFunc(all, func(n membership.NodeStatus) bool { return n.Self }); i >= 0 {
@@ -31,13 +29,13 @@ func (c *call) ownName() string {
 	return c.api.Broker.NodeID()
 }
 
-// member is a node with its status, which is nil if it gave none.
+// member is a node and its status, which is nil if it did not answer.
 type member struct {
 	membership.NodeStatus
 	status *adminv1.GetNodeStatusResponse
 }
 
-// members asks all nodes that match, at once. They are in the order of their names.
+// members queries the matching nodes in parallel, and sorts them by name.
 func (c *call) members(match func(membership.NodeStatus) bool) []*member {
 	ctx, cancel := context.WithTimeout(c.ctx(), admin.PeerTimeout)
 	defer cancel()
@@ -105,7 +103,8 @@ func (c *call) showNode(m *member, only *columns) *object {
 	}{
 		{"fd", u.GetFdsUsed(), u.GetFdsLimit(), (*adminv1.Sample).GetFdsUsed},
 		{"sockets", s.GetObjects().GetConnections(), u.GetFdsLimit(), (*adminv1.Sample).GetConnections},
-		{"proc", u.GetGoroutines(), mostGoroutines, (*adminv1.Sample).GetGoroutines}, // of Erlang; checks divide by it
+		// Erlang processes; monitors divide by the total.
+		{"proc", u.GetGoroutines(), mostGoroutines, (*adminv1.Sample).GetGoroutines},
 	} {
 		c.changing(o, f.name+"_used", f.used, h, f.of)
 		o.add(f.name+"_total", f.total)
@@ -126,7 +125,7 @@ func (c *call) showNode(m *member, only *columns) *object {
 	return o
 }
 
-// changing adds what a node uses, which rises and falls.
+// changing adds a node's gauge with its rate.
 func (c *call) changing(o *object, name string, n uint64, h histories, of func(*adminv1.Sample) uint64) {
 	c.rated(o, name, n, h.rate(of), ofNodes, h, of)
 }
@@ -134,7 +133,7 @@ func (c *call) changing(o *object, name string, n uint64, h histories, of func(*
 // mostGoroutines stands for the limit that Erlang has for its processes. Go has none.
 const mostGoroutines = 1 << 20
 
-// churn adds how many connections, channels and queues have come and gone.
+// churn adds the counts of opened and closed connections, channels and queues.
 func (c *call) churn(o *object, n *adminv1.Churn, h histories) {
 	add := func(name string, count func(*adminv1.Churn) uint64) {
 		of := func(s *adminv1.Sample) uint64 { return count(s.GetChurn()) }
@@ -149,7 +148,6 @@ func (c *call) churn(o *object, n *adminv1.Churn, h histories) {
 	add("queue_deleted", (*adminv1.Churn).GetQueuesDeleted)
 }
 
-// addChurn adds what has come and gone on another node.
 func addChurn(sum, n *adminv1.Churn) {
 	sum.ConnectionsOpened += n.GetConnectionsOpened()
 	sum.ConnectionsClosed += n.GetConnectionsClosed()
@@ -160,7 +158,6 @@ func addChurn(sum, n *adminv1.Churn) {
 	sum.QueuesDeleted += n.GetQueuesDeleted()
 }
 
-// memoryOf says what uses memory, as far as the node tells it apart.
 func memoryOf(u *adminv1.NodeUsage) *object {
 	o, used := obj(), u.GetMemoryUsedBytes()
 	for _, p := range memoryParts(u) {
@@ -234,7 +231,7 @@ func getNodeMemory(c *call) (any, error) {
 // notAvailable is what RabbitMQ has in place of the stats of a node that does not answer.
 const notAvailable = "not_available"
 
-// getNodeShares returns what uses how many percent of the memory.
+// getNodeShares returns the memory breakdown in percent.
 func getNodeShares(c *call) (any, error) {
 	m, err := c.findNode()
 	if err != nil {

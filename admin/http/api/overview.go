@@ -62,7 +62,6 @@ func getOverview(c *call) (any, error) {
 	return o, nil
 }
 
-// addTotals adds the numbers of objects and messages.
 func (c *call) addTotals(o *object, members []*member, brief bool) error {
 	var n adminv1.ObjectCounts
 	var ready, unacked, delayed uint64
@@ -95,7 +94,7 @@ func (c *call) addTotals(o *object, members []*member, brief bool) error {
 			}
 		}
 	}
-	if c.isAdministrator() { // who sees them all
+	if c.isAdministrator() {
 		n.Exchanges += uint64(c.state().NumExchanges())
 	}
 	if brief {
@@ -114,16 +113,15 @@ func (c *call) addTotals(o *object, members []*member, brief bool) error {
 	return nil
 }
 
-// totals are messages that somebody may know of.
 type totals struct {
 	ready, unacked, delayed uint64
 	traffic
 }
 
-// chartedVHosts is of how many virtual hosts the overview of somebody who sees no more than these has samples.
+// chartedVHosts is the most vhosts for which ownTotals fetches histories.
 const chartedVHosts = 16
 
-// ownTotals returns the messages in the virtual hosts that the user sees, and counts the user's own connections, channels and consumers.
+// ownTotals sums the messages in the user's vhosts, and counts the user's own clients in n.
 func (c *call) ownTotals(n *adminv1.ObjectCounts) (t totals, err error) {
 	vhosts, err := c.listedVHosts()
 	if err != nil {
@@ -164,7 +162,7 @@ func exchangeTypes() []*object {
 	return list
 }
 
-// protocols are the names that RabbitMQ has for what nodes listen for.
+// protocols maps listeners to RabbitMQ's protocol names.
 var protocols = map[string]string{"amqp": "amqp", "amqps": "amqp/ssl", "http": "http", "https": "https", "metrics": "http/prometheus", "cluster": "clustering"}
 
 func listenersOf(node string, s *adminv1.GetNodeStatusResponse) (list []*object) {
@@ -216,10 +214,10 @@ func putClusterName(c *call) (any, error) {
 	return nil, err
 }
 
-// getExtensions lists the parts of RabbitMQ's management pages. Old versions of rabbitmqadmin ask for it.
+// getExtensions exists for old versions of rabbitmqadmin.
 func getExtensions(*call) (any, error) { return []*object{obj("javascript", "dispatcher.js")}, nil }
 
-// getLogin tells pages how people log in: by name and password.
+// getLogin tells pages that only passwords are supported.
 func getLogin(*call) (any, error) {
 	return obj("oauth_enabled", false, "enable_uaa", false, "uaa_client_id", "", "uaa_location", ""), nil
 }
@@ -250,7 +248,7 @@ func enableFeatureFlag(c *call) (any, error) {
 	return nil, nil
 }
 
-// rebalance spreads the queues over the nodes. It goes on when the client has its answer.
+// rebalance spreads the queues over the nodes in the background.
 func rebalance(c *call) (any, error) {
 	a, ctx := c.api, membership.WithActor(c.api.life, c.user.Name)
 	c.api.log.Info("admin change", "user", c.user.Name, "address", c.r.RemoteAddr, "method", "POST /api/rebalance/queues")

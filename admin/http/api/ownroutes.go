@@ -1,6 +1,6 @@
 package api
 
-// ownRoutes are for what RabbitMQ's API lacks. The page uses them, and whoever wants to.
+// ownRoutes are brokerd's additions to RabbitMQ's API, mainly for the management page.
 var ownRoutes = []route{
 	{"POST", "brokerd/session", anybody, postSession, `{"user": "", "password": ""}: logs in by a cookie, for pages; needs the header ` + pageHeader, false},
 	{"GET", "brokerd/session", management, getSession, "who is logged in, and where he may do something", false},

@@ -8,13 +8,12 @@ import (
 	"strings"
 )
 
-// indexPath is where the list of routes is.
 const indexPath = "/api/index.html"
 
-// adminTool is where people get rabbitmqadmin, whose current version is a program of its own.
+// adminTool is where to download rabbitmqadmin, which is now a standalone program.
 const adminTool = "https://www.rabbitmq.com/docs/management-cli"
 
-// pages answers what is for people and not for programs, and returns false if path is something else.
+// pages serves the HTML help pages. It returns false for an API path.
 func (c *call) pages(path []string) bool {
 	at := strings.Join(path, "/")
 	switch at {
@@ -46,7 +45,7 @@ func (a *API) index() string {
 	return b.String()
 }
 
-// page sends a page without anything that would have to be fetched.
+// page sends a self-contained HTML page.
 func (c *call) page(code int, title, body string) {
 	text := "<!DOCTYPE html><html lang=en><meta charset=utf-8><title>" + title + "</title><h1>" + title + "</h1>" + body + "\n"
 	h := c.w.Header()

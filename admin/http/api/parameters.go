@@ -7,7 +7,6 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// listParameters lists the runtime parameters of a component, or of all, in the virtual host of the path, or in all that the user sees.
 func listParameters(c *call) (any, error) {
 	component, one := c.params["component"]
 	match := func(p *meta.Parameter) bool { return !one || p.Component == component }
@@ -34,7 +33,7 @@ func getParameter(c *call) (any, error) {
 	return showParameter(p, nil), nil
 }
 
-// components are what RabbitMQ and its plugins keep parameters for. Other names are mistakes.
+// components are those of RabbitMQ and its plugins. Other names are refused.
 var components = []string{"vhost-limits", "shovel", "federation", "federation-upstream", "federation-upstream-set"}
 
 func putParameter(c *call) (any, error) {
@@ -63,7 +62,7 @@ func deleteParameter(c *call) (any, error) {
 	return nil, err
 }
 
-// listGlobalParameters lists what is in no virtual host. Limits of users are kept there, too, and have a route of their own.
+// listGlobalParameters omits user limits, which are stored globally but have their own route.
 func listGlobalParameters(c *call) (any, error) {
 	global := where(c.state().ParametersIn(""), func(p *meta.Parameter) bool { return p.Component == "" })
 	return answerList(c, list[*meta.Parameter]{
@@ -72,7 +71,7 @@ func listGlobalParameters(c *call) (any, error) {
 	})
 }
 
-// clusterID stands for the parameter in which RabbitMQ keeps what tells one cluster from another.
+// clusterID imitates the parameter that holds RabbitMQ's cluster ID.
 func (c *call) clusterID() *meta.Parameter {
 	return &meta.Parameter{Name: "internal_cluster_id", Value: appendString(nil, "rabbitmq-cluster-id-"+c.api.Broker.Cluster().ID())}
 }

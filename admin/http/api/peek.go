@@ -8,7 +8,6 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// peekMessages shows messages without touching them.
 func peekMessages(c *call) (any, error) {
 	r := &adminv1.PeekMessagesRequest{Vhost: c.params["vhost"], Name: c.params["name"], Filter: &adminv1.MessageFilter{
 		BodyContains: c.query.Get("contains"), RoutingKeyRegex: c.query.Get("routing_key"), MessageId: c.query.Get("message_id")}}
@@ -43,7 +42,8 @@ func peekMessages(c *call) (any, error) {
 	}
 	o := obj("messages", messages, "examined", found.GetExamined(), "end", found.GetEnd())
 	if !found.GetEnd() {
-		o.add("next", strconv.FormatUint(found.GetNextOffset(), 10)) // offsets are larger than the integers of JavaScript
+		// Offsets exceed JavaScript's integers.
+		o.add("next", strconv.FormatUint(found.GetNextOffset(), 10))
 	}
 	return o, nil
 }
@@ -69,7 +69,7 @@ func showMessage(m *adminv1.Message) *object {
 	return o
 }
 
-// readable says whether a body of a size is text, as far as it is known, and returns it without a character that was cut.
+// readable reports whether a possibly truncated body is UTF-8, and drops a partial last character.
 func readable(body []byte, size uint64) ([]byte, bool) {
 	if utf8.Valid(body) {
 		return body, true

@@ -40,7 +40,6 @@ func getPermission(c *call) (any, error) {
 	return showPermission(p, nil), nil
 }
 
-// needUserAndVHost checks what a permission is about.
 func needUserAndVHost(c *call) error {
 	if c.state().User(c.params["user"]) == nil || c.state().VHost(c.params["vhost"]) == nil {
 		return bad("vhost_or_user_not_found")
@@ -106,7 +105,7 @@ func getTopicPermissions(c *call) (any, error) {
 	return answerTopicPermissions(c, c.ofPath)
 }
 
-// putTopicPermission says that something is new if the user had no topic permission in the virtual host, for whichever exchange.
+// putTopicPermission answers "created" only for the user's first topic permission in the vhost.
 func putTopicPermission(c *call) (any, error) {
 	f := c.fields("exchange", "write", "read")
 	f.err = cmp.Or(f.err, needUserAndVHost(c))
@@ -122,7 +121,7 @@ func putTopicPermission(c *call) (any, error) {
 	return created(first), nil
 }
 
-// deleteTopicPermissions deletes that of an exchange, or all.
+// deleteTopicPermissions deletes the permission for one exchange, or for all.
 func deleteTopicPermissions(c *call) (any, error) {
 	if len(c.topicPermissions(c.ofPath)) == 0 {
 		return nil, errNotFound

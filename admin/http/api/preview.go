@@ -7,10 +7,10 @@ import (
 	"github.com/brokerd/brokerd/cluster/policy"
 )
 
-// mostShown bounds the objects that a preview or a picture shows; it counts all.
+// mostShown bounds the objects listed in a preview or a topology. Totals count all.
 const mostShown = 100
 
-// previewPolicy tells what would change if the policy of the path were as the body says.
+// previewPolicy reports what saving the policy would change.
 func previewPolicy(c *call) (any, error) { return c.preview(false) }
 
 func previewOperatorPolicy(c *call) (any, error) { return c.preview(true) }
@@ -60,7 +60,7 @@ func (c *call) preview(operator bool) (any, error) {
 	return obj("applies_to", applies, "changes", changes, "items", list), nil
 }
 
-// uses says whether a policy has a part in what is in force.
+// uses reports whether p contributes to e.
 func uses(e *policy.Effective, p *meta.Policy) bool {
 	origin, first := policy.Origin{Source: policy.Policy, Policy: p.Name}, e.Policy
 	if p.Operator {

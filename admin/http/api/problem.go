@@ -17,10 +17,8 @@ type problem struct {
 	error, reason string
 }
 
-// Error implements error.
 func (p *problem) Error() string { return p.error + ": " + p.reason }
 
-// Problems that many routes have.
 var (
 	errNotFound        = &problem{nethttp.StatusNotFound, "Object Not Found", "Not Found"}
 	errVHostNotFound   = &problem{nethttp.StatusNotFound, "not_found", "vhost_not_found"}
@@ -34,15 +32,14 @@ func refused(cause string) *problem {
 	return &problem{nethttp.StatusUnauthorized, "not_authorised", "Access refused. Cause: " + cause}
 }
 
-// bad is a request that the client must change.
+// bad returns a 400 error.
 func bad(format string, args ...any) error {
 	return &problem{nethttp.StatusBadRequest, "bad_request", fmt.Sprintf(format, args...)}
 }
 
-// amqpCode is what AMQP errors begin with.
+// amqpCode matches the prefix of AMQP error texts.
 var amqpCode = regexp.MustCompile(`^([A-Z_]+) - `)
 
-// withoutCode removes the name of an AMQP error from its text.
 func withoutCode(text string) string { return amqpCode.ReplaceAllString(text, "") }
 
 // problemOf translates an error of the admin API.
@@ -65,7 +62,7 @@ func problemOf(err error) *problem {
 	return &problem{nethttp.StatusInternalServerError, "internal_server_error", text}
 }
 
-// missing says that a change needs something that is not there, which clients are told by name; other errors stay.
+// missing makes a NOT_FOUND error name the missing object. Other errors are unchanged.
 func missing(err error) error {
 	if status.Code(err) != codes.NotFound {
 		return err
@@ -73,11 +70,10 @@ func missing(err error) error {
 	return &problem{nethttp.StatusNotFound, "not_found", withoutCode(status.Convert(err).Message())}
 }
 
-// replyCodes are the numbers of AMQP errors.
 var replyCodes = map[string]int{"CONTENT_TOO_LARGE": 311, "CONNECTION_FORCED": 320, "ACCESS_REFUSED": 403, "NOT_FOUND": 404, "RESOURCE_LOCKED": 405,
 	"PRECONDITION_FAILED": 406, "NOT_ALLOWED": 530, "INTERNAL_ERROR": 541}
 
-// asReply is how RabbitMQ words errors of messages that it publishes and gets by AMQP: with number and name.
+// asReply adds the AMQP reply code, as RabbitMQ does for errors of publish and get.
 func asReply(err error) error {
 	text := status.Convert(err).Message()
 	name, _, _ := strings.Cut(text, " - ")

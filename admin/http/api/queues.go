@@ -11,10 +11,9 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// fetched is how many objects are asked of the admin API at a time, its most.
+// fetched is the page size for calls to the admin API.
 const fetched = paging.MaxSize
 
-// policies returns the compiled policies of a virtual host.
 func (c *call) policies(vhost string) *policy.Set { return c.api.Broker.Policies(vhost) }
 
 func listQueues(c *call) (any, error) {
@@ -36,7 +35,7 @@ func listQueues(c *call) (any, error) {
 	})
 }
 
-// listDetailedQueues lists all queues, unless the user sees a virtual host that is named like the route.
+// listDetailedQueues lists all queues, unless the user sees a vhost named "detailed".
 func listDetailedQueues(c *call) (any, error) {
 	if name := "detailed"; c.state().VHost(name) != nil && c.sees(name) {
 		c.params["vhost"] = name
@@ -44,7 +43,7 @@ func listDetailedQueues(c *call) (any, error) {
 	return listQueues(c)
 }
 
-// countsBytes says whether the client wants to know what the messages are like, for which queues have to be asked.
+// countsBytes reports whether the client wants fields that require querying each queue.
 func (c *call) countsBytes() bool {
 	wanted := c.query.Get("columns") + c.query.Get("sort")
 	return !c.query.Has("columns") && c.query.Get("disable_stats") != "true" || strings.Contains(wanted, "message_bytes") ||
@@ -65,7 +64,6 @@ func (c *call) queues() (all []*adminv1.Queue, err error) {
 	return all, nil
 }
 
-// queuesPart returns one page of queues.
 func (c *call) queuesPart(s selection) (items []*adminv1.Queue, matching int, err error) {
 	r, err := adminv1.NewQueueServiceClient(c.viewer()).ListQueues(c.ctx(), &adminv1.ListQueuesRequest{PageSize: uint32(s.size), Offset: uint32(s.skip),
 		Vhost: c.params["vhost"], NameRegex: s.expr, OrderBy: s.by, Descending: s.descending, CountBytes: c.countsBytes()})
@@ -77,8 +75,7 @@ var queueStates = map[adminv1.QueueState]string{
 	adminv1.QueueState_QUEUE_STATE_DOWN:    "down",
 }
 
-// hasStats says whether the node that leads a queue has told what is in it. Stats that are not known are left out of answers, as 0 would be
-// wrong.
+// hasStats reports whether q's leader answered. Unknown stats are omitted, as 0 would be wrong.
 func hasStats(q *adminv1.Queue) bool {
 	return q != nil && q.GetState() != adminv1.QueueState_QUEUE_STATE_DOWN
 }
@@ -112,7 +109,7 @@ func (c *call) showDeclared(o *object, q *adminv1.Queue) {
 	}
 }
 
-// showQueueBriefly leaves the stats out, or all but the numbers of messages.
+// showQueueBriefly omits the stats, except for message totals on request.
 func (c *call) showQueueBriefly(q *adminv1.Queue, only *columns) *object {
 	o := newObject(only, 12)
 	c.showDeclared(o, q)
@@ -132,7 +129,6 @@ func (c *call) showQueue(q *adminv1.Queue, only *columns) *object {
 	return c.showQueueWith(q, nil, only)
 }
 
-// showQueueWith shows a queue with what was counted over time, if that is known.
 func (c *call) showQueueWith(q *adminv1.Queue, history histories, only *columns) *object {
 	o := newObject(only, 48)
 	c.showDeclared(o, q)
@@ -159,7 +155,8 @@ func (c *call) showQueueWith(q *adminv1.Queue, history histories, only *columns)
 	o.add("message_bytes_ram", q.GetMessageBytesInMemory())
 	o.add("messages_persistent", q.GetMessagesPersistent())
 	o.add("messages_ram", q.GetMessagesInMemory())
-	delivered := min(q.GetMessagesUnacknowledged(), q.GetMessagesInMemory()) // what consumers have stays in memory longest
+	// Delivered messages stay in memory longest.
+	delivered := min(q.GetMessagesUnacknowledged(), q.GetMessagesInMemory())
 	o.add("messages_unacknowledged_ram", delivered)
 	o.add("messages_ready_ram", q.GetMessagesInMemory()-delivered)
 	if q.GetType() == meta.TypeQuorum {
@@ -236,7 +233,7 @@ func putQueue(c *call) (any, error) {
 	if f.err != nil {
 		return nil, f.err
 	}
-	if node != "" { // no more than checked: another node would declare the queue without the user's permissions
+	if node != "" { // only validated: another node would not check the user's permissions
 		n, err := c.api.Broker.Cluster().FindNode(node)
 		if err != nil || !c.api.Broker.Cluster().Reachable(n.Name) {
 			return nil, bad("Node '%s' could not be contacted", node)
@@ -257,7 +254,7 @@ func purgeQueue(c *call) (any, error) {
 	return nil, err
 }
 
-// actOnQueue answers what RabbitMQ 3 does to mirrored queues, which have nothing to catch up with here.
+// actOnQueue accepts RabbitMQ 3's actions on mirrored queues as no-ops.
 func actOnQueue(c *call) (any, error) {
 	f := c.fields("action")
 	if f.err != nil {

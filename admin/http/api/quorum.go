@@ -10,7 +10,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// checkElected fails if a quorum queue has no leader, of those in the virtual host and with a name that matches the expression if the path has them.
+// checkElected fails if a quorum queue that matches the path has no leader.
 func checkElected(c *call) (any, error) {
 	vhost, one := c.params["vhost"]
 	pattern, err := regexp.Compile(c.params["pattern"])
@@ -50,7 +50,6 @@ var raftStates = map[adminv1.MemberRole]string{
 	adminv1.MemberRole_MEMBER_ROLE_CANDIDATE:   "candidate",
 }
 
-// getQuorumStatus lists the members of a quorum queue.
 func getQuorumStatus(c *call) (any, error) {
 	vhost, name := c.params["vhost"], c.params["name"]
 	if q := c.state().Queue(vhost, name); q != nil && q.Group == 0 {
@@ -122,7 +121,7 @@ func (c *call) changeMembers(r *adminv1.ChangeMembersRequest, body *fields) (ans
 		for _, q := range done.GetQueues() {
 			if q.GetError() != "" {
 				err = bad("queue '%s' in vhost '%s' keeps its members: %s", q.GetName(), q.GetVhost(), q.GetError())
-				c.api.log.Warn("changing members failed", "error", err) // the client may have its answer already
+				c.api.log.Warn("changing members failed", "error", err) // the client may be gone
 				break
 			}
 		}

@@ -7,10 +7,9 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// mostRedriven is how many dead letters a request sends back. More would take longer than clients wait: they ask again.
+// mostRedriven bounds one request, so that it ends before the client times out.
 const mostRedriven = 1000
 
-// redrive sends dead letters back.
 func redrive(c *call) (any, error) {
 	f := c.fields("count")
 	r := &adminv1.RedriveMessagesRequest{Vhost: c.params["vhost"], Name: c.params["name"]}

@@ -7,29 +7,29 @@ import (
 	"strings"
 )
 
-// handler answers a request. What it returns becomes JSON, but for nil, created, accepted, located, failedCheck and streamed, see call.answer.
+// handler serves a request. Its result is sent as JSON, except for the types in call.answer.
 type handler func(c *call) (any, error)
 
-// need is who may use a route.
+// need is the access level that a route requires.
 type need uint8
 
 const (
-	anybody       need = iota // without a login
-	management                // who has any of the tags that give access
-	monitoring                // monitoring or administrator
-	administrator             // administrator
-	inVHost                   // who has permissions in the virtual host of the path, and administrators
-	policymaker               // policymakers, there, and administrators
+	anybody    need = iota // without a login
+	management             // any management tag
+	monitoring             // monitoring or administrator
+	administrator
+	inVHost     // permissions in the path's vhost, or administrator
+	policymaker // like inVHost, with the tag policymaker
 )
 
 // route is one method of a path.
 type route struct {
 	method string
-	path   string // below /api; names with a colon stand for any segment
+	path   string // below /api; ":name" matches any segment
 	need   need
 	handle handler
 	help   string
-	// strange is set where a virtual host in the path that does not exist is the handler's business.
+	// strange leaves a nonexistent vhost in the path to the handler.
 	strange bool
 }
 
@@ -57,7 +57,7 @@ func newRouteTable(list []route) routeTable {
 	return t
 }
 
-// find returns the first path that matches, and the segments that its names stand for; nil for none.
+// find returns the first matching path and its parameters, or nil.
 func (t routeTable) find(segments []string) (*pathRoutes, map[string]string) {
 	if len(segments) == 0 {
 		return nil, nil
@@ -99,7 +99,7 @@ func (p *pathRoutes) allow() string {
 	return strings.Join(append(list, nethttp.MethodOptions), ", ")
 }
 
-// rawPath returns the path of a request as it came: package url would keep a fragment, which some clients send, as part of it.
+// rawPath returns the undecoded path. Package url would keep the fragment that some clients send.
 func rawPath(r *nethttp.Request) string {
 	if !strings.HasPrefix(r.RequestURI, "/") {
 		return r.URL.EscapedPath()
@@ -109,8 +109,9 @@ func rawPath(r *nethttp.Request) string {
 	return path
 }
 
-// segments splits a path as it came and decodes what is between the slashes. A slash at the end does not count, and "." and ".." are
-// resolved, even encoded: a queue that is called like that cannot be reached, as in RabbitMQ. ok is false if an escape is wrong.
+// segments splits and decodes a raw path, and ignores a trailing slash. Like RabbitMQ it resolves
+// even encoded "." and "..", so queues with these names are unreachable. ok is false for a bad
+// escape.
 func segments(path string) (list []string, ok bool) {
 	path = strings.TrimSuffix(strings.TrimPrefix(path, "/"), "/")
 	for s := range strings.SplitSeq(path, "/") {

@@ -2,7 +2,7 @@ package api
 
 import "slices"
 
-// routes are all routes. Of paths that match the same request, the one that stands first counts.
+// routes lists all routes. The first matching path wins.
 var routes = slices.Concat(sharedRoutes, ownRoutes)
 
 // sharedRoutes are those that RabbitMQ has as well.

@@ -19,7 +19,7 @@ import (
 	"github.com/brokerd/brokerd/frontend"
 )
 
-// Options make an API.
+// Options configure an API.
 type Options struct {
 	Broker *cluster.Broker  // must not be nil
 	AMQP   *frontend.Server // must not be nil
@@ -33,20 +33,20 @@ type Options struct {
 	NodeTags []string
 	// PathPrefix is the path at which browsers see the page, "" for the root.
 	PathPrefix string
-	// Product and Version are what clients are told that this is.
+	// Product and Version are reported to clients.
 	Product, Version string
 	MaxBody          int64    // bytes of a request
-	Origins          []string // of pages that browsers let use the API, "*" for any
-	// Insecure lets clients beyond loopback in without TLS.
+	Origins          []string // allowed CORS origins, "*" for any
+	// Insecure admits clients beyond loopback without TLS.
 	Insecure bool
-	// Secret is what the nodes of a cluster share, so that who has logged in on the page of one has on all; empty if they share nothing.
+	// Secret is the cluster's shared secret, if any. It makes a session valid on all nodes.
 	Secret string
 	Logger *slog.Logger // slog.Default() if nil
 }
 
 // Bounds of an API.
 const (
-	// maxCalls bounds the requests that are worked on at a time; more wait. Sending answers does not count.
+	// maxCalls is the number of worker slots. Sending a response does not occupy one.
 	maxCalls = 32
 	// maxLogins bounds the passwords that are checked at a time.
 	maxLogins = 4
@@ -54,10 +54,10 @@ const (
 	maxArrival = 30 * time.Second
 	// maxSending is how long a client may take to read an answer.
 	maxSending = time.Minute
-	// maxAnswers bounds the bytes of answers that clients are reading. Small ones do not count.
+	// maxAnswers bounds the bytes of responses being sent, not counting small ones.
 	maxAnswers  = 256 << 20
 	smallAnswer = 64 << 10
-	// maxWait is how long an answer waits for others to be read.
+	// maxWait is how long a response waits for room within maxAnswers.
 	maxWait = 2 * time.Second
 )
 
@@ -66,12 +66,12 @@ type API struct {
 	Options
 	log    *slog.Logger
 	routes routeTable
-	calls  chan struct{} // filled by requests under way
-	logins chan struct{} // filled by those whose password is checked
+	calls  chan struct{} // semaphore for maxCalls
+	logins chan struct{} // semaphore for maxLogins
 	shares shares        // of users
-	// answers has the bytes of answers that are being sent.
+	// answers enforces maxAnswers.
 	answers *semaphore.Weighted
-	// observer sees what any user may see of the whole cluster, such as the totals of the overview.
+	// observer reads cluster-wide data that any user may see, such as the overview's totals.
 	observer grpc.ClientConnInterface
 
 	began time.Time
@@ -83,7 +83,7 @@ type API struct {
 
 	life   context.Context // ends with Close
 	end    context.CancelFunc
-	errand sync.WaitGroup // what goes on after its request was answered
+	errand sync.WaitGroup // work that outlives its request
 }
 
 // New returns an API that serves until Close.
@@ -98,10 +98,10 @@ func New(o Options) *API {
 	return a
 }
 
-// Logins counts the passwords that were right and wrong.
+// Logins returns the numbers of accepted and refused logins.
 func (a *API) Logins() (accepted, refused uint64) { return a.accepted.Load(), a.refused.Load() }
 
-// Close ends what is under way.
+// Close cancels background work and waits for it.
 func (a *API) Close() {
 	a.end()
 	a.errand.Wait()
@@ -120,8 +120,10 @@ func (a *API) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
 	if r.ContentLength != 0 {
 		arrival = time.Now().Add(maxArrival)
 	}
-	_ = control.SetReadDeadline(arrival)                                        // a connection without deadlines is as good
-	defer func() { _ = control.SetWriteDeadline(time.Now().Add(maxSending)) }() // what is not written yet is after this
+	// deadlines are optional
+	_ = control.SetReadDeadline(arrival)
+	// This covers the final flush after the handler returns.
+	defer func() { _ = control.SetWriteDeadline(time.Now().Add(maxSending)) }()
 	c.allowOrigin()
 	if err := crossOrigin.Check(r); err != nil && !c.foreign {
 		c.fail(&problem{nethttp.StatusForbidden, "not_authorised", "pages of other origins may change nothing unless http.origins names them"})
@@ -130,7 +132,7 @@ func (a *API) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
 	c.serve()
 }
 
-// crossOrigin knows changes that a browser sends for pages of other origins, with the login that it remembers.
+// crossOrigin detects forged cross-origin requests, which carry the browser's cached login.
 var crossOrigin = nethttp.NewCrossOriginProtection()
 
 func onLoopback(r *nethttp.Request) bool {
@@ -138,7 +140,7 @@ func onLoopback(r *nethttp.Request) bool {
 	return err == nil && net.ParseIP(host).IsLoopback()
 }
 
-// allowOrigin lets a browser give the answer to the page that asks, if that is from a place that may have it.
+// allowOrigin sets the CORS headers if the origin is allowed.
 func (c *call) allowOrigin() {
 	c.w.Header().Set("Vary", "origin")
 	origin := c.r.Header.Get("Origin")

@@ -17,19 +17,18 @@ import (
 )
 
 const (
-	// pageHeader comes with each request of the page. Forms and images of other sites cannot send it, and scripts of theirs have to ask first.
-	// Requests with it count on the session alone.
+	// pageHeader marks the page's requests, which log in only by session. Other sites' forms and
+	// images cannot send it, and their scripts need a preflight.
 	pageHeader = "X-Brokerd-Page"
-	// sessionCookie begins the name of the cookie, and the id of the cluster ends it: browsers send cookies to all ports of a host.
+	// sessionCookie is followed by the cluster ID, as browsers send cookies to all ports of a host.
 	sessionCookie = "brokerd_"
-	// sessionLife is how long one is logged in.
-	sessionLife = 12 * time.Hour
-	// maxLogin is the most bytes of a request for a session: a name and a password. Anybody may send them.
+	sessionLife   = 12 * time.Hour
+	// maxLogin bounds the bytes of a login request, which anybody may send.
 	maxLogin = 4 << 10
 )
 
-// newSessionKey makes a key of the secret of the cluster, slowly, so that who has a session cannot find the secret by trying. Without one
-// the key is for this process only.
+// newSessionKey derives the key slowly, so that a cookie does not help to guess the secret. Without
+// a secret, the key is valid only in this process.
 func newSessionKey(secret string) []byte {
 	if secret == "" {
 		key := make([]byte, sha256.Size)
@@ -39,7 +38,6 @@ func newSessionKey(secret string) []byte {
 	return argon2.IDKey([]byte(secret), []byte("sessions of the management page"), 2, 19<<10, 1, sha256.Size)
 }
 
-// ofPage says whether the request comes from the page.
 func (c *call) ofPage() bool { return c.r.Header.Get(pageHeader) != "" }
 
 func (c *call) cookieName() string {
@@ -47,8 +45,7 @@ func (c *call) cookieName() string {
 	return sessionCookie + id[:min(len(id), 8)]
 }
 
-// session is what the cookie says: until when who is logged in, and a code that only nodes of this cluster can make. It is over when the
-// user gets another password.
+// session returns a cookie value: expiry, user and MAC. A password change invalidates it.
 func (a *API) session(u *meta.User, until int64) string {
 	head := strconv.FormatInt(until, 10) + "." + base64.RawURLEncoding.EncodeToString([]byte(u.Name))
 	mac := hmac.New(sha256.New, a.sessionKey())
@@ -57,7 +54,7 @@ func (a *API) session(u *meta.User, until int64) string {
 	return head + "." + base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
 }
 
-// resume logs in who has a session. Pages of other origins have none, whatever http.origins says.
+// resume logs in by session cookie. It refuses other origins, regardless of http.origins.
 func (c *call) resume() error {
 	cookie, err := c.r.Cookie(c.cookieName())
 	if err != nil || ofOtherOrigin(c.r) {
@@ -82,7 +79,7 @@ func (c *call) resume() error {
 	return nil
 }
 
-// ofOtherOrigin says whether a page of another origin asks. Browsers say so in Sec-Fetch-Site; older ones only have Origin.
+// ofOtherOrigin uses Sec-Fetch-Site, or Origin for older browsers.
 func ofOtherOrigin(r *nethttp.Request) bool {
 	if site := r.Header.Get("Sec-Fetch-Site"); site != "" {
 		return site != "same-origin"
@@ -91,7 +88,7 @@ func ofOtherOrigin(r *nethttp.Request) bool {
 	return given && host != r.Host
 }
 
-// setCookie sets the cookie, or takes it away if value is empty.
+// setCookie deletes the cookie if value is empty.
 func (c *call) setCookie(value string) {
 	k := &nethttp.Cookie{Name: c.cookieName(), Value: value, Path: c.api.PathPrefix + "/api/", HttpOnly: true, SameSite: nethttp.SameSiteStrictMode,
 		Secure: c.r.TLS != nil || c.r.Header.Get("X-Forwarded-Proto") == "https", MaxAge: int(sessionLife.Seconds())}
@@ -105,7 +102,7 @@ func postSession(c *call) (any, error) {
 	if !c.ofPage() || ofOtherOrigin(c.r) {
 		return nil, &problem{nethttp.StatusForbidden, "not_authorised", "sessions are for pages of this node: the header " + pageHeader + " must be there"}
 	}
-	c.release() // strangers may be slow, and there are few places
+	c.release() // a slow stranger must not hold a worker slot
 	c.r.Body = nethttp.MaxBytesReader(c.w, c.r.Body, maxLogin)
 	f := c.fields("user", "password")
 	if f.err != nil {
@@ -127,7 +124,7 @@ func postSession(c *call) (any, error) {
 	}
 	u := c.user.Stored()
 	if u == nil {
-		return nil, errLoginFailed // just deleted, or from another backend: a cookie names a stored user
+		return nil, errLoginFailed // just deleted, or from a backend without stored users
 	}
 	c.setCookie(c.api.session(u, time.Now().Add(sessionLife).Unix()))
 	return getSession(c)
@@ -141,7 +138,7 @@ func deleteSession(c *call) (any, error) {
 	return nil, nil
 }
 
-// getSession tells a page what it may offer: for each virtual host, whether there is anything that the user may configure, write to or read.
+// getSession tells the page which kinds of operations the user may perform in each vhost.
 func getSession(c *call) (any, error) {
 	vhosts := []*object{}
 	for v := range c.vhosts() {

@@ -9,32 +9,32 @@ import (
 
 // Limits on the requests of one user, which leave room for other users.
 const (
-	// userCalls are worked on at a time; more wait.
+	// userCalls is the number of worker slots; further requests wait.
 	userCalls = maxCalls / 4
-	// userRequests may be there at a time, with those that wait and those whose answers are being read; more are refused.
+	// userRequests includes waiting and sending requests; further ones are refused.
 	userRequests = 100
-	// userRate is how many a second are served. Whoever asks more often waits, after the first userBurst.
+	// userRate is in requests per second. After userBurst, faster requests wait.
 	userRate  = 1000
 	userBurst = 1000
 )
 
 var errTooMany = &problem{nethttp.StatusTooManyRequests, "too_many_requests", "so many requests of this user are under way that this one is refused"}
 
-// shares has the users who have requests under way, or had some in the last seconds. It is safe for concurrent use.
+// shares tracks the users with current or recent requests. It is safe for concurrent use.
 type shares struct {
 	mu    sync.Mutex
 	users map[string]*share
 }
 
-// share is what one user has of the API.
+// share is one user's usage.
 type share struct {
 	requests int           // guarded by shares.mu
-	due      time.Time     // when the next request would be served if all came at userRate; guarded by shares.mu
-	calls    chan struct{} // filled by requests that are worked on
+	due      time.Time     // the next request's turn at userRate; guarded by shares.mu
+	calls    chan struct{} // semaphore for userCalls
 }
 
-// enter counts a request of a user and waits until it may be worked on. The caller calls done when it has been, and leave when its answer is sent.
-// The error is errTooMany or that of ctx.
+// enter waits for one of the user's worker slots. Call done after the work, and leave after the
+// response is sent. The error is errTooMany or that of ctx.
 func (s *shares) enter(ctx context.Context, user string) (done, leave func(), err error) {
 	now := time.Now()
 	s.mu.Lock()
@@ -77,7 +77,7 @@ func (s *shares) enter(ctx context.Context, user string) (done, leave func(), er
 	}
 }
 
-// leave ends a request, and forgets users who have none and do not have to wait for the next one.
+// leave ends a request, and forgets users who are idle and not throttled.
 func (s *shares) leave(of *share) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

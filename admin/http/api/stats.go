@@ -9,8 +9,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// Kinds of numbers. A client that wants samples of one says how old the oldest shall be and how much time between two, both in seconds, in
-// parameters that begin with the kind: lengths_age, lengths_incr.
+// Prefixes of the parameters that request samples, as in lengths_age and lengths_incr (seconds).
 const (
 	ofLengths  = "lengths"
 	ofMessages = "msg_rates"
@@ -18,17 +17,16 @@ const (
 	ofNodes    = "node_stats"
 )
 
-// Bounds of samples.
 const (
-	mostSamples = 1000               // of a number
-	allSamples  = 100_000            // of an answer; numbers beyond have none
+	mostSamples = 1000               // for each value
+	allSamples  = 100_000            // for each response; further values get none
 	maxAge      = 365 * 24 * 60 * 60 // in seconds
 )
 
-// span is what samples a client wants; the zero span stands for none.
+// span is the requested range of samples, zero for none.
 type span struct{ age, step time.Duration }
 
-// spanOf reads the parameters of a kind. Both must be numbers within the bounds, or there are no samples.
+// spanOf parses the parameters of a kind. Invalid ones request no samples.
 func (c *call) spanOf(kind string) span {
 	age, err := strconv.Atoi(c.query.Get(kind + "_age"))
 	step, wrong := strconv.Atoi(c.query.Get(kind + "_incr"))
@@ -38,10 +36,10 @@ func (c *call) spanOf(kind string) span {
 	return span{time.Duration(age) * time.Second, time.Duration(step) * time.Second}
 }
 
-// noRate is what stands beside a number that does not change.
+// noRate is the _details object of a constant value.
 var noRate = obj("rate", 0.0)
 
-// rated adds a number with its rate, and with samples if the client wants them. of finds the number in a sample.
+// rated adds a value with its rate and, on request, samples. of extracts it from a sample.
 func (c *call) rated(o *object, name string, n uint64, rate float64, kind string, h histories, of func(*adminv1.Sample) uint64) {
 	o.add(name, n)
 	if !o.only.has(name + "_details") {
@@ -59,10 +57,9 @@ func (c *call) rated(o *object, name string, n uint64, rate float64, kind string
 	}
 }
 
-// histories are what nodes have counted over time; together they are the history of a sum.
+// histories holds one history for each node. Their values are summed.
 type histories []*adminv1.History
 
-// historyOf returns the history that one node has, nil if it has no samples.
 func historyOf(samples []*adminv1.Sample) histories {
 	if len(samples) == 0 {
 		return nil
@@ -70,7 +67,7 @@ func historyOf(samples []*adminv1.Sample) histories {
 	return histories{{Samples: samples}}
 }
 
-// at returns what a number was at a time, and before the first samples what it was in these.
+// at returns the value at t, or the oldest known one.
 func (h histories) at(t time.Time, of func(*adminv1.Sample) uint64) (sum uint64) {
 	for _, one := range h {
 		list := one.GetSamples()
@@ -95,7 +92,7 @@ func (h histories) rate(of func(*adminv1.Sample) uint64) (sum float64) {
 	return sum
 }
 
-// sampled returns samples of a number, newest first. Without a history it has not changed.
+// sampled returns samples, newest first. Without a history the value is constant.
 func sampled(s span, n uint64, rate float64, h histories, of func(*adminv1.Sample) uint64) *object {
 	now := time.Now().Truncate(s.step)
 	samples := make([]*object, 0, int(s.age/s.step)+1)
@@ -111,14 +108,14 @@ func sampled(s span, n uint64, rate float64, h histories, of func(*adminv1.Sampl
 	return obj("rate", rate, "samples", samples, "avg_rate", max(float64(int64(n-oldest)), 0)/s.age.Seconds(), "avg", sum/float64(len(samples)))
 }
 
-// traffic is what message_stats are made of.
+// traffic is the input of message_stats.
 type traffic struct {
 	n       *adminv1.MessageCounts
 	rates   *adminv1.MessageRates
 	history histories
 }
 
-// addStats adds message_stats, if there are any. Queues know nothing of confirms.
+// addStats adds message_stats, if there are any. Queues do not count confirms.
 func (c *call) addStats(o *object, t traffic, isQueue bool) {
 	if !o.only.has("message_stats") {
 		return
@@ -144,10 +141,10 @@ func (c *call) addAll(o *object, t traffic, list []admin.Statistic) {
 	}
 }
 
-// sampleTime is how far samples of numbers that change are apart.
+// sampleTime is the admin API's sampling interval.
 const sampleTime = 5 * time.Second
 
-// lengths adds the numbers of messages. Those that wait for a retry are neither ready nor unacknowledged.
+// lengths adds message counts. Delayed messages are neither ready nor unacknowledged.
 func (c *call) lengths(o *object, ready, unacked, delayed uint64, r *adminv1.MessageRates, h histories) {
 	for _, l := range []struct {
 		name string
@@ -165,7 +162,6 @@ func (c *call) lengths(o *object, ready, unacked, delayed uint64, r *adminv1.Mes
 	o.add("messages_delayed", delayed)
 }
 
-// add adds what a node has counted.
 func (t *traffic) add(s *adminv1.GetNodeStatusResponse) {
 	t.n, t.rates = admin.Sum(t.n, s.GetMessages()), admin.SumRates(t.rates, s.GetRates())
 	t.history = append(t.history, historyOf(s.GetHistory())...)

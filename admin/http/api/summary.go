@@ -7,7 +7,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// summarizeQueue tells how a queue does, what is in force there and where that comes from, and what the user may do with it.
+// summarizeQueue returns a queue's diagnosis and effective settings, and the user's access.
 func summarizeQueue(c *call) (any, error) {
 	r, err := adminv1.NewQueueServiceClient(c.admin).GetQueue(c.ctx(), &adminv1.GetQueueRequest{Vhost: c.params["vhost"], Name: c.params["name"]})
 	if err != nil {
@@ -23,7 +23,6 @@ func summarizeQueue(c *call) (any, error) {
 	return o, nil
 }
 
-// summarizeExchange does the same for an exchange.
 func summarizeExchange(c *call) (any, error) {
 	r, err := adminv1.NewExchangeServiceClient(c.admin).GetExchange(c.ctx(), &adminv1.GetExchangeRequest{Vhost: c.params["vhost"], Name: c.exchangeName("name")})
 	if err != nil {
@@ -44,7 +43,7 @@ func showStores(stores []*adminv1.ExchangeStore) []*object {
 	return list
 }
 
-// flowThrough is what is published to an exchange, and what it gives to queues, in messages each second; nil if that is not known.
+// flowThrough returns an exchange's rates of published and routed messages, nil if unknown.
 func flowThrough(x *adminv1.Exchange) (in, out any) {
 	if x.GetMessages() == nil {
 		return nil, nil

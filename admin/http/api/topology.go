@@ -25,7 +25,7 @@ func (e end) kindName() string {
 	return "exchange"
 }
 
-// getTopology returns bindings, and how much goes through what they connect: all of a virtual host, or those of one exchange or queue.
+// getTopology returns the bindings of a vhost, an exchange or a queue, with rates at both ends.
 func getTopology(c *call) (any, error) {
 	vhost := c.params["vhost"]
 	bindings, total := []*object{}, 0
@@ -75,7 +75,7 @@ func (c *call) deadLetterRoutes() iter.Seq[deadLetterRoute] {
 	center, narrowed := c.center()
 	return func(yield func(deadLetterRoute) bool) {
 		for q := range s.QueuesIn(vhost) {
-			args, _ := wire.ParseTable(q.Arguments) // those in the state were parsed before
+			args, _ := wire.ParseTable(q.Arguments) // validated when declared
 			set, _ := policy.QueueSettings(args, policies.ForQueue(q.Name, q.Type))
 			if set.DeadLetterExchange == nil {
 				continue
@@ -116,7 +116,7 @@ func (c *call) around() iter.Seq[*meta.Binding] {
 	return s.BindingsIn(vhost)
 }
 
-// maxAsked is how many queues are asked for at a time.
+// maxAsked bounds concurrent GetQueue calls.
 const maxAsked = 8
 
 // showEnds adds the stats of exchanges and queues.
@@ -139,7 +139,8 @@ func (c *call) showEnds(vhost string, ends []end) ([]*object, error) {
 			continue
 		}
 		asked.Go(func() error {
-			r, _ := adminv1.NewQueueServiceClient(c.admin).GetQueue(c.ctx(), &adminv1.GetQueueRequest{Vhost: vhost, Name: e.name}) // without stats if it is gone
+			// A deleted queue is shown without stats.
+			r, _ := adminv1.NewQueueServiceClient(c.admin).GetQueue(c.ctx(), &adminv1.GetQueueRequest{Vhost: vhost, Name: e.name})
 			q := r.GetQueue()
 			if !hasStats(q) {
 				list[i] = obj("kind", "queue", "name", e.name, "type", q.GetType(), "in", nil, "out", nil)

@@ -12,21 +12,19 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// streamed is what a handler returns that has answered bit by bit.
+// streamed is returned by a handler that has written the response itself.
 type streamed struct{}
 
-// maxTrace is how long a request is answered with steps of messages.
 const maxTrace = 10 * time.Minute
 
-// traceBeat is how often a client gets an empty line, by which both sides see that the other is there, and whether he may listen still. Tests
-// change it.
+// traceBeat is the interval of keep-alive lines and access checks. Tests change it.
 var traceBeat = 10 * time.Second
 
-// trace tells what happens to messages as long as the client listens.
+// trace streams message steps until the client leaves, or for maxTrace.
 func trace(c *call) (any, error) {
 	user := c.user.Stored()
 	if user == nil && c.user.Backend == auth.Internal {
-		return nil, errLoginFailed // deleted this moment
+		return nil, errLoginFailed // just deleted
 	}
 	f := c.fields("vhost")
 	r := &adminv1.TraceMessagesRequest{Vhost: f.text("vhost"), Queue: f.text("queue"),
@@ -47,7 +45,7 @@ func trace(c *call) (any, error) {
 	if _, err := steps.Header(); err != nil { // from now on nothing is missed
 		return nil, err
 	}
-	c.release() // it waits for messages and works little
+	c.release() // a trace mostly waits
 	lines := make(chan []byte)
 	go func() {
 		defer close(lines)
@@ -67,7 +65,8 @@ func trace(c *call) (any, error) {
 	c.w.Header().Set("X-Content-Type-Options", "nosniff")
 	c.w.Header().Set("Cache-Control", "no-store")
 	control := nethttp.NewResponseController(c.w)
-	_ = control.SetReadDeadline(time.Now().Add(maxTrace + time.Minute)) // the one for the body would end the request, too
+	// The body's deadline would end the trace early.
+	_ = control.SetReadDeadline(time.Now().Add(maxTrace + time.Minute))
 	beat := time.NewTicker(traceBeat)
 	defer beat.Stop()
 	for line, open := []byte("\n"), true; open; {
@@ -87,7 +86,7 @@ func trace(c *call) (any, error) {
 		}
 	}
 	cancel()
-	for range lines { // the stream has ended with its goroutine
+	for range lines { // wait for the goroutine
 	}
 	return streamed{}, nil
 }

@@ -82,7 +82,7 @@ func readSecret(f *fields) *adminv1.Secret {
 		f.refuse("both_password_and_password_hash_are_provided")
 	case f.has("password"):
 		if password := f.string("password"); password != "" {
-			algorithm = cmp.Or(algorithm, meta.HashSHA256) // what tools that copy users to RabbitMQ can use there
+			algorithm = cmp.Or(algorithm, meta.HashSHA256) // RabbitMQ can import this hash
 			return &adminv1.Secret{HashAlgorithm: algorithm, Secret: &adminv1.Secret_Password{Password: password}}
 		}
 	case f.has("password_hash"):
@@ -126,7 +126,6 @@ func deleteUsers(c *call) (any, error) {
 	return nil, nil
 }
 
-// existingUser checks that there is the user of the path.
 func (c *call) existingUser() error {
 	if c.state().User(c.params["user"]) == nil {
 		return errNotFound
@@ -148,7 +147,6 @@ func listUserTopicPermissions(c *call) (any, error) {
 	return answerTopicPermissions(c, func(p *meta.TopicPermission) bool { return p.User == c.params["user"] })
 }
 
-// hashPassword returns what password_hash would be for a password.
 func hashPassword(c *call) (any, error) {
 	hash, _, err := meta.HashPasswordAs(c.params["password"], meta.HashSHA256)
 	if err != nil {

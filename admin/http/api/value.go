@@ -12,7 +12,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// object is a JSON object whose fields keep their order. It leaves out at once what nobody wants to see.
+// object is a JSON object with ordered fields. add drops the fields that are not selected.
 type object struct {
 	only   *columns // nil: everything
 	fields []field
@@ -23,12 +23,10 @@ type field struct {
 	value any
 }
 
-// newObject returns an object with room for n fields.
 func newObject(only *columns, n int) *object {
 	return &object{only: only, fields: make([]field, 0, min(n, only.count(n)))}
 }
 
-// add adds a field.
 func (o *object) add(name string, value any) {
 	if !o.only.has(name) {
 		return
@@ -46,7 +44,7 @@ func (o *object) add(name string, value any) {
 	o.fields = append(o.fields, field{name, value})
 }
 
-// get returns the value of a field, nil for none. Names of inner fields have points in front.
+// get returns the value at a dotted path, or nil.
 func (o *object) get(path string) any {
 	name, rest, nested := strings.Cut(path, ".")
 	for i := range o.fields {
@@ -61,7 +59,7 @@ func (o *object) get(path string) any {
 	return nil
 }
 
-// obj makes an object of names and values in turn.
+// obj builds an object from alternating names and values.
 func obj(pairs ...any) *object {
 	o := newObject(nil, len(pairs)/2)
 	for i := 0; i+1 < len(pairs); i += 2 {
@@ -73,7 +71,7 @@ func obj(pairs ...any) *object {
 // rawJSON is a value that is JSON already.
 type rawJSON []byte
 
-// appendJSON appends a value: nil, booleans, numbers, strings, *object, rawJSON, lists and maps of these.
+// appendJSON encodes common types directly, and others with encoding/json.
 func appendJSON(b []byte, v any) []byte {
 	switch v := v.(type) {
 	case nil:
@@ -118,7 +116,7 @@ func appendJSON(b []byte, v any) []byte {
 	}
 	raw, err := json.Marshal(v)
 	if err != nil {
-		return append(b, "null"...) // a number that JSON does not have
+		return append(b, "null"...) // NaN or infinity
 	}
 	return append(b, raw...)
 }
@@ -134,7 +132,7 @@ func appendList[T any](b []byte, list []T) []byte {
 	return append(b, ']')
 }
 
-// appendFloat writes a point into every number, by which clients in typed languages tell floats.
+// appendFloat always writes a decimal point, by which typed clients recognize floats.
 func appendFloat(b []byte, f float64) []byte {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
 		return append(b, "0.0"...)
@@ -147,18 +145,18 @@ func appendFloat(b []byte, f float64) []byte {
 	return b
 }
 
-// appendString appends a string; most need no escapes.
+// appendString has a fast path for strings without escapes.
 func appendString(b []byte, s string) []byte {
 	for i := range len(s) {
 		if c := s[i]; c < ' ' || c >= 0x7f || c == '"' || c == '\\' {
-			raw, _ := json.Marshal(s) // strings always have a form
+			raw, _ := json.Marshal(s) // cannot fail
 			return append(b, raw...)
 		}
 	}
 	return append(append(append(b, '"'), s...), '"')
 }
 
-// undefined stands for what AMQP has as void.
+// undefined represents AMQP's void.
 const undefined = "undefined"
 
 // shown returns a field table as JSON.
@@ -201,7 +199,7 @@ func shownValue(v *adminv1.Value) any {
 // table reads a field table from JSON. An empty list is as good as an object without fields.
 func table(field string, v any) (map[string]*adminv1.Value, error) { return tableAt(field, v, 1) }
 
-// tableAt reads a table that is the one at depth, the outermost being at 1.
+// tableAt reads a nested table. The outermost has depth 1.
 func tableAt(field string, v any, depth int) (map[string]*adminv1.Value, error) {
 	if list, ok := v.([]any); ok && len(list) == 0 || v == nil {
 		return nil, nil
@@ -223,7 +221,7 @@ func tableAt(field string, v any, depth int) (map[string]*adminv1.Value, error) 
 	return out, nil
 }
 
-// tableValue reads a value in the table or array at depth. Errors name the outermost field: the way to each value could be as long as the request.
+// tableValue names only the outermost field in errors: a path could be as long as the request.
 func tableValue(field string, v any, depth int) (*adminv1.Value, error) {
 	if depth > wire.MaxDepth {
 		return nil, bad("%s: want at most %d arrays and objects in each other", field, wire.MaxDepth)

@@ -21,7 +21,7 @@ func listVHosts(c *call) (any, error) {
 	})
 }
 
-// listedVHosts returns the virtual hosts that the user may know of.
+// listedVHosts returns the vhosts that the user may list.
 func (c *call) listedVHosts() ([]*adminv1.VHost, error) {
 	return paging.All(c.ctx(), adminv1.NewVHostServiceClient(c.admin).ListVHosts,
 		&adminv1.ListVHostsRequest{}, (*adminv1.ListVHostsResponse).GetVhosts)
@@ -31,7 +31,6 @@ func (c *call) showVHost(v *adminv1.VHost, only *columns) *object {
 	return c.showVHostWith(v, nil, only)
 }
 
-// showVHostWith shows a virtual host with what was counted over time, if that is known.
 func (c *call) showVHostWith(v *adminv1.VHost, h histories, only *columns) *object {
 	o := newObject(only, 16)
 	tags := orEmpty(v.GetTags())
@@ -77,8 +76,7 @@ func getVHost(c *call) (any, error) {
 	return c.showVHostWith(r.GetVhost(), r.GetHistories(), only), nil
 }
 
-// putVHost replaces all that a virtual host has: what the body lacks is lost, but for its
-// protection from deletion.
+// putVHost resets the properties that the body omits, except the protection from deletion.
 func putVHost(c *call) (any, error) {
 	f := c.fields()
 	v := &adminv1.VHost{Name: c.params["vhost"]}
@@ -124,7 +122,7 @@ func protectVHost(c *call) (any, error) {
 	return nil, err
 }
 
-// startVHost answers what RabbitMQ does with a virtual host that has crashed on a node. None does here.
+// startVHost only validates its request: unlike in RabbitMQ, a vhost cannot crash.
 func startVHost(c *call) (any, error) {
 	name := c.params["node"]
 	if !slices.ContainsFunc(c.api.Broker.Cluster().Nodes(), isNode(name)) {

@@ -24,7 +24,6 @@ import (
 //go:embed dist
 var dist embed.FS
 
-// file is a file of the page as it is sent.
 type file struct {
 	kind         string // MIME type
 	tag          string // changes with the contents
@@ -36,7 +35,7 @@ var files = sync.OnceValue(func() map[string]*file {
 	all := make(map[string]*file)
 	entries, err := fs.ReadDir(dist, "dist")
 	if err != nil {
-		panic(err) // cannot be: the files are part of the program
+		panic(err) // unreachable: the files are embedded
 	}
 	for _, e := range entries {
 		text, err := dist.ReadFile("dist/" + e.Name())
@@ -46,8 +45,8 @@ var files = sync.OnceValue(func() map[string]*file {
 		sum := sha256.Sum256(text)
 		f := &file{kind: types[path.Ext(e.Name())], tag: base64.RawURLEncoding.EncodeToString(sum[:12]), plain: text}
 		var b bytes.Buffer
-		z, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // the level is a good one
-		_, _ = z.Write(text)                                  // a buffer takes everything
+		z, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // the level is valid
+		_, _ = z.Write(text)                                  // a bytes.Buffer cannot fail
 		_ = z.Close()
 		f.small = b.Bytes()
 		all["/"+e.Name()] = f
@@ -60,15 +59,14 @@ var files = sync.OnceValue(func() map[string]*file {
 var types = map[string]string{".html": "text/html; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8",
 	".svg": "image/svg+xml"}
 
-// policy lets the page load its own files and speak with its own node, and nothing else. Names of queues and users are text; should one
-// ever get into the page as markup, the browser refuses what is in it.
+// policy confines the page to its own files and node, in case a name is ever injected as markup.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; " +
 	"frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 // Paths returns the paths that Handler serves.
 func Paths() []string {
 	list := []string{"/{$}"}
-	entries, _ := fs.ReadDir(dist, "dist") // what is embedded can be read
+	entries, _ := fs.ReadDir(dist, "dist") // embedded, so it cannot fail
 	for _, e := range entries {
 		list = append(list, "/"+e.Name())
 	}
@@ -88,7 +86,7 @@ func Handler() nethttp.Handler {
 		h.Set("Content-Security-Policy", policy)
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
-		h.Set("Cache-Control", "no-cache") // ask each time whether there is a new one
+		h.Set("Cache-Control", "no-cache") // always revalidate
 		h.Set("Vary", "Accept-Encoding")
 		text, tag := f.plain, f.tag
 		if acceptsGzip(r) {
