@@ -6,8 +6,9 @@ import (
 	"path"
 	"strings"
 	"time"
-	"unicode/utf8"
 
+	"github.com/brokerd/brokerd/internal/redact"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -15,9 +16,6 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
-
-	"github.com/brokerd/brokerd/internal/redact"
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // check returns an error unless c may call the method. request is nil if it has not arrived yet.
@@ -57,8 +55,7 @@ func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, er
 	if err != nil {
 		return nil, err
 	}
-	if err := s.check(c, info.FullMethodName, nil); err != nil {
-		s.refused(c, info.FullMethodName, err)
+	if err := s.authorize(c, info.FullMethodName, nil); err != nil {
 		return nil, err
 	}
 	return context.WithValue(ctx, callerKey{}, c), nil
@@ -82,8 +79,7 @@ func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerI
 	if err != nil {
 		return nil, err
 	}
-	if err := s.check(c, info.FullMethod, request); err != nil {
-		s.refused(c, info.FullMethod, err)
+	if err := s.authorize(c, info.FullMethod, request); err != nil {
 		return nil, err
 	}
 	if err := ctx.Err(); err != nil { // the client has left
@@ -144,15 +140,16 @@ func (c *checkedStream) RecvMsg(m any) error {
 	if c.request == nil { // only the first request names the object
 		c.request = m
 	}
-	if err := c.server.check(c.caller, c.method, m); err != nil {
-		c.server.refused(c.caller, c.method, err)
-		return err
-	}
-	return nil
+	return c.server.authorize(c.caller, c.method, m)
 }
 
-func (s *Server) refused(c *caller, method string, err error) {
-	s.log.Warn("admin request refused", "user", c.title(), "address", c.address, "method", method, "error", status.Convert(err).Message())
+// authorize is check, and logs a refusal.
+func (s *Server) authorize(c *caller, method string, request any) error {
+	err := s.check(c, method, request)
+	if err != nil {
+		s.log.Warn("admin request refused", "user", c.title(), "address", c.address, "method", method, "error", status.Convert(err).Message())
+	}
+	return err
 }
 
 // changed writes the audit log line for a change, successful or not.
@@ -202,11 +199,7 @@ func describe(request any, failed bool) string {
 		return err.Error()
 	}
 	if len(text) > maxDescription {
-		text = text[:maxDescription]
-		for !utf8.Valid(text) {
-			text = text[:len(text)-1]
-		}
-		return string(text) + "..."
+		return strings.ToValidUTF8(string(text[:maxDescription]), "") + "..."
 	}
 	return string(text)
 }

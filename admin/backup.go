@@ -23,6 +23,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -37,7 +38,7 @@ func (a *api) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreami
 	if v := r.GetVhost(); v != "" && s.VHost(v) == nil {
 		return toStatus(noVHost(v))
 	}
-	d := definitions.Export(s, definitions.ExportOptions{VHost: r.GetVhost()})
+	d := definitions.Export(s, r.GetVhost())
 	first := &adminv1.ListBackupResponse{}
 	for _, w := range d.Warnings {
 		if w.Field == string(definitions.Users) {
@@ -95,12 +96,9 @@ func (a *api) backupQueues(s *meta.State, vhost string) (list []*meta.Queue) {
 
 func (a *api) hasDeadLetterExchange(q *meta.Queue) bool {
 	settings, _ := a.Broker.EffectiveSettings(q, nil)
-	for _, s := range settings {
-		if s.Key == "dead-letter-exchange" && s.Ignored == "" {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(settings, func(s cluster.Setting) bool {
+		return s.Key == "dead-letter-exchange" && s.Ignored == ""
+	})
 }
 
 // engineFor returns a queue's engine if this node leads it, or else a connection to its leader.
@@ -249,15 +247,11 @@ func (a *api) RestoreQueue(stream grpc.ClientStreamingServer[adminv1.RestoreQueu
 		if err != nil {
 			return err
 		}
-		receive := func() (*adminv1.RestoreQueueRequest, error) {
-			if r := first; r != nil {
-				first = nil
-				return r, nil
-			}
-			return stream.Recv()
-		}
 		// after io.EOF, CloseAndRecv returns the cause
-		if err := pass(receive, to.Send); err != nil && !errors.Is(err, io.EOF) {
+		if err = to.Send(first); err == nil {
+			err = pass(stream.Recv, to.Send)
+		}
+		if err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
 		answer, err := to.CloseAndRecv()
@@ -375,22 +369,15 @@ const touchPause = 100 * time.Millisecond
 // keepUsed keeps a queue from expiring until stop is called, however slowly messages come.
 func keepUsed(engine *queue.Queue) (stop func()) {
 	engine.Touch()
-	end := make(chan struct{})
+	ctx, cancel := context.WithCancel(context.Background())
 	var touching sync.WaitGroup
 	touching.Go(func() {
-		beat := time.NewTicker(touchPause)
-		defer beat.Stop()
-		for {
-			select {
-			case <-beat.C:
-				engine.Touch()
-			case <-end:
-				return
-			}
+		for wait(ctx, touchPause) == nil {
+			engine.Touch()
 		}
 	})
 	return func() {
-		close(end)
+		cancel()
 		touching.Wait()
 	}
 }

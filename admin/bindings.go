@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"iter"
 
@@ -51,19 +52,16 @@ func bindingOf(b *meta.Binding) *adminv1.Binding {
 		to = adminv1.DestinationType_DESTINATION_TYPE_EXCHANGE
 	}
 	return &adminv1.Binding{Vhost: text(b.VHost), Source: text(b.Source), Destination: text(b.Destination), DestinationType: to,
-		RoutingKey: text(b.RoutingKey), Arguments: argumentsOf(b.Arguments)}
+		RoutingKey: text(b.RoutingKey), Arguments: Fields(b.Arguments)}
 }
 
 func readBinding(b *adminv1.Binding) (spec cluster.BindingSpec, kind meta.DestinationKind, err error) {
 	if b == nil {
 		return spec, kind, violation("binding", "want a binding")
 	}
-	for _, f := range []struct{ name, value string }{
-		{"source", b.GetSource()}, {"destination", b.GetDestination()}, {"routing_key", b.GetRoutingKey()},
-	} {
-		if len(f.value) > maxShort {
-			return spec, kind, violation("binding."+f.name, "got %d bytes, want at most %d", len(f.value), maxShort)
-		}
+	if err := cmp.Or(checkShort("binding.source", b.GetSource()), checkShort("binding.destination", b.GetDestination()),
+		checkShort("binding.routing_key", b.GetRoutingKey())); err != nil {
+		return spec, kind, err
 	}
 	if b.GetSource() == "" {
 		return spec, kind, violation("binding.source", "want the name of an exchange: %s", defaultExchangeText)

@@ -8,14 +8,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/internal/socket"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
-
-	"github.com/brokerd/brokerd/cluster/auth"
-	"github.com/brokerd/brokerd/internal/socket"
 )
 
 // caller is the authenticated sender of a request.
@@ -87,19 +86,16 @@ func (a *api) callerOf(ctx context.Context) *caller {
 	if c, ok := ctx.Value(callerKey{}).(*caller); ok {
 		return c
 	}
-	c := &caller{node: "another node"}
 	if !a.trusted {
 		return &caller{} // unreachable; this caller has no rights
 	}
-	if md, ok := metadata.FromIncomingContext(ctx); ok {
-		c.user.Name = cmp.Or(first(md.Get(userHeader)), first(md.Get(binaryUserHeader)))
-		c.user.Backend = first(md.Get(ownerHeader))
-		c.ownOnly = len(md.Get(ownerHeader)) > 0
-		if n := first(md.Get(nodeHeader)); n != "" {
-			c.node = n
-		}
+	md, _ := metadata.FromIncomingContext(ctx)
+	name := cmp.Or(first(md.Get(userHeader)), first(md.Get(binaryUserHeader)))
+	return &caller{
+		user:    auth.Identity{Name: name, Backend: first(md.Get(ownerHeader))},
+		ownOnly: len(md.Get(ownerHeader)) > 0,
+		node:    cmp.Or(first(md.Get(nodeHeader)), "another node"),
 	}
-	return c
 }
 
 // Metadata keys that tell another node on whose behalf a call is made.

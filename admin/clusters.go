@@ -66,6 +66,10 @@ func (a *api) alarms() (list []*adminv1.Alarm) {
 	return list
 }
 
+func (a *api) alarmsOf(node string) []*adminv1.Alarm {
+	return slices.DeleteFunc(a.alarms(), func(x *adminv1.Alarm) bool { return x.GetNode() != node })
+}
+
 func alarmText(resource string) string {
 	switch resource {
 	case "memory":
@@ -222,8 +226,5 @@ func (a *api) RebalanceQueues(r *adminv1.RebalanceQueuesRequest, stream grpc.Ser
 	} else {
 		err = a.Broker.Leaders().Rebalance(ctx, f, tell)
 	}
-	if broken != nil {
-		return broken
-	}
-	return toStatus(err)
+	return cmp.Or(broken, toStatus(err))
 }

@@ -3,18 +3,16 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
+	"github.com/brokerd/brokerd/frontend"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
-
-	"github.com/brokerd/brokerd/frontend"
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // ownUser returns "" if the caller has the tag need, or else the user that it is limited to.
@@ -63,7 +61,7 @@ func (a *api) ListConnections(ctx context.Context, r *adminv1.ListConnectionsReq
 	out := &adminv1.ListConnectionsResponse{}
 	l := openList[frontend.OpenConnection, *adminv1.Connection]{
 		key:    func(c *frontend.OpenConnection) string { return keyOf(c.Title) },
-		sketch: func(c *frontend.OpenConnection) *adminv1.Connection { return a.sketchConnection(c) },
+		sketch: a.sketchConnection,
 		show: func(c *frontend.OpenConnection) *adminv1.Connection {
 			st := c.Status()
 			return a.connectionOf(&st)
@@ -109,14 +107,9 @@ func (a *api) connectionOf(c *frontend.ConnectionStatus) *adminv1.Connection {
 		LocalAddress: c.Local, State: connectionStates[c.State], Channels: uint32(max(c.Channels, 0)), Connected: timestamppb.New(c.Since),
 		ClientProperties: fieldsOf(c.ClientProperties()), ClientName: text(c.Name), Mechanism: text(c.Mechanism), Tls: c.TLSVersion != "",
 		HeartbeatSeconds: uint32(c.Heartbeat / time.Second), FrameMax: c.FrameMax, ChannelMax: uint32(c.ChannelMax),
-		ReceivedBytes: c.Received, SentBytes: c.Sent, ReceiveRate: c.ReceiveRate, SendRate: c.SendRate, Messages: countsOf(c.Counts),
+		ReceivedBytes: c.Received, SentBytes: c.Sent, ReceiveRate: c.ReceiveRate, SendRate: c.SendRate, Messages: countedOf(&c.Counts).message(),
 		Reads: c.Reads, Writes: c.Writes, Rates: rates, Protocol: c.Protocol.Title, ProtocolTerm: c.Protocol.Term,
 	}
-}
-
-func countsOf(c frontend.Counts) *adminv1.MessageCounts {
-	n := countedOf(&c)
-	return cmp.Or(n.show(), &adminv1.MessageCounts{})
 }
 
 // errNoConnection is also returned for a connection that the caller may not see.
@@ -165,14 +158,12 @@ func elsewhere(notFound error, unreachable []string) error {
 	return status.Errorf(codes.Unavailable, "%s on the nodes that answered; %v did not", status.Convert(notFound).Message(), unreachable)
 }
 
-const defaultReason = "closed by the administrator"
-
 func reasonOf(reason string) (string, error) {
 	const most = 200
 	if len(reason) > most {
 		return "", violation("reason", "got %d bytes, want at most %d", len(reason), most)
 	}
-	return cmp.Or(reason, defaultReason), nil
+	return cmp.Or(reason, "closed by the administrator"), nil
 }
 
 func (a *api) CloseConnection(ctx context.Context, r *adminv1.CloseConnectionRequest) (*adminv1.CloseConnectionResponse, error) {
@@ -235,8 +226,6 @@ func (a *api) CloseConnections(ctx context.Context, r *adminv1.CloseConnectionsR
 	out.UnreachableNodes = unreachable
 	return out, nil
 }
-
-var errSlow = errors.New("the reader is too slow")
 
 // ProtocolOf returns the name of a connection's protocol. Older nodes send none and speak only one.
 func ProtocolOf(c *adminv1.Connection) string { return cmp.Or(c.GetProtocol(), "AMQP 0-9-1") }

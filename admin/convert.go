@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"math/big"
 	"slices"
@@ -9,11 +10,10 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/brokerd/brokerd/amqp/wire"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // text makes s valid UTF-8, as protobuf strings must be.
@@ -52,17 +52,11 @@ func fieldsOf(t wire.Table) map[string]*adminv1.Value {
 	return m
 }
 
-// argumentsOf converts stored arguments.
-func argumentsOf(stored []byte) map[string]*adminv1.Value {
-	if len(stored) == 0 {
-		return nil
-	}
-	return fieldsOf(tableIn(stored))
-}
+// Fields converts stored arguments for the API.
+func Fields(stored []byte) map[string]*adminv1.Value { return fieldsOf(tableIn(stored)) }
 
 func valueOf(v wire.Value) *adminv1.Value {
-	switch {
-	case v.IsInteger():
+	if v.IsInteger() {
 		return &adminv1.Value{Kind: &adminv1.Value_IntValue{IntValue: v.Int}}
 	}
 	switch v.Kind {
@@ -120,14 +114,12 @@ func tableAt(field string, m map[string]*adminv1.Value, depth int) (wire.Table, 
 	if depth > wire.MaxDepth {
 		return nil, violation(field, "want at most %d tables in each other", wire.MaxDepth)
 	}
-	names := make([]string, 0, len(m))
-	for name := range m {
+	names := slices.Sorted(maps.Keys(m))
+	for _, name := range names {
 		if name == "" || len(name) > maxShort {
 			return nil, violation(field, "got a name of %d bytes, want 1 to %d", len(name), maxShort)
 		}
-		names = append(names, name)
 	}
-	slices.Sort(names)
 	t := make(wire.Table, 0, len(names))
 	for _, name := range names {
 		v, err := readValue(within(field, "."+name), m[name], depth)
@@ -141,6 +133,13 @@ func tableAt(field string, m map[string]*adminv1.Value, depth int) (wire.Table, 
 
 // maxShort is the length of a short string of AMQP in bytes.
 const maxShort = 255
+
+func checkShort(field, value string) error {
+	if len(value) > maxShort {
+		return violation(field, "got %d bytes, want at most %d", len(value), maxShort)
+	}
+	return nil
+}
 
 // within extends a field path for errors, up to a limit: deep paths could take gigabytes.
 func within(field, part string) string {
@@ -203,30 +202,38 @@ func readDecimal(field, s string) (wire.Value, error) {
 	return wire.Value{Kind: wire.KindDecimal, Scale: uint8(len(fraction)), Int: digits.Int64()}, nil
 }
 
+// stringProperty points to the same property in the API's and in AMQP's form.
+type stringProperty struct {
+	name string
+	flag wire.PropertyFlag
+	api  **string
+	amqp *string
+}
+
+func stringProperties(api *adminv1.Properties, amqp *wire.Properties) []stringProperty {
+	return []stringProperty{
+		{"content_type", wire.FlagContentType, &api.ContentType, &amqp.ContentType},
+		{"content_encoding", wire.FlagContentEncoding, &api.ContentEncoding, &amqp.ContentEncoding},
+		{"correlation_id", wire.FlagCorrelationID, &api.CorrelationId, &amqp.CorrelationID},
+		{"reply_to", wire.FlagReplyTo, &api.ReplyTo, &amqp.ReplyTo},
+		{"expiration", wire.FlagExpiration, &api.Expiration, &amqp.Expiration},
+		{"message_id", wire.FlagMessageID, &api.MessageId, &amqp.MessageID},
+		{"type", wire.FlagType, &api.Type, &amqp.Type},
+		{"user_id", wire.FlagUserID, &api.UserId, &amqp.UserID},
+		{"app_id", wire.FlagAppID, &api.AppId, &amqp.AppID},
+		{"cluster_id", wire.FlagClusterID, &api.ClusterId, &amqp.ClusterID},
+	}
+}
+
 func propertiesOf(raw []byte) *adminv1.Properties {
 	p, err := wire.ParseProperties(raw)
 	if err != nil {
 		return &adminv1.Properties{} // unreachable: validated when published
 	}
 	out := &adminv1.Properties{Headers: fieldsOf(p.Headers)}
-	for _, f := range []struct {
-		flag wire.PropertyFlag
-		from string
-		to   **string
-	}{
-		{wire.FlagContentType, p.ContentType, &out.ContentType},
-		{wire.FlagContentEncoding, p.ContentEncoding, &out.ContentEncoding},
-		{wire.FlagCorrelationID, p.CorrelationID, &out.CorrelationId},
-		{wire.FlagReplyTo, p.ReplyTo, &out.ReplyTo},
-		{wire.FlagExpiration, p.Expiration, &out.Expiration},
-		{wire.FlagMessageID, p.MessageID, &out.MessageId},
-		{wire.FlagType, p.Type, &out.Type},
-		{wire.FlagUserID, p.UserID, &out.UserId},
-		{wire.FlagAppID, p.AppID, &out.AppId},
-		{wire.FlagClusterID, p.ClusterID, &out.ClusterId},
-	} {
+	for _, f := range stringProperties(out, &p) {
 		if p.Has(f.flag) {
-			*f.to = new(text(f.from))
+			*f.api = new(text(*f.amqp))
 		}
 	}
 	if p.Has(wire.FlagDeliveryMode) {
@@ -248,30 +255,14 @@ func readProperties(p *adminv1.Properties) (out wire.Properties, err error) {
 	if out.Headers, err = tableOf("properties.headers", p.GetHeaders()); err != nil {
 		return out, err
 	}
-	for _, f := range []struct {
-		name string
-		flag wire.PropertyFlag
-		from *string
-		to   *string
-	}{
-		{"content_type", wire.FlagContentType, p.ContentType, &out.ContentType},
-		{"content_encoding", wire.FlagContentEncoding, p.ContentEncoding, &out.ContentEncoding},
-		{"correlation_id", wire.FlagCorrelationID, p.CorrelationId, &out.CorrelationID},
-		{"reply_to", wire.FlagReplyTo, p.ReplyTo, &out.ReplyTo},
-		{"expiration", wire.FlagExpiration, p.Expiration, &out.Expiration},
-		{"message_id", wire.FlagMessageID, p.MessageId, &out.MessageID},
-		{"type", wire.FlagType, p.Type, &out.Type},
-		{"user_id", wire.FlagUserID, p.UserId, &out.UserID},
-		{"app_id", wire.FlagAppID, p.AppId, &out.AppID},
-		{"cluster_id", wire.FlagClusterID, p.ClusterId, &out.ClusterID},
-	} {
-		if f.from == nil {
+	for _, f := range stringProperties(p, &out) {
+		if *f.api == nil {
 			continue
 		}
-		if len(*f.from) > maxShort {
-			return out, violation("properties."+f.name, "got %d bytes, want at most %d", len(*f.from), maxShort)
+		*f.amqp = **f.api
+		if err := checkShort("properties."+f.name, *f.amqp); err != nil {
+			return out, err
 		}
-		*f.to = *f.from
 		out.Flags |= f.flag
 	}
 	if p.DeliveryMode != nil {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/brokerd/brokerd/admin/definitions"
@@ -15,17 +16,13 @@ func (a *api) ExportDefinitions(_ context.Context, r *adminv1.ExportDefinitionsR
 	if v := r.GetVhost(); v != "" && s.VHost(v) == nil {
 		return nil, toStatus(noVHost(v))
 	}
-	d := definitions.Export(s, definitions.ExportOptions{VHost: r.GetVhost()})
-	out := &adminv1.ExportDefinitionsResponse{Definitions: d.AppendJSON(nil)}
-	out.Warnings = appendProblems(out.Warnings, d.Warnings)
-	return out, nil
+	d := definitions.Export(s, r.GetVhost())
+	return &adminv1.ExportDefinitionsResponse{Definitions: d.AppendJSON(nil), Warnings: appendProblems(nil, d.Warnings)}, nil
 }
 
 // plan parses a file and compares it with the cluster. skip leaves out invalid entries.
 func (a *api) plan(ctx context.Context, data []byte, file, vhost string, skip bool) (definitions.Plan, *definitions.Definitions, error) {
-	if file == "" {
-		file = "definitions"
-	}
+	file = cmp.Or(file, "definitions")
 	parse := definitions.Parse
 	if skip {
 		parse = definitions.ParseValid

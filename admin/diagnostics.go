@@ -251,11 +251,9 @@ func (d *diagnosis) churn() {
 }
 
 func (d *diagnosis) alarms() {
-	for _, alarm := range d.api.alarms() {
-		if alarm.GetNode() == d.node {
-			d.found("alarms", critical, &adminv1.Finding{Finding: "the node is short of " + alarm.GetResource(),
-				Evidence: "an alarm is in force", Remedy: alarm.GetText()})
-		}
+	for _, alarm := range d.api.alarmsOf(d.node) {
+		d.found("alarms", critical, &adminv1.Finding{Finding: "the node is short of " + alarm.GetResource(),
+			Evidence: "an alarm is in force", Remedy: alarm.GetText()})
 	}
 }
 
@@ -429,10 +427,8 @@ func (a *api) CheckHealth(ctx context.Context, r *adminv1.CheckHealthRequest) (*
 	}
 	add("metadata_leader", reason)
 	reason = ""
-	for _, alarm := range a.alarms() {
-		if alarm.GetNode() == node {
-			reason = strings.TrimSpace(reason + " low on " + alarm.GetResource())
-		}
+	for _, alarm := range a.alarmsOf(node) {
+		reason = strings.TrimSpace(reason + " low on " + alarm.GetResource())
 	}
 	add("alarms", reason)
 	reason = ""

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/protoadapt"
 
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -27,9 +28,13 @@ func violation(field, format string, args ...any) error {
 }
 
 func withViolations(text string, list ...*errdetails.BadRequest_FieldViolation) error {
-	st, err := status.New(codes.InvalidArgument, text).WithDetails(&errdetails.BadRequest{FieldViolations: list})
-	if err != nil { // unreachable
-		return status.Error(codes.InvalidArgument, text)
+	return withDetail(codes.InvalidArgument, text, &errdetails.BadRequest{FieldViolations: list})
+}
+
+func withDetail(code codes.Code, text string, detail protoadapt.MessageV1) error {
+	st, err := status.New(code, text).WithDetails(detail)
+	if err != nil { // the detail is not valid UTF-8
+		return status.Error(code, text)
 	}
 	return st.Err()
 }
@@ -66,18 +71,15 @@ func toStatus(err error) error {
 	}
 	var missing *meta.NameError
 	if errors.As(err, &missing) && errors.Is(err, meta.ErrNoNode) {
-		return noNode(err.Error(), missing.Name)
+		// The detail lets clients tell a missing node from other missing objects.
+		return withDetail(codes.NotFound, err.Error(), &errdetails.ResourceInfo{ResourceType: "node", ResourceName: missing.Name})
 	}
-	return status.Error(codeOf(err), err.Error())
-}
-
-// noNode is NOT_FOUND with a detail that lets clients tell a node from other objects.
-func noNode(text, name string) error {
-	st, err := status.New(codes.NotFound, text).WithDetails(&errdetails.ResourceInfo{ResourceType: "node", ResourceName: name})
-	if err != nil { // unreachable
-		return status.Error(codes.NotFound, text)
+	for _, s := range statusCodes {
+		if errors.Is(err, s.err) {
+			return status.Error(s.code, err.Error())
+		}
 	}
-	return st.Err()
+	return status.Error(codes.Internal, err.Error())
 }
 
 // amqpCodes maps AMQP reply codes. INTERNAL_ERROR means a temporary failure of the cluster.
@@ -139,15 +141,6 @@ var statusCodes = []struct {
 	// These come last, because more specific errors wrap them.
 	{context.DeadlineExceeded, codes.DeadlineExceeded},
 	{context.Canceled, codes.Canceled},
-}
-
-func codeOf(err error) codes.Code {
-	for _, s := range statusCodes {
-		if errors.Is(err, s.err) {
-			return s.code
-		}
-	}
-	return codes.Internal
 }
 
 func noVHost(name string) error { return &meta.NameError{Err: meta.ErrNoVHost, Name: name} }

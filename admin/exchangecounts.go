@@ -11,36 +11,34 @@ import (
 )
 
 // exchangeCounts holds message counts, summed over nodes, of the exchanges with any traffic.
-type exchangeCounts struct {
-	of map[exchangeKey]*exchangeCount
-}
+type exchangeCounts map[exchangeKey]*exchangeCount
 
 type exchangeCount struct {
 	n     counted
 	rates *adminv1.MessageRates
 }
 
-func (c *exchangeCounts) add(key exchangeKey, n counted, rates *adminv1.MessageRates) {
-	sum := c.of[key]
+func (c exchangeCounts) add(key exchangeKey, n counted, rates *adminv1.MessageRates) {
+	sum := c[key]
 	if sum == nil {
 		sum = new(exchangeCount)
-		c.of[key] = sum
+		c[key] = sum
 	}
 	for i, v := range n {
 		sum.n[i] += v
 	}
-	sum.rates = addRates(sum.rates, rates)
+	sum.rates = SumRates(sum.rates, rates)
 }
 
-func (c *exchangeCounts) show(out *adminv1.Exchange, x *meta.Exchange) {
-	if sum := c.of[exchangeKey{x.VHost, x.Name}]; sum != nil {
+func (c exchangeCounts) show(out *adminv1.Exchange, x *meta.Exchange) {
+	if sum := c[exchangeKey{x.VHost, x.Name}]; sum != nil {
 		out.Messages, out.Rates = sum.n.show(), sum.rates
 	}
 }
 
 // exchangeCounts sums the traffic of a vhost ("" for all) over all nodes, or only the local one.
-func (a *api) exchangeCounts(ctx context.Context, vhost string, local bool) *exchangeCounts {
-	c := &exchangeCounts{of: make(map[exchangeKey]*exchangeCount)}
+func (a *api) exchangeCounts(ctx context.Context, vhost string, local bool) exchangeCounts {
+	c := make(exchangeCounts)
 	for t := range a.Broker.ExchangeTraffic() {
 		if vhost == "" || t.VHost == vhost {
 			c.add(exchangeKey{t.VHost, t.Name}, countedOfExchange(t), a.meter.ofExchange(t.VHost, t.Name))
@@ -76,7 +74,7 @@ func (a *api) countExchange(ctx context.Context, out *adminv1.GetExchangeRespons
 		answers, _ := askPeers(ctx, a, adminv1.NewExchangeServiceClient, adminv1.ExchangeServiceClient.GetExchange, in)
 		for _, one := range answers {
 			n.add(one.GetExchange().GetMessages())
-			rates = addRates(rates, one.GetExchange().GetRates())
+			rates = SumRates(rates, one.GetExchange().GetRates())
 			out.Histories = append(out.Histories, one.GetHistories()...)
 		}
 	}

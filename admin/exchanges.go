@@ -38,7 +38,7 @@ func (a *api) ListExchanges(ctx context.Context, r *adminv1.ListExchangesRequest
 	counts := a.exchangeCounts(ctx, r.GetVhost(), r.GetLocalOnly())
 	match := func(x *meta.Exchange) bool {
 		return f.match(x.Name) && (r.GetType() == "" || x.Type == r.GetType()) && sees(x.VHost) &&
-			(!r.GetWithMessages() || counts.of[exchangeKey{x.VHost, x.Name}] != nil)
+			(!r.GetWithMessages() || counts[exchangeKey{x.VHost, x.Name}] != nil)
 	}
 	list, next, total := take(p, func(yield func(string, *meta.Exchange) bool) {
 		for v := range s.VHosts() {
@@ -72,7 +72,7 @@ func defaultExchange(vhost string) *meta.Exchange {
 
 func (a *api) exchangeOf(s *meta.State, x *meta.Exchange, sets *policySets) *adminv1.Exchange {
 	out := &adminv1.Exchange{Vhost: text(x.VHost), Name: text(x.Name), Type: text(x.Type), Durable: x.Durable, AutoDelete: x.AutoDelete,
-		Internal: x.Internal, Arguments: argumentsOf(x.Arguments)}
+		Internal: x.Internal, Arguments: Fields(x.Arguments)}
 	a.describeStores(out, s.Stores(x))
 	if x.Name != "" {
 		for range s.BindingsFrom(x.VHost, x.Name) {
@@ -87,7 +87,7 @@ func (a *api) exchangeOf(s *meta.State, x *meta.Exchange, sets *policySets) *adm
 func (a *api) GetExchange(ctx context.Context, r *adminv1.GetExchangeRequest) (*adminv1.GetExchangeResponse, error) {
 	s := a.Broker.State()
 	if s.VHost(r.GetVhost()) == nil {
-		return nil, toStatus(&meta.NameError{Err: meta.ErrNoVHost, Name: r.GetVhost()})
+		return nil, toStatus(noVHost(r.GetVhost()))
 	}
 	x := s.Exchange(r.GetVhost(), r.GetName())
 	if r.GetName() == "" {
@@ -119,8 +119,8 @@ func (a *api) DeclareExchange(ctx context.Context, r *adminv1.DeclareExchangeReq
 	if x == nil {
 		return nil, violation("exchange", "want an exchange")
 	}
-	if len(x.GetName()) > maxShort {
-		return nil, violation("exchange.name", "got %d bytes, want at most %d", len(x.GetName()), maxShort)
+	if err := checkShort("exchange.name", x.GetName()); err != nil {
+		return nil, err
 	}
 	if exchange.Lookup(x.GetType()) == nil && x.GetType() != exchange.Delayed {
 		return nil, violation("exchange.type", "got %q, want one of %v", x.GetType(), append(exchange.Names(), exchange.Delayed))

@@ -244,6 +244,10 @@ func (n *counted) show() *adminv1.MessageCounts {
 	if *n == (counted{}) {
 		return nil
 	}
+	return n.message()
+}
+
+func (n counted) message() *adminv1.MessageCounts {
 	return &adminv1.MessageCounts{Published: n[0], Confirmed: n[1], Returned: n[2], Dropped: n[3], Delivered: n[4], Got: n[5], Acknowledged: n[6],
 		Rejected: n[7], DeliveredAutoAck: n[8], GotAutoAck: n[9], GetEmpty: n[10], Redelivered: n[11], Routed: n[12]}
 }
@@ -268,8 +272,8 @@ func (n *counted) add(m *adminv1.MessageCounts) {
 	}
 }
 
-// addRates adds rates of two nodes, each of which may be nil.
-func addRates(a, b *adminv1.MessageRates) *adminv1.MessageRates {
+// SumRates adds rates of two nodes, each of which may be nil.
+func SumRates(a, b *adminv1.MessageRates) *adminv1.MessageRates {
 	if a == nil || b == nil {
 		return cmp.Or(a, b)
 	}

@@ -31,8 +31,6 @@ type Usage struct {
 	Damage               string // messages lost on disk since the start, if any
 	DamageRemedy         string // what to do about that
 	Release              string // name and version of the program
-	MemoryAlarm          bool
-	DiskAlarm            bool
 	MaxClientConnections int
 
 	HTTPLoginsAccepted, HTTPLoginsRefused uint64 // since the start

@@ -33,10 +33,6 @@ type methodTable struct {
 	streams map[string]grpc.StreamDesc
 }
 
-func newMethodTable() *methodTable {
-	return &methodTable{make(map[string]grpc.MethodDesc), make(map[string]grpc.StreamDesc)}
-}
-
 func (t *methodTable) RegisterService(d *grpc.ServiceDesc, _ any) {
 	for _, m := range d.Methods {
 		t.unary["/"+d.ServiceName+"/"+m.MethodName] = m
@@ -74,9 +70,6 @@ func share(to, from any) error {
 	return nil
 }
 
-// Fields returns stored arguments as the API shows them.
-func Fields(stored []byte) map[string]*adminv1.Value { return argumentsOf(stored) }
-
 // Sum adds the counts of two nodes, each of which may be nil.
 func Sum(a, b *adminv1.MessageCounts) *adminv1.MessageCounts {
 	var n counted
@@ -84,6 +77,3 @@ func Sum(a, b *adminv1.MessageCounts) *adminv1.MessageCounts {
 	n.add(b)
 	return n.show()
 }
-
-// SumRates adds the rates of two nodes, each of which may be nil.
-func SumRates(a, b *adminv1.MessageRates) *adminv1.MessageRates { return addRates(a, b) }

@@ -19,10 +19,8 @@ func limitsOf(l cluster.Limits) map[string]int64 {
 
 // edited returns a copy of old with change applied. A negative value means no limit.
 func edited(old cluster.Limits, change map[string]int64) cluster.Limits {
-	next := maps.Clone(old)
-	if next == nil {
-		next = make(cluster.Limits)
-	}
+	next := make(cluster.Limits)
+	maps.Copy(next, old)
 	for k, n := range change {
 		next[cluster.Limit(k)] = n
 	}

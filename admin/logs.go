@@ -25,7 +25,7 @@ type Logs struct {
 	mu       sync.Mutex
 	lines    []*logLine // a ring once it is full
 	at       int        // where the next one goes
-	watchers map[*logWatcher]struct{}
+	watchers map[*feed[*logLine]]struct{}
 }
 
 type logLine struct {
@@ -33,14 +33,8 @@ type logLine struct {
 	line  *adminv1.WatchLogsResponse // without the node
 }
 
-// logWatcher receives lines until it falls behind.
-type logWatcher struct {
-	lines  chan *logLine
-	lagged chan struct{}
-}
-
 // NewLogs returns Logs without lines.
-func NewLogs() *Logs { return &Logs{watchers: make(map[*logWatcher]struct{})} }
+func NewLogs() *Logs { return &Logs{watchers: make(map[*feed[*logLine]]struct{})} }
 
 // Handler wraps next, and keeps the lines that next accepts.
 func (l *Logs) Handler(next slog.Handler) slog.Handler { return &logHandler{logs: l, next: next} }
@@ -56,17 +50,12 @@ func (l *Logs) add(line *logLine) {
 		l.at = (l.at + 1) % keptLines
 	}
 	for w := range l.watchers {
-		select {
-		case w.lines <- line:
-		default:
-			close(w.lagged)
-			delete(l.watchers, w)
-		}
+		w.put(line)
 	}
 }
 
 // watch returns the last n lines at level or above, and subscribes w, if not nil, to later ones.
-func (l *Logs) watch(n int, level slog.Level, w *logWatcher) (tail []*logLine) {
+func (l *Logs) watch(n int, level slog.Level, w *feed[*logLine]) (tail []*logLine) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i := len(l.lines) - 1; i >= 0 && len(tail) < n; i-- {
@@ -81,7 +70,7 @@ func (l *Logs) watch(n int, level slog.Level, w *logWatcher) (tail []*logLine) {
 	return tail
 }
 
-func (l *Logs) unwatch(w *logWatcher) {
+func (l *Logs) unwatch(w *feed[*logLine]) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.watchers, w)
@@ -113,7 +102,7 @@ func (h *logHandler) Handle(ctx context.Context, r slog.Record) error {
 func (h *logHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	next := *h
 	next.next = h.next.WithAttrs(attrs)
-	next.attrs = append([]*adminv1.LogAttribute(nil), h.attrs...)
+	next.attrs = slices.Clone(h.attrs)
 	for _, a := range attrs {
 		next.attrs = appendAttribute(next.attrs, h.group, a)
 	}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -12,10 +13,8 @@ import (
 )
 
 func (a *api) PublishMessage(ctx context.Context, r *adminv1.PublishMessageRequest) (*adminv1.PublishMessageResponse, error) {
-	for _, f := range []struct{ name, value string }{{"exchange", r.GetExchange()}, {"routing_key", r.GetRoutingKey()}} {
-		if len(f.value) > maxShort {
-			return nil, violation(f.name, "got %d bytes, want at most %d", len(f.value), maxShort)
-		}
+	if err := cmp.Or(checkShort("exchange", r.GetExchange()), checkShort("routing_key", r.GetRoutingKey())); err != nil {
+		return nil, err
 	}
 	properties, err := readProperties(r.GetProperties())
 	if err != nil {
@@ -87,7 +86,7 @@ func (a *api) ExplainRoute(ctx context.Context, r *adminv1.ExplainRouteRequest) 
 		}
 		for _, b := range s.Bindings {
 			step.Bindings = append(step.Bindings, &adminv1.RouteBinding{Destination: text(b.Destination), ToExchange: b.DestinationKind == meta.ToExchange,
-				RoutingKey: text(b.RoutingKey), Arguments: argumentsOf(b.Arguments), Matched: b.Matched, Reason: text(b.Why)})
+				RoutingKey: text(b.RoutingKey), Arguments: Fields(b.Arguments), Matched: b.Matched, Reason: text(b.Why)})
 		}
 		if s.Delayed {
 			out.Unroutable = false

@@ -46,7 +46,7 @@ func (a *api) nodeStatus() *adminv1.GetNodeStatusResponse {
 	out := &adminv1.GetNodeStatusResponse{
 		Uptime: durationpb.New(time.Since(a.started)), Started: timestamppb.New(a.started),
 		Platform: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH, Pid: int64(os.Getpid()), DataDir: a.Host.DataDir(),
-		Usage: usageOf(&u), Objects: a.objects(), Messages: totalsOf(&st), ReceivedBytes: st.BytesRead, SentBytes: st.BytesWritten,
+		Usage: usageOf(&u), Objects: a.objects(), Messages: countedOfStats(&st).message(), ReceivedBytes: st.BytesRead, SentBytes: st.BytesWritten,
 		Time: timestamppb.Now(), Churn: churnOf(&st, a.Broker.Stats()), Quorum: a.quorumCounts(),
 	}
 	out.Objects.Queues, out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx = all.queues, all.ready, all.unacked, all.deadLetters
@@ -59,11 +59,7 @@ func (a *api) nodeStatus() *adminv1.GetNodeStatusResponse {
 			out.Node = n
 		}
 	}
-	for _, alarm := range a.alarms() {
-		if alarm.GetNode() == out.GetNode().GetName() {
-			out.Alarms = append(out.Alarms, alarm)
-		}
-	}
+	out.Alarms = a.alarmsOf(out.GetNode().GetName())
 	for _, l := range a.Host.Listeners() {
 		out.Listeners = append(out.Listeners, &adminv1.Listener{Protocol: l.Protocol, Address: l.Address})
 	}
@@ -85,11 +81,6 @@ func usageOf(u *Usage) *adminv1.NodeUsage {
 func churnOf(st *frontend.Stats, f cluster.Stats) *adminv1.Churn {
 	return &adminv1.Churn{ConnectionsOpened: st.ConnectionsOpened, ConnectionsClosed: st.ConnectionsClosed, ChannelsOpened: st.ChannelsOpened,
 		ChannelsClosed: st.ChannelsClosed, QueuesDeclared: st.QueuesDeclared, QueuesCreated: f.QueuesCreated, QueuesDeleted: f.QueuesDeleted}
-}
-
-func totalsOf(st *frontend.Stats) *adminv1.MessageCounts {
-	n := countedOfStats(st)
-	return cmp.Or(n.show(), &adminv1.MessageCounts{})
 }
 
 func (a *api) GetEnvironment(ctx context.Context, r *adminv1.GetEnvironmentRequest) (*adminv1.GetEnvironmentResponse, error) {
@@ -140,21 +131,15 @@ func (a *api) drain(ctx context.Context, keepQueues bool, send func(*adminv1.Dra
 		}
 		return n
 	}
-	total := led()
+	total, drain := led(), a.Broker.Leaders().Drain
 	if keepQueues {
-		total = 0
+		total, drain = 0, a.Broker.Leaders().DrainInPlace
 	}
 	if err := send(&adminv1.DrainNodeResponse{Step: "the drain begins", Total: total}); err != nil {
 		return err
 	}
 	ended := make(chan error, 1)
-	go func() {
-		if keepQueues {
-			ended <- a.Broker.Leaders().DrainInPlace(a.actor(ctx))
-		} else {
-			ended <- a.Broker.Leaders().Drain(a.actor(ctx))
-		}
-	}()
+	go func() { ended <- drain(a.actor(ctx)) }()
 	moved := func() uint64 { return total - min(total, led()) }
 	tick := time.NewTicker(drainTell)
 	defer tick.Stop()
@@ -162,11 +147,8 @@ func (a *api) drain(ctx context.Context, keepQueues bool, send func(*adminv1.Dra
 	for told := uint64(0); ; {
 		select {
 		case err := <-ended:
-			switch {
-			case broken != nil:
-				return broken
-			case err != nil:
-				return toStatus(err)
+			if err := cmp.Or(broken, toStatus(err)); err != nil {
+				return err
 			}
 			return send(&adminv1.DrainNodeResponse{Step: "the node is drained", Done: moved(), Total: total})
 		case <-tick.C:

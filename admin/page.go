@@ -97,16 +97,6 @@ func sorted[T any](items []T, key func(T) string) iter.Seq2[string, T] {
 	}
 }
 
-// merge makes one page of the same page of several nodes, each with the number of its items on all
-// pages. more says that a node has more behind its page.
-func merge[T any](p page, key func(T) string, parts [][]T, more bool) (list []T, next string) {
-	list, next, _ = take(page{size: p.size}, sorted(slices.Concat(parts...), key))
-	if next == "" && more && len(list) > 0 {
-		next = pageToken(key(list[len(list)-1]))
-	}
-	return list, next
-}
-
 type listRequest interface {
 	paging.Request
 	GetNamePrefix() string
@@ -154,7 +144,9 @@ func mergeAnswers[R listResponse, T any](p page, o order[T], key func(T) string,
 	if o.by != nil {
 		return mergeOrdered(o, p, key, parts), "", total
 	}
-	p.size += o.offset
-	list, next = merge(p, key, parts, more)
+	list, next, _ = take(page{size: p.size + o.offset}, sorted(slices.Concat(parts...), key))
+	if next == "" && more && len(list) > 0 {
+		next = pageToken(key(list[len(list)-1]))
+	}
 	return list[min(o.offset, len(list)):], next, total
 }

@@ -17,10 +17,7 @@ import (
 
 // tableIn decodes stored arguments, which were validated when they were declared.
 func tableIn(stored []byte) wire.Table {
-	t, err := wire.ParseTable(stored)
-	if err != nil {
-		return nil
-	}
+	t, _ := wire.ParseTable(stored)
 	return t
 }
 

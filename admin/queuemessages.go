@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -107,21 +108,17 @@ func (a *api) PeekMessages(ctx context.Context, r *adminv1.PeekMessagesRequest) 
 		if err != nil {
 			return nil, toStatus(access.QueueError(err, q.Name))
 		}
-		full := false
 		for i := range list {
 			m := &list[i]
 			if len(out.Messages) == count || shown >= maxShown { // the next request resumes here
-				out.NextOffset, full = m.Offset, true
-				break
+				out.NextOffset = m.Offset
+				return out, nil
 			}
 			out.Examined++
 			if f.match(m.Record.RoutingKey, m.Record.Properties, m.Record.Body) {
 				out.Messages = append(out.Messages, messageOf(&m.Record, m.Offset, m.Priority, m.Redelivered, m.Failures, limit))
 				shown += min(len(m.Record.Body), limit)
 			}
-		}
-		if full {
-			return out, nil
 		}
 		if next == nil {
 			out.End = true
@@ -226,7 +223,7 @@ func (a *api) RedriveMessages(r *adminv1.RedriveMessagesRequest, stream grpc.Ser
 	if err != nil {
 		return err
 	}
-	return stream.Send(d.shown())
+	return stream.Send(proto.CloneOf(&d.progress))
 }
 
 // redrive is one call of RedriveMessages.
@@ -241,25 +238,17 @@ type redrive struct {
 	kept     []queue.Range // skipped; held until the end so that they are not fetched again
 }
 
-func (d *redrive) shown() *adminv1.RedriveMessagesResponse {
-	return &adminv1.RedriveMessagesResponse{Sent: d.progress.Sent, Skipped: d.progress.Skipped, Total: d.progress.Total, Reason: d.progress.Reason}
-}
-
 // run examines at most ready messages.
 func (d *redrive) run(stream grpc.ServerStreamingServer[adminv1.RedriveMessagesResponse], ready uint64) error {
 	for looked := uint64(1); looked <= ready; looked++ {
 		if c := d.request.GetCount(); c > 0 && d.progress.Sent >= c {
 			return nil
 		}
-		more, err := d.next(stream.Context())
-		if err != nil {
+		if more, err := d.next(stream.Context()); !more {
 			return toStatus(err)
 		}
-		if !more {
-			return nil
-		}
 		if looked%redriveTell == 0 {
-			if err := stream.Send(d.shown()); err != nil {
+			if err := stream.Send(proto.CloneOf(&d.progress)); err != nil {
 				return err
 			}
 		}
@@ -277,7 +266,7 @@ func (d *redrive) keep(offset uint64, reason string) {
 	d.kept = append(d.kept, queue.Range{First: offset, Last: offset})
 }
 
-// next handles one message. more is false if the queue is empty.
+// next handles one message. more is false after an error, or if the queue is empty.
 func (d *redrive) next(ctx context.Context) (more bool, err error) {
 	if err := ctx.Err(); err != nil {
 		return false, err
@@ -370,10 +359,8 @@ func (d *redrive) origin(rec *block.Record) (m frontend.Message, reason string) 
 
 // wait waits for d or the end of ctx.
 func wait(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()

@@ -143,12 +143,9 @@ func (a *api) sketchQueue(out *adminv1.Queue, q *indexed, needs statKind, sets *
 		return
 	}
 	g := a.gaugeOf(q)
-	if g == nil {
-		g = none
-	}
 	out.State = adminv1.QueueState_QUEUE_STATE_RUNNING
-	if g == none {
-		out.State = adminv1.QueueState_QUEUE_STATE_DOWN
+	if g == nil {
+		g, out.State = none, adminv1.QueueState_QUEUE_STATE_DOWN
 	}
 	switch n := g.Counters(); needs {
 	case gauges:
@@ -243,7 +240,7 @@ func (a *api) homeOf(q *meta.Queue) *homeNames {
 func (a *api) describeQueue(out *adminv1.Queue, q *meta.Queue, home *homeNames) {
 	out.Vhost, out.Name, out.Type, out.Id = text(q.VHost), text(q.Name), q.Type, q.ID
 	out.Leader, out.Members, out.Online = home.leader, home.members, home.online
-	out.Durable, out.AutoDelete, out.Exclusive, out.Arguments = q.Durable, q.AutoDelete, q.Exclusive, argumentsOf(q.Arguments)
+	out.Durable, out.AutoDelete, out.Exclusive, out.Arguments = q.Durable, q.AutoDelete, q.Exclusive, Fields(q.Arguments)
 	out.State = adminv1.QueueState_QUEUE_STATE_DOWN
 	if f, known := a.Broker.QueueStats(q.ID); known {
 		out.State = adminv1.QueueState_QUEUE_STATE_RUNNING

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -10,6 +11,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/brokerd/brokerd/admin/socket"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/frontend"
+	descriptors "github.com/brokerd/brokerd/internal/socket"
+	netsocket "github.com/brokerd/brokerd/internal/socket"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"golang.org/x/net/netutil"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -19,13 +26,6 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/reflection"
 	"google.golang.org/grpc/status"
-
-	"github.com/brokerd/brokerd/admin/socket"
-	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/frontend"
-	descriptors "github.com/brokerd/brokerd/internal/socket"
-	netsocket "github.com/brokerd/brokerd/internal/socket"
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // Options configure a Server.
@@ -136,9 +136,7 @@ func New(o Options) (*Server, error) {
 	if o.Broker == nil || o.AMQP == nil || o.Host == nil {
 		return nil, errors.New("admin: a server needs a broker, an AMQP server and a host")
 	}
-	if o.Logger == nil {
-		o.Logger = slog.Default()
-	}
+	o.Logger = cmp.Or(o.Logger, slog.Default())
 	s := &Server{opts: o, log: o.Logger, logins: make(chan struct{}, maxLogins), streams: make(chan struct{}, maxStreams),
 		health: health.NewServer(), done: make(chan struct{})}
 	s.life, s.release = context.WithCancel(context.Background())
@@ -146,7 +144,7 @@ func New(o Options) (*Server, error) {
 		latest: &latest{wanted: make(chan struct{}, 1)}}
 	s.api.meter = newMeter(s.api)
 	s.serving.Go(func() { s.api.meter.run(s.done) })
-	s.methods = newMethodTable()
+	s.methods = &methodTable{make(map[string]grpc.MethodDesc), make(map[string]grpc.StreamDesc)}
 	s.api.register(s.methods)
 	return s, nil
 }

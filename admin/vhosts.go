@@ -72,7 +72,7 @@ func (a *api) clusterStats(ctx context.Context) (sums map[string]*vhostStats, un
 			f.delayed += v.GetMessagesDelayed()
 			f.connections += v.GetConnections()
 			f.traffic.add(v.GetMessages())
-			f.rates = addRates(f.rates, v.GetRates())
+			f.rates = SumRates(f.rates, v.GetRates())
 			f.received += v.GetReceivedBytes()
 			f.sent += v.GetSentBytes()
 			f.receiveRate += v.GetReceiveRate()
@@ -89,23 +89,17 @@ func (a *api) ListVHosts(ctx context.Context, r *adminv1.ListVHostsRequest) (*ad
 		return nil, err
 	}
 	c, s := a.callerOf(ctx), a.Broker.State()
-	list, next, total := take(p, func(yield func(string, *meta.VHost) bool) {
-		for v := range s.VHosts() {
-			if f.match(v.Name) && a.sees(c, v.Name, monitoring) && !yield(keyOf(v.Name), v) {
-				return
-			}
-		}
-	})
+	out := &adminv1.ListVHostsResponse{}
 	var sums map[string]*vhostStats
-	out := &adminv1.ListVHostsResponse{NextPageToken: next, TotalSize: total}
 	if a.trusted {
 		sums = a.census().cloneStats()
 	} else {
 		sums, out.UnreachableNodes = a.clusterStats(ctx)
 	}
-	for _, v := range list {
-		out.Vhosts = append(out.Vhosts, a.vhost(v, sums))
-	}
+	match := func(v *meta.VHost) bool { return f.match(v.Name) && a.sees(c, v.Name, monitoring) }
+	key := func(v *meta.VHost) string { return keyOf(v.Name) }
+	show := func(v *meta.VHost) *adminv1.VHost { return a.vhost(v, sums) }
+	out.Vhosts, out.NextPageToken, out.TotalSize = takeMatching(p, s.VHosts(), match, key, show)
 	return out, f.err
 }
 

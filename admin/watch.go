@@ -60,7 +60,7 @@ func (f *feed[T]) serve(ctx context.Context, send func(T) error) error {
 	case err := <-failed:
 		return err
 	case <-f.lagged:
-		return status.Errorf(codes.ResourceExhausted, "%v: %d items were waiting for it", errSlow, cap(f.items))
+		return status.Errorf(codes.ResourceExhausted, "the reader is too slow: %d items were waiting for it", cap(f.items))
 	case <-ctx.Done():
 		return status.FromContextError(ctx.Err()).Err()
 	}
@@ -266,9 +266,9 @@ func (a *api) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.ServerStreaming
 		m.Node = node
 		return m
 	}
-	var w *logWatcher
+	var w *feed[*logLine]
 	if !r.GetNoFollow() {
-		w = &logWatcher{lines: make(chan *logLine, watchBuffer), lagged: make(chan struct{})}
+		w = newFeed[*logLine]()
 		defer a.Logs.unwatch(w)
 	}
 	for _, l := range a.Logs.watch(int(r.GetTail()), level, w) {
@@ -288,7 +288,7 @@ func (a *api) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.ServerStreaming
 	others.Go(func() {
 		for {
 			select {
-			case l := <-w.lines:
+			case l := <-w.items:
 				if l.level >= level {
 					f.put(show(l))
 				}
@@ -301,9 +301,8 @@ func (a *api) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.ServerStreaming
 		}
 	})
 	if !r.GetLocalOnly() {
-		tail := r.GetTail()
 		follow(ctx, a, &others, func(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ServerStreamingClient[adminv1.WatchLogsResponse], error) {
-			return adminv1.NewWatchServiceClient(conn).WatchLogs(ctx, &adminv1.WatchLogsRequest{Level: r.GetLevel(), Tail: tail, LocalOnly: true})
+			return adminv1.NewWatchServiceClient(conn).WatchLogs(ctx, &adminv1.WatchLogsRequest{Level: r.GetLevel(), Tail: r.GetTail(), LocalOnly: true})
 		}, f.put)
 	}
 	return f.serve(ctx, stream.Send)
@@ -322,11 +321,9 @@ func (a *api) pastLogs(ctx context.Context, r *adminv1.WatchLogsRequest, stream 
 		}
 		return list, pass(lines.Recv, func(m *adminv1.WatchLogsResponse) error { list = append(list, m); return nil })
 	})
-	for _, lines := range answers {
-		for _, l := range lines {
-			if err := stream.Send(l); err != nil {
-				return err
-			}
+	for _, l := range slices.Concat(answers...) {
+		if err := stream.Send(l); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -100,9 +100,6 @@ func (h host) Usage() admin.Usage {
 		u.StoreTrouble, u.StoreRemedy = err.Error(), remedyOf(err)
 	}
 	h.describeDamage(&u)
-	if s := h.shortages.Load(); s != nil {
-		u.MemoryAlarm, u.DiskAlarm = s.memory, s.disk
-	}
 	return u
 }
 

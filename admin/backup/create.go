@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"archive/tar"
 	"bytes"
 	"context"
 	"crypto/rand"
@@ -9,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -67,7 +69,7 @@ func Create(ctx context.Context, conn grpc.ClientConnInterface, dir string, o Cr
 	}
 	info, err := create(ctx, conn, f, o)
 	if err != nil {
-		f.remove()
+		_ = os.RemoveAll(dir) // it was empty before; leftovers without checksums are not a backup
 	}
 	return info, err
 }
@@ -77,7 +79,7 @@ func CreateTar(ctx context.Context, conn grpc.ClientConnInterface, w io.Writer, 
 	if o.Since != nil {
 		return Info{}, errors.New("an incremental backup needs a directory")
 	}
-	return create(ctx, conn, newTar(w), o)
+	return create(ctx, conn, &files{tar: tar.NewWriter(w)}, o)
 }
 
 func create(ctx context.Context, conn grpc.ClientConnInterface, f *files, o CreateOptions) (Info, error) {

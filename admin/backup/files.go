@@ -35,8 +35,6 @@ func newDir(dir string) (*files, error) {
 	return &files{dir: dir}, nil
 }
 
-func newTar(w io.Writer) *files { return &files{tar: tar.NewWriter(w)} }
-
 // file is a file being written. For a tar it is buffered, because the header needs the size.
 type file struct {
 	files *files
@@ -125,10 +123,4 @@ func (f *files) finish() error {
 		return err
 	}
 	return durable.Replace(filepath.Join(f.dir, sumsFile), sums, 0o600)
-}
-
-func (f *files) remove() {
-	if f.dir != "" {
-		_ = os.RemoveAll(f.dir) // leftovers without checksums are not a backup
-	}
 }

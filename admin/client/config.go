@@ -115,10 +115,8 @@ func (c *Config) check(file string) error {
 			}
 		}
 	}
-	if c.Current != "" {
-		if _, ok := c.Contexts[c.Current]; !ok {
-			return Problemf(ExitConfig, "%s: the current context %q is not in it; choose one with brokerctl config use", file, c.Current)
-		}
+	if _, ok := c.Contexts[c.Current]; !ok && c.Current != "" {
+		return Problemf(ExitConfig, "%s: the current context %q is not in it; choose one with brokerctl config use", file, c.Current)
 	}
 	return nil
 }

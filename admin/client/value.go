@@ -7,15 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // Types that JSON lacks: {"$bytes": "base64"}, {"$timestamp": seconds}, {"$decimal": "12.50"}.
@@ -78,8 +78,7 @@ func plainValue(s string) *adminv1.Value {
 			return &adminv1.Value{Kind: &adminv1.Value_DoubleValue{DoubleValue: f}}
 		}
 	}
-	switch s {
-	case "true", "false":
+	if s == "true" || s == "false" {
 		return &adminv1.Value{Kind: &adminv1.Value_BoolValue{BoolValue: s == "true"}}
 	}
 	return &adminv1.Value{Kind: &adminv1.Value_StringValue{StringValue: s}}
@@ -243,9 +242,8 @@ func Plain(v *adminv1.Value) any {
 // PlainTable converts a table for package output, sorted by name.
 func PlainTable(t map[string]*adminv1.Value) output.Object {
 	o := make(output.Object, 0, len(t))
-	for name, v := range t {
-		o = append(o, output.Member{Name: name, Value: Plain(v)})
+	for _, name := range slices.Sorted(maps.Keys(t)) {
+		o = append(o, output.Member{Name: name, Value: Plain(t[name])})
 	}
-	slices.SortFunc(o, func(a, b output.Member) int { return strings.Compare(a.Name, b.Name) })
 	return o
 }

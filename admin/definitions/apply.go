@@ -140,16 +140,11 @@ func (a *application) phase(ctx context.Context, plan Plan, kinds []Kind, deleti
 		group.Go(func() error { return a.step(running, step) })
 	}
 	if err := group.Wait(); err != nil {
-		return fmt.Errorf("%w (%s before that; what was done stays, and applying again does the rest)", err, a.summary())
+		c := a.report.Counts
+		return fmt.Errorf("%w (%d created, %d updated, %d deleted before that; what was done stays, and applying again does the rest)",
+			err, c.Create, c.Update, c.Delete)
 	}
 	return context.Cause(ctx)
-}
-
-func (a *application) summary() string {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	c := &a.report.Counts
-	return fmt.Sprintf("%d created, %d updated, %d deleted", c.Create, c.Update, c.Delete)
 }
 
 func (a *application) finish(step *Step, as Action) {
@@ -172,7 +167,6 @@ func (a *application) step(ctx context.Context, step *Step) error {
 	} else {
 		err = a.put(ctx, step)
 	}
-	as := step.Action
 	var amqp *wire.Error
 	if step.Action == Create && errors.As(err, &amqp) && (amqp.Code == wire.PreconditionFailed || amqp.Code == wire.ResourceLocked) {
 		// A client has meanwhile declared it differently.
@@ -188,7 +182,7 @@ func (a *application) step(ctx context.Context, step *Step) error {
 		}
 		return fmt.Errorf("%s%s: %w", where, step, err)
 	}
-	a.finish(step, as)
+	a.finish(step, step.Action)
 	return nil
 }
 

@@ -28,8 +28,6 @@ type argumentError struct {
 	want  string
 }
 
-func (e *argumentError) Error() string { return e.want }
-
 // in prepends a step to the path. Paths are built only for errors: they can be long.
 func (e *argumentError) in(step string) *argumentError {
 	e.path = step + e.path
@@ -176,9 +174,6 @@ func argumentsJSON(content []byte, sorted bool) []byte {
 
 // lossy describes what JSON loses of stored arguments, apart from number widths, or returns "".
 func lossy(content []byte) string {
-	if len(content) == 0 {
-		return ""
-	}
 	t, err := wire.ParseTable(content)
 	if err != nil {
 		return "damaged arguments are left out"

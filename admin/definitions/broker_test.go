@@ -86,7 +86,7 @@ func wantNoDiff(t testing.TB, b *cluster.Broker, d *Definitions) {
 }
 
 func export(b *cluster.Broker, vhost string) []byte {
-	return Export(b.State(), ExportOptions{VHost: vhost}).AppendJSON(nil)
+	return Export(b.State(), vhost).AppendJSON(nil)
 }
 
 func readFile(t testing.TB, name string) []byte {

@@ -15,6 +15,6 @@ func Check(path string) error {
 	return err
 }
 
-func errDetached(path string) error {
+func errDetached(path string) Errors {
 	return Errors{{Position: Position{File: path}, Text: "definitions of one vhost; want those of a cluster, in which each names its vhost"}}
 }

@@ -91,13 +91,9 @@ func compare(s *meta.State, have, want item) Step {
 
 // inherit fills in the fields that the file omits from the existing object.
 func inherit(s *meta.State, have, want item) item {
-	switch w := want.(type) {
+	switch old := have.(type) {
 	case *vhost:
-		old, ok := have.(*vhost)
-		if !ok {
-			return want
-		}
-		v := *w
+		v := *want.(*vhost)
 		if !v.given["description"] {
 			v.Description = old.Description
 		}
@@ -118,22 +114,14 @@ func inherit(s *meta.State, have, want item) item {
 		}
 		return &v
 	case *queue:
-		old, ok := have.(*queue)
-		if !ok || w.typed {
-			return want
-		}
-		q := *w
-		if v, ok := table(old.Arguments).Get(queueType); ok {
-			q.Type, q.Arguments = old.Type, table(w.Arguments).Set(queueType, v).Encode()
+		q := *want.(*queue)
+		if v, ok := table(old.Arguments).Get(queueType); ok && !q.typed {
+			q.Type, q.Arguments = old.Type, table(q.Arguments).Set(queueType, v).Encode()
 		}
 		return &q
 	case *user:
-		old, ok := have.(*user)
-		if !ok {
-			return want
-		}
-		u := *w
-		if !u.limitsGiven {
+		u := *want.(*user)
+		if u.limits == nil {
 			u.limits = old.limits
 		}
 		if u.password != "" && meta.VerifyPassword(s.User(u.Name), u.password) {
@@ -189,8 +177,6 @@ func gone(i item, going map[Kind]map[string]bool) bool {
 
 // kept protects operator policies from a file without parameters, the section that lists them.
 func kept(i item, d *Definitions) bool {
-	if p, ok := i.(*policy); ok && p.Operator {
-		return !d.sections[Parameters]
-	}
-	return false
+	p, ok := i.(*policy)
+	return ok && p.Operator && !d.sections[Parameters]
 }

@@ -10,13 +10,6 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// ExportOptions say what to export.
-type ExportOptions struct {
-	// VHost is the only vhost to export; empty for the whole cluster. One that does not exist has
-	// nothing in it.
-	VHost string
-}
-
 // Names of global parameters. Those with internalPrefix are neither exported nor imported.
 const (
 	clusterName    = "cluster_name"
@@ -27,8 +20,8 @@ const (
 // Like RabbitMQ it omits exclusive queues, amq. names, bindings to omitted queues and implicit
 // bindings (docs/behaviour.md 19.3). It keeps internal exchanges, which bindings may need. Warnings
 // name arguments that JSON cannot represent, and users who cannot log in to RabbitMQ.
-func Export(s *meta.State, o ExportOptions) *Definitions {
-	d := collect(s, o.VHost, false)
+func Export(s *meta.State, vhost string) *Definitions {
+	d := collect(s, vhost, false)
 	d.sortBindings()
 	d.warnOfHashes()
 	return d
@@ -130,7 +123,7 @@ func userOf(s *meta.State, u *meta.User) *user {
 			limits = stored
 		}
 	}
-	return &user{User: *u, limits: limits, limitsGiven: true}
+	return &user{User: *u, limits: limits}
 }
 
 func (c *collector) parameters() {

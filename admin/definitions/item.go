@@ -54,19 +54,18 @@ type Field struct {
 // origin is where an item comes from; the zero origin is the state.
 type origin struct {
 	place
-	index int
+	section Kind // may differ from the item's kind, as for operator policies and vhost limits
+	index   int
 }
 
 func (o origin) where() place { return o.place }
 
-func pathOf(section Kind, index int) string { return string(section) + "[" + strconv.Itoa(index) + "]" }
+func (o origin) path() string { return string(o.section) + "[" + strconv.Itoa(o.index) + "]" }
 
 // join makes one key of several names, which may hold any character.
 func join(parts ...string) string {
 	for i, p := range parts {
-		if strings.Contains(p, "\x00") {
-			parts[i] = strings.ReplaceAll(p, "\x00", "\x00\xff")
-		}
+		parts[i] = strings.ReplaceAll(p, "\x00", "\x00\xff")
 	}
 	return strings.Join(parts, "\x00")
 }
@@ -84,7 +83,6 @@ type vhost struct {
 const mergePolicies = "merge_policies"
 
 func (v *vhost) kind() Kind    { return VHosts }
-func (v *vhost) path() string  { return pathOf(VHosts, v.index) }
 func (v *vhost) in() string    { return "" }
 func (v *vhost) id() string    { return v.Name }
 func (v *vhost) label() string { return v.Name }
@@ -103,12 +101,10 @@ func (v *vhost) fields() []Field {
 func (v *vhost) appendJSON(b []byte, _ bool) []byte {
 	w := startObject(b)
 	w.text("name", v.Name)
-	m := v.metadata()
-	if m == nil {
-		return w.end()
+	if m := v.metadata(); m != nil {
+		v.describe(w)
+		w.raw("metadata", m)
 	}
-	v.describe(w)
-	w.raw("metadata", m)
 	return w.end()
 }
 
@@ -143,21 +139,18 @@ func (v *vhost) metadata() []byte {
 type user struct {
 	origin
 	meta.User
-	password    string         // plain text from a hand-written file, or empty
-	limits      cluster.Limits // nil if the file omits them
-	limitsGiven bool
+	password string         // plain text from a hand-written file, or empty
+	limits   cluster.Limits // nil if the file omits them
 }
 
 func (u *user) kind() Kind    { return Users }
-func (u *user) path() string  { return pathOf(Users, u.index) }
 func (u *user) in() string    { return "" }
 func (u *user) id() string    { return u.Name }
 func (u *user) label() string { return u.Name }
 
 // fields includes the hash for comparison; Diff hides it.
 func (u *user) fields() []Field {
-	tags := slices.Clone(u.Tags)
-	slices.Sort(tags)
+	tags := slices.Sorted(slices.Values(u.Tags))
 	return []Field{
 		{secretField, u.HashAlgorithm + " " + base64.StdEncoding.EncodeToString(u.PasswordHash)},
 		{"tags", string(appendArray(nil, tags, appendString))},
@@ -206,7 +199,6 @@ type permission struct {
 }
 
 func (p *permission) kind() Kind    { return Permissions }
-func (p *permission) path() string  { return pathOf(Permissions, p.index) }
 func (p *permission) in() string    { return p.VHost }
 func (p *permission) id() string    { return join(p.VHost, p.User) }
 func (p *permission) label() string { return p.User }
@@ -233,7 +225,6 @@ type topicPermission struct {
 }
 
 func (p *topicPermission) kind() Kind    { return TopicPermissions }
-func (p *topicPermission) path() string  { return pathOf(TopicPermissions, p.index) }
 func (p *topicPermission) in() string    { return p.VHost }
 func (p *topicPermission) id() string    { return join(p.VHost, p.User, p.Exchange) }
 func (p *topicPermission) label() string { return p.User + " on " + p.Exchange }
@@ -259,7 +250,6 @@ func (p *topicPermission) appendJSON(b []byte, _ bool) []byte {
 type parameter struct {
 	origin
 	meta.Parameter
-	section Kind // in the file; RabbitMQ 4 writes limits among the vhosts
 }
 
 func (p *parameter) kind() Kind {
@@ -274,9 +264,9 @@ func (p *parameter) global() bool { return p.VHost == "" && p.section != Paramet
 
 func (p *parameter) path() string {
 	if p.section == VHosts {
-		return pathOf(VHosts, p.index) + ".limits"
+		return p.origin.path() + ".limits"
 	}
-	return pathOf(cmp.Or(p.section, p.kind()), p.index)
+	return p.origin.path()
 }
 
 func (p *parameter) in() string { return p.VHost }
@@ -329,12 +319,6 @@ type policy struct {
 }
 
 func (p *policy) kind() Kind { return Policies }
-func (p *policy) path() string {
-	if p.Operator {
-		return pathOf(Parameters, p.index)
-	}
-	return pathOf(Policies, p.index)
-}
 func (p *policy) in() string { return p.VHost }
 func (p *policy) id() string { return join(p.VHost, strconv.FormatBool(p.Operator), p.Name) }
 func (p *policy) label() string {

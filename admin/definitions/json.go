@@ -146,11 +146,16 @@ func comment(data []byte) int {
 // next skips space, and consumes c if it follows.
 func (s *scanner) next(c byte) bool {
 	s.space()
-	if s.pos < len(s.data) && s.data[s.pos] == c {
+	return s.accept(string(c))
+}
+
+// accept consumes the next byte if it is in set.
+func (s *scanner) accept(set string) bool {
+	ok := s.pos < len(s.data) && strings.IndexByte(set, s.data[s.pos]) >= 0
+	if ok {
 		s.pos++
-		return true
 	}
-	return false
+	return ok
 }
 
 // peek skips space and returns the byte that follows, 0 at the end.
@@ -200,24 +205,15 @@ func (s *scanner) sequence(open, end byte, element func() error) error {
 	if s.depth > maxNesting {
 		return s.wrong(s.pos-1, "nested deeper than %d levels", maxNesting)
 	}
-	if s.next(end) {
-		return nil
-	}
-	for {
+	for !s.next(end) {
 		if err := element(); err != nil {
 			return err
 		}
-		switch {
-		case s.next(','):
-			if s.next(end) {
-				return nil
-			}
-		case s.next(end):
-			return nil
-		default:
+		if !s.next(',') && s.peek() != end {
 			return s.wrong(s.pos, "found %s, want a comma or %s for the %q before", s.found(), quote(string(end)), string(open))
 		}
 	}
+	return nil
 }
 
 func (s *scanner) value() (v value, err error) {
@@ -259,7 +255,7 @@ func (s *scanner) value() (v value, err error) {
 
 func (s *scanner) word() (kind, string, error) {
 	for word, k := range map[string]kind{"null": null, "true": boolean, "false": boolean} {
-		if strings.HasPrefix(string(s.data[s.pos:min(len(s.data), s.pos+len(word))]), word) {
+		if bytes.HasPrefix(s.data[s.pos:], []byte(word)) {
 			s.pos += len(word)
 			return k, word, nil
 		}
@@ -269,8 +265,7 @@ func (s *scanner) word() (kind, string, error) {
 
 // digits consumes digits and counts them.
 func (s *scanner) digits() (n int) {
-	for s.pos < len(s.data) && s.data[s.pos] >= '0' && s.data[s.pos] <= '9' {
-		s.pos++
+	for s.accept("0123456789") {
 		n++
 	}
 	return n
@@ -278,21 +273,15 @@ func (s *scanner) digits() (n int) {
 
 func (s *scanner) number() (string, error) {
 	start := s.pos
-	if s.data[s.pos] == '-' {
-		s.pos++
-	}
+	s.accept("-")
 	first := s.pos
 	n := s.digits()
 	ok := n == 1 || n > 1 && s.data[first] != '0'
-	if ok && s.pos < len(s.data) && s.data[s.pos] == '.' {
-		s.pos++
+	if ok && s.accept(".") {
 		ok = s.digits() > 0
 	}
-	if ok && s.pos < len(s.data) && (s.data[s.pos] == 'e' || s.data[s.pos] == 'E') {
-		s.pos++
-		if s.pos < len(s.data) && (s.data[s.pos] == '+' || s.data[s.pos] == '-') {
-			s.pos++
-		}
+	if ok && s.accept("eE") {
+		s.accept("+-")
 		ok = s.digits() > 0
 	}
 	if !ok {

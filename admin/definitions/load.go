@@ -56,10 +56,7 @@ func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) 
 	if err != nil {
 		return nil, err
 	}
-	value, err := json.Marshal(map[string]string{"sha256": digest})
-	if err != nil {
-		return nil, err
-	}
+	value := fmt.Appendf(nil, `{"sha256":%q}`, digest)
 	if _, err := b.PutParameter(ctx, meta.Parameter{Name: loadedParameter, Value: value}); err != nil {
 		return nil, fmt.Errorf("noting that definitions were loaded: %w", err)
 	}
@@ -141,13 +138,11 @@ func parseAll(ctx context.Context, files []file, parse func(context.Context, []b
 		var errs Errors
 		switch {
 		case errors.As(err, &errs):
-			for _, p := range errs {
-				wrong.add(p)
-			}
+			wrong.add(errs...)
 		case err != nil:
 			return nil, err
 		case d.detached && len(files) > 1:
-			wrong.add(&Problem{Position: Position{File: f.name}, Text: "definitions of one vhost; want those of a cluster, in which each names its vhost"})
+			wrong.add(errDetached(f.name)...)
 		case i == 0:
 			all = d
 		default:

@@ -37,13 +37,9 @@ func AllMistakes(ctx context.Context, s *meta.State, data []byte, file, vhost st
 // allMistakes returns d.Skipped and the problems of the remaining definitions.
 func allMistakes(s *meta.State, d *Definitions) error {
 	var wrong problems
-	for _, p := range d.Skipped {
-		wrong.add(p)
-	}
+	wrong.add(d.Skipped...)
 	if !d.detached {
-		for _, p := range check(s, d, false).wrong.all() {
-			wrong.add(p)
-		}
+		wrong.add(check(s, d, false).wrong.all()...)
 	}
 	return wrong.err()
 }

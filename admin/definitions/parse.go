@@ -253,10 +253,7 @@ func (p *parser) checkFormat() {
 		p.ownVHost()
 		return
 	}
-	if len(p.without) == 0 {
-		return
-	}
-	if !whole {
+	if len(p.without) > 0 && !whole {
 		d.detached = true
 		p.ownVHost()
 		return
@@ -279,9 +276,9 @@ type fields struct {
 	bad     bool
 }
 
-func (f *fields) path() string { return pathOf(f.section, f.index) + f.prefix }
+func (f *fields) path() string { return f.origin().path() + f.prefix }
 
-func (f *fields) origin() origin { return origin{place{f.p.src, f.v.at}, f.index} }
+func (f *fields) origin() origin { return origin{place{f.p.src, f.v.at}, f.section, f.index} }
 
 // take returns a member and marks it as known.
 func (f *fields) take(name string) *value {

@@ -94,20 +94,11 @@ type Problem struct {
 
 // Error returns one line: position, field, value, and what is wrong with it.
 func (p *Problem) Error() string {
-	var parts []string
-	if s := p.Position.String(); s != "" {
-		parts = append(parts, s)
+	field := cmp.Or(p.Field, p.Value)
+	if p.Field != "" && p.Value != "" {
+		field += " = " + p.Value
 	}
-	field := p.Field
-	if p.Value != "" {
-		if field != "" {
-			field += " = "
-		}
-		field += p.Value
-	}
-	if field != "" {
-		parts = append(parts, field)
-	}
+	parts := slices.DeleteFunc([]string{p.Position.String(), field}, func(s string) bool { return s == "" })
 	return strings.Join(append(parts, p.Text), ": ")
 }
 
@@ -145,12 +136,10 @@ type problems struct {
 	more int
 }
 
-func (p *problems) add(q *Problem) {
-	if len(p.list) < cmp.Or(p.most, maxProblems) {
-		p.list = append(p.list, q)
-	} else {
-		p.more++
-	}
+func (p *problems) add(list ...*Problem) {
+	n := min(len(list), cmp.Or(p.most, maxProblems)-len(p.list))
+	p.list = append(p.list, list[:n]...)
+	p.more += len(list) - n
 }
 
 // all returns the problems, and one that counts those beyond the bound.
@@ -158,7 +147,7 @@ func (p *problems) all() []*Problem {
 	if p.more == 0 {
 		return p.list
 	}
-	return append(p.list[:len(p.list):len(p.list)], &Problem{Position: Position{File: p.list[0].File}, Text: fmt.Sprintf("and %d more like these", p.more)})
+	return append(slices.Clip(p.list), &Problem{Position: Position{File: p.list[0].File}, Text: fmt.Sprintf("and %d more like these", p.more)})
 }
 
 func (p *problems) err() error {

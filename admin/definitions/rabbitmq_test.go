@@ -218,7 +218,7 @@ func TestHashesForRabbitMQ(t *testing.T) {
 	check := func(who string) {
 		t.Helper()
 		want := "users = " + who + ": cannot log in at RabbitMQ"
-		if got := Errors(Export(b.State(), ExportOptions{}).Warnings).Error(); !strings.HasPrefix(got, want) || strings.Contains(got, "\n") {
+		if got := Errors(Export(b.State(), "").Warnings).Error(); !strings.HasPrefix(got, want) || strings.Contains(got, "\n") {
 			t.Errorf("warned of %s\nwant %s", got, want)
 		}
 	}
@@ -228,7 +228,7 @@ func TestHashesForRabbitMQ(t *testing.T) {
 		put(fmt.Sprintf("a%02d", i), cluster.Secret{Hash: hash, Algorithm: meta.HashArgon2id})
 	}
 	check(`"a00", "a01", "a02", "a03", "a04", "a05", "a06", "a07", "a08", "a09" and 2 more`)
-	if w := Export(b.State(), ExportOptions{VHost: "/"}).Warnings; len(w) > 0 {
+	if w := Export(b.State(), "/").Warnings; len(w) > 0 {
 		t.Errorf("an export without users warns: %v", w)
 	}
 }

@@ -158,7 +158,7 @@ func (w *world) topology(ctx context.Context) {
 func TestRoundTrip(t *testing.T) {
 	t.Parallel()
 	a, b := startBroker(t), startBroker(t)
-	empty := Export(a.State(), ExportOptions{})
+	empty := Export(a.State(), "")
 	reset := func(b *cluster.Broker) { mustApply(t, b, empty, ApplyOptions{Prune: true}) }
 	rapid.Check(t, func(rt *rapid.T) {
 		reset(a)
@@ -251,7 +251,7 @@ func TestLossy(t *testing.T) {
 	declare("text", wire.Table{{Name: "s", Value: wire.TableValue(wire.Table{{Name: "t", Value: wire.String("\xff")}})}})
 	declare("time", wire.Table{{Name: "t", Value: wire.Timestamp(7)}})
 	declare("twice", wire.Table{{Name: "a", Value: wire.Int32(1)}, {Name: "a", Value: wire.Int32(2)}})
-	d := Export(b.State(), ExportOptions{VHost: "/"})
+	d := Export(b.State(), "/")
 	const want = `queues = "bytes": the argument "b" is a byte array and becomes a string
 queues = "decimal": the argument "d" is a decimal and becomes a number
 queues = "nan": the argument "n" is no number that JSON knows and becomes null

@@ -35,39 +35,35 @@ var sections = map[Kind]func(*parser, *fields){
 func (p *parser) vhost(f *fields) {
 	v := &vhost{origin: f.origin(), given: make(map[string]bool)}
 	v.Name = f.text("name")
-	outer := *f
-	f.known = append(f.known, "description", "tags", "default_queue_type", "tracing", "protected_from_deletion", mergePolicies)
-	vhostProperties(v, &outer)
+	vhostProperties(v, f)
 	if m := f.take("metadata"); m != nil && m.kind == object {
 		inner := &fields{p: p, v: m, section: f.section, index: f.index, prefix: ".metadata"}
 		vhostProperties(v, inner)
 		f.bad = f.bad || inner.bad
 		for i := range m.members {
-			switch name := m.members[i].name; name {
-			case "description", "tags", "default_queue_type", "tracing", "protected_from_deletion", mergePolicies:
-			default:
+			if name := m.members[i].name; !slices.Contains(inner.known, name) {
 				p.warn(m.members[i].at, f.path()+".metadata."+name, "metadata that has no meaning here, ignored")
 			}
 		}
 	} else if m != nil && m.kind != null {
 		f.reject(m, "metadata", "want an object")
 	}
-	limits, given := p.limits(f)
-	if f.bad || outer.bad {
+	limits := p.limits(f)
+	if f.bad {
 		return
 	}
 	p.checked(f, v, cluster.CheckVHost(&v.VHost))
-	if !given || len(limits) == 0 {
+	if len(limits) == 0 {
 		return
 	}
-	l := &parameter{origin: v.origin, section: VHosts, Parameter: meta.Parameter{VHost: v.Name, Component: cluster.VHostLimitsComponent,
+	l := &parameter{origin: v.origin, Parameter: meta.Parameter{VHost: v.Name, Component: cluster.VHostLimitsComponent,
 		Name: cluster.VHostLimitsName, Value: appendLimits(nil, limits)}}
 	p.checked(f, l, cluster.CheckParameter(&l.Parameter))
 }
 
 func vhostProperties(v *vhost, f *fields) {
 	given := func(name string) *value {
-		m := f.v.get(name)
+		m := f.take(name)
 		if m == nil || m.kind == null {
 			return nil
 		}
@@ -100,25 +96,25 @@ func vhostProperties(v *vhost, f *fields) {
 }
 
 // limits reads an object, or the list of pairs that RabbitMQ 3.10 writes for vhosts.
-func (p *parser) limits(f *fields) (l cluster.Limits, given bool) {
+func (p *parser) limits(f *fields) cluster.Limits {
 	v := f.take("limits")
 	if v == nil || v.kind == null {
-		return nil, false
+		return nil
 	}
 	members := v.members
 	for i := range v.items {
 		pair := &v.items[i]
 		if pair.kind != array || len(pair.items) != 2 || pair.items[0].kind != text {
 			f.reject(pair, fmt.Sprintf("limits[%d]", i), "want the name of a limit and an integer")
-			return nil, false
+			return nil
 		}
 		members = append(members, member{name: pair.items[0].text, at: pair.at, value: pair.items[1]})
 	}
 	if v.kind != object && v.kind != array {
 		f.reject(v, "limits", "want an object of integers")
-		return nil, false
+		return nil
 	}
-	l = make(cluster.Limits, len(members))
+	l := make(cluster.Limits, len(members))
 	for i := range members {
 		m := &members[i]
 		n, ok := m.value.whole()
@@ -128,14 +124,14 @@ func (p *parser) limits(f *fields) (l cluster.Limits, given bool) {
 		}
 		l[cluster.Limit(m.name)] = n
 	}
-	return l, true
+	return l
 }
 
 func (p *parser) user(f *fields) {
 	u := &user{origin: f.origin()}
 	u.Name = f.text("name")
 	u.Tags = f.tags(f.take("tags"), "tags")
-	u.limits, u.limitsGiven = p.limits(f)
+	u.limits = p.limits(f)
 	password, plain := f.optional("password")
 	hash, hashed := f.optional("password_hash")
 	algorithm, _ := f.optional("hashing_algorithm")
@@ -203,7 +199,7 @@ func (p *parser) parameter(f *fields) {
 		p.operatorPolicy(f, v, vhost, name, given)
 		return
 	}
-	r := &parameter{origin: f.origin(), section: Parameters,
+	r := &parameter{origin: f.origin(),
 		Parameter: meta.Parameter{VHost: vhost, Component: component, Name: name, Value: f.raw(v, "value")}}
 	if f.bad {
 		return
@@ -237,22 +233,19 @@ func (p *parser) operatorPolicy(f *fields, v *value, vhost, name string, given b
 	}
 	inner := &fields{p: p, v: v, section: f.section, index: f.index, prefix: ".value"}
 	r := policyOf(inner)
-	if r == nil {
+	if r == nil || f.bad || inner.bad {
 		return
 	}
 	r.origin, r.VHost, r.Name, r.Operator = f.origin(), vhost, name, true
-	if f.bad || inner.bad {
-		return
-	}
 	inner.unknown()
-	if !given {
-		p.without = append(p.without, r)
-	}
-	p.addPolicy(f, r)
+	p.addPolicy(f, r, given)
 }
 
 // addPolicy adds a valid policy, and warns about keys without effect.
-func (p *parser) addPolicy(f *fields, r *policy) {
+func (p *parser) addPolicy(f *fields, r *policy, hasVHost bool) {
+	if !hasVHost { // as for parameters
+		p.without = append(p.without, r)
+	}
 	err := cluster.CheckPolicy(&r.Policy)
 	p.checked(f, r, err)
 	if why := cluster.IdlePolicy(&r.Policy); err == nil && why != "" {
@@ -261,7 +254,7 @@ func (p *parser) addPolicy(f *fields, r *policy) {
 }
 
 func (p *parser) globalParameter(f *fields) {
-	r := &parameter{origin: f.origin(), section: GlobalParameters, Parameter: meta.Parameter{Name: f.text("name"), Value: f.raw(f.take("value"), "value")}}
+	r := &parameter{origin: f.origin(), Parameter: meta.Parameter{Name: f.text("name"), Value: f.raw(f.take("value"), "value")}}
 	f.known = append(f.known, "component", "vhost")
 	if f.bad || strings.HasPrefix(r.Name, internalPrefix) { // specific to the source cluster
 		return
@@ -276,17 +269,11 @@ func (p *parser) policy(f *fields) {
 	vhost, given := f.vhost()
 	name := f.text("name")
 	r := policyOf(f)
-	if r == nil {
+	if r == nil || f.bad {
 		return
 	}
 	r.origin, r.VHost, r.Name = f.origin(), vhost, name
-	if f.bad {
-		return
-	}
-	if !given { // as for parameters
-		p.without = append(p.without, r)
-	}
-	p.addPolicy(f, r)
+	p.addPolicy(f, r, given)
 }
 
 // policyOf reads a policy or an operator policy. It returns nil if all keys were dropped.
@@ -381,7 +368,7 @@ func (p *parser) queue(f *fields) {
 	q.Name = f.text("name")
 	q.Durable, q.AutoDelete = f.flag("durable", true), f.flag("auto_delete", false)
 	q.Arguments = f.arguments()
-	typ, typed := f.optional("type")
+	typ, _ := f.optional("type")
 	f.known = append(f.known, "policy", "user_who_performed_action")
 	if f.bad {
 		return
@@ -390,7 +377,7 @@ func (p *parser) queue(f *fields) {
 		p.warn(q.at, q.path()+".name", "the queue "+quote(q.Name)+" has a name that only the broker gives, skipped with its bindings")
 		return
 	}
-	if !p.typeQueue(f, q, typ, typed) {
+	if !p.typeQueue(f, q, typ) {
 		return
 	}
 	p.homeless(q, given)
@@ -398,14 +385,14 @@ func (p *parser) queue(f *fields) {
 }
 
 // typeQueue takes the type from RabbitMQ 4's field or the argument. Classic needs no argument.
-func (p *parser) typeQueue(f *fields, q *queue, typ string, typed bool) bool {
+func (p *parser) typeQueue(f *fields, q *queue, typ string) bool {
 	t := table(q.Arguments)
 	argument, has := t.Get(queueType)
 	q.Type, q.typed = classic, has || typ != "" && typ != "undefined"
 	if has && argument.Kind == wire.KindString {
 		q.Type = argument.Str
 	}
-	if !typed || typ == "" || typ == "undefined" {
+	if typ == "" || typ == "undefined" {
 		return true
 	}
 	if has && q.Type != typ {

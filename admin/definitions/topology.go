@@ -27,7 +27,6 @@ func exportedExchange(s *meta.State, x *meta.Exchange) *exchange {
 }
 
 func (x *exchange) kind() Kind    { return Exchanges }
-func (x *exchange) path() string  { return pathOf(Exchanges, x.index) }
 func (x *exchange) in() string    { return x.VHost }
 func (x *exchange) id() string    { return join(x.VHost, x.Name) }
 func (x *exchange) label() string { return x.Name }
@@ -63,15 +62,9 @@ func (x *exchange) spec() *cluster.ExchangeSpec {
 		Arguments: table(x.Arguments)}
 }
 
-// table decodes arguments that were encoded here.
+// table decodes stored arguments. Damaged ones count as none.
 func table(content []byte) wire.Table {
-	if len(content) == 0 {
-		return nil
-	}
-	t, err := wire.ParseTable(content)
-	if err != nil {
-		return nil
-	}
+	t, _ := wire.ParseTable(content)
 	return t
 }
 
@@ -82,7 +75,6 @@ type queue struct {
 }
 
 func (q *queue) kind() Kind    { return Queues }
-func (q *queue) path() string  { return pathOf(Queues, q.index) }
 func (q *queue) in() string    { return q.VHost }
 func (q *queue) id() string    { return join(q.VHost, q.Name) }
 func (q *queue) label() string { return q.Name }
@@ -132,9 +124,8 @@ type binding struct {
 	meta.Binding
 }
 
-func (b *binding) kind() Kind   { return Bindings }
-func (b *binding) path() string { return pathOf(Bindings, b.index) }
-func (b *binding) in() string   { return b.VHost }
+func (b *binding) kind() Kind { return Bindings }
+func (b *binding) in() string { return b.VHost }
 func (b *binding) id() string {
 	return join(b.VHost, b.Source, b.destinationType(), b.Destination, b.RoutingKey, string(argumentsJSON(b.Arguments, true)))
 }

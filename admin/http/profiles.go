@@ -58,10 +58,8 @@ func (s *Server) admit(w nethttp.ResponseWriter, r *nethttp.Request, login chan 
 	}
 	if err := s.opts.Administrator(name, password, true); err != nil {
 		s.log.Warn("profiles refused", "user", name, "peer", r.RemoteAddr, "cause", err)
-		wait := time.NewTimer(loginDelay)
-		defer wait.Stop()
 		select {
-		case <-wait.C:
+		case <-time.After(loginDelay):
 		case <-r.Context().Done():
 		}
 		return refuse()

@@ -67,9 +67,7 @@ type Server struct {
 
 // Listen opens the listener and serves it. Errors name the setting to change.
 func Listen(ctx context.Context, o Options) (*Server, error) {
-	if o.Logger == nil {
-		o.Logger = slog.Default()
-	}
+	o.Logger = cmp.Or(o.Logger, slog.Default())
 	key := cmp.Or(o.Key, "http.listen")
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "tcp", o.Listen)

@@ -37,8 +37,7 @@ func Listen(dataDir string) (net.Listener, error) {
 	}
 	defer os.RemoveAll(private)
 	var l *net.UnixListener
-	err = within(private, func(dir string) error {
-		var err error
+	err = within(private, func(dir string) (err error) {
 		l, err = net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(dir, Name), Net: "unix"})
 		return err
 	})
@@ -74,8 +73,7 @@ func (l *listener) Close() error {
 // Dial connects to the socket at path.
 func Dial(ctx context.Context, path string) (net.Conn, error) {
 	var nc net.Conn
-	err := within(filepath.Dir(path), func(dir string) error {
-		var err error
+	err := within(filepath.Dir(path), func(dir string) (err error) {
 		nc, err = new(net.Dialer).DialContext(ctx, "unix", filepath.Join(dir, filepath.Base(path)))
 		return err
 	})

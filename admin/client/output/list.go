@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -70,12 +71,7 @@ func (l *List) narrow() {
 		total += w
 	}
 	for ; total > l.fit; total-- {
-		widest := 0
-		for i, w := range l.widths {
-			if w > l.widths[widest] {
-				widest = i
-			}
-		}
+		widest := slices.Index(l.widths, slices.Max(l.widths))
 		if l.widths[widest] <= leastWidth {
 			return
 		}

@@ -91,8 +91,6 @@ func Text(v any) string {
 		return ""
 	case string:
 		return Clean(v)
-	case bool:
-		return strconv.FormatBool(v)
 	case float64:
 		return strconv.FormatFloat(v, 'f', -1, 64)
 	case time.Time:

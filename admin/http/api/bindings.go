@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"iter"
@@ -18,10 +19,7 @@ func propertiesKey(b *meta.Binding) string {
 	if len(b.Arguments) > 0 {
 		return key + "~" + argumentsDigest(b.Arguments)
 	}
-	if key == "" {
-		return "~"
-	}
-	return key
+	return cmp.Or(key, "~")
 }
 
 // quotePlus encodes a routing key: a space becomes a plus, and a tilde is encoded, too.
@@ -58,17 +56,10 @@ func showBinding(b *meta.Binding, only *columns) *object {
 	return o
 }
 
-func answerBindings(c *call, bindings iter.Seq[*meta.Binding]) (any, error) {
-	return answerList(c, list[*meta.Binding]{
-		all:  collected(bindings),
-		show: showBinding,
-	})
-}
-
 func listBindings(c *call) (any, error) {
-	return answerBindings(c, inVHosts(c, func(vhost string) iter.Seq[*meta.Binding] {
+	return answerItems(c, inVHosts(c, func(vhost string) iter.Seq[*meta.Binding] {
 		return concat(c.bindingsFrom(vhost, ""), c.state().BindingsIn(vhost))
-	}))
+	}), showBinding)
 }
 
 // bindingsFrom yields the bindings of an exchange, which may be the default exchange.
@@ -87,15 +78,15 @@ func (c *call) bindingsFrom(vhost, source string) iter.Seq[*meta.Binding] {
 
 func listQueueBindings(c *call) (any, error) {
 	vhost, queue := c.params["vhost"], c.params["name"]
-	return answerBindings(c, prepend(implicit(vhost, queue), c.state().BindingsTo(vhost, meta.ToQueue, queue)))
+	return answerItems(c, prepend(implicit(vhost, queue), c.state().BindingsTo(vhost, meta.ToQueue, queue)), showBinding)
 }
 
 func listExchangeSources(c *call) (any, error) {
-	return answerBindings(c, c.bindingsFrom(c.params["vhost"], c.exchangeName("name")))
+	return answerItems(c, c.bindingsFrom(c.params["vhost"], c.exchangeName("name")), showBinding)
 }
 
 func listExchangeDestinations(c *call) (any, error) {
-	return answerBindings(c, c.state().BindingsTo(c.params["vhost"], meta.ToExchange, c.exchangeName("name")))
+	return answerItems(c, c.state().BindingsTo(c.params["vhost"], meta.ToExchange, c.exchangeName("name")), showBinding)
 }
 
 // pair returns the two ends of the binding in the path.
@@ -125,7 +116,7 @@ func listPairBindings(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return answerBindings(c, bindings)
+	return answerItems(c, bindings, showBinding)
 }
 
 func (c *call) findBinding() (*meta.Binding, error) {

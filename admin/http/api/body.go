@@ -142,7 +142,7 @@ func (f *fields) flag(name string) bool {
 			return v == "true"
 		}
 	}
-	f.refuse("%s: got %.80s, want true or false", name, appendJSON(nil, f.values[name]))
+	f.refuse("%s: got %.80s, want true or false", name, f.raw(name))
 	return false
 }
 
@@ -159,7 +159,7 @@ func (f *fields) number(name string) int64 {
 	}
 	n, err := strconv.ParseInt(digits, 10, 64)
 	if err != nil {
-		f.refuse("%s: got %.80s, want an integer", name, appendJSON(nil, f.values[name]))
+		f.refuse("%s: got %.80s, want an integer", name, f.raw(name))
 		return 0
 	}
 	return n

@@ -300,7 +300,6 @@ func (c *call) answer(v any) {
 	switch v := v.(type) {
 	case nil:
 		c.w.WriteHeader(nethttp.StatusNoContent)
-		return
 	case created:
 		code := nethttp.StatusNoContent
 		if v {
@@ -308,27 +307,23 @@ func (c *call) answer(v any) {
 			h.Set("Content-Length", "0")
 		}
 		c.w.WriteHeader(code)
-		return
 	case accepted:
 		c.w.WriteHeader(nethttp.StatusAccepted)
-		return
 	case located:
 		h.Set("Location", string(v))
 		h.Set("Content-Length", "0")
 		c.w.WriteHeader(nethttp.StatusCreated)
-		return
 	case failedCheck:
 		c.send(nethttp.StatusServiceUnavailable, v.object)
-		return
 	case streamed:
-		return
+	default:
+		h.Set("Cache-Control", "no-cache")
+		if tag := c.r.Header.Get("If-None-Match"); tag == "*" || tag != "" && tag == h.Get("ETag") {
+			c.w.WriteHeader(nethttp.StatusNotModified)
+			return
+		}
+		c.send(nethttp.StatusOK, v)
 	}
-	h.Set("Cache-Control", "no-cache")
-	if tag := c.r.Header.Get("If-None-Match"); tag == "*" || tag != "" && tag == h.Get("ETag") {
-		c.w.WriteHeader(nethttp.StatusNotModified)
-		return
-	}
-	c.send(nethttp.StatusOK, v)
 }
 
 var errTooBusy = &problem{nethttp.StatusServiceUnavailable, "service_unavailable", "too many clients are reading large answers: try again later"}

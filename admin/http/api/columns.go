@@ -41,14 +41,6 @@ func (c *columns) has(name string) bool {
 	return ok
 }
 
-// count returns how many of n fields are wanted at most.
-func (c *columns) count(n int) int {
-	if c == nil {
-		return n
-	}
-	return len(c.fields)
-}
-
 // of returns the selection within a field.
 func (c *columns) of(name string) *columns {
 	if c == nil {

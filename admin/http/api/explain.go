@@ -34,5 +34,5 @@ func explainRoute(c *call) (any, error) {
 		steps[i] = obj("exchange", s.GetExchange(), "type", s.GetType(), "depth", s.GetDepth(), "bindings", bindings, "binding_count", s.GetBindingCount(),
 			"alternate_exchange", s.GetAlternateExchange(), "alternate_origin", s.GetAlternateOrigin(), "alternate_used", s.GetAlternateUsed(), "note", s.GetNote())
 	}
-	return obj("queues", orEmpty(way.GetQueues()), "unroutable", way.GetUnroutable(), "steps", steps), nil
+	return obj("queues", way.GetQueues(), "unroutable", way.GetUnroutable(), "steps", steps), nil
 }

@@ -21,14 +21,12 @@ func failed(reason string, more ...any) (any, error) {
 	return failedCheck{obj(append([]any{"status", "failed", "reason", reason}, more...)...)}, nil
 }
 
-func (c *call) isSelf(n membership.NodeStatus) bool { return n.Self }
-
 func checkAlarms(c *call) (any, error) {
 	return answerAlarms(c, func(membership.NodeStatus) bool { return true }, "There are alarms in effect in the cluster")
 }
 
 func checkLocalAlarms(c *call) (any, error) {
-	return answerAlarms(c, c.isSelf, "There are alarms in effect on the node")
+	return answerAlarms(c, func(n membership.NodeStatus) bool { return n.Self }, "There are alarms in effect on the node")
 }
 
 func answerAlarms(c *call, match func(membership.NodeStatus) bool, reason string) (any, error) {

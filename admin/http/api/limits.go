@@ -24,14 +24,11 @@ func showLimits(l cluster.Limits) *object {
 }
 
 func answerLimits(c *call, kind string, all []limited) (any, error) {
-	return answerList(c, list[limited]{
-		all: func() ([]limited, error) { return all, nil },
-		show: func(l limited, only *columns) *object {
-			o := newObject(only, 2)
-			o.add(kind, l.name)
-			o.add("value", showLimits(l.limits))
-			return o
-		},
+	return answerItems(c, slices.Values(all), func(l limited, only *columns) *object {
+		o := newObject(only, 2)
+		o.add(kind, l.name)
+		o.add("value", showLimits(l.limits))
+		return o
 	})
 }
 
@@ -80,10 +77,8 @@ func deleteVHostLimit(c *call) (any, error) {
 // listUserLimits shows only the user's own limits, unless the user is a monitor.
 func listUserLimits(c *call) (any, error) {
 	one, named := c.params["user"]
-	if named {
-		if err := c.existingUser(); err != nil {
-			return nil, err
-		}
+	if err := c.existingUser(); err != nil {
+		return nil, err
 	}
 	var all []limited
 	for u := range c.state().Users() {

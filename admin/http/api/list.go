@@ -321,3 +321,8 @@ func inVHosts[T any](c *call, items func(vhost string) iter.Seq[T]) iter.Seq[T] 
 	}
 	return concat(parts...)
 }
+
+// answerItems is answerList for a list without pages.
+func answerItems[T any](c *call, items iter.Seq[T], show func(T, *columns) *object) (any, error) {
+	return answerList(c, list[T]{all: collected(items), show: show})
+}

@@ -151,13 +151,7 @@ func getMessages(c *call) (any, error) {
 		body := m.GetBody()[:min(int64(len(m.GetBody())), max(shownBytes, 0))]
 		o := obj("payload_bytes", m.GetBodySize(), "redelivered", m.GetRedelivered(), "exchange", m.GetExchange(), "routing_key", m.GetRoutingKey(),
 			"message_count", r.GetRemaining()+uint64(len(list)-1-i), "properties", showProperties(deliveredProperties(m)))
-		if encoding == encodedAuto && utf8.Valid(body) {
-			o.add("payload", string(body))
-			o.add("payload_encoding", encodedText)
-		} else {
-			o.add("payload", base64.StdEncoding.EncodeToString(body))
-			o.add("payload_encoding", encodedBase64)
-		}
+		addPayload(o, body, encoding == encodedAuto && utf8.Valid(body))
 		list[i] = o
 	}
 	return list, nil
@@ -187,4 +181,14 @@ func showProperties(p *adminv1.Properties) *object {
 		o.add("headers", shown(p.GetHeaders()))
 	}
 	return o
+}
+
+func addPayload(o *object, body []byte, text bool) {
+	if text {
+		o.add("payload", string(body))
+		o.add("payload_encoding", encodedText)
+	} else {
+		o.add("payload", base64.StdEncoding.EncodeToString(body))
+		o.add("payload_encoding", encodedBase64)
+	}
 }

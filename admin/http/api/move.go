@@ -14,12 +14,10 @@ const moveWait = 5 * time.Second
 func (c *call) copies(do func(context.Context) error) (any, error) {
 	a, done := c.api, make(chan error, 1)
 	a.errand.Go(func() { done <- do(a.life) }) // the admin API logs a failure
-	wait := time.NewTimer(moveWait)
-	defer wait.Stop()
 	select {
 	case err := <-done:
 		return nil, missing(err)
-	case <-wait.C:
+	case <-time.After(moveWait):
 		return nil, nil
 	}
 }

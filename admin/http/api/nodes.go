@@ -96,19 +96,12 @@ func (c *call) showNode(m *member, only *columns) *object {
 	o.add("contexts", contextsOf(nodeName(&m.NodeStatus), s))
 	o.add("cluster_links", []any{})
 	h := historyOf(s.GetHistory())
-	for _, f := range []struct {
-		name        string
-		used, total uint64
-		of          func(*adminv1.Sample) uint64
-	}{
-		{"fd", u.GetFdsUsed(), u.GetFdsLimit(), (*adminv1.Sample).GetFdsUsed},
-		{"sockets", s.GetObjects().GetConnections(), u.GetFdsLimit(), (*adminv1.Sample).GetConnections},
-		// Erlang processes; monitors divide by the total.
-		{"proc", u.GetGoroutines(), mostGoroutines, (*adminv1.Sample).GetGoroutines},
-	} {
-		c.changing(o, f.name+"_used", f.used, h, f.of)
-		o.add(f.name+"_total", f.total)
-	}
+	c.changing(o, "fd_used", u.GetFdsUsed(), h, (*adminv1.Sample).GetFdsUsed)
+	o.add("fd_total", u.GetFdsLimit())
+	c.changing(o, "sockets_used", s.GetObjects().GetConnections(), h, (*adminv1.Sample).GetConnections)
+	o.add("sockets_total", u.GetFdsLimit())
+	c.changing(o, "proc_used", u.GetGoroutines(), h, (*adminv1.Sample).GetGoroutines)
+	o.add("proc_total", mostGoroutines) // monitors divide by it
 	c.changing(o, "mem_used", u.GetMemoryUsedBytes(), h, (*adminv1.Sample).GetMemoryUsedBytes)
 	o.add("mem_limit", u.GetMemoryLimitBytes())
 	c.changing(o, "disk_free", u.GetDiskFreeBytes(), h, (*adminv1.Sample).GetDiskFreeBytes)

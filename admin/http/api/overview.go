@@ -223,21 +223,18 @@ func getLogin(*call) (any, error) {
 }
 
 func listFeatureFlags(c *call) (any, error) {
-	return answerList(c, list[string]{
-		all: func() ([]string, error) { return slices.Clone(features.Flags), nil },
-		show: func(name string, only *columns) *object {
-			o := newObject(only, 6)
-			o.add("name", name)
-			o.add("state", "enabled")
-			o.add("stability", "required")
-			o.add("require_level", "hard")
-			o.add("experiment_level", "supported")
-			o.add("callbacks", []any{})
-			o.add("provided_by", "brokerd")
-			o.add("desc", "")
-			o.add("doc_url", "")
-			return o
-		},
+	return answerItems(c, slices.Values(features.Flags), func(name string, only *columns) *object {
+		o := newObject(only, 6)
+		o.add("name", name)
+		o.add("state", "enabled")
+		o.add("stability", "required")
+		o.add("require_level", "hard")
+		o.add("experiment_level", "supported")
+		o.add("callbacks", []any{})
+		o.add("provided_by", "brokerd")
+		o.add("desc", "")
+		o.add("doc_url", "")
+		return o
 	})
 }
 

@@ -19,7 +19,7 @@ var ownRoutes = []route{
 	{"GET", "brokerd/topology/:vhost", inVHost, getTopology, "bindings with the rates at both ends; ?exchange= or ?queue=: around that one; ?dead_letters=true: and where dead letters go", false},
 	{"POST", "brokerd/trace", administrator, trace, `what happens to messages, one JSON object a line while the request lasts: {"vhost": "/", "queue": "", "exchange": null, "message_id": ""}`, false},
 	{"POST", "brokerd/policies/:vhost/:name/preview", policymaker, previewPolicy, "what a policy would change if it were saved like this", false},
-	{"POST", "brokerd/operator-policies/:vhost/:name/preview", administrator, previewOperatorPolicy, "the same for an operator policy", false},
+	{"POST", "brokerd/operator-policies/:vhost/:name/preview", administrator, previewPolicy, "the same for an operator policy", false},
 
 	{"GET", "brokerd/cluster", monitoring, getCluster, "nodes and alarms", false},
 	{"GET", "brokerd/doctor", monitoring, diagnose, "what is wrong or may become so, and what to do", false},

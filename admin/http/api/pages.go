@@ -21,9 +21,9 @@ func (c *call) pages(path []string) bool {
 		c.w.Header().Set("Location", indexPath)
 		c.w.WriteHeader(nethttp.StatusMovedPermanently)
 	case "api/index.html":
-		c.page(nethttp.StatusOK, "Management API", c.api.index())
+		c.page("Management API", c.api.index())
 	case "cli":
-		c.page(nethttp.StatusOK, "rabbitmqadmin", `<p>rabbitmqadmin works with this node. Get it from <a href="`+adminTool+`">`+adminTool+
+		c.page("rabbitmqadmin", `<p>rabbitmqadmin works with this node. Get it from <a href="`+adminTool+`">`+adminTool+
 			`</a>, or from your system's packages of RabbitMQ.</p><p>brokerctl does the same and more.</p>`)
 	default:
 		if len(path) > 0 && path[0] == "api" {
@@ -46,13 +46,13 @@ func (a *API) index() string {
 }
 
 // page sends a self-contained HTML page.
-func (c *call) page(code int, title, body string) {
+func (c *call) page(title, body string) {
 	text := "<!DOCTYPE html><html lang=en><meta charset=utf-8><title>" + title + "</title><h1>" + title + "</h1>" + body + "\n"
 	h := c.w.Header()
 	h.Set("Content-Type", "text/html")
 	h.Set("Content-Security-Policy", "default-src 'none'")
 	h.Set("Content-Length", strconv.Itoa(len(text)))
-	c.w.WriteHeader(code)
+	c.w.WriteHeader(nethttp.StatusOK)
 	if c.r.Method != nethttp.MethodHead {
 		_, _ = c.w.Write([]byte(text)) // the client may be gone
 	}

@@ -10,10 +10,7 @@ import (
 func listParameters(c *call) (any, error) {
 	component, one := c.params["component"]
 	match := func(p *meta.Parameter) bool { return !one || p.Component == component }
-	return answerList(c, list[*meta.Parameter]{
-		all:  collected(where(inVHosts(c, c.state().ParametersIn), match)),
-		show: showParameter,
-	})
+	return answerItems(c, where(inVHosts(c, c.state().ParametersIn), match), showParameter)
 }
 
 func showParameter(p *meta.Parameter, only *columns) *object {
@@ -65,10 +62,7 @@ func deleteParameter(c *call) (any, error) {
 // listGlobalParameters omits user limits, which are stored globally but have their own route.
 func listGlobalParameters(c *call) (any, error) {
 	global := where(c.state().ParametersIn(""), func(p *meta.Parameter) bool { return p.Component == "" })
-	return answerList(c, list[*meta.Parameter]{
-		all:  collected(prepend(c.clusterID(), global)),
-		show: showGlobalParameter,
-	})
+	return answerItems(c, prepend(c.clusterID(), global), showGlobalParameter)
 }
 
 // clusterID imitates the parameter that holds RabbitMQ's cluster ID.

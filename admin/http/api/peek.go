@@ -1,7 +1,6 @@
 package api
 
 import (
-	"encoding/base64"
 	"strconv"
 	"unicode/utf8"
 
@@ -59,13 +58,7 @@ func showMessage(m *adminv1.Message) *object {
 		o.add("expires", t.AsTime().UnixMilli())
 	}
 	body, text := readable(m.GetBody(), m.GetBodySize())
-	if text {
-		o.add("payload", string(body))
-		o.add("payload_encoding", encodedText)
-	} else {
-		o.add("payload", base64.StdEncoding.EncodeToString(body))
-		o.add("payload_encoding", encodedBase64)
-	}
+	addPayload(o, body, text)
 	return o
 }
 

@@ -4,19 +4,9 @@ import (
 	"cmp"
 	"slices"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
-
-func answerPermissions(c *call, match func(*meta.Permission) bool) (any, error) {
-	return answerList(c, list[*meta.Permission]{
-		all:  collected(where(c.state().Permissions(), match)),
-		show: showPermission,
-	})
-}
 
 func showPermission(p *meta.Permission, only *columns) *object {
 	o := newObject(only, 5)
@@ -28,8 +18,19 @@ func showPermission(p *meta.Permission, only *columns) *object {
 	return o
 }
 
+// inPath reports whether user and vhost match the path, as far as it names them.
+func (c *call) inPath(user, vhost string) bool {
+	u, oneUser := c.params["user"]
+	v, oneVHost := c.params["vhost"]
+	return (!oneUser || u == user) && (!oneVHost || v == vhost)
+}
+
 func listPermissions(c *call) (any, error) {
-	return answerPermissions(c, func(*meta.Permission) bool { return true })
+	if err := c.existingUser(); err != nil {
+		return nil, err
+	}
+	match := func(p *meta.Permission) bool { return c.inPath(p.User, p.VHost) }
+	return answerItems(c, where(c.state().Permissions(), match), showPermission)
 }
 
 func getPermission(c *call) (any, error) {
@@ -68,14 +69,8 @@ func deletePermission(c *call) (any, error) {
 	return nil, err
 }
 
-func answerTopicPermissions(c *call, match func(*meta.TopicPermission) bool) (any, error) {
-	return answerList(c, list[*meta.TopicPermission]{
-		all:  func() ([]*meta.TopicPermission, error) { return c.topicPermissions(match), nil },
-		show: showTopicPermission,
-	})
-}
-
-func (c *call) topicPermissions(match func(*meta.TopicPermission) bool) []*meta.TopicPermission {
+func (c *call) topicPermissions() []*meta.TopicPermission {
+	match := func(p *meta.TopicPermission) bool { return c.inPath(p.User, p.VHost) }
 	return slices.Collect(where(c.state().TopicPermissions(), match))
 }
 
@@ -90,46 +85,39 @@ func showTopicPermission(p *meta.TopicPermission, only *columns) *object {
 }
 
 func listTopicPermissions(c *call) (any, error) {
-	return answerTopicPermissions(c, func(*meta.TopicPermission) bool { return true })
-}
-
-// ofPath matches the topic permissions of the path's user in its virtual host.
-func (c *call) ofPath(p *meta.TopicPermission) bool {
-	return p.User == c.params["user"] && p.VHost == c.params["vhost"]
+	if err := c.existingUser(); err != nil {
+		return nil, err
+	}
+	return answerItems(c, slices.Values(c.topicPermissions()), showTopicPermission)
 }
 
 func getTopicPermissions(c *call) (any, error) {
-	if len(c.topicPermissions(c.ofPath)) == 0 {
+	if len(c.topicPermissions()) == 0 {
 		return nil, errNotFound
 	}
-	return answerTopicPermissions(c, c.ofPath)
+	return listTopicPermissions(c)
 }
 
 // putTopicPermission answers "created" only for the user's first topic permission in the vhost.
 func putTopicPermission(c *call) (any, error) {
 	f := c.fields("exchange", "write", "read")
 	f.err = cmp.Or(f.err, needUserAndVHost(c))
-	first := len(c.topicPermissions(c.ofPath)) == 0
+	first := len(c.topicPermissions()) == 0
 	p := &adminv1.TopicPermission{User: c.params["user"], Vhost: c.params["vhost"],
 		Exchange: f.string("exchange"), Write: f.string("write"), Read: f.string("read")}
 	if f.err != nil {
 		return nil, f.err
 	}
-	if _, err := adminv1.NewPermissionServiceClient(c.admin).SetTopicPermission(c.ctx(), &adminv1.SetTopicPermissionRequest{Permission: p}); err != nil {
-		return nil, err
-	}
-	return created(first), nil
+	_, err := adminv1.NewPermissionServiceClient(c.admin).SetTopicPermission(c.ctx(), &adminv1.SetTopicPermissionRequest{Permission: p})
+	return created(first), err
 }
 
 // deleteTopicPermissions deletes the permission for one exchange, or for all.
 func deleteTopicPermissions(c *call) (any, error) {
-	if len(c.topicPermissions(c.ofPath)) == 0 {
+	if len(c.topicPermissions()) == 0 {
 		return nil, errNotFound
 	}
 	_, err := adminv1.NewPermissionServiceClient(c.admin).ClearTopicPermission(c.ctx(), &adminv1.ClearTopicPermissionRequest{
 		User: c.params["user"], Vhost: c.params["vhost"], Exchange: c.params["exchange"]})
-	if status.Code(err) == codes.NotFound {
-		return nil, errNotFound
-	}
 	return nil, err
 }

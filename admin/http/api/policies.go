@@ -3,16 +3,17 @@ package api
 import (
 	"cmp"
 	"encoding/json"
+	"strings"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func listPolicies(c *call) (any, error)         { return answerPolicies(c, false) }
-func listOperatorPolicies(c *call) (any, error) { return answerPolicies(c, true) }
+// operator reports whether the route is for operator policies, which share these handlers.
+func (c *call) operator() bool { return strings.Contains(c.route.path, "operator-policies") }
 
-func answerPolicies(c *call, operator bool) (any, error) {
-	match := func(p *meta.Policy) bool { return p.Operator == operator }
+func listPolicies(c *call) (any, error) {
+	match := func(p *meta.Policy) bool { return p.Operator == c.operator() }
 	return answerList(c, list[*meta.Policy]{
 		all:  collected(where(inVHosts(c, c.state().PoliciesIn), match)),
 		name: func(p *meta.Policy) string { return p.Name },
@@ -31,22 +32,16 @@ func showPolicy(p *meta.Policy, only *columns) *object {
 	return o
 }
 
-func getPolicy(c *call) (any, error)         { return answerPolicy(c, false) }
-func getOperatorPolicy(c *call) (any, error) { return answerPolicy(c, true) }
-
-func answerPolicy(c *call, operator bool) (any, error) {
-	p := c.state().Policy(c.params["vhost"], c.params["name"], operator)
+func getPolicy(c *call) (any, error) {
+	p := c.state().Policy(c.params["vhost"], c.params["name"], c.operator())
 	if p == nil {
 		return nil, errNotFound
 	}
 	return showPolicy(p, nil), nil
 }
 
-func putPolicy(c *call) (any, error)         { return changePolicy(c, false) }
-func putOperatorPolicy(c *call) (any, error) { return changePolicy(c, true) }
-
-func changePolicy(c *call, operator bool) (any, error) {
-	p, err := c.readPolicy(operator)
+func putPolicy(c *call) (any, error) {
+	p, err := c.readPolicy()
 	if err != nil {
 		return nil, err
 	}
@@ -55,9 +50,9 @@ func changePolicy(c *call, operator bool) (any, error) {
 }
 
 // readPolicy reads a policy from the body of the request. The path has its name.
-func (c *call) readPolicy(operator bool) (*adminv1.Policy, error) {
+func (c *call) readPolicy() (*adminv1.Policy, error) {
 	f := c.fields("pattern", "definition")
-	p := &adminv1.Policy{Vhost: c.params["vhost"], Name: c.params["name"], Operator: operator, Definition: string(f.raw("definition"))}
+	p := &adminv1.Policy{Vhost: c.params["vhost"], Name: c.params["name"], Operator: c.operator(), Definition: string(f.raw("definition"))}
 	p.Pattern = f.text("pattern")
 	p.ApplyTo = cmp.Or(f.text("apply-to"), "all")
 	if v, given := f.values["priority"]; given {
@@ -71,11 +66,8 @@ func (c *call) readPolicy(operator bool) (*adminv1.Policy, error) {
 	return p, f.err
 }
 
-func deletePolicy(c *call) (any, error)         { return removePolicy(c, false) }
-func deleteOperatorPolicy(c *call) (any, error) { return removePolicy(c, true) }
-
-func removePolicy(c *call, operator bool) (any, error) {
+func deletePolicy(c *call) (any, error) {
 	_, err := adminv1.NewPolicyServiceClient(c.admin).DeletePolicy(c.ctx(), &adminv1.DeletePolicyRequest{
-		Vhost: c.params["vhost"], Name: c.params["name"], Operator: operator})
+		Vhost: c.params["vhost"], Name: c.params["name"], Operator: c.operator()})
 	return nil, err
 }

@@ -11,17 +11,13 @@ import (
 const mostShown = 100
 
 // previewPolicy reports what saving the policy would change.
-func previewPolicy(c *call) (any, error) { return c.preview(false) }
-
-func previewOperatorPolicy(c *call) (any, error) { return c.preview(true) }
-
-func (c *call) preview(operator bool) (any, error) {
-	asked, err := c.readPolicy(operator)
+func previewPolicy(c *call) (any, error) {
+	asked, err := c.readPolicy()
 	if err != nil {
 		return nil, err
 	}
 	p := &meta.Policy{VHost: asked.GetVhost(), Name: asked.GetName(), Pattern: asked.GetPattern(), ApplyTo: asked.GetApplyTo(), Priority: asked.GetPriority(),
-		Definition: []byte(asked.GetDefinition()), Operator: operator}
+		Definition: []byte(asked.GetDefinition()), Operator: asked.GetOperator()}
 	if err := policy.Validate(p); err != nil {
 		return nil, bad("%v", err)
 	}
@@ -29,7 +25,7 @@ func (c *call) preview(operator bool) (any, error) {
 	now := c.policies(vhost)
 	then := policy.Compile(func(yield func(*meta.Policy) bool) {
 		for other := range state.PoliciesIn(vhost) {
-			if (other.Name != p.Name || other.Operator != operator) && !yield(other) {
+			if (other.Name != p.Name || other.Operator != p.Operator) && !yield(other) {
 				return
 			}
 		}

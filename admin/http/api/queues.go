@@ -17,7 +17,7 @@ const fetched = paging.MaxSize
 func (c *call) policies(vhost string) *policy.Set { return c.api.Broker.Policies(vhost) }
 
 func listQueues(c *call) (any, error) {
-	show := c.showQueue
+	show := func(q *adminv1.Queue, only *columns) *object { return c.showQueue(q, nil, only) }
 	if c.query.Get("disable_stats") == "true" {
 		show = c.showQueueBriefly
 	}
@@ -95,8 +95,8 @@ func (c *call) showDeclared(o *object, q *adminv1.Queue) {
 	o.add("type", q.GetType())
 	if q.GetType() == meta.TypeQuorum {
 		o.add("leader", q.GetLeader())
-		o.add("members", orEmpty(q.GetMembers()))
-		o.add("online", orEmpty(q.GetOnline()))
+		o.add("members", q.GetMembers())
+		o.add("online", q.GetOnline())
 	}
 	c.showDeliveryLimit(o, q)
 	o.add("vhost", q.GetVhost())
@@ -125,11 +125,7 @@ func (c *call) showQueueBriefly(q *adminv1.Queue, only *columns) *object {
 // utcMillis is how RabbitMQ writes times.
 const utcMillis = "2006-01-02T15:04:05.000-07:00"
 
-func (c *call) showQueue(q *adminv1.Queue, only *columns) *object {
-	return c.showQueueWith(q, nil, only)
-}
-
-func (c *call) showQueueWith(q *adminv1.Queue, history histories, only *columns) *object {
+func (c *call) showQueue(q *adminv1.Queue, history histories, only *columns) *object {
 	o := newObject(only, 48)
 	c.showDeclared(o, q)
 	if !hasStats(q) {
@@ -208,7 +204,7 @@ func getQueue(c *call) (any, error) {
 	if c.query.Get("disable_stats") == "true" {
 		return c.showQueueBriefly(r.GetQueue(), only), nil
 	}
-	o := c.showQueueWith(r.GetQueue(), historyOf(r.GetHistory()), only)
+	o := c.showQueue(r.GetQueue(), historyOf(r.GetHistory()), only)
 	if only.has("consumer_details") {
 		consumers, err := c.consumers(c.params["vhost"], c.params["name"])
 		if err != nil {

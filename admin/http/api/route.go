@@ -119,11 +119,10 @@ func segments(path string) (list []string, ok bool) {
 		if err != nil {
 			return nil, false
 		}
-		switch {
-		case s == ".":
-		case s == ".." && len(list) > 0:
-			list = list[:len(list)-1]
-		case s == "..":
+		switch s {
+		case ".":
+		case "..":
+			list = list[:max(len(list)-1, 0)]
 		default:
 			list = append(list, s)
 		}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
@@ -10,13 +11,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-	"google.golang.org/grpc"
-
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend"
+	"golang.org/x/sync/semaphore"
+	"google.golang.org/grpc"
 )
 
 // Options configure an API.
@@ -88,9 +88,7 @@ type API struct {
 
 // New returns an API that serves until Close.
 func New(o Options) *API {
-	if o.Logger == nil {
-		o.Logger = slog.Default()
-	}
+	o.Logger = cmp.Or(o.Logger, slog.Default())
 	a := &API{Options: o, log: o.Logger, routes: newRouteTable(routes), calls: make(chan struct{}, maxCalls), logins: make(chan struct{}, maxLogins),
 		answers: semaphore.NewWeighted(maxAnswers), began: time.Now(), observer: o.Admin.As(&auth.Identity{Tags: []string{"monitoring"}}, "http")}
 	a.sessionKey = sync.OnceValue(func() []byte { return newSessionKey(o.Secret) })

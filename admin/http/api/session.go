@@ -145,6 +145,6 @@ func getSession(c *call) (any, error) {
 		may := func(op auth.Operation) bool { return c.user.Grants.AllowsSome(op, v) }
 		vhosts = append(vhosts, obj("name", v, "configure", may(auth.Configure), "write", may(auth.Write), "read", may(auth.Read)))
 	}
-	return obj("name", c.user.Name, "tags", orEmpty(c.user.Tags), "vhosts", vhosts, "cluster", c.api.Broker.ClusterName(), "node", c.ownName(),
+	return obj("name", c.user.Name, "tags", c.user.Tags, "vhosts", vhosts, "cluster", c.api.Broker.ClusterName(), "node", c.ownName(),
 		"version", c.api.Host.Usage().Release, "exchange_types", exchangeTypes()), nil
 }

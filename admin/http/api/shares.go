@@ -59,10 +59,8 @@ func (s *shares) enter(ctx context.Context, user string) (done, leave func(), er
 	s.mu.Unlock()
 	leave = func() { s.leave(u) }
 	if wait > 0 {
-		turn := time.NewTimer(wait)
-		defer turn.Stop()
 		select {
-		case <-turn.C:
+		case <-time.After(wait):
 		case <-ctx.Done():
 			leave()
 			return nil, nil, ctx.Err()

@@ -146,19 +146,10 @@ const sampleTime = 5 * time.Second
 
 // lengths adds message counts. Delayed messages are neither ready nor unacknowledged.
 func (c *call) lengths(o *object, ready, unacked, delayed uint64, r *adminv1.MessageRates, h histories) {
-	for _, l := range []struct {
-		name string
-		n    uint64
-		rate float64
-		of   func(*adminv1.Sample) uint64
-	}{
-		{"messages", ready + unacked + delayed, r.GetReady() + r.GetUnacknowledged(),
-			func(s *adminv1.Sample) uint64 { return s.GetMessagesReady() + s.GetMessagesUnacknowledged() }},
-		{"messages_ready", ready, r.GetReady(), (*adminv1.Sample).GetMessagesReady},
-		{"messages_unacknowledged", unacked, r.GetUnacknowledged(), (*adminv1.Sample).GetMessagesUnacknowledged},
-	} {
-		c.rated(o, l.name, l.n, l.rate, ofLengths, h, l.of)
-	}
+	total := func(s *adminv1.Sample) uint64 { return s.GetMessagesReady() + s.GetMessagesUnacknowledged() }
+	c.rated(o, "messages", ready+unacked+delayed, r.GetReady()+r.GetUnacknowledged(), ofLengths, h, total)
+	c.rated(o, "messages_ready", ready, r.GetReady(), ofLengths, h, (*adminv1.Sample).GetMessagesReady)
+	c.rated(o, "messages_unacknowledged", unacked, r.GetUnacknowledged(), ofLengths, h, (*adminv1.Sample).GetMessagesUnacknowledged)
 	o.add("messages_delayed", delayed)
 }
 

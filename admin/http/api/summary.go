@@ -38,7 +38,7 @@ func showStores(stores []*adminv1.ExchangeStore) []*object {
 	list := make([]*object, len(stores))
 	for i, s := range stores {
 		list[i] = obj("holds", s.GetHolds(), "queue", s.GetQueue(), "type", s.GetType(), "leader", orNull(s.GetLeader()),
-			"members", s.GetMembers(), "online", append([]string{}, s.GetOnline()...))
+			"members", s.GetMembers(), "online", s.GetOnline())
 	}
 	return list
 }

@@ -71,10 +71,7 @@ func trace(c *call) (any, error) {
 	defer beat.Stop()
 	for line, open := []byte("\n"), true; open; {
 		_ = control.SetWriteDeadline(time.Now().Add(maxSending))
-		if _, err := c.w.Write(line); err != nil {
-			break
-		}
-		if control.Flush() != nil {
+		if _, err := c.w.Write(line); err != nil || control.Flush() != nil {
 			break
 		}
 		select {

@@ -11,15 +11,7 @@ import (
 )
 
 func whoami(c *call) (any, error) {
-	return obj("name", c.user.Name, "tags", orEmpty(c.user.Tags), "is_internal_user", c.user.Backend == auth.Internal), nil
-}
-
-// orEmpty returns a list that is not null in JSON.
-func orEmpty(list []string) []string {
-	if list == nil {
-		return []string{}
-	}
-	return list
+	return obj("name", c.user.Name, "tags", c.user.Tags, "is_internal_user", c.user.Backend == auth.Internal), nil
 }
 
 func (c *call) answerUsers(users iter.Seq[*meta.User]) (any, error) {
@@ -46,7 +38,7 @@ func (c *call) showUser(u *meta.User, only *columns) *object {
 	o.add("limits", showLimits(c.api.Broker.UserLimits(u.Name)))
 	o.add("name", u.Name)
 	o.add("password_hash", base64.StdEncoding.EncodeToString(u.PasswordHash))
-	o.add("tags", orEmpty(u.Tags))
+	o.add("tags", u.Tags)
 	return o
 }
 
@@ -126,25 +118,12 @@ func deleteUsers(c *call) (any, error) {
 	return nil, nil
 }
 
+// existingUser fails if the path names a user that does not exist.
 func (c *call) existingUser() error {
-	if c.state().User(c.params["user"]) == nil {
+	if name, named := c.params["user"]; named && c.state().User(name) == nil {
 		return errNotFound
 	}
 	return nil
-}
-
-func listUserPermissions(c *call) (any, error) {
-	if err := c.existingUser(); err != nil {
-		return nil, err
-	}
-	return answerPermissions(c, func(p *meta.Permission) bool { return p.User == c.params["user"] })
-}
-
-func listUserTopicPermissions(c *call) (any, error) {
-	if err := c.existingUser(); err != nil {
-		return nil, err
-	}
-	return answerTopicPermissions(c, func(p *meta.TopicPermission) bool { return p.User == c.params["user"] })
 }
 
 func hashPassword(c *call) (any, error) {

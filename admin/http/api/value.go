@@ -24,7 +24,10 @@ type field struct {
 }
 
 func newObject(only *columns, n int) *object {
-	return &object{only: only, fields: make([]field, 0, min(n, only.count(n)))}
+	if only != nil {
+		n = min(n, len(only.fields))
+	}
+	return &object{only: only, fields: make([]field, 0, n)}
 }
 
 func (o *object) add(name string, value any) {
@@ -71,7 +74,7 @@ func obj(pairs ...any) *object {
 // rawJSON is a value that is JSON already.
 type rawJSON []byte
 
-// appendJSON encodes common types directly, and others with encoding/json.
+// appendJSON encodes common types directly, and others with encoding/json. Nil lists become [].
 func appendJSON(b []byte, v any) []byte {
 	switch v := v.(type) {
 	case nil:

@@ -17,7 +17,7 @@ func listVHosts(c *call) (any, error) {
 	return answerList(c, list[*adminv1.VHost]{
 		all:  c.listedVHosts,
 		name: (*adminv1.VHost).GetName,
-		show: c.showVHost,
+		show: func(v *adminv1.VHost, only *columns) *object { return c.showVHost(v, nil, only) },
 	})
 }
 
@@ -27,13 +27,9 @@ func (c *call) listedVHosts() ([]*adminv1.VHost, error) {
 		&adminv1.ListVHostsRequest{}, (*adminv1.ListVHostsResponse).GetVhosts)
 }
 
-func (c *call) showVHost(v *adminv1.VHost, only *columns) *object {
-	return c.showVHostWith(v, nil, only)
-}
-
-func (c *call) showVHostWith(v *adminv1.VHost, h histories, only *columns) *object {
+func (c *call) showVHost(v *adminv1.VHost, h histories, only *columns) *object {
 	o := newObject(only, 16)
-	tags := orEmpty(v.GetTags())
+	tags := v.GetTags()
 	kind := cmp.Or(v.GetDefaultQueueType(), undefined) // as RabbitMQ has it; clients send it back
 	running := newObject(only.of("cluster_state"), 3)
 	for _, n := range c.api.Broker.Cluster().Nodes() {
@@ -73,7 +69,7 @@ func getVHost(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.showVHostWith(r.GetVhost(), r.GetHistories(), only), nil
+	return c.showVHost(r.GetVhost(), r.GetHistories(), only), nil
 }
 
 // putVHost resets the properties that the body omits, except the protection from deletion.
@@ -132,12 +128,4 @@ func startVHost(c *call) (any, error) {
 		return nil, bad("Request to node %s failed: there is no vhost '%s'", name, c.params["vhost"])
 	}
 	return nil, nil
-}
-
-func listVHostPermissions(c *call) (any, error) {
-	return answerPermissions(c, func(p *meta.Permission) bool { return p.VHost == c.params["vhost"] })
-}
-
-func listVHostTopicPermissions(c *call) (any, error) {
-	return answerTopicPermissions(c, func(p *meta.TopicPermission) bool { return p.VHost == c.params["vhost"] })
 }
