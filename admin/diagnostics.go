@@ -8,12 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"google.golang.org/grpc"
 )
 
 const maxFindings = 1000
@@ -453,4 +452,14 @@ func (a *api) CheckHealth(ctx context.Context, r *adminv1.CheckHealthRequest) (*
 	}
 	out.Ok = len(out.UnreachableNodes) == 0 && !slices.ContainsFunc(out.Checks, func(c *adminv1.HealthCheck) bool { return !c.GetOk() })
 	return out, nil
+}
+
+// links reports the nodes that this one reaches only through a relay.
+func (d *diagnosis) links() {
+	for node, via := range d.api.Broker.Cluster().Relays() {
+		name := d.api.nodeName(node)
+		d.found("links", warning, &adminv1.Finding{Object: name, Finding: fmt.Sprintf("the link to node '%s' is cut", name),
+			Evidence: fmt.Sprintf("node '%s' relays the traffic, and the two lose each other if it fails", d.api.nodeName(via)),
+			Remedy:   "restore the network between the two nodes: check routes and firewalls for the port of cluster.listen"})
+	}
 }

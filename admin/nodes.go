@@ -10,14 +10,13 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/protobuf/types/known/durationpb"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/memoryuse"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 func (a *api) GetNodeStatus(ctx context.Context, r *adminv1.GetNodeStatusRequest) (*adminv1.GetNodeStatusResponse, error) {
@@ -165,4 +164,29 @@ func (a *api) ResumeNode(ctx context.Context, r *adminv1.ResumeNodeRequest) (*ad
 		return out, err
 	}
 	return &adminv1.ResumeNodeResponse{}, toStatus(a.Broker.Leaders().Resume(a.actor(ctx)))
+}
+
+func (a *api) AdjustNode(ctx context.Context, r *adminv1.AdjustNodeRequest) (*adminv1.AdjustNodeResponse, error) {
+	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.AdjustNode, r); done {
+		return out, err
+	}
+	if len(r.GetSettings()) > 0 {
+		if err := a.Host.Adjust(r.GetSettings()); err != nil {
+			return nil, violation("settings", "%v", err)
+		}
+	}
+	if r.RefuseClients != nil {
+		a.AMQP.Refuse(r.GetRefuseClients())
+	}
+	out := &adminv1.AdjustNodeResponse{RefuseClients: a.AMQP.Refusing()}
+	for _, s := range a.Host.Settings() {
+		if s.Live {
+			out.Settings = append(out.Settings, settingOf(&s))
+		}
+	}
+	return out, nil
+}
+
+func settingOf(s *Setting) *adminv1.Setting {
+	return &adminv1.Setting{Key: s.Key, Value: text(s.Value), DefaultValue: s.Default, Help: s.Help}
 }

@@ -7,10 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/types/known/durationpb"
-
 	"github.com/brokerd/brokerd/cluster/membership"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"google.golang.org/protobuf/types/known/durationpb"
 )
 
 func getCluster(c *call) (any, error) {
@@ -83,4 +82,17 @@ func resumeNode(c *call) (any, error) {
 	}
 	_, err = adminv1.NewNodeServiceClient(c.admin).ResumeNode(c.ctx(), &adminv1.ResumeNodeRequest{Node: n.Name})
 	return nil, err
+}
+
+func diagnose(c *call) (any, error) {
+	r, err := adminv1.NewDiagnosticServiceClient(c.admin).Diagnose(c.ctx(), &adminv1.DiagnoseRequest{})
+	if err != nil {
+		return nil, err
+	}
+	findings := make([]*object, len(r.GetFindings()))
+	for i, f := range r.GetFindings() {
+		findings[i] = obj("check", f.GetCheck(), "severity", strings.ToLower(strings.TrimPrefix(f.GetSeverity().String(), "SEVERITY_")),
+			"finding", f.GetFinding(), "evidence", f.GetEvidence(), "remedy", f.GetRemedy(), "node", f.GetNode(), "vhost", f.GetVhost(), "object", f.GetObject())
+	}
+	return obj("findings", findings, "total_count", r.GetTotalSize(), "checks", r.GetChecks(), "unreachable_nodes", r.GetUnreachableNodes()), nil
 }
