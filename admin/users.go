@@ -64,9 +64,6 @@ func secretOf(s *adminv1.Secret) (out cluster.Secret, err error) {
 		if out.Hash, err = base64.StdEncoding.DecodeString(k.PasswordHash); err != nil {
 			return out, violation("secret.password_hash", "want base64; %v", err)
 		}
-		if out.Algorithm == meta.HashArgon2id && len(k.PasswordHash) > 0 && k.PasswordHash[0] == '$' {
-			out.Hash = []byte(k.PasswordHash)
-		}
 	}
 	return out, nil
 }
