@@ -93,7 +93,8 @@ func (m *membershipService) Join(ctx context.Context, r *peerv1.JoinRequest) (*p
 		return nil, err
 	}
 	if _, err := g.Propose(ctx, meta.PutNode{Node: node}); err != nil {
-		if holder, _ := m.cluster.FindNode(r.GetName()); errors.Is(err, meta.ErrNodeNameTaken) && holder != nil && holder.Incarnation == 0 {
+		holder, _ := m.cluster.FindNode(r.GetName()) // nil if it was removed meanwhile
+		if errors.Is(err, meta.ErrNodeNameTaken) && (holder == nil || holder.Incarnation == 0) {
 			return nil, status.Errorf(codes.Unavailable, "another node has the name %q, was let in and has not come yet: if it does not, it "+
 				"will be forgotten (at once by brokerctl cluster remove)", r.GetName())
 		}
