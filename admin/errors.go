@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,7 +68,7 @@ func toStatus(err error) error {
 	case errors.As(err, &problem):
 		return withViolations(err.Error(), &errdetails.BadRequest_FieldViolation{Field: problem.Field, Description: problem.Error()})
 	case errors.As(err, &amqp):
-		return status.Error(amqpCodes[amqp.Code], amqp.Text)
+		return status.Error(cmp.Or(amqpCodes[amqp.Code], codes.Internal), amqp.Text)
 	}
 	var missing *meta.NameError
 	if errors.As(err, &missing) && errors.Is(err, meta.ErrNoNode) {
