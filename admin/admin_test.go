@@ -31,6 +31,8 @@ import (
 
 func TestMain(m *testing.M) {
 	testwait.Overlap()
+	meta.UseCheapHashes()
+	testdir.PreferMemory()
 	// Badger's table cache has a goroutine for the life of the process.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/golang/glog.(*fileSink).flushDaemon"))
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/brokerd/brokerd/admin/socket"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
-	descriptors "github.com/brokerd/brokerd/internal/socket"
 	netsocket "github.com/brokerd/brokerd/internal/socket"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"golang.org/x/net/netutil"
@@ -176,7 +175,7 @@ func (s *Server) Listen(ctx context.Context, address string, secure *tls.Config,
 	s.addr = l.Addr()
 	s.mu.Unlock()
 	s.log.Info("listening for administrators", "address", l.Addr().String(), "tls", secure != nil)
-	l = descriptors.KeepSpare(l, descriptors.Spare()/2, func(net.Conn) {})
+	l = netsocket.KeepSpare(l, netsocket.Spare()/2, func(net.Conn) {})
 	return s.serve(netutil.LimitListener(l, maxConns), secure)
 }
 

@@ -423,3 +423,20 @@ func TestFormerLeaderStops(t *testing.T) {
 		}
 	}
 }
+
+// declare declares a durable queue, again and again if the metadata has no leader for a moment.
+func (c *three) declare(queue string) {
+	c.t.Helper()
+	testwait.Until(c.t, "queue "+queue, func() bool {
+		conn, err := amqp.Dial("amqp://guest:guest@" + c.addr(0) + "/")
+		if err != nil {
+			return false
+		}
+		defer func() { _ = conn.Close() }()
+		ch, err := conn.Channel()
+		if err == nil {
+			_, err = ch.QueueDeclare(queue, true, false, false, false, nil)
+		}
+		return err == nil
+	})
+}

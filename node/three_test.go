@@ -149,23 +149,6 @@ func (c *three) dial(t testing.TB, i int) *amqp.Connection {
 	return conn
 }
 
-// declare declares a durable queue, again and again if the metadata has no leader for a moment.
-func (c *three) declare(queue string) {
-	c.t.Helper()
-	testwait.Until(c.t, "queue "+queue, func() bool {
-		conn, err := amqp.Dial("amqp://guest:guest@" + c.addr(0) + "/")
-		if err != nil {
-			return false
-		}
-		defer func() { _ = conn.Close() }()
-		ch, err := conn.Channel()
-		if err == nil {
-			_, err = ch.QueueDeclare(queue, true, false, false, false, nil)
-		}
-		return err == nil
-	})
-}
-
 // state returns the metadata of the node that has the latest, which no answered change is missing from. Others may lag behind.
 func (c *three) state() (latest *meta.State) {
 	for _, n := range c.nodes {

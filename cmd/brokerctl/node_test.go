@@ -15,8 +15,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -37,6 +39,8 @@ var shared struct {
 
 func TestMain(m *testing.M) {
 	testwait.Overlap()
+	meta.UseCheapHashes()
+	testdir.PreferMemory()
 	dir, err := os.MkdirTemp("", "brokerctl-*")
 	if err != nil {
 		panic(err)

@@ -12,14 +12,18 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"go.uber.org/goleak"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestMain(m *testing.M) {
 	testwait.Overlap()
+	meta.UseCheapHashes()
+	testdir.PreferMemory()
 	// Badger's table cache has a goroutine for the life of the process, and regexp2 a clock that goes on for a second after a match.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/golang/glog.(*fileSink).flushDaemon"),
 		goleak.IgnoreAnyFunction("github.com/dlclark/regexp2.runClock"))
