@@ -9,17 +9,17 @@
 // # Adding a protocol
 //
 // A protocol translates between its bytes and four structs, each of which calls back through an
-// interface:
+// interface that the protocol implements:
 //
-//	Conn        one connection                  Client
-//	Channel     one scope of delivery tags      Owner
-//	Deliveries  a channel's consumers           Sender
-//	Publisher   one sequence of messages        Confirmer
+//	Struct      Represents                 Interface  Its job
+//	Conn        a connection               Client     handshake, parse input
+//	Channel     a scope of delivery tags   Owner      close the channel on failure
+//	Deliveries  a channel's consumers      Sender     encode deliveries
+//	Publisher   a scope of confirms        Confirmer  encode confirms and returns
 //
 // Callbacks happen per read or per batch, not per message. Properties use the encoding of AMQP
-// 0-9-1, and errors are *wire.Error with its reply codes; other protocols translate both. Before a
-// reader calls something that waits for the cluster, it must Push its publishers and Suspend the
-// connection. Every protocol must pass test/kit/protocolsuite.
+// 0-9-1, and errors are *wire.Error with its reply codes; other protocols translate both. Every
+// protocol must pass test/kit/protocolsuite.
 //
 // # The path of a message
 //
@@ -30,13 +30,13 @@
 //  3. At the end of the chunk the blocks are pushed to their queues. They form one batch, which
 //     completes when every queue has accepted or refused its block. Batches are confirmed in order.
 //  4. A queue passes a consumer pieces: runs of consecutive records of a block. The protocol encodes
-//     them into the connection's outbox, which writes many deliveries at once.
+//     them into the connection's output buffer, the outbox, which is written in batches.
 //  5. Deliveries tracks each piece as one entry. The acknowledgements of a chunk are merged into
 //     ranges and pushed to each queue together.
 //
 // Waking a goroutine costs more than moving a few messages. So if a small chunk goes to one idle
-// queue, the reader runs that queue itself ("inline"), and also writes the deliveries as far as the
-// consumer's socket accepts them without blocking.
+// queue, the reader does that queue's work on its own goroutine ("inline"), and also writes as many
+// deliveries as the consumer's socket accepts without blocking.
 //
 // # Backpressure and fairness
 //
@@ -45,14 +45,13 @@
 // waits too, acknowledgements included. A consumer whose outbox is full gets no deliveries, so a
 // slow client never blocks a queue.
 //
-// Go polls the network only when a processor is idle, or every 10 ms. Readers that always find
-// input therefore yield to the poller every 100 microseconds (socket.Turns). While there are as many
-// of them as processors, those that publish without confirms to queues with lagging consumers are
-// also held to [Options].PublisherShare. A paused reader still counts as busy, so slow consumers
-// can throttle their publishers although processors are idle.
+// While busy readers are as many as the processors, those that publish without confirms to queues
+// with lagging consumers are limited to a share of the CPU time ([Options].PublisherShare).
 //
 // # Concurrency
 //
 // One goroutine at a time uses a Channel, usually the reader. Queues deliver and confirm from
-// their own goroutines. The lock order is Deliveries.mu or confirms.mu, then the outbox's lock.
+// their own goroutines. The outbox is locked after the state of deliveries or confirms. Before a
+// reader waits for the cluster, it must pass on its pending blocks ([Publisher.Push]) and stop the
+// heartbeat timeout ([Conn.Suspend]).
 package frontend

@@ -11,7 +11,8 @@ import (
 // Publishers without confirms can saturate all processors and starve consumers. While they do, the
 // connections that publish to lagging queues (see queue.Flow) share Options.PublisherShare of the
 // CPU time: their readers pause after each read chunk. Only the clock ends a pause, so a consumer
-// that never acknowledges cannot stop a publisher.
+// that never acknowledges cannot stop a publisher. socket.Crowded counts a pausing reader as
+// occupying a processor, so the limit can persist although processors are idle.
 
 const (
 	// maxWork caps the time charged per small read buffer, because the goroutine may have been

@@ -10,8 +10,8 @@
 // Badger appends large values, here blocks, to the files of its value log. Keys and small values go
 // to a sorted in-memory buffer, the memtable, which has its own write-ahead log. A full memtable
 // becomes an immutable file, a table. Memtable and tables together are called the tree. A block's
-// key describes the block, so recovery reads no blocks except those that mix persistent and
-// transient messages.
+// Badger key summarizes it, so recovery reads a block only to tell its persistent messages from its
+// transient ones.
 //
 // Badger writes through memory maps, where a full file system kills the process. The store
 // therefore refuses new blocks below a minimum of free space. reclaim.go explains how space is
@@ -31,24 +31,23 @@
 // # Durability
 //
 // The store syncs Badger's logs itself. Badger's own syncs would cost one per transaction and file,
-// do not report failures of the value log, and miss a memtable that was just replaced. A failed
-// sync is final, because the kernel may have dropped the pages: all later operations fail until the
-// node is restarted.
+// do not report failures of the value log, and skip the log of a full memtable not yet flushed. A
+// failed sync is final, because the kernel may have dropped the pages: all later operations fail
+// until the node is restarted.
 //
-// A power cut must not lose a message that was once durable, even if it has since been merged into
-// another block, dead-lettered or moved. A key depends on its value, and a deletion depends on the
-// data that replaced it. Changes therefore reach the disk in this order:
+// Merging small blocks, dead-lettering and moving messages write a new copy and delete the old one.
+// A power cut must not lose both, so changes reach the disk in this order:
 //
 //  1. Values.
-//  2. Their keys and dependent deletions. With SyncAlways, a commit that replaces nothing syncs 1
-//     and 2 in parallel, since only unconfirmed messages are at risk.
+//  2. Their keys, and the deletions of the old copies.
 //  3. Tables. Badger syncs a table without regard to the value log, so the committer decides when a
 //     memtable is replaced, and completes 1 and 2 first (memtable.go). After a crash, Open syncs
 //     the value log before Badger flushes the remaining memtables.
 //  4. The removal of value-log files without live data, again after 1 and 2.
 //
-// [SyncAlways] performs 1 and 2 before it completes an operation that must be durable, or only 1 if
-// the commit just adds blocks (replay.go). [SyncInterval] performs both periodically. [SyncOS]
-// performs them only before 3 and 4. The operating system may then write keys before values, so a
-// power cut can lose messages that were merged, dead-lettered or moved since the last table.
+// The sync mode decides when 1 and 2 happen. [SyncAlways] performs them before it completes any
+// operation not marked Lazy, with two shortcuts. A commit that only adds blocks skips 2, since Open
+// can rebuild their keys (replay.go). Other commits that delete no old copy sync 1 and 2 in
+// parallel. [SyncInterval] performs both periodically. [SyncOS] performs them only before 3 and 4,
+// so a power cut can lose both copies of a message rewritten since a memtable was last flushed.
 package store

@@ -7,7 +7,7 @@
 // walk them with [RecordLen] and [Parse]. Storage adds a checksummed header with [AppendStored] and
 // verifies it with [ParseStored]. [Log] is the interface through which queues reach storage.
 //
-// The package does no I/O, and parsing does not allocate. A Block has one owner at a time, and its
-// bytes must not change once they are shared. The memory pools ([GetArena], [NewBuffer]) are safe
-// for concurrent use.
+// The package does no I/O, and parsing does not allocate. Publishing a Block hands it to the queue;
+// consumers and storage then share its bytes, which must not change. The pools for building blocks
+// ([GetArena]) and for large bodies ([NewBuffer]) are safe for concurrent use.
 package block

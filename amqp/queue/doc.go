@@ -26,21 +26,21 @@
 // consumers were served. A queue that has far more ready messages than its consumers can accept
 // tells its publishers so ([Flow]).
 //
-// When a queue exceeds its share of [Memory], it frees the blocks that the log holds and loads them
-// again before delivery. It compacts blocks of transient messages, and writes them to the log
-// ("spills" them) only when memory is short.
+// When a queue exceeds its share of [Memory], it evicts blocks that are already on disk and reloads
+// them before delivery. Blocks of transient messages are packed smaller in memory ([block.Pack]),
+// and written to the log ("spilled") only when memory is short.
 //
-// The log does not record each delivery. It stores the delivered mark, a serial number that the
-// engine keeps ahead of its deliveries. After a crash every message below the mark has the
-// redelivered flag, including a few that no consumer saw. New messages then get offsets above the
-// mark, so a late acknowledgement cannot remove one of them.
+// The log does not record each delivery. It stores the delivered mark, an upper bound on the serial
+// numbers delivered so far. After a crash every message below the mark has the redelivered flag,
+// including a few that no consumer saw. New messages are numbered above the mark, because a client
+// on another node may outlive the crash and still acknowledge an old offset.
 //
 // # Concurrency
 //
 // The methods of Queue are safe for concurrent use. They push work to a lock-free inbox, which one
 // goroutine at a time drains: the runner. The runner owns the queue's state and needs no lock. An
-// idle queue has no goroutine. A caller with little work may act as the runner itself
-// ([Publication].Inline), and busy queues share goroutines ([Turns]). Callbacks must not block.
+// idle queue has no goroutine. The runner calls the functions that publishers and consumers pass
+// in, so these must not block.
 //
 // A queue is paused while it is being deleted, moves to another node ([Handoff], [IncomingQueue])
 // or waits for its clients after a change of leader. It delivers nothing then, and publishes and
@@ -54,35 +54,34 @@
 // node until [Queue.StepDown]. The next leader builds a new engine from the log.
 //
 //   - The log holds all messages, transient ones too. Consumers receive only committed messages.
-//   - A new engine is paused until [Queue.Begin]. Meanwhile clients claim the deliveries that they
-//     still hold ([Consumer].Returning, [Queue.Claim]). All other messages are ready at their old
-//     positions.
+//   - A new engine is paused until [Queue.Begin]. Meanwhile the clients' nodes report which
+//     deliveries are still unacknowledged ([Queue.Claim]). All other messages are ready at their
+//     old positions.
 //   - Each node numbers the messages that it sends to the queue ([Origin]) and resends unconfirmed
 //     ones ([Batch.Lost]). The log stores the numbers with the messages, so the queue accepts each
 //     message once.
 //
 // # Dead letters
 //
-// A discarded message leaves the queue at once. If there is a dead-letter exchange, the message
-// stays in the log until its target queues have stored it. The log records its death, so the next
-// engine routes it again instead of delivering it. Dead letters are routed in the order in which
-// they died. One that must be loaded first delays later ones, but not consumers.
+// A discarded message is no longer delivered, and counts towards length limits only with
+// [Settings].AtLeastOnce. If there is a dead-letter exchange, it becomes a dead letter and stays in
+// the log until its target queues have stored it. The log records its death, so the next engine
+// routes it again instead of delivering it. Dead letters are routed in the order in which they
+// died. One that must be loaded first delays later ones, but not consumers.
 //
-//   - If the only target uses the same log, one transaction moves the message
-//     ([Publication].Source). With several targets a crash can duplicate the message but not lose
-//     it.
+//   - If the queue and its only target are classic queues on one node, one transaction moves the
+//     message. With several targets a crash can duplicate it but not lose it.
 //   - Dead letters for another node, and all those of a replicated queue, are numbered and sent in
 //     order, with a bounded amount in flight. An unreachable target does not delay the others.
-//   - Messages refused under reject-publish-dlx wait in the same way, but do not survive a restart.
+//   - Messages refused under reject-publish-dlx become dead letters too, but a restart loses them.
 //   - Waiting dead letters postpone the automatic deletion of a queue. An explicit deletion drops
 //     those that cannot be sent.
 //
 // # Deduplication and exchanges
 //
-// With Options.Deduplication the queue drops messages whose key it has seen. It stores key and
-// message in one transaction, because a key without its message would turn a resend into a loss.
+// With Options.Deduplication the queue drops messages whose key, a header value, it has seen. Key
+// and message share a transaction, because a key stored alone would turn a resend into a loss.
 //
 // Two kinds of exchange keep their state in an engine without consumers. A delayed-message exchange
-// holds messages until they are due (Options.Delays). A deduplicating exchange holds only keys
-// (Options.Forward).
+// holds messages until they are due, and a deduplicating exchange holds the keys it has seen.
 package queue

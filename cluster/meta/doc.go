@@ -23,8 +23,8 @@
 // number or map order. Cascading deletions, such as those of a queue's bindings, are part of the
 // command. Commands are versioned ([CommandVersion]), so that different releases can share a group.
 //
-// A run, or incarnation, is the time from a node's start until it stops or is declared down.
-// Exclusive and transient queues belong to a run ([Owner]), and are deleted when it ends.
+// Exclusive and transient queues belong to one run of a node ([Owner]). They are deleted when that
+// node stops, or has been unreachable for cluster.node_timeout.
 //
 // The package checks no permissions and no reserved names, and knows no AMQP reply texts. Declaring
 // an existing name returns the existing entity, whatever its properties. Package cluster makes
@@ -34,13 +34,14 @@
 //
 // The leader promotes members that have caught up, to at most [MaxVoters] voters. The election
 // timeout defaults to two seconds, because a node that is short of CPU time may answer late.
-// [Group.Succeed] starts an election sooner when the leader is known to be gone.
+// A member that knows that the leader is gone need not wait for it.
 //
 // # Damage
 //
-// [Open] verifies the whole log and the snapshot, and rejects damaged files. After [SetAside] the
-// member fetches the metadata from the others, and its vote is restricted until it has caught up
-// (package internal/raftfence). A running member that finds damage rewrites its files from memory.
+// [Open] verifies the whole log and the snapshot, and rejects damaged files. Once [SetAside] has
+// moved them away, the member fetches the metadata from the others. Meanwhile it votes for no
+// candidate that may lack what it lost (package internal/raftfence). A running member that finds
+// damage rewrites its files from memory.
 //
 // # Concurrency
 //

@@ -13,19 +13,18 @@
 // when a majority of the members, including the leader, has synced its entry.
 //
 // Every member applies the entries to an in-memory index. For each queue the index holds the
-// blocks, which of their messages are settled, the delivered mark (an upper bound on the offsets
-// that consumers may have received), and small values that the engine stores under numeric names,
-// such as deduplication keys. A new leader starts its engines from this index
-// ([LeaderLog.Recovered]).
+// blocks, which of their messages are acknowledged or discarded, the delivered mark (an upper bound
+// on the offsets that consumers may have received), and other engine state, such as deduplication
+// keys. A new leader starts its engines from this index ([LeaderLog.Recovered]).
 //
 // # Epochs
 //
 // A leader first commits an empty entry, whose log index is called the epoch. Its later entries
 // carry its Raft term, that epoch and a sequence number. Members ignore an entry if Raft appended
-// it in another term, if its epoch is not the current one, or if it is out of sequence. A late
-// proposal of a replaced engine therefore has no effect, and neither has any entry after a lost
-// one. This logic (entry.go, state.go) is deterministic and does no I/O. In tests, invariants.go
-// checks the index as it changes.
+// it in another term, if its epoch is not the current one, or if it is out of sequence. Raft's own
+// term is not enough: a node that loses and regains leadership may append an old engine's proposal
+// in its new term. The sequence number voids all entries after a proposal that Raft failed to
+// append. This logic (state.go) is deterministic and does no I/O.
 //
 // # Storage
 //
@@ -34,17 +33,17 @@
 // soon is written only once. When a log grows too long, the member compacts it: it copies the
 // remaining blocks of the oldest entries to the node's message store (package store), saves the
 // index as a snapshot, and deletes those entries. An old message thus never keeps the log from
-// shrinking. Merging small blocks changes the index and does not write them again.
+// shrinking. When an engine joins small blocks into one, only the index changes.
 //
 // A follower that needs deleted entries receives the index and all blocks from the leader
 // (transfer.go). A [Mirror] copies one queue to another group.
 //
 // # Damage
 //
-// A member that may have lost the end of its log cannot lead, and its vote is restricted, until it
-// has caught up ([Distrust], package internal/raftfence). A member that cannot read a block
-// transfers leadership, and replaces its copy once the leader has verified its own (scrub.go). A
-// member that cannot decode an entry stops ([ErrHalted]).
+// A member that may have lost the end of its log neither leads nor votes for a candidate that may
+// lack those entries, until it has caught up (package internal/raftfence). A member that cannot
+// read a block gives up leadership, and refetches the group's data once the leader has verified its
+// own. A member that cannot decode an entry stops ([ErrHalted]).
 //
 // # Concurrency
 //
@@ -53,10 +52,10 @@
 //
 // # Limitations
 //
-//   - A follower syncs one request at a time. Only the leader overlaps its write with other work.
+//   - A follower syncs each AppendEntries request before it handles the next.
 //   - Each compaction copies and writes the whole index, about 60 bytes per block.
 //   - A follower that needs a snapshot receives all messages and applies nothing meanwhile. It does
 //     not rewrite the blocks that its store already holds.
-//   - If an epoch ends in the middle of a message that spans several entries, the parts stay in the
-//     log until the next compaction.
+//   - A large message is split over several entries. If the epoch ends before the last, the others
+//     stay in the log until the next compaction.
 package replica

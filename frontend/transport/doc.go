@@ -7,5 +7,5 @@
 //
 // One goroutine per connection, the reader, uses the Input. Any goroutine may append to the Outbox,
 // and none waits for the client by doing so. The outbox never refuses bytes for lack of room:
-// senders bound it by asking Admit, WaitForRoom, Crowded or Overflows.
+// senders must check how full it is, for example with [Outbox.Admit] before deliveries.
 package transport

@@ -10,22 +10,23 @@
 // write no file metadata, and they are reused when no log needs them. Writes bypass the page cache
 // where possible.
 //
-// A file holds a constant header and then checksummed records. The first record is a checkpoint: it
-// repeats every group's StableStore values and names the oldest file still needed. The last record
-// closes the file. Checksums are seeded with the journal's random ID, so a message body cannot
-// imitate a record.
+// A file holds a constant header and then checksummed records, such as Raft entries. The first
+// record is a checkpoint: it repeats every group's StableStore values and names the oldest file
+// still needed. The last record closes the file. Checksums are seeded with the journal's random ID,
+// so a message body cannot imitate a record.
 //
 // The disk must write a 512-byte sector atomically and must not harm other sectors when the power
-// fails. An append rewrites the synced bytes of its first 4 KiB unchanged. If a disk destroys them
-// anyway, that is detected as damage.
+// fails. Writes cover whole 4 KiB pages, so an append rewrites, unchanged, the synced bytes in its
+// first page. If a disk destroys them, that is detected as damage.
 //
 // # Damage
 //
 // One write is in flight at a time, and each record carries the number and start position of its
-// write. A small separate file, the witness, records the last synced write. Open treats a bad
-// record as a torn last write only if no later write follows it and the witness does not cover it.
-// Anything else is damage: Open keeps the records before it, and [Journal.Loss] reports the loss.
-// [Journal.Scrub] finds damage while the journal is open.
+// write. A small separate file, the witness, records the last synced write. It is itself synced
+// only once a second, so it may lag after a power cut. Open treats a bad record as a torn last
+// write only if no later write follows it and the witness does not cover it. Anything else is
+// damage: Open keeps the records before it, and [Journal.Loss] reports the loss. [Journal.Scrub]
+// finds damage while the journal is open.
 //
 // A failed write or sync is final, because the kernel may have dropped the pages. All writes fail
 // until the journal is reopened. Open repeats the last write, in case it is only in the page cache.
@@ -33,8 +34,7 @@
 // # Costs
 //
 // The last 4 MiB of each log are cached, and each entry takes 24 bytes of index. Open reads and
-// verifies every file in use. One old entry keeps all later files in use ([Log.Span]) until it is
-// deleted or rewritten ([Log.Move]).
+// verifies every file in use. Files are freed oldest first, so one old entry pins all later files.
 //
 // # Concurrency
 //

@@ -2,23 +2,23 @@
 //
 // Quorum queues do not each have their own Raft instance. Several share a group: one Raft log, with
 // one set of members and one leader. Package replica implements a single member. [Groups] opens
-// this node's members, keeps their Raft configuration in line with the cluster metadata, speeds up
-// failover and replaces damaged copies. All members on a node write to one write-ahead log, the
-// journal. Package leadership creates Groups, and the admin API uses it to inspect and change
-// members. It never looks inside messages.
+// this node's members, keeps their Raft configuration in line with the cluster metadata, replaces
+// damaged copies, and starts an election as soon as no member can reach a leader. Package
+// leadership creates Groups, and the admin API uses it to inspect and change members. It never
+// looks inside messages.
 //
 // # Leaders
 //
 // The metadata lists the members of a group, and Raft elects its leader. The leader runs an engine,
-// the queue.Queue that accepts and delivers messages, for each queue of the group. Followers only
-// store the log.
+// the queue.Queue that accepts and delivers messages, for each queue of the group. Followers store
+// and index the messages, but run no engines.
 //
-// A new leader announces itself to all nodes ([Groups.Noticed]) with its epoch, a number that grows
-// with every change of leader. The highest epoch wins. Each node then re-attaches its consumers and
-// unconfirmed publishes to the new leader (see package handle) and reports when it is done. The
-// engines stay paused until all reachable nodes have reported or a second has passed, so that a
-// message that a client still holds is not delivered to another. An engine starts on first use or
-// shortly after the election, and ends with the epoch.
+// A new leader announces itself to all nodes with its epoch, a number that grows with every change
+// of leader. The highest epoch wins. Each node then re-attaches its consumers and unconfirmed
+// publishes to the new leader and reports when it is done. The engines stay paused until all
+// reachable nodes have reported or a second has passed, so that a message that a client still holds
+// is not delivered to another. An engine is built from the index on first use or soon after the
+// election, and ends with the epoch.
 //
 // # Leaving a group
 //
@@ -29,6 +29,6 @@
 //
 // # Concurrency
 //
-// Groups is safe for concurrent use. [Groups.Follow], [Groups.Use], [Groups.Forget] and
-// [Groups.Drop] are called while a metadata change is applied, and do not block.
+// Groups is safe for concurrent use. Methods called while a metadata change is applied do not
+// block.
 package groups
