@@ -469,6 +469,7 @@ func (e *examples) normalize(path, s string) string {
 	case "check_port_listener":
 		s = numberText.ReplaceAllString(s, "PORT")
 	}
+	s = strings.ReplaceAll(s, filepath.Join(os.TempDir(), "TestExamples"), "/tmp/TestExamples")
 	s = timeText.ReplaceAllString(s, "TIME")
 	s = portText.ReplaceAllString(s, "127.0.0.1:PORT")
 	s = memberText.ReplaceAllString(s, "${1}0")
