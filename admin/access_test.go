@@ -43,7 +43,8 @@ func methods(t *testing.T) (all []protoreflect.MethodDescriptor) {
 	return all
 }
 
-// call calls a method with a request that names the vhost wherever it can, and nothing else, and returns the code.
+// call calls a method with a request that names the vhost wherever it can, and nothing else, and
+// returns the code.
 func call(t *testing.T, conn *grpc.ClientConn, m protoreflect.MethodDescriptor, vhost string) codes.Code {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -86,7 +87,8 @@ func call(t *testing.T, conn *grpc.ClientConn, m protoreflect.MethodDescriptor, 
 	return status.Code(err)
 }
 
-// needs are the least tags for the methods, by service, or by method where a service has several. The vhost rule follows.
+// needs are the least tags for the methods, by service, or by method where a service has several.
+// The vhost rule follows.
 var needs = map[string]string{
 	"ClusterService": "administrator", "ClusterService.GetClusterStatus": "monitoring", "ClusterService.ListNodes": "monitoring",
 	"NodeService": "administrator", "NodeService.GetNodeStatus": "monitoring",
@@ -117,7 +119,8 @@ var implied = map[string][]string{
 	"management":    {"management"},
 }
 
-// allows says whether a user with a tag, who has permissions in the vhost or not, may use what needs a rule.
+// allows says whether a user with a tag, who has permissions in the vhost or not, may use what
+// needs a rule.
 func allows(rule, tag string, inVHost bool) bool {
 	has := implied[tag]
 	if slices.Contains(has, "administrator") {

@@ -14,7 +14,8 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// TestTimeoutSaysWhy keeps the reason why a change of the metadata took too long from being taken for a slow node.
+// TestTimeoutSaysWhy keeps the reason why a change of the metadata took too long from being taken
+// for a slow node.
 func TestTimeoutSaysWhy(t *testing.T) {
 	t.Parallel()
 	err := fmt.Errorf("%w: %w: 1 of 3 members reachable: %w", meta.ErrTimeout, meta.ErrNoLeader, context.DeadlineExceeded)
@@ -26,7 +27,8 @@ func TestTimeoutSaysWhy(t *testing.T) {
 	}
 }
 
-// TestDescribe shows that the log has no secrets of requests, also where somebody gives one in vain.
+// TestDescribe shows that the log has no secrets of requests, also where somebody gives one in
+// vain.
 func TestDescribe(t *testing.T) {
 	t.Parallel()
 	for _, r := range []proto.Message{

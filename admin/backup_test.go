@@ -15,7 +15,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestRestoreSlowly fills a queue for longer than it would be there unused, and one that is deleted meanwhile.
+// TestRestoreSlowly fills a queue for longer than it would be there unused, and one that is deleted
+// meanwhile.
 func TestRestoreSlowly(t *testing.T) {
 	r := start(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
@@ -76,7 +77,8 @@ func TestRestoreSlowly(t *testing.T) {
 	}
 }
 
-// TestSaveAgain saves queues twice, the second time from where the first ended: only what one node leads for good has its offsets still.
+// TestSaveAgain saves queues twice, the second time from where the first ended: only what one node
+// leads for good has its offsets still.
 func TestSaveAgain(t *testing.T) {
 	t.Parallel()
 	r := start(t)

@@ -102,8 +102,8 @@ func (a *api) callerOf(ctx context.Context) *caller {
 const (
 	userHeader = "brokerd-user"
 	nodeHeader = "brokerd-node"
-	// binaryUserHeader replaces userHeader for a name that is not printable ASCII, which gRPC refuses
-	// in other headers. Older nodes ignore it and do not learn the name.
+	// binaryUserHeader replaces userHeader for a name that is not printable ASCII, which gRPC
+	// refuses in other headers. Older nodes ignore it and do not learn the name.
 	binaryUserHeader = "brokerd-user-bin"
 	// ownerHeader limits the call to the user's own connections. Its value is the user's backend.
 	ownerHeader = "brokerd-owner"

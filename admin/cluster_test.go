@@ -243,7 +243,8 @@ func startClustered(t *testing.T, name string, join ...string) *rig {
 	})
 }
 
-// TestWaitingDeadLetters has dead letters wait for a node that is down: they are in the stats of their queue, its virtual host and its node.
+// TestWaitingDeadLetters has dead letters wait for a node that is down: they are in the stats of
+// their queue, its virtual host and its node.
 func TestWaitingDeadLetters(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()
@@ -278,7 +279,8 @@ func TestWaitingDeadLetters(t *testing.T) {
 	}
 }
 
-// ordersCluster asks for pages in other orders than that of the names: "on-a" and "on-a2" are led by a, "on-b" by b.
+// ordersCluster asks for pages in other orders than that of the names: "on-a" and "on-a2" are led
+// by a, "on-b" by b.
 func ordersCluster(t *testing.T, r *rig) {
 	t.Helper()
 	ctx := context.Background()

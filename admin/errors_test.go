@@ -11,7 +11,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 )
 
-// TestRefusals has brokerctl tell changes that a lost node stands in the way of from those that are not possible.
+// TestRefusals has brokerctl tell changes that a lost node stands in the way of from those that are
+// not possible.
 func TestRefusals(t *testing.T) {
 	t.Parallel()
 	for _, what := range []error{leadership.ErrCannotMove, leadership.ErrCannotConvert, groups.ErrCannotChange, groups.ErrCannotHandOver} {

@@ -76,7 +76,8 @@ func TestHistoryIsBounded(t *testing.T) {
 				t.Fatalf("%s: sample %d is %v", name, i, s[i])
 			}
 		}
-		// Where much else happens it is shorter, and it is gone when nothing has happened for so long.
+		// Where much else happens it is shorter, and it is gone when nothing has happened for so
+		// long.
 		keep(all, "q", s, now, tiers, 10)
 		if s = all["q"]; len(s) != 10 || !s[9].at.Equal(before) {
 			t.Errorf("%s: %d samples left of 10", name, len(s))
@@ -103,7 +104,8 @@ func TestLook(t *testing.T) {
 	}
 }
 
-// TestSampleQueues has samples of the queues to which something has happened, for as long as they are there.
+// TestSampleQueues has samples of the queues to which something has happened, for as long as they
+// are there.
 func TestSampleQueues(t *testing.T) {
 	must := func(err error) {
 		t.Helper()

@@ -12,7 +12,8 @@ const (
 	follows = adminv1.MemberRole_MEMBER_ROLE_FOLLOWER
 )
 
-// TestMergeMembers has three nodes tell what they know. One has led before and does not know yet that n4 is a member.
+// TestMergeMembers has three nodes tell what they know. One has led before and does not know yet
+// that n4 is a member.
 func TestMergeMembers(t *testing.T) {
 	t.Parallel()
 	lag := uint64(3)

@@ -17,8 +17,9 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// TestLargestRequest: a node takes as much at once as brokerctl sends, and no more. Only the length of each request is sent, because a
-// node refuses one that is too long by that, and another one for want of the rest.
+// TestLargestRequest: a node takes as much at once as brokerctl sends, and no more. Only the length
+// of each request is sent, because a node refuses one that is too long by that, and another one for
+// want of the rest.
 func TestLargestRequest(t *testing.T) {
 	r := start(t)
 	transport := &http.Transport{Protocols: new(http.Protocols), DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {

@@ -13,8 +13,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestStoppedNodes stops a node that leads nothing but an exchange with messages, and then one that leads nothing at all. No answer takes the exchange
-// for a queue, and each says what is missing.
+// TestStoppedNodes stops a node that leads nothing but an exchange with messages, and then one that
+// leads nothing at all. No answer takes the exchange for a queue, and each says what is missing.
 func TestStoppedNodes(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()

@@ -66,7 +66,8 @@ func write(t *testing.T, dir, name string, c tls.Certificate) (cert, key string)
 	return cert, key
 }
 
-// The user of a client certificate is its common name; certificates of others, and those that have expired, are nobody's.
+// The user of a client certificate is its common name; certificates of others, and those that have
+// expired, are nobody's.
 func TestClientCertificates(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

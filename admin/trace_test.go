@@ -13,7 +13,8 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// A message is followed from its publisher to its end, in confirm mode, without it, and in a transaction; others are not.
+// A message is followed from its publisher to its end, in confirm mode, without it, and in a
+// transaction; others are not.
 func TestTrace(t *testing.T) {
 	t.Parallel()
 	r := start(t)

@@ -110,7 +110,8 @@ func TestWatchLogs(t *testing.T) {
 	}
 }
 
-// A reader that does not read is cut off, while the broker goes on and holds a bounded number of lines for it.
+// A reader that does not read is cut off, while the broker goes on and holds a bounded number of
+// lines for it.
 func TestSlowReaderIsCutOff(t *testing.T) {
 	r := start(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)

@@ -9,7 +9,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// TestAdministratorTopology: an administrator needs no permission, is refused what clients are refused, and is told what is missing.
+// TestAdministratorTopology: an administrator needs no permission, is refused what clients are
+// refused, and is told what is missing.
 func TestAdministratorTopology(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

@@ -10,7 +10,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testdoc"
 )
 
-// TestDocumentedArguments keeps the table of queue arguments in docs/behaviour.md, with an example of what is refused.
+// TestDocumentedArguments keeps the table of queue arguments in docs/behaviour.md, with an example
+// of what is refused.
 func TestDocumentedArguments(t *testing.T) {
 	values := map[string]struct {
 		words string

@@ -213,7 +213,8 @@ func (r *receiver) Cancelled(*queue.Consumer) {
 	r.cancelled = true
 }
 
-// TestTimeForOthers keeps the last third of a node's time to stop from those who wait for other nodes.
+// TestTimeForOthers keeps the last third of a node's time to stop from those who wait for other
+// nodes.
 func TestTimeForOthers(t *testing.T) {
 	end := time.Now().Add(3 * time.Hour)
 	ctx, cancel := context.WithDeadline(t.Context(), end)

@@ -12,7 +12,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// put publishes persistent messages to a queue, the numbers in their bodies, and returns how many are refused.
+// put publishes persistent messages to a queue, the numbers in their bodies, and returns how many
+// are refused.
 func (n *testNode) put(a *Access, name string, numbers ...int) int {
 	n.t.Helper()
 	return n.putAs(a, name, func(int) (string, wire.Table) { return name, nil }, numbers...)
@@ -68,8 +69,9 @@ func (n *testNode) quorum(a *Access, name string, arguments ...any) {
 	must(n.t, err)
 }
 
-// TestKeptDeadLetters has messages die that no queue takes. With the strategy at-least-once they stay in their queue, and arrive in order when they
-// can; otherwise, or if the queue does not refuse new messages when it is full, they are dropped.
+// TestKeptDeadLetters has messages die that no queue takes. With the strategy at-least-once they
+// stay in their queue, and arrive in order when they can; otherwise, or if the queue does not
+// refuse new messages when it is full, they are dropped.
 func TestKeptDeadLetters(t *testing.T) {
 	t.Parallel()
 	bind := func(_ *testNode, a *Access) {
@@ -146,7 +148,8 @@ func TestKeptDeadLetters(t *testing.T) {
 	}
 }
 
-// TestKeptDeadLettersAreNotOvertaken has a message die right after a route has come for those that wait.
+// TestKeptDeadLettersAreNotOvertaken has a message die right after a route has come for those that
+// wait.
 func TestKeptDeadLettersAreNotOvertaken(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
@@ -166,7 +169,8 @@ func TestKeptDeadLettersAreNotOvertaken(t *testing.T) {
 	}
 }
 
-// TestKeptDeadLettersOfManyKindsAreNotOvertaken has a route come for the last of 100 kinds of letters that wait, and one more of that kind die right then.
+// TestKeptDeadLettersOfManyKindsAreNotOvertaken has a route come for the last of 100 kinds of
+// letters that wait, and one more of that kind die right then.
 func TestKeptDeadLettersOfManyKindsAreNotOvertaken(t *testing.T) {
 	t.Parallel()
 	const kinds = 100
@@ -199,8 +203,8 @@ func TestKeptDeadLettersOfManyKindsAreNotOvertaken(t *testing.T) {
 	}
 }
 
-// TestKeptDeadLettersGoOnce has one of two targets refuse dead letters. The other one gets each of them once, and a target that is deleted makes way for
-// the next one of its name.
+// TestKeptDeadLettersGoOnce has one of two targets refuse dead letters. The other one gets each of
+// them once, and a target that is deleted makes way for the next one of its name.
 func TestKeptDeadLettersGoOnce(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
@@ -263,7 +267,8 @@ func TestKeptDeadLettersOutliveNode(t *testing.T) {
 	}
 }
 
-// TestKeptDeadLettersComeBack has a queue dead-letter to itself although it is full: what it has already needs no room.
+// TestKeptDeadLettersComeBack has a queue dead-letter to itself although it is full: what it has
+// already needs no room.
 func TestKeptDeadLettersComeBack(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

@@ -10,8 +10,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// TestLettersInLineOutliveTheirExchange sends what was routed while its target could not be reached, after the queue it comes from has lost its
-// dead-letter exchange.
+// TestLettersInLineOutliveTheirExchange sends what was routed while its target could not be
+// reached, after the queue it comes from has lost its dead-letter exchange.
 func TestLettersInLineOutliveTheirExchange(t *testing.T) {
 	t.Parallel()
 	for name, arguments := range map[string]wire.Table{"deleted": table("x-dead-letter-exchange", "deleted"), "not set any more": nil} {

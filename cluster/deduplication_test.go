@@ -10,7 +10,8 @@ import (
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// publishIDs publishes persistent messages with a deduplication header each, and waits until they are confirmed.
+// publishIDs publishes persistent messages with a deduplication header each, and waits until they
+// are confirmed.
 func publishIDs(t *testing.T, h queue.Handle, ids ...string) {
 	t.Helper()
 	done := make(chan []uint64, 1)
@@ -135,7 +136,8 @@ func TestSequencerIsGiven(t *testing.T) {
 	}
 }
 
-// A sequencer takes nothing from other nodes while they know of more bindings than it does. A change that was refused makes nobody know more.
+// A sequencer takes nothing from other nodes while they know of more bindings than it does. A
+// change that was refused makes nobody know more.
 func TestSequencerIsUpToDate(t *testing.T) {
 	n := startLinked(t, "n1")
 	_, err := n.cluster.Propose(t.Context(), meta.PutNode{Node: meta.Node{Name: "n2"}})

@@ -17,8 +17,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// sendDelayed publishes persistent messages with the given delays through an exchange, their numbers from first on in the bodies,
-// and waits until they are safe.
+// sendDelayed publishes persistent messages with the given delays through an exchange, their
+// numbers from first on in the bodies, and waits until they are safe.
 func (n *testNode) sendDelayed(exchange, key string, first int, delays ...int) {
 	n.t.Helper()
 	v := n.routing.Load().VHost("/")
@@ -54,7 +54,8 @@ func (n *testNode) take(a *Access, name string) (number int, r block.Record) {
 	return int(binary.BigEndian.Uint64(r.Body)), r
 }
 
-// delayed declares a durable exchange "late" of the given inner type and a queue "q", bound with key "k".
+// delayed declares a durable exchange "late" of the given inner type and a queue "q", bound with
+// key "k".
 func (n *testNode) delayed(a *Access, inner string) {
 	n.t.Helper()
 	must(n.t, a.DeclareExchange(ExchangeSpec{Name: "late", Type: "x-delayed-message", Durable: true,
@@ -100,7 +101,8 @@ func TestDeclareDelayedExchange(t *testing.T) {
 	}
 }
 
-// TestDelayStoreIsHidden checks that clients cannot reach the queue in which an exchange keeps messages.
+// TestDelayStoreIsHidden checks that clients cannot reach the queue in which an exchange keeps
+// messages.
 func TestDelayStoreIsHidden(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
@@ -163,7 +165,8 @@ func TestDelayedOrder(t *testing.T) {
 	}
 }
 
-// TestDelayedCopies checks that CC and BCC, and bindings between exchanges, count when the delay is over.
+// TestDelayedCopies checks that CC and BCC, and bindings between exchanges, count when the delay is
+// over.
 func TestDelayedCopies(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
@@ -225,8 +228,9 @@ func TestDelayedRestart(t *testing.T) {
 	}
 }
 
-// TestOverdue checks that what became due while the node was down is routed, in order, and not dropped because the routes are not
-// there yet when its queue is: delayed messages, and those that expired in a queue with a dead-letter exchange.
+// TestOverdue checks that what became due while the node was down is routed, in order, and not
+// dropped because the routes are not there yet when its queue is: delayed messages, and those that
+// expired in a queue with a dead-letter exchange.
 func TestOverdue(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
@@ -258,8 +262,8 @@ func TestOverdue(t *testing.T) {
 	}
 }
 
-// TestDueWhileStopping checks that what becomes due while the node goes down comes once: from the queue, or from the exchange after the
-// next start.
+// TestDueWhileStopping checks that what becomes due while the node goes down comes once: from the
+// queue, or from the exchange after the next start.
 func TestDueWhileStopping(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
@@ -309,7 +313,8 @@ func (n *testNode) crash() {
 	n.start()
 }
 
-// TestDeleteDelayedExchange checks that a deletion drops what is pending, also for an exchange of the same name.
+// TestDeleteDelayedExchange checks that a deletion drops what is pending, also for an exchange of
+// the same name.
 func TestDeleteDelayedExchange(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

@@ -10,7 +10,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// tracedReceiver calls traced with its first delivery, as a connection publishes copies of what it is given while messages are traced.
+// tracedReceiver calls traced with its first delivery, as a connection publishes copies of what it
+// is given while messages are traced.
 type tracedReceiver struct {
 	receiver
 	once   sync.Once
@@ -19,8 +20,9 @@ type tracedReceiver struct {
 
 func (r *tracedReceiver) Flush(*queue.Consumer, bool) { r.once.Do(r.traced) }
 
-// TestDeletionDuringDelivery deletes a queue of another node while a consumer gets a message of it, and publishes that to a quorum queue whose engine
-// has not started yet. The engine starts when the deletion has taken effect, which so must not wait for the delivery.
+// TestDeletionDuringDelivery deletes a queue of another node while a consumer gets a message of it,
+// and publishes that to a quorum queue whose engine has not started yet. The engine starts when the
+// deletion has taken effect, which so must not wait for the delivery.
 func TestDeletionDuringDelivery(t *testing.T) {
 	t.Parallel()
 	n := startLinked(t, "n1")

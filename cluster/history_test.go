@@ -14,7 +14,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// say publishes persistent messages with these numbers through an exchange and waits until they are safe.
+// say publishes persistent messages with these numbers through an exchange and waits until they are
+// safe.
 func (n *testNode) say(exchange string, headers wire.Table, numbers ...int) {
 	n.t.Helper()
 	v := n.routing.Load().VHost("/")
@@ -101,7 +102,8 @@ func TestDeclareRecentHistory(t *testing.T) {
 	}
 }
 
-// TestRecentHistory checks what a queue gets when it is bound: once for a binding, in order, and without what the header keeps out.
+// TestRecentHistory checks what a queue gets when it is bound: once for a binding, in order, and
+// without what the header keeps out.
 func TestRecentHistory(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
@@ -155,7 +157,8 @@ func TestRecentHistoryAtOnce(t *testing.T) {
 	}
 }
 
-// TestRecentHistoryRestart checks that a restart keeps the history and plays it to nobody again, and a crash too.
+// TestRecentHistoryRestart checks that a restart keeps the history and plays it to nobody again,
+// and a crash too.
 func TestRecentHistoryRestart(t *testing.T) {
 	t.Parallel()
 	for name, again := range map[string]func(*testNode){"restart": (*testNode).restart, "crash": (*testNode).crash} {

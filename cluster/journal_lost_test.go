@@ -20,8 +20,8 @@ func (n *testNode) ready(name string) {
 	testwait.Until(n.t, "leader of "+name, func() bool { return n.Leaders().Replicas().Leader(n.queue(name).Group) == node })
 }
 
-// TestJournalLostAlone deletes the logs of quorum queues of a node that is alone. It runs on without these queues, and can have others once they are
-// deleted.
+// TestJournalLostAlone deletes the logs of quorum queues of a node that is alone. It runs on
+// without these queues, and can have others once they are deleted.
 func TestJournalLostAlone(t *testing.T) {
 	t.Parallel() // it waits
 	n := startNode(t)
@@ -44,7 +44,8 @@ func TestJournalLostAlone(t *testing.T) {
 	}
 }
 
-// TestJournalLostBeforeUse deletes them where no quorum queue is left, and before the next one: nothing is missing.
+// TestJournalLostBeforeUse deletes them where no quorum queue is left, and before the next one:
+// nothing is missing.
 func TestJournalLostBeforeUse(t *testing.T) {
 	t.Parallel() // it waits
 	n := startNode(t)
@@ -60,8 +61,8 @@ func TestJournalLostBeforeUse(t *testing.T) {
 	}
 }
 
-// TestJournalWithoutMark starts a node whose logs have no mark beside the metadata: an older release has made them, or a crash came before the mark.
-// They get one.
+// TestJournalWithoutMark starts a node whose logs have no mark beside the metadata: an older
+// release has made them, or a crash came before the mark. They get one.
 func TestJournalWithoutMark(t *testing.T) {
 	t.Parallel() // it waits
 	n := startNode(t)

@@ -14,7 +14,8 @@ import (
 	"github.com/brokerd/brokerd/store"
 )
 
-// startLinked starts a node that may have links to others. It joins those of some, or makes a cluster if there are none.
+// startLinked starts a node that may have links to others. It joins those of some, or makes a
+// cluster if there are none.
 func startLinked(t *testing.T, name string, others ...*Broker) *Broker {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)

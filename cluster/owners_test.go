@@ -7,7 +7,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestDeclareBehindEndOfConnection commits the declare of an exclusive queue when its connection has ended, as after a link that hung.
+// TestDeclareBehindEndOfConnection commits the declare of an exclusive queue when its connection
+// has ended, as after a link that hung.
 func TestDeclareBehindEndOfConnection(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

@@ -112,7 +112,8 @@ func TestPoliciesAfterUpgrade(t *testing.T) {
 	}
 }
 
-// TestPoliciesInMixedClusters: as long as a node merges all policies because it knows nothing else, the others do, too.
+// TestPoliciesInMixedClusters: as long as a node merges all policies because it knows nothing else,
+// the others do, too.
 func TestPoliciesInMixedClusters(t *testing.T) {
 	n := &testNode{t: t, dir: t.TempDir(), logs: new(logBuffer)}
 	ctx := context.Background()
@@ -143,7 +144,8 @@ func TestPoliciesInMixedClusters(t *testing.T) {
 	n.wantLimit("/", "audit", 10, "audit")
 }
 
-// TestManyPolicies: a change compiles what has changed, and asks only the queues for which that may matter.
+// TestManyPolicies: a change compiles what has changed, and asks only the queues for which that may
+// matter.
 func TestManyPolicies(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

@@ -6,7 +6,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// TestRuns has a node begin its runs, among nodes of an older release, too. An attempt that comes late does not end the current one.
+// TestRuns has a node begin its runs, among nodes of an older release, too. An attempt that comes
+// late does not end the current one.
 func TestRuns(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

@@ -330,8 +330,8 @@ func TestDeleteWithoutAgreement(t *testing.T) {
 	}
 }
 
-// A delete that finds the engine of its queue gone is no delete as long as the metadata has the queue: the engine is gone, too, when
-// its node is going down.
+// A delete that finds the engine of its queue gone is no delete as long as the metadata has the
+// queue: the engine is gone, too, when its node is going down.
 func TestDeleteWhileNodeEnds(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
@@ -460,7 +460,8 @@ type lastWord struct {
 
 func (r *lastWord) Cancelled(*queue.Consumer) { r.heard <- r.ask() }
 
-// TestConsumersKnowDeletion deletes so many queues at once that the first consumers hear of it while that takes effect.
+// TestConsumersKnowDeletion deletes so many queues at once that the first consumers hear of it
+// while that takes effect.
 func TestConsumersKnowDeletion(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

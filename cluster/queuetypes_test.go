@@ -9,7 +9,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestQueueTypeByPolicy has policies make a classic queue a quorum queue, and that a classic one again, with its messages and its consumer.
+// TestQueueTypeByPolicy has policies make a classic queue a quorum queue, and that a classic one
+// again, with its messages and its consumer.
 func TestQueueTypeByPolicy(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

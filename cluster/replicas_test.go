@@ -175,7 +175,8 @@ func TestQuorumInMixedCluster(t *testing.T) {
 	must(t, err)
 }
 
-// TestLeaderlessQueue has a queue of which the only member cannot be reached. Declares go on, everything else says what is missing.
+// TestLeaderlessQueue has a queue of which the only member cannot be reached. Declares go on,
+// everything else says what is missing.
 func TestLeaderlessQueue(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

@@ -20,7 +20,8 @@ func (f replyService) FindConsumer(_ context.Context, m *peerv1.FindConsumerRequ
 	return f(m)
 }
 
-// TestFindReplies asks nodes of several releases for consumers of direct replies, of which the second is not there.
+// TestFindReplies asks nodes of several releases for consumers of direct replies, of which the
+// second is not there.
 func TestFindReplies(t *testing.T) {
 	node := &replyServer{broker: &Broker{opts: Options{HasReply: func(vhost string, name []byte) bool {
 		return vhost == "v" && string(name) != "2"

@@ -7,8 +7,9 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestDeclareAfterRun has clients declare what goes with the run of their node right after the cluster has taken that for dead, as those do
-// whose connections are closed for that and who come back at once.
+// TestDeclareAfterRun has clients declare what goes with the run of their node right after the
+// cluster has taken that for dead, as those do whose connections are closed for that and who come
+// back at once.
 func TestDeclareAfterRun(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

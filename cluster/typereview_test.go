@@ -69,7 +69,8 @@ func TestTypeReview(t *testing.T) {
 	}
 }
 
-// TestTypesWithoutChange has a node with a policy on types look at no queue when nothing changes that matters to that.
+// TestTypesWithoutChange has a node with a policy on types look at no queue when nothing changes
+// that matters to that.
 func TestTypesWithoutChange(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

@@ -26,7 +26,8 @@ type heldAck struct {
 const maxAckRuns = 1024
 
 // Settle records the client's outcome for a delivery; with multiple, for all up to tag, and for all
-// if tag is 0. It takes effect with Apply or Channel.Flush. Errors name the method k, which may be 0.
+// if tag is 0. It takes effect with Apply or Channel.Flush. Errors name the method k, which may be
+// 0.
 func (d *Deliveries) Settle(tag uint64, multiple bool, o queue.Outcome, k wire.MethodKey) error {
 	if n := len(d.acks); n > 0 && !multiple && tag != 0 {
 		if l := &d.acks[n-1]; !l.multiple && l.hi+1 == tag && l.outcome == o && l.method == k {
@@ -116,8 +117,8 @@ func (h *heldAck) count() int {
 	return int(h.hi - h.lo + 1)
 }
 
-// release makes room for n more deliveries and forgets settled ones, unless a transaction may bring them back. It returns the
-// consumers to wake. mu is held.
+// release makes room for n more deliveries and forgets settled ones, unless a transaction may bring
+// them back. It returns the consumers to wake. mu is held.
 func (d *Deliveries) release(n int) []*Consumer {
 	if len(d.held) == 0 {
 		d.unacked.compact()

@@ -61,8 +61,8 @@ type settledTag struct {
 	limited bool // counts against the channel's limit
 }
 
-// TestAcksModel acknowledges deliveries in all ways, in transactions too, and compares what queues are told with a model that
-// handles one delivery tag at a time.
+// TestAcksModel acknowledges deliveries in all ways, in transactions too, and compares what queues
+// are told with a model that handles one delivery tag at a time.
 func TestAcksModel(t *testing.T) {
 	type pending struct {
 		tag     uint64

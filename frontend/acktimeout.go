@@ -123,7 +123,8 @@ func (d *Deliveries) track(e delivery, every time.Duration) {
 	}
 }
 
-// waitingFor returns the oldest delivery tag for each key that has one, and the oldest of all, 0 for none. mu is held.
+// waitingFor returns the oldest delivery tag for each key that has one, and the oldest of all, 0
+// for none. mu is held.
 func (d *Deliveries) waitingFor() (tags map[ackTimeoutKey]uint64, oldest uint64) {
 	tags = make(map[ackTimeoutKey]uint64)
 	d.unacked.oldest(func(e *delivery, tag uint64) bool {

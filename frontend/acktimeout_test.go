@@ -16,8 +16,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestAckWatchModel compares the watch with the exact times of deliveries: it never finds the oldest one older than it is, and
-// at most one check younger.
+// TestAckWatchModel compares the watch with the exact times of deliveries: it never finds the
+// oldest one older than it is, and at most one check younger.
 func TestAckWatchModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const check = 10
@@ -77,7 +77,8 @@ func TestAckWatchModel(t *testing.T) {
 	})
 }
 
-// TestConsumerTimeout leaves a delivery unacknowledged, of a consumer and of basic.get, while others are acknowledged.
+// TestConsumerTimeout leaves a delivery unacknowledged, of a consumer and of basic.get, while
+// others are acknowledged.
 func TestConsumerTimeout(t *testing.T) {
 	t.Parallel()
 	const timeout = 200 * time.Millisecond
@@ -121,7 +122,8 @@ func TestConsumerTimeout(t *testing.T) {
 	}
 }
 
-// TestAckMarksAreBounded checks that notes do not pile up, and that what is forgotten makes nothing older.
+// TestAckMarksAreBounded checks that notes do not pile up, and that what is forgotten makes nothing
+// older.
 func TestAckMarksAreBounded(t *testing.T) {
 	var w ackWatch
 	start := time.Unix(0, 0)
@@ -139,8 +141,9 @@ func TestAckMarksAreBounded(t *testing.T) {
 	}
 }
 
-// TestConsumerTimeoutSources has the timeout come from the argument of basic.consume, that of the queue, and a policy that is set
-// while the delivery waits. Consumers with more patience do not mind.
+// TestConsumerTimeoutSources has the timeout come from the argument of basic.consume, that of the
+// queue, and a policy that is set while the delivery waits. Consumers with more patience do not
+// mind.
 func TestConsumerTimeoutSources(t *testing.T) {
 	t.Parallel()
 	timeout := func(ms int) wire.Table { return wire.Table{{Name: "x-consumer-timeout", Value: wire.Int64(int64(ms))}} }
@@ -207,7 +210,8 @@ func TestConsumerTimeoutSources(t *testing.T) {
 	}
 }
 
-// TestConsumerTimeoutShortens has a patient consumer watched, and then an impatient one on the same channel.
+// TestConsumerTimeoutShortens has a patient consumer watched, and then an impatient one on the same
+// channel.
 func TestConsumerTimeoutShortens(t *testing.T) {
 	r := newRig(t, &testfront.Recorder{})
 	d := r.open(1).Deliveries
@@ -223,7 +227,8 @@ func TestConsumerTimeoutShortens(t *testing.T) {
 	d.stopWatch()
 }
 
-// TestConsumerTimeoutIsOver acknowledges in time: the watch ends by itself, and nothing happens to the channel.
+// TestConsumerTimeoutIsOver acknowledges in time: the watch ends by itself, and nothing happens to
+// the channel.
 func TestConsumerTimeoutIsOver(t *testing.T) {
 	r := newRig(t, &testfront.Recorder{})
 	r.c.opts.ConsumerTimeout = 20 * time.Millisecond

@@ -40,7 +40,8 @@ func (p *Publisher) Body(b []byte) {
 }
 
 // BodyRoom returns the memory for the next n bytes of the body, plus one byte for a frame's
-// terminator. The caller reads into it (see Conn.Direct) and then calls BodyFilled in place of Body.
+// terminator. The caller reads into it (see Conn.Direct) and then calls BodyFilled in place of
+// Body.
 func (p *Publisher) BodyRoom(n int) []byte {
 	p.room(n)
 	p.bodyGot = p.own

@@ -83,8 +83,8 @@ func TestLargeBodies(t *testing.T) {
 
 const halfPart = 100_000
 
-// halfMessage sends a message with two body frames of halfPart bytes until within the first one and returns the rest of it once the
-// server waits for that.
+// halfMessage sends a message with two body frames of halfPart bytes until within the first one and
+// returns the rest of it once the server waits for that.
 func (s *testServer) halfMessage(c *testfront.Client) (rest []byte) {
 	c.T.Helper()
 	b := largeMessage("nowhere", bytes.Repeat([]byte{7}, 2*halfPart), halfPart)
@@ -109,7 +109,8 @@ func TestLargeBodyWithoutEnd(t *testing.T) {
 	c.ExpectEnd()
 }
 
-// TestConnectionEndsWithinBody closes the connection from outside: the rest of the frame is not taken for other frames.
+// TestConnectionEndsWithinBody closes the connection from outside: the rest of the frame is not
+// taken for other frames.
 func TestConnectionEndsWithinBody(t *testing.T) {
 	s := startServer(t, Options{})
 	c := s.OpenChannel()
@@ -121,7 +122,8 @@ func TestConnectionEndsWithinBody(t *testing.T) {
 	c.ExpectEnd()
 }
 
-// TestChannelEndsWithinBody lets a channel time out while the rest of a frame is awaited: only the message is lost.
+// TestChannelEndsWithinBody lets a channel time out while the rest of a frame is awaited: only the
+// message is lost.
 func TestChannelEndsWithinBody(t *testing.T) {
 	t.Parallel()
 	const q = "times out within a body"
@@ -152,7 +154,8 @@ func TestChannelEndsWithinBody(t *testing.T) {
 	}
 }
 
-// TestClaimsAreBounded announces more than there may be memory for, on many channels: what does not come costs little.
+// TestClaimsAreBounded announces more than there may be memory for, on many channels: what does not
+// come costs little.
 func TestClaimsAreBounded(t *testing.T) {
 	r := newRig(t, &testfront.Sink{})
 	const channels, size, part = 100, 16 << 20, 20_000

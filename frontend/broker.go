@@ -17,7 +17,8 @@ type Broker interface {
 	// Authenticate checks a password. loopback reports that the client is on this machine. The
 	// error's text is for the log only. An unknown user takes as long as a wrong password.
 	Authenticate(user, password string, loopback bool) (*auth.Identity, error)
-	// AuthenticateExternal finds a user whose identity was proven otherwise, by a certificate. Errors are like Authenticate's.
+	// AuthenticateExternal finds a user whose identity was proven otherwise, by a certificate.
+	// Errors are like Authenticate's.
 	AuthenticateExternal(user string, loopback bool) (*auth.Identity, error)
 	// Open grants a connection access to a vhost. connection is unique until the node restarts.
 	// Errors are 530.
@@ -44,10 +45,12 @@ type Access interface {
 	// QueueForRead finds a queue to consume from. It fails if the queue is missing (404), not
 	// readable (403), or exclusive to another connection (405).
 	QueueForRead(name string) (queue.Handle, error)
-	// Routes returns the current routing state of the vhost, nil when the vhost is gone. It never waits.
+	// Routes returns the current routing state of the vhost, nil when the vhost is gone. It never
+	// waits.
 	Routes() *routing.VHost
-	// ConsumerTimeout returns for how many milliseconds deliveries of a queue may stay unacknowledged, 0 for ever; ok is false if
-	// neither the queue nor a policy says so. It never waits.
+	// ConsumerTimeout returns for how many milliseconds deliveries of a queue may stay
+	// unacknowledged, 0 for ever; ok is false if neither the queue nor a policy says so. It never
+	// waits.
 	ConsumerTimeout(queueID uint64) (ms int64, ok bool)
 	// QueueError turns an error of a queue's Handle into the *wire.Error for the client.
 	QueueError(err error, name string) error
@@ -60,16 +63,16 @@ type Access interface {
 	FindExchange(name string) error
 	// CheckPublish checks the write permission on an exchange. It never waits.
 	CheckPublish(exchange string) error
-	// CheckTopicWrite checks the topic permission on the messages of an exchange with this routing key. It never waits and does
-	// not keep key. Errors are 403.
+	// CheckTopicWrite checks the topic permission on the messages of an exchange with this routing
+	// key. It never waits and does not keep key. Errors are 403.
 	CheckTopicWrite(exchange string, key []byte) error
 	// HidesKeys reports whether all nodes can read records with BCC keys and with the field types L
 	// and U. It never waits.
 	HidesKeys() bool
 	// CheckUserID checks the user-id property of a message.
 	CheckUserID(userID []byte) error
-	// Revoked returns the 320 with which the connection must be closed because its vhost or user was deleted since Open, nil if
-	// there is no reason. It never waits.
+	// Revoked returns the 320 with which the connection must be closed because its vhost or user
+	// was deleted since Open, nil if there is no reason. It never waits.
 	Revoked() error
 	// OpenChannel counts a channel. The error is 530: there are too many. It never waits.
 	OpenChannel() error
@@ -78,7 +81,8 @@ type Access interface {
 	// Announce publishes the connection.created event. It calls details only if the event has
 	// listeners. It never waits.
 	Announce(details func() wire.Table)
-	// Close deletes the connection's exclusive queues; it returns when they are gone. It is called once.
+	// Close deletes the connection's exclusive queues; it returns when they are gone. It is called
+	// once.
 	Close()
 }
 

@@ -32,8 +32,9 @@ func intact(b []byte) bool {
 	return true
 }
 
-// TestMemoryOfBodiesIsNotReusedEarly sends large bodies by all ways that keep them for different times: to several queues, persistent, requeued,
-// as dead letters, by basic.get, in transactions, returned. None may change because its memory went to another one.
+// TestMemoryOfBodiesIsNotReusedEarly sends large bodies by all ways that keep them for different
+// times: to several queues, persistent, requeued, as dead letters, by basic.get, in transactions,
+// returned. None may change because its memory went to another one.
 func TestMemoryOfBodiesIsNotReusedEarly(t *testing.T) {
 	const publishers, each = 3, 60
 	s := startServer(t, Options{})

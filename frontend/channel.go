@@ -20,7 +20,8 @@ type Channel struct {
 	past       Counts // of closed publishers
 }
 
-// OpenChannel opens a channel that operators see under number. It fails with 530 at a channel limit.
+// OpenChannel opens a channel that operators see under number. It fails with 530 at a channel
+// limit.
 func (c *Conn) OpenChannel(number uint16, owner Owner) (*Channel, error) {
 	if err := c.Access.OpenChannel(); err != nil {
 		return nil, err

@@ -16,7 +16,8 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// Conn is one client connection, of any protocol. Its reader goroutine owns all fields unless noted.
+// Conn is one client connection, of any protocol. Its reader goroutine owns all fields unless
+// noted.
 type Conn struct {
 	transport.Conn
 	Log *slog.Logger
@@ -278,8 +279,8 @@ func (c *Conn) published() {
 	}
 }
 
-// waitForAlarm stops reading until the alarm is over. The rest of the read chunk was handled, so at most one buffer of messages
-// gets in after an alarm.
+// waitForAlarm stops reading until the alarm is over. The rest of the read chunk was handled, so at
+// most one buffer of messages gets in after an alarm.
 func (c *Conn) waitForAlarm() {
 	c.blockDue.Store(false)
 	alarm := c.srv.alarm.Load()

@@ -13,7 +13,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestReconnectWithExclusiveQueue loses connections and declares their exclusive queue again at once.
+// TestReconnectWithExclusiveQueue loses connections and declares their exclusive queue again at
+// once.
 func TestReconnectWithExclusiveQueue(t *testing.T) {
 	s := startServer(t, Options{})
 	for range 20 {

@@ -15,8 +15,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestBrokenConnectionTakesNothing reserves room on a connection that cannot be written to any more: a message without
-// acknowledgement would be lost there.
+// TestBrokenConnectionTakesNothing reserves room on a connection that cannot be written to any
+// more: a message without acknowledgement would be lost there.
 func TestBrokenConnectionTakesNothing(t *testing.T) {
 	s := &testfront.Recorder{Err: errors.New("broken pipe")}
 	r := newRig(t, s)
@@ -32,7 +32,8 @@ func TestBrokenConnectionTakesNothing(t *testing.T) {
 	}
 }
 
-// TestHalfClosedReader has a client that asks for more than it reads and then closes its sending side: the connection must end.
+// TestHalfClosedReader has a client that asks for more than it reads and then closes its sending
+// side: the connection must end.
 func TestHalfClosedReader(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Options{OutboxBytes: 4096, CloseTimeout: 50 * time.Millisecond,

@@ -10,7 +10,8 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// TestDelayedExchange publishes through an x-delayed-message exchange as clients do, in confirm mode and with mandatory set.
+// TestDelayedExchange publishes through an x-delayed-message exchange as clients do, in confirm
+// mode and with mandatory set.
 func TestDelayedExchange(t *testing.T) {
 	s := startServer(t, Options{})
 	conn, err := amqp.Dial("amqp://guest:guest@" + s.Addr)
@@ -82,7 +83,8 @@ func TestDelayedExchange(t *testing.T) {
 	}
 }
 
-// TestClockSetBack publishes messages with a delay and with a time to live, before and after the machine's clock is set back by a day.
+// TestClockSetBack publishes messages with a delay and with a time to live, before and after the
+// machine's clock is set back by a day.
 func TestClockSetBack(t *testing.T) {
 	s := startServer(t, Options{})
 	conn, err := amqp.Dial("amqp://guest:guest@" + s.Addr)

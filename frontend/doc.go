@@ -4,7 +4,8 @@
 // messages, and it leaves permissions and topology to a [Broker].
 //
 // Package node creates one [Server] and calls [Server.Listen] for each [Protocol]. Package admin
-// reads the server's stats and closes connections. Code inside the node connects with [Server.Local].
+// reads the server's stats and closes connections. Code inside the node connects with
+// [Server.Local].
 //
 // # Adding a protocol
 //
@@ -29,8 +30,8 @@
 //     a run of encoded messages (records) in one buffer.
 //  3. At the end of the chunk the blocks are pushed to their queues. They form one batch, which
 //     completes when every queue has accepted or refused its block. Batches are confirmed in order.
-//  4. A queue passes a consumer pieces: runs of consecutive records of a block. The protocol encodes
-//     them into the connection's output buffer, the outbox, which is written in batches.
+//  4. A queue passes a consumer pieces: runs of consecutive records of a block. The protocol
+//     encodes them into the connection's output buffer, the outbox, which is written in batches.
 //  5. Deliveries tracks each piece as one entry. The acknowledgements of a chunk are merged into
 //     ranges and pushed to each queue together.
 //

@@ -12,9 +12,10 @@ import (
 	"github.com/brokerd/brokerd/internal/invariant"
 )
 
-// The firehose (docs/behaviour.md 22.1): while tracing is on in a vhost, a copy of every message that is published or delivered goes to the
-// exchange traceExchange, with the routing key publish.<exchange> or deliver.<queue>. The body is the message's; all else that is
-// known is in the headers.
+// The firehose (docs/behaviour.md 22.1): while tracing is on in a vhost, a copy of every message
+// that is published or delivered goes to the exchange traceExchange, with the routing key
+// publish.<exchange> or deliver.<queue>. The body is the message's; all else that is known is in
+// the headers.
 
 const traceExchange = "amq.rabbitmq.trace"
 

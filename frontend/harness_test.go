@@ -17,7 +17,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// One broker with its store serves all tests; each has a server of its own, and uses exclusive queues.
+// One broker with its store serves all tests; each has a server of its own, and uses exclusive
+// queues.
 var node *cluster.Broker
 
 // AMQP is the protocol that the tests speak. amqp091 imports this package, so the external test

@@ -56,7 +56,8 @@ func (c *Conn) check(tick time.Duration) {
 			c.abort()
 			return
 		}
-		// Timers are late rather than early, so a heartbeat written by the last check is a bit less than a tick old.
+		// Timers are late rather than early, so a heartbeat written by the last check is a bit less
+		// than a tick old.
 		if c.Out.SinceWrite(now) > tick/2 {
 			c.client.SendHeartbeat()
 		}

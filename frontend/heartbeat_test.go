@@ -33,7 +33,8 @@ func TestClientThatDoesNotRead(t *testing.T) {
 	}
 }
 
-// TestStall follows what is taken of a write, as it is seen every ten seconds with a limit of thirty.
+// TestStall follows what is taken of a write, as it is seen every ten seconds with a limit of
+// thirty.
 func TestStall(t *testing.T) {
 	for _, c := range []struct {
 		name  string

@@ -7,8 +7,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestLimiterModel plays queues with a backlog that share a limit: the limit is never passed, and whenever there is room all that
-// was refused is woken.
+// TestLimiterModel plays queues with a backlog that share a limit: the limit is never passed, and
+// whenever there is room all that was refused is woken.
 func TestLimiterModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		limit := rapid.IntRange(0, 20).Draw(t, "limit")
@@ -88,7 +88,8 @@ func TestLimiterWithoutAcks(t *testing.T) {
 	}
 }
 
-// TestLimiterIsFair has consumers of several queues share a limit while one message at a time is acknowledged.
+// TestLimiterIsFair has consumers of several queues share a limit while one message at a time is
+// acknowledged.
 func TestLimiterIsFair(t *testing.T) {
 	const rounds = 20_000
 	l := &limiter{limit: 3}

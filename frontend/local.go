@@ -47,8 +47,8 @@ type Local struct {
 	ch  *Channel   // nil until the channel is open
 	pub *Publisher
 
-	// inbox holds the deliveries that Receive has not returned. The outbox's lock guards it, and its
-	// bytes are charged to the outbox, so queues stop delivering at Options.OutboxBytes.
+	// inbox holds the deliveries that Receive has not returned. The outbox's lock guards it, and
+	// its bytes are charged to the outbox, so queues stop delivering at Options.OutboxBytes.
 	inbox   []taggedPiece
 	arrived chan struct{} // signals that inbox has grown
 	current taggedPiece   // the rest of the piece that Receive took last

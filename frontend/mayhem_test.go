@@ -14,7 +14,8 @@ import (
 
 var mayhemSeed = flag.Uint64("mayhem.seed", 0, "seed of TestMayhem, 0 for a random one")
 
-// mayhem is what publishers and consumers agree on: which copies of messages exist and what became of them.
+// mayhem is what publishers and consumers agree on: which copies of messages exist and what became
+// of them.
 type mayhem struct {
 	t      *testing.T
 	server *testServer
@@ -53,7 +54,8 @@ func (m *mayhem) dial() *amqp.Connection {
 	return c
 }
 
-// Publisher publishes on channels that it closes after a while, now and then before everything is confirmed.
+// Publisher publishes on channels that it closes after a while, now and then before everything is
+// confirmed.
 func (m *mayhem) publisher(rng *rand.Rand, id, total int) {
 	conn := m.dial()
 	defer conn.Close()
@@ -198,7 +200,8 @@ func (m *mayhem) state() (quiet, done bool) {
 	return m.quiet, m.failed || m.quiet && m.confirmed == 0
 }
 
-// Consumer consumes on channels that it closes after a while, and settles deliveries in all ways and any order.
+// Consumer consumes on channels that it closes after a while, and settles deliveries in all ways
+// and any order.
 func (m *mayhem) consumer(rng *rand.Rand) {
 	conn := m.dial()
 	defer conn.Close()
@@ -284,8 +287,9 @@ func (m *mayhem) settle(rng *rand.Rand, c *consuming, quiet bool) {
 	c.open = c.open[:len(c.open)-1]
 }
 
-// TestMayhem runs publishers and consumers against the real broker. Nothing that was confirmed may be lost, nothing that was
-// acknowledged may come back, each channel's messages keep their order, and each publish is confirmed once.
+// TestMayhem runs publishers and consumers against the real broker. Nothing that was confirmed may
+// be lost, nothing that was acknowledged may come back, each channel's messages keep their order,
+// and each publish is confirmed once.
 func TestMayhem(t *testing.T) {
 	seed := *mayhemSeed
 	if seed == 0 {

@@ -27,28 +27,31 @@ type Options struct {
 	// StallTimeout is how long a client with heartbeats may read none of its pending output before
 	// it is disconnected. Default: 30 s.
 	StallTimeout time.Duration
-	// LoginDelay is how long a connection that failed to log in is kept before it is closed, so that guessing is slow.
-	// Default: 3 s.
+	// LoginDelay is how long a connection that failed to log in is kept before it is closed, so
+	// that guessing is slow. Default: 3 s.
 	LoginDelay time.Duration
-	// CloseTimeout bounds the wait for the client's part of closing the connection; the heartbeat interval does, too, when it is
-	// shorter. Default: 30 s.
+	// CloseTimeout bounds the wait for the client's part of closing the connection; the heartbeat
+	// interval does, too, when it is shorter. Default: 30 s.
 	CloseTimeout time.Duration
-	// ConsumerTimeout is how long a client may take to acknowledge a delivery before its channel is closed; negative for no limit.
-	// It is checked every tenth of it, or every minute. Consumers, queues and policies may say otherwise. Default: 30 min.
+	// ConsumerTimeout is how long a client may take to acknowledge a delivery before its channel is
+	// closed; negative for no limit. It is checked every tenth of it, or every minute. Consumers,
+	// queues and policies may say otherwise. Default: 30 min.
 	ConsumerTimeout time.Duration
 	// MaxConnections bounds the open connections, 0 for no limit.
 	MaxConnections int
 	// SpareDescriptors is the number of file descriptors reserved for the rest of the process. A
 	// connection that would use one is closed at once.
 	SpareDescriptors int
-	// MaxHandshakes bounds the connections that are not open yet; more are closed at once. Default: 4096.
+	// MaxHandshakes bounds the connections that are not open yet; more are closed at once. Default:
+	// 4096.
 	MaxHandshakes int
 	// MaxMessageSize bounds the body of a message in bytes, at most 512 MiB. Default: 128 MiB.
 	MaxMessageSize int64
 	// ArrivingBytes bounds the total size of the large bodies that are read at a time. Others wait
 	// in their sockets. Default: 512 MiB.
 	ArrivingBytes int64
-	// OutboxBytes is how much may wait to be written to one connection before its consumers are held back. Default: 1 MiB.
+	// OutboxBytes is how much may wait to be written to one connection before its consumers are
+	// held back. Default: 1 MiB.
 	OutboxBytes int
 	// InflightBytes bounds a connection's published bytes that queues have not accepted yet.
 	// Default: 16 MiB.
@@ -59,10 +62,11 @@ type Options struct {
 	PublisherShare int
 	// Mechanisms are the SASL mechanisms that clients may use. Default: all.
 	Mechanisms []string
-	// UserFrom says which name in a client's certificate is its user for SASL EXTERNAL. Default: the common name.
+	// UserFrom says which name in a client's certificate is its user for SASL EXTERNAL. Default:
+	// the common name.
 	UserFrom transport.UserFrom
-	// ProxyTrusted are the addresses of proxies. Connections from there must begin with a header of the PROXY protocol, version 1
-	// or 2, and count as coming from the address in it.
+	// ProxyTrusted are the addresses of proxies. Connections from there must begin with a header of
+	// the PROXY protocol, version 1 or 2, and count as coming from the address in it.
 	ProxyTrusted []netip.Prefix
 	// TCP tunes accepted sockets.
 	TCP transport.TCPOptions

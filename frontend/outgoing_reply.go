@@ -35,7 +35,8 @@ type outgoingReplies struct {
 	stopped   bool              // the channel is closed: nothing more is returned
 }
 
-// remoteReply is a reply consumer on another node. For publishers it is a queue, which gets one message.
+// remoteReply is a reply consumer on another node. For publishers it is a queue, which gets one
+// message.
 type remoteReply struct {
 	queue.Handle // not used, see replyConsumer
 	from         *outgoingReplies
@@ -216,7 +217,8 @@ func (o *outgoingReplies) attend(node string) {
 	}
 }
 
-// sendAll asks a node for the requesters of mandatory replies, and sends it the replies whose requesters are there.
+// sendAll asks a node for the requesters of mandatory replies, and sends it the replies whose
+// requesters are there.
 func (o *outgoingReplies) sendAll(node string, list []waitingReply) {
 	there := o.find(node, list)
 	attempts := sendAttempts

@@ -14,7 +14,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// otherNode plays the other nodes. The one called "other" says whether its requesters are there when the test lets it, the rest at once.
+// otherNode plays the other nodes. The one called "other" says whether its requesters are there
+// when the test lets it, the rest at once.
 type otherNode struct {
 	questions chan []string // one value for each question, which waits until the test takes it
 	answer    chan struct{} // gets a value, or is closed, for a question to be answered
@@ -26,7 +27,8 @@ type otherNode struct {
 	got     []string
 }
 
-// startWithOther starts a server in a cluster with another node, which has all requesters but those that are gone.
+// startWithOther starts a server in a cluster with another node, which has all requesters but those
+// that are gone.
 func startWithOther(t *testing.T, gone ...string) (*testServer, *otherNode) {
 	t.Helper()
 	n := &otherNode{questions: make(chan []string, 100), answer: make(chan struct{}), gone: make(map[string]bool)}
@@ -122,7 +124,8 @@ func expectAck(c *testfront.Client, tag uint64) {
 	}
 }
 
-// TestSlowRequesterNode publishes a mandatory reply to a node that does not answer: everything else of the connection goes on.
+// TestSlowRequesterNode publishes a mandatory reply to a node that does not answer: everything else
+// of the connection goes on.
 func TestSlowRequesterNode(t *testing.T) {
 	s, n := startWithOther(t, goneName)
 	c := s.OpenChannel()
@@ -159,7 +162,8 @@ func TestSlowRequesterNode(t *testing.T) {
 	n.expect(t)
 }
 
-// TestReplyOrder has replies wait for the answer whether their requester is there. Others to the same node must not overtake them.
+// TestReplyOrder has replies wait for the answer whether their requester is there. Others to the
+// same node must not overtake them.
 func TestReplyOrder(t *testing.T) {
 	s, n := startWithOther(t)
 	c := s.OpenChannel()
@@ -182,7 +186,8 @@ func TestReplyOrder(t *testing.T) {
 	c.Sync(1)
 }
 
-// TestReturnsKeepTheirOrder publishes messages that have to go back behind one of which that is not known yet, and then does something that is answered.
+// TestReturnsKeepTheirOrder publishes messages that have to go back behind one of which that is not
+// known yet, and then does something that is answered.
 func TestReturnsKeepTheirOrder(t *testing.T) {
 	for what, then := range map[string]struct{ do, expect func(c *testfront.Client) }{
 		"basic.qos": {
@@ -222,7 +227,8 @@ func TestReturnsKeepTheirOrder(t *testing.T) {
 	}
 }
 
-// TestConfirmsBetweenReturns has messages go back that are decided in another order than they were published in.
+// TestConfirmsBetweenReturns has messages go back that are decided in another order than they were
+// published in.
 func TestConfirmsBetweenReturns(t *testing.T) {
 	s, n := startWithOther(t, goneName, elsewhereName)
 	c := s.OpenChannel()
@@ -266,7 +272,8 @@ func TestCommitReplies(t *testing.T) {
 	n.expect(t, "2")
 }
 
-// TestReplyToSeveral publishes mandatory replies with more than one requester: they come back only if nobody gets them.
+// TestReplyToSeveral publishes mandatory replies with more than one requester: they come back only
+// if nobody gets them.
 func TestReplyToSeveral(t *testing.T) {
 	s, n := startWithOther(t, goneName, elsewhereName)
 	n.end()
@@ -304,8 +311,8 @@ func TestReplyOverBusyLink(t *testing.T) {
 	n.expect(t, "1", "2")
 }
 
-// TestPublisherLeavesReplies ends the publisher while it is not known whether the requester is there: the reply goes to it all the same, and the
-// connection keeps nothing.
+// TestPublisherLeavesReplies ends the publisher while it is not known whether the requester is
+// there: the reply goes to it all the same, and the connection keeps nothing.
 func TestPublisherLeavesReplies(t *testing.T) {
 	s, n := startWithOther(t, goneName)
 	c := s.OpenChannel()
@@ -325,7 +332,8 @@ func TestPublisherLeavesReplies(t *testing.T) {
 	testwait.Until(t, "nothing to be in flight", func() bool { left.flow.mu.Lock(); defer left.flow.mu.Unlock(); return left.flow.inFlight == 0 })
 }
 
-// syncReader makes sure that everything sent was read and pushed to its queues, though channels may have something left to do.
+// syncReader makes sure that everything sent was read and pushed to its queues, though channels may
+// have something left to do.
 func syncReader(c *testfront.Client) {
 	c.T.Helper()
 	for range 2 { // what comes in one read is pushed before the next
@@ -334,7 +342,8 @@ func syncReader(c *testfront.Client) {
 	}
 }
 
-// TestWaitingRepliesCount has small replies wait: the publisher is charged for the memory that they need.
+// TestWaitingRepliesCount has small replies wait: the publisher is charged for the memory that they
+// need.
 func TestWaitingRepliesCount(t *testing.T) {
 	n := &otherNode{questions: make(chan []string, 100), answer: make(chan struct{})}
 	r := newRig(t, new(testfront.Sink))

@@ -122,7 +122,8 @@ func forOlderNodes(raw []byte) []byte {
 	return out
 }
 
-// parseExpiration reads the expiration property: milliseconds as decimal text (docs/behaviour.md 6.1), with RabbitMQ's error texts.
+// parseExpiration reads the expiration property: milliseconds as decimal text (docs/behaviour.md
+// 6.1), with RabbitMQ's error texts.
 func parseExpiration(text []byte) (int64, *wire.Error) {
 	invalid := func(why string) (int64, *wire.Error) {
 		return 0, wire.Errorf(wire.PreconditionFailed, "invalid expiration '%s': %s", text, why)

@@ -22,13 +22,14 @@ type Names struct {
 }
 
 // Client is the protocol's half of one connection. The connection's reader calls Handshake, then
-// Parse and Flush for each read, and in the end, even after a failed handshake, Release and Goodbye.
+// Parse and Flush for each read, and in the end, even after a failed handshake, Release and
+// Goodbye.
 type Client interface {
-	// Handshake reads from Conn.In and calls Conn.Login, Conn.StartMonitor and Conn.Open. PROXY and TLS
-	// are done, and a read deadline is set.
+	// Handshake reads from Conn.In and calls Conn.Login, Conn.StartMonitor and Conn.Open. PROXY and
+	// TLS are done, and a read deadline is set.
 	Handshake() error
-	// Parse handles and consumes the complete frames in Conn.In. It returns the length of the incomplete
-	// frame behind them, as far as known. An error ends the connection.
+	// Parse handles and consumes the complete frames in Conn.In. It returns the length of the
+	// incomplete frame behind them, as far as known. An error ends the connection.
 	Parse() (need int, err error)
 	// Flush calls Channel.Flush for the channels that Parse has used.
 	Flush()
@@ -46,11 +47,12 @@ type Client interface {
 // Owner is the protocol's half of one Channel.
 type Owner interface {
 	Sender
-	// Fail asks the protocol to close the channel, for example after an acknowledgement timeout. Any
-	// goroutine may call it, with locks held, so it must not block or call the channel.
+	// Fail asks the protocol to close the channel, for example after an acknowledgement timeout.
+	// Any goroutine may call it, with locks held, so it must not block or call the channel.
 	Fail(error)
 	// Waiting reports that a Publisher is about to block its caller. If that is the reader, the
-	// protocol must Push all publishers that the reader owns: queues may be waiting for their messages.
+	// protocol must Push all publishers that the reader owns: queues may be waiting for their
+	// messages.
 	Waiting()
 }
 
@@ -59,9 +61,9 @@ type Owner interface {
 type Sender interface {
 	// Started precedes all other calls for c, unless Subscription.Silent is set.
 	Started(c *Consumer)
-	// Send appends the messages of p, whose delivery tags count up from firstTag, to the outbox, which
-	// is locked. It takes over the reference to p.Buffer and must not keep p. Of a direct reply, only
-	// bodies of at least transport.ShareBody bytes stay valid after the call.
+	// Send appends the messages of p, whose delivery tags count up from firstTag, to the outbox,
+	// which is locked. It takes over the reference to p.Buffer and must not keep p. Of a direct
+	// reply, only bodies of at least transport.ShareBody bytes stay valid after the call.
 	Send(c *Consumer, firstTag uint64, p *queue.Piece)
 	// Cancelled reports that c has ended because its queue is deleted or unreachable.
 	Cancelled(c *Consumer)
@@ -70,8 +72,9 @@ type Sender interface {
 // Confirmer learns the fate of the messages of one Publisher. Any goroutine may call it, with the
 // outbox locked. It must not block, call the publisher or keep its arguments.
 type Confirmer interface {
-	// Confirm answers the sequence numbers first to last, in order and once each. refused lists those
-	// that a queue did not accept, ascending. singly marks a run that RabbitMQ answers one by one.
+	// Confirm answers the sequence numbers first to last, in order and once each. refused lists
+	// those that a queue did not accept, ascending. singly marks a run that RabbitMQ answers one by
+	// one.
 	Confirm(first, last uint64, refused []uint64, singly bool)
 	// Return passes back a mandatory message that reached no queue, before its Confirm. seq is 0
 	// outside confirm mode.

@@ -32,7 +32,8 @@ func announce(version byte, from string) []byte {
 	return b
 }
 
-// TestProxyProtocol connects as a trusted proxy does. The user guest may only log in from this machine.
+// TestProxyProtocol connects as a trusted proxy does. The user guest may only log in from this
+// machine.
 func TestProxyProtocol(t *testing.T) {
 	newUser(t, "remote")
 	local, err := (&proxyproto.Header{Version: 2, Command: proxyproto.LOCAL, TransportProtocol: proxyproto.UNSPEC}).Format()
@@ -91,7 +92,8 @@ type remoteConn struct{ net.Conn }
 
 func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, 9), Port: 1} }
 
-// TestProxyElsewhere has a trusted proxy on another machine announce a client on its own loopback, which is not ours.
+// TestProxyElsewhere has a trusted proxy on another machine announce a client on its own loopback,
+// which is not ours.
 func TestProxyElsewhere(t *testing.T) {
 	s := startServer(t, trusting("10.0.0.0/8"))
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -130,7 +132,8 @@ func (s *testServer) dialProxied(secure bool, header []byte) *testfront.Client {
 	return &testfront.Client{T: s.T, Conn: nc, Patience: 30 * time.Second}
 }
 
-// TestProxyProtocolRefused has clients announce themselves without being trusted, and proxies send what is no header.
+// TestProxyProtocolRefused has clients announce themselves without being trusted, and proxies send
+// what is no header.
 func TestProxyProtocolRefused(t *testing.T) {
 	for _, test := range []struct {
 		name    string

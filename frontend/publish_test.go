@@ -79,8 +79,9 @@ func strings1(values ...string) wire.Value {
 	return v
 }
 
-// TestPublisherModel publishes the same messages on two channels, of which one forgets everything between messages, while the
-// topology changes. Both must give the same records to the same queues, return the same messages and confirm all of them.
+// TestPublisherModel publishes the same messages on two channels, of which one forgets everything
+// between messages, while the topology changes. Both must give the same records to the same queues,
+// return the same messages and confirm all of them.
 func TestPublisherModel(t *testing.T) {
 	names := []string{"q0", "q1", "q2", "q3"}
 	properties := []wire.Properties{
@@ -266,7 +267,8 @@ func TestPublishRefusedFanOut(t *testing.T) {
 	}
 }
 
-// TestBodyInParts sends bodies in parts of odd sizes and across read chunks; the record must not change when the buffers do.
+// TestBodyInParts sends bodies in parts of odd sizes and across read chunks; the record must not
+// change when the buffers do.
 func TestBodyInParts(t *testing.T) {
 	r := newRig(t, &testfront.Sink{})
 	q := &storingQueue{patient: true}
@@ -307,8 +309,8 @@ func TestBodyInParts(t *testing.T) {
 	}
 }
 
-// TestFieldsForOlderNodes publishes headers with the octets L and U. Queues have them as they were sent, unless there is a node that cannot read
-// them.
+// TestFieldsForOlderNodes publishes headers with the octets L and U. Queues have them as they were
+// sent, unless there is a node that cannot read them.
 func TestFieldsForOlderNodes(t *testing.T) {
 	headers := func(long, short string) []byte {
 		b := "\x01a" + long + "\x00\x00\x00\x02\x00\x00\x00\x00\x01bA\x00\x00\x00\x03" + short + "\x00\x05\x01LS\x00\x00\x00\x01L"
@@ -365,7 +367,8 @@ func (q *endingQueue) Publish(p *queue.Publication) {
 
 var errEndedInTest = wire.Errorf(wire.ConnectionForced, "test")
 
-// TestEndWithinChunk ends a connection while a read chunk is handled: the rest of it is not routed any more.
+// TestEndWithinChunk ends a connection while a read chunk is handled: the rest of it is not routed
+// any more.
 func TestEndWithinChunk(t *testing.T) {
 	r := newRig(t, &testfront.Sink{})
 	q := &endingQueue{c: r.c}

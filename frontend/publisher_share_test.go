@@ -10,7 +10,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testfront"
 )
 
-// Publishers that always have work get the share that is set, all together, and one that has little hardly waits.
+// Publishers that always have work get the share that is set, all together, and one that has little
+// hardly waits.
 func TestPublisherShare(t *testing.T) {
 	const work, run = 200 * time.Microsecond, 20 * time.Second
 	for _, publishers := range []int{1, 3, 10, 100} {

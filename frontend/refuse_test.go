@@ -8,7 +8,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestRefuse closes the listener and opens it again, while another process has taken its address meanwhile.
+// TestRefuse closes the listener and opens it again, while another process has taken its address
+// meanwhile.
 func TestRefuse(t *testing.T) {
 	s := startServer(t, Options{})
 	address := s.Addr

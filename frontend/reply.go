@@ -14,9 +14,11 @@ import (
 	"github.com/brokerd/brokerd/frontend/transport"
 )
 
-// Direct reply-to (docs/behaviour.md 16): a requester consumes from the pseudo queue ReplyQueue. The reply-to property of its requests
-// becomes a name that cannot be guessed, and what is published to the default exchange with that name as its routing key goes
-// straight to the requester's outbox. There is no queue: a reply that finds no requester, or one that does not read, is lost.
+// Direct reply-to (docs/behaviour.md 16): a requester consumes from the pseudo queue ReplyQueue.
+// The reply-to property of its requests becomes a name that cannot be guessed, and what is
+// published to the default exchange with that name as its routing key goes straight to the
+// requester's outbox. There is no queue: a reply that finds no requester, or one that does not
+// read, is lost.
 
 const (
 	// ReplyQueue is the queue name and the reply-to property that requesters use.
@@ -72,8 +74,8 @@ func replyNode(name []byte) string {
 // HasReply answers another node's Options.FindReplies for one name. It does not block.
 func (s *Server) HasReply(vhost string, name []byte) bool { return s.replies.find(name, vhost) != nil }
 
-// DeliverReply hands a message that was published on another node to the reply consumer with that name. record is as block.Parse
-// reads it. It does not wait.
+// DeliverReply hands a message that was published on another node to the reply consumer with that
+// name. record is as block.Parse reads it. It does not wait.
 func (s *Server) DeliverReply(vhost string, name, record, tail []byte) {
 	if c := s.replies.find(name, vhost); c != nil {
 		c.deliver(&block.Block{Records: record, Tail: tail, Count: 1})

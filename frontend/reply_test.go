@@ -10,7 +10,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testfront"
 )
 
-// requester is a client with a reply consumer "t" on channel 1. It returns the name that its requests have as reply-to.
+// requester is a client with a reply consumer "t" on channel 1. It returns the name that its
+// requests have as reply-to.
 func (s *testServer) requester() (c *testfront.Client, name string) {
 	s.T.Helper()
 	c = s.OpenChannel()
@@ -120,7 +121,8 @@ func TestReplyConsumerEnds(t *testing.T) {
 	}
 }
 
-// TestReplyNamesAreNotReused consumes, cancels and consumes again, and publishes the same request each time.
+// TestReplyNamesAreNotReused consumes, cancels and consumes again, and publishes the same request
+// each time.
 func TestReplyNamesAreNotReused(t *testing.T) {
 	s := startServer(t, Options{})
 	a, first := s.requester()
@@ -206,7 +208,8 @@ func (s *stalled) Write(b []byte) (int, error) {
 	return s.Sink.Write(b)
 }
 
-// TestRepliesToSlowRequester publishes replies to a client that does not read: they must not pile up.
+// TestRepliesToSlowRequester publishes replies to a client that does not read: they must not pile
+// up.
 func TestRepliesToSlowRequester(t *testing.T) {
 	s := &stalled{open: make(chan struct{})}
 	r := newRig(t, s)
@@ -226,7 +229,8 @@ func TestRepliesToSlowRequester(t *testing.T) {
 	}
 }
 
-// TestReplyToKeepsProperties puts another reply-to into every combination of properties in front of it.
+// TestReplyToKeepsProperties puts another reply-to into every combination of properties in front of
+// it.
 func TestReplyToKeepsProperties(t *testing.T) {
 	whole := wire.Properties{ContentType: "ct", ContentEncoding: "ce", Headers: wire.Table{{Name: "h", Value: wire.String("v")}},
 		DeliveryMode: 2, Priority: 3, CorrelationID: "c", Expiration: "7", MessageID: "m", Timestamp: 5, Type: "t", UserID: "u",

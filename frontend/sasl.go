@@ -51,7 +51,8 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 // authenticate checks a SASL response. name is the claimed user name, if known.
 func (c *Conn) authenticate(mechanism string, response []byte) (user *auth.Identity, name string, err error) {
 	if mechanism == "EXTERNAL" && c.allows(mechanism) {
-		// The response would be an identity to act as, which can only be that of the certificate here.
+		// The response would be an identity to act as, which can only be that of the certificate
+		// here.
 		if name, err = c.opts.UserFrom.User(c.TLS.Certificate); err != nil {
 			return nil, "", err
 		}
@@ -93,7 +94,8 @@ func credentials(mechanism string, response []byte) (user, password string, know
 	return user, password, true, err
 }
 
-// plain reads RFC 4616: authorization identity, NUL, user, NUL, password. The identity must be that of the user if there is one.
+// plain reads RFC 4616: authorization identity, NUL, user, NUL, password. The identity must be that
+// of the user if there is one.
 func plain(response []byte) (user, password string, err error) {
 	parts := bytes.Split(response, []byte{0})
 	if len(parts) != 3 {

@@ -70,7 +70,8 @@ func New(o Options, broker Broker, log *slog.Logger) (*Server, error) {
 	return s, nil
 }
 
-// Listen serves p on the addresses, over TLS if secure is not nil. See [transport.Listeners.Listen].
+// Listen serves p on the addresses, over TLS if secure is not nil. See
+// [transport.Listeners.Listen].
 func (s *Server) Listen(ctx context.Context, p Protocol, secure *tls.Config, addresses ...string) error {
 	s.statsOf(p.Names()) // so that its metrics exist before its first client
 	serve := func(nc net.Conn) { s.ServeConn(p, secure, nc) }
@@ -92,7 +93,8 @@ func (s *Server) ServeConn(p Protocol, secure *tls.Config, nc net.Conn) {
 	}
 }
 
-// start registers c and starts its reader. It returns false if the server accepts no connection now.
+// start registers c and starts its reader. It returns false if the server accepts no connection
+// now.
 func (s *Server) start(c *Conn, handshake, read func() error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -116,9 +118,10 @@ func (s *Server) start(c *Conn, handshake, read func() error) bool {
 	return true
 }
 
-// Shutdown stops accepting, closes all connections with 320 "broker forced connection closure with reason '<reason>'" and waits
-// until clients have confirmed that. When ctx is done it drops the connections that are left, and returns ctx's error. Channels
-// are closed properly in either case. Calling it again is harmless.
+// Shutdown stops accepting, closes all connections with 320 "broker forced connection closure with
+// reason '<reason>'" and waits until clients have confirmed that. When ctx is done it drops the
+// connections that are left, and returns ctx's error. Channels are closed properly in either case.
+// Calling it again is harmless.
 func (s *Server) Shutdown(ctx context.Context, reason string) error {
 	s.mu.Lock()
 	s.stopping = true
@@ -145,8 +148,9 @@ func (s *Server) Shutdown(ctx context.Context, reason string) error {
 	return context.Cause(ctx)
 }
 
-// CloseConnections closes the connections that match with 320 and the given explanation, such as "vhost 'v' is deleted". It
-// does not wait for them to end; it returns how many there are. match must not call the server.
+// CloseConnections closes the connections that match with 320 and the given explanation, such as
+// "vhost 'v' is deleted". It does not wait for them to end; it returns how many there are. match
+// must not call the server.
 func (s *Server) CloseConnections(explanation string, match func(Connection) bool) int {
 	return s.forceClose(wire.Errorf(wire.ConnectionForced, "%s", explanation), func(c *Conn) bool { return match(c.describe()) })
 }
@@ -306,7 +310,8 @@ func (s *Server) closing(c *Conn) {
 	s.ending[c] = make(chan struct{})
 }
 
-// closed is the counterpart of admit and closing: c holds nothing any more, though it may still be waiting for its client.
+// closed is the counterpart of admit and closing: c holds nothing any more, though it may still be
+// waiting for its client.
 func (s *Server) closed(c *Conn) {
 	if c.counted {
 		c.counted = false

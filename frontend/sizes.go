@@ -5,7 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// sizeBounds are the upper bounds of the buckets by which sizes of messages are counted, in bytes of the body; RabbitMQ has the same.
+// sizeBounds are the upper bounds of the buckets by which sizes of messages are counted, in bytes
+// of the body; RabbitMQ has the same.
 var sizeBounds = [...]uint64{100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000}
 
 // sizeRun counts one publisher's messages by size. Most fall in the same bucket as the one before,
@@ -69,7 +70,8 @@ type Sizes struct {
 	sum    atomic.Uint64
 }
 
-// Buckets returns how many messages there were in all, the sum of their bytes, and how many of them were not larger than each bound.
+// Buckets returns how many messages there were in all, the sum of their bytes, and how many of them
+// were not larger than each bound.
 func (s *Sizes) Buckets() (count, sum uint64, below map[float64]uint64) {
 	below = make(map[float64]uint64, len(sizeBounds))
 	sum = s.sum.Load()

@@ -14,7 +14,8 @@ import (
 // Status reports lock one connection or channel at a time, for a few loads each, so monitoring does
 // not stall messages.
 
-// maxClientProperties bounds the client properties that are kept of a connection, in bytes. Longer ones are not shown.
+// maxClientProperties bounds the client properties that are kept of a connection, in bytes. Longer
+// ones are not shown.
 const maxClientProperties = 4 << 10
 
 // ConnectionState says whether the server reads from a connection.
@@ -214,7 +215,8 @@ type OpenChannel struct {
 	open   *Channel
 }
 
-// OpenChannels returns the open channels of the connections for which match returns true, by title and number.
+// OpenChannels returns the open channels of the connections for which match returns true, by title
+// and number.
 func (s *Server) OpenChannels(match func(Connection) bool) []OpenChannel {
 	var list []OpenChannel
 	for _, c := range s.openConns() {
@@ -258,8 +260,8 @@ func (k *OpenChannel) Status() ChannelStatus {
 	return st
 }
 
-// ConsumerStatuses returns the consumers on the connections for which match returns true, in no particular order. Those that wait
-// for direct replies have no queue and are not among them.
+// ConsumerStatuses returns the consumers on the connections for which match returns true, in no
+// particular order. Those that wait for direct replies have no queue and are not among them.
 func (s *Server) ConsumerStatuses(match func(Connection) bool) []ConsumerStatus {
 	var list []ConsumerStatus
 	for _, c := range s.openConns() {

@@ -12,8 +12,8 @@ type nothingKept struct{ block.Log }
 
 func (nothingKept) DropQueue(uint64) {}
 
-// TestTagOfDeletedQueue uses the tag of a consumer again whose queue was deleted: the client knows that, and need not wait until the queue has
-// said so.
+// TestTagOfDeletedQueue uses the tag of a consumer again whose queue was deleted: the client knows
+// that, and need not wait until the queue has said so.
 func TestTagOfDeletedQueue(t *testing.T) {
 	r := newRig(t, &testfront.Recorder{})
 	d := r.open(1).Deliveries

@@ -24,7 +24,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// made are certificates for all tests: of the node "n1" and the clients "guest", "certified" and "nobody".
+// made are certificates for all tests: of the node "n1" and the clients "guest", "certified" and
+// "nobody".
 var made = sync.OnceValue(func() *certs.Created {
 	c, err := certs.Create(certs.Request{Dir: filepath.Join(testDir, "certs"), Nodes: []string{"n1"}, Clients: []string{"guest", "certified", "nobody"},
 		Hosts: []string{"localhost", "127.0.0.1"}, Valid: time.Hour})
@@ -72,7 +73,8 @@ func (s *testServer) dialTLS(config *tls.Config) *testfront.Client {
 	return &testfront.Client{T: s.T, Conn: nc, Patience: 30 * time.Second}
 }
 
-// only returns the one connection there is. A client may know that it is open a moment before the server lists it.
+// only returns the one connection there is. A client may know that it is open a moment before the
+// server lists it.
 func (s *testServer) only() Connection {
 	s.T.Helper()
 	var list []Connection
@@ -215,7 +217,8 @@ func TestUserFrom(t *testing.T) {
 	}
 }
 
-// TestClientCertificateRequired refuses clients without a certificate, and such that speak no TLS or an old one.
+// TestClientCertificateRequired refuses clients without a certificate, and such that speak no TLS
+// or an old one.
 func TestClientCertificateRequired(t *testing.T) {
 	s := startTLS(t, Options{}, tls.RequireAndVerifyClientCert)
 	old := clientTLS("guest")
@@ -244,7 +247,8 @@ func TestClientCertificateRequired(t *testing.T) {
 	s.dialTLS(clientTLS("guest")).Shake(testfront.UsualTune, testfront.AllCapabilities)
 }
 
-// TestSilentTLSClient has clients connect that never begin TLS: they keep no other client waiting, count as handshakes, and are dropped.
+// TestSilentTLSClient has clients connect that never begin TLS: they keep no other client waiting,
+// count as handshakes, and are dropped.
 func TestSilentTLSClient(t *testing.T) {
 	t.Parallel()
 	s := startTLS(t, Options{HandshakeTimeout: 300 * time.Millisecond, MaxHandshakes: 3}, tls.NoClientCert)

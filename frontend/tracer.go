@@ -43,7 +43,8 @@ type Traced struct {
 	Redelivered              bool       // for TraceDeliver
 }
 
-// Tracer follows messages. Its functions are called by goroutines of connections and queues, several at a time, and must not wait.
+// Tracer follows messages. Its functions are called by goroutines of connections and queues,
+// several at a time, and must not wait.
 type Tracer struct {
 	// Match says whether to follow a message. It must not keep the slices.
 	Match func(vhost string, exchange, routingKey, properties []byte) bool

@@ -137,7 +137,8 @@ func (p *Publisher) putAgain(h *heldPublish) {
 	p.put()
 }
 
-// Rollback drops what the transaction has published and makes the deliveries that it acknowledged unacknowledged again.
+// Rollback drops what the transaction has published and makes the deliveries that it acknowledged
+// unacknowledged again.
 func (p *Publisher) Rollback() {
 	p.drop()
 	_ = p.ch.Deliveries.Apply()

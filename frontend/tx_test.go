@@ -62,8 +62,9 @@ func TestTxTimeToLive(t *testing.T) {
 	}
 }
 
-// TestTxTargets changes the queues between publish and commit: messages go to those that have the names of their targets then, and
-// mandatory ones come back if there is none. New bindings are too late.
+// TestTxTargets changes the queues between publish and commit: messages go to those that have the
+// names of their targets then, and mandatory ones come back if there is none. New bindings are too
+// late.
 func TestTxTargets(t *testing.T) {
 	s := &testfront.Recorder{}
 	r := newRig(t, s)
@@ -102,7 +103,8 @@ func TestTxTargets(t *testing.T) {
 	}
 }
 
-// TestTxCountsCopies publishes to many queues: the limit of a transaction is for all that its commit gives them.
+// TestTxCountsCopies publishes to many queues: the limit of a transaction is for all that its
+// commit gives them.
 func TestTxCountsCopies(t *testing.T) {
 	r := newRig(t, &testfront.Sink{})
 	r.Exchange("x", "fanout")

@@ -6,8 +6,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 )
 
-// delivery is a run of deliveries that are tracked together: tags [first, first+n) are the offsets [offset, offset+n) of one
-// queue.
+// delivery is a run of deliveries that are tracked together: tags [first, first+n) are the offsets
+// [offset, offset+n) of one queue.
 type delivery struct {
 	first    uint64
 	n        uint32
@@ -31,7 +31,8 @@ func (d *delivery) isSettled(tag uint64) bool {
 	return d.settled[i>>6]&(1<<(i&63)) != 0
 }
 
-// settle marks the unsettled ones of [lo, hi], calls visit for each run of them, and returns how many they were.
+// settle marks the unsettled ones of [lo, hi], calls visit for each run of them, and returns how
+// many they were.
 func (d *delivery) settle(lo, hi uint64, visit func(d *delivery, lo, hi uint64)) int {
 	if d.left == 0 {
 		return 0
@@ -95,7 +96,8 @@ func (d *delivery) unsettle(lo, hi uint64) {
 	}
 }
 
-// unacked is the unsettled deliveries of a channel in order of their tags. Settled ones stay until compact forgets them.
+// unacked is the unsettled deliveries of a channel in order of their tags. Settled ones stay until
+// compact forgets them.
 type unacked struct {
 	list []delivery
 	off  int
@@ -139,7 +141,8 @@ func (u *unacked) outstanding(tag uint64) bool {
 	return !gap
 }
 
-// oldest calls visit with the lowest tag of each run that is delivered and not settled, in order, until it returns false.
+// oldest calls visit with the lowest tag of each run that is delivered and not settled, in order,
+// until it returns false.
 func (u *unacked) oldest(visit func(d *delivery, tag uint64) bool) {
 	for i := u.off; i < len(u.list); i++ {
 		d := &u.list[i]
@@ -189,7 +192,8 @@ func (u *unacked) settle(lo, hi uint64, visit func(d *delivery, lo, hi uint64)) 
 	return n
 }
 
-// unsettle takes back what settle did with [lo, hi], a run that it visited. compact must not have been called since.
+// unsettle takes back what settle did with [lo, hi], a run that it visited. compact must not have
+// been called since.
 func (u *unacked) unsettle(lo, hi uint64) {
 	d := &u.list[u.from(lo)]
 	if d.left == 0 {
@@ -201,7 +205,8 @@ func (u *unacked) unsettle(lo, hi uint64) {
 // manyDead is the number of settled entries from which compact may move the others.
 const manyDead = 64
 
-// compact forgets deliveries that are settled: the oldest ones at once, others when they are the majority.
+// compact forgets deliveries that are settled: the oldest ones at once, others when they are the
+// majority.
 func (u *unacked) compact() {
 	for u.off < len(u.list) && u.list[u.off].left == 0 {
 		u.list[u.off] = delivery{}

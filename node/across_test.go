@@ -410,7 +410,8 @@ func (c *three) events(t *testing.T) {
 	a.must(a.QueueUnbind("told", "queue.*", "amq.rabbitmq.event", nil))
 }
 
-// deadLetters has messages die whose dead-letter queue is on a node that is down. The node that they come from stops meanwhile, too.
+// deadLetters has messages die whose dead-letter queue is on a node that is down. The node that
+// they come from stops meanwhile, too.
 func (c *three) deadLetters(t *testing.T) {
 	const n = 50
 	c.channel(t, 2).declare("dead", nil)
@@ -492,7 +493,8 @@ func (c *three) deadLetters(t *testing.T) {
 	}
 }
 
-// TestGoneEverywhere has a client hear on one node that a queue does not exist any more. No other node takes messages for it then.
+// TestGoneEverywhere has a client hear on one node that a queue does not exist any more. No other
+// node takes messages for it then.
 func TestGoneEverywhere(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)

@@ -7,8 +7,9 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestOlderCopy starts a node with a copy of its data that was made before its queue has moved away and back: the node says that messages are
-// missing, and the next start in order has nothing to say.
+// TestOlderCopy starts a node with a copy of its data that was made before its queue has moved away
+// and back: the node says that messages are missing, and the next start in order has nothing to
+// say.
 func TestOlderCopy(t *testing.T) {
 	t.Parallel() // it waits
 	c := newThree(t)

@@ -36,8 +36,8 @@ func damageFiles(t *testing.T, pattern string, from int64) {
 	}
 }
 
-// TestDamageHasRemedy damages what a node has of classic queues. The log and the doctor say what is lost, and the way out for a node in a cluster
-// and for one that is alone.
+// TestDamageHasRemedy damages what a node has of classic queues. The log and the doctor say what is
+// lost, and the way out for a node in a cluster and for one that is alone.
 func TestDamageHasRemedy(t *testing.T) {
 	t.Parallel()
 	cfg := testnode.Config(t.TempDir(), func(c *config.Config) { c.HTTP.Listen = "127.0.0.1:0" })

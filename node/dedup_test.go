@@ -160,7 +160,8 @@ func (c *three) repeatKinds(t *testing.T) {
 	far.bind("recent.late", "", "recent")
 	body("recent.late", "once")
 
-	// Further routing keys, BCC among them, which is taken out; a message without a target comes back and is not known.
+	// Further routing keys, BCC among them, which is taken out; a message without a target comes
+	// back and is not known.
 	c.channel(t, 0).exchange("direct", "direct", amqp.Table{"x-message-deduplication": true, "alternate-exchange": "other"})
 	for _, q := range []string{"to", "cc", "bcc"} {
 		far.declare(q, amqp.Table{"x-max-priority": int32(5)})
@@ -223,7 +224,8 @@ func (c *three) repeatKinds(t *testing.T) {
 	body("full", "2")
 }
 
-// orderPastSequencer publishes to an exchange that drops repetitions from all nodes, and from its own alternately past it.
+// orderPastSequencer publishes to an exchange that drops repetitions from all nodes, and from its
+// own alternately past it.
 func (c *three) orderPastSequencer(t *testing.T) {
 	const n = 200
 	c.channel(t, 0).exchange("ordered", "direct", amqp.Table{"x-message-deduplication": true})
@@ -280,7 +282,8 @@ func (c *three) repeatAfterRestart(t *testing.T) {
 	}
 }
 
-// repeatWhileDraining takes the node of the sequencer out of service, while clients of the others publish the same messages.
+// repeatWhileDraining takes the node of the sequencer out of service, while clients of the others
+// publish the same messages.
 func (c *three) repeatWhileDraining(t *testing.T) {
 	queues := c.once(t, 1, "moving", "topic", nil)
 	home := c.id(1)
@@ -332,7 +335,8 @@ func (c *three) repeatWhileDraining(t *testing.T) {
 	}
 }
 
-// repeatAfterRemoval removes the node of the sequencer for good: another one has it then, and remembers what comes from now on.
+// repeatAfterRemoval removes the node of the sequencer for good: another one has it then, and
+// remembers what comes from now on.
 func (c *three) repeatAfterRemoval(t *testing.T) {
 	c.channel(t, 2).exchange("orphan", "fanout", amqp.Table{"x-message-deduplication": true})
 	ch := c.channel(t, 0)

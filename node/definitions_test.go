@@ -18,7 +18,8 @@ const loadedFile = `{
 "permissions": [{"user": "boss", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}],
 "queues": [{"name": "q", "vhost": "/", "durable": true, "auto_delete": false}]}`
 
-// TestLoadDefinitions starts a node with definitions: first a file with a mistake, then a good one, then the good one again.
+// TestLoadDefinitions starts a node with definitions: first a file with a mistake, then a good one,
+// then the good one again.
 func TestLoadDefinitions(t *testing.T) {
 	t.Parallel()
 	dir := testdir.New(t)

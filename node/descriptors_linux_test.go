@@ -14,8 +14,9 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestIdleConnectionsLeaveDescriptors opens idle connections until no more are taken: persistent messages are stored all the same, health
-// says what is wrong, and new clients are served once there is room.
+// TestIdleConnectionsLeaveDescriptors opens idle connections until no more are taken: persistent
+// messages are stored all the same, health says what is wrong, and new clients are served once
+// there is room.
 func TestIdleConnectionsLeaveDescriptors(t *testing.T) {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {

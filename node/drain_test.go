@@ -120,7 +120,8 @@ func TestMoveKinds(t *testing.T) {
 	default:
 	}
 
-	// What was got over the first node can be acknowledged there, and goes back when the channel closes.
+	// What was got over the first node can be acknowledged there, and goes back when the channel
+	// closes.
 	ch.declare("got", nil)
 	for i := range 3 {
 		put("", "got", amqp.Publishing{Body: []byte(fmt.Sprint(i))})
@@ -153,7 +154,8 @@ func TestMoveKinds(t *testing.T) {
 	}
 }
 
-// TestRebalanceAndDrain spreads queues over the nodes, and empties a node while a client of another one goes on.
+// TestRebalanceAndDrain spreads queues over the nodes, and empties a node while a client of another
+// one goes on.
 func TestRebalanceAndDrain(t *testing.T) {
 	t.Parallel() // it waits
 	c := newThree(t)

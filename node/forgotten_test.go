@@ -9,8 +9,9 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestForgottenConfirms deletes the logs of quorum queues of one of the two members that have a message, and starts it with the one that lacks it. They
-// must not elect a leader without the other, which has the message still.
+// TestForgottenConfirms deletes the logs of quorum queues of one of the two members that have a
+// message, and starts it with the one that lacks it. They must not elect a leader without the
+// other, which has the message still.
 func TestForgottenConfirms(t *testing.T) {
 	t.Parallel() // it waits
 	q := newQuorum(t)

@@ -9,7 +9,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestMoveGivenUp ends moves while a backlog is being copied: the queue keeps everything, and the node that does not lead it nothing.
+// TestMoveGivenUp ends moves while a backlog is being copied: the queue keeps everything, and the
+// node that does not lead it nothing.
 func TestMoveGivenUp(t *testing.T) {
 	const messages, length = 200, 100 << 10
 	c := newThree(t)

@@ -9,8 +9,9 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestStopBesideHangingNodes stops the leader of a quorum queue while the other nodes answer nothing and a message waits for them. It ends before its time
-// is up, confirms nothing more, and what it has confirmed before is there afterwards.
+// TestStopBesideHangingNodes stops the leader of a quorum queue while the other nodes answer
+// nothing and a message waits for them. It ends before its time is up, confirms nothing more, and
+// what it has confirmed before is there afterwards.
 func TestStopBesideHangingNodes(t *testing.T) {
 	t.Parallel()
 	q := newQuorum(t)

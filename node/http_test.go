@@ -136,7 +136,8 @@ func TestHTTPPortInUse(t *testing.T) {
 	}
 }
 
-// TestClusterCertificateIsShown makes sure that administrators see the certificate for other nodes before it runs out.
+// TestClusterCertificateIsShown makes sure that administrators see the certificate for other nodes
+// before it runs out.
 func TestClusterCertificateIsShown(t *testing.T) {
 	t.Parallel()
 	c, err := certs.Create(certs.Request{Dir: t.TempDir(), Nodes: []string{"one"}, Valid: time.Hour})
@@ -152,7 +153,8 @@ func TestClusterCertificateIsShown(t *testing.T) {
 	}
 }
 
-// TestDiskAlarmComesFirst blocks publishers before the store has to refuse their messages, however little store.min_free is.
+// TestDiskAlarmComesFirst blocks publishers before the store has to refuse their messages, however
+// little store.min_free is.
 func TestDiskAlarmComesFirst(t *testing.T) {
 	t.Parallel()
 	for set, want := range map[int64]int64{0: 0, 1 << 20: 64 << 20, 100 << 20: 100 << 20} {

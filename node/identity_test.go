@@ -30,8 +30,8 @@ import (
 // guestOf logs the default user in.
 func guestOf(n *Node) *auth.Identity { return orPanic(n.broker.AuthenticateExternal("guest", true)) }
 
-// tagBackend accepts any name with the password "tag-X" and gives it the tag X. Its identities may use
-// names and topics that begin with "own" in the vhost "/".
+// tagBackend accepts any name with the password "tag-X" and gives it the tag X. Its identities may
+// use names and topics that begin with "own" in the vhost "/".
 type tagBackend struct{}
 
 func (tagBackend) Name() string { return "fake" }
@@ -63,7 +63,8 @@ const (
 	foreignPassword = "tag-management"
 )
 
-// namesakes is a cluster of two nodes with a stored user admin, who may do everything, and a tagBackend.
+// namesakes is a cluster of two nodes with a stored user admin, who may do everything, and a
+// tagBackend.
 type namesakes [2]*Node
 
 func startNamesakes(t *testing.T) (c namesakes) {

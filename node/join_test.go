@@ -19,8 +19,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestJoinGivenUp has a node join that the others cannot reach, and give up. Another one with its name gets in: the cluster forgets the
-// first.
+// TestJoinGivenUp has a node join that the others cannot reach, and give up. Another one with its
+// name gets in: the cluster forgets the first.
 func TestJoinGivenUp(t *testing.T) {
 	t.Parallel() // it waits
 	c := newThree(t, func(cfg *config.Config) { cfg.Cluster.NodeTimeout = 200 * time.Millisecond })
@@ -62,7 +62,8 @@ func TestJoinGivenUp(t *testing.T) {
 	})
 }
 
-// TestJoinTwice asks a node that has had a quorum queue to join a cluster while it does so already. Both who ask get an answer.
+// TestJoinTwice asks a node that has had a quorum queue to join a cluster while it does so already.
+// Both who ask get an answer.
 func TestJoinTwice(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)
@@ -101,7 +102,8 @@ func TestJoinTwice(t *testing.T) {
 	if !errors.Is(first, membership.ErrFormation) || second != nil {
 		t.Errorf("the answers are %v and %v", first, second)
 	}
-	// The groups of both clusters have the same ids. The node has forgotten its own, or it would say that it leads those of the others.
+	// The groups of both clusters have the same ids. The node has forgotten its own, or it would
+	// say that it leads those of the others.
 	time.Sleep(time.Second)
 	if m, ok, err := c.channel(t, 0).Get("q", true); err != nil || !ok || string(m.Body) != "a hat" {
 		t.Errorf("the queue has %q, %v, %v", m.Body, ok, err)

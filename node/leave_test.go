@@ -14,7 +14,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestLeave lets a node leave: not while nobody can take its queue, and with all messages handed over once somebody can.
+// TestLeave lets a node leave: not while nobody can take its queue, and with all messages handed
+// over once somebody can.
 func TestLeave(t *testing.T) {
 	t.Parallel() // it waits
 	c := newThree(t)
@@ -67,8 +68,9 @@ func TestLeave(t *testing.T) {
 	}
 }
 
-// TestLeaveForced has a node leave with force while the only one that could take its queue cannot be reached. That loses nothing: the node
-// stays if it lasts, and hands the queue over if it passes. Once nobody can take the queue, it goes with the node.
+// TestLeaveForced has a node leave with force while the only one that could take its queue cannot
+// be reached. That loses nothing: the node stays if it lasts, and hands the queue over if it
+// passes. Once nobody can take the queue, it goes with the node.
 func TestLeaveForced(t *testing.T) {
 	t.Parallel() // it waits
 	c := newThree(t, func(cfg *config.Config) { cfg.Cluster.NodeTimeout = time.Minute })
@@ -131,7 +133,8 @@ func TestLeaveForced(t *testing.T) {
 	}
 }
 
-// TestRemovalCutOff removes a node as one does that dies half way: nobody counts on its vote for long.
+// TestRemovalCutOff removes a node as one does that dies half way: nobody counts on its vote for
+// long.
 func TestRemovalCutOff(t *testing.T) {
 	t.Parallel() // it waits
 	c := newThree(t)
@@ -146,7 +149,8 @@ func TestRemovalCutOff(t *testing.T) {
 	})
 }
 
-// TestMinorityAdministration asks a node without a majority for work that may take any time: it says at once that it cannot.
+// TestMinorityAdministration asks a node without a majority for work that may take any time: it
+// says at once that it cannot.
 func TestMinorityAdministration(t *testing.T) {
 	t.Parallel() // it waits
 	c := newThree(t, func(cfg *config.Config) { cfg.Cluster.CommitTimeout = time.Second })

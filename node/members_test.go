@@ -42,7 +42,8 @@ func (q *quorum) leads(i int) bool {
 	return q.nodes[i] != nil && q.nodes[i].Broker().Leaders().Replicas().Leader(q.group) == q.nodes[i].dir.NodeID()
 }
 
-// shown returns what node i knows of the members: their numbers, with * for those without a vote, and - and how many entries they lack if they are not level.
+// shown returns what node i knows of the members: their numbers, with * for those without a vote,
+// and - and how many entries they lack if they are not level.
 func (q *quorum) shown(i int) string {
 	var list []string
 	for _, m := range q.nodes[i].Broker().Leaders().Replicas().Members(q.group) {
@@ -97,7 +98,8 @@ func (q *quorum) change(by, i int, remove bool) []cluster.ChangedMembers {
 	return q.nodes[by].Broker().ChangeMembers(q.t.Context(), cluster.MembersChange{Node: id, Remove: remove, Wanted: func(m *meta.Queue) bool { return m.Name == "q" }})
 }
 
-// TestChangeMembers takes a copy away and gives it back, while the queue has messages. Another one that has shared its members keeps them.
+// TestChangeMembers takes a copy away and gives it back, while the queue has messages. Another one
+// that has shared its members keeps them.
 func TestChangeMembers(t *testing.T) {
 	t.Parallel()
 	q := newQuorum(t)
@@ -134,7 +136,8 @@ func TestChangeMembers(t *testing.T) {
 	}
 }
 
-// TestMajorityIsKept refuses changes after which the queue would stand still, and says who is behind.
+// TestMajorityIsKept refuses changes after which the queue would stand still, and says who is
+// behind.
 func TestMajorityIsKept(t *testing.T) {
 	t.Parallel()
 	q := newQuorum(t)
@@ -167,7 +170,8 @@ func TestMajorityIsKept(t *testing.T) {
 	}
 }
 
-// TestCriticalBesideMemberBehind has a node run that takes no part in the queue. The cluster can do without that one, and without none of the others.
+// TestCriticalBesideMemberBehind has a node run that takes no part in the queue. The cluster can do
+// without that one, and without none of the others.
 func TestCriticalBesideMemberBehind(t *testing.T) {
 	t.Parallel()
 	q := newQuorum(t, func(c *config.Config) { c.HTTP.Listen = "127.0.0.1:0" })
@@ -182,7 +186,8 @@ func TestCriticalBesideMemberBehind(t *testing.T) {
 	}
 	testwait.Until(t, "no node to be critical", func() bool { return answers([3]int{http.StatusOK, http.StatusOK, http.StatusOK}) })
 	q.stop(2)
-	// A member repairs a journal that is merely missing. A file in its place keeps the member closed.
+	// A member repairs a journal that is merely missing. A file in its place keeps the member
+	// closed.
 	journal := filepath.Join(q.cfgs[2].DataDir, "replicas")
 	if err := errors.Join(os.RemoveAll(journal), os.WriteFile(journal, nil, 0o600)); err != nil {
 		t.Fatal(err)
@@ -220,7 +225,8 @@ func TestHandOver(t *testing.T) {
 	}
 }
 
-// TestMinorityIsListed asks a node that is no member about a queue whose last leader has lost the other member.
+// TestMinorityIsListed asks a node that is no member about a queue whose last leader has lost the
+// other member.
 func TestMinorityIsListed(t *testing.T) {
 	t.Parallel()
 	q := newQuorum(t)

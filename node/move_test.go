@@ -44,7 +44,8 @@ type traffic struct {
 	faults    []string // what must never be, whatever happens to nodes and links
 }
 
-// startTraffic declares a queue and has two publishers on each node use it, and one consumer or six.
+// startTraffic declares a queue and has two publishers on each node use it, and one consumer or
+// six.
 func startTraffic(c *three, queue string, rough, alone bool, depth int) *traffic {
 	c.t.Helper()
 	x := newTraffic(c, queue, rough, alone, depth)
@@ -249,7 +250,8 @@ func (x *traffic) progress(n int) {
 	testwait.Until(x.c.t, "progress", func() bool { return count() >= before+n })
 }
 
-// finish waits, when the publishers have stopped, until everything that was confirmed has arrived, and checks the order.
+// finish waits, when the publishers have stopped, until everything that was confirmed has arrived,
+// and checks the order.
 func (x *traffic) finish() {
 	x.c.t.Helper()
 	missing := func() (n, all int, first uint64) {
@@ -304,8 +306,8 @@ func (x *traffic) finish() {
 	}
 }
 
-// TestMoveUnderLoad has a queue move at random while publishers and consumers on all nodes use it: nothing is lost, nothing comes
-// twice, all is in order, and no client notices anything.
+// TestMoveUnderLoad has a queue move at random while publishers and consumers on all nodes use it:
+// nothing is lost, nothing comes twice, all is in order, and no client notices anything.
 func TestMoveUnderLoad(t *testing.T) {
 	const limit = 2 * time.Minute // of a move: all nodes and clients may share one core with others
 	c := newThree(t, func(cfg *config.Config) { cfg.Cluster.CommitTimeout = limit / 2 })
@@ -333,8 +335,8 @@ func TestMoveUnderLoad(t *testing.T) {
 	}
 }
 
-// TestMoveWithFaults has a queue move while links are cut and nodes restart: nothing that was confirmed is lost, and the queues
-// always go on.
+// TestMoveWithFaults has a queue move while links are cut and nodes restart: nothing that was
+// confirmed is lost, and the queues always go on.
 func TestMoveWithFaults(t *testing.T) {
 	c := newThree(t)
 	list := []*traffic{startTraffic(c, "alone", true, true, 0), startTraffic(c, "shared", true, false, 0)}
@@ -379,8 +381,8 @@ func TestMoveWithFaults(t *testing.T) {
 	}
 }
 
-// TestFormerLeaderStops has a queue move to a node and away from it, and the node stop, as in a rolling restart: clients of the others notice
-// nothing.
+// TestFormerLeaderStops has a queue move to a node and away from it, and the node stop, as in a
+// rolling restart: clients of the others notice nothing.
 func TestFormerLeaderStops(t *testing.T) {
 	c := newThree(t)
 	list := []*traffic{newTraffic(c, "alone", false, true, 0), newTraffic(c, "shared", false, false, 0)}

@@ -9,8 +9,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestLeaderNobodyReaches has the leader of the metadata reach the others, but not the other way round, as behind a firewall. They must
-// be able to change the metadata.
+// TestLeaderNobodyReaches has the leader of the metadata reach the others, but not the other way
+// round, as behind a firewall. They must be able to change the metadata.
 func TestLeaderNobodyReaches(t *testing.T) {
 	t.Parallel() // it waits
 	c := newThree(t)
@@ -28,7 +28,8 @@ func TestLeaderNobodyReaches(t *testing.T) {
 	c.linked()
 }
 
-// TestLeaderShortOfDisk has the metadata led by a node whose disk is nearly full: another one takes over before nothing can be changed.
+// TestLeaderShortOfDisk has the metadata led by a node whose disk is nearly full: another one takes
+// over before nothing can be changed.
 func TestLeaderShortOfDisk(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)

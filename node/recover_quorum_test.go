@@ -10,8 +10,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestRecoverQuorumQueues loses two of the three members of a queue for ever. The third one goes on with its messages, but not before the others are
-// removed from the cluster: they could come back.
+// TestRecoverQuorumQueues loses two of the three members of a queue for ever. The third one goes on
+// with its messages, but not before the others are removed from the cluster: they could come back.
 func TestRecoverQuorumQueues(t *testing.T) {
 	t.Parallel()
 	q := newQuorum(t)

@@ -8,8 +8,8 @@ import (
 	"github.com/brokerd/brokerd/node/config"
 )
 
-// TestRecover loses two nodes of three for ever. The third one goes on with its queue, makes changes again, and has nothing to do with one
-// of the lost that comes back after all.
+// TestRecover loses two nodes of three for ever. The third one goes on with its queue, makes
+// changes again, and has nothing to do with one of the lost that comes back after all.
 func TestRecover(t *testing.T) {
 	t.Parallel() // it waits
 	c := newThree(t)

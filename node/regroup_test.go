@@ -43,8 +43,9 @@ func (q *quorum) preferred(queue string) string {
 	return s.ReplicaGroup(s.Queue("/", queue).Group).Preferred
 }
 
-// TestTransferOneQueue gives a queue to one node after the other, while clients of all nodes publish and one consumes. Each message comes once and in order,
-// and the queue that has shared its group stays.
+// TestTransferOneQueue gives a queue to one node after the other, while clients of all nodes
+// publish and one consumes. Each message comes once and in order, and the queue that has shared its
+// group stays.
 func TestTransferOneQueue(t *testing.T) {
 	t.Parallel()
 	q := newShared(t)
@@ -96,7 +97,8 @@ func TestTransferOneQueue(t *testing.T) {
 	}
 }
 
-// TestRegroupKeepsEverything takes a queue to another group whose leader is lost then. Priorities, failed deliveries and what was acknowledged are as before.
+// TestRegroupKeepsEverything takes a queue to another group whose leader is lost then. Priorities,
+// failed deliveries and what was acknowledged are as before.
 func TestRegroupKeepsEverything(t *testing.T) {
 	t.Parallel()
 	q := newShared(t)
@@ -124,7 +126,8 @@ func TestRegroupKeepsEverything(t *testing.T) {
 	}
 }
 
-// TestRegroupToNewcomer gives a queue a copy on the very node that leads the group which it is to go to. That has nothing to copy from, and hands over.
+// TestRegroupToNewcomer gives a queue a copy on the very node that leads the group which it is to
+// go to. That has nothing to copy from, and hands over.
 func TestRegroupToNewcomer(t *testing.T) {
 	t.Parallel()
 	q := newShared(t)
@@ -162,7 +165,8 @@ func TestChangeIsNotUndone(t *testing.T) {
 	}
 }
 
-// TestOthersChangeAlong changes the members of a queue while a node does not know that queues can leave their groups.
+// TestOthersChangeAlong changes the members of a queue while a node does not know that queues can
+// leave their groups.
 func TestOthersChangeAlong(t *testing.T) {
 	t.Parallel()
 	q := newShared(t)
@@ -180,7 +184,8 @@ func TestOthersChangeAlong(t *testing.T) {
 	}
 }
 
-// TestRegroupIsCutOff has something happen when a queue is sealed in its group. It goes on in one of the two, and clients settle what they had.
+// TestRegroupIsCutOff has something happen when a queue is sealed in its group. It goes on in one
+// of the two, and clients settle what they had.
 func TestRegroupIsCutOff(t *testing.T) {
 	t.Parallel()
 	errGivenUp := errors.New("given up")

@@ -14,9 +14,9 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testdir"
 )
 
-// TestSecretAndCertificatesChange changes cluster.secret and switches cluster.tls on and off, by the steps in docs/security.md: node by
-// node, while clients publish by way of those that are up. All nodes must find each other after each restart, and what was confirmed is
-// there in the end.
+// TestSecretAndCertificatesChange changes cluster.secret and switches cluster.tls on and off, by
+// the steps in docs/security.md: node by node, while clients publish by way of those that are up.
+// All nodes must find each other after each restart, and what was confirmed is there in the end.
 func TestSecretAndCertificatesChange(t *testing.T) {
 	t.Parallel() // it waits
 	c := newThree(t)
@@ -77,7 +77,8 @@ func TestSecretAndCertificatesChange(t *testing.T) {
 	}
 }
 
-// publishOn publishes to the queue load until ctx ends, at another node whenever its own fails, and notes what is confirmed.
+// publishOn publishes to the queue load until ctx ends, at another node whenever its own fails, and
+// notes what is confirmed.
 func (c *three) publishOn(ctx context.Context, publisher int, confirmed map[int]bool) {
 	n := 0
 	for at := publisher; ctx.Err() == nil; at++ {

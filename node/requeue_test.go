@@ -11,8 +11,8 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// TestRequeueAcrossLeaders uses quorum queues by way of other nodes and loses their leader. Delivery
-// counts, places at the back and a pending change of the active consumer carry over.
+// TestRequeueAcrossLeaders uses quorum queues by way of other nodes and loses their leader.
+// Delivery counts, places at the back and a pending change of the active consumer carry over.
 func TestRequeueAcrossLeaders(t *testing.T) {
 	t.Parallel()
 	q := newQuorum(t, func(c *config.Config) { c.Queue.QuorumRequeue = config.RequeueBack })

@@ -7,7 +7,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestDeclareWhileHomeRestarts shows what a client finds that recovers from the restart of a node at once, on another one: its queue.
+// TestDeclareWhileHomeRestarts shows what a client finds that recovers from the restart of a node
+// at once, on another one: its queue.
 func TestDeclareWhileHomeRestarts(t *testing.T) {
 	t.Parallel() // it waits
 	c := newThree(t)

@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// TestReturnToAutoDeleteQueue has the last consumer of an auto-delete queue leave and a client declare the queue again at once, by way of a
-// node that does not lead it. What was declared is there until somebody has used it.
+// TestReturnToAutoDeleteQueue has the last consumer of an auto-delete queue leave and a client
+// declare the queue again at once, by way of a node that does not lead it. What was declared is
+// there until somebody has used it.
 func TestReturnToAutoDeleteQueue(t *testing.T) {
 	t.Parallel() // it waits
 	c := newThree(t)

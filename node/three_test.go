@@ -19,7 +19,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// three is a cluster of three nodes in this process. What the others say to a node goes through its proxy.
+// three is a cluster of three nodes in this process. What the others say to a node goes through its
+// proxy.
 type three struct {
 	t       testing.TB
 	logger  *slog.Logger
@@ -122,7 +123,8 @@ func (c *three) stop(i int) {
 	c.nodes[i] = nil
 }
 
-// stopAll stops all nodes at once. Those that are last have nobody to agree with, so what they say does not count.
+// stopAll stops all nodes at once. Those that are last have nobody to agree with, so what they say
+// does not count.
 func (c *three) stopAll() {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
@@ -149,7 +151,8 @@ func (c *three) dial(t testing.TB, i int) *amqp.Connection {
 	return conn
 }
 
-// state returns the metadata of the node that has the latest, which no answered change is missing from. Others may lag behind.
+// state returns the metadata of the node that has the latest, which no answered change is missing
+// from. Others may lag behind.
 func (c *three) state() (latest *meta.State) {
 	for _, n := range c.nodes {
 		if n == nil {

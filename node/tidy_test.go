@@ -2,7 +2,8 @@ package node
 
 import "testing"
 
-// After a burst the memory goes back to the machine, but not while it is being used, and not for little.
+// After a burst the memory goes back to the machine, but not while it is being used, and not for
+// little.
 func TestTidier(t *testing.T) {
 	const mib = 1 << 20
 	tidy := tidier{besides: 40 * mib}

@@ -6,8 +6,9 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestUnusedWithoutMajority has an auto-delete queue lose its consumer just when the leader of the metadata has lost its majority, and get
-// another one. It must not be deleted with what was confirmed since, once there is a majority again.
+// TestUnusedWithoutMajority has an auto-delete queue lose its consumer just when the leader of the
+// metadata has lost its majority, and get another one. It must not be deleted with what was
+// confirmed since, once there is a majority again.
 func TestUnusedWithoutMajority(t *testing.T) {
 	t.Parallel() // it waits
 	c := newThree(t)

@@ -24,7 +24,8 @@ func (c *countdown) Done(op *block.Op, err error) {
 	c.WaitGroup.Done()
 }
 
-// commitGroups submits groups of ops with blocks of size bytes, each group when the one before is done.
+// commitGroups submits groups of ops with blocks of size bytes, each group when the one before is
+// done.
 func commitGroups(b *testing.B, opt Options, group, size int) {
 	opt.Dir = b.TempDir()
 	s := openAt(b, opt)

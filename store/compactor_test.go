@@ -6,7 +6,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestTablesAreMerged has a new store make one table, and then more than Badger lets wait. None stays in the first level.
+// TestTablesAreMerged has a new store make one table, and then more than Badger lets wait. None
+// stays in the first level.
 func TestTablesAreMerged(t *testing.T) {
 	t.Parallel()
 	s := openAt(t, Options{Dir: t.TempDir(), MemTable: 512 << 10})

@@ -80,8 +80,8 @@ func files(t *testing.T, dir, pattern string) []string {
 	})
 }
 
-// TestDamage damages one file of a store in every way and checks that it opens, that no sound block is wrong, and that what
-// is missing was reported.
+// TestDamage damages one file of a store in every way and checks that it opens, that no sound block
+// is wrong, and that what is missing was reported.
 func TestDamage(t *testing.T) {
 	t.Parallel()
 	const n = 200
@@ -271,7 +271,8 @@ func TestBeyondRepair(t *testing.T) {
 	}
 }
 
-// TestDamageAnywhere flips a bit, writes zeros or truncates at a random place of a random file, many times.
+// TestDamageAnywhere flips a bit, writes zeros or truncates at a random place of a random file,
+// many times.
 func TestDamageAnywhere(t *testing.T) {
 	t.Parallel()
 	running := t.TempDir()

@@ -10,8 +10,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestNoDescriptors takes all free file descriptors from the process for a while: what is stored meanwhile waits at worst, the store says why,
-// and goes on afterwards.
+// TestNoDescriptors takes all free file descriptors from the process for a while: what is stored
+// meanwhile waits at worst, the store says why, and goes on afterwards.
 func TestNoDescriptors(t *testing.T) {
 	for _, mode := range []SyncMode{SyncAlways, SyncInterval, SyncOS} {
 		t.Run(string(mode), func(t *testing.T) {

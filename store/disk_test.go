@@ -74,8 +74,8 @@ func (f *flow) remove(n int) {
 	f.s.Submit(op)
 }
 
-// TestDiskBound lets blocks flow at 50 MB/s, each deleted a second after it was written, and checks that the disk stays below
-// four times the live bytes and 1 GiB, and that it falls after the end.
+// TestDiskBound lets blocks flow at 50 MB/s, each deleted a second after it was written, and checks
+// that the disk stays below four times the live bytes and 1 GiB, and that it falls after the end.
 func TestDiskBound(t *testing.T) {
 	length, rate, limit := 2*time.Second, int64(200<<20), int64(1<<30)
 	if *long > 0 {
@@ -147,8 +147,8 @@ func TestDiskBound(t *testing.T) {
 	}
 }
 
-// TestBacklog builds a backlog of large blocks, takes it down again, and reports memory and disk. With -store.flow it is one of
-// 750 MB, as 5 million small messages are, and its memory is checked.
+// TestBacklog builds a backlog of large blocks, takes it down again, and reports memory and disk.
+// With -store.flow it is one of 750 MB, as 5 million small messages are, and its memory is checked.
 func TestBacklog(t *testing.T) {
 	blocks := 400
 	if *long > 0 {

@@ -23,7 +23,8 @@ func lostPage(t *testing.T) (p any) {
 	return int(b[1<<15])
 }
 
-// TestPassingFault has a disk not deliver a page: that may pass, so nothing counts as damaged at once.
+// TestPassingFault has a disk not deliver a page: that may pass, so nothing counts as damaged at
+// once.
 func TestPassingFault(t *testing.T) {
 	var f faults
 	p := lostPage(t)

@@ -17,13 +17,14 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// childEnv tells the test binary that it is the child of a kill test: it holds a seed and the directory of the store.
+// childEnv tells the test binary that it is the child of a kill test: it holds a seed and the
+// directory of the store.
 const childEnv = "BROKERD_STORE_TEST_CHILD"
 
 const killQueues = 4
 
-// killer is the child's side: it puts and deletes blocks as fast as the store takes them and says on standard output what is
-// done, until it is killed.
+// killer is the child's side: it puts and deletes blocks as fast as the store takes them and says
+// on standard output what is done, until it is killed.
 type killer struct {
 	s   *Store
 	mu  sync.Mutex // guards out and stored
@@ -148,8 +149,8 @@ func (k *killer) merge(q uint64) *block.Op {
 	return nil
 }
 
-// TestKill kills a process that uses a store, several times in a row, and checks after each time that every record that was
-// reported as stored, and not as possibly deleted, is there.
+// TestKill kills a process that uses a store, several times in a row, and checks after each time
+// that every record that was reported as stored, and not as possibly deleted, is there.
 //
 // It runs alone: until exec, a forked child shares the directory locks of all open stores.
 func TestKill(t *testing.T) {
@@ -177,7 +178,8 @@ func TestKill(t *testing.T) {
 		out, err := cmd.StdoutPipe()
 		must(t, err)
 		must(t, cmd.Start())
-		// It is killed after a random number of reports, not after a time, so that it gets somewhere on a busy machine.
+		// It is killed after a random number of reports, not after a time, so that it gets
+		// somewhere on a busy machine.
 		stop := 200 + r.IntN(3000)
 		lines := bufio.NewScanner(out)
 		deadline := time.AfterFunc(30*time.Second, func() { _ = cmd.Process.Kill() })

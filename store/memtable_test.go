@@ -13,8 +13,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// TestMemtable writes entries of all sizes: Badger must not take another memtable unless the committer has it do so, and that must not be
-// long before the memtable is full.
+// TestMemtable writes entries of all sizes: Badger must not take another memtable unless the
+// committer has it do so, and that must not be long before the memtable is full.
 func TestMemtable(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"small", "inline", "values", "keys", "one by one"} {

@@ -54,7 +54,8 @@ func compareIDs(a, b blockID) int {
 	return 1
 }
 
-// TestModel compares the store with a map under random ops, while space is reclaimed, and over orderly and disorderly ends.
+// TestModel compares the store with a map under random ops, while space is reclaimed, and over
+// orderly and disorderly ends.
 func TestModel(t *testing.T) {
 	t.Parallel()
 	quiet := slog.New(slog.NewTextHandler(io.Discard, nil))

@@ -115,7 +115,8 @@ func TestReplaceMany(t *testing.T) {
 	}
 }
 
-// TestInterruptedMerge opens a store in which a merge was cut off between the new block and the deletion of the old ones.
+// TestInterruptedMerge opens a store in which a merge was cut off between the new block and the
+// deletion of the old ones.
 func TestInterruptedMerge(t *testing.T) {
 	t.Parallel()
 	dir := testdir.New(t)
@@ -241,7 +242,8 @@ func (g *growing) Claim(op *block.Op) bool {
 	return true
 }
 
-// TestGrownOpsCount checks that an op counts with the size that it has when it is written, against the commit and the free space.
+// TestGrownOpsCount checks that an op counts with the size that it has when it is written, against
+// the commit and the free space.
 func TestGrownOpsCount(t *testing.T) {
 	s := openAt(t, Options{Dir: testdir.New(t)})
 	defer closeStore(t, s)

@@ -20,7 +20,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// platter knows how much of the log files is durable, and so what a power cut leaves of a store. Log files only grow.
+// platter knows how much of the log files is durable, and so what a power cut leaves of a store.
+// Log files only grow.
 type platter struct {
 	mu     sync.Mutex
 	ends   map[string]int64 // by name
@@ -54,8 +55,9 @@ func (p *platter) sync(f *os.File) error {
 	return errors.Join(err, durable.SyncData(f))
 }
 
-// cut copies the store in dir to another directory as it is after a power cut: of the log files only what was synced, of the tables and
-// the MANIFEST everything, since Badger syncs them. It begins again if Badger changes those meanwhile.
+// cut copies the store in dir to another directory as it is after a power cut: of the log files
+// only what was synced, of the tables and the MANIFEST everything, since Badger syncs them. It
+// begins again if Badger changes those meanwhile.
 func (p *platter) cut(t *testing.T, dir string) (to string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -116,8 +118,9 @@ func (p *platter) copy(dir, to string) error {
 	})
 }
 
-// replacements are ops that take two records of a queue away, which were synced long before, and put something in their place: in the same
-// queue, or in the next one and perhaps the one after that.
+// replacements are ops that take two records of a queue away, which were synced long before, and
+// put something in their place: in the same queue, or in the next one and perhaps the one after
+// that.
 var replacements = []struct {
 	kind    string
 	replace func(t *testing.T, s *Store, queue uint64, old []*block.Op)
@@ -144,8 +147,8 @@ var replacements = []struct {
 // queueOf returns the queue for the kind of replacement with this index.
 func queueOf(kind int) uint64 { return uint64(10 * (kind + 1)) }
 
-// TestPowerCut cuts the power at each point at which something becomes durable, in every mode: messages that were synced long before must
-// be there, or what took their place.
+// TestPowerCut cuts the power at each point at which something becomes durable, in every mode:
+// messages that were synced long before must be there, or what took their place.
 func TestPowerCut(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []SyncMode{SyncAlways, SyncInterval, SyncOS} {
@@ -235,7 +238,8 @@ func (p *platter) rest(t *testing.T, dir string) {
 	p.copies = append(p.copies, p.cut(t, dir))
 }
 
-// flushed waits a moment for Badger to make tables of full memtables. There may be none, or no Badger yet.
+// flushed waits a moment for Badger to make tables of full memtables. There may be none, or no
+// Badger yet.
 func flushed(dir string) bool {
 	for range 100 {
 		if names, _ := folder.Match(dir, "*.mem"); len(names) == 1 {
@@ -246,7 +250,8 @@ func flushed(dir string) bool {
 	return false
 }
 
-// fillMemtable lets small blocks come in until Badger has made a table of the memtable that is in use now.
+// fillMemtable lets small blocks come in until Badger has made a table of the memtable that is in
+// use now.
 func fillMemtable(t *testing.T, s *Store) {
 	names, err := folder.Match(s.opt.Dir, "*.mem")
 	must(t, err)
@@ -267,7 +272,8 @@ func fillMemtable(t *testing.T, s *Store) {
 	})
 }
 
-// check opens what the power cuts have left and looks for the two records of each kind of replacement.
+// check opens what the power cuts have left and looks for the two records of each kind of
+// replacement.
 func (p *platter) check(t *testing.T, when string) {
 	t.Helper()
 	for i, dir := range p.copies {
@@ -290,8 +296,8 @@ func (p *platter) check(t *testing.T, when string) {
 	}
 }
 
-// TestPowerCutWhileMoving cuts the power after each step in which live blocks are moved out of files that are mostly garbage, while nobody
-// waits for a sync.
+// TestPowerCutWhileMoving cuts the power after each step in which live blocks are moved out of
+// files that are mostly garbage, while nobody waits for a sync.
 func TestPowerCutWhileMoving(t *testing.T) {
 	t.Parallel()
 	p := &platter{ends: map[string]int64{}}

@@ -21,7 +21,8 @@ func openOnPlatter(t *testing.T, dir string) (*Store, *platter) {
 	return s, p
 }
 
-// blocksAfterCut returns the offsets of the blocks that a power cut leaves of queue 1, and its states.
+// blocksAfterCut returns the offsets of the blocks that a power cut leaves of queue 1, and its
+// states.
 func blocksAfterCut(t *testing.T, dir string) (bases []uint64, states int) {
 	s := openAt(t, Options{Dir: dir})
 	defer closeStore(t, s)

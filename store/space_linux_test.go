@@ -25,8 +25,8 @@ func smallDisk(t *testing.T, size int64) string {
 	return dir
 }
 
-// TestDiskFull fills a small file system until puts are refused, frees space by deleting, and fills it again. Writing to a
-// full file system through a memory map would kill the process.
+// TestDiskFull fills a small file system until puts are refused, frees space by deleting, and fills
+// it again. Writing to a full file system through a memory map would kill the process.
 func TestDiskFull(t *testing.T) {
 	t.Parallel()
 	disk := smallDisk(t, 160<<20)
@@ -117,8 +117,8 @@ func TestDiskFull(t *testing.T) {
 	}
 }
 
-// TestDropOnFullDisk deletes a queue while the disk is full to the brim: its space comes back once there is some room again, and until then the
-// store says what is wrong.
+// TestDropOnFullDisk deletes a queue while the disk is full to the brim: its space comes back once
+// there is some room again, and until then the store says what is wrong.
 func TestDropOnFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := smallDisk(t, 160<<20)

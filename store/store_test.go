@@ -171,7 +171,8 @@ func TestPutLoadReopen(t *testing.T) {
 	}
 }
 
-// TestLiveAfterRestart counts what is stored, and not what earlier runs have spilled, however it is deleted.
+// TestLiveAfterRestart counts what is stored, and not what earlier runs have spilled, however it is
+// deleted.
 func TestLiveAfterRestart(t *testing.T) {
 	t.Parallel()
 	dir := testdir.New(t)
@@ -196,7 +197,8 @@ func TestLiveAfterRestart(t *testing.T) {
 	}
 }
 
-// TestLoadDeleted does not call a block damaged that was deleted while somebody was about to read it.
+// TestLoadDeleted does not call a block damaged that was deleted while somebody was about to read
+// it.
 func TestLoadDeleted(t *testing.T) {
 	reports := 0
 	s := openAt(t, Options{Dir: testdir.New(t), OnCorrupt: func(uint64, uint64, error) { reports++ }})
@@ -212,8 +214,8 @@ func TestLoadDeleted(t *testing.T) {
 	}
 }
 
-// TestStartGivenUp opens a log after a crash and closes it before anybody has asked for the queues, as a node does that cannot start: the
-// next one must still know of the crash.
+// TestStartGivenUp opens a log after a crash and closes it before anybody has asked for the queues,
+// as a node does that cannot start: the next one must still know of the crash.
 func TestStartGivenUp(t *testing.T) {
 	t.Parallel()
 	dir := testdir.New(t)

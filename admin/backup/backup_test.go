@@ -23,7 +23,8 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// fakeNode has queues, each with the messages of offsets 1 to 3. The second cannot be read while it is damaged.
+// fakeNode has queues, each with the messages of offsets 1 to 3. The second cannot be read while it
+// is damaged.
 type fakeNode struct {
 	adminv1.UnimplementedBackupServiceServer
 	names   []string
@@ -82,7 +83,8 @@ func serve(t *testing.T, register func(grpc.ServiceRegistrar)) *grpc.ClientConn 
 	return conn
 }
 
-// TestSinceDamage begins with a backup that lacks a damaged message: the next ones must be whole in themselves all the same.
+// TestSinceDamage begins with a backup that lacks a damaged message: the next ones must be whole in
+// themselves all the same.
 func TestSinceDamage(t *testing.T) {
 	n := &fakeNode{names: []string{"q"}, damaged: true}
 	conn := serve(t, func(r grpc.ServiceRegistrar) { adminv1.RegisterBackupServiceServer(r, n) })

@@ -53,7 +53,8 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-// serve starts a gRPC server that knows health checks and returns what the clients' authorization was.
+// serve starts a gRPC server that knows health checks and returns what the clients' authorization
+// was.
 func serve(t *testing.T, l net.Listener, options ...grpc.ServerOption) <-chan string {
 	t.Helper()
 	seen := make(chan string, 10)

@@ -76,7 +76,8 @@ func TestParseArgumentErrors(t *testing.T) {
 	}
 }
 
-// TestValueRoundTrip shows that what is printed of a value can be given as an argument and is the same value.
+// TestValueRoundTrip shows that what is printed of a value can be given as an argument and is the
+// same value.
 func TestValueRoundTrip(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

@@ -162,7 +162,8 @@ f.json:1:44: bindings[0].destination = "q": there is no such queue, neither in t
 	}
 }
 
-// TestLimitComesLast imports a vhost that has had more queues than its limit allows: that was set later.
+// TestLimitComesLast imports a vhost that has had more queues than its limit allows: that was set
+// later.
 func TestLimitComesLast(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)

@@ -7,7 +7,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// TestConvertedQueue: what is exported of a queue that has another type than it was declared with can be imported.
+// TestConvertedQueue: what is exported of a queue that has another type than it was declared with
+// can be imported.
 func TestConvertedQueue(t *testing.T) {
 	t.Parallel()
 	for from, to := range map[string]string{"quorum": "classic", "classic": "quorum"} {

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestAllMistakes has mistakes that a file shows by itself, and others that only the cluster does: all are named at once, and what refers to something
-// with a mistake is none.
+// TestAllMistakes has mistakes that a file shows by itself, and others that only the cluster does:
+// all are named at once, and what refers to something with a mistake is none.
 func TestAllMistakes(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)

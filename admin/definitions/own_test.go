@@ -8,7 +8,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// TestOwnVHost exports a vhost with its properties and limits, and gives them to another one by an import.
+// TestOwnVHost exports a vhost with its properties and limits, and gives them to another one by an
+// import.
 func TestOwnVHost(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)

@@ -104,7 +104,8 @@ func TestManyProblems(t *testing.T) {
 	}
 }
 
-// TestPosition compares positions with a count from the start, across the borders of what is counted ahead.
+// TestPosition compares positions with a count from the start, across the borders of what is
+// counted ahead.
 func TestPosition(t *testing.T) {
 	data := []byte(strings.Repeat("äöü€ plain\n"+strings.Repeat("x", 97)+"é", 300))
 	src := &source{name: "f", data: data}
@@ -160,7 +161,8 @@ f.json:10:2: bindings[1].destination: the queue "amq.gen-x" has a name that only
 	}
 }
 
-// FuzzParse: no input panics, and what is accepted is written in a form that is accepted and written as the same again.
+// FuzzParse: no input panics, and what is accepted is written in a form that is accepted and
+// written as the same again.
 func FuzzParse(f *testing.F) {
 	for _, name := range []string{"rabbitmq-3.10.json", "rabbitmq-3.10-vhost.json", "rabbitmq-4.json"} {
 		f.Add(readFile(f, name))

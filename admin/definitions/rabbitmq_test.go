@@ -13,7 +13,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// TestRabbitMQ imports what a RabbitMQ 3.10.8 exported, a file in the shape of 4.x, and exports them again.
+// TestRabbitMQ imports what a RabbitMQ 3.10.8 exported, a file in the shape of 4.x, and exports
+// them again.
 func TestRabbitMQ(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"rabbitmq-3.10.json", "rabbitmq-4.json"} {
@@ -45,8 +46,9 @@ func TestRabbitMQ(t *testing.T) {
 	}
 }
 
-// compareJSON fails unless out has every definition of in with every field in the same order and of the same value, but for the
-// order of sections and definitions. Fields that out has beside them must be those of newer versions.
+// compareJSON fails unless out has every definition of in with every field in the same order and of
+// the same value, but for the order of sections and definitions. Fields that out has beside them
+// must be those of newer versions.
 func compareJSON(t *testing.T, in, out []byte) {
 	t.Helper()
 	bare := !bytes.Contains(in, []byte(`"metadata"`))
@@ -63,8 +65,9 @@ func compareJSON(t *testing.T, in, out []byte) {
 	}
 }
 
-// lines returns each definition of a file as section and canonical text with its keys in their order. What one version exports and
-// another does not is left out, of vhosts all but their names if they are bare.
+// lines returns each definition of a file as section and canonical text with its keys in their
+// order. What one version exports and another does not is left out, of vhosts all but their names
+// if they are bare.
 func lines(t *testing.T, data []byte, bare bool) map[string]bool {
 	t.Helper()
 	v, ok := readValue(data)
@@ -201,8 +204,8 @@ func TestPasswords(t *testing.T) {
 	}
 }
 
-// TestHashesForRabbitMQ: the export names the users who cannot log in at RabbitMQ: not those who asked for a hash that it knows, nor
-// those who have no password.
+// TestHashesForRabbitMQ: the export names the users who cannot log in at RabbitMQ: not those who
+// asked for a hash that it knows, nor those who have no password.
 func TestHashesForRabbitMQ(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)

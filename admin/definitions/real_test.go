@@ -186,7 +186,8 @@ func TestSkipInvalid(t *testing.T) {
 	}
 }
 
-// TestMixedClusters: a node that does not know MD5 hashes or patterns with lookahead must not get any.
+// TestMixedClusters: a node that does not know MD5 hashes or patterns with lookahead must not get
+// any.
 func TestMixedClusters(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)

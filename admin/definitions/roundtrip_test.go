@@ -154,7 +154,8 @@ func (w *world) topology(ctx context.Context) {
 	}
 }
 
-// TestRoundTrip makes random things in one broker and brings another to the same. Deleting everything again is part of it.
+// TestRoundTrip makes random things in one broker and brings another to the same. Deleting
+// everything again is part of it.
 func TestRoundTrip(t *testing.T) {
 	t.Parallel()
 	a, b := startBroker(t), startBroker(t)
@@ -191,8 +192,8 @@ func TestRoundTrip(t *testing.T) {
 	})
 }
 
-// TestWholeNumbers: RabbitMQ's import takes no doubles for what is counted, so whole ones are written as integers. Clients that declare them as
-// doubles go on after an import.
+// TestWholeNumbers: RabbitMQ's import takes no doubles for what is counted, so whole ones are
+// written as integers. Clients that declare them as doubles go on after an import.
 func TestWholeNumbers(t *testing.T) {
 	t.Parallel()
 	a, b := startBroker(t), startBroker(t)

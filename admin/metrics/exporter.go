@@ -25,7 +25,8 @@ type Exporter struct {
 func New(source Source) (*Exporter, error) {
 	e := &Exporter{source: source, registry: prometheus.NewRegistry()}
 	goRuntime := collectors.NewGoCollector(collectors.WithGoCollectorRuntimeMetrics(
-		// Pauses, scheduling latencies and time waiting for locks; allocations and CPU time by what it was spent for.
+		// Pauses, scheduling latencies and time waiting for locks; allocations and CPU time by what
+		// it was spent for.
 		collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/(sched|gc|sync|cpu/classes|memory/classes)/.*`)},
 	))
 	for _, c := range []prometheus.Collector{nodeCollector{source, "aggregated"}, goRuntime,

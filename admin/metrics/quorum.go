@@ -1,6 +1,7 @@
 package metrics
 
-// quorumFamilies are about the quorum queues of the node. Queues share Raft groups, and what RabbitMQ counts for each queue is counted for each group.
+// quorumFamilies are about the quorum queues of the node. Queues share Raft groups, and what
+// RabbitMQ counts for each queue is counted for each group.
 func quorumFamilies(s *Snapshot) []family {
 	return []family{
 		{"brokerd_quorum_groups", "", nil, gauge, "Raft groups of quorum queues of which this node is a member.", float64(s.Quorum.Groups)},

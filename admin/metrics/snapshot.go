@@ -19,7 +19,8 @@ import (
 
 // Source is where the metrics come from. Scrapes call it at any time, so it must be cheap.
 type Source struct {
-	// Snapshot returns the node's metrics; nil while the node is starting. The process's are filled in by the Exporter.
+	// Snapshot returns the node's metrics; nil while the node is starting. The process's are filled
+	// in by the Exporter.
 	Snapshot func() *Snapshot
 }
 

@@ -174,7 +174,8 @@ func TestParseStoredDamage(t *testing.T) {
 	}
 }
 
-// FuzzParseStored: nothing panics, and what passes can be walked without checks and comes out of a round trip as it was.
+// FuzzParseStored: nothing panics, and what passes can be walked without checks and comes out of a
+// round trip as it was.
 func FuzzParseStored(f *testing.F) {
 	f.Add(storedExample())
 	f.Add(AppendStored(nil, Header{}))

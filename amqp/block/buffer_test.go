@@ -16,7 +16,8 @@ func TestBufferIsUsedAgain(t *testing.T) {
 	}
 }
 
-// TestBufferHasHolders has a buffer go to the next body when the last holder is done with it, and not before.
+// TestBufferHasHolders has a buffer go to the next body when the last holder is done with it, and
+// not before.
 func TestBufferHasHolders(t *testing.T) {
 	const size = 777_777
 	b := NewBuffer(size)

@@ -7,7 +7,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// TestCycleWithRejection is the trace where a message is rejected in zR and expires in zW, and so comes back for ever.
+// TestCycleWithRejection is the trace where a message is rejected in zR and expires in zW, and so
+// comes back for ever.
 func TestCycleWithRejection(t *testing.T) {
 	r, w := queueOf{"zR", "", ptr("zW")}, queueOf{"zW", "", ptr("zR")}
 	m := message{key: "zR"}
@@ -62,7 +63,8 @@ func TestCycle(t *testing.T) {
 	}
 }
 
-// inCycle is the rule of the RabbitMQ document in other words: of the deaths up to the one in queue, none is a rejection.
+// inCycle is the rule of the RabbitMQ document in other words: of the deaths up to the one in
+// queue, none is a rejection.
 func inCycle(past []Death, queue string) bool {
 	for i := range past {
 		if past[i].Queue == queue {

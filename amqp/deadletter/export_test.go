@@ -12,7 +12,8 @@ import (
 type Death struct {
 	Queue  string
 	Reason string // the text of a [Reason], unless a client wrote the entry
-	// Exchange and RoutingKeys are what the message was published with before its first death of this kind; CC included, BCC not.
+	// Exchange and RoutingKeys are what the message was published with before its first death of
+	// this kind; CC included, BCC not.
 	Exchange    string
 	RoutingKeys []string
 	Count       int64  // deaths of this kind
@@ -21,13 +22,15 @@ type Death struct {
 	OriginalExpiration string
 }
 
-// ErrMalformed says that a header x-death is not a list of deaths. Only clients can make such headers.
+// ErrMalformed says that a header x-death is not a list of deaths. Only clients can make such
+// headers.
 var ErrMalformed = errors.New("malformed x-death header")
 
-// Parse returns the deaths in the header x-death, most recent first, nil when there is none. headers is the content of the header
-// table, as in [wire.PropertyView]; the result is a copy. Fields of a wrong type count as absent, except those that make an entry
-// malformed: queue and reason must be longstr, count an integer. The error wraps [ErrMalformed], or is that of [wire.WalkTable]
-// when headers is no table.
+// Parse returns the deaths in the header x-death, most recent first, nil when there is none.
+// headers is the content of the header table, as in [wire.PropertyView]; the result is a copy.
+// Fields of a wrong type count as absent, except those that make an entry malformed: queue and
+// reason must be longstr, count an integer. The error wraps [ErrMalformed], or is that of
+// [wire.WalkTable] when headers is no table.
 func Parse(headers []byte) ([]Death, error) {
 	v, found, err := find(headers, headerDeath)
 	if err != nil || !found {

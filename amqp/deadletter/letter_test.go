@@ -46,7 +46,8 @@ func die(t testing.TB, m message, q queueOf, reason Reason, at int64) message {
 	return message{exchange: q.exchange, key: string(keys[0]), properties: p}
 }
 
-// entry is an x-death entry with the fields in the order of their letters: c(ount), r(eason), q(ueue), t(ime), e(xchange), k(eys).
+// entry is an x-death entry with the fields in the order of their letters: c(ount), r(eason),
+// q(ueue), t(ime), e(xchange), k(eys).
 func entry(order string, count int64, reason, queue string, at uint64, exchange string, keys ...string) wire.Table {
 	list := wire.ArrayValue()
 	for _, k := range keys {
@@ -119,7 +120,8 @@ func list(s ...string) wire.Value {
 	return v
 }
 
-// TestSingleDeath has the traces of RabbitMQ with one death: from queue zs, by the default exchange to zdl.
+// TestSingleDeath has the traces of RabbitMQ with one death: from queue zs, by the default exchange
+// to zdl.
 func TestSingleDeath(t *testing.T) {
 	mine := header("mine", wire.Int32(1))
 	cc := header("CC", list("other"))

@@ -7,8 +7,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// A header whose value begins with an octet of the specification that RabbitMQ does not write itself stays as the client sent it, and
-// what stands behind it is found.
+// A header whose value begins with an octet of the specification that RabbitMQ does not write
+// itself stays as the client sent it, and what stands behind it is found.
 func TestKindsOfTheSpecification(t *testing.T) {
 	theirs := []byte("\x01nL\xff\xff\xff\xfe\xd5\xfa\x0e\x00\x01uU\xff\xfe")
 	headers := append(bytes.Clone(theirs), table(header("CC", list("copy"))).Encode()...)

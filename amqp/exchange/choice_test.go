@@ -171,7 +171,8 @@ func TestOnlyKeysOfTheRemovedMove(t *testing.T) {
 	}
 }
 
-// A table must choose the same whatever order its bindings came in, for nodes do not agree about that.
+// A table must choose the same whatever order its bindings came in, for nodes do not agree about
+// that.
 func TestChoiceDependsOnBindingsOnly(t *testing.T) {
 	for _, typ := range []string{ConsistentHash, ModulusHash} {
 		t.Run(typ, func(t *testing.T) {

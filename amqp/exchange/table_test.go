@@ -126,8 +126,8 @@ func naiveHeaders(args, h wire.Table) bool {
 	return all
 }
 
-// equalInErlang compares values without their kinds, as RabbitMQ does: there, numbers and timestamps are numbers, and both kinds of
-// strings are binaries.
+// equalInErlang compares values without their kinds, as RabbitMQ does: there, numbers and
+// timestamps are numbers, and both kinds of strings are binaries.
 func equalInErlang(a, b wire.Value) bool {
 	plain := func(v wire.Value) any {
 		switch v.Kind {
@@ -299,7 +299,8 @@ func TestTopicLongKeysMatchAlike(t *testing.T) {
 	})
 }
 
-// Keys around the limit of the short form, and patterns that would take time exponential in the number of "#".
+// Keys around the limit of the short form, and patterns that would take time exponential in the
+// number of "#".
 func TestTopicManyWords(t *testing.T) {
 	tab := Lookup(Topic).New(nil)
 	tab = tab.With(Binding{Key: "#", To: dest(1)})
@@ -506,8 +507,8 @@ func BenchmarkMatch(b *testing.B) {
 	}
 }
 
-// BenchmarkHeaders matches one of 10,000 bindings that differ in one field, only in the combination of their fields, or are met by any
-// of two.
+// BenchmarkHeaders matches one of 10,000 bindings that differ in one field, only in the combination
+// of their fields, or are met by any of two.
 func BenchmarkHeaders(b *testing.B) {
 	const n = 10_000
 	digits := func(i int) wire.Table {

@@ -2,8 +2,9 @@ package wire
 
 import "testing"
 
-// The benchmark compares ways to find a method's handler: one switch over the key as the server does it, hot methods asked for
-// first, and a switch over the class with a switch over the method inside. The stream is what a busy connection sends.
+// The benchmark compares ways to find a method's handler: one switch over the key as the server
+// does it, hot methods asked for first, and a switch over the class with a switch over the method
+// inside. The stream is what a busy connection sends.
 
 var dispatchStream = func() []MethodKey {
 	keys := make([]MethodKey, 0, 1024)

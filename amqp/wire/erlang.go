@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// ErlangBytes prints b as Erlang's ~p does: <<"abc">> when every byte is printable in Latin-1, <<1,2>> otherwise. Reply texts
-// of RabbitMQ hold bytes in this form. Unlike Erlang it never breaks lines.
+// ErlangBytes prints b as Erlang's ~p does: <<"abc">> when every byte is printable in Latin-1,
+// <<1,2>> otherwise. Reply texts of RabbitMQ hold bytes in this form. Unlike Erlang it never breaks
+// lines.
 func ErlangBytes(b []byte) string {
 	if len(b) == 0 {
 		return "<<>>"
@@ -32,7 +33,8 @@ func ErlangBytes(b []byte) string {
 	return s.String()
 }
 
-// Control characters that Erlang counts as printable, and the letters that stand for them behind a backslash.
+// Control characters that Erlang counts as printable, and the letters that stand for them behind a
+// backslash.
 const (
 	erlangEscaped = "\b\t\n\v\f\r\x1b"
 	erlangEscapes = "btnvfre"
@@ -82,7 +84,8 @@ func ErlangTerm(v Value) string {
 	return strconv.FormatInt(v.Int, 10)
 }
 
-// erlangFloat prints the shortest digits that give f back, always with a fraction, in scientific form where that is shorter.
+// erlangFloat prints the shortest digits that give f back, always with a fraction, in scientific
+// form where that is shorter.
 func erlangFloat(f float64) string {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
 		return strconv.FormatFloat(f, 'g', -1, 64) // Erlang has no such numbers

@@ -16,8 +16,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// peer is the server side of a connection with a client that has a codec of its own. It answers just enough methods for
-// TestInterop and is run by one goroutine.
+// peer is the server side of a connection with a client that has a codec of its own. It answers
+// just enough methods for TestInterop and is run by one goroutine.
 type peer struct {
 	conn     net.Conn
 	received []Method
@@ -157,7 +157,8 @@ func sorted(t *testing.T, table Table) Table {
 	return out
 }
 
-// TestInterop lets a client with an independent codec read what this package writes, and the other way round.
+// TestInterop lets a client with an independent codec read what this package writes, and the other
+// way round.
 func TestInterop(t *testing.T) {
 	server, client := net.Pipe()
 	deadline := time.Now().Add(10 * time.Second)

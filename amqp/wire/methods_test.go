@@ -138,7 +138,8 @@ func TestMethodBytes(t *testing.T) {
 	}
 }
 
-// Every truncation of every method, and every method with a byte too many, is refused with the text that RabbitMQ has.
+// Every truncation of every method, and every method with a byte too many, is refused with the text
+// that RabbitMQ has.
 func TestMethodFraming(t *testing.T) {
 	for _, g := range goldens {
 		k := g.m.Key()
@@ -152,7 +153,8 @@ func TestMethodFraming(t *testing.T) {
 	}
 }
 
-// The texts are RabbitMQ's, as seen on the wire, except for the tables: there RabbitMQ resets the connection.
+// The texts are RabbitMQ's, as seen on the wire, except for the tables: there RabbitMQ resets the
+// connection.
 func TestMethodErrors(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -320,7 +322,8 @@ func FuzzMethod(f *testing.F) {
 	})
 }
 
-// checkViews checks that the views agree with m, which is what ParseMethod returned for payload, nil for an error.
+// checkViews checks that the views agree with m, which is what ParseMethod returned for payload,
+// nil for an error.
 func checkViews(t *testing.T, payload []byte, m Method) {
 	k, ok := ParseMethodKey(payload)
 	if !ok {

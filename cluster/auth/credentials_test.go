@@ -9,7 +9,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// A client that tries a wrong password again and again costs one hash, and is let in once it is right.
+// A client that tries a wrong password again and again costs one hash, and is let in once it is
+// right.
 func TestWrongPasswordIsRemembered(t *testing.T) {
 	c := newCredentials()
 	hashes := 0
@@ -33,7 +34,8 @@ func TestWrongPasswordIsRemembered(t *testing.T) {
 	}
 }
 
-// Somebody who tries a thousand passwords of one user has one verification at a time. Others do not wait for him, and he does not for ever.
+// Somebody who tries a thousand passwords of one user has one verification at a time. Others do not
+// wait for him, and he does not for ever.
 func TestGuessesWaitInLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCredentials()
@@ -101,7 +103,8 @@ func TestCredentialsAreBounded(t *testing.T) {
 	}
 }
 
-// Ten thousand logins at once cost one hash, whether the password is right, wrong, or that of nobody.
+// Ten thousand logins at once cost one hash, whether the password is right, wrong, or that of
+// nobody.
 func TestLoginsShareHashes(t *testing.T) {
 	u := &meta.User{Name: "u", PasswordHash: []byte("hash")}
 	for _, c := range []struct {

@@ -135,7 +135,8 @@ func TestPublish(t *testing.T) {
 	}
 }
 
-// Only the node that leads the metadata publishes its changes; every node publishes what its clients do.
+// Only the node that leads the metadata publishes its changes; every node publishes what its
+// clients do.
 func TestFollower(t *testing.T) {
 	r := newRig(t)
 	r.bind("#")

@@ -123,8 +123,8 @@ type Queue struct {
 	Group       uint64 // id of the ReplicaGroup of a quorum queue or a replicated store, otherwise 0
 	Attempt     uint64 // increases with each attempt to leave Group; see ReturnQueue
 	Generation  uint64 // increases with each RegroupQueue
-	// TwoPriorities gives the queue a normal and a high priority. It decides how messages are stored,
-	// so it is fixed at the declaration and survives a conversion.
+	// TwoPriorities gives the queue a normal and a high priority. It decides how messages are
+	// stored, so it is fixed at the declaration and survives a conversion.
 	TwoPriorities bool
 	// Owner is the run with which a transient or exclusive queue is deleted. It is zero otherwise.
 	Owner Owner

@@ -65,7 +65,8 @@ func TestModel(t *testing.T) {
 		name := rapid.SampledFrom([]string{"a", "b", "ab", "ba", "c", ""}).Draw(t, "name")
 		kind := rapid.SampledFrom([]string{"classic", "quorum", "stream", "exchange"}).Draw(t, "kind")
 
-		// best is the value of a key by the highest priority, then the first name, among one kind of policy.
+		// best is the value of a key by the highest priority, then the first name, among one kind
+		// of policy.
 		best := func(operator bool, key string) (v any, ok bool) {
 			var by *meta.Policy
 			for _, p := range policies {
@@ -141,7 +142,8 @@ func TestPattern(t *testing.T) {
 	})
 }
 
-// FuzzValidate makes sure that no definition panics, and that what is valid leaves no problem behind.
+// FuzzValidate makes sure that no definition panics, and that what is valid leaves no problem
+// behind.
 func FuzzValidate(f *testing.F) {
 	f.Add("^a", "queues", `{"max-length":5,"overflow":"drop-head"}`, true)
 	f.Add("(", "", `{"federation-upstream":"u","max-age":"7D","ha-mode":null}`, false)

@@ -294,7 +294,8 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// TestFirst: only the first policy that matches applies, and only one of a kind of queue that has all of its keys if there is another.
+// TestFirst: only the first policy that matches applies, and only one of a kind of queue that has
+// all of its keys if there is another.
 func TestFirst(t *testing.T) {
 	s := Compile(slices.Values([]*meta.Policy{
 		policy("streams", "", 9, `{"max-age":"1D","max-length-bytes":1}`),
@@ -421,7 +422,8 @@ func TestLive(t *testing.T) {
 	}
 }
 
-// TestFewAreCompared: of many policies, whatever their patterns begin with, a name is compared with the few that it may match.
+// TestFewAreCompared: of many policies, whatever their patterns begin with, a name is compared with
+// the few that it may match.
 func TestFewAreCompared(t *testing.T) {
 	const many = 2000
 	for _, pattern := range []string{

@@ -32,7 +32,8 @@ func (s *Sender) DeadLetterCounts() (all, quorum, atLeastOnce map[deadletter.Rea
 	return all, quorum, atLeastOnce
 }
 
-// Discards returns the counters that the node's quorum queues share, or those of its classic queues.
+// Discards returns the counters that the node's quorum queues share, or those of its classic
+// queues.
 func (s *Sender) Discards(quorum bool) *queue.DiscardCounts {
 	if quorum {
 		return &s.quorumDiscards

@@ -108,7 +108,8 @@ func TestNoExchange(t *testing.T) {
 	}
 }
 
-// A message that expires again in the queue that it expired in before is dropped, and the log says so.
+// A message that expires again in the queue that it expired in before is dropped, and the log says
+// so.
 func TestCycle(t *testing.T) {
 	r := newDeadLetterRig(t)
 	exchange := "dlx"

@@ -164,7 +164,8 @@ func TestRefusedWhileStopping(t *testing.T) {
 // noLog is for a queue that has nothing to be stored.
 type noLog struct{ block.Log }
 
-// TestLaterKeepsOrder moves a queue to the node of one whose dead letters wait for it: what is given up from then on does not overtake them.
+// TestLaterKeepsOrder moves a queue to the node of one whose dead letters wait for it: what is
+// given up from then on does not overtake them.
 func TestLaterKeepsOrder(t *testing.T) {
 	b := routing.NewBuilder()
 	b.Node = "here"

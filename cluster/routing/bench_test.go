@@ -76,8 +76,8 @@ func BenchmarkRoute(b *testing.B) {
 	}
 }
 
-// BenchmarkRouteBesideBindings routes while nothing else happens, and while bindings come and go without a pause: who routes reads a snapshot, and waits for
-// nobody.
+// BenchmarkRouteBesideBindings routes while nothing else happens, and while bindings come and go
+// without a pause: who routes reads a snapshot, and waits for nobody.
 func BenchmarkRouteBesideBindings(b *testing.B) {
 	for _, storm := range []bool{false, true} {
 		b.Run(fmt.Sprint("storm=", storm), func(b *testing.B) {

@@ -111,7 +111,8 @@ func TestLocalRandom(t *testing.T) {
 	}
 }
 
-// Nodes that learned of things in another order, and gave them other numbers, choose the same queues.
+// Nodes that learned of things in another order, and gave them other numbers, choose the same
+// queues.
 func TestNodesAgree(t *testing.T) {
 	build := func(order []int) *VHost {
 		f := newFixture(t)

@@ -176,7 +176,8 @@ func drawBinding(t *rapid.T) meta.Binding {
 	return b
 }
 
-// TestAgainstModel changes a vhost at random and compares the routes of every snapshot, also of old ones at the end.
+// TestAgainstModel changes a vhost at random and compares the routes of every snapshot, also of old
+// ones at the end.
 func TestAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		type version struct {

@@ -149,7 +149,8 @@ func TestBindingIdentity(t *testing.T) {
 	}
 }
 
-// A vhost that did not change is the same value in the next snapshot, and so is a queue with new bindings.
+// A vhost that did not change is the same value in the next snapshot, and so is a queue with new
+// bindings.
 func TestSharing(t *testing.T) {
 	f := newFixture(t)
 	f.PutVHost(&meta.VHost{Name: "other"})
@@ -171,7 +172,8 @@ func TestSharing(t *testing.T) {
 	}
 }
 
-// Every message goes to exactly one of two queues in every snapshot, while the builder moves the bindings about as fast as it can.
+// Every message goes to exactly one of two queues in every snapshot, while the builder moves the
+// bindings about as fast as it can.
 func TestReadsUnderChanges(t *testing.T) {
 	f := newFixture(t)
 	f.exchange("in", exchange.Topic)
@@ -318,7 +320,8 @@ func TestCache(t *testing.T) {
 	if got := len(*v.Exchange("bare").cache.sets.Load()); got != minCachedRoutes/cacheWays {
 		t.Fatalf("the cache has %d sets", got)
 	}
-	// Keys that are as long as the cache keeps them in one piece, longer, and longer than it keeps any.
+	// Keys that are as long as the cache keeps them in one piece, longer, and longer than it keeps
+	// any.
 	for _, n := range []int{22, 23, 24, 126, 127, 200} {
 		long := strings.Repeat("a.", n) + "z"
 		for range 100 {

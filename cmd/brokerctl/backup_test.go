@@ -136,7 +136,8 @@ func (s *stream) consume(t *testing.T, ch *amqp.Channel) {
 	}
 }
 
-// TestBackupUnderLoad saves a cluster of three nodes while clients use it, destroys it, and restores the backup into another one.
+// TestBackupUnderLoad saves a cluster of three nodes while clients use it, destroys it, and
+// restores the backup into another one.
 func TestBackupUnderLoad(t *testing.T) {
 	t.Parallel()
 	nodes, stopNodes := startNodes(t, "a1", "a2", "a3")
@@ -221,7 +222,8 @@ func TestBackupUnderLoad(t *testing.T) {
 	}
 }
 
-// TestBackupKeepsMessagesAsTheyWere restores a virtual host beside itself and compares everything that can be seen of the messages.
+// TestBackupKeepsMessagesAsTheyWere restores a virtual host beside itself and compares everything
+// that can be seen of the messages.
 func TestBackupKeepsMessagesAsTheyWere(t *testing.T) {
 	t.Parallel()
 	nodes, _ := startNodes(t, "node")
@@ -420,7 +422,8 @@ func TestBackupSeries(t *testing.T) {
 	}
 }
 
-// TestBackupDamage changes a backup in every way that a disk or a person does, and wants the damage named.
+// TestBackupDamage changes a backup in every way that a disk or a person does, and wants the damage
+// named.
 func TestBackupDamage(t *testing.T) {
 	t.Parallel()
 	nodes, _ := startNodes(t, "node")
@@ -522,7 +525,8 @@ func untar(t *testing.T, data, dir string) {
 	}
 }
 
-// TestBackupRate wants a limit to be kept: what it lets through in the time until the test gives up is less than there is.
+// TestBackupRate wants a limit to be kept: what it lets through in the time until the test gives up
+// is less than there is.
 func TestBackupRate(t *testing.T) {
 	t.Parallel()
 	nodes, _ := startNodes(t, "node")
@@ -549,8 +553,8 @@ func TestBackupRate(t *testing.T) {
 	}
 }
 
-// A restore keeps dead letters and delayed retries from consumers. The letters reach their target in
-// the order of their deaths, behind what it had.
+// A restore keeps dead letters and delayed retries from consumers. The letters reach their target
+// in the order of their deaths, behind what it had.
 func TestBackupKeepsHeldMessages(t *testing.T) {
 	t.Parallel()
 	nodes, _ := startNodes(t, "node")

@@ -21,7 +21,8 @@ func try(args ...string) result {
 	return result{out.String(), errs.String(), code}
 }
 
-// TestMistakes shows that a wrong command line is refused before anything is done, with what to do instead.
+// TestMistakes shows that a wrong command line is refused before anything is done, with what to do
+// instead.
 func TestMistakes(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -191,7 +192,8 @@ func TestConfirmation(t *testing.T) {
 	}
 }
 
-// TestImportReplaces imports definitions where nobody can be asked: what they replace is told. Only what deletes needs --yes.
+// TestImportReplaces imports definitions where nobody can be asked: what they replace is told. Only
+// what deletes needs --yes.
 func TestImportReplaces(t *testing.T) {
 	n := startNode(t)
 	n.must(t, "policies", "set", "cap", ".*", `{"max-length":10}`)

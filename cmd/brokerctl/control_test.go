@@ -20,7 +20,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// ownNode is a node of one test that obeys orders as brokerd does. testNode describes its first run.
+// ownNode is a node of one test that obeys orders as brokerd does. testNode describes its first
+// run.
 type ownNode struct {
 	*testNode
 	t *testing.T
@@ -161,7 +162,8 @@ func TestClusterAddress(t *testing.T) {
 	}
 }
 
-// TestRestoredClusterLosesNode shows that a restore spreads leaders, and that the tools name a lost node.
+// TestRestoredClusterLosesNode shows that a restore spreads leaders, and that the tools name a lost
+// node.
 func TestRestoredClusterLosesNode(t *testing.T) {
 	t.Parallel()
 	a := startOwn(t, "a")

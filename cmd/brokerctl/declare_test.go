@@ -7,7 +7,8 @@ import (
 	"github.com/brokerd/brokerd/admin/client"
 )
 
-// TestDeclare shows that queues and exchanges are durable unless asked otherwise, and what counts as the same.
+// TestDeclare shows that queues and exchanges are durable unless asked otherwise, and what counts
+// as the same.
 func TestDeclare(t *testing.T) {
 	n := startNode(t)
 	n.must(t, "vhosts", "create", "declare")

@@ -18,7 +18,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// refused are the commands that say what takes their place, and whether their exit code is another than 0.
+// refused are the commands that say what takes their place, and whether their exit code is another
+// than 0.
 var refused = func() map[string]bool {
 	names := make(map[string]bool)
 	for _, r := range replaced {
@@ -29,20 +30,24 @@ var refused = func() map[string]bool {
 	return names
 }()
 
-// elsewhere are the commands that are no client of a node, or end it. They are tested beside their own files.
+// elsewhere are the commands that are no client of a node, or end it. They are tested beside their
+// own files.
 var elsewhere = map[string]bool{"perf": true, "perf scenario": true, "backup create": true, "backup verify": true, "backup restore": true,
 	"nodes stop": true, "nodes reset": true, "stop_app": true, "reset": true, "force_reset": true, "stop": true, "shutdown": true}
 
-// restless are the commands whose stats change from run to run: their golden files have 0 for each number.
+// restless are the commands whose stats change from run to run: their golden files have 0 for each
+// number.
 var restless = regexp.MustCompile(`^$|^(status|top|logs|log_tail|events|doctor|health|nodes (show|list|environment|adjust)|queues members|quorum_status|cluster (status|rebalance)|rebalance|cluster_status|metadata_store_status|environment|listeners|memory_breakdown|report|connections|channels|consumers|list_(connections|channels|consumers)|trace|certs|completion|close_|definitions export|export_definitions|hash_password|message_size|list_node_auth)`)
 
-// harmless are the commands that change nothing: each node of the cluster has to give the same answer.
+// harmless are the commands that change nothing: each node of the cluster has to give the same
+// answer.
 var harmless = regexp.MustCompile(`(^| )(list|show|status|effective|explain|peek|health|doctor|top|logs|events|trace|environment|whoami|diff|export|members|quorum_status)$|^(list_|check_|await|wait|ping|cluster_status|completion|node_health|listeners|memory_|tls_|metadata_|log_tail|consume_|report|hash_|has_|message_size|rabbitmqctl|start_app|nodes start)`)
 
 // messages are the commands whose examples need some.
 var messages = regexp.MustCompile(`^$|queue|peek|vhosts list|rebalance`)
 
-// replicated are the commands that need a quorum queue, and growing those that give it a copy on node3.
+// replicated are the commands that need a quorum queue, and growing those that give it a copy on
+// node3.
 var (
 	replicated = regexp.MustCompile(`member|grow$|shrink|quorum_status|transfer.leadership`)
 	growing    = regexp.MustCompile(`add.member|grow$`)
@@ -51,8 +56,9 @@ var (
 // adjusting are the commands that change a running node.
 var adjusting = regexp.MustCompile(`^(nodes adjust|set_log_level|set_vm_memory_high_watermark|set_disk_free_limit|suspend_listeners)$`)
 
-// TestExamples runs the examples in the help of every command against a cluster of three nodes, and compares what they print with golden
-// files. What changes nothing is asked of each node, the rest of one node after the other.
+// TestExamples runs the examples in the help of every command against a cluster of three nodes, and
+// compares what they print with golden files. What changes nothing is asked of each node, the rest
+// of one node after the other.
 func TestExamples(t *testing.T) {
 	nodes := startCluster(t)
 	t.Chdir(t.TempDir())
@@ -144,8 +150,8 @@ type guest struct {
 	*testNode
 	asked   bool // the example is about the node that is asked, and this is it
 	stopped bool
-	// A node that joins another cluster begins anew; whoever started it has it do so. end is closed when the example is over, joins when
-	// nothing more becomes of the node.
+	// A node that joins another cluster begins anew; whoever started it has it do so. end is closed
+	// when the example is over, joins when nothing more becomes of the node.
 	end, joins chan struct{}
 }
 
@@ -258,7 +264,8 @@ func (e *examples) prepare(t *testing.T) {
 	e.nodes[0].must(t, "definitions", "export", e.fixture)
 }
 
-// reset makes the cluster what prepare made it, and does what the examples of a command need beyond that.
+// reset makes the cluster what prepare made it, and does what the examples of a command need beyond
+// that.
 func (e *examples) reset(t *testing.T, path string, filled bool) {
 	t.Helper()
 	n := e.nodes[0]
@@ -351,8 +358,9 @@ func (e *examples) readjust(t *testing.T) {
 	}
 }
 
-// example runs a line of an example on a node. CONNECTION in it stands for the name of a connection, which another node has, PORT for a
-// port of the node and node1:7672 for where others reach node1.
+// example runs a line of an example on a node. CONNECTION in it stands for the name of a
+// connection, which another node has, PORT for a port of the node and node1:7672 for where others
+// reach node1.
 func (e *examples) example(t *testing.T, n *testNode, line string) result {
 	t.Helper()
 	t.Setenv("BROKERCTL_DATA_DIR", n.dir)
@@ -448,7 +456,8 @@ var (
 	spaceText = regexp.MustCompile(` +`)
 	ageText   = regexp.MustCompile(`0m 0s`)
 	idText    = regexp.MustCompile(`[0-9a-f]{8,32}`)
-	// What numbers depend on the examples before: offsets of messages, ids of queues, bytes of memory.
+	// What numbers depend on the examples before: offsets of messages, ids of queues, bytes of
+	// memory.
 	askedText  = regexp.MustCompile(`("?\basked"?: *)(true|false)`)
 	leaderText = regexp.MustCompile(`("?\bleader"?: *)(true|false)`)
 	awayText   = regexp.MustCompile(`("unreachable_nodes":)\[[^]]*\]`)

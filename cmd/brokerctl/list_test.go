@@ -31,7 +31,8 @@ func paged(items []int, n int, unreachable ...string) fetcher[int] {
 	}
 }
 
-// TestPages shows that a list in any pages, and two lists behind each other, come complete and in order.
+// TestPages shows that a list in any pages, and two lists behind each other, come complete and in
+// order.
 func TestPages(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestGetGivesBack looks at messages by way of a node that does not lead their queue. When the command has ended they are in the queue again.
+// TestGetGivesBack looks at messages by way of a node that does not lead their queue. When the
+// command has ended they are in the queue again.
 func TestGetGivesBack(t *testing.T) {
 	nodes := startCluster(t)
 	leader, other := nodes[0], nodes[1]

@@ -29,7 +29,8 @@ type testNode struct {
 	node            *node.Node
 }
 
-// shared is the cluster of three nodes that the tests share. It is started when the first test needs it.
+// shared is the cluster of three nodes that the tests share. It is started when the first test
+// needs it.
 var shared struct {
 	dir   string
 	nodes []*testNode
@@ -146,7 +147,8 @@ func (n *testNode) here(args []string) []string {
 	return append([]string{"--data-dir", n.dir}, args...)
 }
 
-// unsettled says that the cluster could not do it at the moment: on a busy machine the leader of the metadata may change at any time.
+// unsettled says that the cluster could not do it at the moment: on a busy machine the leader of
+// the metadata may change at any time.
 func (r result) unsettled() bool {
 	return r.code == client.ExitUnavailable || r.code == client.ExitTemporary
 }

@@ -18,7 +18,8 @@ import (
 	"github.com/brokerd/brokerd/admin/client"
 )
 
-// TestRabbitMQ runs the command lines that testdata/rabbitmq.txt has from RabbitMQ's tools, under their names, and compares what they print.
+// TestRabbitMQ runs the command lines that testdata/rabbitmq.txt has from RabbitMQ's tools, under
+// their names, and compares what they print.
 func TestRabbitMQ(t *testing.T) {
 	data, err := os.ReadFile(filepath.Join("testdata", "rabbitmq.txt"))
 	if err != nil {
@@ -56,7 +57,8 @@ func TestRabbitMQ(t *testing.T) {
 	}
 }
 
-// sameAnswer compares what two tools print for programs: tables and JSON, whatever the order of their rows. Sentences are for people.
+// sameAnswer compares what two tools print for programs: tables and JSON, whatever the order of
+// their rows. Sentences are for people.
 func sameAnswer(got, want string) bool {
 	var a, b any
 	if json.Unmarshal([]byte(got), &a) == nil && json.Unmarshal([]byte(want), &b) == nil {

@@ -13,7 +13,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testdoc"
 )
 
-// TestReference keeps the second part of docs/brokerctl.md equal to the help, and sees to it that every command has some.
+// TestReference keeps the second part of docs/brokerctl.md equal to the help, and sees to it that
+// every command has some.
 func TestReference(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join("..", "..", "docs", "brokerctl.md")

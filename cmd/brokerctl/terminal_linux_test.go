@@ -102,7 +102,8 @@ func (p *pty) await(t *testing.T, text string) {
 	}
 }
 
-// awaitNoEcho waits until the command has switched off that keys are shown, which it does after its prompt.
+// awaitNoEcho waits until the command has switched off that keys are shown, which it does after its
+// prompt.
 func (p *pty) awaitNoEcho(t *testing.T) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); ; {

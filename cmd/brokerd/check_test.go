@@ -11,7 +11,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testdir"
 )
 
-// TestCheckFiles checks configurations that name files: what a node would not start with is not valid.
+// TestCheckFiles checks configurations that name files: what a node would not start with is not
+// valid.
 func TestCheckFiles(t *testing.T) {
 	t.Parallel()
 	dir := testdir.New(t)

@@ -14,8 +14,9 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testdir"
 )
 
-// TestDev starts a development cluster twice with the same data, on other ports the second time, so that all nodes have moved. A start
-// says nothing but what can be done then, also to somebody who wants to see warnings only.
+// TestDev starts a development cluster twice with the same data, on other ports the second time, so
+// that all nodes have moved. A start says nothing but what can be done then, also to somebody who
+// wants to see warnings only.
 func TestDev(t *testing.T) {
 	t.Parallel()
 	dir := testdir.New(t)

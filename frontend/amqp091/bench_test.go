@@ -50,8 +50,9 @@ func awaitQos(nc net.Conn) {
 	}
 }
 
-// BenchmarkPublish sends 16 byte messages that are routed nowhere: what is measured is reading, dispatch, checks and the route
-// lookup, with the client and the loopback device beside it. It reports how many system calls read 1,000 messages.
+// BenchmarkPublish sends 16 byte messages that are routed nowhere: what is measured is reading,
+// dispatch, checks and the route lookup, with the client and the loopback device beside it. It
+// reports how many system calls read 1,000 messages.
 func BenchmarkPublish(b *testing.B) {
 	nc, s := benchClient(b)
 	awaitQos(nc)

@@ -55,8 +55,8 @@ func newChannel(c *conn, id uint16) *channel {
 	return &channel{conn: c, id: id, room: make(chan struct{}, 1)}
 }
 
-// Fail closes the channel, or the connection if err is a hard error. It may be called by any goroutine and never waits. Errors
-// other than *wire.Error are internal errors.
+// Fail closes the channel, or the connection if err is a hard error. It may be called by any
+// goroutine and never waits. Errors other than *wire.Error are internal errors.
 func (ch *channel) Fail(err error) {
 	e := ch.conn.internal(err)
 	if e.Hard() {
@@ -68,7 +68,8 @@ func (ch *channel) Fail(err error) {
 	}
 }
 
-// start makes the channel busy with a method that may wait, or with closing it because of e. The reader calls it.
+// start makes the channel busy with a method that may wait, or with closing it because of e. The
+// reader calls it.
 func (ch *channel) start(m wire.Method, e *wire.Error) {
 	ch.busy.Store(true)
 	ch.done = make(chan struct{})
@@ -82,8 +83,8 @@ func (ch *channel) wait() {
 	}
 }
 
-// keep adds a frame to the backlog of a busy channel. It returns false when the channel is not busy any more; then the caller
-// owns it. When the backlog is full it waits.
+// keep adds a frame to the backlog of a busy channel. It returns false when the channel is not busy
+// any more; then the caller owns it. When the backlog is full it waits.
 func (ch *channel) keep(frame []byte) bool {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
@@ -226,7 +227,8 @@ func (ch *channel) open() error {
 	return nil
 }
 
-// closeWith closes the channel because of an error. What comes from the client is ignored until its close-ok.
+// closeWith closes the channel because of an error. What comes from the client is ignored until its
+// close-ok.
 func (ch *channel) closeWith(e *wire.Error) {
 	if ch.state != channelOpen {
 		return
@@ -265,7 +267,8 @@ func (ch *channel) release() {
 	}
 }
 
-// end drops incomplete and uncommitted work, cancels the consumers and requeues what is not settled. It waits for the queues.
+// end drops incomplete and uncommitted work, cancels the consumers and requeues what is not
+// settled. It waits for the queues.
 func (ch *channel) end() {
 	ch.shared.Stop()
 	ch.pub, ch.del, ch.lastQueue, ch.content = nil, nil, "", content{}

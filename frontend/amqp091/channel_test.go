@@ -221,7 +221,8 @@ func TestSmallMethods(t *testing.T) {
 	testfront.Expect[*wire.ConnectionUpdateSecretOk](c, 0)
 }
 
-// TestQueueMethods follows a message through declare, bind, publish, get and delete, with the last declared queue's name.
+// TestQueueMethods follows a message through declare, bind, publish, get and delete, with the last
+// declared queue's name.
 func TestQueueMethods(t *testing.T) {
 	s := startServer(t, frontend.Options{})
 	c := s.OpenChannel()

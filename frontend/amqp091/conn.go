@@ -38,7 +38,8 @@ type capabilities struct {
 	authenticationFailureClose bool
 }
 
-// chunk handles the frames in the read buffer and returns how long the incomplete one behind them will be.
+// chunk handles the frames in the read buffer and returns how long the incomplete one behind them
+// will be.
 func (c *conn) chunk() (need int, err error) {
 	if c.direct.ch != nil {
 		if len(c.Direct) > 0 {
@@ -79,7 +80,8 @@ func frameNeed(b []byte) int {
 	return int(size) + wire.FrameOverhead
 }
 
-// frame handles one frame; whole is the frame with its header and end. An error ends the connection.
+// frame handles one frame; whole is the frame with its header and end. An error ends the
+// connection.
 func (c *conn) frame(f wire.Frame, whole []byte) error {
 	if f.Channel == 0 {
 		return c.control(f)

@@ -13,14 +13,16 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestWaitingChannel has one channel wait for the cluster while others go on and its own frames are kept in order.
+// TestWaitingChannel has one channel wait for the cluster while others go on and its own frames are
+// kept in order.
 func TestWaitingChannel(t *testing.T) {
 	s := startServer(t, frontend.Options{})
 	c := s.OpenChannel()
 	c.Channel(2)
 	c.Send(1, &wire.QueueDeclare{Queue: "slow"})
 	<-s.gate.waits
-	// Frames behind the waiting method: handled later, in order, a message and an own error among them.
+	// Frames behind the waiting method: handled later, in order, a message and an own error among
+	// them.
 	c.Send(1, &wire.QueueDeclare{Exclusive: true})
 	c.Raw(testfront.Publish(1, "amq.fanout", "", "body"))
 	c.Send(1, &wire.ConfirmSelect{})
@@ -150,7 +152,8 @@ func TestCloseTimeout(t *testing.T) {
 	c.ExpectEnd()
 }
 
-// TestChannelFailsFromElsewhere is about errors that are found when no frame of the channel is being handled.
+// TestChannelFailsFromElsewhere is about errors that are found when no frame of the channel is
+// being handled.
 func TestChannelFailsFromElsewhere(t *testing.T) {
 	s := startServer(t, frontend.Options{})
 	c := s.OpenChannel()
@@ -203,7 +206,8 @@ func TestPublishBehindInvalidAck(t *testing.T) {
 	}
 }
 
-// TestPublishPermissionChanges takes the permission away between two read chunks, in a transaction, too.
+// TestPublishPermissionChanges takes the permission away between two read chunks, in a transaction,
+// too.
 func TestPublishPermissionChanges(t *testing.T) {
 	for _, tx := range []bool{false, true} {
 		r := newRig(t, &testfront.Sink{})

@@ -149,7 +149,8 @@ func (c *conn) startDirect(b []byte) bool {
 	return true
 }
 
-// wants reports whether the payload of a body frame with the given size is a part of the message, rather than dropped.
+// wants reports whether the payload of a body frame with the given size is a part of the message,
+// rather than dropped.
 func (k *content) wants(size uint64) bool {
 	return k.expect == expectBody && !k.discard && !k.overrun && size <= k.remaining
 }

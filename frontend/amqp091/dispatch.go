@@ -162,7 +162,8 @@ func (ch *channel) execute(m wire.Method) error {
 	return ch.immediate(m)
 }
 
-// frameNotOpen handles a frame of a channel that is not open, or that the server has closed and the client not yet.
+// frameNotOpen handles a frame of a channel that is not open, or that the server has closed and the
+// client not yet.
 func (ch *channel) frameNotOpen(f wire.Frame) error {
 	var key wire.MethodKey
 	if f.Type == wire.FrameMethod {

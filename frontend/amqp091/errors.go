@@ -37,7 +37,8 @@ func softError(err error) (*wire.Error, bool) {
 	return e, true
 }
 
-// internal turns err into an AMQP error. Anything that is not one is logged and becomes an internal error.
+// internal turns err into an AMQP error. Anything that is not one is logged and becomes an internal
+// error.
 func (c *conn) internal(err error) *wire.Error {
 	if e, ok := errors.AsType[*wire.Error](err); ok {
 		return e
@@ -46,7 +47,8 @@ func (c *conn) internal(err error) *wire.Error {
 	return errInternal
 }
 
-// classify turns err, which ends the connection, into an AMQP error, unless the socket is to be closed without one.
+// classify turns err, which ends the connection, into an AMQP error, unless the socket is to be
+// closed without one.
 func (c *conn) classify(err error) error {
 	if errors.Is(err, errUnreadable) {
 		return err
@@ -57,7 +59,8 @@ func (c *conn) classify(err error) error {
 	return c.internal(err)
 }
 
-// named returns err with key as the method that failed, if it names none. Bare internal errors have no method on the wire.
+// named returns err with key as the method that failed, if it names none. Bare internal errors have
+// no method on the wire.
 func named(err error, key wire.MethodKey) error {
 	if err == nil {
 		return nil

@@ -58,8 +58,9 @@ func (c *conn) Release() {
 	c.channels, c.last, c.dirty = nil, nil, nil
 }
 
-// linger reads and drops what the client still sends until it closes the socket, or until connection.close-ok when closeOk is
-// set, but at most for timeout. Closing a socket at once could destroy what was written to it.
+// linger reads and drops what the client still sends until it closes the socket, or until
+// connection.close-ok when closeOk is set, but at most for timeout. Closing a socket at once could
+// destroy what was written to it.
 func (c *conn) linger(timeout time.Duration, closeOk bool) {
 	// This replaces the expired deadline that End may have set.
 	c.SetReadDeadline(time.Now().Add(timeout))
@@ -106,7 +107,8 @@ func (c *conn) linger(timeout time.Duration, closeOk bool) {
 // maxCloseSize is more than the payload of a connection.close can take.
 const maxCloseSize = 512
 
-// pause waits without reading, so that a client that guesses passwords or talks nonsense costs nothing meanwhile.
+// pause waits without reading, so that a client that guesses passwords or talks nonsense costs
+// nothing meanwhile.
 func (c *conn) pause(d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -19,8 +19,9 @@ type loopbackPipe struct{ net.Conn }
 
 func (loopbackPipe) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)} }
 
-// FuzzConnection sends bytes to a connection: from the start, or behind a handshake with channel 1 open, as they are or cut
-// into well-formed frames. Whatever comes, the server must not panic and the connection must end with its client.
+// FuzzConnection sends bytes to a connection: from the start, or behind a handshake with channel 1
+// open, as they are or cut into well-formed frames. Whatever comes, the server must not panic and
+// the connection must end with its client.
 func FuzzConnection(f *testing.F) {
 	handshake := wire.AppendMethod([]byte(wire.ProtocolHeader), 0, testfront.StartOk())
 	handshake = wire.AppendMethod(handshake, 0, &wire.ConnectionTuneOk{ChannelMax: 10, FrameMax: 131072})

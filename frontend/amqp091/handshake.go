@@ -12,8 +12,8 @@ import (
 	"github.com/brokerd/brokerd/frontend/transport"
 )
 
-// initialFrameMax bounds frames until frame-max is negotiated. Tokens in credentials can be longer than the 4096 bytes that AMQP
-// grants.
+// initialFrameMax bounds frames until frame-max is negotiated. Tokens in credentials can be longer
+// than the 4096 bytes that AMQP grants.
 const initialFrameMax = 8192
 
 // Handshake implements frontend.Client: it runs from the protocol header to connection.open-ok.

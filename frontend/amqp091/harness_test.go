@@ -17,7 +17,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testnode"
 )
 
-// One broker with its store serves all tests; each has a server of its own, and uses exclusive queues.
+// One broker with its store serves all tests; each has a server of its own, and uses exclusive
+// queues.
 var node *cluster.Broker
 
 var protocol, _ = New(Options{})

@@ -19,7 +19,8 @@ func cleanName(s string) string {
 	return s
 }
 
-// queueName returns the queue that a method means: an empty name stands for the one declared last on the channel.
+// queueName returns the queue that a method means: an empty name stands for the one declared last
+// on the channel.
 func (ch *channel) queueName(name string) (string, error) {
 	if name != "" {
 		return cleanName(name), nil
@@ -123,8 +124,8 @@ func (ch *channel) queueUnbind(m *wire.QueueUnbind) error {
 	return nil
 }
 
-// queueBinding resolves the names of queue.bind and queue.unbind. Without queue and routing key the last declared queue's name
-// is both.
+// queueBinding resolves the names of queue.bind and queue.unbind. Without queue and routing key the
+// last declared queue's name is both.
 func (ch *channel) queueBinding(queue, exchange, routingKey string, args wire.Table) (cluster.BindingSpec, error) {
 	name, err := ch.queueName(queue)
 	if err != nil {

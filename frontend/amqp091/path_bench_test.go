@@ -12,8 +12,8 @@ import (
 
 const body16 = "0123456789abcdef"
 
-// paths are the ways of a small message from the read buffer to the inbox of its queue: whether the arguments and properties are
-// the same as before, so that the memo is hit, or not.
+// paths are the ways of a small message from the read buffer to the inbox of its queue: whether the
+// arguments and properties are the same as before, so that the memo is hit, or not.
 var paths = []struct {
 	name    string
 	confirm bool
@@ -52,7 +52,8 @@ func publishPath(tb testing.TB, confirm bool, message func(int) []byte) (run fun
 	return func() { r.feed(chunk) }, n
 }
 
-// raceEnabled says that the race detector is on. It makes pools forget at random, so that allocations mean nothing.
+// raceEnabled says that the race detector is on. It makes pools forget at random, so that
+// allocations mean nothing.
 var raceEnabled bool
 
 // perMessage is what allocations of a chunk may come to for one of its messages.
@@ -84,7 +85,8 @@ func BenchmarkPublishPath(b *testing.B) {
 	}
 }
 
-// deliverPath returns a function that delivers n small messages and, unless noAck is set, acknowledges them.
+// deliverPath returns a function that delivers n small messages and, unless noAck is set,
+// acknowledges them.
 func deliverPath(tb testing.TB, noAck bool, body string, n int) (run func()) {
 	r := newRig(tb, &testfront.Sink{})
 	ch := r.open(1)
@@ -132,7 +134,8 @@ func BenchmarkDeliverPath(b *testing.B) {
 	}
 }
 
-// BenchmarkAckPath measures single acknowledgements, from the read buffer to the inbox of the queue.
+// BenchmarkAckPath measures single acknowledgements, from the read buffer to the inbox of the
+// queue.
 func BenchmarkAckPath(b *testing.B) {
 	const n = 1000
 	r := newRig(b, &testfront.Sink{})
@@ -154,8 +157,8 @@ func BenchmarkAckPath(b *testing.B) {
 	}
 }
 
-// BenchmarkMethodDispatch compares ways to tell methods apart (the server uses the first): one switch on class and method id as
-// one number, and one on the class followed by one on the method.
+// BenchmarkMethodDispatch compares ways to tell methods apart (the server uses the first): one
+// switch on class and method id as one number, and one on the class followed by one on the method.
 func BenchmarkMethodDispatch(b *testing.B) {
 	payloads := [][]byte{}
 	for _, k := range []wire.MethodKey{wire.KeyBasicPublish, wire.KeyBasicAck, wire.KeyBasicPublish, wire.KeyBasicNack,

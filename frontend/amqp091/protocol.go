@@ -16,9 +16,9 @@ const Service = "AMQP"
 
 // Options configures what the handshake offers. A zero field takes its default.
 type Options struct {
-	// Product and Version go into the server properties. Clients depend on them: kombu changes its use
-	// of basic.qos unless the product is RabbitMQ, and tools parse the version as three numbers.
-	// Defaults: RabbitMQ, 4.2.0.
+	// Product and Version go into the server properties. Clients depend on them: kombu changes its
+	// use of basic.qos unless the product is RabbitMQ, and tools parse the version as three
+	// numbers. Defaults: RabbitMQ, 4.2.0.
 	Product, Version string
 	// Release names this program and its version in the platform property. Default: brokerd.
 	Release string
@@ -70,7 +70,8 @@ func (o *Options) heartbeatSeconds() uint16 {
 	return uint16((o.Heartbeat + time.Second - 1) / time.Second)
 }
 
-// serverProperties is what connection.start tells clients. A client of protocol 0-8 knows no capabilities.
+// serverProperties is what connection.start tells clients. A client of protocol 0-8 knows no
+// capabilities.
 func (o *Options) serverProperties(clusterName string, capable bool) wire.Table {
 	var caps wire.Table
 	if capable {

@@ -102,7 +102,8 @@ func (c *conn) appendContent(channel uint16, properties, body []byte, buffer *bl
 		} else {
 			b = wire.AppendFrameHeader(o.Room(wire.FrameOverhead), wire.FrameBody, channel, uint32(n))
 			o.Commit(b)
-			// The last shared part carries the reference. A short rest is copied before the writer runs.
+			// The last shared part carries the reference. A short rest is copied before the writer
+			// runs.
 			var last *block.Buffer
 			if len(body)-n < transport.ShareBody {
 				last, buffer = buffer, nil
@@ -141,8 +142,8 @@ func (ch *channel) Confirm(first, last uint64, refused []uint64, singly bool) {
 	})
 }
 
-// appendConfirms appends the frames that answer all publishes [first, last]: nacks for the refused ones, acks for the others.
-// Everything before first is answered already.
+// appendConfirms appends the frames that answer all publishes [first, last]: nacks for the refused
+// ones, acks for the others. Everything before first is answered already.
 func appendConfirms(b []byte, channel uint16, first, last uint64, refused []uint64) []byte {
 	slices.Sort(refused)
 	for first <= last {

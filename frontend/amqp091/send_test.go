@@ -29,7 +29,8 @@ func deliveryFrames(b []byte, channel uint16, tag string, deliveryTag uint64, re
 	return wire.AppendBody(b, channel, r.Body, frameMax)
 }
 
-// TestOutboxStream sends methods, answers and deliveries of all sizes through a socket and compares every byte.
+// TestOutboxStream sends methods, answers and deliveries of all sizes through a socket and compares
+// every byte.
 func TestOutboxStream(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -43,7 +43,8 @@ func TestReadsMoreForManyQueues(t *testing.T) {
 	}
 }
 
-// A client that publishes more than fits into the read buffer to an exchange that does not exist has its channel closed, and no more.
+// A client that publishes more than fits into the read buffer to an exchange that does not exist
+// has its channel closed, and no more.
 func TestFloodToMissingExchange(t *testing.T) {
 	s := startServer(t, frontend.Options{})
 	c := s.OpenChannel()

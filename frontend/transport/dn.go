@@ -36,7 +36,8 @@ func distinguishedName(raw []byte) string {
 	return strings.Join(parts, ",")
 }
 
-// escapeAttribute escapes what has a meaning in a distinguished name, and all that is not printable ASCII.
+// escapeAttribute escapes what has a meaning in a distinguished name, and all that is not printable
+// ASCII.
 func escapeAttribute(s string) string {
 	var b strings.Builder
 	for i := range len(s) {

@@ -10,15 +10,16 @@ import (
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
-// Sizes of read buffers in bytes. Frames up to the default frame-max leave room for another one in a large buffer.
+// Sizes of read buffers in bytes. Frames up to the default frame-max leave room for another one in
+// a large buffer.
 const (
 	SmallInput = 64 << 10
 	LargeInput = 256 << 10
-	// maxParked is the longest partial frame that an idle connection keeps outside a read buffer. A longer one keeps the
-	// buffer, as copying it back and forth would cost more than it saves.
+	// maxParked is the longest partial frame that an idle connection keeps outside a read buffer. A
+	// longer one keeps the buffer, as copying it back and forth would cost more than it saves.
 	maxParked = 4 << 10
-	// sparseRead bounds the read that follows a ReadTo. Large frames rarely come alone, so it fetches
-	// the next header and little of the next body, which would have to be copied.
+	// sparseRead bounds the read that follows a ReadTo. Large frames rarely come alone, so it
+	// fetches the next header and little of the next body, which would have to be copied.
 	sparseRead = 4 << 10
 )
 
@@ -195,7 +196,8 @@ func (in *Input) free() []byte {
 	return b
 }
 
-// tryRead is called by the poller, at once and then whenever the socket may have become readable. It returns false to wait.
+// tryRead is called by the poller, at once and then whenever the socket may have become readable.
+// It returns false to wait.
 func (in *Input) tryRead(fd uintptr) bool {
 	in.acquire()
 	b := in.free()
@@ -225,7 +227,8 @@ func (in *Input) tryRead(fd uintptr) bool {
 	return true
 }
 
-// acquire provides a buffer with room for at least one more byte and for in.need unread bytes in all.
+// acquire provides a buffer with room for at least one more byte and for in.need unread bytes in
+// all.
 func (in *Input) acquire() {
 	have := in.Unread()
 	if in.buf != nil && in.r == in.w {

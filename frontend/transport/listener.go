@@ -56,7 +56,8 @@ func (s *Listeners) Close() {
 }
 
 // Listen starts to accept on each address: host:port, with an empty host for all interfaces. It
-// opens all or none, but skips the IPv6 loopback on a machine without IPv6 if other addresses remain.
+// opens all or none, but skips the IPv6 loopback on a machine without IPv6 if other addresses
+// remain.
 func (s *Listeners) Listen(ctx context.Context, service Service, addresses []string) error {
 	var opened []net.Listener
 	for i, a := range addresses {
@@ -144,7 +145,8 @@ func (s *Listeners) closeListeners() {
 	}
 }
 
-// reopenPause is the time between attempts to listen again on an address that another process has taken.
+// reopenPause is the time between attempts to listen again on an address that another process has
+// taken.
 const reopenPause = time.Second
 
 // reopen listens again on the addresses of the listeners that are closed. mu is held.

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// TestOutboxFlushesWithoutWaiting has a sender write to a client that does not read until the socket is full, and then read.
+// TestOutboxFlushesWithoutWaiting has a sender write to a client that does not read until the
+// socket is full, and then read.
 func TestOutboxFlushesWithoutWaiting(t *testing.T) {
 	client, nc := tcpPair(t)
 	out := newOutbox(nc, 1<<20)
@@ -83,7 +84,8 @@ func TestOutboxStuckPeer(t *testing.T) {
 	}
 }
 
-// TestOutboxRoom sees that a consumer that was refused is woken once there is room, by a write that fails, too.
+// TestOutboxRoom sees that a consumer that was refused is woken once there is room, by a write that
+// fails, too.
 func TestOutboxRoom(t *testing.T) {
 	for _, broken := range []bool{false, true} {
 		nc, peer := net.Pipe()

@@ -13,8 +13,8 @@ import (
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
-// proxyBuffer is the size in bytes of the buffer that the header of the PROXY protocol is read through: more than a header of
-// version 1 has, which must come in one piece.
+// proxyBuffer is the size in bytes of the buffer that the header of the PROXY protocol is read
+// through: more than a header of version 1 has, which must come in one piece.
 const proxyBuffer = 512
 
 // IsProxy reports whether addr is a trusted proxy, whose connections must begin with a PROXY

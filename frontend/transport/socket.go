@@ -23,7 +23,8 @@ func (o *TCPOptions) buffers(address string) (receive, send int) {
 	return receive, send
 }
 
-// tune applies o to a connection that was accepted at address. One that is no TCP socket is left alone.
+// tune applies o to a connection that was accepted at address. One that is no TCP socket is left
+// alone.
 func (o *TCPOptions) tune(nc net.Conn, address string) error {
 	tc, ok := nc.(*net.TCPConn)
 	if !ok {
@@ -57,11 +58,13 @@ type TCPOptions struct {
 	// system's autotuning, which is the default. On loopback addresses the receive buffer defaults
 	// to 256 KiB.
 	ReceiveBuffer, SendBuffer int
-	// KeepAlive is the idle time before the first keepalive probe and between probes; negative turns them off. Default: 30 s.
+	// KeepAlive is the idle time before the first keepalive probe and between probes; negative
+	// turns them off. Default: 30 s.
 	KeepAlive time.Duration
 }
 
-// control sets the buffer sizes of a listener. Accepted sockets inherit them, and only then does TCP announce a window to match.
+// control sets the buffer sizes of a listener. Accepted sockets inherit them, and only then does
+// TCP announce a window to match.
 func (o *TCPOptions) control(_, address string, rc syscall.RawConn) error {
 	receive, send := o.buffers(address)
 	var err error

@@ -54,8 +54,8 @@ func TestSocketOptions(t *testing.T) {
 	}
 }
 
-// TestSystemAdaptsBuffers has the kernel enlarge the receive buffer for a client that is not on this machine, as far as it can tell, and take little
-// that it cannot send.
+// TestSystemAdaptsBuffers has the kernel enlarge the receive buffer for a client that is not on
+// this machine, as far as it can tell, and take little that it cannot send.
 func TestSystemAdaptsBuffers(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(err)
@@ -80,7 +80,8 @@ func TestSystemAdaptsBuffers(t *testing.T) {
 	})
 }
 
-// TestLocalSendBuffer leaves the send buffer of a client on this machine to the system, which makes it large enough for whole bodies.
+// TestLocalSendBuffer leaves the send buffer of a client on this machine to the system, which makes
+// it large enough for whole bodies.
 func TestLocalSendBuffer(t *testing.T) {
 	nc := accepted(t, TCPOptions{})
 	if got := option(nc, syscall.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT); got != maxUnsent {
@@ -104,7 +105,8 @@ func TestSocketOptionsOff(t *testing.T) {
 	}))
 }
 
-// TestIdleInputHoldsNoBuffer does what the poller does to an input that waits, with nothing and with part of a frame unread.
+// TestIdleInputHoldsNoBuffer does what the poller does to an input that waits, with nothing and
+// with part of a frame unread.
 func TestIdleInputHoldsNoBuffer(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(err)

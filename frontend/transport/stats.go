@@ -48,10 +48,12 @@ func (s *Sampler) End(begin time.Time) {
 	}
 }
 
-// histogramBuckets is the number of bounds: two for each doubling from a microsecond to four seconds.
+// histogramBuckets is the number of bounds: two for each doubling from a microsecond to four
+// seconds.
 const histogramBuckets = 44
 
-// Histogram counts durations in buckets, two for each doubling. The zero value is empty. It is safe for concurrent use.
+// Histogram counts durations in buckets, two for each doubling. The zero value is empty. It is safe
+// for concurrent use.
 type Histogram struct {
 	counts [histogramBuckets + 1]atomic.Uint64
 	sum    atomic.Int64 // nanoseconds
@@ -86,8 +88,8 @@ func bound(i int) time.Duration {
 	return d
 }
 
-// Buckets returns how many durations there were in all, their sum, and how many of them were not longer than each bound, which is
-// in seconds.
+// Buckets returns how many durations there were in all, their sum, and how many of them were not
+// longer than each bound, which is in seconds.
 func (h *Histogram) Buckets() (count uint64, sum time.Duration, below map[float64]uint64) {
 	below = make(map[float64]uint64, histogramBuckets)
 	sum = time.Duration(h.sum.Load())

@@ -132,8 +132,8 @@ func newTLSBuffer(nc net.Conn) *tlsBuffer {
 // polling ends the handshake: from now on Read does not wait.
 func (r *tlsBuffer) polling() { r.polled = true }
 
-// errNoRecord is returned to TLS when there is nothing to read at the moment. It is a temporary error, which TLS survives in
-// the middle of a record.
+// errNoRecord is returned to TLS when there is nothing to read at the moment. It is a temporary
+// error, which TLS survives in the middle of a record.
 var errNoRecord net.Error = noRecord{}
 
 type noRecord struct{}
@@ -163,7 +163,8 @@ func (r *tlsBuffer) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// wait waits until the socket has something and reads it. It must be called when Read has returned errNoRecord.
+// wait waits until the socket has something and reads it. It must be called when Read has returned
+// errNoRecord.
 func (r *tlsBuffer) wait() error {
 	r.err = nil
 	if r.raw == nil {

@@ -53,7 +53,8 @@ func (c *writeCounter) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// TestIdleTLSHoldsNoBuffer does what happens to the input of a TLS connection that waits with part of a frame unread.
+// TestIdleTLSHoldsNoBuffer does what happens to the input of a TLS connection that waits with part
+// of a frame unread.
 func TestIdleTLSHoldsNoBuffer(t *testing.T) {
 	if !socket.Usable {
 		t.Skip("sockets cannot be read directly here")

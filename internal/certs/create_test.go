@@ -107,7 +107,8 @@ func TestCreateOverwritesNothing(t *testing.T) {
 	}
 }
 
-// TestCreateAgain adds a node to what an earlier call has made, and refuses an authority that is not complete.
+// TestCreateAgain adds a node to what an earlier call has made, and refuses an authority that is
+// not complete.
 func TestCreateAgain(t *testing.T) {
 	dir := t.TempDir()
 	first := mustCreate(t, request(dir))

@@ -10,7 +10,8 @@ import (
 	"github.com/brokerd/brokerd/internal/textfile"
 )
 
-// TestSavedByPeople: certificates and keys that went through an editor or PowerShell are the same as before.
+// TestSavedByPeople: certificates and keys that went through an editor or PowerShell are the same
+// as before.
 func TestSavedByPeople(t *testing.T) {
 	c := mustCreate(t, request(t.TempDir()))
 	for name, change := range map[string]func(text string) []byte{

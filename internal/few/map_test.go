@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// A Map does what a Go map does, while it grows beyond the list and shrinks to nothing, again and again.
+// A Map does what a Go map does, while it grows beyond the list and shrinks to nothing, again and
+// again.
 func TestMapAsBuiltin(t *testing.T) {
 	const keys = 2 * maxListed
 	rnd := rand.New(rand.NewPCG(1, 2))

@@ -36,7 +36,8 @@ func TestOrder(t *testing.T) {
 	}
 }
 
-// Nothing is lost or doubled while producers push, and the items of each keep their order. Run with -race.
+// Nothing is lost or doubled while producers push, and the items of each keep their order. Run with
+// -race.
 func TestProducers(t *testing.T) {
 	const producers, each = 8, 2000
 	var q Queue[item, *item]

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// TestKeepSpare takes descriptors until connections would have to use the last ones: those are closed, and served again later.
+// TestKeepSpare takes descriptors until connections would have to use the last ones: those are
+// closed, and served again later.
 func TestKeepSpare(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

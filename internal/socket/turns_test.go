@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// With one processor, which is never without work, who waits for the network has a turn after a poll or two. The runtime's watchdog looks
-// for what is there to read every 10 ms only, which is thousands of turns.
+// With one processor, which is never without work, who waits for the network has a turn after a
+// poll or two. The runtime's watchdog looks for what is there to read every 10 ms only, which is
+// thousands of turns.
 func TestPollWakesReaders(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for name, open := range map[string]func() (loop, error){"own": openLoop, "datagrams": openDatagrams} {
@@ -25,8 +26,8 @@ func TestPollWakesReaders(t *testing.T) {
 	}
 }
 
-// pollsToWake has a goroutine wait for something to read, and returns after how many polls it goes on. It makes no system call, in which the
-// machine could hold it up.
+// pollsToWake has a goroutine wait for something to read, and returns after how many polls it goes
+// on. It makes no system call, in which the machine could hold it up.
 func pollsToWake(t *testing.T, g *gate) (polls int) {
 	c, err := openLoop()
 	if err != nil {

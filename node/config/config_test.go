@@ -414,7 +414,8 @@ func TestAdjusted(t *testing.T) {
 	}
 }
 
-// TestAdjustedSecret gives a secret, which cannot change while a node runs: it must not be in the error, which is logged.
+// TestAdjustedSecret gives a secret, which cannot change while a node runs: it must not be in the
+// error, which is logged.
 func TestAdjustedSecret(t *testing.T) {
 	_, err := Default().Adjusted(map[string]string{"cluster.secret": "hush"})
 	if err == nil || strings.Contains(err.Error(), "hush") {

@@ -10,7 +10,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testdoc"
 )
 
-// TestReference keeps the written reference and the example file the same as the table of keys. After a change of the table:
+// TestReference keeps the written reference and the example file the same as the table of keys.
+// After a change of the table:
 //
 //	go test ./node/config/ -run TestReference -update
 func TestReference(t *testing.T) {

@@ -21,7 +21,8 @@ func TestSizesAndDurationsRoundTrip(t *testing.T) {
 	})
 }
 
-// FuzzLoadValue gives arbitrary text to every key; whatever is accepted must be written and accepted again.
+// FuzzLoadValue gives arbitrary text to every key; whatever is accepted must be written and
+// accepted again.
 func FuzzLoadValue(f *testing.F) {
 	for _, s := range []string{"", "0", "64KiB", "1m30s", "60%", "[::1]:5672,:1", "a,b", "true", "info", "\x00", "9223372036854775807TiB"} {
 		f.Add(s)

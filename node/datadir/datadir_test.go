@@ -163,7 +163,8 @@ func TestConcurrentFirstOpen(t *testing.T) {
 	mustClose(t, open[0])
 }
 
-// TestRun opens a directory again and again: it knows the last run until a release has opened it that does not count them.
+// TestRun opens a directory again and again: it knows the last run until a release has opened it
+// that does not count them.
 func TestRun(t *testing.T) {
 	path := t.TempDir()
 	for run := range uint64(3) {
@@ -193,8 +194,8 @@ func TestRun(t *testing.T) {
 	}
 }
 
-// TestDamagedFiles flips a bit in each byte of the small files. The id stays, and the run is right or
-// unknown. The directory begins with stray files.
+// TestDamagedFiles flips a bit in each byte of the small files. The id stays, and the run is right
+// or unknown. The directory begins with stray files.
 func TestDamagedFiles(t *testing.T) {
 	t.Parallel()
 	path := t.TempDir()

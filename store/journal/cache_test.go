@@ -11,7 +11,8 @@ import (
 	"github.com/brokerd/brokerd/store/journal"
 )
 
-// TestSmallEntriesStayWithinTheCache: those of a slow publisher have a few bytes each, in buffers that had room for more.
+// TestSmallEntriesStayWithinTheCache: those of a slow publisher have a few bytes each, in buffers
+// that had room for more.
 func TestSmallEntriesStayWithinTheCache(t *testing.T) {
 	const cache, batch, entries = 1 << 20, 1000, 50_000
 	heap := func() int64 {

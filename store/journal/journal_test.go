@@ -50,7 +50,8 @@ type model struct {
 
 func (m *model) last() uint64 { return m.first + uint64(len(m.entries)) - 1 }
 
-// step is something that is done to a log. apply does it to a model, parts of it if only n entries have been stored.
+// step is something that is done to a log. apply does it to a model, parts of it if only n entries
+// have been stored.
 type step struct {
 	name  string
 	do    func(l *journal.Log) error
@@ -197,8 +198,8 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// TestPowerCut cuts the power before and after each write and sync, while several logs are in use: what was answered is there, and of what
-// was under way only the beginning.
+// TestPowerCut cuts the power before and after each write and sync, while several logs are in use:
+// what was answered is there, and of what was under way only the beginning.
 func TestPowerCut(t *testing.T) {
 	type moment struct {
 		disk   *disktest.Disk
@@ -458,8 +459,9 @@ func (d *countingDisk) Create(name string, head []byte, size int64) (journal.Fil
 	return d.Disk.Create(name, head, size)
 }
 
-// TestFilesAreUsedAgain cuts a busy log by six files at a time. That needs no new files, and their room is given back when the log rests.
-// The sleeps are on synctest's clock, and take no real time: those of a busy log are shorter than idleTime, the pause is one idleTime, and the rest has one
+// TestFilesAreUsedAgain cuts a busy log by six files at a time. That needs no new files, and their
+// room is given back when the log rests. The sleeps are on synctest's clock, and take no real time:
+// those of a busy log are shorter than idleTime, the pause is one idleTime, and the rest has one
 // for each file that may be given back.
 func TestFilesAreUsedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -499,7 +501,8 @@ func TestFilesAreUsedAgain(t *testing.T) {
 	})
 }
 
-// TestFailedFileIsRemoved has a file that cannot be completed: it must not stay, or a disk that is nearly full gets fuller with each attempt.
+// TestFailedFileIsRemoved has a file that cannot be completed: it must not stay, or a disk that is
+// nearly full gets fuller with each attempt.
 func TestFailedFileIsRemoved(t *testing.T) {
 	path := t.TempDir()
 	d, err := journal.Dir(path, 0)

@@ -66,7 +66,8 @@ func TestMoveFreesFiles(t *testing.T) {
 	must(t, j.Close())
 }
 
-// TestMoveThatIsCutOff cuts the power at each write of a move. Later the log loses its beginning, and with it the first files.
+// TestMoveThatIsCutOff cuts the power at each write of a move. Later the log loses its beginning,
+// and with it the first files.
 func TestMoveThatIsCutOff(t *testing.T) {
 	d := disktest.New()
 	j := open(t, d)

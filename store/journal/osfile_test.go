@@ -12,8 +12,9 @@ import (
 	"testing"
 )
 
-// TestAppends fills a real file again and again with writes of any length, and opens it anew in between. Meanwhile somebody reads the latest bytes, so that the
-// page cache reads ahead into what is about to be written. Each read has to see what was written last.
+// TestAppends fills a real file again and again with writes of any length, and opens it anew in
+// between. Meanwhile somebody reads the latest bytes, so that the page cache reads ahead into what
+// is about to be written. Each read has to see what was written last.
 func TestAppends(t *testing.T) {
 	for name, size := range map[string]int64{"whole blocks": 3 * maxDirect, "a part of a block at the end": 3*maxDirect - 8} {
 		t.Run(name, func(t *testing.T) {
@@ -64,7 +65,8 @@ func (r refusing) WriteAt([]byte, int64) (int, error) {
 }
 func (refusing) Close() error { return nil }
 
-// TestDirectWriteFails has the page cache take over if a device cannot do direct writes, but not if it is broken.
+// TestDirectWriteFails has the page cache take over if a device cannot do direct writes, but not if
+// it is broken.
 func TestDirectWriteFails(t *testing.T) {
 	for cause, want := range map[error]error{syscall.EINVAL: nil, syscall.EIO: syscall.EIO} {
 		f, err := os.Create(filepath.Join(t.TempDir(), "file"))

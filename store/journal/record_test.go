@@ -7,7 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// FuzzRecord reads records from bytes that may be anything. What passes can be written again and gives the same.
+// FuzzRecord reads records from bytes that may be anything. What passes can be written again and
+// gives the same.
 func FuzzRecord(f *testing.F) {
 	c := newCodec([idLen]byte{1, 2, 3})
 	entry := append(appendEntryHead(nil, 7, &raft.Log{Index: 1, Term: 2, Extensions: []byte("e")}), "edata"...)

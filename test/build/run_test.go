@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// once is the text of a function that is true the first time it is called with a name, in whichever process, and of one that ends it.
+// once is the text of a function that is true the first time it is called with a name, in whichever
+// process, and of one that ends it.
 const once = `package planted
 
 import (
@@ -28,7 +29,8 @@ func once(t *testing.T, name string) bool {
 func exit(status int) { os.Exit(status) }
 `
 
-// run runs a section of .ci/run on a module with the given packages, each a file of tests, and returns what it printed and whether it passed.
+// run runs a section of .ci/run on a module with the given packages, each a file of tests, and
+// returns what it printed and whether it passed.
 func run(t *testing.T, packages map[string]string) (string, bool) {
 	t.Helper()
 	script, err := os.ReadFile("../../.ci/run")

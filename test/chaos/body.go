@@ -10,7 +10,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// Sizes of messages, beside those that only have their id: some are large enough to go their own way through the broker.
+// Sizes of messages, beside those that only have their id: some are large enough to go their own
+// way through the broker.
 const (
 	mediumBody = 4 << 10
 	largeBody  = 160 << 10
@@ -39,7 +40,8 @@ func bodyOf(id string) []byte {
 	return bytes.Repeat([]byte(id), size/len(id)+1)[:size]
 }
 
-// identify returns the id of a message. One that is not what was published gets a name that was not published.
+// identify returns the id of a message. One that is not what was published gets a name that was not
+// published.
 func identify(d *amqp.Delivery) string {
 	if d.MessageId != "" && bytes.Equal(d.Body, bodyOf(d.MessageId)) {
 		return d.MessageId

@@ -77,7 +77,8 @@ func chosenFaults(t *testing.T) (kinds []FaultKind) {
 	return kinds
 }
 
-// runRound does a round, and tells what goes on in it if that is wanted. The error says that it was not possible.
+// runRound does a round, and tells what goes on in it if that is wanted. The error says that it was
+// not possible.
 func runRound(t *testing.T, o Options, tell bool) (*Report, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), o.Length+roundSlack)
 	defer cancel()
@@ -100,7 +101,8 @@ func TestChaos(t *testing.T) {
 	}
 	programs := map[string]string{} // by build tag
 	kinds, left := chosenFaults(t), *duration
-	// The links of all clusters go through this process, which must get as much of the machine as one for each would.
+	// The links of all clusters go through this process, which must get as much of the machine as
+	// one for each would.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(max(*clusters, 1) * runtime.GOMAXPROCS(0)))
 	var running sync.WaitGroup
 	var clean atomic.Int64

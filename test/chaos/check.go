@@ -32,7 +32,8 @@ const maxViolations = 50
 // DisturbedFor is how long after a fault of its links, or a pause, a node may not know the latest.
 const DisturbedFor = 5 * time.Second
 
-// lateFor is how long after a fault a node may still hand out what came over a link that is lost by then.
+// lateFor is how long after a fault a node may still hand out what came over a link that is lost by
+// then.
 const lateFor = 2 * time.Second
 
 // window is a time in which something is excused.
@@ -55,7 +56,8 @@ type checker struct {
 	verdict  Verdict
 }
 
-// Check judges a history of a cluster with that many nodes. Operations of one client must be in their order.
+// Check judges a history of a cluster with that many nodes. Operations of one client must be in
+// their order.
 func Check(ops []Op, nodes int) Verdict {
 	c := newChecker(ops, nodes)
 	c.checkProcesses()
@@ -115,7 +117,8 @@ func (c *checker) lostLinks(from, to int64) bool {
 	return slices.ContainsFunc(c.losses, func(w window) bool { return from <= w.to && to >= w.from })
 }
 
-// lostWay says whether the way to a queue may have ended in that time, with the acknowledgements on it: the queue was given another type.
+// lostWay says whether the way to a queue may have ended in that time, with the acknowledgements on
+// it: the queue was given another type.
 func (c *checker) lostWay(queue string, from, to int64) bool {
 	return slices.ContainsFunc(c.retyped[queue], func(w window) bool { return from <= w.to && to >= w.from })
 }

@@ -21,8 +21,9 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 //
 //	client node operation name start end outcome [message [ack|commit|requeue|reject|none [again]]]
 //
-// with the priority or "transient" after the message of a publish, and letters=QUEUE, aging, quorum, single, transient or exclusive after a
-// declare-queue, with times in milliseconds. "pause", "cut" and "kill" as operations are faults: the name is the other node. "#" begins a
+// with the priority or "transient" after the message of a publish, and letters=QUEUE, aging,
+// quorum, single, transient or exclusive after a declare-queue, with times in milliseconds.
+// "pause", "cut" and "kill" as operations are faults: the name is the other node. "#" begins a
 // comment.
 func script(t *testing.T, text string) (ops []Op) {
 	t.Helper()

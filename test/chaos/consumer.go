@@ -10,7 +10,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// consumer consumes a queue from a node. Most of what it gets it acknowledges; some it gives back, in one way or another.
+// consumer consumes a queue from a node. Most of what it gets it acknowledges; some it gives back,
+// in one way or another.
 type consumer struct {
 	w     *workers
 	s     *session
@@ -50,7 +51,8 @@ func (c *consumer) work(ch *amqp.Channel) {
 		}
 	}()
 	c.prefetch = 1 + c.rng.IntN(maxPrefetch)
-	// The node of the queue does not know of a limit for the channel: what is too much is returned by that of the client.
+	// The node of the queue does not know of a limit for the channel: what is too much is returned
+	// by that of the client.
 	err := ch.Qos(c.prefetch, 0, c.rng.IntN(3) == 0)
 	if err == nil && c.commits {
 		err = ch.Tx()
@@ -60,8 +62,8 @@ func (c *consumer) work(ch *amqp.Channel) {
 	}
 }
 
-// consume consumes until the channel is of no more use, or until the client has cancelled its consumer. Then it returns true: the channel
-// may go on, and has yet to settle what it holds.
+// consume consumes until the channel is of no more use, or until the client has cancelled its
+// consumer. Then it returns true: the channel may go on, and has yet to settle what it holds.
 func (c *consumer) consume(ch *amqp.Channel, cancels <-chan string) bool {
 	const tag = "consumer"
 	start := c.s.history.Now()
@@ -106,7 +108,8 @@ func (c *consumer) consume(ch *amqp.Channel, cancels <-chan string) bool {
 // maxPrefetch bounds what a consumer has.
 const maxPrefetch = 50
 
-// stamp notes when deliveries come. The client may take them much later, when a commit has waited for another leader.
+// stamp notes when deliveries come. The client may take them much later, when a commit has waited
+// for another leader.
 func (c *consumer) stamp(deliveries <-chan amqp.Delivery) <-chan delivery {
 	came := make(chan delivery, maxPrefetch)
 	go func() {
@@ -122,7 +125,8 @@ func (c *consumer) stamp(deliveries <-chan amqp.Delivery) <-chan delivery {
 	return came
 }
 
-// take settles a delivery and records it, or holds it for a while. It returns false when the channel is to end.
+// take settles a delivery and records it, or holds it for a while. It returns false when the
+// channel is to end.
 func (c *consumer) take(d delivery) bool {
 	settled := Acked
 	switch n := c.rng.IntN(300); {
@@ -162,7 +166,8 @@ func (c *consumer) settle(settled Settled, deliveries ...delivery) bool {
 	return err == nil
 }
 
-// settle does with deliveries, which follow each other, what is asked, and records it. It returns false when that could not be sent.
+// settle does with deliveries, which follow each other, what is asked, and records it. It returns
+// false when that could not be sent.
 func settle(s *session, queue string, settled Settled, deliveries ...delivery) bool {
 	if len(deliveries) == 0 {
 		return true
@@ -229,7 +234,8 @@ func fetch(s *session, ch *amqp.Channel, queue string) (delivery, bool, error) {
 	return delivery{d, s.history.Now()}, ok, err
 }
 
-// getter takes messages one by one from queues that others consume, and from those where they do not stay for long.
+// getter takes messages one by one from queues that others consume, and from those where they do
+// not stay for long.
 type getter struct {
 	w   *workers
 	s   *session

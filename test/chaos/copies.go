@@ -17,8 +17,9 @@ import (
 // healTime bounds how long a cluster takes to be healthy, with faults of links going on.
 const healTime = 2 * time.Minute
 
-// awaitHealth waits until each node has a sound copy of all quorum queues and a vote, and its doctor
-// finds no repair in progress. With level, no member may lag either, and nothing may be critical.
+// awaitHealth waits until each node has a sound copy of all quorum queues and a vote, and its
+// doctor finds no repair in progress. With level, no member may lag either, and nothing may be
+// critical.
 func awaitHealth(ctx context.Context, nodes []*node, queues []string, level bool) error {
 	ctx, cancel := context.WithTimeout(ctx, healTime)
 	defer cancel()

@@ -18,7 +18,8 @@ const (
 	drainPause  = 300 * time.Millisecond
 )
 
-// finalCheck is the part of a round after the faults: everything is taken out, and every node is asked for every name.
+// finalCheck is the part of a round after the faults: everything is taken out, and every node is
+// asked for every name.
 type finalCheck struct {
 	nodes    []*node
 	history  *History
@@ -44,7 +45,8 @@ func (e *finalCheck) perNode(f func(node int) error) error {
 	return nil
 }
 
-// recover waits until each node answers for the queues of all nodes, which have no consumers any more, since all clients have gone.
+// recover waits until each node answers for the queues of all nodes, which have no consumers any
+// more, since all clients have gone.
 func (e *finalCheck) recover(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, recoverTime)
 	defer cancel()
@@ -107,8 +109,9 @@ func (e *finalCheck) prober(node int) *session {
 	return &session{node: e.nodes[node], name: fmt.Sprintf("last-prober-%d", node), history: e.history}
 }
 
-// drain takes out all messages of all queues that are there. What a client had when its connection ended may come back a while
-// later, so it goes on until nothing is missing that should come, or nothing comes any more.
+// drain takes out all messages of all queues that are there. What a client had when its connection
+// ended may come back a while later, so it goes on until nothing is missing that should come, or
+// nothing comes any more.
 func (e *finalCheck) drain(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, drainTime)
 	defer cancel()

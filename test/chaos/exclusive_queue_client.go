@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// exclusiveQueueClient has queues that go by themselves: with its connection, or with the run of its node. A visitor comes by way of another node. No
-// name comes twice.
+// exclusiveQueueClient has queues that go by themselves: with its connection, or with the run of
+// its node. A visitor comes by way of another node. No name comes twice.
 type exclusiveQueueClient struct {
 	w          *workers
 	s, visitor *session
@@ -27,7 +27,8 @@ func (l *exclusiveQueueClient) run() {
 	}
 }
 
-// useQueue makes a queue and uses it. An exclusive one ends with the connection, others stay, or are deleted.
+// useQueue makes a queue and uses it. An exclusive one ends with the connection, others stay, or
+// are deleted.
 func (l *exclusiveQueueClient) useQueue(t Traits) error {
 	if _, err := l.s.channel(); err != nil {
 		return err
@@ -65,8 +66,8 @@ func (l *exclusiveQueueClient) useQueue(t Traits) error {
 	return nil
 }
 
-// disconnect ends the connection, if it has not ended by itself, which takes an exclusive queue with it. The node may have noticed at any time
-// since it answered last, and may take a while.
+// disconnect ends the connection, if it has not ended by itself, which takes an exclusive queue
+// with it. The node may have noticed at any time since it answered last, and may take a while.
 func (l *exclusiveQueueClient) disconnect(queue string) {
 	op := Op{Client: l.s.client, Node: l.s.node.index, Kind: Leave, Name: queue, Start: l.s.heard, Outcome: Unknown}
 	l.s.disconnect()

@@ -14,7 +14,8 @@ import (
 // Kind is what was done.
 type Kind string
 
-// Kinds of operations. Those on names have the name in Op.Name, those on messages the name of the queue.
+// Kinds of operations. Those on names have the name in Op.Name, those on messages the name of the
+// queue.
 const (
 	DeclareQueue    Kind = "declare-queue"
 	DeleteQueue     Kind = "delete-queue"
@@ -62,7 +63,8 @@ const (
 // consumed says whether the message is gone by that.
 func (s Settled) consumed() bool { return s == Acked || s == Committed }
 
-// Traits are what the declaration of a queue says. The zero Traits are those of a plain durable queue.
+// Traits are what the declaration of a queue says. The zero Traits are those of a plain durable
+// queue.
 type Traits struct {
 	Quorum     bool          `json:"quorum,omitempty"`     // on a majority of the nodes
 	Letters    string        `json:"letters,omitempty"`    // queue that gets what consumers reject, and what is given up otherwise
@@ -91,11 +93,12 @@ type Op struct {
 	Settled     Settled `json:"settled,omitempty"`
 
 	Fault *Fault `json:"fault,omitempty"`
-	// Struck is when the fault had taken effect, by the clock of Start. On a busy machine cutting a node's links can take seconds.
+	// Struck is when the fault had taken effect, by the clock of Start. On a busy machine cutting a
+	// node's links can take seconds.
 	Struck int64 `json:"struck,omitempty"`
 
-	// Nanoseconds since the round began, by one clock for all clients. A delivery starts when the client has it, and ends when it is
-	// settled, which may be much later.
+	// Nanoseconds since the round began, by one clock for all clients. A delivery starts when the
+	// client has it, and ends when it is settled, which may be much later.
 	Start   int64   `json:"start"`
 	End     int64   `json:"end"`
 	Outcome Outcome `json:"outcome"`

@@ -12,15 +12,17 @@ func (c *checker) isQuorum(queue string) bool {
 	return t != nil && t.Quorum
 }
 
-// checkInterrupts looks for clients of quorum queues that were told of a fault: by a nack, the end of a consumer, or that of a channel. None is,
-// unless its own node ends. No fault lasts as long as publishers wait for a majority.
+// checkInterrupts looks for clients of quorum queues that were told of a fault: by a nack, the end
+// of a consumer, or that of a channel. None is, unless its own node ends. No fault lasts as long as
+// publishers wait for a majority.
 func (c *checker) checkInterrupts() {
 	for i := range c.ops {
 		op := &c.ops[i]
 		if op.Outcome != Fail || op.Kind != Publish && op.Kind != Interrupt || !c.isQuorum(op.Name) || c.left(op) {
 			continue
 		}
-		// Others may have got what a client held when its node did not say so in time. Then its transaction must not succeed.
+		// Others may have got what a client held when its node did not say so in time. Then its
+		// transaction must not succeed.
 		if strings.Contains(op.Error, "partial tx completion") && c.lostLinks(op.Start, op.End) {
 			continue
 		}
@@ -44,8 +46,8 @@ func (c *checker) left(op *Op) bool {
 // callTime is more than a client waits for a leader before its node refuses what it asks for.
 const callTime = 15 * time.Second
 
-// divided says whether the node of a client may have been without a majority, or without a link to the leader, shortly before op: while links were
-// disturbed, or more than one node was away.
+// divided says whether the node of a client may have been without a majority, or without a link to
+// the leader, shortly before op: while links were disturbed, or more than one node was away.
 func (c *checker) divided(op *Op) bool {
 	away := map[int]bool{}
 	for i := range c.ops {
@@ -61,8 +63,8 @@ func (c *checker) divided(op *Op) bool {
 	return len(away) > 1
 }
 
-// backAt returns when a fault was over. A node that has lost its disk has no copy of anything before it serves clients again, for which it needs a majority
-// of the others.
+// backAt returns when a fault was over. A node that has lost its disk has no copy of anything
+// before it serves clients again, for which it needs a majority of the others.
 func (c *checker) backAt(f *Op) int64 {
 	if !f.Fault.Kind.destroys() {
 		return f.End

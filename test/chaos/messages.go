@@ -99,8 +99,9 @@ func (c *checker) gather() (map[string]*message, map[string]*deletion) {
 	return messages, deletions
 }
 
-// foreign says whether a delivery is of a message that cannot have come to its queue: neither was it published to it, nor was it given up
-// by a queue whose dead letters go there, which some do only when it is rejected.
+// foreign says whether a delivery is of a message that cannot have come to its queue: neither was
+// it published to it, nor was it given up by a queue whose dead letters go there, which some do
+// only when it is rejected.
 func (c *checker) foreign(op *Op, m *message) bool {
 	if m == nil {
 		return true
@@ -112,9 +113,10 @@ func (c *checker) foreign(op *Op, m *message) bool {
 	return t == nil || t.Letters != op.Name || t.Lifetime == 0 && (m.rejected == nil || m.rejected.Start > op.End)
 }
 
-// checkDeliveries looks for messages that were not published, and for those out of order: first deliveries of one channel to one
-// consumer are in the order of publishing as far as they were confirmed, those of each priority for themselves. Dead letters come in
-// any order, and may come twice.
+// checkDeliveries looks for messages that were not published, and for those out of order: first
+// deliveries of one channel to one consumer are in the order of publishing as far as they were
+// confirmed, those of each priority for themselves. Dead letters come in any order, and may come
+// twice.
 func (c *checker) checkDeliveries(messages map[string]*message) {
 	type flow struct {
 		consumer, queue, channel string
@@ -154,8 +156,9 @@ func (c *checker) checkDeliveries(messages map[string]*message) {
 	}
 }
 
-// checkSingles looks for queues with a single active consumer that had two: of one channel's messages, each consumer has a run without gaps.
-// A consumer whose way to the queue was lost, even if only by way of a node that led it before, may have come back behind another.
+// checkSingles looks for queues with a single active consumer that had two: of one channel's
+// messages, each consumer has a run without gaps. A consumer whose way to the queue was lost, even
+// if only by way of a node that led it before, may have come back behind another.
 func (c *checker) checkSingles(messages map[string]*message) {
 	type flow struct{ queue, channel string }
 	type first struct {

@@ -56,7 +56,8 @@ var nameActions = map[Kind]struct {
 	LookBinding:     {look, "binding"},
 }
 
-// next returns the states that may follow s when a step takes effect; none if it cannot have had that outcome.
+// next returns the states that may follow s when a step takes effect; none if it cannot have had
+// that outcome.
 func (st step) next(s nameState) []nameState {
 	there := s == first || s == again
 	switch st.verb {
@@ -73,7 +74,8 @@ func (st step) next(s nameState) []nameState {
 		}
 		return []nameState{next}
 	default:
-		// Deleting what is not there succeeds. What a node knows may be an earlier one of the name, which is gone.
+		// Deleting what is not there succeeds. What a node knows may be an earlier one of the name,
+		// which is gone.
 		switch {
 		case !there:
 			return []nameState{s}
@@ -111,8 +113,9 @@ func (c *checker) checkNames() {
 		}
 		st := step{v.verb, op.Outcome, c.disturbed(op), op}
 		if v.verb == look {
-			// A publish tells something only when it is returned: there are too many of the others. What a node routes by is not a
-			// name that it would ask the leader for, so a node that may not know the latest may miss it.
+			// A publish tells something only when it is returned: there are too many of the others.
+			// What a node routes by is not a name that it would ask the leader for, so a node that
+			// may not know the latest may miss it.
 			switch {
 			case op.Outcome == Unknown,
 				op.Kind == Publish && op.Outcome == OK,
@@ -143,9 +146,9 @@ func (c *checker) checkNames() {
 // unknownFor is how long a change without a known outcome counts as being under way.
 const unknownFor = 10 * time.Second
 
-// changing says whether a client was changing the binding during a look for it. Nodes route by a change one after the other while
-// it is under way, and all of them once it is answered. Names of queues and exchanges are another matter: a node asks before it
-// says that there is none.
+// changing says whether a client was changing the binding during a look for it. Nodes route by a
+// change one after the other while it is under way, and all of them once it is answered. Names of
+// queues and exchanges are another matter: a node asks before it says that there is none.
 func (c *checker) changing(look *Op) bool {
 	if c.changes == nil {
 		c.changes = map[string][]window{}
@@ -167,7 +170,8 @@ func (c *checker) changing(look *Op) bool {
 	return false
 }
 
-// operations makes the steps intervals. One without a known outcome may take effect until the end of time.
+// operations makes the steps intervals. One without a known outcome may take effect until the end
+// of time.
 func operations(steps []step) []porcupine.Operation {
 	list := make([]porcupine.Operation, len(steps))
 	for i, st := range steps {
@@ -179,8 +183,8 @@ func operations(steps []step) []porcupine.Operation {
 	return list
 }
 
-// shrink cuts off what came after the contradiction, and what is long before: what it returns, in the order of time, is where to
-// look.
+// shrink cuts off what came after the contradiction, and what is long before: what it returns, in
+// the order of time, is where to look.
 func shrink(steps []step) []step {
 	const enough = 14
 	slices.SortStableFunc(steps, func(a, b step) int { return cmp.Compare(a.op.Start, b.op.Start) })

@@ -28,8 +28,9 @@ type nemesis struct {
 	err error // what could not be done: the round is worth nothing then
 }
 
-// run carries out the plan until it is done or ctx ends, and takes back every fault. Times of the plan count from the call; a fault waits
-// until the one before it on its track is over, which may take longer than planned.
+// run carries out the plan until it is done or ctx ends, and takes back every fault. Times of the
+// plan count from the call; a fault waits until the one before it on its track is over, which may
+// take longer than planned.
 func (n *nemesis) run(ctx context.Context, p Plan) error {
 	begin := time.Now()
 	var running sync.WaitGroup

@@ -20,7 +20,8 @@ import (
 // stopTime is what a node may take to stop in order.
 const stopTime = 30 * time.Second
 
-// node is a brokerd process that is started again and again on the same data. Its methods are safe for concurrent use.
+// node is a brokerd process that is started again and again on the same data. Its methods are safe
+// for concurrent use.
 type node struct {
 	testproc.Process
 	index   int

@@ -21,7 +21,8 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// resumeTime bounds how long a drained node is asked to take part again. A node that was restarted meanwhile does so by itself.
+// resumeTime bounds how long a drained node is asked to take part again. A node that was restarted
+// meanwhile does so by itself.
 const resumeTime = 60 * time.Second
 
 const movePause = 30 * time.Millisecond // between moves
@@ -36,7 +37,8 @@ func (n *node) ask(request func(*grpc.ClientConn) error) error {
 	return request(conn)
 }
 
-// operate does what an operator does, until ctx ends. What cannot be done, since a node is down or cut off, is left.
+// operate does what an operator does, until ctx ends. What cannot be done, since a node is down or
+// cut off, is left.
 func (n *nemesis) operate(ctx context.Context, f Fault) {
 	switch f.Kind {
 	case Move:
@@ -167,7 +169,8 @@ func (n *nemesis) resume(node *node) {
 	}
 }
 
-// replace removes a node that has ended from the cluster, and its data with it, so that its next start makes a new member of it.
+// replace removes a node that has ended from the cluster, and its data with it, so that its next
+// start makes a new member of it.
 func (n *nemesis) replace(gone *node) error {
 	ctx, cancel := context.WithTimeout(context.Background(), resumeTime)
 	defer cancel()

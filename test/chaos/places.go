@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// place is one of the queues that serve the same purpose for the whole round: there are Nodes classic ones, each led by another node in the
-// beginning, and as many quorum queues.
+// place is one of the queues that serve the same purpose for the whole round: there are Nodes
+// classic ones, each led by another node in the beginning, and as many quorum queues.
 type place int
 
 // places returns all, or those of quorum queues.
@@ -35,8 +35,9 @@ func (p place) queue(purpose string) string {
 	return fmt.Sprintf("%s%d", purpose, p.node())
 }
 
-// Most of what comes to a kept queue stays until the end. What consumers reject from a lettered queue goes to one that another node leads, and
-// so does what gets too old in an aging one, or is too much for it.
+// Most of what comes to a kept queue stays until the end. What consumers reject from a lettered
+// queue goes to one that another node leads, and so does what gets too old in an aging one, or is
+// too much for it.
 func consumedQueue(p place) string { return p.queue(consumedPrefix) }
 func keptQueue(p place) string     { return p.queue("kept-") }
 func letteredQueue(p place) string { return p.queue(letteredPrefix) }

@@ -26,14 +26,14 @@ const (
 	Slow    FaultKind = "slow"     // the link between two nodes has a delay
 	Narrow  FaultKind = "narrow"   // the link between two nodes carries little
 
-	// Reroute is in no plan. A node has gone back from a relay to the direct link, some seconds after
-	// a fault of that, which closes its connections to the other node.
+	// Reroute is in no plan. A node has gone back from a relay to the direct link, some seconds
+	// after a fault of that, which closes its connections to the other node.
 	Reroute FaultKind = "reroute"
 
 	// Damage is SIGKILL, and files of the node are truncated, zeroed or have a bit flipped.
 	Damage FaultKind = "damage"
-	// DamageBehind is Damage after another node has been down for a while. All nodes are killed then,
-	// and the only one that has everything comes back last.
+	// DamageBehind is Damage after another node has been down for a while. All nodes are killed
+	// then, and the only one that has everything comes back last.
 	DamageBehind FaultKind = "damage-behind"
 
 	// What an operator does while all that goes on.
@@ -56,7 +56,8 @@ func AllFaults() []FaultKind {
 	return []FaultKind{Kill, KillAll, Restart, Pause, Isolate, Strand, Cut, Hang, Slow, Narrow, Move, Drain, Rebalance, Convert}
 }
 
-// track is what a fault is about. Faults of one track follow each other, those of different ones may hold at a time.
+// track is what a fault is about. Faults of one track follow each other, those of different ones
+// may hold at a time.
 type track int
 
 const (
@@ -138,15 +139,16 @@ type Plan struct {
 	Faults []Fault // by the time of their beginning
 }
 
-// Margins of a plan: faults begin when the clients are at work, and end so that they are seen to recover.
+// Margins of a plan: faults begin when the clients are at work, and end so that they are seen to
+// recover.
 const (
 	planLead = time.Second
 	planTail = time.Second
 )
 
-// NewPlan makes the schedule for a round of that length with nodes numbered from 0. It depends on the arguments alone. Each
-// kind comes once before any comes twice. At most three faults hold at a time: one of links, one of processes, and one thing that an
-// operator does.
+// NewPlan makes the schedule for a round of that length with nodes numbered from 0. It depends on
+// the arguments alone. Each kind comes once before any comes twice. At most three faults hold at a
+// time: one of links, one of processes, and one thing that an operator does.
 func NewPlan(seed uint64, nodes int, length time.Duration, kinds []FaultKind) Plan {
 	var faults, tasks []FaultKind
 	for _, k := range kinds {

@@ -36,7 +36,8 @@ func (p *publisher) work(ch *amqp.Channel) {
 	}
 }
 
-// flow publishes on a channel and records what becomes of each message. One goroutine publishes, another takes the confirms.
+// flow publishes on a channel and records what becomes of each message. One goroutine publishes,
+// another takes the confirms.
 type flow struct {
 	s      *session
 	ch     *amqp.Channel
@@ -65,8 +66,8 @@ func newFlow(s *session, ch *amqp.Channel) (*flow, error) {
 	return f, nil
 }
 
-// publish sends one message, of which m says where to and of what kind it is, when there is room. It returns false when the channel is of
-// no more use.
+// publish sends one message, of which m says where to and of what kind it is, when there is room.
+// It returns false when the channel is of no more use.
 func (f *flow) publish(m Op) bool {
 	defer f.s.limitWait()()
 	select {
@@ -91,7 +92,8 @@ func (f *flow) publish(m Op) bool {
 	return err == nil
 }
 
-// settle takes the answers. A return comes before the confirm of its message, and both are put into their Go channels in that order.
+// settle takes the answers. A return comes before the confirm of its message, and both are put into
+// their Go channels in that order.
 func (f *flow) settle(confirms <-chan amqp.Confirmation, returns <-chan amqp.Return) {
 	defer close(f.ended)
 	for c := range confirms {
@@ -133,7 +135,8 @@ func (f *flow) takeReturns(returns <-chan amqp.Return) {
 	}
 }
 
-// finish waits for the confirms that are still to come, ends the channel and records the rest as unknown.
+// finish waits for the confirms that are still to come, ends the channel and records the rest as
+// unknown.
 func (f *flow) finish() {
 	release := f.s.limitWait()
 	defer release()

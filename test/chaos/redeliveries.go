@@ -7,13 +7,14 @@ import (
 	"time"
 )
 
-// heardAfter is how long a client must go on getting messages after an acknowledgement, so that its node has certainly heard that. What was
-// sent at the end of a connection may be lost with it.
+// heardAfter is how long a client must go on getting messages after an acknowledgement, so that its
+// node has certainly heard that. What was sent at the end of a connection may be lost with it.
 const heardAfter = time.Second
 
-// checkRedeliveries looks at the deliveries of a confirmed message from its own queue. One at most is without the mark of a redelivery, and that
-// is the first one, unless it was on its way over a link that was lost. None comes after an acknowledgement that was not lost, and no dead
-// letter does. What a transaction has committed is not lost even with a process.
+// checkRedeliveries looks at the deliveries of a confirmed message from its own queue. One at most
+// is without the mark of a redelivery, and that is the first one, unless it was on its way over a
+// link that was lost. None comes after an acknowledgement that was not lost, and no dead letter
+// does. What a transaction has committed is not lost even with a process.
 func (c *checker) checkRedeliveries(m *message) {
 	slices.SortStableFunc(m.own, func(a, b *Op) int { return cmp.Compare(a.Start, b.Start) })
 	var first, acked, committed *Op
@@ -49,8 +50,8 @@ func (c *checker) checkRedeliveries(m *message) {
 	}
 }
 
-// sentAway says whether a delivery came while its node was drained, and so over a connection that the node had closed: the client may read
-// it when another client has had the message again.
+// sentAway says whether a delivery came while its node was drained, and so over a connection that
+// the node had closed: the client may read it when another client has had the message again.
 func (c *checker) sentAway(op *Op) bool {
 	return slices.ContainsFunc(c.drains, func(d *Op) bool { return d.Fault.Node == op.Node && d.Start <= op.Start && op.Start <= d.End })
 }

@@ -15,8 +15,8 @@ type Report struct {
 
 	Counts map[Kind]map[Outcome]int
 	Faults map[FaultKind]int
-	// Gaps are the longest times without success while clients were at work: for messages to the queues that each node led first, and
-	// for changes of names anywhere.
+	// Gaps are the longest times without success while clients were at work: for messages to the
+	// queues that each node led first, and for changes of names anywhere.
 	Gaps map[string]time.Duration
 }
 

@@ -36,7 +36,8 @@ const (
 	ReportFile  = "report.txt"
 )
 
-// startTime bounds how long a fresh cluster takes to be of use; workersEnd is what clients get to end in order.
+// startTime bounds how long a fresh cluster takes to be of use; workersEnd is what clients get to
+// end in order.
 const (
 	startTime  = 60 * time.Second
 	workersEnd = 5 * time.Second
@@ -54,9 +55,9 @@ type round struct {
 	errors  int         // error lines in logs
 }
 
-// Run does one round: it starts a cluster, lets clients and the nemesis at it, repairs everything, takes out all messages and
-// checks. The error says that the round could not be done; what is wrong with the broker is in the report. All processes have ended when
-// it returns.
+// Run does one round: it starts a cluster, lets clients and the nemesis at it, repairs everything,
+// takes out all messages and checks. The error says that the round could not be done; what is wrong
+// with the broker is in the report. All processes have ended when it returns.
 func Run(ctx context.Context, o Options) (report *Report, err error) {
 	if o.Length < 5*time.Second {
 		return nil, fmt.Errorf("length of a round %s: at least 5s", o.Length)

@@ -16,12 +16,13 @@ import (
 const (
 	dialTimeout = 3 * time.Second
 	heartbeat   = 2 * time.Second // a connection that is silent for three of them is given up
-	// patience is what one request may take. A broker that is not stopped or cut off answers within its commit timeout.
+	// patience is what one request may take. A broker that is not stopped or cut off answers within
+	// its commit timeout.
 	patience = 12 * time.Second
 )
 
-// session is a client's connection to a node, with one channel that is opened again after an error. One goroutine uses it;
-// closing it from another ends what it waits for.
+// session is a client's connection to a node, with one channel that is opened again after an error.
+// One goroutine uses it; closing it from another ends what it waits for.
 type session struct {
 	node    *node
 	name    string // of the worker
@@ -89,7 +90,8 @@ func (s *session) channel() (*amqp.Channel, error) {
 	return ch, nil
 }
 
-// limitWait ends the connection when the returned function is not called within patience: then what waits for it returns.
+// limitWait ends the connection when the returned function is not called within patience: then what
+// waits for it returns.
 func (s *session) limitWait() (release func()) {
 	t := time.AfterFunc(patience, s.cut)
 	return func() { t.Stop() }
@@ -176,7 +178,8 @@ func outcome(kind Kind, err error) Outcome {
 	case amqp.NotFound:
 		switch {
 		case !strings.Contains(e.Reason, "NOT_FOUND - no "):
-			// The node that leads the queue is down. A declare may have been committed before that was seen.
+			// The node that leads the queue is down. A declare may have been committed before that
+			// was seen.
 			if kind == DeclareQueue {
 				return Unknown
 			}
@@ -306,8 +309,8 @@ func (s *session) unbind(queue, key string) (Outcome, error) {
 	return s.do(Unbind, queue+" "+key, func(ch *amqp.Channel) error { return ch.QueueUnbind(queue, key, bindingExchange, nil) })
 }
 
-// lookBinding publishes a transient message to find out whether it is routed. It needs a session of its own, whose channel is in
-// confirm mode.
+// lookBinding publishes a transient message to find out whether it is routed. It needs a session of
+// its own, whose channel is in confirm mode.
 func (s *session) lookBinding(p *prober, queue, key string) (Outcome, error) {
 	ch, err := s.channel()
 	if err != nil {

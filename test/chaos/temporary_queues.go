@@ -5,8 +5,8 @@ import "fmt"
 // isTemporary says whether a queue goes by itself.
 func (t *Traits) isTemporary() bool { return t != nil && (t.Transient || t.Exclusive) }
 
-// runsEnded returns the nodes whose run ends by the fault for certain, and those whose run the others may end since they cannot
-// reach them.
+// runsEnded returns the nodes whose run ends by the fault for certain, and those whose run the
+// others may end since they cannot reach them.
 func (f *Fault) runsEnded(nodes int) (certain, possible []int) {
 	switch f.Kind {
 	case Kill, Wipe, Damage, Restart:
@@ -22,8 +22,9 @@ func (f *Fault) runsEnded(nodes int) (certain, possible []int) {
 	return certain, possible
 }
 
-// checkTemporaryQueues returns, for each transient queue, what may have taken it away first: the end of the run of its node. It also checks that none
-// is left at the end that had to go. Names of such queues are declared once.
+// checkTemporaryQueues returns, for each transient queue, what may have taken it away first: the
+// end of the run of its node. It also checks that none is left at the end that had to go. Names of
+// such queues are declared once.
 func (c *checker) checkTemporaryQueues() map[string]*Op {
 	endings, lasts := map[string]*Op{}, map[string]*Op{}
 	var faults, moves []*Op
@@ -73,8 +74,9 @@ type queueLocation struct {
 	known bool // it is there and nowhere else
 }
 
-// locate returns where a queue may be when a fault comes. Another node gets a new queue when its client's is being drained or was taken for
-// dead a moment ago, and queues move when an operator asks for that, or for their node to be drained, or for all to be spread.
+// locate returns where a queue may be when a fault comes. Another node gets a new queue when its
+// client's is being drained or was taken for dead a moment ago, and queues move when an operator
+// asks for that, or for their node to be drained, or for all to be spread.
 func (c *checker) locate(declared, fault *Op, faults, moves []*Op) queueLocation {
 	h := queueLocation{declared.Node, !c.disturbed(declared)}
 	for _, m := range moves {

@@ -81,7 +81,8 @@ func (b *bindingClient) run() {
 // serials numbers what must not be named twice in a round.
 var serials atomic.Int64
 
-// shortQueueClient makes queues, uses them and deletes most of them, or has a client of another node do that. No name comes twice.
+// shortQueueClient makes queues, uses them and deletes most of them, or has a client of another
+// node do that. No name comes twice.
 type shortQueueClient struct {
 	w   *workers
 	s   *session

@@ -9,8 +9,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// txClient publishes and acknowledges in transactions. Nothing is recorded of what it publishes and does not commit, because no client may
-// ever get it.
+// txClient publishes and acknowledges in transactions. Nothing is recorded of what it publishes and
+// does not commit, because no client may ever get it.
 type txClient struct {
 	w   *workers
 	s   *session
@@ -101,8 +101,8 @@ func (t *txClient) publish(ch *amqp.Channel, n int) (published []Op, err error) 
 	return published, nil
 }
 
-// recordPublished records messages whose commit was answered, or came to err: then any of them may have been taken. Those that no queue
-// has were returned before the answer.
+// recordPublished records messages whose commit was answered, or came to err: then any of them may
+// have been taken. Those that no queue has were returned before the answer.
 func (t *txClient) recordPublished(published []Op, err error) {
 	returned := map[string]string{}
 	for more := err == nil; more; {

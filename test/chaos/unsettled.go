@@ -14,10 +14,12 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// settleTime is how long deliveries may count as unsettled after all clients have settled what they had.
+// settleTime is how long deliveries may count as unsettled after all clients have settled what they
+// had.
 const settleTime = 15 * time.Second
 
-// lookForUnsettled waits until no queue has deliveries that are not settled: no client has any more.
+// lookForUnsettled waits until no queue has deliveries that are not settled: no client has any
+// more.
 func (e *finalCheck) lookForUnsettled(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, settleTime)
 	defer cancel()

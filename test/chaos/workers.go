@@ -43,7 +43,8 @@ type workers struct {
 	quorumOnly bool // as in Options
 }
 
-// usedNames are the names that clients have used besides those that are there for the whole round. It is safe for concurrent use.
+// usedNames are the names that clients have used besides those that are there for the whole round.
+// It is safe for concurrent use.
 type usedNames struct {
 	mu      sync.Mutex
 	names   map[string]Kind // by the kind of the look for it
@@ -130,7 +131,8 @@ func (w *workers) start() {
 	}
 }
 
-// stop waits until the clients have ended. Their context must have ended. Connections that last longer than limit are cut.
+// stop waits until the clients have ended. Their context must have ended. Connections that last
+// longer than limit are cut.
 func (w *workers) stop(limit time.Duration) {
 	ended := make(chan struct{})
 	go func() {
@@ -148,7 +150,8 @@ func (w *workers) stop(limit time.Duration) {
 	t.Stop()
 }
 
-// onChannels has work use channels of s, one after the other: it returns when one is of no more use, or the round is over.
+// onChannels has work use channels of s, one after the other: it returns when one is of no more
+// use, or the round is over.
 func (w *workers) onChannels(s *session, work func(*amqp.Channel)) {
 	defer s.finish()
 	for w.going() {

@@ -61,7 +61,8 @@ var policyCases = []conformanceCase{
 		< basic.get-ok delivery-tag=1 exchange=pol.x routing-key=k body=1`},
 }
 
-// permissionCases are about what users may do, section 15. The user conf may only touch names that begin with mine.
+// permissionCases are about what users may do, section 15. The user conf may only touch names that
+// begin with mine.
 var permissionCases = []conformanceCase{
 	{id: "S15.1a", about: "no permission entry for the vhost", prepare: user("", "", ""), script: `
 		connect b user=conf password=secret

@@ -46,7 +46,8 @@ func (b *ballast) load(*run) (err error) {
 	return nil
 }
 
-// drop also gives back what other nodes of this process have thrown away meanwhile, which counts as well.
+// drop also gives back what other nodes of this process have thrown away meanwhile, which counts as
+// well.
 func (b *ballast) drop(*run) error {
 	err := syscall.Munmap(b.pages)
 	debug.FreeOSMemory()
@@ -58,8 +59,8 @@ func withBallast() map[string]func(*run) error {
 	return map[string]func(*run) error{"load": b.load, "drop": b.drop}
 }
 
-// alarmCases are about alarms and flow control, section 13. Nodes notice a shortage within a fraction of a second; the scripts
-// publish until they are blocked.
+// alarmCases are about alarms and flow control, section 13. Nodes notice a shortage within a
+// fraction of a second; the scripts publish until they are blocked.
 var alarmCases = []conformanceCase{
 	{id: "R415", about: "memory alarm: who publishes is blocked, who consumes is not, and all goes on when it is over", on: roomy, do: withBallast(), script: `
 		connect p

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// visit asks a queue that expires after 400 ms for a message, several times, and longer than that in all. A machine that was
-// too slow for that says nothing.
+// visit asks a queue that expires after 400 ms for a message, several times, and longer than that
+// in all. A machine that was too slow for that says nothing.
 func visit(r *run) error {
 	c := r.clients["a"]
 	last, deadline := time.Now(), time.Now().Add(time.Second)

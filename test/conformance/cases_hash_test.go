@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// hashCases are about the exchanges that choose one of their destinations, sections 3.13 to 3.15, which are plugins of RabbitMQ.
+// hashCases are about the exchanges that choose one of their destinations, sections 3.13 to 3.15,
+// which are plugins of RabbitMQ.
 var hashCases = []conformanceCase{
 	{id: "S3.13a", about: "x-consistent-hash: every message goes to one queue, and equal keys to the same", prepare: own,
 		script: spread("x-consistent-hash", "", "1") + `

@@ -1,6 +1,7 @@
 package conformance
 
-// laterCases are about what RabbitMQ has got since 3.10, or as a plugin: recent history, acknowledgement timeouts.
+// laterCases are about what RabbitMQ has got since 3.10, or as a plugin: recent history,
+// acknowledgement timeouts.
 var laterCases = []conformanceCase{
 	{id: "S3.17", about: "x-recent-history: the latest messages come with a binding, in order, but for those that the header keeps out", script: `
 		> exchange.declare exchange=chat type=x-recent-history @x-recent-history-length=2

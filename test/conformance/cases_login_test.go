@@ -28,7 +28,8 @@ func anonymous(password string) *nodeSpec {
 	}}
 }
 
-// loginCases are about connection.start and its answer. What is refused without a word is refused after a pause.
+// loginCases are about connection.start and its answer. What is refused without a word is refused
+// after a pause.
 var loginCases = []conformanceCase{
 	{id: "S1.4", about: "the server properties that clients read", script: `
 		dial b

@@ -14,15 +14,16 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// How long a client waits for a frame: long, or short where the frame is known not to come; quiet where none may come.
+// How long a client waits for a frame: long, or short where the frame is known not to come; quiet
+// where none may come.
 const (
 	long  = 10 * time.Second
 	short = 300 * time.Millisecond
 	quiet = 150 * time.Millisecond
 )
 
-// client is one connection that speaks raw frames. Its reader sorts what arrives by channel, because the order of frames of
-// different channels is not defined.
+// client is one connection that speaks raw frames. Its reader sorts what arrives by channel,
+// because the order of frames of different channels is not defined.
 type client struct {
 	nc       net.Conn
 	patience time.Duration
@@ -61,8 +62,8 @@ func dial(addr string, patience time.Duration) (*client, error) {
 	return c, nil
 }
 
-// begin sends the handshake up to connection.open and takes the answers up to connection.tune. A broker that refuses the login
-// is no error.
+// begin sends the handshake up to connection.open and takes the answers up to connection.tune. A
+// broker that refuses the login is no error.
 func (c *client) begin(l login) error {
 	if err := c.write([]byte(wire.ProtocolHeader)); err != nil {
 		return err
@@ -109,8 +110,8 @@ func (c *client) queue(channel uint16) chan string {
 	return q
 }
 
-// next returns the next frame of the channel as text. The end of the connection is a frame too: the connection.close if there
-// was one, and eof.
+// next returns the next frame of the channel as text. The end of the connection is a frame too: the
+// connection.close if there was one, and eof.
 func (c *client) next(channel uint16) string { return c.await(channel, c.patience) }
 
 // await is next with another patience.
@@ -156,8 +157,8 @@ func (c *client) open(channel uint16) error {
 	return nil
 }
 
-// close says goodbye and waits for the answer, so that what belongs to the connection is gone. A broker that does not
-// read is not waited for longer than for any other frame.
+// close says goodbye and waits for the answer, so that what belongs to the connection is gone. A
+// broker that does not read is not waited for longer than for any other frame.
 func (c *client) close() {
 	if !c.ready { // the broker would not answer
 		c.abandon()
@@ -279,7 +280,8 @@ func (p *content) add(f wire.Frame) error {
 	return err
 }
 
-// expectConfirms checks that every one of the first count publishes is answered once, and that nacked is the one that is refused.
+// expectConfirms checks that every one of the first count publishes is answered once, and that
+// nacked is the one that is refused.
 func expectConfirms(c *client, count, nacked uint64) error {
 	answered := make(map[uint64]string)
 	for uint64(len(answered)) < count {

@@ -14,8 +14,8 @@ import (
 // recordedRows is the number of rows of the recorded traces.
 const recordedRows = 421
 
-// TestLines checks that the cases and tests which docs/behaviour.md cites are there, that no case is left out, and that each row of the traces
-// is a case or in rows.txt.
+// TestLines checks that the cases and tests which docs/behaviour.md cites are there, that no case
+// is left out, and that each row of the traces is a case or in rows.txt.
 func TestLines(t *testing.T) {
 	cases := make(map[string]bool) // and whether something names it
 	for _, c := range allCases() {
@@ -58,7 +58,8 @@ func TestLines(t *testing.T) {
 // item is a line of docs/behaviour.md: its number, and what it cites.
 var item = regexp.MustCompile(`^- \*\*(\d+\.\d+)\*\* .+ \[([^\[\]]+)\]$`)
 
-// readBehaviour returns what each line of docs/behaviour.md cites. All must cite something, and be in order.
+// readBehaviour returns what each line of docs/behaviour.md cites. All must cite something, and be
+// in order.
 func readBehaviour(t *testing.T) map[string]string {
 	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "behaviour.md"))
 	if err != nil {

@@ -13,7 +13,8 @@ import (
 type nodeSpec struct {
 	name   string
 	adjust func(*config.Config) // nil for the usual settings
-	// quorum gives the node quorum queues: those that are declared with a name and without a type, see run.request.
+	// quorum gives the node quorum queues: those that are declared with a name and without a type,
+	// see run.request.
 	quorum bool
 	node   *node.Node
 	dir    string

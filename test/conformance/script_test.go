@@ -15,8 +15,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// script is what a case does, a step a line. An optional letter and number before the arrow name the connection (a by default)
-// and the channel (1 by default); both are opened at their first use.
+// script is what a case does, a step a line. An optional letter and number before the arrow name
+// the connection (a by default) and the channel (1 by default); both are opened at their first use.
 //
 //	> queue.declare queue=q durable @x-max-length=3   sends a method; @ is an entry of its table, or a message header
 //	> basic.publish routing-key=q expiration=5 body=x sends a message: properties by their name
@@ -31,12 +31,15 @@ import (
 //	hear b                                            shows heartbeats from now on, as frames of channel 0
 //	do something                                      calls the case's function of that name
 //
-// The words bare (no client properties), channel-max, frame-max and heartbeat make the login of connect another one. An expectation
-// of (nothing) waits a moment, that of EOF until the peer has closed the socket.
+// The words bare (no client properties), channel-max, frame-max and heartbeat make the login of
+// connect another one. An expectation of (nothing) waits a moment, that of EOF until the peer has
+// closed the socket.
 //
-// Values are 'text', integers of 32 bits, other kinds of numbers with the letter of the wire in front (l:5), x:00 for octets, 1.5,
-// true, false, void, {tables:of,these:ones} and [arrays,of,these]. Anything else is text. Text may have Go's escapes; 61*3 in raw
-// and x*3 as a body are repetitions. Fields that are zero are not shown in expectations; a close is CODE TEXT (CLASS,METHOD).
+// Values are 'text', integers of 32 bits, other kinds of numbers with the letter of the wire in
+// front (l:5), x:00 for octets, 1.5, true, false, void, {tables:of,these:ones} and
+// [arrays,of,these]. Anything else is text. Text may have Go's escapes; 61*3 in raw and x*3 as a
+// body are repetitions. Fields that are zero are not shown in expectations; a close is CODE TEXT
+// (CLASS,METHOD).
 type script string
 
 // run plays a script. It returns the first difference.
@@ -159,12 +162,14 @@ func (r *run) step(line string) error {
 	return fmt.Errorf("no such step")
 }
 
-// declaresQueue says whether the queue type can matter to a script: queues without a name are classic in any case.
+// declaresQueue says whether the queue type can matter to a script: queues without a name are
+// classic in any case.
 func (s script) declaresQueue() bool { return strings.Contains(string(s), "queue.declare queue=") }
 
 var deliveryCount = regexp.MustCompile(` headers=\{x-delivery-count:\d+l\}|,x-delivery-count:\d+l|x-delivery-count:\d+l,`)
 
-// withoutDeliveryCount takes the header out of a frame that only messages of quorum queues have, unless they have a delivery limit.
+// withoutDeliveryCount takes the header out of a frame that only messages of quorum queues have,
+// unless they have a delivery limit.
 func withoutDeliveryCount(frame string) string { return deliveryCount.ReplaceAllString(frame, "") }
 
 // address takes an arrow apart: "b2<" is channel 2 of connection b. arrow is 0 if it is none.

@@ -25,11 +25,13 @@ type conformanceCase struct {
 	id     string
 	about  string
 	script script
-	// prepare changes what only an administrator can; nil if there is nothing. It makes the case one of the own node only.
+	// prepare changes what only an administrator can; nil if there is nothing. It makes the case
+	// one of the own node only.
 	prepare func(t testing.TB, b *cluster.Broker)
 	// do are the functions that the script calls.
 	do map[string]func(*run) error
-	// on is the node with other settings than usual that the case needs. Such a case is one of the own nodes only.
+	// on is the node with other settings than usual that the case needs. Such a case is one of the
+	// own nodes only.
 	on *nodeSpec
 	// alone cases wait and declare nothing: they are played beside all others.
 	alone bool
@@ -45,8 +47,8 @@ type target struct {
 	quorum                      bool      // queues are quorum queues, see run.request
 }
 
-// subject is the broker that the cases are played against, save those that need a node of their own, and list is the file with
-// the cases that are known to differ there.
+// subject is the broker that the cases are played against, save those that need a node of their
+// own, and list is the file with the cases that are known to differ there.
 var (
 	subject *target
 	list    string
@@ -144,7 +146,8 @@ func TestQuorumQueues(t *testing.T) {
 	playOn(t, &nodeSpec{quorum: true}, slices.DeleteFunc(allCases(), func(c conformanceCase) bool { return c.on != nil || c.alone }))
 }
 
-// playOn plays cases against a node that is started for them, those about queues only if it has quorum queues.
+// playOn plays cases against a node that is started for them, those about queues only if it has
+// quorum queues.
 func playOn(t *testing.T, spec *nodeSpec, cases []conformanceCase) {
 	known := readList(t, list)
 	if spec.quorum {
@@ -182,7 +185,8 @@ func TestWaiting(t *testing.T) {
 	}
 }
 
-// TestOwnNodes plays the cases that need a node with settings of their own, with quorum queues as well.
+// TestOwnNodes plays the cases that need a node with settings of their own, with quorum queues as
+// well.
 func TestOwnNodes(t *testing.T) {
 	t.Parallel()
 	if subject.broker == nil {
@@ -274,8 +278,8 @@ func (r *run) clean() {
 	}
 }
 
-// readList reads the cases that are known to differ: an id and the reason a line. A reason that starts with "sometimes" allows
-// both.
+// readList reads the cases that are known to differ: an id and the reason a line. A reason that
+// starts with "sometimes" allows both.
 func readList(t *testing.T, name string) map[string]string {
 	known := make(map[string]string)
 	if name == "" {

@@ -58,7 +58,8 @@ func tableText(t wire.Table) string {
 	return "{" + strings.Join(parts, ",") + "}"
 }
 
-// valueText renders a value so that its type shows: l and I are 64 and 32 bit integers, as on the wire.
+// valueText renders a value so that its type shows: l and I are 64 and 32 bit integers, as on the
+// wire.
 func valueText(v wire.Value) string {
 	switch {
 	case v.Kind == wire.KindString:
@@ -98,7 +99,8 @@ func kebab(name string) string {
 	return b.String()
 }
 
-// match compares with a pattern in which … stands for anything; matched is what the last one stands for.
+// match compares with a pattern in which … stands for anything; matched is what the last one stands
+// for.
 func match(pattern, got string) (matched string, ok bool) {
 	parts := strings.Split(pattern, "…")
 	if len(parts) == 1 {

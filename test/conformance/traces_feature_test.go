@@ -1,6 +1,7 @@
 package conformance
 
-// Rows of the recorded traces: queue features: expiry, dead-lettering, limits, priorities, direct reply-to.
+// Rows of the recorded traces: queue features: expiry, dead-lettering, limits, priorities, direct
+// reply-to.
 var featureTraces = []conformanceCase{
 	{id: "R375", about: "x-message-ttl 200: gone after 0.5 s", script: `
 		> queue.declare queue=z1 exclusive @x-message-ttl=200

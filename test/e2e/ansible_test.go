@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// TestAnsible runs Ansible's modules for RabbitMQ, which call RabbitMQ's tools: brokerctl under their names. What is as it shall be is
-// left alone the second time.
+// TestAnsible runs Ansible's modules for RabbitMQ, which call RabbitMQ's tools: brokerctl under
+// their names. What is as it shall be is left alone the second time.
 func TestAnsible(t *testing.T) {
 	t.Parallel()
 	if out, err := run(t, patience, nil, "ansible-galaxy", "collection", "list", "community.rabbitmq"); err != nil || !strings.Contains(out, "community.rabbitmq") {

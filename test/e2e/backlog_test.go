@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// TestBacklog puts many messages into one queue that nobody reads, restarts the broker, and takes them out again. They must
-// come in order, the restart must be quick, and the memory must stay small all the time.
+// TestBacklog puts many messages into one queue that nobody reads, restarts the broker, and takes
+// them out again. They must come in order, the restart must be quick, and the memory must stay
+// small all the time.
 func TestBacklog(t *testing.T) {
 	tests := []struct {
 		name            string

@@ -11,8 +11,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// bystander is a well-behaved client beside hostile ones: it publishes a persistent message, waits for its confirm and its
-// delivery, and begins again.
+// bystander is a well-behaved client beside hostile ones: it publishes a persistent message, waits
+// for its confirm and its delivery, and begins again.
 type bystander struct {
 	t    *testing.T
 	quit chan struct{}
@@ -80,8 +80,9 @@ func startBystander(t *testing.T, b *broker) *bystander {
 	return s
 }
 
-// stop ends the bystander and fails the test when it was not served, or slowly: one round of a hundred may take longer than
-// half a second, which is much more than normal and allows for a busy machine.
+// stop ends the bystander and fails the test when it was not served, or slowly: one round of a
+// hundred may take longer than half a second, which is much more than normal and allows for a busy
+// machine.
 func (s *bystander) stop() {
 	s.t.Helper()
 	close(s.quit)

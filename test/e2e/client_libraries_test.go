@@ -16,8 +16,8 @@ const amqplibVersion = "amqplib@2.3.1"
 // javaClient is where Debian has RabbitMQ's client for Java and what that needs.
 const javaClient = "/usr/share/java/amqp-client.jar:/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-nop.jar"
 
-// library is a client library. Its programs in test/clients are NAME_scenario, which speaks to one node, and for most NAME_worker, which
-// is given the addresses of several.
+// library is a client library. Its programs in test/clients are NAME_scenario, which speaks to one
+// node, and for most NAME_worker, which is given the addresses of several.
 type library struct {
 	name, extension string
 	packages        string // what Debian calls it and what it needs
@@ -26,7 +26,8 @@ type library struct {
 	find            finder
 }
 
-// finder makes the command that runs a program, and its environment. It fails if the library is not there.
+// finder makes the command that runs a program, and its environment. It fails if the library is not
+// there.
 type finder func(t *testing.T, path string) (command, env []string, err error)
 
 var libraries = []library{
@@ -87,7 +88,8 @@ func findAmqplib(t *testing.T, path string) (command, env []string, err error) {
 	return []string{node, path}, env, nil
 }
 
-// program returns the command of a library's program, and its environment. Both last as long as the test.
+// program returns the command of a library's program, and its environment. Both last as long as the
+// test.
 func (l library) program(t *testing.T, kind string) (command, env []string, err error) {
 	t.Helper()
 	return l.find(t, client(t, l.name+"_"+kind+l.extension))
@@ -98,7 +100,8 @@ func (l library) missing(t *testing.T, err error) {
 	missing(t, "no %s (Debian: %s): %v", l.name, l.packages, err)
 }
 
-// TestClients runs the scenarios of each client library on a cluster whose queues are led by all nodes in turn.
+// TestClients runs the scenarios of each client library on a cluster whose queues are led by all
+// nodes in turn.
 func TestClients(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t, 3)

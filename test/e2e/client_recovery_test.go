@@ -23,9 +23,10 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestClientsRecover takes down the nodes of a cluster one after the other, while workers written with several client libraries know
-// all of them: each by SIGKILL, and then one in order, which its queues and clients leave before. The workers go on with what living nodes
-// lead, and with the rest when its node is back.
+// TestClientsRecover takes down the nodes of a cluster one after the other, while workers written
+// with several client libraries know all of them: each by SIGKILL, and then one in order, which its
+// queues and clients leave before. The workers go on with what living nodes lead, and with the rest
+// when its node is back.
 func TestClientsRecover(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t, 3)
@@ -98,7 +99,8 @@ type shift struct {
 	orders  int
 }
 
-// work publishes an order to each queue that can be reached, and news for all, until each worker has them.
+// work publishes an order to each queue that can be reached, and news for all, until each worker
+// has them.
 func (s *shift) work(when string) {
 	s.t.Helper()
 	var via *member

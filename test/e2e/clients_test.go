@@ -59,7 +59,8 @@ func debianPython() string {
 	return "/usr/bin/python3"
 }
 
-// TestCelery runs workers of Celery, the common task queue for Python, which speaks AMQP with py-amqp.
+// TestCelery runs workers of Celery, the common task queue for Python, which speaks AMQP with
+// py-amqp.
 func TestCelery(t *testing.T) {
 	t.Parallel()
 	python := debianPython()
@@ -75,8 +76,8 @@ func TestCelery(t *testing.T) {
 	b.stop()
 }
 
-// TestAMQP091Suite runs the integration tests that the authors of amqp091-go wrote for RabbitMQ. The script says which are
-// left out, and why.
+// TestAMQP091Suite runs the integration tests that the authors of amqp091-go wrote for RabbitMQ.
+// The script says which are left out, and why.
 func TestAMQP091Suite(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
@@ -91,8 +92,8 @@ func TestAMQP091Suite(t *testing.T) {
 	b.stop()
 }
 
-// TestRabbitHoleSuite runs the tests that the author of rabbit-hole wrote for RabbitMQ's management API. The script says which are left out, and
-// why.
+// TestRabbitHoleSuite runs the tests that the author of rabbit-hole wrote for RabbitMQ's management
+// API. The script says which are left out, and why.
 func TestRabbitHoleSuite(t *testing.T) {
 	t.Parallel()
 	http := testnet.FreeAddress(t)

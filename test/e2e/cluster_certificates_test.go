@@ -45,7 +45,8 @@ func newAuthority(t *testing.T, dir, name string) *authority {
 	return a
 }
 
-// sign makes a key and the certificate for it, signed by the authority, or by itself while that has no key.
+// sign makes a key and the certificate for it, signed by the authority, or by itself while that has
+// no key.
 func (a *authority) sign(template *x509.Certificate) (der []byte, key *ecdsa.PrivateKey) {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -71,7 +72,8 @@ func (a *authority) equip(m *member) {
 	m.set("cluster.tls.key", key)
 }
 
-// issue makes a certificate for servers and clients on this machine, and returns the files of it and its key.
+// issue makes a certificate for servers and clients on this machine, and returns the files of it
+// and its key.
 func (a *authority) issue(name string) (certFile, keyFile string) {
 	a.t.Helper()
 	der, key := a.sign(&x509.Certificate{

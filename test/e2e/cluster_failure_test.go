@@ -15,11 +15,12 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// detection is how long a node may take to see that another one is gone, on a busy machine: five seconds without a sign of life, the
-// node timeout, and what it takes to agree on it.
+// detection is how long a node may take to see that another one is gone, on a busy machine: five
+// seconds without a sign of life, the node timeout, and what it takes to agree on it.
 const detection = 20 * time.Second
 
-// TestClusterLeaderDies kills the node that leads queues which clients of other nodes use, and starts it again.
+// TestClusterLeaderDies kills the node that leads queues which clients of other nodes use, and
+// starts it again.
 func TestClusterLeaderDies(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3)
@@ -109,7 +110,8 @@ func TestClusterLeaderDies(t *testing.T) {
 	took := dying.start()
 	t.Logf("the node serves again after %s", took.Round(time.Millisecond))
 	g.awaitLinks()
-	// The consumer that does not understand basic.cancel is there again, with what it had. It gets the rest, and what the other one had.
+	// The consumer that does not understand basic.cancel is there again, with what it had. It gets
+	// the rest, and what the other one had.
 	raw.send(1, &wire.BasicAck{DeliveryTag: 0, Multiple: true})
 	raw.expectDeliveries(40)
 	raw.send(1, &wire.BasicAck{DeliveryTag: 0, Multiple: true})
@@ -143,7 +145,8 @@ func noncancellable(t *testing.T, b *broker, queue string) rawConsumer {
 	return r
 }
 
-// expectDeliveries reads n deliveries. Those beyond the prefetch limit come because the ones before are acknowledged here.
+// expectDeliveries reads n deliveries. Those beyond the prefetch limit come because the ones before
+// are acknowledged here.
 func (r rawConsumer) expectDeliveries(n int) {
 	r.t.Helper()
 	for got := 0; got < n; {
@@ -192,8 +195,8 @@ func (r rawConsumer) close() {
 	}
 }
 
-// TestClusterNodeHangs stops a node without ending it, for longer than the others wait for a sign of life: first as the one that
-// leads a queue, then as the one that clients are connected to.
+// TestClusterNodeHangs stops a node without ending it, for longer than the others wait for a sign
+// of life: first as the one that leads a queue, then as the one that clients are connected to.
 func TestClusterNodeHangs(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3)
@@ -268,7 +271,8 @@ func TestClusterNodeHangs(t *testing.T) {
 		t.Errorf("%d messages of 10 were refused after the node went on", nacked)
 	}
 	got := g.nodes[2].takeAll("hung")
-	// The nacked one may have been waiting in a socket; a nack does not promise that it was not taken.
+	// The nacked one may have been waiting in a socket; a nack does not promise that it was not
+	// taken.
 	if got = slices.DeleteFunc(got, func(b string) bool { return b == "m" }); len(got) != 10 {
 		t.Errorf("messages after the node went on: %q", got)
 	}
@@ -278,8 +282,8 @@ func TestClusterNodeHangs(t *testing.T) {
 	}
 }
 
-// TestClusterLinks cuts, hangs and slows the link between two of three nodes, each of which can still reach the third.
-// That relays for them, so their clients notice only a pause.
+// TestClusterLinks cuts, hangs and slows the link between two of three nodes, each of which can
+// still reach the third. That relays for them, so their clients notice only a pause.
 func TestClusterLinks(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3, withWires)
@@ -338,8 +342,8 @@ func TestClusterLinks(t *testing.T) {
 	g.wires.mend(a, b)
 }
 
-// TestClusterPartition cuts one node off from both others. The majority goes on, the one alone refuses changes, and afterwards all
-// have the state of the majority.
+// TestClusterPartition cuts one node off from both others. The majority goes on, the one alone
+// refuses changes, and afterwards all have the state of the majority.
 func TestClusterPartition(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3, withWires)
@@ -405,7 +409,8 @@ func TestClusterPartition(t *testing.T) {
 	}
 }
 
-// TestClusterAlarm starts a cluster of which one node is short of disk space from the beginning: publishers of the others are blocked.
+// TestClusterAlarm starts a cluster of which one node is short of disk space from the beginning:
+// publishers of the others are blocked.
 func TestClusterAlarm(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t, 3)

@@ -19,7 +19,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestClusterForming starts the initial members in the wrong order, lets a fourth one join, and restarts one at another address.
+// TestClusterForming starts the initial members in the wrong order, lets a fourth one join, and
+// restarts one at another address.
 func TestClusterForming(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t, 3)
@@ -42,7 +43,8 @@ func TestClusterForming(t *testing.T) {
 	moved.start()
 	g.awaitLinks()
 
-	// A restart of all: nobody remembers anything but what is on disk, and one has moved again meanwhile.
+	// A restart of all: nobody remembers anything but what is on disk, and one has moved again
+	// meanwhile.
 	for _, m := range g.nodes {
 		m.kill()
 	}
@@ -125,7 +127,8 @@ func (g *group) inProcess(name string, more ...func(*config.Config)) *node.Node 
 	return testnode.Run(g.t, node.Start, testnode.Config(filepath.Join(g.t.TempDir(), "data"), append([]func(*config.Config){member}, more...)...))
 }
 
-// votes returns the members of the metadata group as n sees them, "name" for those with a vote and "(name)" for others.
+// votes returns the members of the metadata group as n sees them, "name" for those with a vote and
+// "(name)" for others.
 func votes(n *node.Node) (list []string) {
 	for _, s := range n.Broker().Cluster().Nodes() {
 		switch {
@@ -139,8 +142,8 @@ func votes(n *node.Node) (list []string) {
 	return list
 }
 
-// TestClusterMembers makes a cluster of six, of which five vote, removes a dead one, whose place the sixth takes, and lets one
-// leave.
+// TestClusterMembers makes a cluster of six, of which five vote, removes a dead one, whose place
+// the sixth takes, and lets one leave.
 func TestClusterMembers(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 2)
@@ -197,8 +200,8 @@ func awaitVotes(t *testing.T, n *node.Node, want string) {
 	}
 }
 
-// TestClusterTLS forms a cluster with certificates in place of a secret, and refuses a node whose certificate another authority has
-// signed, and one without.
+// TestClusterTLS forms a cluster with certificates in place of a secret, and refuses a node whose
+// certificate another authority has signed, and one without.
 func TestClusterTLS(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -239,8 +242,8 @@ func TestClusterTLS(t *testing.T) {
 	}
 }
 
-// TestClusterRemovedWhileCutOff removes a node that lives but cannot be reached. It learns of it when its links are back, sends its
-// clients away and ends.
+// TestClusterRemovedWhileCutOff removes a node that lives but cannot be reached. It learns of it
+// when its links are back, sends its clients away and ends.
 func TestClusterRemovedWhileCutOff(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3, withWires)

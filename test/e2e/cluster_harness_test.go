@@ -16,7 +16,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testnet"
 )
 
-// commitTimeout is cluster.commit_timeout of the clusters here: short, since some tests wait for it.
+// commitTimeout is cluster.commit_timeout of the clusters here: short, since some tests wait for
+// it.
 const commitTimeout = 2 * time.Second
 
 // testSecret is cluster.secret of the clusters here.
@@ -43,10 +44,12 @@ type group struct {
 // groupOption changes how a group is made.
 type groupOption func(*group)
 
-// withWires puts a proxy into each direction of each pair of nodes, so that links can be cut, hung and slowed.
+// withWires puts a proxy into each direction of each pair of nodes, so that links can be cut, hung
+// and slowed.
 func withWires(g *group) { g.wires = newWires(g.t) }
 
-// withPatience has nodes wait for a commit as long as a busy machine may need, where no test waits for a refusal.
+// withPatience has nodes wait for a commit as long as a busy machine may need, where no test waits
+// for a refusal.
 func withPatience(g *group) { g.commitTimeout = patience }
 
 // newGroup prepares n nodes that form a cluster by cluster.initial when they are launched.
@@ -157,7 +160,8 @@ type again struct {
 	ch   *amqp.Channel
 }
 
-// try calls f with an open channel. After an error of f the channel is closed, and the next call opens another.
+// try calls f with an open channel. After an error of f the channel is closed, and the next call
+// opens another.
 func (a *again) try(f func(*amqp.Channel) error) (err error) {
 	if a.ch == nil || a.ch.IsClosed() {
 		if a.conn == nil || a.conn.IsClosed() {
@@ -206,7 +210,8 @@ func refusal(err error) (code int, text string) {
 	return 0, ""
 }
 
-// wantRefusal checks that the broker has refused something with a code and a text that contains all parts.
+// wantRefusal checks that the broker has refused something with a code and a text that contains all
+// parts.
 func wantRefusal(t *testing.T, what string, err error, code int, parts ...string) {
 	t.Helper()
 	got, text := refusal(err)
@@ -219,7 +224,8 @@ func wantRefusal(t *testing.T, what string, err error, code int, parts ...string
 	}
 }
 
-// pause stops the process without its knowledge (SIGSTOP); resume lets it go on. Both may be repeated.
+// pause stops the process without its knowledge (SIGSTOP); resume lets it go on. Both may be
+// repeated.
 func (m *member) pause() {
 	m.t.Helper()
 	m.proc.Signal(syscall.SIGSTOP)
@@ -244,7 +250,8 @@ func (m *member) led(name string, args amqp.Table) {
 	}
 }
 
-// publishAll publishes persistent messages "0", "1", ... to a queue and waits for the confirms. It returns how many were nacked.
+// publishAll publishes persistent messages "0", "1", ... to a queue and waits for the confirms. It
+// returns how many were nacked.
 func (m *member) publishAll(queue string, n int) (nacked int) {
 	m.t.Helper()
 	conn, err := m.tryDial()

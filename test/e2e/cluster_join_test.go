@@ -51,7 +51,8 @@ func (m *member) clusterNodes() int {
 	return len(status.Nodes)
 }
 
-// TestClusterJoinRunning has nodes that run alone become members, and checks that those that cannot go on as before.
+// TestClusterJoinRunning has nodes that run alone become members, and checks that those that cannot
+// go on as before.
 func TestClusterJoinRunning(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 1)
@@ -86,7 +87,8 @@ func TestClusterJoinRunning(t *testing.T) {
 	}
 }
 
-// TestClusterJoinRefused gives each reason for which a running node is not taken in. It serves its clients afterwards.
+// TestClusterJoinRefused gives each reason for which a running node is not taken in. It serves its
+// clients afterwards.
 func TestClusterJoinRefused(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 1)
@@ -163,8 +165,8 @@ func (m *member) refused(address, text string) {
 	m.led("afterwards", nil)
 }
 
-// TestClusterJoinKilled kills a node somewhere on its way into a cluster. It comes back as it was or as a member, and if it was not
-// taken in, another attempt works.
+// TestClusterJoinKilled kills a node somewhere on its way into a cluster. It comes back as it was
+// or as a member, and if it was not taken in, another attempt works.
 func TestClusterJoinKilled(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 1)

@@ -11,8 +11,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// TestClusterDeadLetters has messages expire whose dead-letter queue is on a node that is down. They are counted while they wait, and are all
-// there, in order, when it is back.
+// TestClusterDeadLetters has messages expire whose dead-letter queue is on a node that is down.
+// They are counted while they wait, and are all there, in order, when it is back.
 func TestClusterDeadLetters(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3, withPatience)

@@ -13,8 +13,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// TestClusterLoad declares 10,000 queues with ten bindings each over 1,000 connections on three nodes, and reports how fast that
-// went, how much memory it takes, how long a message takes, and how soon a restarted node serves again.
+// TestClusterLoad declares 10,000 queues with ten bindings each over 1,000 connections on three
+// nodes, and reports how fast that went, how much memory it takes, how long a message takes, and
+// how soon a restarted node serves again.
 func TestClusterLoad(t *testing.T) {
 	if !*long {
 		t.Skip("with -long only")
@@ -81,7 +82,8 @@ func TestClusterLoad(t *testing.T) {
 	}
 }
 
-// parallel calls f for 0 to n-1 on so many goroutines, of which the one with number i has all i modulo workers, in order.
+// parallel calls f for 0 to n-1 on so many goroutines, of which the one with number i has all i
+// modulo workers, in order.
 func parallel(t *testing.T, workers, n int, f func(i int) error) {
 	t.Helper()
 	var done sync.WaitGroup

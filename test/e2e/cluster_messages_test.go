@@ -13,8 +13,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// TestClusterMessages plays the same scenarios for each pair of a node that the client is connected to and a node that leads the
-// queues, and requires that the client sees the same everywhere.
+// TestClusterMessages plays the same scenarios for each pair of a node that the client is connected
+// to and a node that leads the queues, and requires that the client sees the same everywhere.
 func TestClusterMessages(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3)
@@ -66,7 +66,8 @@ func newStage(t *testing.T, name string, client, leader, third *member) *stage {
 	return s
 }
 
-// finish closes the connections and returns what was seen, with names that are the same for all pairs.
+// finish closes the connections and returns what was seen, with names that are the same for all
+// pairs.
 func (s *stage) finish() string {
 	for _, conn := range []*amqp.Connection{s.client, s.leader, s.third} {
 		closeQuietly(conn)
@@ -118,7 +119,8 @@ func (s *stage) publish(exchange, key string, m amqp.Publishing) (acked bool) {
 	return s.publishVia(s.client, exchange, key, m)[0]
 }
 
-// publishVia publishes messages in confirm mode by way of a connection, and returns what became of each.
+// publishVia publishes messages in confirm mode by way of a connection, and returns what became of
+// each.
 func (s *stage) publishVia(conn *amqp.Connection, exchange, key string, messages ...amqp.Publishing) (acked []bool) {
 	s.t.Helper()
 	ch := openChannel(s.t, conn)

@@ -22,8 +22,9 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestMoveBacklog moves a queue with a big backlog to another node while a publisher and a consumer use it. Everything comes once and
-// in order, the memory of both nodes stays small, and the test reports for how long the clients had to wait.
+// TestMoveBacklog moves a queue with a big backlog to another node while a publisher and a consumer
+// use it. Everything comes once and in order, the memory of both nodes stays small, and the test
+// reports for how long the clients had to wait.
 func TestMoveBacklog(t *testing.T) {
 	tests := []struct {
 		name            string
@@ -69,8 +70,9 @@ func TestMoveBacklog(t *testing.T) {
 	}
 }
 
-// TestMovedAutoDelete stops the node that led auto-delete queues before. Their consumers on a third node got the messages by way of that,
-// and must not notice: the queues have not lost their last consumers.
+// TestMovedAutoDelete stops the node that led auto-delete queues before. Their consumers on a third
+// node got the messages by way of that, and must not notice: the queues have not lost their last
+// consumers.
 func TestMovedAutoDelete(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3)
@@ -149,8 +151,8 @@ func (m *member) move(queue, to string) {
 	}
 }
 
-// use is a publisher and a consumer that keep the length of a queue: the consumer takes as many messages as the publisher sends, until
-// that has ended.
+// use is a publisher and a consumer that keep the length of a queue: the consumer takes as many
+// messages as the publisher sends, until that has ended.
 type use struct {
 	t       *testing.T
 	ended   chan struct{} // closed to end the publisher

@@ -10,9 +10,10 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// TestClusterRepetitionsAfterCrash kills the node that leads the sequencer of an exchange while messages are on their way through it, and
-// publishes all of them again by way of the other nodes, as a publisher does who does not know what has arrived. What was confirmed
-// before must not come twice, and nothing may be missing.
+// TestClusterRepetitionsAfterCrash kills the node that leads the sequencer of an exchange while
+// messages are on their way through it, and publishes all of them again by way of the other nodes,
+// as a publisher does who does not know what has arrived. What was confirmed before must not come
+// twice, and nothing may be missing.
 func TestClusterRepetitionsAfterCrash(t *testing.T) {
 	t.Parallel()
 	const n = 6000

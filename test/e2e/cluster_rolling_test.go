@@ -14,8 +14,9 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestClusterRollingRestart restarts all nodes one after the other, in order, while clients on all nodes publish to queues of all
-// nodes and consume from them. No confirmed message is lost, and all clients go on.
+// TestClusterRollingRestart restarts all nodes one after the other, in order, while clients on all
+// nodes publish to queues of all nodes and consume from them. No confirmed message is lost, and all
+// clients go on.
 func TestClusterRollingRestart(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3)
@@ -37,7 +38,8 @@ func TestClusterRollingRestart(t *testing.T) {
 
 func rollingQueue(i int) string { return fmt.Sprintf("rolling-%d", i) }
 
-// rolling are clients that go on while nodes are restarted, and what they know. It is safe for concurrent use.
+// rolling are clients that go on while nodes are restarted, and what they know. It is safe for
+// concurrent use.
 type rolling struct {
 	t *testing.T
 	g *group
@@ -50,8 +52,8 @@ type rolling struct {
 	got  map[string]int  // received: how often
 }
 
-// startRolling declares a queue on each node, and has clients on all nodes publish to each and one consume each, until finish or the end of
-// the test. The first queues have the given arguments.
+// startRolling declares a queue on each node, and has clients on all nodes publish to each and one
+// consume each, until finish or the end of the test. The first queues have the given arguments.
 func startRolling(t *testing.T, g *group, arguments ...amqp.Table) *rolling {
 	t.Helper()
 	arguments = append(arguments, make([]amqp.Table, len(g.nodes))...)
@@ -97,7 +99,8 @@ func (r *rolling) finish() {
 	r.t.Logf("%d messages confirmed, %d of them delivered more than once", len(r.sent), again)
 }
 
-// publish publishes to the queue of node to by way of node from, one message after the other, over as many connections as it takes.
+// publish publishes to the queue of node to by way of node from, one message after the other, over
+// as many connections as it takes.
 func (r *rolling) publish(ctx context.Context, from, to int) {
 	client := &again{b: r.g.nodes[from].broker}
 	defer client.close()
@@ -177,7 +180,8 @@ func (r *rolling) missing() (list []string) {
 	return list
 }
 
-// awaitProgress waits until each publisher has had another message confirmed and something has come.
+// awaitProgress waits until each publisher has had another message confirmed and something has
+// come.
 func (r *rolling) awaitProgress(when string) {
 	r.t.Helper()
 	count := func() map[string]int {

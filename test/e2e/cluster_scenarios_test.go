@@ -10,7 +10,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// scenarios are what TestClusterMessages plays. Each must write down the same wherever the client and the queue are.
+// scenarios are what TestClusterMessages plays. Each must write down the same wherever the client
+// and the queue are.
 var scenarios = []struct {
 	name string
 	play func(*stage)
@@ -38,7 +39,8 @@ var scenarios = []struct {
 	{"two consumers", playTwoConsumers},
 }
 
-// playConfirms publishes transient and persistent messages to a queue and through a fanout, and consumes them in order.
+// playConfirms publishes transient and persistent messages to a queue and through a fanout, and
+// consumes them in order.
 func playConfirms(s *stage) {
 	q := s.queue("q", nil)
 	x := s.name("x")
@@ -262,7 +264,8 @@ func playTransactions(s *stage) {
 	s.get(q, true)
 }
 
-// playDeadLetters lets messages expire, rejects some and drops some, into a queue that another node leads.
+// playDeadLetters lets messages expire, rejects some and drops some, into a queue that another node
+// leads.
 func playDeadLetters(s *stage) {
 	dlq := s.declareOn(s.third, "dlq", nil)
 	route := func(args amqp.Table) amqp.Table {
@@ -316,7 +319,8 @@ func playLengthLimits(s *stage) {
 	}
 }
 
-// playDirectReply has a client ask a server on the leader's node, which answers to the client's pseudo-queue.
+// playDirectReply has a client ask a server on the leader's node, which answers to the client's
+// pseudo-queue.
 func playDirectReply(s *stage) {
 	q := s.queue("q", nil)
 	server := openChannel(s.t, s.leader)

@@ -15,8 +15,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// TestClusterTopology makes each change of the topology from each node and looks at it from all nodes, and then uses what was
-// declared on one node at once on another, again and again.
+// TestClusterTopology makes each change of the topology from each node and looks at it from all
+// nodes, and then uses what was declared on one node at once on another, again and again.
 func TestClusterTopology(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3, withPatience)
@@ -24,7 +24,8 @@ func TestClusterTopology(t *testing.T) {
 	t.Run("read your writes", func(t *testing.T) { readYourWrites(t, g, size(2000, 100_000)) })
 }
 
-// eachOperation declares, binds, unbinds and deletes by way of each node, and checks after each step on each node.
+// eachOperation declares, binds, unbinds and deletes by way of each node, and checks after each
+// step on each node.
 func eachOperation(t *testing.T, g *group) {
 	channels := make([]*again, len(g.nodes))
 	for i, m := range g.nodes {
@@ -45,7 +46,8 @@ func eachOperation(t *testing.T, g *group) {
 			}
 		}
 	}
-	// reaches publishes to an exchange by way of each node and says whether it is routed to the queue.
+	// reaches publishes to an exchange by way of each node and says whether it is routed to the
+	// queue.
 	reaches := func(exchange string, want bool) {
 		t.Helper()
 		for i, c := range channels {
@@ -117,7 +119,8 @@ func eachOperation(t *testing.T, g *group) {
 	}
 }
 
-// publishMandatory publishes a message that must be routed, on a channel of its own, and says whether it was.
+// publishMandatory publishes a message that must be routed, on a channel of its own, and says
+// whether it was.
 func publishMandatory(t *testing.T, conn *amqp.Connection, exchange, key string) (routed bool, err error) {
 	t.Helper()
 	ch, err := conn.Channel()
@@ -147,7 +150,8 @@ func publishMandatory(t *testing.T, conn *amqp.Connection, exchange, key string)
 	}
 }
 
-// readYourWrites declares on one node and uses it on another, n times. Changes of many clients share their commits.
+// readYourWrites declares on one node and uses it on another, n times. Changes of many clients
+// share their commits.
 func readYourWrites(t *testing.T, g *group, n int) {
 	const workers = 50
 	t.Logf("seed %d (repeat with -args -seed %d)", *seed, *seed)
@@ -266,8 +270,8 @@ func (r rereader) once(ctx context.Context, way int, on, by *amqp.Channel, retur
 	}
 }
 
-// TestClusterMinority stops two nodes of three: the third refuses changes of the topology, saying why, and goes on with the queues
-// that it leads.
+// TestClusterMinority stops two nodes of three: the third refuses changes of the topology, saying
+// why, and goes on with the queues that it leads.
 func TestClusterMinority(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3)

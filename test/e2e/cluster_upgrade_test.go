@@ -88,7 +88,8 @@ func (u *upgrade) restore(brokerctl string) {
 }
 
 // roll replaces the release node by node as docs/runbook.md says, while clients use the cluster: no
-// confirmed message is lost, and all nodes know the same topology at every step. Then one node goes back.
+// confirmed message is lost, and all nodes know the same topology at every step. Then one node goes
+// back.
 func (u *upgrade) roll(brokerctl string) {
 	t, g := u.t, u.g
 	r := startRolling(t, g, u.old.arguments()...)
@@ -105,7 +106,8 @@ func (u *upgrade) roll(brokerctl string) {
 	control(t, brokerctl, g.nodes[0], "cluster", "rebalance")
 	r.awaitProgress("the downgrade")
 
-	// Back again: the old program works with what the new one has written, or says that it cannot and leaves it alone.
+	// Back again: the old program works with what the new one has written, or says that it cannot
+	// and leaves it alone.
 	m := g.nodes[2]
 	control(t, brokerctl, m, "nodes", "drain", "--yes")
 	m.stop()
@@ -128,7 +130,8 @@ func (u *upgrade) roll(brokerctl string) {
 	u.checkBodies()
 }
 
-// settles waits until a launched broker accepts connections, or has ended. It returns whether it accepts them.
+// settles waits until a launched broker accepts connections, or has ended. It returns whether it
+// accepts them.
 func (b *broker) settles() bool {
 	b.t.Helper()
 	up := false
@@ -146,8 +149,8 @@ func (b *broker) settles() bool {
 	return up
 }
 
-// buildRevision builds the programs of a commit of this repository. It skips the test where the commit is not in the
-// history.
+// buildRevision builds the programs of a commit of this repository. It skips the test where the
+// commit is not in the history.
 func buildRevision(t *testing.T, revision string) release {
 	t.Helper()
 	if out, err := exec.CommandContext(t.Context(), "git", "rev-parse", "--verify", "--quiet", revision+"^{commit}").CombinedOutput(); err != nil {
@@ -269,7 +272,8 @@ func (u *upgrade) checkBodies() {
 	}
 }
 
-// check looks at the topology from each node, changes it by way of each, and looks for the messages.
+// check looks at the topology from each node, changes it by way of each, and looks for the
+// messages.
 func (u *upgrade) check(after string) {
 	u.t.Helper()
 	for i, m := range u.g.nodes {

@@ -9,7 +9,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testproc"
 )
 
-// wires are the connections between the nodes of a cluster, in a test that fails if they cannot be laid.
+// wires are the connections between the nodes of a cluster, in a test that fails if they cannot be
+// laid.
 type wires struct {
 	t       *testing.T
 	between *testproc.Wires
@@ -30,7 +31,8 @@ func (w *wires) must(err error) {
 	}
 }
 
-// add puts wires between m and all nodes before it and returns the address at which the others reach it.
+// add puts wires between m and all nodes before it and returns the address at which the others
+// reach it.
 func (w *wires) add(m *member) string {
 	w.t.Helper()
 	address, err := w.between.Add(m.proc, m.listen)
@@ -42,7 +44,8 @@ func (w *wires) add(m *member) string {
 // cut ends all connections between two nodes and refuses new ones.
 func (w *wires) cut(a, b *member) { w.between.Cut(a.index, b.index) }
 
-// hang lets nothing through between two nodes any more, without either noticing: what is sent is lost.
+// hang lets nothing through between two nodes any more, without either noticing: what is sent is
+// lost.
 func (w *wires) hang(a, b *member) { w.between.Hang(a.index, b.index) }
 
 // slow delays everything between two nodes by a time in each direction.

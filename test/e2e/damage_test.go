@@ -24,7 +24,8 @@ const (
 	damageMessages = 400 // per queue
 )
 
-// damageBody makes a body that can be checked for damage. Bodies are random, so that none is compressed away.
+// damageBody makes a body that can be checked for damage. Bodies are random, so that none is
+// compressed away.
 func damageBody(r *rand.Rand, queue, n int) []byte {
 	content := fmt.Appendf(nil, "%d %d ", queue, n)
 	for len(content) < 2000 {
@@ -37,8 +38,8 @@ func damageBody(r *rand.Rand, queue, n int) []byte {
 // damageLine is what the log has to say: a warning or an error about damage.
 var damageLine = regexp.MustCompile(`(?i)level=(WARN|ERROR).*(corrupt|damage|torn|truncat|checksum|crc|unreadable|incomplete|lost)`)
 
-// TestDamagedFile damages one file of the stopped broker's messages at a time. It has to start, to say so in its log, to give
-// out no damaged message, and to serve the rest.
+// TestDamagedFile damages one file of the stopped broker's messages at a time. It has to start, to
+// say so in its log, to give out no damaged message, and to serve the rest.
 func TestDamagedFile(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
@@ -106,12 +107,14 @@ func fillDamageQueues(t *testing.T, b *broker, r *rand.Rand) {
 	p.flush()
 }
 
-// messageFile finds the file that holds most of the messages: the one that is largest without the zeros at its end.
+// messageFile finds the file that holds most of the messages: the one that is largest without the
+// zeros at its end.
 func messageFile(t *testing.T, dir string) (path string, content []byte) {
 	t.Helper()
 	largest := 0
 	err := filepath.WalkDir(dir, func(name string, entry fs.DirEntry, err error) error {
-		// The metadata are not meant here: a broker that has lost its queues has no messages to serve.
+		// The metadata are not meant here: a broker that has lost its queues has no messages to
+		// serve.
 		if err != nil || !entry.Type().IsRegular() || strings.Contains(name, "raft") || strings.HasSuffix(name, ".db") {
 			return err
 		}
@@ -143,7 +146,8 @@ func flipBit(r *rand.Rand, content []byte) []byte {
 	return content
 }
 
-// drainDamageQueues takes and checks what is left, and returns how much that is. Every queue has to work.
+// drainDamageQueues takes and checks what is left, and returns how much that is. Every queue has to
+// work.
 func drainDamageQueues(t *testing.T, b *broker) int {
 	t.Helper()
 	ch := b.channel()
@@ -179,7 +183,9 @@ func drainDamageQueues(t *testing.T, b *broker) int {
 	return served
 }
 
-// TestDamagedFileOfAnyKind damages every file in turn, on copies of one data directory: values, tables, logs. Whatever it is, the broker has to start, to serve what can be had, and to have said something if messages are gone.
+// TestDamagedFileOfAnyKind damages every file in turn, on copies of one data directory: values,
+// tables, logs. Whatever it is, the broker has to start, to serve what can be had, and to have said
+// something if messages are gone.
 func TestDamagedFileOfAnyKind(t *testing.T) {
 	t.Parallel()
 	t.Logf("seed %d (repeat with -args -seed %d)", *seed, *seed)
@@ -216,8 +222,8 @@ var damages = []struct {
 	do   func(*rand.Rand, []byte) []byte
 }{{"cut", cutInUse}, {"flip", flipBit}}
 
-// TestDamagedMetadata damages the database of the metadata. The broker may refuse to start, with one clear line; when it starts,
-// all queues have to be there.
+// TestDamagedMetadata damages the database of the metadata. The broker may refuse to start, with
+// one clear line; when it starts, all queues have to be there.
 func TestDamagedMetadata(t *testing.T) {
 	t.Parallel()
 	origin := startBroker(t)
@@ -258,7 +264,8 @@ func TestDamagedMetadata(t *testing.T) {
 	}
 }
 
-// startsOrRefuses starts the broker and reports whether it serves. When it does not, it has to end with one clear line.
+// startsOrRefuses starts the broker and reports whether it serves. When it does not, it has to end
+// with one clear line.
 func startsOrRefuses(t *testing.T, b *broker) bool {
 	t.Helper()
 	b.launch()

@@ -19,7 +19,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestDashboardAnswers has a Prometheus scrape a node that is used, and wants a number for every query of the dashboard.
+// TestDashboardAnswers has a Prometheus scrape a node that is used, and wants a number for every
+// query of the dashboard.
 func TestDashboardAnswers(t *testing.T) {
 	t.Parallel()
 	prometheus, err := exec.LookPath("prometheus")

@@ -19,8 +19,9 @@ const (
 	diskBacklog = 2000 // unanswered publishes; also what consumers may be behind
 )
 
-// TestDiskUse lets a steady flow of persistent messages through, with a consumer that keeps up. The data directory must stay
-// below four times the live data and 1 GiB, and fall below 1 GiB within a minute of the end.
+// TestDiskUse lets a steady flow of persistent messages through, with a consumer that keeps up. The
+// data directory must stay below four times the live data and 1 GiB, and fall below 1 GiB within a
+// minute of the end.
 func TestDiskUse(t *testing.T) {
 	duration := size(15*time.Second, 3*time.Minute)
 	b := startBroker(t)

@@ -15,7 +15,8 @@ var exampleOutput = map[string]string{
 	"ordered":           "ada: created paid sent\nbob: created paid sent\neve: created paid sent\n",
 }
 
-// exampleLanguages are the folders of examples/, with what their programs are called and what runs them.
+// exampleLanguages are the folders of examples/, with what their programs are called and what runs
+// them.
 var exampleLanguages = map[string]struct {
 	extension string
 	find      finder

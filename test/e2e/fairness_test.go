@@ -11,8 +11,10 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// Publishers at full speed do not starve the consumers of their queues, who wait for acknowledgements to be read: they get most of what is
-// published. Where consumers have to wait until the publishers leave them a processor, they get a thousandth. Afterwards the node is small again.
+// Publishers at full speed do not starve the consumers of their queues, who wait for
+// acknowledgements to be read: they get most of what is published. Where consumers have to wait
+// until the publishers leave them a processor, they get a thousandth. Afterwards the node is small
+// again.
 func TestConsumersBesidePublishers(t *testing.T) {
 	program, err := brokerctl()
 	if err != nil {

@@ -59,7 +59,8 @@ func fill(t *testing.T, disk string) string {
 
 const fullDiskBody = 64 * kib
 
-// fullDisk is a broker on a small disk and what it has promised about the queue "full". Each body begins with a number.
+// fullDisk is a broker on a small disk and what it has promised about the queue "full". Each body
+// begins with a number.
 type fullDisk struct {
 	t         *testing.T
 	b         *broker
@@ -68,8 +69,8 @@ type fullDisk struct {
 	acked     map[uint64]bool
 }
 
-// publish publishes up to n messages, one at a time, until the broker takes no more. It returns how that showed, or "" when all
-// were confirmed.
+// publish publishes up to n messages, one at a time, until the broker takes no more. It returns how
+// that showed, or "" when all were confirmed.
 func (f *fullDisk) publish(n int) string {
 	f.t.Helper()
 	conn, err := f.b.tryDial()
@@ -144,8 +145,9 @@ func (f *fullDisk) consume(n int) {
 	}
 }
 
-// TestFullDisk fills the broker's disk, with its own messages and then to the last byte with a foreign file. It has to stop
-// taking messages, stay up, let consumers go on, and take messages again once there is room.
+// TestFullDisk fills the broker's disk, with its own messages and then to the last byte with a
+// foreign file. It has to stop taking messages, stay up, let consumers go on, and take messages
+// again once there is room.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct{ name, minFree string }{{"with alarm", "64MiB"}, {"without alarm", "0"}} {
@@ -168,7 +170,8 @@ func TestFullDisk(t *testing.T) {
 			ballast := fill(t, disk)
 			t.Logf("disk full to the last byte: %s", f.publish(100))
 			f.consume(20)
-			// The result does not matter here; what may not happen is that the broker ends or hangs.
+			// The result does not matter here; what may not happen is that the broker ends or
+			// hangs.
 			if _, err := openChannel(t, b.dial()).QueueDeclare("new", true, false, false, false, nil); err != nil {
 				t.Logf("declare on the full disk: %v", err)
 			}

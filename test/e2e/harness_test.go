@@ -18,11 +18,13 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// patience is how long a test waits for what must happen soon, on a machine that may be busy with other things.
+// patience is how long a test waits for what must happen soon, on a machine that may be busy with
+// other things.
 const patience = testwait.Patience
 
-// broker is a brokerd with its data directory and port; both stay the same over restarts. It belongs to the test's goroutine, but url, dir, proc
-// and the process figures may be used by others while it runs.
+// broker is a brokerd with its data directory and port; both stay the same over restarts. It
+// belongs to the test's goroutine, but url, dir, proc and the process figures may be used by others
+// while it runs.
 type broker struct {
 	t    *testing.T
 	proc *testproc.Process
@@ -30,7 +32,8 @@ type broker struct {
 	addr string
 }
 
-// newBroker prepares a broker with an empty data directory on a free port. The process is killed at the end of the test.
+// newBroker prepares a broker with an empty data directory on a free port. The process is killed at
+// the end of the test.
 func newBroker(t *testing.T, args ...string) *broker {
 	t.Helper()
 	dir := testdir.New(t)
@@ -64,7 +67,8 @@ func (b *broker) keepIn(dir string) {
 	b.proc.Args = append(b.proc.Args, "--data-dir", dir)
 }
 
-// set adds an environment variable for later starts: key is a configuration key such as store.min_free.
+// set adds an environment variable for later starts: key is a configuration key such as
+// store.min_free.
 func (b *broker) set(key, value string) {
 	b.proc.Env = append(b.proc.Env, "BROKERD_"+strings.ToUpper(strings.ReplaceAll(key, ".", "_"))+"="+value)
 }

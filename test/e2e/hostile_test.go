@@ -17,7 +17,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// hostileMemory is what the broker may have resident in the tests of this file, however hostile the clients.
+// hostileMemory is what the broker may have resident in the tests of this file, however hostile the
+// clients.
 const hostileMemory = 300 * mib
 
 // handshakeTimeout is short here, so that a test can wait for it.
@@ -26,8 +27,8 @@ const handshakeTimeout = 2 * time.Second
 // largestMessage is less than usual here, so that a test can soon be beyond it.
 const largestMessage = 16 * mib
 
-// hostile starts a broker and a bystander and runs attack. Afterwards the broker has to be up and small, and the bystander to
-// have been served.
+// hostile starts a broker and a bystander and runs attack. Afterwards the broker has to be up and
+// small, and the bystander to have been served.
 func hostile(t *testing.T, attack func(t *testing.T, b *broker)) {
 	t.Helper()
 	b := newBroker(t)
@@ -88,7 +89,8 @@ func TestRandomBytes(t *testing.T) {
 			payload := random(4 + noise.IntN(1000))
 			frame := wire.AppendFrameHeader(nil, byte(1+noise.IntN(3)), 1, uint32(len(payload)))
 			r.write(append(append(frame, payload...), wire.FrameEnd))
-			// Whether the broker has closed the connection for it, or only the channel, or did not mind: this ends it.
+			// Whether the broker has closed the connection for it, or only the channel, or did not
+			// mind: this ends it.
 			r.send(0, &wire.ConnectionClose{ReplyCode: 200})
 			r.send(0, &wire.ConnectionCloseOk{})
 			r.expectEnd(patience)
@@ -192,8 +194,8 @@ func nestedArrays(depth int) []byte {
 	return b
 }
 
-// TestUnfinishedHandshake leaves connections at different points of the handshake, silent or very slow. All have to be gone
-// soon after the handshake timeout.
+// TestUnfinishedHandshake leaves connections at different points of the handshake, silent or very
+// slow. All have to be gone soon after the handshake timeout.
 func TestUnfinishedHandshake(t *testing.T) {
 	hostile(t, func(t *testing.T, b *broker) {
 		const each = 50
@@ -260,8 +262,8 @@ func TestIdleConnections(t *testing.T) {
 	})
 }
 
-// TestDeadConsumer has a consumer without prefetch limit that never reads its socket, on a queue with much more than fits into
-// memory. What it was sent must be there for others when it is gone.
+// TestDeadConsumer has a consumer without prefetch limit that never reads its socket, on a queue
+// with much more than fits into memory. What it was sent must be there for others when it is gone.
 func TestDeadConsumer(t *testing.T) {
 	hostile(t, func(t *testing.T, b *broker) {
 		const messages, length = 4000, 100 * kib

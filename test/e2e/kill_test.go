@@ -11,11 +11,13 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// killQueues are the queues of TestKill: two reached through a direct exchange, three through a fanout.
+// killQueues are the queues of TestKill: two reached through a direct exchange, three through a
+// fanout.
 var killQueues = []string{"direct-0", "direct-1", "fan-0", "fan-1", "fan-2"}
 
-// TestKill kills the broker with SIGKILL in the middle of publishing, consuming, and changing the topology, several times, and
-// checks after each start that it has kept what it had promised. At the end it does the same with an orderly restart.
+// TestKill kills the broker with SIGKILL in the middle of publishing, consuming, and changing the
+// topology, several times, and checks after each start that it has kept what it had promised. At
+// the end it does the same with an orderly restart.
 func TestKill(t *testing.T) {
 	t.Parallel()
 	t.Logf("seed %d (repeat with -args -seed %d)", *seed, *seed)
@@ -78,8 +80,8 @@ func declareKillQueues(t *testing.T, b *broker) {
 	}
 }
 
-// startKillLoad starts publishers on two connections, consumers of different kinds on two others, and one connection that
-// changes the topology.
+// startKillLoad starts publishers on two connections, consumers of different kinds on two others,
+// and one connection that changes the topology.
 func startKillLoad(b *broker, l *ledger, r *rand.Rand, topo *topology, seqs []int) *load {
 	b.t.Helper()
 	ld := newLoad(b, l, r)

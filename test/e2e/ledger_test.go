@@ -10,9 +10,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// ledger is what a test knows of messages over several runs of a broker, for the contracts: nothing confirmed is lost, what
-// came before a crash comes again with redelivered=true, what was settled for good never comes again, and order holds. It is
-// safe for concurrent use.
+// ledger is what a test knows of messages over several runs of a broker, for the contracts: nothing
+// confirmed is lost, what came before a crash comes again with redelivered=true, what was settled
+// for good never comes again, and order holds. It is safe for concurrent use.
 type ledger struct {
 	mu       sync.Mutex
 	queues   map[string]map[messageID]*copyState
@@ -72,8 +72,8 @@ func (l *ledger) confirmed(id messageID, queues []string) {
 	}
 }
 
-// delivered notes and checks a delivery. It takes the test for one that never puts messages back itself, so that within one run
-// of the broker each message comes once and in order.
+// delivered notes and checks a delivery. It takes the test for one that never puts messages back
+// itself, so that within one run of the broker each message comes once and in order.
 func (l *ledger) delivered(queue, consumer string, d *amqp.Delivery) messageID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -129,7 +129,8 @@ func (l *ledger) settled(queue string, ids []messageID) {
 	}
 }
 
-// settleAcked makes every acknowledgement sent so far a durable one: the broker has processed them all and ended in order.
+// settleAcked makes every acknowledgement sent so far a durable one: the broker has processed them
+// all and ended in order.
 func (l *ledger) settleAcked() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -153,7 +154,8 @@ func (l *ledger) endRun() {
 	}
 }
 
-// missing returns how many confirmed messages of the queue have neither come in this run nor been acknowledged.
+// missing returns how many confirmed messages of the queue have neither come in this run nor been
+// acknowledged.
 func (l *ledger) missing(queue string) (n int, example messageID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,7 +14,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// load publishes and consumes until it is stopped or the broker is gone. Everything goes through a ledger.
+// load publishes and consumes until it is stopped or the broker is gone. Everything goes through a
+// ledger.
 type load struct {
 	t      *testing.T
 	b      *broker
@@ -43,8 +44,9 @@ func (l *load) stop() {
 	l.done.Wait()
 }
 
-// publish keeps up to window unconfirmed persistent messages under way to an exchange, from one channel. nextSeq continues the
-// publisher's numbers over runs. queues are where each message has to arrive.
+// publish keeps up to window unconfirmed persistent messages under way to an exchange, from one
+// channel. nextSeq continues the publisher's numbers over runs. queues are where each message has
+// to arrive.
 func (l *load) publish(conn *amqp.Connection, name, exchange, key string, queues []string, nextSeq *int, window int) {
 	l.t.Helper()
 	ch := openChannel(l.t, conn)
@@ -82,7 +84,8 @@ func (l *load) publish(conn *amqp.Connection, name, exchange, key string, queues
 				handle(c)
 			}
 		}
-		// What was confirmed just before the end counts too: the channel is closed when the connection breaks.
+		// What was confirmed just before the end counts too: the channel is closed when the
+		// connection breaks.
 		for *nextSeq-first > answered {
 			select {
 			case c, ok := <-confirms:
@@ -160,7 +163,8 @@ func (a *acker) run(deliveries <-chan amqp.Delivery, r *rand.Rand) {
 	}
 }
 
-// settle acknowledges everything up to d. From the first kept batch on a consumer acknowledges nothing any more.
+// settle acknowledges everything up to d. From the first kept batch on a consumer acknowledges
+// nothing any more.
 func (a *acker) settle(d *amqp.Delivery, ids []messageID) bool {
 	a.load.ledger.acked(a.queue, ids)
 	if err := d.Ack(true); err != nil {
@@ -175,7 +179,8 @@ func (a *acker) settle(d *amqp.Delivery, ids []messageID) bool {
 	return true
 }
 
-// close closes the consumers' channels in order: every acknowledgement that was sent has then been processed.
+// close closes the consumers' channels in order: every acknowledgement that was sent has then been
+// processed.
 func (l *load) close() {
 	l.t.Helper()
 	for _, a := range l.acks {
@@ -185,7 +190,8 @@ func (l *load) close() {
 	}
 }
 
-// drain takes everything out of the queues, one consumer each, until no confirmed message is missing and the queue is empty.
+// drain takes everything out of the queues, one consumer each, until no confirmed message is
+// missing and the queue is empty.
 func drain(b *broker, l *ledger, queues []string) {
 	b.t.Helper()
 	conn := b.dial()

@@ -24,7 +24,8 @@ var (
 	race   = flag.Bool("race-brokerd", false, "build brokerd with the race detector; memory and time limits are then not checked")
 )
 
-// executable is the brokerd under test. Its directory can be entered by every user, since TestDataDirRefused runs it as nobody.
+// executable is the brokerd under test. Its directory can be entered by every user, since
+// TestDataDirRefused runs it as nobody.
 var executable string
 
 func TestMain(m *testing.M) {

@@ -59,7 +59,8 @@ func (b *broker) cpu() time.Duration {
 	if err != nil {
 		return 0
 	}
-	// The command name in parentheses may hold spaces; user and system time are the 12th and 13th field behind it.
+	// The command name in parentheses may hold spaces; user and system time are the 12th and 13th
+	// field behind it.
 	parts := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 	var ticks int64
 	for _, part := range parts[11:13] {
@@ -79,7 +80,8 @@ func (b *broker) checkPeak(limit int64) {
 	}
 }
 
-// diskUsage returns the bytes that the files below the data directory occupy, or below a part of it, holes not counted.
+// diskUsage returns the bytes that the files below the data directory occupy, or below a part of
+// it, holes not counted.
 func (b *broker) diskUsage(part ...string) int64 {
 	var sum int64
 	err := filepath.WalkDir(filepath.Join(append([]string{b.dir}, part...)...), func(_ string, entry fs.DirEntry, err error) error {
@@ -107,7 +109,8 @@ func ignoreMissing(err error) error {
 	return err
 }
 
-// sample calls f every interval until the returned function is called, which waits for the last call.
+// sample calls f every interval until the returned function is called, which waits for the last
+// call.
 func sample(t *testing.T, interval time.Duration, f func()) (stop func()) {
 	t.Helper()
 	quit := make(chan struct{})

@@ -9,8 +9,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// confirmer publishes persistent messages on a channel of its own in confirm mode and keeps count of the answers. It belongs to
-// one goroutine.
+// confirmer publishes persistent messages on a channel of its own in confirm mode and keeps count
+// of the answers. It belongs to one goroutine.
 type confirmer struct {
 	t        *testing.T
 	ch       *amqp.Channel
@@ -31,7 +31,8 @@ func newConfirmer(t *testing.T, conn *amqp.Connection, window int) *confirmer {
 	return &confirmer{t: t, ch: ch, confirms: ch.NotifyPublish(make(chan amqp.Confirmation, window)), window: window}
 }
 
-// publish sends one message to a queue. When a window of messages is unanswered, it waits for one answer.
+// publish sends one message to a queue. When a window of messages is unanswered, it waits for one
+// answer.
 func (c *confirmer) publish(queue string, body []byte) {
 	c.t.Helper()
 	if c.sent-c.answered >= c.window && !c.answer(patience) {

@@ -17,7 +17,8 @@ import (
 
 var quorumQueue = amqp.Table{"x-queue-type": "quorum"}
 
-// steadyPublisher publishes the numbers 0, 1, ... as persistent messages, some at a time, and counts what the broker says.
+// steadyPublisher publishes the numbers 0, 1, ... as persistent messages, some at a time, and
+// counts what the broker says.
 type steadyPublisher struct {
 	confirmed, nacked atomic.Int64
 	pause             atomic.Int64 // the longest time without an answer, in nanoseconds
@@ -75,7 +76,8 @@ func (p *steadyPublisher) end() {
 	<-p.done
 }
 
-// leaderOfGroups returns the node that leads the replicated queues, when they have one group, and the others.
+// leaderOfGroups returns the node that leads the replicated queues, when they have one group, and
+// the others.
 func (g *group) leaderOfGroups() (leader *member, others []*member) {
 	g.t.Helper()
 	testwait.Until(g.t, "a leader of the replicated queues", func() bool {
@@ -92,7 +94,8 @@ func (g *group) leaderOfGroups() (leader *member, others []*member) {
 	return leader, others
 }
 
-// TestQuorumLeaderDies kills the node that leads a quorum queue while clients of the others use it: they see nothing but a pause.
+// TestQuorumLeaderDies kills the node that leads a quorum queue while clients of the others use it:
+// they see nothing but a pause.
 func TestQuorumLeaderDies(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3)
@@ -201,8 +204,8 @@ func TestQuorumLeaderHangs(t *testing.T) {
 	testwait.Until(t, "the verdict of the failure detector", func() bool { return strings.Contains(others[0].proc.Log(0), "node is silent") })
 }
 
-// TestConvertUnderLoad makes a classic queue a quorum queue while clients of all nodes use it, and that a classic one again, and back, and kills the node that
-// led it.
+// TestConvertUnderLoad makes a classic queue a quorum queue while clients of all nodes use it, and
+// that a classic one again, and back, and kills the node that led it.
 func TestConvertUnderLoad(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3)

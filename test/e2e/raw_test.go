@@ -144,7 +144,8 @@ func (r *raw) expectClose(codes ...wire.ReplyCode) {
 	}
 }
 
-// expectEnd reads until the broker has closed the connection, which must happen within limit. It returns what came before.
+// expectEnd reads until the broker has closed the connection, which must happen within limit. It
+// returns what came before.
 func (r *raw) expectEnd(limit time.Duration) []byte {
 	r.t.Helper()
 	_ = r.conn.SetReadDeadline(time.Now().Add(limit))

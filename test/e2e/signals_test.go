@@ -21,8 +21,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testproc"
 )
 
-// TestTerminate ends a broker under load with SIGTERM: clients are told with code 320, the process ends with 0 in bounded time,
-// and everything confirmed is there at the next start.
+// TestTerminate ends a broker under load with SIGTERM: clients are told with code 320, the process
+// ends with 0 in bounded time, and everything confirmed is there at the next start.
 func TestTerminate(t *testing.T) {
 	b := startBroker(t)
 	conn := b.dial()
@@ -74,8 +74,9 @@ func TestTerminate(t *testing.T) {
 	b.stop()
 }
 
-// TestTerminateDeafClients ends a broker whose clients do not answer connection.close, and one of which does not even read. It
-// must not wait for them for long, and must not leave its own end unfinished.
+// TestTerminateDeafClients ends a broker whose clients do not answer connection.close, and one of
+// which does not even read. It must not wait for them for long, and must not leave its own end
+// unfinished.
 func TestTerminateDeafClients(t *testing.T) {
 	b := startBroker(t)
 	declare(t, b.channel(), "deaf")
@@ -108,8 +109,8 @@ func TestTerminateDeafClients(t *testing.T) {
 	b.stop()
 }
 
-// refused runs brokerd with args, as another user if uid is not 0. It must end by itself with an error: one clear line, which
-// holds want.
+// refused runs brokerd with args, as another user if uid is not 0. It must end by itself with an
+// error: one clear line, which holds want.
 func refused(t *testing.T, uid uint32, want string, args ...string) {
 	t.Helper()
 	cmd := exec.Command(executable, append([]string{"--log-level", "error"}, args...)...)

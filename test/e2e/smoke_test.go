@@ -10,7 +10,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// TestSmoke is the shortest way through the broker; when it fails, no other test here says anything.
+// TestSmoke is the shortest way through the broker; when it fails, no other test here says
+// anything.
 func TestSmoke(t *testing.T) {
 	b := startBroker(t)
 	ch := b.channel()

@@ -46,8 +46,9 @@ const (
 	judged = 12 // rounds after these, at least: of fewer, chance decides
 )
 
-// grown compares the last third of the rounds with the first one. What grows steadily has nearly all of its late figures above nearly all of its early ones:
-// so the lower quartile of these must be above the upper one of those, by more than the slack. It returns both.
+// grown compares the last third of the rounds with the first one. What grows steadily has nearly
+// all of its late figures above nearly all of its early ones: so the lower quartile of these must
+// be above the upper one of those, by more than the slack. It returns both.
 func (f figure) grown(rounds []float64) (before, after float64, yes bool) {
 	rounds = rounds[min(warmUp, len(rounds)):]
 	third := len(rounds) / 3
@@ -59,7 +60,8 @@ func (f figure) grown(rounds []float64) (before, after float64, yes bool) {
 	return before, after, after-before > f.slack
 }
 
-// TestSoakFindsGrowth has small leaks in the rounds of five minutes, in figures that go up and down, and the same figures without.
+// TestSoakFindsGrowth has small leaks in the rounds of five minutes, in figures that go up and
+// down, and the same figures without.
 func TestSoakFindsGrowth(t *testing.T) {
 	for _, c := range []struct {
 		figure      int
@@ -80,8 +82,9 @@ func TestSoakFindsGrowth(t *testing.T) {
 	}
 }
 
-// TestSoak repeats a mixed load on a cluster. In each round one node is stopped or killed and comes back, and the others stay up. Nothing is left of a
-// round at its end, so these must need no more than after the rounds before.
+// TestSoak repeats a mixed load on a cluster. In each round one node is stopped or killed and comes
+// back, and the others stay up. Nothing is left of a round at its end, so these must need no more
+// than after the rounds before.
 func TestSoak(t *testing.T) {
 	if *soak == 0 {
 		t.Skip("-soak says how long")
@@ -180,7 +183,8 @@ func soakRun(t *testing.T, name string, o perf.Options) {
 	}
 }
 
-// soakClients come and go, some without a word, with queues, bindings and consumers of their own, and messages that die.
+// soakClients come and go, some without a word, with queues, bindings and consumers of their own,
+// and messages that die.
 func soakClients(t *testing.T, nodes []*member, round int) {
 	for i := range 100 {
 		conn, err := nodes[i%2].tryDial()
@@ -247,7 +251,8 @@ func soakClient(conn *amqp.Connection, name string) error {
 	return nil
 }
 
-// soakExchange makes a durable exchange with a binding, and deletes it, and has a channel closed by an error.
+// soakExchange makes a durable exchange with a binding, and deletes it, and has a channel closed by
+// an error.
 func soakExchange(conn *amqp.Connection, ch *amqp.Channel, name string) error {
 	if err := ch.ExchangeDeclare(name, "topic", true, false, false, false, nil); err != nil {
 		return err
@@ -328,7 +333,8 @@ func (m *member) metrics() map[string]float64 {
 	return values
 }
 
-// atRest waits until no client is left, and returns the soakFigures: the least of some readings, as a node tidies up for a moment.
+// atRest waits until no client is left, and returns the soakFigures: the least of some readings, as
+// a node tidies up for a moment.
 func (m *member) atRest() []float64 {
 	m.t.Helper()
 	testwait.Until(m.t, "all clients have gone", func() bool { return m.metrics()["brokerd_connections"] == 0 })

@@ -21,8 +21,8 @@ const (
 	unknown // the broker was killed before it answered
 )
 
-// topology declares, deletes, binds and unbinds at random and knows what the broker has answered. It belongs to one goroutine
-// at a time.
+// topology declares, deletes, binds and unbinds at random and knows what the broker has answered.
+// It belongs to one goroutine at a time.
 type topology struct {
 	rand      *rand.Rand
 	queues    [8]presence
@@ -48,7 +48,8 @@ func (p *topology) eachBinding(is func(e, q int) bool, to presence) {
 	}
 }
 
-// change makes one random change. An error other than a broken connection is a problem of the broker.
+// change makes one random change. An error other than a broken connection is a problem of the
+// broker.
 func (p *topology) change(ch *amqp.Channel, l *ledger) error {
 	e, q := p.rand.IntN(len(p.exchanges)), p.rand.IntN(len(p.queues))
 	err := p.attempt(ch, l, e, q)
@@ -85,8 +86,8 @@ func (p *topology) attempt(ch *amqp.Channel, l *ledger, e, q int) error {
 	}
 }
 
-// declareQueue declares a queue that does not exist; messages of an earlier queue of that name must be gone. It puts one
-// message in.
+// declareQueue declares a queue that does not exist; messages of an earlier queue of that name must
+// be gone. It puts one message in.
 func (p *topology) declareQueue(ch *amqp.Channel, l *ledger, q int) error {
 	p.queues[q] = unknown
 	declared, err := ch.QueueDeclare(topologyQueue(q), true, false, false, false, nil)
@@ -183,7 +184,8 @@ func (p *topology) check(t *testing.T, b *broker) {
 	}
 }
 
-// exists finds out with a passive declare, on a channel of its own because its failure closes the channel.
+// exists finds out with a passive declare, on a channel of its own because its failure closes the
+// channel.
 func exists(t *testing.T, conn *amqp.Connection, name string, known *presence, passive func(*amqp.Channel) error) {
 	t.Helper()
 	ch := openChannel(t, conn)

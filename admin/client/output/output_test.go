@@ -136,7 +136,8 @@ func TestManyRows(t *testing.T) {
 	}
 }
 
-// TestAnyText shows that whatever a client calls its objects, programs read the same back and terminals see no control characters.
+// TestAnyText shows that whatever a client calls its objects, programs read the same back and
+// terminals see no control characters.
 func TestAnyText(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(r *rapid.T) {

@@ -24,7 +24,8 @@ func TestMain(m *testing.M) {
 	testwait.Overlap()
 	meta.UseCheapHashes()
 	testdir.PreferMemory()
-	// Badger's table cache has a goroutine for the life of the process, and regexp2 a clock that goes on for a second after a match.
+	// Badger's table cache has a goroutine for the life of the process, and regexp2 a clock that
+	// goes on for a second after a match.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/golang/glog.(*fileSink).flushDaemon"),
 		goleak.IgnoreAnyFunction("github.com/dlclark/regexp2.runClock"))
 }
@@ -55,7 +56,8 @@ type answer struct {
 	body   string
 }
 
-// ask sends a request as a user whose password is his name, guest if it is empty, and nobody if it is "-".
+// ask sends a request as a user whose password is his name, guest if it is empty, and nobody if it
+// is "-".
 func (r *rig) ask(user, method, path, body string, headers ...string) answer {
 	r.t.Helper()
 	q, err := nethttp.NewRequestWithContext(r.t.Context(), method, "http://"+r.node.HTTPAddr()+path, strings.NewReader(body))
@@ -269,7 +271,8 @@ func TestObjects(t *testing.T) {
 	}
 }
 
-// TestNodeOfQueue wishes for another node as the leader of a queue, for which the permissions of the user count all the same.
+// TestNodeOfQueue wishes for another node as the leader of a queue, for which the permissions of
+// the user count all the same.
 func TestNodeOfQueue(t *testing.T) {
 	t.Parallel()
 	r := pair(t)[0]

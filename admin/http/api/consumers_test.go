@@ -67,7 +67,8 @@ func (r *rig) activity(queue string) string {
 	return fmt.Sprintf("%s; single active %v, exclusive %v", rows, single, q["exclusive_consumer_tag"])
 }
 
-// TestActivity asks two nodes for the consumers of queues that the first one leads at first; clients are at both.
+// TestActivity asks two nodes for the consumers of queues that the first one leads at first;
+// clients are at both.
 func TestActivity(t *testing.T) {
 	t.Parallel()
 	nodes := pair(t)

@@ -11,8 +11,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestQueueOfStoppedNode has a message wait at a node that is stopped. The answers of another node have the queue without the stats that only
-// that node knows, and sums of what is known.
+// TestQueueOfStoppedNode has a message wait at a node that is stopped. The answers of another node
+// have the queue without the stats that only that node knows, and sums of what is known.
 func TestQueueOfStoppedNode(t *testing.T) {
 	t.Parallel()
 	r := start(t, func(c *config.Config) { c.Cluster.Listen = "127.0.0.1:0" })

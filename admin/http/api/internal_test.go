@@ -69,7 +69,8 @@ func TestColumns(t *testing.T) {
 	}
 }
 
-// TestSlots gives the place of a request back when its handler panics, and before its answer waits for the client.
+// TestSlots gives the place of a request back when its handler panics, and before its answer waits
+// for the client.
 func TestSlots(t *testing.T) {
 	a := &API{calls: make(chan struct{}, 1)}
 	a.routes = newRouteTable([]route{{method: "GET", path: "panic", need: anybody, handle: func(*call) (any, error) { panic("a mistake") }},
@@ -89,7 +90,8 @@ func TestSlots(t *testing.T) {
 	}
 }
 
-// TestStrangersHoldNoSlot has somebody ask for a session with a large body: it is not read to its end, and takes no place from others meanwhile.
+// TestStrangersHoldNoSlot has somebody ask for a session with a large body: it is not read to its
+// end, and takes no place from others meanwhile.
 func TestStrangersHoldNoSlot(t *testing.T) {
 	a := &API{Options: Options{MaxBody: 1 << 20}, calls: make(chan struct{}, 1), routes: newRouteTable(routes)}
 	read, busy := 0, 0
@@ -198,7 +200,8 @@ func TestInsecure(t *testing.T) {
 	}
 }
 
-// TestSharedSessions makes sessions that count at all nodes with the same secret, until the user gets another password.
+// TestSharedSessions makes sessions that count at all nodes with the same secret, until the user
+// gets another password.
 func TestSharedSessions(t *testing.T) {
 	node := func(secret string) *API {
 		return &API{sessionKey: sync.OnceValue(func() []byte { return newSessionKey(secret) })}

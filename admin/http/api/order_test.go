@@ -25,7 +25,8 @@ func (r *rig) names(path string) (list []string) {
 	return list
 }
 
-// TestOrder compares pages with the whole list: they are put in order in different ways, the list by what it shows.
+// TestOrder compares pages with the whole list: they are put in order in different ways, the list
+// by what it shows.
 func TestOrder(t *testing.T) {
 	t.Parallel()
 	r := start(t)

@@ -9,8 +9,9 @@ import (
 	"github.com/brokerd/brokerd/admin/http/api"
 )
 
-// whoMay are all routes by who may use them: a for administrators, m for monitors, p for policymakers, u for other users of the API. Those in a
-// virtual host are for users with permissions there, and for administrators.
+// whoMay are all routes by who may use them: a for administrators, m for monitors, p for
+// policymakers, u for other users of the API. Those in a virtual host are for users with
+// permissions there, and for administrators.
 var whoMay = map[string]string{
 	"anybody": `GET auth, GET health/checks/ready-to-serve-clients, GET health/checks/is-in-service,
 		GET health/checks/below-node-connection-limit, GET health/checks/reached-target-cluster-size`,
@@ -77,8 +78,8 @@ func allowed(t *testing.T) map[string]string {
 // refusals are what somebody reads who may not use a route, whatever he wants there.
 var refusals = []string{"Not management user", "Not monitor user", "Not administrator user", "User not authorised to access"}
 
-// TestRoles uses each route as each kind of user, with permissions in the virtual host and without, and as nobody. What the routes are asked for
-// is not there, so that they change little.
+// TestRoles uses each route as each kind of user, with permissions in the virtual host and without,
+// and as nobody. What the routes are asked for is not there, so that they change little.
 func TestRoles(t *testing.T) {
 	t.Parallel()
 	r := start(t)

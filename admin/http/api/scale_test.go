@@ -78,8 +78,9 @@ func BenchmarkScale(b *testing.B) {
 	}
 }
 
-// TestPagesCostLittle asks for first pages before and after there are many more queues and connections: the work must not grow with their
-// number. Allocations stand for it, as time tells little on a busy machine.
+// TestPagesCostLittle asks for first pages before and after there are many more queues and
+// connections: the work must not grow with their number. Allocations stand for it, as time tells
+// little on a busy machine.
 func TestPagesCostLittle(t *testing.T) {
 	const few, more = 200, 6000
 	r := start(t)

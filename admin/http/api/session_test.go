@@ -79,7 +79,8 @@ func TestSession(t *testing.T) {
 	}
 }
 
-// TestAllowedOrigin lets a page of another origin in that http.origins names, but not with the session of the page.
+// TestAllowedOrigin lets a page of another origin in that http.origins names, but not with the
+// session of the page.
 func TestAllowedOrigin(t *testing.T) {
 	t.Parallel()
 	r := start(t, func(c *config.Config) { c.HTTP.Origins = []string{"http://other.example"} })

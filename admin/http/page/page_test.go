@@ -41,7 +41,8 @@ func TestHandler(t *testing.T) {
 	}
 }
 
-// TestInline finds nothing in the page that its policy forbids: scripts, styles and handlers in the text, or files from elsewhere.
+// TestInline finds nothing in the page that its policy forbids: scripts, styles and handlers in the
+// text, or files from elsewhere.
 func TestInline(t *testing.T) {
 	text := string(files()["/index.html"].plain)
 	for _, forbidden := range []string{"<style", "<script>", " style=", " onload=", " onclick=", "//"} {

@@ -8,8 +8,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The hash of the test's keys has few distinct values, some of which agree in many low bits, so that deep chains and buckets
-// appear.
+// The hash of the test's keys has few distinct values, some of which agree in many low bits, so
+// that deep chains and buckets appear.
 func poorHash(k int) uint64 {
 	return []uint64{0, 1, 33, 1 << 60, 1<<60 | 1<<5, ^uint64(0)}[k%6]
 }

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// preparedConsuming returns a connection with one consumer and no socket, whose buffer holds n deliveries with the tags from 1.
+// preparedConsuming returns a connection with one consumer and no socket, whose buffer holds n
+// deliveries with the tags from 1.
 func preparedConsuming(o Options, n int) *consuming {
 	r := &run{o: &o, clock: newClock(), latency: newRecorder(1)}
 	b := &consuming{

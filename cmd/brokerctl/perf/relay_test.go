@@ -17,11 +17,13 @@ type relayTarget struct {
 	tag     string
 }
 
-// relayBuffers is how many messages a relay has at a time: one that is read while another one is written.
+// relayBuffers is how many messages a relay has at a time: one that is read while another one is
+// written.
 const relayBuffers = 2
 
-// relay does with the messages of a connection what a broker cannot do without: it reads each into memory and writes it from there. They are all as
-// long as the first one, whose basic.publish, publish bytes long, was read last.
+// relay does with the messages of a connection what a broker cannot do without: it reads each into
+// memory and writes it from there. They are all as long as the first one, whose basic.publish,
+// publish bytes long, was read last.
 func (s *sink) relay(c *conn, send func([]byte), publish int) {
 	to := <-s.relayed
 	var mark [8]byte // stands for the delivery tag
@@ -75,8 +77,8 @@ func (s *sink) relay(c *conn, send func([]byte), publish int) {
 	}
 }
 
-// BenchmarkRelay is the limit of "brokerctl perf scenario large" on this machine: the same clients, and in the broker's place what copies each message from
-// one socket to the other by way of memory.
+// BenchmarkRelay is the limit of "brokerctl perf scenario large" on this machine: the same clients,
+// and in the broker's place what copies each message from one socket to the other by way of memory.
 func BenchmarkRelay(b *testing.B) {
 	for _, size := range []int{100 << 10, 1 << 20} {
 		b.Run(fmt.Sprintf("%dKiB", size>>10), func(b *testing.B) {

@@ -16,8 +16,9 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// sink is a listener that does as little as a broker can: it agrees to everything, discards what is published, and sends each
-// consumer a number of prepared messages. It shows what the load generator can do by itself.
+// sink is a listener that does as little as a broker can: it agrees to everything, discards what is
+// published, and sends each consumer a number of prepared messages. It shows what the load
+// generator can do by itself.
 type sink struct {
 	t          testing.TB
 	listener   net.Listener

@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// BenchmarkSplice passes bodies of 1 MiB on from one socket to another: by way of memory, as a broker does that keeps them, and by splice, with which they stay
-// in the kernel (on Linux). They come in frames of 128 KiB, whose headers are read in both cases.
+// BenchmarkSplice passes bodies of 1 MiB on from one socket to another: by way of memory, as a
+// broker does that keeps them, and by splice, with which they stay in the kernel (on Linux). They
+// come in frames of 128 KiB, whose headers are read in both cases.
 func BenchmarkSplice(b *testing.B) {
 	const frames, header, frame = 8, 8, 128 << 10
 	memory := make([]byte, frame)

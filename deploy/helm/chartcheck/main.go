@@ -1,7 +1,7 @@
-// Command chartcheck lints the chart of brokerd as helm lint does, renders it with several values as helm template does, and reports every object with a
-// field that its type in Kubernetes does not know. It checks the rules in rules.go, and writes
-// the releases that ../pods.py runs to a file. It is a module of its own, so that brokerd does not
-// depend on Kubernetes.
+// Command chartcheck lints the chart of brokerd as helm lint does, renders it with several values
+// as helm template does, and reports every object with a field that its type in Kubernetes does not
+// know. It checks the rules in rules.go, and writes the releases that ../pods.py runs to a file. It
+// is a module of its own, so that brokerd does not depend on Kubernetes.
 //
 //	go run -C deploy/helm/chartcheck . chart.yaml
 package main

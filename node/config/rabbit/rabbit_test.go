@@ -261,7 +261,8 @@ func TestData(t *testing.T) {
 }
 
 // FuzzParsers checks that no text causes a panic, and that none makes the guard of a later file
-// pass. Its seeds are the texts of the tests above, and mutations of them that are the same each run.
+// pass. Its seeds are the texts of the tests above, and mutations of them that are the same each
+// run.
 func FuzzParsers(f *testing.F) {
 	const syntax = "[]{}<>,.'\"\\%#=$():@- \n\xff0"
 	for i, test := range meanings {

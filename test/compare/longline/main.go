@@ -17,7 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// underWay is how many packets the line holds in each direction: some 100 MB, so that it is never what loses one.
+// underWay is how many packets the line holds in each direction: some 100 MB, so that it is never
+// what loses one.
 const underWay = 1 << 16
 
 func main() {

@@ -25,7 +25,8 @@ func (l *load) open() (jetstream.JetStream, error) {
 	return jetstream.New(c, jetstream.WithPublishAsyncMaxPending(window))
 }
 
-// connectStream makes stream i, without the messages of an earlier run. A cluster that has just started cannot do that yet.
+// connectStream makes stream i, without the messages of an earlier run. A cluster that has just
+// started cannot do that yet.
 func (l *load) connectStream(ctx context.Context, i int) (publisher, error) {
 	js, err := l.open()
 	if err != nil {

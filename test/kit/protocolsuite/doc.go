@@ -1,4 +1,5 @@
-// Package protocolsuite holds the tests that every client protocol must pass, against a real broker.
+// Package protocolsuite holds the tests that every client protocol must pass, against a real
+// broker.
 //
 // A protocol supplies a [Driver], which wraps a minimal client. [Run] checks the behaviour that
 // package frontend promises for all protocols, and [Matrix] checks that messages pass between them.

@@ -12,8 +12,8 @@ import (
 // shown is how many bytes of a log a failed test shows at most, the latest ones.
 const shown = 64 << 10
 
-// New returns a logger for nodes of the test. What it was given is shown if the test fails, or at once if BROKERD_TEST_LOG is set.
-// The nodes may go on logging when the test is over.
+// New returns a logger for nodes of the test. What it was given is shown if the test fails, or at
+// once if BROKERD_TEST_LOG is set. The nodes may go on logging when the test is over.
 func New(t testing.TB) *slog.Logger {
 	if os.Getenv("BROKERD_TEST_LOG") != "" {
 		return slog.New(slog.NewTextHandler(os.Stderr, nil))

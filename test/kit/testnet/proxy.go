@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// Proxy passes TCP connections on to a target, and can disturb them. It ends with the test. Its methods are safe for concurrent use.
+// Proxy passes TCP connections on to a target, and can disturb them. It ends with the test. Its
+// methods are safe for concurrent use.
 type Proxy struct {
 	Target string
 

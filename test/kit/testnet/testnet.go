@@ -20,11 +20,13 @@ var (
 	claims  []net.PacketConn // see claim
 )
 
-// reserved is for how long nobody else gets an address: longer than a test takes, and short enough for tests that go on for days.
+// reserved is for how long nobody else gets an address: longer than a test takes, and short enough
+// for tests that go on for days.
 const reserved = time.Hour
 
-// FreeAddress returns a loopback address, host:port, that nobody listens at, not the same one again within an hour, and none that another test
-// process has. The port is below those that the system gives to outgoing connections, so that it is still free when its user comes back after a pause.
+// FreeAddress returns a loopback address, host:port, that nobody listens at, not the same one again
+// within an hour, and none that another test process has. The port is below those that the system
+// gives to outgoing connections, so that it is still free when its user comes back after a pause.
 func FreeAddress(t testing.TB) string {
 	t.Helper()
 	list, err := FreeAddresses(1)
@@ -50,10 +52,12 @@ func FreeAddresses(n int) (list []string, err error) {
 	return list, nil
 }
 
-// Ports are given from blocks, each of which belongs to one process: tests of several packages run at the same time.
+// Ports are given from blocks, each of which belongs to one process: tests of several packages run
+// at the same time.
 const firstPort, blockSize, blocks = 12000, 200, 90
 
-// pick returns a free address in the blocks of this process that nobody was given lately, "" if there is none. givenMu is held.
+// pick returns a free address in the blocks of this process that nobody was given lately, "" if
+// there is none. givenMu is held.
 func pick() string {
 	for _, c := range claims {
 		for _, i := range rand.Perm(blockSize) {
@@ -66,7 +70,8 @@ func pick() string {
 	return ""
 }
 
-// claim makes another block this process's until it ends, by taking the UDP port with which the block begins. It reports whether there was one. givenMu is held.
+// claim makes another block this process's until it ends, by taking the UDP port with which the
+// block begins. It reports whether there was one. givenMu is held.
 func claim() bool {
 	for _, i := range rand.Perm(blocks) {
 		if c, err := net.ListenPacket("udp", loopback(firstPort+i*blockSize)); err == nil {
@@ -79,8 +84,8 @@ func claim() bool {
 
 func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 
-// free reports whether one can listen at address. A process that is being started has all files of this one for a moment: without the
-// lock it might keep the listener open after Close.
+// free reports whether one can listen at address. A process that is being started has all files of
+// this one for a moment: without the lock it might keep the listener open after Close.
 func free(address string) bool {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()

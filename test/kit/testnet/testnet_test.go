@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// TestAddressesOfTwoProcesses forgets what was given, as another process does not know of it: none of the addresses comes again.
+// TestAddressesOfTwoProcesses forgets what was given, as another process does not know of it: none
+// of the addresses comes again.
 func TestAddressesOfTwoProcesses(t *testing.T) {
 	seen := map[string]bool{}
 	for range 2 {

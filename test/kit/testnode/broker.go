@@ -11,8 +11,8 @@ import (
 	"github.com/brokerd/brokerd/store"
 )
 
-// OpenBroker starts a broker of one node with its data in dir, and neither listeners nor a network. It has the vhost / and the user guest.
-// The caller ends it, and its store, with stop.
+// OpenBroker starts a broker of one node with its data in dir, and neither listeners nor a network.
+// It has the vhost / and the user guest. The caller ends it, and its store, with stop.
 func OpenBroker(dir string, log *slog.Logger, adjust ...func(*cluster.Options)) (b *cluster.Broker, stop func() error, err error) {
 	st, err := store.Open(store.Options{Dir: filepath.Join(dir, "store"), Sync: store.SyncOS, Logger: log})
 	if err != nil {

@@ -20,8 +20,8 @@ type Node interface {
 // Start is node.Start. Callers pass it, since the tests of node use this package, too.
 type Start[N Node] func(context.Context, *config.Config, *slog.Logger) (N, error)
 
-// Config returns the settings of a node that is in nobody's way: it has its data in dir, free ports of loopback for clients and other nodes,
-// and no listener for operators but the socket in dir.
+// Config returns the settings of a node that is in nobody's way: it has its data in dir, free ports
+// of loopback for clients and other nodes, and no listener for operators but the socket in dir.
 func Config(dir string, edit ...func(*config.Config)) *config.Config {
 	cfg := config.Default()
 	cfg.DataDir, cfg.Cluster.FoundingWait = dir, 0

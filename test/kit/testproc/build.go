@@ -10,8 +10,9 @@ import (
 	"strings"
 )
 
-// Build compiles a command of this repository, such as brokerd, into a file. Flags are those of go build: -C with a directory first, if the
-// source is another one. Debug information is left out, which halves the time to link.
+// Build compiles a command of this repository, such as brokerd, into a file. Flags are those of go
+// build: -C with a directory first, if the source is another one. Debug information is left out,
+// which halves the time to link.
 func Build(ctx context.Context, command, file string, flags ...string) error {
 	args := slices.Concat([]string{"build"}, flags, []string{"-ldflags=-w", "-o", file, "github.com/brokerd/brokerd/cmd/" + command})
 	build := exec.CommandContext(ctx, "go", args...)
@@ -25,8 +26,8 @@ func Build(ctx context.Context, command, file string, flags ...string) error {
 	return nil
 }
 
-// BuildShared is Build into a directory of its own that all users may enter, for tests that run the program as another one. The caller removes
-// the directory with remove.
+// BuildShared is Build into a directory of its own that all users may enter, for tests that run the
+// program as another one. The caller removes the directory with remove.
 func BuildShared(ctx context.Context, command string, flags ...string) (file string, remove func(), err error) {
 	dir, err := os.MkdirTemp("", command+"-test-")
 	if err != nil {
@@ -44,7 +45,8 @@ func BuildShared(ctx context.Context, command string, flags ...string) (file str
 	return file, remove, nil
 }
 
-// Environment is ours without variables that would configure a broker. Several brokers run at a time, so they serve no HTTP unless told to.
+// Environment is ours without variables that would configure a broker. Several brokers run at a
+// time, so they serve no HTTP unless told to.
 func Environment() []string {
 	ours := slices.DeleteFunc(os.Environ(), func(entry string) bool {
 		return strings.HasPrefix(entry, "BROKERD_") || strings.HasPrefix(entry, "GOMEMLIMIT=")

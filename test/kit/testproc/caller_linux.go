@@ -31,11 +31,13 @@ func HasSocket(pid int, inode string) bool {
 	})
 }
 
-// Lengths of struct inet_diag_req_v2 and struct inet_diag_msg, whose last field is the inode: see sock_diag(7).
+// Lengths of struct inet_diag_req_v2 and struct inet_diag_msg, whose last field is the inode: see
+// sock_diag(7).
 const diagRequestLen, diagAnswerLen = 56, 72
 
-// socketInode returns the number of the IPv4 socket with these two ends, as /proc/PID/fd has it; "" if there is none. It asks the kernel for this one:
-// /proc/net/tcp takes longer with each connection that the machine has had lately, and nodes that are cut off make thousands.
+// socketInode returns the number of the IPv4 socket with these two ends, as /proc/PID/fd has it; ""
+// if there is none. It asks the kernel for this one: /proc/net/tcp takes longer with each
+// connection that the machine has had lately, and nodes that are cut off make thousands.
 func socketInode(local, remote *net.TCPAddr) string {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
 	if err != nil {

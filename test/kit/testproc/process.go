@@ -17,14 +17,16 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// Process is a broker that is started again and again, with the same arguments or changed ones. Whoever changes its fields does so while
-// nobody starts it; its methods are safe for concurrent use. It never outlives the process that started it.
+// Process is a broker that is started again and again, with the same arguments or changed ones.
+// Whoever changes its fields does so while nobody starts it; its methods are safe for concurrent
+// use. It never outlives the process that started it.
 type Process struct {
 	Program string
 	Args    []string
 	Env     []string // beside what [Environment] has
 	LogFile string   // what the process writes is added to it
-	// Lost is told of each process that ended although nobody had asked it to by a signal. It may be nil.
+	// Lost is told of each process that ended although nobody had asked it to by a signal. It may
+	// be nil.
 	Lost func(error)
 
 	mu   sync.Mutex
@@ -64,7 +66,8 @@ func (p *Process) Start() error {
 	return nil
 }
 
-// keep starts a process and waits for its end. The system ends a child with the thread that started it, so that thread stays.
+// keep starts a process and waits for its end. The system ends a child with the thread that started
+// it, so that thread stays.
 func (p *Process) keep(r *run, log *os.File, begun chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -135,7 +138,8 @@ func (p *Process) Kill() {
 	}
 }
 
-// Wait waits until the process is gone, and returns how it ended. The error says that it still runs after limit.
+// Wait waits until the process is gone, and returns how it ended. The error says that it still runs
+// after limit.
 func (p *Process) Wait(limit time.Duration) (*os.ProcessState, error) {
 	r := p.current()
 	if r == nil {
@@ -179,7 +183,8 @@ func (p *Process) Log(offset int) string {
 	return string(content[min(offset, len(content)):])
 }
 
-// Line waits for a line of the log that begins after offset bytes and has all parts. It returns the offset of the next one.
+// Line waits for a line of the log that begins after offset bytes and has all parts. It returns the
+// offset of the next one.
 func (p *Process) Line(offset int, parts ...string) (next int, err error) {
 	r := p.current()
 	for begin := time.Now(); ; {

@@ -32,7 +32,8 @@ func (w *wire) present() fault {
 	return w.fault
 }
 
-// change edits the fault. Connections end when the wire is cut, and when it stops to hang: they have lost something.
+// change edits the fault. Connections end when the wire is cut, and when it stops to hang: they
+// have lost something.
 func (w *wire) change(edit func(*fault)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

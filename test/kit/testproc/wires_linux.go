@@ -9,8 +9,9 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testnet"
 )
 
-// Wires are the connections between the nodes of a cluster, which can be cut, hung and slowed: one wire for each pair. A node
-// advertises one address only, so behind that is a switch, which finds out which process calls and hands the connection to the wire of the pair.
+// Wires are the connections between the nodes of a cluster, which can be cut, hung and slowed: one
+// wire for each pair. A node advertises one address only, so behind that is a switch, which finds
+// out which process calls and hands the connection to the wire of the pair.
 //
 // Nodes count from 0, in the order of Add. What disturbs two nodes does so in both directions.
 type Wires struct {
@@ -30,7 +31,8 @@ type end struct {
 // NewWires returns wires without nodes. The caller closes them.
 func NewWires() *Wires { return &Wires{wires: make(map[[2]int]*wire)} }
 
-// Add puts wires between a node, whose cluster.listen is given, and all that were added before. It returns the address to advertise.
+// Add puts wires between a node, whose cluster.listen is given, and all that were added before. It
+// returns the address to advertise.
 func (w *Wires) Add(p *Process, listen string) (address string, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -79,7 +81,8 @@ func (w *Wires) between(a, b int) *wire {
 // Cut ends all connections between two nodes and refuses new ones.
 func (w *Wires) Cut(a, b int) { w.between(a, b).change(func(f *fault) { f.cut = true }) }
 
-// Hang lets nothing through any more, without either side noticing. The connections end when it is mended.
+// Hang lets nothing through any more, without either side noticing. The connections end when it is
+// mended.
 func (w *Wires) Hang(a, b int) { w.between(a, b).change(func(f *fault) { f.hangs = true }) }
 
 // Slow delays what goes between two nodes, in each direction.
@@ -87,7 +90,8 @@ func (w *Wires) Slow(a, b int, by time.Duration) {
 	w.between(a, b).change(func(f *fault) { f.delay = by })
 }
 
-// Narrow bounds what each connection between two nodes carries, in each direction, to that many KB/s.
+// Narrow bounds what each connection between two nodes carries, in each direction, to that many
+// KB/s.
 func (w *Wires) Narrow(a, b int, rate int) { w.between(a, b).change(func(f *fault) { f.rate = rate }) }
 
 // Mend makes the wire between two nodes whole.

@@ -45,7 +45,8 @@ func Closed(t T, what string, c <-chan struct{}) {
 	}
 }
 
-// Returned calls fn in a goroutine of its own and waits until it returns. So fn may not end the test.
+// Returned calls fn in a goroutine of its own and waits until it returns. So fn may not end the
+// test.
 func Returned(t T, what string, fn func()) {
 	t.Helper()
 	done := make(chan struct{})
