@@ -11,8 +11,8 @@ import (
 // LogLevel is the least level of the logger that Start gets; the command makes its logger with it.
 var LogLevel = new(slog.LevelVar)
 
-// Adjust gives keys of the configuration that are live other values until the node is started again. After an error, a config.Errors,
-// nothing has changed. The value "configured" stands for the one at the start.
+// Adjust changes live settings until the next start. The value "configured" restores the initial
+// one. After an error, which is a config.Errors, nothing has changed.
 func (n *Node) Adjust(values map[string]string) error {
 	n.adjusting.Lock()
 	defer n.adjusting.Unlock()
@@ -41,8 +41,8 @@ func (n *Node) Adjust(values map[string]string) error {
 	return nil
 }
 
-// largeMessages is how many bytes of large messages may be received at a time. Each needs several times its size until it is stored.
+// largeMessages bounds the bytes of large messages in flight. Each needs several times its size.
 func largeMessages(cfg *config.Config) int64 { return max(16<<20, cfg.Memory.Limit/8) }
 
-// messageMemory is what messages get of the memory: half, as the rest is for connections, the store and the garbage collector's headroom.
+// messageMemory leaves half of the limit to connections, the store and the garbage collector.
 func messageMemory(cfg *config.Config) int64 { return cfg.Memory.Limit / 2 }

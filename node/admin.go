@@ -14,7 +14,7 @@ import (
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
-// openAdmin opens the admin API: the Unix socket, and TCP if there is to be one.
+// openAdmin opens the admin API on the Unix socket, and on TCP if that is configured.
 func (n *Node) openAdmin(ctx context.Context) error {
 	var err error
 	if n.admin, err = admin.New(admin.Options{

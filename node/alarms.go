@@ -11,21 +11,19 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// Alarms (docs/behaviour.md 13): while memory or disk are short, connections that publish are blocked.
+// Alarms block publishing connections while memory or disk is short (docs/behaviour.md 13).
 
 const (
-	// watchInterval is how often memory and disk are looked at.
 	watchInterval = 250 * time.Millisecond
-	// An alarm ends when the figure is this far, in percent, on the good side of its limit, so that it does not flap.
+	// An alarm ends only with this margin to its limit, in percent, so that it does not flap.
 	hysteresis = 5
 )
 
-// hardFloor is where the store refuses to write, in bytes: well below the alarm, so that what is under way when the alarm is
-// raised still finds room.
+// hardFloor is the free space at which the store refuses writes. It is well below the alarm, so
+// that messages in flight still fit.
 func hardFloor(minFree int64) int64 { return min(64<<20, max(32<<20, minFree/2)) }
 
-// diskLimit is the free disk space below which publishers are blocked, 0 for no alarm: store.min_free, but not so little that the store
-// would refuse messages before.
+// diskLimit is store.min_free, raised so that the alarm comes before hardFloor; 0 for no alarm.
 func (n *Node) diskLimit() int64 {
 	if want := n.live.Load().Store.MinFree; want != 0 {
 		return max(want, 2*hardFloor(n.cfg.Store.MinFree))
@@ -78,7 +76,7 @@ func (n *Node) watchResources() {
 	}
 }
 
-// short decides about an alarm: left is what is left until the limit.
+// short reports whether an alarm is on, given its previous state and the room left to the limit.
 func short(was bool, left, limit int64) bool {
 	if was {
 		return left < limit*hysteresis/100
@@ -86,8 +84,8 @@ func short(was bool, left, limit int64) bool {
 	return left < 0
 }
 
-// memoryInUse returns the bytes of memory that the process has for itself: resident and not backed by files, which the system
-// can take back. Where that cannot be had, it is what the Go runtime has from the system.
+// memoryInUse returns the resident bytes that are not backed by files, which the system can
+// reclaim. Without /proc it uses the stats of the Go runtime.
 func memoryInUse() int64 {
 	if b, err := os.ReadFile("/proc/self/statm"); err == nil {
 		f := strings.Fields(string(b))

@@ -16,8 +16,7 @@ import (
 	"github.com/brokerd/brokerd/node/datadir"
 )
 
-// Check reads the files that a configuration names as a start does, and returns what a node would refuse to start with. It changes nothing
-// and needs no node.
+// Check reports why a node would refuse cfg or the files that it names. It changes nothing.
 func Check(cfg *config.Config) error {
 	quiet := slog.New(slog.DiscardHandler)
 	problems := append(checkHosts(cfg), datadir.Check(cfg.DataDir), checkPermissions(cfg))
@@ -46,7 +45,7 @@ func Check(cfg *config.Config) error {
 	return errors.Join(problems...)
 }
 
-// checkHosts finds addresses that are none of this machine, or names of no address.
+// checkHosts reports listen addresses that do not resolve or do not belong to this machine.
 func checkHosts(cfg *config.Config) (problems []error) {
 	for _, l := range []struct {
 		key       string
@@ -73,7 +72,6 @@ func checkHosts(cfg *config.Config) (problems []error) {
 	return problems
 }
 
-// amqpCertificates reads the files of amqp.tls.
 func amqpCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, error) {
 	t := &cfg.AMQP.TLS
 	return certs.Load(certs.Options{
@@ -85,7 +83,6 @@ func amqpCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, erro
 	})
 }
 
-// adminCertificates reads the files of admin.tls.
 func adminCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, error) {
 	c := &cfg.Admin
 	o := certs.Options{Field: "admin.tls", Cert: c.Cert, Key: c.Key, CA: c.ClientCA, Logger: log}
@@ -95,7 +92,6 @@ func adminCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, err
 	return certs.Load(o)
 }
 
-// httpCertificates reads the files of http.tls.
 func httpCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, error) {
 	return certs.Load(certs.Options{Field: "http.tls", Cert: cfg.HTTP.Cert, Key: cfg.HTTP.Key, Logger: log})
 }
@@ -110,7 +106,7 @@ func checkPermissions(cfg *config.Config) error {
 	return nil
 }
 
-// checkAlone refuses other nodes for one that does not listen to them.
+// checkAlone refuses peers for a node that has no cluster listener.
 func checkAlone(c *config.Cluster) error {
 	if len(c.Join) > 0 || len(c.Initial) > 0 {
 		return errors.New("cluster.listen is empty, but cluster.join or cluster.initial names other nodes: give it an address")

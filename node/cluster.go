@@ -56,8 +56,7 @@ func (n *Node) openNetwork() (*network.Network, error) {
 	return nil, fmt.Errorf("cluster.listen: %w", err)
 }
 
-// optional says whether a listener was not asked for, so that the node can do without it when its default address is taken: by
-// another node on this machine, most likely.
+// optional reports whether a listener is unconfigured, and may yield its port to another node.
 func (n *Node) optional(key string) bool { return n.cfg.IsDefault(key) }
 
 // clusterID is the id of the cluster that the node belongs to, "" while it is in none.

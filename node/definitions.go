@@ -11,8 +11,7 @@ import (
 	"github.com/brokerd/brokerd/node/config"
 )
 
-// loadDefinitions imports what definitions.load names. An error stops the start: a node without its definitions would refuse
-// clients that are right.
+// loadDefinitions imports definitions.load. An error stops the start, or valid clients would fail.
 func (n *Node) loadDefinitions(ctx context.Context) error {
 	path := n.cfg.Definitions.Load
 	if path == "" {
@@ -47,8 +46,8 @@ func defaultRights(cfg *config.Config) *meta.Rights {
 	return &meta.Rights{Tags: cfg.DefaultUserTags, Configure: p.Configure, Write: p.Write, Read: p.Read}
 }
 
-// unused says whether the cluster has nothing but what its first start made. An earlier start may have failed since, for a mistake
-// in these definitions.
+// unused reports whether the cluster holds only its initial objects. That includes a cluster whose
+// first start failed on invalid definitions.
 func (n *Node) unused() bool {
 	s := n.broker.State()
 	vhosts, users := 0, 0
@@ -61,8 +60,8 @@ func (n *Node) unused() bool {
 	return vhosts == 1 && users == 1 && s.User(n.cfg.DefaultUser) != nil && s.NumQueues() == 0 && s.NumBindings() == 0
 }
 
-// dropDefaultUser deletes the default user of a new cluster, whose password everybody knows, if the definitions have another administrator and do
-// not have this user (docs/behaviour.md 15.6).
+// dropDefaultUser deletes the default user, whose password is well known, if the definitions omit
+// it and have another administrator (docs/behaviour.md 15.6).
 func (n *Node) dropDefaultUser(ctx context.Context, d *definitions.Definitions) error {
 	name := n.cfg.DefaultUser
 	if _, defined := d.User(name); defined || len(d.Administrators()) == 0 && !n.cfg.Definitions.OnlyUsers {

@@ -5,7 +5,7 @@ import (
 	"syscall"
 )
 
-// descriptors returns the open file descriptors of the process and how many it may have, 0 for what is not known.
+// descriptors returns the number of open file descriptors and their limit, 0 if unknown.
 func descriptors() (used, limit int64) {
 	const all = "/proc/self/fd"
 	// Linux 6.2 and later tell the number as the size. Listing 10,000 takes milliseconds.

@@ -20,7 +20,7 @@ import (
 	"github.com/brokerd/brokerd/store/journal"
 )
 
-// What Node.phase says. What the node consists of may be used by HTTP while it serves, and not before.
+// Values of Node.phase. HTTP handlers may use the node's components only in phaseServing.
 const (
 	phaseStarting int32 = iota
 	phaseServing
@@ -37,7 +37,6 @@ var (
 // shortages are the resource alarms of this node.
 type shortages struct{ memory, disk bool }
 
-// openHTTP opens the HTTP listeners, if there are to be any.
 func (n *Node) openHTTP(ctx context.Context) error {
 	if cmp.Or(n.cfg.HTTP.Listen, n.cfg.HTTP.TLSListen, n.cfg.Metrics.Listen) == "" {
 		return nil
@@ -65,7 +64,7 @@ func (n *Node) openHTTP(ctx context.Context) error {
 	})
 }
 
-// openAPI makes the management API, once everything is there that it is about.
+// openAPI creates the management API. All components must be open.
 func (n *Node) openAPI() {
 	c := n.cfg
 	n.api.Store(api.New(api.Options{Broker: n.broker, AMQP: n.server, Admin: n.admin, Host: host{n}, Product: c.AMQP.Product, Version: c.AMQP.Version,
@@ -119,7 +118,6 @@ func (n *Node) notReady() string {
 	return ""
 }
 
-// administrator checks the login of an administrator.
 func (n *Node) administrator(name, password string, loopback bool) error {
 	if n.phase.Load() != phaseServing {
 		return errors.New("the node does not serve, so that logins cannot be checked")

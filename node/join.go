@@ -16,9 +16,9 @@ import (
 	"github.com/brokerd/brokerd/node/datadir"
 )
 
-// A node that runs becomes a member of another cluster by beginning anew in the same process, as one that is started with an empty data
-// directory and cluster.join. Its own metadata wait beside until it is a member: once there is an entry from the leader in the new ones,
-// and not before, the node is bound to them, since it may have voted. Until then every start goes back to the old ones.
+// A running node joins another cluster by restarting in the same process with empty data and
+// cluster.join. Its old metadata are set aside, and every start restores them until the new
+// metadata hold an entry from the leader. From then on the node may have voted, so it must stay.
 
 // joinPatience is how long a node tries to get into a cluster before it goes on alone.
 const joinPatience = 30 * time.Second
@@ -31,8 +31,7 @@ func (n *Node) join(ctx context.Context, address string) ([]string, error) {
 	return n.inbox.join(ctx, address)
 }
 
-// rejoin replaces the node by a member of another cluster or, if that refuses, by one that goes on as
-// before. The administrator is told which.
+// rejoin restarts the node in another cluster or, if refused, as it was, and answers the order.
 func (n *Node) rejoin(ctx context.Context, o *Order) (next *Node, err error) {
 	n.log.Info("joining another cluster: the node begins anew", "address", o.address)
 	n.end(ctx, "the node joins another cluster")
@@ -90,13 +89,12 @@ func rosterFile(dir string) string  { return filepath.Join(dir, "members.json") 
 // replicasDir holds the logs of replicated queues.
 func replicasDir(dir string) string { return filepath.Join(dir, "replicas") }
 
-// asideDir holds the metadata of a node that is about to join another cluster, and asideReplicas its logs of replicated queues: groups of the other cluster
-// may have the same ids.
+// A joining node sets its metadata aside, and its Raft logs because group IDs may collide.
 func asideDir(dir string) string      { return filepath.Join(dir, "metadata-before-join") }
 func asideReplicas(dir string) string { return filepath.Join(dir, "replicas-before-join") }
 
-// setMetadataAside makes the data directory as good as empty. No queue has messages, so what the store holds is garbage; it must go,
-// because the queues of the other cluster may have the same ids.
+// setMetadataAside prepares a join. It deletes the store, which holds only garbage, because the
+// other cluster may use the same queue IDs.
 func setMetadataAside(d *datadir.Dir) error {
 	dir := d.Path()
 	if err := settleMetadata(d); err != nil {
@@ -108,7 +106,7 @@ func setMetadataAside(d *datadir.Dir) error {
 	if err := errors.Join(os.Rename(metadataDir(dir), asideDir(dir)), durable.SyncDir(dir)); err != nil {
 		return err
 	}
-	// An empty directory says that there were no logs, so that those of the attempt go if nothing comes of it.
+	// An empty directory records that there were no logs, so that a failed join deletes its own.
 	if err := os.Rename(replicasDir(dir), asideReplicas(dir)); errors.Is(err, fs.ErrNotExist) {
 		if err := os.Mkdir(asideReplicas(dir), 0o750); err != nil {
 			return err
@@ -147,7 +145,8 @@ func settleMetadata(d *datadir.Dir) error {
 	if !empty {
 		return forgetAside(dir)
 	}
-	if _, err := os.Stat(asideReplicas(dir)); err == nil { // else a crash came before they were set aside
+	// a crash may have come before the rename
+	if _, err := os.Stat(asideReplicas(dir)); err == nil {
 		if err := errors.Join(os.RemoveAll(replicasDir(dir)), os.Rename(asideReplicas(dir), replicasDir(dir))); err != nil {
 			return err
 		}
@@ -159,7 +158,7 @@ func settleMetadata(d *datadir.Dir) error {
 	return errors.Join(os.Rename(asideDir(dir), metadataDir(dir)), durable.SyncDir(dir))
 }
 
-// forgetAside deletes what a node had before it joined a cluster: the metadata last, by which the next start knows that there is something to do.
+// forgetAside deletes the old data. The metadata go last: they tell the next start to resume.
 func forgetAside(dir string) error {
 	if err := os.RemoveAll(asideReplicas(dir)); err != nil {
 		return err

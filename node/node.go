@@ -55,7 +55,7 @@ type Node struct {
 	fatal   chan error // capacity 2, for removed and watchDisk
 	inbox   inbox
 	serving atomic.Pointer[frontend.Server] // server, for those who may come before it
-	// clustered is broker, for those who may come before it is open.
+	// clustered is broker, for goroutines that may run before it is open.
 	clustered atomic.Pointer[cluster.Broker]
 
 	http      []httpListener
@@ -70,11 +70,11 @@ type Node struct {
 	httpCerts  *certs.Source       // nil without TLS
 	api        atomic.Pointer[api.API]
 
-	// configured is cfg without the address of a join. The node that replaces this one starts with it.
+	// configured is cfg without the address of a join. The next Node starts with it.
 	configured *config.Config
 
-	// keysLost says that the store has lost blocks of unknown queues, which may have had no other copy.
-	// It is set during the start.
+	// keysLost is set during the start if the store has lost blocks of unknown queues, which may
+	// have had no other copy.
 	keysLost bool
 
 	excluded  atomic.Bool   // the node is no member of its cluster any more
@@ -86,7 +86,7 @@ type Node struct {
 // Release names this program and its version to clients; the command sets it before Start.
 var Release = "brokerd"
 
-// Start builds and starts a node. ctx bounds the start only: the node outlives it and runs until Shutdown.
+// Start starts a node, which runs until Shutdown. ctx bounds only the start.
 func Start(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Node, error) {
 	if err := checkPermissions(cfg); err != nil {
 		return nil, err
@@ -94,7 +94,7 @@ func Start(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Node, er
 	return start(ctx, cfg, log, settleMetadata)
 }
 
-// start is Start; prepare is called with the data directory once it is open and before anything in it is used.
+// start calls prepare after it opens the data directory and before it uses anything in it.
 func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare func(*datadir.Dir) error) (_ *Node, err error) {
 	logs := admin.NewLogs()
 	n := &Node{cfg: cfg, began: time.Now(), given: log, logs: logs, fatal: make(chan error, 2), stopWatch: make(chan struct{})}
@@ -238,8 +238,7 @@ func (s served) Open(user *auth.Identity, vhost string, connection uint64) (fron
 	return a, nil
 }
 
-// closeConnections implements cluster.Options.CloseConnections. Changes take effect before there is a server; then there are no
-// connections either.
+// closeConnections implements cluster.Options.CloseConnections. There may be no server yet.
 func (n *Node) closeConnections(match func(id uint64, vhost, user string) bool, reason string) {
 	if s := n.serving.Load(); s != nil {
 		s.CloseConnections(reason, func(c frontend.Connection) bool { return match(c.ID, c.VHost, c.User) })
@@ -253,7 +252,6 @@ func (n *Node) refuse(refuse bool) {
 	}
 }
 
-// listenTLS opens the listeners for AMQP over TLS, if any.
 func (n *Node) listenTLS(ctx context.Context) error {
 	t := &n.cfg.AMQP.TLS
 	if len(t.Listen) == 0 {
@@ -293,7 +291,7 @@ func (n *Node) Addrs() []string { return texts(n.server.Addrs(amqp091.Service, f
 // Uptime returns the time since the node began to start.
 func (n *Node) Uptime() time.Duration { return time.Since(n.began) }
 
-// Broker returns the cluster's face on this node, for what is not done over AMQP.
+// Broker returns this node's interface to the cluster.
 func (n *Node) Broker() *cluster.Broker { return n.broker }
 
 // amqpOptions translates the settings of the 0-9-1 handshake. A heartbeat of 0 means none.
@@ -303,7 +301,7 @@ func amqpOptions(cfg *config.Config) amqp091.Options {
 		ChannelMax: a.ChannelMax, FrameMax: a.FrameMax, Heartbeat: cmp.Or(a.Heartbeat, -1)}
 }
 
-// serverOptions translates the configuration: there 0 can mean off, in the options it means the default.
+// serverOptions translates the configuration. In the options 0 means the default and -1 off.
 func serverOptions(cfg *config.Config) frontend.Options {
 	a := &cfg.AMQP
 	o := frontend.Options{
@@ -340,8 +338,8 @@ func serverOptions(cfg *config.Config) frontend.Options {
 	return o
 }
 
-// Shutdown stops the node in order: no new clients, goodbye to those there are, engines and metadata, store. ctx bounds it;
-// when it ends first, the error says what was cut off. What was confirmed is safe in any case.
+// Shutdown gracefully closes the listeners, clients, cluster and store. If ctx ends first, the
+// error names what was cut off. Confirmed messages are safe in any case.
 func (n *Node) Shutdown(ctx context.Context) error {
 	reason := "shutdown"
 	if n.excluded.Load() {
@@ -390,8 +388,8 @@ func (n *Node) takeDown(ctx context.Context, reason string) error {
 	return errors.Join(errs...)
 }
 
-// dismissClients says goodbye to all clients. Those that do not answer are cut in time for the rest of the shutdown. Those that wait for
-// something themselves get it, or an error soon after.
+// dismissClients closes all connections. It cuts unresponsive clients in time for the rest of the
+// shutdown, and soon afterwards fails the requests that are still waiting.
 func (n *Node) dismissClients(ctx context.Context, reason string) {
 	patience := maxGoodbye
 	if deadline, ok := ctx.Deadline(); ok {
@@ -408,5 +406,5 @@ func (n *Node) dismissClients(ctx context.Context, reason string) {
 // maxGoodbye bounds the wait for clients to answer connection.close.
 const maxGoodbye = 3 * time.Second
 
-// Fatal delivers why the node cannot go on: an error, or nil if it has left its cluster as it was told. The receiver shuts it down.
+// Fatal delivers an error, or nil after an ordered leave. The receiver must shut the node down.
 func (n *Node) Fatal() <-chan error { return n.fatal }

@@ -9,7 +9,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// Order is an administrator's request that ends a Node: to join another cluster, to stop, or to exit.
+// Order is an administrator's request that ends a Node: to join another cluster, stop, or exit.
 type Order struct {
 	action  adminv1.NodeAction
 	address string       // of the cluster to join; then there is no action
@@ -57,7 +57,7 @@ func (in inbox) join(ctx context.Context, address string) ([]string, error) {
 	return in.submit(ctx, &Order{address: address})
 }
 
-// Orders delivers orders. The caller of Start passes them to Obey, because another Node replaces n.
+// Orders delivers orders, which the caller of Start must pass to Obey.
 func (n *Node) Orders() <-chan *Order { return n.inbox.orders }
 
 // Obey takes n down and returns the node that replaces it. After an order to stop, it returns only

@@ -19,8 +19,8 @@ type Lost struct {
 	Queues int // that it led
 }
 
-// Recover makes the node of a data directory, which must not run, a cluster of its own, for when a majority of its cluster is lost for
-// ever. It keeps the queues that it leads, with their messages, and everything else that it knows.
+// Recover turns a stopped node into a cluster of one, after the permanent loss of a majority. The
+// node keeps all metadata, and the queues that it leads with their messages.
 func Recover(cfg *config.Config, log *slog.Logger) (lost []Lost, err error) {
 	if _, err := os.Stat(metadataDir(cfg.DataDir)); errors.Is(err, fs.ErrNotExist) { // before a mistyped directory is made
 		return nil, fmt.Errorf("data directory %s has nothing to recover: no node was ever started with it", cfg.DataDir)

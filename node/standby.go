@@ -80,8 +80,8 @@ func (s *standby) run(ctx context.Context, o *Order) (*Node, error) {
 	}
 }
 
-// await returns the next order, with the directory and the socket released. It answers the last order
-// only once the socket is open, so that the next command of a script finds it.
+// await returns the next order, with the directory and the socket released. It answers the last
+// order only once the socket is open, so that the next command of a script finds it.
 func (s *standby) await(ctx context.Context, last *Order, failure error) (_ *Order, flush func(), err error) {
 	closed := make(chan struct{})
 	defer close(closed)
@@ -105,8 +105,8 @@ func (s *standby) await(ctx context.Context, last *Order, failure error) (_ *Ord
 	}
 }
 
-// join starts the node as a member of another cluster. As in RabbitMQ, the cluster's definitions replace
-// its own. Only a reset deletes messages.
+// join starts the node as a member of another cluster. As in RabbitMQ, the cluster's definitions
+// replace its own. Only a reset deletes messages.
 func (s *standby) join(ctx context.Context, address string) (*Node, error) {
 	switch {
 	case s.cfg.Cluster.Listen == "":

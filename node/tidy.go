@@ -11,13 +11,13 @@ import (
 const (
 	// tidyInterval is how often the node looks for memory to give back.
 	tidyInterval = 3 * time.Second
-	// spareMemory is what the process may hold beyond what it needed, in bytes and as a part of that: collecting garbage costs time for
-	// everything that is not.
+	// The tolerated excess is a number of bytes plus a fraction of the live memory, because the
+	// cost of a collection grows with that.
 	spareMemory, sparePart = 32 << 20, 4
 )
 
-// tidier gives memory back to the machine after a burst. The Go runtime does so only after a collection, and a node that has nothing to do any
-// more does not collect for two minutes.
+// tidier returns memory to the system after a burst. The Go runtime does so only after a
+// collection, and an idle process does not collect for two minutes.
 type tidier struct {
 	next      time.Time
 	besides   int64  // what was in use besides messages after the last collection of ours
@@ -39,7 +39,7 @@ func (t *tidier) look(now time.Time, used, messages int64) {
 	}
 }
 
-// due reports whether there is enough to give back that is not being used. allocated is how much was allocated in all.
+// due reports whether enough memory is idle. allocated is the total of all allocations so far.
 func (t *tidier) due(used, messages int64, allocated uint64) bool {
 	lately := int64(allocated - t.allocated)
 	t.allocated = allocated

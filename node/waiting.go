@@ -10,13 +10,12 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// pingAfter is longer than a restart takes beside a majority. Clients are started when ping succeeds,
-// so it must not succeed early without need.
+// pingAfter exceeds a normal restart. Clients start when ping succeeds, so it must not be early.
 const pingAfter = 5 * time.Second
 
 // answerPings lets a member that waits for a majority answer as a stopped node does, until the
-// returned function is called. With cluster.initial_wait the other members may be started only after
-// ping has succeeded here.
+// returned function is called. With cluster.initial_wait the other members may be started only
+// after ping has succeeded here.
 func (n *Node) answerPings() (stop func()) {
 	if n.cfg.Cluster.InitialWait == 0 || n.dir.LastRun() == 0 {
 		return func() {}

@@ -44,7 +44,6 @@ type app struct {
 // defaultTimeout bounds a request; long work has no bound unless --timeout gives one.
 const defaultTimeout = 30 * time.Second
 
-// globalFlags adds the flags that are the same everywhere.
 func (a *app) globalFlags(fs *pflag.FlagSet) {
 	fs.SortFlags = false
 	fs.StringVarP(&a.vhost, "vhost", "p", "/", "virtual host")
@@ -74,7 +73,7 @@ func (a *app) globalFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&a.config, "config", "", "configuration file ("+shownConfigFile+")")
 }
 
-// persistentFlags gives a command and those below it the flags that are the same everywhere, with what completes their values.
+// persistentFlags adds the global flags and their completions to a command and its subcommands.
 func (a *app) persistentFlags(cmd *cobra.Command) {
 	a.globalFlags(cmd.PersistentFlags())
 	if !a.completing {
@@ -95,14 +94,13 @@ func (a *app) persistentFlags(cmd *cobra.Command) {
 	}
 }
 
-// shownConfigFile is where the help says that the configuration file is; it does not depend on who asks.
+// shownConfigFile is the path in the help, which is the same for all users.
 const shownConfigFile = "~/.config/brokerctl/config.yaml"
 
-// connectionSettings are the flags that environment variables (BROKERCTL_USER and so on) and contexts can stand for.
+// connectionSettings are the flags that BROKERCTL_* variables and contexts can also set.
 var connectionSettings = []string{"user", "password-file", "vhost", "tls", "tls-ca", "tls-cert", "tls-key", "tls-server-name",
 	"insecure-skip-verify", "insecure-plaintext"}
 
-// configFile returns the name of the configuration file.
 func (a *app) configFile() string {
 	return cmp.Or(a.config, os.Getenv("BROKERCTL_CONFIG"), client.DefaultConfigFile())
 }
@@ -134,7 +132,6 @@ func (a *app) settings(cmd *cobra.Command) (*viper.Viper, client.Context, error)
 	return v, x, v.MergeConfigMap(x.Settings())
 }
 
-// target finds out where to connect to.
 func (a *app) target(cmd *cobra.Command) (client.Target, error) {
 	v, x, err := a.settings(cmd)
 	if err != nil {
@@ -150,7 +147,7 @@ func (a *app) target(cmd *cobra.Command) (client.Target, error) {
 	if a.address != "" && a.dataDir != "" {
 		return t, usagef("--address and --data-dir are both given; use one")
 	}
-	// An address or directory that is said more closely wins over the other one that is said elsewhere.
+	// The first source that has an address or a directory decides.
 	for _, place := range []client.Context{
 		{Address: a.address, DataDir: a.dataDir},
 		{Address: os.Getenv("BROKERCTL_ADDRESS"), DataDir: os.Getenv("BROKERCTL_DATA_DIR")},
@@ -183,7 +180,6 @@ func splitList(s string) []string {
 	return list
 }
 
-// password finds the password to log in with.
 func (a *app) password(cmd *cobra.Command, v *viper.Viper, user string) (string, error) {
 	if a.passwordFile == "" {
 		if p, ok := os.LookupEnv("BROKERCTL_PASSWORD"); ok {
@@ -205,7 +201,7 @@ func (a *app) password(cmd *cobra.Command, v *viper.Viper, user string) (string,
 // maxSecret bounds a password in bytes.
 const maxSecret = 4096
 
-// readSecretFile reads a password from a file, - for standard input; one line end at its end does not count.
+// readSecretFile reads a password from a file, or - for standard input, and drops one line end.
 func readSecretFile(cmd *cobra.Command, file string) (string, error) {
 	in := cmd.InOrStdin()
 	if file != "-" {
@@ -226,7 +222,6 @@ func readSecretFile(cmd *cobra.Command, file string) (string, error) {
 	return strings.TrimSuffix(strings.TrimSuffix(string(textfile.UTF8(data)), "\n"), "\r"), nil
 }
 
-// promptSecret asks on the terminal.
 func promptSecret(cmd *cobra.Command, prompt string) (string, error) {
 	f, ok := cmd.InOrStdin().(*os.File)
 	if !ok {
@@ -241,7 +236,6 @@ func promptSecret(cmd *cobra.Command, prompt string) (string, error) {
 	return string(secret), nil
 }
 
-// terminal says whether a reader or writer is a terminal.
 func terminal(rw any) bool {
 	f, ok := rw.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
@@ -258,7 +252,7 @@ type call struct {
 	conn   grpc.ClientConnInterface
 	out    io.Writer
 	format output.Format
-	node   string // name of the node that --node of a rabbitmqctl command names, empty for the one that is asked
+	node   string // the target of rabbitmqctl's --node, empty for the connected node
 }
 
 // runFunc is the type of cobra.Command.RunE.
@@ -337,7 +331,6 @@ func (c *call) flagOrArgument(flag string) (string, error) {
 	return c.args[0], nil
 }
 
-// text returns the value of a flag of this command.
 func (c *call) text(flag string) string {
 	s, _ := c.cmd.Flags().GetString(flag)
 	return s
@@ -377,7 +370,7 @@ func inVHosts(run func(c *call, vhost string) error) func(*call) error {
 	}
 }
 
-// chosenVHost returns the virtual host to list for what is shown of all virtual hosts by itself.
+// chosenVHost returns --vhost if it is given, or else "" for all virtual hosts.
 func (c *call) chosenVHost() string {
 	if c.changed("vhost") {
 		return c.vhost
@@ -393,7 +386,7 @@ func (c *call) done(o output.Object, format string, args ...any) error {
 	return writeProblem(output.Item(c.out, c.format, o))
 }
 
-// warn tells people something beside the output.
+// warn prints a message on standard error.
 func (c *call) warn(format string, args ...any) {
 	fmt.Fprintf(c.cmd.ErrOrStderr(), "brokerctl: %s\n", output.Clean(fmt.Sprintf(format, args...)))
 }
@@ -410,7 +403,6 @@ func (c *call) commandLine() string {
 	return strings.TrimSpace(c.cmd.CommandPath() + " " + strings.Join(c.args, " "))
 }
 
-// shownPath makes a path readable in messages.
 func shownPath(path string) string {
 	if path == "-" {
 		return "standard input"
@@ -426,7 +418,6 @@ func (c *call) bounds() (context.Context, context.CancelFunc) {
 	return context.WithCancel(c.ctx)
 }
 
-// println writes a line to standard output.
 func (c *call) println(line string) error {
 	_, err := fmt.Fprintln(c.out, line)
 	return writeProblem(err)

@@ -22,7 +22,6 @@ import (
 
 var backupCommand = noun("backup", "", "Save and restore definitions and messages", backupCreate, backupVerify, backupRestore)
 
-// rateFlag adds the flag of rateOf.
 func rateFlag(fs *pflag.FlagSet) {
 	fs.String("rate", "", "most bytes of messages a second, such as 50MiB; none by default")
 }
@@ -49,7 +48,6 @@ func withDirectory(run func(c *call, dir string) error) func(*call) error {
 	}
 }
 
-// backupProgress shows how far a backup is.
 func (c *call) backupProgress() (tell func(backup.Progress), clear func()) {
 	bar := c.progress("queues")
 	var last time.Time
@@ -152,7 +150,7 @@ func runBackupCreate(c *call, dir string) (err error) {
 		"saved %d queues with %d messages to %s", queues, info.Messages, dir)
 }
 
-// longBounds is bounds for work that has single requests as well, which take as long as they need.
+// longBounds is like bounds, and also lifts the default timeout of unary requests.
 func (c *call) longBounds() (context.Context, context.CancelFunc) {
 	ctx, cancel := c.bounds()
 	return context.WithValue(ctx, longWork{}, true), cancel
@@ -177,10 +175,10 @@ type backupSeries struct {
 
 var seriesName = regexp.MustCompile(`^\d{8}T\d{6}Z(-\d+)?$`)
 
-// abandonedAfter is how long nothing happens in a backup that is not finished until it counts as cut off.
+// abandonedAfter is the idle time after which an unfinished backup counts as abandoned.
 const abandonedAfter = 24 * time.Hour
 
-// openSeries finds the backups of a series, and deletes what is left of those that were cut off. Another one may be under way.
+// openSeries lists the finished backups and deletes abandoned ones. Another may be in progress.
 func openSeries(dir string) (*backupSeries, error) {
 	s := &backupSeries{dir: dir}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -220,7 +218,7 @@ func (s *backupSeries) newest() string {
 // next returns the directory for a new backup.
 func (s *backupSeries) next(now time.Time) string {
 	name := now.UTC().Format("20060102T150405Z")
-	if n := len(s.names); n > 0 && s.names[n-1] >= name { // two in a second, or the clock was set back
+	if n := len(s.names); n > 0 && s.names[n-1] >= name { // same second, or the clock went back
 		base, number, _ := strings.Cut(s.names[n-1], "-")
 		k, _ := strconv.Atoi(number) // none is 0
 		name = fmt.Sprintf("%s-%03d", base, k+1)

@@ -31,7 +31,6 @@ func (c *call) bindings() adminv1.BindingServiceClient {
 	return adminv1.NewBindingServiceClient(c.conn)
 }
 
-// bindingPages lists bindings; request is changed.
 func (c *call) bindingPages(request *adminv1.ListBindingsRequest) fetcher[*adminv1.Binding] {
 	return pages(c, c.bindings().ListBindings, request, (*adminv1.ListBindingsResponse).GetBindings)
 }

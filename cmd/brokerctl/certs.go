@@ -22,7 +22,7 @@ func certsCommand() *cobra.Command {
 	return cmd
 }
 
-// maxCertDays bounds --days: dates beyond 2050 are written in another way, which some clients do not read.
+// maxCertDays bounds --days: dates beyond 2050 have an encoding that some clients cannot read.
 const maxCertDays = 7300
 
 func certsCreateCommand() *cobra.Command {

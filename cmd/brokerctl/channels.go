@@ -27,7 +27,6 @@ var channelColumns = append(output.Columns[*adminv1.Channel]{
 	{Name: "messages", Get: func(x *adminv1.Channel) any { return countsObject(x.GetMessages()) }, Extra: true},
 }, messageRates[*adminv1.Channel]()...)
 
-// channelMode is confirm, transaction or plain.
 func channelMode(x *adminv1.Channel) string {
 	switch {
 	case x.GetConfirms():
@@ -38,7 +37,6 @@ func channelMode(x *adminv1.Channel) string {
 	return "plain"
 }
 
-// channelPages lists channels; request is changed.
 func (c *call) channelPages(request *adminv1.ListChannelsRequest) fetcher[*adminv1.Channel] {
 	return pages(c, adminv1.NewChannelServiceClient(c.conn).ListChannels, request, (*adminv1.ListChannelsResponse).GetChannels)
 }

@@ -32,7 +32,6 @@ func countObject(o *adminv1.ObjectCounts) output.Object {
 	}
 }
 
-// alarmColumns describes the resource alarms of nodes.
 var alarmColumns = output.Columns[*adminv1.Alarm]{
 	{Name: "node", Get: func(a *adminv1.Alarm) any { return a.GetNode() }},
 	{Name: "resource", Get: func(a *adminv1.Alarm) any { return a.GetResource() }},
@@ -51,7 +50,7 @@ var clusterStatus = verb{
 	},
 }
 
-// clusterObject shows the state of the cluster; a table leaves out the less interesting columns of the nodes.
+// clusterObject describes the cluster. A table omits the extra columns of the nodes.
 func clusterObject(s *adminv1.GetClusterStatusResponse, format output.Format) output.Object {
 	columns := nodeColumns
 	if format == output.Table {
@@ -121,7 +120,7 @@ var clusterLeave = verb{
 	},
 }
 
-// leaving shows how many of the queues of the node that is asked have moved, on a terminal only, until stop is called.
+// leaving shows a progress bar of the node's moved queues until stop is called.
 func (c *call) leaving() (stop func()) {
 	bar, total := c.progress("queues moved"), uint64(0)
 	ctx, cancel := context.WithCancel(c.ctx)

@@ -106,14 +106,13 @@ func noun(name, singular, short string, verbs ...verb) verb {
 	return verb{use: name, aliases: strings.Fields(singular), short: short, verbs: verbs}
 }
 
-// single makes a verb a command of its own.
+// single builds a top-level command.
 func (a *app) single(v verb) *cobra.Command {
 	cmd := a.verb(v)
 	a.persistentFlags(cmd)
 	return cmd
 }
 
-// indent moves the lines of an example as cobra's help has them.
 func indent(s string) string {
 	if s == "" {
 		return ""
@@ -121,7 +120,7 @@ func indent(s string) string {
 	return "  " + strings.ReplaceAll(strings.TrimSpace(s), "\n", "\n  ")
 }
 
-// joinWatch makes --watch=5s of --watch 5s: its value is optional, which pflag knows with = only.
+// joinWatch turns --watch 5s into --watch=5s, because pflag requires = for an optional value.
 func joinWatch(args []string) []string {
 	var joined []string
 	for i := 0; i < len(args); i++ {

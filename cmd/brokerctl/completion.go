@@ -47,13 +47,13 @@ func completionCommand() *cobra.Command {
 // completer returns the names that may follow, which begin with prefix.
 type completer func(c *call, prefix string) ([]string, error)
 
-// Bounds of completion: whoever presses Tab does not want to wait or to scroll.
+// These bounds keep completion fast and short.
 const (
 	completionTimeout = 2 * time.Second
 	completionItems   = 200
 )
 
-// completion makes what cobra calls of a completer. What goes wrong completes nothing.
+// completion adapts a completer for cobra. Errors are ignored.
 func (a *app) completion(runner func(func(*call) error) runFunc, complete completer) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		a.timeout = duration(completionTimeout)
@@ -66,7 +66,6 @@ func (a *app) completion(runner func(func(*call) error) runFunc, complete comple
 	}
 }
 
-// firstArgument completes the first argument only.
 func firstArgument(complete cobra.CompletionFunc) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if len(args) > 0 {
@@ -76,7 +75,6 @@ func firstArgument(complete cobra.CompletionFunc) cobra.CompletionFunc {
 	}
 }
 
-// completeContexts completes the names of contexts.
 func completeContexts(c *call, _ string) ([]string, error) {
 	config, err := client.LoadConfig(c.configFile())
 	if err != nil {
@@ -127,7 +125,6 @@ func completeNodes(c *call, prefix string) ([]string, error) {
 	return namesOf(r.GetNodes()), err
 }
 
-// namesOf returns the names of what has one.
 func namesOf[T interface{ GetName() string }](items []T) []string {
 	var names []string
 	for _, item := range items {

@@ -20,7 +20,6 @@ func configVerb(v verb) verb {
 	return v
 }
 
-// namedContext is a context with its name.
 type namedContext struct {
 	name    string
 	current bool

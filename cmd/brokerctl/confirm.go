@@ -10,8 +10,7 @@ import (
 	"github.com/brokerd/brokerd/admin/client/output"
 )
 
-// confirm asks before something is destroyed, unless --yes says that it shall be. Without a terminal nobody can be asked, so --yes
-// is needed.
+// confirm asks before a destructive action, unless --yes is given. Without a terminal it fails.
 func (c *call) confirm(format string, args ...any) error {
 	if c.yes {
 		return nil
@@ -36,10 +35,10 @@ func lowerFirst(s string) string {
 	return strings.ToLower(s[:1]) + s[1:]
 }
 
-// progressPause is the time between two looks at long work.
+// progressPause is the interval between progress updates.
 const progressPause = 200 * time.Millisecond
 
-// logPause is the same where each look prints a line.
+// logPause is the interval if each update prints a line.
 const logPause = 2 * time.Second
 
 // progress shows how far long work is, on a terminal.
@@ -47,7 +46,7 @@ type progress struct {
 	c    *call
 	what string
 	on   bool
-	// logged has during print a line every logPause where there is no terminal.
+	// logged makes during print a line every logPause if there is no terminal.
 	logged bool
 }
 
@@ -55,7 +54,6 @@ func (c *call) progress(what string) *progress {
 	return &progress{c: c, what: what, on: terminal(c.cmd.ErrOrStderr())}
 }
 
-// at draws the bar again.
 func (p *progress) at(done, total uint64) {
 	if !p.on {
 		if p.logged {
@@ -71,14 +69,13 @@ func (p *progress) at(done, total uint64) {
 	fmt.Fprintf(p.c.cmd.ErrOrStderr(), "\r%s [%s%s] %d/%d\x1b[K", p.what, strings.Repeat("#", full), strings.Repeat(".", width-full), done, total)
 }
 
-// clear removes the bar.
 func (p *progress) clear() {
 	if p.on {
 		fmt.Fprint(p.c.cmd.ErrOrStderr(), "\r\x1b[K")
 	}
 }
 
-// during calls draw now and then until the function that it returns is called, which removes what was drawn.
+// during calls draw periodically until stop, which clears the line.
 func (p *progress) during(draw func(turn int)) (stop func()) {
 	pause := progressPause
 	if !p.on {
@@ -110,7 +107,7 @@ func (p *progress) during(draw func(turn int)) (stop func()) {
 	}
 }
 
-// working shows that something goes on whose end is not known until the function that it returns is called.
+// working shows a spinner until stop is called.
 func (c *call) working(what string) (stop func()) {
 	return c.progress(what).during(func(turn int) {
 		fmt.Fprintf(c.cmd.ErrOrStderr(), "\r%s %c\x1b[K", output.Clean(what), `|/-\`[turn%4])

@@ -34,7 +34,7 @@ var connectionColumns = append(output.Columns[*adminv1.Connection]{
 	{Name: "messages", Get: func(x *adminv1.Connection) any { return countsObject(x.GetMessages()) }, Extra: true},
 }, messageRates[*adminv1.Connection]()...)
 
-// rounded leaves one digit behind the point of a rate.
+// rounded rounds a rate to one decimal place.
 func rounded(f float64) float64 { return float64(int64(f*10+0.5)) / 10 }
 
 func countsObject(m *adminv1.MessageCounts) output.Object {
@@ -54,7 +54,6 @@ func (c *call) connections() adminv1.ConnectionServiceClient {
 	return adminv1.NewConnectionServiceClient(c.conn)
 }
 
-// connectionPages lists connections; request is changed.
 func (c *call) connectionPages(request *adminv1.ListConnectionsRequest) fetcher[*adminv1.Connection] {
 	return pages(c, c.connections().ListConnections, request, (*adminv1.ListConnectionsResponse).GetConnections)
 }

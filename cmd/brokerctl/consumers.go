@@ -31,7 +31,7 @@ var consumerColumns = output.Columns[*adminv1.Consumer]{
 	{Name: "arguments", Get: func(x *adminv1.Consumer) any { return client.PlainTable(x.GetArguments()) }, Extra: true},
 }
 
-// activityStatus is what RabbitMQ calls the activity of a consumer. A node that does not say it is of an older release.
+// activityStatus returns RabbitMQ's name for a consumer's activity. Older nodes report none.
 func activityStatus(x *adminv1.Consumer) string {
 	if x.GetActivity() == adminv1.ConsumerActivity_CONSUMER_ACTIVITY_UNSPECIFIED {
 		return "up"
@@ -39,7 +39,6 @@ func activityStatus(x *adminv1.Consumer) string {
 	return enum(x.GetActivity().String(), "CONSUMER_ACTIVITY_")
 }
 
-// consumerPages lists consumers; request is changed.
 func (c *call) consumerPages(request *adminv1.ListConsumersRequest) fetcher[*adminv1.Consumer] {
 	return pages(c, adminv1.NewConsumerServiceClient(c.conn).ListConsumers, request, (*adminv1.ListConsumersResponse).GetConsumers)
 }

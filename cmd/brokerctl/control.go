@@ -69,13 +69,13 @@ func (c *call) control(action adminv1.NodeAction) error {
 	return err
 }
 
-// self returns the node that is asked, and the other members. It fails if --node names another node.
+// self returns the connected node and the other members. It fails if --node names another node.
 func (c *call) self() (self *adminv1.Node, others []*adminv1.Node, _ error) {
 	nodes, err := c.members()
 	if i := slices.IndexFunc(nodes, (*adminv1.Node).GetAsked); i >= 0 {
 		self = nodes[i]
 	}
-	// --node takes any NAME@localhost for the node that is asked, but a reset must not hit a neighbour.
+	// --node maps any NAME@localhost to the connected node, but a reset must not hit a neighbour.
 	named := c.text("node")
 	prefix, _, qualified := strings.Cut(named, "@")
 	neighbour := qualified && !strings.HasPrefix(rabbitNodeName(self.GetName()), prefix+"@")
@@ -86,7 +86,7 @@ func (c *call) self() (self *adminv1.Node, others []*adminv1.Node, _ error) {
 	return self, slices.DeleteFunc(nodes, (*adminv1.Node).GetAsked), err
 }
 
-// probe returns the node that the command is about if its process answers, and whether it is stopped.
+// probe returns the name of the target node if its process answers, and whether it is stopped.
 func (c *call) probe() (name string, stopped bool, _ error) {
 	s, err := c.nodeStatus(c.node)
 	if client.ExitCode(err) == client.ExitUnavailable {
@@ -156,7 +156,7 @@ func (c *call) joinNode(name string) error {
 	return err
 }
 
-// clusterAddress turns rabbit@HOST into an address. Without a port, it takes that of the own address.
+// clusterAddress turns rabbit@HOST into an address. The port defaults to that of own.
 func clusterAddress(name, own string) string {
 	host := name[strings.IndexByte(name, '@')+1:]
 	if _, _, err := net.SplitHostPort(host); err == nil {

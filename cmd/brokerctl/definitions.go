@@ -14,7 +14,7 @@ import (
 var definitionsCommand = noun("definitions", "definition", "Export and import what is defined, in RabbitMQ's JSON",
 	definitionsExport, definitionsImport, definitionsDiff, definitionsApply)
 
-// maxDefinitions bounds the size of a file of definitions in bytes: as large as a request may be.
+// maxDefinitions is the largest definitions file, in bytes, that fits a request.
 const maxDefinitions = client.MaxRequest - 64<<10
 
 func (c *call) definitions() adminv1.DefinitionServiceClient {
@@ -93,7 +93,7 @@ func withDefinitions(run func(c *call, name string, data []byte) error) func(*ca
 	}
 }
 
-// showPlan prints the differences: the steps, and in other formats than csv the sums and warnings.
+// showPlan prints the steps of a plan and, except in CSV, its totals and warnings.
 func (c *call) showPlan(plan *adminv1.DefinitionPlan, done bool) error {
 	skipping := done && c.bool("skip-invalid")
 	if c.format == output.JSON || c.format == output.YAML {
@@ -127,14 +127,12 @@ func (c *call) showPlan(plan *adminv1.DefinitionPlan, done bool) error {
 	return c.println(planText(plan, done))
 }
 
-// warnAll prints warnings of the broker.
 func (c *call) warnAll(warnings []string) {
 	for _, w := range warnings {
 		c.warn("%s", w)
 	}
 }
 
-// planText sums the plan up.
 func planText(plan *adminv1.DefinitionPlan, done bool) string {
 	verbs := []string{"to create", "to change", "to delete"}
 	if done {

@@ -31,7 +31,6 @@ func (c *call) exchanges() adminv1.ExchangeServiceClient {
 	return adminv1.NewExchangeServiceClient(c.conn)
 }
 
-// exchangePages lists exchanges; request is changed.
 func (c *call) exchangePages(request *adminv1.ListExchangesRequest) fetcher[*adminv1.Exchange] {
 	return pages(c, c.exchanges().ListExchanges, request, (*adminv1.ListExchangesResponse).GetExchanges)
 }

@@ -27,7 +27,6 @@ var limitColumns = output.Columns[limit]{
 	{Name: "value", Get: func(l limit) any { return l.value }},
 }
 
-// Kinds of what has limits.
 const (
 	kindVHost = "vhost"
 	kindUser  = "user"
@@ -69,7 +68,7 @@ func (c *call) userLimitPages(user string) fetcher[limit] {
 	}
 }
 
-// chained lists what the first returns and then what the second returns. Pages of the second have tokens that begin with a mark.
+// chained concatenates two lists. It marks the page tokens of the second with a prefix.
 func chained[T any](first, second fetcher[T]) fetcher[T] {
 	const mark = "\x00"
 	return func(token string) (page[T], error) {

@@ -19,8 +19,7 @@ import (
 	"github.com/brokerd/brokerd/admin/paging"
 )
 
-// pageSize is how many items are asked for at once: as many as a node gives, for it goes through all of a list for each page. Tests
-// have smaller ones.
+// pageSize is the maximum, because a node scans the whole list for each page. Tests lower it.
 var pageSize uint32 = paging.MaxSize
 
 // page is a part of a list as the node returns it.
@@ -30,7 +29,6 @@ type page[T any] struct {
 	unreachable []string // nodes that did not answer
 }
 
-// fetcher asks for a page.
 type fetcher[T any] func(token string) (page[T], error)
 
 // each calls fn for every item, page by page, and returns the nodes that did not answer.
@@ -123,7 +121,7 @@ func list[T any](c *call, columns output.Columns[T], fetch fetcher[T]) error {
 	})
 }
 
-// width is how wide a table may be: as the terminal, or as COLUMNS says; 0 for any width. Columns that are asked for are not cut.
+// width returns the width of the terminal or COLUMNS, or 0 for no limit, as with --columns.
 func (c *call) width() int {
 	if len(c.columns) > 0 {
 		return 0
@@ -147,7 +145,7 @@ func (c *call) warnUnreachable(nodes []string) {
 	}
 }
 
-// show prints one object; --columns chooses of its members.
+// show prints one object. --columns selects its members.
 func (c *call) show(o output.Object) error { return c.showIn(c.out, o) }
 
 func (c *call) showIn(w io.Writer, o output.Object) error {
@@ -199,7 +197,7 @@ func filterFlags(fs *pflag.FlagSet, of string) {
 	fs.String("regex", "", "only those whose "+of+" matches this regular expression (RE2)")
 }
 
-// moment makes a time of a timestamp, zero if there is none.
+// moment converts a timestamp; nil becomes the zero time.
 func moment(t *timestamppb.Timestamp) time.Time {
 	if t == nil {
 		return time.Time{}
@@ -207,7 +205,7 @@ func moment(t *timestamppb.Timestamp) time.Time {
 	return t.AsTime()
 }
 
-// enum makes a word of the name of a protobuf constant: QUEUE_STATE_RUNNING with the prefix QUEUE_STATE_ is running.
+// enum turns a protobuf constant into a word, such as QUEUE_STATE_RUNNING into running.
 func enum(name, prefix string) string {
 	name = strings.TrimPrefix(name, prefix)
 	if name == "UNSPECIFIED" {

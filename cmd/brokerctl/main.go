@@ -33,7 +33,7 @@ const (
 	exitUsage   = client.ExitUsage
 )
 
-// version is set by the linker in release builds (-X main.version=1.2.3); otherwise the build information is used.
+// version overrides the build information. Releases set it with -X main.version=1.2.3.
 var version string
 
 func versionText() string {
@@ -52,7 +52,7 @@ func main() {
 	os.Exit(run(ctx, os.Args, os.Stdin, os.Stdout, os.Stderr))
 }
 
-// run executes a command line, which begins with the name of the program, and returns the exit code.
+// run executes a command line, including the program name, and returns the exit code.
 func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) int {
 	tool := toolName(args[0])
 	args = joinWatch(args[1:])
@@ -85,8 +85,7 @@ const (
 	groupRabbit  = "rabbit"
 )
 
-// rootCommand makes all commands; tool is that of RabbitMQ in whose place brokerctl was started, empty for none. completing says that a shell
-// asks what may come next.
+// rootCommand builds the command tree. See app for tool and completing.
 func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
 	a := &app{tool: tool, completing: completing}
 	root := &cobra.Command{
@@ -113,7 +112,7 @@ func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
 		&cobra.Group{ID: groupTools, Title: "Tools:"},
 		&cobra.Group{ID: groupRabbit, Title: "Names of rabbitmqctl, for scripts:"},
 	)
-	// They are flags of the root only so that they may stand before the command; each command has its own to read them.
+	// The root has these flags only so that they may precede the command, which reads its own.
 	a.globalFlags(root.Flags())
 	a.rabbitFlags(root.Flags())
 	add := func(group string, commands ...*cobra.Command) {
@@ -133,7 +132,7 @@ func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
 	verbs(groupLook, connectionsCommand, channelsCommand, consumersCommand, topCommand, eventsCommand,
 		logsCommand, traceCommand, routeCommand)
 	add(groupTools, perfCommand(), certsCommand(), a.single(configCommand), completionCommand())
-	// Building RabbitMQ's commands is most of the work. It is skipped if args select another command.
+	// RabbitMQ's commands are costly to build, so skip them if args select another command.
 	if cmd, _, _ := root.Find(args); cmd == root {
 		add(groupRabbit, a.rabbitCommands()...)
 	}
@@ -147,7 +146,7 @@ func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
 	return root
 }
 
-// helpFlags lets the flags that may stand before a command stand before help, which has no use for them.
+// helpFlags makes the help command accept and ignore the global flags.
 func (a *app) helpFlags(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	for _, cmd := range root.Commands() {
@@ -159,7 +158,7 @@ func (a *app) helpFlags(root *cobra.Command) {
 	}
 }
 
-// noArguments refuses what is left on the command line; for a command with commands that is a misspelt one.
+// noArguments refuses all arguments, and suggests a subcommand if one was misspelt.
 func noArguments(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil

@@ -43,7 +43,6 @@ var memberColumns = output.Columns[*adminv1.Member]{
 	{Name: "fault", Get: func(m *adminv1.Member) any { return m.GetFault() }, Extra: true},
 }
 
-// membersOf returns the members of a queue as a list.
 func (c *call) membersOf(queue string) fetcher[*adminv1.Member] {
 	return func(string) (page[*adminv1.Member], error) {
 		r, err := c.memberService().ListMembers(c.ctx, &adminv1.ListMembersRequest{Vhost: c.vhost, Name: queue})
@@ -63,7 +62,7 @@ var queuesMembers = verb{
 	},
 }
 
-// sharing is what the help of commands says that change the members of one queue.
+// sharing is part of the help of the commands that change one queue's members.
 const sharing = "Other queues stay as they are. If the queue has shared a log with some, its\n" +
 	"messages are copied to another one while clients use it, and the command takes as long as that."
 
@@ -104,7 +103,7 @@ var queuesRemoveMember = queueAndNode(verb{
 	return c.changeMembers(&adminv1.ChangeMembersRequest{Change: adminv1.MemberChange_MEMBER_CHANGE_REMOVE, Name: queue, Node: node})
 })
 
-// changeMembers changes those of one queue, and says which others change along.
+// changeMembers changes the members of one queue, and reports the queues that change with it.
 func (c *call) changeMembers(r *adminv1.ChangeMembersRequest) error {
 	r.Vhost, r.DryRun = c.vhost, c.bool("dry-run")
 	answer, err := c.memberService().ChangeMembers(c.long(), r)
@@ -277,7 +276,6 @@ func changeMany(c *call, r *adminv1.ChangeMembersRequest, columns output.Columns
 	return client.Problemf(client.ExitTemporary, "%d queues have the members that they had: %s", failed, last)
 }
 
-// quorumObject shows how the quorum queues are.
 func quorumObject(q *adminv1.QuorumCounts) output.Object {
 	return output.Object{
 		{Name: "groups_led", Value: q.GetGroupsLed()},

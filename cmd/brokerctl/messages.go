@@ -85,7 +85,6 @@ func propertiesObject(p *adminv1.Properties) output.Object {
 	return o
 }
 
-// messageFilterFlags adds the flags of messageFilter.
 func messageFilterFlags(fs *pflag.FlagSet, body bool) {
 	fs.StringArray("header", nil, "only with this header, k=v or k:=JSON; k:=null for any value; repeatable")
 	fs.String("key", "", "only with a routing key that matches this regular expression (RE2)")
@@ -200,7 +199,7 @@ var queuesGet = verb{
 		if r.BodyBytes, err = c.bounded("body-bytes", 1<<20); err != nil {
 			return err
 		}
-		// What would fail in printing must fail before messages are taken.
+		// Check the columns before any message is taken.
 		if _, err := messageColumns.Select(c.columns, c.format); err != nil {
 			return usageError(err)
 		}
@@ -285,7 +284,6 @@ func runPublish(c *call) error {
 	return err
 }
 
-// body reads the body of the message to publish.
 func (c *call) body() ([]byte, error) {
 	given := 0
 	var body []byte

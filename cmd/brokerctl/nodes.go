@@ -46,7 +46,6 @@ var nodesList = verb{
 	},
 }
 
-// nodeStatusObject shows what a node uses and does.
 func nodeStatusObject(s *adminv1.GetNodeStatusResponse) output.Object {
 	u := s.GetUsage()
 	listeners := endpointColumns.Objects(s.GetListeners())
@@ -78,7 +77,6 @@ func nodeStatusObject(s *adminv1.GetNodeStatusResponse) output.Object {
 	}...)
 }
 
-// certificateColumns describes the certificates of a node.
 var certificateColumns = output.Columns[*adminv1.Certificate]{
 	{Name: "listener", Get: func(x *adminv1.Certificate) any { return x.GetListener() }},
 	{Name: "subject", Get: func(x *adminv1.Certificate) any { return x.GetSubject() }},

@@ -23,7 +23,6 @@ func (c *call) parameters() adminv1.ParameterServiceClient {
 	return adminv1.NewParameterServiceClient(c.conn)
 }
 
-// parameterPages lists parameters; request is changed.
 func (c *call) parameterPages(request *adminv1.ListParametersRequest) fetcher[*adminv1.Parameter] {
 	return pages(c, c.parameters().ListParameters, request, (*adminv1.ListParametersResponse).GetParameters)
 }

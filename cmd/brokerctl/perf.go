@@ -18,10 +18,10 @@ import (
 	"github.com/brokerd/brokerd/cmd/brokerctl/perf"
 )
 
-// errVerification is returned when the verification has found something; the report tells what.
+// errVerification reports a failed verification. The report has the details.
 var errVerification = errors.New("verification failed")
 
-// perfFlags are the flags that are not options of the load generator as they are.
+// perfFlags are the flags that do not map directly to perf.Options.
 type perfFlags struct {
 	durable    bool
 	queueArgs  []string

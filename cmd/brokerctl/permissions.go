@@ -33,12 +33,10 @@ func (c *call) permissions() adminv1.PermissionServiceClient {
 	return adminv1.NewPermissionServiceClient(c.conn)
 }
 
-// permissionPages lists permissions; request is changed.
 func (c *call) permissionPages(request *adminv1.ListPermissionsRequest) fetcher[*adminv1.Permission] {
 	return pages(c, c.permissions().ListPermissions, request, (*adminv1.ListPermissionsResponse).GetPermissions)
 }
 
-// topicPermissionPages lists topic permissions; request is changed.
 func (c *call) topicPermissionPages(request *adminv1.ListTopicPermissionsRequest) fetcher[*adminv1.TopicPermission] {
 	return pages(c, c.permissions().ListTopicPermissions, request, (*adminv1.ListTopicPermissionsResponse).GetPermissions)
 }

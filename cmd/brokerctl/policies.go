@@ -27,7 +27,6 @@ var policyColumns = output.Columns[*adminv1.Policy]{
 
 func (c *call) policies() adminv1.PolicyServiceClient { return adminv1.NewPolicyServiceClient(c.conn) }
 
-// policyPages lists policies; request is changed.
 func (c *call) policyPages(request *adminv1.ListPoliciesRequest) fetcher[*adminv1.Policy] {
 	return pages(c, c.policies().ListPolicies, request, (*adminv1.ListPoliciesResponse).GetPolicies)
 }

@@ -49,12 +49,11 @@ var queueColumns = append(output.Columns[*adminv1.Queue]{
 	{Name: "id", Get: func(q *adminv1.Queue) any { return q.GetId() }, Extra: true},
 }, messageRates[*adminv1.Queue]()...)
 
-// queueMessages is how many messages a queue has in all.
 func queueMessages(q *adminv1.Queue) uint64 {
 	return q.GetMessagesReady() + q.GetMessagesUnacknowledged() + q.GetMessagesDelayed() + q.GetMessagesDlx()
 }
 
-// knownStat is n, or nothing for a queue whose node does not answer: that it is empty would be a guess.
+// knownStat returns n, or nil if the queue's node is down, so that it does not look empty.
 func knownStat(q *adminv1.Queue, n uint64) any {
 	if q.GetState() == adminv1.QueueState_QUEUE_STATE_DOWN {
 		return nil
@@ -64,7 +63,7 @@ func knownStat(q *adminv1.Queue, n uint64) any {
 
 func (c *call) queues() adminv1.QueueServiceClient { return adminv1.NewQueueServiceClient(c.conn) }
 
-// queuePages lists queues; request is changed. Bytes are counted only if they are shown, as that disturbs each queue with messages.
+// queuePages asks for byte counts only if they are shown, because counting disturbs the queues.
 func (c *call) queuePages(request *adminv1.ListQueuesRequest) fetcher[*adminv1.Queue] {
 	return func(token string) (page[*adminv1.Queue], error) {
 		request.CountBytes = len(c.columns) == 0 && (c.format == output.JSON || c.format == output.YAML) ||
@@ -143,7 +142,7 @@ var queuesDeclare = verb{
 	},
 }
 
-// declare makes something durable, or as --durable says. Without that flag, a transient one that is there is as good.
+// declare declares a durable object. Without --durable it also accepts an existing transient one.
 func (c *call) declare(declare func(durable bool) (created bool, err error), existing func() (durable bool, err error)) (created bool, err error) {
 	created, err = declare(c.bool("durable"))
 	if err == nil || c.changed("durable") {
@@ -164,7 +163,6 @@ func (c *call) declared(noun, name string, created bool) error {
 	return c.done(o, "%s %q is there already in virtual host %q", noun, name, c.vhost)
 }
 
-// argumentFlag adds --argument.
 func argumentFlag(fs *pflag.FlagSet) {
 	fs.StringArray("argument", nil, "argument k=v, repeatable; numbers and booleans are such, k:=JSON says exactly what it is")
 }
@@ -280,7 +278,7 @@ var queuesConvert = verb{
 	},
 }
 
-// followMove shows how far the move or conversion of a queue is until the function that it returns is called.
+// followMove shows the progress of a queue's move or conversion until stop is called.
 func (c *call) followMove(name string) (stop func()) {
 	bar := c.progress("messages copied")
 	bar.logged = true

@@ -64,7 +64,7 @@ func (c *call) rabbitNode() (err error) {
 	return err
 }
 
-// nodeNamed returns the name of a node that may be called as RabbitMQ would call it.
+// nodeNamed resolves a node name, which may have RabbitMQ's form.
 func (c *call) nodeNamed(name string) (string, error) {
 	nodes, err := c.members()
 	if err != nil {
@@ -83,8 +83,8 @@ func (c *call) nodeNamed(name string) (string, error) {
 	return "", client.Problemf(client.ExitNoNode, "there is no node %q in the cluster; there are %s", name, strings.Join(known, ", "))
 }
 
-// findNode finds a node by its name or id, or by a name such as rabbit@HOST: a node of brokerd is called like its host unless it was given
-// another name, and then its address may have the host. Hosts are the same with and without their domain if that leaves no doubt.
+// findNode finds a node by name, ID or rabbit@HOST. HOST matches the node's name, which defaults to
+// its host name, or else its address. The domain is optional if the match is unique.
 func findNode(nodes []*adminv1.Node, name string) *adminv1.Node {
 	_, host, _ := strings.Cut(name, "@")
 	for _, matches := range []func(*adminv1.Node) bool{
@@ -114,8 +114,8 @@ func sameHost(a, b string) bool {
 	return strings.EqualFold(a, b) || !(qualified && full) && strings.EqualFold(short, other)
 }
 
-// ofThisMachine says whether a name is that which RabbitMQ gives the node of this machine, and that is the one that is asked. RabbitMQ's
-// tools add the host to a name without one.
+// ofThisMachine reports whether name is RabbitMQ's name for the local node that brokerctl is
+// connected to. RabbitMQ's tools add the host to a bare name.
 func (c *call) ofThisMachine(name string) bool {
 	if name == "rabbit" {
 		return true
@@ -155,7 +155,7 @@ func (c *call) say(format string, args ...any) error {
 	return c.println(output.Clean(fmt.Sprintf(format, args...)))
 }
 
-// tell prints the answer of a command that has no list: a sentence, which --quiet does not suppress.
+// tell prints a one-sentence result, which --quiet does not suppress.
 func (c *call) tell(format string, args ...any) error {
 	text := output.Clean(fmt.Sprintf(format, args...))
 	switch {

@@ -96,11 +96,11 @@ func (c *call) adjust(key, value string) error {
 	return err
 }
 
-// rabbitLevels are what RabbitMQ's log levels are here.
+// rabbitLevels maps RabbitMQ's log levels to brokerd's.
 var rabbitLevels = map[string]string{"debug": "debug", "info": "info", "notice": "info", "warning": "warn", "warn": "warn", "error": "error",
 	"critical": "error", "alert": "error", "emergency": "error", "none": "error"}
 
-// rabbitSize reads a size as RabbitMQ writes it, 2GB, 2G, 2GiB or a number of bytes, and returns the bytes.
+// rabbitSize converts one of RabbitMQ's sizes, such as 2GB, 2G or 2GiB, to a number of bytes.
 func rabbitSize(s string) (string, error) {
 	digits := strings.TrimRight(s, "kKMGTPiB")
 	units := map[string]float64{"": 1, "B": 1, "k": 1 << 10, "K": 1 << 10, "kiB": 1 << 10, "KiB": 1 << 10, "M": 1 << 20, "MiB": 1 << 20, "G": 1 << 30, "GiB": 1 << 30,
@@ -113,7 +113,7 @@ func rabbitSize(s string) (string, error) {
 	return strconv.FormatInt(int64(n*unit), 10), nil
 }
 
-// hashPassword makes the hash that RabbitMQ exports and users create --password-hash takes (docs/behaviour.md 15.5).
+// hashPassword prints a password hash in RabbitMQ's format (docs/behaviour.md 15.5).
 func (a *app) hashPassword() *cobra.Command {
 	cmd := a.rabbit(verb{use: "hash_password [PASSWORD]", short: "hash for users create --password-hash", example: "echo secret | brokerctl hash_password -q",
 		args: atMost(1, "one password")})

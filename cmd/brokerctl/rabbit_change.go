@@ -24,7 +24,7 @@ func (a *app) rabbitCommands() []*cobra.Command {
 		a.rabbitHealth(), a.rabbitChecks(), a.rabbitControl(), rabbitReplaced())
 }
 
-// change makes a rabbitmqctl command that takes a fixed number of arguments, says what it does and does it.
+// change builds a rabbitmqctl command with fixed arguments, which prints heading before it runs.
 func (a *app) change(name, short, example, heading string, names []string, run func(c *call, args []string) error, flags ...func(*pflag.FlagSet)) *cobra.Command {
 	return a.rabbit(verb{use: strings.TrimSpace(name + " " + strings.Join(names, " ")), short: short, example: example, args: cobra.ArbitraryArgs,
 		flags: func(fs *pflag.FlagSet) {
@@ -81,7 +81,7 @@ func (c *call) secretArgument(args []string) (string, error) {
 	return strings.TrimRight(line, "\r\n"), nil
 }
 
-// rabbitPassword makes a secret of a password. An empty one is that of a user who cannot log in with one.
+// rabbitPassword returns nil for an empty password, which disables password logins.
 func rabbitPassword(p string) *adminv1.Secret {
 	if p == "" {
 		return nil
@@ -316,7 +316,7 @@ func (a *app) rabbitQueues() []*cobra.Command {
 				return client.WriteFile(c.args[0], data)
 			}}),
 		a.rabbit(verb{use: "import_definitions [FILE]", short: "definitions import", args: atMost(1, "one file"), example: "brokerctl import_definitions definitions.json",
-			flags: ignoredSwitches("skip-if-unchanged"), // an import never touches what is unchanged
+			flags: ignoredSwitches("skip-if-unchanged"), // imports always do
 			run: func(c *call) error {
 				file := "-"
 				if len(c.args) > 0 {

@@ -15,7 +15,7 @@ import (
 	"github.com/brokerd/brokerd/admin/client/output"
 )
 
-// rabbitChecks are the health checks about the metadata, the size of the cluster and quorum queues.
+// rabbitChecks are the health checks of the metadata, the cluster size and quorum queues.
 func (a *app) rabbitChecks() []*cobra.Command {
 	check := func(name, short, heading string, run func(*call) error) *cobra.Command {
 		return a.change(name, short, "brokerctl "+name, heading, nil, func(c *call, _ []string) error { return run(c) })
@@ -25,7 +25,7 @@ func (a *app) rabbitChecks() []*cobra.Command {
 			if s.GetObjects().GetVhosts() < vhosts {
 				return client.Problemf(client.ExitUnavailable, "the metadata have no virtual host")
 			}
-			return c.passed("The metadata store is initialized") // a node answers only once it has caught up
+			return c.passed("The metadata store is initialized") // or the node would not answer
 		})
 	}
 	const leaderless = "check_for_quorum_queues_without_an_elected_leader"

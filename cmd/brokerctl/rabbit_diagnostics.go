@@ -93,7 +93,7 @@ func (a *app) ofNode(name, short, example, heading string, run func(*call, *admi
 	}, flags...)
 }
 
-// versionOfTool prints the version of brokerctl, or that of the tool of RabbitMQ in whose place it was started.
+// versionOfTool prints the version of brokerctl, or of the RabbitMQ tool that it imitates.
 func (a *app) versionOfTool() *cobra.Command {
 	cmd := a.rabbit(verb{use: "version", short: "--version", example: "brokerctl version"})
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -107,7 +107,7 @@ func (a *app) versionOfTool() *cobra.Command {
 	return cmd
 }
 
-// onePage is a list that is there already.
+// onePage returns a fetcher for items that are already known.
 func onePage[T any](items []T) fetcher[T] {
 	return func(string) (page[T], error) { return page[T]{items: items}, nil }
 }
@@ -311,7 +311,7 @@ func (a *app) peekAt() *cobra.Command {
 	})
 }
 
-// report prints everything that helps to understand a cluster from afar. It holds no messages and no secrets.
+// report prints a support report, which contains no messages and no secrets.
 func (c *call) report() error {
 	if c.format == output.TSV {
 		c.format = output.YAML

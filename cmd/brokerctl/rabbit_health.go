@@ -12,7 +12,7 @@ import (
 	"github.com/brokerd/brokerd/admin/client/output"
 )
 
-// rabbitHealth are the questions of rabbitmq-diagnostics that a node answers with yes or no, and its alarms.
+// rabbitHealth are the yes-or-no checks and the alarms of rabbitmq-diagnostics.
 func (a *app) rabbitHealth() []*cobra.Command {
 	question := func(name, short string, ifRunning bool) *cobra.Command {
 		return a.change(name, short, "brokerctl "+name, "Asking the node for its status ...", nil, func(c *call, _ []string) error {
@@ -61,7 +61,7 @@ func (a *app) rabbitHealth() []*cobra.Command {
 	}
 }
 
-// protocols are other names that RabbitMQ has for those of listeners.
+// protocols maps RabbitMQ's protocol names to those of brokerd's listeners.
 var protocols = map[string]string{"amqp091": "amqp", "amqp0.9.1": "amqp", "amqp/ssl": "amqps", "clustering": "cluster", "http/prometheus": "http", "prometheus": "http"}
 
 // answer prints a yes or no: a sentence, or in JSON what programs read.
@@ -72,7 +72,6 @@ func (c *call) answer(yes bool, format string, args ...any) error {
 	return c.tell(format, args...)
 }
 
-// alarms prints the alarms, or that there are none.
 func (c *call) alarms(asked string, alarms []*adminv1.Alarm) error {
 	if c.format == output.JSON {
 		return c.show(output.Object{{Name: "result", Value: "ok"}, {Name: "node", Value: rabbitNodeName(asked)}, {Name: "alarms", Value: alarmColumns.Objects(alarms)}})

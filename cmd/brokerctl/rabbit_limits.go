@@ -9,7 +9,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// rabbitLimits are the commands about limits. Those of a virtual host are replaced as a whole, those of a user one by one.
+// rabbitLimits replace a virtual host's limits as a whole, and a user's one by one.
 func (a *app) rabbitLimits() []*cobra.Command {
 	return []*cobra.Command{
 		a.rabbit(verb{use: "list_vhost_limits", short: "limits list vhost", example: "brokerctl list_vhost_limits -p /\nbrokerctl list_vhost_limits --global",
@@ -67,7 +67,7 @@ func (a *app) rabbitLimits() []*cobra.Command {
 	}
 }
 
-// ownRows says whether a list was asked for in one of brokerctl's own forms, which have a row for each limit.
+// ownRows reports whether brokerctl's own format, with a row for each limit, is requested.
 func (c *call) ownRows() bool { return c.changed("output") || len(c.columns) > 0 }
 
 // owned are the limits of a virtual host or user.
@@ -76,7 +76,7 @@ type owned struct {
 	limits output.Object
 }
 
-// listLimits prints the limits of one owner as a JSON object, or without one a line with such an object for each that has some.
+// listLimits prints the limits of owner as a JSON object, or a line for each owner if it is "".
 func (c *call) listLimits(kind, owner string, rows fetcher[limit]) error {
 	if c.ownRows() {
 		return rabbitList(c, limitColumns, []string{"name", "limit", "value"}, rows, "")
@@ -102,7 +102,7 @@ func (c *call) listLimits(kind, owner string, rows fetcher[limit]) error {
 	if err := c.say("Listing limits for %s \"%s\" ...", kind, owner); err != nil {
 		return err
 	}
-	text := map[string]string{kindUser: "{}"}[kind] // a virtual host without limits has none, a user has no limits
+	text := map[string]string{kindUser: "{}"}[kind] // without limits, a virtual host prints ""
 	if len(list) > 0 {
 		text = output.Text(list[0].limits)
 	}

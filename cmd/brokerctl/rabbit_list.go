@@ -16,7 +16,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// renamed returns columns under other names, with more behind them; a column whose new name is empty keeps its old one.
+// renamed returns a copy of columns with some new names and more columns appended.
 func renamed[T any](columns output.Columns[T], names map[string]string, more ...output.Column[T]) output.Columns[T] {
 	list := make(output.Columns[T], 0, len(columns)+len(more))
 	for _, c := range columns {
@@ -28,7 +28,7 @@ func renamed[T any](columns output.Columns[T], names map[string]string, more ...
 	return append(list, more...)
 }
 
-// withUnknown adds columns that RabbitMQ has and brokerd knows nothing of: they are empty, so that a script that names them gets the others.
+// withUnknown adds empty columns for those that only RabbitMQ has, so that scripts can name them.
 func withUnknown[T any](columns output.Columns[T], names string) output.Columns[T] {
 	for name := range strings.FieldsSeq(names) {
 		if !slices.Contains(columns.Names(), name) {
@@ -38,7 +38,7 @@ func withUnknown[T any](columns output.Columns[T], names string) output.Columns[
 	return columns
 }
 
-// policyDefinitionColumn is what policies set on a queue, which the node says only when it is asked.
+// policyDefinitionColumn holds a queue's policy settings, which a node sends only on request.
 const policyDefinitionColumn = "effective_policy_definition"
 
 var rabbitQueueColumns = withUnknown(renamed(queueColumns, nil,
@@ -132,7 +132,6 @@ var rabbitVHostColumns = output.Columns[*adminv1.VHost]{
 	{Name: "cluster_state", Get: func(*adminv1.VHost) any { return "running" }},
 }
 
-// rabbitLists are the list_ commands.
 func (a *app) rabbitLists() []*cobra.Command {
 	columns := cobra.ArbitraryArgs
 	return []*cobra.Command{
@@ -233,7 +232,7 @@ func (a *app) rabbitLists() []*cobra.Command {
 	}
 }
 
-// defaultBindings are those by which the default exchange leads to every queue. RabbitMQ's tools list them.
+// defaultBindings lists the implicit bindings of the default exchange, as RabbitMQ's tools do.
 func defaultBindings(queues fetcher[*adminv1.Queue]) fetcher[*adminv1.Binding] {
 	return func(token string) (page[*adminv1.Binding], error) {
 		p, err := queues(token)

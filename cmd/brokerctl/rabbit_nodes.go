@@ -19,7 +19,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// healthText is what checks say that find nothing wrong.
+// healthText is the output of each check when it passes.
 var healthText = map[string]string{
 	"node_health_check":   "Health check passed",
 	"check_running":       "RabbitMQ on the node is fully booted and running",
@@ -75,7 +75,7 @@ func (a *app) rabbitNodes() []*cobra.Command {
 // despiteAlarms are the checks that pass while publishers are blocked, as in RabbitMQ.
 var despiteAlarms = []string{"check_running", "check_virtual_hosts", "await_startup", "wait"}
 
-// healthy says what is wrong with the cluster, or only with the node that the command is about; nil for nothing.
+// healthy checks the cluster, or only the target node if local is set.
 func (c *call) healthy(local bool) error {
 	r, err := c.diagnostics().CheckHealth(c.ctx, &adminv1.CheckHealthRequest{LocalOnly: local && c.node == ""})
 	if err != nil {
@@ -177,7 +177,7 @@ func (c *call) quorumQueues(holds func(*adminv1.Queue) bool) (n int, one string,
 
 // quorumGroups is quorumQueues for a condition on the members of a queue.
 func (c *call) quorumGroups(holds func([]*adminv1.Member) bool) (n int, one string, err error) {
-	answers := map[string]bool{} // by leader and members: all queues of a group have the same answer
+	answers := map[string]bool{} // by leader and members, which the queues of a group share
 	return c.quorumQueues(func(q *adminv1.Queue) bool {
 		group := fmt.Sprint(q.GetLeader(), q.GetMembers())
 		if _, asked := answers[group]; !asked {
@@ -191,8 +191,8 @@ func (c *call) quorumGroups(holds func([]*adminv1.Member) bool) (n int, one stri
 	})
 }
 
-// expendable says whether the members that vote on the metadata, and those of each quorum queue, keep a majority when the node that the command
-// is about stops. One that is alone has nobody who would miss it, and a queue with one copy was not to survive it.
+// expendable fails if the metadata or a quorum queue would lose its majority without the target
+// node. A single node and queues with one copy are exempt, since they promise no availability.
 func (c *call) expendable() error {
 	nodes, err := c.members()
 	if err != nil || len(nodes) == 1 {
@@ -223,8 +223,7 @@ const (
 	awaitInterval = 200 * time.Millisecond
 )
 
-// await makes a command that waits until a condition holds: until then it returns an error of client.ExitUnavailable or client.ExitTemporary,
-// as a node does that cannot be reached yet.
+// await builds a command that retries holds while it fails with ExitUnavailable or ExitTemporary.
 func (a *app) await(name, short, example string, holds func(*call) error) *cobra.Command {
 	cmd := a.rabbit(verb{use: name, short: short, example: "brokerctl " + name + " " + example, args: cobra.MaximumNArgs(1), run: holds})
 	if name == "wait" {

@@ -29,7 +29,7 @@ var pluginColumns = output.Columns[plugin]{
 	{Name: "running", Get: func(plugin) any { return true }},
 }
 
-// pluginCommands are those of rabbitmq-plugins. They ask no node: what there is, is part of every one.
+// pluginCommands are those of rabbitmq-plugins. They need no node: all have the same features.
 func (a *app) pluginCommands() []*cobra.Command {
 	modes := func(fs *pflag.FlagSet) {
 		fs.Bool("online", false, "accepted and ignored")
@@ -116,8 +116,8 @@ func (c *call) enablePlugins() error {
 	return c.say("Part of brokerd and always enabled: %s", strings.Join(present, " "))
 }
 
-// editPlugins applies the command to enabled_plugins, which in RabbitMQ mode decides whether the ports
-// of management and metrics are open. Outside the image the file may be that of a real RabbitMQ.
+// editPlugins edits enabled_plugins, which opens the management and metrics ports in RabbitMQ mode.
+// It does nothing outside the image, where the file may belong to a real RabbitMQ.
 func (c *call) editPlugins() (edited bool, _ error) {
 	if !rabbit.InImage() {
 		return false, nil

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// replaced are the commands of RabbitMQ's tools that have no meaning here, with what takes their place. Those that are done are asked
-// for in scripts that want what is so anyway.
+// replaced are RabbitMQ's commands that have no meaning here, with advice. Those marked done
+// succeed, because scripts use them to ask for something that is already true.
 var replaced = []struct {
 	names   string
 	answer  string
@@ -65,7 +65,7 @@ var replaced = []struct {
 	{names: "consistent_hash_exchange_ring_state", example: "shards", answer: "brokerctl route explain shows which queue gets a routing key"},
 }
 
-// rabbitReplaced are commands that say in one sentence what to do instead. They take whatever is given to them.
+// rabbitReplaced builds commands that accept any arguments and print what to do instead.
 func rabbitReplaced() (commands []*cobra.Command) {
 	for _, r := range replaced {
 		for name := range strings.FieldsSeq(r.names) {

@@ -11,7 +11,6 @@ import (
 	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 
-// rabbitNodeName is how RabbitMQ would call a node.
 func rabbitNodeName(name string) string {
 	if strings.Contains(name, "@") {
 		return name
@@ -22,8 +21,7 @@ func rabbitNodeName(name string) string {
 // maintained says whether a node is in what RabbitMQ calls maintenance mode.
 func maintained(n *adminv1.Node) bool { return n.GetState() == adminv1.NodeState_NODE_STATE_DRAINING }
 
-// rabbitStatus shows the status of a node to a script that expects that of rabbitmqctl: everything that brokerctl status has, and what is
-// looked for by RabbitMQ's names.
+// rabbitStatus prints a node's status, with the fields that scripts for rabbitmqctl expect.
 func (c *call) rabbitStatus(w io.Writer, s *adminv1.GetNodeStatusResponse) error {
 	if c.format == output.Table && len(c.columns) == 0 {
 		if _, err := fmt.Fprintf(w, "RabbitMQ version: %s\n", rabbitVersion); err != nil {

@@ -12,13 +12,13 @@ import (
 	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 
-// rabbitVersion is the release of RabbitMQ that a node tells its AMQP clients; scripts ask for it to know what a tool can do.
+// rabbitVersion is the release that a node reports to AMQP clients. Scripts detect features by it.
 const rabbitVersion = "4.2.0"
 
-// rabbitTools are the tools of RabbitMQ in whose place brokerctl can be started, by a link of that name.
+// rabbitTools are the program names under which brokerctl imitates a RabbitMQ tool.
 var rabbitTools = []string{"rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-plugins", "rabbitmq-queues", "rabbitmq-streams", "rabbitmq-upgrade"}
 
-// toolName returns the tool of RabbitMQ that a program is called like, empty if it is none.
+// toolName returns the RabbitMQ tool that program is named after, or "".
 func toolName(program string) string {
 	name := strings.TrimSuffix(filepath.Base(program), ".exe")
 	if slices.Contains(rabbitTools, name) {
@@ -39,7 +39,7 @@ func (a *app) localDataDir() string {
 	return client.FindDataDir(dirs...)
 }
 
-// rabbitIgnored are options of RabbitMQ's tools about Erlang and about files that brokerd does not have.
+// rabbitIgnored adds RabbitMQ's options for Erlang and for files that brokerd does not have.
 func rabbitIgnored(fs *pflag.FlagSet) {
 	ignoredOptions("erlang-cookie", "script-name", "rabbitmq-home", "mnesia-dir", "plugins-dir", "enabled-plugins-file", "aliases-file")(fs)
 	ignoredSwitches("print-stacktrace")(fs)
@@ -78,7 +78,7 @@ func (a *app) impersonate(root *cobra.Command, tool string) {
 	}
 }
 
-// likeRabbit says whether a command that RabbitMQ has by the same name was called as there.
+// likeRabbit reports whether a command that both tools have was called in RabbitMQ's way.
 func (c *call) likeRabbit() bool {
 	return c.tool != "" || slices.ContainsFunc([]string{"node", "longnames", "quiet", "silent", "formatter"}, c.changed)
 }

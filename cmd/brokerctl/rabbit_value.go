@@ -10,8 +10,8 @@ import (
 	"github.com/brokerd/brokerd/admin/client/output"
 )
 
-// rabbitValues returns columns whose values are as RabbitMQ's tools print them: JSON is text, with sorted names, and arguments are terms of
-// Erlang, or in JSON lists of name, type and value.
+// rabbitValues formats values as RabbitMQ's tools do. JSON becomes text with sorted keys. Arguments
+// become Erlang terms or, in JSON output, lists of name, type and value.
 func rabbitValues[T any](columns output.Columns[T], format output.Format) output.Columns[T] {
 	list := slices.Clone(columns)
 	for i := range list {

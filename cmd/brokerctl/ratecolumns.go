@@ -10,7 +10,7 @@ func messageRate[T interface{ GetRates() *adminv1.MessageRates }](name string, o
 	return output.Column[T]{Name: name, Get: func(x T) any { return rounded(of(x.GetRates())) }, Extra: true}
 }
 
-// messageRates are the columns of what messages pass and consumers are served by.
+// messageRates are the rate columns of queues, connections and channels.
 func messageRates[T interface{ GetRates() *adminv1.MessageRates }]() output.Columns[T] {
 	return output.Columns[T]{
 		messageRate[T]("publish_rate", (*adminv1.MessageRates).GetPublished),

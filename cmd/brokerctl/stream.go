@@ -21,7 +21,7 @@ func watchFlags(fs *pflag.FlagSet) {
 	fs.Lookup("for").DefValue = ""
 }
 
-// watching returns the context of a stream that --for ends, or --duration as RabbitMQ's tools call it.
+// watching returns a context that ends after --for, or RabbitMQ's --duration.
 func (c *call) watching() (context.Context, context.CancelFunc) {
 	for _, name := range []string{"for", "duration"} {
 		if f := c.cmd.Flags().Lookup(name); f != nil {
@@ -70,7 +70,7 @@ func follow[Q, T any](c *call, columns output.Columns[*T], open streamMethod[Q, 
 	return writeProblem(l.Close())
 }
 
-// streamEnd says whether a stream ended as it should: by itself, because --for has passed or by an interrupt.
+// streamEnd returns nil if a stream ended normally: by itself, after --for or by an interrupt.
 func streamEnd(outer, inner context.Context, err error) error {
 	if errors.Is(err, io.EOF) || outer.Err() != nil || inner.Err() != nil {
 		return nil

@@ -224,7 +224,7 @@ func (c *call) drawTop(ctx context.Context, out *os.File, keys <-chan byte, mome
 			return nil
 		case key := <-keys:
 			switch key {
-			case 'q', 'Q', 3, 4: // 3 and 4 are ^C and ^D, which a raw terminal does not turn into signals
+			case 'q', 'Q', 3, 4: // a raw terminal passes ^C and ^D as 3 and 4
 				return nil
 			case 's':
 				screen.sort = (screen.sort + 1) % len(topSorts)

@@ -16,7 +16,7 @@ type topScreen struct {
 	sort   int // index in topSorts
 }
 
-// frame returns the escape sequences and text of a screen: it is drawn over the one before, without flicker.
+// frame returns the text and escape sequences that overwrite the last screen without flicker.
 func (s *topScreen) frame(width, height int) string {
 	const home, clearLine, clearRest = "\x1b[H", "\x1b[K", "\x1b[J"
 	return home + strings.Join(s.lines(width, height), clearLine+"\r\n") + clearLine + clearRest

@@ -27,7 +27,6 @@ var userColumns = output.Columns[*adminv1.User]{
 
 func (c *call) users() adminv1.UserServiceClient { return adminv1.NewUserServiceClient(c.conn) }
 
-// userPages lists users; request is changed.
 func (c *call) userPages(request *adminv1.ListUsersRequest) fetcher[*adminv1.User] {
 	return pages(c, c.users().ListUsers, request, (*adminv1.ListUsersResponse).GetUsers)
 }

@@ -31,7 +31,6 @@ var vhostColumns = output.Columns[*adminv1.VHost]{
 
 func (c *call) vhosts() adminv1.VHostServiceClient { return adminv1.NewVHostServiceClient(c.conn) }
 
-// vhostPages lists virtual hosts; request is changed.
 func (c *call) vhostPages(request *adminv1.ListVHostsRequest) fetcher[*adminv1.VHost] {
 	return pages(c, c.vhosts().ListVHosts, request, (*adminv1.ListVHostsResponse).GetVhosts)
 }

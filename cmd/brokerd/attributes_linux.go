@@ -2,7 +2,7 @@ package main
 
 import "syscall"
 
-// childAttributes put a child into a process group of its own, and end it with its parent, however that ends.
+// childAttributes give a child its own process group, and end it when its parent dies.
 func childAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
 }

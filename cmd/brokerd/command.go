@@ -47,7 +47,7 @@ func versionCommand() *cobra.Command {
 	}
 }
 
-// noArguments refuses everything that is left on the command line; for a command with subcommands that is a misspelt one.
+// noArguments refuses all arguments, and suggests a subcommand if one was misspelt.
 func noArguments(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil

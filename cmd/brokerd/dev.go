@@ -34,7 +34,7 @@ const (
 	devHTTP    = 15672
 )
 
-// maxDevNodes is as many as have their ports apart.
+// maxDevNodes keeps the port ranges from overlapping.
 const maxDevNodes = 9
 
 // dev is a cluster of processes on this machine.
@@ -126,7 +126,7 @@ func (d *dev) run() error {
 	return err
 }
 
-// checkNodes refuses to start some nodes of a cluster only: they may be no majority.
+// checkNodes refuses to start only part of a cluster, which may not be a majority.
 func (d *dev) checkNodes() error {
 	there := 0
 	for i := range maxDevNodes {
@@ -140,13 +140,13 @@ func (d *dev) checkNodes() error {
 	return nil
 }
 
-// setUp finds out what the nodes are to have in common.
+// setUp chooses the settings that all nodes share.
 func (d *dev) setUp() error {
 	d.pids = make([]int, d.nodes)
 	level := os.Getenv("BROKERD_LOG_LEVEL")
 	d.chatty = level != ""
 	if level == "" || d.level.UnmarshalText([]byte(level)) == nil && d.level > slog.LevelInfo {
-		d.settings = append(d.settings, "BROKERD_LOG_LEVEL=info") // at this level they say that they serve
+		d.settings = append(d.settings, "BROKERD_LOG_LEVEL=info") // needed for the "started" line
 	}
 	if slices.ContainsFunc(os.Environ(), func(s string) bool {
 		return strings.HasPrefix(s, "BROKERD_CLUSTER_SECRET=") || strings.HasPrefix(s, "BROKERD_CLUSTER_TLS_")
@@ -185,7 +185,6 @@ func (d *dev) address(port, i int) string {
 
 func (d *dev) dataDir(i int) string { return filepath.Join(d.dir, d.name(i)) }
 
-// arguments returns the command line of node i.
 func (d *dev) arguments(i int) []string {
 	var initial []string
 	for j := range d.nodes {
@@ -202,7 +201,7 @@ func (d *dev) arguments(i int) []string {
 	}
 }
 
-// keep runs node i until ctx ends, and starts it again when it ends by itself. The error says that it cannot run.
+// keep runs and restarts node i until ctx ends. It returns an error if the node cannot run.
 func (d *dev) keep(ctx context.Context, program string, i int, up chan<- int) error {
 	// The system ends the child when the thread that started it ends, so that thread must stay.
 	runtime.LockOSThread()
@@ -248,7 +247,7 @@ const devGrace = 20 * time.Second
 // start runs node i once; up is called when it serves clients.
 func (d *dev) start(ctx context.Context, program string, i int, up func()) error {
 	cmd := exec.CommandContext(ctx, program, d.arguments(i)...)
-	// A process group of its own, so that Ctrl-C at the terminal reaches the nodes through this process only.
+	// With their own process groups, the nodes receive Ctrl-C only through this process.
 	cmd.SysProcAttr = childAttributes()
 	cmd.Env = append(os.Environ(), d.settings...)
 	cmd.Cancel = func() error { return stopChild(cmd.Process) }
@@ -280,8 +279,7 @@ func (d *dev) start(ctx context.Context, program string, i int, up func()) error
 	return cmd.Wait()
 }
 
-// shows says whether lines of a level are shown: what BROKERD_LOG_LEVEL says, or without it what somebody has to look after. That nodes lose
-// each other while all of them stop is nothing of that kind.
+// shows filters log lines. By default it also hides warnings about lost peers while all nodes stop.
 func (d *dev) shows(level slog.Level, stopping bool) bool {
 	switch {
 	case d.chatty:
@@ -292,7 +290,7 @@ func (d *dev) shows(level slog.Level, stopping bool) bool {
 	return level > slog.LevelInfo
 }
 
-// levelOf returns the level of a line of a node's log. Whatever else a node writes counts as an error.
+// levelOf returns the level of a log line. Any other output counts as an error.
 func levelOf(line string) slog.Level {
 	for _, level := range []slog.Level{slog.LevelDebug, slog.LevelInfo, slog.LevelWarn} {
 		if strings.Contains(line, "level="+level.String()) || strings.Contains(line, `"level":"`+level.String()+`"`) {
@@ -309,7 +307,6 @@ func (d *dev) say(i int, line string) {
 	fmt.Fprintf(d.out, "%s | %s\n", d.name(i), line)
 }
 
-// tell prints a line for people.
 func (d *dev) tell(line string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -341,7 +338,7 @@ func (d *dev) greet() {
 	fmt.Fprintf(d.out, "\nCtrl-C stops everything; the data stay in %s for the next time.\n\n", d.dir)
 }
 
-// brokerctl returns how the client is called by somebody who has called this program as he did.
+// brokerctl returns the command that runs the client which belongs to this program.
 func brokerctl() string {
 	program, err := os.Executable()
 	if err != nil {

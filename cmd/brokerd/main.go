@@ -56,7 +56,7 @@ func exitCode(err error) int {
 	var socket *net.OpError
 	var system syscall.Errno
 	switch {
-	case errors.Is(err, membership.ErrRemoved): // another start does not help, as long as the data are there
+	case errors.Is(err, membership.ErrRemoved): // a restart with the same data cannot help
 		return exitCreate
 	case errors.Is(err, network.ErrInsecure), errors.Is(err, admin.ErrInsecure):
 		return exitBadConfig

@@ -19,13 +19,13 @@ import (
 	"github.com/brokerd/brokerd/node/config"
 )
 
-// shutdownGrace is what a node gets beyond shutdown.timeout to return from Shutdown after its context has ended.
+// shutdownGrace is the time that Shutdown has to return after shutdown.timeout.
 const shutdownGrace = 2 * time.Second
 
-// maxBallast is in bytes. With 32 MiB a lone pair of clients has a fifth of the collections; twice as much saves little more.
+// maxBallast cuts the collections for one pair of clients to a fifth. More saves little.
 const maxBallast = 32 << 20
 
-// process is the broker as the operating system sees it. All of it belongs to the goroutine of run.
+// process connects a node to signals and the command line. The goroutine of run owns it.
 type process struct {
 	cfg   *config.Config // in effect: what was started with, and live changes since
 	flags *pflag.FlagSet
@@ -73,7 +73,7 @@ type startResult struct {
 	err  error
 }
 
-// start has a node brought up in the background, which is reported to p.started.
+// start starts a node in the background and reports to p.started.
 func (p *process) start(ctx context.Context, bring func(context.Context) (*node.Node, error)) {
 	p.node = nil
 	go func() {
@@ -82,7 +82,7 @@ func (p *process) start(ctx context.Context, bring func(context.Context) (*node.
 	}()
 }
 
-// loop handles one event at a time until the process is to end. Starts are bounded by ctx, which cancelStart ends.
+// loop handles events until the process must end. ctx bounds starts; cancelStart cancels it.
 func (p *process) loop(ctx context.Context, signals <-chan os.Signal, cancelStart func()) error {
 	var fatal <-chan error
 	var orders <-chan *node.Order
@@ -147,7 +147,7 @@ func (p *process) loop(ctx context.Context, signals <-chan os.Signal, cancelStar
 	}
 }
 
-// shutdown stops the node in the background and reports to p.stopped, within the configured time and some grace.
+// shutdown stops the node in the background and reports to p.stopped within a bounded time.
 func (p *process) shutdown() {
 	timeout := p.cfg.Shutdown.Timeout
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
@@ -170,7 +170,7 @@ func (p *process) shutdown() {
 	}()
 }
 
-// reload reads the configuration again, applies what can change while the node runs and says which changes need a restart.
+// reload rereads the configuration, applies live changes, and logs those that need a restart.
 func (p *process) reload() {
 	fresh, _, err := loadConfig(p.flags)
 	if err != nil {
@@ -193,7 +193,7 @@ func (p *process) reload() {
 	p.log.Info("configuration reloaded", "changes", len(changes))
 }
 
-// adjust has the node follow p.cfg. One that is starting does so when it is up, but for its log.
+// adjust applies p.cfg. While the node is starting, only the log level changes.
 func (p *process) adjust() {
 	if p.node == nil {
 		node.LogLevel.Set(p.cfg.Log.Level)
@@ -217,9 +217,8 @@ func (p *process) limitMemory() {
 	debug.SetMemoryLimit(limit)
 }
 
-// ballast returns memory that is not to be touched, so that the machine gives none for it, and to be kept. It has the garbage collector wait
-// until there is as much garbage, as it does for all that is in use: a node without a backlog uses so little that collecting is much of the
-// work at high rates.
+// ballast returns memory that must stay referenced and untouched, so that it is never resident. It
+// spaces out collections, which dominate at high rates on the small heap of a node without backlog.
 func ballast() []byte { return make([]byte, min(maxBallast, debug.SetMemoryLimit(-1)/16)) }
 
 func newLogger(format config.LogFormat, level slog.Leveler) *slog.Logger {

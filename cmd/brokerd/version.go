@@ -7,7 +7,7 @@ import (
 	"runtime/debug"
 )
 
-// version is set by the linker in release builds (-X main.version=1.2.3); otherwise the build information is used.
+// version overrides the build information. Releases set it with -X main.version=1.2.3.
 var version string
 
 func versionText() string {
@@ -21,8 +21,7 @@ func versionText() string {
 // pseudoVersion is a version that go install gives a commit without a tag. It ends with the commit.
 var pseudoVersion = regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{12})$`)
 
-// release returns the program with its version, by which nodes tell each other apart, and the commit that it was built from if that is
-// known.
+// release returns the name and version that nodes announce, and the commit if it is known.
 func release() (name, commit string) {
 	shown := version
 	if info, ok := debug.ReadBuildInfo(); ok {

@@ -24,7 +24,7 @@ type Config struct {
 	Log         Log
 	Shutdown    Shutdown
 
-	// DefaultUser, DefaultPass and DefaultVHost are created at the first start with an empty data directory.
+	// DefaultUser, DefaultPass and DefaultVHost are created at the first start.
 	DefaultUser, DefaultPass, DefaultVHost string
 	// DefaultUserTags and DefaultPermissions are what DefaultUser is created with.
 	DefaultUserTags    []string
@@ -71,11 +71,10 @@ type AMQP struct {
 	PublisherShare   int   // percent
 	TCP              TCP
 	TLS              TLS
-	ProxyTrusted     []netip.Prefix // connections from there begin with a header of the PROXY protocol
+	ProxyTrusted     []netip.Prefix // peers that send a PROXY protocol header
 }
 
-// TLS configures AMQP over TLS. Paths are empty if they are not given; with a listener Cert and Key are, and CA if client
-// certificates are verified.
+// TLS configures AMQP over TLS. A listener requires Cert and Key, and CA to verify clients.
 type TLS struct {
 	Listen        []string // host:port, may be none
 	Cert, Key, CA string   // paths of PEM files
@@ -102,8 +101,7 @@ type TCP struct {
 	KeepAlive time.Duration // 0 switches it off
 }
 
-// Admin configures the listener for administrators. Paths are empty if they are not given; Cert and Key are given together, and with
-// them CA if client certificates are accepted.
+// Admin configures the admin listener. Cert and Key come together, and ClientCA requires them.
 type Admin struct {
 	Listen    string // host:port, empty for the Unix socket only
 	Cert, Key string // paths of PEM files
@@ -111,7 +109,7 @@ type Admin struct {
 	Insecure  bool   // beyond loopback without TLS
 }
 
-// HTTP configures the listener for metrics, health, profiles and RabbitMQ's management API. Cert and Key are given together or not at all.
+// HTTP configures metrics, health, profiles and the management API. Cert and Key come together.
 type HTTP struct {
 	Listen     string   // host:port, "" for none
 	Cert, Key  string   // paths of PEM files
@@ -128,7 +126,7 @@ type SyncMode string
 // The modes of store.sync.
 const (
 	SyncAlways   SyncMode = "always"   // every group commit is synced before it is confirmed
-	SyncInterval SyncMode = "interval" // synced every Store.Interval; a crash of the machine may lose that much
+	SyncInterval SyncMode = "interval" // a power cut may lose the last Store.Interval
 	SyncOS       SyncMode = "os"       // left to the operating system
 )
 
@@ -136,7 +134,7 @@ const (
 type Store struct {
 	Sync          SyncMode
 	Interval      time.Duration // for SyncInterval
-	MinFree       int64         // bytes of free disk below which the disk alarm is raised, 0 for never
+	MinFree       int64         // free bytes below which the disk alarm is raised, 0 for never
 	ScrubInterval time.Duration // between passes that verify stored data, 0 for none
 }
 
@@ -193,12 +191,12 @@ type QuorumQueues struct {
 // Cluster configures the links to other nodes and the replicated state.
 type Cluster struct {
 	Name           string   // "" for the name of the first node
-	Listen         string   // host:port of the listener for other nodes, "" for a node that stays alone
+	Listen         string   // host:port for other nodes, "" for a standalone node
 	Advertise      string   // host:port at which other nodes reach Listen, "" to derive it
 	Join           []string // members of the cluster to join, for a node without metadata
 	Initial        []string // all first members of a new cluster, this node among them
 	Secret         string   // shared by all nodes, "" for none
-	FormerSecret   string   // that some nodes may still have, "" if they have the same, NoSecret if they have none
+	FormerSecret   string   // still used by some nodes; "" if unchanged, or NoSecret
 	TLS            ClusterTLS
 	LeaderLocator  LeaderLocator // where queues go that do not say it
 	FailureTimeout time.Duration // after which a silent node loses the lead of its Raft groups
@@ -206,7 +204,7 @@ type Cluster struct {
 	InitialWait    time.Duration // until a part of Initial founds the cluster; 0: a majority does
 	FoundingWait   time.Duration // for a cluster that looks for a member at this address
 	NodeTimeout    time.Duration // after which an unreachable node counts as down
-	CommitTimeout  time.Duration // how long a topology change may take before the client gets an error
+	CommitTimeout  time.Duration // after which a topology change fails
 }
 
 // ClusterTLS names the PEM files for links between nodes; all three are set, or none.
@@ -218,7 +216,7 @@ type ClusterTLS struct {
 // NoSecret as Cluster.FormerSecret says that there was none.
 const NoSecret = "none"
 
-// open says that nodes are let in that prove nothing.
+// open reports whether unauthenticated nodes may connect.
 func (c *Cluster) open() bool {
 	return (c.Secret == "" || c.FormerSecret == NoSecret) && (c.TLS == (ClusterTLS{}) || c.TLS.Optional)
 }
@@ -263,7 +261,7 @@ type Shutdown struct {
 // Source says where a value comes from.
 type Source struct {
 	Origin Origin
-	Name   string // path of the file, name of the variable, or the flag with its dashes; empty for a default
+	Name   string // the file path, variable or --flag; empty for a default
 }
 
 // Origin is a kind of source. A greater origin overrides a smaller one.
@@ -291,11 +289,11 @@ func (s Source) String() string {
 	}
 }
 
-// IsDefault says whether nobody has set a key: its value is the default, and comes from there.
+// IsDefault reports whether a key is unset and has its built-in default.
 func (c *Config) IsDefault(key string) bool {
 	k := findKey(key)
 	return k != nil && c.Source(key).Origin == FromDefault && k.format(c).String() == k.defaultValue()
 }
 
-// Source returns where the value of a key comes from; the zero Source (default) for an unknown key.
+// Source returns where the value of a key comes from, or the zero Source for an unknown key.
 func (c *Config) Source(key string) Source { return c.sources[key] }

@@ -8,7 +8,7 @@ import (
 // Error is one problem of a configuration.
 type Error struct {
 	Source Source
-	Key    string // the key, or the variable that is none; empty when the problem is with the file as a whole
+	Key    string // the key or unknown variable; empty for a problem with the whole file
 	Value  string // as written; empty when there is none to show
 	Text   string // what is wrong and what is allowed, without the rest
 }
@@ -86,8 +86,7 @@ func section(name string) []string {
 	return list
 }
 
-// Nearest returns the candidate that was probably meant by s, or "" when none is near: one that differs by a few letters or
-// only in separators, or whose last part is s.
+// Nearest returns the candidate that s probably misspells, or whose last part is s, or else "".
 func Nearest(s string, candidates []string) string {
 	s = strings.ToLower(s)
 	best, bestDistance := "", max(len(s)/4, 2)+1
@@ -107,7 +106,7 @@ func Nearest(s string, candidates []string) string {
 
 func plain(s string) string { return strings.NewReplacer(".", "", "_", "", "-", "").Replace(s) }
 
-// distance is the number of bytes to insert, delete, replace or swap with their neighbour to get from a to b.
+// distance counts the insertions, deletions, replacements and swaps of bytes that turn a into b.
 func distance(a, b string) int {
 	before, row := make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range row {

@@ -12,7 +12,7 @@ var (
 	erlangConfig = regexp.MustCompile(`^\s*\[\s*(\{|\])`)
 )
 
-// foreign says what a file is that is no YAML in UTF-8, if that is known; "" if not.
+// foreign describes a file in a known format other than UTF-8 YAML, or returns "".
 func foreign(data []byte) string {
 	if len(data) > 3 && (data[0] == 0) != (data[1] == 0) && (data[2] == 0) != (data[3] == 0) {
 		return "the text is UTF-16 without a mark that says so: save it as UTF-8"
@@ -32,8 +32,8 @@ func foreign(data []byte) string {
 	return ""
 }
 
-// untypable says what no YAML can have that editors and web pages put into a file, where the error of the library leaves one to guess; "" for
-// nothing. Only files with a mistake are looked at: some of this may stand in texts.
+// untypable names a copy-and-paste mistake that the YAML library explains poorly, or returns "".
+// Call it only after parsing has failed, because strings may contain these characters.
 func untypable(data []byte) string {
 	n := 0
 	for line := range bytes.Lines(data) {

@@ -21,11 +21,11 @@ type Key struct {
 	Default string // as one would write it
 	Help    string
 	Flag    string // command line flag without dashes, empty for none
-	Live    bool   // can change while the node runs: on SIGHUP, and by the admin API; all other keys need a restart
+	Live    bool   // SIGHUP and the admin API can change it without a restart
 	Secret  bool   // the value is never shown
 
 	kind
-	// computed replaces Default when the real default is known only at run time; Default then describes it.
+	// computed returns a default that is known only at run time. Default then describes it.
 	computed func() string
 }
 
@@ -49,7 +49,7 @@ func (k *Key) defaultValue() string {
 
 const envPrefix = "BROKERD_"
 
-// Keys returns the table of all keys, in the order of the documentation. The caller must not change it.
+// Keys returns all keys in the order of the documentation. The caller must not change them.
 func Keys() []Key { return keys }
 
 var keys = []Key{
@@ -336,7 +336,7 @@ var keys = []Key{
 		Help: "Users that may only log in from a loopback address. An empty list lifts the restriction."},
 }
 
-// hostName is the default of node.name. A host name that is no valid node name cannot stop the broker, so it is not used.
+// hostName is the default of node.name. An invalid host name is ignored, so that the node starts.
 func hostName() string {
 	if h, err := os.Hostname(); err == nil && validName(h) {
 		return h

@@ -21,7 +21,7 @@ import (
 type kind struct {
 	typ     string
 	allowed string
-	// parse checks a value and stores it. Its error says what is wrong; the caller adds key, value and what is allowed.
+	// parse validates and stores a value. The caller adds key, value and allowed to its error.
 	parse func(c *Config, v value) error
 	// format returns the stored value, as parse would accept it.
 	format func(c *Config) value
@@ -379,7 +379,7 @@ func formatSize(n int64) string {
 	return strconv.FormatInt(n, 10)
 }
 
-// duration is a time with a unit, a multiple of step unless step is 0. If zero is not empty, 0 is allowed too and means that.
+// duration is a multiple of step, unless that is 0. A non-empty zero allows 0 and describes it.
 func duration(field func(*Config) *time.Duration, step, least, most time.Duration, zero string) kind {
 	allowed := fmt.Sprintf("%s to %s", formatDuration(least), formatDuration(most))
 	if step != 0 {

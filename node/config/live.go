@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// Live returns the keys that can change while a node runs, with their values as one would write them.
+// Live returns the keys that can change while a node runs, with their values as written.
 func (c *Config) Live() map[string]string {
 	values := make(map[string]string)
 	for i := range keys {
@@ -18,7 +18,7 @@ func (c *Config) Live() map[string]string {
 	return values
 }
 
-// Adjusted returns a copy of c in which live keys have other values, written as in a file. The error is an Errors.
+// Adjusted returns a copy of c with new values for live keys. The error is an Errors.
 func (c *Config) Adjusted(values map[string]string) (*Config, error) {
 	changed := *c
 	var problems Errors

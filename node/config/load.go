@@ -52,9 +52,8 @@ func Default() *Config {
 	return c
 }
 
-// Load reads the configuration: flags of fs (see AddFlags; nil for none) before the environment, the file and the defaults.
-// The file is the one named by --config or BROKERD_CONFIG; without either none is read. The error is an Errors with every
-// problem found.
+// Load merges the flags of fs (see AddFlags; may be nil), the environment, the file named by
+// --config or BROKERD_CONFIG, and the defaults, in that precedence. The error is an Errors.
 func Load(fs *pflag.FlagSet) (*Config, error) { return Presets(nil).Load(fs) }
 
 // Load is [Load] with p in place of the defaults.
@@ -90,7 +89,7 @@ func (p Presets) Load(fs *pflag.FlagSet) (*Config, error) {
 func newViper() *viper.Viper {
 	v := viper.New()
 	v.SetConfigType("yaml")
-	// A variable that is set but empty is a mistake for most keys, and means the empty list for some.
+	// An empty variable means the empty list for some keys, and is a mistake for most.
 	v.AllowEmptyEnv(true)
 	return v
 }
@@ -108,7 +107,7 @@ func configFile(fs *pflag.FlagSet) (path string, from Source, ok bool) {
 	return "", Source{}, false
 }
 
-// readFile reads the file into v, which must be empty so far, and returns the problems that it has as a whole.
+// readFile reads the file into the empty v, and reports syntax errors and unknown keys.
 func readFile(v *viper.Viper, fs *pflag.FlagSet) Errors {
 	path, from, ok := configFile(fs)
 	if !ok {
@@ -182,8 +181,8 @@ func unknownVariables(environ []string) Errors {
 	return problems
 }
 
-// serviceVariable tells whether name is one of the variables that Kubernetes sets in every container for a service whose name
-// begins with brokerd, such as BROKERD_SERVICE_HOST and BROKERD_PORT_5672_TCP. The user cannot avoid them.
+// serviceVariable reports whether Kubernetes has set name, such as BROKERD_SERVICE_HOST, for a
+// service whose name begins with brokerd. The user cannot avoid these variables.
 func serviceVariable(name string, all []string) bool {
 	for _, other := range all {
 		service, ok := strings.CutSuffix(other, "_SERVICE_HOST")
@@ -222,7 +221,7 @@ func build(v *viper.Viper, presets Presets, source func(*Key) Source) (*Config, 
 		k := &keys[i]
 		v.SetDefault(k.Name, k.defaultValue())
 		raw := v.Get(k.Name)
-		if raw == nil { // the file has a value where this key's section should be, which is reported already
+		if raw == nil { // a value in place of the key's section, which is already reported
 			raw = k.defaultValue()
 		}
 		c.sources[k.Name] = source(k)
@@ -294,8 +293,8 @@ func checkTLS(c *Config) Errors {
 	return problems
 }
 
-// checkExposure finds listeners for nodes and administrators that others could use without any proof, or listen to. What a name stands for
-// is known only once it is listened on.
+// checkExposure reports unprotected cluster and admin listeners that other machines can reach. Host
+// names are checked later, when the listener resolves them.
 func checkExposure(c *Config) Errors {
 	var problems Errors
 	open := func(key, address, remedy string) {
@@ -315,8 +314,7 @@ func checkExposure(c *Config) Errors {
 	return problems
 }
 
-// checkPorts finds ports that two listeners shall have on the same interface. Port 0 is another one each time, and a listener that was not
-// asked for makes way.
+// checkPorts reports conflicting listeners. Port 0 and optional default listeners never conflict.
 func checkPorts(c *Config) Errors {
 	type listener struct{ key, address string }
 	var all []listener
@@ -361,7 +359,7 @@ func sameListener(a, b string) bool {
 	return everywhere(host) || everywhere(other) || strings.EqualFold(host, other)
 }
 
-// valueOf takes a value as viper found it: text of a flag, variable or default, or anything that YAML knows.
+// valueOf converts a value from viper, which is text or any YAML type.
 func valueOf(raw any) (value, error) {
 	switch raw := raw.(type) {
 	case string:

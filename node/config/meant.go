@@ -10,7 +10,7 @@ import (
 	"unicode"
 )
 
-// What people write who know other programs, and what it is here.
+// This file suggests corrections for values that are written as in other programs.
 
 // quantity takes a number with a unit apart. ok is false for anything else.
 func quantity(s string) (n float64, unit string, ok bool) {
@@ -37,7 +37,7 @@ func notSize(s string) error {
 	return errors.New("not a size (write bytes, or a whole number with KiB, MiB, GiB or TiB)")
 }
 
-// notMemory says what is wrong with a limit that resolveMemory refuses with err, and which share was probably meant: 60% for 0.6 or 60.
+// notMemory replaces the error of resolveMemory with a suggestion, such as 60% for 0.6 or 60.
 func notMemory(s string, err error) error {
 	n, unit, ok := quantity(s)
 	if !ok || unit != "" {
@@ -58,7 +58,7 @@ var durationUnits = map[string]time.Duration{
 	"w": 7 * 24 * time.Hour, "week": 7 * 24 * time.Hour,
 }
 
-// notDuration says that s is no duration, and which one was probably meant: 5m for 5min, 24h for 1d.
+// notDuration reports an invalid duration with a suggestion, such as 5m for 5min or 24h for 1d.
 func notDuration(s string) error {
 	n, unit, ok := quantity(s)
 	switch length := durationUnits[strings.TrimSuffix(unit, "s")]; {
@@ -83,7 +83,7 @@ func notBoolean(s string) error {
 	return errors.New("not true or false")
 }
 
-// extended returns the only choice that s is a longer or shorter form of, such as warn for warning or 1.2 for TLSv1.2; "" if there is none.
+// extended returns the only choice that s lengthens or shortens (warn for warning), or "".
 func extended(s string, choices []string) string {
 	s = strings.ToLower(s)
 	found := ""

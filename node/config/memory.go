@@ -12,8 +12,7 @@ import (
 // minMemory is the least memory.limit in bytes. A percentage that comes to less is raised to it.
 const minMemory = 64 * mib
 
-// TotalMemory returns the bytes of memory that this process could use at most: the machine's, or the limit of its cgroup
-// where that is less. The error says that neither is known.
+// TotalMemory returns the bytes of memory of the machine, or the cgroup limit if that is lower.
 func TotalMemory() (int64, error) {
 	total, err := memlimit.FromSystem()
 	if limit, cgroupErr := memlimit.FromCgroup(); cgroupErr == nil && limit > 0 && (err != nil || limit < total) {
@@ -28,7 +27,7 @@ func TotalMemory() (int64, error) {
 	return int64(total), nil
 }
 
-// resolveMemory turns a memory limit as written, "60%" or a size, into bytes. total is only called for a percentage.
+// resolveMemory converts "60%" or a size to bytes. It calls total only for a percentage.
 func resolveMemory(s string, total func() (int64, error)) (int64, error) {
 	percent, ok := strings.CutSuffix(s, "%")
 	if !ok {

@@ -9,8 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// WriteYAML writes the configuration as a file that Load accepts, with the source of each value as a comment. Secret values
-// are left out.
+// WriteYAML writes a file that Load accepts, with each value's source and without secrets.
 func (c *Config) WriteYAML(w io.Writer) error {
 	out := bufio.NewWriter(w)
 	var sections layout
@@ -33,7 +32,7 @@ func (c *Config) WriteYAML(w io.Writer) error {
 // layout writes the section lines between keys. The table of keys has each section in one piece.
 type layout struct{ open []string }
 
-// enter writes the lines of the sections that key name is the first of, and returns its indentation and last part.
+// enter writes the section headers that a key opens, and returns its indentation and last part.
 func (l *layout) enter(w io.Writer, name string) (indent, leaf string) {
 	parts := strings.Split(name, ".")
 	path := parts[:len(parts)-1]

@@ -18,8 +18,8 @@ func (m Memory) Watermark() int64 {
 }
 
 // lowerWatermark sets a memory.limit below the range of its kind: 0, or less than 1%. It reports
-// whether s is one. Below minMemory the limit blocks publishers and leaves Memory.Limit alone, because
-// consumers and the Go runtime still need their memory.
+// whether s is one. Below minMemory the limit blocks publishers and leaves Memory.Limit alone,
+// because consumers and the Go runtime still need their memory.
 func (c *Config) lowerWatermark(s string) bool {
 	number, relative := strings.CutSuffix(s, "%")
 	share, err := strconv.ParseFloat(number, 64)

@@ -5,8 +5,8 @@ import (
 	"os"
 )
 
-// Check says whether Open would refuse a path for what is there. It changes nothing, and takes a path that it may not look into, or that a
-// node has open.
+// Check reports why Open would refuse the content of path. It ignores locks and access errors, and
+// changes nothing.
 func Check(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {

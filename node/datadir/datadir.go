@@ -25,8 +25,8 @@ const (
 	lockName   = "LOCK"
 )
 
-// format is the layout of the whole data directory. It changes when an older brokerd could not read it any more,
-// in the marker and in its copy.
+// format versions the whole directory. Raise it, in both markers, when older releases cannot read
+// it.
 const format = 1
 
 // Why a directory is refused. Open returns an *Error that wraps one of these.
@@ -74,8 +74,7 @@ func (m marker) sealed() marker {
 	return m
 }
 
-// Open opens the data directory at path, creating it and its parents as needed. The error is an *Error. A directory that is
-// refused is left as it was.
+// Open opens or creates the directory. The error is an *Error; a refused directory is unchanged.
 func Open(path string) (*Dir, error) {
 	if err := makeDir(path); err != nil {
 		return nil, err
@@ -99,15 +98,14 @@ func Open(path string) (*Dir, error) {
 // Path returns the path that the directory was opened with.
 func (d *Dir) Path() string { return d.path }
 
-// NodeID returns the identity of the node that the directory belongs to: 32 hexadecimal digits, made at random with the
-// directory and changed only by Renew.
+// NodeID returns the node's identity: 32 random hexadecimal digits, which only Renew changes.
 func (d *Dir) NodeID() string { return d.nodeID }
 
 // Mended returns the files that Open has found damaged, and has restored from their copies.
 func (d *Dir) Mended() []string { return d.mended }
 
-// LastRun returns the number that NoteRun was given last, by whichever process, 0 if that is not known. The cluster counts the runs of a
-// node, too: if it knows of later ones, the directory is an older copy.
+// LastRun returns the last number that any process passed to NoteRun, or 0. If the cluster knows of
+// a later run, the directory is an old copy.
 func (d *Dir) LastRun() uint64 { return d.run }
 
 // NoteRun makes durable that a run of the node is about to begin.
@@ -119,7 +117,7 @@ func (d *Dir) NoteRun(run uint64) error {
 	return nil
 }
 
-// Close releases the directory. The lock file stays: removing it would let two later processes lock different files.
+// Close unlocks the directory. The lock file stays, or two processes could lock different files.
 func (d *Dir) Close() error {
 	if err := d.lock.Close(); err != nil {
 		return fmt.Errorf("data directory %s: %w", d.path, err)
@@ -142,8 +140,8 @@ func makeDir(path string) error {
 	if err := os.MkdirAll(path, 0o750); err != nil {
 		return unusable(path, "cannot be created", err)
 	}
-	// The new directory is durable once its parent is synced. Higher parents were there before in all but odd set-ups, and
-	// losing an empty directory in a crash right now loses nothing.
+	// Higher parents are not synced: they rarely are new, and losing an empty directory is
+	// harmless.
 	if err := durable.SyncDir(filepath.Dir(filepath.Clean(path))); err != nil {
 		return unusable(path, "cannot be created", err)
 	}
@@ -200,7 +198,7 @@ func readOriginal(path string) (*marker, error) {
 		if err == nil {
 			return nil, nil
 		}
-		// What is there may be the work of another first start, which wrote its marker after we had looked for it.
+		// A concurrent first start may have written its marker since we looked for it.
 		if b, err2 := os.ReadFile(file); err2 == nil {
 			return parseMarker(path, b)
 		}
@@ -229,7 +227,7 @@ func parseMarker(path string, b []byte) (*marker, error) {
 	return &m, nil
 }
 
-// checkEmpty refuses a directory that holds anything but what a broken-off first start, or another program, leaves behind.
+// checkEmpty accepts only stray files and the leftovers of an interrupted first start.
 func checkEmpty(path string) error {
 	entries, err := os.ReadDir(path)
 	if err != nil {
@@ -265,7 +263,7 @@ func (d *Dir) writeMarker(m marker) error {
 	return nil
 }
 
-// lockFile takes the lock, and returns the run that the file names. It is held by the open file, so the kernel releases it however the process ends.
+// lockFile takes the lock, which the kernel releases at exit, and returns the recorded run.
 func lockFile(path string) (f *os.File, run uint64, err error) {
 	f, err = os.OpenFile(filepath.Join(path, lockName), os.O_CREATE|os.O_RDWR, 0o640)
 	if err != nil {
@@ -290,10 +288,9 @@ func lockFile(path string) (f *os.File, run uint64, err error) {
 	return f, run, nil
 }
 
-// The lock file has the id of the process that has, or had, the directory open, and the number of its run, if that is known. Releases
-// that do not know the run remove it.
+// The lock file holds the last owner's process ID and run number. Older releases drop the run.
 
-// readHolder names the process that wrote the lock file, which may not have come to it yet, and its run, 0 if that is not known.
+// readHolder returns the process and run in the lock file, which may not be written yet.
 func readHolder(f *os.File) (process string, run uint64) {
 	b, _ := io.ReadAll(io.LimitReader(f, 64)) // what cannot be read is not known
 	first, second, _ := bytes.Cut(b, []byte("\n"))

@@ -2,7 +2,7 @@ package perf
 
 import "time"
 
-// clock tells the time as Unix nanoseconds that never go back, so that stamps can be compared between processes on a machine.
+// clock returns monotonic Unix nanoseconds, which are comparable between processes on a machine.
 type clock struct {
 	base time.Time
 	unix int64

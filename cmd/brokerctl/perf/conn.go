@@ -23,7 +23,7 @@ const (
 // handshakeTimeout bounds connecting and each method call.
 const handshakeTimeout = 30 * time.Second
 
-// conn is a client connection. One goroutine reads; writes may come from any, each in one call of send.
+// conn is a client connection. One goroutine reads; any may call send.
 type conn struct {
 	socket   net.Conn
 	name     string // for messages: what it is and where it goes
@@ -42,8 +42,7 @@ func bufferSizes(n int) (read int, frameMax uint32) {
 	return read, uint32(min(read/2, maxFrame))
 }
 
-// dial connects, logs in and opens the virtual host. The agreed frame-max is at most frameMax. There are no heartbeats: a
-// load generator is either moving messages or about to end.
+// dial connects, logs in and opens the virtual host. A busy connection needs no heartbeats.
 func dial(ctx context.Context, e endpoint, name string, read int, frameMax uint32) (*conn, error) {
 	name = name + " to " + e.address
 	d := net.Dialer{Timeout: handshakeTimeout}
@@ -58,7 +57,7 @@ func dial(ctx context.Context, e endpoint, name string, read int, frameMax uint3
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	if e.secure != "" {
-		socket = tls.Client(socket, &tls.Config{ServerName: e.secure}) // the handshake comes with the first write
+		socket = tls.Client(socket, &tls.Config{ServerName: e.secure}) // handshakes on first write
 	}
 	c := &conn{socket: socket, name: name, buf: make([]byte, read)}
 	stop := context.AfterFunc(ctx, func() { _ = socket.SetDeadline(time.Unix(1, 0)) })
@@ -116,21 +115,19 @@ func (c *conn) handshake(e endpoint, frameMax uint32) error {
 	return nil
 }
 
-// send writes b as a whole.
 func (c *conn) send(b []byte) error {
 	_, err := c.socket.Write(b)
 	return err
 }
 
-// next returns the next frame that is in the buffer, ok false if there is none: then fill has to be called. The payload is
-// valid until then.
+// next returns the next buffered frame, if there is one. Its payload is valid until fill.
 func (c *conn) next() (f wire.Frame, ok bool, err error) {
 	f, n, err := wire.ParseFrame(c.buf[c.start:c.end], c.frameMax)
 	c.start += n
 	return f, n > 0, err
 }
 
-// fill reads once. A frame always fits into the buffer, for that is twice as large as frame-max.
+// fill reads once. A frame always fits, because the buffer is twice as large as frame-max.
 func (c *conn) fill() error {
 	if c.start > 0 {
 		c.end = copy(c.buf, c.buf[c.start:c.end])
@@ -147,7 +144,7 @@ func (c *conn) fill() error {
 	return err
 }
 
-// call sends a method and waits for the answer. Only while nothing else is read from the connection.
+// call sends a method and waits for the answer. The caller must be the only reader.
 func (c *conn) call(channel uint16, m wire.Method, answer wire.MethodKey) (wire.Method, error) {
 	if err := c.send(wire.AppendMethod(nil, channel, m)); err != nil {
 		return nil, err
@@ -155,7 +152,7 @@ func (c *conn) call(channel uint16, m wire.Method, answer wire.MethodKey) (wire.
 	return c.expect(channel, answer)
 }
 
-// expect reads until the method answer comes on the channel. A close from the broker is an error, see closeError.
+// expect reads until answer arrives on the channel. A close by the broker is a refusal.
 func (c *conn) expect(channel uint16, answer wire.MethodKey) (wire.Method, error) {
 	if err := c.socket.SetReadDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return nil, err
@@ -250,7 +247,7 @@ func (c *conn) explain(err error) error {
 	return fmt.Errorf("%s: %w", c.name, err)
 }
 
-// acceptClose answers a close from the broker; that the answer may not arrive any more does not matter.
+// acceptClose answers a close by the broker, on a best-effort basis.
 func (c *conn) acceptClose(channel uint16, m wire.Method) {
 	if m.Key() == wire.KeyChannelClose {
 		_ = c.send(wire.AppendMethod(nil, channel, &wire.ChannelCloseOk{}))
@@ -291,7 +288,7 @@ func (c *conn) openChannel(channel uint16) error {
 	return nil
 }
 
-// close ends the connection in order, within the time that the broker has for it. Only while nothing else reads.
+// close ends the connection gracefully within limit. The caller must be the only reader.
 func (c *conn) close(limit time.Duration) error {
 	defer c.socket.Close()
 	deadline := time.Now().Add(limit)

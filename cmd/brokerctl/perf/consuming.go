@@ -15,7 +15,7 @@ import (
 // consumeAhead is how many basic.consume are sent before the first is answered.
 const consumeAhead = 64
 
-// consumer is one channel that consumes from one or several queues. The consumer tags are the indexes in subscriptions.
+// consumer is a consuming channel. Its consumer tags are indexes into subscriptions.
 type consumer struct {
 	channel       uint16
 	subscriptions []subscription
@@ -38,7 +38,7 @@ type subscription struct {
 	last  lastSeen
 }
 
-// consuming is a connection with consumers. The goroutine that runs read owns everything but the counters and stopping.
+// consuming is a connection with consumers. read owns all of it except counters and stopping.
 type consuming struct {
 	run       *run
 	c         *conn
@@ -56,7 +56,7 @@ type consuming struct {
 	out                   []byte // acknowledgements of the chunk
 	runs                  []sentRun
 	received, redelivered int64
-	locked                *queueVerifier // held until the chunk ends or another queue's message comes
+	locked                *queueVerifier // held until the chunk ends or the queue changes
 }
 
 func openConsuming(ctx context.Context, r *run, first, n int, e endpoint) (*consuming, error) {
@@ -119,7 +119,7 @@ func (b *consuming) read() {
 	b.c.socket.Close()
 }
 
-// finish makes read acknowledge what is left, close the connection and return. For one call.
+// finish makes read acknowledge the rest, close the connection and return. Call it only once.
 func (b *consuming) finish() {
 	b.stopping.Store(true)
 	close(b.stop)
@@ -235,7 +235,6 @@ func (b *consuming) frames() error {
 	}
 }
 
-// deliver takes the arguments of basic.deliver.
 func (k *consumer) deliver(args []byte) error {
 	d, err := wire.ParseDeliver(args)
 	if err != nil {
@@ -292,7 +291,7 @@ func (b *consuming) receive(k *consumer) error {
 	return nil
 }
 
-// work is the consumer delay. What is known so far does not wait for it.
+// work publishes the stats and acknowledgements so far, and then waits for the consumer delay.
 func (b *consuming) work() error {
 	b.account()
 	if b.locked != nil {
@@ -314,7 +313,7 @@ func (b *consuming) work() error {
 	return nil
 }
 
-// acknowledge appends the acknowledgement of all messages up to tag but one whose body is still to come.
+// acknowledge appends the acknowledgement of all complete messages up to tag.
 func (b *consuming) acknowledge(k *consumer, tag uint64) {
 	if k.message.expect != 0 {
 		tag--

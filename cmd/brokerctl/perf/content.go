@@ -4,8 +4,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// content puts the frames of a message together, as far as the stamp is concerned. One per channel, for the frames of
-// different channels come interleaved.
+// content extracts the stamp from a message's frames. Each channel has one, as frames interleave.
 type content struct {
 	expect    byte   // frame type that has to come next, 0 when no content is under way
 	remaining uint64 // bytes of the body to come
@@ -49,7 +48,6 @@ func (c *content) body(payload []byte) (complete bool, err error) {
 	return true, nil
 }
 
-// sent returns the time of the stamp, if there is one.
 func (c *content) sent() (unix int64, ok bool) {
 	if c.size < timeLen {
 		return 0, false
@@ -57,7 +55,6 @@ func (c *content) sent() (unix int64, ok bool) {
 	return stampTime(c.head[:]), true
 }
 
-// id returns the id of the stamp, if there is one.
 func (c *content) id() (id messageID, ok bool) {
 	if c.size < stampLen {
 		return 0, false

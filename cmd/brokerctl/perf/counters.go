@@ -2,7 +2,7 @@ package perf
 
 import "sync/atomic"
 
-// counters are what a connection has done. The goroutines of the connection add to them, once per chunk; the reporter reads.
+// counters are a connection's stats. Its goroutines update them once per read or write.
 type counters struct {
 	published   atomic.Int64
 	confirmed   atomic.Int64
@@ -24,19 +24,16 @@ type counters struct {
 	_ [24]byte // connections do not share cache lines
 }
 
-// addPublished counts messages that were published at now.
 func (c *counters) addPublished(n, now int64) {
 	c.published.Add(n)
 	c.lastPublished.Store(now)
 }
 
-// addConfirmed counts messages that were confirmed at now.
 func (c *counters) addConfirmed(n, now int64) {
 	c.confirmed.Add(n)
 	lengthen(&c.confirmPause, c.lastConfirmed.Swap(now), now)
 }
 
-// addReceived counts messages that were received at now.
 func (c *counters) addReceived(n, now int64) {
 	c.received.Add(n)
 	lengthen(&c.receivePause, c.lastReceived.Swap(now), now)

@@ -2,7 +2,7 @@ package perf
 
 import "time"
 
-// drainLook is how often a drain looks whether it is over.
+// drainLook is how often a drain checks whether it is over.
 const drainLook = 50 * time.Millisecond
 
 // drain decides when consumers that go on after the producers have ended may stop.
@@ -26,8 +26,7 @@ func newDrain(r *run) *drain {
 	return d
 }
 
-// over reports whether everything has arrived, or the queues are empty and nothing more comes, or nothing has come for so
-// long that nothing will.
+// over reports whether all messages have arrived, the queues stay empty, or the drain timed out.
 func (d *drain) over() (bool, error) {
 	now := d.r.clock.now()
 	received := d.r.totals().received
@@ -47,7 +46,7 @@ func (d *drain) over() (bool, error) {
 		d.r.notice("nothing has arrived for %v, though the queues are not empty", d.r.o.DrainTimeout)
 		return true, nil
 	}
-	// An empty queue may have deliveries on their way, so it has to be empty and quiet for a while.
+	// An empty queue may have deliveries in flight, so it must also stay quiet for a while.
 	if quiet < 4*drainLook+2*d.r.o.ConsumerDelay {
 		return false, nil
 	}

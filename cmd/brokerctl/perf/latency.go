@@ -7,7 +7,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Latencies are kept in microseconds with three significant digits, up to an hour; what is longer counts as an hour.
+// Latencies are recorded in microseconds with three significant digits, and capped at an hour.
 const (
 	maxLatency    = int64(time.Hour / time.Microsecond)
 	latencyDigits = 3
@@ -15,7 +15,7 @@ const (
 
 func newHistogram() *hdrhistogram.Histogram { return hdrhistogram.New(1, maxLatency, latencyDigits) }
 
-// recorder collects latencies from many goroutines. Each connection uses one shard, several may share one.
+// recorder collects latencies from many goroutines. Each connection uses one of the shards.
 type recorder struct {
 	shards []recorderShard
 	spare  *hdrhistogram.Histogram // empty; swapped with a shard's by take
@@ -37,8 +37,8 @@ func newRecorder(shards int) *recorder {
 
 func (r *recorder) shard(i int) *recorderShard { return &r.shards[i%len(r.shards)] }
 
-// record adds the latencies of runs that were sent at their time and arrived at now, both in Unix nanoseconds. A time in the
-// future, which can only come from another machine's clock or another program's message, is left out.
+// record adds the latencies of messages that arrived at now, in Unix nanoseconds. It skips future
+// send times, which come from another machine's clock or another program's message.
 func (s *recorderShard) record(now int64, runs []sentRun) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,14 +7,13 @@ import (
 )
 
 const (
-	// longLineRead is how much a long line takes in at a time, and longLineParts how many parts are under way at most: more than any
-	// machine sends in the time that a line takes.
+	// The size and number of chunks in flight allow more than any machine sends during the delay.
 	longLineRead  = 64 << 10
 	longLineParts = 4096
 )
 
-// dialLong connects to address by a line that keeps all that goes over it back for delay, each way. The kernel sees a short one: its
-// buffers are not put to the test.
+// dialLong connects through a relay that delays both directions. The kernel sees a short round
+// trip, so its buffers are not tested.
 func dialLong(ctx context.Context, d *net.Dialer, address string, delay time.Duration) (net.Conn, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -42,7 +41,7 @@ func dialLong(ctx context.Context, d *net.Dialer, address string, delay time.Dur
 	return near, nil
 }
 
-// carry writes to one socket what it reads from the other, later, and closes the first at the end.
+// carry copies between sockets with a delay, and then closes the destination.
 func carry(to, from net.Conn, delay time.Duration) {
 	type part struct {
 		data []byte

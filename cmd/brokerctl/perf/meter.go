@@ -7,7 +7,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// meter turns counters into the series of intervals and, in the end, into the report. It belongs to the goroutine of Run.
+// meter turns counters into intervals and the final report. The goroutine of Run owns it.
 type meter struct {
 	r           *run
 	started     time.Time
@@ -33,7 +33,6 @@ func newMeter(r *run, now int64) *meter {
 	return m
 }
 
-// totals sums up the counters of all connections.
 func (r *run) totals() totals {
 	var t totals
 	now := r.clock.now()
@@ -56,7 +55,7 @@ func (r *run) counters() (list []*counters) {
 	return list
 }
 
-// begin forgets what was before: the warm-up is over.
+// begin discards the stats of the warm-up.
 func (m *meter) begin() {
 	for _, c := range m.r.counters() {
 		c.confirmPause.Store(0)
@@ -69,7 +68,7 @@ func (m *meter) begin() {
 	m.confirms.Reset()
 }
 
-// endPauses counts the pauses that go on while the producers are told to end: nothing may come any more.
+// endPauses counts the pauses that are still open when the producers stop: they may never end.
 func (m *meter) endPauses() {
 	now := m.r.clock.now()
 	for _, b := range m.r.publishing {
@@ -100,7 +99,6 @@ func (m *meter) tick() {
 	}
 }
 
-// report is the end.
 func (m *meter) report() *Report {
 	m.tick()
 	u := currentUsage().since(m.used)

@@ -21,49 +21,48 @@ const (
 
 // Options say what to run. The zero value is not valid; start from [DefaultOptions].
 type Options struct {
-	// URIs are the brokers; the connections are spread over them in turn, the control connection uses the first.
+	// URIs are the brokers, which connections use in turn. The control connection uses the first.
 	URIs []string
 
 	// Operation, if not empty, is what each client repeats, one at a time. Count is then the number
 	// of operations per client, and for OpGet and OpWorker also its share of the backlog.
 	Operation Operation
 
-	// Producers and Consumers are numbers of channels. Zero producers or zero consumers run the other side alone.
+	// Producers and Consumers are numbers of channels. Either may be zero.
 	Producers, Consumers int
 	// Channels is how many producers, or consumers, share a connection.
 	Channels int
 
-	// Queues is the number of queues, 0 to publish to the exchange without any queue of this run. Producer i publishes to
-	// the queues i, i+Producers, ... and consumer j consumes from the queues j, j+Consumers, ..., modulo Queues, so that
-	// each queue is served on both sides.
+	// Queues is the number of queues, which may be 0. Producer i uses the queues i, i+Producers,
+	// ... modulo Queues, and consumers likewise, so that each queue is served on both sides.
 	Queues int
-	// QueuePattern is the name of the queues with %d for the number; a name without %d is the name of the only queue.
+	// QueuePattern names the queues, with %d for the number. A single queue needs no %d.
 	QueuePattern string
 	// Exchange is where to publish, empty for the default exchange.
 	Exchange string
-	// ExchangeType is direct, fanout, topic or headers. Queues are bound with their name as binding key and each message is
-	// for one queue, unless RoutingKey is given or the exchange is a fanout: then each message is for all queues.
+	// ExchangeType is direct, fanout, topic or headers. Queues are bound by their names. A message
+	// goes to one queue, or to all if RoutingKey is set or the exchange is a fanout.
 	ExchangeType string
-	// RoutingKey is the routing key of all messages; for a headers exchange, the value of the header "key".
+	// RoutingKey is the routing key of all messages, or the header "key" for a headers exchange.
 	RoutingKey string
-	// BindingKey is what the queues are bound with if that is not RoutingKey itself, such as a topic pattern.
+	// BindingKey, such as a topic pattern, replaces RoutingKey in the bindings.
 	BindingKey string
-	// Bindings is the number of bindings with a routing key of their own, each used in turn, if that is more than one for each queue.
+	// Bindings, if above Queues, is the number of bindings. Their routing keys are used in turn.
 	Bindings int
 	// QueueArguments are the arguments of queue.declare.
 	QueueArguments wire.Table
-	// Predeclared uses an exchange, queues and bindings that exist, and declares and deletes nothing.
+	// Predeclared uses the existing exchange, queues and bindings, and deletes nothing.
 	Predeclared bool
 	// Durable and AutoDelete are the flags of queues and exchange.
 	Durable, AutoDelete bool
 
-	// Size is the length of a body in bytes. From 8 bytes on it carries the time of sending, from 16 on the sequence number.
+	// Size is the body length in bytes. 8 bytes hold the send time, 16 also the sequence number.
 	Size int
 	// Persistent publishes with delivery mode 2.
 	Persistent bool
 	// Mandatory asks for messages to be returned if no queue takes them.
 	Mandatory bool
-	// Confirm is the largest number of unconfirmed messages per producer, 0 for publishing without confirms.
+	// Confirm limits the unconfirmed messages per producer; 0 publishes without confirms.
 	Confirm int
 	// Rate is the number of messages per second and producer, 0 for as fast as possible.
 	Rate float64
@@ -72,18 +71,17 @@ type Options struct {
 	Prefetch int
 	// AutoAck consumes without acknowledgements.
 	AutoAck bool
-	// MultiAck acknowledges every MultiAck messages at once, 1 each message by itself, and 0 all that were read together.
+	// MultiAck is the number of messages per acknowledgement, 0 for all that were read together.
 	MultiAck int
 	// ConsumerDelay is how long a consumer works on each message.
 	ConsumerDelay time.Duration
 
-	// LineDelay is how long bytes are under way from producers and consumers to the broker, and as long back. It is added here, not by the
-	// kernel.
+	// LineDelay is a one-way network delay, which is simulated in this process.
 	LineDelay time.Duration
 
-	// Count is the number of messages per producer, 0 for no limit. The run then ends when all have been received.
+	// Count is the number of messages per producer, 0 for no limit. The run ends when all arrive.
 	Count int64
-	// Duration is how long to publish (without producers: to consume) after Warmup, 0 for no limit.
+	// Duration is how long the load runs after Warmup, 0 for no limit.
 	Duration time.Duration
 	// Warmup runs the load before anything is counted.
 	Warmup time.Duration
@@ -94,8 +92,7 @@ type Options struct {
 	// Verify checks that every message arrives in every queue once and in order. It implies Drain.
 	Verify bool
 
-	// Purge empties the queues before the run; Keep leaves queues and exchange behind. What had existed before is never
-	// deleted.
+	// Purge empties the queues before the run. Keep keeps the queues and exchange that it created.
 	Purge, Keep bool
 
 	// ReportInterval is the length of an interval of the series and of the progress output.
@@ -104,7 +101,7 @@ type Options struct {
 	Progress io.Writer
 }
 
-// DefaultOptions returns one producer and one consumer of one transient queue on the local broker, without end.
+// DefaultOptions returns an endless run of one producer and one consumer on the local broker.
 func DefaultOptions() Options {
 	return Options{
 		URIs:           []string{"amqp://guest:guest@127.0.0.1:5672/"},
@@ -120,7 +117,7 @@ func DefaultOptions() Options {
 	}
 }
 
-// Validate returns an error that names every option that is out of its bounds or does not go with another one.
+// Validate reports every option that is out of range or conflicts with another.
 func (o *Options) Validate() error {
 	var errs []error
 	check := func(ok bool, format string, args ...any) {

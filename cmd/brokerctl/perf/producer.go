@@ -29,8 +29,7 @@ type producer struct {
 	returnedKey string          // its routing key
 }
 
-// ready returns how many messages may be published at now, at most limit. If there are none but will be by time alone, wake is
-// that time.
+// ready returns how many messages, up to limit, may be published now, or else when one is due.
 func (p *producer) ready(now, limit int64) (n, wake int64) {
 	n, wake = min(limit, p.count-p.sent), math.MaxInt64
 	if n > 0 && p.window != nil {
@@ -111,7 +110,7 @@ func (p *producer) excuseReturned(t *topology, routingKey string) {
 	}
 }
 
-// streams returns what was published, for the verification. After the connection has ended.
+// streams returns what was published, for the verification. The connection must have ended.
 func (p *producer) streams(t *topology) []stream {
 	if p.window != nil {
 		for tag := p.window.low.Load() + 1; tag <= p.sent; tag++ {
@@ -131,8 +130,6 @@ func (p *producer) streams(t *topology) []stream {
 	return s
 }
 
-// newProducer prepares the producer with this number on a connection. With a rate, its messages are due between those of the
-// other producers, not at the same time.
 func newProducer(r *run, i int, channel uint16, frameMax uint32) *producer {
 	o := r.o
 	p := &producer{
@@ -156,7 +153,7 @@ func newProducer(r *run, i int, channel uint16, frameMax uint32) *producer {
 	return p
 }
 
-// start fixes the time from which the messages are due.
+// start sets the schedule. The messages of different producers are staggered.
 func (p *producer) start(now int64, o *Options) {
 	if o.Rate > 0 {
 		phase := 1e9 / o.Rate * float64(p.id) / float64(o.Producers)
@@ -164,7 +161,6 @@ func (p *producer) start(now int64, o *Options) {
 	}
 }
 
-// open opens the channel and turns on confirms.
 func (p *producer) open(c *conn) error {
 	if err := c.openChannel(p.channel); err != nil {
 		return err

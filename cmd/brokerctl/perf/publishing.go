@@ -13,16 +13,15 @@ import (
 )
 
 const (
-	// writeBuffer is how many bytes are encoded for one write. It bounds how old a stamp can be when it is written.
+	// writeBuffer is the size of a write in bytes. It bounds the age of a stamp when it is sent.
 	writeBuffer = 64 << 10
-	// minSleep is the shortest sleep of a producer with a rate. Messages that fall due meanwhile go out together; without it,
-	// high rates would cost a wake-up and a system call per message.
+	// minSleep batches the messages of a high rate, to avoid a wake-up and a system call for each.
 	minSleep = 200 * time.Microsecond
-	// settleLimit is how long the end of a run waits for outstanding confirms and for the broker to read what was written.
+	// settleLimit bounds the wait for outstanding confirms and writes at the end of a run.
 	settleLimit = 15 * time.Second
 	// blockedLimit is the same for a broker that blocks the connection, and hence reads nothing.
 	blockedLimit = 2 * time.Second
-	// maxSleepers is with how many connections each may hold a thread for its short sleeps.
+	// maxSleepers is the most connections for which each may hold a thread for its short sleeps.
 	maxSleepers = 64
 	// maxReaderWrite is the largest body that the reader publishes. It fits an empty socket buffer.
 	maxReaderWrite = 8 << 10
@@ -68,8 +67,7 @@ func openPublishing(ctx context.Context, r *run, first, n int, e endpoint) (*pub
 	return b, nil
 }
 
-// write publishes until stop is closed or all producers have published their count, waits for confirms and closes the
-// connection. It returns when the reader has ended too.
+// write publishes until stop or the count, awaits the confirms, closes, and waits for the reader.
 func (b *publishing) write(stop <-chan struct{}) {
 	err := b.publish(stop)
 	if err == nil {
@@ -85,7 +83,7 @@ func (b *publishing) write(stop <-chan struct{}) {
 	b.c.socket.Close()
 }
 
-// ended reports whether the reader has ended, which then has told why, so that a failed write is no news.
+// ended reports whether the reader has ended. It has then reported why writes fail.
 func (b *publishing) ended() bool { return isClosed(b.closed) }
 
 func isClosed(c <-chan struct{}) bool {
@@ -178,7 +176,7 @@ func (b *publishing) publish(stop <-chan struct{}) error {
 	}
 }
 
-// limitWrites is called when the run is over: the broker then has a limited time for what is being written.
+// limitWrites sets a deadline for pending writes when the run is over.
 func (b *publishing) limitWrites() { _ = b.c.socket.SetWriteDeadline(time.Now().Add(b.limit())) }
 
 func (b *publishing) limit() time.Duration {
@@ -206,7 +204,7 @@ func (b *publishing) publishNext() bool {
 	return true
 }
 
-// late forgives a write that the broker did not take in time after the run was over: it blocks its publishers.
+// late ignores a write that fails after the run is over, because the broker blocks publishers.
 func (b *publishing) late(err error, stop <-chan struct{}) error {
 	select {
 	case <-stop:
@@ -218,8 +216,7 @@ func (b *publishing) late(err error, stop <-chan struct{}) error {
 	}
 }
 
-// end waits until the reader has got all confirms and the broker's agreement to close, so that all messages are known to have
-// reached the broker.
+// end awaits all confirms and sends connection.close. The answer proves that the broker read all.
 func (b *publishing) end() error {
 	limit := time.NewTimer(b.limit())
 	defer limit.Stop()
@@ -245,7 +242,7 @@ func (b *publishing) end() error {
 	return b.c.send(wire.AppendMethod(nil, 0, goodbye()))
 }
 
-// outstanding reports whether there are confirms to come for what was published so far. For any goroutine.
+// outstanding reports whether any message is unconfirmed. Any goroutine may call it.
 func (b *publishing) outstanding() bool {
 	for _, p := range b.producers {
 		if p.window != nil && p.window.settled.Load() < p.window.published.Load() {

@@ -12,7 +12,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Report is the result of a run. The names of its JSON fields are stable and explained in docs/brokerctl.md.
+// Report is the result of a run. Its JSON field names are stable; see docs/brokerctl.md.
 type Report struct {
 	Started     time.Time     `json:"started"`
 	Elapsed     float64       `json:"elapsed_s"` // without warm-up
@@ -27,15 +27,15 @@ type Report struct {
 	Returned    int64 `json:"returned"`
 	Unconfirmed int64 `json:"unconfirmed"` // neither confirmed nor refused until the end
 	Redelivered int64 `json:"redelivered"`
-	// ConnectionsCut is the number of producer connections that the broker did not let end in order.
+	// ConnectionsCut counts the producer connections that could not be closed gracefully.
 	ConnectionsCut int `json:"connections_cut"`
 
-	// IntendedTime says that latencies are measured from when a message was to be sent, not from when it was.
+	// IntendedTime is set if latencies are measured from the scheduled send time.
 	IntendedTime   bool     `json:"latency_from_intended_time"`
 	Latency        *Latency `json:"latency"`         // publish to delivery; nil without any
 	ConfirmLatency *Latency `json:"confirm_latency"` // publish to confirm; nil without any
 
-	// LongestPause is what a client had to wait at most while messages flowed.
+	// LongestPause is the longest that a client waited while messages flowed.
 	LongestPause Pause `json:"longest_pause"`
 
 	Blocked      Blocked       `json:"blocked"`
@@ -70,7 +70,7 @@ type ReportOptions struct {
 	Operation Operation `json:"operation,omitempty"`
 }
 
-// Flow is what went one way.
+// Flow holds the count and rates of published, confirmed or received messages.
 type Flow struct {
 	Total   int64   `json:"total"`
 	Seconds float64 `json:"seconds"`     // from the begin to the last message
@@ -78,7 +78,7 @@ type Flow struct {
 	Median  float64 `json:"rate_median"` // per second, of the whole intervals
 }
 
-// Pause is the longest time in seconds for which a connection got no confirm, or no delivery, after one and before the next or the end of the load.
+// Pause holds the longest gaps, in seconds, that followed a confirm or delivery on a connection.
 type Pause struct {
 	Confirms   float64 `json:"confirms_s"`
 	Deliveries float64 `json:"deliveries_s"`
@@ -125,7 +125,6 @@ type Interval struct {
 	Blocked        int      `json:"blocked_connections"`
 }
 
-// summary is what a report is made from.
 type summary struct {
 	elapsed           time.Duration
 	start             int64
@@ -204,8 +203,8 @@ func newReport(o *Options, s summary) *Report {
 	return r
 }
 
-// newFlow computes the rates of total messages of which the last went after nanoseconds. The median is over the intervals that
-// ended before that and are not much shorter than the longest; when there is none, it is the average.
+// newFlow computes the rates of total messages over nanoseconds. The median covers the full
+// intervals within that time; without any it is the average.
 func newFlow(total, nanoseconds int64, intervals []Interval, rate func(Interval) float64) Flow {
 	if total == 0 {
 		return Flow{}

@@ -13,7 +13,7 @@ import (
 // dialAhead is how many connections are opened at the same time.
 const dialAhead = 32
 
-// run is one measurement. Its goroutine is the one that called Run; the connections have theirs and call fail and blocked.
+// run is one measurement. The goroutine of Run owns it; connections call fail and blocked.
 type run struct {
 	o                 *Options
 	topology          *topology
@@ -35,9 +35,9 @@ type run struct {
 	reasons []string // of blockages, each once
 }
 
-// Run generates load as o says until that is done or ctx ends, which ends the run in order, too. The report is nil if the run
-// could not start. With an error beside it, the report covers what was done before a connection failed. A verification that
-// found something is not an error: see [Report.Verification].
+// Run generates load until it is done or ctx ends, and then stops gracefully. The report is nil if
+// the run could not start, and partial if a connection failed. A failed verification is not an
+// error: see [Report.Verification].
 func Run(ctx context.Context, o Options) (*Report, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -82,8 +82,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	return report, err
 }
 
-// isRefusedByConnection reports whether err already tells that the broker ended a connection; that the clean-up then fails too
-// is no news.
+// isRefusedByConnection reports whether the broker closed a connection, so that cleanup must fail.
 func isRefusedByConnection(err error) bool {
 	var r *refusal
 	return errors.As(err, &r) && r.what == "connection"
@@ -154,7 +153,7 @@ func (r *run) load(ctx context.Context, endpoints []endpoint) (*Report, error) {
 	return m.report(), err
 }
 
-// watch runs until the load is over: published is closed when the producers have ended, and stop is closed here to end them.
+// watch runs until the load is over. It closes stop to end the producers, and awaits published.
 func (r *run) watch(ctx context.Context, m *meter, stop chan struct{}, published <-chan struct{}) error {
 	var once sync.Once
 	stopPublishing := func() {
@@ -243,7 +242,6 @@ func (r *run) fail(err error) {
 	}
 }
 
-// blocked notes that the broker blocks a connection.
 func (r *run) blocked(connection, reason string) {
 	r.mu.Lock()
 	known := false
@@ -267,7 +265,7 @@ func (r *run) notice(format string, args ...any) {
 	}
 }
 
-// closeSockets makes everything that reads or writes end.
+// closeSockets unblocks all readers and writers.
 func (r *run) closeSockets() {
 	for _, k := range r.callers {
 		if k.c != nil {
@@ -339,8 +337,7 @@ func present[T any](s []*T) []*T {
 	return p
 }
 
-// parallel calls open for 0 to n-1, some at a time, and returns the error of the first that failed. After an error no more are
-// begun.
+// parallel calls open for 0 to n-1, dialAhead at a time. It stops at the first error.
 func parallel(n int, open func(i int) error) error {
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, dialAhead)

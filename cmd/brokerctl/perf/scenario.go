@@ -13,7 +13,7 @@ type Scenario struct {
 	set   func(*Options)
 }
 
-// scenarioTime is how long a scenario publishes that has no number of messages.
+// scenarioTime is the duration of a scenario that has no message count.
 const scenarioTime = 10 * time.Second
 
 // Options returns what to run, on the local broker.
@@ -36,7 +36,7 @@ func FindScenario(name string) *Scenario {
 	return nil
 }
 
-// Scenarios are all there are.
+// Scenarios lists all scenarios.
 var Scenarios = []Scenario{
 	{"publish", "1,000,000 small messages that nobody consumes", func(o *Options) {
 		o.Consumers, o.Count = 0, 1_000_000

@@ -23,7 +23,7 @@ func (s *schedule) due(now int64) int64 {
 		return 0
 	}
 	n := int64(float64(now-s.start)/s.interval) + 1
-	// The division rounds; settle it with at, which is what the writer sleeps by. If both disagreed, it would spin.
+	// Correct the rounding with at. The writer sleeps by at, and would spin if the two disagreed.
 	for n > 0 && s.at(n-1) > now {
 		n--
 	}

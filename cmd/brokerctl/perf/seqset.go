@@ -2,8 +2,7 @@ package perf
 
 import "math/bits"
 
-// seqSet is a set of sequence numbers. Pages that are full cost a pointer, so that the set of everything up to n, with or
-// without some gaps, stays small however large n is.
+// seqSet is a set of sequence numbers. A full page costs only a pointer, so dense sets stay small.
 type seqSet struct {
 	pages []*seqPage
 	count int64

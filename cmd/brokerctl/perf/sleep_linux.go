@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// shortSleep is up to how long sleepShort is worth its thread. A timer of the runtime may be late by more than a millisecond
-// on an idle process, for it waits in epoll_wait, which counts milliseconds. That would show in every latency.
+// shortSleep is the longest sleep that is worth a thread. Runtime timers wait in epoll_wait and may
+// be over a millisecond late in an idle process, which would show in every latency.
 const shortSleep = 2 * time.Millisecond
 
 func sleepShort(d time.Duration) {

@@ -2,15 +2,15 @@ package perf
 
 import "encoding/binary"
 
-// A body starts with a stamp: when the message was sent (with a rate: was to be sent) in Unix nanoseconds, 8 bytes, and its
-// id, 8 bytes, both big-endian. Bodies too short for the whole stamp carry the time alone, or nothing.
+// A body starts with a stamp: the (scheduled) send time in Unix nanoseconds and the message ID, 8
+// big-endian bytes each. A shorter body carries only the time, or nothing.
 const (
 	timeLen  = 8
 	stampLen = 16
 )
 
-// messageID names a message: 8 bits of run, 16 bits of producer, 40 bits of sequence number. The sequence numbers of a producer
-// count from 0 for each of its targets. The run is random, to tell messages that an earlier run left in a queue.
+// messageID has 8 bits of run, 16 of producer and 40 of sequence number, which counts from 0 for
+// each target. The run is random, to recognise messages that an earlier run left in a queue.
 type messageID uint64
 
 const (

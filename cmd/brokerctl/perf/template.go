@@ -6,15 +6,14 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// template holds the frames of a message (basic.publish, header, body) as they go on the wire; only the stamp changes.
+// template holds the encoded frames of a message. Only the stamp changes.
 type template struct {
 	frames []byte
 	stamp  int // where the stamp starts in frames
 	room   int // its length: stampLen, timeLen or 0
 }
 
-// newTemplate prepares the frames of messages of size bytes for one channel and routing key. frameMax is the agreed one; it is
-// at least wire.FrameMinSize, so that the stamp is within the first body frame.
+// newTemplate needs a frameMax of at least wire.FrameMinSize, so that one frame holds the stamp.
 func newTemplate(channel uint16, exchange, routingKey string, mandatory bool, p *wire.Properties, size int, frameMax uint32) template {
 	frames := wire.AppendPublish(nil, channel, exchange, routingKey, mandatory)
 	frames = wire.AppendContentHeader(frames, channel, wire.ClassBasic, uint64(size), p.Append(nil))
@@ -43,7 +42,8 @@ func (t *template) append(b []byte, sent int64, id messageID) []byte {
 	return b
 }
 
-// patch stamps the template itself and returns its frames, valid until the next call. It saves the copy of a large message.
+// patch stamps in place, to avoid copying a large message. The frames are valid until the next
+// call.
 func (t *template) patch(sent int64, id messageID) []byte {
 	if t.room > 0 {
 		putStamp(t.frames[t.stamp:t.stamp+t.room], sent, id)

@@ -21,7 +21,7 @@ type target struct {
 	queues     []int
 }
 
-// topology is what the options make of queues, exchange and bindings.
+// topology holds the queues and bindings that the options ask for.
 type topology struct {
 	o       *Options
 	queues  []string
@@ -50,8 +50,7 @@ func newTopology(o *Options) *topology {
 	return t
 }
 
-// furtherTarget returns target i, which is none of the first of each queue. On a topic exchange a quarter of them have a pattern with
-// "*" and a quarter one with "#".
+// furtherTarget returns an additional target for a queue. Half of the topic targets use wildcards.
 func furtherTarget(exchangeType string, i, queue int) target {
 	t := target{routingKey: fmt.Sprintf("region%d.device%d.event", i%17, i), queues: []int{queue}}
 	t.bindingKey = t.routingKey
@@ -64,7 +63,7 @@ func furtherTarget(exchangeType string, i, queue int) target {
 	return t
 }
 
-// share returns the indexes out of n that member i of a group of members has: i, i+members, ... Members beyond n share.
+// share returns member i's indexes below n: i, i+members, ... Members beyond n wrap around.
 func share(i, members, n int) []int {
 	if i >= n {
 		return []int{i % n}
@@ -76,7 +75,6 @@ func share(i, members, n int) []int {
 	return s
 }
 
-// properties returns the properties of the messages for t.
 func (t *topology) properties(to target) *wire.Properties {
 	p := new(wire.Properties)
 	if t.o.Persistent {
@@ -97,7 +95,7 @@ func (t *topology) declaration(queue string) *wire.QueueDeclare {
 	return &wire.QueueDeclare{Queue: queue, Passive: o.Predeclared, Durable: o.Durable, AutoDelete: o.AutoDelete, Arguments: o.QueueArguments}
 }
 
-// control is the connection that sets the topology up, asks for the number of messages and cleans up.
+// control is the connection that declares, polls and deletes the topology.
 type control struct {
 	c       *conn
 	t       *topology
@@ -175,7 +173,7 @@ func (k *control) declareExchange() error {
 	if err != nil {
 		return err
 	}
-	// Without auto-delete: it would go with the first binding that goes, in the middle of cleaning up.
+	// Auto-delete would remove the exchange in the middle of the cleanup.
 	declare := &wire.ExchangeDeclare{Exchange: o.Exchange, Type: o.ExchangeType, Durable: o.Durable}
 	if _, err := k.call(declare, wire.KeyExchangeDeclareOk); err != nil {
 		return err
@@ -198,7 +196,6 @@ func (k *control) declareQueue(name string) error {
 	return nil
 }
 
-// bind binds the queues with the keys of the targets.
 func (k *control) bind() error {
 	o := k.t.o
 	for _, to := range k.t.targets {
@@ -216,7 +213,7 @@ func (k *control) bind() error {
 	return nil
 }
 
-// ready returns the number of ready messages in all queues, or at least one if there are any. A queue that is gone is empty.
+// ready returns the ready messages of the first queue that has any. A deleted queue is empty.
 func (k *control) ready() (int64, error) {
 	for _, name := range k.t.queues {
 		m, err := k.call(&wire.QueueDeclare{Queue: name, Passive: true}, wire.KeyQueueDeclareOk)

@@ -17,9 +17,8 @@ type endpoint struct {
 	delay          time.Duration // of the line to it, each way
 }
 
-// parseURI reads amqp://user:password@host:port/vhost. Everything but the scheme and the host may be left out; the path "/" is
-// taken for the virtual host "/", as client libraries do. With amqps the broker needs a certificate that the system trusts. Query parameters
-// are refused rather than ignored.
+// parseURI parses amqp[s]://[user:password@]host[:port][/vhost]. As in client libraries, the path
+// "/" means the virtual host "/". TLS uses the system's roots. Query parameters are refused.
 func parseURI(s string) (endpoint, error) {
 	u, err := url.Parse(s)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 // maxExamples is how many findings of a verification are reported in words.
 const maxExamples = 10
 
-// verifier checks that each queue gets each message once and in order. Its queueVerifiers are used by the consumers.
+// verifier checks that each queue delivers each message once and in order.
 type verifier struct {
 	run    uint8
 	any    bool // check the messages of any run, for there are no producers in this one
@@ -111,16 +111,15 @@ func (v *verifier) received() int64 {
 // Verification is the result of checking each message of each producer in each queue.
 type Verification struct {
 	OK bool `json:"ok"`
-	// Expected is the number of messages that had to arrive, counted once per queue. Messages that were refused, returned or
-	// never confirmed are not among them, though they may arrive.
+	// Expected counts messages once per queue, except refused, returned and unconfirmed ones.
 	Expected int64 `json:"expected"`
-	// Received is the number of distinct messages that did.
+	// Received is the number of distinct messages that arrived.
 	Received int64 `json:"received"`
 	// Lost messages were expected and did not arrive.
 	Lost int64 `json:"lost"`
 	// Duplicated deliveries came again without the redelivered flag.
 	Duplicated int64 `json:"duplicated"`
-	// Reordered messages came to a consumer after a later one of the same producer, without the redelivered flag.
+	// Reordered messages followed a later one of the same producer, without the redelivered flag.
 	Reordered int64 `json:"reordered"`
 	// Redelivered messages came again and were marked as such, which is allowed.
 	Redelivered int64 `json:"redelivered"`
@@ -130,8 +129,7 @@ type Verification struct {
 	Findings []string `json:"findings,omitempty"`
 }
 
-// result compares what was received with what was published. Without producers in this run, each stream has to be without gap
-// from the first to the last message that was received.
+// result compares received with published messages. Without producers it only looks for gaps.
 func (v *verifier) result(published []stream) *Verification {
 	r := new(Verification)
 	for _, q := range v.queues {

@@ -6,11 +6,9 @@ import (
 	"sync/atomic"
 )
 
-// window tracks the publisher confirms of one channel. The writer publishes while there is room, the reader settles.
-//
-// The writer owns times beyond settled tags; it stores a tag's time before it raises published, and the reader looks at times
-// only up to published, so that the atomic orders the two. The reader lowers its claim on a slot by raising low, and the writer
-// reuses the slot only after it has seen that.
+// window tracks the confirms of one channel. The writer stores a tag's time before it raises
+// published, and the reader reads times only up to published. The reader releases a slot by raising
+// low, and the writer reuses it only after it has seen that.
 type window struct {
 	limit int64
 	mask  int64
@@ -24,7 +22,7 @@ type window struct {
 
 // newWindow returns a window of at most limit unsettled messages, which is at least 1.
 func newWindow(limit int) *window {
-	// Twice the limit, so that one late tag does not stop the writer as soon as the window has moved on.
+	// Twice the limit, so that one late confirm does not stall the writer at once.
 	size := int64(1) << bits.Len64(uint64(2*limit-1))
 	size = max(size, 64)
 	return &window{
@@ -44,15 +42,14 @@ func (w *window) room() int64 {
 // note stores the time of a tag that is about to be published. For the writer.
 func (w *window) note(tag, sent int64) { w.times[tag&w.mask] = sent }
 
-// publish makes the tags up to tag known to the reader. It has to happen before they are written to the socket.
+// publish makes the tags up to tag known to the reader. It must precede the write to the socket.
 func (w *window) publish(tag int64) { w.published.Store(tag) }
 
 // sentRun is a number of messages with the same time of sending.
 type sentRun struct{ sent, count int64 }
 
-// settle marks tag, or all tags up to it, as confirmed or refused, and appends the times of the newly settled messages to runs.
-// A tag of 0 with multiple stands for all. It is an error to settle what was not published or was settled before. For the
-// reader.
+// settle is the reader's record of an ack or nack; tag 0 with multiple means all. It appends the
+// send times of newly settled messages to runs. An unpublished or settled tag is an error.
 func (w *window) settle(tag uint64, multiple bool, runs []sentRun) ([]sentRun, error) {
 	published, low := w.published.Load(), w.low.Load()
 	if tag == 0 && multiple {
@@ -88,13 +85,13 @@ func (w *window) settle(tag uint64, multiple bool, runs []sentRun) ([]sentRun, e
 		low++
 		w.done[(low&w.mask)>>6] &^= 1 << (low & 63)
 	}
-	// settled first: if low rose first, the writer would see room in the ring only, which the limit still bounds.
+	// Raise settled first: low alone frees only ring slots, and the limit would still apply.
 	w.settled.Add(n)
 	w.low.Store(low)
 	return runs, nil
 }
 
-// outstanding reports whether a published tag is not settled yet. For the reader, or when both have ended.
+// outstanding reports whether a published tag is unsettled. It must not race with the reader.
 func (w *window) outstanding(tag int64) bool {
 	return tag > w.low.Load() && tag <= w.published.Load() && !w.isDone(tag)
 }

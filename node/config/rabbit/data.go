@@ -28,9 +28,9 @@ func (t *translator) mnesia() (base, node string) {
 	return base, t.variable("RABBITMQ_MNESIA_DIR").or(filepath.Join(base, name))
 }
 
-// dataDir returns a directory inside whichever of RabbitMQ's directories may be a volume. If it can,
-// it leaves the node name out: a container that is created again often has another host name. The
-// nodes of a configured cluster have fixed names and may share a volume, so each gets its own.
+// dataDir returns a directory inside whichever of RabbitMQ's directories may be a volume. If it
+// can, it leaves the node name out: a container that is created again often has another host name.
+// The nodes of a configured cluster have fixed names and may share a volume, so each gets its own.
 func (t *translator) dataDir(clustered bool) string {
 	base, node := t.mnesia()
 	shared := filepath.Join(base, ownDir)

@@ -89,7 +89,7 @@ func (t *translator) flattenList(from *entry, key string, items []term) {
 
 var erlangFlag = regexp.MustCompile(`(?:^|\s)[-+][A-Za-z]\w*`)
 
-// parseArguments reads arguments of the Erlang VM, of which "-Application Key Term ..." are settings.
+// parseArguments reads the settings, "-Application Key Term ...", in arguments of the Erlang VM.
 func (t *translator) parseArguments(v *entry) {
 	v.erlang = true
 	rests := erlangFlag.Split(v.value, -1)

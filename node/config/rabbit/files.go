@@ -18,8 +18,8 @@ const maxFiles = 1000
 
 // readFiles reads the configuration files in RabbitMQ's order.
 func (t *translator) readFiles() {
-	// The image has its defaults in a file, so that a mount over conf.d hides them as it does in the
-	// official image. They come first, so that rabbitmq.conf can confine guest.
+	// The image has its defaults in a file, so that a mount over conf.d hides them as it does in
+	// the official image. They come first, so that rabbitmq.conf can confine guest.
 	defaults := t.variable(defaultsVariable).or("")
 	if defaults == "" {
 		t.add(&entry{key: "loopback_users.guest", value: "false"})

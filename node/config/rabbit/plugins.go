@@ -70,8 +70,8 @@ func (t *translator) enabledPlugins() (names []string, from *entry) {
 	return names, at(path, 0)
 }
 
-// EditPlugins rewrites the file of enabled plugins, and returns its path if that changed it. It does
-// nothing if no file decides, because there is none or a variable has the list.
+// EditPlugins rewrites the file of enabled plugins, and returns its path if it changed. It does
+// nothing if there is no file, or if a variable overrides it.
 func EditPlugins(h Host, edit func(enabled []string) []string) (changed string, _ error) {
 	t := newTranslator(h)
 	t.readEnvFile()
@@ -84,7 +84,7 @@ func EditPlugins(h Host, edit func(enabled []string) []string) (changed string, 
 	if slices.Equal(before, after) {
 		return "", nil
 	}
-	// The file may be a mount, which cannot be replaced. In a sticky directory O_CREATE may be refused.
+	// A mounted file cannot be replaced, and a sticky directory may refuse O_CREATE.
 	f, err := os.OpenFile(t.pluginsFile(), os.O_WRONLY|os.O_TRUNC, 0)
 	if err != nil {
 		return "", err
