@@ -1,10 +1,10 @@
 package node
 
 import (
+	"fmt"
 	"os"
 	"runtime"
 	"runtime/metrics"
-	"strconv"
 	"strings"
 	"time"
 
@@ -88,13 +88,9 @@ func short(was bool, left, limit int64) bool {
 // reclaim. Without /proc it uses the stats of the Go runtime.
 func memoryInUse() int64 {
 	if b, err := os.ReadFile("/proc/self/statm"); err == nil {
-		f := strings.Fields(string(b))
-		if len(f) > 2 {
-			resident, err1 := strconv.ParseInt(f[1], 10, 64)
-			shared, err2 := strconv.ParseInt(f[2], 10, 64)
-			if err1 == nil && err2 == nil {
-				return (resident - shared) * int64(os.Getpagesize())
-			}
+		var size, resident, shared int64
+		if _, err := fmt.Sscan(string(b), &size, &resident, &shared); err == nil {
+			return (resident - shared) * int64(os.Getpagesize())
 		}
 	}
 	s := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/brokerd/brokerd/admin/definitions"
@@ -50,14 +51,7 @@ func defaultRights(cfg *config.Config) *meta.Rights {
 // first start failed on invalid definitions.
 func (n *Node) unused() bool {
 	s := n.broker.State()
-	vhosts, users := 0, 0
-	for range s.VHosts() {
-		vhosts++
-	}
-	for range s.Users() {
-		users++
-	}
-	return vhosts == 1 && users == 1 && s.User(n.cfg.DefaultUser) != nil && s.NumQueues() == 0 && s.NumBindings() == 0
+	return count(s.VHosts()) == 1 && count(s.Users()) == 1 && s.User(n.cfg.DefaultUser) != nil && s.NumQueues() == 0 && s.NumBindings() == 0
 }
 
 // dropDefaultUser deletes the default user, whose password is well known, if the definitions omit
@@ -73,4 +67,11 @@ func (n *Node) dropDefaultUser(ctx context.Context, d *definitions.Definitions) 
 	}
 	n.log.Info("default user deleted: the definitions replace it", "user", name)
 	return nil
+}
+
+func count[T any](items iter.Seq[T]) (n int) {
+	for range items {
+		n++
+	}
+	return n
 }

@@ -163,12 +163,7 @@ func (n *Node) snapshot() *metrics.Snapshot {
 			m.UnreachableNodes++
 		}
 	}
-	for range s.VHosts() {
-		m.VHosts++
-	}
-	for range s.Users() {
-		m.Users++
-	}
+	m.VHosts, m.Users = count(s.VHosts()), count(s.Users())
 	if a := n.shortages.Load(); a != nil {
 		m.MemoryAlarm, m.DiskAlarm = a.memory, a.disk
 	}

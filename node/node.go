@@ -161,7 +161,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 		TwoPriorities:  cfg.Queue.QuorumPriorities == config.TwoPriorities,
 		PublishTimeout: cfg.Quorum.PublishTimeout, ReplaceAfter: cfg.Quorum.ReplaceAfter,
 		ScrubInterval: cfg.Store.ScrubInterval, RecoveryWait: cfg.Quorum.RecoveryWait,
-		Opened: func(b *cluster.Broker) { n.clustered.Store(b) },
+		Opened: n.clustered.Store,
 		Meta: meta.Options{
 			Dir:             metadataDir(n.dir.Path()),
 			DefaultVHost:    cfg.DefaultVHost,
@@ -306,7 +306,7 @@ func serverOptions(cfg *config.Config) frontend.Options {
 	a := &cfg.AMQP
 	o := frontend.Options{
 		HandshakeTimeout: a.HandshakeTimeout,
-		ConsumerTimeout:  a.ConsumerTimeout,
+		ConsumerTimeout:  cmp.Or(a.ConsumerTimeout, -1),
 		MaxConnections:   a.MaxConnections,
 		SpareDescriptors: socket.Spare(),
 		MaxMessageSize:   a.MaxMessageSize,
@@ -323,17 +323,11 @@ func serverOptions(cfg *config.Config) frontend.Options {
 			Delay:         !a.TCP.NoDelay,
 			ReceiveBuffer: a.TCP.RcvBuf,
 			SendBuffer:    a.TCP.SndBuf,
-			KeepAlive:     a.TCP.KeepAlive,
+			KeepAlive:     cmp.Or(a.TCP.KeepAlive, -1),
 		},
 	}
 	if cfg.IsDefault("amqp.max_message_size") {
 		o.MaxMessageSize = min(o.MaxMessageSize, o.ArrivingBytes)
-	}
-	if o.ConsumerTimeout == 0 {
-		o.ConsumerTimeout = -1
-	}
-	if o.TCP.KeepAlive == 0 {
-		o.TCP.KeepAlive = -1
 	}
 	return o
 }

@@ -302,15 +302,11 @@ func (c *call) long() context.Context { return context.WithValue(c.ctx, longWork
 
 // Invoke implements grpc.ClientConnInterface.
 func (t timedConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	timeout := t.timeout
-	if timeout == 0 {
-		if ctx.Value(longWork{}) != nil {
-			return t.ClientConnInterface.Invoke(ctx, method, args, reply, opts...)
-		}
-		timeout = defaultTimeout
+	if t.timeout != 0 || ctx.Value(longWork{}) == nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, cmp.Or(t.timeout, defaultTimeout))
+		defer cancel()
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
 	return t.ClientConnInterface.Invoke(ctx, method, args, reply, opts...)
 }
 
@@ -334,6 +330,14 @@ func (c *call) flagOrArgument(flag string) (string, error) {
 func (c *call) text(flag string) string {
 	s, _ := c.cmd.Flags().GetString(flag)
 	return s
+}
+
+// arg returns argument i, or otherwise if it is not given.
+func (c *call) arg(i int, otherwise string) string {
+	if i < len(c.args) {
+		return c.args[i]
+	}
+	return otherwise
 }
 
 func (c *call) bool(flag string) bool {
@@ -396,11 +400,6 @@ func writeProblem(err error) error {
 		return err
 	}
 	return &client.Problem{Code: client.ExitIO, Err: fmt.Errorf("cannot write: %w", err)}
-}
-
-// commandLine is how the command was called, for headings.
-func (c *call) commandLine() string {
-	return strings.TrimSpace(c.cmd.CommandPath() + " " + strings.Join(c.args, " "))
 }
 
 func shownPath(path string) string {

@@ -31,17 +31,17 @@ func (c *call) rate() (int64, error) {
 	if s == "" {
 		return 0, nil
 	}
-	digits, err := rabbitSize(s)
+	n, err := rabbitSize(s)
 	if err != nil {
 		return 0, usagef("--rate: %w", err)
 	}
-	return strconv.ParseInt(digits, 10, 64)
+	return n, nil
 }
 
 // withDirectory adapts a command whose argument is a directory.
 func withDirectory(run func(c *call, dir string) error) func(*call) error {
 	return func(c *call) error {
-		if len(c.args) == 0 || c.args[0] == "" {
+		if c.arg(0, "") == "" {
 			return usagef("name the directory: %s DIR", c.cmd.CommandPath())
 		}
 		return run(c, c.args[0])

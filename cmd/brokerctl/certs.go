@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -71,32 +72,28 @@ func printCerts(w io.Writer, c *certs.Created) error {
 		}
 		return path
 	}
-	var err error
-	print := func(format string, args ...any) {
-		if err == nil {
-			_, err = fmt.Fprintf(w, format, args...)
-		}
-	}
+	var b strings.Builder
 	if c.ReusedCA {
-		print("authority %s (as it was)\n", c.CA)
+		fmt.Fprintf(&b, "authority %s (as it was)\n", c.CA)
 	} else {
-		print("authority %s\n", c.CA)
+		fmt.Fprintf(&b, "authority %s\n", c.CA)
 	}
 	for _, p := range c.Nodes {
-		print("node      %s\n", p.Cert)
+		fmt.Fprintf(&b, "node      %s\n", p.Cert)
 	}
 	for _, p := range c.Clients {
-		print("client    %s\n", p.Cert)
+		fmt.Fprintf(&b, "client    %s\n", p.Cert)
 	}
 	for _, p := range c.Nodes {
-		print("\n# configuration of %s\namqp:\n  tls:\n    listen: [\":5671\"]\n    cert: %q\n    key: %q\n    ca: %q\n    client_certs: request\n"+
+		fmt.Fprintf(&b, "\n# configuration of %s\namqp:\n  tls:\n    listen: [\":5671\"]\n    cert: %q\n    key: %q\n    ca: %q\n    client_certs: request\n"+
 			"cluster:\n  tls:\n    cert: %[2]q\n    key: %[3]q\n    ca: %[4]q\n"+
 			"admin: # brokerctl --address HOST --tls-ca %[4]q\n  tls:\n    cert: %[2]q\n    key: %[3]q\n    client_ca: %[4]q\n", p.Name, absolute(p.Cert), absolute(p.Key), absolute(c.CA))
 	}
 	for _, p := range c.Clients {
-		print("\n# client %s: trust %q, show %q with key %q, log in with EXTERNAL\n"+
+		fmt.Fprintf(&b, "\n# client %s: trust %q, show %q with key %q, log in with EXTERNAL\n"+
 			"# brokerctl --address HOST --tls-ca %[2]q --tls-cert %[3]q --tls-key %[4]q\n",
 			p.Name, absolute(c.CA), absolute(p.Cert), absolute(p.Key))
 	}
+	_, err := io.WriteString(w, b.String())
 	return err
 }

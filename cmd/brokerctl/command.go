@@ -78,27 +78,15 @@ func (v verb) describe() string {
 	if len(v.columns) == 0 {
 		return v.long
 	}
-	return cmp.Or(v.long, v.short+".") + "\n\nColumns: " + wrap(strings.Join(v.columns, ", "), 120)
-}
-
-// wrap breaks a text at spaces into lines of at most width characters.
-func wrap(s string, width int) string {
-	var b strings.Builder
-	column := 0
-	for i, word := range strings.Fields(s) {
-		if i > 0 {
-			if column += 1 + len(word); column > width {
-				b.WriteByte('\n')
-				column = len(word)
-			} else {
-				b.WriteByte(' ')
-			}
+	text, line := cmp.Or(v.long, v.short+".")+"\n\n", "Columns:"
+	for word := range strings.FieldsSeq(strings.Join(v.columns, ", ")) {
+		if len(line)+1+len(word) > 120 {
+			text, line = text+line+"\n", word
 		} else {
-			column = len("Columns: ") + len(word)
+			line += " " + word
 		}
-		b.WriteString(word)
 	}
-	return b.String()
+	return text + line
 }
 
 // noun describes a command that only groups others. singular, unless empty, is its alias.

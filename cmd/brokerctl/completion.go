@@ -84,43 +84,43 @@ func completeContexts(c *call, _ string) ([]string, error) {
 }
 
 func completeQueues(c *call, prefix string) ([]string, error) {
-	r, err := adminv1.NewQueueServiceClient(c.conn).ListQueues(c.ctx, &adminv1.ListQueuesRequest{
+	r, err := c.queues().ListQueues(c.ctx, &adminv1.ListQueuesRequest{
 		PageSize: completionItems, Vhost: c.vhost, NamePrefix: prefix})
 	return namesOf(r.GetQueues()), err
 }
 
 func completeExchanges(c *call, prefix string) ([]string, error) {
-	r, err := adminv1.NewExchangeServiceClient(c.conn).ListExchanges(c.ctx, &adminv1.ListExchangesRequest{
+	r, err := c.exchanges().ListExchanges(c.ctx, &adminv1.ListExchangesRequest{
 		PageSize: completionItems, Vhost: c.vhost, NamePrefix: prefix})
 	return namesOf(r.GetExchanges()), err
 }
 
 func completeVHosts(c *call, prefix string) ([]string, error) {
-	r, err := adminv1.NewVHostServiceClient(c.conn).ListVHosts(c.ctx, &adminv1.ListVHostsRequest{
+	r, err := c.vhosts().ListVHosts(c.ctx, &adminv1.ListVHostsRequest{
 		PageSize: completionItems, NamePrefix: prefix})
 	return namesOf(r.GetVhosts()), err
 }
 
 func completeUsers(c *call, prefix string) ([]string, error) {
-	r, err := adminv1.NewUserServiceClient(c.conn).ListUsers(c.ctx, &adminv1.ListUsersRequest{
+	r, err := c.users().ListUsers(c.ctx, &adminv1.ListUsersRequest{
 		PageSize: completionItems, NamePrefix: prefix})
 	return namesOf(r.GetUsers()), err
 }
 
 func completePolicies(c *call, prefix string) ([]string, error) {
-	r, err := adminv1.NewPolicyServiceClient(c.conn).ListPolicies(c.ctx, &adminv1.ListPoliciesRequest{
+	r, err := c.policies().ListPolicies(c.ctx, &adminv1.ListPoliciesRequest{
 		PageSize: completionItems, Vhost: c.vhost, NamePrefix: prefix})
 	return namesOf(r.GetPolicies()), err
 }
 
 func completeConnections(c *call, prefix string) ([]string, error) {
-	r, err := adminv1.NewConnectionServiceClient(c.conn).ListConnections(c.ctx, &adminv1.ListConnectionsRequest{
+	r, err := c.connections().ListConnections(c.ctx, &adminv1.ListConnectionsRequest{
 		PageSize: completionItems, NamePrefix: prefix})
 	return namesOf(r.GetConnections()), err
 }
 
 func completeNodes(c *call, prefix string) ([]string, error) {
-	r, err := adminv1.NewClusterServiceClient(c.conn).ListNodes(c.ctx, &adminv1.ListNodesRequest{
+	r, err := c.cluster().ListNodes(c.ctx, &adminv1.ListNodesRequest{
 		PageSize: completionItems, NamePrefix: prefix})
 	return namesOf(r.GetNodes()), err
 }

@@ -61,13 +61,11 @@ var configList = configVerb(verb{
 		if err != nil {
 			return err
 		}
-		return list(c, contextColumns, func(string) (page[namedContext], error) {
-			var p page[namedContext]
-			for _, name := range config.Names() {
-				p.items = append(p.items, namedContext{name, name == config.Current, config.Contexts[name]})
-			}
-			return p, nil
-		})
+		var all []namedContext
+		for _, name := range config.Names() {
+			all = append(all, namedContext{name, name == config.Current, config.Contexts[name]})
+		}
+		return list(c, contextColumns, onePage(all))
 	},
 })
 

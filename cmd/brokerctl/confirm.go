@@ -17,7 +17,7 @@ func (c *call) confirm(format string, args ...any) error {
 	}
 	question := output.Clean(fmt.Sprintf(format, args...))
 	if !terminal(c.cmd.InOrStdin()) {
-		return usagef("%s: give --yes if that is meant (there is no terminal to ask on)", lowerFirst(question))
+		return usagef("%s: give --yes if that is meant (there is no terminal to ask on)", strings.ToLower(question[:1])+question[1:])
 	}
 	fmt.Fprintf(c.cmd.ErrOrStderr(), "%s? [y/N] ", question)
 	line, _ := bufio.NewReader(c.cmd.InOrStdin()).ReadString('\n') // no answer is a refusal
@@ -26,13 +26,6 @@ func (c *call) confirm(format string, args ...any) error {
 		return nil
 	}
 	return client.Problemf(exitFailure, "not confirmed, nothing was done")
-}
-
-func lowerFirst(s string) string {
-	if s == "" {
-		return s
-	}
-	return strings.ToLower(s[:1]) + s[1:]
 }
 
 // progressPause is the interval between progress updates.

@@ -75,20 +75,17 @@ func (c *call) printFindings(w io.Writer, found *adminv1.DiagnoseResponse) error
 		return printRows(c, w, findingColumns, found.GetFindings(), 0)
 	}
 	var b strings.Builder
+	detail := func(label, text string) {
+		if text != "" {
+			fmt.Fprintf(&b, "          %-9s %s\n", label, output.Clean(text))
+		}
+	}
 	for _, f := range found.GetFindings() {
 		fmt.Fprintf(&b, "%-8s  %s: %s\n", strings.ToUpper(enum(f.GetSeverity().String(), "SEVERITY_")), f.GetCheck(), output.Clean(f.GetFinding()))
-		if f.GetVhost() != "" {
-			fmt.Fprintf(&b, "          vhost:    %s\n", output.Clean(f.GetVhost()))
-		}
-		if f.GetNode() != "" {
-			fmt.Fprintf(&b, "          node:     %s\n", output.Clean(f.GetNode()))
-		}
-		if f.GetEvidence() != "" {
-			fmt.Fprintf(&b, "          evidence: %s\n", output.Clean(f.GetEvidence()))
-		}
-		if f.GetRemedy() != "" {
-			fmt.Fprintf(&b, "          remedy:   %s\n", output.Clean(f.GetRemedy()))
-		}
+		detail("vhost:", f.GetVhost())
+		detail("node:", f.GetNode())
+		detail("evidence:", f.GetEvidence())
+		detail("remedy:", f.GetRemedy())
 	}
 	fmt.Fprintf(&b, "%d checks, findings: %d\n", len(found.GetChecks()), found.GetTotalSize())
 	_, err := io.WriteString(w, b.String())

@@ -88,12 +88,8 @@ func (a *app) statusCommand() verb {
 				}
 				c.forPeople()
 			}
-			name := c.node
-			if len(c.args) > 0 {
-				name = c.args[0]
-			}
 			return c.repeat(func(w io.Writer) error {
-				s, err := c.nodeStatus(name)
+				s, err := c.nodeStatus(c.arg(0, c.node))
 				if err != nil {
 					return err
 				}

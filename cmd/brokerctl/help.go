@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -31,12 +32,9 @@ func foldRabbitHelp(root *cobra.Command) {
 			fmt.Fprintf(cmd.OutOrStdout(), "Commands of RabbitMQ's tools, and what they stand for:\n%s", &b)
 			return
 		case root:
-			var own []*cobra.Command
-			for _, c := range root.Commands() {
-				if c.GroupID != groupRabbit || c == topic {
-					own = append(own, c)
-				}
-			}
+			own := slices.DeleteFunc(slices.Clone(root.Commands()), func(c *cobra.Command) bool {
+				return c.GroupID == groupRabbit && c != topic
+			})
 			root.RemoveCommand(root.Commands()...) // also forgets the width of the longest name
 			root.AddCommand(own...)
 		}

@@ -46,26 +46,14 @@ func limitsOf(kind, name string, limits map[string]int64) []limit {
 
 // vhostLimitPages lists the limits of a virtual host, or of all.
 func (c *call) vhostLimitPages(vhost string) fetcher[limit] {
-	return func(token string) (page[limit], error) {
-		r, err := c.limits().ListVHostLimits(c.ctx, &adminv1.ListVHostLimitsRequest{PageSize: pageSize, PageToken: token, Vhost: vhost})
-		p := page[limit]{next: r.GetNextPageToken()}
-		for _, l := range r.GetLimits() {
-			p.items = append(p.items, limitsOf(kindVHost, l.GetVhost(), l.GetLimits())...)
-		}
-		return p, err
-	}
+	owners := pages(c, c.limits().ListVHostLimits, &adminv1.ListVHostLimitsRequest{Vhost: vhost}, (*adminv1.ListVHostLimitsResponse).GetLimits)
+	return flatMap(owners, func(l *adminv1.VHostLimits) []limit { return limitsOf(kindVHost, l.GetVhost(), l.GetLimits()) })
 }
 
 // userLimitPages lists the limits of a user, or of all.
 func (c *call) userLimitPages(user string) fetcher[limit] {
-	return func(token string) (page[limit], error) {
-		r, err := c.limits().ListUserLimits(c.ctx, &adminv1.ListUserLimitsRequest{PageSize: pageSize, PageToken: token, User: user})
-		p := page[limit]{next: r.GetNextPageToken()}
-		for _, l := range r.GetLimits() {
-			p.items = append(p.items, limitsOf(kindUser, l.GetUser(), l.GetLimits())...)
-		}
-		return p, err
-	}
+	owners := pages(c, c.limits().ListUserLimits, &adminv1.ListUserLimitsRequest{User: user}, (*adminv1.ListUserLimitsResponse).GetLimits)
+	return flatMap(owners, func(l *adminv1.UserLimits) []limit { return limitsOf(kindUser, l.GetUser(), l.GetLimits()) })
 }
 
 // chained concatenates two lists. It marks the page tokens of the second with a prefix.
@@ -93,13 +81,7 @@ var limitsList = verb{
 	example: "brokerctl limits list\nbrokerctl limits list user app --output json",
 	args:    atMost(2, "a kind and a name"),
 	run: func(c *call) error {
-		kind, name := "", ""
-		if len(c.args) > 0 {
-			kind = c.args[0]
-		}
-		if len(c.args) > 1 {
-			name = c.args[1]
-		}
+		kind, name := c.arg(0, ""), c.arg(1, "")
 		switch kind {
 		case "":
 			return list(c, limitColumns, chained(c.vhostLimitPages(c.chosenVHost()), c.userLimitPages("")))

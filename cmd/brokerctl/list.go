@@ -80,6 +80,18 @@ func (f fetcher[T]) where(keep func(T) bool) fetcher[T] {
 	}
 }
 
+// flatMap returns a fetcher for the rows that each item of f expands to.
+func flatMap[T, R any](f fetcher[T], expand func(T) []R) fetcher[R] {
+	return func(token string) (page[R], error) {
+		p, err := f(token)
+		rows := page[R]{next: p.next, unreachable: p.unreachable}
+		for _, item := range p.items {
+			rows.items = append(rows.items, expand(item)...)
+		}
+		return rows, err
+	}
+}
+
 // printRows prints items that have been fetched already. A table is cut to width, unless that is 0.
 func printRows[T any](c *call, w io.Writer, columns output.Columns[T], items []T, width int) error {
 	selected, err := columns.Select(c.columns, c.format)
@@ -172,10 +184,11 @@ func (c *call) repeat(show func(io.Writer) error) error {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	screen := terminal(c.out)
+	command := strings.TrimSpace(c.cmd.CommandPath() + " " + strings.Join(c.args, " "))
 	for {
 		var b bytes.Buffer // so that a screen changes at once
 		if screen {
-			fmt.Fprintf(&b, "\x1b[H\x1b[2JEvery %v: %s    %s\n\n", interval, output.Clean(c.commandLine()), time.Now().Format(time.TimeOnly))
+			fmt.Fprintf(&b, "\x1b[H\x1b[2JEvery %v: %s    %s\n\n", interval, output.Clean(command), time.Now().Format(time.TimeOnly))
 		}
 		if err := show(&b); err != nil {
 			return err

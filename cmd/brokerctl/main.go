@@ -171,9 +171,7 @@ func noArguments(cmd *cobra.Command, args []string) error {
 
 // suggestion names the command that was probably meant.
 func suggestion(cmd *cobra.Command, arg string) string {
-	if cmd.SuggestionsMinimumDistance <= 0 {
-		cmd.SuggestionsMinimumDistance = 2
-	}
+	cmd.SuggestionsMinimumDistance = 2
 	if s := cmd.SuggestionsFor(arg); len(s) > 0 {
 		return fmt.Sprintf("; did you mean %s?", s[0])
 	}

@@ -365,11 +365,10 @@ func setProperty(p *adminv1.Properties, name, value string) error {
 		if err != nil {
 			return fmt.Errorf("%s is a number from 0 to 255", name)
 		}
-		number := uint32(n)
 		if name == "priority" {
-			p.Priority = &number
+			p.Priority = new(uint32(n))
 		} else {
-			p.DeliveryMode = &number
+			p.DeliveryMode = new(uint32(n))
 		}
 		return nil
 	case "timestamp":

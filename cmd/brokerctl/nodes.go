@@ -188,12 +188,14 @@ var nodesEnvironment = verb{
 	columns: settingColumns.Names(),
 	example: "brokerctl nodes environment --columns key,value",
 	subject: "node", optional: true, args: atMost(1, "one node"), complete: completeNodes,
-	run: func(c *call) error {
-		return list(c, settingColumns, func(string) (page[*adminv1.Setting], error) {
-			r, err := c.nodes().GetEnvironment(c.ctx, &adminv1.GetEnvironmentRequest{Node: c.name})
-			return page[*adminv1.Setting]{items: r.GetSettings()}, err
-		})
-	},
+	run: func(c *call) error { return c.listEnvironment(c.name) },
+}
+
+func (c *call) listEnvironment(node string) error {
+	return list(c, settingColumns, func(string) (page[*adminv1.Setting], error) {
+		r, err := c.nodes().GetEnvironment(c.ctx, &adminv1.GetEnvironmentRequest{Node: node})
+		return page[*adminv1.Setting]{items: r.GetSettings()}, err
+	})
 }
 
 var nodesAdjust = verb{

@@ -211,11 +211,8 @@ func argument(s string) wire.Value {
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
 		return wire.Int64(n)
 	}
-	switch s {
-	case "true":
-		return wire.Bool(true)
-	case "false":
-		return wire.Bool(false)
+	if s == "true" || s == "false" {
+		return wire.Bool(s == "true")
 	}
 	return wire.String(s)
 }

@@ -234,13 +234,9 @@ var queuesMove = verb{
 		fs.String("to", "", "node that shall lead it, name or id (or as the second argument)")
 	},
 	run: func(c *call) error {
-		to := c.text("to")
-		switch {
-		case len(c.args) < 2:
-		case to != "" && to != c.args[1]:
-			return usagef("the node is given twice: %q and --to %q", c.args[1], to)
-		default:
-			to = c.args[1]
+		to := c.arg(1, c.text("to"))
+		if flag := c.text("to"); flag != "" && flag != to {
+			return usagef("the node is given twice: %q and --to %q", to, flag)
 		}
 		if to == "" {
 			return usagef("name the node that shall lead the queue: %s NAME NODE", c.cmd.CommandPath())

@@ -14,6 +14,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
 	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 
 // rabbitAdjusting are the commands that change a running node, and hash_password, which needs none.
@@ -27,7 +28,7 @@ func (a *app) rabbitAdjusting() []*cobra.Command {
 	return []*cobra.Command{
 		a.change("set_log_level", "nodes adjust --set log.level=LEVEL", "brokerctl set_log_level debug", "Setting log level to \"%s\" ...", []string{"LEVEL"},
 			func(c *call, args []string) error {
-				level, ok := rabbitLevels[args[0]]
+				level, ok := rabbit.Levels[args[0]]
 				if !ok {
 					return client.Problemf(client.ExitData, "there is no log level %q; there are debug, info, warning and error", args[0])
 				}
@@ -52,8 +53,8 @@ func (a *app) rabbitAdjusting() []*cobra.Command {
 					if err != nil {
 						return err
 					}
-					limit = n
-					if bytes, _ := strconv.ParseInt(n, 10, 64); bytes < 64<<20 { // less than a node needs
+					limit = strconv.FormatInt(n, 10)
+					if n < 64<<20 { // less than a node needs
 						limit = "0"
 					}
 				default:
@@ -70,10 +71,10 @@ func (a *app) rabbitAdjusting() []*cobra.Command {
 				if err != nil {
 					return err
 				}
-				if n, _ := strconv.ParseInt(limit, 10, 64); n > 0 {
-					limit = strconv.FormatInt(max(n, 1<<20), 10) // the least that brokerd takes
+				if limit > 0 {
+					limit = max(limit, 1<<20) // the least that brokerd takes
 				}
-				return c.adjust("store.min_free", limit)
+				return c.adjust("store.min_free", strconv.FormatInt(limit, 10))
 			}),
 		a.change("deactivate_free_disk_space_monitoring", "nodes adjust --set store.min_free=0", "brokerctl deactivate_free_disk_space_monitoring",
 			"Turning the disk alarm off ...", nil, func(c *call, _ []string) error { return c.adjust("store.min_free", "0") }),
@@ -96,21 +97,17 @@ func (c *call) adjust(key, value string) error {
 	return err
 }
 
-// rabbitLevels maps RabbitMQ's log levels to brokerd's.
-var rabbitLevels = map[string]string{"debug": "debug", "info": "info", "notice": "info", "warning": "warn", "warn": "warn", "error": "error",
-	"critical": "error", "alert": "error", "emergency": "error", "none": "error"}
-
 // rabbitSize converts one of RabbitMQ's sizes, such as 2GB, 2G or 2GiB, to a number of bytes.
-func rabbitSize(s string) (string, error) {
+func rabbitSize(s string) (int64, error) {
 	digits := strings.TrimRight(s, "kKMGTPiB")
 	units := map[string]float64{"": 1, "B": 1, "k": 1 << 10, "K": 1 << 10, "kiB": 1 << 10, "KiB": 1 << 10, "M": 1 << 20, "MiB": 1 << 20, "G": 1 << 30, "GiB": 1 << 30,
 		"T": 1 << 40, "TiB": 1 << 40, "kB": 1e3, "KB": 1e3, "MB": 1e6, "GB": 1e9, "TB": 1e12}
 	n, err := strconv.ParseFloat(digits, 64)
 	unit, ok := units[s[len(digits):]]
 	if err != nil || !ok || !(n >= 0 && n*unit < 1<<60) {
-		return "", client.Problemf(client.ExitData, "%q is no size, such as 512MiB, 2GB or 1073741824", s)
+		return 0, client.Problemf(client.ExitData, "%q is no size, such as 512MiB, 2GB or 1073741824", s)
 	}
-	return strconv.FormatInt(int64(n*unit), 10), nil
+	return int64(n * unit), nil
 }
 
 // hashPassword prints a password hash in RabbitMQ's format (docs/behaviour.md 15.5).

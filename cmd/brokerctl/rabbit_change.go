@@ -306,7 +306,7 @@ func (a *app) rabbitQueues() []*cobra.Command {
 				if err != nil {
 					return err
 				}
-				if len(c.args) == 0 || c.args[0] == "-" {
+				if c.arg(0, "-") == "-" {
 					_, err := c.out.Write(data)
 					return writeProblem(err)
 				}
@@ -318,10 +318,7 @@ func (a *app) rabbitQueues() []*cobra.Command {
 		a.rabbit(verb{use: "import_definitions [FILE]", short: "definitions import", args: atMost(1, "one file"), example: "brokerctl import_definitions definitions.json",
 			flags: ignoredSwitches("skip-if-unchanged"), // imports always do
 			run: func(c *call) error {
-				file := "-"
-				if len(c.args) > 0 {
-					file = c.args[0]
-				}
+				file := c.arg(0, "-")
 				data, err := c.readFile(file, maxDefinitions)
 				if err != nil {
 					return err

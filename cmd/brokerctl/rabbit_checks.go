@@ -21,7 +21,7 @@ func (a *app) rabbitChecks() []*cobra.Command {
 		return a.change(name, short, "brokerctl "+name, heading, nil, func(c *call, _ []string) error { return run(c) })
 	}
 	initialized := func(name, short string, vhosts uint64) *cobra.Command {
-		return a.ofNode(name, short, name, "Checking the metadata of the node ...", func(c *call, s *adminv1.GetNodeStatusResponse) error {
+		return a.ofNode(name, short, "Checking the metadata of the node ...", func(c *call, s *adminv1.GetNodeStatusResponse) error {
 			if s.GetObjects().GetVhosts() < vhosts {
 				return client.Problemf(client.ExitUnavailable, "the metadata have no virtual host")
 			}

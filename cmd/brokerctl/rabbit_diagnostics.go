@@ -20,14 +20,14 @@ import (
 // rabbitDiagnostics are the commands that RabbitMQ has in rabbitmq-diagnostics and rabbitmq-queues.
 func (a *app) rabbitDiagnostics() []*cobra.Command {
 	return []*cobra.Command{
-		a.ofNode("listeners", "nodes show", "listeners", "Asking the node for its listeners ...", func(c *call, s *adminv1.GetNodeStatusResponse) error {
+		a.ofNode("listeners", "nodes show", "Asking the node for its listeners ...", func(c *call, s *adminv1.GetNodeStatusResponse) error {
 			return rabbitList(c, listenerColumns, listenerColumns.Names(), onePage(s.GetListeners()), "")
 		}),
 		a.versionOfTool(),
 		a.checkPortListener(),
 		a.checkPortConnectivity(),
 		a.messageSizeStats(),
-		a.ofNode("list_node_auth_attempt_stats", "logins since the start or the last reset", "list_node_auth_attempt_stats", "Listing authentication attempts ...",
+		a.ofNode("list_node_auth_attempt_stats", "logins since the start or the last reset", "Listing authentication attempts ...",
 			func(c *call, s *adminv1.GetNodeStatusResponse) error {
 				return rabbitList(c, loginColumns, loginColumns.Names(), onePage(s.GetLogins()), "")
 			}),
@@ -38,12 +38,12 @@ func (a *app) rabbitDiagnostics() []*cobra.Command {
 			}),
 		a.listMatchingPolicies(),
 		a.checkCertificates(),
-		a.ofNode("memory_breakdown", "status", "memory_breakdown", "Reporting memory breakdown of the node ...", func(c *call, s *adminv1.GetNodeStatusResponse) error {
+		a.ofNode("memory_breakdown", "status", "Reporting memory breakdown of the node ...", func(c *call, s *adminv1.GetNodeStatusResponse) error {
 			u := s.GetUsage()
 			used, messages := u.GetMemoryUsedBytes(), min(u.GetMessageMemoryBytes(), u.GetMemoryUsedBytes())
 			return rabbitList(c, shareColumns, shareColumns.Names(), onePage([]share{{"messages", messages, used}, {"other", used - messages, used}}), "")
 		}, ignoredOptions("unit")),
-		a.ofNode("server_version", "status", "server_version", "Asking the node for its version ...", func(c *call, s *adminv1.GetNodeStatusResponse) error {
+		a.ofNode("server_version", "status", "Asking the node for its version ...", func(c *call, s *adminv1.GetNodeStatusResponse) error {
 			release := s.GetNode().GetRelease()
 			if c.tool != "" {
 				release = rabbitVersion
@@ -51,7 +51,7 @@ func (a *app) rabbitDiagnostics() []*cobra.Command {
 			_, err := fmt.Fprintln(c.out, release)
 			return err
 		}),
-		a.ofNode("tls_versions", "nodes environment", "tls_versions", "Listing the TLS versions of the node ...", func(c *call, _ *adminv1.GetNodeStatusResponse) error {
+		a.ofNode("tls_versions", "nodes environment", "Listing the TLS versions of the node ...", func(c *call, _ *adminv1.GetNodeStatusResponse) error {
 			oldest, err := c.setting("amqp.tls.min_version")
 			if err == nil && oldest != "1.3" {
 				_, err = fmt.Fprintln(c.out, "tlsv1.2")
@@ -82,9 +82,9 @@ func (a *app) rabbitDiagnostics() []*cobra.Command {
 }
 
 // ofNode makes a command about the status of a node.
-func (a *app) ofNode(name, short, example, heading string, run func(*call, *adminv1.GetNodeStatusResponse) error,
+func (a *app) ofNode(name, short, heading string, run func(*call, *adminv1.GetNodeStatusResponse) error,
 	flags ...func(*pflag.FlagSet)) *cobra.Command {
-	return a.change(name, short, "brokerctl "+example, heading, nil, func(c *call, _ []string) error {
+	return a.change(name, short, "brokerctl "+name, heading, nil, func(c *call, _ []string) error {
 		s, err := c.nodeStatus(c.node)
 		if err != nil {
 			return err
@@ -151,7 +151,7 @@ func (a *app) checkPortListener() *cobra.Command {
 
 func (a *app) checkPortConnectivity() *cobra.Command {
 	host := ""
-	return a.ofNode("check_port_connectivity", "connect to each listener of the node", "check_port_connectivity", "Testing TCP connections to all listeners of the node ...",
+	return a.ofNode("check_port_connectivity", "connect to each listener of the node", "Testing TCP connections to all listeners of the node ...",
 		func(c *call, s *adminv1.GetNodeStatusResponse) error {
 			return c.connectToAll(s.GetListeners(), cmp.Or(host, "localhost"))
 		},

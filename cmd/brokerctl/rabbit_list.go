@@ -20,9 +20,7 @@ import (
 func renamed[T any](columns output.Columns[T], names map[string]string, more ...output.Column[T]) output.Columns[T] {
 	list := make(output.Columns[T], 0, len(columns)+len(more))
 	for _, c := range columns {
-		if name := names[c.Name]; name != "" {
-			c.Name = name
-		}
+		c.Name = cmp.Or(names[c.Name], c.Name)
 		list = append(list, c)
 	}
 	return append(list, more...)
@@ -234,14 +232,9 @@ func (a *app) rabbitLists() []*cobra.Command {
 
 // defaultBindings lists the implicit bindings of the default exchange, as RabbitMQ's tools do.
 func defaultBindings(queues fetcher[*adminv1.Queue]) fetcher[*adminv1.Binding] {
-	return func(token string) (page[*adminv1.Binding], error) {
-		p, err := queues(token)
-		bindings := page[*adminv1.Binding]{next: p.next, unreachable: p.unreachable}
-		for _, q := range p.items {
-			bindings.items = append(bindings.items, &adminv1.Binding{Vhost: q.GetVhost(), Destination: q.GetName(), RoutingKey: q.GetName()})
-		}
-		return bindings, err
-	}
+	return flatMap(queues, func(q *adminv1.Queue) []*adminv1.Binding {
+		return []*adminv1.Binding{{Vhost: q.GetVhost(), Destination: q.GetName(), RoutingKey: q.GetName()}}
+	})
 }
 
 // rabbitListQueues lists all queues, or only those whose leader can be reached, or cannot.

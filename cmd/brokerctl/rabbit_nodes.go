@@ -60,10 +60,7 @@ func (a *app) rabbitNodes() []*cobra.Command {
 			return c.tell("Ping succeeded")
 		}),
 		a.change("environment", "nodes environment", "brokerctl environment", "Application environment of the node ...", nil, func(c *call, _ []string) error {
-			return list(c, settingColumns, func(string) (page[*adminv1.Setting], error) {
-				r, err := c.nodes().GetEnvironment(c.ctx, &adminv1.GetEnvironmentRequest{Node: c.node})
-				return page[*adminv1.Setting]{items: r.GetSettings()}, err
-			})
+			return c.listEnvironment(c.node)
 		}),
 	}
 	for _, name := range []string{"node_health_check", "check_running", "check_local_alarms", "check_virtual_hosts"} {
@@ -82,16 +79,9 @@ func (c *call) healthy(local bool) error {
 		return err
 	}
 	if local && c.node != "" {
-		of := &adminv1.CheckHealthResponse{Ok: true}
-		for _, h := range r.GetChecks() {
-			if h.GetNode() == c.node {
-				of.Checks = append(of.Checks, h)
-			}
-		}
-		if slices.Contains(r.GetUnreachableNodes(), c.node) {
-			of.UnreachableNodes = []string{c.node}
-		}
-		r = of
+		r.Ok = true
+		r.Checks = slices.DeleteFunc(r.Checks, func(h *adminv1.HealthCheck) bool { return h.GetNode() != c.node })
+		r.UnreachableNodes = slices.DeleteFunc(r.UnreachableNodes, func(n string) bool { return n != c.node })
 	}
 	if slices.Contains(despiteAlarms, c.cmd.Name()) {
 		r.Ok, r.Checks = true, slices.DeleteFunc(r.Checks, func(h *adminv1.HealthCheck) bool { return h.GetName() == "alarms" })
@@ -119,7 +109,7 @@ func (a *app) rabbitMaintenance() []*cobra.Command {
 				if err := c.say("Rebalancing the leaders of queues ..."); err != nil {
 					return err
 				}
-				if len(c.args) > 0 && c.args[0] == "quorum" {
+				if c.arg(0, "") == "quorum" {
 					return c.tell("Quorum queues are led where they belong within half a minute by themselves: brokerctl queues transfer-leadership changes where")
 				}
 				if len(c.args) > 0 && c.args[0] != "all" && c.args[0] != "classic" {
@@ -132,12 +122,9 @@ func (a *app) rabbitMaintenance() []*cobra.Command {
 		a.await("await_startup", "wait until the node serves clients", "--timeout 60", func(c *call) error { return c.healthy(true) }),
 		a.await("wait", "wait until the node serves clients", "--timeout 60", func(c *call) error { return c.healthy(true) }),
 		a.await("await_online_nodes", "wait until so many nodes run", "3 --timeout 60", func(c *call) error {
-			want := uint64(1)
-			if len(c.args) > 0 {
-				var err error
-				if want, err = strconv.ParseUint(c.args[0], 10, 16); err != nil {
-					return usagef("%s COUNT: %q is no number of nodes", c.cmd.CommandPath(), c.args[0])
-				}
+			want, err := strconv.ParseUint(c.arg(0, "1"), 10, 16)
+			if err != nil {
+				return usagef("%s COUNT: %q is no number of nodes", c.cmd.CommandPath(), c.args[0])
 			}
 			nodes, err := c.members()
 			if n := running(nodes); err == nil && n < want {

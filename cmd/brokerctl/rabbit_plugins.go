@@ -19,14 +19,11 @@ var pluginsReplaced = map[string]string{
 	"rabbitmq_tracing": "use brokerctl trace",
 }
 
-// plugin is a line of rabbitmq-plugins list.
-type plugin struct{ name string }
-
-var pluginColumns = output.Columns[plugin]{
-	{Name: "name", Get: func(p plugin) any { return p.name }},
-	{Name: "version", Get: func(plugin) any { return rabbitVersion }},
-	{Name: "enabled", Get: func(plugin) any { return "enabled" }},
-	{Name: "running", Get: func(plugin) any { return true }},
+var pluginColumns = output.Columns[string]{
+	{Name: "name", Get: func(name string) any { return name }},
+	{Name: "version", Get: func(string) any { return rabbitVersion }},
+	{Name: "enabled", Get: func(string) any { return "enabled" }},
+	{Name: "running", Get: func(string) any { return true }},
 }
 
 // pluginCommands are those of rabbitmq-plugins. They need no node: all have the same features.
@@ -72,18 +69,18 @@ func (a *app) plugins(use, short, example string, flags func(*pflag.FlagSet), ru
 }
 
 func (c *call) listPlugins() error {
-	var found []plugin
+	var found []string
 	for _, name := range rabbit.BuiltIn {
-		if len(c.args) == 0 || strings.Contains(name, c.args[0]) {
-			found = append(found, plugin{name})
+		if strings.Contains(name, c.arg(0, "")) {
+			found = append(found, name)
 		}
 	}
 	switch {
 	case c.bool("minimal"):
 		c.noHeaders, c.columns, c.args = true, []string{"name"}, nil
 	case c.format == output.TSV:
-		for _, p := range found {
-			if _, err := fmt.Fprintf(c.out, "[E*] %s %s\n", p.name, rabbitVersion); err != nil {
+		for _, name := range found {
+			if _, err := fmt.Fprintf(c.out, "[E*] %s %s\n", name, rabbitVersion); err != nil {
 				return writeProblem(err)
 			}
 		}

@@ -105,12 +105,10 @@ func (d *dev) run() error {
 			}
 		})
 	}
-	for n := 0; n < d.nodes; {
+	for range d.nodes {
 		select {
 		case <-up:
-			n++
 		case <-ctx.Done():
-			n = d.nodes
 		}
 	}
 	if ctx.Err() == nil {
@@ -301,11 +299,7 @@ func levelOf(line string) slog.Level {
 }
 
 // say prints a line of node i.
-func (d *dev) say(i int, line string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	fmt.Fprintf(d.out, "%s | %s\n", d.name(i), line)
-}
+func (d *dev) say(i int, line string) { d.tell(d.name(i) + " | " + line) }
 
 func (d *dev) tell(line string) {
 	d.mu.Lock()

@@ -47,20 +47,13 @@ type usageError struct{ text string }
 func (e *usageError) Error() string { return e.text }
 
 func exitCode(err error) int {
-	var usage *usageError
 	var wrong config.Errors
-	var defined definitions.Errors
-	var files *filesError
-	var dir *datadir.Error
-	var path *fs.PathError
-	var socket *net.OpError
-	var system syscall.Errno
 	switch {
 	case errors.Is(err, membership.ErrRemoved): // a restart with the same data cannot help
 		return exitCreate
 	case errors.Is(err, network.ErrInsecure), errors.Is(err, admin.ErrInsecure):
 		return exitBadConfig
-	case errors.As(err, &usage):
+	case errors.As(err, new(*usageError)):
 		return exitUsage
 	case errors.As(err, &wrong):
 		for _, e := range wrong {
@@ -69,11 +62,11 @@ func exitCode(err error) int {
 			}
 		}
 		return exitUsage
-	case errors.As(err, &defined), errors.As(err, &files):
+	case errors.As(err, new(definitions.Errors)), errors.As(err, new(*filesError)):
 		return exitBadConfig
-	case errors.As(err, &dir), errors.Is(err, errRabbitData):
+	case errors.As(err, new(*datadir.Error)), errors.Is(err, errRabbitData):
 		return exitCreate
-	case errors.As(err, &path), errors.As(err, &socket), errors.As(err, &system):
+	case errors.As(err, new(*fs.PathError)), errors.As(err, new(*net.OpError)), errors.As(err, new(syscall.Errno)):
 		return exitIO
 	}
 	return exitFailure

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"runtime"
@@ -25,9 +26,7 @@ var pseudoVersion = regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{12})$`)
 func release() (name, commit string) {
 	shown := version
 	if info, ok := debug.ReadBuildInfo(); ok {
-		if shown == "" {
-			shown = info.Main.Version
-		}
+		shown = cmp.Or(version, info.Main.Version)
 		for _, s := range info.Settings {
 			switch {
 			case s.Key == "vcs.revision" && len(s.Value) >= 12:
@@ -40,8 +39,5 @@ func release() (name, commit string) {
 	if m := pseudoVersion.FindStringSubmatch(shown); commit == "" && m != nil {
 		commit = m[1]
 	}
-	if shown == "" {
-		shown = "(devel)"
-	}
-	return "brokerd " + shown, commit
+	return "brokerd " + cmp.Or(shown, "(devel)"), commit
 }

@@ -29,12 +29,6 @@ type Key struct {
 	computed func() string
 }
 
-// Type names the type of the value: text, list, number, size, duration, flag, choice or memory.
-func (k *Key) Type() string { return k.typ }
-
-// Allowed describes the values that are accepted.
-func (k *Key) Allowed() string { return k.allowed }
-
 // Env returns the name of the key's environment variable.
 func (k *Key) Env() string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(k.Name, ".", "_"))
@@ -49,9 +43,7 @@ func (k *Key) defaultValue() string {
 
 const envPrefix = "BROKERD_"
 
-// Keys returns all keys in the order of the documentation. The caller must not change them.
-func Keys() []Key { return keys }
-
+// keys lists all settings in the order of the documentation.
 var keys = []Key{
 	{Name: "data_dir", Default: "./brokerd-data", Flag: "data-dir",
 		kind: text(func(c *Config) *string { return &c.DataDir }, 1, 4096),

@@ -1,9 +1,9 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math"
 	"net"
 	"net/netip"
@@ -46,20 +46,28 @@ func (v value) one() (string, error) {
 	return v.items[0], nil
 }
 
+// single adapts the parser of a kind that accepts no list.
+func single(parse func(c *Config, s string) error) func(*Config, value) error {
+	return func(c *Config, v value) error {
+		s, err := v.one()
+		if err != nil {
+			return err
+		}
+		return parse(c, s)
+	}
+}
+
 // split returns the items of a list, which may also be written with commas.
 func (v value) split() []string {
-	var items []string
-	for _, item := range v.items {
-		if !v.list {
-			for part := range strings.SplitSeq(item, ",") {
-				items = append(items, strings.TrimSpace(part))
-			}
-			continue
-		}
-		items = append(items, item)
+	if v.list {
+		return slices.Concat(v.items) // a copy, nil if empty
 	}
-	if !v.list && len(items) == 1 && items[0] == "" {
+	if strings.TrimSpace(v.items[0]) == "" {
 		return nil
+	}
+	var items []string
+	for part := range strings.SplitSeq(v.items[0], ",") {
+		items = append(items, strings.TrimSpace(part))
 	}
 	return items
 }
@@ -113,33 +121,36 @@ func validName(s string) bool {
 	})
 }
 
-func names(field func(*Config) *[]string) kind {
+// stringList is a list of strings that check accepts.
+func stringList(field func(*Config) *[]string, allowed string, check func(v value, items []string) error) kind {
 	return kind{
 		typ:     "list",
-		allowed: "a list of names, or an empty list",
+		allowed: allowed,
 		parse: func(c *Config, v value) error {
-			if !v.quoted {
-				return errNotText
-			}
-			items := v.split()
-			for _, item := range items {
-				if item == "" || len(item) > 255 {
-					return fmt.Errorf("%q is not a name", item)
-				}
-			}
-			*field(c) = items
-			return nil
+			*field(c) = v.split()
+			return check(v, *field(c))
 		},
 		format: func(c *Config) value { return value{items: *field(c), list: true, quoted: true} },
 	}
 }
 
+func names(field func(*Config) *[]string) kind {
+	return stringList(field, "a list of names, or an empty list", func(v value, items []string) error {
+		if !v.quoted {
+			return errNotText
+		}
+		for _, item := range items {
+			if item == "" || len(item) > 255 {
+				return fmt.Errorf("%q is not a name", item)
+			}
+		}
+		return nil
+	})
+}
+
 // subset is a list of at least one of the choices.
 func subset(field func(*Config) *[]string, choices ...string) kind {
-	k := names(field)
-	k.allowed = "one or more of " + strings.Join(choices, ", ")
-	k.parse = func(c *Config, v value) error {
-		items := v.split()
+	return stringList(field, "one or more of "+strings.Join(choices, ", "), func(_ value, items []string) error {
 		if len(items) == 0 {
 			return errors.New("empty")
 		}
@@ -148,10 +159,8 @@ func subset(field func(*Config) *[]string, choices ...string) kind {
 				return unknownChoice(item, choices)
 			}
 		}
-		*field(c) = items
 		return nil
-	}
-	return k
+	})
 }
 
 var plainPath = regexp.MustCompile(`^(/[\w~-][\w.~-]*)*$`)
@@ -171,43 +180,29 @@ func pathPrefix(field func(*Config) *string) kind {
 
 // origins are schemes, hosts and ports as browsers send them, or "*" for any.
 func origins(field func(*Config) *[]string) kind {
-	return kind{
-		typ:     "list",
-		allowed: "a list of origins, such as https://ops.example.com, or `*`, or an empty list",
-		parse: func(c *Config, v value) error {
-			items := v.split()
-			for _, item := range items {
-				u, err := url.Parse(item)
-				if item != "*" && (err != nil || u.Scheme == "" || u.Host == "" || u.Scheme+"://"+u.Host != item) {
-					return fmt.Errorf("%q is not an origin", item)
-				}
+	return stringList(field, "a list of origins, such as https://ops.example.com, or `*`, or an empty list", func(_ value, items []string) error {
+		for _, item := range items {
+			u, err := url.Parse(item)
+			if item != "*" && (err != nil || u.Scheme == "" || u.Host == "" || u.Scheme+"://"+u.Host != item) {
+				return fmt.Errorf("%q is not an origin", item)
 			}
-			*field(c) = items
-			return nil
-		},
-		format: func(c *Config) value { return value{items: *field(c), list: true, quoted: true} },
-	}
+		}
+		return nil
+	})
 }
 
 func addresses(field func(*Config) *[]string) kind {
-	return kind{
-		typ:     "list",
-		allowed: "a list of host:port, such as 127.0.0.1:5672, [::1]:5672 or :5672",
-		parse: func(c *Config, v value) error {
-			items := v.split()
-			for i, item := range items {
-				if err := checkAddress(item); err != nil {
-					return err
-				}
-				if slices.Contains(items[:i], item) {
-					return fmt.Errorf("%q is there twice", item)
-				}
+	return stringList(field, "a list of host:port, such as 127.0.0.1:5672, [::1]:5672 or :5672", func(_ value, items []string) error {
+		for i, item := range items {
+			if err := checkAddress(item); err != nil {
+				return err
 			}
-			*field(c) = items
-			return nil
-		},
-		format: func(c *Config) value { return value{items: *field(c), list: true, quoted: true} },
-	}
+			if slices.Contains(items[:i], item) {
+				return fmt.Errorf("%q is there twice", item)
+			}
+		}
+		return nil
+	})
 }
 
 // address is one address, or empty for off.
@@ -215,11 +210,7 @@ func address(field func(*Config) *string, off string) kind {
 	return kind{
 		typ:     "text",
 		allowed: "host:port, or empty for " + off,
-		parse: func(c *Config, v value) error {
-			s, err := v.one()
-			if err != nil {
-				return err
-			}
+		parse: single(func(c *Config, s string) error {
 			if s != "" {
 				if err := checkAddress(s); err != nil {
 					return err
@@ -227,7 +218,7 @@ func address(field func(*Config) *string, off string) kind {
 			}
 			*field(c) = s
 			return nil
-		},
+		}),
 		format: func(c *Config) value { return scalar(*field(c)) },
 	}
 }
@@ -294,11 +285,7 @@ func number[T integer](field func(*Config) *T, least, most int64) kind {
 	return kind{
 		typ:     "number",
 		allowed: fmt.Sprintf("%d to %d", least, most),
-		parse: func(c *Config, v value) error {
-			s, err := v.one()
-			if err != nil {
-				return err
-			}
+		parse: single(func(c *Config, s string) error {
 			n, err := strconv.ParseInt(s, 10, 64)
 			if errors.Is(err, strconv.ErrSyntax) {
 				return errors.New("not a whole number")
@@ -308,7 +295,7 @@ func number[T integer](field func(*Config) *T, least, most int64) kind {
 			}
 			*field(c) = T(n)
 			return nil
-		},
+		}),
 		format: func(c *Config) value {
 			return value{items: []string{strconv.FormatInt(int64(*field(c)), 10)}}
 		},
@@ -326,11 +313,7 @@ func size[T integer](field func(*Config) *T, least, most int64, zero string) kin
 	return kind{
 		typ:     "size",
 		allowed: allowed,
-		parse: func(c *Config, v value) error {
-			s, err := v.one()
-			if err != nil {
-				return err
-			}
+		parse: single(func(c *Config, s string) error {
 			n, err := parseSize(s)
 			if err != nil {
 				return err
@@ -340,7 +323,7 @@ func size[T integer](field func(*Config) *T, least, most int64, zero string) kin
 			}
 			*field(c) = T(n)
 			return nil
-		},
+		}),
 		format: func(c *Config) value { return scalar(formatSize(int64(*field(c)))) },
 	}
 }
@@ -391,11 +374,7 @@ func duration(field func(*Config) *time.Duration, step, least, most time.Duratio
 	return kind{
 		typ:     "duration",
 		allowed: allowed,
-		parse: func(c *Config, v value) error {
-			s, err := v.one()
-			if err != nil {
-				return err
-			}
+		parse: single(func(c *Config, s string) error {
 			d, err := time.ParseDuration(s)
 			if err != nil {
 				return notDuration(s)
@@ -405,7 +384,7 @@ func duration(field func(*Config) *time.Duration, step, least, most time.Duratio
 			}
 			*field(c) = d
 			return nil
-		},
+		}),
 		format: func(c *Config) value { return scalar(formatDuration(*field(c))) },
 	}
 }
@@ -426,21 +405,13 @@ func boolean(field func(*Config) *bool) kind {
 	return kind{
 		typ:     "flag",
 		allowed: "true or false",
-		parse: func(c *Config, v value) error {
-			s, err := v.one()
-			if err != nil {
-				return err
-			}
-			switch s {
-			case "true":
-				*field(c) = true
-			case "false":
-				*field(c) = false
-			default:
+		parse: single(func(c *Config, s string) error {
+			if s != "true" && s != "false" {
 				return notBoolean(s)
 			}
+			*field(c) = s == "true"
 			return nil
-		},
+		}),
 		format: func(c *Config) value { return value{items: []string{strconv.FormatBool(*field(c))}} },
 	}
 }
@@ -453,53 +424,35 @@ func choice[T ~string](field func(*Config) *T, choices ...T) kind {
 	return kind{
 		typ:     "choice",
 		allowed: strings.Join(list, ", "),
-		parse: func(c *Config, v value) error {
-			s, err := v.one()
-			if err != nil {
-				return err
-			}
+		parse: single(func(c *Config, s string) error {
 			if !slices.Contains(list, s) {
 				return unknownChoice(s, list)
 			}
 			*field(c) = T(s)
 			return nil
-		},
+		}),
 		format: func(c *Config) value { return scalar(string(*field(c))) },
 	}
 }
 
 func unknownChoice(s string, choices []string) error {
-	near := Nearest(s, choices)
-	if near == "" {
-		near = extended(s, choices)
-	}
-	if near != "" {
+	if near := cmp.Or(Nearest(s, choices), extended(s, choices)); near != "" {
 		return fmt.Errorf("unknown, did you mean %s?", near)
 	}
 	return errors.New("unknown")
 }
 
 func level() kind {
-	levels := []slog.Level{slog.LevelDebug, slog.LevelInfo, slog.LevelWarn, slog.LevelError}
-	list := make([]string, len(levels))
-	for i, l := range levels {
-		list[i] = strings.ToLower(l.String())
-	}
+	list := []string{"debug", "info", "warn", "error"}
 	return kind{
 		typ:     "choice",
 		allowed: strings.Join(list, ", "),
-		parse: func(c *Config, v value) error {
-			s, err := v.one()
-			if err != nil {
-				return err
-			}
-			i := slices.Index(list, s)
-			if i < 0 {
+		parse: single(func(c *Config, s string) error {
+			if !slices.Contains(list, s) {
 				return unknownChoice(s, list)
 			}
-			c.Log.Level = levels[i]
-			return nil
-		},
+			return c.Log.Level.UnmarshalText([]byte(s))
+		}),
 		format: func(c *Config) value { return scalar(strings.ToLower(c.Log.Level.String())) },
 	}
 }

@@ -45,7 +45,7 @@ func summary(help string) string {
 
 // Default returns the configuration without a file, environment or flags.
 func Default() *Config {
-	c, err := build(newViper(), nil, func(*Key) Source { return Source{} })
+	c, err := Presets(nil).Config()
 	if err != nil {
 		panic(err) // the table of keys contradicts itself, or the machine's memory is not known
 	}
@@ -96,10 +96,8 @@ func newViper() *viper.Viper {
 
 // configFile returns the path of the file and whether one was asked for.
 func configFile(fs *pflag.FlagSet) (path string, from Source, ok bool) {
-	if fs != nil {
-		if f := fs.Lookup(configFlag); f != nil && f.Changed {
-			return f.Value.String(), Source{FromFlag, "--" + configFlag}, true
-		}
+	if fs != nil && fs.Changed(configFlag) {
+		return fs.Lookup(configFlag).Value.String(), Source{FromFlag, "--" + configFlag}, true
 	}
 	if path, ok = os.LookupEnv(configEnv); ok {
 		return path, Source{FromEnvironment, configEnv}, true
@@ -199,10 +197,8 @@ func serviceVariable(name string, all []string) bool {
 }
 
 func sourceOf(v *viper.Viper, fs *pflag.FlagSet, k *Key) Source {
-	if fs != nil && k.Flag != "" {
-		if f := fs.Lookup(k.Flag); f != nil && f.Changed {
-			return Source{FromFlag, "--" + k.Flag}
-		}
+	if fs != nil && fs.Changed(k.Flag) {
+		return Source{FromFlag, "--" + k.Flag}
 	}
 	if _, ok := os.LookupEnv(k.Env()); ok {
 		return Source{FromEnvironment, k.Env()}
@@ -366,8 +362,6 @@ func valueOf(raw any) (value, error) {
 		return scalar(raw), nil
 	case []string:
 		return value{items: raw, list: true, quoted: true}, nil
-	case bool, int, int64, uint64, float64:
-		return value{items: []string{fmt.Sprint(raw)}}, nil
 	case []any:
 		v := value{list: true, quoted: true}
 		for _, item := range raw {
@@ -382,6 +376,6 @@ func valueOf(raw any) (value, error) {
 	case map[string]any:
 		return value{}, errors.New("a section, not a value")
 	default:
-		return value{items: []string{fmt.Sprint(raw)}}, nil // a date
+		return value{items: []string{fmt.Sprint(raw)}}, nil // a number, boolean or date
 	}
 }

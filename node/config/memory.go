@@ -56,18 +56,14 @@ func memory() kind {
 	return kind{
 		typ:     "memory",
 		allowed: "1% to 100%, or a size of at least " + formatSize(minMemory),
-		parse: func(c *Config, v value) error {
-			s, err := v.one()
-			if err != nil {
-				return err
-			}
+		parse: single(func(c *Config, s string) error {
 			n, err := resolveMemory(s, TotalMemory)
 			if err != nil {
 				return notMemory(s, err)
 			}
 			c.Memory.Limit, c.memoryLimit = n, s
 			return nil
-		},
+		}),
 		format: func(c *Config) value { return scalar(c.memoryLimit) },
 	}
 }

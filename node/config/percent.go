@@ -11,11 +11,7 @@ func percent(field func(*Config) *int) kind {
 	return kind{
 		typ:     "percentage",
 		allowed: "1% to 100%",
-		parse: func(c *Config, v value) error {
-			s, err := v.one()
-			if err != nil {
-				return err
-			}
+		parse: single(func(c *Config, s string) error {
 			n, err := strconv.Atoi(strings.TrimSpace(strings.TrimSuffix(s, "%")))
 			switch {
 			case errors.Is(err, strconv.ErrSyntax):
@@ -25,7 +21,7 @@ func percent(field func(*Config) *int) kind {
 			}
 			*field(c) = n
 			return nil
-		},
+		}),
 		format: func(c *Config) value { return scalar(strconv.Itoa(*field(c)) + "%") },
 	}
 }

@@ -49,27 +49,21 @@ func (l *layout) enter(w io.Writer, name string) (indent, leaf string) {
 
 // yamlText returns a value on one line of YAML.
 func yamlText(v value) string {
-	var node yaml.Node
-	if v.list {
-		node = yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
-		for _, item := range v.items {
-			node.Content = append(node.Content, stringNode(item))
-		}
-	} else {
-		node = *stringNode(v.items[0])
+	node := &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
+	for _, item := range v.items {
+		node.Content = append(node.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: item})
+	}
+	if !v.list {
+		node = node.Content[0]
 		if !v.quoted {
 			node.Tag = ""
 		}
 	}
-	text, err := yaml.Marshal(&node)
+	text, err := yaml.Marshal(node)
 	if err != nil {
 		panic(err) // a tree of plain strings
 	}
 	return strings.TrimSpace(string(text))
-}
-
-func stringNode(s string) *yaml.Node {
-	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
 }
 
 // Change is a key whose value differs between two configurations.
@@ -108,14 +102,11 @@ func (c *Config) Show() []Shown {
 	list := make([]Shown, 0, len(keys))
 	for i := range keys {
 		k := &keys[i]
-		value := "********"
+		s := Shown{Key: k.Name, Value: "********", Help: k.Help, Live: k.Live}
 		if !k.Secret {
-			value = k.format(c).String()
+			s.Value, s.Default = k.format(c).String(), k.defaultValue()
 		}
-		list = append(list, Shown{Key: k.Name, Value: value, Default: k.defaultValue(), Help: k.Help, Live: k.Live})
-		if k.Secret {
-			list[len(list)-1].Default = ""
-		}
+		list = append(list, s)
 	}
 	return list
 }

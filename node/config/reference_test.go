@@ -122,7 +122,7 @@ This page is generated from the table of keys in ` + "`node/config/keys.go`" + `
 		if k.Live {
 			meaning += " *Live.*"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | *%s:* %s | %s |\n", k.Name, deflt, k.Type(), k.Allowed(), meaning)
+		fmt.Fprintf(&b, "| `%s` | %s | *%s:* %s | %s |\n", k.Name, deflt, k.typ, k.allowed, meaning)
 	}
 	return b.Bytes()
 }

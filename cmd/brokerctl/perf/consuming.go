@@ -134,11 +134,8 @@ func (b *consuming) consume() error {
 		if err := b.chunk(); err != nil {
 			return err
 		}
-		if len(b.out) > 0 {
-			if err := b.c.send(b.out); err != nil {
-				return err
-			}
-			b.out = b.out[:0]
+		if err := b.flush(); err != nil {
+			return err
 		}
 		err := b.c.fill()
 		switch {
@@ -151,15 +148,28 @@ func (b *consuming) consume() error {
 	}
 }
 
+func (b *consuming) flush() (err error) {
+	if len(b.out) > 0 {
+		err = b.c.send(b.out)
+		b.out = b.out[:0]
+	}
+	return err
+}
+
+func (b *consuming) unlockVerifier() {
+	if b.locked != nil {
+		b.locked.mu.Unlock()
+		b.locked = nil
+	}
+}
+
 // end acknowledges what was received and not acknowledged yet, and closes.
 func (b *consuming) end() error {
 	for _, k := range b.consumers {
 		b.acknowledge(k, k.tag)
 	}
-	if len(b.out) > 0 {
-		if err := b.c.send(b.out); err != nil {
-			return err
-		}
+	if err := b.flush(); err != nil {
+		return err
 	}
 	return b.c.close(settleLimit)
 }
@@ -167,10 +177,7 @@ func (b *consuming) end() error {
 // chunk handles all frames in the buffer.
 func (b *consuming) chunk() error {
 	err := b.frames()
-	if b.locked != nil {
-		b.locked.mu.Unlock()
-		b.locked = nil
-	}
+	b.unlockVerifier()
 	if !b.run.o.AutoAck && b.run.o.MultiAck == 0 {
 		for _, k := range b.consumers {
 			b.acknowledge(k, k.tag)
@@ -195,11 +202,8 @@ func (b *consuming) account() {
 func (b *consuming) frames() error {
 	for {
 		f, ok, err := b.c.next()
-		if err != nil {
+		if err != nil || !ok {
 			return err
-		}
-		if !ok {
-			return nil
 		}
 		if f.Channel == 0 || int(f.Channel) > len(b.consumers) {
 			if err := b.other(nil, f); err != nil {
@@ -272,9 +276,7 @@ func (b *consuming) receive(k *consumer) error {
 	}
 	if q := k.from.check; q != nil {
 		if b.locked != q {
-			if b.locked != nil {
-				b.locked.mu.Unlock()
-			}
+			b.unlockVerifier()
 			q.mu.Lock()
 			b.locked = q
 		}
@@ -294,20 +296,12 @@ func (b *consuming) receive(k *consumer) error {
 // work publishes the stats and acknowledgements so far, and then waits for the consumer delay.
 func (b *consuming) work() error {
 	b.account()
-	if b.locked != nil {
-		b.locked.mu.Unlock()
-		b.locked = nil
+	b.unlockVerifier()
+	if err := b.flush(); err != nil {
+		return err
 	}
-	if len(b.out) > 0 {
-		if err := b.c.send(b.out); err != nil {
-			return err
-		}
-		b.out = b.out[:0]
-	}
-	t := time.NewTimer(b.run.o.ConsumerDelay)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(b.run.o.ConsumerDelay):
 	case <-b.stop:
 	}
 	return nil

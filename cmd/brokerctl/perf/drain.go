@@ -16,12 +16,8 @@ type drain struct {
 
 func newDrain(r *run) *drain {
 	d := &drain{r: r, since: r.clock.now(), received: -1}
-	for _, b := range r.publishing {
-		for _, p := range b.producers {
-			for _, s := range p.streams(r.topology) {
-				d.expected += s.count * int64(len(s.queues))
-			}
-		}
+	for _, s := range r.streams() {
+		d.expected += s.count * int64(len(s.queues))
 	}
 	return d
 }

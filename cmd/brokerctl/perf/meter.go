@@ -26,11 +26,10 @@ type meter struct {
 }
 
 func newMeter(r *run, now int64) *meter {
-	m := &meter{
+	return &meter{
 		r: r, started: time.Unix(0, now), start: now, at: now, used: currentUsage(),
 		latency: newHistogram(), confirms: newHistogram(), fresh: newHistogram(), freshConfirm: newHistogram(),
 	}
-	return m
 }
 
 func (r *run) totals() totals {
@@ -51,6 +50,16 @@ func (r *run) counters() (list []*counters) {
 	}
 	for _, k := range r.callers {
 		list = append(list, &k.counters)
+	}
+	return list
+}
+
+// streams returns what all producers have published. They must have ended.
+func (r *run) streams() (list []stream) {
+	for _, b := range r.publishing {
+		for _, p := range b.producers {
+			list = append(list, p.streams(r.topology)...)
+		}
 	}
 	return list
 }
@@ -123,13 +132,7 @@ func (m *meter) report() *Report {
 		r.Unconfirmed = m.last.published - m.last.confirmed - m.last.nacked
 	}
 	if v := m.r.verifier; v != nil {
-		var published []stream
-		for _, b := range m.r.publishing {
-			for _, p := range b.producers {
-				published = append(published, p.streams(m.r.topology)...)
-			}
-		}
-		r.Verification = v.result(published)
+		r.Verification = v.result(m.r.streams())
 	}
 	return r
 }

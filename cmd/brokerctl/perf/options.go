@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -140,11 +141,8 @@ func (o *Options) Validate() error {
 	check(strings.Count(o.QueuePattern, "%") == strings.Count(o.QueuePattern, "%d") && strings.Count(o.QueuePattern, "%") <= 1,
 		"the queue pattern may hold %%d once and no other %%")
 	check(o.QueuePattern != "", "the queue pattern must not be empty")
-	switch o.ExchangeType {
-	case "direct", "fanout", "topic", "headers":
-	default:
-		check(false, "exchange type %q is none of direct, fanout, topic, headers", o.ExchangeType)
-	}
+	check(slices.Contains([]string{"direct", "fanout", "topic", "headers"}, o.ExchangeType),
+		"exchange type %q is none of direct, fanout, topic, headers", o.ExchangeType)
 	check(o.Exchange != "" || o.RoutingKey == "" || o.Queues == 0,
 		"a routing key for the default exchange is the name of a queue: give it as the queue pattern, or give 0 queues")
 	check(o.Exchange != "" || o.ExchangeType == "direct", "an exchange type needs an exchange")

@@ -74,7 +74,7 @@ func (b *publishing) write(stop <-chan struct{}) {
 		err = b.end()
 	}
 	if err != nil {
-		if !b.ended() {
+		if !isClosed(b.closed) { // otherwise the reader has reported the cause
 			b.run.fail(fmt.Errorf("%s: %w", b.c.name, err))
 		}
 		b.c.socket.Close()
@@ -82,9 +82,6 @@ func (b *publishing) write(stop <-chan struct{}) {
 	<-b.closed // the reader waits for connection.close-ok, as long as end allows
 	b.c.socket.Close()
 }
-
-// ended reports whether the reader has ended. It has then reported why writes fail.
-func (b *publishing) ended() bool { return isClosed(b.closed) }
 
 func isClosed(c <-chan struct{}) bool {
 	select {
@@ -107,12 +104,8 @@ func (b *publishing) publish(stop <-chan struct{}) error {
 	precise := len(b.run.publishing) <= maxSleepers
 	batch := int64(max(writeBuffer/size/len(b.producers), 1))
 	for {
-		select {
-		case <-stop:
+		if isClosed(stop) || isClosed(b.closed) {
 			return nil
-		case <-b.closed:
-			return nil
-		default:
 		}
 		now, wake, left, full := b.run.clock.now(), int64(math.MaxInt64), false, false
 		var published int64
@@ -206,14 +199,12 @@ func (b *publishing) publishNext() bool {
 
 // late ignores a write that fails after the run is over, because the broker blocks publishers.
 func (b *publishing) late(err error, stop <-chan struct{}) error {
-	select {
-	case <-stop:
-		b.cut.Store(true)
-		b.c.socket.Close()
-		return nil
-	default:
+	if !isClosed(stop) {
 		return err
 	}
+	b.cut.Store(true)
+	b.c.socket.Close()
+	return nil
 }
 
 // end awaits all confirms and sends connection.close. The answer proves that the broker read all.

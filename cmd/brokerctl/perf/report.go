@@ -236,11 +236,7 @@ func median(v []float64) float64 {
 		return 0
 	}
 	slices.Sort(v)
-	if m := len(v) / 2; len(v)%2 == 1 {
-		return v[m]
-	} else {
-		return (v[m-1] + v[m]) / 2
-	}
+	return (v[(len(v)-1)/2] + v[len(v)/2]) / 2
 }
 
 // WriteJSON writes the report as indented JSON.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 )
@@ -155,33 +156,26 @@ func (r *run) load(ctx context.Context, endpoints []endpoint) (*Report, error) {
 
 // watch runs until the load is over. It closes stop to end the producers, and awaits published.
 func (r *run) watch(ctx context.Context, m *meter, stop chan struct{}, published <-chan struct{}) error {
-	var once sync.Once
-	stopPublishing := func() {
-		once.Do(func() {
-			close(stop)
-			for _, b := range r.publishing {
-				b.limitWrites()
+	stopPublishing := sync.OnceFunc(func() {
+		close(stop)
+		for _, b := range r.publishing {
+			b.limitWrites()
+		}
+		for _, k := range r.callers {
+			if k.c != nil {
+				_ = k.c.socket.SetDeadline(time.Now().Add(settleLimit))
 			}
-			for _, k := range r.callers {
-				if k.c != nil {
-					_ = k.c.socket.SetDeadline(time.Now().Add(settleLimit))
-				}
-			}
-		})
-	}
+		}
+	})
 	defer stopPublishing()
 	tick := time.NewTicker(r.o.ReportInterval)
 	defer tick.Stop()
 	var warm, deadline <-chan time.Time
 	if r.o.Warmup > 0 {
-		t := time.NewTimer(r.o.Warmup)
-		defer t.Stop()
-		warm = t.C
+		warm = time.After(r.o.Warmup)
 	}
 	if r.o.Duration > 0 {
-		t := time.NewTimer(r.o.Warmup + r.o.Duration)
-		defer t.Stop()
-		deadline = t.C
+		deadline = time.After(r.o.Warmup + r.o.Duration)
 	}
 	var drain *drain
 	interrupt := ctx.Done()
@@ -244,10 +238,7 @@ func (r *run) fail(err error) {
 
 func (r *run) blocked(connection, reason string) {
 	r.mu.Lock()
-	known := false
-	for _, s := range r.reasons {
-		known = known || s == reason
-	}
+	known := slices.Contains(r.reasons, reason)
 	if !known {
 		r.reasons = append(r.reasons, reason)
 	}
@@ -282,59 +273,34 @@ func (r *run) closeSockets() {
 }
 
 // connect opens the connections. Consumers come first, so that no unwanted backlog builds up.
-func (r *run) connect(ctx context.Context, endpoints []endpoint, readers *sync.WaitGroup) error {
+func (r *run) connect(ctx context.Context, endpoints []endpoint, readers *sync.WaitGroup) (err error) {
 	if r.o.Operation.needsBacklog() {
 		if err := r.fillQueues(ctx); err != nil {
 			return fmt.Errorf("filling the queues: %w", err)
 		}
-	} else if err := r.connectConsumers(ctx, endpoints, readers); err != nil {
-		return err
-	}
-	if r.o.Operation != "" {
-		return r.connectCallers(ctx, endpoints)
-	}
-	return r.connectProducers(ctx, endpoints)
-}
-
-func (r *run) connectConsumers(ctx context.Context, endpoints []endpoint, readers *sync.WaitGroup) error {
-	r.consuming = make([]*consuming, connections(r.o.Consumers, r.o.Channels))
-	err := parallel(len(r.consuming), func(i int) (err error) {
-		first := i * r.o.Channels
-		n := min(r.o.Channels, r.o.Consumers-first)
-		r.consuming[i], err = openConsuming(ctx, r, first, n, endpoints[i%len(endpoints)])
-		return err
-	})
-	r.consuming = present(r.consuming)
-	if err != nil {
+	} else if r.consuming, err = openAll(ctx, r, r.o.Consumers, endpoints, openConsuming); err != nil {
 		return err
 	}
 	for _, b := range r.consuming {
 		readers.Go(b.read)
 	}
-	return nil
-}
-
-func (r *run) connectProducers(ctx context.Context, endpoints []endpoint) error {
-	r.publishing = make([]*publishing, connections(r.o.Producers, r.o.Channels))
-	err := parallel(len(r.publishing), func(i int) (err error) {
-		first := i * r.o.Channels
-		n := min(r.o.Channels, r.o.Producers-first)
-		r.publishing[i], err = openPublishing(ctx, r, first, n, endpoints[i%len(endpoints)])
-		return err
-	})
-	r.publishing = present(r.publishing)
+	if r.o.Operation != "" {
+		return r.connectCallers(ctx, endpoints)
+	}
+	r.publishing, err = openAll(ctx, r, r.o.Producers, endpoints, openPublishing)
 	return err
 }
 
-// present returns s without the connections that could not be opened.
-func present[T any](s []*T) []*T {
-	var p []*T
-	for _, b := range s {
-		if b != nil {
-			p = append(p, b)
-		}
-	}
-	return p
+// openAll opens the connections for n channels. Even after an error it returns those that are open.
+func openAll[T any](ctx context.Context, r *run, n int, endpoints []endpoint,
+	open func(ctx context.Context, r *run, first, n int, e endpoint) (*T, error)) ([]*T, error) {
+	all := make([]*T, connections(n, r.o.Channels))
+	err := parallel(len(all), func(i int) (err error) {
+		first := i * r.o.Channels
+		all[i], err = open(ctx, r, first, min(r.o.Channels, n-first), endpoints[i%len(endpoints)])
+		return err
+	})
+	return slices.DeleteFunc(all, func(c *T) bool { return c == nil }), err
 }
 
 // parallel calls open for 0 to n-1, dialAhead at a time. It stops at the first error.

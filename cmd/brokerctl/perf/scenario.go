@@ -54,9 +54,7 @@ var Scenarios = []Scenario{
 	{"connections", "10,000 connections, half of them publish once a second", func(o *Options) {
 		o.Producers, o.Consumers, o.Queues, o.Rate, o.Prefetch = 5000, 5000, 100, 1, 10
 	}},
-	{"persistent", "persistent messages, confirmed and acknowledged", func(o *Options) {
-		persistent(o)
-	}},
+	{"persistent", "persistent messages, confirmed and acknowledged", persistent},
 	{"wan", "the same with 100 ms from the client to the broker and back", func(o *Options) {
 		persistent(o)
 		o.LineDelay = 50 * time.Millisecond

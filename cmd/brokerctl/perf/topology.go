@@ -114,8 +114,7 @@ func newControl(c *conn, t *topology) (*control, error) {
 // call runs a method; if the broker refuses it, the channel is replaced by a new one.
 func (k *control) call(m wire.Method, answer wire.MethodKey) (wire.Method, error) {
 	a, err := k.c.call(k.channel, m, answer)
-	var r *refusal
-	if errors.As(err, &r) && r.what == "channel" {
+	if r, ok := errors.AsType[*refusal](err); ok && r.what == "channel" {
 		k.channel++
 		if k.channel == 0 || k.channel > k.c.channels {
 			k.channel = 1
@@ -130,8 +129,7 @@ func (k *control) call(m wire.Method, answer wire.MethodKey) (wire.Method, error
 // absent runs a passive declaration and tells whether the thing does not exist.
 func (k *control) absent(m wire.Method, answer wire.MethodKey) (bool, error) {
 	_, err := k.call(m, answer)
-	var r *refusal
-	if errors.As(err, &r) && r.code == wire.NotFound {
+	if r, ok := errors.AsType[*refusal](err); ok && r.code == wire.NotFound {
 		return true, nil
 	}
 	return false, err
@@ -217,8 +215,7 @@ func (k *control) bind() error {
 func (k *control) ready() (int64, error) {
 	for _, name := range k.t.queues {
 		m, err := k.call(&wire.QueueDeclare{Queue: name, Passive: true}, wire.KeyQueueDeclareOk)
-		var r *refusal
-		if errors.As(err, &r) && r.code == wire.NotFound {
+		if r, ok := errors.AsType[*refusal](err); ok && r.code == wire.NotFound {
 			continue
 		}
 		if err != nil {

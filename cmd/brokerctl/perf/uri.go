@@ -1,6 +1,7 @@
 package perf
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/url"
@@ -32,25 +33,18 @@ func parseURI(s string) (endpoint, error) {
 	case u.RawQuery != "":
 		return endpoint{}, fmt.Errorf("URI %q: query parameters are not supported", u.Redacted())
 	}
-	e := endpoint{user: "guest", password: "guest", vhost: "/"}
-	port, usual := u.Port(), "5672"
+	e := endpoint{user: "guest", password: "guest"}
+	usual := "5672"
 	if u.Scheme == "amqps" {
 		e.secure = u.Hostname()
 		usual = "5671"
 	}
-	if port == "" {
-		port = usual
-	}
-	e.address = net.JoinHostPort(u.Hostname(), port)
+	e.address = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), usual))
 	if u.User != nil {
 		e.user = u.User.Username()
 		e.password, _ = u.User.Password()
 	}
-	if path := strings.TrimPrefix(u.EscapedPath(), "/"); path != "" {
-		if e.vhost, err = url.PathUnescape(path); err != nil {
-			return endpoint{}, fmt.Errorf("URI %q: %w", u.Redacted(), err)
-		}
-	}
+	e.vhost = cmp.Or(strings.TrimPrefix(u.Path, "/"), "/")
 	return e, nil
 }
 

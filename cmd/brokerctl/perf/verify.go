@@ -1,6 +1,7 @@
 package perf
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 )
@@ -81,12 +82,8 @@ func (q *queueVerifier) receive(id messageID, stamped, redelivered bool, last la
 
 func (q *queueVerifier) note(what string, id messageID) {
 	if len(q.examples) < maxExamples {
-		q.examples = append(q.examples, fmt.Sprintf("%s: %s in queue %s", what, describe(id), q.name))
+		q.examples = append(q.examples, fmt.Sprintf("%s: message %d of producer %d in queue %s", what, id.sequence(), id.producer(), q.name))
 	}
-}
-
-func describe(id messageID) string {
-	return fmt.Sprintf("message %d of producer %d", id.sequence(), id.producer())
 }
 
 // stream is what a producer has published to one target.
@@ -152,9 +149,7 @@ func (v *verifier) result(published []stream) *Verification {
 			v.compare(r, v.queues[i], s)
 		}
 	}
-	if len(r.Findings) > maxExamples {
-		r.Findings = r.Findings[:maxExamples]
-	}
+	r.Findings = r.Findings[:min(len(r.Findings), maxExamples)]
 	r.OK = r.Lost == 0 && r.Duplicated == 0 && r.Reordered == 0
 	return r
 }
@@ -163,10 +158,7 @@ func (v *verifier) compare(r *Verification, q *queueVerifier, s stream) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	id := newMessageID(v.run, s.producer, 0)
-	set := q.streams[id.stream()]
-	if set == nil {
-		set = new(seqSet)
-	}
+	set := cmp.Or(q.streams[id.stream()], new(seqSet))
 	r.Expected += s.count
 	if s.excused != nil {
 		r.Expected -= s.excused.count

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-var levels = map[string]string{
+// Levels maps RabbitMQ's log levels to brokerd's.
+var Levels = map[string]string{
 	"debug": "debug", "info": "info", "notice": "info", "warning": "warn", "warn": "warn",
 	"error": "error", "critical": "error", "alert": "error", "emergency": "error", "none": "error",
 }
@@ -43,7 +44,7 @@ func (t *translator) translate() {
 	t.copy("cluster.target_size", same, "cluster_formation.target_cluster_size_hint")
 	t.copy("cluster.name", same, "cluster_name")
 	t.copy("cluster.queue_leader_locator", oneOf(locators), "queue_leader_locator", "queue_master_locator")
-	t.copy("log.level", oneOf(levels), "log.console.level", "log.default.level", "log.file.level")
+	t.copy("log.level", oneOf(Levels), "log.console.level", "log.default.level", "log.file.level")
 	t.copy("log.format", oneOf(map[string]string{"json": "json", "plaintext": "text"}), "log.console.formatter")
 
 	var tags []string
@@ -68,7 +69,7 @@ func (t *translator) logExchange() {
 		return
 	}
 	t.set("log.exchange", "info", enabled)
-	withNone := maps.Clone(levels)
+	withNone := maps.Clone(Levels)
 	withNone["none"] = "none"
 	t.copy("log.exchange", oneOf(withNone), "log.default.level")
 	t.copy("log.exchange", oneOf(withNone), "log.exchange.level")

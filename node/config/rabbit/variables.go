@@ -97,7 +97,7 @@ func (t *translator) readVariables() {
 		t.note(cmp.Or(ip, port), "does not change the listeners, because listeners.tcp is set")
 	}
 	for word := range strings.SplitSeq(t.env["RABBITMQ_LOG"].or(""), ",") {
-		if levels[word] != "" {
+		if Levels[word] != "" {
 			t.add(t.variable("RABBITMQ_LOG").with("log.console.level", word))
 		}
 	}
