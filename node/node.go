@@ -24,6 +24,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
@@ -402,3 +403,12 @@ const maxGoodbye = 3 * time.Second
 
 // Fatal delivers an error, or nil after an ordered leave. The receiver must shut the node down.
 func (n *Node) Fatal() <-chan error { return n.fatal }
+
+// newLogExchange returns the publisher that the setting log.exchange asks for, or nil for "none".
+func newLogExchange(cfg *config.Config, console *slog.Logger) *events.Log {
+	o := events.LogOptions{JSON: cfg.Log.Format == config.LogJSON, Node: cfg.Node.Name, Console: console}
+	if o.Level.UnmarshalText([]byte(cfg.Log.Exchange)) != nil {
+		return nil
+	}
+	return events.NewLog(o)
+}

@@ -198,3 +198,12 @@ var policiesEffective = verb{
 			{Name: "operator_policy", Value: s.GetOperatorPolicy()}, {Name: "settings", Value: effectiveColumns.Objects(s.GetSettings())}})
 	},
 }
+
+// effectiveColumns describes the settings in force on a queue or exchange, with their origin.
+var effectiveColumns = output.Columns[*adminv1.EffectiveSetting]{
+	{Name: "key", Get: func(s *adminv1.EffectiveSetting) any { return s.GetKey() }},
+	{Name: "value", Get: func(s *adminv1.EffectiveSetting) any { return json.RawMessage(s.GetValue()) }},
+	{Name: "origin", Get: func(s *adminv1.EffectiveSetting) any { return enum(s.GetOrigin().String(), "SETTING_ORIGIN_") }},
+	{Name: "policy", Get: func(s *adminv1.EffectiveSetting) any { return s.GetPolicy() }},
+	{Name: "ignored", Get: func(s *adminv1.EffectiveSetting) any { return s.GetIgnored() }},
+}

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -327,4 +328,34 @@ func unusable(path, text string, err error) *Error {
 		err = pathErr.Err
 	}
 	return &Error{path, ErrUnusable, fmt.Sprintf("%s: %s", text, err)}
+}
+
+// Check reports why Open would refuse the content of path. It ignores locks and access errors, and
+// changes nothing.
+func Check(path string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil // Open makes it, or says why not
+	}
+	if !info.IsDir() {
+		return &Error{path, ErrNotDir, "is not a directory"}
+	}
+	if _, err := readMarker(path); err != nil && !errors.Is(err, ErrUnusable) {
+		return err
+	}
+	return nil
+}
+
+// strays are what file systems, file managers and editors leave in any directory.
+var strays = []string{
+	"lost+found", ".snapshot", ".zfs", ".nfs*", ".Trash*", ".fseventsd", ".Spotlight-V100", "System Volume Information", "$RECYCLE.BIN",
+	".DS_Store", "._*", "Thumbs.db", "desktop.ini", ".directory", ".keep", ".gitkeep",
+	"*~", ".*.sw?", "#*#", ".#*",
+}
+
+func stray(name string) bool {
+	return slices.ContainsFunc(strays, func(pattern string) bool {
+		is, _ := filepath.Match(pattern, name) // the patterns are well-formed
+		return is
+	})
 }

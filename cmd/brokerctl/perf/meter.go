@@ -2,6 +2,7 @@ package perf
 
 import (
 	"fmt"
+	"runtime"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -159,4 +160,27 @@ func (i *Interval) line(o *Options) string {
 		s += fmt.Sprintf("  %d blocked", i.Blocked)
 	}
 	return s
+}
+
+// usage is what the process has used so far.
+type usage struct {
+	user, system time.Duration
+	gcCycles     uint32
+	gcPause      time.Duration
+}
+
+func currentUsage() usage {
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	u := usage{gcCycles: m.NumGC, gcPause: time.Duration(m.PauseTotalNs)}
+	u.user, u.system = processTimes()
+	return u
+}
+
+func (u usage) since(base usage) usage {
+	u.user -= base.user
+	u.system -= base.system
+	u.gcCycles -= base.gcCycles
+	u.gcPause -= base.gcPause
+	return u
 }
