@@ -102,7 +102,7 @@ func booting(n *adminv1.Node) bool { return n.GetState() == adminv1.NodeState_NO
 // rabbitControl are the commands of rabbitmqctl that stop, start, reset and cluster a node.
 func (a *app) rabbitControl() []*cobra.Command {
 	command := func(name, short, heading string, action adminv1.NodeAction) *cobra.Command {
-		return a.change(name, short, "brokerctl "+name, heading, nil, func(c *call, _ []string) error { return c.control(action) })
+		return a.change(name, short, "brokerctl "+name, heading, nil, func(c *call) error { return c.control(action) })
 	}
 	return []*cobra.Command{
 		command("stop_app", "nodes stop", "Stopping the node ...", adminv1.NodeAction_NODE_ACTION_STOP),
@@ -111,7 +111,7 @@ func (a *app) rabbitControl() []*cobra.Command {
 		command("force_reset", "nodes reset --force", "Forcefully resetting the node ...", adminv1.NodeAction_NODE_ACTION_FORCE_RESET),
 		a.exit("stop"), a.exit("shutdown"),
 		a.change("join_cluster", "cluster join, by rabbit@HOST or an address", "brokerctl join_cluster node1:7672", "Clustering with %s ...",
-			[]string{"NODE"}, func(c *call, args []string) error { return c.joinNode(args[0]) }, ignoredSwitches("disc", "ram")),
+			[]string{"NODE"}, func(c *call) error { return c.joinNode(c.args[0]) }, ignoredSwitches("disc", "ram")),
 	}
 }
 

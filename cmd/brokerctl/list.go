@@ -60,7 +60,7 @@ func (f fetcher[T]) each(fn func(T) error) (unreachable []string, _ error) {
 	}
 }
 
-// pages returns the fetcher for a list method. items extracts the items from a response.
+// pages returns the fetcher for a list method. It modifies request for each page.
 func pages[Q paging.Request, R paging.Response, T any](c *call, list paging.Method[Q, R], request Q, items func(R) []T) fetcher[T] {
 	return func(token string) (page[T], error) {
 		r, err := list(c.ctx, paging.At(request, pageSize, token))

@@ -167,12 +167,12 @@ func (c *call) tell(format string, args ...any) error {
 	return c.println(text)
 }
 
-// need returns the arguments of a rabbitmqctl command, whose number is fixed.
-func (c *call) need(names ...string) ([]string, error) {
+// need checks that there is one argument for each name.
+func (c *call) need(names ...string) error {
 	if len(c.args) != len(names) {
-		return nil, usagef("%s needs %s, but got %d arguments", c.cmd.CommandPath(), strings.Join(names, " "), len(c.args))
+		return usagef("%s needs %s, but got %d arguments", c.cmd.CommandPath(), strings.Join(names, " "), len(c.args))
 	}
-	return c.args, nil
+	return nil
 }
 
 // rabbitList prints a list with the columns that are named as arguments, or the defaults.

@@ -19,18 +19,18 @@ import (
 
 // rabbitAdjusting are the commands that change a running node, and hash_password, which needs none.
 func (a *app) rabbitAdjusting() []*cobra.Command {
-	refuse := func(refuse bool) func(*call, []string) error {
-		return func(c *call, _ []string) error {
+	refuse := func(refuse bool) func(*call) error {
+		return func(c *call) error {
 			_, err := c.nodes().AdjustNode(c.ctx, &adminv1.AdjustNodeRequest{Node: c.node, RefuseClients: &refuse})
 			return err
 		}
 	}
 	return []*cobra.Command{
 		a.change("set_log_level", "nodes adjust --set log.level=LEVEL", "brokerctl set_log_level debug", "Setting log level to \"%s\" ...", []string{"LEVEL"},
-			func(c *call, args []string) error {
-				level, ok := rabbit.Levels[args[0]]
+			func(c *call) error {
+				level, ok := rabbit.Levels[c.args[0]]
 				if !ok {
-					return client.Problemf(client.ExitData, "there is no log level %q; there are debug, info, warning and error", args[0])
+					return client.Problemf(client.ExitData, "there is no log level %q; there are debug, info, warning and error", c.args[0])
 				}
 				return c.adjust("log.level", level)
 			}),
@@ -66,8 +66,8 @@ func (a *app) rabbitAdjusting() []*cobra.Command {
 				return c.adjust("memory.limit", limit)
 			}}),
 		a.change("set_disk_free_limit", "nodes adjust --set store.min_free=SIZE", "brokerctl set_disk_free_limit 1GB", "Setting disk free limit to %s ...", []string{"SIZE"},
-			func(c *call, args []string) error {
-				limit, err := rabbitSize(args[0])
+			func(c *call) error {
+				limit, err := rabbitSize(c.args[0])
 				if err != nil {
 					return err
 				}
@@ -77,9 +77,9 @@ func (a *app) rabbitAdjusting() []*cobra.Command {
 				return c.adjust("store.min_free", strconv.FormatInt(limit, 10))
 			}),
 		a.change("deactivate_free_disk_space_monitoring", "nodes adjust --set store.min_free=0", "brokerctl deactivate_free_disk_space_monitoring",
-			"Turning the disk alarm off ...", nil, func(c *call, _ []string) error { return c.adjust("store.min_free", "0") }),
+			"Turning the disk alarm off ...", nil, func(c *call) error { return c.adjust("store.min_free", "0") }),
 		a.change("activate_free_disk_space_monitoring", "nodes adjust --set store.min_free=configured", "brokerctl activate_free_disk_space_monitoring",
-			"Turning the disk alarm on as configured ...", nil, func(c *call, _ []string) error {
+			"Turning the disk alarm on as configured ...", nil, func(c *call) error {
 				if limit, err := c.setting("store.min_free"); err != nil || limit != "0" {
 					return err
 				}

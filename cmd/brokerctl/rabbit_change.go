@@ -25,7 +25,7 @@ func (a *app) rabbitCommands() []*cobra.Command {
 }
 
 // change builds a rabbitmqctl command with fixed arguments, which prints heading before it runs.
-func (a *app) change(name, short, example, heading string, names []string, run func(c *call, args []string) error, flags ...func(*pflag.FlagSet)) *cobra.Command {
+func (a *app) change(name, short, example, heading string, names []string, run func(*call) error, flags ...func(*pflag.FlagSet)) *cobra.Command {
 	return a.rabbit(verb{use: strings.TrimSpace(name + " " + strings.Join(names, " ")), short: short, example: example, args: cobra.ArbitraryArgs,
 		flags: func(fs *pflag.FlagSet) {
 			for _, f := range flags {
@@ -33,18 +33,17 @@ func (a *app) change(name, short, example, heading string, names []string, run f
 			}
 		},
 		run: func(c *call) error {
-			args, err := c.need(names...)
-			if err != nil {
+			if err := c.need(names...); err != nil {
 				return err
 			}
 			shown := []any{}
-			for _, arg := range args {
+			for _, arg := range c.args {
 				shown = append(shown, arg)
 			}
 			if err := c.say(heading, shown[:strings.Count(heading, "%")]...); err != nil {
 				return err
 			}
-			return run(c, args)
+			return run(c)
 		}})
 }
 
@@ -125,12 +124,12 @@ func (a *app) rabbitUsers() []*cobra.Command {
 				return c.tell("Success")
 			})}),
 		a.change("clear_password", "users set-password --no-password", "brokerctl clear_password app", "Clearing password for user \"%s\" ...", user,
-			func(c *call, args []string) error {
-				_, err := c.users().SetPassword(c.ctx, &adminv1.SetPasswordRequest{Name: args[0]})
+			func(c *call) error {
+				_, err := c.users().SetPassword(c.ctx, &adminv1.SetPasswordRequest{Name: c.args[0]})
 				return err
 			}),
 		a.change("delete_user", "users delete", "brokerctl delete_user app", "Deleting user \"%s\" ...", user,
-			func(c *call, args []string) error { return c.deleteUser(args[0]) }),
+			func(c *call) error { return c.deleteUser(c.args[0]) }),
 		a.rabbit(verb{use: "set_user_tags USER [TAG...]", short: "users set-tags", example: "brokerctl set_user_tags app monitoring", args: cobra.ArbitraryArgs,
 			run: func(c *call) error {
 				if len(c.args) == 0 {
@@ -142,21 +141,21 @@ func (a *app) rabbitUsers() []*cobra.Command {
 				return c.setTags(c.args[0], c.args[1:])
 			}}),
 		a.change("set_permissions", "permissions set", "brokerctl set_permissions -p / app '^app' '.*' '.*'", "Setting permissions for user \"%s\" ...",
-			[]string{"USER", "CONFIGURE", "WRITE", "READ"}, func(c *call, args []string) error {
-				return c.setPermission(&adminv1.Permission{User: args[0], Vhost: c.vhost, Configure: args[1], Write: args[2], Read: args[3]})
+			[]string{"USER", "CONFIGURE", "WRITE", "READ"}, func(c *call) error {
+				return c.setPermission(&adminv1.Permission{User: c.args[0], Vhost: c.vhost, Configure: c.args[1], Write: c.args[2], Read: c.args[3]})
 			}),
 		a.change("set_permissions_globally", "permissions set, in every virtual host", "brokerctl set_permissions_globally app '^app' '.*' '.*'",
-			"Setting permissions for user \"%s\" in all virtual hosts ...", []string{"USER", "CONFIGURE", "WRITE", "READ"}, func(c *call, args []string) error {
+			"Setting permissions for user \"%s\" in all virtual hosts ...", []string{"USER", "CONFIGURE", "WRITE", "READ"}, func(c *call) error {
 				_, err := c.vhostPages(&adminv1.ListVHostsRequest{}).each(func(v *adminv1.VHost) error {
-					return c.setPermission(&adminv1.Permission{User: args[0], Vhost: v.GetName(), Configure: args[1], Write: args[2], Read: args[3]})
+					return c.setPermission(&adminv1.Permission{User: c.args[0], Vhost: v.GetName(), Configure: c.args[1], Write: c.args[2], Read: c.args[3]})
 				})
 				return err
 			}),
 		a.change("clear_permissions", "permissions clear", "brokerctl clear_permissions -p / app", "Clearing permissions for user \"%s\" ...", user,
-			func(c *call, args []string) error { return c.clearPermission(args[0]) }),
+			func(c *call) error { return c.clearPermission(c.args[0]) }),
 		a.change("set_topic_permissions", "permissions topic set", "brokerctl set_topic_permissions app events '^app' '.*'",
-			"Setting topic permissions for user \"%s\" on exchange \"%s\" ...", []string{"USER", "EXCHANGE", "WRITE", "READ"}, func(c *call, args []string) error {
-				return c.setTopicPermission(&adminv1.TopicPermission{User: args[0], Vhost: c.vhost, Exchange: args[1], Write: args[2], Read: args[3]})
+			"Setting topic permissions for user \"%s\" on exchange \"%s\" ...", []string{"USER", "EXCHANGE", "WRITE", "READ"}, func(c *call) error {
+				return c.setTopicPermission(&adminv1.TopicPermission{User: c.args[0], Vhost: c.vhost, Exchange: c.args[1], Write: c.args[2], Read: c.args[3]})
 			}),
 		a.rabbit(verb{use: "clear_topic_permissions USER [EXCHANGE]", short: "permissions topic clear", example: "brokerctl clear_topic_permissions app", args: cobra.ArbitraryArgs,
 			run: func(c *call) error {
@@ -173,8 +172,8 @@ func (a *app) rabbitUsers() []*cobra.Command {
 
 func (a *app) rabbitVHosts() []*cobra.Command {
 	vhost := []string{"VHOST"}
-	tracing := func(on bool) func(*call, []string) error {
-		return func(c *call, _ []string) error {
+	tracing := func(on bool) func(*call) error {
+		return func(c *call) error {
 			if err := c.updateVHost(c.vhost, func(v *adminv1.VHost) { v.Tracing = on }); err != nil {
 				return err
 			}
@@ -186,14 +185,14 @@ func (a *app) rabbitVHosts() []*cobra.Command {
 		fs.StringSlice("tags", nil, "words to sort virtual hosts by (a,b,c)")
 		fs.String("default-queue-type", "", "type of queues that are declared without one")
 	}
-	protection := func(on bool) func(*call, []string) error {
-		return func(c *call, args []string) error {
-			return c.updateVHost(args[0], func(v *adminv1.VHost) { v.Protected = on })
+	protection := func(on bool) func(*call) error {
+		return func(c *call) error {
+			return c.updateVHost(c.args[0], func(v *adminv1.VHost) { v.Protected = on })
 		}
 	}
 	return []*cobra.Command{
-		a.change("add_vhost", "vhosts create", "brokerctl add_vhost staging --description tests", "Adding vhost \"%s\" ...", vhost, func(c *call, args []string) error {
-			v := &adminv1.VHost{Name: args[0]}
+		a.change("add_vhost", "vhosts create", "brokerctl add_vhost staging --description tests", "Adding vhost \"%s\" ...", vhost, func(c *call) error {
+			v := &adminv1.VHost{Name: c.args[0]}
 			c.changeVHost(v)
 			err := c.putVHost(v, adminv1.PutMode_PUT_MODE_CREATE)
 			if c.tool != "" && status.Code(err) == codes.AlreadyExists {
@@ -202,14 +201,14 @@ func (a *app) rabbitVHosts() []*cobra.Command {
 			return err
 		}, metadata),
 		a.change("update_vhost_metadata", "vhosts set", "brokerctl update_vhost_metadata old --description archive", "Updating metadata of vhost \"%s\" ...", vhost,
-			func(c *call, args []string) error {
-				return c.updateVHost(args[0], func(v *adminv1.VHost) {
+			func(c *call) error {
+				return c.updateVHost(c.args[0], func(v *adminv1.VHost) {
 					c.changeVHost(v)
 					override(c, &v.Protected, "protected-from-deletion", c.bool)
 				})
 			}, metadata, func(fs *pflag.FlagSet) { fs.Bool("protected-from-deletion", false, "refuse to delete it") }),
 		a.change("delete_vhost", "vhosts delete", "brokerctl delete_vhost old", "Deleting vhost \"%s\" ...", vhost,
-			func(c *call, args []string) error { return c.deleteVHost(args[0]) }),
+			func(c *call) error { return c.deleteVHost(c.args[0]) }),
 		a.rabbit(verb{use: "set_vhost_tags VHOST [TAG...]", short: "vhosts set --tags", example: "brokerctl set_vhost_tags old qa project-a", args: cobra.ArbitraryArgs,
 			run: func(c *call) error {
 				if len(c.args) == 0 {
@@ -228,10 +227,10 @@ func (a *app) rabbitVHosts() []*cobra.Command {
 }
 
 func (a *app) rabbitPoliciesCommands() []*cobra.Command {
-	set := func(operator bool) func(*call, []string) error {
-		return func(c *call, args []string) error {
+	set := func(operator bool) func(*call) error {
+		return func(c *call) error {
 			priority, _ := c.cmd.Flags().GetInt32("priority")
-			_, err := c.putPolicy(&adminv1.Policy{Vhost: c.vhost, Name: args[0], Operator: operator, Pattern: args[1], Definition: args[2],
+			_, err := c.putPolicy(&adminv1.Policy{Vhost: c.vhost, Name: c.args[0], Operator: operator, Pattern: c.args[1], Definition: c.args[2],
 				ApplyTo: c.text("apply-to"), Priority: priority})
 			return err
 		}
@@ -241,35 +240,32 @@ func (a *app) rabbitPoliciesCommands() []*cobra.Command {
 		fs.String("apply-to", "all", "all, queues, classic_queues, quorum_queues, streams or exchanges")
 	}
 	definition := []string{"NAME", "PATTERN", "DEFINITION"}
-	parameter := func(args []string, vhost string) *adminv1.Parameter {
-		return &adminv1.Parameter{Vhost: vhost, Component: args[0], Name: args[1]}
-	}
 	return []*cobra.Command{
 		a.change("set_policy", "policies set", "brokerctl set_policy --apply-to queues limits '^orders' '{\"max-length\": 1000}'",
 			"Setting policy \"%s\" for pattern \"%s\" to \"%s\" ...", definition, set(false), flags),
 		a.change("clear_policy", "policies delete", "brokerctl clear_policy limits", "Clearing policy \"%s\" ...", []string{"NAME"},
-			func(c *call, args []string) error { return c.deletePolicy(args[0], false) }),
+			func(c *call) error { return c.deletePolicy(c.args[0], false) }),
 		a.change("set_operator_policy", "policies set --operator", "brokerctl set_operator_policy --apply-to queues cap '.*' '{\"max-length\": 1000000}'",
 			"Setting operator policy override \"%s\" for pattern \"%s\" to \"%s\" ...", definition, set(true), flags),
 		a.change("clear_operator_policy", "policies delete --operator", "brokerctl clear_operator_policy cap", "Clearing operator policy \"%s\" ...", []string{"NAME"},
-			func(c *call, args []string) error { return c.deletePolicy(args[0], true) }),
+			func(c *call) error { return c.deletePolicy(c.args[0], true) }),
 		a.change("set_parameter", "parameters set", "brokerctl set_parameter vhost-limits limits '{\"max-queues\": 5000}'", "Setting runtime parameter of component \"%s\": \"%s\" ...", []string{"COMPONENT", "NAME", "VALUE"},
-			func(c *call, args []string) error {
-				p := parameter(args, c.vhost)
-				p.Value = args[2]
-				_, err := c.putParameter(p)
+			func(c *call) error {
+				_, err := c.putParameter(&adminv1.Parameter{Vhost: c.vhost, Component: c.args[0], Name: c.args[1], Value: c.args[2]})
 				return err
 			}),
 		a.change("clear_parameter", "parameters delete", "brokerctl clear_parameter vhost-limits limits", "Clearing runtime parameter of component \"%s\": \"%s\" ...", []string{"COMPONENT", "NAME"},
-			func(c *call, args []string) error { return c.deleteParameter(parameter(args, c.vhost)) }),
+			func(c *call) error {
+				return c.deleteParameter(&adminv1.Parameter{Vhost: c.vhost, Component: c.args[0], Name: c.args[1]})
+			}),
 		a.change("set_global_parameter", "parameters set --global", "brokerctl set_global_parameter cluster_tags '{\"region\": \"eu\"}'",
-			"Setting global runtime parameter \"%s\" to \"%s\" ...", []string{"NAME", "VALUE"}, func(c *call, args []string) error {
-				_, err := c.putParameter(&adminv1.Parameter{Name: args[0], Value: args[1]})
+			"Setting global runtime parameter \"%s\" to \"%s\" ...", []string{"NAME", "VALUE"}, func(c *call) error {
+				_, err := c.putParameter(&adminv1.Parameter{Name: c.args[0], Value: c.args[1]})
 				return err
 			}),
 		a.change("set_cluster_name", "parameters set --global cluster_name", "brokerctl set_cluster_name shop", "Setting cluster name to %s ...",
-			[]string{"NAME"}, func(c *call, args []string) error {
-				name, err := json.Marshal(args[0])
+			[]string{"NAME"}, func(c *call) error {
+				name, err := json.Marshal(c.args[0])
 				if err != nil {
 					return err
 				}
@@ -277,8 +273,8 @@ func (a *app) rabbitPoliciesCommands() []*cobra.Command {
 				return err
 			}),
 		a.change("clear_global_parameter", "parameters delete --global", "brokerctl clear_global_parameter cluster_tags",
-			"Clearing global runtime parameter \"%s\" ...", []string{"NAME"}, func(c *call, args []string) error {
-				return c.deleteParameter(&adminv1.Parameter{Name: args[0]})
+			"Clearing global runtime parameter \"%s\" ...", []string{"NAME"}, func(c *call) error {
+				return c.deleteParameter(&adminv1.Parameter{Name: c.args[0]})
 			}),
 	}
 }
@@ -286,12 +282,12 @@ func (a *app) rabbitPoliciesCommands() []*cobra.Command {
 func (a *app) rabbitQueues() []*cobra.Command {
 	queue := []string{"QUEUE"}
 	return []*cobra.Command{
-		a.change("purge_queue", "queues purge", "brokerctl purge_queue orders", "Purging queue \"%s\" ...", queue, func(c *call, args []string) error {
-			_, err := c.purgeQueue(args[0])
+		a.change("purge_queue", "queues purge", "brokerctl purge_queue orders", "Purging queue \"%s\" ...", queue, func(c *call) error {
+			_, err := c.purgeQueue(c.args[0])
 			return err
 		}),
-		a.change("delete_queue", "queues delete", "brokerctl delete_queue orders --if-empty", "Deleting queue \"%s\" ...", queue, func(c *call, args []string) error {
-			messages, err := c.deleteQueue(args[0], c.bool("if-unused"), c.bool("if-empty"))
+		a.change("delete_queue", "queues delete", "brokerctl delete_queue orders --if-empty", "Deleting queue \"%s\" ...", queue, func(c *call) error {
+			messages, err := c.deleteQueue(c.args[0], c.bool("if-unused"), c.bool("if-empty"))
 			if err != nil {
 				return err
 			}
@@ -346,17 +342,17 @@ func (a *app) rabbitConnections() []*cobra.Command {
 	}
 	return []*cobra.Command{
 		a.change("close_connection", "connections close", "brokerctl close_connection CONNECTION maintenance", "Closing connection %s, reason: %s...",
-			[]string{"CONNECTION", "REASON"}, func(c *call, args []string) error { return c.closeConnection(args[0], args[1]) }),
+			[]string{"CONNECTION", "REASON"}, func(c *call) error { return c.closeConnection(c.args[0], c.args[1]) }),
 		a.change("close_all_connections", "connections close --vhost or --all", "brokerctl close_all_connections --global maintenance", "Closing all connections, reason: %s...",
-			[]string{"REASON"}, func(c *call, args []string) error {
+			[]string{"REASON"}, func(c *call) error {
 				if c.bool("global") {
-					return closeMany(c, &adminv1.CloseConnectionsRequest{All: true, Reason: args[0]})
+					return closeMany(c, &adminv1.CloseConnectionsRequest{All: true, Reason: c.args[0]})
 				}
-				return closeMany(c, &adminv1.CloseConnectionsRequest{Vhost: c.vhost, Reason: args[0]})
+				return closeMany(c, &adminv1.CloseConnectionsRequest{Vhost: c.vhost, Reason: c.args[0]})
 			}, func(fs *pflag.FlagSet) { fs.Bool("global", false, "those of all virtual hosts") }),
 		a.change("close_all_user_connections", "connections close --of-user", "brokerctl close_all_user_connections app maintenance",
-			"Closing connections of user \"%s\", reason: %s...", []string{"USER", "REASON"}, func(c *call, args []string) error {
-				return closeMany(c, &adminv1.CloseConnectionsRequest{User: args[0], Reason: args[1]})
+			"Closing connections of user \"%s\", reason: %s...", []string{"USER", "REASON"}, func(c *call) error {
+				return closeMany(c, &adminv1.CloseConnectionsRequest{User: c.args[0], Reason: c.args[1]})
 			}),
 	}
 }

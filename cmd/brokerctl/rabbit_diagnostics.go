@@ -35,7 +35,7 @@ func (a *app) rabbitDiagnostics() []*cobra.Command {
 				return rabbitList(c, loginColumns, loginColumns.Names(), onePage(s.GetLogins()), "")
 			}),
 		a.change("reset_node_auth_attempt_metrics", "count the node's logins from 0 again", "brokerctl reset_node_auth_attempt_metrics",
-			"Resetting the counts of authentication attempts ...", nil, func(c *call, _ []string) error {
+			"Resetting the counts of authentication attempts ...", nil, func(c *call) error {
 				_, err := c.nodes().ResetLogins(c.ctx, &adminv1.ResetLoginsRequest{Node: c.node})
 				return err
 			}),
@@ -64,14 +64,14 @@ func (a *app) rabbitDiagnostics() []*cobra.Command {
 			}
 			return err
 		}),
-		a.change("metadata_store_status", "cluster status", "brokerctl metadata_store_status", "Status of the metadata on all nodes ...", nil, func(c *call, _ []string) error {
+		a.change("metadata_store_status", "cluster status", "brokerctl metadata_store_status", "Status of the metadata on all nodes ...", nil, func(c *call) error {
 			nodes, err := c.members()
 			if err != nil {
 				return err
 			}
 			return rabbitList(c, raftColumns, raftColumns.Names(), onePage(nodes), "")
 		}),
-		a.change("list_feature_flags", "those of RabbitMQ whose features every node has", "brokerctl list_feature_flags", "Listing feature flags ...", nil, func(c *call, _ []string) error {
+		a.change("list_feature_flags", "those of RabbitMQ whose features every node has", "brokerctl list_feature_flags", "Listing feature flags ...", nil, func(c *call) error {
 			columns := output.Columns[string]{{Name: "name", Get: func(name string) any { return name }}, {Name: "state", Get: func(string) any { return "enabled" }}}
 			return rabbitList(c, columns, columns.Names(), onePage(features.Flags), "")
 		}),
@@ -80,14 +80,14 @@ func (a *app) rabbitDiagnostics() []*cobra.Command {
 		a.consumeEvents(),
 		a.peekAt(),
 		a.change("report", "status of all nodes, configuration, lists", "brokerctl report", "Reporting server status ...", nil,
-			func(c *call, _ []string) error { return c.report() }),
+			(*call).report),
 	}
 }
 
 // ofNode makes a command about the status of a node.
 func (a *app) ofNode(name, short, heading string, run func(*call, *adminv1.GetNodeStatusResponse) error,
 	flags ...func(*pflag.FlagSet)) *cobra.Command {
-	return a.change(name, short, "brokerctl "+name, heading, nil, func(c *call, _ []string) error {
+	return a.change(name, short, "brokerctl "+name, heading, nil, func(c *call) error {
 		s, err := c.nodeStatus(c.node)
 		if err != nil {
 			return err
@@ -138,17 +138,17 @@ func hostPort(l *adminv1.Listener) (host string, port int) {
 
 func (a *app) checkPortListener() *cobra.Command {
 	return a.change("check_port_listener", "does the node listen on the port?", "brokerctl check_port_listener PORT", "Asking the node if there is a listener on port %s ...", []string{"PORT"},
-		func(c *call, args []string) error {
+		func(c *call) error {
 			s, err := c.nodeStatus(c.node)
 			if err != nil {
 				return err
 			}
 			for _, l := range s.GetListeners() {
-				if _, port := hostPort(l); port != 0 && strconv.Itoa(port) == args[0] {
-					return c.say("A listener for %s is on port %s", l.GetProtocol(), args[0])
+				if _, port := hostPort(l); port != 0 && strconv.Itoa(port) == c.args[0] {
+					return c.say("A listener for %s is on port %s", l.GetProtocol(), c.args[0])
 				}
 			}
-			return client.Problemf(client.ExitUnavailable, "the node does not listen on port %s; brokerctl listeners shows where it does", args[0])
+			return client.Problemf(client.ExitUnavailable, "the node does not listen on port %s; brokerctl listeners shows where it does", c.args[0])
 		})
 }
 
@@ -196,7 +196,7 @@ func (c *call) connectToAll(listeners []*adminv1.Listener, anyHost string) error
 func (a *app) checkCertificates() *cobra.Command {
 	units := map[string]int{"days": 1, "weeks": 7, "months": 30, "years": 365}
 	return a.change("check_certificate_expiration", "do certificates of the node expire soon?", "brokerctl check_certificate_expiration --within 2 --unit weeks",
-		"Checking certificates of the node ...", nil, func(c *call, _ []string) error {
+		"Checking certificates of the node ...", nil, func(c *call) error {
 			days, ok := units[c.text("unit")]
 			if !ok {
 				return usagef("--unit %q is none of days, weeks, months and years", c.text("unit"))
@@ -265,7 +265,7 @@ func secondsFlag(fs *pflag.FlagSet) {
 }
 
 func (a *app) logTail(name, short, example string, on bool) *cobra.Command {
-	return a.change(name, short, example, "", nil, func(c *call, _ []string) error {
+	return a.change(name, short, example, "", nil, func(c *call) error {
 		c.noHeaders = true
 		r := &adminv1.WatchLogsRequest{NoFollow: !on, LocalOnly: c.node == ""}
 		if !on {
@@ -288,7 +288,7 @@ func (a *app) logTail(name, short, example string, on bool) *cobra.Command {
 }
 
 func (a *app) consumeEvents() *cobra.Command {
-	return a.change("consume_event_stream", "events", "brokerctl consume_event_stream --pattern 'queue.*' --duration 0.1", "", nil, func(c *call, _ []string) error {
+	return a.change("consume_event_stream", "events", "brokerctl consume_event_stream --pattern 'queue.*' --duration 0.1", "", nil, func(c *call) error {
 		if !c.changed("output") && c.text("formatter") == "" {
 			c.format = output.JSON
 		}
@@ -297,17 +297,17 @@ func (a *app) consumeEvents() *cobra.Command {
 }
 
 func (a *app) peekAt() *cobra.Command {
-	return a.change("peek", "queues peek", "brokerctl peek orders 1", "Peeking at queue %s at position %s ...", []string{"QUEUE", "POSITION"}, func(c *call, args []string) error {
-		position, err := strconv.ParseUint(args[1], 10, 32)
+	return a.change("peek", "queues peek", "brokerctl peek orders 1", "Peeking at queue %s at position %s ...", []string{"QUEUE", "POSITION"}, func(c *call) error {
+		position, err := strconv.ParseUint(c.args[1], 10, 32)
 		if err != nil || position < 1 || position > 1000 {
-			return client.Problemf(client.ExitData, "position %q is not from 1 to 1000; brokerctl queues peek --from OFFSET looks further", args[1])
+			return client.Problemf(client.ExitData, "position %q is not from 1 to 1000; brokerctl queues peek --from OFFSET looks further", c.args[1])
 		}
-		found, err := c.queues().PeekMessages(c.ctx, &adminv1.PeekMessagesRequest{Vhost: c.vhost, Name: args[0], Count: uint32(position)})
+		found, err := c.queues().PeekMessages(c.ctx, &adminv1.PeekMessagesRequest{Vhost: c.vhost, Name: c.args[0], Count: uint32(position)})
 		if err != nil {
 			return err
 		}
 		if len(found.GetMessages()) < int(position) {
-			return client.Problemf(client.ExitNotThere, "queue %q has no message at position %d", args[0], position)
+			return client.Problemf(client.ExitNotThere, "queue %q has no message at position %d", c.args[0], position)
 		}
 		c.forPeople()
 		return c.show(messageColumns.Object(found.GetMessages()[position-1]))
@@ -354,7 +354,7 @@ func (c *call) report() error {
 
 func (a *app) messageSizeStats() *cobra.Command {
 	return a.change("message_size_stats", "sizes of the messages published since the nodes started", "brokerctl message_size_stats",
-		"Gathering message sizes from all nodes ...", nil, func(c *call, _ []string) error {
+		"Gathering message sizes from all nodes ...", nil, func(c *call) error {
 			counts, total, err := c.messageSizes()
 			if err != nil {
 				return err

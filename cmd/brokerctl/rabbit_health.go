@@ -19,7 +19,7 @@ import (
 // rabbitHealth are the yes-or-no checks and the alarms of rabbitmq-diagnostics.
 func (a *app) rabbitHealth() []*cobra.Command {
 	question := func(name, short string, ifRunning bool) *cobra.Command {
-		return a.change(name, short, "brokerctl "+name, "Asking the node for its status ...", nil, func(c *call, _ []string) error {
+		return a.change(name, short, "brokerctl "+name, "Asking the node for its status ...", nil, func(c *call) error {
 			node, stopped, err := c.probe()
 			switch {
 			case err != nil:
@@ -36,7 +36,7 @@ func (a *app) rabbitHealth() []*cobra.Command {
 	return []*cobra.Command{
 		question("is_running", "does the node serve clients?", true),
 		question("is_booting", "is the node still waiting for a majority of its cluster?", false),
-		a.change("alarms", "cluster status", "brokerctl alarms", "Asking the nodes to report any known resource alarms ...", nil, func(c *call, _ []string) error {
+		a.change("alarms", "cluster status", "brokerctl alarms", "Asking the nodes to report any known resource alarms ...", nil, func(c *call) error {
 			s, err := c.cluster().GetClusterStatus(c.ctx, &adminv1.GetClusterStatusRequest{})
 			if err != nil {
 				return err
@@ -50,17 +50,17 @@ func (a *app) rabbitHealth() []*cobra.Command {
 			return c.alarms(asked, s.GetAlarms())
 		}),
 		a.change("check_protocol_listener", "does the node listen for the protocol?", "brokerctl check_protocol_listener amqp",
-			"Asking the node if there is an active listener for protocol %s ...", []string{"PROTOCOL"}, func(c *call, args []string) error {
+			"Asking the node if there is an active listener for protocol %s ...", []string{"PROTOCOL"}, func(c *call) error {
 				s, err := c.nodeStatus(c.node)
 				if err != nil {
 					return err
 				}
 				for _, l := range s.GetListeners() {
-					if strings.EqualFold(l.GetProtocol(), protocols[args[0]]) || strings.EqualFold(l.GetProtocol(), args[0]) {
-						return c.say("A listener for protocol %s is running on %s", args[0], l.GetAddress())
+					if strings.EqualFold(l.GetProtocol(), protocols[c.args[0]]) || strings.EqualFold(l.GetProtocol(), c.args[0]) {
+						return c.say("A listener for protocol %s is running on %s", c.args[0], l.GetAddress())
 					}
 				}
-				return client.Problemf(client.ExitUnavailable, "the node does not listen for %s; brokerctl listeners shows what it listens for", args[0])
+				return client.Problemf(client.ExitUnavailable, "the node does not listen for %s; brokerctl listeners shows what it listens for", c.args[0])
 			}),
 	}
 }
@@ -94,7 +94,7 @@ func (c *call) alarms(asked string, alarms []*adminv1.Alarm) error {
 // rabbitChecks are the health checks of the metadata, the cluster size and quorum queues.
 func (a *app) rabbitChecks() []*cobra.Command {
 	check := func(name, short, heading string, run func(*call) error) *cobra.Command {
-		return a.change(name, short, "brokerctl "+name, heading, nil, func(c *call, _ []string) error { return run(c) })
+		return a.change(name, short, "brokerctl "+name, heading, nil, run)
 	}
 	initialized := func(name, short string, vhosts uint64) *cobra.Command {
 		return a.ofNode(name, short, "Checking the metadata of the node ...", func(c *call, s *adminv1.GetNodeStatusResponse) error {

@@ -40,29 +40,29 @@ func (a *app) rabbitLimits() []*cobra.Command {
 				return c.listLimits(kindUser, owner, c.userLimitPages(owner))
 			}}),
 		a.change("set_vhost_limits", "limits set vhost", "brokerctl set_vhost_limits -p / '{\"max-queues\": 10000}'", "Setting vhost limits ...",
-			[]string{"DEFINITION"}, func(c *call, args []string) error {
-				if _, err := parseLimits(args[0]); err != nil {
+			[]string{"DEFINITION"}, func(c *call) error {
+				if _, err := parseLimits(c.args[0]); err != nil {
 					return err
 				}
-				_, err := c.putParameter(&adminv1.Parameter{Vhost: c.vhost, Component: "vhost-limits", Name: "limits", Value: args[0]})
+				_, err := c.putParameter(&adminv1.Parameter{Vhost: c.vhost, Component: "vhost-limits", Name: "limits", Value: c.args[0]})
 				return err
 			}),
 		a.change("clear_vhost_limits", "limits clear vhost", "brokerctl clear_vhost_limits -p /", "Clearing vhost limits ...", nil,
-			func(c *call, _ []string) error { return c.clearLimits(kindVHost, c.vhost) }),
+			func(c *call) error { return c.clearLimits(kindVHost, c.vhost) }),
 		a.change("set_user_limits", "limits set user", "brokerctl set_user_limits app '{\"max-channels\": 100}'", "Setting user limits for user \"%s\" ...",
-			[]string{"USER", "DEFINITION"}, func(c *call, args []string) error {
-				limits, err := parseLimits(args[1])
+			[]string{"USER", "DEFINITION"}, func(c *call) error {
+				limits, err := parseLimits(c.args[1])
 				if err != nil {
 					return err
 				}
-				return c.setLimits(kindUser, args[0], limits)
+				return c.setLimits(kindUser, c.args[0], limits)
 			}),
 		a.change("clear_user_limits", "limits clear user, or one limit", "brokerctl clear_user_limits app all", "Clearing limits for user \"%s\" ...",
-			[]string{"USER", "LIMIT"}, func(c *call, args []string) error {
-				if args[1] == "all" {
-					return c.clearLimits(kindUser, args[0])
+			[]string{"USER", "LIMIT"}, func(c *call) error {
+				if c.args[1] == "all" {
+					return c.clearLimits(kindUser, c.args[0])
 				}
-				return c.setLimits(kindUser, args[0], map[string]int64{args[1]: -1})
+				return c.setLimits(kindUser, c.args[0], map[string]int64{c.args[1]: -1})
 			}),
 	}
 }

@@ -188,13 +188,13 @@ func (a *app) rabbitLists() []*cobra.Command {
 			}}),
 		a.rabbit(verb{use: "list_user_permissions USER", short: "permissions list USER", args: atMost(1, "one user"), example: "brokerctl list_user_permissions guest",
 			run: func(c *call) error {
-				args, err := c.need("USER")
-				if err != nil {
+				if err := c.need("USER"); err != nil {
 					return err
 				}
+				user := c.args[0]
 				c.args = nil
 				return rabbitList(c, permissionColumns, []string{"vhost", "configure", "write", "read"},
-					c.permissionPages(&adminv1.ListPermissionsRequest{User: args[0]}), "Listing permissions for user \"%s\" ...", args[0])
+					c.permissionPages(&adminv1.ListPermissionsRequest{User: user}), "Listing permissions for user \"%s\" ...", user)
 			}}),
 		a.rabbit(verb{use: "list_topic_permissions", short: "permissions topic list", example: "brokerctl list_topic_permissions -p /",
 			run: func(c *call) error {
@@ -203,14 +203,14 @@ func (a *app) rabbitLists() []*cobra.Command {
 			}}),
 		a.rabbit(verb{use: "list_user_topic_permissions USER", short: "permissions topic list USER", args: atMost(1, "one user"), example: "brokerctl list_user_topic_permissions app",
 			run: func(c *call) error {
-				args, err := c.need("USER")
-				if err != nil {
+				if err := c.need("USER"); err != nil {
 					return err
 				}
+				user := c.args[0]
 				c.args = nil
 				c.noHeaders = c.noHeaders || c.format == output.TSV // RabbitMQ prints none here
 				return rabbitList(c, topicPermissionColumns, []string{"vhost", "exchange", "write", "read"},
-					c.topicPermissionPages(&adminv1.ListTopicPermissionsRequest{User: args[0]}), "Listing topic permissions for user \"%s\" ...", args[0])
+					c.topicPermissionPages(&adminv1.ListTopicPermissionsRequest{User: user}), "Listing topic permissions for user \"%s\" ...", user)
 			}}),
 		a.rabbit(verb{use: "list_policies", short: "policies list --operator=false", example: "brokerctl list_policies -p /",
 			run: func(c *call) error { return c.rabbitPolicies(false, "Listing policies for vhost \"%s\" ...") }}),
@@ -264,8 +264,8 @@ func isGlobal(p *adminv1.Parameter) bool { return p.GetComponent() == "" }
 func (a *app) listMatchingPolicies() *cobra.Command {
 	return a.change("list_policies_that_match", "the policies that match a queue or exchange, highest priority first",
 		"brokerctl list_policies_that_match orders", "Listing policies that match %s ...", []string{"NAME"},
-		func(c *call, args []string) error {
-			found, err := c.matchingPolicies(args[0])
+		func(c *call) error {
+			found, err := c.matchingPolicies(c.args[0])
 			if err != nil {
 				return err
 			}

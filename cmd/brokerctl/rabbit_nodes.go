@@ -29,8 +29,8 @@ var healthText = map[string]string{
 }
 
 func (a *app) rabbitNodes() []*cobra.Command {
-	health := func(local bool) func(*call, []string) error {
-		return func(c *call, _ []string) error {
+	health := func(local bool) func(*call) error {
+		return func(c *call) error {
 			if err := c.healthy(local); err != nil {
 				return err
 			}
@@ -38,7 +38,7 @@ func (a *app) rabbitNodes() []*cobra.Command {
 		}
 	}
 	commands := []*cobra.Command{
-		a.change("cluster_status", "cluster status", "brokerctl cluster_status", "Cluster status ...", nil, func(c *call, _ []string) error {
+		a.change("cluster_status", "cluster status", "brokerctl cluster_status", "Cluster status ...", nil, func(c *call) error {
 			s, err := c.cluster().GetClusterStatus(c.ctx, &adminv1.GetClusterStatusRequest{})
 			if err != nil {
 				return err
@@ -46,20 +46,20 @@ func (a *app) rabbitNodes() []*cobra.Command {
 			c.forPeople()
 			return c.show(rabbitClusterObject(s, c.format))
 		}),
-		a.change("forget_cluster_node", "cluster remove", "brokerctl forget_cluster_node node4", "Removing node %s from the cluster ...", []string{"NODE"}, func(c *call, args []string) error {
-			node, err := c.nodeNamed(args[0])
+		a.change("forget_cluster_node", "cluster remove", "brokerctl forget_cluster_node node4", "Removing node %s from the cluster ...", []string{"NODE"}, func(c *call) error {
+			node, err := c.nodeNamed(c.args[0])
 			if err == nil {
 				_, err = c.removeNode(node, c.bool("force"))
 			}
 			return err
 		}, func(fs *pflag.FlagSet) { fs.Bool("force", false, "although it leads durable queues, which are lost") }),
-		a.change("ping", "answers if the node does", "brokerctl ping", "Will ping the node ...", nil, func(c *call, _ []string) error {
+		a.change("ping", "answers if the node does", "brokerctl ping", "Will ping the node ...", nil, func(c *call) error {
 			if _, _, err := c.probe(); err != nil {
 				return err
 			}
 			return c.tell("Ping succeeded")
 		}),
-		a.change("environment", "nodes environment", "brokerctl environment", "Application environment of the node ...", nil, func(c *call, _ []string) error {
+		a.change("environment", "nodes environment", "brokerctl environment", "Application environment of the node ...", nil, func(c *call) error {
 			return c.listEnvironment(c.node)
 		}),
 	}
@@ -92,10 +92,10 @@ func (c *call) healthy(local bool) error {
 // rabbitMaintenance are the commands for upgrades, which RabbitMQ has in tools of their own.
 func (a *app) rabbitMaintenance() []*cobra.Command {
 	return []*cobra.Command{
-		a.change("drain", "nodes drain", "brokerctl drain -n node3", "Will put the node into maintenance mode ...", nil, func(c *call, _ []string) error {
+		a.change("drain", "nodes drain", "brokerctl drain -n node3", "Will put the node into maintenance mode ...", nil, func(c *call) error {
 			return c.drain(&adminv1.DrainNodeRequest{Node: c.node})
 		}),
-		a.change("revive", "nodes resume", "brokerctl revive -n node3", "Will return the node from maintenance mode ...", nil, func(c *call, _ []string) error {
+		a.change("revive", "nodes resume", "brokerctl revive -n node3", "Will return the node from maintenance mode ...", nil, func(c *call) error {
 			_, err := c.nodes().ResumeNode(c.ctx, &adminv1.ResumeNodeRequest{Node: c.node})
 			return err
 		}),
@@ -118,7 +118,7 @@ func (a *app) rabbitMaintenance() []*cobra.Command {
 				return c.rebalance(&adminv1.RebalanceQueuesRequest{VhostRegex: c.text("vhost-pattern"), NameRegex: c.text("queue-pattern")})
 			}}),
 		a.change("check_if_node_is_quorum_critical", "can the cluster do without the node?", "brokerctl check_if_node_is_quorum_critical",
-			"Checking if the cluster keeps its majority without the node ...", nil, func(c *call, _ []string) error { return c.expendable() }),
+			"Checking if the cluster keeps its majority without the node ...", nil, (*call).expendable),
 		a.await("await_startup", "wait until the node serves clients", "--timeout 60", func(c *call) error { return c.healthy(true) }),
 		a.await("wait", "wait until the node serves clients", "--timeout 60", func(c *call) error { return c.healthy(true) }),
 		a.await("await_online_nodes", "wait until so many nodes run", "3 --timeout 60", func(c *call) error {

@@ -46,13 +46,13 @@ var resultColumns = output.Columns[*adminv1.ChangedMembers]{
 
 // rabbitQuorum are the commands of rabbitmq-queues about the members of quorum queues.
 func (a *app) rabbitQuorum() []*cobra.Command {
-	change := func(kind adminv1.MemberChange) func(*call, []string) error {
-		return func(c *call, args []string) error {
-			node, err := c.nodeNamed(args[1])
+	change := func(kind adminv1.MemberChange) func(*call) error {
+		return func(c *call) error {
+			node, err := c.nodeNamed(c.args[1])
 			if err != nil {
 				return err
 			}
-			_, err = c.memberService().ChangeMembers(c.long(), &adminv1.ChangeMembersRequest{Change: kind, Vhost: c.vhost, Name: args[0], Node: node})
+			_, err = c.memberService().ChangeMembers(c.long(), &adminv1.ChangeMembersRequest{Change: kind, Vhost: c.vhost, Name: c.args[0], Node: node})
 			return err
 		}
 	}
@@ -74,25 +74,25 @@ func (a *app) rabbitQuorum() []*cobra.Command {
 		a.change("delete_member", "queues remove-member", "brokerctl delete_member orders node3", "Removing a replica of queue %s on node %s...",
 			[]string{"QUEUE", "NODE"}, change(adminv1.MemberChange_MEMBER_CHANGE_REMOVE)),
 		a.change("grow", "queues grow", "brokerctl grow node3 all --queue-pattern '^orders'", "Growing quorum queues on %s...", []string{"NODE", "STRATEGY"},
-			func(c *call, args []string) error {
-				if args[1] != "all" && args[1] != "even" {
-					return usagef("strategy %q is none of all and even", args[1])
+			func(c *call) error {
+				if c.args[1] != "all" && c.args[1] != "even" {
+					return usagef("strategy %q is none of all and even", c.args[1])
 				}
-				return many(c, args[0], &adminv1.ChangeMembersRequest{Change: adminv1.MemberChange_MEMBER_CHANGE_ADD, Even: args[1] == "even"})
+				return many(c, c.args[0], &adminv1.ChangeMembersRequest{Change: adminv1.MemberChange_MEMBER_CHANGE_ADD, Even: c.args[1] == "even"})
 			}, patterns, ignoredOptions("membership")),
 		a.change("shrink", "queues shrink", "brokerctl shrink node3", "Shrinking quorum queues on %s...", []string{"NODE"},
-			func(c *call, args []string) error {
-				return many(c, args[0], &adminv1.ChangeMembersRequest{Change: adminv1.MemberChange_MEMBER_CHANGE_REMOVE})
+			func(c *call) error {
+				return many(c, c.args[0], &adminv1.ChangeMembersRequest{Change: adminv1.MemberChange_MEMBER_CHANGE_REMOVE})
 			}, patterns),
 		a.change("quorum_status", "queues members", "brokerctl quorum_status orders", "Status of quorum queue %s ...", []string{"QUEUE"},
-			func(c *call, args []string) error { return list(c, quorumStatusColumns, c.membersOf(args[0])) }),
+			func(c *call) error { return list(c, quorumStatusColumns, c.membersOf(c.args[0])) }),
 		a.change("transfer_leadership", "queues transfer-leadership", "brokerctl transfer_leadership orders node2", "Transferring the leadership of queue %s to node %s...",
-			[]string{"QUEUE", "NODE"}, func(c *call, args []string) error {
-				node, err := c.nodeNamed(args[1])
+			[]string{"QUEUE", "NODE"}, func(c *call) error {
+				node, err := c.nodeNamed(c.args[1])
 				if err != nil {
 					return err
 				}
-				_, err = c.memberService().TransferLeadership(c.long(), &adminv1.TransferLeadershipRequest{Vhost: c.vhost, Name: args[0], Node: node})
+				_, err = c.memberService().TransferLeadership(c.long(), &adminv1.TransferLeadershipRequest{Vhost: c.vhost, Name: c.args[0], Node: node})
 				return err
 			}),
 	}

@@ -75,7 +75,7 @@ func streamEnd(outer, inner context.Context, err error) error {
 	if errors.Is(err, io.EOF) || outer.Err() != nil || inner.Err() != nil {
 		return nil
 	}
-	if status.Code(err) == codes.DeadlineExceeded && inner.Err() == nil {
+	if status.Code(err) == codes.DeadlineExceeded {
 		if deadline, ok := inner.Deadline(); ok && time.Until(deadline) < time.Second {
 			return nil // the node's clock was a little faster
 		}

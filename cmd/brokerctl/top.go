@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -162,15 +163,10 @@ func (c *call) topScreen(interval time.Duration, in, out *os.File) (err error) {
 	keys := make(chan byte)
 	go readKeys(ctx, in, keys) // ends with the process: reading a terminal cannot be interrupted
 	moments := make(chan topMoment)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		c.topMoments(ctx, stream, moments)
-	}()
-	defer func() {
-		cancel()
-		<-done
-	}()
+	var reader sync.WaitGroup
+	reader.Go(func() { c.topMoments(ctx, stream, moments) })
+	defer reader.Wait()
+	defer cancel()
 	return c.drawTop(ctx, out, keys, moments)
 }
 
@@ -266,7 +262,6 @@ func sortQueues(queues []*adminv1.Queue, by int) {
 	slices.SortStableFunc(queues, func(a, b *adminv1.Queue) int { return cmp.Compare(value(b), value(a)) })
 }
 
-// topTitle is the first line.
 func topTitle(m topMoment, sorted string) string {
 	return fmt.Sprintf("brokerd  %s  %d nodes  queues by %s  [s] sort [q] quit", moment(m.rates.GetTime()).Local().Format(time.TimeOnly),
 		len(m.rates.GetNodes()), sorted)

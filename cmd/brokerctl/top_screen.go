@@ -122,10 +122,7 @@ func queueTitle(q *adminv1.Queue) string {
 }
 
 // pad makes a text exactly n characters wide.
-func pad(s string, n int) string {
-	s = fit(s, n)
-	return s + strings.Repeat(" ", n-utf8.RuneCountInString(s))
-}
+func pad(s string, n int) string { return fmt.Sprintf("%-*s", n, fit(s, n)) }
 
 // fit cuts a text to n characters.
 func fit(s string, n int) string {
