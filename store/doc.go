@@ -46,8 +46,9 @@
 //  4. The removal of value-log files without live data, again after 1 and 2.
 //
 // The sync mode decides when 1 and 2 happen. [SyncAlways] performs them before it completes any
-// operation not marked Lazy, with two shortcuts. A commit that only adds blocks skips 2, since Open
-// can rebuild their keys (replay.go). Other commits that delete no old copy sync 1 and 2 in
-// parallel. [SyncInterval] performs both periodically. [SyncOS] performs them only before 3 and 4,
-// so a power cut can lose both copies of a message rewritten since a memtable was last flushed.
+// operation but those that the caller allows to wait, such as acknowledgements. It has two
+// shortcuts. A commit that only adds blocks skips 2, since Open can rebuild their keys (replay.go).
+// Other commits that delete no old copy sync 1 and 2 in parallel. [SyncInterval] performs both
+// periodically. [SyncOS] performs them only before 3 and 4, so a power cut can lose both copies of
+// a message rewritten since a memtable was last flushed.
 package store

@@ -34,7 +34,7 @@
 //
 // The leader promotes members that have caught up, to at most [MaxVoters] voters. The election
 // timeout defaults to two seconds, because a node that is short of CPU time may answer late.
-// A member that knows that the leader is gone need not wait for it.
+// A member that knows that the leader is gone skips this timeout.
 //
 // # Damage
 //

@@ -13,7 +13,7 @@
 // when a majority of the members, including the leader, has synced its entry.
 //
 // Every member applies the entries to an in-memory index. For each queue the index holds the
-// blocks, which of their messages are acknowledged or discarded, the delivered mark (an upper bound
+// blocks, which of their messages are acknowledged or removed, the delivered mark (an upper bound
 // on the offsets that consumers may have received), and other engine state, such as deduplication
 // keys. A new leader starts its engines from this index ([LeaderLog.Recovered]).
 //

@@ -17,8 +17,8 @@
 // of leader. The highest epoch wins. Each node then re-attaches its consumers and unconfirmed
 // publishes to the new leader and reports when it is done. The engines stay paused until all
 // reachable nodes have reported or a second has passed, so that a message that a client still holds
-// is not delivered to another. An engine is built from the index on first use or soon after the
-// election, and ends with the epoch.
+// is not delivered to another. An engine is built from the applied log on first use or soon after
+// the election, and ends with the epoch.
 //
 // # Leaving a group
 //
