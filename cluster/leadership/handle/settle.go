@@ -37,8 +37,10 @@ func isFinal(o queue.Outcome) bool { return o == queue.Ack || o == queue.Drop }
 
 // mustKeep reports whether a settlement is kept until the leader confirms it. For a classic queue
 // that includes requeues: its next leader treats a delivery that was neither claimed nor requeued
-// as unseen.
-func mustKeep(o queue.Outcome, engineID uint64) bool { return isFinal(o) || engineID != 0 }
+// as unseen. It also includes all settlements of a transaction, which must survive a failover.
+func mustKeep(o queue.Outcome, engineID uint64, inTx bool) bool {
+	return isFinal(o) || engineID != 0 || inTx
+}
 
 // end answers a settlement that had no effect because of why.
 func (s *settlement) end(why error) {
@@ -209,7 +211,7 @@ func (q *Queue) settle(v *queue.Settlement) {
 		}
 		q.settled.add(v, c, found)
 		q.watch()
-	case mustKeep(v.Outcome, q.engineID):
+	case mustKeep(v.Outcome, q.engineID, v.Failed != nil):
 		number := q.settled.add(v, c, found)
 		out = c.settlement(h, v.Outcome, found)
 		switch {
@@ -223,7 +225,7 @@ func (q *Queue) settle(v *queue.Settlement) {
 		}
 	default:
 		out = c.settlement(h, v.Outcome, found)
-		out.Done, out.Failed = v.Done, v.Failed
+		out.Done = v.Done
 	}
 	q.mu.Unlock()
 	if h != nil {
@@ -288,8 +290,8 @@ func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 		}
 		out := s.by.settlement(h, s.outcome, rest)
 		switch {
-		case !mustKeep(s.outcome, q.engineID):
-			out.Done, out.Failed = s.done, s.failed
+		case !mustKeep(s.outcome, q.engineID, s.failed != nil):
+			out.Done = s.done
 		case q.engineID != 0 && s.done != nil:
 			q.askDurable(out, s.number)
 			fallthrough

@@ -56,3 +56,40 @@ func TestSettleWithoutLeader(t *testing.T) {
 		}
 	}
 }
+
+// TestCommittedRequeueOutlivesLeader sends a transaction's requeue to a leader that is already dead.
+// The commit must wait for the next leader instead of failing.
+func TestCommittedRequeueOutlivesLeader(t *testing.T) {
+	o := &Options{Node: 1, Run: 1}
+	o.SetDefaults()
+	q := New(theQueue, o)
+	lead := func() *slowLeader {
+		l, attached := &slowLeader{settled: make(chan *queue.Settlement, 10)}, make(chan struct{})
+		q.Lead(l, func() { close(attached) })
+		testwait.Closed(t, "a leader", attached)
+		return l
+	}
+	dead, held := lead(), []queue.Range{{First: 1, Last: 2}}
+	q.mu.Lock()
+	q.loose.Add(held[0])
+	q.mu.Unlock()
+	var failed error
+	done := make(chan struct{})
+	q.Settle(&queue.Settlement{Outcome: queue.Requeue, Ranges: held, Failed: func(err error) { failed = err }, Done: func() { close(done) }})
+	lost := <-dead.settled
+	lost.Failed(queue.ErrUnavailable)
+	lost.Done()
+	if failed != nil {
+		t.Fatalf("the commit fails with %v", failed)
+	}
+	q.Lose(dead)
+
+	next := lead()
+	if v := <-next.settled; v.Outcome != queue.Requeue || !slices.Equal(v.Ranges, held) {
+		t.Fatalf("the next leader gets outcome %d for %v, want a requeue of %v", v.Outcome, v.Ranges, held)
+	}
+	(<-next.settled).Done()
+	if testwait.Closed(t, "the commit", done); failed != nil {
+		t.Errorf("the commit fails with %v", failed)
+	}
+}
