@@ -18,6 +18,8 @@ func Build(ctx context.Context, command, file string, flags ...string) error {
 	build := exec.CommandContext(ctx, "go", args...)
 	if slices.Contains(flags, "-race") {
 		build.Env = append(os.Environ(), "CGO_ENABLED=1")
+	} else if os.Getenv("CGO_ENABLED") == "1" { // set for the race detector; use the release's packages
+		build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	}
 	out, err := build.CombinedOutput()
 	if err != nil {
