@@ -2,19 +2,9 @@ package meta
 
 // Entity is an object in the state: *VHost, *User, *Permission, *TopicPermission, *Exchange,
 // *Queue, *Binding, *Policy, *Parameter, *Node or *ReplicaGroup.
-type Entity interface{ entity() }
-
-func (*VHost) entity()           {}
-func (*User) entity()            {}
-func (*Permission) entity()      {}
-func (*TopicPermission) entity() {}
-func (*Exchange) entity()        {}
-func (*Queue) entity()           {}
-func (*Binding) entity()         {}
-func (*Policy) entity()          {}
-func (*Parameter) entity()       {}
-func (*Node) entity()            {}
-func (*ReplicaGroup) entity()    {}
+type Entity interface {
+	key() []byte // in the State's tree of its type
+}
 
 // Change is one entity that was created, replaced or deleted. Its kind is the type of the entity;
 // Before and After have the same type.

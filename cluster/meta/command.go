@@ -124,8 +124,8 @@ func (c Initialize) apply(t *txn) (Result, error) {
 		t.clusterID = c.ClusterID
 	}
 	t.putVHost(&c.VHost)
-	put(t, t.users, key(c.User.Name), &c.User)
-	put(t, t.permissions, key(c.Permission.VHost, c.Permission.User), &c.Permission)
+	put(t, t.users, &c.User)
+	put(t, t.permissions, &c.Permission)
 	return Result{Created: true}, nil
 }
 
@@ -144,7 +144,7 @@ func (c SettlePolicies) apply(t *txn) (Result, error) {
 	if old.Policies == PoliciesUnsettled {
 		v := *old
 		v.Policies = c.Policies
-		put(t, t.vhosts, key(v.Name), &v)
+		put(t, t.vhosts, &v)
 	}
 	return Result{}, nil
 }
@@ -165,7 +165,7 @@ func (c PutUser) apply(t *txn) (Result, error) {
 	if err := needName("user", c.User.Name); err != nil {
 		return Result{}, err
 	}
-	return Result{Created: put(t, t.users, key(c.User.Name), &c.User)}, nil
+	return Result{Created: put(t, t.users, &c.User)}, nil
 }
 
 func (c DeleteUser) apply(t *txn) (Result, error) {
@@ -181,7 +181,7 @@ func (c SetPermission) apply(t *txn) (Result, error) {
 	if err := cmp.Or(needUser(t, p.User), needVHost(t, p.VHost)); err != nil {
 		return Result{}, err
 	}
-	return Result{Created: put(t, t.permissions, key(p.VHost, p.User), p)}, nil
+	return Result{Created: put(t, t.permissions, p)}, nil
 }
 
 func (c ClearPermission) apply(t *txn) (Result, error) {
@@ -194,12 +194,12 @@ func (c SetTopicPermission) apply(t *txn) (Result, error) {
 	if err := cmp.Or(needUser(t, p.User), needVHost(t, p.VHost)); err != nil {
 		return Result{}, err
 	}
-	return Result{Created: put(t, t.topicPermissions, key(p.VHost, p.User, p.Exchange), p)}, nil
+	return Result{Created: put(t, t.topicPermissions, p)}, nil
 }
 
 func (c ClearTopicPermission) apply(t *txn) (Result, error) {
 	if c.All {
-		t.clearTopicPermissions(c.User, c.VHost)
+		removeUnder(t, t.topicPermissions, key(c.VHost, c.User))
 	} else {
 		remove(t, t.topicPermissions, key(c.VHost, c.User, c.Exchange))
 	}
@@ -211,7 +211,7 @@ func (c PutPolicy) apply(t *txn) (Result, error) {
 	if err := cmp.Or(needName("policy", p.Name), needVHost(t, p.VHost)); err != nil {
 		return Result{}, err
 	}
-	return Result{Created: put(t, t.policies, key(p.VHost, policyKind(p.Operator), p.Name), p)}, nil
+	return Result{Created: put(t, t.policies, p)}, nil
 }
 
 func (c DeletePolicy) apply(t *txn) (Result, error) {
@@ -231,7 +231,7 @@ func (c PutParameter) apply(t *txn) (Result, error) {
 			return Result{}, err
 		}
 	}
-	return Result{Created: put(t, t.parameters, key(p.VHost, p.Component, p.Name), p)}, nil
+	return Result{Created: put(t, t.parameters, p)}, nil
 }
 
 func (c DeleteParameter) apply(t *txn) (Result, error) {

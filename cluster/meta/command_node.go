@@ -150,7 +150,7 @@ func (c PutNode) apply(t *txn) (Result, error) {
 	if old, ok := find(t.nodes, n.Name); ok {
 		n.Incarnation, n.Ended = old.Incarnation, old.Ended
 	}
-	return Result{Created: put(t, t.nodes, key(n.Name), n)}, nil
+	return Result{Created: put(t, t.nodes, n)}, nil
 }
 
 func (c SetDraining) apply(t *txn) (Result, error) {
@@ -160,7 +160,7 @@ func (c SetDraining) apply(t *txn) (Result, error) {
 	}
 	n := *old
 	n.Draining = c.Draining
-	put(t, t.nodes, key(n.Name), &n)
+	put(t, t.nodes, &n)
 	return Result{}, nil
 }
 
@@ -287,7 +287,7 @@ func (c StartNode) apply(t *txn) (Result, error) {
 	// Everything that the node owns belongs to an earlier run.
 	t.dropOwned(c.Node, key(c.Node))
 	n.Incarnation, n.Ended = n.Incarnation+1, false
-	put(t, t.nodes, key(c.Node), &n)
+	put(t, t.nodes, &n)
 	return Result{Incarnation: n.Incarnation}, nil
 }
 
@@ -301,7 +301,7 @@ func (c EndOwner) apply(t *txn) (Result, error) {
 	if last, ok := find(t.nodes, c.Owner.Node); ok && last.Incarnation == c.Owner.Incarnation && !last.Ended {
 		n := *last
 		n.Ended = true
-		put(t, t.nodes, key(n.Name), &n)
+		put(t, t.nodes, &n)
 	}
 	return Result{}, nil
 }

@@ -104,7 +104,7 @@ func (c DeclareReplicaGroup) apply(t *txn) (Result, error) {
 	}
 	t.lastGroup++
 	g := &ReplicaGroup{ID: t.lastGroup, Members: members, Preferred: c.Preferred, Size: c.Size, Founders: members}
-	t.putReplicaGroup(g)
+	put(t, t.replicaGroups, g)
 	return Result{Created: true, Group: g}, nil
 }
 
@@ -126,7 +126,7 @@ func (c ChangeReplicaGroup) apply(t *txn) (Result, error) {
 	g := *old
 	g.Size, g.Preferred = cmp.Or(c.Size, old.Size), cmp.Or(c.Preferred, old.Preferred)
 	if g.Size != old.Size || g.Preferred != old.Preferred {
-		t.putReplicaGroup(&g)
+		put(t, t.replicaGroups, &g)
 		old = &g
 	}
 	return Result{Group: t.changeReplicaGroup(old, members)}, nil
@@ -204,8 +204,6 @@ func (c DropReplicaGroup) apply(t *txn) (Result, error) {
 	return Result{}, nil
 }
 
-func (t *txn) putReplicaGroup(g *ReplicaGroup) { put(t, t.replicaGroups, idKey(nil, g.ID), g) }
-
 // changeReplicaGroup sets the members of a group. They must be sorted.
 func (t *txn) changeReplicaGroup(old *ReplicaGroup, members []string) *ReplicaGroup {
 	if slices.Equal(old.Members, members) {
@@ -217,7 +215,7 @@ func (t *txn) changeReplicaGroup(old *ReplicaGroup, members []string) *ReplicaGr
 		g.Founders = nil // a founder that rejoins must not bootstrap the log again
 	}
 	g.Preferred = PreferredOf(members, g.Preferred)
-	t.putReplicaGroup(&g)
+	put(t, t.replicaGroups, &g)
 	return &g
 }
 

@@ -58,16 +58,24 @@ func (k DestinationKind) key() string {
 	return "q"
 }
 
-// sourceKey and destinationKey are the two keys of a binding: sorted by where it comes from, and by
-// where it leads.
+func (v *VHost) key() []byte           { return key(v.Name) }
+func (u *User) key() []byte            { return key(u.Name) }
+func (p *Permission) key() []byte      { return key(p.VHost, p.User) }
+func (p *TopicPermission) key() []byte { return key(p.VHost, p.User, p.Exchange) }
+func (x *Exchange) key() []byte        { return key(x.VHost, x.Name) }
+func (q *Queue) key() []byte           { return key(q.VHost, q.Name) }
+func (b *Binding) key() []byte         { return b.Key() }
+func (p *Policy) key() []byte          { return key(p.VHost, policyKind(p.Operator), p.Name) }
+func (p *Parameter) key() []byte       { return key(p.VHost, p.Component, p.Name) }
+func (n *Node) key() []byte            { return key(n.Name) }
+func (g *ReplicaGroup) key() []byte    { return idKey(nil, g.ID) }
 
 // Key returns a unique key that sorts bindings in the order of State.Bindings.
-func (b *Binding) Key() []byte { return b.sourceKey() }
-
-func (b *Binding) sourceKey() []byte {
+func (b *Binding) Key() []byte {
 	return append(key(b.VHost, b.Source, b.DestinationKind.key(), b.Destination, b.RoutingKey), argumentsDigest(b.Arguments)...)
 }
 
+// destinationKey is like Key, but sorts bindings by destination instead of source.
 func (b *Binding) destinationKey() []byte {
 	return append(key(b.VHost, b.DestinationKind.key(), b.Destination, b.Source, b.RoutingKey), argumentsDigest(b.Arguments)...)
 }

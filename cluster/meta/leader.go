@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // leader is this node's view of who leads. It is immutable, and replaced on every change.
@@ -30,7 +32,7 @@ func (l *leader) answerContext() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	stop := context.AfterFunc(l.ctx, func() {
 		if errors.Is(context.Cause(l.ctx), errLeaderChanged) {
-			sleep(ctx, answerGrace)
+			tasks.Sleep(ctx, answerGrace)
 		}
 		cancel(context.Cause(l.ctx))
 	})
@@ -183,7 +185,7 @@ func (g *Group) takeOver(t *leaderTerm) bool {
 				g.opts.Logger.Warn("a node that cannot apply metadata leads the group", "err", err)
 			}
 		}
-		if !sleep(t.ctx, pause) {
+		if !tasks.Sleep(t.ctx, pause) {
 			return false
 		}
 	}
@@ -197,21 +199,9 @@ func (g *Group) setUp(t *leaderTerm) bool {
 		if err == nil {
 			return true
 		}
-		if !sleep(t.ctx, pause) {
+		if !tasks.Sleep(t.ctx, pause) {
 			return false
 		}
 		g.opts.Logger.Warn("metadata group is not set up yet", "err", err)
-	}
-}
-
-// sleep returns false if ctx ended first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

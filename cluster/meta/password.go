@@ -8,6 +8,7 @@ import (
 	"crypto/subtle"
 	"encoding/base64"
 	"fmt"
+	"hash"
 	"runtime"
 	"slices"
 	"strings"
@@ -60,9 +61,7 @@ func HashPassword(password string) (hash []byte, algorithm string, err error) {
 		return nil, "", fmt.Errorf("%w: password longer than %d bytes", ErrInvalidArgument, MaxPasswordLen)
 	}
 	salt := make([]byte, argonSaltLen)
-	if _, err := rand.Read(salt); err != nil {
-		return nil, "", fmt.Errorf("salt of a password: %w", err)
-	}
+	rand.Read(salt) // never fails
 	sum := argon(password, salt, argonPasses, argonMemory, argonLanes, argonKeyLen)
 	b64 := base64.RawStdEncoding
 	return fmt.Appendf(nil, "$argon2id$v=%d$m=%d,t=%d,p=%d$%s$%s", argon2.Version, argonMemory, argonPasses, argonLanes,
@@ -77,79 +76,47 @@ func HashPasswordAs(password, algorithm string) (hash []byte, _ string, err erro
 		return HashPassword(password)
 	}
 	salt := make([]byte, rabbitSaltLen)
-	if _, err := rand.Read(salt); err != nil {
-		return nil, "", fmt.Errorf("salt of a password: %w", err)
-	}
-	salted := append(slices.Clone(salt), password...)
-	if algorithm == HashSHA512 {
-		sum := sha512.Sum512(salted)
-		return append(salt, sum[:]...), algorithm, nil
-	}
-	sum := sha256.Sum256(salted)
-	return append(salt, sum[:]...), algorithm, nil
+	rand.Read(salt) // never fails
+	return rabbitHash(algorithm, salt, password), algorithm, nil
 }
 
 // rabbitSaltLen is the length in bytes of the salt in front of RabbitMQ's hashes.
 const rabbitSaltLen = 4
 
+var rabbitDigests = map[string]func() hash.Hash{"": sha256.New, HashSHA256: sha256.New, HashSHA512: sha512.New, HashMD5: md5.New}
+
+// rabbitHash returns RabbitMQ's form of a hash: the salt, then the digest of salt and password.
+func rabbitHash(algorithm string, salt []byte, password string) []byte {
+	h := rabbitDigests[algorithm]()
+	h.Write(salt)
+	h.Write([]byte(password))
+	return h.Sum(slices.Clone(salt))
+}
+
 // VerifyPassword reports whether password matches the hash of u. An empty HashAlgorithm means
 // HashSHA256, as in RabbitMQ definitions. Nothing matches if u is nil or has no hash. A rejection
 // takes the same time whatever its reason and the algorithm.
 func VerifyPassword(u *User, password string) bool {
-	if u == nil || len(u.PasswordHash) == 0 || len(password) > MaxPasswordLen {
-		VerifyDummy(password)
-		return false
-	}
-	switch u.HashAlgorithm {
-	case HashArgon2id:
-		ok, wellFormed := verifyArgon(u.PasswordHash, password)
-		if !wellFormed {
-			VerifyDummy(password)
+	switch {
+	case u == nil || len(u.PasswordHash) < rabbitSaltLen || len(password) > MaxPasswordLen:
+	case u.HashAlgorithm == HashArgon2id:
+		if ok, wellFormed := verifyArgon(u.PasswordHash, password); wellFormed {
+			return ok
 		}
-		return ok
-	case HashSHA256, "":
-		salt, rest := cutSalt(u.PasswordHash)
-		sum := sha256.Sum256(append(salt, password...))
-		return equalOrDummy(sum[:], rest, password)
-	case HashSHA512:
-		salt, rest := cutSalt(u.PasswordHash)
-		sum := sha512.Sum512(append(salt, password...))
-		return equalOrDummy(sum[:], rest, password)
-	case HashMD5:
-		salt, rest := cutSalt(u.PasswordHash)
-		sum := md5.Sum(append(salt, password...))
-		return equalOrDummy(sum[:], rest, password)
-	default:
-		VerifyDummy(password)
-		return false
+	case rabbitDigests[u.HashAlgorithm] != nil:
+		got := rabbitHash(u.HashAlgorithm, u.PasswordHash[:rabbitSaltLen], password)
+		if subtle.ConstantTimeCompare(got, u.PasswordHash) == 1 {
+			return true
+		}
 	}
+	VerifyDummy(password)
+	return false
 }
 
 // VerifyDummy takes as long as refusing a wrong password.
 func VerifyDummy(password string) {
-	if len(password) > MaxPasswordLen {
-		password = password[:MaxPasswordLen]
-	}
+	password = password[:min(len(password), MaxPasswordLen)]
 	argon(password, make([]byte, argonSaltLen), argonPasses, argonMemory, argonLanes, argonKeyLen)
-}
-
-// cutSalt splits RabbitMQ's form of a hash: 4 bytes of salt, then the digest of salt and password.
-// The salt is a copy.
-func cutSalt(hash []byte) (salt, sum []byte) {
-	if len(hash) < rabbitSaltLen {
-		return nil, nil
-	}
-	return slices.Clone(hash[:rabbitSaltLen]), hash[rabbitSaltLen:]
-}
-
-// equalOrDummy compares, and makes up the time that argon2 would have taken if the password is
-// wrong.
-func equalOrDummy(a, b []byte, password string) bool {
-	if subtle.ConstantTimeCompare(a, b) == 1 {
-		return true
-	}
-	VerifyDummy(password)
-	return false
 }
 
 func verifyArgon(hash []byte, password string) (ok, wellFormed bool) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/internal/tasks"
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
@@ -154,7 +155,7 @@ func (g *Group) verifyLeader(ctx context.Context) error {
 		}
 		// One old answer is normal. The pause only keeps a change of members from causing a busy
 		// loop.
-		if try > 1 && !sleep(ctx, minPause) {
+		if try > 1 && !tasks.Sleep(ctx, minPause) {
 			return fmt.Errorf("%w: %w", ErrTimeout, context.Cause(ctx))
 		}
 	}

@@ -150,17 +150,13 @@ func (t *txn) restore(m *metav1.SnapshotRecord) error {
 	switch k := m.GetKind().(type) {
 	case *metav1.SnapshotRecord_Vhost:
 		// Not putVHost: the pre-declared exchanges have records of their own.
-		v := decodeVHost(k.Vhost)
-		put(t, t.vhosts, key(v.Name), v)
+		put(t, t.vhosts, decodeVHost(k.Vhost))
 	case *metav1.SnapshotRecord_User:
-		u := decodeUser(k.User)
-		put(t, t.users, key(u.Name), u)
+		put(t, t.users, decodeUser(k.User))
 	case *metav1.SnapshotRecord_Permission:
-		p := decodePermission(k.Permission)
-		put(t, t.permissions, key(p.VHost, p.User), p)
+		put(t, t.permissions, decodePermission(k.Permission))
 	case *metav1.SnapshotRecord_TopicPermission:
-		p := decodeTopicPermission(k.TopicPermission)
-		put(t, t.topicPermissions, key(p.VHost, p.User, p.Exchange), p)
+		put(t, t.topicPermissions, decodeTopicPermission(k.TopicPermission))
 	case *metav1.SnapshotRecord_Exchange:
 		t.putExchange(decodeExchange(k.Exchange))
 	case *metav1.SnapshotRecord_Queue:
@@ -168,16 +164,13 @@ func (t *txn) restore(m *metav1.SnapshotRecord) error {
 	case *metav1.SnapshotRecord_Binding:
 		t.putBinding(decodeBinding(k.Binding))
 	case *metav1.SnapshotRecord_Policy:
-		p := decodePolicy(k.Policy)
-		put(t, t.policies, key(p.VHost, policyKind(p.Operator), p.Name), p)
+		put(t, t.policies, decodePolicy(k.Policy))
 	case *metav1.SnapshotRecord_Parameter:
-		p := decodeParameter(k.Parameter)
-		put(t, t.parameters, key(p.VHost, p.Component, p.Name), p)
+		put(t, t.parameters, decodeParameter(k.Parameter))
 	case *metav1.SnapshotRecord_Node:
-		n := decodeNode(k.Node)
-		put(t, t.nodes, key(n.Name), n)
+		put(t, t.nodes, decodeNode(k.Node))
 	case *metav1.SnapshotRecord_ReplicaGroup:
-		t.putReplicaGroup(decodeReplicaGroup(k.ReplicaGroup))
+		put(t, t.replicaGroups, decodeReplicaGroup(k.ReplicaGroup))
 	default:
 		return fmt.Errorf("%w: unknown snapshot record", ErrIncompatible)
 	}

@@ -86,7 +86,7 @@ func get[T any](t *iradix.Tree[T], parts ...string) T {
 }
 
 // walk yields what lies under a prefix, in key order.
-func walk[T any](t *iradix.Tree[T], prefix []byte) iter.Seq[T] {
+func walk[T any](t interface{ Root() *iradix.Node[T] }, prefix []byte) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		it := t.Root().Iterator()
 		it.SeekPrefix(prefix)
@@ -193,7 +193,7 @@ func (s *State) NumQueues() int { return s.queues.Len() }
 
 // Binding returns the stored binding with the identity of b, or nil if there is none.
 func (s *State) Binding(b *Binding) *Binding {
-	v, _ := s.bindings.Get(b.sourceKey())
+	v, _ := s.bindings.Get(b.Key())
 	return v
 }
 

@@ -1,6 +1,8 @@
 package meta
 
 import (
+	"slices"
+
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 )
 
@@ -86,16 +88,8 @@ func find[T any](t *iradix.Txn[T], parts ...string) (T, bool) {
 }
 
 // under collects what lies under a prefix, in key order.
-func under[T any](t *iradix.Txn[T], prefix []byte) (all []T) {
-	it := t.Root().Iterator()
-	it.SeekPrefix(prefix)
-	for {
-		_, v, ok := it.Next()
-		if !ok {
-			return all
-		}
-		all = append(all, v)
-	}
+func under[T any](t *iradix.Txn[T], prefix []byte) []T {
+	return slices.Collect(walk(t, prefix))
 }
 
 func anyUnder[T any](t *iradix.Txn[T], prefix []byte) bool {
@@ -105,9 +99,9 @@ func anyUnder[T any](t *iradix.Txn[T], prefix []byte) bool {
 	return ok
 }
 
-// put inserts or replaces the entity with key k, and records the change.
-func put[T Entity](t *txn, m *iradix.Txn[T], k []byte, v T) (created bool) {
-	old, replaced := m.Insert(k, v)
+// put inserts or replaces an entity, and records the change.
+func put[T Entity](t *txn, m *iradix.Txn[T], v T) (created bool) {
+	old, replaced := m.Insert(v.key(), v)
 	if replaced {
 		t.changes = append(t.changes, Change{Before: old, After: v})
 	} else {
@@ -116,7 +110,7 @@ func put[T Entity](t *txn, m *iradix.Txn[T], k []byte, v T) (created bool) {
 	return !replaced
 }
 
-// remove deletes the entity with key k, records the change, and reports whether it existed.
+// remove deletes an entity, records the change, and reports whether it existed.
 func remove[T Entity](t *txn, m *iradix.Txn[T], k []byte) bool {
 	old, ok := m.Delete(k)
 	if ok {
@@ -125,10 +119,17 @@ func remove[T Entity](t *txn, m *iradix.Txn[T], k []byte) bool {
 	return ok
 }
 
+// removeUnder removes the entities whose keys start with prefix.
+func removeUnder[T Entity](t *txn, m *iradix.Txn[T], prefix []byte) {
+	for _, e := range under(m, prefix) {
+		remove(t, m, e.key())
+	}
+}
+
 // putQueue and putExchange insert a new entity and index it.
 
 func (t *txn) putQueue(q *Queue) {
-	put(t, t.queues, key(q.VHost, q.Name), q)
+	put(t, t.queues, q)
 	t.queuesByID.Insert(idKey(nil, q.ID), q)
 	t.count(q, 1)
 	if q.Owner != (Owner{}) {
@@ -150,7 +151,7 @@ func (t *txn) putOwn(q *Queue, group uint64) {
 }
 
 func (t *txn) putExchange(x *Exchange) {
-	put(t, t.exchanges, key(x.VHost, x.Name), x)
+	put(t, t.exchanges, x)
 	if x.Owner != (Owner{}) {
 		t.owned.Insert(x.ownedKey(), x)
 	}
@@ -208,7 +209,7 @@ func increase(counts *iradix.Txn[int], k []byte, n int) {
 // takeQueue and takeExchange remove one entity and its indexes, without cascades.
 
 func (t *txn) takeQueue(q *Queue) {
-	remove(t, t.queues, key(q.VHost, q.Name))
+	remove(t, t.queues, q.key())
 	t.queuesByID.Delete(idKey(nil, q.ID))
 	t.count(q, -1)
 	if q.Owner != (Owner{}) {
@@ -217,24 +218,23 @@ func (t *txn) takeQueue(q *Queue) {
 }
 
 func (t *txn) takeExchange(x *Exchange) {
-	remove(t, t.exchanges, key(x.VHost, x.Name))
+	remove(t, t.exchanges, x.key())
 	if x.Owner != (Owner{}) {
 		t.owned.Delete(x.ownedKey())
 	}
 }
 
 func (t *txn) putBinding(b *Binding) (created bool) {
-	k := b.sourceKey()
-	if _, exists := t.bindings.Get(k); exists {
+	if _, exists := t.bindings.Get(b.key()); exists {
 		return false
 	}
-	put(t, t.bindings, k, b)
+	put(t, t.bindings, b)
 	t.bindingsTo.Insert(b.destinationKey(), b)
 	return true
 }
 
 func (t *txn) takeBinding(b *Binding) bool {
-	if !remove(t, t.bindings, b.sourceKey()) {
+	if !remove(t, t.bindings, b.Key()) {
 		return false
 	}
 	t.bindingsTo.Delete(b.destinationKey())
@@ -311,34 +311,20 @@ func (t *txn) dropVHost(name string) {
 	for _, x := range under(t.exchanges, in) {
 		t.takeExchange(x)
 	}
-	for _, p := range under(t.topicPermissions, in) {
-		remove(t, t.topicPermissions, key(p.VHost, p.User, p.Exchange))
-	}
-	for _, p := range under(t.permissions, in) {
-		remove(t, t.permissions, key(p.VHost, p.User))
-	}
-	for _, p := range under(t.policies, in) {
-		remove(t, t.policies, key(p.VHost, policyKind(p.Operator), p.Name))
-	}
-	for _, p := range under(t.parameters, in) {
-		remove(t, t.parameters, key(p.VHost, p.Component, p.Name))
-	}
+	removeUnder(t, t.topicPermissions, in)
+	removeUnder(t, t.permissions, in)
+	removeUnder(t, t.policies, in)
+	removeUnder(t, t.parameters, in)
 	remove(t, t.vhosts, in)
 }
 
 // dropUser deletes a user and its permissions in all vhosts.
 func (t *txn) dropUser(name string) {
 	for _, v := range under(t.vhosts, nil) {
-		t.clearTopicPermissions(name, v.Name)
+		removeUnder(t, t.topicPermissions, key(v.Name, name))
 		remove(t, t.permissions, key(v.Name, name))
 	}
 	remove(t, t.users, key(name))
-}
-
-func (t *txn) clearTopicPermissions(user, vhost string) {
-	for _, p := range under(t.topicPermissions, key(vhost, user)) {
-		remove(t, t.topicPermissions, key(p.VHost, p.User, p.Exchange))
-	}
 }
 
 // predeclared are the exchanges that every vhost has from the start, beside the default exchange.
@@ -360,7 +346,7 @@ func (t *txn) putVHost(v *VHost) (created bool) {
 	} else if t.version >= versionOfChoice {
 		v.Policies = PoliciesFirst
 	}
-	if !put(t, t.vhosts, key(v.Name), v) {
+	if !put(t, t.vhosts, v) {
 		return false
 	}
 	for _, x := range predeclared {

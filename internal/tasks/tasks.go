@@ -66,13 +66,19 @@ func (t *Tasks) PauseStaying(d time.Duration) (next time.Duration, ok bool) {
 }
 
 func pause(ctx context.Context, d time.Duration) (next time.Duration, ok bool) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return NextPause(d), true
-	case <-ctx.Done():
+	if !Sleep(ctx, d) {
 		return 0, false
+	}
+	return NextPause(d), true
+}
+
+// Sleep waits for d. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }
 
