@@ -38,9 +38,6 @@ func (b *Block) Copy() Block {
 	return c
 }
 
-// Reset empties b and keeps the capacity of Records.
-func (b *Block) Reset() { *b = Block{Records: b.Records[:0]} }
-
 // Fits reports whether r may be appended to b. An empty block accepts any record. Otherwise the
 // block must stay within TargetLen, and a large body needs a block of its own.
 func (b *Block) Fits(r *Record) bool {

@@ -110,10 +110,6 @@ func TestBlockCounts(t *testing.T) {
 		if h.Len = uint32(size); err != nil || got != h || !bytes.Equal(records, b.Records) {
 			t.Fatalf("stored and parsed: %+v, %v; want %+v", got, err, h)
 		}
-		b.Reset()
-		if b.Size() != 0 || b.Count != 0 || cap(b.Records) < size {
-			t.Fatalf("after Reset: %d bytes, %d records, room for %d", b.Size(), b.Count, cap(b.Records))
-		}
 	})
 }
 

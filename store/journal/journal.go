@@ -77,12 +77,12 @@ type Journal struct {
 	logs   map[uint64]*Log
 	closed bool
 
-	writes, bytes atomic.Int64
-	trouble       atomic.Pointer[error]
-	writing       atomic.Int64  // clock.Steady at the start of the current write or sync, or 0
-	leaving       chan struct{} // closed by StopWaiting
-	left          sync.Once
-	begun         atomic.Int64 // files put into use, including those found by Open
+	writes  atomic.Int64 // each with a sync
+	trouble atomic.Pointer[error]
+	writing atomic.Int64  // clock.Steady at the start of the current write or sync, or 0
+	leaving chan struct{} // closed by StopWaiting
+	left    sync.Once
+	begun   atomic.Int64 // files put into use, including those found by Open
 }
 
 // stuckTime is how long a write may take before the disk counts as hung.
@@ -106,15 +106,6 @@ func (j *Journal) Trouble() error {
 // StopWaiting makes writes fail instead of waiting for space on a full disk. Call it when shutdown
 // begins.
 func (j *Journal) StopWaiting() { j.left.Do(func() { close(j.leaving) }) }
-
-// Stats are counters since the start.
-type Stats struct {
-	Writes int64 // each with a sync
-	Bytes  int64
-}
-
-// Stats returns the counters.
-func (j *Journal) Stats() Stats { return Stats{j.writes.Load(), j.bytes.Load()} }
 
 // Open opens the journal on opt.Disk, and makes a new one if there are no files. It cuts a damaged
 // journal back to its intact beginning, so the caller must look at [Journal.Loss].

@@ -603,7 +603,7 @@ func BenchmarkStore(b *testing.B) {
 				must(b, <-done)
 			}
 			b.StopTimer()
-			b.ReportMetric(float64(j.Stats().Writes)/float64(b.N), "syncs/op")
+			b.ReportMetric(float64(j.Writes())/float64(b.N), "syncs/op")
 			must(b, j.Close())
 		})
 	}

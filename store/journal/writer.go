@@ -193,7 +193,6 @@ func (w *writer) flush() {
 		w.j.writing.Store(0)
 	}
 	w.j.writes.Add(1)
-	w.j.bytes.Add(int64(len(w.buf)))
 	w.pos += int64(len(w.buf))
 	w.write++
 	w.buf = w.buf[:0]

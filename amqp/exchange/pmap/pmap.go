@@ -55,9 +55,6 @@ func (m Strings[V]) Without(key string) Strings[V] {
 // Each calls visit for every key until it returns false.
 func (m Strings[V]) Each(visit func(key string, v V) bool) { m.root.each(visit) }
 
-// AppendValues appends all values to buf, in the order of Each.
-func (m Strings[V]) AppendValues(buf []V) []V { return m.root.appendValues(buf) }
-
 // IDs is a persistent map from integers to V. Keys are not hashed; sequential ones spread evenly.
 type IDs[V any] struct {
 	root *node[uint64, V]

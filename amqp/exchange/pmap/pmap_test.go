@@ -106,7 +106,7 @@ func TestStringsAndIDs(t *testing.T) {
 	if stopped != 6 {
 		t.Fatalf("visited %d, want 6", stopped)
 	}
-	if a, b := len(s.AppendValues(nil)), len(d.AppendValues(nil)); a != n || b != n {
+	if a, b := len(s.root.appendValues(nil)), len(d.AppendValues(nil)); a != n || b != n {
 		t.Fatalf("%d and %d values, want %d", a, b, n)
 	}
 	for i := range n {
