@@ -129,24 +129,26 @@ func (a *Access) CheckUserID(userID []byte) error {
 // QueueForRead finds a queue for basic.consume and basic.get. Errors: 403 it may not be read, 404
 // it does not exist, 405 it is another connection's exclusive queue.
 func (a *Access) QueueForRead(name string) (queue.Handle, error) {
+	_, h, err := a.readable(name)
+	return h, err
+}
+
+// readable checks the read permission for a queue and finds it.
+func (a *Access) readable(name string) (*meta.Queue, queue.Handle, error) {
 	r := resource{kindQueue, cleanName(name), a.vhost}
 	if err := a.check(auth.Read, r); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	_, h, err := a.reach(r)
-	return h, err
+	return a.reach(r)
 }
 
 // reach finds a queue that the connection may use, and waits for its node if that may only be
 // restarting. Errors: 404, 405.
 func (a *Access) reach(r resource) (*meta.Queue, queue.Handle, error) {
 	a.awaitHome(r)
-	q, h, err := a.broker.finder.queue(r)
+	q, h, err := a.broker.finder.needQueue(r)
 	if err != nil {
 		return nil, nil, err
-	}
-	if q == nil {
-		return nil, nil, errNotFound(r)
 	}
 	if err := a.checkExclusive(q); err != nil {
 		return nil, nil, err

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"hash/maphash"
 	"slices"
@@ -126,22 +127,11 @@ func (b *Broker) SetPermission(ctx context.Context, p meta.Permission) (created 
 // ClearPermission removes a user's permission in a vhost, if any. The user's connections stay open,
 // but every later permission check fails.
 func (b *Broker) ClearPermission(ctx context.Context, user, vhost string) error {
-	if err := checkEntry(b.State(), user, vhost); err != nil {
+	if err := cmp.Or(b.needUser(user), b.needVHost(vhost)); err != nil {
 		return err
 	}
 	_, err := b.cluster.Propose(ctx, meta.ClearPermission{User: user, VHost: vhost})
 	return err
-}
-
-// checkEntry refuses users and vhosts that do not exist.
-func checkEntry(s *meta.State, user, vhost string) error {
-	if s.User(user) == nil {
-		return &meta.NameError{Err: meta.ErrNoUser, Name: user}
-	}
-	if s.VHost(vhost) == nil {
-		return &meta.NameError{Err: meta.ErrNoVHost, Name: vhost}
-	}
-	return nil
 }
 
 // SetTopicPermission restricts the routing keys with which a user may publish and bind on a topic
@@ -157,7 +147,7 @@ func (b *Broker) SetTopicPermission(ctx context.Context, p meta.TopicPermission)
 
 // ClearTopicPermission removes a user's restriction on one exchange, if any.
 func (b *Broker) ClearTopicPermission(ctx context.Context, user, vhost, exchange string) error {
-	if err := checkEntry(b.State(), user, vhost); err != nil {
+	if err := cmp.Or(b.needUser(user), b.needVHost(vhost)); err != nil {
 		return err
 	}
 	_, err := b.cluster.Propose(ctx, meta.ClearTopicPermission{User: user, VHost: vhost, Exchange: exchange})
@@ -166,7 +156,7 @@ func (b *Broker) ClearTopicPermission(ctx context.Context, user, vhost, exchange
 
 // ClearTopicPermissions removes a user's restrictions on all exchanges of a vhost.
 func (b *Broker) ClearTopicPermissions(ctx context.Context, user, vhost string) error {
-	if err := checkEntry(b.State(), user, vhost); err != nil {
+	if err := cmp.Or(b.needUser(user), b.needVHost(vhost)); err != nil {
 		return err
 	}
 	_, err := b.cluster.Propose(ctx, meta.ClearTopicPermission{User: user, VHost: vhost, All: true})
@@ -186,4 +176,18 @@ func (b *Broker) PutPolicy(ctx context.Context, p meta.Policy) (created bool, er
 func (b *Broker) DeletePolicy(ctx context.Context, vhost, name string, operator bool) error {
 	_, err := b.cluster.Propose(ctx, meta.DeletePolicy{VHost: vhost, Name: name, Operator: operator})
 	return err
+}
+
+func (b *Broker) needUser(name string) error {
+	if b.State().User(name) == nil {
+		return &meta.NameError{Err: meta.ErrNoUser, Name: name}
+	}
+	return nil
+}
+
+func (b *Broker) needVHost(name string) error {
+	if b.State().VHost(name) == nil {
+		return &meta.NameError{Err: meta.ErrNoVHost, Name: name}
+	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,45 +26,27 @@ func CheckVHost(v *meta.VHost) error {
 	if len(v.Description) > maxDescription || !utf8.ValidString(v.Description) {
 		return argumentError("vhost", "description", v.Description, fmt.Sprintf("at most %d bytes of UTF-8", maxDescription))
 	}
-	if err := checkTags("vhost", v.Tags); err != nil {
-		return err
-	}
-	return checkQueueTypeName("vhost", "default_queue_type", v.DefaultQueueType)
+	return cmp.Or(checkTags("vhost", v.Tags), checkQueueTypeName("vhost", "default_queue_type", v.DefaultQueueType))
 }
 
 // CheckUser checks a user as PutUser does, without the cost of hashing.
 func CheckUser(name string, s Secret, tags []string) error {
-	if err := checkName("user", "name", name); err != nil {
-		return err
-	}
-	if err := checkTags("user", tags); err != nil {
-		return err
-	}
-	return s.check()
+	return cmp.Or(checkName("user", "name", name), checkTags("user", tags), s.check())
 }
 
 // CheckPermission checks the expressions of a permission.
 func CheckPermission(p *meta.Permission) error {
-	for _, f := range []struct{ name, expr string }{{"configure", p.Configure}, {"write", p.Write}, {"read", p.Read}} {
-		if err := checkPattern("permission", f.name, f.expr); err != nil {
-			return err
-		}
-	}
-	return nil
+	return cmp.Or(checkPattern("permission", "configure", p.Configure),
+		checkPattern("permission", "write", p.Write),
+		checkPattern("permission", "read", p.Read))
 }
 
 // CheckTopicPermission checks the exchange's name and the expressions of a topic permission.
 func CheckTopicPermission(p *meta.TopicPermission) error {
-	if err := checkName("topic permission", "exchange", p.Exchange); err != nil {
-		return err
-	}
-	for _, f := range []struct{ name, expr string }{{"write", p.Write}, {"read", p.Read}} {
-		// Expand first, because {username} alone is not a valid pattern.
-		if err := checkPattern("topic permission", f.name, auth.ExpandTopic(f.expr, p.User, p.VHost)); err != nil {
-			return err
-		}
-	}
-	return nil
+	// Expand first, because {username} alone is not a valid pattern.
+	return cmp.Or(checkName("topic permission", "exchange", p.Exchange),
+		checkPattern("topic permission", "write", auth.ExpandTopic(p.Write, p.User, p.VHost)),
+		checkPattern("topic permission", "read", auth.ExpandTopic(p.Read, p.User, p.VHost)))
 }
 
 // CheckPolicy validates a policy or operator policy. For an invalid value in the definition,
@@ -97,13 +80,9 @@ func CheckParameter(p *meta.Parameter) error {
 	}
 	l, err := ParseLimits(p.Value)
 	if err != nil {
-		return errLimits(p)
+		return argumentError("parameter", "value", redact.Passwords(string(p.Value)), "a JSON object of integers")
 	}
 	return CheckVHostLimits(l)
-}
-
-func errLimits(p *meta.Parameter) error {
-	return argumentError("parameter", "value", redact.Passwords(string(p.Value)), "a JSON object of integers")
 }
 
 // CheckVHostLimits refuses limits that vhosts do not have.
@@ -123,10 +102,7 @@ func checkResourceName(r resource) error {
 // CheckExchange validates the declaration of a new exchange.
 func CheckExchange(vhost string, s *ExchangeSpec) error {
 	r := resource{kindExchange, s.Name, vhost}
-	if err := checkResourceName(r); err != nil {
-		return err
-	}
-	if err := checkExchangeType(s.Type); err != nil {
+	if err := cmp.Or(checkResourceName(r), checkExchangeType(s.Type)); err != nil {
 		return err
 	}
 	return (&Access{vhost: vhost, user: auth.Identity{}.Elevate()}).checkNewExchange(r, s)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -11,7 +12,7 @@ import (
 // them. Limits only refuse new connections and queues; existing ones stay.
 func (b *Broker) SetVHostLimits(ctx context.Context, vhost string, l Limits) error {
 	defer b.admin.lock(vhost)()
-	if err := b.checkVHostLimits(vhost, l); err != nil {
+	if err := cmp.Or(CheckVHostLimits(l), b.needVHost(vhost)); err != nil {
 		return err
 	}
 	return b.setLimits(ctx, limitsParameter(VHostLimitsComponent, vhost), l.encode())
@@ -20,23 +21,10 @@ func (b *Broker) SetVHostLimits(ctx context.Context, vhost string, l Limits) err
 // SetUserLimits is like SetVHostLimits for a user's MaxConnections and MaxChannels.
 func (b *Broker) SetUserLimits(ctx context.Context, user string, l Limits) error {
 	defer b.admin.lock(user)()
-	if err := CheckUserLimits(l); err != nil {
+	if err := cmp.Or(CheckUserLimits(l), b.needUser(user)); err != nil {
 		return err
-	}
-	if b.State().User(user) == nil {
-		return &meta.NameError{Err: meta.ErrNoUser, Name: user}
 	}
 	return b.setLimits(ctx, limitsParameter(UserLimitsComponent, user), l.encode())
-}
-
-func (b *Broker) checkVHostLimits(vhost string, l Limits) error {
-	if err := CheckVHostLimits(l); err != nil {
-		return err
-	}
-	if b.State().VHost(vhost) == nil {
-		return &meta.NameError{Err: meta.ErrNoVHost, Name: vhost}
-	}
-	return nil
 }
 
 // setLimits stores the value of p, or deletes p if that is nil. The caller has locked the name.
@@ -48,7 +36,7 @@ func (b *Broker) setLimits(ctx context.Context, p meta.Parameter, value []byte) 
 	if b.State().Parameter(p.VHost, p.Component, p.Name) == nil {
 		return nil
 	}
-	_, err := b.cluster.Propose(ctx, meta.DeleteParameter{VHost: p.VHost, Component: p.Component, Name: p.Name})
+	err := b.DeleteParameter(ctx, p.VHost, p.Component, p.Name)
 	if errors.Is(err, meta.ErrNoParameter) {
 		return nil
 	}
@@ -71,16 +59,12 @@ func (b *Broker) PutParameter(ctx context.Context, p meta.Parameter) (created bo
 // putVHostLimits replaces a vhost's limits. Negative limits stay in the stored parameter, as in
 // RabbitMQ, because tools read it back and compare.
 func (b *Broker) putVHostLimits(ctx context.Context, p *meta.Parameter) (created bool, err error) {
-	l, err := ParseLimits(p.Value)
-	if err != nil {
-		return false, errLimits(p)
-	}
 	defer b.admin.lock(p.VHost)()
-	if err := b.checkVHostLimits(p.VHost, l); err != nil {
+	if err := b.needVHost(p.VHost); err != nil {
 		return false, err
 	}
 	created = b.State().Parameter(p.VHost, p.Component, p.Name) == nil
-	return created, b.setLimits(ctx, *p, l.json())
+	return created, b.setLimits(ctx, *p, storedLimits(p).json())
 }
 
 // DeleteParameter deletes a runtime parameter.

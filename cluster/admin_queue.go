@@ -21,8 +21,8 @@ import (
 // need not be closed. Errors: *meta.NameError if the vhost does not exist, 403 if user may not use
 // it.
 func (b *Broker) Act(ctx context.Context, user *auth.Identity, vhost string) (*Access, error) {
-	if b.State().VHost(vhost) == nil {
-		return nil, &meta.NameError{Err: meta.ErrNoVHost, Name: vhost}
+	if err := b.needVHost(vhost); err != nil {
+		return nil, err
 	}
 	if user == nil {
 		user = auth.Identity{Name: membership.ActorOf(ctx)}.Elevate()
@@ -36,17 +36,10 @@ func (b *Broker) Act(ctx context.Context, user *auth.Identity, vhost string) (*A
 // Inspect finds a queue that a's user may read. engine is nil if another node leads it. Errors:
 // 403, 404, 405.
 func (a *Access) Inspect(name string) (q *meta.Queue, engine *queue.Queue, err error) {
-	r := resource{kindQueue, cleanName(name), a.vhost}
-	if err := a.check(auth.Read, r); err != nil {
+	if q, _, err = a.readable(name); err != nil {
 		return nil, nil, err
 	}
-	if q, _, err = a.reach(r); err != nil {
-		return nil, nil, err
-	}
-	if e := a.broker.engines.get(q.ID); e != nil {
-		engine = e.queue
-	}
-	return q, engine, nil
+	return q, a.broker.QueueEngine(q.ID), nil
 }
 
 // QueueEngine returns the engine of a queue, nil if another node leads it.

@@ -77,23 +77,15 @@ func ArgumentsOfType(queueType string, args wire.Table) wire.Table {
 // checkQueueType refuses flags that the queue type does not allow, and unsupported types.
 // s.Arguments must be valid.
 func checkQueueType(r resource, s *QueueSpec) error {
-	kind := declaredType(s.Arguments)
-	if kind == typeClassic {
-		return nil
-	}
-	for _, p := range []struct {
-		wrong bool
-		name  string
-	}{
-		{s.AutoDelete, "auto-delete"},
-		{s.Exclusive, "exclusive-owner"},
-		{!s.Durable, "non-durable"},
-	} {
-		if p.wrong {
-			return errPrecondition("invalid property '%s' for %s", p.name, r)
-		}
-	}
-	if kind != typeQuorum {
+	switch kind := declaredType(s.Arguments); {
+	case kind == typeClassic:
+	case s.AutoDelete:
+		return errPrecondition("invalid property 'auto-delete' for %s", r)
+	case s.Exclusive:
+		return errPrecondition("invalid property 'exclusive-owner' for %s", r)
+	case !s.Durable:
+		return errPrecondition("invalid property 'non-durable' for %s", r)
+	case kind != typeQuorum:
 		return errPrecondition("queue type '%s' of %s is not available in this version, only classic and quorum", kind, r)
 	}
 	return nil

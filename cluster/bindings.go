@@ -69,22 +69,17 @@ func (a *Access) bind(b *meta.Binding, args wire.Table) error {
 		return err
 	}
 	from, to := resource{kindExchange, b.Source, a.vhost}, destination(b)
-	x, err := a.broker.finder.exchange(from)
+	x, err := a.broker.finder.needExchange(from)
 	if err != nil {
 		return err
-	}
-	if x == nil {
-		return errNotFound(from)
 	}
 	var q *meta.Queue
 	if to.kind == kindExchange {
 		if err := a.FindExchange(to.name); err != nil {
 			return err
 		}
-	} else if q, _, err = a.broker.finder.queue(to); err != nil {
+	} else if q, _, err = a.broker.finder.needQueue(to); err != nil {
 		return err
-	} else if q == nil {
-		return errNotFound(to)
 	}
 	queueType := ""
 	if q != nil {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -160,24 +161,14 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	if o.NodeID == "" || o.Store == nil {
 		return nil, errors.New("cluster: a broker needs a node id and a store")
 	}
-	if o.Logger == nil {
-		o.Logger = slog.Default()
-	}
-	if o.CommitTimeout == 0 {
-		o.CommitTimeout = 10 * time.Second
-	}
-	if o.NodeTimeout == 0 {
-		o.NodeTimeout = 5 * time.Second
-	}
-	if o.GroupSize == 0 {
-		o.GroupSize = DefaultGroupSize
-	}
+	o.Logger = cmp.Or(o.Logger, slog.Default())
+	o.CommitTimeout = cmp.Or(o.CommitTimeout, 10*time.Second)
+	o.NodeTimeout = cmp.Or(o.NodeTimeout, 5*time.Second)
+	o.GroupSize = cmp.Or(o.GroupSize, DefaultGroupSize)
 	if o.Memory == nil {
 		o.Memory = queue.NewMemory(0, 0)
 	}
-	if o.ReplicaDir == "" {
-		o.ReplicaDir = filepath.Join(o.Meta.Dir, "replicas")
-	}
+	o.ReplicaDir = cmp.Or(o.ReplicaDir, filepath.Join(o.Meta.Dir, "replicas"))
 	b := &Broker{opts: o, log: o.Logger, types: newTypeReview(), routed: make(chan struct{}),
 		tasks: tasks.New()}
 	b.policies.log, b.policies.requeueToBack = b.log, b.opts.RequeueToBack
@@ -186,9 +177,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	o.Meta.OnApply = b.apply
 	o.Meta.ScrubInterval = o.ScrubInterval
 	mark := filepath.Join(o.Meta.Dir, "has-replicas")
-	if o.Meta.Logger == nil {
-		o.Meta.Logger = o.Logger
-	}
+	o.Meta.Logger = cmp.Or(o.Meta.Logger, o.Logger)
 	b.cluster = membership.New(membership.Options{
 		NodeID: o.NodeID, Meta: o.Meta, Tasks: b.tasks, Network: o.Network, Formation: o.Formation, Node: o.Node,
 		RosterFile: o.RosterFile, ReplicaMark: mark, Needed: o.Needed,

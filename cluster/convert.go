@@ -20,12 +20,10 @@ func (a *Access) ConvertQueue(ctx context.Context, name, kind string) error {
 	if err := a.check(auth.Configure, r); err != nil {
 		return err
 	}
-	q, _, err := a.broker.finder.queue(r)
+	q, _, err := a.broker.finder.needQueue(r)
 	switch {
 	case err != nil:
 		return err
-	case q == nil:
-		return errNotFound(r)
 	case q.Type == kind:
 		return nil
 	case q.Type == typeQuorum && kind == typeClassic:

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"strconv"
 
 	"github.com/brokerd/brokerd/amqp/exchange"
@@ -21,17 +22,10 @@ func checkExchangeEquivalence(x *meta.Exchange, s *ExchangeSpec) error {
 	if x.Type != s.Type {
 		return errInequivalent("type", r, "'"+s.Type+"'", "'"+x.Type+"'")
 	}
-	for _, f := range []struct {
-		name              string
-		received, current bool
-	}{
-		{"durable", s.Durable, x.Durable},
-		{"auto_delete", s.AutoDelete, x.AutoDelete},
-		{"internal", s.Internal, x.Internal},
-	} {
-		if err := compareFlag(f.name, r, f.received, f.current); err != nil {
-			return err
-		}
+	if err := cmp.Or(compareFlag("durable", r, s.Durable, x.Durable),
+		compareFlag("auto_delete", r, s.AutoDelete, x.AutoDelete),
+		compareFlag("internal", r, s.Internal, x.Internal)); err != nil {
+		return err
 	}
 	current, err := storedArguments(x.Arguments, r)
 	if err != nil {
@@ -60,10 +54,8 @@ func checkQueueEquivalence(q *meta.Queue, s *QueueSpec, owner connection) error 
 	if q.Exclusive != s.Exclusive || q.Exclusive && !owner.owns(q) {
 		return errLocked(r)
 	}
-	if err := compareFlag("durable", r, s.Durable && !s.Exclusive, q.Durable); err != nil {
-		return err
-	}
-	if err := compareFlag("auto_delete", r, s.AutoDelete, q.AutoDelete); err != nil {
+	if err := cmp.Or(compareFlag("durable", r, s.Durable && !s.Exclusive, q.Durable),
+		compareFlag("auto_delete", r, s.AutoDelete, q.AutoDelete)); err != nil {
 		return err
 	}
 	current, err := storedArguments(q.Arguments, r)

@@ -36,11 +36,6 @@ func errInequivalent(field string, r resource, received, current string) error {
 	return errPrecondition("inequivalent arg '%s' for %s: received %s but current is %s", field, r, received, current)
 }
 
-// errInvalidType refuses an argument that must be a string.
-func errInvalidType(kind, key string, r resource) error {
-	return errPrecondition("invalid type '%s' for arg '%s' in %s", kind, key, r)
-}
-
 var errDefaultExchange = errAccessRefused("operation not permitted on the default exchange")
 
 // errNotAllowed refuses connection.open.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,10 +40,7 @@ func (a *Access) DeclareExchange(s ExchangeSpec) error {
 	if s.Passive {
 		return a.passiveExchange(r)
 	}
-	if err := checkExchangeType(s.Type); err != nil {
-		return err
-	}
-	if err := checkNotDefault(s.Name); err != nil {
+	if err := cmp.Or(checkExchangeType(s.Type), checkNotDefault(s.Name)); err != nil {
 		return err
 	}
 	if err := a.check(auth.Configure, r); err != nil {
@@ -87,12 +85,18 @@ func (a *Access) checkNewExchange(r resource, s *ExchangeSpec) error {
 	if err := exchange.Lookup(s.Type).CheckExchange(s.Arguments); err != nil {
 		return err
 	}
-	v, ok := s.Arguments.Get(alternateExchange)
+	return a.checkTarget(r, s.Arguments, alternateExchange)
+}
+
+// checkTarget checks the optional argument key, which names an exchange that r passes messages to.
+// The user must be allowed to read from r and to write to that exchange.
+func (a *Access) checkTarget(r resource, args wire.Table, key string) error {
+	v, ok := args.Get(key)
 	if !ok {
 		return nil
 	}
 	if v.Kind != wire.KindString {
-		return errInvalidType(v.Kind.String(), alternateExchange, r)
+		return errPrecondition("invalid type '%s' for arg '%s' in %s", v.Kind, key, r)
 	}
 	if err := a.check(auth.Read, r); err != nil {
 		return err

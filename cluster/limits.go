@@ -42,9 +42,9 @@ const (
 )
 
 // limitsOf are the limits that a component may have.
-var limitsOf = map[string][]Limit{
-	VHostLimitsComponent: {MaxConnections, MaxQueues},
-	UserLimitsComponent:  {MaxConnections, MaxChannels},
+var limitsOf = map[string][]string{
+	VHostLimitsComponent: {string(MaxConnections), string(MaxQueues)},
+	UserLimitsComponent:  {string(MaxConnections), string(MaxChannels)},
 }
 
 // limitsParameter returns where the limits of a vhost or user are stored, without their value.
@@ -98,22 +98,15 @@ func storedLimits(p *meta.Parameter) Limits {
 	if p == nil {
 		return nil
 	}
-	limits, err := ParseLimits(p.Value)
-	if err != nil {
-		return nil
-	}
+	limits, _ := ParseLimits(p.Value)
 	return limits
 }
 
 // checkLimits returns an *ArgumentError unless the component has all of these limits.
 func checkLimits(component string, l Limits) error {
 	for _, name := range slices.Sorted(maps.Keys(l)) {
-		if known := limitsOf[component]; !slices.Contains(known, name) {
-			texts := make([]string, len(known))
-			for i, k := range known {
-				texts[i] = string(k)
-			}
-			return argumentError(component, "limit", string(name), "one of "+strings.Join(texts, ", "))
+		if known := limitsOf[component]; !slices.Contains(known, string(name)) {
+			return argumentError(component, "limit", string(name), "one of "+strings.Join(known, ", "))
 		}
 	}
 	return nil
@@ -121,12 +114,8 @@ func checkLimits(component string, l Limits) error {
 
 // encode returns the value to store, without negative limits. It returns nil if none remain.
 func (l Limits) encode() []byte {
-	set := make(Limits, len(l))
-	for k, n := range l {
-		if n >= 0 {
-			set[k] = n
-		}
-	}
+	set := maps.Clone(l)
+	maps.DeleteFunc(set, func(_ Limit, n int64) bool { return n < 0 })
 	return set.json()
 }
 

@@ -116,15 +116,29 @@ func (f *finder) exchange(r resource) (*meta.Exchange, error) {
 	return f.cluster.State().Exchange(r.vhost, r.name), nil
 }
 
+// needQueue is like queue, but a missing queue is an error.
+func (f *finder) needQueue(r resource) (*meta.Queue, queue.Handle, error) {
+	q, h, err := f.queue(r)
+	if err == nil && q == nil {
+		err = errNotFound(r)
+	}
+	return q, h, err
+}
+
+// needExchange is like exchange, but a missing exchange is an error.
+func (f *finder) needExchange(r resource) (*meta.Exchange, error) {
+	x, err := f.exchange(r)
+	if err == nil && x == nil {
+		err = errNotFound(r)
+	}
+	return x, err
+}
+
 // FindExchange checks that an exchange exists, catching up with the cluster if necessary. A
 // publisher calls it after a miss in Routes, and then loads the routes again. Errors are 404 and
 // 541.
 func (a *Access) FindExchange(name string) error {
-	r := resource{kindExchange, name, a.vhost}
-	x, err := a.broker.finder.exchange(r)
-	if err == nil && x == nil {
-		err = errNotFound(r)
-	}
+	_, err := a.broker.finder.needExchange(resource{kindExchange, name, a.vhost})
 	return err
 }
 

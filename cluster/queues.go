@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -130,21 +131,7 @@ func nameQueue(s *QueueSpec, vhost string) error {
 
 // checkNewQueue makes the checks that a redeclare skips.
 func (a *Access) checkNewQueue(r resource, s *QueueSpec) error {
-	if v, ok := s.Arguments.Get(argDeadLetter); ok {
-		if v.Kind != wire.KindString {
-			return errInvalidType(v.Kind.String(), argDeadLetter, r)
-		}
-		if err := a.check(auth.Read, r); err != nil {
-			return err
-		}
-		if err := a.check(auth.Write, resource{kindExchange, v.Str, a.vhost}); err != nil {
-			return err
-		}
-	}
-	if err := checkQueueArguments(r, s.Arguments); err != nil {
-		return err
-	}
-	return checkQueueType(r, s)
+	return cmp.Or(a.checkTarget(r, s.Arguments, argDeadLetter), checkQueueArguments(r, s.Arguments), checkQueueType(r, s))
 }
 
 // makeQueue proposes a new queue. made is false if another client declared it first.
@@ -233,14 +220,10 @@ func (a *Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (messages int,
 // PurgeQueue implements queue.purge (docs/behaviour.md 5.15) and returns the number of ready
 // messages removed.
 func (a *Access) PurgeQueue(name string) (messages int, err error) {
-	r := resource{kindQueue, cleanName(name), a.vhost}
-	if err := a.check(auth.Read, r); err != nil {
-		return 0, err
-	}
-	_, h, err := a.reach(r)
+	h, err := a.QueueForRead(name)
 	if err != nil {
 		return 0, err
 	}
 	messages, err = h.Purge()
-	return messages, a.broker.finder.queueError(err, r)
+	return messages, a.QueueError(err, cleanName(name))
 }

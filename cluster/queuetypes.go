@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // policyQueueType is the policy key that sets the type of queues, whatever clients declare.
@@ -53,12 +54,7 @@ func (b *Broker) awaitTypes() bool {
 	case <-b.tasks.Leaving():
 		return false
 	}
-	select {
-	case <-time.After(typesPause):
-		return true
-	case <-b.tasks.Leaving():
-		return false
-	}
+	return tasks.Sleep(b.tasks.Staying(), typesPause)
 }
 
 // reviewed returns the engines whose type needs to be checked.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"crypto/md5"
 	"crypto/sha256"
 	"crypto/sha512"
@@ -50,14 +51,7 @@ func (s *Secret) check() error {
 		}
 		return nil
 	}
-	return checkHash(s.Hash, s.algorithm())
-}
-
-func (s *Secret) algorithm() string {
-	if s.Algorithm == "" {
-		return meta.HashSHA256
-	}
-	return s.Algorithm
+	return checkHash(s.Hash, cmp.Or(s.Algorithm, meta.HashSHA256))
 }
 
 // stored returns the hash to store for s. It may take tens of milliseconds.
@@ -68,7 +62,7 @@ func (s *Secret) stored() (hash []byte, algorithm string, err error) {
 	if s.Password != "" {
 		return meta.HashPasswordAs(s.Password, s.Algorithm)
 	}
-	return s.Hash, s.algorithm(), nil
+	return s.Hash, cmp.Or(s.Algorithm, meta.HashSHA256), nil
 }
 
 func checkHash(hash []byte, algorithm string) error {

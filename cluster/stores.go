@@ -52,11 +52,9 @@ func (a *Access) ConvertExchange(ctx context.Context, name, kind string) error {
 	if err := a.check(auth.Configure, r); err != nil {
 		return err
 	}
-	x, err := a.broker.finder.exchange(r)
+	x, err := a.broker.finder.needExchange(r)
 	if err != nil {
 		return err
-	} else if x == nil {
-		return errNotFound(r)
 	}
 	stores := a.broker.State().Stores(x)
 	switch {

@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -76,9 +77,7 @@ func (e *pendingEvent) count() int { return max(1, len(e.changes)) }
 
 // New returns a Publisher without listeners.
 func New(o Options) *Publisher {
-	if o.VHost == "" {
-		o.VHost = "/"
-	}
+	o.VHost = cmp.Or(o.VHost, "/")
 	return &Publisher{opts: o, subscribers: make(map[*Subscription]struct{})}
 }
 
@@ -169,10 +168,7 @@ func (p *Publisher) publishPending(e *pendingEvent) {
 		return
 	}
 	for _, c := range e.changes {
-		actor := c.Actor
-		if actor == "" {
-			actor = internalUser
-		}
+		actor := cmp.Or(c.Actor, internalUser)
 		for _, d := range p.describe(c) {
 			p.send(e.at, d.key, append(d.headers, actorField(actor)))
 		}

@@ -1,7 +1,6 @@
 package events
 
 import (
-	"sync"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -19,7 +18,6 @@ type Event struct {
 type Subscription struct {
 	publisher *Publisher
 	c         chan Event
-	once      sync.Once
 	lagged    chan struct{}
 }
 
@@ -62,7 +60,7 @@ func (p *Publisher) notifySubscribers(e Event) {
 		select {
 		case s.c <- e:
 		default:
-			s.once.Do(func() { close(s.lagged) })
+			close(s.lagged)
 			delete(p.subscribers, s)
 		}
 	}

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -168,6 +169,15 @@ func (c *Cluster) Close(ctx, others context.Context) error {
 // Opened returns a channel that is closed once the metadata group is open.
 func (c *Cluster) Opened() <-chan struct{} { return c.opened }
 
+func (c *Cluster) isOpen() bool {
+	select {
+	case <-c.opened:
+		return true
+	default:
+		return false
+	}
+}
+
 // Meta returns the metadata group, or nil if it is not open yet.
 func (c *Cluster) Meta() *meta.Group { return c.meta }
 
@@ -207,9 +217,7 @@ func (c *Cluster) describe() meta.Node {
 	n := c.self
 	c.mu.Unlock()
 	n.Name = c.opts.NodeID
-	if n.DisplayName == "" {
-		n.DisplayName = n.Name
-	}
+	n.DisplayName = cmp.Or(n.DisplayName, n.Name)
 	n.CommandVersion = meta.CommandVersion
 	if c.network != nil {
 		n.Address = c.network.Advertised()

@@ -90,10 +90,8 @@ func (f *formation) makeInitial(ctx context.Context, list []string) (join []stri
 			f.log.Warn("waiting for the first members of the cluster", "initial", list, "missing", missing,
 				"this_node", f.network.Advertised(), "is_listed", self)
 		}
-		select {
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, wait) {
 			return nil, fmt.Errorf("%w: %w; missing of cluster.initial: %v", ErrFormation, context.Cause(ctx), missing)
-		case <-time.After(wait):
 		}
 	}
 }

@@ -67,7 +67,7 @@ func (n *nodes) awaitUp(node string, done <-chan struct{}) {
 		case <-n.cluster.tasks.Leaving():
 			return
 		case <-look.C:
-			if n.ledByOthers() {
+			if n.cluster.isOpen() && !n.cluster.meta.IsLeader() {
 				return
 			}
 		}
@@ -75,13 +75,3 @@ func (n *nodes) awaitUp(node string, done <-chan struct{}) {
 }
 
 const leaderPoll = 500 * time.Millisecond
-
-// ledByOthers reports whether this node certainly does not lead the metadata.
-func (n *nodes) ledByOthers() bool {
-	select {
-	case <-n.cluster.opened:
-		return !n.cluster.meta.IsLeader()
-	default:
-		return false
-	}
-}

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,9 +36,7 @@ func (f *formation) join(ctx context.Context, addresses []string, self meta.Node
 			}
 			failed := fmt.Errorf("%w: %s: %w", ErrFormation, address, plain(err))
 			if errors.Is(err, network.ErrSelf) {
-				if last == nil {
-					last = failed
-				}
+				last = cmp.Or(last, failed)
 				continue
 			}
 			if others, last = true, failed; final(err) {
@@ -52,10 +51,8 @@ func (f *formation) join(ctx context.Context, addresses []string, self meta.Node
 			logged = time.Now()
 			f.log.Warn("still trying to join the cluster", "members", addresses, "error", last)
 		}
-		select {
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, wait) {
 			return "", fmt.Errorf("%w; not tried again: %w", last, context.Cause(ctx))
-		case <-time.After(wait):
 		}
 	}
 }

@@ -150,10 +150,8 @@ func (c *Cluster) Linked(node string, up bool) {
 
 // logLoss logs that a node cannot be reached any more.
 func (n *nodes) logLoss(node, name string) {
-	select {
-	case <-n.cluster.tasks.Leaving():
+	if n.cluster.tasks.Staying().Err() != nil {
 		return // this node is shutting down
-	default:
 	}
 	if s := n.cluster.State(); s != nil {
 		switch m := s.Node(node); {
@@ -187,10 +185,8 @@ func (c *Cluster) Noticed(node string, notice *peerv1.Notice) {
 			o.unsettled = a.GetUnsettled()
 			return true
 		})
-		select {
-		case <-c.opened:
+		if c.isOpen() {
 			c.meta.Committed(a.GetIndex(), a.GetTerm())
-		default:
 		}
 	case notice.GetAlarms() != nil:
 		short, news := notice.GetAlarms().GetNames(), false
@@ -265,13 +261,11 @@ func (c *Cluster) WaitBack(ctx context.Context, node string, limit time.Duration
 		if left <= 0 || done() {
 			return
 		}
-		again := time.NewTimer(min(left, tasks.FirstPause))
 		select {
 		case <-moved:
-		case <-again.C:
+		case <-time.After(min(left, tasks.FirstPause)):
 		case <-ctx.Done():
 		}
-		again.Stop()
 	}
 }
 

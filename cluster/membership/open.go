@@ -107,10 +107,7 @@ func (c *Cluster) awaitLeader(ctx context.Context, form *formation) error {
 			c.log.Warn("waiting for a majority of the cluster", "missing", strings.Join(c.missing(ctx), ", "), "error", cmp.Or(c.meta.Fenced(), err), "advice",
 				"if they have moved, name the address of one in cluster.join; if a majority is gone for good, stop this node and see brokerd recover")
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(tasks.FirstPause):
-		}
+		tasks.Sleep(ctx, tasks.FirstPause)
 	}
 }
 
@@ -157,11 +154,9 @@ func (c *Cluster) awaitVote(ctx context.Context) {
 		if voters := c.meta.Voters(); slices.Contains(voters, c.opts.NodeID) || len(voters) >= meta.MaxVoters {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, tasks.FirstPause) {
 			c.log.Warn("no vote in the cluster yet", "error", context.Cause(ctx))
 			return
-		case <-time.After(tasks.FirstPause):
 		}
 	}
 }

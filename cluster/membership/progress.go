@@ -27,9 +27,7 @@ func (n *nodes) announce(index, term uint64) {
 func (n *nodes) sendStatus(node string, greets bool) {
 	n.sendAlarms(node)
 	n.sendReach()
-	select {
-	case <-n.cluster.opened:
-	default:
+	if !n.cluster.isOpen() {
 		return
 	}
 	n.announcing.Lock()
@@ -145,9 +143,7 @@ func (n *nodes) waitApplied(ctx context.Context, index uint64) {
 			return
 		}
 		if timeout == nil {
-			t := time.NewTimer(limit)
-			defer t.Stop()
-			timeout = t.C
+			timeout = time.After(limit)
 		}
 		select {
 		case <-moved:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -92,9 +91,7 @@ func proposeWithRetry(ctx context.Context, log *slog.Logger, propose func() (met
 		if ctx.Err() == nil {
 			log.Warn("whether the metadata was changed is not known, trying again", "error", err)
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, wait) {
 			return r, err
 		}
 	}

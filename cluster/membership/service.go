@@ -23,12 +23,10 @@ type membershipService struct {
 
 // group returns the metadata group, UNAVAILABLE while there is none.
 func (m *membershipService) group() (*meta.Group, error) {
-	select {
-	case <-m.cluster.opened:
-		return m.cluster.meta, nil
-	default:
+	if !m.cluster.isOpen() {
 		return nil, status.Error(codes.Unavailable, "the node is starting")
 	}
+	return m.cluster.meta, nil
 }
 
 // Forward implements peerv1.MembershipServiceServer.

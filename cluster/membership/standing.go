@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,11 +43,9 @@ func (c *Cluster) checkStanding(ctx context.Context) error {
 		})
 	}
 	asked.Wait()
-	for _, id := range removedFrom {
-		if id != "" {
-			return fmt.Errorf("%w: cluster %s no longer has node %s (%s); it can join again with an empty data directory",
-				ErrRemoved, id, c.describe().DisplayName, c.opts.NodeID)
-		}
+	if id := cmp.Or(removedFrom...); id != "" {
+		return fmt.Errorf("%w: cluster %s no longer has node %s (%s); it can join again with an empty data directory",
+			ErrRemoved, id, c.describe().DisplayName, c.opts.NodeID)
 	}
 	return nil
 }

@@ -84,10 +84,8 @@ func (f *formation) awaitCallers(ctx context.Context, wait time.Duration) (join 
 		if join != nil || !time.Now().Before(end) {
 			return join, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, tasks.FirstPause) {
 			return nil, context.Cause(ctx)
-		case <-time.After(tasks.FirstPause):
 		}
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"net"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -28,10 +30,7 @@ func (n *Network) acceptAll() {
 			if n.limiter.allow("accept") {
 				n.log.Error("cluster listener cannot accept", "error", err)
 			}
-			select {
-			case <-n.life.Done():
-			case <-time.After(acceptPause): // probably out of file descriptors
-			}
+			tasks.Sleep(n.life, acceptPause) // probably out of file descriptors
 			continue
 		}
 		from := hostOf(raw.RemoteAddr())

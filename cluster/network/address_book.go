@@ -2,13 +2,14 @@ package network
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"slices"
-	"sort"
 	"sync"
 
 	"github.com/brokerd/brokerd/internal/durable"
@@ -100,19 +101,13 @@ func (b *addressBook) decode(content []byte) error {
 			return fmt.Errorf("node %q has %d addresses", node, len(e.Addresses))
 		}
 		for _, a := range e.Addresses {
-			if err := (Identity{Node: node, Name: e.Name, Address: a}).check(); err != nil {
-				return err
-			}
-			if err := checkAddress(a); err != nil {
+			if err := cmp.Or(Identity{Node: node, Name: e.Name, Address: a}.check(), checkAddress(a)); err != nil {
 				return err
 			}
 		}
 	}
-	for node, e := range c.Nodes {
-		if node != b.self {
-			b.entries[node] = e
-		}
-	}
+	delete(c.Nodes, b.self)
+	maps.Copy(b.entries, c.Nodes)
 	return nil
 }
 
@@ -147,10 +142,7 @@ func (b *addressBook) learn(id Identity) (moved bool) {
 	if !known && !b.room(id.Node) {
 		return false
 	}
-	name, addresses := old.Name, old.Addresses
-	if id.Name != "" {
-		name = id.Name
-	}
+	name, addresses := cmp.Or(id.Name, old.Name), old.Addresses
 	if !slices.Contains(addresses, id.Address) {
 		addresses = candidates(append([]string{id.Address}, addresses...))
 	}
@@ -230,11 +222,10 @@ func (b *addressBook) known() []Identity {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	all := make([]Identity, 0, len(b.entries))
-	for node := range b.entries {
+	for _, node := range slices.Sorted(maps.Keys(b.entries)) {
 		id, _ := b.describe(node)
 		all = append(all, id)
 	}
-	sort.Slice(all, func(i, j int) bool { return all[i].Node < all[j].Node })
 	return all
 }
 

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,9 +66,7 @@ func (n *Network) connect(ctx context.Context, address string, k kind, want, via
 		if !errors.Is(err, ErrTLS) && !errors.Is(err, ErrWrongSecret) {
 			return c, id, err
 		}
-		if failure == nil {
-			failure = err
-		}
+		failure = cmp.Or(failure, err)
 	}
 	return nil, Identity{}, failure
 }

@@ -91,7 +91,8 @@ type authInfo struct {
 // AuthType implements credentials.AuthInfo.
 func (authInfo) AuthType() string { return "brokerd" }
 
-func (doneHandshake) info(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
+// ServerHandshake implements credentials.TransportCredentials.
+func (doneHandshake) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	e, ok := c.(*conn)
 	if !ok {
 		return nil, nil, fmt.Errorf("%w: a connection without", ErrHandshake)
@@ -105,12 +106,7 @@ func (doneHandshake) info(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
 
 // ClientHandshake implements credentials.TransportCredentials.
 func (h doneHandshake) ClientHandshake(_ context.Context, _ string, c net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return h.info(c)
-}
-
-// ServerHandshake implements credentials.TransportCredentials.
-func (h doneHandshake) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return h.info(c)
+	return h.ServerHandshake(c)
 }
 
 // Info implements credentials.TransportCredentials.

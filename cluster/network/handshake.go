@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"crypto/hkdf"
 	"crypto/hmac"
 	"crypto/rand"
@@ -110,9 +111,7 @@ func (p *handshake) dial(rw io.ReadWriter, k kind, want string) (Identity, error
 	if _, err := rw.Write(message(typeFinal, p.statement(roleFinal, own, t))); err != nil {
 		return Identity{}, err
 	}
-	if own == codeOK {
-		own = verdict
-	}
+	own = cmp.Or(own, verdict)
 	return theirs.id, p.explain(own, theirs, mine.want, k)
 }
 
@@ -143,9 +142,7 @@ func (p *handshake) accept(rw io.ReadWriter, admit func(kind) code) (Identity, k
 	if err != nil {
 		return Identity{}, 0, err
 	}
-	if own == codeOK {
-		own = final
-	}
+	own = cmp.Or(own, final)
 	switch own {
 	case codeNotReady:
 		return theirs.id, theirs.kind, fmt.Errorf("%w: node %s asked for a stream of %s", ErrNotReady, theirs.id.label(), theirs.kind)
@@ -179,11 +176,8 @@ func (p *handshake) readHello(rw io.ReadWriter) (*hello, []byte, error) {
 		return nil, nil, err
 	}
 	if !v.overlaps(p.versions) {
-		err := p.incompatible(v)
-		if _, werr := rw.Write(refusal(codeVersion, p.versions)); werr != nil {
-			err = errors.Join(err, werr)
-		}
-		return nil, nil, err
+		_, err := rw.Write(refusal(codeVersion, p.versions))
+		return nil, nil, errors.Join(p.incompatible(v), err)
 	}
 	h, err := decodeHello(payload)
 	if err != nil {
@@ -219,11 +213,8 @@ func (p *handshake) verify(rw io.ReadWriter, typ byte, role string, t transcript
 			}
 		}
 	}
-	err = p.explain(codeSecret, theirs, "", 0)
-	if _, werr := rw.Write(refusal(codeSecret, p.versions)); werr != nil {
-		err = errors.Join(err, werr)
-	}
-	return 0, err
+	_, err = rw.Write(refusal(codeSecret, p.versions))
+	return 0, errors.Join(p.explain(codeSecret, theirs, "", 0), err)
 }
 
 // expect reads a message of type typ, and converts a refusal to its error. theirs is nil until the

@@ -1,7 +1,9 @@
 package network
 
 import (
+	"cmp"
 	"fmt"
+	"strings"
 	"unicode"
 	"unicode/utf8"
 )
@@ -39,21 +41,13 @@ func (id Identity) check() error {
 	if id.Node == "" {
 		return fmt.Errorf("the node id is empty")
 	}
-	for _, f := range []struct {
-		name, value string
-		limit       int
-	}{
-		{"node id", id.Node, maxID},
-		{"node name", id.Name, maxName},
-		{"cluster id", id.Cluster, maxID},
-		{"address", id.Address, maxAddress},
-		{"release", id.Release, maxRelease},
-	} {
-		if err := checkText(f.name, f.value, f.limit); err != nil {
-			return err
-		}
-	}
-	return nil
+	return cmp.Or(
+		checkText("node id", id.Node, maxID),
+		checkText("node name", id.Name, maxName),
+		checkText("cluster id", id.Cluster, maxID),
+		checkText("address", id.Address, maxAddress),
+		checkText("release", id.Release, maxRelease),
+	)
 }
 
 func checkText(name, value string, limit int) error {
@@ -63,10 +57,8 @@ func checkText(name, value string, limit int) error {
 	if !utf8.ValidString(value) {
 		return fmt.Errorf("the %s %q is not UTF-8", name, value)
 	}
-	for _, r := range value {
-		if !unicode.IsPrint(r) {
-			return fmt.Errorf("the %s %q has characters that cannot be printed", name, value)
-		}
+	if strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return fmt.Errorf("the %s %q has characters that cannot be printed", name, value)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"maps"
 	"sync"
 	"time"
 )
@@ -51,11 +52,7 @@ func (l *limiter) allow(key string) bool {
 		return false
 	}
 	if len(l.last) >= logKeys {
-		for k, at := range l.last {
-			if now.Sub(at) >= logInterval {
-				delete(l.last, k)
-			}
-		}
+		maps.DeleteFunc(l.last, func(_ string, at time.Time) bool { return now.Sub(at) >= logInterval })
 		if len(l.last) >= logKeys {
 			return false // so many keys have a common cause, which is already logged
 		}

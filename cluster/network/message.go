@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -53,24 +54,13 @@ const (
 	kindRelay  kind = 7 // relayed to a third node
 )
 
+var kindNames = map[kind]string{
+	kindProbe: "probe", kindRaft: "raft", kindGRPC: "grpc", kindStream: "stream",
+	kindGroup: "group", kindBeats: "beats", kindRelay: "relay",
+}
+
 func (k kind) String() string {
-	switch k {
-	case kindProbe:
-		return "probe"
-	case kindRaft:
-		return "raft"
-	case kindGRPC:
-		return "grpc"
-	case kindGroup:
-		return "group"
-	case kindStream:
-		return "stream"
-	case kindBeats:
-		return "beats"
-	case kindRelay:
-		return "relay"
-	}
-	return fmt.Sprintf("kind %d", byte(k))
+	return cmp.Or(kindNames[k], fmt.Sprintf("kind %d", byte(k)))
 }
 
 const (
@@ -191,10 +181,7 @@ func decodeHello(payload []byte) (*hello, error) {
 		return nil, fmt.Errorf("%w: a hello that is cut off", ErrHandshake)
 	}
 	h.id.Protocol = v.max
-	if err := h.id.check(); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrHandshake, err)
-	}
-	if err := checkText("id of the wanted node", h.want, maxID); err != nil {
+	if err := cmp.Or(h.id.check(), checkText("id of the wanted node", h.want, maxID)); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrHandshake, err)
 	}
 	return h, nil

@@ -47,11 +47,9 @@ func Compile(policies iter.Seq[*meta.Policy], merge bool) *Set {
 }
 
 // Of compiles the policies of a vhost.
-func Of(s *meta.State, vhost string) *Set { return Compile(s.PoliciesIn(vhost), merges(s, vhost)) }
-
-func merges(s *meta.State, vhost string) bool {
+func Of(s *meta.State, vhost string) *Set {
 	v := s.VHost(vhost)
-	return v == nil || v.MergesPolicies()
+	return Compile(s.PoliciesIn(vhost), v == nil || v.MergesPolicies())
 }
 
 // add puts a policy into a Set that is being made; index completes that.

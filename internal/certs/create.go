@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math/big"
 	"net"
 	"os"
 	"path/filepath"
@@ -176,10 +175,7 @@ type authority struct {
 }
 
 func newAuthority(begin, end time.Time) (*authority, error) {
-	t, err := template("brokerd authority", begin, end)
-	if err != nil {
-		return nil, err
-	}
+	t := &x509.Certificate{Subject: pkix.Name{CommonName: "brokerd authority"}, NotBefore: begin, NotAfter: end}
 	t.IsCA, t.BasicConstraintsValid, t.MaxPathLenZero = true, true, true
 	t.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -202,7 +198,6 @@ func openAuthority(dir string) (*authority, error) {
 		if _, err := os.Lstat(keyPath); err == nil {
 			return nil, fmt.Errorf("%s exists without %s: bring the certificate back, or use another directory", keyPath, CAFile)
 		}
-		return nil, err
 	}
 	if err != nil {
 		return nil, err
@@ -244,10 +239,7 @@ func message(err error) string {
 
 // issue makes a certificate and writes it.
 func (a *authority) issue(w *writer, p Pair, hosts []string, usage []x509.ExtKeyUsage, begin, end time.Time) error {
-	t, err := template(p.Name, begin, end)
-	if err != nil {
-		return err
-	}
+	t := &x509.Certificate{Subject: pkix.Name{CommonName: p.Name}, NotBefore: begin, NotAfter: end}
 	t.KeyUsage = x509.KeyUsageDigitalSignature
 	t.ExtKeyUsage = usage
 	for _, h := range hosts {
@@ -266,19 +258,6 @@ func (a *authority) issue(w *writer, p Pair, hosts []string, usage []x509.ExtKey
 		return err
 	}
 	return w.pair(p.Cert, p.Key, der, key)
-}
-
-func template(name string, begin, end time.Time) (*x509.Certificate, error) {
-	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
-	if err != nil {
-		return nil, err
-	}
-	return &x509.Certificate{
-		SerialNumber: serial,
-		Subject:      pkix.Name{CommonName: name},
-		NotBefore:    begin,
-		NotAfter:     end,
-	}, nil
 }
 
 // writer makes files and remembers which.

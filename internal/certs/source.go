@@ -2,12 +2,13 @@ package certs
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -73,15 +74,11 @@ func (c contents) equal(d contents) bool {
 
 // Load reads the files for the first time. Its error names the field and the file.
 func Load(o Options) (*Source, error) {
-	if o.Logger == nil {
-		o.Logger = slog.Default()
-	}
+	o.Logger = cmp.Or(o.Logger, slog.Default())
 	if o.now == nil {
 		o.now = time.Now
 	}
-	if o.MinVersion < tls.VersionTLS12 {
-		o.MinVersion = tls.VersionTLS12
-	}
+	o.MinVersion = max(o.MinVersion, tls.VersionTLS12)
 	s := &Source{opts: o, log: o.Logger}
 	switch {
 	case o.Cert == "" || o.Key == "":
@@ -198,7 +195,7 @@ func (s *Source) parse(c contents) (*loaded, error) {
 	o := &s.opts
 	pair, err := tls.X509KeyPair(c.cert, c.key)
 	if err != nil {
-		return nil, fmt.Errorf("%s.cert %q and %s.key %q: %w", o.Field, o.Cert, o.Field, o.Key, errors.New(trimPrefix(err)))
+		return nil, fmt.Errorf("%s.cert %q and %s.key %q: %s", o.Field, o.Cert, o.Field, o.Key, strings.TrimPrefix(err.Error(), "tls: "))
 	}
 	config := &tls.Config{
 		Certificates: []tls.Certificate{pair},
@@ -218,9 +215,4 @@ func (s *Source) parse(c contents) (*loaded, error) {
 		}
 	}
 	return &loaded{contents: c, config: config, leaf: pair.Leaf}, nil
-}
-
-// trimPrefix returns the text of an error of crypto/tls without the name of that package.
-func trimPrefix(err error) string {
-	return string(bytes.TrimPrefix([]byte(err.Error()), []byte("tls: ")))
 }
