@@ -57,7 +57,7 @@ func (a *Access) ExplainRoute(name, key string, headers wire.Table) (stops []Rou
 func (a *Access) explainStop(s *meta.State, stop routing.Stop, m *exchange.Message) RouteStop {
 	x := stop.Exchange
 	out := RouteStop{Stop: stop, Type: x.Type()}
-	if x.Def == nil { // every queue is bound to the default exchange by its name
+	if x.Def.Name == "" { // every queue is bound to the default exchange by its name
 		out.Bindings = []RouteBinding{{
 			Binding: &meta.Binding{VHost: a.vhost, Destination: string(m.Key), RoutingKey: string(m.Key)},
 			Matched: len(stop.Queues) > 0,

@@ -72,9 +72,4 @@ func (v *VHost) Explain(x *Exchange, m *exchange.Message) (stops []Stop, queues 
 func (x *Exchange) Alternate() (name string, ok bool) { return x.alternate, x.hasAlternate }
 
 // Type returns the type of the exchange, "direct" for the default one.
-func (x *Exchange) Type() string {
-	if x.Def == nil {
-		return exchange.Direct
-	}
-	return x.Def.Type
-}
+func (x *Exchange) Type() string { return x.Def.Type }

@@ -82,6 +82,8 @@ func TestRoutesExplained(t *testing.T) {
 		step{"POST", "/api/bindings/%2F/e/x/q/q", `{"routing_key": "a.*"}`, 201, ""},
 		step{"POST", "/api/brokerd/explain/%2F", `{"exchange": "x", "routing_key": "a.b"}`, 200, `{"queues":["q"],"unroutable":false,"steps":[{"exchange":"x","type":"topic"`},
 		step{"POST", "/api/brokerd/explain/%2F", `{"exchange": "x", "routing_key": "b"}`, 200, `{"queues":[],"unroutable":true`},
+		step{"POST", "/api/brokerd/explain/%2F", `{"exchange": "", "routing_key": "q"}`, 200, "the routing key is the name of the queue"},
+		step{"POST", "/api/brokerd/explain/%2F", `{"exchange": "", "routing_key": "b"}`, 200, "there is no queue 'b'"},
 		step{"POST", "/api/brokerd/explain/%2F", `{"exchange": "none", "routing_key": "b"}`, 404, "no exchange 'none'"},
 		step{"GET", "/api/brokerd/exchanges/%2F/amq.default", "", 200, `"name":"","type":"direct"`},
 		step{"GET", "/api/brokerd/exchanges/%2F/x", "", 200, `"type":"topic","bindings":1,"in":null,"out":null,"settings":[],"access":{"configure":true`},
