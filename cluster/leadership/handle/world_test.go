@@ -413,15 +413,17 @@ func (l *link) Consume(c *queue.Consumer) error {
 		return queue.ErrUnavailable
 	}
 	l.consumers[c] = s
-	for _, r := range c.Held {
-		s.out.Add(r)
-	}
+	held := slices.Clone(c.Held)
 	l.mu.Unlock()
 	return l.call(func() (func(), error) {
 		err := l.engine.Consume(&s.Consumer)
 		l.mu.Lock()
 		ended := l.ended
-		s.out.Remove(s.Void)
+		if err == nil { // not earlier: end must not requeue what the engine has not granted
+			var void offsets.Set
+			addAll(&void, s.Void)
+			addAll(&s.out, without(held, &void))
+		}
 		l.mu.Unlock()
 		if ended {
 			s.Lost.Store(true)
