@@ -165,9 +165,10 @@ func TestPutLoadReopen(t *testing.T) {
 		t.Fatal("large block differs after reopening")
 	}
 	for _, op := range []*block.Op{transient, spill} {
-		if _, err := s.Load(2, op.Desc); !errors.Is(err, block.ErrCorrupt) {
-			t.Fatalf("block at %d is void after a restart, but loading it gives %v", op.Desc.Base, err)
-		}
+		testwait.Until(t, "the janitor to delete a block that the restart made void", func() bool {
+			_, err := s.Load(2, op.Desc)
+			return errors.Is(err, block.ErrCorrupt)
+		})
 	}
 }
 
