@@ -27,8 +27,7 @@ func TestTimeoutSaysWhy(t *testing.T) {
 	}
 }
 
-// TestDescribe shows that the log has no secrets of requests, also where somebody gives one in
-// vain.
+// TestDescribe checks that the log omits the secrets of requests, even unused ones.
 func TestDescribe(t *testing.T) {
 	t.Parallel()
 	for _, r := range []proto.Message{

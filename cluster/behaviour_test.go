@@ -60,7 +60,8 @@ func TestDocumentedArguments(t *testing.T) {
 		if k := policy.KeyOfArgument(a.Name); k != a.Name {
 			key = "`" + k + "`"
 		}
-		if a.Name == argDeadLetter { // whoever declares the queue gets another text, as the exchange is looked at before
+		// A client gets a different error, because a declare checks the exchange first.
+		if a.Name == argDeadLetter {
 			refused = "invalid type 'signedint'"
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s | `%s` |\n", a.Name, key, v.words, refused)

@@ -8,9 +8,9 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 )
 
-// TestDeletedWhileDeclared has somebody delete a queue before a declare has its answer. One that
-// was there already is looked for again: the name may have been free all the time. One that the
-// declare has made is not made twice, because that would undo the delete.
+// TestDeletedWhileDeclared deletes a queue before a declare is answered. If the queue existed
+// before, the declare retries, since the name may have been free all along. If the declare created
+// it, it does not create it again, which would undo the delete.
 func TestDeletedWhileDeclared(t *testing.T) {
 	t.Parallel()
 	for _, before := range []bool{true, false} {
@@ -41,8 +41,8 @@ func TestDeletedWhileDeclared(t *testing.T) {
 	}
 }
 
-// TestDeletedAgainAndAgain has somebody else make a queue before each look of a declare, and delete
-// it after. The declare succeeds: the queue was there.
+// TestDeletedAgainAndAgain has another client create the queue before each lookup of a declare, and
+// delete it afterwards. The declare succeeds, because the queue existed.
 func TestDeletedAgainAndAgain(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

@@ -14,8 +14,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestLeave lets a node leave: not while nobody can take its queue, and with all messages handed
-// over once somebody can.
+// TestLeave checks that a node cannot leave while no other node can take its queue, and that it
+// hands over all messages once one can.
 func TestLeave(t *testing.T) {
 	t.Parallel() // it waits
 	c := newThree(t)

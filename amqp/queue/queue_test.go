@@ -445,8 +445,8 @@ func TestInline(t *testing.T) {
 	}
 }
 
-// TestReturnIsLate says that a message comes late although the one behind it, which somebody has
-// seen, was returned unseen the next time.
+// TestReturnIsLate checks that a message counts as late if a consumer has seen the next one, even
+// if that one was later returned unseen.
 func TestReturnIsLate(t *testing.T) {
 	q := newQueue(newScriptLog(), nil)
 	publish(q, 0, 2, 16, false)

@@ -34,8 +34,8 @@ func TestWrongPasswordIsRemembered(t *testing.T) {
 	}
 }
 
-// Somebody who tries a thousand passwords of one user has one verification at a time. Others do not
-// wait for him, and he does not for ever.
+// A client that tries a thousand passwords for one user gets one verification at a time. It does
+// not delay other logins, and its own wait is bounded.
 func TestGuessesWaitInLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCredentials()

@@ -150,8 +150,8 @@ type guest struct {
 	*testNode
 	asked   bool // the example is about the node that is asked, and this is it
 	stopped bool
-	// A node that joins another cluster begins anew; whoever started it has it do so. end is closed
-	// when the example is over, joins when nothing more becomes of the node.
+	// A join restarts the node, which is the job of the caller of Start. end is closed when the
+	// example is over, and joins when no further restart can follow.
 	end, joins chan struct{}
 }
 

@@ -14,9 +14,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testdir"
 )
 
-// TestDev starts a development cluster twice with the same data, on other ports the second time, so
-// that all nodes have moved. A start says nothing but what can be done then, also to somebody who
-// wants to see warnings only.
+// TestDev starts a development cluster twice with the same data, the second time on other ports, so
+// that all addresses change. A start prints only usage hints, even at log level warn.
 func TestDev(t *testing.T) {
 	t.Parallel()
 	dir := testdir.New(t)

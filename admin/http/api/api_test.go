@@ -56,8 +56,8 @@ type answer struct {
 	body   string
 }
 
-// ask sends a request as a user whose password is his name, guest if it is empty, and nobody if it
-// is "-".
+// ask sends a request as a user whose password equals the name. An empty name means guest, and "-"
+// means no credentials.
 func (r *rig) ask(user, method, path, body string, headers ...string) answer {
 	r.t.Helper()
 	q, err := nethttp.NewRequestWithContext(r.t.Context(), method, "http://"+r.node.HTTPAddr()+path, strings.NewReader(body))

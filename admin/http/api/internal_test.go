@@ -90,8 +90,8 @@ func TestSlots(t *testing.T) {
 	}
 }
 
-// TestStrangersHoldNoSlot has somebody ask for a session with a large body: it is not read to its
-// end, and takes no place from others meanwhile.
+// TestStrangersHoldNoSlot sends a login request with a large body. The server must not read all of
+// it, nor let it occupy a request slot.
 func TestStrangersHoldNoSlot(t *testing.T) {
 	a := &API{Options: Options{MaxBody: 1 << 20}, calls: make(chan struct{}, 1), routes: newRouteTable(routes)}
 	read, busy := 0, 0
