@@ -30,7 +30,8 @@ import (
 //	   DropReplicaGroup
 //	   DeclareQueue with TwoPriorities
 //	   DeclareExchange with a Group, ConvertQueue with Store, RemoveNode with KeepExchanges
-const CommandVersion = 11
+//	12 shovels, federation, migrations and streams
+const CommandVersion = 12
 
 // versionOfChoice is the version since which vhosts choose how policies apply.
 const versionOfChoice = 4
