@@ -37,6 +37,12 @@ const (
 	OpBarrier
 	// OpSync is an OpBarrier that forces a sync even if the log's sync mode would not.
 	OpSync
+	// OpAppend adds a block to a stream; only a [StreamLog] takes it. Desc.Base must be the stream's
+	// next offset, Desc.Count is the number of offsets that the block takes, at least 1, and
+	// Desc.Size its length. Time must not be less than that of the block before.
+	OpAppend
+	// OpTrim deletes the beginning of a stream; see [TrimOp].
+	OpTrim
 )
 
 // Op is one operation of a group commit. The submitter must not change it or the bytes it refers to
@@ -46,11 +52,12 @@ type Op struct {
 	Kind    OpKind
 	Queue   uint64
 	Desc    Desc
-	Records []byte // OpPut, OpReplace: the records, Desc.Size bytes together with Tail; OpState: Desc.Size bytes
+	Records []byte // OpPut, OpReplace, OpAppend: the records, Desc.Size bytes together with Tail; OpState: Desc.Size bytes
 	Tail    []byte
 	Remove  []Desc
 	Gone    []uint64 // OpGone: bit i of word i/64 is record Base+i
 	Mark    uint64
+	Time    int64 // OpAppend: when the block's last message arrived, in Unix milliseconds
 	// A Lazy op triggers neither a commit nor a sync. It joins the next commit, and waits at most
 	// the log's lazy interval (about 100 ms).
 	Lazy  bool

@@ -25,6 +25,8 @@ import (
 type Options struct {
 	// ID identifies the group. It is never reused.
 	ID uint64
+	// Streams says that the group carries streams instead of quorum queues.
+	Streams bool
 	// Node is this member's id.
 	Node string
 	// Members are the initial members of a new group, including this one. An existing log overrides
