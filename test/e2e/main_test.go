@@ -13,6 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/test/kit/testproc"
+	"github.com/brokerd/brokerd/test/kit/testrabbit"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -27,6 +28,13 @@ var (
 // executable is the brokerd under test. Its directory can be entered by every user, since
 // TestDataDirRefused runs it as nobody.
 var executable string
+
+// rabbit is the RabbitMQ at the far end of shovels and federation links. Each test has its own
+// vhosts there.
+var rabbit = testrabbit.Shared{Options: testrabbit.Options{
+	Version: testrabbit.V4,
+	Plugins: []string{"rabbitmq_shovel_management", "rabbitmq_federation_management", "rabbitmq_federation"},
+}}
 
 func TestMain(m *testing.M) {
 	testwait.OverlapBy(4)
@@ -50,6 +58,7 @@ func TestMain(m *testing.M) {
 		defer remove()
 		executable = file
 		code := m.Run()
+		rabbit.Close()
 		if code == 0 {
 			if err := goleak.Find(); err != nil {
 				fmt.Fprintln(os.Stderr, err)

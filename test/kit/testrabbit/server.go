@@ -1,0 +1,198 @@
+package testrabbit
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/brokerd/brokerd/test/kit/testnet"
+	"github.com/brokerd/brokerd/test/kit/testproc"
+)
+
+// Version is a release of RabbitMQ.
+type Version string
+
+// The releases that tests run against.
+const (
+	V4 Version = "4.2.5"
+	V3 Version = "3.10.8"
+)
+
+// startLimit bounds a start, which is slow on a busy machine.
+const startLimit = 4 * time.Minute
+
+// Options describe a server.
+type Options struct {
+	Version Version
+	Plugins []string // in addition to rabbitmq_management
+	Config  []string // further lines of rabbitmq.conf
+}
+
+// Server is one RabbitMQ node with the administrator guest, whose password is guest. Its processes
+// never outlive the test program.
+type Server struct {
+	// The listeners, as host:port. Stream listens only with the plugin rabbitmq_stream.
+	AMQP, HTTP, Stream string
+
+	dir        string
+	epmd, node testproc.Process
+}
+
+// New starts a server that ends with the test.
+func New(t testing.TB, o Options) *Server {
+	t.Helper()
+	s, err := launch(o.prefix(t), o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(s.close)
+	return s
+}
+
+// Shared is a server for all tests of a package. TestMain calls Close after the tests.
+type Shared struct {
+	Options
+
+	once   sync.Once
+	server *Server
+	err    error
+}
+
+// Get returns the server, and starts it at the first call.
+func (s *Shared) Get(t testing.TB) *Server {
+	t.Helper()
+	prefix := s.prefix(t)
+	s.once.Do(func() { s.server, s.err = launch(prefix, s.Options) })
+	if s.err != nil {
+		t.Fatal(s.err)
+	}
+	return s.server
+}
+
+// Close ends the server, if a test has started it.
+func (s *Shared) Close() {
+	if s.server != nil {
+		s.server.close()
+	}
+}
+
+// prefix returns the directory of the installation.
+func (o Options) prefix(t testing.TB) string {
+	t.Helper()
+	variable := "E2E_RABBITMQ_" + string(o.Version[:1])
+	prefix := os.Getenv(variable)
+	if prefix == "" {
+		// RabbitMQ is optional on a developer's machine. CI always sets the variable.
+		t.Skipf("%s does not name an installation of RabbitMQ %s", variable, o.Version)
+	}
+	return prefix
+}
+
+func launch(prefix string, o Options) (_ *Server, err error) {
+	programs, _ := filepath.Glob(filepath.Join(prefix, "lib/rabbitmq/*bin/rabbitmq-server"))
+	if len(programs) == 0 {
+		return nil, fmt.Errorf("no RabbitMQ in %s", prefix)
+	}
+	free, err := testnet.FreeAddresses(5)
+	if err != nil {
+		return nil, err
+	}
+	s := &Server{AMQP: free[0], HTTP: free[1], Stream: free[2]}
+	if s.dir, err = os.MkdirTemp("", "rabbitmq-test-"); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			s.close()
+		}
+	}()
+	if err := s.configure(o); err != nil {
+		return nil, err
+	}
+	// Erlang would start its port mapper as a daemon that outlives the test.
+	s.epmd.Program, s.epmd.LogFile = filepath.Join(prefix, "bin/epmd"), s.path("epmd.log")
+	s.epmd.Args = []string{"-address", "127.0.0.1", "-port", port(free[3])}
+	s.node.Program, s.node.LogFile = programs[0], s.path("node.log")
+	s.node.Env = []string{
+		"PATH=" + filepath.Join(prefix, "bin") + ":" + os.Getenv("PATH"), "HOME=" + s.dir, "LANG=C.UTF-8",
+		"ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + port(free[3]), "ERL_CRASH_DUMP_SECONDS=0",
+		"ERL_FLAGS=-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
+		"RUNNING_UNDER_SYSTEMD=true", // the script then execs the VM, so signals reach it
+		"RABBITMQ_SERVER_ERL_ARGS=+P 262144 +Q 16384 +sbwt none +sbwtdcpu none +sbwtdio none",
+		"RABBITMQ_NODENAME=rabbit@localhost", "RABBITMQ_DIST_PORT=" + port(free[4]),
+		"RABBITMQ_MNESIA_BASE=" + s.path("data"), "RABBITMQ_LOG_BASE=" + s.path("log"), "RABBITMQ_LOGS=-",
+		"RABBITMQ_CONFIG_FILE=" + s.path("rabbitmq.conf"), "RABBITMQ_CONF_ENV_FILE=" + s.path("env"),
+		"RABBITMQ_ENABLED_PLUGINS_FILE=" + s.path("plugins"), "RABBITMQ_PID_FILE=" + s.path("pid"),
+	}
+	if err := s.epmd.Start(); err != nil {
+		return nil, err
+	}
+	if err := s.epmd.Listening(free[3]); err != nil {
+		return nil, err
+	}
+	return s, s.start()
+}
+
+func (s *Server) configure(o Options) error {
+	config := append([]string{
+		"listeners.tcp.default = " + s.AMQP,
+		"management.tcp.ip = 127.0.0.1",
+		"management.tcp.port = " + port(s.HTTP),
+		"cluster_name = rabbit-" + port(s.AMQP),
+	}, o.Config...)
+	if slices.ContainsFunc(o.Plugins, func(p string) bool { return strings.HasPrefix(p, "rabbitmq_stream") }) {
+		config = append(config, "stream.listeners.tcp.1 = "+s.Stream, "stream.advertised_host = 127.0.0.1")
+	}
+	plugins := strings.Join(append([]string{"rabbitmq_management"}, o.Plugins...), ",")
+	return errors.Join(
+		os.WriteFile(s.path("rabbitmq.conf"), []byte(strings.Join(config, "\n")+"\n"), 0o600),
+		os.WriteFile(s.path("plugins"), []byte("["+plugins+"].\n"), 0o600),
+		os.WriteFile(s.path("env"), nil, 0o600))
+}
+
+func (s *Server) start() error {
+	offset := len(s.Log())
+	if err := s.node.Start(); err != nil {
+		return err
+	}
+	for begin := time.Now(); !strings.Contains(s.node.Log(offset), "Server startup complete"); {
+		if _, err := s.node.Wait(100 * time.Millisecond); err == nil || time.Since(begin) > startLimit {
+			return fmt.Errorf("RabbitMQ has not started:\n%s", s.node.Log(offset))
+		}
+	}
+	return s.node.Listening(s.AMQP)
+}
+
+// Kill ends the server with SIGKILL, and waits until it is gone.
+func (s *Server) Kill() { s.node.Kill() }
+
+// Start starts the server again after Kill, with the same ports and data.
+func (s *Server) Start(t testing.TB) {
+	t.Helper()
+	if err := s.start(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Log returns all that the server has logged.
+func (s *Server) Log() string { return s.node.Log(0) }
+
+func (s *Server) close() {
+	s.node.Kill()
+	s.epmd.Kill()
+	_ = os.RemoveAll(s.dir) // a temporary directory
+}
+
+func (s *Server) path(name string) string { return filepath.Join(s.dir, name) }
+
+func port(address string) string {
+	_, port, _ := net.SplitHostPort(address) // testnet has made the address
+	return port
+}
