@@ -250,3 +250,15 @@ func (r *Record) AppendHiddenKeys(list [][]byte) [][]byte {
 	}
 	return list
 }
+
+// EnvelopeOf returns the envelope of the record at the start of b, or nil if it has none or is
+// damaged. b need not hold the body.
+func EnvelopeOf(b []byte) []byte {
+	if len(b) < PrefixLen || Flags(b[4])&enveloped == 0 {
+		return nil
+	}
+	names := int(b[24]) + int(b[25]) + int(binary.LittleEndian.Uint16(b[26:]))
+	r := Record{Properties: b[min(PrefixLen+names, len(b)):]}
+	r.splitEnvelope()
+	return r.Envelope
+}

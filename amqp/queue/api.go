@@ -255,6 +255,8 @@ type Consumer struct {
 	Priority  int32
 	Prefetch  int // messages, 0 for no limit
 	Receiver  Receiver
+	// Stream is set for a consumer of a stream, and for no other.
+	Stream *Reading
 	// Shared is the prefetch limit of the channel, nil for none. The queue applies it to a
 	// RemoteReceiver.
 	Shared *SharedPrefetch
