@@ -14,6 +14,7 @@ type consumers struct {
 	active *Consumer                // with SingleActive; may be cancelled, see replaceActive
 	left   map[*Consumer]struct{}   // cancelled, not Tracked, with unsettled deliveries
 	holder atomic.Pointer[Consumer] // see Queue.Holders; written by the runner
+	demand *Demand                  // the first watcher, if any
 	joined uint64                   // number of consumers ever attached
 	used   bool                     // the queue has had a consumer
 	// awaitsReturn is set while consumers of an unreachable node may still re-attach.

@@ -203,6 +203,9 @@ func (q *Queue) afterBatch() {
 	q.log.flushDeletes()
 	q.pager.releaseHeld()
 	q.counters.publish(q)
+	if q.consumers.demand != nil {
+		q.consumers.reportDemand()
+	}
 }
 
 // handleAll handles a list of items in order.
