@@ -123,7 +123,7 @@ func (a *api) DeclareExchange(ctx context.Context, r *adminv1.DeclareExchangeReq
 		return nil, err
 	}
 	if exchange.Lookup(x.GetType()) == nil && x.GetType() != exchange.Delayed {
-		return nil, violation("exchange.type", "got %q, want one of %v", x.GetType(), append(exchange.Names(), exchange.Delayed))
+		return nil, violation("exchange.type", "got %q, want one of %v", x.GetType(), exchange.Names())
 	}
 	args, err := tableOf("exchange.arguments", x.GetArguments())
 	if err != nil {

@@ -31,8 +31,8 @@ func checkExchangeEquivalence(x *meta.Exchange, s *ExchangeSpec) error {
 	if err != nil {
 		return err
 	}
-	if x.Type == exchange.Delayed {
-		if err := compareArgument(exchange.DelayedTypeArgument, r, s.Arguments, current); err != nil {
+	if name := typeArguments[x.Type]; name != "" {
+		if err := compareArgument(name, r, s.Arguments, current); err != nil {
 			return err
 		}
 	}
@@ -46,6 +46,9 @@ func checkExchangeEquivalence(x *meta.Exchange, s *ExchangeSpec) error {
 	}
 	return nil
 }
+
+// typeArguments names, by exchange type, a further argument that a redeclare must repeat.
+var typeArguments = map[string]string{exchange.Delayed: exchange.DelayedTypeArgument, exchange.Upstream: exchange.MaxHopsArgument}
 
 // checkQueueEquivalence compares the declare s, from the connection that owner names, with the
 // queue that exists.

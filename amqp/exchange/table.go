@@ -19,6 +19,7 @@ const (
 	LocalRandom    = "x-local-random"
 	Delayed        = "x-delayed-message"
 	RecentHistory  = "x-recent-history"
+	Upstream       = "x-federation-upstream"
 )
 
 // Destination is what a binding leads to. Two destinations with the same ID are the same.
@@ -150,6 +151,7 @@ var types = map[string]*Type{
 	LocalRandom: {Name: LocalRandom, table: of(&oneOf{strategy: byLocalChance}),
 		checkBinding: checkNoKey, checkDestination: checkClassic},
 	RecentHistory: {Name: RecentHistory, table: of(fanout{}), checkExchange: checkHistoryLength},
+	Upstream:      {Name: Upstream, table: newUpstream, ReadsArguments: true, checkExchange: checkMaxHops},
 }
 
 // Lookup returns the type with the given name, or nil if there is none.

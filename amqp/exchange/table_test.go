@@ -433,7 +433,7 @@ func TestCheckBinding(t *testing.T) {
 }
 
 func TestLookup(t *testing.T) {
-	if got := strings.Join(Names(), " "); got != "direct fanout headers topic x-consistent-hash x-delayed-message x-local-random x-modulus-hash x-random x-recent-history" {
+	if got := strings.Join(Names(), " "); got != "direct fanout headers topic x-consistent-hash x-delayed-message x-federation-upstream x-local-random x-modulus-hash x-random x-recent-history" {
 		t.Errorf("types are %s", got)
 	}
 	if Lookup("x-jms-topic") != nil || Lookup("") != nil {

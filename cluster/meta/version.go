@@ -114,6 +114,9 @@ func versionOf(c Command) uint32 {
 			return 3
 		}
 	case DeclareExchange:
+		if c.Exchange.Type == "x-federation-upstream" {
+			return 12
+		}
 		if c.Group != 0 {
 			return versionOfStores
 		}

@@ -351,6 +351,7 @@ func TestRouteDoesNotAllocate(t *testing.T) {
 		f.bind("direct", "k", name)
 		f.bind("fanout", "k", name)
 		f.bind(exchange.RecentHistory, "k", name)
+		f.bind(exchange.Upstream, "k", name)
 		f.bind("topic", "#", name)
 		f.bind("topic", "k.#", name)
 		f.bind("headers", "", name, match)

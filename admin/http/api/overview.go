@@ -156,7 +156,10 @@ func (c *call) ownTotals(n *adminv1.ObjectCounts) (t totals, err error) {
 
 func exchangeTypes() []*object {
 	var list []*object
-	for _, name := range append(exchange.Names(), exchange.Delayed) {
+	for _, name := range exchange.Names() {
+		if name == exchange.Upstream { // only links declare it
+			continue
+		}
 		list = append(list, obj("name", name, "description", "exchange of type "+name, "enabled", true))
 	}
 	return list
