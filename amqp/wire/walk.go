@@ -233,3 +233,9 @@ func translateValue(b []byte) (any bool) {
 	}
 	return any
 }
+
+// CutField splits off the first field of validated table content, which must not be empty.
+func CutField(content []byte) (name []byte, v RawValue, rest []byte) { return nextField(content) }
+
+// CutValue splits off the first element of validated array content, which must not be empty.
+func CutValue(content []byte) (v RawValue, rest []byte) { return nextValue(content) }

@@ -1,0 +1,279 @@
+package convert
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/amqp/wire10"
+)
+
+// AppendAMQP10 appends r, which has 0-9-1 properties, as an encoded AMQP 1.0 message. The body
+// becomes one data section, unless it consists of body sections and has the type "amqp-1.0".
+func AppendAMQP10(dst []byte, r *block.Record) []byte {
+	var p wire.PropertyView
+	if wire.ScanProperties(r.Properties, &p) != nil { // validated at publish; the body still counts
+		p = wire.PropertyView{}
+	}
+	encoded := string(p.Type) == encodedType && isBody(r.Body)
+	if encoded {
+		p.Flags &^= wire.FlagType
+	}
+	dst = appendHeader(dst, &p)
+	dst = appendAnnotations(dst, r, &p)
+	dst = appendProperties(dst, &p)
+	if len(p.Headers) > 0 {
+		before := len(dst)
+		dst = appendMap(wire10.AppendDescriptor(dst, wire10.SectionApplicationProperties), before, &p, inApplicationProperties)
+	}
+	if encoded {
+		return append(dst, r.Body...)
+	}
+	return wire10.AppendData(dst, r.Body)
+}
+
+func isBody(b []byte) bool {
+	var m wire10.Message
+	return wire10.ParseMessage(b, &m) == nil && len(m.Body) == len(b)
+}
+
+func appendHeader(b []byte, p *wire.PropertyView) []byte {
+	if !p.Has(wire.FlagDeliveryMode | wire.FlagPriority | wire.FlagExpiration) {
+		return b
+	}
+	b, start := wire10.Begin(wire10.AppendDescriptor(b, wire10.SectionHeader))
+	b = wire10.AppendBool(b, p.DeliveryMode == 2)
+	if p.Has(wire.FlagPriority) {
+		b = wire10.AppendUbyte(b, p.Priority)
+	} else {
+		b = wire10.AppendNull(b)
+	}
+	if len(p.Expiration) > 0 {
+		if ms, err := strconv.ParseUint(string(p.Expiration), 10, 64); err == nil {
+			b = wire10.AppendUint(b, uint32(min(ms, math.MaxUint32)))
+		}
+	}
+	return wire10.EndFields(b, start)
+}
+
+// Places of a header in a 1.0 message. A lower number is the position of a property.
+const (
+	inAnnotations = wire10.PropertyCount + iota
+	inApplicationProperties
+	inHeadersAnnotation
+)
+
+func placeOf(name []byte, v wire.RawValue, p *wire.PropertyView) int {
+	switch string(name) {
+	case headerCC:
+		if v.Kind == wire.KindArray {
+			return inAnnotations
+		}
+	case annotationExchange, annotationRoutingKey, annotationType, annotationCC, annotationClusterID, annotationHeaders:
+		return inHeadersAnnotation // a header must not pass for an annotation of the broker
+	}
+	if bytes.HasPrefix(name, []byte("x-")) && utf8.Valid(name) && utf8.RuneCount(name) == len(name) {
+		for i := range fields {
+			if string(name) == fields[i].header && !p.Has(fields[i].flag) && restores(i, v) {
+				return i
+			}
+		}
+		return inAnnotations
+	}
+	if v.Kind == wire.KindTable || v.Kind == wire.KindArray {
+		return inHeadersAnnotation
+	}
+	return inApplicationProperties
+}
+
+// restores reports whether v is a value that FromAMQP10 puts into the header of a property. The
+// user id is never restored, because the broker verifies the property but not the header.
+func restores(field int, v wire.RawValue) bool {
+	switch f := &fields[field]; v.Kind {
+	case wire.KindString:
+		text := f.kind == wire10.Null || f.kind == wire10.String || f.kind == wire10.Symbol
+		return text && (f.flag == 0 || len(v.Data) > maxShortLen)
+	case wire.KindBinary:
+		return f.kind == wire10.Null
+	case wire.KindTimestamp:
+		return f.kind == wire10.Timestamp
+	default:
+		return v.Kind == wire.KindUint32 && f.kind == wire10.Uint
+	}
+}
+
+func appendAnnotations(b []byte, r *block.Record, p *wire.PropertyView) []byte {
+	b, start := wire10.Begin(wire10.AppendDescriptor(b, wire10.SectionAnnotations))
+	b = appendStringOrBinary(wire10.AppendSymbol(b, annotationExchange), r.Exchange)
+	b = appendStringOrBinary(wire10.AppendSymbol(b, annotationRoutingKey), r.RoutingKey)
+	if p.Has(wire.FlagType) {
+		b = appendStringOrBinary(wire10.AppendSymbol(b, annotationType), p.Type)
+	}
+	if p.Has(wire.FlagClusterID) {
+		b = appendStringOrBinary(wire10.AppendSymbol(b, annotationClusterID), p.ClusterID)
+	}
+	if len(p.Headers) > 0 {
+		b = appendHeadersOf(b, p, inAnnotations)
+		b = appendMap(wire10.AppendSymbol(b, annotationHeaders), len(b), p, inHeadersAnnotation)
+	}
+	return wire10.EndMap(b, start)
+}
+
+// appendMap appends a map of the headers of one place. If there are none, it returns b[:before].
+func appendMap(b []byte, before int, p *wire.PropertyView, place int) []byte {
+	b, start := wire10.Begin(b)
+	if b = appendHeadersOf(b, p, place); len(b) == start {
+		return b[:before]
+	}
+	return wire10.EndMap(b, start)
+}
+
+func appendHeadersOf(b []byte, p *wire.PropertyView, place int) []byte {
+	for table := p.Headers; len(table) > 0; {
+		name, v, rest := wire.CutField(table)
+		switch table = rest; {
+		case placeOf(name, v, p) != place:
+			continue
+		case place != inAnnotations:
+			b = wire10.AppendString(b, validUTF8(name))
+		case string(name) == headerCC:
+			b = wire10.AppendSymbol(b, annotationCC)
+		default:
+			b = wire10.AppendSymbol(b, name)
+		}
+		b = appendTableValue(b, v)
+	}
+	return b
+}
+
+func appendProperties(b []byte, p *wire.PropertyView) []byte {
+	if p.Flags&^wire.FlagDeliveryMode == 0 {
+		return b
+	}
+	values := [wire10.PropertyCount]wire.RawValue{
+		wire10.MessageID: {Data: p.MessageID}, wire10.CorrelationID: {Data: p.CorrelationID},
+		wire10.ContentType: {Data: p.ContentType}, wire10.ContentEncoding: {Data: p.ContentEncoding},
+		wire10.UserID: {Data: p.UserID}, wire10.GroupID: {Data: p.AppID},
+	}
+	for table := p.Headers; len(table) > 0; {
+		name, v, rest := wire.CutField(table)
+		if place := placeOf(name, v, p); place < len(values) {
+			values[place] = v
+		}
+		table = rest
+	}
+	before, present := len(b), false
+	b, start := wire10.Begin(wire10.AppendDescriptor(b, wire10.SectionProperties))
+	for i := range values {
+		switch has := p.Has(fields[i].flag); {
+		case has && i == wire10.CreationTime:
+			b = appendSeconds(b, p.Timestamp)
+		case has && i == wire10.ReplyTo:
+			var address [len(queuePrefix) + 3*maxShortLen]byte
+			b = wire10.AppendString(b, appendAddress(address[:0], p.ReplyTo))
+		case has || values[i].Kind == wire.KindString:
+			b = appendTextAs(b, fields[i].kind, values[i].Data)
+		case values[i].Kind != 0:
+			b = appendTableValue(b, values[i])
+		default:
+			b = wire10.AppendNull(b)
+			continue
+		}
+		present = true
+	}
+	if !present {
+		return b[:before]
+	}
+	return wire10.EndFields(b, start)
+}
+
+// appendTextAs appends text as a property of the given kind.
+func appendTextAs(b []byte, kind wire10.Kind, text []byte) []byte {
+	switch kind {
+	case wire10.Binary:
+		return wire10.AppendBinary(b, text)
+	case wire10.Symbol:
+		return wire10.AppendSymbol(b, validUTF8(text))
+	case wire10.String:
+		return wire10.AppendString(b, validUTF8(text))
+	}
+	if uuid, ok := parseURN(text); ok {
+		return wire10.AppendUUID(b, uuid)
+	}
+	return appendStringOrBinary(b, text)
+}
+
+func appendStringOrBinary(b, text []byte) []byte {
+	if utf8.Valid(text) {
+		return wire10.AppendString(b, text)
+	}
+	return wire10.AppendBinary(b, text)
+}
+
+// validUTF8 replaces invalid bytes where 1.0 allows only text.
+func validUTF8(text []byte) []byte {
+	if utf8.Valid(text) {
+		return text
+	}
+	return bytes.ToValidUTF8(text, []byte("\uFFFD"))
+}
+
+// appendSeconds appends a 0-9-1 timestamp, clamped to the range of 1.0.
+func appendSeconds(b []byte, seconds uint64) []byte {
+	const limit = math.MaxInt64 / 1000
+	return wire10.AppendTimestamp(b, max(-limit, min(int64(seconds), limit))*1000)
+}
+
+func appendTableValue(b []byte, v wire.RawValue) []byte {
+	switch n, _ := v.Int(); v.Kind {
+	case wire.KindString:
+		return appendStringOrBinary(b, v.Data)
+	case wire.KindBinary:
+		return wire10.AppendBinary(b, v.Data)
+	case wire.KindBool:
+		return wire10.AppendBool(b, v.Data[0] != 0)
+	case wire.KindInt8:
+		return wire10.AppendByte(b, int8(n))
+	case wire.KindUint8:
+		return wire10.AppendUbyte(b, uint8(n))
+	case wire.KindInt16:
+		return wire10.AppendShort(b, int16(n))
+	case wire.KindUint16:
+		return wire10.AppendUshort(b, uint16(n))
+	case wire.KindInt32:
+		return wire10.AppendInt(b, int32(n))
+	case wire.KindUint32:
+		return wire10.AppendUint(b, uint32(n))
+	case wire.KindInt64:
+		return wire10.AppendLong(b, n)
+	case wire.KindFloat:
+		return wire10.AppendFloat(b, float32(v.Value().Float))
+	case wire.KindDouble:
+		return wire10.AppendDouble(b, v.Value().Float)
+	case wire.KindTimestamp:
+		return appendSeconds(b, binary.BigEndian.Uint64(v.Data))
+	case wire.KindDecimal: // as text, because the Go clients cannot decode a 1.0 decimal
+		d := v.Value()
+		return wire10.AppendString(b, fmt.Sprintf("%de-%d", int32(d.Int), d.Scale))
+	case wire.KindTable:
+		b, start := wire10.Begin(b)
+		for table := v.Data; len(table) > 0; {
+			name, inner, rest := wire.CutField(table)
+			b, table = appendTableValue(wire10.AppendString(b, validUTF8(name)), inner), rest
+		}
+		return wire10.EndMap(b, start)
+	case wire.KindArray:
+		b, start := wire10.Begin(b)
+		for array := v.Data; len(array) > 0; {
+			inner, rest := wire.CutValue(array)
+			b, array = appendTableValue(b, inner), rest
+		}
+		return wire10.EndList(b, start)
+	}
+	return wire10.AppendNull(b)
+}

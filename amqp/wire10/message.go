@@ -1,0 +1,164 @@
+package wire10
+
+import "errors"
+
+// Descriptors of a message's sections, in the order that section 3.2 prescribes.
+const (
+	SectionHeader = 0x70 + iota
+	SectionDeliveryAnnotations
+	SectionAnnotations
+	SectionProperties
+	SectionApplicationProperties
+	SectionData
+	SectionSequence
+	SectionValue
+	SectionFooter
+)
+
+// Positions of the fields in the properties section.
+const (
+	MessageID = iota
+	UserID
+	To
+	Subject
+	ReplyTo
+	CorrelationID
+	ContentType
+	ContentEncoding
+	AbsoluteExpiryTime
+	CreationTime
+	GroupID
+	GroupSequence
+	ReplyToGroupID
+	PropertyCount
+)
+
+// sections holds the symbolic descriptor and the type of each section; Null stands for any type.
+var sections = [...]struct {
+	name string
+	kind Kind
+}{
+	{"amqp:header:list", List},
+	{"amqp:delivery-annotations:map", Map},
+	{"amqp:message-annotations:map", Map},
+	{"amqp:properties:list", List},
+	{"amqp:application-properties:map", Map},
+	{"amqp:data:binary", Binary},
+	{"amqp:amqp-sequence:list", List},
+	{"amqp:amqp-value:*", Null},
+	{"amqp:footer:map", Map},
+}
+
+var (
+	errSection     = errors.New("AMQP 1.0 message contains a value that is not a section")
+	errSectionType = errors.New("AMQP 1.0 message has a section of the wrong type")
+	errRepeated    = errors.New("AMQP 1.0 message repeats a section")
+	errBody        = errors.New("AMQP 1.0 message has more than one body")
+)
+
+// Message is a view of an encoded message. An absent section is null.
+type Message struct {
+	Header                Value // list: durable, priority, ttl, first-acquirer, delivery-count
+	DeliveryAnnotations   Value // map
+	Annotations           Value // map
+	Properties            Value // list, from MessageID to ReplyToGroupID
+	ApplicationProperties Value // map
+	Footer                Value // map
+	// Body is the encoded body sections, and BodyStart their position in the message.
+	Body      []byte
+	BodyStart int
+	// Data is the content of the body if that is a single data section, and otherwise nil.
+	Data []byte
+	// Unordered is set if the sections are not in the prescribed order.
+	Unordered bool
+}
+
+// ParseMessage validates b and stores its sections in m, which is unspecified after an error. It
+// leaves two faults to the caller, because a stream stores such messages and its clients read them:
+// a missing body, and sections out of order.
+func ParseMessage(b []byte, m *Message) error {
+	*m = Message{}
+	var seen [len(sections)]bool
+	for pos, previous := 0, uint64(0); ; {
+		section, v, rest, err := parseSection(b[pos:])
+		if err != nil {
+			return err
+		}
+		end := len(b) - len(rest)
+		switch field := m.field(section); {
+		case field != nil && seen[section-SectionHeader]:
+			return errRepeated
+		case field != nil:
+			*field, seen[section-SectionHeader] = v, true
+		case m.Body == nil:
+			m.Body, m.BodyStart = b[pos:end:end], pos
+			if section == SectionData {
+				m.Data = v.data
+			}
+		case section != previous || section == SectionValue:
+			return errBody
+		default:
+			m.Body, m.Data = b[m.BodyStart:end:end], nil
+		}
+		m.Unordered = m.Unordered || section < previous
+		if pos, previous = end, section; pos == len(b) {
+			return nil
+		}
+	}
+}
+
+// field returns where m keeps a section, or nil for a section of the body.
+func (m *Message) field(section uint64) *Value {
+	switch section {
+	case SectionHeader:
+		return &m.Header
+	case SectionDeliveryAnnotations:
+		return &m.DeliveryAnnotations
+	case SectionAnnotations:
+		return &m.Annotations
+	case SectionProperties:
+		return &m.Properties
+	case SectionApplicationProperties:
+		return &m.ApplicationProperties
+	case SectionFooter:
+		return &m.Footer
+	}
+	return nil
+}
+
+func parseSection(b []byte) (section uint64, v Value, rest []byte, err error) {
+	if v, rest, err = Parse(b); err != nil {
+		return 0, v, nil, err
+	}
+	descriptor, v := v.Described()
+	switch descriptor.Kind() {
+	case Ulong:
+		section = descriptor.Uint()
+	case Symbol:
+		for i := range sections {
+			if sections[i].name == string(descriptor.data) {
+				section = SectionHeader + uint64(i)
+			}
+		}
+	}
+	if section < SectionHeader || section > SectionFooter {
+		return 0, v, nil, errSection
+	}
+	if want := sections[section-SectionHeader].kind; want != Null && v.Kind() != Null && v.Kind() != want {
+		return 0, v, nil, errSectionType
+	}
+	return section, v, rest, nil
+}
+
+// OnlyData returns the content of a message that is one data section in the usual encoding. It is
+// a shortcut past [ParseMessage] for the most common message in a stream.
+func OnlyData(b []byte) (data []byte, ok bool) {
+	if len(b) < 4 || b[0] != codeDescribed || b[1] != codeSmallUlong || b[2] != SectionData || kinds[b[3]] != Binary {
+		return nil, false
+	}
+	data, rest, ok := cutData(b[3], b[4:])
+	return data, ok && len(rest) == 0
+}
+
+// AppendData appends a data section, which by itself is a complete message.
+func AppendData(b, data []byte) []byte { return AppendBinary(AppendDescriptor(b, SectionData), data) }
