@@ -280,6 +280,7 @@ type Consumer struct {
 
 	activity atomic.Uint32            // see Activity
 	via      atomic.Pointer[Consumer] // see AttachedAs
+	failure  atomic.Pointer[error]    // see Fail
 
 	// The runner owns the remaining fields.
 	attached   bool

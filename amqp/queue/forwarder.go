@@ -73,7 +73,7 @@ func newForwarder(q *Queue) *forwarder {
 // publish implements Queue.Publish.
 func (g *forwarder) publish(p *Publication) {
 	if !g.follows(p) {
-		p.answer(ErrUnavailable)
+		p.Answer(ErrUnavailable)
 		return
 	}
 	g.mu.RLock()

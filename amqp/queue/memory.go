@@ -42,6 +42,9 @@ func (m *Memory) SetBudget(bytes int64) { m.budget.Store(bytes) }
 // Resident returns the bytes of messages that all queues hold in memory.
 func (m *Memory) Resident() int64 { return m.resident.Load() }
 
+// Charge adds to Resident the bytes that streams cache. A negative number releases them.
+func (m *Memory) Charge(bytes int64) { m.resident.Add(bytes) }
+
 // share returns two thresholds for a queue's resident bytes. Above stored it frees blocks that the
 // log holds. Above unstored it spills the others.
 func (m *Memory) share() (stored, unstored int64) {

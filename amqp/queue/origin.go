@@ -91,7 +91,7 @@ func (og *origins) takeOnce(p *Publication) bool {
 	case from.First-from.Missing > next || len(o.refused) >= maxRefused: // the sender must resend
 		p.Batch.Lose()
 		p.Batch.refuseAll()
-		p.answer(nil)
+		p.Answer(nil)
 		return false
 	case from.First+n <= next:
 		og.answerAgain(p.waiter(), o, Range{from.First, from.First + n - 1})

@@ -11,16 +11,16 @@ func (q *Queue) publish(p *Publication) {
 	case q.state == stateStopped && p.DeadLetters:
 		return // their source keeps them
 	case q.state == stateStopped:
-		p.answer(ErrGone)
+		p.Answer(ErrGone)
 		return
 	case q.state == stateSteppedDown:
-		p.answer(ErrUnavailable)
+		p.Answer(ErrUnavailable)
 		return
 	case q.state == stateGone && p.DeadLetters && p.Origin != nil: // their source may reroute them
-		p.answer(ErrUnavailable)
+		p.Answer(ErrUnavailable)
 		return
 	case q.state == stateGone || b.Count == 0: // a deleted queue confirms
-		p.answer(nil)
+		p.Answer(nil)
 		return
 	}
 	if q.forwarder != nil {
@@ -94,8 +94,9 @@ func (p *Publication) waiter() waiter {
 	return waiter{batch: p.Batch, seqs: p.Seqs, flow: p.Flow, bytes: p.Block.Size(), source: p.Source}
 }
 
-// answer completes p without queueing it: it confirms p if err is nil and refuses it otherwise.
-func (p *Publication) answer(err error) {
+// Answer completes p for an engine: it confirms p if err is nil and refuses it otherwise. After
+// ErrUnavailable the sender may resend it.
+func (p *Publication) Answer(err error) {
 	w := p.waiter()
 	w.done(err)
 }

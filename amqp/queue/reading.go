@@ -51,3 +51,14 @@ type Filter struct {
 	Values     []string
 	Unfiltered bool // also select messages without a filter value
 }
+
+// Fail records why a stream cannot serve c any further. Receiver.Cancelled follows.
+func (c *Consumer) Fail(err error) { c.failure.Store(&err) }
+
+// Failure returns the error given to Fail, or nil.
+func (c *Consumer) Failure() error {
+	if err := c.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}

@@ -15,7 +15,13 @@ import (
 // Each subqueue writes its own entries, so it has its own state for each sender. If only some
 // priorities of a publication were committed, a resend adds exactly the others.
 type sequences struct {
-	q     *Queue
+	q *Queue
+	Senders
+}
+
+// Senders remembers how far each sender's numbers have come, see Origin. The zero value knows none.
+// Its exported methods serve streams, which have one subqueue and refuse no message.
+type Senders struct {
 	known few.Map[senderID, *senderSequence]
 	used  uint64 // counts lookups, as a clock for senderSequence.used
 }
@@ -75,10 +81,13 @@ func (st *sequences) takeIn(p *Publication) bool {
 	if from == nil {
 		return true
 	}
-	s := st.of(from)
+	s, evict := st.of(from, st.q.opts.LogID)
+	if evict != nil {
+		st.q.opts.Log.Submit(evict)
+	}
 	first, last := from.First, from.First+uint64(p.Block.Count)-1
-	if s == nil || first-from.Missing > s.received+1 || s.crowded() { // the sender must resend
-		p.answer(ErrUnavailable)
+	if s.mustResend(from) {
+		p.Answer(ErrUnavailable)
 		return false
 	}
 	p.numbers = &numbers{senderSequence: s, last: last}
@@ -93,21 +102,27 @@ func (st *sequences) takeIn(p *Publication) bool {
 	return !repeated || st.takeRest(p)
 }
 
-// of returns the state of a sender, or nil if from belongs to its previous run.
-func (st *sequences) of(from *Origin) *senderSequence {
+// mustResend reports whether a publication is out of turn. s may be nil.
+func (s *senderSequence) mustResend(from *Origin) bool {
+	return s == nil || from.First-from.Missing > s.received+1 || s.crowded()
+}
+
+// of returns the state of a sender, or nil if from belongs to its previous run. evict, if not nil,
+// deletes the state of another sender from the queue's log.
+func (st *Senders) of(from *Origin, queue uint64) (_ *senderSequence, evict *block.Op) {
 	st.used++
 	id := senderID{from.Publisher, from.Queue & senderMask}
 	s := st.known.Get(id)
 	if s == nil {
 		if st.known.Len() >= maxOrigins {
-			st.forget()
+			evict = st.forget(queue)
 		}
 		s = st.add(id)
 	}
 	switch from.Run {
 	case s.run:
 	case s.past:
-		return nil
+		return nil, evict
 	default:
 		s.begin(from.Run)
 	}
@@ -119,7 +134,7 @@ func (st *sequences) of(from *Origin) *senderSequence {
 			g.refused = g.refused[1:]
 		}
 	}
-	return s
+	return s, evict
 }
 
 // senders returns, for a conversion to a classic queue, the number up to which each sender's
@@ -145,7 +160,7 @@ func (st *sequences) senders() (list []MovedSender) {
 	return list
 }
 
-func (st *sequences) add(id senderID) *senderSequence {
+func (st *Senders) add(id senderID) *senderSequence {
 	s := &senderSequence{id: id}
 	st.known.Set(id, s)
 	return s
@@ -181,8 +196,8 @@ func (s *senderSequence) hasRefused() bool {
 	return slices.ContainsFunc(s.subs, func(g *progress) bool { return g != nil && len(g.refused) > 0 })
 }
 
-// forget evicts the least recently used sender.
-func (st *sequences) forget() {
+// forget evicts the least recently used sender. It returns the op that deletes its state, or nil.
+func (st *Senders) forget(queue uint64) *block.Op {
 	var oldest *senderSequence
 	for _, s := range st.known.All() {
 		if oldest == nil || s.used < oldest.used {
@@ -196,9 +211,10 @@ func (st *sequences) forget() {
 			remove = append(remove, block.Desc{Base: oldest.id.state(uint64(sub))})
 		}
 	}
-	if len(remove) > 0 {
-		st.q.opts.Log.Submit(&block.Op{Kind: block.OpState, Queue: st.q.opts.LogID, Lazy: true, Remove: remove})
+	if len(remove) == 0 {
+		return nil
 	}
+	return &block.Op{Kind: block.OpState, Queue: queue, Lazy: true, Remove: remove}
 }
 
 // track returns the index in senderSequence.subs for a subqueue. The slots of a timing wheel share
@@ -386,6 +402,14 @@ func isSequence(s block.State) bool {
 
 // recover loads the stored sender sequences.
 func (st *sequences) recover(states []block.State) {
+	if err := st.Recover(states, len(st.q.backlog.subqueues)); err != nil {
+		st.q.fault("the log has a damaged state", err)
+	}
+}
+
+// Recover loads the senders' states, which have the top bit of their names set, and ignores others.
+// It skips a damaged one and returns block.ErrCorrupt in the end.
+func (st *Senders) Recover(states []block.State, subqueues int) (err error) {
 	for _, v := range states {
 		if !isSequence(v) {
 			continue
@@ -393,12 +417,12 @@ func (st *sequences) recover(states []block.State) {
 		g, subs := decodeProgress(v.Value), []int{int(v.Desc.Base >> sequenceShift & 0xff)}
 		if g == nil && isOrigin(v) { // converted by an older release: one number for all priorities
 			g, subs = &progress{run: binary.LittleEndian.Uint64(v.Value), taken: binary.LittleEndian.Uint64(v.Value[8:])}, nil
-			for sub := range st.q.backlog.subqueues {
+			for sub := range subqueues {
 				subs = append(subs, sub)
 			}
 		}
 		if g == nil {
-			st.q.fault("the log has a damaged state", block.ErrCorrupt)
+			err = block.ErrCorrupt
 			continue
 		}
 		id := senderID{v.Desc.Base&publisherState != 0, v.Desc.Base & senderMask}
@@ -411,4 +435,24 @@ func (st *sequences) recover(states []block.State) {
 			s.set(sub, &own)
 		}
 	}
+	return err
+}
+
+// Take accepts count records for a stream, of which the first repeated ones are duplicates. state
+// must be stored together with the others. It is nil if the sender must resend all.
+func (st *Senders) Take(from *Origin, count int, log block.StreamLog, stream uint64) (repeated int, state *block.Op) {
+	s, evict := st.of(from, stream)
+	if evict != nil {
+		log.Submit(evict)
+	}
+	if s.mustResend(from) {
+		return 0, nil
+	}
+	g, last := s.in(0), from.First+uint64(count)-1
+	if g.taken >= from.First {
+		repeated = int(min(g.taken, last) - from.First + 1)
+	}
+	s.received, g.taken = max(s.received, last), max(g.taken, last)
+	note := sequenceNote{s, s.id.state(0), *g}
+	return repeated, note.op(stream)
 }

@@ -197,3 +197,19 @@ func End(p *queue.Piece) uint64 {
 	}
 	return p.First + uint64(p.Count)
 }
+
+// encode returns the encoded form of r with the entries of k in place of its own.
+func (k *Packer) encode(r block.Record) []byte {
+	packed := k.Record()
+	r.Envelope, r.Body = packed.Envelope, packed.Body
+	return block.AppendRecord(make([]byte, 0, r.Len()), &r)
+}
+
+// valid reports whether the envelope of p describes its body.
+func (p *Packed) valid() bool {
+	entries, messages, size := 0, 0, 0
+	for e := range p.All() {
+		entries, messages, size = entries+1, messages+e.Messages(), size+len(e.Wire)
+	}
+	return entries == p.Entries && messages == p.Messages && size == len(p.Body) && p.CRC == crc32.ChecksumIEEE(p.Body)
+}

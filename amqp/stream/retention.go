@@ -1,0 +1,124 @@
+package stream
+
+import (
+	"math"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
+)
+
+// Settings are the limits of a stream, which policies may change. A limit must be positive to apply.
+type Settings struct {
+	MaxAge int64 // in milliseconds
+	// MaxBytes bounds Stats.Bytes, except that the last block stays whatever its size.
+	MaxBytes int64
+}
+
+// Pauses before retention runs, in milliseconds.
+const (
+	// minTrimPause bounds the rate of trims, and gives readers at the end of a small stream time.
+	minTrimPause = 250
+	// maxTrimPause bounds the effect of a jump of the clock, and is the pause after an error.
+	maxTrimPause = 10_000
+)
+
+// retention is the timer that trims the stream.
+type retention struct {
+	timer   *time.Timer // nil if no run is planned
+	due     int64
+	running bool
+	failed  bool // the last run
+}
+
+// Configure changes the limits.
+func (s *Stream) Configure(set Settings) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.settings = set
+	s.maxAge.Store(set.MaxAge)
+	s.planRetention()
+}
+
+// horizon returns the earliest time of arrival that is not too old.
+func (s *Stream) horizon() int64 {
+	if age := s.maxAge.Load(); age > 0 {
+		return s.opts.Now() - age
+	}
+	return math.MinInt64
+}
+
+// oversized reports whether the size limit calls for a trim. mu is held.
+func (s *Stream) oversized() bool {
+	return s.settings.MaxBytes > 0 && s.bounds.Bytes > s.settings.MaxBytes && s.bounds.First < s.bounds.LastBlock
+}
+
+// planRetention sets the timer, unless it fires early enough. mu is held.
+func (s *Stream) planRetention() {
+	r := &s.retention
+	if !s.begun || s.ended != nil || r.running || s.bounds.First == s.bounds.Next || s.settings.MaxAge <= 0 && !s.oversized() {
+		return
+	}
+	now, pause := s.opts.Now(), int64(minTrimPause)
+	if r.failed {
+		pause = maxTrimPause
+	} else if !s.oversized() {
+		pause = max(pause, min(s.settings.MaxAge-max(now-s.bounds.FirstTime, 0), maxTrimPause)+1)
+	}
+	if r.timer == nil || now+pause < r.due {
+		stopTimer(&r.timer)
+		r.timer, r.due = time.AfterFunc(time.Duration(pause)*time.Millisecond, s.retain), now+pause
+	}
+}
+
+// retain trims the stream to its limits.
+func (s *Stream) retain() {
+	if s.enter() != nil {
+		return
+	}
+	defer s.working.Done()
+	s.mu.Lock()
+	stopTimer(&s.retention.timer)
+	s.retention.running = true
+	bounds, oversized, keep := s.bounds, s.oversized(), s.settings.MaxBytes
+	s.mu.Unlock()
+
+	first, err := s.oldest(bounds)
+	if err == nil && oversized {
+		var fits block.StreamPlace
+		fits, err = s.opts.Log.SeekBytes(s.opts.ID, keep)
+		first = max(first, min(fits.Offset, bounds.LastBlock))
+	}
+	if err == nil {
+		_, err = s.trim(first)
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil && s.ended == nil && !s.retention.failed {
+		s.logError("old messages of a stream cannot be removed", err)
+	}
+	s.retention.running, s.retention.failed = false, err != nil
+	s.planRetention()
+}
+
+// oldest returns the first offset that is not too old.
+func (s *Stream) oldest(b block.StreamBounds) (uint64, error) {
+	return s.locate(queue.Position{Kind: queue.AtTime, Time: s.horizon()}, b)
+}
+
+// trim removes the messages before first, and returns their number.
+func (s *Stream) trim(first uint64) (uint64, error) {
+	before := s.first.Load()
+	if first <= before {
+		return 0, nil
+	}
+	place, err := s.opts.Log.SeekOffset(s.opts.ID, first)
+	if err != nil {
+		return 0, err
+	}
+	return place.Offset - before, s.commit(func() error {
+		s.opts.Log.Submit(block.TrimOp(s.opts.ID, place))
+		return nil
+	})
+}

@@ -1,0 +1,242 @@
+package stream
+
+import (
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/clock"
+)
+
+// Options configure a Stream for its lifetime.
+type Options struct {
+	ID    uint64
+	Name  string // for logs, and the routing key of messages from the stream protocol
+	Epoch uint64 // see queue.Options
+	// Log keeps the messages. It may fail an op during Submit, but not complete one.
+	Log      block.StreamLog
+	Lead     queue.Lead // may be nil
+	Cache    *Cache     // shared by the streams of a node; nil for one of its own
+	Settings Settings
+	Now      func() int64 // Unix milliseconds; nil means clock.Now
+	Logger   *slog.Logger
+}
+
+// Stream is the engine of a stream that this node leads.
+type Stream struct {
+	opts    Options
+	done    chan struct{}  // closed when ended is set
+	loads   chan struct{}  // holds a token for each read from the log
+	working sync.WaitGroup // readers, requests and retention; grows under mu, until ended is set
+	cached  []*extent      // ascending by next; guarded by Cache.mu
+	meter   meter
+	// first and maxAge repeat bounds.First and settings.MaxAge, which readers check for each piece.
+	first  atomic.Uint64
+	maxAge atomic.Int64
+
+	mu       sync.Mutex // guards the rest, and orders the calls of Log.Submit
+	ended    error      // queue.ErrGone or queue.ErrUnavailable; nil while the engine runs
+	silent   bool       // consumers are not told of the end
+	begun    bool
+	settings Settings
+	bounds   block.StreamBounds // as of the last commit
+	// readable is the end of the last block that had its chance to enter the cache. bounds.Next may
+	// be ahead while the log reports a group of commits.
+	readable uint64
+	grown    chan struct{} // closed when readable grows; nil while no reader waits
+
+	next    uint64 // offset of the next message to be submitted
+	time    int64  // of the last block submitted
+	open    *write // the last block submitted, until it is committed
+	senders queue.Senders
+
+	publishers, offsets names
+	unsaved             map[*named]struct{} // offsets that wait for saveTimer
+	saveTimer           *time.Timer
+
+	readers   map[*queue.Consumer]*reader
+	consumers int // the readers that receive messages
+	groups    map[string]*group
+	damage    damage
+	retention retention
+}
+
+var (
+	_ queue.Handle = (*Stream)(nil)
+	_ Caller       = (*Stream)(nil)
+)
+
+// New makes an engine from what the log has committed. It serves publishers and readers at once.
+func New(o Options) *Stream {
+	if o.Now == nil {
+		o.Now = clock.Now
+	}
+	if o.Cache == nil {
+		o.Cache = NewCache(nil)
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	s := &Stream{opts: o, done: make(chan struct{}), loads: make(chan struct{}, maxLoads),
+		readers: make(map[*queue.Consumer]*reader), groups: make(map[string]*group), unsaved: make(map[*named]struct{})}
+	var states []block.State
+	if r := o.Log.Recovered(o.ID); r != nil {
+		states = r.States
+	}
+	s.publishers, s.offsets = recoverNames(publisherState, states), recoverNames(offsetState, states)
+	if err := s.senders.Recover(states, 1); err != nil {
+		s.logError("the log has a damaged state", err)
+	}
+	s.refresh()
+	s.next, s.readable, s.time = s.bounds.Next, s.bounds.Next, s.bounds.LastTime
+	s.Configure(o.Settings)
+	return s
+}
+
+// refresh follows a commit. mu is held.
+func (s *Stream) refresh() {
+	s.bounds = s.opts.Log.StreamBounds(s.opts.ID)
+	s.first.Store(s.bounds.First)
+	s.planRetention()
+}
+
+// Begin reports that the previous leader's consumers have had time to return. Groups choose their
+// active members, and retention runs, only from then on.
+func (s *Stream) Begin() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.begun = true
+	for _, g := range s.groups {
+		s.elect(g)
+	}
+	s.planRetention()
+}
+
+// ID implements queue.Handle.
+func (s *Stream) ID() uint64 { return s.opts.ID }
+
+// Epoch returns Options.Epoch.
+func (s *Stream) Epoch() uint64 { return s.opts.Epoch }
+
+// EngineID is 0, because the log holds the senders' numbers. See queue.Queue.EngineID.
+func (s *Stream) EngineID() uint64 { return 0 }
+
+// AllBack is a no-op, because a stream has no unsettled deliveries.
+func (s *Stream) AllBack() {}
+
+// Claim returns held as void, because a stream has no unsettled deliveries.
+func (s *Stream) Claim(held []queue.Range) (void, taken []queue.Range, err error) {
+	_, err = s.Status()
+	return held, nil, err
+}
+
+// Settle implements queue.Handle. It changes nothing.
+func (s *Stream) Settle(v *queue.Settlement) {
+	if v.Done != nil {
+		go v.Done()
+	}
+}
+
+// Get implements queue.Handle. It fails with ErrUnsupported.
+func (s *Stream) Get(bool) (queue.Piece, int, bool, error) {
+	return queue.Piece{}, 0, false, ErrUnsupported
+}
+
+// Purge implements queue.Handle. It fails with ErrUnsupported; see OpTrim.
+func (s *Stream) Purge() (int, error) { return 0, ErrUnsupported }
+
+// Touch implements queue.Handle. Streams do not expire.
+func (s *Stream) Touch() {}
+
+// Status implements queue.Handle. As for a quorum queue, it counts messages before their commit.
+func (s *Stream) Status() (queue.Status, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return queue.Status{Ready: int(s.next - s.bounds.First), Consumers: s.consumers}, s.ended
+}
+
+// PrepareDelete implements queue.Handle. Like RabbitMQ it ignores ifEmpty and reports no messages,
+// so the stream need not pause.
+func (s *Stream) PrepareDelete(ifUnused, _ bool) (int, error) {
+	status, err := s.Status()
+	if err == nil && ifUnused && status.Consumers > 0 {
+		err = queue.ErrInUse
+	}
+	return 0, err
+}
+
+// Resume implements queue.Handle.
+func (s *Stream) Resume() {}
+
+// Drop implements queue.Handle.
+func (s *Stream) Drop() {
+	if s.end(queue.ErrGone, false) {
+		s.opts.Log.DropQueue(s.opts.ID)
+	}
+}
+
+// StepDown ends the engine at the end of its epoch, and waits for reads in progress. Consumers
+// receive Cancelled, and later calls fail with queue.ErrUnavailable.
+func (s *Stream) StepDown() {
+	s.end(queue.ErrUnavailable, false)
+	s.working.Wait()
+}
+
+// Retire is StepDown for an engine whose log still works.
+func (s *Stream) Retire() {
+	s.FlushGone()
+	s.StepDown()
+}
+
+// Stop is Retire without notifying the consumers.
+func (s *Stream) Stop() {
+	s.FlushGone()
+	s.end(queue.ErrUnavailable, true)
+	s.working.Wait()
+}
+
+// end returns false if the engine had ended before. The log answers the writes in flight.
+func (s *Stream) end(why error, silent bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ended != nil {
+		return false
+	}
+	s.ended, s.silent = why, silent
+	close(s.done)
+	for _, r := range s.readers {
+		r.stop()
+	}
+	stopTimer(&s.saveTimer)
+	stopTimer(&s.retention.timer)
+	return true
+}
+
+func stopTimer(t **time.Timer) {
+	if *t != nil {
+		(*t).Stop()
+		*t = nil
+	}
+}
+
+// locked calls fn with mu held, unless the engine has ended.
+func (s *Stream) locked(fn func() error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ended != nil {
+		return s.ended
+	}
+	return fn()
+}
+
+// enter adds the caller to working, unless the engine has ended.
+func (s *Stream) enter() error {
+	return s.locked(func() error { s.working.Add(1); return nil })
+}
+
+func (s *Stream) logError(msg string, err error) {
+	s.opts.Logger.Error(msg, "queue", s.opts.Name, "queue_id", s.opts.ID, "error", err)
+}
