@@ -90,8 +90,8 @@ func checkPattern(entity, field, expr string) error {
 
 // checkQueueTypeName checks the default queue type of a vhost; empty stands for none.
 func checkQueueTypeName(entity, field, name string) error {
-	if name != "" && name != typeClassic && name != typeQuorum {
-		return argumentError(entity, field, name, "classic or quorum, the types that this version has")
+	if name != "" && name != typeClassic && name != typeQuorum && name != typeStream {
+		return argumentError(entity, field, name, "classic, quorum or stream")
 	}
 	return nil
 }

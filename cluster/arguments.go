@@ -22,7 +22,7 @@ const (
 const (
 	typeClassic = meta.TypeClassic
 	typeQuorum  = meta.TypeQuorum
-	typeStream  = "stream"
+	typeStream  = meta.TypeStream
 )
 
 // rabbitTypeName returns RabbitMQ's name for a queue type in reply texts and events.
@@ -74,19 +74,16 @@ func ArgumentsOfType(queueType string, args wire.Table) wire.Table {
 	return append(of, wire.Field{Name: argQueueType, Value: wire.String(queueType)})
 }
 
-// checkQueueType refuses flags that the queue type does not allow, and unsupported types.
-// s.Arguments must be valid.
+// checkQueueType refuses flags that the queue type does not allow. s.Arguments must be valid.
 func checkQueueType(r resource, s *QueueSpec) error {
-	switch kind := declaredType(s.Arguments); {
-	case kind == typeClassic:
+	switch {
+	case declaredType(s.Arguments) == typeClassic:
 	case s.AutoDelete:
 		return errPrecondition("invalid property 'auto-delete' for %s", r)
 	case s.Exclusive:
 		return errPrecondition("invalid property 'exclusive-owner' for %s", r)
 	case !s.Durable:
 		return errPrecondition("invalid property 'non-durable' for %s", r)
-	case kind != typeQuorum:
-		return errPrecondition("queue type '%s' of %s is not available in this version, only classic and quorum", kind, r)
 	}
 	return nil
 }

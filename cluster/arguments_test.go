@@ -138,8 +138,7 @@ func TestDeclareChecksArguments(t *testing.T) {
 		{"stream", QueueSpec{Arguments: stream}, property("non-durable")},
 		{"quorum exclusive", QueueSpec{Durable: true, Exclusive: true, Arguments: quorum}, property("exclusive-owner")},
 		{"quorum auto-delete", QueueSpec{Durable: true, AutoDelete: true, Arguments: quorum}, property("auto-delete")},
-		{"stream durable", QueueSpec{Durable: true, Arguments: stream},
-			"PRECONDITION_FAILED - queue type 'stream' of queue 'ka' in vhost '/' is not available in this version, only classic and quorum"},
+		{"stream durable", QueueSpec{Durable: true, Arguments: stream}, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			c.s.Name = "ka"

@@ -52,7 +52,7 @@ func (a *Access) replicate(ctx context.Context, r resource, q *meta.Queue, size 
 		if now := a.broker.cluster.State().QueueByID(q.ID); now != nil && now.Group == 0 {
 			q = now // an earlier attempt may have moved it
 		}
-		group, err := a.replicaGroup(q.Leader, size)
+		group, err := a.replicaGroup(placement{leader: q.Leader, size: size})
 		if err = groups.Refuse(leadership.ErrCannotConvert, err); errors.Is(err, groups.ErrTryLater) {
 			return 0, err
 		} else if err != nil {

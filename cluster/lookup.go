@@ -90,7 +90,7 @@ func (a *Access) Exists(queueID uint64) bool {
 // IsQuorum reports whether a queue is a quorum queue. It does not block.
 func (a *Access) IsQuorum(queueID uint64) bool {
 	q := a.broker.applying.Load().QueueByID(queueID)
-	return q != nil && q.Group != 0
+	return q != nil && q.StorageType() == typeQuorum
 }
 
 // queue is like find, but catches up with the cluster before it reports a queue as missing.

@@ -9,7 +9,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// MembersChange adds or removes one node as a replica of quorum queues.
+// MembersChange adds or removes one node as a replica of quorum queues and streams.
 type MembersChange struct {
 	Node   string // id
 	Remove bool
@@ -108,7 +108,7 @@ func leavesGroup(s *meta.State, def, next *meta.ReplicaGroup, n int) bool {
 		return true
 	}
 	for g := range s.ReplicaGroups() {
-		if g.Preferred == next.Preferred && g.Size == next.Size && slices.Equal(g.Members, next.Members) {
+		if g.Preferred == next.Preferred && g.Size == next.Size && g.Streams == def.Streams && slices.Equal(g.Members, next.Members) {
 			return n == 1
 		}
 	}

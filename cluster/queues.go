@@ -137,10 +137,14 @@ func (a *Access) checkNewQueue(r resource, s *QueueSpec) error {
 // makeQueue proposes a new queue. made is false if another client declared it first.
 func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, err error) {
 	kind := declaredType(s.Arguments)
-	if kind == typeQuorum {
-		if err := a.broker.State().CheckReplicas(); err != nil {
-			return nil, false, errPrecondition("queue type '%s' of %s is not available yet: %v", kind, r, err)
-		}
+	switch kind {
+	case typeQuorum:
+		err = a.broker.State().CheckReplicas()
+	case typeStream:
+		err = a.broker.State().CheckStreams()
+	}
+	if err != nil {
+		return nil, false, errPrecondition("queue type '%s' of %s is not available yet: %v", kind, r, err)
 	}
 	ctx, cancel := context.WithTimeout(a.broker.tasks.Context(), a.broker.opts.CommitTimeout)
 	defer cancel()
@@ -176,8 +180,8 @@ func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, 
 		if s.Turn > 0 {
 			leader = a.broker.leaders.PlaceInTurn(s.Turn)
 		}
-		if declared.Type == typeQuorum {
-			result, err := a.proposeReplicated(&declared.Group, leader.Node, a.broker.groupSize(a.vhost, s.Name, s.Arguments), propose)
+		if kind != typeClassic {
+			result, err := a.proposeReplicated(&declared.Group, a.broker.placementOf(&declared, s.Arguments, leader.Node), propose)
 			return leader, result, err
 		}
 		declared.Leader = leader.Node

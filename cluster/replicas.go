@@ -24,8 +24,8 @@ const (
 	policyGroupSize = "target-group-size"
 )
 
-// withDefaultType adds x-queue-type to a declaration without one if the default type is quorum and
-// the flags allow it (docs/behaviour.md 5.11). It must not be used for server-named queues.
+// withDefaultType adds x-queue-type to a declaration without one if the default type is replicated
+// and the flags allow it (docs/behaviour.md 5.11). It must not be used for server-named queues.
 func (a *Access) withDefaultType(s *QueueSpec) {
 	if s.Classic || !s.Durable || s.Exclusive || s.AutoDelete {
 		return
@@ -33,7 +33,7 @@ func (a *Access) withDefaultType(s *QueueSpec) {
 	if _, ok := s.Arguments.Get(argQueueType); ok {
 		return
 	}
-	if kind := a.broker.QueueTypeIn(a.vhost); kind == meta.TypeQuorum {
+	if kind := a.broker.QueueTypeIn(a.vhost); kind == typeQuorum || kind == typeStream {
 		s.Arguments = append(s.Arguments[:len(s.Arguments):len(s.Arguments)], wire.Field{Name: argQueueType, Value: wire.String(kind)})
 	}
 }
@@ -74,16 +74,35 @@ func (b *Broker) groupSizeBy(effective policy.Effective, args wire.Table) int {
 	return int(min(size, MaxGroupSize))
 }
 
-// replicaGroup returns the ID of a Raft group with the given preferred leader and size, creating
-// one if necessary.
-func (a *Access) replicaGroup(leader string, size int) (uint64, error) {
+// placement describes the Raft group that a queue is to be in.
+type placement struct {
+	leader  string // the preferred one
+	size    int
+	streams bool
+}
+
+// placementOf returns the placement of a new quorum queue or stream.
+func (b *Broker) placementOf(q *meta.Queue, args wire.Table, leader string) placement {
+	if !q.IsStream() {
+		return placement{leader: leader, size: b.groupSize(q.VHost, q.Name, args)}
+	}
+	size := int64(b.opts.GroupSize)
+	if set, _ := policy.QueueSettings(args, b.Policies(q.VHost).ForQueue(q.Name, q.Type)); set.InitialClusterSize > 0 {
+		size = set.InitialClusterSize
+	}
+	return placement{leader: leader, size: int(min(size, MaxGroupSize)), streams: true}
+}
+
+// replicaGroup returns the ID of a Raft group that matches p, creating one if necessary.
+func (a *Access) replicaGroup(p placement) (uint64, error) {
 	s := a.broker.State()
 	for g := range s.ReplicaGroups() {
-		if g.Preferred == leader && g.Size == size {
+		if g.Preferred == p.leader && g.Size == p.size && g.Streams == p.streams {
 			return g.ID, nil
 		}
 	}
-	r, err := a.propose(meta.DeclareReplicaGroup{Members: s.ReplicaMembers(leader, size), Preferred: leader, Size: size})
+	r, err := a.propose(meta.DeclareReplicaGroup{Members: s.ReplicaMembers(p.leader, p.size), Preferred: p.leader, Size: p.size,
+		Streams: p.streams})
 	if err != nil {
 		return 0, err
 	}
@@ -92,9 +111,9 @@ func (a *Access) replicaGroup(leader string, size int) (uint64, error) {
 
 // proposeReplicated sets *group and calls propose. It retries with another group if the removal of
 // a node has deleted the first.
-func (a *Access) proposeReplicated(group *uint64, leader string, size int, propose func() (meta.Result, error)) (r meta.Result, err error) {
+func (a *Access) proposeReplicated(group *uint64, p placement, propose func() (meta.Result, error)) (r meta.Result, err error) {
 	for range maxDeclareAttempts {
-		if *group, err = a.replicaGroup(leader, size); err != nil {
+		if *group, err = a.replicaGroup(p); err != nil {
 			return meta.Result{}, err
 		}
 		if r, err = propose(); !errors.Is(err, meta.ErrNoReplicaGroup) {
@@ -125,7 +144,7 @@ func (f *finder) errLeaderless(q *meta.Queue, r resource) error {
 			}
 		}
 	}
-	text := fmt.Sprintf("quorum %s has no leader at the moment", r)
+	text := fmt.Sprintf("%s %s has no leader at the moment", q.StorageType(), r)
 	if len(missing) > 0 {
 		text += "; members that cannot be reached: " + strings.Join(missing, ", ")
 	}

@@ -153,9 +153,9 @@ func TestDefaultQueueType(t *testing.T) {
 	must(t, err)
 	_, err = a.DeclareQueue(quorumSpec("before"))
 	want(t, err, "PRECONDITION_FAILED - inequivalent arg 'x-queue-type' for queue 'before' in vhost '/': received 'quorum' but current is 'classic'")
-	if _, err := n.PutVHost(t.Context(), meta.VHost{Name: "v", DefaultQueueType: "stream"}); err == nil ||
-		err.Error() != `vhost: default_queue_type: got "stream", want classic or quorum, the types that this version has` {
-		t.Errorf("default type stream: %v", err)
+	if _, err := n.PutVHost(t.Context(), meta.VHost{Name: "v", DefaultQueueType: "lazy"}); err == nil ||
+		err.Error() != `vhost: default_queue_type: got "lazy", want classic, quorum or stream` {
+		t.Errorf("default type lazy: %v", err)
 	}
 }
 

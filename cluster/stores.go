@@ -28,7 +28,7 @@ func (a *Access) proposeExchange(x meta.Exchange, args wire.Table) (meta.Result,
 			"vhost", x.VHost, "exchange", x.Name, "reason", err)
 		return a.propose(c)
 	}
-	return a.proposeReplicated(&c.Group, b.leaders.Place(false).Node, b.groupSizeBy(effective, args),
+	return a.proposeReplicated(&c.Group, placement{leader: b.leaders.Place(false).Node, size: b.groupSizeBy(effective, args)},
 		func() (meta.Result, error) { return a.propose(c) })
 }
 

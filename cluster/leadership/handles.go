@@ -88,6 +88,15 @@ func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 	return u
 }
 
+// StreamHandle is like Handle, but gives access to the methods for streams. It returns nil if q is
+// deleted.
+func (l *Leaders) StreamHandle(q *meta.Queue) *handle.Queue {
+	if u, ok := l.Handle(q).(*usedQueue); ok {
+		return u.Queue
+	}
+	return nil
+}
+
 // follow points u at the queue's leader. attached is called once the clients are attached, or it is
 // clear that they will not be soon. If the leader is unreachable, follow returns false and does not
 // call attached. leaderOrder is held.

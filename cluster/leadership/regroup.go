@@ -20,7 +20,8 @@ const leaderTime = 10 * time.Second
 func (l *Leaders) Regroup(ctx context.Context, what error, q *meta.Queue, from, want *meta.ReplicaGroup) error {
 	return l.IntoGroup(func() (uint64, error) {
 		proposing, cancel := context.WithTimeout(ctx, l.opts.CommitTimeout)
-		r, err := l.cluster.Meta().Propose(proposing, meta.DeclareReplicaGroup{Members: want.Members, Preferred: want.Preferred, Size: want.Size, Exact: true})
+		r, err := l.cluster.Meta().Propose(proposing, meta.DeclareReplicaGroup{Members: want.Members, Preferred: want.Preferred, Size: want.Size,
+			Streams: from.Streams, Exact: true})
 		cancel()
 		if err != nil {
 			return 0, groups.Refuse(what, err)

@@ -6,13 +6,14 @@ import (
 	"slices"
 )
 
-// DeclareReplicaGroup returns the replica group with this Preferred and Size, and creates it if
-// necessary. With Exact, an existing group must also have the same Members. Errors: ErrNoNode, and
-// ErrInvalidArgument if Preferred is not a member or a member is listed twice.
+// DeclareReplicaGroup returns the replica group with this Preferred, Size and Streams, and creates
+// it if necessary. With Exact, an existing group must also have the same Members. Errors:
+// ErrNoNode, and ErrInvalidArgument if Preferred is not a member or a member is listed twice.
 type DeclareReplicaGroup struct {
 	Members   []string
 	Preferred string
 	Size      int
+	Streams   bool
 	Exact     bool
 }
 
@@ -98,12 +99,12 @@ func (c DeclareReplicaGroup) apply(t *txn) (Result, error) {
 		return Result{}, fmt.Errorf("%w: a replica group of size %d led by %q, with the members %q", ErrInvalidArgument, c.Size, c.Preferred, members)
 	}
 	for _, g := range under(t.replicaGroups, nil) {
-		if g.Preferred == c.Preferred && g.Size == c.Size && (!c.Exact || slices.Equal(g.Members, members)) {
+		if g.Preferred == c.Preferred && g.Size == c.Size && g.Streams == c.Streams && (!c.Exact || slices.Equal(g.Members, members)) {
 			return Result{Group: g}, nil
 		}
 	}
 	t.lastGroup++
-	g := &ReplicaGroup{ID: t.lastGroup, Members: members, Preferred: c.Preferred, Size: c.Size, Founders: members}
+	g := &ReplicaGroup{ID: t.lastGroup, Members: members, Preferred: c.Preferred, Size: c.Size, Founders: members, Streams: c.Streams}
 	put(t, t.replicaGroups, g)
 	return Result{Created: true, Group: g}, nil
 }
@@ -146,7 +147,7 @@ func (c ConvertQueue) apply(t *txn) (Result, error) {
 	if from, ok := find(t.nodes, c.From); !ok || from.Incarnation != c.FromRun {
 		return Result{}, &NameError{Err: ErrOwnerEnded, Name: c.From}
 	}
-	if _, err := needReplicaGroup(t, c.Group); err != nil {
+	if err := needGroupFor(t, old, c.Group); err != nil {
 		return Result{}, err
 	}
 	q := *old
@@ -165,6 +166,9 @@ func (c ReturnQueue) apply(t *txn) (Result, error) {
 	}
 	q := *old
 	if q.Attempt++; c.To != "" {
+		if q.IsStream() {
+			return Result{}, fmt.Errorf("%w: stream %q cannot be a classic queue", ErrInvalidArgument, q.Name)
+		}
 		to, err := needNode(t, c.To)
 		if err != nil {
 			return Result{}, err
@@ -188,7 +192,7 @@ func (c RegroupQueue) apply(t *txn) (Result, error) {
 	if old.Group != c.From || old.Group == 0 || old.Generation != c.Generation || c.To != c.From && old.Attempt != c.Attempt {
 		return Result{}, &NameError{Err: ErrQueueMoved, VHost: old.VHost, Name: old.Name}
 	}
-	if _, err := needReplicaGroup(t, c.To); err != nil {
+	if err := needGroupFor(t, old, c.To); err != nil {
 		return Result{}, err
 	}
 	q := *old

@@ -112,8 +112,8 @@ func (c DeclareQueue) apply(t *txn) (Result, error) {
 	if err := needRunning(t, q.Owner); err != nil {
 		return Result{}, err
 	}
-	if q.Group != 0 {
-		if _, err := needReplicaGroup(t, q.Group); err != nil {
+	if q.Group != 0 || q.IsStream() {
+		if err := needGroupFor(t, q, q.Group); err != nil {
 			return Result{}, err
 		}
 	}

@@ -100,12 +100,13 @@ func decodeQueue(m *metav1.Queue) *Queue {
 }
 
 func (g *ReplicaGroup) encode() *metav1.ReplicaGroup {
-	return &metav1.ReplicaGroup{Id: g.ID, Members: g.Members, Preferred: g.Preferred, Size: uint32(g.Size), Founders: g.Founders}
+	return &metav1.ReplicaGroup{Id: g.ID, Members: g.Members, Preferred: g.Preferred, Size: uint32(g.Size), Founders: g.Founders,
+		Streams: g.Streams}
 }
 
 func decodeReplicaGroup(m *metav1.ReplicaGroup) *ReplicaGroup {
 	return &ReplicaGroup{ID: m.GetId(), Members: m.GetMembers(), Preferred: m.GetPreferred(), Size: int(m.GetSize()),
-		Founders: m.GetFounders()}
+		Founders: m.GetFounders(), Streams: m.GetStreams()}
 }
 
 func (b *Binding) encode() *metav1.Binding {

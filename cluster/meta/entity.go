@@ -80,6 +80,7 @@ type Exchange struct {
 const (
 	TypeClassic = "classic" // one leader, which has the only copy
 	TypeQuorum  = "quorum"  // copies on the members of a ReplicaGroup
+	TypeStream  = "stream"  // an append-only log, in a ReplicaGroup of streams
 	// TypeStore marks the internal queues of exchanges, which clients do not see.
 	TypeStore = "exchange-store"
 )
@@ -114,13 +115,13 @@ func (x *Exchange) SequencerName() string { return sequencerPrefix + x.Name }
 type Queue struct {
 	ID          uint64 // unique among all queues that ever existed
 	VHost, Name string
-	Type        string // TypeClassic, TypeQuorum or TypeStore
+	Type        string // TypeClassic, TypeQuorum, TypeStream or TypeStore
 	Durable     bool
 	AutoDelete  bool
 	Exclusive   bool
 	Arguments   []byte
 	Leader      string // node id; "" if Group is set
-	Group       uint64 // id of the ReplicaGroup of a quorum queue or a replicated store, otherwise 0
+	Group       uint64 // id of the ReplicaGroup of a quorum queue, stream or replicated store, or 0
 	Attempt     uint64 // increases with each attempt to leave Group; see ReturnQueue
 	Generation  uint64 // increases with each RegroupQueue
 	// TwoPriorities gives the queue a normal and a high priority. It decides how messages are
@@ -208,14 +209,17 @@ type Node struct {
 	Ended          bool     // the latest run has ended
 }
 
-// ReplicaGroup is the desired configuration of a Raft group that replicates quorum queues. Only the
-// group itself knows its actual members and leader.
+// ReplicaGroup is the desired configuration of a Raft group that replicates quorum queues or
+// streams. Only the group itself knows its actual members and leader.
 type ReplicaGroup struct {
 	ID        uint64   // from 1, never used again
 	Members   []string // node ids, ascending, at least one
 	Preferred string   // the member that should lead when all are healthy
 	Size      int      // desired number of members, if there are enough nodes
 	Founders  []string // initial members, which bootstrap the log; nil once one has left
+	// Streams is set if the group holds streams. It then holds nothing else, so that a member that
+	// copies a large stream delays no quorum queue.
+	Streams bool
 }
 
 // DestinationKind is the type of a binding's destination.

@@ -46,9 +46,12 @@ func (q *Queue) Holds() string {
 	return "delayed messages"
 }
 
-// StorageType returns TypeQuorum or TypeClassic. It differs from Type only for TypeStore.
+// StorageType returns the type by which q is stored. It differs from Type only for TypeStore.
 func (q *Queue) StorageType() string {
-	if q.Group != 0 {
+	switch {
+	case q.IsStream():
+		return TypeStream
+	case q.Group != 0:
 		return TypeQuorum
 	}
 	return TypeClassic

@@ -62,6 +62,9 @@ const versionOfTwoPriorities = 11
 func versionOf(c Command) uint32 {
 	switch c := c.(type) {
 	case DeclareReplicaGroup:
+		if c.Streams {
+			return versionOfStreams
+		}
 		if c.Exact {
 			return versionOfRegrouping
 		}
@@ -90,6 +93,9 @@ func versionOf(c Command) uint32 {
 		}
 		return versionOfReplicas
 	case DeclareQueue:
+		if c.Queue.IsStream() {
+			return versionOfStreams
+		}
 		if c.Queue.TwoPriorities {
 			return versionOfTwoPriorities
 		}
@@ -99,6 +105,9 @@ func versionOf(c Command) uint32 {
 	case SettlePolicies:
 		return versionOfChoice
 	case PutVHost:
+		if c.VHost.DefaultQueueType == TypeStream {
+			return versionOfStreams
+		}
 		if c.VHost.Policies != PoliciesUnsettled {
 			return versionOfChoice
 		}

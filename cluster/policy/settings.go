@@ -66,7 +66,11 @@ type Settings struct {
 	DelayedRetryType string
 	DelayedRetryMin  int64
 	DelayedRetryMax  int64
-	MaxAge           string // of a stream, such as "7D", empty for not set
+
+	// These are the settings of streams only. Zero means not set.
+	MaxAge             string // such as "7D"
+	SegmentBytes       int64
+	InitialClusterSize int64
 
 	MaxPriority          uint8 // 0 for no priorities
 	SingleActiveConsumer bool
@@ -124,6 +128,9 @@ func QueueSettings(args wire.Table, e Effective) (Settings, Origins) {
 		ConsumerTimeout: r.number("consumer-timeout"),
 		DelayedRetryMin: r.number("delayed-retry-min"),
 		DelayedRetryMax: r.number("delayed-retry-max"),
+
+		SegmentBytes:       max(r.number("stream-max-segment-size-bytes"), 0),
+		InitialClusterSize: max(r.number("initial-cluster-size"), 0),
 
 		Overflow:             Overflow(r.word("overflow", overflowNames[:])),
 		DeadLetterExchange:   r.text("dead-letter-exchange"),

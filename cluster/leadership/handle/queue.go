@@ -108,6 +108,7 @@ type Queue struct {
 	prepared   Leader
 	replicated atomic.Bool // see SetReplicated
 	ended      error       // queue.ErrGone after Drop, queue.ErrUnavailable after Close
+	life       *lifetime   // nil until AfterDrop is called
 
 	senderSequence senderSequence
 	resending      bool                          // see sendSoon
@@ -392,6 +393,7 @@ func (q *Queue) end(why error) {
 		return
 	}
 	q.ended = why
+	q.endLife()
 	q.lose()
 	late := q.late
 	q.yielded, q.late = false, nil

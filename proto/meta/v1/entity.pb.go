@@ -726,6 +726,7 @@ type ReplicaGroup struct {
 	Preferred     string                 `protobuf:"bytes,3,opt,name=preferred,proto3" json:"preferred,omitempty"` // the preferred leader
 	Size          uint32                 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`          // target number of members
 	Founders      []string               `protobuf:"bytes,5,rep,name=founders,proto3" json:"founders,omitempty"`   // its members when it was declared
+	Streams       bool                   `protobuf:"varint,26,opt,name=streams,proto3" json:"streams,omitempty"`   // it holds streams, and no quorum queues
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -793,6 +794,13 @@ func (x *ReplicaGroup) GetFounders() []string {
 		return x.Founders
 	}
 	return nil
+}
+
+func (x *ReplicaGroup) GetStreams() bool {
+	if x != nil {
+		return x.Streams
+	}
+	return false
 }
 
 type Binding struct {
@@ -1241,13 +1249,14 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x0e \x01(\x04R\n" +
 	"generation\x12%\n" +
-	"\x0etwo_priorities\x18\x0f \x01(\bR\rtwoPriorities\"\x86\x01\n" +
+	"\x0etwo_priorities\x18\x0f \x01(\bR\rtwoPriorities\"\xa0\x01\n" +
 	"\fReplicaGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x1c\n" +
 	"\tpreferred\x18\x03 \x01(\tR\tpreferred\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\rR\x04size\x12\x1a\n" +
-	"\bfounders\x18\x05 \x03(\tR\bfounders\"\xe5\x01\n" +
+	"\bfounders\x18\x05 \x03(\tR\bfounders\x12\x18\n" +
+	"\astreams\x18\x1a \x01(\bR\astreams\"\xe5\x01\n" +
 	"\aBinding\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\fR\x06source\x12 \n" +

@@ -1,0 +1,22 @@
+package meta
+
+import "fmt"
+
+// versionOfStreams is the version that introduced TypeStream and ReplicaGroup.Streams. It also
+// covers what streams add to the logs of groups and to the links between nodes.
+const versionOfStreams = 12
+
+// CheckStreams returns ErrTooNew, naming an outdated node, unless all nodes support streams.
+func (s *State) CheckStreams() error { return s.checkVersion(versionOfStreams) }
+
+// IsStream reports whether q is a stream. A stream always has a Group, and never changes its type.
+func (q *Queue) IsStream() bool { return q.Type == TypeStream }
+
+// needGroupFor returns an error unless a replica group exists and is of the kind that holds q.
+func needGroupFor(t *txn, q *Queue, id uint64) error {
+	g, err := needReplicaGroup(t, id)
+	if err == nil && g.Streams != q.IsStream() {
+		err = fmt.Errorf("%w: replica group %d is of the wrong kind for %s queue %q", ErrInvalidArgument, id, q.Type, q.Name)
+	}
+	return err
+}

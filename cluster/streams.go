@@ -1,0 +1,106 @@
+package cluster
+
+import (
+	"slices"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/leadership/handle"
+	"github.com/brokerd/brokerd/cluster/meta"
+)
+
+// A stream is a queue, so the operations on queues apply to it. Those in this file are for callers
+// that know only streams: they treat a queue of another type as missing.
+
+// Stream is a stream as the clients of this node use it, whichever node leads it.
+type Stream struct {
+	*handle.Queue
+	// Def is the definition at the time of the lookup.
+	Def *meta.Queue
+}
+
+// IsStream reports whether a queue is a stream. It does not block.
+func (a *Access) IsStream(queueID uint64) bool {
+	q := a.broker.applying.Load().QueueByID(queueID)
+	return q != nil && q.IsStream()
+}
+
+// FindStream finds a stream without checking any permission. Errors: 404, 541.
+func (a *Access) FindStream(name string) (Stream, error) {
+	r := resource{kindQueue, cleanName(name), a.vhost}
+	q, _, err := a.broker.finder.needQueue(r)
+	if err != nil {
+		return Stream{}, err
+	}
+	if !q.IsStream() {
+		return Stream{}, wire.Errorf(wire.NotFound, "%s is a %s queue, not a stream", r, q.Type)
+	}
+	h := a.broker.leaders.StreamHandle(q)
+	if h == nil {
+		return Stream{}, errNotFound(r)
+	}
+	return Stream{Queue: h, Def: q}, nil
+}
+
+// OpenStream finds a stream on which the user has the permission op. Errors: 403, 404, 541.
+func (a *Access) OpenStream(name string, op auth.Operation) (Stream, error) {
+	if err := a.CheckStream(name, op); err != nil {
+		return Stream{}, err
+	}
+	return a.FindStream(name)
+}
+
+// CheckStream returns 403 unless the user has the permission op on a stream. It does not block.
+func (a *Access) CheckStream(name string, op auth.Operation) error {
+	return a.check(op, resource{kindQueue, cleanName(name), a.vhost})
+}
+
+// streamSpec returns the declaration of a stream with these arguments.
+func streamSpec(name string, args wire.Table) QueueSpec {
+	args = slices.DeleteFunc(slices.Clone(args), func(f wire.Field) bool { return f.Name == argQueueType })
+	return QueueSpec{Name: cleanName(name), Durable: true,
+		Arguments: append(args, wire.Field{Name: argQueueType, Value: wire.String(typeStream)})}
+}
+
+// CreateStream declares a stream. args are those of queue.declare, such as x-max-age. created is
+// false if an equivalent stream exists. Errors: 403; 406 for an invalid name or argument, a limit,
+// or a different queue of that name; 541.
+func (a *Access) CreateStream(name string, args wire.Table) (created bool, err error) {
+	return a.createStream(streamSpec(name, args))
+}
+
+func (a *Access) createStream(s QueueSpec) (created bool, err error) {
+	r := resource{kindQueue, s.Name, a.vhost}
+	if err := a.checkCreatable(r); err != nil {
+		return false, err
+	}
+	q, _, created, err := a.ensureQueue(r, &s, false)
+	switch {
+	case err != nil:
+		return false, err
+	case !q.IsStream():
+		return false, errInequivalent(argQueueType, r, "'"+typeStream+"'", "'"+q.Type+"'")
+	}
+	return created, checkQueueEquivalence(q, &s, a.conn)
+}
+
+// checkCreatable checks the name of a new stream or super stream, and the permission to create it.
+func (a *Access) checkCreatable(r resource) error {
+	if err := checkResourceName(r); err != nil {
+		return errPrecondition("%v", err)
+	}
+	if reserved(r.name) {
+		return errPrecondition("the name of %s has the reserved prefix '%s'", r, reservedPrefix)
+	}
+	return a.check(auth.Configure, r)
+}
+
+// DeleteStream deletes a stream. Errors: 403, 404, 541.
+func (a *Access) DeleteStream(name string) error {
+	s, err := a.OpenStream(name, auth.Configure)
+	if err != nil {
+		return err
+	}
+	_, err = a.broker.deleter.delete(a.context(), a.user.Name, s.Def, s.Queue, false, false)
+	return a.QueueError(err, s.Def.Name)
+}
