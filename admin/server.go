@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/admin/socket"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/frontend/link"
 	netsocket "github.com/brokerd/brokerd/internal/socket"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"golang.org/x/net/netutil"
@@ -32,6 +33,7 @@ type Options struct {
 	Broker *cluster.Broker  // must not be nil
 	AMQP   *frontend.Server // must not be nil
 	Host   Host             // must not be nil
+	Links  *link.Supervisor // runs shovels, federation links and migrations
 	// Peers returns connections to the other nodes' PeerServices, by ID. It may be nil.
 	Peers func() map[string]grpc.ClientConnInterface
 	// Join joins the cluster of the node at address, and returns the IDs of all members. It

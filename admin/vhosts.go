@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
@@ -43,7 +44,12 @@ func putMode(mode adminv1.PutMode, exists bool, kind, name string) error {
 
 // actor adds the caller's name to ctx, for events.
 func (a *api) actor(ctx context.Context) context.Context {
-	return membership.WithActor(ctx, a.callerOf(ctx).user.Name)
+	c := a.callerOf(ctx)
+	author := meta.Author{Administrator: c.has(administrator)}
+	if c.user.Name != "" {
+		author.Name = c.user.Key()
+	}
+	return cluster.WithAuthor(membership.WithActor(ctx, c.user.Name), author)
 }
 
 type vhostStats struct {

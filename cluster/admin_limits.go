@@ -49,6 +49,9 @@ func (b *Broker) PutParameter(ctx context.Context, p meta.Parameter) (created bo
 	if err := CheckParameter(&p); err != nil {
 		return false, err
 	}
+	if err := b.Authorize(ctx, &p); err != nil {
+		return false, err
+	}
 	if p.Component == VHostLimitsComponent {
 		return b.putVHostLimits(ctx, &p)
 	}

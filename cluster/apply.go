@@ -17,6 +17,9 @@ func (b *Broker) apply(old, new *meta.State, changes []meta.Change) {
 			b.opts.CloseConnections(func(id uint64, _, _ string) bool { return v.ids[id] }, v.reason)
 		}
 	}
+	if f := b.onChange.Load(); f != nil {
+		(*f)(new, changes)
+	}
 }
 
 // takeEffect updates everything that this node derives from the metadata. It returns the

@@ -135,6 +135,8 @@ type Broker struct {
 	stats    stats
 	owners   sync.Map // IDs of the open connections that may own exclusive queues
 	turns    queue.Turns
+	checks   sync.Map // by component; see CheckParameters
+	onChange atomic.Pointer[func(*meta.State, []meta.Change)]
 
 	// mu is held while a new state is applied. Readers hold it to see a state and engines that
 	// match.

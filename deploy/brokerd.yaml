@@ -187,6 +187,10 @@ definitions:
 ## A new cluster keeps only the users of definitions.load, even if none of them is an administrator.
 #  only_users: false
 
+links:
+## Directory of the files that the URIs of shovels and upstreams may name (password_file, cacertfile, certfile, keyfile). A user who is not an administrator may name only those in the subdirectory of the vhost, such as %2F.
+#  secrets_dir: ""
+
 log:
 ## Least severe level that is logged.
 #  level: info

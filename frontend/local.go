@@ -26,7 +26,14 @@ type Message struct {
 	Properties           []byte // encoded by wire.Properties.Append
 	Envelope             []byte // optional; see Publisher.Envelope
 	Body                 []byte
+	// Queue, if set, is the only queue that gets the message, by way of the default exchange.
+	// Exchange and RoutingKey are then just what consumers see.
+	Queue string
 }
+
+// maxLocalProperties bounds the properties of a Message, in bytes. Consumers get them in one frame,
+// and this is what fits a frame of the default size.
+const maxLocalProperties = 128<<10 - wire.FrameOverhead - 12
 
 var (
 	// ErrBlocked is returned by Server.Publish during an alarm.
@@ -109,6 +116,9 @@ func (l *Local) Publish(messages ...Message) (n int, err error) {
 	err = l.Do(func(*Conn) error {
 		defer l.ch.Flush(false)
 		for ; n < len(messages); n++ {
+			if size := len(messages[n].Properties); size > maxLocalProperties {
+				return wire.Errorf(wire.PreconditionFailed, "properties size %d is larger than max size %d", size, maxLocalProperties)
+			}
 			if err := l.pub.publish(&messages[n]); err != nil {
 				return err
 			}
@@ -125,13 +135,29 @@ func (p *Publisher) publish(m *Message) error {
 	if err := p.Envelope(m.Envelope); err != nil {
 		return err
 	}
-	if err := p.Route([]byte(m.Exchange), []byte(m.RoutingKey), m.Mandatory); err != nil {
+	exchange, key := m.Exchange, m.RoutingKey
+	if m.Queue != "" && max(len(exchange), len(key)) <= maxRoutingKey { // Route refuses longer ones
+		exchange, key = "", m.Queue
+	}
+	if err := p.Route([]byte(exchange), []byte(key), m.Mandatory); err != nil {
 		return err
 	}
 	if err := p.Properties(uint64(len(m.Body)), m.Properties); err != nil {
 		return err
 	}
 	p.Body(m.Body)
+	if m.Queue == "" {
+		p.origin = nil
+		return p.Finish()
+	}
+	if p.origin == nil {
+		p.origin = new(wire.PublishArgs)
+	}
+	p.origin.Exchange = append(p.origin.Exchange[:0], m.Exchange...)
+	p.origin.RoutingKey = append(p.origin.RoutingKey[:0], m.RoutingKey...)
+	if len(p.props.keys) > 0 {
+		p.props.keys, p.props.raw = nil, nil // CC must not route, and the next message parses anew
+	}
 	return p.Finish()
 }
 
@@ -143,6 +169,36 @@ func (l *Local) Consume(queue string, prefetch uint16, s Subscription) error {
 		return l.ch.Deliveries.Consume(queue, s)
 	})
 }
+
+// Cancel ends a consumer. Receive still returns what was delivered before.
+func (l *Local) Cancel(tag string) error {
+	return l.Do(func(*Conn) error {
+		l.ch.Deliveries.Cancel(tag)
+		return nil
+	})
+}
+
+// Arrived returns how many deliveries Receive has at hand. Only its caller may ask.
+func (l *Local) Arrived() int {
+	l.c.Out.Lock()
+	defer l.c.Out.UnlockForFlush()
+	n := l.current.Count
+	for i := range l.inbox {
+		n += l.inbox[i].Count
+	}
+	return n
+}
+
+// BlockedBy returns the reason of the alarm that blocks Publish, or "".
+func (l *Local) BlockedBy() string {
+	if a := l.c.srv.alarm.Load(); a != nil {
+		return a.reason
+	}
+	return ""
+}
+
+// Cause returns why the connection has ended, or nil.
+func (l *Local) Cause() error { return l.c.Cause() }
 
 // Receive waits for the next delivery. A large body is shared with the queue: do not change it.
 func (l *Local) Receive(ctx context.Context) (Delivery, error) {

@@ -75,6 +75,9 @@ func (p *Publisher) take() {
 		Properties: p.props.out,
 		Body:       p.bodyGot,
 	}
+	if p.origin != nil {
+		rec.Exchange, rec.RoutingKey = p.origin.Exchange, p.origin.RoutingKey
+	}
 	if p.props.persist {
 		rec.Flags = block.Persistent
 	}

@@ -34,6 +34,7 @@ type Publisher struct {
 	admitted *admittedBody // nil unless the body needed admission
 	route    routeMemo
 	props    propsMemo
+	origin   *wire.PublishArgs // what consumers see in place of route; see Message.Queue
 
 	// Since the last flush.
 	pending   []pendingBlock

@@ -30,6 +30,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/certs"
 	"github.com/brokerd/brokerd/internal/invariant"
@@ -50,6 +51,7 @@ type Node struct {
 	store   *store.Store
 	links   *network.Network // to other nodes, nil for a node that stays alone
 	broker  *cluster.Broker
+	jobs    *link.Supervisor
 	server  *frontend.Server
 	amqp    *amqp091.Protocol
 	memory  *queue.Memory
@@ -194,6 +196,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 	}
 	pprof.SetGoroutineLabels(context.Background())
 	n.watchDisk()
+	n.openLinks()
 	if err := n.loadDefinitions(ctx); err != nil {
 		return nil, err
 	}
@@ -223,6 +226,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 	if err := n.describe(ctx); err != nil {
 		return nil, err
 	}
+	n.jobs.Start(n.server)
 	n.phase.Store(phaseServing)
 	return n, nil
 }
@@ -393,6 +397,10 @@ func (n *Node) dismissClients(ctx context.Context, reason string) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	defer time.AfterFunc(patience+patience/3, n.broker.CancelWaits).Stop()
+	// Links need their local connections to stop without repeating messages.
+	early, cancel := context.WithTimeout(ctx, patience*2/3)
+	defer cancel()
+	defer n.jobs.Close(early)()
 	if err := n.server.Shutdown(ctx, reason); err != nil {
 		n.log.Warn("some clients did not answer connection.close and were cut", "waited", patience)
 	}

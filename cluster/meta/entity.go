@@ -255,6 +255,7 @@ type Policy struct {
 type Parameter struct {
 	VHost, Component, Name string
 	Value                  []byte // JSON
+	Author                 Author // zero unless it is an enabled shovel or upstream
 }
 
 // Hash algorithms of User.HashAlgorithm, by the names that RabbitMQ definitions use where it has

@@ -96,6 +96,9 @@ func writeSnapshot(to io.Writer, s *State) error {
 	writeAll(w, s.ReplicaGroups(), func(e *ReplicaGroup) *metav1.SnapshotRecord {
 		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_ReplicaGroup{ReplicaGroup: e.encode()}}
 	})
+	writeAll(w, s.Assignments(), func(e *Assignment) *metav1.SnapshotRecord {
+		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Assignment{Assignment: e.encode()}}
+	})
 	w.record(&metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Trailer{
 		Trailer: &metav1.SnapshotTrailer{Entities: w.entities},
 	}})
@@ -167,6 +170,8 @@ func (t *txn) restore(m *metav1.SnapshotRecord) error {
 		put(t, t.policies, decodePolicy(k.Policy))
 	case *metav1.SnapshotRecord_Parameter:
 		put(t, t.parameters, decodeParameter(k.Parameter))
+	case *metav1.SnapshotRecord_Assignment:
+		put(t, t.assignments, decodeAssignment(k.Assignment))
 	case *metav1.SnapshotRecord_Node:
 		put(t, t.nodes, decodeNode(k.Node))
 	case *metav1.SnapshotRecord_ReplicaGroup:

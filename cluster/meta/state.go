@@ -31,6 +31,7 @@ type State struct {
 	stores        *iradix.Tree[int]           // like led, but only the queues of TypeStore
 	replicaGroups *iradix.Tree[*ReplicaGroup] // id
 	grouped       *iradix.Tree[int]           // id of a replica group: number of its queues, never 0
+	assignments   *iradix.Tree[*Assignment]   // kind, vhost, name
 }
 
 // scalars are the fields of a State that a txn copies by value.
@@ -63,6 +64,7 @@ func newState() *State {
 		stores:           iradix.New[int](),
 		replicaGroups:    iradix.New[*ReplicaGroup](),
 		grouped:          iradix.New[int](),
+		assignments:      iradix.New[*Assignment](),
 	}
 }
 

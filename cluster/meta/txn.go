@@ -30,6 +30,7 @@ type txn struct {
 	stores           *iradix.Txn[int]
 	replicaGroups    *iradix.Txn[*ReplicaGroup]
 	grouped          *iradix.Txn[int]
+	assignments      *iradix.Txn[*Assignment]
 
 	changes []Change
 }
@@ -54,6 +55,7 @@ func newTxn(s *State) *txn {
 		stores:           s.stores.Txn(),
 		replicaGroups:    s.replicaGroups.Txn(),
 		grouped:          s.grouped.Txn(),
+		assignments:      s.assignments.Txn(),
 	}
 }
 
@@ -79,6 +81,7 @@ func (t *txn) commit(index uint64) *State {
 		stores:           t.stores.CommitOnly(),
 		replicaGroups:    t.replicaGroups.CommitOnly(),
 		grouped:          t.grouped.CommitOnly(),
+		assignments:      t.assignments.CommitOnly(),
 	}
 }
 

@@ -132,6 +132,12 @@ func versionOf(c Command) uint32 {
 		if c.Exchange.Sequencer != "" {
 			return 3
 		}
+	case AssignJobs:
+		return versionOfJobs
+	case PutParameter:
+		if c.Parameter.Enabled() {
+			return versionOfJobs
+		}
 	case PutPolicy:
 		return versionOfPatterns(c.Policy.Pattern)
 	case SetPermission:

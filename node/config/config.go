@@ -21,6 +21,7 @@ type Config struct {
 	Cluster Cluster
 	// Definitions are imported before clients are served.
 	Definitions Definitions
+	Links       Links
 	Log         Log
 	Shutdown    Shutdown
 
@@ -234,6 +235,11 @@ const (
 type Definitions struct {
 	Load      string // a file, or a directory with *.json files; empty for none
 	OnlyUsers bool   // a new cluster has no users but those of Load
+}
+
+// Links configures shovels and federation.
+type Links struct {
+	SecretsDir string // holds the files that their URIs may name; empty for none
 }
 
 // LogFormat is the form of log lines.

@@ -288,6 +288,9 @@ var keys = []Key{
 	{Name: "definitions.only_users", Default: "false",
 		kind: boolean(func(c *Config) *bool { return &c.Definitions.OnlyUsers }),
 		Help: "A new cluster keeps only the users of `definitions.load`, even if none of them is an administrator."},
+	{Name: "links.secrets_dir", Default: "",
+		kind: text(func(c *Config) *string { return &c.Links.SecretsDir }, 0, 4096),
+		Help: "Directory of the files that the URIs of shovels and upstreams may name (`password_file`, `cacertfile`, `certfile`, `keyfile`). A user who is not an administrator may name only those in the subdirectory of the vhost, such as `%2F`."},
 
 	{Name: "log.level", Default: "info", Flag: "log-level", Live: true,
 		kind: level(),

@@ -18,6 +18,9 @@ const modulePath = "github.com/brokerd/brokerd/"
 var layers = []string{"test", "examples", "deploy",
 	"cmd", "node", "admin", "frontend", "cluster", "store", "amqp", "internal", "proto"}
 
+// links are the packages below frontend that are clients of the broker, not protocols.
+var links = []string{"frontend/link", "frontend/shovel", "frontend/federation", "frontend/migrate", "frontend/migration"}
+
 func layer(pkg string) int {
 	top, _, _ := strings.Cut(pkg, "/")
 	return slices.Index(layers, top)
@@ -26,6 +29,9 @@ func layer(pkg string) int {
 // mayImport reports whether product code in package from may import package to. Only node, and the
 // code above it, names a protocol; all other packages use the protocol-neutral frontend.
 func mayImport(from, to string) bool {
+	if slices.ContainsFunc(links, func(l string) bool { return strings.HasPrefix(to+"/", l+"/") }) {
+		return layer(from) >= 0 && layer(from) <= layer(to) && from != "frontend"
+	}
 	if strings.HasPrefix(to, "frontend/") && to != "frontend/transport" && layer(from) > layer("node") {
 		return strings.HasPrefix(to+"/", from+"/") && from != "frontend"
 	}

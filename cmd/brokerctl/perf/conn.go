@@ -79,20 +79,7 @@ func (c *conn) handshake(e endpoint, frameMax uint32) error {
 	if _, err := c.expect(0, wire.KeyConnectionStart); err != nil {
 		return fmt.Errorf("no AMQP 0-9-1 broker: %w", err)
 	}
-	m, err := c.call(0, &wire.ConnectionStartOk{
-		ClientProperties: wire.Table{}.
-			Set("product", wire.String("brokerctl perf")).
-			Set("connection_name", wire.String(c.name)).
-			Set("capabilities", wire.TableValue(wire.Table{}.
-				Set("authentication_failure_close", wire.Bool(true)).
-				Set("basic.nack", wire.Bool(true)).
-				Set("connection.blocked", wire.Bool(true)).
-				Set("consumer_cancel_notify", wire.Bool(true)).
-				Set("publisher_confirms", wire.Bool(true)))),
-		Mechanism: "PLAIN",
-		Response:  []byte("\x00" + e.user + "\x00" + e.password),
-		Locale:    "en_US",
-	}, wire.KeyConnectionTune)
+	m, err := c.call(0, wire.PlainLogin("brokerctl perf", c.name, e.user, e.password), wire.KeyConnectionTune)
 	if err != nil {
 		return fmt.Errorf("logging in as %q: %w", e.user, err)
 	}

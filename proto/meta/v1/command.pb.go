@@ -115,6 +115,7 @@ type Command struct {
 	//	*Command_RegroupQueue
 	//	*Command_DeclareExactReplicaGroup
 	//	*Command_DropReplicaGroup
+	//	*Command_AssignJobs
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// Actor is the user for whom the command was proposed, for events. It has no effect on the state,
 	// so a node that does not know it may ignore it.
@@ -475,6 +476,15 @@ func (x *Command) GetDropReplicaGroup() uint64 {
 	return 0
 }
 
+func (x *Command) GetAssignJobs() *AssignJobs {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_AssignJobs); ok {
+			return x.AssignJobs
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetActor() []byte {
 	if x != nil {
 		return x.Actor
@@ -633,6 +643,11 @@ type Command_DropReplicaGroup struct {
 	DropReplicaGroup uint64 `protobuf:"varint,40,opt,name=drop_replica_group,json=dropReplicaGroup,proto3,oneof"`
 }
 
+type Command_AssignJobs struct {
+	// Since version 12.
+	AssignJobs *AssignJobs `protobuf:"bytes,41,opt,name=assign_jobs,json=assignJobs,proto3,oneof"`
+}
+
 func (*Command_Initialize) isCommand_Kind() {}
 
 func (*Command_PutVhost) isCommand_Kind() {}
@@ -702,6 +717,8 @@ func (*Command_RegroupQueue) isCommand_Kind() {}
 func (*Command_DeclareExactReplicaGroup) isCommand_Kind() {}
 
 func (*Command_DropReplicaGroup) isCommand_Kind() {}
+
+func (*Command_AssignJobs) isCommand_Kind() {}
 
 // Initialize fills an empty state; it does nothing to one that was initialized before.
 type Initialize struct {
@@ -1220,6 +1237,50 @@ func (x *DeleteParameter) GetName() []byte {
 	return nil
 }
 
+type AssignJobs struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Assignments   []*Assignment          `protobuf:"bytes,1,rep,name=assignments,proto3" json:"assignments,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AssignJobs) Reset() {
+	*x = AssignJobs{}
+	mi := &file_proto_meta_v1_command_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AssignJobs) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AssignJobs) ProtoMessage() {}
+
+func (x *AssignJobs) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_meta_v1_command_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AssignJobs.ProtoReflect.Descriptor instead.
+func (*AssignJobs) Descriptor() ([]byte, []int) {
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *AssignJobs) GetAssignments() []*Assignment {
+	if x != nil {
+		return x.Assignments
+	}
+	return nil
+}
+
 type StartNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1230,7 +1291,7 @@ type StartNode struct {
 
 func (x *StartNode) Reset() {
 	*x = StartNode{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[11]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1242,7 +1303,7 @@ func (x *StartNode) String() string {
 func (*StartNode) ProtoMessage() {}
 
 func (x *StartNode) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[11]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1255,7 +1316,7 @@ func (x *StartNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartNode.ProtoReflect.Descriptor instead.
 func (*StartNode) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StartNode) GetName() string {
@@ -1282,7 +1343,7 @@ type EndOwner struct {
 
 func (x *EndOwner) Reset() {
 	*x = EndOwner{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[12]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1294,7 +1355,7 @@ func (x *EndOwner) String() string {
 func (*EndOwner) ProtoMessage() {}
 
 func (x *EndOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[12]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1307,7 +1368,7 @@ func (x *EndOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndOwner.ProtoReflect.Descriptor instead.
 func (*EndOwner) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *EndOwner) GetOwner() *Owner {
@@ -1334,7 +1395,7 @@ type SetDraining struct {
 
 func (x *SetDraining) Reset() {
 	*x = SetDraining{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[13]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1346,7 +1407,7 @@ func (x *SetDraining) String() string {
 func (*SetDraining) ProtoMessage() {}
 
 func (x *SetDraining) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[13]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1359,7 +1420,7 @@ func (x *SetDraining) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDraining.ProtoReflect.Descriptor instead.
 func (*SetDraining) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetDraining) GetNode() string {
@@ -1387,7 +1448,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[14]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1399,7 +1460,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[14]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1412,7 +1473,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RemoveNode) GetNode() string {
@@ -1449,7 +1510,7 @@ type MoveQueue struct {
 
 func (x *MoveQueue) Reset() {
 	*x = MoveQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[15]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1461,7 +1522,7 @@ func (x *MoveQueue) String() string {
 func (*MoveQueue) ProtoMessage() {}
 
 func (x *MoveQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[15]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1474,7 +1535,7 @@ func (x *MoveQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveQueue.ProtoReflect.Descriptor instead.
 func (*MoveQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *MoveQueue) GetId() uint64 {
@@ -1528,7 +1589,7 @@ type ConvertQueue struct {
 
 func (x *ConvertQueue) Reset() {
 	*x = ConvertQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[16]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1540,7 +1601,7 @@ func (x *ConvertQueue) String() string {
 func (*ConvertQueue) ProtoMessage() {}
 
 func (x *ConvertQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[16]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1553,7 +1614,7 @@ func (x *ConvertQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConvertQueue.ProtoReflect.Descriptor instead.
 func (*ConvertQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ConvertQueue) GetId() uint64 {
@@ -1619,7 +1680,7 @@ type ReturnQueue struct {
 
 func (x *ReturnQueue) Reset() {
 	*x = ReturnQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[17]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1631,7 +1692,7 @@ func (x *ReturnQueue) String() string {
 func (*ReturnQueue) ProtoMessage() {}
 
 func (x *ReturnQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[17]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1644,7 +1705,7 @@ func (x *ReturnQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnQueue.ProtoReflect.Descriptor instead.
 func (*ReturnQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReturnQueue) GetId() uint64 {
@@ -1697,7 +1758,7 @@ type RegroupQueue struct {
 
 func (x *RegroupQueue) Reset() {
 	*x = RegroupQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1709,7 +1770,7 @@ func (x *RegroupQueue) String() string {
 func (*RegroupQueue) ProtoMessage() {}
 
 func (x *RegroupQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1722,7 +1783,7 @@ func (x *RegroupQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegroupQueue.ProtoReflect.Descriptor instead.
 func (*RegroupQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RegroupQueue) GetId() uint64 {
@@ -1771,7 +1832,7 @@ type KeepExchanges struct {
 
 func (x *KeepExchanges) Reset() {
 	*x = KeepExchanges{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1783,7 +1844,7 @@ func (x *KeepExchanges) String() string {
 func (*KeepExchanges) ProtoMessage() {}
 
 func (x *KeepExchanges) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1796,7 +1857,7 @@ func (x *KeepExchanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepExchanges.ProtoReflect.Descriptor instead.
 func (*KeepExchanges) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *KeepExchanges) GetNode() string {
@@ -1816,7 +1877,7 @@ type SettlePolicies struct {
 
 func (x *SettlePolicies) Reset() {
 	*x = SettlePolicies{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1828,7 +1889,7 @@ func (x *SettlePolicies) String() string {
 func (*SettlePolicies) ProtoMessage() {}
 
 func (x *SettlePolicies) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1841,7 +1902,7 @@ func (x *SettlePolicies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettlePolicies.ProtoReflect.Descriptor instead.
 func (*SettlePolicies) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SettlePolicies) GetVhost() []byte {
@@ -1871,7 +1932,7 @@ type ChangeReplicaGroup struct {
 
 func (x *ChangeReplicaGroup) Reset() {
 	*x = ChangeReplicaGroup{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1883,7 +1944,7 @@ func (x *ChangeReplicaGroup) String() string {
 func (*ChangeReplicaGroup) ProtoMessage() {}
 
 func (x *ChangeReplicaGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1896,7 +1957,7 @@ func (x *ChangeReplicaGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicaGroup.ProtoReflect.Descriptor instead.
 func (*ChangeReplicaGroup) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ChangeReplicaGroup) GetId() uint64 {
@@ -1943,7 +2004,7 @@ type EnsureClusterID struct {
 
 func (x *EnsureClusterID) Reset() {
 	*x = EnsureClusterID{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1955,7 +2016,7 @@ func (x *EnsureClusterID) String() string {
 func (*EnsureClusterID) ProtoMessage() {}
 
 func (x *EnsureClusterID) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1968,7 +2029,7 @@ func (x *EnsureClusterID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureClusterID.ProtoReflect.Descriptor instead.
 func (*EnsureClusterID) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *EnsureClusterID) GetId() string {
@@ -1985,7 +2046,7 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x1bproto/meta/v1/command.proto\x12\x0fbrokerd.meta.v1\x1a\x1aproto/meta/v1/entity.proto\"W\n" +
 	"\x05Batch\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x124\n" +
-	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\x87\x13\n" +
+	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\xc7\x13\n" +
 	"\aCommand\x12=\n" +
 	"\n" +
 	"initialize\x18\x01 \x01(\v2\x1b.brokerd.meta.v1.InitializeH\x00R\n" +
@@ -2029,7 +2090,9 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x0ekeep_exchanges\x18  \x01(\v2\x1e.brokerd.meta.v1.KeepExchangesH\x00R\rkeepExchanges\x12D\n" +
 	"\rregroup_queue\x18! \x01(\v2\x1d.brokerd.meta.v1.RegroupQueueH\x00R\fregroupQueue\x12^\n" +
 	"\x1bdeclare_exact_replica_group\x18\" \x01(\v2\x1d.brokerd.meta.v1.ReplicaGroupH\x00R\x18declareExactReplicaGroup\x12.\n" +
-	"\x12drop_replica_group\x18( \x01(\x04H\x00R\x10dropReplicaGroup\x12\x14\n" +
+	"\x12drop_replica_group\x18( \x01(\x04H\x00R\x10dropReplicaGroup\x12>\n" +
+	"\vassign_jobs\x18) \x01(\v2\x1b.brokerd.meta.v1.AssignJobsH\x00R\n" +
+	"assignJobs\x12\x14\n" +
 	"\x05actor\x18d \x01(\fR\x05actorB\x06\n" +
 	"\x04kind\"\xc1\x01\n" +
 	"\n" +
@@ -2069,7 +2132,10 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x0fDeleteParameter\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x1c\n" +
 	"\tcomponent\x18\x02 \x01(\fR\tcomponent\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\fR\x04name\"1\n" +
+	"\x04name\x18\x03 \x01(\fR\x04name\"K\n" +
+	"\n" +
+	"AssignJobs\x12=\n" +
+	"\vassignments\x18\x01 \x03(\v2\x1b.brokerd.meta.v1.AssignmentR\vassignments\"1\n" +
 	"\tStartNode\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x04R\x03run\"X\n" +
@@ -2140,7 +2206,7 @@ func file_proto_meta_v1_command_proto_rawDescGZIP() []byte {
 	return file_proto_meta_v1_command_proto_rawDescData
 }
 
-var file_proto_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_proto_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_proto_meta_v1_command_proto_goTypes = []any{
 	(*Batch)(nil),                // 0: brokerd.meta.v1.Batch
 	(*Command)(nil),              // 1: brokerd.meta.v1.Command
@@ -2153,76 +2219,80 @@ var file_proto_meta_v1_command_proto_goTypes = []any{
 	(*DeleteQueue)(nil),          // 8: brokerd.meta.v1.DeleteQueue
 	(*DeletePolicy)(nil),         // 9: brokerd.meta.v1.DeletePolicy
 	(*DeleteParameter)(nil),      // 10: brokerd.meta.v1.DeleteParameter
-	(*StartNode)(nil),            // 11: brokerd.meta.v1.StartNode
-	(*EndOwner)(nil),             // 12: brokerd.meta.v1.EndOwner
-	(*SetDraining)(nil),          // 13: brokerd.meta.v1.SetDraining
-	(*RemoveNode)(nil),           // 14: brokerd.meta.v1.RemoveNode
-	(*MoveQueue)(nil),            // 15: brokerd.meta.v1.MoveQueue
-	(*ConvertQueue)(nil),         // 16: brokerd.meta.v1.ConvertQueue
-	(*ReturnQueue)(nil),          // 17: brokerd.meta.v1.ReturnQueue
-	(*RegroupQueue)(nil),         // 18: brokerd.meta.v1.RegroupQueue
-	(*KeepExchanges)(nil),        // 19: brokerd.meta.v1.KeepExchanges
-	(*SettlePolicies)(nil),       // 20: brokerd.meta.v1.SettlePolicies
-	(*ChangeReplicaGroup)(nil),   // 21: brokerd.meta.v1.ChangeReplicaGroup
-	(*EnsureClusterID)(nil),      // 22: brokerd.meta.v1.EnsureClusterID
-	(*VHost)(nil),                // 23: brokerd.meta.v1.VHost
-	(*User)(nil),                 // 24: brokerd.meta.v1.User
-	(*Permission)(nil),           // 25: brokerd.meta.v1.Permission
-	(*TopicPermission)(nil),      // 26: brokerd.meta.v1.TopicPermission
-	(*Exchange)(nil),             // 27: brokerd.meta.v1.Exchange
-	(*Queue)(nil),                // 28: brokerd.meta.v1.Queue
-	(*Binding)(nil),              // 29: brokerd.meta.v1.Binding
-	(*Policy)(nil),               // 30: brokerd.meta.v1.Policy
-	(*Parameter)(nil),            // 31: brokerd.meta.v1.Parameter
-	(*Node)(nil),                 // 32: brokerd.meta.v1.Node
-	(*ReplicaGroup)(nil),         // 33: brokerd.meta.v1.ReplicaGroup
-	(*Owner)(nil),                // 34: brokerd.meta.v1.Owner
+	(*AssignJobs)(nil),           // 11: brokerd.meta.v1.AssignJobs
+	(*StartNode)(nil),            // 12: brokerd.meta.v1.StartNode
+	(*EndOwner)(nil),             // 13: brokerd.meta.v1.EndOwner
+	(*SetDraining)(nil),          // 14: brokerd.meta.v1.SetDraining
+	(*RemoveNode)(nil),           // 15: brokerd.meta.v1.RemoveNode
+	(*MoveQueue)(nil),            // 16: brokerd.meta.v1.MoveQueue
+	(*ConvertQueue)(nil),         // 17: brokerd.meta.v1.ConvertQueue
+	(*ReturnQueue)(nil),          // 18: brokerd.meta.v1.ReturnQueue
+	(*RegroupQueue)(nil),         // 19: brokerd.meta.v1.RegroupQueue
+	(*KeepExchanges)(nil),        // 20: brokerd.meta.v1.KeepExchanges
+	(*SettlePolicies)(nil),       // 21: brokerd.meta.v1.SettlePolicies
+	(*ChangeReplicaGroup)(nil),   // 22: brokerd.meta.v1.ChangeReplicaGroup
+	(*EnsureClusterID)(nil),      // 23: brokerd.meta.v1.EnsureClusterID
+	(*VHost)(nil),                // 24: brokerd.meta.v1.VHost
+	(*User)(nil),                 // 25: brokerd.meta.v1.User
+	(*Permission)(nil),           // 26: brokerd.meta.v1.Permission
+	(*TopicPermission)(nil),      // 27: brokerd.meta.v1.TopicPermission
+	(*Exchange)(nil),             // 28: brokerd.meta.v1.Exchange
+	(*Queue)(nil),                // 29: brokerd.meta.v1.Queue
+	(*Binding)(nil),              // 30: brokerd.meta.v1.Binding
+	(*Policy)(nil),               // 31: brokerd.meta.v1.Policy
+	(*Parameter)(nil),            // 32: brokerd.meta.v1.Parameter
+	(*Node)(nil),                 // 33: brokerd.meta.v1.Node
+	(*ReplicaGroup)(nil),         // 34: brokerd.meta.v1.ReplicaGroup
+	(*Assignment)(nil),           // 35: brokerd.meta.v1.Assignment
+	(*Owner)(nil),                // 36: brokerd.meta.v1.Owner
 }
 var file_proto_meta_v1_command_proto_depIdxs = []int32{
 	1,  // 0: brokerd.meta.v1.Batch.commands:type_name -> brokerd.meta.v1.Command
 	2,  // 1: brokerd.meta.v1.Command.initialize:type_name -> brokerd.meta.v1.Initialize
-	23, // 2: brokerd.meta.v1.Command.put_vhost:type_name -> brokerd.meta.v1.VHost
+	24, // 2: brokerd.meta.v1.Command.put_vhost:type_name -> brokerd.meta.v1.VHost
 	3,  // 3: brokerd.meta.v1.Command.delete_vhost:type_name -> brokerd.meta.v1.DeleteVHost
-	24, // 4: brokerd.meta.v1.Command.put_user:type_name -> brokerd.meta.v1.User
+	25, // 4: brokerd.meta.v1.Command.put_user:type_name -> brokerd.meta.v1.User
 	4,  // 5: brokerd.meta.v1.Command.delete_user:type_name -> brokerd.meta.v1.DeleteUser
-	25, // 6: brokerd.meta.v1.Command.set_permission:type_name -> brokerd.meta.v1.Permission
+	26, // 6: brokerd.meta.v1.Command.set_permission:type_name -> brokerd.meta.v1.Permission
 	5,  // 7: brokerd.meta.v1.Command.clear_permission:type_name -> brokerd.meta.v1.ClearPermission
-	26, // 8: brokerd.meta.v1.Command.set_topic_permission:type_name -> brokerd.meta.v1.TopicPermission
+	27, // 8: brokerd.meta.v1.Command.set_topic_permission:type_name -> brokerd.meta.v1.TopicPermission
 	6,  // 9: brokerd.meta.v1.Command.clear_topic_permission:type_name -> brokerd.meta.v1.ClearTopicPermission
-	27, // 10: brokerd.meta.v1.Command.declare_exchange:type_name -> brokerd.meta.v1.Exchange
+	28, // 10: brokerd.meta.v1.Command.declare_exchange:type_name -> brokerd.meta.v1.Exchange
 	7,  // 11: brokerd.meta.v1.Command.delete_exchange:type_name -> brokerd.meta.v1.DeleteExchange
-	28, // 12: brokerd.meta.v1.Command.declare_queue:type_name -> brokerd.meta.v1.Queue
+	29, // 12: brokerd.meta.v1.Command.declare_queue:type_name -> brokerd.meta.v1.Queue
 	8,  // 13: brokerd.meta.v1.Command.delete_queue:type_name -> brokerd.meta.v1.DeleteQueue
-	29, // 14: brokerd.meta.v1.Command.bind:type_name -> brokerd.meta.v1.Binding
-	29, // 15: brokerd.meta.v1.Command.unbind:type_name -> brokerd.meta.v1.Binding
-	30, // 16: brokerd.meta.v1.Command.put_policy:type_name -> brokerd.meta.v1.Policy
+	30, // 14: brokerd.meta.v1.Command.bind:type_name -> brokerd.meta.v1.Binding
+	30, // 15: brokerd.meta.v1.Command.unbind:type_name -> brokerd.meta.v1.Binding
+	31, // 16: brokerd.meta.v1.Command.put_policy:type_name -> brokerd.meta.v1.Policy
 	9,  // 17: brokerd.meta.v1.Command.delete_policy:type_name -> brokerd.meta.v1.DeletePolicy
-	31, // 18: brokerd.meta.v1.Command.put_parameter:type_name -> brokerd.meta.v1.Parameter
+	32, // 18: brokerd.meta.v1.Command.put_parameter:type_name -> brokerd.meta.v1.Parameter
 	10, // 19: brokerd.meta.v1.Command.delete_parameter:type_name -> brokerd.meta.v1.DeleteParameter
-	11, // 20: brokerd.meta.v1.Command.start_node:type_name -> brokerd.meta.v1.StartNode
-	12, // 21: brokerd.meta.v1.Command.end_owner:type_name -> brokerd.meta.v1.EndOwner
-	32, // 22: brokerd.meta.v1.Command.put_node:type_name -> brokerd.meta.v1.Node
-	13, // 23: brokerd.meta.v1.Command.set_draining:type_name -> brokerd.meta.v1.SetDraining
-	14, // 24: brokerd.meta.v1.Command.remove_node:type_name -> brokerd.meta.v1.RemoveNode
-	15, // 25: brokerd.meta.v1.Command.move_queue:type_name -> brokerd.meta.v1.MoveQueue
-	22, // 26: brokerd.meta.v1.Command.ensure_cluster_id:type_name -> brokerd.meta.v1.EnsureClusterID
-	20, // 27: brokerd.meta.v1.Command.settle_policies:type_name -> brokerd.meta.v1.SettlePolicies
-	33, // 28: brokerd.meta.v1.Command.declare_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
-	21, // 29: brokerd.meta.v1.Command.change_replica_group:type_name -> brokerd.meta.v1.ChangeReplicaGroup
-	16, // 30: brokerd.meta.v1.Command.convert_queue:type_name -> brokerd.meta.v1.ConvertQueue
-	17, // 31: brokerd.meta.v1.Command.return_queue:type_name -> brokerd.meta.v1.ReturnQueue
-	19, // 32: brokerd.meta.v1.Command.keep_exchanges:type_name -> brokerd.meta.v1.KeepExchanges
-	18, // 33: brokerd.meta.v1.Command.regroup_queue:type_name -> brokerd.meta.v1.RegroupQueue
-	33, // 34: brokerd.meta.v1.Command.declare_exact_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
-	23, // 35: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
-	24, // 36: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
-	25, // 37: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
-	34, // 38: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
-	39, // [39:39] is the sub-list for method output_type
-	39, // [39:39] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	12, // 20: brokerd.meta.v1.Command.start_node:type_name -> brokerd.meta.v1.StartNode
+	13, // 21: brokerd.meta.v1.Command.end_owner:type_name -> brokerd.meta.v1.EndOwner
+	33, // 22: brokerd.meta.v1.Command.put_node:type_name -> brokerd.meta.v1.Node
+	14, // 23: brokerd.meta.v1.Command.set_draining:type_name -> brokerd.meta.v1.SetDraining
+	15, // 24: brokerd.meta.v1.Command.remove_node:type_name -> brokerd.meta.v1.RemoveNode
+	16, // 25: brokerd.meta.v1.Command.move_queue:type_name -> brokerd.meta.v1.MoveQueue
+	23, // 26: brokerd.meta.v1.Command.ensure_cluster_id:type_name -> brokerd.meta.v1.EnsureClusterID
+	21, // 27: brokerd.meta.v1.Command.settle_policies:type_name -> brokerd.meta.v1.SettlePolicies
+	34, // 28: brokerd.meta.v1.Command.declare_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
+	22, // 29: brokerd.meta.v1.Command.change_replica_group:type_name -> brokerd.meta.v1.ChangeReplicaGroup
+	17, // 30: brokerd.meta.v1.Command.convert_queue:type_name -> brokerd.meta.v1.ConvertQueue
+	18, // 31: brokerd.meta.v1.Command.return_queue:type_name -> brokerd.meta.v1.ReturnQueue
+	20, // 32: brokerd.meta.v1.Command.keep_exchanges:type_name -> brokerd.meta.v1.KeepExchanges
+	19, // 33: brokerd.meta.v1.Command.regroup_queue:type_name -> brokerd.meta.v1.RegroupQueue
+	34, // 34: brokerd.meta.v1.Command.declare_exact_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
+	11, // 35: brokerd.meta.v1.Command.assign_jobs:type_name -> brokerd.meta.v1.AssignJobs
+	24, // 36: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
+	25, // 37: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
+	26, // 38: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
+	35, // 39: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
+	36, // 40: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
+	41, // [41:41] is the sub-list for method output_type
+	41, // [41:41] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_command_proto_init() }
@@ -2267,6 +2337,7 @@ func file_proto_meta_v1_command_proto_init() {
 		(*Command_RegroupQueue)(nil),
 		(*Command_DeclareExactReplicaGroup)(nil),
 		(*Command_DropReplicaGroup)(nil),
+		(*Command_AssignJobs)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2274,7 +2345,7 @@ func file_proto_meta_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_meta_v1_command_proto_rawDesc), len(file_proto_meta_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -980,13 +980,16 @@ func (x *Policy) GetDefinition() []byte {
 }
 
 type Parameter struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Vhost         []byte                 `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"` // empty: global
-	Component     []byte                 `protobuf:"bytes,2,opt,name=component,proto3" json:"component,omitempty"`
-	Name          []byte                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	Value         []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"` // JSON
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Vhost     []byte                 `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"` // empty: global
+	Component []byte                 `protobuf:"bytes,2,opt,name=component,proto3" json:"component,omitempty"`
+	Name      []byte                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Value     []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"` // JSON
+	// Since version 12: with whose rights a shovel or a federation link runs.
+	Author                []byte `protobuf:"bytes,5,opt,name=author,proto3" json:"author,omitempty"`
+	AuthorIsAdministrator bool   `protobuf:"varint,6,opt,name=author_is_administrator,json=authorIsAdministrator,proto3" json:"author_is_administrator,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *Parameter) Reset() {
@@ -1047,6 +1050,97 @@ func (x *Parameter) GetValue() []byte {
 	return nil
 }
 
+func (x *Parameter) GetAuthor() []byte {
+	if x != nil {
+		return x.Author
+	}
+	return nil
+}
+
+func (x *Parameter) GetAuthorIsAdministrator() bool {
+	if x != nil {
+		return x.AuthorIsAdministrator
+	}
+	return false
+}
+
+// Assignment gives a job, such as a shovel, to one run of a node. Since version 12.
+type Assignment struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Vhost         []byte                 `protobuf:"bytes,2,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	Name          []byte                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Owner         *Owner                 `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
+	Epoch         uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Assignment) Reset() {
+	*x = Assignment{}
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Assignment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Assignment) ProtoMessage() {}
+
+func (x *Assignment) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
+func (*Assignment) Descriptor() ([]byte, []int) {
+	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Assignment) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Assignment) GetVhost() []byte {
+	if x != nil {
+		return x.Vhost
+	}
+	return nil
+}
+
+func (x *Assignment) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *Assignment) GetOwner() *Owner {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
+}
+
+func (x *Assignment) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
 // Node is a node of the cluster and its latest run.
 type Node struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1068,7 +1162,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_proto_meta_v1_entity_proto_msgTypes[11]
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1080,7 +1174,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_entity_proto_msgTypes[11]
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1093,7 +1187,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{11}
+	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Node) GetName() string {
@@ -1274,12 +1368,21 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\bpriority\x18\x06 \x01(\x05R\bpriority\x12\x1e\n" +
 	"\n" +
 	"definition\x18\a \x01(\fR\n" +
-	"definition\"i\n" +
+	"definition\"\xb9\x01\n" +
 	"\tParameter\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x1c\n" +
 	"\tcomponent\x18\x02 \x01(\fR\tcomponent\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\fR\x04name\x12\x14\n" +
-	"\x05value\x18\x04 \x01(\fR\x05value\"\xc8\x02\n" +
+	"\x05value\x18\x04 \x01(\fR\x05value\x12\x16\n" +
+	"\x06author\x18\x05 \x01(\fR\x06author\x126\n" +
+	"\x17author_is_administrator\x18\x06 \x01(\bR\x15authorIsAdministrator\"\x8e\x01\n" +
+	"\n" +
+	"Assignment\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05vhost\x18\x02 \x01(\fR\x05vhost\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\fR\x04name\x12,\n" +
+	"\x05owner\x18\x04 \x01(\v2\x16.brokerd.meta.v1.OwnerR\x05owner\x12\x14\n" +
+	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\"\xc8\x02\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
@@ -1311,7 +1414,7 @@ func file_proto_meta_v1_entity_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_meta_v1_entity_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_meta_v1_entity_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_proto_meta_v1_entity_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_proto_meta_v1_entity_proto_goTypes = []any{
 	(DestinationKind)(0),    // 0: brokerd.meta.v1.DestinationKind
 	(*VHost)(nil),           // 1: brokerd.meta.v1.VHost
@@ -1325,17 +1428,19 @@ var file_proto_meta_v1_entity_proto_goTypes = []any{
 	(*Binding)(nil),         // 9: brokerd.meta.v1.Binding
 	(*Policy)(nil),          // 10: brokerd.meta.v1.Policy
 	(*Parameter)(nil),       // 11: brokerd.meta.v1.Parameter
-	(*Node)(nil),            // 12: brokerd.meta.v1.Node
+	(*Assignment)(nil),      // 12: brokerd.meta.v1.Assignment
+	(*Node)(nil),            // 13: brokerd.meta.v1.Node
 }
 var file_proto_meta_v1_entity_proto_depIdxs = []int32{
 	5, // 0: brokerd.meta.v1.Exchange.owner:type_name -> brokerd.meta.v1.Owner
 	5, // 1: brokerd.meta.v1.Queue.owner:type_name -> brokerd.meta.v1.Owner
 	0, // 2: brokerd.meta.v1.Binding.destination_kind:type_name -> brokerd.meta.v1.DestinationKind
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	5, // 3: brokerd.meta.v1.Assignment.owner:type_name -> brokerd.meta.v1.Owner
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_entity_proto_init() }
@@ -1349,7 +1454,7 @@ func file_proto_meta_v1_entity_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_meta_v1_entity_proto_rawDesc), len(file_proto_meta_v1_entity_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

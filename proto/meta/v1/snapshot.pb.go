@@ -40,6 +40,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Node
 	//	*SnapshotRecord_Trailer
 	//	*SnapshotRecord_ReplicaGroup
+	//	*SnapshotRecord_Assignment
 	Kind          isSnapshotRecord_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -199,6 +200,15 @@ func (x *SnapshotRecord) GetReplicaGroup() *ReplicaGroup {
 	return nil
 }
 
+func (x *SnapshotRecord) GetAssignment() *Assignment {
+	if x != nil {
+		if x, ok := x.Kind.(*SnapshotRecord_Assignment); ok {
+			return x.Assignment
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Kind interface {
 	isSnapshotRecord_Kind()
 }
@@ -255,6 +265,10 @@ type SnapshotRecord_ReplicaGroup struct {
 	ReplicaGroup *ReplicaGroup `protobuf:"bytes,13,opt,name=replica_group,json=replicaGroup,proto3,oneof"` // since version 5
 }
 
+type SnapshotRecord_Assignment struct {
+	Assignment *Assignment `protobuf:"bytes,14,opt,name=assignment,proto3,oneof"` // since version 12
+}
+
 func (*SnapshotRecord_Header) isSnapshotRecord_Kind() {}
 
 func (*SnapshotRecord_Vhost) isSnapshotRecord_Kind() {}
@@ -280,6 +294,8 @@ func (*SnapshotRecord_Node) isSnapshotRecord_Kind() {}
 func (*SnapshotRecord_Trailer) isSnapshotRecord_Kind() {}
 
 func (*SnapshotRecord_ReplicaGroup) isSnapshotRecord_Kind() {}
+
+func (*SnapshotRecord_Assignment) isSnapshotRecord_Kind() {}
 
 type SnapshotHeader struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -413,7 +429,7 @@ var File_proto_meta_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_proto_meta_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x1cproto/meta/v1/snapshot.proto\x12\x0fbrokerd.meta.v1\x1a\x1aproto/meta/v1/entity.proto\"\xfd\x05\n" +
+	"\x1cproto/meta/v1/snapshot.proto\x12\x0fbrokerd.meta.v1\x1a\x1aproto/meta/v1/entity.proto\"\xbc\x06\n" +
 	"\x0eSnapshotRecord\x129\n" +
 	"\x06header\x18\x01 \x01(\v2\x1f.brokerd.meta.v1.SnapshotHeaderH\x00R\x06header\x12.\n" +
 	"\x05vhost\x18\x02 \x01(\v2\x16.brokerd.meta.v1.VHostH\x00R\x05vhost\x12+\n" +
@@ -430,7 +446,10 @@ const file_proto_meta_v1_snapshot_proto_rawDesc = "" +
 	" \x01(\v2\x1a.brokerd.meta.v1.ParameterH\x00R\tparameter\x12+\n" +
 	"\x04node\x18\v \x01(\v2\x15.brokerd.meta.v1.NodeH\x00R\x04node\x12<\n" +
 	"\atrailer\x18\f \x01(\v2 .brokerd.meta.v1.SnapshotTrailerH\x00R\atrailer\x12D\n" +
-	"\rreplica_group\x18\r \x01(\v2\x1d.brokerd.meta.v1.ReplicaGroupH\x00R\freplicaGroupB\x06\n" +
+	"\rreplica_group\x18\r \x01(\v2\x1d.brokerd.meta.v1.ReplicaGroupH\x00R\freplicaGroup\x12=\n" +
+	"\n" +
+	"assignment\x18\x0e \x01(\v2\x1b.brokerd.meta.v1.AssignmentH\x00R\n" +
+	"assignmentB\x06\n" +
 	"\x04kind\"\xc9\x01\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
@@ -471,6 +490,7 @@ var file_proto_meta_v1_snapshot_proto_goTypes = []any{
 	(*Parameter)(nil),       // 11: brokerd.meta.v1.Parameter
 	(*Node)(nil),            // 12: brokerd.meta.v1.Node
 	(*ReplicaGroup)(nil),    // 13: brokerd.meta.v1.ReplicaGroup
+	(*Assignment)(nil),      // 14: brokerd.meta.v1.Assignment
 }
 var file_proto_meta_v1_snapshot_proto_depIdxs = []int32{
 	1,  // 0: brokerd.meta.v1.SnapshotRecord.header:type_name -> brokerd.meta.v1.SnapshotHeader
@@ -486,11 +506,12 @@ var file_proto_meta_v1_snapshot_proto_depIdxs = []int32{
 	12, // 10: brokerd.meta.v1.SnapshotRecord.node:type_name -> brokerd.meta.v1.Node
 	2,  // 11: brokerd.meta.v1.SnapshotRecord.trailer:type_name -> brokerd.meta.v1.SnapshotTrailer
 	13, // 12: brokerd.meta.v1.SnapshotRecord.replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	14, // 13: brokerd.meta.v1.SnapshotRecord.assignment:type_name -> brokerd.meta.v1.Assignment
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_snapshot_proto_init() }
@@ -513,6 +534,7 @@ func file_proto_meta_v1_snapshot_proto_init() {
 		(*SnapshotRecord_Node)(nil),
 		(*SnapshotRecord_Trailer)(nil),
 		(*SnapshotRecord_ReplicaGroup)(nil),
+		(*SnapshotRecord_Assignment)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

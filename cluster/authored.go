@@ -1,0 +1,85 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/meta"
+)
+
+// Shovels and upstreams are parameters that the cluster acts on with the rights of their author.
+// The packages that run them are above this one, and register their checks here.
+
+type (
+	authorKey   struct{}
+	holdBackKey struct{}
+)
+
+// WithAuthor returns a context in which PutParameter enables shovels and upstreams for a. Without
+// an author it stores them disabled.
+func WithAuthor(ctx context.Context, a meta.Author) context.Context {
+	return context.WithValue(ctx, authorKey{}, a)
+}
+
+// HoldBack returns a context in which PutParameter stores shovels and upstreams disabled and
+// unchecked, whatever the author.
+func HoldBack(ctx context.Context) context.Context {
+	return context.WithValue(ctx, holdBackKey{}, true)
+}
+
+// CheckParameters makes PutParameter record the author of a component's parameters, and refuse
+// those for which check returns an error, which should be an *ArgumentError.
+func (b *Broker) CheckParameters(component string, check func(*meta.Parameter) error) {
+	b.checks.Store(component, check)
+}
+
+// Authored reports whether the parameters of a component act only if they are enabled.
+func (b *Broker) Authored(component string) bool {
+	_, ok := b.checks.Load(component)
+	return ok
+}
+
+// Authorize checks p as PutParameter does for the author of ctx, and sets p.Author. While a node of
+// an earlier release is in the cluster, p stays disabled.
+func (b *Broker) Authorize(ctx context.Context, p *meta.Parameter) error {
+	p.Author = meta.Author{}
+	check, ok := b.checks.Load(p.Component)
+	if !ok || p.VHost == "" || ctx.Value(holdBackKey{}) != nil {
+		return nil
+	}
+	if p.Author, _ = ctx.Value(authorKey{}).(meta.Author); !p.Enabled() {
+		return nil
+	}
+	err := check.(func(*meta.Parameter) error)(p)
+	if err != nil || b.State().CheckJobs() != nil {
+		p.Author = meta.Author{}
+	}
+	return err
+}
+
+// IdentityOf returns the identity under which the cluster acts for an author. That of an
+// administrator may do everything and keep any user-id. Other authors have their current
+// permissions, and must be users in the metadata.
+func (b *Broker) IdentityOf(ctx context.Context, a meta.Author) (*auth.Identity, error) {
+	if a.Administrator {
+		// "none" is what RabbitMQ lists as the user of such connections.
+		return &auth.Identity{Name: "none", Backend: "link", Tags: []string{impersonator}, Grants: allGrants{}}, nil
+	}
+	id, err := b.users.Login(ctx, auth.Credentials{Name: a.Name, Verified: true})
+	if err == nil {
+		id.Backend = auth.Internal
+	}
+	return id, err
+}
+
+// allGrants allows everything. Unlike auth.Identity.Elevate, it opens no exclusive queue.
+type allGrants struct{}
+
+func (allGrants) AllowsVHost(string) bool                                { return true }
+func (allGrants) Allows(auth.Operation, auth.Resource) bool              { return true }
+func (allGrants) AllowsSome(auth.Operation, string) bool                 { return true }
+func (allGrants) AllowsTopic(auth.Operation, auth.Resource, []byte) bool { return true }
+
+// OnChange sets the function that is called after each new state has taken effect. changes is nil
+// if the state was replaced as a whole. f must not block or keep changes.
+func (b *Broker) OnChange(f func(s *meta.State, changes []meta.Change)) { b.onChange.Store(&f) }

@@ -1,0 +1,148 @@
+package link
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/brokerd/brokerd/cluster/auth"
+)
+
+// maxSecret bounds what is read of a file that a URI names, in bytes.
+const maxSecret = 1 << 20
+
+// Check returns an error if the author may not use one of the URIs: it names a file that is out of
+// bounds, or a vhost of this cluster to which the author has no access. It connects to nothing.
+func (d *Dialer) Check(uris []URI, o DialOptions) error {
+	for _, u := range uris {
+		for _, parameter := range []string{"cacertfile", "certfile", "keyfile", "password_file"} {
+			if _, _, err := d.locate(u, parameter, o); err != nil && u.query.Has(parameter) {
+				return err
+			}
+		}
+		// An administrator's import may create the user and the vhost together with the link.
+		if !u.Local() || o.Author.Administrator {
+			continue
+		}
+		user, err := d.Identity(context.Background(), u, o)
+		if err != nil {
+			return err
+		}
+		if vhost := d.VHostOf(u); !user.AllowsVHost(vhost) {
+			return fmt.Errorf("user '%s' has no access to vhost '%s'", user.Name, vhost)
+		}
+	}
+	return nil
+}
+
+// Identity returns the user of a connection to the local URI u: the one that u names, or else the
+// author.
+func (d *Dialer) Identity(ctx context.Context, u URI, o DialOptions) (*auth.Identity, error) {
+	if u.login == nil {
+		return d.Broker.IdentityOf(ctx, o.Author)
+	}
+	user, password, err := d.login(u, o)
+	if err != nil {
+		return nil, err
+	}
+	if password == "" && (o.Author.Administrator || o.Author.Name == user) {
+		return d.Broker.AuthenticateExternal(user, true)
+	}
+	id, err := d.Broker.Authenticate(user, password, o.Author.Administrator)
+	if errors.Is(err, auth.ErrLoginRefused) {
+		err = auth.ErrLoginRefused // the details tell which users exist
+	}
+	return id, err
+}
+
+// locate returns the directory to which the author is confined, and the name within it of the file
+// that a parameter names. A link sends its password to any host that its author chooses, so a
+// policymaker gets only the subdirectory of the link's vhost.
+func (d *Dialer) locate(u URI, parameter string, o DialOptions) (dir, name string, err error) {
+	if d.SecretsDir == "" {
+		return "", "", fmt.Errorf("%s needs the setting links.secrets_dir", parameter)
+	}
+	if dir, err = filepath.Abs(d.SecretsDir); err != nil {
+		return "", "", err
+	}
+	if name = u.query.Get(parameter); !filepath.IsAbs(name) {
+		name = filepath.Join(dir, name)
+	}
+	where := "links.secrets_dir"
+	if !o.Author.Administrator {
+		sub := url.PathEscape(o.VHost)
+		if rest, dot := strings.CutPrefix(sub, "."); dot || sub == "" {
+			sub = "%2E" + rest
+		}
+		dir, where = filepath.Join(dir, sub), "the subdirectory "+sub+" of "+where
+	}
+	if name, err = filepath.Rel(dir, name); err != nil || !filepath.IsLocal(name) {
+		return "", "", fmt.Errorf("%s must be in %s", parameter, where)
+	}
+	return dir, name, nil
+}
+
+// read returns the content of the file that a parameter names, or nil if u lacks the parameter.
+func (d *Dialer) read(u URI, parameter string, o DialOptions) ([]byte, error) {
+	if !u.query.Has(parameter) {
+		return nil, nil
+	}
+	dir, name, err := d.locate(u, parameter, o)
+	if err != nil {
+		return nil, err
+	}
+	f, err := os.OpenInRoot(dir, name) // follows no symbolic link out of dir
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", parameter, err)
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, maxSecret))
+}
+
+func (d *Dialer) login(u URI, o DialOptions) (user, password string, err error) {
+	if u.login == nil {
+		return "guest", "guest", nil
+	}
+	stored, err := d.read(u, "password_file", o)
+	password, _ = u.login.Password()
+	return u.login.Username(), cmp.Or(password, strings.TrimRight(string(stored), "\r\n")), err
+}
+
+// tlsConfig reads the files anew, so that each connection uses the current certificates.
+func (d *Dialer) tlsConfig(u URI, o DialOptions) (*tls.Config, error) {
+	c := &tls.Config{InsecureSkipVerify: strings.EqualFold(u.query.Get("verify"), "verify_none")}
+	if c.ServerName = u.query.Get("server_name_indication"); c.ServerName == "" || c.ServerName == "disable" {
+		c.ServerName, _, _ = net.SplitHostPort(u.Address)
+	}
+	roots, rootsErr := d.read(u, "cacertfile", o)
+	cert, certErr := d.read(u, "certfile", o)
+	key, keyErr := d.read(u, "keyfile", o)
+	if err := cmp.Or(rootsErr, certErr, keyErr); err != nil {
+		return nil, err
+	}
+	if roots != nil {
+		if c.RootCAs = x509.NewCertPool(); !c.RootCAs.AppendCertsFromPEM(roots) {
+			return nil, errors.New("cacertfile holds no certificate in PEM form")
+		}
+	}
+	if key == nil {
+		key = cert
+	}
+	if cert != nil {
+		pair, err := tls.X509KeyPair(cert, key)
+		if err != nil {
+			return nil, fmt.Errorf("certfile and keyfile: %w", err)
+		}
+		c.Certificates = []tls.Certificate{pair}
+	}
+	return c, nil
+}

@@ -1,0 +1,18 @@
+// Package link is what shovels, federation and migration share: it moves messages between two
+// brokers, either of which may be this one, and runs such work once in a cluster.
+//
+//   - A [Dialer] opens a [Conn] to a [URI]. A URI without a host is this cluster, reached without a
+//     socket; any other is a broker that speaks AMQP 0-9-1. Properties pass as raw bytes.
+//   - A [Pump] moves batches from a [Source] to a [Sink], and acknowledges what the sink confirms.
+//   - The [Supervisor] derives each [Job] from the metadata, records which node has it, runs it
+//     there until it succeeds, and reports its [Status].
+//
+// # Guarantees
+//
+// With [OnConfirm] a message leaves its source only after the destination has it. A failure can
+// repeat up to one prefetch window; those messages have Redelivered set. A graceful stop repeats
+// none. A node gives up its jobs before the others take it for dead. Only a node that was suspended
+// can still send the window that it held when it wakes.
+//
+// The errors and statuses of this package contain no passwords.
+package link

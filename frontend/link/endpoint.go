@@ -1,0 +1,193 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/frontend"
+)
+
+// Message is a message on its way from a Source to a Sink. Its byte slices may be shared: replace
+// them, but never write to them.
+type Message struct {
+	Exchange, RoutingKey string
+	// Queue, if set, sends the message to that queue. At a local sink, consumers still see Exchange
+	// and RoutingKey, and CC headers route nothing. A remote sink uses the default exchange.
+	Queue      string
+	Properties []byte // in the encoding of AMQP 0-9-1
+	Envelope   []byte // see block.Record; it passes only between local ends
+	Body       []byte
+	Tag        uint64 // counts up from 1 in each Source
+	// Redelivered means that the sink may have got the message before.
+	Redelivered bool
+}
+
+// Edit replaces the properties with what f makes of them.
+func (m *Message) Edit(f func(*wire.Properties)) error {
+	p, err := wire.ParseProperties(m.Properties)
+	if err != nil {
+		return err
+	}
+	f(&p)
+	m.Properties = p.Append(nil)
+	return nil
+}
+
+func (m *Message) size() int {
+	const overhead = 160 // the struct itself
+	return overhead + len(m.Properties) + len(m.Envelope) + len(m.Body)
+}
+
+// Conn is a connection to one vhost, of this cluster or of another broker. It is safe for
+// concurrent use. A refusal by the broker is a *wire.Error.
+type Conn interface {
+	// Call sends a method that declares, deletes, binds or unbinds a queue or an exchange, and
+	// returns the answer. NoWait must not be set. A refusal that is not Hard leaves the Conn usable.
+	Call(ctx context.Context, m wire.Method) (wire.Method, error)
+	// Source starts a consumer on a channel of its own.
+	Source(ctx context.Context, s Subscription) (Source, error)
+	// Sink opens a channel for publishing.
+	Sink(ctx context.Context) (Sink, error)
+	// URI returns the URI that was reached. Its VHost is set.
+	URI() URI
+	// ServerProperties returns what the broker says of itself, such as cluster_name.
+	ServerProperties() wire.Table
+	// Done is closed when the connection has ended. Err then says why.
+	Done() <-chan struct{}
+	Err() error
+	// Close ends the connection with its sources and sinks, within a few seconds.
+	Close()
+}
+
+// Subscription describes the consumer of a Source.
+type Subscription struct {
+	Queue     string
+	Tag       string // empty for a generated one
+	Prefetch  uint16 // 0 for no limit
+	NoAck     bool
+	Exclusive bool
+	Arguments wire.Table
+}
+
+// Source is a consumer. Different methods may be called concurrently.
+type Source interface {
+	// Receive waits for messages and returns those that have arrived. After Cancel and the last
+	// message it returns io.EOF.
+	Receive(ctx context.Context) ([]Message, error)
+	// Ack acknowledges messages, each at most once.
+	Ack(tags ...uint64) error
+	// Cancel stops further deliveries.
+	Cancel(ctx context.Context) error
+	// Backlog returns the number of ready messages in the queue.
+	Backlog(ctx context.Context) (int, error)
+	// Close waits until the broker has the acknowledgements, and requeues all other messages.
+	Close()
+}
+
+// Sink publishes mandatory messages with confirms. Different methods may be called concurrently.
+type Sink interface {
+	// Publish sends messages, and blocks while the broker takes none. It does not keep the slice.
+	// An error, including that of ctx, ends the sink. A refused message does not.
+	Publish(ctx context.Context, messages []Message) error
+	// Confirms waits for the outcomes of further messages, and returns them in publish order.
+	Confirms(ctx context.Context) ([]Confirm, error)
+	// Blocked returns why the broker blocks publishers, or "".
+	Blocked() string
+	Close()
+}
+
+// Confirm is the outcome of Count consecutive messages. Err is nil if they are safe. After any
+// error but ErrUnroutable they may have reached a queue nevertheless.
+type Confirm struct {
+	Count int
+	Err   error
+}
+
+var (
+	// ErrUnroutable is the outcome of a message that reached no queue.
+	ErrUnroutable = errors.New("the destination routes the message to no queue")
+	// ErrNacked is the outcome of a message that a queue did not accept.
+	ErrNacked = errors.New("the destination refuses the message: a queue is full or unavailable")
+
+	errClosed = errors.New("closed by this end")
+)
+
+// HasCode reports whether err is a broker's refusal with the given reply code.
+func HasCode(err error, code wire.ReplyCode) bool {
+	e, ok := errors.AsType[*wire.Error](err)
+	return ok && e.Code == code
+}
+
+// EnsureQueue declares q unless a queue of its name exists, whatever that queue's arguments are.
+func EnsureQueue(ctx context.Context, c Conn, q wire.QueueDeclare) (*wire.QueueDeclareOk, error) {
+	answer, err := c.Call(ctx, &wire.QueueDeclare{Queue: q.Queue, Passive: true})
+	if HasCode(err, wire.NotFound) && !q.Passive {
+		answer, err = c.Call(ctx, &q)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return answer.(*wire.QueueDeclareOk), nil
+}
+
+func backlog(ctx context.Context, c Conn, queue string) (int, error) {
+	q, err := EnsureQueue(ctx, c, wire.QueueDeclare{Queue: queue, Passive: true})
+	if err != nil {
+		return 0, err
+	}
+	return int(q.MessageCount), nil
+}
+
+// Dialer opens connections. The zero value reaches remote brokers whose URIs name no files.
+type Dialer struct {
+	Broker       *cluster.Broker
+	Server       *frontend.Server
+	DefaultVHost string // of a local URI without a path
+	SecretsDir   string // holds the files that URIs may name; empty for none
+}
+
+// DialOptions say for whom a connection is opened.
+type DialOptions struct {
+	Name string // shown to the operators of the broker
+	// Author is the user whose rights a local connection has, and VHost is where that user has
+	// defined the link. Together they decide which files a URI may name.
+	Author meta.Author
+	VHost  string
+	// Dedicated promises that the connection gets only one Source or Sink, and lets it end with
+	// that. A local Source can read the connection's exclusive queues only if this is set.
+	Dedicated bool
+}
+
+// Dial tries the URIs in random order and returns the first connection that opens, or the last
+// error. ctx bounds only the call.
+func (d *Dialer) Dial(ctx context.Context, uris []URI, o DialOptions) (Conn, error) {
+	failure := errors.New("no URI to connect to")
+	for _, i := range rand.Perm(len(uris)) {
+		u, dial := uris[i], d.dialRemote
+		if u.VHost = d.VHostOf(u); u.Local() {
+			dial = d.dialLocal
+		}
+		c, err := dial(ctx, u, o)
+		if err == nil {
+			return c, nil
+		}
+		failure = fmt.Errorf("connecting to %s: %w", u, err)
+	}
+	return nil, failure
+}
+
+// VHostOf returns the vhost that a connection to u opens.
+func (d *Dialer) VHostOf(u URI) string {
+	switch {
+	case u.VHost != "":
+		return u.VHost
+	case u.Local() && d.DefaultVHost != "":
+		return d.DefaultVHost
+	}
+	return "/"
+}

@@ -1,0 +1,346 @@
+package link
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+)
+
+// AckMode says when a message leaves its source.
+type AckMode uint8
+
+// The modes. Only OnConfirm loses nothing when a node or a connection fails.
+const (
+	OnConfirm AckMode = iota // when the destination has confirmed it
+	OnPublish                // when it is passed to the destination
+	NoAck                    // when it is delivered; the Subscription must have NoAck
+)
+
+var ackModes = []string{"on-confirm", "on-publish", "no-ack"}
+
+// String returns RabbitMQ's name of the mode.
+func (m AckMode) String() string { return ackModes[m] }
+
+// Bounds of a Pump.
+const (
+	batchBytes  = 1 << 20  // of one Publish
+	windowBytes = 16 << 20 // of the messages that it holds before it stops receiving
+	// stopTimeout is how long a graceful stop waits for the next confirm.
+	stopTimeout           = 10 * time.Second
+	firstRetry, lastRetry = 50 * time.Millisecond, 2 * time.Second
+	// surveyEvery is the interval at which a busy pump looks at its backlog and its destination.
+	surveyEvery = 2 * time.Second
+	// stallAfter is how long a pump waits for a confirm before it counts as blocked.
+	stallAfter = 10 * time.Second
+)
+
+// Pump moves messages from a Source to a Sink, in order.
+//
+// When the sink refuses a message, the pump keeps it and tries again, and sends no later ones until
+// it is through. Giving it back instead would count against the source queue's delivery limit,
+// which drops it in the end. Messages that were in flight behind it may overtake it.
+type Pump struct {
+	Source Source
+	Sink   Sink
+	Mode   AckMode
+	// Transform, if set, changes a copy of the message before each attempt to publish it. A message
+	// that it does not keep is acknowledged. An error ends the pump.
+	Transform func(*Message) (keep bool, err error)
+	// DropUnroutable acknowledges messages that reach no queue.
+	DropUnroutable bool
+	// Limit, if positive, ends the pump after so many messages.
+	Limit int64
+	// Reporter, if set, gets the pump's figures. Several pumps may share one.
+	Reporter *Reporter
+	// Confirmed, if set, is called on Run's goroutine with each count of messages that the sink has
+	// confirmed.
+	Confirmed func(n int)
+}
+
+// pumping is the state of a running Pump. Run's goroutine owns it. Helper goroutines make the calls
+// that block, so that acknowledgements go on while the sink is blocked: they may end its alarm.
+type pumping struct {
+	Pump
+	// A message is in one of these three, each in the order of tags.
+	waiting, inFlight, refused fifo
+
+	bytes    int   // of all three
+	received int64 // counts towards Limit
+	ackedTo  uint64
+	tags     []uint64 // to acknowledge
+	batch    []Message
+	// allowed bounds inFlight after a refusal, and is 0 otherwise. It starts at 1, because a refusal
+	// may leave the fate of all messages in flight unknown.
+	allowed  int
+	delay    time.Duration // before the next retry
+	refusal  string        // why the last message was refused, until a retry succeeds
+	progress time.Time     // of the last outcome, or since when one is awaited
+	figures  figures
+}
+
+// Run moves messages until Limit is reached or ctx ends, and then closes the source and the sink.
+// When ctx ends it stops gracefully: it cancels the consumer, and completes the messages that are
+// on their way, so that none is repeated. It then returns nil.
+func (p Pump) Run(ctx context.Context) error {
+	if p.Reporter == nil {
+		p.Reporter = new(Reporter)
+	}
+	s := &pumping{Pump: p, figures: figures{backlog: -1}}
+	work, abort := context.WithCancelCause(context.Background())
+	var helpers sync.WaitGroup
+	err := s.run(ctx, work, abort, &helpers)
+	abort(errClosed)
+	p.Sink.Close()
+	p.Source.Close()
+	helpers.Wait()
+	p.Reporter.update(&s.figures, true)
+	return err
+}
+
+// relay sends the results of next to a channel, until next fails or ctx ends.
+func relay[T any](ctx context.Context, to chan<- T, next func(context.Context) (T, error)) error {
+	for {
+		v, err := next(ctx)
+		if err != nil {
+			return err
+		}
+		select {
+		case to <- v:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+func (s *pumping) run(ctx, work context.Context, abort context.CancelCauseFunc, helpers *sync.WaitGroup) error {
+	fail := func(end string, err error) {
+		if err != nil {
+			abort(fmt.Errorf("%s: %w", end, err))
+		}
+	}
+	arrivals, confirms := make(chan []Message), make(chan []Confirm)
+	published, backlogs := make(chan struct{}, 1), make(chan int, 1)
+	helpers.Go(func() {
+		if err := relay(work, arrivals, s.Source.Receive); err != io.EOF {
+			fail("source", err)
+			return
+		}
+		close(arrivals)
+	})
+	helpers.Go(func() { fail("destination", relay(work, confirms, s.Sink.Confirms)) })
+	cancel := sync.OnceFunc(func() { helpers.Go(func() { fail("source", s.Source.Cancel(work)) }) })
+	var (
+		stop                             = ctx.Done()
+		retry                            <-chan time.Time
+		survey                           = time.After(0) // nil while the pump is idle
+		stopping, exhausted, busy, asked bool
+	)
+	for {
+		if !busy && s.refused.len() == 0 {
+			if err := s.nextBatch(); err != nil {
+				return err
+			}
+			if busy = len(s.batch) > 0; busy {
+				helpers.Go(func() {
+					fail("destination", s.Sink.Publish(work, s.batch))
+					clear(s.batch)
+					published <- struct{}{}
+				})
+			}
+		}
+		if err := s.settle(); err != nil {
+			return fmt.Errorf("source: %w", err)
+		}
+		stuck := s.refused.len() > 0 && s.inFlight.len() == 0
+		if exhausted && s.figures.pending == 0 || stuck && stopping {
+			return nil
+		}
+		if stuck && retry == nil {
+			s.delay = min(max(2*s.delay, firstRetry), lastRetry)
+			retry = time.After(s.delay)
+		}
+		if survey == nil && (s.figures.pending > 0 || s.figures.backlog > 0 || stopping) {
+			survey = time.After(surveyEvery)
+		}
+		intake := arrivals
+		if exhausted || s.bytes > windowBytes {
+			intake = nil
+		}
+		select {
+		case batch, ok := <-intake:
+			if exhausted = !ok; s.accept(batch) {
+				cancel()
+			}
+		case list := <-confirms:
+			s.confirm(list)
+		case <-published:
+			busy = false
+		case <-retry:
+			s.refused.push(s.waiting.all()...)
+			retry, s.waiting, s.refused, s.allowed = nil, s.refused, fifo{}, 1
+		case <-survey:
+			survey = nil
+			if s.survey(); stopping && time.Since(s.progress) > stopTimeout {
+				return fmt.Errorf("stopped with %d messages unconfirmed", s.inFlight.len())
+			}
+			if !asked && !stopping {
+				asked = true
+				helpers.Go(func() { backlogs <- s.backlog(work) })
+			}
+		case s.figures.backlog = <-backlogs:
+			asked = false
+		case <-stop:
+			stop, stopping, s.progress = nil, true, time.Now()
+			cancel()
+		case <-s.Reporter.halt:
+			return ErrFenced
+		case <-work.Done():
+			return context.Cause(work)
+		}
+		if stopping && errors.Is(context.Cause(ctx), ErrFenced) {
+			return ErrFenced
+		}
+	}
+}
+
+func (p *Pump) backlog(ctx context.Context) int {
+	n, err := p.Source.Backlog(ctx)
+	if err != nil {
+		return -1 // Receive reports a failure that matters
+	}
+	return n
+}
+
+// accept takes messages from the source, and reports whether Limit is reached.
+func (s *pumping) accept(batch []Message) bool {
+	if s.Limit > 0 {
+		batch = batch[:min(int64(len(batch)), s.Limit-s.received)]
+	}
+	for i := range batch {
+		s.bytes += batch[i].size()
+	}
+	s.waiting.push(batch...)
+	s.received += int64(len(batch))
+	return s.Limit > 0 && s.received == s.Limit
+}
+
+// nextBatch fills batch from waiting.
+func (s *pumping) nextBatch() error {
+	if s.inFlight.len() == 0 && s.waiting.len() > 0 {
+		s.progress = time.Now()
+	}
+	s.batch = s.batch[:0]
+	for size := 0; size < batchBytes && s.waiting.len() > 0 && (s.allowed == 0 || s.inFlight.len() < s.allowed); {
+		m := s.waiting.pop()
+		if s.Mode == OnPublish && m.Tag > s.ackedTo {
+			s.tags, s.ackedTo = append(s.tags, m.Tag), m.Tag
+		}
+		s.batch = append(s.batch, m)
+		if last := len(s.batch) - 1; s.Transform != nil {
+			if keep, err := s.Transform(&s.batch[last]); err != nil {
+				return err
+			} else if !keep {
+				s.batch = slices.Delete(s.batch, last, last+1)
+				s.figures.skipped++
+				s.finish(&m)
+				continue
+			}
+		}
+		s.inFlight.push(m)
+		size += m.size()
+	}
+	return nil
+}
+
+// confirm applies the outcomes of the oldest messages in flight.
+func (s *pumping) confirm(list []Confirm) {
+	s.progress = time.Now()
+	for _, c := range list {
+		for range c.Count {
+			switch m := s.inFlight.pop(); {
+			case c.Err == nil:
+				if s.figures.forwarded++; m.Redelivered {
+					s.figures.repeated++
+				}
+				s.finish(&m)
+			case c.Err == ErrUnroutable && s.DropUnroutable:
+				s.figures.dropped++
+				s.finish(&m)
+			default:
+				if s.refused.len() == 0 {
+					s.refusal = fmt.Sprintf("%v (a message that came from exchange '%s' with routing key '%s')", c.Err, m.Exchange, m.RoutingKey)
+				}
+				m.Redelivered = m.Redelivered || c.Err != ErrUnroutable
+				s.refused.push(m)
+			}
+		}
+		if c.Err == nil && s.Confirmed != nil {
+			s.Confirmed(c.Count)
+		}
+		if s.allowed > 0 {
+			s.allowed = min(s.allowed+c.Count, windowBytes)
+		}
+	}
+	if s.refused.len() == 0 {
+		s.refusal, s.delay = "", 0
+	}
+	s.figures.blocked = s.refusal
+}
+
+// finish lets go of a message.
+func (s *pumping) finish(m *Message) {
+	if s.bytes -= m.size(); s.Mode == OnConfirm {
+		s.tags = append(s.tags, m.Tag)
+	}
+}
+
+// settle passes on the acknowledgements and figures of the last step.
+func (s *pumping) settle() (err error) {
+	if len(s.tags) > 0 {
+		err = s.Source.Ack(s.tags...)
+		s.tags = s.tags[:0]
+	}
+	s.figures.pending = s.waiting.len() + s.inFlight.len() + s.refused.len()
+	s.Reporter.update(&s.figures, false)
+	return err
+}
+
+// survey finds out why the destination is silent, if it is.
+func (s *pumping) survey() {
+	silence := ""
+	switch why := s.Sink.Blocked(); {
+	case s.inFlight.len() == 0:
+	case why != "":
+		silence = "the destination blocks publishers: " + why
+	case time.Since(s.progress) > stallAfter:
+		silence = fmt.Sprintf("the destination has confirmed nothing for more than %v", stallAfter)
+	}
+	s.figures.blocked = cmp.Or(silence, s.refusal)
+}
+
+// fifo is a queue of messages that reuses its memory.
+type fifo struct {
+	list []Message
+	head int
+}
+
+func (q *fifo) all() []Message { return q.list[q.head:] }
+func (q *fifo) len() int       { return len(q.list) - q.head }
+
+func (q *fifo) push(m ...Message) {
+	if q.head > q.len() {
+		q.list, q.head = slices.Delete(q.list, 0, q.head), 0
+	}
+	q.list = append(q.list, m...)
+}
+
+func (q *fifo) pop() (m Message) {
+	m, q.list[q.head] = q.list[q.head], Message{}
+	q.head++
+	return m
+}

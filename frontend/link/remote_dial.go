@@ -1,0 +1,123 @@
+package link
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"math"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+)
+
+// Defaults of a URI's parameters.
+const (
+	defaultTimeout   = 30_000 // milliseconds
+	defaultHeartbeat = 10     // seconds
+	maxFrame         = 2 << 20
+)
+
+func (d *Dialer) dialRemote(ctx context.Context, u URI, o DialOptions) (Conn, error) {
+	user, password, err := d.login(u, o)
+	if err != nil {
+		return nil, err
+	}
+	var secure *tls.Config
+	if u.secure {
+		if secure, err = d.tlsConfig(u, o); err != nil {
+			return nil, err
+		}
+	}
+	timeout := time.Duration(u.number("connection_timeout", defaultTimeout)) * time.Millisecond
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errNoAnswer)
+	defer cancel()
+	socket, err := new(net.Dialer).DialContext(ctx, "tcp", u.Address)
+	if err != nil {
+		return nil, err
+	}
+	c := &remoteConn{uri: u, socket: socket, stream: socket, frameMax: maxFrame, channels: make(map[uint16]*channel),
+		calling: make(chan struct{}, 1), queued: make(chan struct{}, 1)}
+	if secure != nil {
+		c.stream = tls.Client(socket, secure)
+	}
+	stop := context.AfterFunc(ctx, func() { socket.Close() })
+	if err = c.handshake(o.Name, user, password); !stop() {
+		err = context.Cause(ctx)
+	}
+	if err != nil {
+		socket.Close()
+		return nil, err
+	}
+	c.life, c.kill = context.WithCancelCause(context.Background())
+	c.running.Go(func() { c.fail(c.read()) })
+	c.running.Go(func() { c.fail(c.write()) })
+	return c, nil
+}
+
+func (c *remoteConn) handshake(name, user, password string) error {
+	start, err := exchange[*wire.ConnectionStart](c, []byte(wire.ProtocolHeader))
+	if HasCode(err, wire.FrameError) {
+		return errNotAMQP // the error would show the author what another service has sent
+	} else if err != nil {
+		return err
+	}
+	c.properties = start.ServerProperties
+	login := wire.PlainLogin("brokerd", name, user, password)
+	if wanted := c.uri.query["auth_mechanism"]; len(wanted) > 0 {
+		i := slices.IndexFunc(wanted, oneOf(strings.Fields(strings.ToLower(start.Mechanisms))...))
+		if i < 0 {
+			return fmt.Errorf("auth_mechanism: the broker offers only %.100q", start.Mechanisms)
+		}
+		switch login.Mechanism = strings.ToUpper(wanted[i]); login.Mechanism {
+		case "EXTERNAL":
+			login.Response = nil
+		case "AMQPLAIN":
+			login.Response = wire.Table{}.Set("LOGIN", wire.String(user)).Set("PASSWORD", wire.String(password)).Encode()
+		}
+	}
+	tune, err := exchange[*wire.ConnectionTune](c, wire.AppendMethod(nil, 0, login))
+	if err != nil {
+		return fmt.Errorf("logging in: %w", err)
+	}
+	c.frameMax = max(wire.FrameMinSize, lowest(maxFrame, tune.FrameMax, uint32(c.uri.number("frame_max", 0))))
+	c.channelMax = lowest(math.MaxUint16, tune.ChannelMax, uint16(c.uri.number("channel_max", 0)))
+	seconds := uint16(c.uri.number("heartbeat", int(lowest(defaultHeartbeat, tune.Heartbeat, 0))))
+	out := wire.AppendMethod(nil, 0, &wire.ConnectionTuneOk{ChannelMax: c.channelMax, FrameMax: c.frameMax, Heartbeat: seconds})
+	_, err = exchange[*wire.ConnectionOpenOk](c, wire.AppendMethod(out, 0, &wire.ConnectionOpen{VirtualHost: c.uri.VHost}))
+	c.heartbeat = time.Duration(seconds) * time.Second
+	return err
+}
+
+// lowest negotiates a limit. 0 means none.
+func lowest[N uint16 | uint32](most, theirs, ours N) N {
+	return min(most, cmp.Or(theirs, most), cmp.Or(ours, most))
+}
+
+// exchange sends one step of the handshake and reads the answer.
+func exchange[M wire.Method](c *remoteConn, out []byte) (answer M, err error) {
+	_, err = c.stream.Write(out)
+	for err == nil {
+		var f wire.Frame
+		var n int
+		if f, n, err = wire.ParseFrame(c.in, c.frameMax); err == nil && n == 0 {
+			err = c.fill()
+		}
+		if c.in = c.in[n:]; n == 0 || f.Type != wire.FrameMethod {
+			continue
+		}
+		switch m, _ := wire.ParseMethod(f.Payload); m := m.(type) {
+		case M:
+			return m, nil
+		case *wire.ConnectionClose:
+			_, _ = c.stream.Write(wire.AppendMethod(nil, 0, &wire.ConnectionCloseOk{})) // a courtesy
+			err = &wire.Error{Code: m.ReplyCode, Text: m.ReplyText, Connection: true}
+		default:
+			err = errNotAMQP
+		}
+	}
+	return answer, err
+}

@@ -1,0 +1,151 @@
+package link
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+)
+
+// Reporter keeps the Status of a job. It is safe for concurrent use, and its zero value is ready.
+type Reporter struct {
+	log  *jobLog       // nil: nothing is logged
+	halt chan struct{} // closed to make the job's pumps stop at once
+
+	mu     sync.Mutex
+	status Status
+	pumps  map[*figures]figures // the last report of each running pump
+	logged string               // the trouble that was logged last
+}
+
+// figures are what one pump reports.
+type figures struct {
+	pending, backlog int
+	blocked          string
+	// These count since the last report.
+	forwarded, repeated, dropped, skipped uint64
+}
+
+// Status returns the job's status.
+func (r *Reporter) Status() Status {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s, backlog := r.status, int64(0)
+	for _, f := range r.pumps {
+		s.Pending += int64(f.pending)
+		if f.backlog >= 0 {
+			backlog += int64(f.backlog)
+			s.Backlog = backlog
+		}
+	}
+	return s
+}
+
+// Running reports that the job has connected.
+func (r *Reporter) Running(source, destination URI) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.status.Source, r.status.Destination = source.String(), destination.String()
+	r.enter(Running, "")
+}
+
+// SetDetails replaces Job.Details in the status.
+func (r *Reporter) SetDetails(details any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.status.Details = details
+}
+
+// SetBacklog sets the backlog that is shown while no pump knows it.
+func (r *Reporter) SetBacklog(n int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.status.Backlog = n
+}
+
+// ended records the end of an attempt.
+func (r *Reporter) ended(state State, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err == nil {
+		r.enter(state, "")
+		return
+	}
+	r.status.Failures++
+	r.enter(state, err.Error())
+}
+
+// enter changes the state. It logs trouble when it differs from the last, and its end. mu is held.
+func (r *Reporter) enter(state State, trouble string) {
+	s, now := &r.status, time.Now()
+	if s.State != state {
+		s.State, s.Since = state, now
+	}
+	level := slog.LevelInfo
+	if s.Reason = trouble; trouble != "" {
+		s.LastError, s.LastErrorAt, level = trouble, now, slog.LevelWarn
+	}
+	if r.log != nil && trouble != r.logged {
+		r.log.print(level, s)
+	}
+	r.logged = trouble
+}
+
+// update takes over a pump's figures and resets its counts.
+func (r *Reporter) update(f *figures, last bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := &r.status
+	if f.forwarded > 0 {
+		s.LastMessage = time.Now()
+	}
+	s.Forwarded += f.forwarded
+	s.Repeated += f.repeated
+	s.Dropped += f.dropped
+	s.Skipped += f.skipped
+	f.forwarded, f.repeated, f.dropped, f.skipped = 0, 0, 0, 0
+	if r.pumps == nil {
+		r.pumps = make(map[*figures]figures)
+	}
+	before := r.pumps[f].blocked
+	if r.pumps[f] = *f; last {
+		delete(r.pumps, f)
+	}
+	if r.pumps[f].blocked == before {
+		return
+	}
+	for _, other := range r.pumps {
+		if other.blocked != "" {
+			r.enter(Blocked, other.blocked)
+			return
+		}
+	}
+	r.enter(Running, "")
+}
+
+// logLines is how many lines all jobs of a node may log in a minute.
+const logLines = 20
+
+// jobLog is a log that many failing jobs cannot flood.
+type jobLog struct {
+	to *slog.Logger
+
+	mu    sync.Mutex
+	since time.Time
+	lines int
+}
+
+func (l *jobLog) print(level slog.Level, s *Status) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if time.Since(l.since) >= time.Minute {
+		l.since, l.lines = time.Now(), 0
+	}
+	switch l.lines++; {
+	case l.lines < logLines:
+		l.to.Log(context.Background(), level, "a link has changed its state",
+			"kind", s.Kind, "vhost", s.VHost, "name", s.Name, "state", s.State, "reason", s.Reason)
+	case l.lines == logLines:
+		l.to.Warn("further changes of links are not logged for up to a minute; brokerctl doctor lists those in trouble")
+	}
+}

@@ -1,0 +1,77 @@
+package link
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
+)
+
+// maxRetryDelay bounds the growth of Job.RetryDelay.
+const maxRetryDelay = 30 * time.Second
+
+// worker runs one revision of a job under one assignment.
+type worker struct {
+	job        *Job
+	assignment meta.Assignment
+	reporter   Reporter
+	cancel     context.CancelCauseFunc
+	halted     sync.Once
+	done       chan struct{}
+}
+
+// startWorker starts a job. mu is held.
+func (s *Supervisor) startWorker(j *Job, a *meta.Assignment) {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	w := &worker{job: j, assignment: *a, cancel: cancel, done: make(chan struct{}), reporter: Reporter{
+		log: &s.log, halt: make(chan struct{}),
+		status: Status{Key: j.Key, Details: j.Details, Node: a.Owner.Node, Here: true, State: Starting, Since: time.Now(), Backlog: -1},
+	}}
+	s.workers[j.Key] = w
+	s.running.Go(func() {
+		defer close(w.done)
+		w.run(ctx)
+		<-ctx.Done() // a job that has terminated keeps its status
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.workers, j.Key)
+		s.review()
+	})
+}
+
+func (w *worker) runs(j *Job, a *meta.Assignment) bool {
+	return w.job.Revision == j.Revision && w.assignment == *a
+}
+
+// stop ends the job's context. ErrFenced also cuts short a graceful stop that has begun.
+func (w *worker) stop(cause error) {
+	if w.cancel(cause); cause == ErrFenced {
+		w.halted.Do(func() { close(w.reporter.halt) })
+	}
+}
+
+func (w *worker) run(ctx context.Context) {
+	first := cmp.Or(w.job.RetryDelay, time.Second)
+	for delay := first; ; delay = min(2*delay, max(first, maxRetryDelay)) {
+		begin := time.Now()
+		err := w.job.Run(ctx, &w.reporter)
+		switch s := w.reporter.Status(); {
+		case ctx.Err() != nil:
+			return
+		case err == nil || first < 0:
+			w.reporter.ended(Terminated, err)
+			return
+		case s.LastMessage.After(begin) || time.Since(begin) > maxRetryDelay:
+			delay = first
+		}
+		w.reporter.ended(Failed, err)
+		// The jitter spreads out the jobs that have lost the same broker.
+		if !tasks.Sleep(ctx, delay+rand.N(delay/4+1)) {
+			return
+		}
+	}
+}
