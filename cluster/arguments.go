@@ -102,6 +102,8 @@ func inertArguments(args wire.Table) (keys []string) {
 type ConsumeArguments struct {
 	Priority int32 // clamped to 32 bits
 	Timeout  int64 // for acknowledgements, in ms; 0 for no limit, queue.None if not set
+	// Reading is set for a stream.
+	Reading *queue.Reading
 }
 
 // CheckConsumeArguments validates and parses the arguments of basic.consume. Errors are 406.
@@ -117,7 +119,7 @@ func CheckConsumeArguments(queueName, vhost string, args wire.Table) (c ConsumeA
 	if v, ok := args.Get(argConsumerTimeout); ok {
 		c.Timeout = v.ByValue().Int
 	}
-	for _, key := range []string{"x-stream-offset", "x-stream-filter", "x-stream-match-unfiltered"} {
+	for _, key := range streamOnlyArguments {
 		if _, ok := args.Get(key); ok {
 			return c, errPrecondition("invalid arg '%s' for %s of queue type %s", key, r, rabbitTypeName(typeClassic))
 		}

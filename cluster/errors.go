@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
@@ -49,6 +50,9 @@ func clientError(err error, r resource) error {
 	var amqp *wire.Error
 	if err == nil || errors.As(err, &amqp) {
 		return err
+	}
+	if refusal, ok := errors.AsType[stream.Refusal](err); ok {
+		return errPrecondition("%s: %v", r, refusal)
 	}
 	var name *meta.NameError
 	if errors.As(err, &name) {

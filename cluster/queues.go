@@ -228,6 +228,9 @@ func (a *Access) PurgeQueue(name string) (messages int, err error) {
 	if err != nil {
 		return 0, err
 	}
+	if a.IsStream(h.ID()) {
+		return 0, wire.Errorf(wire.NotImplemented, "queue.purge not supported by stream queues %s", resource{kindQueue, cleanName(name), a.vhost})
+	}
 	messages, err = h.Purge()
 	return messages, a.QueueError(err, cleanName(name))
 }

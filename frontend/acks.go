@@ -184,6 +184,8 @@ func (d *Deliveries) push(inline bool) {
 		switch {
 		case s.Outcome != queue.Ack:
 			rejected += n
+		case s.Consumer != nil && s.Consumer.Stream != nil:
+			d.c.stats.stream.acknowledged.Add(n)
 		case d.settlesQuorum(s):
 			quorum += n
 		default:

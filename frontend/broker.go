@@ -58,6 +58,8 @@ type Access interface {
 	Exists(queueID uint64) bool
 	// IsQuorum reports whether a queue is a quorum queue. It never waits.
 	IsQuorum(queueID uint64) bool
+	// IsStream reports whether a queue is a stream. It never waits.
+	IsStream(queueID uint64) bool
 	// FindExchange waits for an exchange that Routes lacks but another node may just have declared.
 	// After nil, Routes includes it. Errors are 404 and 541.
 	FindExchange(name string) error

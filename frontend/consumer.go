@@ -9,12 +9,12 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/cluster"
 )
 
-// Consumer is one subscription of a channel to a queue. Protocols only read its Tag and NoAck; its
-// methods are for the queue and the outbox.
+// Consumer is one subscription of a channel to a queue. Protocols only read its Tag, NoAck and
+// Stream; its methods are for the queue and the outbox.
 type Consumer struct {
 	queue.Consumer
 	handle    queue.Handle
@@ -68,10 +68,11 @@ func (c *Consumer) Unreserve(_ *queue.Consumer, n int) {
 // them under one lock, so that tags are in order on the wire.
 func (c *Consumer) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	d := c.del
-	if v := d.c.firehose(); v != nil {
+	packed := c.Stream != nil && c.Stream.Packed // traces cannot show packed records
+	if v := d.c.firehose(); v != nil && !packed {
 		d.trace(v, c.queue, pieces)
 	}
-	if list := d.c.srv.tracers.Load(); list != nil {
+	if list := d.c.srv.tracers.Load(); list != nil && !packed {
 		d.follow(*list, c.handle, c.queue, c.NoAck, pieces)
 	}
 	out := d.c.Out
@@ -81,14 +82,18 @@ func (c *Consumer) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	out.Lock()
 	for i := range pieces {
 		p := &pieces[i]
-		n += p.Count
+		messages := uint64(p.Count)
+		if packed {
+			messages = stream.End(p) - p.First
+		}
+		n += int(messages)
 		if p.Redelivered {
 			again += p.Count
 		}
 		first := d.nextTag
 		d.nextTag += uint64(p.Count)
-		c.delivered += uint64(p.Count)
-		d.tally.Delivered += uint64(p.Count)
+		c.delivered += messages
+		d.tally.Delivered += messages
 		if !c.NoAck {
 			d.track(delivery{first: first, n: uint32(p.Count), left: uint32(p.Count), offset: p.First,
 				handle: c.handle, consumer: c}, c.every)
@@ -103,7 +108,7 @@ func (c *Consumer) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 		d.tally.DeliveredNoAck += uint64(n)
 	}
 	d.mu.Unlock()
-	d.c.stats.of(c.quorum).delivered(n, again, c.NoAck)
+	c.stats().delivered(n, again, c.NoAck)
 }
 
 // Flush implements queue.Receiver.
@@ -178,6 +183,12 @@ type Subscription struct {
 	Arguments wire.Table // as in basic.consume
 	Silent    bool       // Sender.Started is not called
 	Patient   bool       // the client cannot be told of a cancellation, so wait for an unreachable queue
+
+	// Reading, if set, requires a stream. Arguments are then only shown, not interpreted.
+	Reading *queue.Reading
+	// Chunks, if set, is the credit of a Packed Reading: each piece takes 1. After adding to it the
+	// protocol calls Deliveries.Wake.
+	Chunks *atomic.Int64
 }
 
 func (s *Subscription) tag() string {
@@ -193,7 +204,7 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 	if err != nil {
 		return err
 	}
-	args, err := cluster.CheckConsumeArguments(name, d.c.VHost, m.Arguments)
+	args, err := d.consumeArguments(name, h, &m)
 	if err != nil {
 		return err
 	}
@@ -201,7 +212,10 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 	c := &Consumer{handle: h, queue: name, del: d, quorum: d.c.Access.IsQuorum(h.ID()), timeout: args.Timeout, arguments: m.Arguments.Encode()}
 	c.every = ackCheckInterval(d.timeoutOf(ackTimeoutKey{h, c}))
 	c.Consumer = queue.Consumer{Tag: tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: args.Priority, Prefetch: d.prefetch, Receiver: c,
-		Shared: &d.shared, Patient: m.Patient}
+		Shared: &d.shared, Patient: m.Patient, Stream: args.Reading}
+	if c.Stream != nil {
+		c.handle = newStreamReader(c, m.Chunks)
+	}
 	d.mu.Lock()
 	if old := d.consumers[tag]; old != nil && d.c.Access.Exists(old.handle.ID()) || d.reply != nil && d.reply.consumer.Tag == tag {
 		d.mu.Unlock()
@@ -210,7 +224,7 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 	c.announced = m.Silent
 	d.consumers[tag] = c
 	d.mu.Unlock()
-	if err := h.Consume(&c.Consumer); err != nil {
+	if err := c.handle.Consume(&c.Consumer); err != nil {
 		d.forget(c)
 		return d.c.Access.QueueError(err, name)
 	}
@@ -316,6 +330,9 @@ func (d *Deliveries) Get(name string, noAck bool, send func(m Delivery, remainin
 	h, err := d.c.Access.QueueForRead(name)
 	if err != nil {
 		return false, err
+	}
+	if d.c.Access.IsStream(h.ID()) {
+		return false, wire.Errorf(wire.NotImplemented, "basic.get not supported by stream queues queue '%s' in vhost '%s'", name, d.c.VHost)
 	}
 	p, remaining, ok, err := h.Get(noAck)
 	if err != nil {

@@ -31,6 +31,7 @@ type Stats struct {
 
 	DeliveryStats               // of all queues
 	Quorum        DeliveryStats // the share of quorum queues
+	Stream        DeliveryStats // the share of streams
 	Rejected      uint64        // or requeued, by clients or because their channels were closed
 
 	QueuesDeclared uint64 // declarations answered, whether the queue was there or not
@@ -51,7 +52,7 @@ type stats struct {
 	rejected                             atomic.Uint64
 	_                                    [64]byte
 	confirmed, refused                   atomic.Uint64
-	classic, quorum                      deliveryStats
+	classic, quorum, stream              deliveryStats
 	sizes                                Sizes
 }
 
@@ -112,9 +113,9 @@ func (c *stats) addTo(st *Stats) {
 	st.Refused += c.refused.Load()
 	st.Rejected += c.rejected.Load()
 	st.QueuesDeclared += c.queuesDeclared.Load()
-	quorum := c.quorum.load()
-	st.Quorum = st.Quorum.plus(quorum)
-	st.DeliveryStats = st.DeliveryStats.plus(quorum).plus(c.classic.load())
+	quorum, stream := c.quorum.load(), c.stream.load()
+	st.Quorum, st.Stream = st.Quorum.plus(quorum), st.Stream.plus(stream)
+	st.DeliveryStats = st.DeliveryStats.plus(quorum).plus(stream).plus(c.classic.load())
 	st.Publishers += int(c.publishers.Load())
 	// A difference is negative if something opened and closed between the two loads.
 	st.Connections = max(0, int(st.ConnectionsOpened)-int(st.ConnectionsClosed))

@@ -82,6 +82,14 @@ func (s *stats) settled(classic, quorum, rejected uint64) {
 	}
 }
 
+// stats returns the counters for the type of c's queue.
+func (c *Consumer) stats() *deliveryStats {
+	if c.Stream != nil {
+		return &c.del.c.stats.stream
+	}
+	return c.del.c.stats.of(c.quorum)
+}
+
 func (s *stats) of(quorum bool) *deliveryStats {
 	if quorum {
 		return &s.quorum

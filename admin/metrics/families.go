@@ -27,6 +27,7 @@ var metadataGroup = prometheus.Labels{"module": "rabbit_khepri", "ra_system": "c
 const (
 	classicQueue = "rabbit_classic_queue"
 	quorumQueue  = "rabbit_quorum_queue"
+	streamQueue  = "rabbit_stream_queue"
 )
 
 // families returns the table of all metrics of a node except histograms and info metrics.

@@ -93,9 +93,10 @@ func protocolFamilies(protocol string, s *frontend.Stats) []family {
 		list = append(list, c.labelled(labels, c.value(s)))
 	}
 	for _, c := range deliveryCounters {
-		all, quorum := c.value(&s.DeliveryStats), c.value(&s.Quorum)
+		all, quorum, stream := c.value(&s.DeliveryStats), c.value(&s.Quorum), c.value(&s.Stream)
 		list = append(list,
-			c.labelled(prometheus.Labels{"protocol": protocol, "queue_type": classicQueue}, all-quorum),
+			c.labelled(prometheus.Labels{"protocol": protocol, "queue_type": classicQueue}, all-quorum-stream),
+			c.labelled(prometheus.Labels{"protocol": protocol, "queue_type": streamQueue}, stream),
 			c.labelled(prometheus.Labels{"protocol": protocol, "queue_type": quorumQueue}, quorum))
 	}
 	return list

@@ -46,7 +46,9 @@ func (s *Stream) serve(r Request) (a Response, err error) {
 		}
 		err = run(func() error { return s.storeOffset(r.Name, r.Offset, r.Lazy) })
 	case OpQueryOffset:
-		a.Offset, a.Found, err = s.query(&s.offsets, r.Name)
+		if a.Offset, a.Found, err = s.query(&s.offsets, r.Name); a.Offset == BeforeFirst {
+			a = Response{}
+		}
 	case OpResetOffset:
 		a.Offset, err = s.resetOffset(r.Name, r.From)
 	case OpDeleteOffset:
@@ -110,13 +112,7 @@ func (s *Stream) resetOffset(name string, to queue.Position) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return next, s.commit(func() error {
-		if next == 0 {
-			s.deleteOffset(name)
-			return nil
-		}
-		return s.storeOffset(name, next-1, false)
-	})
+	return next, s.commit(func() error { return s.storeOffset(name, next-1, false) })
 }
 
 // resolve returns the offset of a position, but none that is too old.

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"encoding/binary"
+	"math"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -13,6 +14,10 @@ const (
 	// MaxNames bounds the stored offsets of a stream, and apart from them its named publishers. A
 	// further offset is refused. A further publisher replaces the one that was silent longest.
 	MaxNames = 10_000
+
+	// BeforeFirst is the stored offset of a reader that continues at 0: -1 as a signed number.
+	// OpQueryOffset reports it as not found, because the stream protocol has no such offset.
+	BeforeFirst uint64 = math.MaxUint64
 
 	// savePause is how long a lazily stored offset waits for later values.
 	savePause = 200 * time.Millisecond

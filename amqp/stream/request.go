@@ -30,8 +30,7 @@ const (
 	OpStoreOffset
 	// OpQueryOffset returns a stored offset: Name -> Offset, Found.
 	OpQueryOffset
-	// OpResetOffset makes the reader Name continue at From -> Offset. No offset precedes 0, so
-	// that position deletes the name.
+	// OpResetOffset makes the reader Name continue at From -> Offset. See BeforeFirst.
 	OpResetOffset
 	// OpDeleteOffset deletes a stored offset: Name -> Found.
 	OpDeleteOffset

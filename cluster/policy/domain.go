@@ -55,8 +55,8 @@ var (
 	name       = domain{text: true, check: isName, want: fmt.Sprintf("a string of at most %d bytes", maxName)}
 	expression = domain{text: true, check: isPattern, want: "a regular expression of RE2"}
 	notEmpty   = textual("a string that is not empty", "empty_value", func(s string) bool { return s != "" })
-	age        = textual("a number above 0 and a unit of Y, M, D, h, m or s", "invalid_max_age",
-		regexp.MustCompile(`^0*[1-9][0-9]*[YMDhms]$`).MatchString)
+	age        = textual("a number above 0 and a unit of Y, M, D, h, m or s", "invalid_max_age", ageSyntax.MatchString)
+	ageSyntax  = regexp.MustCompile(`^0*[1-9][0-9]*[YMDhms]$`)
 )
 
 // integer returns the domain of the integers from low to high. outOfRange is RabbitMQ's word for a

@@ -10,27 +10,28 @@ import (
 
 const (
 	deliveryCountHeader = "x-delivery-count"
-	// maxCounted bounds the bytes that a connection keeps for the properties of redeliveries.
+	streamOffsetHeader  = "x-stream-offset"
+	// maxCounted bounds the bytes that a connection keeps for properties with these headers.
 	maxCounted = 8 << 10
 )
 
-// count sets x-delivery-count in r, whose properties are then valid until the next call. The outbox
+// count sets a header to n in r, whose properties are then valid until the next call. The outbox
 // is locked.
-func (c *conn) count(r *block.Record, n uint32) {
+func (c *conn) count(r *block.Record, header string, n uint64) {
 	var view wire.PropertyView
 	if err := wire.ScanProperties(r.Properties, &view); err != nil {
-		invariant.Broken("a delivery has no x-delivery-count", err) // checked when the message came in
+		invariant.Broken("a delivery has no "+header, err) // checked when the message came in
 		return
 	}
-	r.Properties = appendCounted(c.counted[:0], r.Properties, n)
+	r.Properties = appendCounted(c.counted[:0], r.Properties, header, n)
 	if cap(r.Properties) <= maxCounted {
 		c.counted = r.Properties
 	}
 }
 
-// appendCounted appends properties with the header x-delivery-count set to n (docs/behaviour.md
-// 11.11). The properties must be well-formed.
-func appendCounted(b, properties []byte, n uint32) []byte {
+// appendCounted appends properties with a header set to n (docs/behaviour.md 11.11, 18.4). The
+// properties must be well-formed.
+func appendCounted(b, properties []byte, header string, n uint64) []byte {
 	flags, at := wire.PropertyFlag(binary.BigEndian.Uint16(properties)), 2
 	for _, f := range [...]wire.PropertyFlag{wire.FlagContentType, wire.FlagContentEncoding} {
 		if flags&f != 0 {
@@ -45,14 +46,14 @@ func appendCounted(b, properties []byte, n uint32) []byte {
 		for at += 4; at < end; {
 			value := at + 1 + int(properties[at])
 			next := value + wire.ValueLen(properties[value:])
-			if string(properties[at+1:value]) != deliveryCountHeader {
+			if string(properties[at+1:value]) != header {
 				b = append(b, properties[at:next]...)
 			}
 			at = next
 		}
 	}
-	b = append(append(b, byte(len(deliveryCountHeader))), deliveryCountHeader...)
-	b = binary.BigEndian.AppendUint64(append(b, byte(wire.KindInt64)), uint64(n))
+	b = append(append(b, byte(len(header))), header...)
+	b = binary.BigEndian.AppendUint64(append(b, byte(wire.KindInt64)), n)
 	binary.BigEndian.PutUint32(b[table-4:], uint32(len(b)-table))
 	return append(b, properties[at:]...)
 }

@@ -21,7 +21,7 @@ func TestAppendCounted(t *testing.T) {
 		{wire.Properties{Headers: wire.Table{stale, own, stale}}, wire.Table{own, count}},
 	} {
 		in, got := c.in.Append(nil), make([]byte, 0, 200)
-		allocs := testing.AllocsPerRun(10, func() { got = appendCounted(got[:0], in, 7) })
+		allocs := testing.AllocsPerRun(10, func() { got = appendCounted(got[:0], in, deliveryCountHeader, 7) })
 		c.in.Headers = c.want
 		if want := c.in.Append(nil); !bytes.Equal(got, want) || allocs > 0 {
 			t.Errorf("got %q with %v allocations, want %q with none", got, allocs, want)

@@ -58,7 +58,9 @@ func (ch *channel) Send(to *frontend.Consumer, firstTag uint64, p *queue.Piece) 
 			return
 		}
 		if p.Failures > 0 {
-			c.count(&r, p.Failures)
+			c.count(&r, deliveryCountHeader, uint64(p.Failures))
+		} else if to.Stream != nil {
+			c.count(&r, streamOffsetHeader, p.First+uint64(i))
 		}
 		b := c.Out.Room(len(to.Tag) + len(r.Exchange) + len(r.RoutingKey) + 32)
 		c.Out.Commit(wire.AppendDeliver(b, ch.id, to.Tag, firstTag+uint64(i), p.Redelivered, r.Exchange, r.RoutingKey))
@@ -76,7 +78,7 @@ func (ch *channel) sendGot(m frontend.Delivery, remaining int) {
 		return wire.AppendGetOk(b, ch.id, m.Tag, m.Redelivered, m.Exchange, m.RoutingKey, uint32(remaining))
 	})
 	if m.Failures > 0 {
-		c.count(&m.Record, m.Failures)
+		c.count(&m.Record, deliveryCountHeader, uint64(m.Failures))
 	}
 	c.appendContent(ch.id, m.Properties, m.Body, m.Buffer)
 }

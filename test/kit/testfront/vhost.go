@@ -40,6 +40,9 @@ func (r *VHost) Exists(id uint64) bool { return id != r.Deleted }
 
 func (r *VHost) IsQuorum(uint64) bool { return false }
 
+// IsStream implements frontend.Access.
+func (r *VHost) IsStream(uint64) bool { return false }
+
 func (r *VHost) Routes() *routing.VHost { return r.table.Load().VHost("/") }
 
 func (r *VHost) CheckPublish(exchange string) error {
