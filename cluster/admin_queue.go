@@ -33,8 +33,7 @@ func (b *Broker) Act(ctx context.Context, user *auth.Identity, vhost string) (*A
 	return &Access{broker: b, user: user, vhost: vhost, conn: connection{broker: b}, ctx: ctx}, nil
 }
 
-// Inspect finds a queue that a's user may read. engine is nil if another node leads it. Errors:
-// 403, 404, 405.
+// Inspect finds a queue that a's user may read. engine is as for QueueEngine. Errors: 403, 404, 405.
 func (a *Access) Inspect(name string) (q *meta.Queue, engine *queue.Queue, err error) {
 	if q, _, err = a.readable(name); err != nil {
 		return nil, nil, err
@@ -42,7 +41,7 @@ func (a *Access) Inspect(name string) (q *meta.Queue, engine *queue.Queue, err e
 	return q, a.broker.QueueEngine(q.ID), nil
 }
 
-// QueueEngine returns the engine of a queue, nil if another node leads it.
+// QueueEngine returns the engine of a queue, nil for a stream or if another node leads it.
 func (b *Broker) QueueEngine(id uint64) *queue.Queue {
 	if e := b.engines.get(id); e != nil {
 		return e.queue
@@ -73,12 +72,12 @@ func (b *Broker) QueueStats(id uint64) (f QueueStats, ok bool) {
 	if e == nil {
 		return f, false
 	}
-	f = QueueStats{Status: e.queue.Counters(), UnusedSince: e.queue.UnusedSince(),
-		LastActive: e.queue.LastActive(), Totals: e.queue.Totals()}
+	f = QueueStats{Status: e.meter().Counters(), UnusedSince: e.meter().UnusedSince(),
+		LastActive: e.meter().LastActive(), Totals: e.meter().Totals()}
 	if p := e.policies.Load(); p != nil {
 		f.Policy, f.OperatorPolicy = p[0], p[1]
 	}
-	f.ExclusiveConsumer, f.SingleActiveConsumer = e.queue.Holders()
+	f.ExclusiveConsumer, f.SingleActiveConsumer = e.meter().Holders()
 	f.MovingTo, f.Copied = b.leaders.Moving(id)
 	return f, true
 }
@@ -98,7 +97,7 @@ type Gauge interface {
 // queue's metadata changes.
 func (b *Broker) Gauge(id uint64) Gauge {
 	if e := b.engines.get(id); e != nil {
-		return e.queue
+		return e.meter()
 	}
 	return nil
 }
@@ -106,7 +105,7 @@ func (b *Broker) Gauge(id uint64) Gauge {
 // QueueContents returns queue.Queue.Contents for a queue that this node leads, and zeros otherwise.
 func (b *Broker) QueueContents(id uint64) (c queue.Contents) {
 	if e := b.engines.get(id); e != nil {
-		return e.queue.Contents()
+		return e.meter().Contents()
 	}
 	return c
 }
@@ -122,7 +121,7 @@ type QueueSample struct {
 func (b *Broker) SampleQueues(now int64) iter.Seq2[uint64, QueueSample] {
 	return func(yield func(uint64, QueueSample) bool) {
 		for _, e := range b.engines.all() {
-			if !yield(e.def.ID, QueueSample{e.queue, e.queue.Sample(now)}) {
+			if !yield(e.def.ID, QueueSample{e.meter(), e.meter().Sample(now)}) {
 				return
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/leadership"
@@ -138,6 +139,8 @@ type Broker struct {
 	checks   sync.Map // by component; see CheckParameters
 	onChange atomic.Pointer[func(*meta.State, []meta.Change)]
 
+	streamCache *stream.Cache // shared by the streams that this node leads
+
 	// mu is held while a new state is applied. Readers hold it to see a state and engines that
 	// match.
 	mu      sync.RWMutex
@@ -172,7 +175,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	}
 	o.ReplicaDir = cmp.Or(o.ReplicaDir, filepath.Join(o.Meta.Dir, "replicas"))
 	b := &Broker{opts: o, log: o.Logger, types: newTypeReview(), routed: make(chan struct{}),
-		tasks: tasks.New()}
+		tasks: tasks.New(), streamCache: stream.NewCache(o.Memory)}
 	b.policies.log, b.policies.requeueToBack = b.log, b.opts.RequeueToBack
 	b.routes.broker = b
 	o.Meta.NodeID = o.NodeID

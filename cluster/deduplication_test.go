@@ -148,7 +148,7 @@ func TestSequencerIsUpToDate(t *testing.T) {
 	_, err = a.DeclareQueue(QueueSpec{Name: "q"})
 	must(t, err)
 	must(t, a.BindQueue(BindingSpec{Source: "x", Destination: "q"}))
-	g := n.leaders.Engine(a.Routes().Exchange("x").Sequencer().Handle.ID()).Queue()
+	g := n.QueueEngine(a.Routes().Exchange("x").Sequencer().Handle.ID())
 	// meanwhile runs look while another node says that it has applied so much.
 	meanwhile := func(applied uint64, look func()) {
 		n.cluster.Linked("n2", true)

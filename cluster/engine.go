@@ -5,10 +5,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/dedup"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster/leadership"
+	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/republish"
@@ -16,8 +19,10 @@ import (
 
 // engine is a queue that this node leads.
 type engine struct {
-	def   *meta.Queue
-	queue *queue.Queue
+	def *meta.Queue
+	// Exactly one of queue and stream is set.
+	queue  *queue.Queue
+	stream *stream.Stream
 	// settings are resolved from the queue's arguments and policies.
 	settings atomic.Pointer[policy.Settings]
 	// policies are the names of the policy and the operator policy in force.
@@ -34,8 +39,28 @@ type engine struct {
 	again   bool // the last consumer left once more while leaving
 }
 
-// Queue implements leadership.Engine.
-func (e *engine) Queue() *queue.Queue { return e.queue }
+// Running implements leadership.Engine.
+func (e *engine) Running() groups.Engine {
+	if e.stream != nil {
+		return e.stream
+	}
+	return e.queue
+}
+
+// meter is what queues and streams both offer for monitoring.
+type meter interface {
+	Gauge
+	Sample(now int64) bool
+	Contents() queue.Contents
+	LastContents() (queue.Status, queue.Contents)
+}
+
+func (e *engine) meter() meter {
+	if e.stream != nil {
+		return e.stream
+	}
+	return e.queue
+}
 
 // newEngine creates the engine of a queue that this node now leads. o supplies its storage.
 // Broker.mu is held.
@@ -44,6 +69,14 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	set, names := b.policies.settingsOf(q)
 	e.settings.Store(set)
 	e.policies.Store(names)
+	if b.running && q.Type != meta.TypeStore {
+		b.stats.created.Add(1)
+	}
+	if q.IsStream() {
+		e.stream = stream.New(stream.Options{ID: q.ID, Name: q.Name, Epoch: o.Epoch, Log: o.Log.(block.StreamLog), Lead: o.Lead,
+			Cache: b.streamCache, Settings: streamSettings(set), Logger: b.messageLog()})
+		return e
+	}
 	o.ID, o.Name, o.Durable, o.AutoDelete = q.ID, q.Name, q.Durable, q.AutoDelete
 	o.Memory, o.Turns, o.Logger = b.opts.Memory, &b.turns, b.messageLog()
 	o.MaxPriority, o.TwoPriorities, o.SingleActive = set.MaxPriority, q.TwoPriorities, set.SingleActiveConsumer
@@ -72,9 +105,6 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	e.queue = queue.New(o)
 	if convertible(q) {
 		b.types.led(q.ID)
-	}
-	if b.running && q.Type != meta.TypeStore {
-		b.stats.created.Add(1)
 	}
 	return e
 }

@@ -109,8 +109,12 @@ func (p *policies) reconfigure(queues []*engine, vhost string, matters touched) 
 		}
 		set, names := p.settingsOf(e.def)
 		e.policies.Store(names)
-		if !set.Equal(*e.settings.Load()) {
-			e.settings.Store(set)
+		if set.Equal(*e.settings.Load()) {
+			continue
+		}
+		if e.settings.Store(set); e.stream != nil {
+			e.stream.Configure(streamSettings(set))
+		} else {
 			e.queue.Configure(p.engineSettings(set))
 		}
 	}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"github.com/brokerd/brokerd/amqp/dedup"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/policy"
 )
@@ -22,6 +23,17 @@ func (p *policies) engineSettings(s *policy.Settings) queue.Settings {
 		RequeueToBack:  p.requeueToBack,
 		Retry:          retry(s),
 	}
+}
+
+// streamSettings translates settings for the engine of a stream. A limit of 0 bytes keeps as little
+// as possible.
+func streamSettings(s *policy.Settings) stream.Settings {
+	var set stream.Settings
+	set.MaxAge, _ = policy.ParseAge(s.MaxAge) // 0 if it is not set
+	if s.MaxLengthBytes != policy.None {
+		set.MaxBytes = max(s.MaxLengthBytes, 1)
+	}
+	return set
 }
 
 // retry translates the delays for requeued messages. Without a minimum there is no delay, as in

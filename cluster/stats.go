@@ -42,7 +42,7 @@ func (b *Broker) Stats() Stats {
 func (b *Broker) LedQueues() iter.Seq2[*meta.Queue, queue.Status] {
 	return func(yield func(*meta.Queue, queue.Status) bool) {
 		for _, e := range b.engines.all() {
-			if e.def.Type != meta.TypeStore && !yield(e.def, e.queue.Counters()) {
+			if e.def.Type != meta.TypeStore && !yield(e.def, e.meter().Counters()) {
 				return
 			}
 		}
@@ -52,7 +52,7 @@ func (b *Broker) LedQueues() iter.Seq2[*meta.Queue, queue.Status] {
 // LastContents yields queue.Queue.LastContents for each of LedQueues.
 func (b *Broker) LastContents(yield func(queue.Status, queue.Contents) bool) {
 	for _, e := range b.engines.all() {
-		if e.def.Type != meta.TypeStore && !yield(e.queue.LastContents()) {
+		if e.def.Type != meta.TypeStore && !yield(e.meter().LastContents()) {
 			return
 		}
 	}
@@ -63,6 +63,9 @@ func (b *Broker) LastContents(yield func(queue.Status, queue.Contents) bool) {
 func (b *Broker) LoopingMessages(limit uint32) iter.Seq2[*meta.Queue, *queue.Peeked] {
 	return func(yield func(*meta.Queue, *queue.Peeked) bool) {
 		for _, e := range b.engines.all() {
+			if e.stream != nil {
+				continue
+			}
 			if m := e.queue.Looping(limit); m != nil && !yield(e.def, m) {
 				return
 			}

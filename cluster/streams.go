@@ -3,6 +3,8 @@ package cluster
 import (
 	"slices"
 
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/leadership/handle"
@@ -17,6 +19,23 @@ type Stream struct {
 	*handle.Queue
 	// Def is the definition at the time of the lookup.
 	Def *meta.Queue
+}
+
+// StreamEngine returns the engine of a stream, nil if another node leads it.
+func (b *Broker) StreamEngine(id uint64) *stream.Stream {
+	if e := b.engines.get(id); e != nil {
+		return e.stream
+	}
+	return nil
+}
+
+// CallStream sends a request to the leader of stream q, without checking any permission. Errors are
+// those of stream.Caller.
+func (b *Broker) CallStream(q *meta.Queue, r stream.Request) (stream.Response, error) {
+	if h := b.leaders.StreamHandle(q); h != nil {
+		return h.Call(r)
+	}
+	return stream.Response{}, queue.ErrGone
 }
 
 // IsStream reports whether a queue is a stream. It does not block.
@@ -74,12 +93,14 @@ func (a *Access) createStream(s QueueSpec) (created bool, err error) {
 	if err := a.checkCreatable(r); err != nil {
 		return false, err
 	}
-	q, _, created, err := a.ensureQueue(r, &s, false)
+	q, h, created, err := a.ensureQueue(r, &s, false)
 	switch {
 	case err != nil:
 		return false, err
 	case !q.IsStream():
 		return false, errInequivalent(argQueueType, r, "'"+typeStream+"'", "'"+q.Type+"'")
+	case created:
+		_, _ = h.Status() // starts the engine; as for a declare, the stream exists even without a leader
 	}
 	return created, checkQueueEquivalence(q, &s, a.conn)
 }

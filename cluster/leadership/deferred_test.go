@@ -26,7 +26,7 @@ func (s slowLeader) Publish(p *queue.Publication) {
 func TestChangeDuringPublication(t *testing.T) {
 	t.Parallel()
 	a, _, q := startPair(t)
-	leader := slowLeader{a.Engine(q.ID).Queue(), make(chan struct{}), make(chan struct{})}
+	leader := slowLeader{a.queues.get(q.ID).queue, make(chan struct{}), make(chan struct{})}
 	u := a.Handle(q).(*usedQueue)
 	u.Lead(leader, func() {})
 	published := make(chan struct{})

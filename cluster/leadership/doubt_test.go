@@ -16,7 +16,7 @@ import (
 func TestStopInDoubt(t *testing.T) {
 	t.Parallel()
 	a, b, q := startPair(t)
-	here, there := a.Engine(q.ID).Queue(), b.Handle(q)
+	here, there := a.queues.get(q.ID).queue, b.Handle(q)
 	a.hold(t, b)
 	moved := make(chan error, 1)
 	go func() { moved <- a.Move(t.Context(), q.ID, "b") }()
@@ -92,7 +92,7 @@ func TestStopFormerLeader(t *testing.T) {
 
 	s := &stuck{taken: make(chan struct{}), resume: make(chan struct{})}
 	defer close(s.resume)
-	now := b.Engine(q.ID).Queue()
+	now := b.queues.get(q.ID).queue
 	must(t, now.Consume(&queue.Consumer{Receiver: s, Priority: 1}))
 	publish(t, now, 1)
 	<-s.taken
@@ -118,5 +118,5 @@ func TestMoveToStuckDisk(t *testing.T) {
 	case <-time.After(20 * time.Second):
 		t.Fatal("still moving")
 	}
-	publish(t, a.Engine(q.ID).Queue(), 1)
+	publish(t, a.queues.get(q.ID).queue, 1)
 }

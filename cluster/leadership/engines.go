@@ -26,7 +26,7 @@ type registry struct {
 type ledQueue struct {
 	def      *meta.Queue
 	engine   Engine
-	queue    *queue.Queue  // engine.Queue()
+	queue    *queue.Queue  // engine.Running(); nil for a stream
 	since    uint64        // see source
 	pausedAt time.Time     // see source
 	begun    chan struct{} // closed once the engine stops waiting for clients to re-attach
@@ -75,7 +75,8 @@ func (l *Leaders) start(q *meta.Queue, from source) {
 	l.queues.epochs++
 	e := l.opts.NewEngine(q, queue.Options{Log: l.opts.Store, LogID: from.log, Recovered: from.recovered, Incoming: from.arrival,
 		Epoch: l.cluster.Run().Incarnation<<32 | l.queues.epochs})
-	led := &ledQueue{def: q, engine: e, queue: e.Queue(), since: from.since, pausedAt: from.pausedAt, left: make(chan struct{}), begun: make(chan struct{})}
+	led := &ledQueue{def: q, engine: e, queue: e.Running().(*queue.Queue), since: from.since, pausedAt: from.pausedAt,
+		left: make(chan struct{}), begun: make(chan struct{})}
 	l.queues.led[q.ID] = led
 	if from.arrival == nil {
 		close(led.begun)

@@ -61,6 +61,8 @@ func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 	u := &usedQueue{handle.New(q.ID, &s.opts), q}
 	if q.Sequences() {
 		u.SetSequencer()
+	} else if q.IsStream() {
+		u.SetStream()
 	}
 	// The published state lacks a queue whose declaration is still being applied.
 	switch latest := l.cluster.Meta().State(); {
@@ -205,7 +207,7 @@ func (l *Leaders) handleOf(id uint64) queue.Handle {
 		// Bypass the handle: it may be waiting for the previous leader to answer the very requests
 		// that this leader is forwarding here.
 		if e := l.queues.get(id); e != nil {
-			return e.queue
+			return e.engine.Running()
 		}
 	}
 	return h

@@ -13,6 +13,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
@@ -97,7 +98,7 @@ func (d *disk) hold(stuck bool) {
 // testEngine implements Engine.
 type testEngine struct{ queue *queue.Queue }
 
-func (e testEngine) Queue() *queue.Queue { return e.queue }
+func (e testEngine) Running() groups.Engine { return e.queue }
 
 // makeNode makes a node that joins those at the given addresses, or makes a cluster if there are
 // none. It has not started yet.

@@ -32,7 +32,8 @@ type Log interface {
 
 // Engine is the caller's wrapper around a running queue; see Options.NewEngine.
 type Engine interface {
-	Queue() *queue.Queue
+	// Running returns a *queue.Queue, unless the queue is a stream.
+	Running() groups.Engine
 }
 
 // Options configure Leaders. Functions are required unless stated otherwise.

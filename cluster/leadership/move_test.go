@@ -53,7 +53,7 @@ func TestMoveRemembersDeadLetters(t *testing.T) {
 	}
 	letter(a.Handle(q))
 	must(t, a.MoveQueue(t.Context(), "v", "q", "b"))
-	now := b.Engine(q.ID).Queue()
+	now := b.queues.get(q.ID).queue
 	letter(a.Handle(q))
 	letter(b.Handle(q))
 	if s, err := now.Status(); err != nil || s.Ready != 1 {

@@ -13,7 +13,7 @@ import (
 // command.
 func (l *Leaders) Led(id uint64) queue.Handle {
 	if e := l.queues.get(id); e != nil && !(e.def.Sequences() && l.cluster.Behind()) {
-		return e.queue
+		return e.engine.Running()
 	}
 	return nil
 }
@@ -43,7 +43,7 @@ func (l *Leaders) AwaitLed(ctx context.Context, id uint64) (queue.Handle, error)
 		return nil, err
 	}
 	if e := l.queues.get(id); e != nil {
-		return e.queue, nil
+		return e.engine.Running(), nil
 	}
 	if h := l.ledReplicated(id); h != nil {
 		return h, nil

@@ -19,7 +19,7 @@ func (l *Leaders) newReplicas() *groups.Groups {
 }
 
 // startReplicated implements groups.Options.Start.
-func (l *Leaders) startReplicated(id, group uint64, r *replica.LeaderLog, o queue.Options) *queue.Queue {
+func (l *Leaders) startReplicated(id, group uint64, r *replica.LeaderLog, o queue.Options) groups.Engine {
 	l.opts.Effect.RLock()
 	defer l.opts.Effect.RUnlock()
 	q := l.cluster.State().QueueByID(id)
@@ -32,17 +32,18 @@ func (l *Leaders) startReplicated(id, group uint64, r *replica.LeaderLog, o queu
 	l.queues.mu.Lock()
 	defer l.queues.mu.Unlock()
 	// An engine of an earlier epoch may start late, and must not replace a newer one.
-	if there := l.queues.led[id]; there == nil || there.queue.Epoch() < epoch {
-		l.queues.led[id] = &ledQueue{def: q, engine: e, queue: e.Queue(), left: make(chan struct{})}
+	if there := l.queues.led[id]; there == nil || there.engine.Running().Epoch() < epoch {
+		running, _ := e.Running().(*queue.Queue)
+		l.queues.led[id] = &ledQueue{def: q, engine: e, queue: running, left: make(chan struct{})}
 	}
-	return e.Queue()
+	return e.Running()
 }
 
 // endReplicated implements groups.Options.End.
-func (l *Leaders) endReplicated(id uint64, q *queue.Queue) {
+func (l *Leaders) endReplicated(id uint64, ended groups.Engine) {
 	l.queues.mu.Lock()
 	defer l.queues.mu.Unlock()
-	if e := l.queues.led[id]; e != nil && e.queue == q {
+	if e := l.queues.led[id]; e != nil && e.engine.Running() == ended {
 		delete(l.queues.led, id)
 	}
 }
@@ -55,7 +56,7 @@ func (l *Leaders) ledInGroup(id uint64) (*meta.Queue, *ledQueue, *replica.Leader
 		return nil, nil, nil
 	}
 	r := l.replicas.LeaderLog(q.Group)
-	if r == nil || e.queue.Epoch() != groups.EpochOf(q, r.ID()) {
+	if r == nil || e.engine.Running().Epoch() != groups.EpochOf(q, r.ID()) {
 		return nil, nil, nil
 	}
 	return q, e, r

@@ -46,6 +46,9 @@ func (l *Leaders) returnHere(ctx context.Context, id uint64) error {
 	if q == nil {
 		return errNotLed
 	}
+	if q.IsStream() {
+		return errCannotMove("it is a stream")
+	}
 	if n := l.cluster.State().Node(l.cluster.NodeID()); n == nil || n.Draining {
 		return errCannotMove("node %s is being drained", l.cluster.NodeName(l.cluster.NodeID()))
 	}

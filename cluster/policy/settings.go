@@ -69,7 +69,6 @@ type Settings struct {
 
 	// These are the settings of streams only. Zero means not set.
 	MaxAge             string // such as "7D"
-	SegmentBytes       int64
 	InitialClusterSize int64
 
 	MaxPriority          uint8 // 0 for no priorities
@@ -129,7 +128,6 @@ func QueueSettings(args wire.Table, e Effective) (Settings, Origins) {
 		DelayedRetryMin: r.number("delayed-retry-min"),
 		DelayedRetryMax: r.number("delayed-retry-max"),
 
-		SegmentBytes:       max(r.number("stream-max-segment-size-bytes"), 0),
 		InitialClusterSize: max(r.number("initial-cluster-size"), 0),
 
 		Overflow:             Overflow(r.word("overflow", overflowNames[:])),

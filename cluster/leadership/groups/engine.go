@@ -8,12 +8,24 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/leadership/handle"
 	"github.com/brokerd/brokerd/cluster/replica"
 )
 
+// Engine is a running queue or stream. The methods are those of queue.Queue.
+type Engine interface {
+	handle.Leader
+	Epoch() uint64
+	Begin()
+	FlushGone()
+	Stop()
+	StepDown()
+	Retire()
+}
+
 // engine is a running queue together with its access to the group's log.
 type engine struct {
-	*queue.Queue
+	Engine
 	log engineLog
 }
 
@@ -25,7 +37,9 @@ const resumeTime = 200 * time.Millisecond
 func quiesce(engines map[uint64]*engine) (resume func()) {
 	list := make([]*queue.Queue, 0, len(engines))
 	for _, e := range engines {
-		list = append(list, e.Queue)
+		if q, ok := e.Engine.(*queue.Queue); ok {
+			list = append(list, q)
+		}
 	}
 	return queue.Quiesce(list...)
 }

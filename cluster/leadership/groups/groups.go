@@ -35,8 +35,8 @@ type Options struct {
 	Stored func() map[uint64]*block.Recovered
 	// Start creates a queue's engine from o for the epoch of r. It returns nil if the queue is not
 	// in the group. End unregisters the engine. Both may block while a metadata change is applied.
-	Start func(id, group uint64, r *replica.LeaderLog, o queue.Options) *queue.Queue
-	End   func(id uint64, q *queue.Queue)
+	Start func(id, group uint64, r *replica.LeaderLog, o queue.Options) Engine
+	End   func(id uint64, e Engine)
 	// AwaitClients returns a function that waits until the clients of a queue have re-attached, if
 	// the queue has just entered its group. Otherwise it returns nil.
 	AwaitClients func(id uint64) func()

@@ -187,12 +187,12 @@ func (t *ledGroup) begin() {
 	defer t.mu.Unlock()
 	t.begun = true
 	for id, e := range t.engines {
-		t.groups.begin(id, e.Queue)
+		t.groups.begin(id, e.Engine)
 	}
 }
 
 // begin unpauses an engine, after Options.AwaitClients if its queue has just entered the group.
-func (g *Groups) begin(id uint64, e *queue.Queue) {
+func (g *Groups) begin(id uint64, e Engine) {
 	if wait := g.opts.AwaitClients(id); wait == nil || !g.opts.Tasks.Spawn(func() { wait(); e.Begin() }) {
 		e.Begin()
 	}
@@ -200,11 +200,11 @@ func (g *Groups) begin(id uint64, e *queue.Queue) {
 
 // engine returns the engine of a queue, starting it if needed. It returns nil if the epoch is over,
 // the queue is unknown or sealed, or the metadata is outdated.
-func (t *ledGroup) engine(id uint64) *queue.Queue {
+func (t *ledGroup) engine(id uint64) Engine {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e := t.engines[id]; e != nil {
-		return e.Queue
+		return e.Engine
 	}
 	if t.over || t.sealed(id) || !t.current && t.outdated() {
 		return nil
@@ -214,14 +214,14 @@ func (t *ledGroup) engine(id uint64) *queue.Queue {
 	if !t.current {
 		o.WhenCurrent = func(ready func()) { t.waiting = append(t.waiting, ready) }
 	}
-	if e.Queue = t.groups.opts.Start(id, t.group.id, t.leaderLog, o); e.Queue == nil {
+	if e.Engine = t.groups.opts.Start(id, t.group.id, t.leaderLog, o); e.Engine == nil {
 		return nil
 	}
 	t.engines[id] = e
 	if t.begun {
-		t.groups.begin(id, e.Queue)
+		t.groups.begin(id, e.Engine)
 	}
-	return e.Queue
+	return e.Engine
 }
 
 // startAll starts the engines of all queues, so that their messages expire, and cleans up after
@@ -290,7 +290,7 @@ func (t *ledGroup) drop(id uint64) {
 	case over: // the next leader removes it
 	case e != nil:
 		e.Drop()
-		t.groups.opts.End(id, e.Queue)
+		t.groups.opts.End(id, e.Engine)
 	default:
 		t.leaderLog.DropQueue(id)
 	}
@@ -320,7 +320,7 @@ func (t *ledGroup) end() {
 	t.engines = nil
 	t.mu.Unlock()
 	for id, e := range engines {
-		g.opts.End(id, e.Queue)
+		g.opts.End(id, e.Engine)
 		e.StepDown()
 	}
 }

@@ -2,6 +2,7 @@ package groups
 
 import (
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster/leadership/handle"
 )
 
@@ -56,4 +57,11 @@ func (l local) Claim(held []queue.Range) (void, taken []queue.Range, err error) 
 		return e.Claim(held)
 	}
 	return nil, nil, queue.ErrUnavailable
+}
+
+func (l local) Call(r stream.Request) (stream.Response, error) {
+	if s, ok := l.queue().(stream.Caller); ok {
+		return s.Call(r)
+	}
+	return stream.Response{}, queue.ErrUnavailable
 }

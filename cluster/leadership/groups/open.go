@@ -127,8 +127,8 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 	member, err := replica.Open(replica.Options{
 		ID: p.id, Node: g.node, Members: members, Alone: p.alone.Load(), Transport: g.transport(p.id), Journal: g.journal, Snapshots: g.disk,
 		Store: nodeStore{g.opts.Store, p.id}, Stored: g.storedOf(p.id),
-		Timeout: g.opts.Cluster.ElectionTimeout(),
-		Peers:   func() []string { return g.peers(p.id) }, RecoveryWait: g.opts.RecoveryWait, ScrubInterval: g.opts.ScrubInterval,
+		Timeout: g.opts.Cluster.ElectionTimeout(), Streams: def.Streams,
+		Peers: func() []string { return g.peers(p.id) }, RecoveryWait: g.opts.RecoveryWait, ScrubInterval: g.opts.ScrubInterval,
 		OnDamage: g.noteDamage,
 		OnReplaceable: func(m *replica.Group) {
 			g.opts.Tasks.Spawn(func() { g.replace(p, m) })

@@ -135,7 +135,7 @@ func (t *ledGroup) forget(id uint64) *engine {
 	delete(t.engines, id)
 	t.mu.Unlock()
 	if e != nil {
-		t.groups.opts.End(id, e.Queue)
+		t.groups.opts.End(id, e.Engine)
 	}
 	return e
 }

@@ -150,6 +150,8 @@ func (q *Queue) begin(h Leader, turn uint64) *transition {
 		c.mu.Lock()
 		switch a := c.current.Load(); {
 		case a == nil:
+		case a.Stream != nil:
+			go a.to.Cancel(&a.Consumer) // nothing depends on the answer of a leader that may hang
 		case c.client.NoAck:
 			a.arrived = make(chan struct{})
 			c.before = a.arrived
@@ -343,7 +345,7 @@ func (c *consumer) attach(t *transition) bool {
 	attaching := make(chan struct{})
 	if !over {
 		a.Held, a.Served = c.from, c.served || c.client.Activity() == queue.SingleActive
-		c.current.Store(a)
+		a.makeCurrent()
 		c.attaching, c.early = attaching, offsets.Set{}
 	}
 	c.mu.Unlock()
@@ -369,13 +371,15 @@ func (c *consumer) attach(t *transition) bool {
 		if a.isCurrent() { // otherwise the next leader may restore what this one could not
 			c.void = without(a.Void, &c.early) // a void message may have been redelivered to c
 			c.held.Remove(c.void)
-			c.client.AttachedAs(&a.Consumer) // only now is it known whether c is active
+			a.represent() // only now is it known whether c is active
 		}
 		cancelled := c.cancelled
 		c.mu.Unlock()
 		if cancelled { // during Consume
 			t.to.Cancel(&a.Consumer)
 		}
+	case isRefusal(err):
+		a.fail(err)
 	case errors.Is(err, queue.ErrExclusiveUse): // another consumer came first
 		c.mu.Lock()
 		tell := a.isCurrent() && !c.cancelled

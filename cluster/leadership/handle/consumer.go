@@ -34,6 +34,8 @@ type consumer struct {
 	// before is closed once a no-ack consumer has received all deliveries from the previous leader.
 	// It is nil if there was none.
 	before chan struct{}
+	// next is the offset at which a consumer of a stream continues.
+	next uint64
 }
 
 // attachment registers a consumer with one leader and receives that leader's deliveries.
@@ -55,6 +57,22 @@ func (c *consumer) attachment(to Leader) *attachment {
 	a.Consumer = queue.Consumer{Tag: k.Tag, NoAck: k.NoAck, Exclusive: k.Exclusive, Priority: k.Priority, Prefetch: k.Prefetch,
 		Shared: k.Shared, Receiver: a, Tracked: true}
 	return a
+}
+
+// makeCurrent makes a the attachment whose deliveries count. consumer.mu is held.
+func (a *attachment) makeCurrent() {
+	c := a.of
+	if r := c.client.Stream; r != nil {
+		a.Stream = r.At(c.next)
+	}
+	c.current.Store(a)
+}
+
+// represent makes the client report the activity of a. For streams, see ActivityChanged.
+func (a *attachment) represent() {
+	if a.Stream == nil {
+		a.of.client.AttachedAs(&a.Consumer)
+	}
 }
 
 func (a *attachment) isCurrent() bool { return a.of.current.Load() == a }
@@ -104,6 +122,10 @@ func (a *attachment) Unreserve(_ *queue.Consumer, n int) {
 // passed on even when late.
 func (a *attachment) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	c := a.of
+	if a.Stream != nil {
+		a.deliverRead(pieces)
+		return
+	}
 	c.mu.Lock()
 	c.served = true
 	if c.client.NoAck && !c.gone {
@@ -155,6 +177,9 @@ func (a *attachment) Flush(_ *queue.Consumer, inline bool) {
 // Cancelled implements queue.Receiver. It does not notify the client: Lead, Lose or Drop will
 // report what happened to the queue. If none of them is called, renew recovers.
 func (a *attachment) Cancelled(*queue.Consumer) {
+	if err := a.Failure(); err != nil {
+		a.fail(err)
+	}
 	if _, greets := a.to.(Greeter); !greets {
 		return
 	}
@@ -176,6 +201,9 @@ const renewPause = 2 * time.Second
 // Consume implements queue.Handle.
 func (q *Queue) Consume(client *queue.Consumer) error {
 	c := &consumer{q: q, client: client}
+	if err := c.resolve(); err != nil {
+		return err
+	}
 	return q.ask(func(h Leader, turn uint64) error {
 		if e, local := h.(*queue.Queue); local {
 			return e.Consume(client) // the engine tracks its deliveries
@@ -189,8 +217,10 @@ func (q *Queue) Consume(client *queue.Consumer) error {
 		// Register c first, so that a new leader gets it too: the call may succeed and its answer
 		// be lost.
 		q.keep(c)
-		c.current.Store(a)
-		client.AttachedAs(&a.Consumer)
+		c.mu.Lock()
+		a.makeCurrent()
+		a.represent()
+		c.mu.Unlock()
 		q.mu.Unlock()
 		err := h.Consume(&a.Consumer)
 		if err == nil {
@@ -235,7 +265,7 @@ func (q *Queue) Cancel(client *queue.Consumer) {
 		a.Lost.Store(client.Lost.Load())
 		a.to.Cancel(&a.Consumer)
 	}
-	if c.client.NoAck { // deliveries that arrive after Cancel returns would be lost
+	if c.client.NoAck && c.client.Stream == nil { // deliveries that arrive after Cancel returns would be lost
 		c.awaitArrived()
 		c.awaitAttached()
 	}

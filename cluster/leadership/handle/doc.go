@@ -27,6 +27,9 @@
 // nothing. Acks are kept until the queue confirms them, and are resent to the next leader. Once a
 // consumer is being attached to a new leader, it receives nothing from the old one.
 //
+// A consumer of a stream holds no deliveries. The handle resolves its start to an offset once, and
+// attaches it to each leader at the offset after its last delivery (stream.go).
+//
 // # On the leader's node
 //
 // If this node leads a classic queue, the handle calls the engine directly and does none of this

@@ -97,6 +97,7 @@ type Queue struct {
 	// engineID is the queue.Queue.EngineID of the current or last leader, 0 for a quorum queue.
 	engineID      uint64
 	sequencer     bool        // see SetSequencer
+	stream        bool        // see SetStream
 	dormant       *transition // postponed until a client uses the queue
 	yielded       bool        // between Yield and Restore, when requests wait in late
 	late          []queue.Arrival

@@ -23,6 +23,7 @@ type publication struct {
 	client   *queue.Publication
 	first    uint64 // number of its first message
 	block    block.Block
+	buffer   *block.Buffer // a reference to the buffer of block.Tail, or nil
 	size     int
 	since    time.Time
 	answered bool
@@ -99,6 +100,9 @@ func (q *Queue) publish(p *queue.Publication) {
 	}
 	own := &publication{q: q, client: p, block: p.Block, size: p.Block.Size(), since: time.Now()}
 	own.block.Records = append(block.GetArena(len(p.Block.Records)), p.Block.Records...)
+	if q.stream {
+		own.buffer = p.Buffer
+	}
 	s := &q.senderSequence
 	own.first = s.last + 1
 	s.last += uint64(n)
@@ -175,7 +179,8 @@ func (p *publication) attempt(b block.Block, missing uint64) *attempt {
 	a.batch.Add()
 	o := &p.q.senderSequence
 	a.origin = queue.Origin{Publisher: true, Queue: p.q.opts.Node, Run: p.q.run, First: p.first, Open: o.open[o.off].first, Missing: missing}
-	a.pub = queue.Publication{Block: b, Batch: &a.batch, Origin: &a.origin}
+	p.buffer.Hold()
+	a.pub = queue.Publication{Block: b, Buffer: p.buffer, Batch: &a.batch, Origin: &a.origin}
 	if p.client.Flow != nil {
 		a.pub.Flow = a
 	}
@@ -323,6 +328,7 @@ func (p *publication) answer(refused []uint64) {
 		}
 	}
 	block.PutArena(p.block.Records)
+	p.buffer.Done()
 	p.block.Records, p.block.Tail = nil, nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -77,6 +78,9 @@ func (s *clientLink) abandon(c *call) (r *peerv1.Reply, ok bool) {
 func outcome(r *peerv1.Reply) (*peerv1.Reply, error) {
 	if r == nil {
 		return nil, queue.ErrUnavailable
+	}
+	if len(r.Refusal) > 0 {
+		return r, stream.Refusal(r.Refusal)
 	}
 	return r, errorOf(r.Failure)
 }

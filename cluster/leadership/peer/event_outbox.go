@@ -335,7 +335,7 @@ func (w *eventWriter) encode() {
 		}
 		w.bytes += e.piece.Bytes
 		size += e.piece.Bytes + pieceBytes
-		if w.sub == e.sub && w.join(&e.piece) {
+		if w.sub == e.sub && !readsPacked(&e.sub.c) && w.join(&e.piece) {
 			continue
 		}
 		w.events = append(w.events, keyedEvent{&peerv1.Event{Deliver: encodePiece(e.sub.id, &e.piece)}, e.sub.h.ID(), e.piece.Bytes})

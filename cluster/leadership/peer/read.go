@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -136,6 +137,9 @@ func (s *clientLink) events(list []*peerv1.Event) error {
 			}
 		case e.Cancelled != nil:
 			if c := s.consumer(e.Cancelled.Consumer); c != nil {
+				if why := e.Cancelled.Refusal; len(why) > 0 {
+					c.c.Fail(stream.Refusal(why))
+				}
 				c.cancelled()
 			}
 		case e.Paused != nil:

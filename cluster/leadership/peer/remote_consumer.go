@@ -84,6 +84,10 @@ func (c *remoteConsumer) deliver(pieces []queue.Piece, inline bool) {
 // offer passes pieces to the receiver and buffers those it refuses. mu is held, and kept is empty
 // or is pieces itself.
 func (c *remoteConsumer) offer(pieces []queue.Piece, inline bool) {
+	if c.c.Stream != nil {
+		c.offerSingly(pieces, inline)
+		return
+	}
 	n := 0
 	for i := range pieces {
 		n += pieces[i].Count
@@ -285,7 +289,7 @@ func (c *remoteConsumer) close(back bool) (tell bool) {
 	kept := c.kept
 	c.kept = nil
 	switch {
-	case len(kept) == 0:
+	case len(kept) == 0, c.c.Stream != nil: // a stream still has them
 	case c.c.NoAck:
 		n := 0
 		for i := range kept {

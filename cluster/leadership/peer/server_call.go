@@ -107,10 +107,12 @@ func (s *serverLink) call(h queue.Handle, m *peerv1.Call, until time.Time) {
 		n, err = s.prepare(h, m)
 	case peerv1.Method_METHOD_CLAIM:
 		err = s.claim(h, m, r)
+	case peerv1.Method_METHOD_STREAM:
+		r.Piece, err = serveStream(h, m.Request)
 	default: // a method of another protocol version
 		err = s.legacyCall(h, m)
 	}
-	r.Count, r.Failure = int64(n), failureOf(err)
+	r.Count, r.Failure, r.Refusal = int64(n), failureOf(err), refusalOf(err)
 	s.reply(m, r)
 }
 

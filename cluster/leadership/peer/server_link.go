@@ -28,6 +28,9 @@ type serverLink struct {
 	heard    atomic.Bool
 	calls    atomic.Int32 // calls in flight
 	inFlight atomic.Int64 // bytes delivered and not credited
+	// streamed is inFlight for streams. A slow reader keeps its window full, which must not shrink
+	// the windows of the consumers of queues.
+	streamed atomic.Int64
 
 	// reading is held while a request is handled.
 	reading sync.Mutex
@@ -170,6 +173,10 @@ func (s *serverLink) operate(o *peerv1.Operation, inline bool) error {
 			sub.credit(int(o.Credit.Messages), int64(o.Credit.Bytes))
 		}
 	case o.Call != nil:
+		var err error
+		if o.Call.Request, err = s.asm.body(o.Call.Request, o.Call.RequestBefore); err != nil {
+			return err
+		}
 		s.begin(o.Call)
 	case o.Signal != nil:
 		s.signal(o.Signal)

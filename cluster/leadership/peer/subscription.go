@@ -2,9 +2,11 @@ package peer
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
+	"github.com/brokerd/brokerd/amqp/stream"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -17,6 +19,8 @@ type subscription struct {
 	c  queue.Consumer
 	// shared is what c.Shared points to.
 	shared queue.SharedPrefetch
+	// inFlight is the total of the link that bytes counts towards.
+	inFlight *atomic.Int64
 
 	throttled bool // listed in eventOutbox.throttled; guarded by eventOutbox.mu
 
@@ -44,6 +48,11 @@ func (s *serverLink) consume(h queue.Handle, m *peerv1.Consumer) (void []uint64,
 		return nil, queue.ErrUnavailable
 	}
 	sub := newSubscription(s, h, m)
+	if sub.c.Stream, err = stream.DecodeReading(m.Reading); err != nil {
+		return nil, err
+	} else if sub.c.Stream != nil {
+		sub.inFlight = &s.streamed
+	}
 	if sub.c.Returning = m.Returning; m.Returning {
 		sub.c.Held, sub.c.Served = rangesOf(m.Held), m.Served
 	}
@@ -90,7 +99,7 @@ func (b *subscription) attached() error {
 
 func newSubscription(s *serverLink, h queue.Handle, m *peerv1.Consumer) *subscription {
 	_, own := h.(claimer) // otherwise h is a handle, which must track the deliveries
-	sub := &subscription{s: s, h: h, id: m.Id}
+	sub := &subscription{s: s, h: h, id: m.Id, inFlight: &s.inFlight}
 	sub.c = queue.Consumer{Tag: m.Tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: m.Priority, Prefetch: int(m.Prefetch),
 		Receiver: sub, Tracked: own, Shared: &sub.shared}
 	sub.shared.Set(m.SharedPrefetch)
@@ -108,7 +117,7 @@ func (s *serverLink) remove(sub *subscription) {
 // room returns how many more messages the window allows. mu is held.
 func (b *subscription) room() int {
 	limit := int64(windowBytes)
-	if b.s.inFlight.Load() > busyLinkBytes {
+	if b.inFlight.Load() > busyLinkBytes {
 		limit = smallWindow
 	}
 	if b.paused || b.ended || b.bytes >= limit {
@@ -154,7 +163,7 @@ func (b *subscription) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	b.reserved -= n
 	b.messages += n
 	b.bytes += int64(bytes)
-	b.s.inFlight.Add(int64(bytes))
+	b.inFlight.Add(int64(bytes))
 	b.s.out.deliver(b, pieces, bytes)
 	b.answerPause()
 }
@@ -177,7 +186,8 @@ func (b *subscription) Cancelled(*queue.Consumer) {
 	b.mu.Lock()
 	b.gone, b.ended = true, true
 	b.clearInFlight()
-	b.s.out.push(outgoing{event: &peerv1.Event{Cancelled: &peerv1.Cancelled{Consumer: b.id, Applied: b.s.svc.opts.Applied()}}, key: b.h.ID()})
+	m := &peerv1.Cancelled{Consumer: b.id, Applied: b.s.svc.opts.Applied(), Refusal: refusalOf(b.c.Failure())}
+	b.s.out.push(outgoing{event: &peerv1.Event{Cancelled: m}, key: b.h.ID()})
 	b.mu.Unlock()
 }
 
@@ -189,7 +199,7 @@ func (b *subscription) ActivityChanged(_ *queue.Consumer, now queue.Activity) {
 // clearInFlight subtracts the subscription's bytes from the link's total and ends any recall. mu is
 // held.
 func (b *subscription) clearInFlight() {
-	b.s.inFlight.Add(-b.bytes)
+	b.inFlight.Add(-b.bytes)
 	b.bytes, b.messages = 0, 0
 	b.endRecall()
 }
@@ -200,7 +210,7 @@ func (b *subscription) credit(messages int, bytes int64) {
 	bytes = min(bytes, b.bytes)
 	b.messages = max(b.messages-messages, 0)
 	b.bytes -= bytes
-	b.s.inFlight.Add(-bytes)
+	b.inFlight.Add(-bytes)
 	b.unblockLocked()
 }
 

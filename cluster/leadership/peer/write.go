@@ -45,6 +45,8 @@ func newOperationWriter(s *clientLink) *operationWriter {
 		switch {
 		case o.Publish != nil:
 			return &o.Publish.Tail, &o.Publish.TailBefore
+		case o.Call != nil:
+			return &o.Call.Request, &o.Call.RequestBefore
 		case o.Notice != nil && o.Notice.Reply != nil:
 			return &o.Notice.Reply.Tail, &o.Notice.Reply.TailBefore
 		}
@@ -229,7 +231,7 @@ func (w *operationWriter) settle(e *queuedOperation) int {
 }
 
 func (w *operationWriter) add(e *queuedOperation) int {
-	size := settleBytes
+	size := settleBytes + len(e.op.Call.GetRequest()) + len(e.op.Call.GetConsume().GetReading())
 	if n := e.op.Notice; n != nil {
 		size = noticeSize(n)
 		w.s.mu.Lock()

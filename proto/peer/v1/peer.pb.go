@@ -109,7 +109,8 @@ const (
 	Method_METHOD_SUCCEED Method = 9 // protocol 1: a consumer replaces the one that was offered a Shortcut
 	// Reclaims deliveries that clients fetched or settled under an earlier leader or link. Without an
 	// epoch, it waits until the called node leads the queue.
-	Method_METHOD_CLAIM Method = 10
+	Method_METHOD_CLAIM  Method = 10
+	Method_METHOD_STREAM Method = 11 // a request to a stream, which package amqp/stream encodes
 )
 
 // Enum value maps for Method.
@@ -126,6 +127,7 @@ var (
 		8:  "METHOD_ADOPT",
 		9:  "METHOD_SUCCEED",
 		10: "METHOD_CLAIM",
+		11: "METHOD_STREAM",
 	}
 	Method_value = map[string]int32{
 		"METHOD_UNSPECIFIED":    0,
@@ -139,6 +141,7 @@ var (
 		"METHOD_ADOPT":          8,
 		"METHOD_SUCCEED":        9,
 		"METHOD_CLAIM":          10,
+		"METHOD_STREAM":         11,
 	}
 )
 
@@ -1402,10 +1405,12 @@ type Call struct {
 	IfUnused      bool                   `protobuf:"varint,7,opt,name=if_unused,json=ifUnused,proto3" json:"if_unused,omitempty"` // prepare_delete
 	IfEmpty       bool                   `protobuf:"varint,8,opt,name=if_empty,json=ifEmpty,proto3" json:"if_empty,omitempty"`
 	Adopt         []*Consumer            `protobuf:"bytes,9,rep,name=adopt,proto3" json:"adopt,omitempty"`
-	Lost          bool                   `protobuf:"varint,10,opt,name=lost,proto3" json:"lost,omitempty"`                  // cancel: the consumer's node is unreachable, and it may re-attach
-	Shortcut      *Shortcut              `protobuf:"bytes,11,opt,name=shortcut,proto3" json:"shortcut,omitempty"`           // succeed
-	Unsettled     []uint64               `protobuf:"varint,12,rep,packed,name=unsettled,proto3" json:"unsettled,omitempty"` // succeed, claim: pairs of first and last offset
-	Reign         uint64                 `protobuf:"varint,13,opt,name=reign,proto3" json:"reign,omitempty"`                // only the engine of this epoch may answer; 0 if unknown or in protocol 1
+	Lost          bool                   `protobuf:"varint,10,opt,name=lost,proto3" json:"lost,omitempty"`                                        // cancel: the consumer's node is unreachable, and it may re-attach
+	Shortcut      *Shortcut              `protobuf:"bytes,11,opt,name=shortcut,proto3" json:"shortcut,omitempty"`                                 // succeed
+	Unsettled     []uint64               `protobuf:"varint,12,rep,packed,name=unsettled,proto3" json:"unsettled,omitempty"`                       // succeed, claim: pairs of first and last offset
+	Reign         uint64                 `protobuf:"varint,13,opt,name=reign,proto3" json:"reign,omitempty"`                                      // only the engine of this epoch may answer; 0 if unknown or in protocol 1
+	Request       []byte                 `protobuf:"bytes,14,opt,name=request,proto3" json:"request,omitempty"`                                   // stream
+	RequestBefore bool                   `protobuf:"varint,15,opt,name=request_before,json=requestBefore,proto3" json:"request_before,omitempty"` // the request was sent in the preceding chunks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1531,6 +1536,20 @@ func (x *Call) GetReign() uint64 {
 	return 0
 }
 
+func (x *Call) GetRequest() []byte {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *Call) GetRequestBefore() bool {
+	if x != nil {
+		return x.RequestBefore
+	}
+	return false
+}
+
 // Consumer is a basic.consume.
 type Consumer struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -1548,6 +1567,7 @@ type Consumer struct {
 	Held           []uint64 `protobuf:"varint,10,rep,packed,name=held,proto3" json:"held,omitempty"`
 	Served         bool     `protobuf:"varint,11,opt,name=served,proto3" json:"served,omitempty"`                                       // it has received messages before
 	SharedPrefetch uint32   `protobuf:"varint,12,opt,name=shared_prefetch,json=sharedPrefetch,proto3" json:"shared_prefetch,omitempty"` // global prefetch limit of its channel, 0 for none
+	Reading        []byte   `protobuf:"bytes,13,opt,name=reading,proto3" json:"reading,omitempty"`                                      // options of a consumer of a stream, which package amqp/stream encodes
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1666,6 +1686,13 @@ func (x *Consumer) GetSharedPrefetch() uint32 {
 	return 0
 }
 
+func (x *Consumer) GetReading() []byte {
+	if x != nil {
+		return x.Reading
+	}
+	return nil
+}
+
 // Signal is a request without a Reply.
 type Signal struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1749,7 +1776,7 @@ type Reply struct {
 	Id      uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Failure Failure                `protobuf:"varint,2,opt,name=failure,proto3,enum=brokerd.peer.v1.Failure" json:"failure,omitempty"`
 	Count   int64                  `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"` // get: messages that remain; purge, prepare_delete: messages
-	Piece   *Deliver               `protobuf:"bytes,4,opt,name=piece,proto3" json:"piece,omitempty"`  // get: the message, if there is one
+	Piece   *Deliver               `protobuf:"bytes,4,opt,name=piece,proto3" json:"piece,omitempty"`  // get: the message, if there is one; stream: the answer, as its tail
 	Status  *Status                `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
 	Estate  uint64                 `protobuf:"varint,6,opt,name=estate,proto3" json:"estate,omitempty"`      // adopt: identifies the handoff state in later settlements
 	Void    []uint64               `protobuf:"varint,7,rep,packed,name=void,proto3" json:"void,omitempty"`   // consume, claim: held deliveries that can no longer be settled
@@ -1758,6 +1785,7 @@ type Reply struct {
 	// claim: the engine ID. Unanswered publications sent under another ID may or may not have been
 	// accepted. It is 0 for a quorum queue, whose log detects duplicates.
 	Lineage       uint64 `protobuf:"varint,10,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	Refusal       []byte `protobuf:"bytes,11,opt,name=refusal,proto3" json:"refusal,omitempty"` // why a stream refuses the call for good; failure is set too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1860,6 +1888,13 @@ func (x *Reply) GetLineage() uint64 {
 		return x.Lineage
 	}
 	return 0
+}
+
+func (x *Reply) GetRefusal() []byte {
+	if x != nil {
+		return x.Refusal
+	}
+	return nil
 }
 
 type Status struct {
@@ -2054,6 +2089,7 @@ type Cancelled struct {
 	// Applied is the sender's metadata index, or 0 if unknown. A protocol 1 receiver waits until it
 	// has applied that index, to learn what happened to the queue.
 	Applied       uint64 `protobuf:"varint,2,opt,name=applied,proto3" json:"applied,omitempty"`
+	Refusal       []byte `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"` // set if a stream cannot serve the consumer any further
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2100,6 +2136,13 @@ func (x *Cancelled) GetApplied() uint64 {
 		return x.Applied
 	}
 	return 0
+}
+
+func (x *Cancelled) GetRefusal() []byte {
+	if x != nil {
+		return x.Refusal
+	}
+	return nil
 }
 
 // Paused answers SIGNAL_KIND_PAUSE. It follows all deliveries that were in flight.
@@ -3241,7 +3284,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x06Credit\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\x04R\bconsumer\x12\x1a\n" +
 	"\bmessages\x18\x02 \x01(\rR\bmessages\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\xad\x03\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\xee\x03\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\x04R\x05queue\x12/\n" +
@@ -3256,7 +3299,9 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	" \x01(\bR\x04lost\x125\n" +
 	"\bshortcut\x18\v \x01(\v2\x19.brokerd.peer.v1.ShortcutR\bshortcut\x12\x1c\n" +
 	"\tunsettled\x18\f \x03(\x04R\tunsettled\x12\x14\n" +
-	"\x05reign\x18\r \x01(\x04R\x05reign\"\xd7\x02\n" +
+	"\x05reign\x18\r \x01(\x04R\x05reign\x12\x18\n" +
+	"\arequest\x18\x0e \x01(\fR\arequest\x12%\n" +
+	"\x0erequest_before\x18\x0f \x01(\bR\rrequestBefore\"\xf1\x02\n" +
 	"\bConsumer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
 	"\x03tag\x18\x02 \x01(\tR\x03tag\x12\x15\n" +
@@ -3270,13 +3315,14 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x04held\x18\n" +
 	" \x03(\x04R\x04held\x12\x16\n" +
 	"\x06served\x18\v \x01(\bR\x06served\x12'\n" +
-	"\x0fshared_prefetch\x18\f \x01(\rR\x0esharedPrefetch\"\xac\x01\n" +
+	"\x0fshared_prefetch\x18\f \x01(\rR\x0esharedPrefetch\x12\x18\n" +
+	"\areading\x18\r \x01(\fR\areading\"\xac\x01\n" +
 	"\x06Signal\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.brokerd.peer.v1.SignalKindR\x04kind\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\x04R\x05queue\x12\x1a\n" +
 	"\bconsumer\x18\x03 \x01(\x04R\bconsumer\x12\x16\n" +
 	"\x06estate\x18\x04 \x01(\x04R\x06estate\x12'\n" +
-	"\x0fshared_prefetch\x18\x05 \x01(\rR\x0esharedPrefetch\"\xb4\x02\n" +
+	"\x0fshared_prefetch\x18\x05 \x01(\rR\x0esharedPrefetch\"\xce\x02\n" +
 	"\x05Reply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\afailure\x18\x02 \x01(\x0e2\x18.brokerd.peer.v1.FailureR\afailure\x12\x14\n" +
@@ -3288,7 +3334,8 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x05taken\x18\b \x03(\x04R\x05taken\x12\x14\n" +
 	"\x05reign\x18\t \x01(\x04R\x05reign\x12\x18\n" +
 	"\alineage\x18\n" +
-	" \x01(\x04R\alineage\"\xa6\x01\n" +
+	" \x01(\x04R\alineage\x12\x18\n" +
+	"\arefusal\x18\v \x01(\fR\arefusal\"\xa6\x01\n" +
 	"\x06Status\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\x03R\x05ready\x12\x18\n" +
 	"\aunacked\x18\x02 \x01(\x03R\aunacked\x12\x1c\n" +
@@ -3305,10 +3352,11 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\arecords\x18\x06 \x01(\fR\arecords\x12\x12\n" +
 	"\x04tail\x18\a \x01(\fR\x04tail\x12\x1f\n" +
 	"\vtail_before\x18\b \x01(\bR\n" +
-	"tailBefore\"A\n" +
+	"tailBefore\"[\n" +
 	"\tCancelled\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\x04R\bconsumer\x12\x18\n" +
-	"\aapplied\x18\x02 \x01(\x04R\aapplied\"$\n" +
+	"\aapplied\x18\x02 \x01(\x04R\aapplied\x12\x18\n" +
+	"\arefusal\x18\x03 \x01(\fR\arefusal\"$\n" +
 	"\x06Paused\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\x04R\bconsumer\"$\n" +
 	"\x06Recall\x12\x1a\n" +
@@ -3388,7 +3436,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x0eOUTCOME_RETURN\x10\x03\x12\x13\n" +
 	"\x0fOUTCOME_RELEASE\x10\x04\x12\x0f\n" +
 	"\vOUTCOME_CUT\x10\x05\x12\x13\n" +
-	"\x0fOUTCOME_ABANDON\x10\x06*\xe3\x01\n" +
+	"\x0fOUTCOME_ABANDON\x10\x06*\xf6\x01\n" +
 	"\x06Method\x12\x16\n" +
 	"\x12METHOD_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eMETHOD_CONSUME\x10\x01\x12\x11\n" +
@@ -3402,7 +3450,8 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\fMETHOD_ADOPT\x10\b\x12\x12\n" +
 	"\x0eMETHOD_SUCCEED\x10\t\x12\x10\n" +
 	"\fMETHOD_CLAIM\x10\n" +
-	"*D\n" +
+	"\x12\x11\n" +
+	"\rMETHOD_STREAM\x10\v*D\n" +
 	"\x06Client\x12\x16\n" +
 	"\x12CLIENT_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vCLIENT_HERE\x10\x01\x12\x11\n" +

@@ -1,0 +1,69 @@
+package peer
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
+	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
+)
+
+// Streams need no version of the protocol: the metadata refuses them until all nodes know them.
+
+// Call implements stream.Caller.
+func (h ReplicatedQueue) Call(r stream.Request) (stream.Response, error) {
+	return stream.Forward(r, func(request []byte) ([]byte, error) {
+		_, reply, err := h.ask(&peerv1.Call{Method: peerv1.Method_METHOD_STREAM, Request: request}, nil)
+		return reply.GetPiece().GetTail(), err
+	})
+}
+
+// serveStream answers a request to a stream. The answer travels as a body, so that a large one is
+// sent in chunks.
+func serveStream(h queue.Handle, request []byte) (*peerv1.Deliver, error) {
+	s, ok := h.(stream.Caller)
+	if !ok {
+		return nil, queue.ErrUnavailable
+	}
+	answer, err := stream.Serve(s, request)
+	return &peerv1.Deliver{Tail: answer}, err
+}
+
+// refusalOf returns the text of err if it is a stream.Refusal.
+func refusalOf(err error) []byte {
+	why, _ := errors.AsType[stream.Refusal](err)
+	return []byte(why)
+}
+
+// readsPacked reports whether c may receive packed records, whose pieces must not be joined.
+func readsPacked(c *queue.Consumer) bool { return c.Stream != nil && c.Stream.Packed }
+
+// offerSingly is offer for a consumer of a stream. Like the engine it reserves for one piece at a
+// time, because the receiver's credit may count pieces. What the receiver refuses stays here, since
+// no other consumer waits for it.
+func (c *remoteConsumer) offerSingly(pieces []queue.Piece, inline bool) {
+	count, bytes := 0, 0
+	for len(pieces) > 0 && !c.blocked {
+		granted := c.c.Receiver.Reserve(c.c, pieces[0].Count)
+		if c.blocked = granted < pieces[0].Count; granted <= 0 {
+			break
+		}
+		var rest queue.Piece
+		if c.blocked {
+			pieces[0], rest = split(pieces[0], granted)
+		}
+		count, bytes = count+pieces[0].Count, bytes+pieces[0].Bytes
+		c.c.Receiver.Deliver(c.c, pieces[:1])
+		if pieces[0] = rest; !c.blocked {
+			pieces = pieces[1:]
+		}
+	}
+	if len(c.kept) == 0 {
+		pieces = slices.Clone(pieces) // the link's reader reuses its slice
+	}
+	if c.kept = pieces; count > 0 {
+		c.c.Receiver.Flush(c.c, inline)
+		c.credit(count, bytes)
+	}
+}
