@@ -24,12 +24,16 @@ type copied struct {
 }
 
 // copyOld durably copies to the node's store the blocks of s that have records in entries below
-// index before. It records their new locations in s and in the member's state.
+// index before. It records their new locations in s and in the member's state. Streams go to their
+// segments instead.
 func (m *member) copyOld(s *state, before uint64) error {
 	w := newStoreWriter(m.store)
 	m.pressure.credit.Store(0)
 	m.pressure.copying.Store(true)
 	defer m.pressure.copying.Store(false)
+	if m.streams != nil {
+		return m.streams.secure(s)
+	}
 	var done []copied
 	for id, q := range s.queues {
 		for _, b := range q.blocks.All() {

@@ -9,8 +9,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// stateVersion is the first byte of an encoded state.
-const stateVersion = 1
+// The first byte of an encoded state. That of a group of streams has a further part at its end.
+const (
+	stateVersion   = 1
+	streamsVersion = 2
+)
 
 // encodeState writes a state with a checksum at its end.
 func encodeState(s *state) []byte {
@@ -43,6 +46,10 @@ func encodeState(s *state) []byte {
 			e.buf = append(e.buf, states[base]...)
 		}
 	}
+	if len(s.terms) > 0 || s.serial > 0 {
+		e.buf[0] = streamsVersion
+		e.streams(s)
+	}
 	return binary.LittleEndian.AppendUint32(e.buf, crc32.Checksum(e.buf, castagnoli))
 }
 
@@ -61,7 +68,8 @@ func (e *encoder) pieces(list []piece) {
 
 // decodeState reads what encodeState has written.
 func decodeState(b []byte) (*state, error) {
-	if len(b) < 5 || crc32.Checksum(b[:len(b)-4], castagnoli) != binary.LittleEndian.Uint32(b[len(b)-4:]) || b[0] != stateVersion {
+	if len(b) < 5 || crc32.Checksum(b[:len(b)-4], castagnoli) != binary.LittleEndian.Uint32(b[len(b)-4:]) ||
+		b[0] != stateVersion && b[0] != streamsVersion {
 		return nil, errEntry
 	}
 	d := decoder{buf: b[:len(b)-4], pos: 1}
@@ -87,6 +95,9 @@ func decodeState(b []byte) (*state, error) {
 			base := d.number()
 			q.states.Set(base, string(d.take(d.count())))
 		}
+	}
+	if b[0] == streamsVersion {
+		d.streams(s)
 	}
 	return s, d.err
 }

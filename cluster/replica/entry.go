@@ -44,6 +44,10 @@ const (
 	opState
 	// opDrop deletes a queue.
 	opDrop
+	// opAppend is opPut for a stream.
+	opAppend
+	// opTrim deletes a stream's offsets below desc.Base. mark is the position of that offset's block.
+	opTrim
 )
 
 // op is one operation of an entry.
@@ -51,13 +55,14 @@ type op struct {
 	kind  opKind
 	queue uint64
 	desc  block.Desc
-	// data is the payload of an opPut, opPart or opState.
+	// data is the payload of an opPut, opAppend, opPart or opState.
 	data span
 	// joined lists the inputs of an opJoin by ascending offset.
 	joined []joined
 	remove []block.Desc // opDelete uses Base and Count; opState uses Base and Size
 	gone   []uint64
 	mark   uint64
+	time   int64 // opAppend, opTrim: of the block
 }
 
 // joined is one input of an opJoin: an existing block if data is empty, otherwise records that the
@@ -254,6 +259,10 @@ func (d *decoder) op() (o op) {
 			o.remove = append(o.remove, block.Desc{Base: d.number(), Size: d.small()})
 		}
 		o.data = d.data()
+	case opAppend:
+		o.desc.Base, o.desc.Count, o.time, o.data = d.number(), d.small(), int64(d.number()), d.data()
+	case opTrim:
+		o.desc.Base, o.mark, o.time = d.number(), d.number(), int64(d.number())
 	case opDrop:
 	default:
 		d.fail()
@@ -316,6 +325,13 @@ func (e *encoder) encode(o *block.Op, data ...[]byte) {
 			e.number(uint64(o.Remove[i].Size))
 		}
 		e.data(o.Records)
+	case block.OpAppend:
+		e.op(opAppend, o.Queue)
+		e.numbers(o.Desc.Base, uint64(o.Desc.Count), uint64(o.Time))
+		e.data(data...)
+	case block.OpTrim:
+		e.op(opTrim, o.Queue)
+		e.numbers(o.Desc.Base, o.Mark, uint64(o.Time))
 	case opDropQueue:
 		e.op(opDrop, o.Queue)
 	}

@@ -15,18 +15,21 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/internal/raftpulse"
 	"github.com/brokerd/brokerd/store/journal"
+	"github.com/brokerd/brokerd/store/segment"
 )
 
 // Options configure a Group.
 type Options struct {
 	// ID identifies the group. It is never reused.
 	ID uint64
-	// Streams says that the group carries streams instead of quorum queues.
-	Streams bool
+	// Streams says that the group carries streams instead of quorum queues. Segments holds
+	// their files, and no other group's.
+	Streams     bool
+	Segments    segment.Disk
+	segmentSize int64 // the default is the constant
 	// Node is this member's id.
 	Node string
 	// Members are the initial members of a new group, including this one. An existing log overrides
@@ -75,6 +78,7 @@ type Options struct {
 
 func (o *Options) setDefaults() {
 	o.KeepLog = cmp.Or(o.KeepLog, keepLog)
+	o.segmentSize = cmp.Or(o.segmentSize, segmentSize)
 	o.Timeout = cmp.Or(o.Timeout, 2*time.Second)
 	o.commitTimeout = cmp.Or(o.commitTimeout, time.Second)
 	if o.Peers == nil {
@@ -159,6 +163,10 @@ func Open(o Options) (*Group, error) {
 	g.background.Go(g.lead)
 	g.background.Go(g.push)
 	g.background.Go(g.compact)
+	if o.Streams {
+		g.background.Go(g.member.streams.run)
+		g.background.Go(g.member.streams.repair)
+	}
 	g.background.Go(func() {
 		fenced := g.fence.Raised()
 		g.fence.Run(g.raft, g.stop)
@@ -180,8 +188,12 @@ func (g *Group) Delete() error {
 	return g.deleteBlocks()
 }
 
-// deleteBlocks durably deletes the closed member's blocks from the node's store.
+// deleteBlocks durably deletes the closed member's blocks from the node's store, or its segments.
 func (g *Group) deleteBlocks() error {
+	if g.opts.Streams {
+		_, err := segment.Open(g.opts.Segments, g.opts.segmentSize, nil)
+		return err
+	}
 	w := newStoreWriter(g.opts.Store)
 	for id, q := range g.member.state.queues {
 		w.written = appendGarbage(w.written, id, q.inStore())
@@ -211,6 +223,11 @@ func (g *Group) open() error {
 	snapshots.member, g.snapshots = g.member, snapshots
 	if err := g.member.sweep(o.Stored); err != nil {
 		return err
+	}
+	if o.Streams {
+		if g.member.streams, err = openStreamStore(g); err != nil {
+			return err
+		}
 	}
 	config := o.raftConfig(g.leads)
 	if err := g.bootstrap(config, snapshots); err != nil {
@@ -312,6 +329,9 @@ func (g *Group) Close() error {
 		// member.
 		g.closed = errors.Join(err, g.transport.Close(), ended.Error())
 		_ = g.member.ahead.waitAll() // the log may be opened again; the journal reports a failure
+		if g.opts.Streams {
+			g.member.streams.answering.Wait()
+		}
 	})
 	return g.closed
 }
@@ -411,78 +431,6 @@ func (g *Group) push() {
 			return
 		}
 	}
-}
-
-// compactEvery is how often compact checks the length of the log.
-const compactEvery = time.Second
-
-// compact takes a snapshot when the log reaches twice KeepLog, or pins spanCut of the journal. Raft
-// then deletes the oldest entries.
-func (g *Group) compact() {
-	tick := clock.NewTicker(min(compactEvery, g.opts.Timeout/4))
-	defer tick.Stop()
-	for tried := int64(0); ; {
-		select {
-		case <-tick.C():
-			g.pauses.running() // a long snapshot counts as a pause, which costs an entry
-		case <-g.stop:
-			return
-		}
-		if !g.scrubber.resave.Swap(false) && g.log.Bytes() < 2*g.opts.KeepLog && g.log.Span() < spanCut*g.opts.KeepLog/4 {
-			continue
-		}
-		err := g.raft.Snapshot().Error()
-		if errors.Is(err, raft.ErrNothingNewToSnapshot) {
-			if r := g.current(); r != nil {
-				r.ProposeNoop() // lets all members of an idle group take a snapshot
-			}
-			err = g.cutAgain()
-		}
-		if err != nil && !errors.Is(err, raft.ErrRaftShutdown) && !errors.Is(err, errClosing) && g.member.halted.get() == nil {
-			g.opts.Logger.Warn("the log of a group of replicated queues could not be cut, trying again", "group", g.opts.ID, "error", err)
-		}
-		tried = g.relocateLog(tried)
-	}
-}
-
-// moveShare bounds the write amplification of relocateLog: a log is rewritten only after the
-// journal has grown by this multiple of its size.
-const moveShare = 4
-
-// relocateLog rewrites a stalled log at the end of the journal. A group without a majority cannot
-// compact its unapplied entries, which would pin everything that other groups write later. tried
-// and the result are the log's span after the last attempt, so that failed attempts are no more
-// frequent than successful ones.
-func (g *Group) relocateLog(tried int64) int64 {
-	if span := g.log.Span(); span < max(spanCut*g.opts.KeepLog/4, tried)+moveShare*g.log.Bytes() {
-		return min(tried, span)
-	}
-	if err := g.log.Move(g.stop); err != nil && !errors.Is(err, journal.ErrNotMoved) {
-		g.opts.Logger.Warn("the log of a group of replicated queues could not be written again", "group", g.opts.ID, "error", err)
-	}
-	return g.log.Span()
-}
-
-// cutAgain retakes the last snapshot to shorten the log. Raft refuses to take one until this node
-// has applied an entry since startup, which may never happen in a group that is idle or has no
-// majority.
-func (g *Group) cutAgain() error {
-	s := g.snapshots
-	s.mu.Lock()
-	there, last := s.name != "", s.last
-	s.mu.Unlock()
-	first, err := g.log.FirstIndex()
-	if err != nil || !there || first == 0 || first > last.Index { // later entries are unapplied
-		return err
-	}
-	taken, err := g.member.Snapshot()
-	if err != nil || taken.(*fsmSnapshot).state.index != last.Index {
-		return err
-	}
-	if err := taken.Persist(&sink{to: s, meta: last}); err != nil {
-		return err
-	}
-	return g.log.DeleteRange(first, last.Index)
 }
 
 // signal sends on a channel of capacity 1, unless a signal is already pending.

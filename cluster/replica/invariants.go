@@ -69,6 +69,9 @@ func (s *state) checkQueue(id, first uint64) error {
 	if slices.ContainsFunc(q.parts, func(p piece) bool { return outsideLog(p) || p.index < s.epoch || p.count != 0 }) {
 		return fmt.Errorf("queue %d: stale part of an incomplete block", id)
 	}
+	if q.stream != nil {
+		return q.stream.check()
+	}
 	for _, b := range q.sorted() {
 		var count, size uint32
 		for _, p := range b.pieces {

@@ -25,9 +25,10 @@ type member struct {
 	// damaged, once set, is called when a block or entry cannot be read.
 	damaged atomic.Pointer[func(error)]
 
-	log    *journal.Log
-	store  block.Log // the node's message store
-	logger *slog.Logger
+	log     *journal.Log
+	store   block.Log // the node's message store
+	logger  *slog.Logger
+	streams *streamStore // nil in a group of quorum queues
 
 	// copying is write-locked while records move to the store, by compaction or an incoming
 	// transfer, and read-locked during an outgoing transfer. applying is held while entries are
@@ -64,12 +65,20 @@ func (m *member) ApplyBatch(list []*raft.Log) []any {
 	}
 	m.applying.Lock()
 	defer m.applying.Unlock()
+	return m.applyEntries(list)
+}
+
+// applyEntries applies committed entries. The caller holds applying.
+func (m *member) applyEntries(list []*raft.Log) []any {
 	results := make([]any, len(list))
 	var unused []garbage
 	m.mu.Lock()
 	for i, l := range list {
 		if l.Index <= m.state.index || m.halted.get() != nil { // a snapshot may include it
 			continue
+		}
+		if m.streams != nil {
+			m.streams.applied(l)
 		}
 		if l.Type == raft.LogConfiguration {
 			m.state.members, m.state.membersAt = raft.DecodeConfiguration(l.Data), l.Index
@@ -154,6 +163,9 @@ func (m *member) install(next *state) {
 		unused = appendGarbage(unused, id, slices.DeleteFunc(q.inStore(), func(d block.Desc) bool { return keep[d] }))
 	}
 	m.state = next
+	if m.streams != nil {
+		m.streams.noteLack(false)
+	}
 	m.mu.Unlock()
 	m.log.Keep(next.index + 1) // Raft now deletes the log, but keeps its cached last index
 	m.remove(unused)
@@ -250,6 +262,14 @@ func (m *member) read(queue, base uint64, pieces []piece) ([]byte, error) {
 		size += int(p.size)
 	}
 	records := make([]byte, size)
+	if err := m.readInto(records, queue, base, pieces); err != nil {
+		return nil, err
+	}
+	return records, nil
+}
+
+// readInto is read into a buffer of the right size.
+func (m *member) readInto(records []byte, queue, base uint64, pieces []piece) error {
 	at := 0
 	for _, p := range pieces {
 		b := records[at : at+int(p.size)]
@@ -258,19 +278,19 @@ func (m *member) read(queue, base uint64, pieces []piece) ([]byte, error) {
 		} else if p.index == 0 {
 			stored, err := m.store.Load(queue, storeDesc(base, p.count, p.size))
 			if err != nil && !errors.Is(err, block.ErrCorrupt) {
-				return nil, fmt.Errorf("%w: %w", errTransient, err)
+				return fmt.Errorf("%w: %w", errTransient, err)
 			}
 			if err != nil {
-				return nil, err
+				return err
 			}
 			copy(b, stored)
 		} else if err := m.log.ReadData(p.index, p.pos, b); err != nil {
-			return nil, err
+			return err
 		} else if crc32.Checksum(b, castagnoli) != p.crc {
-			return nil, fmt.Errorf("entry %d is damaged at %d", p.index, p.pos)
+			return fmt.Errorf("entry %d is damaged at %d", p.index, p.pos)
 		}
 		at += int(p.size)
 		base += uint64(p.count)
 	}
-	return records, nil
+	return nil
 }

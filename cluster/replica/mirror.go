@@ -20,6 +20,7 @@ type Mirror struct {
 	// The contents of the target.
 	blocks map[uint64]mirrored // by Base
 	states map[uint64]string
+	next   uint64 // offset, of a stream
 }
 
 // mirrored is a block that was copied.
@@ -40,6 +41,9 @@ func NewMirror(from *Group, to *LeaderLog, queue, skip uint64) *Mirror {
 // skips blocks that are deleted while it runs. After an error the Mirror is unusable. Errors:
 // ErrSteppedDown, the cause of ctx, and read errors.
 func (m *Mirror) Update(ctx context.Context, paused bool) (bytes int64, err error) {
+	if m.from.opts.Streams {
+		return m.updateStream(ctx)
+	}
 	now := m.from.member.recovered(m.queue)
 	w := newStoreWriter(m.to)
 	m.deleteOthers(w, now.Blocks) // first: a merged block overlaps its inputs
@@ -69,13 +73,18 @@ func (m *Mirror) Update(ctx context.Context, paused bool) (bytes int64, err erro
 
 // load reads a block from the source, unless ctx or the target's epoch has ended.
 func (m *Mirror) load(ctx context.Context, d block.Desc) ([]byte, error) {
+	if err := m.interrupted(ctx); err != nil {
+		return nil, err
+	}
+	return m.from.member.load(m.queue, d)
+}
+
+func (m *Mirror) interrupted(ctx context.Context) error {
 	select {
 	case <-m.to.Over():
-		return nil, ErrSteppedDown
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+		return ErrSteppedDown
 	default:
-		return m.from.member.load(m.queue, d)
+		return context.Cause(ctx)
 	}
 }
 

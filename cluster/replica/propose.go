@@ -172,7 +172,7 @@ func (p *proposer) expected() (n int) {
 
 func (p *proposer) add(op *block.Op) {
 	records, tail := op.Records, op.Tail
-	if op.Kind == block.OpPut && len(records)+len(tail) > maxPart {
+	if (op.Kind == block.OpPut || op.Kind == block.OpAppend) && len(records)+len(tail) > maxPart {
 		if len(p.entry.buf) > headerLen {
 			p.next()
 		}

@@ -104,18 +104,41 @@ func (g *Group) Discard() error {
 }
 
 // Fault returns why this member's copy is unusable, or nil. Errors: ErrHalted, those of
-// raftfence.Fence.Err, and read errors.
+// raftfence.Fence.Err, *block.DamageError, and read and write errors.
 func (g *Group) Fault() error {
-	return cmp.Or(g.member.halted.get(), g.fence.Err(), g.scrubber.damage.get())
+	err := cmp.Or(g.member.halted.get(), g.fence.Err(), g.scrubber.damage.get())
+	if err == nil && g.opts.Streams {
+		return g.member.streams.fault()
+	}
+	return err
 }
 
-// Fenced asks a member whether it lacks entries that it may have acknowledged.
-func (g *Group) Fenced(node string) bool { return g.fence.RaisedAt(node) }
+// Fenced asks a member whether it lacks entries that it may have acknowledged, or parts of streams.
+func (g *Group) Fenced(node string) bool {
+	if g.opts.Streams {
+		if complete, known := g.member.streams.complete(node); !complete {
+			return known
+		}
+	}
+	return g.fence.RaisedAt(node)
+}
+
+// hasStreams reports whether a member is known to have all of the group's streams, if it has any.
+func (g *Group) hasStreams(node string) bool {
+	if !g.opts.Streams {
+		return true
+	}
+	complete, _ := g.member.streams.complete(node)
+	return complete
+}
 
 var errBlank = errors.New("this member has nothing yet, and no vote")
 
 // admit reports whether Raft may see an incoming message, and answers it otherwise.
 func (g *Group) admit(m *raft.RPC) bool {
+	if g.opts.Streams && g.member.streams.answer(*m) {
+		return false
+	}
 	if err := g.member.ahead.waitAll(); err != nil {
 		m.Respond(nil, err)
 		return false

@@ -105,7 +105,7 @@ func (g *Group) scrub(due bool) {
 // verify makes one pass, and reports whether the member is damaged.
 func (g *Group) verify(urgent bool) bool {
 	s, m, pace := &g.scrubber, g.member, Pace(g.stop)
-	if err := g.snapshots.verify(); errors.Is(err, errBadSnapshot) {
+	if _, err := g.snapshots.load(); errors.Is(err, errBadSnapshot) {
 		g.noteDamage(err)
 		s.resave.Store(true)
 		return true
@@ -119,6 +119,12 @@ func (g *Group) verify(urgent bool) bool {
 			if err != nil || m.closing.Load() || !urgent && len(s.wake) == 0 && !pace(int(d.Size)) {
 				return s.damage.get() != nil
 			}
+		}
+	}
+	if m.streams != nil {
+		s.damage.set(nil) // damaged segments are gaps, which are repaired in place
+		if !m.streams.scrub(func(n int) bool { return !m.closing.Load() && (urgent || len(s.wake) > 0 || pace(n)) }) {
+			return false
 		}
 	}
 	s.verified.Store(new(time.Now()))
@@ -147,6 +153,10 @@ func (g *Group) noteDamage(why error) {
 // repair tries for up to verifiedFor to get the damaged copy replaced. The leader must have just
 // verified its own copy: otherwise this member may hold the only intact copy of another block.
 func (g *Group) repair() {
+	if g.opts.Streams { // only the snapshot file is damaged, and compact replaces it
+		sleep(compactEvery, g.stop)
+		return
+	}
 	for began := time.Now(); time.Since(began) < verifiedFor && sleep(repairEvery, g.stop); {
 		leader := g.Leader()
 		for _, m := range g.Members() {

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -29,6 +30,8 @@ type snapshots struct {
 	prefix string // of this group's file names
 	member *member
 	keep   int64 // Options.KeepLog
+	// kept is how many bytes of the log the next snapshot retains.
+	kept atomic.Int64
 
 	mu   sync.Mutex
 	name string // of the current file; empty if there is none
@@ -51,6 +54,7 @@ const (
 // openSnapshots returns the last state that was saved, an empty one if there is none.
 func openSnapshots(disk journal.Disk, group uint64, keep int64) (*snapshots, *state, error) {
 	s := &snapshots{disk: disk, prefix: fmt.Sprintf("%d-", group), keep: keep}
+	s.kept.Store(keep)
 	names, err := disk.List()
 	if err != nil {
 		return nil, nil, err
@@ -128,15 +132,14 @@ func (s *snapshots) setLast(st *state) {
 // even when the log is empty.
 var keySnapshot = []byte("Snapshot")
 
-// verify reads the file of the last snapshot.
-func (s *snapshots) verify() error {
+// load reads the file of the last snapshot. It returns nil if none was saved.
+func (s *snapshots) load() (*state, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.name == "" {
-		return nil
+		return nil, nil
 	}
-	_, err := s.read()
-	return err
+	return s.read()
 }
 
 // errOlder means that a newer snapshot was saved in the meantime.
@@ -199,6 +202,9 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta := metaOf(state, idOwn)
 	out := newOutgoing(s.member, state)
 	meta.Size = out.size
+	if s.member.streams != nil { // it has no blocks, so it need not hold up compaction
+		return &meta, io.NopCloser(bytes.NewReader(out.rest)), out.Close()
+	}
 	began := time.Now()
 	out.closed = func() { s.retain(state.index, time.Since(began)) }
 	return &meta, out, nil
@@ -278,6 +284,9 @@ func (s *sink) Close() error {
 	}
 	defer s.incoming.release()
 	state, err := s.incoming.finish(nil)
+	if streams := s.to.member.streams; err == nil && streams != nil {
+		return streams.adopt(state)
+	}
 	if err == nil {
 		err = s.to.save(state)
 	}
@@ -323,7 +332,7 @@ func (i *fsmSnapshot) Persist(to raft.SnapshotSink) error {
 	}
 	st := i.state
 	st.index, st.term, st.members, st.membersAt = s.meta.Index, s.meta.Term, s.meta.Configuration, s.meta.ConfigurationIndex
-	before := s.to.needed(min(i.m.log.Before(s.to.keep, spanKept*s.to.keep/4), st.index+1))
+	before := s.to.needed(min(i.m.log.Before(s.to.kept.Load(), spanKept*s.to.keep/4), st.index+1))
 	for _, q := range st.queues {
 		for _, p := range q.parts {
 			if p.bytes == nil {

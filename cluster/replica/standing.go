@@ -27,15 +27,22 @@ type Standing struct {
 	// this member leads.
 	CommitLatency time.Duration
 	// Fault is the result of Group.Fault. Fenced is true if the member may lack entries that it has
-	// acknowledged.
+	// acknowledged, or lacks parts of streams.
 	Fault  error
 	Fenced bool
+	// Missing is how many bytes of streams the member has yet to copy or repair.
+	Missing int64
 }
 
 // Standing returns the Raft status of this node's member.
 func (g *Group) Standing() Standing {
 	s := Standing{Role: Follows, Term: g.raft.CurrentTerm(), Last: g.raft.LastIndex(), Committed: g.raft.CommitIndex(), Applied: g.Applied()}
 	s.Fault, s.Fenced = g.Fault(), g.fence.Raised()
+	if g.opts.Streams {
+		if l := g.member.streams.lack.Load(); l != nil {
+			s.Fenced, s.Missing = true, l.bytes
+		}
+	}
 	switch g.raft.State() {
 	case raft.Leader:
 		s.Role, s.CommitLatency = Leads, time.Duration(g.latency.Load())

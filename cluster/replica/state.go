@@ -23,6 +23,10 @@ type state struct {
 	time   int64  // greatest header.time accepted, in Unix milliseconds
 
 	queues map[uint64]*queueState
+
+	// Only a group of streams uses these.
+	serial uint64    // streams ever created
+	terms  []termEnd // the latest terms, oldest first
 }
 
 // queueState is the replicated state of one queue.
@@ -31,6 +35,7 @@ type queueState struct {
 	mark   uint64
 	states few.Map[uint64, string] // values by Base
 	parts  []piece                 // leading pieces of a block whose opPut has not arrived yet
+	stream *streamState            // nil for a quorum queue
 }
 
 // storedBlock is a committed block. Its slices are replaced but never modified, so a reader may use
@@ -118,7 +123,13 @@ func (s *state) apply(index, term uint64, data []byte) (ok bool, unused []garbag
 		}
 	}
 	for i := range ops {
-		unused = s.applyOp(index, &ops[i], unused)
+		if o := &ops[i]; o.kind != opAppend && o.kind != opTrim {
+			unused = s.applyOp(index, o, unused)
+		} else if !s.applyStreamOp(index, o) {
+			// The block must not be confirmed. The rest of the epoch is out of sequence now.
+			s.number = max(s.number, 1) - 1
+			return false, unused, nil
+		}
 	}
 	return true, unused, nil
 }
@@ -252,12 +263,17 @@ func (q *queueState) sorted() []*storedBlock {
 // clone returns a copy that later entries do not affect. It shares the immutable slices of blocks.
 func (s *state) clone() *state {
 	c := *s
+	c.terms = slices.Clone(s.terms)
 	c.queues = make(map[uint64]*queueState, len(s.queues))
 	for id, q := range s.queues {
 		n := &queueState{mark: q.mark, parts: slices.Clone(q.parts), states: q.states.Clone()}
 		for base, b := range q.blocks.All() {
 			copied := *b
 			n.blocks.Set(base, &copied)
+		}
+		if q.stream != nil {
+			n.stream = new(*q.stream)
+			n.stream.tail = nil // see streamStore.secure
 		}
 		c.queues[id] = n
 	}

@@ -166,6 +166,9 @@ func (m *member) receive(r io.Reader) (*state, error) {
 	if err != nil {
 		return nil, err
 	}
+	if m.streams != nil {
+		return s, nil
+	}
 	have := m.inStore()
 	w := newStoreWriter(m.store)
 	for _, b := range s.all() {

@@ -1,0 +1,7 @@
+//go:build !linux
+
+package segment
+
+func (osFile) WriteBack(_, _ int64) {}
+
+func (osFile) Discard(_, _ int64) {}
