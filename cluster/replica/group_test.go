@@ -36,7 +36,8 @@ func planted(tag string) bool {
 }
 
 // bugs are the build tags of all of them.
-var bugs = []string{"fault_commit_early", "fault_forget_vote", "fault_serve_early", "fault_trust_tail"}
+var bugs = []string{"fault_commit_early", "fault_forget_vote", "fault_serve_early", "fault_trust_tail",
+	"fault_unsynced_segments", "fault_forget_empty", "fault_drop_acknowledged"}
 
 // finds begins a test that finds the bug with this tag; others would disturb it. None is for tests
 // that may or may not find one.

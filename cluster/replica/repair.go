@@ -113,23 +113,16 @@ func (g *Group) Fault() error {
 	return err
 }
 
-// Fenced asks a member whether it lacks entries that it may have acknowledged, or parts of streams.
-func (g *Group) Fenced(node string) bool {
-	if g.opts.Streams {
-		if complete, known := g.member.streams.complete(node); !complete {
-			return known
-		}
-	}
-	return g.fence.RaisedAt(node)
-}
+// Fenced asks a member whether it lacks entries that it may have acknowledged.
+func (g *Group) Fenced(node string) bool { return g.fence.RaisedAt(node) }
 
-// hasStreams reports whether a member is known to have all of the group's streams, if it has any.
+// hasStreams reports whether another member is known to lack nothing of the group's streams.
 func (g *Group) hasStreams(node string) bool {
 	if !g.opts.Streams {
 		return true
 	}
-	complete, _ := g.member.streams.complete(node)
-	return complete
+	d := decoder{buf: g.member.streams.ask(node, askComplete, nil)}
+	return d.flag()
 }
 
 var errBlank = errors.New("this member has nothing yet, and no vote")

@@ -27,7 +27,7 @@ type Standing struct {
 	// this member leads.
 	CommitLatency time.Duration
 	// Fault is the result of Group.Fault. Fenced is true if the member may lack entries that it has
-	// acknowledged, or lacks parts of streams.
+	// acknowledged.
 	Fault  error
 	Fenced bool
 	// Missing is how many bytes of streams the member has yet to copy or repair.
@@ -40,7 +40,7 @@ func (g *Group) Standing() Standing {
 	s.Fault, s.Fenced = g.Fault(), g.fence.Raised()
 	if g.opts.Streams {
 		if l := g.member.streams.lack.Load(); l != nil {
-			s.Fenced, s.Missing = true, l.bytes
+			s.Missing = l.bytes
 		}
 	}
 	switch g.raft.State() {

@@ -97,16 +97,6 @@ func (s *streamStore) ask(node, question string, arguments []byte) []byte {
 	}
 }
 
-// complete asks a member whether it has all of every stream. known is false if it does not answer.
-func (s *streamStore) complete(node string) (yes, known bool) {
-	if node == s.g.opts.Node {
-		return s.lack.Load() == nil, true
-	}
-	d := decoder{buf: s.ask(node, askComplete, nil)}
-	yes = d.flag()
-	return yes, d.err == nil
-}
-
 // answer reports whether m is a question about streams, and if so responds to it.
 func (s *streamStore) answer(m raft.RPC) bool {
 	c, ok := m.Command.(*raft.RequestVoteRequest)

@@ -157,14 +157,16 @@ func (s *nodeStore) recover() map[uint64]*block.Recovered {
 
 // node is one member with its disk.
 type node struct {
-	id      string
-	disk    *disktest.Disk
-	store   *nodeStore
-	journal *journal.Journal
-	group   *Group // nil: the node is off
-	trans   *raft.InmemTransport
-	alone   bool // cut off from the others
+	id       string
+	disk     *disktest.Disk
+	store    *nodeStore
+	segments *segmentDisk
+	journal  *journal.Journal
+	group    *Group // nil: the node is off
+	trans    *raft.InmemTransport
+	alone    bool // cut off from the others
 
+	lastRun     uint64      // journal.Options.LastRun
 	takesOver   bool        // Options.Alone
 	replaceable atomic.Bool // Options.OnReplaceable was called
 }
@@ -176,6 +178,7 @@ type world struct {
 	nodes         [3]*node
 	onLead        func(n *node, r *LeaderLog)
 	keep          int64
+	streams       bool                                      // Options.Streams
 	distrust      bool                                      // members are fenced after a power cut, as in a node
 	commitTimeout time.Duration                             // Options.commitTimeout of nodes that start
 	line          func(*raft.InmemTransport) raft.Transport // what they have instead of their transport; nil: that
@@ -183,11 +186,16 @@ type world struct {
 }
 
 func newWorld(t testing.TB, seed uint64, keep int64, onLead func(*node, *LeaderLog)) *world {
-	w := &world{t: t, r: rand.New(rand.NewPCG(seed, 0)), onLead: onLead, keep: keep, commitTimeout: 50 * time.Millisecond}
+	return (&world{onLead: onLead, keep: keep}).open(t, seed)
+}
+
+// open starts the nodes on empty disks.
+func (w *world) open(t testing.TB, seed uint64) *world {
+	w.t, w.r, w.commitTimeout = t, rand.New(rand.NewPCG(seed, 0)), 50*time.Millisecond
 	_, w.caller = raft.NewInmemTransport("test")
 	for i := range w.nodes {
 		d := disktest.New()
-		w.nodes[i] = &node{id: fmt.Sprint("n", i), disk: d, store: newNodeStore(d)}
+		w.nodes[i] = &node{id: fmt.Sprint("n", i), disk: d, store: newNodeStore(d), segments: newSegmentDisk(d)}
 	}
 	for _, n := range w.nodes {
 		w.start(n)
@@ -205,7 +213,7 @@ func (w *world) start(n *node) {
 	w.t.Helper()
 	logger := slog.New(slog.DiscardHandler)
 	var err error
-	n.journal, err = journal.Open(journal.Options{Disk: n.disk.Dir("journal"), FileSize: 1 << 20, Cache: 64 << 10, Logger: logger})
+	n.journal, err = journal.Open(journal.Options{Disk: n.disk.Dir("journal"), FileSize: 1 << 20, Cache: 64 << 10, LastRun: n.lastRun, Logger: logger})
 	must(w.t, err)
 	if w.distrust || n.journal.Loss() == journal.Lost {
 		must(w.t, Distrust(n.journal, false, 1))
@@ -221,6 +229,7 @@ func (w *world) start(n *node) {
 		line = w.line(n.trans)
 	}
 	group, err := Open(Options{ID: 1, Node: n.id, Members: members, Transport: line, commitTimeout: w.commitTimeout, Journal: n.journal, Snapshots: n.disk.Dir("snapshots"),
+		Streams: w.streams, Segments: n.segments, segmentSize: testSegment,
 		Alone: n.takesOver, RecoveryWait: time.Second, OnReplaceable: func(*Group) { n.replaceable.Store(true) },
 		Store: n.store, Stored: stored, KeepLog: w.keep, Timeout: time.Second, Logger: logger, OnLead: func(r *LeaderLog) {
 			if w.onLead != nil {
@@ -276,11 +285,16 @@ func (w *world) powerCut(n *node) {
 	}
 	w.isolate(n)
 	var store *nodeStore
-	disk := n.disk.Cut(w.r, func() { store = n.store.cut(w.r) })
+	var lost []string
+	disk := n.disk.Cut(w.r, func() { store, lost = n.store.cut(w.r), n.segments.cut(w.r) })
 	n.disk.Off()
 	_ = n.group.Close()
 	_ = n.journal.Close()
 	store.disk = disk
+	n.segments = newSegmentDisk(disk)
+	for _, name := range lost {
+		must(w.t, n.segments.Remove(name))
+	}
 	n.group, n.disk, n.store = nil, disk, store
 }
 

@@ -83,6 +83,7 @@ type Journal struct {
 	leaving chan struct{} // closed by StopWaiting
 	left    sync.Once
 	begun   atomic.Int64 // files put into use, including those found by Open
+	reserve atomic.Int32 // free files that are held back; see KeepReserve
 }
 
 // stuckTime is how long a write may take before the disk counts as hung.

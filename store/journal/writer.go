@@ -19,6 +19,8 @@ type writer struct {
 	files []*file // in use, oldest first; records go to the last
 	free  []*file
 	made  chan made // delivers the file that is being created; nil if there is none
+	// createAt is when prepare may try again to create the reserve.
+	createAt time.Time
 	// idle fires when no file was started for idleTime.
 	idle *time.Timer
 	// tend fires when it is time to sync the witness and check retired files. It is nil if neither
@@ -65,6 +67,8 @@ func (w *writer) run() {
 			w.saveWitness(true)
 			w.j.writing.Store(0)
 			w.dropRetired()
+		case m := <-w.reserving():
+			w.addReserve(m)
 		case f := <-j.calls:
 			f(w)
 		case <-j.stop: // nothing more is submitted
@@ -282,8 +286,9 @@ const (
 // next returns a file that is free. If none can be created, as on a full disk, everything waits
 // until one can.
 func (w *writer) next() (*file, error) {
-	for told := (time.Time{}); ; {
-		if len(w.free) > 0 {
+	for told, began := (time.Time{}), time.Now(); ; {
+		if w.spare() > 0 || len(w.free) > 0 && (w.rollFrees() || time.Since(began) >= reserveAfter) {
+			w.j.trouble.Store(nil)
 			f := w.free[0]
 			w.free = w.free[1:]
 			return f, nil
@@ -319,9 +324,10 @@ func (w *writer) next() (*file, error) {
 const createPause = 50 * time.Millisecond
 
 // prepare creates the next file once the current one is half full, so that no write waits for it.
-// It also removes surplus free files.
+// It also replaces the reserve, and removes surplus free files.
 func (w *writer) prepare() {
-	if w.made == nil && len(w.free) == 0 && w.failed == nil && w.pos > w.files[len(w.files)-1].size/2 {
+	due := w.spare() == 0 && w.pos > w.files[len(w.files)-1].size/2 || w.spare() < 0 && time.Now().After(w.createAt)
+	if due && w.made == nil && w.failed == nil {
 		w.create()
 	}
 	w.trim(busyFree)

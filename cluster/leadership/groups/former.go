@@ -65,6 +65,7 @@ func (g *Groups) findFormer() bool {
 // membership. They remain after a crash while leaving a group, or if its log could not be opened.
 // opening is held.
 func (g *Groups) deleteGarbage(s *meta.State) {
+	g.deleteStraySegments(s)
 	there := g.journal.Groups()
 	for stored, r := range g.opts.Stored() {
 		id, queue, ok := splitStoreID(stored)

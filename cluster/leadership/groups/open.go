@@ -101,6 +101,7 @@ func (g *Groups) unwanted(p *group) bool {
 		if err := replica.Forget(g.journal, g.disk, p.id); err != nil {
 			return false
 		}
+		g.deleteStraySegments(g.opts.Cluster.State())
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -130,6 +131,7 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 		Timeout: g.opts.Cluster.ElectionTimeout(), Streams: def.Streams,
 		Peers: func() []string { return g.peers(p.id) }, RecoveryWait: g.opts.RecoveryWait, ScrubInterval: g.opts.ScrubInterval,
 		OnDamage: g.noteDamage,
+		Segments: g.segments(p.id),
 		OnReplaceable: func(m *replica.Group) {
 			g.opts.Tasks.Spawn(func() { g.replace(p, m) })
 		},

@@ -33,7 +33,7 @@ func (g *Groups) Faults() map[uint64]error {
 	for _, p := range g.own() {
 		if member := g.member(p.id); member != nil {
 			if err := member.Fault(); err != nil {
-				faults[p.id] = err
+				faults[p.id] = g.nameStream(err)
 			}
 		}
 	}

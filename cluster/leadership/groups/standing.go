@@ -46,7 +46,9 @@ func (g *Groups) membersOf(p *group) (list []Member) {
 // Standing returns the Raft progress of this node's member of a group. ok is false if it has none.
 func (g *Groups) Standing(id uint64) (s replica.Standing, ok bool) {
 	if member := g.member(id); member != nil {
-		return member.Standing(), true
+		s = member.Standing()
+		s.Fault = g.nameStream(s.Fault)
+		return s, true
 	}
 	return s, false
 }
@@ -90,6 +92,7 @@ func (g *Groups) Stats() (f Stats) {
 		f.Standing.Committed += s.Committed
 		f.Standing.Applied += s.Applied
 		f.Standing.Cut += s.Cut
+		f.Standing.Missing += s.Missing
 		f.Standing.CommitLatency = max(f.Standing.CommitLatency, s.CommitLatency)
 		if p.ledGroup == nil {
 			continue

@@ -1,0 +1,44 @@
+package journal_test
+
+import (
+	"log/slog"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/store/journal"
+	"github.com/brokerd/brokerd/store/journal/disktest"
+	"github.com/brokerd/brokerd/test/kit/testmust"
+)
+
+func TestReserve(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var full atomic.Bool
+		disk := disktest.New()
+		disk.FailCreate = func() error {
+			if full.Load() {
+				return syscall.ENOSPC
+			}
+			return nil
+		}
+		j, err := journal.Open(journal.Options{Disk: disk, FileSize: 32 << 10, Logger: slog.New(slog.DiscardHandler)})
+		testmust.Succeed(t, err)
+		defer j.Close()
+		defer time.AfterFunc(time.Minute, j.StopWaiting).Stop()
+		j.KeepReserve()
+		began := time.Now()
+		for index := range uint64(6) { // three fit into a file
+			testmust.Succeed(t, j.Log(1).StoreLog(&raft.Log{Index: 1 + index, Data: make([]byte, 10<<10)}))
+			synctest.Wait()
+			full.Store(true)
+		}
+		if waited := time.Since(began); waited < time.Second || j.Trouble() != nil {
+			t.Errorf("the reserve was used after %v, and the journal reports %v", waited, j.Trouble())
+		}
+	})
+}
