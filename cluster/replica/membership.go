@@ -75,7 +75,7 @@ func (g *Group) changeOne(want []string, caughtUp func(node string) bool) (done,
 		switch {
 		case i < 0:
 			return step("adding "+node, g.raft.AddNonvoter(id, address, f.Index(), changeTimeout))
-		case have[i].Suffrage != raft.Voter && caughtUp(node) && g.hasStreams(node):
+		case have[i].Suffrage != raft.Voter && caughtUp(node):
 			return step("giving a vote to "+node, g.raft.AddVoter(id, address, f.Index(), changeTimeout))
 		case have[i].Suffrage != raft.Voter:
 			waiting = true

@@ -116,15 +116,6 @@ func (g *Group) Fault() error {
 // Fenced asks a member whether it lacks entries that it may have acknowledged.
 func (g *Group) Fenced(node string) bool { return g.fence.RaisedAt(node) }
 
-// hasStreams reports whether another member is known to lack nothing of the group's streams.
-func (g *Group) hasStreams(node string) bool {
-	if !g.opts.Streams {
-		return true
-	}
-	d := decoder{buf: g.member.streams.ask(node, askComplete, nil)}
-	return d.flag()
-}
-
 var errBlank = errors.New("this member has nothing yet, and no vote")
 
 // admit reports whether Raft may see an incoming message, and answers it otherwise.

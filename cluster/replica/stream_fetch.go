@@ -9,13 +9,11 @@ import (
 	"github.com/brokerd/brokerd/store/segment"
 )
 
-// Members ask each other about streams as package raftfence does: with a vote request of term 0,
-// whose address is one of these words. Its ID holds the arguments, and the response's Peers the
-// answer. Any member can answer, because only committed blocks are read.
-const (
-	askFrames   = "frames"   // a request; answered with a range and its frames, if they are intact
-	askComplete = "complete" // answered with a flag: the member has no gap
-)
+// A member asks another for blocks as package raftfence asks its questions: with a vote request of
+// term 0, whose address is askFrames. Its ID holds a request. The response's Peers holds a range,
+// followed by its frames if they are intact. Any member can answer, because only committed blocks
+// are read.
+const askFrames = "frames"
 
 // request asks another member for the result of readLocal.
 type request struct {
@@ -39,7 +37,7 @@ func (s *streamStore) fetch(r request) (segment.Frames, error) {
 	e.numbers(uint64(r.target.Key), r.target.Value, uint64(r.limit))
 	var shortest *segment.Damage
 	for _, node := range s.sources() {
-		d := decoder{buf: s.ask(node, askFrames, e.buf)}
+		d := decoder{buf: s.ask(node, e.buf)}
 		got := d.extent()
 		if d.err != nil || got.From.Position >= r.gap.To.Position || got.To.Position <= r.gap.From.Position {
 			continue
@@ -78,11 +76,11 @@ func (s *streamStore) sources() (nodes []string) {
 }
 
 // ask returns another member's answer, or nil. Close does not wait for a hung member.
-func (s *streamStore) ask(node, question string, arguments []byte) []byte {
+func (s *streamStore) ask(node string, arguments []byte) []byte {
 	answer := make(chan []byte, 1)
 	go func() { // ends with the transport
 		m := raft.RequestVoteRequest{RPCHeader: anonymous}
-		m.Addr, m.ID = []byte(question), arguments
+		m.Addr, m.ID = []byte(askFrames), arguments
 		var response raft.RequestVoteResponse
 		if s.g.opts.Transport.RequestVote(raft.ServerID(node), raft.ServerAddress(node), &m, &response) != nil {
 			response.Peers = nil
@@ -97,23 +95,14 @@ func (s *streamStore) ask(node, question string, arguments []byte) []byte {
 	}
 }
 
-// answer reports whether m is a question about streams, and if so responds to it.
+// answer reports whether m asks for blocks, and if so responds to it.
 func (s *streamStore) answer(m raft.RPC) bool {
 	c, ok := m.Command.(*raft.RequestVoteRequest)
-	if !ok || c.Term != 0 {
+	if !ok || c.Term != 0 || string(c.Addr) != askFrames {
 		return false
 	}
-	respond := func(b []byte) { m.Respond(&raft.RequestVoteResponse{RPCHeader: anonymous, Peers: b}, nil) }
-	switch string(c.Addr) {
-	case askComplete:
-		var e encoder
-		e.flag(s.lack.Load() == nil)
-		respond(e.buf)
-	case askFrames:
-		s.answering.Go(func() { respond(s.serve(c.ID)) }) // Raft's messages must not wait for the disk
-	default:
-		return false
-	}
+	// Raft's messages must not wait for the disk.
+	s.answering.Go(func() { m.Respond(&raft.RequestVoteResponse{RPCHeader: anonymous, Peers: s.serve(c.ID)}, nil) })
 	return true
 }
 

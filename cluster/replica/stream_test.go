@@ -121,7 +121,7 @@ func TestStreamCopyResumes(t *testing.T) {
 	w.limit.Store(3 * testSegment)
 	w.start(n)
 	testwait.Until(t, "half of the copy", func() bool { return n.group.Standing().Missing == 3*testSegment })
-	if err := n.group.Fault(); !errors.Is(err, raftfence.ErrCatchingUp) || other.group.hasStreams(n.id) {
+	if err := n.group.Fault(); !errors.Is(err, raftfence.ErrCatchingUp) {
 		t.Errorf("half a copy counts as whole: %v", err)
 	}
 	w.powerCut(n)
@@ -232,7 +232,7 @@ func TestIdleStreamLeavesJournal(t *testing.T) {
 	w.level(n)
 	testwait.Until(t, "a small journal", func() bool {
 		names, _ := n.disk.Dir("journal").List()
-		return n.group.log.Bytes() < 1<<20 && len(names) <= 5 // the current file, up to three free ones, the witness
+		return n.group.log.Bytes() < 1<<20 && len(names) <= 4 // the last two files, the reserve, the witness
 	})
 	must(t, w.holds(n.group, 0))
 }

@@ -32,14 +32,25 @@ func (w *writer) addReserve(m made) {
 // rollFrees reports whether starting another file frees one.
 func (w *writer) rollFrees() bool { return len(w.files) > 1 && w.oldest() != w.files[0] }
 
-// Shrink removes the files that no log needs, except for a few free ones. Otherwise they stay until
-// the current file is full.
+// quietTime is how long after starting a file the journal counts as busy.
+const quietTime = 2 * time.Second
+
+// Shrink removes the files that no log needs, except for one. It does nothing to a busy journal,
+// which is about to reuse them.
 func (j *Journal) Shrink() {
 	_ = j.call(func(w *writer) { // Trouble reports a failure
-		w.commit(j.take())
-		if w.since = w.files[len(w.files)-1]; w.failed == nil && len(w.free) > 0 && w.rollFrees() {
-			w.rollNow()
+		if w.commit(j.take()); w.failed != nil || time.Since(w.began) < quietTime {
+			return
 		}
-		w.trim(idleFree)
+		select {
+		case m := <-w.made:
+			w.addReserve(m)
+		default:
+		}
+		if w.since = w.files[len(w.files)-1]; len(w.free) > 0 && w.rollFrees() {
+			w.rollNow()
+			w.began = time.Time{}
+		}
+		w.trim(1)
 	})
 }

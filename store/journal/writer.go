@@ -19,6 +19,7 @@ type writer struct {
 	files []*file // in use, oldest first; records go to the last
 	free  []*file
 	made  chan made // delivers the file that is being created; nil if there is none
+	began time.Time // when the last file was started
 	// createAt is when prepare may try again to create the reserve.
 	createAt time.Time
 	// idle fires when no file was started for idleTime.
@@ -251,7 +252,7 @@ func (w *writer) begin(f *file, before uint64) {
 	f.number, f.ordinal = w.write, w.j.begun.Add(1)
 	w.files = append(w.files, f)
 	w.idle.Reset(idleTime)
-	w.pos = fileHead
+	w.pos, w.began = fileHead, time.Now()
 	le := binary.LittleEndian
 	body := le.AppendUint64(le.AppendUint64(nil, w.files[0].number), before)
 	for group, m := range w.states {

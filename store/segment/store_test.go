@@ -161,7 +161,9 @@ func (m *memory) Open(name string, create bool) (File, error) {
 	return memoryFile{data: m.files[name], failSync: m.failSync}, nil
 }
 
-func (f memoryFile) ReadAt(b []byte, at int64) (int, error)  { return bytes.NewReader(f.data).ReadAt(b, at) }
+func (f memoryFile) ReadAt(b []byte, at int64) (int, error) {
+	return bytes.NewReader(f.data).ReadAt(b, at)
+}
 func (f memoryFile) WriteAt(b []byte, at int64) (int, error) { return copy(f.data[at:], b), nil }
 func (f memoryFile) Sync() error                             { return f.failSync }
 func (f memoryFile) Close() error                            { return nil }
