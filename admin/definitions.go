@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/brokerd/brokerd/admin/definitions"
+	"github.com/brokerd/brokerd/cluster"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -47,7 +48,15 @@ func (a *api) plan(ctx context.Context, data []byte, file, vhost string, skip bo
 		d = definitions.Fit(s, d)
 	}
 	p, err := definitions.Diff(s, d)
-	return p, d, err
+	if err != nil {
+		return nil, nil, err
+	}
+	p, wrong := p.CheckLinks(a.actor(ctx), a.Broker)
+	if len(wrong) > 0 && !skip {
+		return nil, nil, wrong
+	}
+	d.Skipped = append(d.Skipped, wrong...)
+	return p, d, nil
 }
 
 var definitionActions = map[definitions.Action]adminv1.DefinitionAction{
@@ -109,7 +118,7 @@ func (a *api) apply(ctx context.Context, data []byte, file, vhost string, skip b
 		return nil, toStatus(err)
 	}
 	o.Actor = a.callerOf(ctx).user.Name
-	report, err := definitions.Apply(ctx, a.Broker, p, o)
+	report, err := definitions.Apply(a.actor(ctx), a.Broker, p, o)
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -126,6 +135,10 @@ func (a *api) apply(ctx context.Context, data []byte, file, vhost string, skip b
 }
 
 func (a *api) ImportDefinitions(ctx context.Context, r *adminv1.ImportDefinitionsRequest) (*adminv1.ImportDefinitionsResponse, error) {
+	// The second case is a restore by the brokerctl of an earlier release.
+	if r.GetHoldBackLinks() || r.GetSpreadLeaders() && r.GetFile() == "definitions.json" {
+		ctx = cluster.HoldBack(ctx)
+	}
 	p, err := a.apply(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), r.GetSkipInvalid(), definitions.ApplyOptions{Spread: r.GetSpreadLeaders()})
 	return &adminv1.ImportDefinitionsResponse{Plan: p}, err
 }

@@ -13,7 +13,7 @@ func TestIdle(t *testing.T) {
 	r := start(t)
 	ctx := t.Context()
 	shovel, err := adminv1.NewParameterServiceClient(r.local).PutParameter(ctx, &adminv1.PutParameterRequest{
-		Parameter: &adminv1.Parameter{Vhost: "/", Component: "shovel", Name: "s", Value: `{"src-uri": "amqp://"}`}})
+		Parameter: &adminv1.Parameter{Vhost: "/", Component: "shovel", Name: "s", Value: `{"src-protocol": "amqp10"}`}})
 	must(t, err)
 	federation, err := adminv1.NewPolicyServiceClient(r.local).PutPolicy(ctx, &adminv1.PutPolicyRequest{
 		Policy: &adminv1.Policy{Vhost: "/", Name: "f", Pattern: "^f", Definition: `{"federation-upstream-set": "all"}`}})

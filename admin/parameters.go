@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 
 	"google.golang.org/grpc/codes"
@@ -66,7 +67,8 @@ func (a *api) PutParameter(ctx context.Context, r *adminv1.PutParameterRequest) 
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	return &adminv1.PutParameterResponse{Created: created, Warnings: warningsOf(cluster.IdleParameter(&parameter))}, nil
+	warning := cmp.Or(cluster.IdleParameter(&parameter), a.Broker.DisabledWarning(&parameter))
+	return &adminv1.PutParameterResponse{Created: created, Warnings: warningsOf(warning)}, nil
 }
 
 func (a *api) DeleteParameter(ctx context.Context, r *adminv1.DeleteParameterRequest) (*adminv1.DeleteParameterResponse, error) {

@@ -2,9 +2,11 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/routing"
 )
 
 // Shovels and upstreams are parameters that the cluster acts on with the rights of their author.
@@ -28,7 +30,8 @@ func HoldBack(ctx context.Context) context.Context {
 }
 
 // CheckParameters makes PutParameter record the author of a component's parameters, and refuse
-// those for which check returns an error, which should be an *ArgumentError.
+// those for which check returns an error, which should be an *ArgumentError. check may clear the
+// author, to have the parameter stored disabled.
 func (b *Broker) CheckParameters(component string, check func(*meta.Parameter) error) {
 	b.checks.Store(component, check)
 }
@@ -83,3 +86,19 @@ func (allGrants) AllowsTopic(auth.Operation, auth.Resource, []byte) bool { retur
 // OnChange sets the function that is called after each new state has taken effect. changes is nil
 // if the state was replaced as a whole. f must not block or keep changes.
 func (b *Broker) OnChange(f func(s *meta.State, changes []meta.Change)) { b.onChange.Store(&f) }
+
+// DisabledWarning returns a warning if p is stored as a disabled shovel or upstream, or "".
+func (b *Broker) DisabledWarning(p *meta.Parameter) string {
+	s := b.State()
+	if p = s.Parameter(p.VHost, p.Component, p.Name); p == nil || p.Enabled() || !b.Authored(p.Component) {
+		return ""
+	}
+	warning := fmt.Sprintf("%s '%s' in vhost '%s' is stored disabled; its status says how to start it", p.Component, p.Name, p.VHost)
+	if err := s.CheckJobs(); err != nil {
+		warning += " once all nodes are upgraded"
+	}
+	return warning
+}
+
+// Routes returns the current routing state of a vhost, or nil if there is no such vhost.
+func (b *Broker) Routes(vhost string) *routing.VHost { return b.routing.Load().VHost(vhost) }

@@ -58,6 +58,8 @@ type Options struct {
 	// Refuse tells the server to refuse new connections while the node is drained, or to accept
 	// them again. It must not block. May be nil.
 	Refuse func(refuse bool)
+	// Draining is called when a drain begins, before connections are closed. It may block. May be nil.
+	Draining func(context.Context)
 	// Network connects this node with others; nil for a node that stays alone. The Broker registers
 	// its services, serves it and closes it.
 	Network *network.Network
@@ -198,7 +200,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, ForwardDeadLetters: b.forwardDeadLetters,
 		CloseConnections: o.CloseConnections, Refuse: o.Refuse, Left: o.Removed, CommitTimeout: o.CommitTimeout, Logger: o.Logger,
 		Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: mark, PublishTimeout: o.PublishTimeout, ReplaceAfter: o.ReplaceAfter,
-		ScrubInterval: o.ScrubInterval, RecoveryWait: o.RecoveryWait, CallTimeout: o.CallTimeout,
+		ScrubInterval: o.ScrubInterval, RecoveryWait: o.RecoveryWait, CallTimeout: o.CallTimeout, Draining: o.Draining,
 	})
 	b.engines = engines{b.leaders}
 	b.finder = finder{cluster: b.cluster, engines: b.engines, tasks: b.tasks, timeout: o.CommitTimeout, effect: &b.mu}

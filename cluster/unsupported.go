@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"encoding/json"
 	"strings"
 
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -9,14 +10,6 @@ import (
 
 // Some parameters and policy keys have an effect in RabbitMQ but none here. They are stored so that
 // definitions survive an import and export, and the operator gets a warning.
-
-// idleComponents are the components of parameters that belong to plugins of RabbitMQ.
-var idleComponents = map[string]string{
-	"shovel":                  "there are no shovels here: it moves no messages; run a program that consumes and publishes, or RabbitMQ's own shovel beside",
-	"federation-upstream":     "there is no federation here: no messages come from this upstream",
-	"federation-upstream-set": "there is no federation here: no messages come from these upstreams",
-	"federation":              "there is no federation here: it does nothing",
-}
 
 // IdleParameter returns a warning if a runtime parameter has no effect here. It returns "" for
 // supported parameters and for global ones that are merely notes.
@@ -30,8 +23,15 @@ func IdleParameter(p *meta.Parameter) string {
 	if _, ok := limited(p); ok {
 		return ""
 	}
-	if why := idleComponents[p.Component]; why != "" {
-		return why
+	switch p.Component {
+	case "shovel":
+		var keys map[string]any
+		if json.Unmarshal(p.Value, &keys) == nil && (keys["src-protocol"] == "amqp10" || keys["dest-protocol"] == "amqp10") {
+			return "the protocol amqp10 is not supported for shovels: it is stored disabled and moves no messages"
+		}
+		return ""
+	case "federation-upstream", "federation-upstream-set":
+		return ""
 	}
 	return "parameters of the component '" + p.Component + "' do nothing here"
 }

@@ -1,7 +1,10 @@
 package node
 
 import (
+	"context"
+
 	"github.com/brokerd/brokerd/frontend/link"
+	"github.com/brokerd/brokerd/frontend/shovel"
 )
 
 // openLinks registers the kinds of links. It precedes the import of definitions, which they check.
@@ -9,4 +12,15 @@ import (
 func (n *Node) openLinks() {
 	d := link.Dialer{Broker: n.broker, DefaultVHost: n.cfg.DefaultVHost, SecretsDir: n.cfg.Links.SecretsDir}
 	n.jobs = link.NewSupervisor(d, n.cfg.Cluster.NodeTimeout, n.log)
+	shovel.Register(n.jobs)
 }
+
+// yieldLinks implements cluster.Options.Draining.
+func (n *Node) yieldLinks(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, maxGoodbye)
+	defer cancel()
+	n.jobs.Yield(ctx)
+}
+
+// Links returns the supervisor of this node's shovels and other links.
+func (n *Node) Links() *link.Supervisor { return n.jobs }

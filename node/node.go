@@ -183,6 +183,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 		LogExchange:      logExchange,
 		CloseConnections: n.closeConnections,
 		Refuse:           n.refuse,
+		Draining:         n.yieldLinks,
 		CommitTimeout:    cfg.Cluster.CommitTimeout,
 		Alarmed:          n.alarmed,
 		Removed:          n.removed,

@@ -113,7 +113,8 @@ func (r *restoration) define(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	request := &adminv1.ImportDefinitionsRequest{File: definitionsFile, SpreadLeaders: true}
+	// A restored copy must not take messages from the brokers that the original was linked to.
+	request := &adminv1.ImportDefinitionsRequest{File: definitionsFile, SpreadLeaders: true, HoldBackLinks: true}
 	if r.opts.VHost == "" {
 		if err := r.checkEmpty(ctx); err != nil {
 			return err

@@ -24,6 +24,8 @@ type ApplyOptions struct {
 	DryRun bool
 	// Spread assigns new queues to all nodes in turn.
 	Spread bool
+	// KeepInvalidLinks stores invalid shovels and upstreams disabled, with a warning.
+	KeepInvalidLinks bool
 	// Actor is the user who makes the changes, and is never deleted.
 	Actor string
 	// Progress, if not nil, is called after each step. Calls are serialized.
@@ -54,13 +56,17 @@ var phases = [][]Kind{
 	{Exchanges, Queues},
 	{Bindings},
 	{lowerLimits},
+	{links},
 }
 
 // lowerLimits is the phase of limits that would refuse the file's queues; see lowersLimit.
 const lowerLimits Kind = "lower limits"
 
-func phaseOf(s *meta.State, step *Step) Kind {
-	if p, ok := step.item.(*parameter); ok && step.Action != Delete && lowersLimit(s, &p.Parameter) {
+func (a *application) phaseOf(step *Step) Kind {
+	switch p, ok := step.item.(*parameter); {
+	case ok && a.b.Authored(p.Component):
+		return links
+	case ok && step.Action != Delete && lowersLimit(a.before, &p.Parameter):
 		return lowerLimits
 	}
 	return step.Kind
@@ -127,7 +133,7 @@ func (a *application) phase(ctx context.Context, plan Plan, kinds []Kind, deleti
 	group.SetLimit(inFlight)
 	for i := range plan {
 		step := &plan[i]
-		if !slices.Contains(kinds, phaseOf(a.before, step)) || (step.Action == Delete) != deletions {
+		if !slices.Contains(kinds, a.phaseOf(step)) || (step.Action == Delete) != deletions {
 			continue
 		}
 		if a.o.DryRun || step.Action == Unchanged || step.Action == Conflict {
@@ -197,7 +203,7 @@ func (a *application) put(ctx context.Context, step *Step) (err error) {
 	case *topicPermission:
 		_, err = a.b.SetTopicPermission(ctx, i.TopicPermission)
 	case *parameter:
-		_, err = a.b.PutParameter(ctx, i.Parameter)
+		err = a.putParameter(ctx, i)
 	case *policy:
 		_, err = a.b.PutPolicy(ctx, i.Policy)
 	case *exchange:

@@ -52,7 +52,8 @@ func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) 
 	if err != nil {
 		return nil, err
 	}
-	report, err := Apply(ctx, b, plan, ApplyOptions{})
+	// A file with which an earlier release has started must not stop this one.
+	report, err := Apply(cluster.WithAuthor(ctx, meta.Author{Administrator: true}), b, plan, ApplyOptions{KeepInvalidLinks: true})
 	if err != nil {
 		return nil, err
 	}

@@ -23,9 +23,7 @@ func TestRabbitMQ(t *testing.T) {
 			data := readFile(t, name)
 			d := mustParse(t, data, name)
 			for _, w := range d.Warnings {
-				if !strings.Contains(w.Text, "there is no federation here") && !strings.Contains(w.Text, "there are no shovels here") {
-					t.Errorf("warning: %v", w)
-				}
+				t.Errorf("warning: %v", w)
 			}
 			report := mustApply(t, b, d, ApplyOptions{Prune: true, Actor: "carol"})
 			if len(report.Conflicts) > 0 {

@@ -92,10 +92,10 @@ func TestFilesOfPeople(t *testing.T) {
 			func(b *cluster.Broker) bool {
 				return string(b.State().Policy("/", "p", false).Definition) == `{"max-length":5}`
 			}},
-		{"what does nothing", `{"vhosts":[{"name":"/"}],"parameters":[{"vhost":"/","component":"shovel","name":"s","value":{"src-uri":"amqp://"}},
-			{"vhost":"/","component":"federation-upstream","name":"up","value":{"uri":"amqp://127.0.0.1"}}],
+		{"what does nothing", `{"vhosts":[{"name":"/"}],"parameters":[{"vhost":"/","component":"shovel","name":"s","value":{"src-protocol":"amqp10"}},
+			{"vhost":"/","component":"federation-upstream","name":"up","value":{"uri":"amqp:///up"}}],
 			"policies":[{"vhost":"/","name":"f","pattern":"","apply-to":"exchanges","definition":{"federation-upstream-set":"all"}}]}`,
-			[]string{"there are no shovels here", "there is no federation here", "federation-upstream-set does nothing here"},
+			[]string{"amqp10 is not supported", "federation-upstream-set does nothing here"},
 			func(b *cluster.Broker) bool {
 				return b.State().Parameter("/", "shovel", "s") != nil && b.State().Parameter("/", "federation-upstream", "up") != nil
 			}},

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -170,10 +169,8 @@ func TestRoundTrip(t *testing.T) {
 		if err != nil {
 			rt.Fatalf("%v\n%s", err, out)
 		}
-		for _, w := range d.Warnings {
-			if !strings.Contains(w.Text, "no shovels") { // of which some are made
-				rt.Fatalf("warning: %v", w)
-			}
+		if len(d.Warnings) > 0 {
+			rt.Fatalf("warnings: %v", d.Warnings)
 		}
 		same, err := Diff(a.State(), d)
 		if err != nil || !same.Empty() {

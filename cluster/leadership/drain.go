@@ -39,6 +39,9 @@ func (l *Leaders) drain(ctx context.Context, evacuate bool) error {
 		return err
 	}
 	l.log.Info("node is being drained", "node", l.cluster.NodeName(l.cluster.NodeID()))
+	if l.opts.Draining != nil {
+		l.opts.Draining(ctx)
+	}
 	if l.opts.Refuse != nil {
 		l.opts.Refuse(true)
 	}

@@ -55,6 +55,8 @@ type Options struct {
 	CloseConnections func(match func(id uint64, vhost, user string) bool, reason string)
 	// Refuse sets whether new client connections are refused. It must not block. May be nil.
 	Refuse func(refuse bool)
+	// Draining is as in cluster.Options.
+	Draining func(context.Context)
 	// Left is called when this node has left its cluster. It must not block. May be nil.
 	Left func(error)
 	// CommitTimeout bounds a change of the metadata.

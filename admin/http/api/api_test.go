@@ -229,8 +229,8 @@ func TestObjects(t *testing.T) {
 		"parameters": {
 			{"PUT", "/api/parameters/nonsense/%2F/n", `{"value": 1}`, 400, "component nonsense not found"},
 			{"PUT", "/api/parameters/federation-upstream/%2F/n", `{"value": {"uri": null}}`, 400, "uri"},
-			{"PUT", "/api/parameters/federation-upstream/%2F/n", `{"value": {"uri": "amqp://localhost"}}`, 201, ""},
-			{"GET", "/api/parameters/federation-upstream/%2F/n", "", 200, `{"value":{"uri":"amqp://localhost"},"vhost":"/","component":"federation-upstream","name":"n"}`},
+			{"PUT", "/api/parameters/federation-upstream/%2F/n", `{"value": {"uri": "amqp:///up"}}`, 201, ""},
+			{"GET", "/api/parameters/federation-upstream/%2F/n", "", 200, `{"value":{"uri":"amqp:///up"},"vhost":"/","component":"federation-upstream","name":"n"}`},
 			{"DELETE", "/api/parameters/federation-upstream/%2F/n", "", 204, ""},
 			{"PUT", "/api/global-parameters/g", `{"value": {"a": [1, null]}}`, 201, ""},
 			{"GET", "/api/global-parameters/g", "", 200, `{"name":"g","value":{"a":[1,null]}}`},

@@ -1,0 +1,126 @@
+package shovel
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend/link"
+)
+
+// Details is link.Status.Details of a shovel.
+type Details struct {
+	Source, Destination End
+	AckMode             string
+}
+
+// End is one end of a shovel as it is defined. URI has no credentials; a list is joined by commas.
+type End struct{ Protocol, URI, Queue, Exchange, Key string }
+
+type end struct {
+	End
+	prefix              string // of its keys
+	uris                []link.URI
+	hasExchange, hasKey bool // the empty string is a valid exchange and a valid key
+	queueArguments      wire.Table
+	predeclared         bool
+}
+
+// Values of definition.deleteAfter other than a number of messages.
+const (
+	never       = -1
+	queueLength = -2
+)
+
+type definition struct {
+	source, destination end
+	mode                link.AckMode
+	prefetch            uint16
+	consumerArguments   wire.Table
+	deleteAfter         int64
+	retryDelay          time.Duration // see link.Job
+	dropUnroutable      bool
+	forwardHeaders      bool
+	timestampHeader     bool
+	overrides           []func(*wire.Properties)
+}
+
+var errAMQP10 = errors.New("the protocol amqp10 is not supported for shovels: use amqp091 or local")
+
+// parse reads a definition. With an error it still returns what it could read.
+func parse(value []byte) (*definition, error) {
+	f := link.ReadFields(Component, value)
+	d := &definition{source: parseEnd(f, "src-"), destination: parseEnd(f, "dest-"), mode: f.AckMode("ack-mode")}
+	if d.source.Protocol == "amqp10" || d.destination.Protocol == "amqp10" {
+		return d, errAMQP10
+	}
+	// either returns the key in use, of a current one and its older form without a prefix.
+	either := func(prefix, old string) string {
+		if hasOld := f.Has(old); !f.Has(prefix+old) && hasOld {
+			return old
+		}
+		return prefix + old
+	}
+	d.prefetch = uint16(f.Int(either("src-", "prefetch-count"), 1000, 0, math.MaxUint16))
+	d.consumerArguments = f.Table("src-consumer-args")
+	d.retryDelay = cmp.Or(time.Duration(f.Int("reconnect-delay", 1, 0, math.MaxInt32))*time.Second, -1)
+	d.dropUnroutable = f.OneOf("dest-unroutable", "keep", "drop") == "drop"
+	d.forwardHeaders = f.Bool(either("dest-", "add-forward-headers"))
+	d.timestampHeader = f.Bool(either("dest-", "add-timestamp-header"))
+	d.overrides = parseOverrides(f, either("dest-", "publish-properties"))
+	d.parseDeleteAfter(f, either("src-", "delete-after"))
+	f.Bool("internal") // these two protect a shovel that a plugin of RabbitMQ has made
+	f.Value("internal_owner")
+	switch buffer := f.Name("src-exchange-queue"); {
+	case d.source.Queue == "" && d.source.Exchange == "":
+		f.Fail("src-queue", "src-queue or src-exchange")
+	case d.source.hasExchange:
+		d.source.Queue = buffer
+	case buffer != "":
+		f.Fail("src-exchange-queue", "it only with src-exchange")
+	}
+	return d, f.Err()
+}
+
+func parseEnd(f *link.Fields, prefix string) end {
+	e := end{
+		End: End{Protocol: f.OneOf(prefix+"protocol", "amqp091", "local", "amqp10"),
+			Queue: f.Name(prefix + "queue"), Exchange: f.Name(prefix + "exchange"), Key: f.Name(prefix + "exchange-key")},
+		prefix: prefix, uris: f.URIs(prefix + "uri"),
+		hasExchange: f.Has(prefix + "exchange"), hasKey: f.Has(prefix + "exchange-key"),
+		queueArguments: f.Table(prefix + "queue-args"), predeclared: f.Bool(prefix + "predeclared"),
+	}
+	if f.Has(prefix+"queue") && (e.hasExchange || e.Queue == "") {
+		f.Fail(prefix+"queue", "the name of a queue, and no "+prefix+"exchange beside it")
+	}
+	var shown []string
+	for i, u := range e.uris {
+		if shown = append(shown, u.String()); e.Protocol == "local" {
+			e.uris[i].Address = ""
+		}
+	}
+	e.URI = strings.Join(shown, ", ")
+	return e
+}
+
+func (d *definition) parseDeleteAfter(f *link.Fields, key string) {
+	switch v := f.Value(key); v {
+	case nil, "never":
+		d.deleteAfter = never
+	case "queue-length":
+		d.deleteAfter = queueLength
+	default:
+		if _, ok := v.(json.Number); !ok || d.mode == link.NoAck {
+			f.Fail(key, "never, queue-length, or a number if ack-mode is not no-ack")
+		}
+		d.deleteAfter = f.Int(key, never, 0, math.MaxInt64)
+	}
+}
+
+func (d *definition) details() Details {
+	return Details{Source: d.source.End, Destination: d.destination.End, AckMode: d.mode.String()}
+}
