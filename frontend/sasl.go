@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -28,12 +29,22 @@ func (c *Conn) hasCertificate() bool { return c.TLS != nil && c.TLS.Certificate 
 // ErrLoginRefused is returned for wrong credentials. The details go to the log only.
 var ErrLoginRefused = errors.New("login refused")
 
+// The errors of a repeated Login that differs from the first.
+var (
+	ErrOtherMechanism = errors.New("a new secret must use the mechanism of the login")
+	ErrOtherUser      = errors.New("a new secret must belong to the user that has logged in")
+)
+
 // malformedLogin is the error for an unknown mechanism or an unreadable response.
 type malformedLogin struct{ error }
 
 // Login authenticates the client with a SASL response. The error is ErrLoginRefused,
 // auth.ErrLoginDelayed if the client should retry, or says why the response is malformed.
+// A further call checks a new secret of the same user.
 func (c *Conn) Login(mechanism string, response []byte) error {
+	if c.user != nil && mechanism != c.mechanism {
+		return ErrOtherMechanism
+	}
 	user, name, err := c.authenticate(mechanism, response)
 	if _, malformed := errors.AsType[malformedLogin](err); malformed || errors.Is(err, auth.ErrLoginDelayed) {
 		return err
@@ -43,8 +54,13 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 		c.Log.Warn("login refused", "user", name, "mechanism", mechanism, "cause", err)
 		return ErrLoginRefused
 	}
+	if c.user == nil {
+		c.user, c.mechanism = user, mechanism
+	} else if user.Name != c.user.Name || user.Backend != c.user.Backend {
+		c.stats.loginsRefused.Add(1)
+		return ErrOtherUser
+	}
 	c.stats.loginsAccepted.Add(1)
-	c.user, c.mechanism = user, mechanism
 	return nil
 }
 
@@ -119,4 +135,15 @@ func amqplain(response []byte) (user, password string, err error) {
 		return "", "", errBadCredentials
 	}
 	return login.Str, secret.Str, nil
+}
+
+// DelayRefusal waits for Options.LoginDelay without reading, so that a client that guesses
+// passwords or talks nonsense costs nothing meanwhile.
+func (c *Conn) DelayRefusal() {
+	t := time.NewTimer(c.opts.LoginDelay)
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-c.interrupt:
+	}
 }

@@ -35,7 +35,7 @@ func (c *conn) Goodbye(err error) {
 			c.sendClose(wireErr)
 			c.linger(c.Options().LoginDelay, true)
 		} else {
-			c.pause(c.Options().LoginDelay)
+			c.DelayRefusal()
 		}
 	case isWire:
 		c.sendClose(wireErr)
@@ -106,14 +106,3 @@ func (c *conn) linger(timeout time.Duration, closeOk bool) {
 
 // maxCloseSize is more than the payload of a connection.close can take.
 const maxCloseSize = 512
-
-// pause waits without reading, so that a client that guesses passwords or talks nonsense costs
-// nothing meanwhile.
-func (c *conn) pause(d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-c.Ending():
-	}
-}

@@ -66,6 +66,8 @@ func (f UserFrom) User(cert *x509.Certificate) (string, error) {
 // TLSSession describes a completed TLS handshake.
 type TLSSession struct {
 	Version, Cipher string
+	// ServerName is the host name that the client has asked for (SNI), or empty.
+	ServerName string
 	// Certificate is the client's verified certificate, or nil.
 	Certificate *x509.Certificate
 }
@@ -87,7 +89,7 @@ func (c *Conn) HandshakeTLS(timeout time.Duration) error {
 	}
 	c.tlsBuffer.polling()
 	s := c.tls.ConnectionState()
-	c.TLS = &TLSSession{Version: tls.VersionName(s.Version), Cipher: tls.CipherSuiteName(s.CipherSuite)}
+	c.TLS = &TLSSession{Version: tls.VersionName(s.Version), Cipher: tls.CipherSuiteName(s.CipherSuite), ServerName: s.ServerName}
 	if len(s.VerifiedChains) > 0 {
 		c.TLS.Certificate = s.PeerCertificates[0]
 	}
