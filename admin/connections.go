@@ -56,19 +56,28 @@ func (a *api) ListConnections(ctx context.Context, r *adminv1.ListConnectionsReq
 	}
 	ctx, match := a.wanted(ctx, monitoring, r.GetVhost(), user)
 	all := a.AMQP.OpenConnections(func(c frontend.Connection) bool {
+		if r.GetStreamsOnly() && c.Protocol.Label != frontend.StreamLabel {
+			return false
+		}
 		return match(c) && (f.match(c.Title()) || f.expr != nil && f.prefix == "" && f.match(c.Name))
 	})
 	out := &adminv1.ListConnectionsResponse{}
+	readers := streamReaders{}
 	l := openList[frontend.OpenConnection, *adminv1.Connection]{
 		key:    func(c *frontend.OpenConnection) string { return keyOf(c.Title) },
 		sketch: a.sketchConnection,
 		show: func(c *frontend.OpenConnection) *adminv1.Connection {
 			st := c.Status()
-			return a.connectionOf(&st)
+			shown := a.connectionOf(&st)
+			if r.GetStreamsOnly() {
+				readers.describe(shown, c)
+			}
+			return shown
 		},
 	}
 	lone := r.GetLocalOnly() || len(a.peers()) == 0
 	out.Connections, out.NextPageToken, out.TotalSize = l.page(all, p, o, lone)
+	readers.addLag(ctx)
 	if lone {
 		return out, f.err
 	}
@@ -76,10 +85,14 @@ func (a *api) ListConnections(ctx context.Context, r *adminv1.ListConnectionsReq
 		return nil, err
 	}
 	in := &adminv1.ListConnectionsRequest{PageSize: uint32(p.size + o.offset), PageToken: r.GetPageToken(), Vhost: r.GetVhost(), User: user,
-		NamePrefix: r.GetNamePrefix(), NameRegex: r.GetNameRegex(), LocalOnly: true, OrderBy: r.GetOrderBy(), Descending: r.GetDescending()}
+		NamePrefix: r.GetNamePrefix(), NameRegex: r.GetNameRegex(), LocalOnly: true, OrderBy: r.GetOrderBy(), Descending: r.GetDescending(),
+		StreamsOnly: r.GetStreamsOnly()}
 	answers, unreachable := askPeers(ctx, a, adminv1.NewConnectionServiceClient, adminv1.ConnectionServiceClient.ListConnections,
 		in, grpc.MaxCallRecvMsgSize(maxAnswer))
 	out.UnreachableNodes = unreachable
+	if r.GetStreamsOnly() {
+		answers = slices.DeleteFunc(answers, knowsNoStreams)
+	}
 	key := func(c *adminv1.Connection) string { return keyOf(c.GetName()) }
 	out.Connections, out.NextPageToken, out.TotalSize = mergeAnswers(p, o, key, (*adminv1.ListConnectionsResponse).GetConnections, out, answers)
 	return out, f.err

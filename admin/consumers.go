@@ -69,7 +69,9 @@ var activities = [...]adminv1.ConsumerActivity{
 }
 
 // ActivityOf returns RabbitMQ's fields active and activity_status for a consumer.
-func ActivityOf(c *adminv1.Consumer) (active bool, status string) {
+func ActivityOf(c interface {
+	GetActivity() adminv1.ConsumerActivity
+}) (active bool, status string) {
 	switch c.GetActivity() {
 	case adminv1.ConsumerActivity_CONSUMER_ACTIVITY_SINGLE_ACTIVE:
 		return true, "single_active"

@@ -3,6 +3,7 @@
 # Run, with the data in a volume. guest may only log in from inside the container, so name a user:
 #   docker run --name brokerd -p 5672:5672 -v brokerd-data:/data -e BROKERD_DEFAULT_USER=app -e BROKERD_DEFAULT_PASS=... brokerd
 #   docker exec brokerd brokerctl status
+# For the stream protocol add -p 5552:5552 -e BROKERD_STREAM_LISTEN=:5552.
 # deploy/compose.yaml runs a cluster of three with Prometheus and Grafana.
 FROM scratch
 ARG TARGETARCH=amd64
@@ -11,7 +12,7 @@ ADD dist/brokerd_*_linux_${TARGETARCH}.rootfs.tar.gz /
 USER 65534:65534
 ENV BROKERD_DATA_DIR=/data BROKERD_AMQP_LISTEN=:5672 BROKERD_HTTP_LISTEN=:15672 BROKERCTL_DATA_DIR=/data
 VOLUME /data
-EXPOSE 5672 15672
+EXPOSE 5552 5672 15672
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=5s --start-period=30s CMD ["/usr/bin/brokerctl", "health"]
 ENTRYPOINT ["/usr/bin/brokerd"]

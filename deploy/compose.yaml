@@ -2,6 +2,7 @@
 #   make release
 #   BROKERD_SECRET=$(openssl rand -hex 32) BROKERD_PASS=... docker compose -f deploy/compose.yaml up -d
 # Clients connect as the user app to any of 127.0.0.1:5672, 5673 and 5674. It needs Docker Compose 2.23.1 or later.
+# Stream clients use 5552, 5553 and 5554. Each port is the same inside its container, because the node tells it to its clients.
 # Upgrade one node after the other, with the same variables: make release, then docker compose -f deploy/compose.yaml up -d --build node1, and so on.
 x-node: &node
   build: {context: .., dockerfile: deploy/Dockerfile}
@@ -17,18 +18,18 @@ x-environment: &environment
 services:
   node1:
     <<: *node
-    environment: {<<: *environment, BROKERD_NODE_NAME: node1, BROKERD_CLUSTER_ADVERTISE: "node1:7672"}
-    ports: ["127.0.0.1:5672:5672"]
+    environment: {<<: *environment, BROKERD_NODE_NAME: node1, BROKERD_CLUSTER_ADVERTISE: "node1:7672", BROKERD_STREAM_LISTEN: ":5552"}
+    ports: ["127.0.0.1:5672:5672", "127.0.0.1:5552:5552"]
     volumes: ["node1:/data"]
   node2:
     <<: *node
-    environment: {<<: *environment, BROKERD_NODE_NAME: node2, BROKERD_CLUSTER_ADVERTISE: "node2:7672"}
-    ports: ["127.0.0.1:5673:5672"]
+    environment: {<<: *environment, BROKERD_NODE_NAME: node2, BROKERD_CLUSTER_ADVERTISE: "node2:7672", BROKERD_STREAM_LISTEN: ":5553"}
+    ports: ["127.0.0.1:5673:5672", "127.0.0.1:5553:5553"]
     volumes: ["node2:/data"]
   node3:
     <<: *node
-    environment: {<<: *environment, BROKERD_NODE_NAME: node3, BROKERD_CLUSTER_ADVERTISE: "node3:7672"}
-    ports: ["127.0.0.1:5674:5672"]
+    environment: {<<: *environment, BROKERD_NODE_NAME: node3, BROKERD_CLUSTER_ADVERTISE: "node3:7672", BROKERD_STREAM_LISTEN: ":5554"}
+    ports: ["127.0.0.1:5674:5672", "127.0.0.1:5554:5554"]
     volumes: ["node3:/data"]
   prometheus:
     image: prom/prometheus

@@ -80,14 +80,16 @@ func (s *Server) Stats() Stats {
 // ProtocolStats is one protocol's share of the stats. BytesWritten and Writes are not set.
 type ProtocolStats struct {
 	Stats
-	Sizes *Sizes
+	Sizes     *Sizes
+	Consumers int // see Server.Consumers
 }
 
 // ProtocolStats returns the stats of each protocol by Names.Label.
 func (s *Server) ProtocolStats() map[string]ProtocolStats {
 	all := make(map[string]ProtocolStats)
+	consumers := s.consumersByProtocol()
 	for label, c := range s.protocols.Range {
-		st := ProtocolStats{Sizes: &c.(*stats).sizes}
+		st := ProtocolStats{Sizes: &c.(*stats).sizes, Consumers: consumers[label.(string)]}
 		c.(*stats).addTo(&st.Stats)
 		all[label.(string)] = st
 	}

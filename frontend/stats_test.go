@@ -93,7 +93,7 @@ func TestStatsByProtocol(t *testing.T) {
 		syncReader(c)
 	}
 	all := s.ProtocolStats()
-	all["sum"] = ProtocolStats{s.Stats(), s.Sizes()}
+	all["sum"] = ProtocolStats{Stats: s.Stats(), Sizes: s.Sizes()}
 	for label, want := range map[string]uint64{"amqp091": 1, "other": 2, "sum": 3} {
 		st := all[label]
 		if sized, _, _ := st.Sizes.Buckets(); st.Received != want || st.LoginsAccepted != want || sized != want {

@@ -292,10 +292,19 @@ func (s *Server) ConsumerStatuses(match func(Connection) bool) []ConsumerStatus 
 
 // Consumers returns the number of consumers, without those that wait for direct replies.
 func (s *Server) Consumers() (n int) {
+	for _, some := range s.consumersByProtocol() {
+		n += some
+	}
+	return n
+}
+
+// consumersByProtocol is Consumers by Names.Label.
+func (s *Server) consumersByProtocol() map[string]int {
+	n := make(map[string]int)
 	for _, c := range s.openConns() {
 		for _, o := range c.channelsOf() {
 			o.Deliveries.mu.Lock()
-			n += len(o.Deliveries.consumers)
+			n[c.names.Label] += len(o.Deliveries.consumers)
 			o.Deliveries.mu.Unlock()
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/stream"
 )
 
-// StreamLabel is the Names.Label of the stream protocol.
+// StreamLabel is the Names.Label and Names.Title of the stream protocol.
 const StreamLabel = "stream"
 
 // StreamClient is a Client of the stream protocol.

@@ -113,8 +113,10 @@ func (h host) Listeners() (list []admin.Listener) {
 			}
 		}
 	}
-	add("amqp", h.Addrs()...)
-	add("amqps", h.TLSAddrs()...)
+	for _, p := range h.cfg.Protocols() {
+		add(p.Section, h.ProtocolAddrs(p.Section, false)...)
+		add(protocols[p.Section].secure, h.ProtocolAddrs(p.Section, true)...)
+	}
 	add("admin", filepath.Join(h.DataDir(), "admin.sock"), h.AdminAddr())
 	for _, l := range h.http {
 		add(l.protocol, l.Addr().String())

@@ -20,7 +20,7 @@ import (
 func Check(cfg *config.Config) error {
 	quiet := slog.New(slog.DiscardHandler)
 	problems := append(checkHosts(cfg), datadir.Check(cfg.DataDir), checkPermissions(cfg))
-	if len(cfg.AMQP.TLS.Listen) > 0 {
+	if cfg.TLSListener() != "" {
 		_, err := amqpCertificates(cfg, quiet)
 		problems = append(problems, err)
 	}
@@ -47,14 +47,19 @@ func Check(cfg *config.Config) error {
 
 // checkHosts reports listen addresses that do not resolve or do not belong to this machine.
 func checkHosts(cfg *config.Config) (problems []error) {
-	for _, l := range []struct {
+	type listener struct {
 		key       string
 		addresses []string
-	}{
-		{"amqp.listen", cfg.AMQP.Listen}, {"amqp.tls.listen", cfg.AMQP.TLS.Listen}, {"admin.listen", []string{cfg.Admin.Listen}},
+	}
+	var clients []listener
+	for _, p := range cfg.Protocols() {
+		clients = append(clients, listener{p.Section + ".listen", *p.Listen}, listener{p.Section + ".tls.listen", *p.TLSListen})
+	}
+	for _, l := range append(clients, []listener{
+		{"admin.listen", []string{cfg.Admin.Listen}},
 		{"http.listen", []string{cfg.HTTP.Listen}}, {"cluster.listen", []string{cfg.Cluster.Listen}},
 		{"http.tls.listen", []string{cfg.HTTP.TLSListen}}, {"metrics.listen", []string{cfg.Metrics.Listen}},
-	} {
+	}...) {
 		for _, address := range l.addresses {
 			host, _, err := net.SplitHostPort(address)
 			if err != nil || cfg.IsDefault(l.key) {

@@ -53,7 +53,6 @@ type Node struct {
 	broker  *cluster.Broker
 	jobs    *link.Supervisor
 	server  *frontend.Server
-	amqp    *amqp091.Protocol
 	memory  *queue.Memory
 	fatal   chan error // capacity 2, for removed and watchDisk
 	inbox   inbox
@@ -64,7 +63,7 @@ type Node struct {
 	http      []httpListener
 	phase     atomic.Int32              // phaseStarting and so on
 	shortages atomic.Pointer[shortages] // as of the last look; nil before the first
-	certs     *certs.Source             // of AMQP over TLS, nil without
+	certs     *certs.Source             // of the clients' TLS listeners, nil without
 
 	logs       *admin.Logs
 	admin      *admin.Server       // nil before it is open
@@ -206,18 +205,12 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 	if links != nil {
 		o.SendReply, o.FindReplies = n.broker.SendReply, n.broker.FindReplies
 	}
-	if n.amqp, err = amqp091.New(amqpOptions(cfg)); err != nil {
-		return nil, err
-	}
 	if n.server, err = frontend.New(o, served{n.broker}, log); err != nil {
 		return nil, err
 	}
 	n.serving.Store(n.server)
 	n.watch.Go(n.watchResources)
-	if err := n.server.Listen(ctx, n.amqp, nil, cfg.AMQP.Listen...); err != nil {
-		return nil, err
-	}
-	if err := n.listenTLS(ctx); err != nil {
+	if err := n.listen(ctx); err != nil {
 		return nil, err
 	}
 	if err := n.openAdmin(ctx); err != nil {
@@ -256,19 +249,6 @@ func (n *Node) refuse(refuse bool) {
 	if s := n.serving.Load(); s != nil {
 		s.Refuse(refuse)
 	}
-}
-
-func (n *Node) listenTLS(ctx context.Context) error {
-	t := &n.cfg.AMQP.TLS
-	if len(t.Listen) == 0 {
-		return nil
-	}
-	source, err := amqpCertificates(n.cfg, n.log)
-	if err != nil {
-		return err
-	}
-	n.certs = source
-	return n.server.Listen(ctx, n.amqp, source.Config(), t.Listen...)
 }
 
 var (

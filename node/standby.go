@@ -140,7 +140,10 @@ func (s *standby) reset(ctx context.Context, force bool) error {
 // leave runs the node without clients, so that it can hand over its queues and its votes.
 func (s *standby) leave(ctx context.Context) error {
 	cfg := *s.cfg
-	cfg.AMQP.Listen, cfg.AMQP.TLS.Listen, cfg.HTTP.Listen, cfg.Admin.Listen, cfg.Definitions.Load = nil, nil, "", "", ""
+	for _, p := range cfg.Protocols() {
+		*p.Listen, *p.TLSListen = nil, nil
+	}
+	cfg.HTTP.Listen, cfg.Admin.Listen, cfg.Definitions.Load = "", "", ""
 	cfg.HTTP.TLSListen, cfg.Metrics.Listen = "", ""
 	starting, cancel := context.WithTimeout(ctx, joinPatience)
 	defer cancel()

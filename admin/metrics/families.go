@@ -62,9 +62,6 @@ func families(s *Snapshot) []family {
 			float64(s.Server.Publishers)},
 		{"brokerd_consumers", "rabbitmq_consumers", nil, gauge, "Consumers of the queues that this node leads.",
 			float64(s.Queues.Consumers)},
-		// Queues do not know the protocols of their consumers.
-		{"", "rabbitmq_global_consumers", prometheus.Labels{"protocol": "amqp091"}, gauge, "Consumers of the queues that this node leads.",
-			float64(s.Queues.Consumers)},
 
 		{"brokerd_received_bytes_total", "rabbitmq_connection_incoming_bytes_total", nil, counter, "Bytes of AMQP frames read from clients.",
 			float64(s.Server.BytesRead)},
@@ -101,6 +98,8 @@ func families(s *Snapshot) []family {
 	}
 	for protocol, p := range s.Protocols {
 		list = append(list, protocolFamilies(protocol, &p.Stats)...)
+		list = append(list, family{"", "rabbitmq_global_consumers", prometheus.Labels{"protocol": protocol}, gauge,
+			"Consumers on the connections to this node.", float64(p.Consumers)})
 	}
 	return slices.Concat(list, messageFamilies(&s.Server), deadLetterFamilies(s), channelFamilies(s),
 		loginFamilies("http", s.HTTPLoginsAccepted, s.HTTPLoginsRefused),

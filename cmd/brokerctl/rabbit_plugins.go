@@ -110,10 +110,13 @@ func (c *call) enablePlugins() error {
 	if edited, err := c.editPlugins(); edited || err != nil || len(present) == 0 && len(c.args) > 0 {
 		return err
 	}
+	if slices.Contains(present, "rabbitmq_stream") && !rabbit.InImage() {
+		c.warn("the stream protocol has a port only with the setting stream.listen")
+	}
 	return c.say("Part of brokerd and always enabled: %s", strings.Join(present, " "))
 }
 
-// editPlugins edits enabled_plugins, which opens the management and metrics ports in RabbitMQ mode.
+// editPlugins edits enabled_plugins, which opens the ports of plugins in RabbitMQ mode.
 // It does nothing outside the image, where the file may belong to a real RabbitMQ.
 func (c *call) editPlugins() (edited bool, _ error) {
 	if !rabbit.InImage() {
@@ -136,5 +139,5 @@ func (c *call) editPlugins() (edited bool, _ error) {
 	if err != nil || path == "" {
 		return false, client.FileProblem(err)
 	}
-	return true, c.say("Updated %s. Built-in features always work; the ports of management and metrics follow when the container restarts", path)
+	return true, c.say("Updated %s. Built-in features always work; the ports of management, metrics and streams follow when the container restarts", path)
 }

@@ -29,6 +29,7 @@ import (
 // Ports of the first node of a development cluster; the others count up from there.
 const (
 	devAMQP    = 5672
+	devStream  = 5552
 	devCluster = 7672
 	devAdmin   = 8672
 	devHTTP    = 15672
@@ -164,7 +165,7 @@ func (d *dev) setUp() error {
 // checkPorts finds out before anything is started whether the ports are free.
 func (d *dev) checkPorts() error {
 	for i := range d.nodes {
-		for _, port := range []int{devAMQP, devCluster, devAdmin, devHTTP} {
+		for _, port := range []int{devAMQP, devStream, devCluster, devAdmin, devHTTP} {
 			l, err := net.Listen("tcp", d.address(port, i))
 			if err != nil {
 				return fmt.Errorf("%w (--port-offset moves all ports)", err)
@@ -192,6 +193,7 @@ func (d *dev) arguments(i int) []string {
 		"--data-dir", d.dataDir(i),
 		"--node-name", d.name(i),
 		"--amqp-listen", d.address(devAMQP, i),
+		"--stream-listen", d.address(devStream, i),
 		"--cluster-listen", d.address(devCluster, i),
 		"--cluster-initial", strings.Join(initial, ","),
 		"--admin-listen", d.address(devAdmin, i),
@@ -315,6 +317,7 @@ func (d *dev) greet() {
 	for i := range d.nodes {
 		fmt.Fprintf(d.out, "    amqp://guest:guest@%s/    %s, process %d\n", d.address(devAMQP, i), d.name(i), d.pids[i])
 	}
+	fmt.Fprintf(d.out, "\nand stream clients to rabbitmq-stream://guest:guest@%s/, or the next ports for the other nodes.\n", d.address(devStream, 0))
 	fmt.Fprintf(d.out, "\nTry\n\n")
 	ctl := brokerctl() + " --data-dir " + shellWord(d.dataDir(0))
 	for _, line := range []string{

@@ -29,7 +29,7 @@ func (p *Protocol) advertise(c *transport.Conn, metadata bool) Endpoint {
 	set := p.opts.Advertised
 	if c.TLS != nil {
 		set = p.opts.AdvertisedTLS
-		set.Host = cmp.Or(set.Host, c.TLS.ServerName)
+		set.Host = cmp.Or(set.Host, c.TLS.ServerName, p.opts.Advertised.Host)
 	}
 	// With the PROXY protocol, these are the addresses of the client and the load balancer.
 	peer, _ := netip.ParseAddrPort(c.Peer.String())

@@ -49,7 +49,7 @@ func New(o Options) *Protocol {
 	return &Protocol{opts: o, gateways: sync.OnceValue(readGateways)}
 }
 
-var names = frontend.Names{Service: Service, Label: frontend.StreamLabel, Title: "stream", Term: "stream"}
+var names = frontend.Names{Service: Service, Label: frontend.StreamLabel, Title: frontend.StreamLabel, Term: "stream"}
 
 // Names implements frontend.Protocol.
 func (*Protocol) Names() *frontend.Names { return &names }

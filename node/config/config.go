@@ -11,6 +11,7 @@ type Config struct {
 	DataDir string // directory of everything that survives a restart
 	Node    Node
 	AMQP    AMQP
+	Stream  Stream
 	HTTP    HTTP
 	Metrics Metrics
 	Admin   Admin

@@ -261,9 +261,9 @@ func checkTLS(c *Config) Errors {
 	if len(c.AMQP.Listen)+len(t.Listen) == 0 {
 		problems = append(problems, &Error{Source: c.sources["amqp.listen"], Key: "amqp.listen", Text: "empty, and so is amqp.tls.listen"})
 	}
-	if len(t.Listen) > 0 {
-		missing("amqp.tls.cert", t.Cert, "amqp.tls.listen needs one")
-		missing("amqp.tls.key", t.Key, "amqp.tls.listen needs one")
+	if key := c.TLSListener(); key != "" {
+		missing("amqp.tls.cert", t.Cert, key+" needs one")
+		missing("amqp.tls.key", t.Key, key+" needs one")
 		if t.ClientCerts != ClientCertsNone {
 			missing("amqp.tls.ca", t.CA, "amqp.tls.client_certs: "+string(t.ClientCerts)+" needs one")
 		}
@@ -321,8 +321,10 @@ func checkPorts(c *Config) Errors {
 			}
 		}
 	}
-	add("amqp.listen", c.AMQP.Listen...)
-	add("amqp.tls.listen", c.AMQP.TLS.Listen...)
+	for _, p := range c.Protocols() {
+		add(p.Section+".listen", *p.Listen...)
+		add(p.Section+".tls.listen", *p.TLSListen...)
+	}
 	add("admin.listen", c.Admin.Listen)
 	add("http.listen", c.HTTP.Listen)
 	add("http.tls.listen", c.HTTP.TLSListen)

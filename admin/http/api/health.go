@@ -227,7 +227,7 @@ func checkPort(c *call) (any, error) {
 var spellings = map[string]string{
 	"amqp091": "amqp", "amqp0.9.1": "amqp", "amqp0-9-1": "amqp", "amqp0_9_1": "amqp", "amqps": "amqp/ssl", "amqp/tls": "amqp/ssl",
 	"http1": "http", "http1.1": "http", "http_api": "http", "management": "http", "management_ui": "http", "ui": "http",
-	"cli": "clustering", "distribution": "clustering",
+	"cli": "clustering", "distribution": "clustering", "streams": "stream", "stream/tls": "stream/ssl",
 }
 
 // protocols returns what this node listens for, by RabbitMQ's names.

@@ -166,14 +166,15 @@ func exchangeTypes() []*object {
 }
 
 // protocols maps listeners to RabbitMQ's protocol names.
-var protocols = map[string]string{"amqp": "amqp", "amqps": "amqp/ssl", "http": "http", "https": "https", "metrics": "http/prometheus", "cluster": "clustering"}
+var protocols = map[string]string{"amqp": "amqp", "amqps": "amqp/ssl", "http": "http", "https": "https", "metrics": "http/prometheus", "cluster": "clustering",
+	"stream": "stream", "stream/ssl": "stream/ssl"}
 
 func listenersOf(node string, s *adminv1.GetNodeStatusResponse) (list []*object) {
 	for _, l := range s.GetListeners() {
 		if protocol := protocols[l.GetProtocol()]; protocol != "" {
 			host, port := endpoint(l.GetAddress())
 			list = append(list, obj("node", node, "protocol", protocol, "ip_address", host, "port", port, "socket_opts", obj(),
-				"tls", protocol == "amqp/ssl" || protocol == "https"))
+				"tls", protocol == "amqp/ssl" || protocol == "stream/ssl" || protocol == "https"))
 		}
 	}
 	return list

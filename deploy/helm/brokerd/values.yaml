@@ -28,6 +28,11 @@ tls:
   # AMQP on port 5671 as well. Backups and Prometheus expect the name NAME-admin.NAMESPACE.svc.
   secretName: ""
 
+stream:
+  # RabbitMQ's stream protocol on port 5552, and with TLS on 5551 as well. For clients outside the
+  # cluster without TLS, set config.stream.advertised_host to the name of the load balancer.
+  enabled: false
+
 # The service for clients. Unless it is a ClusterIP, it has the HTTP port only with TLS or with
 # config.http.insecure: true. The service NAME-admin has that port in any case, inside the cluster.
 service:

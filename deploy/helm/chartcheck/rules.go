@@ -103,6 +103,9 @@ func checkExposure(c *chart.Chart) error {
 		"service.type=NodePort":                               {"amqp"},
 		"service.type=LoadBalancer,config.http.insecure=true": {"amqp", "http"},
 		"service.type=LoadBalancer,tls.secretName=tls":        {"amqp", "amqps", "http"},
+
+		"service.type=NodePort,stream.enabled=true":                    {"amqp", "stream"},
+		"service.type=NodePort,stream.enabled=true,tls.secretName=tls": {"amqp", "amqps", "stream", "streams", "http"},
 	} {
 		services, err := rendered[corev1.Service](c, secrets+",backup.enabled=true,"+set)
 		if err != nil {

@@ -26,7 +26,8 @@ var harmless = []struct {
 	keys   *regexp.Regexp
 	reason string
 }{
-	{sections(`(web_)?(mqtt|stomp)`, `stream`, `amqp1_0`), "brokerd does not have this protocol"},
+	{sections(`(web_)?(mqtt|stomp)`, `amqp1_0`), "brokerd does not have this protocol"},
+	{sections(`stream`), "streams need no tuning of their own"},
 	{sections(`log`, `log_levels`, `lager`, `syslog`), "there is one log, on the console"},
 	{sections(`auth_(backend_)?(ldap|http|oauth2|cache)`), "this backend is not used"},
 	{sections(`collect_statistics\w*`, `management_agent`, `management\.(rates_mode|sample_retention_policies)`), "stats are always collected"},

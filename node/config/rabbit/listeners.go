@@ -36,7 +36,7 @@ func (t *translator) listeners(to, from string) bool {
 func (t *translator) amqp() {
 	t.set("amqp.listen", ":5672", nil)
 	t.listeners("amqp.listen", "listeners.tcp")
-	if !t.listeners("amqp.tls.listen", "listeners.ssl") {
+	if !t.listeners("amqp.tls.listen", "listeners.ssl") && !t.secure {
 		t.withoutListener("ssl_options", "ssl_cert_login_")
 		return
 	}

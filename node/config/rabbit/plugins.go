@@ -12,7 +12,7 @@ import (
 var BuiltIn = []string{
 	"rabbitmq_auth_mechanism_ssl", "rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange",
 	"rabbitmq_management", "rabbitmq_management_agent", "rabbitmq_prometheus", "rabbitmq_random_exchange",
-	"rabbitmq_recent_history_exchange", "rabbitmq_web_dispatch",
+	"rabbitmq_recent_history_exchange", "rabbitmq_stream", "rabbitmq_stream_management", "rabbitmq_web_dispatch",
 }
 
 // trustStore is the only plugin that guards something merely by being enabled.
@@ -24,8 +24,7 @@ var pluginName = regexp.MustCompile(`^[a-z]\w*$`)
 func Tolerated(plugin string) bool { return plugin != trustStore && pluginName.MatchString(plugin) }
 
 // plugins names the enabled plugins that are missing, and confines the listeners of disabled ones.
-func (t *translator) plugins() {
-	names, from := t.enabledPlugins()
+func (t *translator) plugins(names []string, from *entry) {
 	if from == nil {
 		return
 	}

@@ -57,7 +57,8 @@ func (t *translator) translate() {
 	t.users()
 	t.logins()
 	t.definitions()
-	t.amqp()
+	t.stream()
+	t.amqp() // after the other protocols, which share its TLS options
 	t.management()
 	t.prometheus()
 }

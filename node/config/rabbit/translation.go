@@ -57,6 +57,10 @@ type translator struct {
 	entries  map[string]*entry
 	files    int // read so far
 	problems config.Errors
+
+	enabled   []string // plugins
+	filesOnly bool     // see Convert
+	secure    bool     // a plugin has a TLS listener
 }
 
 func newTranslator(h Host) *translator {
@@ -76,8 +80,10 @@ func Read(h Host) (*Translation, error) {
 	t.readEnvFile()
 	t.readFiles()
 	t.readVariables()
+	names, from := t.enabledPlugins()
+	t.enabled = names
 	t.translate()
-	t.plugins()
+	t.plugins(names, from)
 	t.node()
 	t.leftVariables()
 	return t.finish()
@@ -86,6 +92,7 @@ func Read(h Host) (*Translation, error) {
 // Convert translates files alone, in order. h serves for $(VARIABLE) in them.
 func Convert(h Host, files ...string) (*Translation, error) {
 	t := newTranslator(h)
+	t.filesOnly = true
 	for _, path := range files {
 		t.readConfig(path)
 	}

@@ -143,7 +143,11 @@ type Connection struct {
 	// Protocol, as the management API names it. Older nodes leave it empty, which means "AMQP 0-9-1".
 	Protocol string `protobuf:"bytes,26,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	// The same as rabbitmqctl prints it. Empty means "{0,9,1}".
-	ProtocolTerm  string `protobuf:"bytes,27,opt,name=protocol_term,json=protocolTerm,proto3" json:"protocol_term,omitempty"`
+	ProtocolTerm string `protobuf:"bytes,27,opt,name=protocol_term,json=protocolTerm,proto3" json:"protocol_term,omitempty"`
+	// Its publishers of the stream protocol; only in lists with streams_only.
+	Publishers []*ConnectionPublisher `protobuf:"bytes,28,rep,name=publishers,proto3" json:"publishers,omitempty"`
+	// Its subscriptions of the stream protocol; only in lists with streams_only.
+	Subscriptions []*ConnectionSubscription `protobuf:"bytes,29,rep,name=subscriptions,proto3" json:"subscriptions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -367,6 +371,229 @@ func (x *Connection) GetProtocolTerm() string {
 	return ""
 }
 
+func (x *Connection) GetPublishers() []*ConnectionPublisher {
+	if x != nil {
+		return x.Publishers
+	}
+	return nil
+}
+
+func (x *Connection) GetSubscriptions() []*ConnectionSubscription {
+	if x != nil {
+		return x.Subscriptions
+	}
+	return nil
+}
+
+// ConnectionPublisher is a publisher of the stream protocol.
+type ConnectionPublisher struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number, unique on the connection.
+	Id uint32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Name of the stream.
+	Stream string `protobuf:"bytes,2,opt,name=stream,proto3" json:"stream,omitempty"`
+	// Name under which the stream drops repeated messages, empty for none.
+	Reference string `protobuf:"bytes,3,opt,name=reference,proto3" json:"reference,omitempty"`
+	// Messages received.
+	Published uint64 `protobuf:"varint,4,opt,name=published,proto3" json:"published,omitempty"`
+	// Messages confirmed.
+	Confirmed uint64 `protobuf:"varint,5,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	// Messages answered with an error.
+	Refused       uint64 `protobuf:"varint,6,opt,name=refused,proto3" json:"refused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConnectionPublisher) Reset() {
+	*x = ConnectionPublisher{}
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConnectionPublisher) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConnectionPublisher) ProtoMessage() {}
+
+func (x *ConnectionPublisher) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConnectionPublisher.ProtoReflect.Descriptor instead.
+func (*ConnectionPublisher) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ConnectionPublisher) GetId() uint32 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *ConnectionPublisher) GetStream() string {
+	if x != nil {
+		return x.Stream
+	}
+	return ""
+}
+
+func (x *ConnectionPublisher) GetReference() string {
+	if x != nil {
+		return x.Reference
+	}
+	return ""
+}
+
+func (x *ConnectionPublisher) GetPublished() uint64 {
+	if x != nil {
+		return x.Published
+	}
+	return 0
+}
+
+func (x *ConnectionPublisher) GetConfirmed() uint64 {
+	if x != nil {
+		return x.Confirmed
+	}
+	return 0
+}
+
+func (x *ConnectionPublisher) GetRefused() uint64 {
+	if x != nil {
+		return x.Refused
+	}
+	return 0
+}
+
+// ConnectionSubscription is a consumer of the stream protocol.
+type ConnectionSubscription struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number, unique on the connection.
+	Id uint32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Name of the stream.
+	Stream string `protobuf:"bytes,2,opt,name=stream,proto3" json:"stream,omitempty"`
+	// Properties, as the client has sent them; "name" is that of its group.
+	Properties map[string]string `protobuf:"bytes,3,rep,name=properties,proto3" json:"properties,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Whether it is the active member of a group, a waiting one, or in no group.
+	Activity ConsumerActivity `protobuf:"varint,4,opt,name=activity,proto3,enum=brokerd.admin.v1.ConsumerActivity" json:"activity,omitempty"`
+	// Index of the stream in the super stream of its group, or -1.
+	PartitionIndex int32 `protobuf:"varint,5,opt,name=partition_index,json=partitionIndex,proto3" json:"partition_index,omitempty"`
+	// Chunks that it may still be sent.
+	Credits uint64 `protobuf:"varint,6,opt,name=credits,proto3" json:"credits,omitempty"`
+	// Messages delivered.
+	Delivered uint64 `protobuf:"varint,7,opt,name=delivered,proto3" json:"delivered,omitempty"`
+	// The offset after its last delivery, or the one at which it starts.
+	NextOffset uint64 `protobuf:"varint,8,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	// Messages from next_offset on; 0 for a waiting member. Absent if the stream's leader did not answer in time.
+	Lag           *uint64 `protobuf:"varint,9,opt,name=lag,proto3,oneof" json:"lag,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConnectionSubscription) Reset() {
+	*x = ConnectionSubscription{}
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConnectionSubscription) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConnectionSubscription) ProtoMessage() {}
+
+func (x *ConnectionSubscription) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConnectionSubscription.ProtoReflect.Descriptor instead.
+func (*ConnectionSubscription) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ConnectionSubscription) GetId() uint32 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *ConnectionSubscription) GetStream() string {
+	if x != nil {
+		return x.Stream
+	}
+	return ""
+}
+
+func (x *ConnectionSubscription) GetProperties() map[string]string {
+	if x != nil {
+		return x.Properties
+	}
+	return nil
+}
+
+func (x *ConnectionSubscription) GetActivity() ConsumerActivity {
+	if x != nil {
+		return x.Activity
+	}
+	return ConsumerActivity_CONSUMER_ACTIVITY_UNSPECIFIED
+}
+
+func (x *ConnectionSubscription) GetPartitionIndex() int32 {
+	if x != nil {
+		return x.PartitionIndex
+	}
+	return 0
+}
+
+func (x *ConnectionSubscription) GetCredits() uint64 {
+	if x != nil {
+		return x.Credits
+	}
+	return 0
+}
+
+func (x *ConnectionSubscription) GetDelivered() uint64 {
+	if x != nil {
+		return x.Delivered
+	}
+	return 0
+}
+
+func (x *ConnectionSubscription) GetNextOffset() uint64 {
+	if x != nil {
+		return x.NextOffset
+	}
+	return 0
+}
+
+func (x *ConnectionSubscription) GetLag() uint64 {
+	if x != nil && x.Lag != nil {
+		return *x.Lag
+	}
+	return 0
+}
+
 // ListConnectionsRequest asks for connections.
 type ListConnectionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -390,14 +617,16 @@ type ListConnectionsRequest struct {
 	// The greatest first.
 	Descending bool `protobuf:"varint,9,opt,name=descending,proto3" json:"descending,omitempty"`
 	// Leave out so many items in front.
-	Offset        uint32 `protobuf:"varint,10,opt,name=offset,proto3" json:"offset,omitempty"`
+	Offset uint32 `protobuf:"varint,10,opt,name=offset,proto3" json:"offset,omitempty"`
+	// Only connections of the stream protocol, with their publishers and subscriptions.
+	StreamsOnly   bool `protobuf:"varint,11,opt,name=streams_only,json=streamsOnly,proto3" json:"streams_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListConnectionsRequest) Reset() {
 	*x = ListConnectionsRequest{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[1]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -409,7 +638,7 @@ func (x *ListConnectionsRequest) String() string {
 func (*ListConnectionsRequest) ProtoMessage() {}
 
 func (x *ListConnectionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[1]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -422,7 +651,7 @@ func (x *ListConnectionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConnectionsRequest.ProtoReflect.Descriptor instead.
 func (*ListConnectionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{1}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ListConnectionsRequest) GetPageSize() uint32 {
@@ -495,6 +724,13 @@ func (x *ListConnectionsRequest) GetOffset() uint32 {
 	return 0
 }
 
+func (x *ListConnectionsRequest) GetStreamsOnly() bool {
+	if x != nil {
+		return x.StreamsOnly
+	}
+	return false
+}
+
 // ListConnectionsResponse is a page of connections.
 type ListConnectionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -512,7 +748,7 @@ type ListConnectionsResponse struct {
 
 func (x *ListConnectionsResponse) Reset() {
 	*x = ListConnectionsResponse{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -524,7 +760,7 @@ func (x *ListConnectionsResponse) String() string {
 func (*ListConnectionsResponse) ProtoMessage() {}
 
 func (x *ListConnectionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -537,7 +773,7 @@ func (x *ListConnectionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConnectionsResponse.ProtoReflect.Descriptor instead.
 func (*ListConnectionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{2}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ListConnectionsResponse) GetConnections() []*Connection {
@@ -581,7 +817,7 @@ type GetConnectionRequest struct {
 
 func (x *GetConnectionRequest) Reset() {
 	*x = GetConnectionRequest{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -593,7 +829,7 @@ func (x *GetConnectionRequest) String() string {
 func (*GetConnectionRequest) ProtoMessage() {}
 
 func (x *GetConnectionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -606,7 +842,7 @@ func (x *GetConnectionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConnectionRequest.ProtoReflect.Descriptor instead.
 func (*GetConnectionRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{3}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetConnectionRequest) GetName() string {
@@ -634,7 +870,7 @@ type GetConnectionResponse struct {
 
 func (x *GetConnectionResponse) Reset() {
 	*x = GetConnectionResponse{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -646,7 +882,7 @@ func (x *GetConnectionResponse) String() string {
 func (*GetConnectionResponse) ProtoMessage() {}
 
 func (x *GetConnectionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -659,7 +895,7 @@ func (x *GetConnectionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConnectionResponse.ProtoReflect.Descriptor instead.
 func (*GetConnectionResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{4}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetConnectionResponse) GetConnection() *Connection {
@@ -684,7 +920,7 @@ type CloseConnectionRequest struct {
 
 func (x *CloseConnectionRequest) Reset() {
 	*x = CloseConnectionRequest{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -696,7 +932,7 @@ func (x *CloseConnectionRequest) String() string {
 func (*CloseConnectionRequest) ProtoMessage() {}
 
 func (x *CloseConnectionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -709,7 +945,7 @@ func (x *CloseConnectionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseConnectionRequest.ProtoReflect.Descriptor instead.
 func (*CloseConnectionRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{5}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CloseConnectionRequest) GetName() string {
@@ -742,7 +978,7 @@ type CloseConnectionResponse struct {
 
 func (x *CloseConnectionResponse) Reset() {
 	*x = CloseConnectionResponse{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -754,7 +990,7 @@ func (x *CloseConnectionResponse) String() string {
 func (*CloseConnectionResponse) ProtoMessage() {}
 
 func (x *CloseConnectionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -767,7 +1003,7 @@ func (x *CloseConnectionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseConnectionResponse.ProtoReflect.Descriptor instead.
 func (*CloseConnectionResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{6}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{8}
 }
 
 // CloseConnectionsRequest says which connections to close.
@@ -789,7 +1025,7 @@ type CloseConnectionsRequest struct {
 
 func (x *CloseConnectionsRequest) Reset() {
 	*x = CloseConnectionsRequest{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -801,7 +1037,7 @@ func (x *CloseConnectionsRequest) String() string {
 func (*CloseConnectionsRequest) ProtoMessage() {}
 
 func (x *CloseConnectionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -814,7 +1050,7 @@ func (x *CloseConnectionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseConnectionsRequest.ProtoReflect.Descriptor instead.
 func (*CloseConnectionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{7}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CloseConnectionsRequest) GetVhost() string {
@@ -865,7 +1101,7 @@ type CloseConnectionsResponse struct {
 
 func (x *CloseConnectionsResponse) Reset() {
 	*x = CloseConnectionsResponse{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +1113,7 @@ func (x *CloseConnectionsResponse) String() string {
 func (*CloseConnectionsResponse) ProtoMessage() {}
 
 func (x *CloseConnectionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +1126,7 @@ func (x *CloseConnectionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseConnectionsResponse.ProtoReflect.Descriptor instead.
 func (*CloseConnectionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{8}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CloseConnectionsResponse) GetClosed() uint64 {
@@ -911,7 +1147,7 @@ var File_proto_admin_v1_connection_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_connection_proto_rawDesc = "" +
 	"\n" +
-	"\x1fproto/admin/v1/connection.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\"\xa8\b\n" +
+	"\x1fproto/admin/v1/connection.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dproto/admin/v1/consumer.proto\x1a\x1aproto/admin/v1/value.proto\"\xbf\t\n" +
 	"\n" +
 	"Connection\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
@@ -944,10 +1180,38 @@ const file_proto_admin_v1_connection_proto_rawDesc = "" +
 	"\x06writes\x18\x18 \x01(\x04R\x06writes\x124\n" +
 	"\x05rates\x18\x19 \x01(\v2\x1e.brokerd.admin.v1.MessageRatesR\x05rates\x12\x1a\n" +
 	"\bprotocol\x18\x1a \x01(\tR\bprotocol\x12#\n" +
-	"\rprotocol_term\x18\x1b \x01(\tR\fprotocolTerm\x1a\\\n" +
+	"\rprotocol_term\x18\x1b \x01(\tR\fprotocolTerm\x12E\n" +
+	"\n" +
+	"publishers\x18\x1c \x03(\v2%.brokerd.admin.v1.ConnectionPublisherR\n" +
+	"publishers\x12N\n" +
+	"\rsubscriptions\x18\x1d \x03(\v2(.brokerd.admin.v1.ConnectionSubscriptionR\rsubscriptions\x1a\\\n" +
 	"\x15ClientPropertiesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\"\xb0\x02\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\"\xb1\x01\n" +
+	"\x13ConnectionPublisher\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\rR\x02id\x12\x16\n" +
+	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x1c\n" +
+	"\treference\x18\x03 \x01(\tR\treference\x12\x1c\n" +
+	"\tpublished\x18\x04 \x01(\x04R\tpublished\x12\x1c\n" +
+	"\tconfirmed\x18\x05 \x01(\x04R\tconfirmed\x12\x18\n" +
+	"\arefused\x18\x06 \x01(\x04R\arefused\"\xba\x03\n" +
+	"\x16ConnectionSubscription\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\rR\x02id\x12\x16\n" +
+	"\x06stream\x18\x02 \x01(\tR\x06stream\x12X\n" +
+	"\n" +
+	"properties\x18\x03 \x03(\v28.brokerd.admin.v1.ConnectionSubscription.PropertiesEntryR\n" +
+	"properties\x12>\n" +
+	"\bactivity\x18\x04 \x01(\x0e2\".brokerd.admin.v1.ConsumerActivityR\bactivity\x12'\n" +
+	"\x0fpartition_index\x18\x05 \x01(\x05R\x0epartitionIndex\x12\x18\n" +
+	"\acredits\x18\x06 \x01(\x04R\acredits\x12\x1c\n" +
+	"\tdelivered\x18\a \x01(\x04R\tdelivered\x12\x1f\n" +
+	"\vnext_offset\x18\b \x01(\x04R\n" +
+	"nextOffset\x12\x15\n" +
+	"\x03lag\x18\t \x01(\x04H\x00R\x03lag\x88\x01\x01\x1a=\n" +
+	"\x0fPropertiesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x06\n" +
+	"\x04_lag\"\xd3\x02\n" +
 	"\x16ListConnectionsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -965,7 +1229,8 @@ const file_proto_admin_v1_connection_proto_rawDesc = "" +
 	"descending\x18\t \x01(\bR\n" +
 	"descending\x12\x16\n" +
 	"\x06offset\x18\n" +
-	" \x01(\rR\x06offset\"\xcd\x01\n" +
+	" \x01(\rR\x06offset\x12!\n" +
+	"\fstreams_only\x18\v \x01(\bR\vstreamsOnly\"\xcd\x01\n" +
 	"\x17ListConnectionsResponse\x12>\n" +
 	"\vconnections\x18\x01 \x03(\v2\x1c.brokerd.admin.v1.ConnectionR\vconnections\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1d\n" +
@@ -1022,46 +1287,54 @@ func file_proto_admin_v1_connection_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_connection_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_admin_v1_connection_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_proto_admin_v1_connection_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_proto_admin_v1_connection_proto_goTypes = []any{
 	(ConnectionState)(0),             // 0: brokerd.admin.v1.ConnectionState
 	(*Connection)(nil),               // 1: brokerd.admin.v1.Connection
-	(*ListConnectionsRequest)(nil),   // 2: brokerd.admin.v1.ListConnectionsRequest
-	(*ListConnectionsResponse)(nil),  // 3: brokerd.admin.v1.ListConnectionsResponse
-	(*GetConnectionRequest)(nil),     // 4: brokerd.admin.v1.GetConnectionRequest
-	(*GetConnectionResponse)(nil),    // 5: brokerd.admin.v1.GetConnectionResponse
-	(*CloseConnectionRequest)(nil),   // 6: brokerd.admin.v1.CloseConnectionRequest
-	(*CloseConnectionResponse)(nil),  // 7: brokerd.admin.v1.CloseConnectionResponse
-	(*CloseConnectionsRequest)(nil),  // 8: brokerd.admin.v1.CloseConnectionsRequest
-	(*CloseConnectionsResponse)(nil), // 9: brokerd.admin.v1.CloseConnectionsResponse
-	nil,                              // 10: brokerd.admin.v1.Connection.ClientPropertiesEntry
-	(*timestamppb.Timestamp)(nil),    // 11: google.protobuf.Timestamp
-	(*MessageCounts)(nil),            // 12: brokerd.admin.v1.MessageCounts
-	(*MessageRates)(nil),             // 13: brokerd.admin.v1.MessageRates
-	(*Value)(nil),                    // 14: brokerd.admin.v1.Value
+	(*ConnectionPublisher)(nil),      // 2: brokerd.admin.v1.ConnectionPublisher
+	(*ConnectionSubscription)(nil),   // 3: brokerd.admin.v1.ConnectionSubscription
+	(*ListConnectionsRequest)(nil),   // 4: brokerd.admin.v1.ListConnectionsRequest
+	(*ListConnectionsResponse)(nil),  // 5: brokerd.admin.v1.ListConnectionsResponse
+	(*GetConnectionRequest)(nil),     // 6: brokerd.admin.v1.GetConnectionRequest
+	(*GetConnectionResponse)(nil),    // 7: brokerd.admin.v1.GetConnectionResponse
+	(*CloseConnectionRequest)(nil),   // 8: brokerd.admin.v1.CloseConnectionRequest
+	(*CloseConnectionResponse)(nil),  // 9: brokerd.admin.v1.CloseConnectionResponse
+	(*CloseConnectionsRequest)(nil),  // 10: brokerd.admin.v1.CloseConnectionsRequest
+	(*CloseConnectionsResponse)(nil), // 11: brokerd.admin.v1.CloseConnectionsResponse
+	nil,                              // 12: brokerd.admin.v1.Connection.ClientPropertiesEntry
+	nil,                              // 13: brokerd.admin.v1.ConnectionSubscription.PropertiesEntry
+	(*timestamppb.Timestamp)(nil),    // 14: google.protobuf.Timestamp
+	(*MessageCounts)(nil),            // 15: brokerd.admin.v1.MessageCounts
+	(*MessageRates)(nil),             // 16: brokerd.admin.v1.MessageRates
+	(ConsumerActivity)(0),            // 17: brokerd.admin.v1.ConsumerActivity
+	(*Value)(nil),                    // 18: brokerd.admin.v1.Value
 }
 var file_proto_admin_v1_connection_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.Connection.state:type_name -> brokerd.admin.v1.ConnectionState
-	11, // 1: brokerd.admin.v1.Connection.connected:type_name -> google.protobuf.Timestamp
-	10, // 2: brokerd.admin.v1.Connection.client_properties:type_name -> brokerd.admin.v1.Connection.ClientPropertiesEntry
-	12, // 3: brokerd.admin.v1.Connection.messages:type_name -> brokerd.admin.v1.MessageCounts
-	13, // 4: brokerd.admin.v1.Connection.rates:type_name -> brokerd.admin.v1.MessageRates
-	1,  // 5: brokerd.admin.v1.ListConnectionsResponse.connections:type_name -> brokerd.admin.v1.Connection
-	1,  // 6: brokerd.admin.v1.GetConnectionResponse.connection:type_name -> brokerd.admin.v1.Connection
-	14, // 7: brokerd.admin.v1.Connection.ClientPropertiesEntry.value:type_name -> brokerd.admin.v1.Value
-	2,  // 8: brokerd.admin.v1.ConnectionService.ListConnections:input_type -> brokerd.admin.v1.ListConnectionsRequest
-	4,  // 9: brokerd.admin.v1.ConnectionService.GetConnection:input_type -> brokerd.admin.v1.GetConnectionRequest
-	6,  // 10: brokerd.admin.v1.ConnectionService.CloseConnection:input_type -> brokerd.admin.v1.CloseConnectionRequest
-	8,  // 11: brokerd.admin.v1.ConnectionService.CloseConnections:input_type -> brokerd.admin.v1.CloseConnectionsRequest
-	3,  // 12: brokerd.admin.v1.ConnectionService.ListConnections:output_type -> brokerd.admin.v1.ListConnectionsResponse
-	5,  // 13: brokerd.admin.v1.ConnectionService.GetConnection:output_type -> brokerd.admin.v1.GetConnectionResponse
-	7,  // 14: brokerd.admin.v1.ConnectionService.CloseConnection:output_type -> brokerd.admin.v1.CloseConnectionResponse
-	9,  // 15: brokerd.admin.v1.ConnectionService.CloseConnections:output_type -> brokerd.admin.v1.CloseConnectionsResponse
-	12, // [12:16] is the sub-list for method output_type
-	8,  // [8:12] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	14, // 1: brokerd.admin.v1.Connection.connected:type_name -> google.protobuf.Timestamp
+	12, // 2: brokerd.admin.v1.Connection.client_properties:type_name -> brokerd.admin.v1.Connection.ClientPropertiesEntry
+	15, // 3: brokerd.admin.v1.Connection.messages:type_name -> brokerd.admin.v1.MessageCounts
+	16, // 4: brokerd.admin.v1.Connection.rates:type_name -> brokerd.admin.v1.MessageRates
+	2,  // 5: brokerd.admin.v1.Connection.publishers:type_name -> brokerd.admin.v1.ConnectionPublisher
+	3,  // 6: brokerd.admin.v1.Connection.subscriptions:type_name -> brokerd.admin.v1.ConnectionSubscription
+	13, // 7: brokerd.admin.v1.ConnectionSubscription.properties:type_name -> brokerd.admin.v1.ConnectionSubscription.PropertiesEntry
+	17, // 8: brokerd.admin.v1.ConnectionSubscription.activity:type_name -> brokerd.admin.v1.ConsumerActivity
+	1,  // 9: brokerd.admin.v1.ListConnectionsResponse.connections:type_name -> brokerd.admin.v1.Connection
+	1,  // 10: brokerd.admin.v1.GetConnectionResponse.connection:type_name -> brokerd.admin.v1.Connection
+	18, // 11: brokerd.admin.v1.Connection.ClientPropertiesEntry.value:type_name -> brokerd.admin.v1.Value
+	4,  // 12: brokerd.admin.v1.ConnectionService.ListConnections:input_type -> brokerd.admin.v1.ListConnectionsRequest
+	6,  // 13: brokerd.admin.v1.ConnectionService.GetConnection:input_type -> brokerd.admin.v1.GetConnectionRequest
+	8,  // 14: brokerd.admin.v1.ConnectionService.CloseConnection:input_type -> brokerd.admin.v1.CloseConnectionRequest
+	10, // 15: brokerd.admin.v1.ConnectionService.CloseConnections:input_type -> brokerd.admin.v1.CloseConnectionsRequest
+	5,  // 16: brokerd.admin.v1.ConnectionService.ListConnections:output_type -> brokerd.admin.v1.ListConnectionsResponse
+	7,  // 17: brokerd.admin.v1.ConnectionService.GetConnection:output_type -> brokerd.admin.v1.GetConnectionResponse
+	9,  // 18: brokerd.admin.v1.ConnectionService.CloseConnection:output_type -> brokerd.admin.v1.CloseConnectionResponse
+	11, // 19: brokerd.admin.v1.ConnectionService.CloseConnections:output_type -> brokerd.admin.v1.CloseConnectionsResponse
+	16, // [16:20] is the sub-list for method output_type
+	12, // [12:16] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_connection_proto_init() }
@@ -1069,14 +1342,16 @@ func file_proto_admin_v1_connection_proto_init() {
 	if File_proto_admin_v1_connection_proto != nil {
 		return
 	}
+	file_proto_admin_v1_consumer_proto_init()
 	file_proto_admin_v1_value_proto_init()
+	file_proto_admin_v1_connection_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_connection_proto_rawDesc), len(file_proto_admin_v1_connection_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   10,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
