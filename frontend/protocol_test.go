@@ -16,7 +16,7 @@ func init() {
 	frontend.AMQP = p
 }
 
-// drivers lists every protocol. A new one adds itself here.
+// drivers lists every protocol that reaches queues. A new one adds itself here.
 func drivers() []protocolsuite.Driver {
 	return []protocolsuite.Driver{protocolsuite.AMQP091(frontend.AMQP), protocolsuite.Local()}
 }

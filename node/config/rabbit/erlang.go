@@ -30,6 +30,7 @@ func (t *translator) parseErlang(path, text string) {
 // confNames are the keys of rabbitmq.conf that differ from the path to the term.
 var confNames = map[string]string{
 	"tcp_listeners": "listeners.tcp", "ssl_listeners": "listeners.ssl",
+	"stream.tcp_listeners": "stream.listeners.tcp", "stream.ssl_listeners": "stream.listeners.ssl",
 	"management.tcp_config": "management.tcp", "management.ssl_config": "management.ssl",
 	"prometheus.tcp_config": "prometheus.tcp", "prometheus.ssl_config": "prometheus.ssl",
 	"management.cors_allow_origins": "management.cors.allow_origins",
@@ -50,7 +51,7 @@ func (t *translator) flatten(from *entry, path string, x term) {
 	switch name, value, isPair := x.pair(); {
 	case x.kind == scalar:
 		t.add(from.with(cmp.Or(scalarNames[key], key), x.text))
-	case isPair && strings.HasPrefix(key, "listeners."):
+	case isPair && strings.Contains("."+key, ".listeners."):
 		t.add(from.with(key, net.JoinHostPort(name, value.text)))
 	case isPair:
 		t.flatten(from, key+"."+name, value)
@@ -64,7 +65,7 @@ func (t *translator) flatten(from *entry, path string, x term) {
 }
 
 func (t *translator) flattenList(from *entry, key string, items []term) {
-	listeners := key == "listeners.tcp" || key == "listeners.ssl"
+	listeners := strings.HasSuffix(key, "listeners.tcp") || strings.HasSuffix(key, "listeners.ssl")
 	set := key == "loopback_users" || key == "default_user_tags"
 	if listeners || set || slices.Contains([]string{"auth_mechanisms", "auth_backends", "ssl_options.versions"}, key) {
 		// The list replaces the one of an earlier file.

@@ -78,6 +78,13 @@ var meanings = []struct {
 	{given{defaultsVariable: "ROOT/etc/rabbitmq/conf.d/1.conf", "conf.d/1.conf": "loopback_users.guest = false", "rabbitmq.conf": "loopback_users.guest = true"}, "loopback_users=guest"},
 	{conf("loopback_users.ops = true;loopback_users.app = false"), "loopback_users=ops"},
 	{conf("listeners.tcp.1 = 0.0.0.0:1;listeners.tcp.2 = :::1;listeners.tcp.3 = ::1:2"), "amqp.listen=:1,[::1]:2"},
+	{conf("stream.listeners.tcp.1 = 5553"), "stream.listen= notes=stream.listeners.tcp.1"},
+	{given{"enabled_plugins": "[rabbitmq_stream_management,rabbitmq_prometheus].", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-rabbitmq_stream advertised_host localhost"},
+		"stream.listen=:5552 stream.advertised_host=localhost"},
+	{given{"RABBITMQ_ENABLED_PLUGINS": "ALL", "advanced.config": `[{rabbitmq_stream, [{tcp_listeners, [{"127.0.0.1", 5553}]}, {heartbeat, 5}]}].`},
+		"stream.listen=127.0.0.1:5553 stream.heartbeat=5s"},
+	{given{"RABBITMQ_ENABLED_PLUGINS": "ALL", "rabbitmq.conf": "stream.listeners.tcp = none\nstream.listeners.ssl.1 = 5551\nstream.advertised_tls_port = 443\n" +
+		"ssl_options.certfile = /c\nssl_options.keyfile = /k"}, "stream.listen= stream.tls.listen=:5551 stream.tls.advertised_port=443 amqp.tls.listen="},
 	{conf("heartbeat = 0;channel_max = 0;frame_max = 8192;consumer_timeout = 1500;max_message_size = 1024"),
 		"amqp.heartbeat=0s amqp.channel_max=65535 amqp.frame_max=8KiB amqp.consumer_timeout=2s amqp.max_message_size=1KiB"},
 	{conf("consumer_timeout = 31622400000;tcp_listen_options.keepalive = false"), "amqp.consumer_timeout=0s amqp.tcp.keepalive=0s"},

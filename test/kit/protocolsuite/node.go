@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -24,6 +26,9 @@ type Driver struct {
 	Protocol frontend.Protocol
 	// Envelope is what the protocol attaches to each of the client's messages, nil for nothing.
 	Envelope []byte
+	// Streams means that the protocol reaches only streams, and has no acknowledgements. It has no
+	// error texts either, so the suite looks for them in the server's log.
+	Streams bool
 	// Dial logs in to the vhost "/". The user's password is its name.
 	Dial func(n *Node, user string) (Client, error)
 }
@@ -61,6 +66,7 @@ type Node struct {
 
 	t     *testing.T
 	admin *cluster.Access
+	log   string // the file with the server's log, for Driver.Streams
 	stop  func() // closes the broker, once
 }
 
@@ -68,6 +74,7 @@ type Node struct {
 func openNode(t *testing.T, dir string) *Node {
 	n := &Node{t: t}
 	b, stop, err := testnode.OpenBroker(dir, slog.New(slog.DiscardHandler), func(o *cluster.Options) {
+		o.ReplicaDir = filepath.Join(dir, "replicas")
 		o.CloseConnections = func(match func(id uint64, vhost, user string) bool, reason string) {
 			n.Server.CloseConnections(reason, func(c frontend.Connection) bool { return match(c.ID, c.VHost, c.User) })
 		}
@@ -91,7 +98,15 @@ func (s served) Open(user *auth.Identity, vhost string, id uint64) (frontend.Acc
 func (n *Node) serve(t *testing.T, o frontend.Options, drivers ...Driver) *Node {
 	own := *n
 	own.t = t
-	s, err := frontend.New(o, served{n.Broker}, slog.New(slog.DiscardHandler))
+	log := slog.DiscardHandler
+	if drivers[0].Streams {
+		own.log = filepath.Join(t.TempDir(), "log")
+		f, err := os.Create(own.log)
+		own.must(err)
+		t.Cleanup(func() { _ = f.Close() })
+		log = slog.NewTextHandler(f, nil)
+	}
+	s, err := frontend.New(o, served{n.Broker}, slog.New(log))
 	own.must(err)
 	n.Server, own.Server = s, s
 	t.Cleanup(func() { _ = s.Shutdown(t.Context(), "end of test") }) // the context is done: no waiting
@@ -113,7 +128,8 @@ func (n *Node) must(err error) {
 // refused checks that err contains text.
 func (n *Node) refused(err error, text string) {
 	n.t.Helper()
-	if err == nil || !strings.Contains(err.Error(), text) {
+	logged, _ := os.ReadFile(n.log) // empty without a file
+	if err == nil || !strings.Contains(err.Error()+string(logged), text) {
 		n.t.Fatalf("got the error %v, want one with %q", err, text)
 	}
 }

@@ -1,0 +1,137 @@
+package stream
+
+import (
+	"bytes"
+	"compress/gzip"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/brokerd/brokerd/amqp/wire10"
+	ws "github.com/brokerd/brokerd/amqp/wirestream"
+	"github.com/brokerd/brokerd/frontend/amqp091"
+)
+
+func TestDeduplication(t *testing.T) {
+	t.Parallel()
+	r := start(t, Options{})
+	p := r.publisher("ref", "s")
+	equal(t, p.want(ws.OK, ws.QuerySequence, "ref", "s").Uint64(), "0")
+	p.put(0, "a", "b")
+	p.put(1, "again", "c")
+	p.put(100, "d")
+	r.publisher("ref", "s").put(50, "late")
+	r.publisher("", "s").put(50, "e")
+	equal(t, p.want(ws.OK, ws.QuerySequence, "ref", "s").Uint64(), "100")
+	r.reader("s", first, nil).expect("0=a 1=b 2=c 3=d 4=e")
+
+	p.want(ws.PreconditionFailed, ws.DeclarePublisher, uint8(1), "ref", "s")
+	p.want(ws.PreconditionFailed, ws.DeclarePublisher, uint8(0), "other", "s")
+	p.want(ws.PreconditionFailed, ws.DeclarePublisher, uint8(1), strings.Repeat("r", 256), "s")
+	p.want(ws.OK, ws.DeletePublisher, uint8(0))
+	p.want(ws.NoPublisher, ws.DeletePublisher, uint8(0))
+	must(t, p.Publish(0, 7, nil))
+	p.expect("error:7:18")
+	p.want(ws.OK, ws.DeclarePublisher, uint8(1), "ref", "s")
+}
+
+func gzipped(messages ...[]byte) ws.SubBatch {
+	var plain []byte
+	for _, m := range messages {
+		plain = ws.AppendMessage(plain, m)
+	}
+	var b bytes.Buffer
+	w := gzip.NewWriter(&b)
+	_, _ = w.Write(plain) // a buffer does not fail
+	_ = w.Close()
+	return ws.SubBatch{Compression: 1, Count: len(messages), Size: len(plain), Data: b.Bytes()}
+}
+
+// A bad sub-batch is refused alone, and takes no offset.
+func TestSubBatches(t *testing.T) {
+	t.Parallel()
+	r := start(t, Options{})
+	p, good := r.publisher("", "s"), gzipped([]byte("a"), []byte("b"))
+	for i, spoil := range []func(*ws.SubBatch){
+		func(b *ws.SubBatch) { b.Count++ },
+		func(b *ws.SubBatch) { b.Count-- },
+		func(b *ws.SubBatch) { *b = ws.SubBatch{} },
+		func(b *ws.SubBatch) { b.Size = math.MaxInt32 },
+		func(b *ws.SubBatch) { b.Data = b.Data[:len(b.Data)/2] },
+		func(b *ws.SubBatch) { b.Compression = 4 },
+		func(b *ws.SubBatch) { b.Compression = 7 },
+		func(b *ws.SubBatch) { b.Data = gzipped(make([]byte, 1<<20)).Data }, // far more than it claims
+		func(b *ws.SubBatch) { *b = gzipped(make([]byte, 1<<20)) },          // above the size of a message
+	} {
+		bad := good
+		spoil(&bad)
+		p.raw(publishFrame(1, uint64(i), bad.Append(nil)))
+		p.expect(fmt.Sprintf("error:%d:17", i))
+	}
+	p.raw(publishFrame(1, 20, good.Append(nil)))
+	p.expect("confirm:20")
+	p.put(21, "c")
+	r.reader("s", first, nil).expect("0=a 1=b 2=c")
+	equal(t, r.server.Stats().Confirmed, "3")
+}
+
+// One frame can hold more than a record, a chunk or a confirm does.
+func TestLargeFrames(t *testing.T) {
+	t.Parallel()
+	r := start(t, Options{})
+	p, c := r.publisher("", "s"), r.reader("s", first, nil)
+	messages := append(make([]string, 66_000), strings.Repeat("x", 20<<10), strings.Repeat("y", 300<<10), "z")
+	p.put(0, messages[:66_001]...)
+	p.put(0, messages[66_001:]...)
+	for i, m := range messages {
+		c.expect(fmt.Sprint(i, "=", m))
+	}
+}
+
+func TestRefusalNamesEveryID(t *testing.T) {
+	t.Parallel()
+	got, rest := appendAnswer(nil, 3, []idRun{{9, 1}, {4, 3}}, 2, false)
+	want := ws.AppendFrame(nil, ws.PublishError, uint8(3), uint32(2), uint64(9), ws.StreamUnavailable, uint64(4), ws.StreamUnavailable)
+	if !bytes.Equal(got, want) || !slices.Equal(rest, []idRun{{5, 2}}) {
+		t.Errorf("got %x and %v, want %x and the ids 5 and 6", got, rest, want)
+	}
+}
+
+func (r *rig) amqpChannel() *amqp.Channel {
+	conn, err := amqp.Dial("amqp://guest:guest@" + r.server.Addrs(amqp091.Service, false)[0].String())
+	must(r.t, err)
+	r.t.Cleanup(func() { _ = conn.Close() })
+	ch, err := conn.Channel()
+	must(r.t, err)
+	return ch
+}
+
+func TestBetweenProtocols(t *testing.T) {
+	t.Parallel()
+	r := start(t, Options{})
+	p, ch := r.publisher("", "s"), r.amqpChannel()
+	p.raw(publishFrame(1, 1, gzipped(wire10.AppendData(nil, []byte("a")), []byte("foreign")).Append(nil)))
+	p.expect("confirm:1")
+	must(t, ch.Qos(10, 0, false))
+	deliveries, err := ch.Consume("s", "", false, false, false, false, amqp.Table{"x-stream-offset": "first"})
+	must(t, err)
+	for _, want := range []string{"0 /s a", "1 /s foreign"} {
+		d := <-deliveries
+		equal(t, fmt.Sprintf("%v %s/%s %s", d.Headers["x-stream-offset"], d.Exchange, d.RoutingKey, d.Body), want)
+	}
+
+	c := r.reader("s", ws.Start{Kind: ws.FromNext}, nil)
+	must(t, ch.QueueBind("s", "the-key", "amq.direct", false, nil))
+	for i, body := range []string{"small", strings.Repeat("large", 40_000)} {
+		must(t, ch.Publish("amq.direct", "the-key", false, false, amqp.Publishing{Body: []byte(body)}))
+		m, ok := strings.CutPrefix(c.next(), fmt.Sprint(2+i, "="))
+		must(t, wire10.ParseMessage([]byte(m), new(wire10.Message)))
+		if !ok || !strings.HasSuffix(m, body) || !strings.Contains(m, "amq.direct") || !strings.Contains(m, "the-key") {
+			t.Errorf("got %.200q, want offset %d with its exchange, key and body", m, 2+i)
+		}
+	}
+}
