@@ -67,8 +67,27 @@ amqp:
 ## Oldest version of TLS that is accepted.
 #    min_version: "1.2"
   proxy_protocol:
-## Addresses of proxies that speak the PROXY protocol, version 1 or 2, on all AMQP listeners. Connections from there must begin with its header and count as coming from the address in it; connections from elsewhere must not.
+## Addresses of proxies that speak the PROXY protocol, version 1 or 2, on the listeners of all client protocols. Connections from there must begin with its header and count as coming from the address in it; connections from elsewhere must not.
 #    trusted: []
+
+stream:
+## Addresses to accept RabbitMQ's stream protocol on, usually port 5552. The settings of amqp for logins, limits, sockets and proxies apply to it too. Streams work over AMQP without this listener.
+#  listen: []
+## Largest frame that a stream client may send. A message must fit in one frame.
+#  frame_max: 1MiB
+## Heartbeat interval that is offered to stream clients.
+#  heartbeat: 60s
+## Host that stream clients are told to connect to. All nodes may name the same load balancer. Empty: the host that each client has reached, as far as its connection shows.
+#  advertised_host: ""
+## Port that stream clients are told to connect to. 0: the port that each client has reached.
+#  advertised_port: 0
+  tls:
+## Addresses to accept the stream protocol over TLS on, usually port 5551. It uses the certificate and the other settings of amqp.tls.
+#    listen: []
+## Host that stream clients with TLS are told to connect to. Empty: the server name in each client's TLS handshake, else as without TLS.
+#    advertised_host: ""
+## Port that stream clients with TLS are told to connect to. 0: the port that each client has reached.
+#    advertised_port: 0
 
 admin:
 ## Address of the admin API (gRPC) for users with the tag administrator, monitoring, policymaker or management. The local administrator reaches it by the Unix socket admin.sock in data_dir in any case. An address beyond loopback needs admin.tls.cert, or admin.insecure.

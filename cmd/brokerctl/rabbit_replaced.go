@@ -22,8 +22,8 @@ var replaced = []struct {
 	{names: "grow_to_count", example: "orders", answer: "brokerctl queues grow gives quorum queues a copy on a node"},
 	{names: "add_replica delete_replica restart_stream stream_status coordinator_status", example: "events",
 		answer: "there are no streams: brokerctl queues list shows the queues there are"},
-	{names: "set_stream_retention_policy list_stream_connections list_stream_consumers list_stream_consumer_groups list_stream_group_consumers " +
-		"list_stream_publishers list_stream_tracking add_super_stream delete_super_stream activate_stream_consumer reset_offset", example: "events",
+	{names: "set_stream_retention_policy " +
+		"list_stream_tracking add_super_stream delete_super_stream activate_stream_consumer reset_offset", example: "events",
 		answer: "there are no streams: brokerctl queues list shows the queues there are"},
 	{names: "post_upgrade await_online_synchronized_mirror check_if_node_is_mirror_sync_critical check_if_cluster_has_classic_queue_mirroring_policy " +
 		"remove_classic_queue_mirroring_from_policies", done: true,

@@ -130,7 +130,7 @@ func consumerGroupRows(connections []*adminv1.Connection) (groups []streamClient
 }
 
 func (c *call) listGroupMembers() error {
-	stream, reference := c.string("stream"), c.string("reference")
+	stream, reference := c.text("stream"), c.text("reference")
 	if stream == "" || reference == "" {
 		return usagef("--stream and --reference must name the group")
 	}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -33,9 +34,9 @@ type texts = map[string]string
 // rig is a broker with the stream "s", behind listeners for this protocol and for AMQP.
 type rig struct {
 	*cluster.Broker
-	t        testing.TB
-	server   *frontend.Server
-	protocol *Protocol
+	t      testing.TB
+	server *frontend.Server
+	stop   func() error // closes the broker
 }
 
 // Open implements frontend.Broker.
@@ -47,14 +48,15 @@ func start(t testing.TB, o Options) *rig {
 	dir, log := testdir.New(t), slog.New(slog.DiscardHandler)
 	b, stop, err := testnode.OpenBroker(dir, log, func(o *cluster.Options) { o.ReplicaDir = filepath.Join(dir, "replicas") })
 	must(t, err)
+	stop = sync.OnceValue(stop)
 	t.Cleanup(func() { must(t, stop()) })
-	r := &rig{Broker: b, t: t, protocol: New(o)}
+	r := &rig{Broker: b, t: t, stop: stop}
 	r.server, err = frontend.New(frontend.Options{LoginDelay: time.Millisecond, MaxMessageSize: 512 << 10}, r, log)
 	must(t, err)
 	t.Cleanup(func() { _ = r.server.Shutdown(t.Context(), "end of test") }) // the context is done: no waiting
 	amqp, err := amqp091.New(amqp091.Options{})
 	must(t, err)
-	for _, p := range []frontend.Protocol{r.protocol, amqp} {
+	for _, p := range []frontend.Protocol{New(o), amqp} {
 		must(t, r.server.Listen(t.Context(), p, nil, "127.0.0.1:0"))
 	}
 	must(t, r.dial().Create("s", nil))

@@ -5,7 +5,6 @@ import (
 	"compress/gzip"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"testing"
 
@@ -94,11 +93,12 @@ func TestLargeFrames(t *testing.T) {
 
 func TestRefusalNamesEveryID(t *testing.T) {
 	t.Parallel()
-	got, rest := appendAnswer(nil, 3, []idRun{{9, 1}, {4, 3}}, 2, false)
-	want := ws.AppendFrame(nil, ws.PublishError, uint8(3), uint32(2), uint64(9), ws.StreamUnavailable, uint64(4), ws.StreamUnavailable)
-	if !bytes.Equal(got, want) || !slices.Equal(rest, []idRun{{5, 2}}) {
-		t.Errorf("got %x and %v, want %x and the ids 5 and 6", got, rest, want)
-	}
+	r := start(t, Options{})
+	p := r.publisher("", "s")
+	must(t, r.stop())
+	p.raw(ws.AppendPublish(ws.AppendPublish(nil, 0, 9, nil), 0, 4, nil, nil))
+	p.expect("error:9:6 error:4:6 error:5:6")
+	equal(t, r.server.Stats().Refused, "3")
 }
 
 func (r *rig) amqpChannel() *amqp.Channel {
