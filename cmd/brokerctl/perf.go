@@ -44,7 +44,9 @@ func perfCommand() *cobra.Command {
 			"  brokerctl perf -z 10 --persistent -c 1000 -q 500       # durable, confirmed, acknowledged\n" +
 			"  brokerctl perf -z 30 -r 50000 -a                       # latency at a fixed rate\n" +
 			"  brokerctl perf -x 4 -y 4 --queues 8 -C 100000 --verify # nothing lost, doubled or out of order?\n" +
-			"  brokerctl perf -y 0 -C 1000000 --keep && brokerctl perf -x 0 --drain",
+			"  brokerctl perf -y 0 -C 1000000 --keep && brokerctl perf -x 0 --drain\n" +
+			"  brokerctl perf --stream -y 0 -C 1000000 -c 1000 --keep && brokerctl perf --stream -x 0 --offset first --drain\n" +
+			"  brokerctl perf -z 10 -y 100 --stream-uri rabbitmq-stream://127.0.0.1  # 100 readers at the end of a stream",
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return runPerf(cmd, o, f) },
 	}
@@ -124,6 +126,11 @@ func addPerfFlags(cmd *cobra.Command, o *perf.Options, f *perfFlags) {
 	s.BoolVarP(&o.Predeclared, "predeclared", "p", o.Predeclared, "use existing queues and bindings, declare and delete nothing")
 	s.BoolVar(&f.durable, "durable", false, "durable queues and exchange (as --persistent)")
 	s.BoolVar(&o.AutoDelete, "auto-delete", o.AutoDelete, "auto-delete queues")
+
+	s.BoolVar(&o.Stream, "stream", o.Stream, "use streams, of which each consumer receives all messages (prefetch 1000)")
+	s.StringArrayVar(&o.StreamURIs, "stream-uri", o.StreamURIs,
+		"publish and consume over the stream protocol at this rabbitmq-stream:// URI, repeatable (confirm 10000, prefetch 10 chunks)")
+	s.StringVar(&o.Offset, "offset", o.Offset, "where consumers of a stream start: first, last or next (next)")
 
 	s.IntVarP(&o.Size, "size", "s", o.Size, "bytes per message")
 	s.BoolVar(&o.Persistent, "persistent", o.Persistent, "persistent messages")

@@ -71,6 +71,7 @@ start_rabbit() {
 		pids+=($!)
 	fi
 	printf '%s\n' "listeners.tcp.default = 127.0.0.1:$2" "${@:3}" >"$work/$1.conf"
+	! grep -qs rabbitmq_stream "$work/plugins" || echo "stream.listeners.tcp.1 = 127.0.0.1:$(($2 - 120))" >>"$work/$1.conf"
 	export RABBITMQ_NODENAME=$1@localhost RABBITMQ_MNESIA_BASE=$work/$1.mnesia RABBITMQ_LOG_BASE=$work/$1.logs RABBITMQ_CONFIG_FILE=$work/$1.conf \
 		RABBITMQ_ENABLED_PLUGINS_FILE=$work/plugins RABBITMQ_DIST_PORT=$(($2 + 2)) RABBITMQ_PID_FILE=$work/$1.pid \
 		RABBITMQ_CONF_ENV_FILE=$work/env RABBITMQ_{SERVER_ADDITIONAL,CTL}_ERL_ARGS="-kernel inet_dist_use_interface {127,0,0,1}"
@@ -85,6 +86,20 @@ start_rabbits() {
 	for i in 1 2 3; do start_rabbit "$1$i" $(($2 + 10 * (i - 1))) "${peers[@]}"; done
 	wait_for "$2" $(($2 + 10)) $(($2 + 20))
 	rabbitmqctl -q await_online_nodes 3 --timeout 60 >&2
+}
+
+# start_nats NAME PORT NODES: the nodes have ports 10 apart, and use the port after each for their links.
+start_nats() {
+	local i at links=() nodes=$3
+	printf '%s\n' "max_pending: 1GB" 'write_deadline: "60s"' >"$work/nats.conf" # it would cut off consumers that are slower than publishers
+	for ((i = 0; i < nodes; i++)); do
+		at=$(($2 + 10 * i))
+		((nodes == 1)) || links=(--cluster_name compare --cluster "nats://127.0.0.1:$((at + 1))"
+			--routes "nats://127.0.0.1:$(($2 + 1)),nats://127.0.0.1:$(($2 + 11)),nats://127.0.0.1:$(($2 + 21))")
+		"$work/nats-server" --config "$work/nats.conf" --addr 127.0.0.1 --port $at --name "n$i" --jetstream --store_dir "$work/$1$i" \
+			"${links[@]}" >"$work/$1$i.log" 2>&1 &
+		pids+=($!)
+	done
 }
 
 # wait_for PORT...: until somebody listens at each.

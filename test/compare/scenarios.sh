@@ -60,7 +60,6 @@ done
 declare -A port=([brokerd]=$brokerd_port [RabbitMQ]=$rabbit_port [nats-server]=$nats_port)
 declare -A roots=() # the pids of the nodes of each broker
 nodes=0             # how many nodes each broker has at present
-printf '%s\n' "max_pending: 1GB" 'write_deadline: "60s"' >"$work/nats.conf" # it would cut off consumers that are slower than publishers
 
 # stop BROKER: kills its nodes and deletes their data.
 stop() {
@@ -77,19 +76,6 @@ stop() {
 	rm -rf "$work/$1-node"*
 }
 
-# start_nats NAME PORT: the nodes have ports 10 apart, and use the port after each for their links.
-start_nats() {
-	local i at links=()
-	for ((i = 0; i < nodes; i++)); do
-		at=$(($2 + 10 * i))
-		((nodes == 1)) || links=(--cluster_name compare --cluster "nats://127.0.0.1:$((at + 1))"
-			--routes "nats://127.0.0.1:$(($2 + 1)),nats://127.0.0.1:$(($2 + 11)),nats://127.0.0.1:$(($2 + 21))")
-		"$work/nats-server" --config "$work/nats.conf" --addr 127.0.0.1 --port $at --name "n$i" --jetstream --store_dir "$work/$1$i" \
-			"${links[@]}" >"$work/$1$i.log" 2>&1 &
-		pids+=($!)
-	done
-}
-
 # start BROKER: an empty one, in the place of the one before.
 start() {
 	local processes=$nodes at=${port[$1]}
@@ -103,7 +89,7 @@ start() {
 		;;
 	RabbitMQ:1) start_rabbit "$1-node" "$at" ;;
 	RabbitMQ:3) start_rabbits "$1-node" "$at" ;;
-	nats-server:*) start_nats "$1-node" "$at" ;;
+	nats-server:*) start_nats "$1-node" "$at" "$nodes" ;;
 	esac
 	roots[$1]=${pids[*]: -processes}
 	wait_for "$at"

@@ -29,6 +29,7 @@ type conn struct {
 	name     string // for messages: what it is and where it goes
 	frameMax uint32
 	channels uint16 // channel-max
+	stream   bool   // it speaks the stream protocol
 
 	blocked *wire.ConnectionBlocked // came during call and was not taken back; nil if none did
 
@@ -59,7 +60,7 @@ func dial(ctx context.Context, e endpoint, name string, read int, frameMax uint3
 	if e.secure != "" {
 		socket = tls.Client(socket, &tls.Config{ServerName: e.secure}) // handshakes on first write
 	}
-	c := &conn{socket: socket, name: name, buf: make([]byte, read)}
+	c := &conn{socket: socket, name: name, stream: e.stream, buf: make([]byte, read)}
 	stop := context.AfterFunc(ctx, func() { _ = socket.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	if err := c.handshake(e, frameMax); err != nil {
@@ -73,6 +74,9 @@ func dial(ctx context.Context, e endpoint, name string, read int, frameMax uint3
 }
 
 func (c *conn) handshake(e endpoint, frameMax uint32) error {
+	if c.stream {
+		return c.streamHandshake(e)
+	}
 	if err := c.send([]byte(wire.ProtocolHeader)); err != nil {
 		return err
 	}

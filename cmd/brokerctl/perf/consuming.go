@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	ws "github.com/brokerd/brokerd/amqp/wirestream"
 )
 
 // consumeAhead is how many basic.consume are sent before the first is answered.
@@ -72,6 +73,9 @@ func openConsuming(ctx context.Context, r *run, first, n int, e endpoint) (*cons
 		k := &consumer{channel: uint16(i + 1)}
 		for _, q := range share(first+i, r.o.Consumers, len(r.topology.queues)) {
 			s := subscription{queue: r.topology.queues[q]}
+			if r.o.Stream {
+				q = max(q, first+i) // see topology.copies
+			}
 			if r.verifier != nil {
 				s.check, s.last = r.verifier.queues[q], make(lastSeen)
 			}
@@ -88,6 +92,9 @@ func openConsuming(ctx context.Context, r *run, first, n int, e endpoint) (*cons
 }
 
 func (k *consumer) open(c *conn, o *Options) error {
+	if c.stream {
+		return nil
+	}
 	if err := c.openChannel(k.channel); err != nil {
 		return err
 	}
@@ -100,11 +107,20 @@ func (k *consumer) open(c *conn, o *Options) error {
 
 // subscribe appends up to n further basic.consume.
 func (b *consuming) subscribe(k *consumer, n int) {
+	if b.c.stream {
+		b.subscribeStream(k)
+		return
+	}
+	var args wire.Table
+	if from := b.run.o.Offset; from != "" {
+		args = args.Set("x-stream-offset", wire.String(from))
+	}
 	for ; n > 0 && k.consumed < len(k.subscriptions); n-- {
 		b.out = wire.AppendMethod(b.out, k.channel, &wire.BasicConsume{
 			Queue:       k.subscriptions[k.consumed].queue,
 			ConsumerTag: strconv.Itoa(k.consumed),
 			NoAck:       b.run.o.AutoAck,
+			Arguments:   args,
 		})
 		k.consumed++
 	}
@@ -165,6 +181,9 @@ func (b *consuming) unlockVerifier() {
 
 // end acknowledges what was received and not acknowledged yet, and closes.
 func (b *consuming) end() error {
+	if b.c.stream {
+		return b.c.request(ws.Close, ws.OK, "OK")
+	}
 	for _, k := range b.consumers {
 		b.acknowledge(k, k.tag)
 	}
@@ -200,6 +219,9 @@ func (b *consuming) account() {
 }
 
 func (b *consuming) frames() error {
+	if b.c.stream {
+		return b.streamFrames()
+	}
 	for {
 		f, ok, err := b.c.next()
 		if err != nil || !ok {

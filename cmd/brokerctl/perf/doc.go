@@ -17,6 +17,9 @@
 // atomic, and latencies go to a few histograms with a lock each; both are updated once for each
 // read or write. Run waits for these goroutines.
 //
+// With [Options].StreamURIs producers and consumers speak RabbitMQ's stream protocol instead
+// (streamproto.go). The streams are still declared and deleted over AMQP.
+//
 // An [Operation] measures round trips instead. Each client is then one goroutine that waits for the
 // broker's answer before it continues.
 //

@@ -46,6 +46,9 @@ func (d *drain) over() (bool, error) {
 	if quiet < 4*drainLook+2*d.r.o.ConsumerDelay {
 		return false, nil
 	}
+	if d.r.o.Stream { // it never empties, so only silence ends a replay
+		return d.expected == 0 && quiet >= 20*drainLook+2*d.r.o.ConsumerDelay, nil
+	}
 	ready, err := d.r.control.ready()
 	if err != nil {
 		return false, err

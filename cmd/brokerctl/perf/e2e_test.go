@@ -16,12 +16,13 @@ import (
 )
 
 // startBroker builds brokerd, runs it on a free port and returns its URI.
-func startBroker(t *testing.T) string {
+func startBroker(t *testing.T, flags ...string) string {
 	t.Helper()
 	dir, address := t.TempDir(), testnet.FreeAddress(t)
 	p := &testproc.Process{
 		Program: filepath.Join(dir, "brokerd"), Args: []string{"--amqp-listen", address, "--data-dir", filepath.Join(dir, "data")}, LogFile: filepath.Join(dir, "log"),
 	}
+	p.Args = append(p.Args, flags...)
 	if err := testproc.Build(t.Context(), "brokerd", p.Program); err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +43,8 @@ func startBroker(t *testing.T) string {
 }
 
 func TestBroker(t *testing.T) {
-	uri := startBroker(t)
+	native := testnet.FreeAddress(t)
+	uri := startBroker(t, "--stream-listen", native)
 	for _, c := range []struct {
 		name     string
 		change   func(o *Options)
@@ -64,6 +66,13 @@ func TestBroker(t *testing.T) {
 		}, 10_000},
 		{"headers", func(o *Options) { o.Exchange, o.ExchangeType, o.Queues, o.Count = "perf.h", "headers", 2, 5_000 }, 5_000},
 		{"large", func(o *Options) { o.Size, o.Count, o.Confirm = 300_000, 200, 10 }, 200},
+		{"streams", func(o *Options) { o.Stream, o.Count, o.Queues, o.Consumers = true, 10_000, 2, 3 }, 15_000},
+		{"stream protocol", func(o *Options) {
+			o.StreamURIs, o.Offset, o.Count, o.Producers, o.Consumers = []string{"rabbitmq-stream://" + native}, "first", 20_000, 2, 3
+		}, 120_000},
+		{"large over the stream protocol", func(o *Options) {
+			o.StreamURIs, o.Size, o.Count, o.Confirm = []string{"rabbitmq-stream://" + native}, 700_000, 20, 4
+		}, 20},
 		{"limited rate", func(o *Options) { o.Rate, o.Count = 10_000, 2_000 }, 2_000},
 		{"auto-delete with arguments", func(o *Options) {
 			o.AutoDelete, o.Count = true, 1_000

@@ -1,6 +1,7 @@
 package perf
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -24,6 +25,13 @@ const (
 type Options struct {
 	// URIs are the brokers, which connections use in turn. The control connection uses the first.
 	URIs []string
+	// Stream makes the queues streams, of which each consumer receives all messages.
+	Stream bool
+	// StreamURIs, if any, replace URIs for producers and consumers, which then speak the stream
+	// protocol, and whose Prefetch counts chunks. They imply Stream.
+	StreamURIs []string
+	// Offset is where the consumers of a stream start: first, last, or next, which is the default.
+	Offset string
 
 	// Operation, if not empty, is what each client repeats, one at a time. Count is then the number
 	// of operations per client, and for OpGet and OpWorker also its share of the backlog.
@@ -127,9 +135,21 @@ func (o *Options) Validate() error {
 		}
 	}
 	check(len(o.URIs) > 0, "at least one URI is needed")
-	for _, u := range o.URIs {
-		_, err := parseURI(u)
+	for i, u := range slices.Concat(o.URIs, o.StreamURIs) {
+		e, err := parseURI(u)
 		check(err == nil, "%v", err)
+		check(err != nil || e.stream == (i >= len(o.URIs)), "URI %q: stream URIs, and no others, start with rabbitmq-stream", redact(u))
+	}
+	check(streamStarts[o.Offset] != 0, "offset %q is none of first, last, next", o.Offset)
+	check(o.Offset == "" || o.usesStreams(), "an offset needs streams")
+	check(!o.usesStreams() || !o.AutoAck && !o.AutoDelete && !o.Purge && o.Operation == "",
+		"auto-ack, auto-delete, purge and scenarios of single operations do not apply to streams")
+	if len(o.StreamURIs) > 0 {
+		check(o.Channels == 1 && o.Exchange == "" && !o.Mandatory && o.MultiAck == 0,
+			"channels, exchange, mandatory and multi-ack do not apply to the stream protocol")
+		check(o.Queues >= 1 && (o.Producers == 0 || o.Producers >= o.Queues) && (o.Consumers == 0 || o.Consumers >= o.Queues),
+			"over the stream protocol each producer and consumer uses one stream, so there must be at least as many as streams")
+		check(o.Size <= maxStreamSize, "size must be at most %d bytes for the stream protocol", maxStreamSize)
 	}
 	check(o.Producers >= 0 && o.Producers <= maxProducers, "producers must be 0 to %d", maxProducers)
 	check(o.Consumers >= 0 && o.Consumers <= maxConsumers, "consumers must be 0 to %d", maxConsumers)
@@ -180,6 +200,19 @@ func (o *Options) Validate() error {
 		check(!op.needsBacklog() || o.Producers == 0 && o.Count > 0, "%s needs a count of messages to fill the queue with, and no producers", op)
 	}
 	return errors.Join(errs...)
+}
+
+func (o *Options) usesStreams() bool { return o.Stream || len(o.StreamURIs) > 0 }
+
+// setStreamDefaults fills in what streams require.
+func (o *Options) setStreamDefaults() {
+	o.Stream, o.Durable = true, true
+	o.QueueArguments = slices.Clone(o.QueueArguments).Set("x-queue-type", wire.String("stream"))
+	if len(o.StreamURIs) > 0 {
+		o.Confirm, o.Prefetch = cmp.Or(o.Confirm, defaultStreamWindow), cmp.Or(o.Prefetch, defaultCredit)
+	} else {
+		o.Prefetch = cmp.Or(o.Prefetch, min(max(defaultStreamPrefetch, o.MultiAck), 65535))
+	}
 }
 
 // callers returns how many clients run the operation.

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	ws "github.com/brokerd/brokerd/amqp/wirestream"
 )
 
 // producer is one publishing channel. The goroutine that has the turn to write on its connection
@@ -12,7 +13,8 @@ type producer struct {
 	id        uint16
 	channel   uint16
 	run       uint8
-	targets   []int // indexes in the topology
+	stream    string // where it publishes over the stream protocol; empty for AMQP
+	targets   []int  // indexes in the topology
 	templates []template
 	count     int64     // messages to publish
 	schedule  *schedule // nil for as fast as possible
@@ -62,6 +64,9 @@ func (p *producer) step(now int64) (t *template, sent int64, id messageID) {
 
 // append appends n messages to b. They count as published from then on.
 func (p *producer) append(b []byte, n, now int64) []byte {
+	if p.stream != "" {
+		return p.appendEntries(b, n, now)
+	}
 	for range n {
 		t, sent, id := p.step(now)
 		b = t.append(b, sent, id)
@@ -125,7 +130,7 @@ func (p *producer) streams(t *topology) []stream {
 		if i < p.next {
 			count++
 		}
-		s = append(s, stream{producer: p.id, queues: t.targets[at].queues, count: count, excused: p.excused[i]})
+		s = append(s, stream{producer: p.id, queues: t.copiesOf(t.targets[at].queues), count: count, excused: p.excused[i]})
 	}
 	return s
 }
@@ -141,6 +146,10 @@ func newProducer(r *run, i int, channel uint16, frameMax uint32) *producer {
 	}
 	for _, at := range p.targets {
 		to := r.topology.targets[at]
+		if len(o.StreamURIs) > 0 {
+			p.stream, p.templates = to.routingKey, []template{newEntryTemplate(o.Size)}
+			break
+		}
 		p.templates = append(p.templates,
 			newTemplate(channel, o.Exchange, to.routingKey, o.Mandatory, r.topology.properties(to), o.Size, frameMax))
 	}
@@ -162,6 +171,9 @@ func (p *producer) start(now int64, o *Options) {
 }
 
 func (p *producer) open(c *conn) error {
+	if c.stream {
+		return c.explain(c.request(ws.DeclarePublisher, uint8(0), "", p.stream))
+	}
 	if err := c.openChannel(p.channel); err != nil {
 		return err
 	}

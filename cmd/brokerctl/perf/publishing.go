@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	ws "github.com/brokerd/brokerd/amqp/wirestream"
 )
 
 const (
@@ -117,7 +118,7 @@ func (b *publishing) publish(stop <-chan struct{}) error {
 				if n == 0 {
 					continue
 				}
-				if size > writeBuffer/2 {
+				if size > writeBuffer/2 && !b.c.stream {
 					if err := b.c.send(p.patch(now)); err != nil {
 						return b.late(err, stop)
 					}
@@ -230,6 +231,9 @@ func (b *publishing) end() error {
 	if err := b.c.socket.SetDeadline(time.Now().Add(settleLimit)); err != nil {
 		return err
 	}
+	if b.c.stream {
+		return b.c.send(streamRequest(ws.Close, ws.OK, "OK"))
+	}
 	return b.c.send(wire.AppendMethod(nil, 0, goodbye()))
 }
 
@@ -246,6 +250,12 @@ func (b *publishing) outstanding() bool {
 // read handles what the broker sends until the connection ends.
 func (b *publishing) read() {
 	defer close(b.closed)
+	if b.c.stream {
+		if err := b.readStream(); err != nil && !b.cut.Load() {
+			b.run.fail(fmt.Errorf("%s: %w", b.c.name, err))
+		}
+		return
+	}
 	var runs []sentRun
 	for {
 		var confirmed, nacked, returned int64

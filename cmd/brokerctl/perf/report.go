@@ -46,26 +46,28 @@ type Report struct {
 
 // ReportOptions are the options that a result depends on.
 type ReportOptions struct {
-	Producers     int     `json:"producers"`
-	Consumers     int     `json:"consumers"`
-	Channels      int     `json:"channels"`
-	Queues        int     `json:"queues"`
-	Exchange      string  `json:"exchange"`
-	ExchangeType  string  `json:"exchange_type"`
-	Size          int     `json:"size"`
-	Persistent    bool    `json:"persistent"`
-	Durable       bool    `json:"durable"`
-	Mandatory     bool    `json:"mandatory"`
-	Confirm       int     `json:"confirm"`
-	Prefetch      int     `json:"prefetch"`
-	MultiAck      int     `json:"multi_ack"`
-	AutoAck       bool    `json:"auto_ack"`
-	Rate          float64 `json:"rate"`
-	Count         int64   `json:"count"`
-	Duration      float64 `json:"duration_s"`
-	Warmup        float64 `json:"warmup_s"`
-	ConsumerDelay float64 `json:"consumer_delay_s"`
-	Verify        bool    `json:"verify"`
+	Producers      int     `json:"producers"`
+	Consumers      int     `json:"consumers"`
+	Channels       int     `json:"channels"`
+	Queues         int     `json:"queues"`
+	Exchange       string  `json:"exchange"`
+	ExchangeType   string  `json:"exchange_type"`
+	Size           int     `json:"size"`
+	Persistent     bool    `json:"persistent"`
+	Durable        bool    `json:"durable"`
+	Mandatory      bool    `json:"mandatory"`
+	Confirm        int     `json:"confirm"`
+	Prefetch       int     `json:"prefetch"`
+	Stream         bool    `json:"stream,omitempty"`
+	StreamProtocol bool    `json:"stream_protocol,omitempty"`
+	MultiAck       int     `json:"multi_ack"`
+	AutoAck        bool    `json:"auto_ack"`
+	Rate           float64 `json:"rate"`
+	Count          int64   `json:"count"`
+	Duration       float64 `json:"duration_s"`
+	Warmup         float64 `json:"warmup_s"`
+	ConsumerDelay  float64 `json:"consumer_delay_s"`
+	Verify         bool    `json:"verify"`
 
 	Operation Operation `json:"operation,omitempty"`
 }
@@ -171,7 +173,7 @@ func newReport(o *Options, s summary) *Report {
 			ExchangeType: o.ExchangeType, Size: o.Size, Persistent: o.Persistent, Durable: o.Durable, Mandatory: o.Mandatory,
 			Confirm: o.Confirm, Prefetch: o.Prefetch, MultiAck: o.MultiAck, AutoAck: o.AutoAck, Rate: o.Rate, Count: o.Count,
 			Duration: o.Duration.Seconds(), Warmup: o.Warmup.Seconds(), ConsumerDelay: o.ConsumerDelay.Seconds(), Verify: o.Verify,
-			Operation: o.Operation,
+			Operation: o.Operation, Stream: o.Stream, StreamProtocol: len(o.StreamURIs) > 0,
 		},
 		Published:      newFlow(t.published, t.lastPublished-s.start, s.intervals, func(i Interval) float64 { return i.Published }),
 		Confirmed:      newFlow(t.confirmed, t.lastConfirmed-s.start, s.intervals, func(i Interval) float64 { return i.Confirmed }),

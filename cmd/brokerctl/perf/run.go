@@ -43,6 +43,9 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
+	if o.usesStreams() {
+		o.setStreamDefaults()
+	}
 	r := &run{
 		o:        &o,
 		topology: newTopology(&o),
@@ -53,10 +56,10 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		failed:   make(chan error, 1),
 	}
 	if o.Verify {
-		r.verifier = newVerifier(r.tag, o.Producers == 0, r.topology.queues)
+		r.verifier = newVerifier(r.tag, o.Producers == 0, r.topology.copies())
 	}
 	var endpoints []endpoint
-	for _, u := range o.URIs {
+	for _, u := range slices.Concat(o.URIs, o.StreamURIs) {
 		e, err := parseURI(u)
 		if err != nil {
 			return nil, err
@@ -72,6 +75,9 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if r.control, err = newControl(c, r.topology); err != nil {
 		c.socket.Close()
 		return nil, err
+	}
+	if len(o.StreamURIs) > 0 {
+		endpoints = endpoints[len(o.URIs):]
 	}
 	report, err := (*Report)(nil), r.control.setUp()
 	if err == nil {

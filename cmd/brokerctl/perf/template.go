@@ -17,19 +17,25 @@ type template struct {
 func newTemplate(channel uint16, exchange, routingKey string, mandatory bool, p *wire.Properties, size int, frameMax uint32) template {
 	frames := wire.AppendPublish(nil, channel, exchange, routingKey, mandatory)
 	frames = wire.AppendContentHeader(frames, channel, wire.ClassBasic, uint64(size), p.Append(nil))
-	t := template{stamp: len(frames) + wire.FrameHeaderLen}
+	t, body := newBody(size)
+	t.stamp = len(frames) + wire.FrameHeaderLen
+	t.frames = slices.Clip(wire.AppendBody(frames, channel, body, frameMax))
+	return t
+}
+
+// newBody returns a body, and a template that knows its room for the stamp.
+func newBody(size int) (t template, body []byte) {
 	switch {
 	case size >= stampLen:
 		t.room = stampLen
 	case size >= timeLen:
 		t.room = timeLen
 	}
-	body := make([]byte, size)
+	body = make([]byte, size)
 	for i := range body {
 		body[i] = 'a' + byte(i%26)
 	}
-	t.frames = slices.Clip(wire.AppendBody(frames, channel, body, frameMax))
-	return t
+	return t, body
 }
 
 // append appends the message with its stamp to b.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -73,6 +74,27 @@ func share(i, members, n int) []int {
 		s = append(s, i)
 	}
 	return s
+}
+
+// copies names the places at which each message of a queue must arrive once. They are the queues,
+// followed by the consumers of streams beyond the first of each. Copy i is of queue i modulo Queues.
+func (t *topology) copies() []string {
+	names := slices.Clone(t.queues)
+	for i := len(names); t.o.Stream && i < t.o.Consumers; i++ {
+		names = append(names, fmt.Sprintf("%s at consumer %d", t.queues[i%len(t.queues)], i))
+	}
+	return names
+}
+
+// copiesOf returns the indexes of the copies of some queues.
+func (t *topology) copiesOf(queues []int) (copies []int) {
+	if !t.o.Stream {
+		return queues
+	}
+	for _, q := range queues {
+		copies = append(copies, share(q, len(t.queues), max(len(t.queues), t.o.Consumers))...)
+	}
+	return copies
 }
 
 func (t *topology) properties(to target) *wire.Properties {

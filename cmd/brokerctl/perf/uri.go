@@ -16,9 +16,13 @@ type endpoint struct {
 	vhost          string
 	secure         string        // the name that the certificate must have; empty: no TLS
 	delay          time.Duration // of the line to it, each way
+	stream         bool          // it speaks the stream protocol
 }
 
-// parseURI parses amqp[s]://[user:password@]host[:port][/vhost]. As in client libraries, the path
+// usualPorts holds the schemes of URIs.
+var usualPorts = map[string]string{"amqp": "5672", "amqps": "5671", "rabbitmq-stream": "5552", "rabbitmq-stream+tls": "5551"}
+
+// parseURI parses scheme://[user:password@]host[:port][/vhost]. As in client libraries, the path
 // "/" means the virtual host "/". TLS uses the system's roots. Query parameters are refused.
 func parseURI(s string) (endpoint, error) {
 	u, err := url.Parse(s)
@@ -26,20 +30,18 @@ func parseURI(s string) (endpoint, error) {
 		return endpoint{}, fmt.Errorf("malformed URI %q: %w", redact(s), err.(*url.Error).Err)
 	}
 	switch {
-	case u.Scheme != "amqp" && u.Scheme != "amqps":
-		return endpoint{}, fmt.Errorf("URI %q starts with neither amqp:// nor amqps://", u.Redacted())
+	case usualPorts[u.Scheme] == "":
+		return endpoint{}, fmt.Errorf("URI %q starts with neither amqp:// nor amqps://, nor rabbitmq-stream[+tls]://", u.Redacted())
 	case u.Hostname() == "":
 		return endpoint{}, fmt.Errorf("URI %q has no host", u.Redacted())
 	case u.RawQuery != "":
 		return endpoint{}, fmt.Errorf("URI %q: query parameters are not supported", u.Redacted())
 	}
-	e := endpoint{user: "guest", password: "guest"}
-	usual := "5672"
-	if u.Scheme == "amqps" {
+	e := endpoint{user: "guest", password: "guest", stream: !strings.HasPrefix(u.Scheme, "amqp")}
+	if u.Scheme == "amqps" || strings.HasSuffix(u.Scheme, "+tls") {
 		e.secure = u.Hostname()
-		usual = "5671"
 	}
-	e.address = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), usual))
+	e.address = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), usualPorts[u.Scheme]))
 	if u.User != nil {
 		e.user = u.User.Username()
 		e.password, _ = u.User.Password()

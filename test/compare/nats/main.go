@@ -24,6 +24,7 @@ type load struct {
 	consumers int
 	fanout    bool // all consumers get the messages of the only producer
 	size      int
+	window    int
 	rate      float64 // of each producer, 0: as fast as possible
 	warmup    time.Duration
 	duration  time.Duration
@@ -38,6 +39,7 @@ func main() {
 	flag.IntVar(&l.consumers, "consumers", 1, "connections that consume")
 	flag.BoolVar(&l.fanout, "fanout", false, "all consumers get all messages")
 	flag.IntVar(&l.size, "size", 16, "`bytes` of a message")
+	flag.IntVar(&l.window, "window", 1000, "unconfirmed `messages`, and unacknowledged ones")
 	flag.Float64Var(&l.rate, "rate", 0, "`messages` a second and producer")
 	flag.DurationVar(&l.warmup, "warmup", 0, "`time` that does not count")
 	flag.DurationVar(&l.duration, "duration", 5*time.Second, "`time` that counts")

@@ -10,10 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-const (
-	window  = 1000 // unconfirmed messages, and unacknowledged ones
-	ackEach = 100  // messages
-)
+const ackEach = 100 // messages
 
 func stream(i int) string { return fmt.Sprint("compare-", i) }
 
@@ -22,7 +19,7 @@ func (l *load) open() (jetstream.JetStream, error) {
 	if err != nil {
 		return nil, err
 	}
-	return jetstream.New(c, jetstream.WithPublishAsyncMaxPending(window))
+	return jetstream.New(c, jetstream.WithPublishAsyncMaxPending(l.window))
 }
 
 // connectStream makes stream i, without the messages of an earlier run. A cluster that has just
@@ -64,7 +61,7 @@ func (l *load) consumeStream(ctx context.Context, i int, m *meter) error {
 	if err != nil {
 		return err
 	}
-	c, err := js.CreateConsumer(ctx, stream(i), jetstream.ConsumerConfig{Durable: "one", AckPolicy: jetstream.AckAllPolicy, MaxAckPending: window})
+	c, err := js.CreateConsumer(ctx, stream(i), jetstream.ConsumerConfig{Durable: "one", AckPolicy: jetstream.AckAllPolicy, MaxAckPending: l.window})
 	if err != nil {
 		return err
 	}
@@ -74,6 +71,6 @@ func (l *load) consumeStream(ctx context.Context, i int, m *meter) error {
 		if n++; n%ackEach == 0 {
 			_ = g.Ack() // what it does not reach comes again, which the rate shows
 		}
-	}, jetstream.PullMaxMessages(window))
+	}, jetstream.PullMaxMessages(l.window))
 	return err
 }
