@@ -113,7 +113,7 @@ var groups = [][]conformanceCase{
 	channelTraces, frameTraces,
 	ownershipCases, expiryCases, handshakeCases, loginCases, tuneCases, waitingCases, frameCases, policyCases, permissionCases,
 	limitCases, exchangeCases, hashCases, delayedCases, repetitionCases, watchCases, declareCases, deadLetterCases, publishCases,
-	consumeCases, alarmCases, restartCases, laterCases,
+	consumeCases, alarmCases, restartCases, laterCases, streamCases,
 }
 
 func allCases() (all []conformanceCase) {
@@ -152,7 +152,9 @@ func playOn(t *testing.T, spec *nodeSpec, cases []conformanceCase) {
 	known := readList(t, list)
 	if spec.quorum {
 		maps.Copy(known, readList(t, "quorum.txt"))
-		cases = slices.DeleteFunc(slices.Clone(cases), func(c conformanceCase) bool { return !c.script.declaresQueue() })
+		cases = slices.DeleteFunc(slices.Clone(cases), func(c conformanceCase) bool {
+			return !c.script.declaresQueue() || strings.HasPrefix(c.id, "S18.") // those are about streams
+		})
 	}
 	if len(cases) == 0 {
 		return
