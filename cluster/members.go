@@ -2,9 +2,12 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
@@ -68,6 +71,11 @@ func (b *Broker) changeMembers(ctx context.Context, def *meta.ReplicaGroup, g Ch
 	if g.Members = members; leave {
 		g.Along = nil
 	}
+	if leave && def.Streams && !c.DryRun {
+		if leave, err = b.separate(ctx, groups.ErrCannotChange, def, g.Queues); err != nil {
+			return []ChangedMembers{{Queues: g.Queues, Members: def.Members, Err: err}}
+		}
+	}
 	switch {
 	case c.DryRun:
 	case leave:
@@ -106,13 +114,49 @@ func leavesGroup(s *meta.State, def, next *meta.ReplicaGroup, n int) bool {
 		return false
 	case n < s.QueuesInGroup(def.ID):
 		return true
+	case def.Streams: // a group costs less than the copy of a stream
+		return false
 	}
 	for g := range s.ReplicaGroups() {
-		if g.Preferred == next.Preferred && g.Size == next.Size && g.Streams == def.Streams && slices.Equal(g.Members, next.Members) {
+		if g.Preferred == next.Preferred && g.Size == next.Size && !g.Streams && slices.Equal(g.Members, next.Members) {
 			return n == 1
 		}
 	}
 	return false
+}
+
+// regroupCost is the fixed cost of moving a stream to another group, in bytes copied.
+const regroupCost = 4 << 20
+
+// separate prepares a change of some streams of the group def. Leaving a group means being copied,
+// so the smaller side leaves. If that is the selected streams, separate only reports it. Otherwise
+// it moves the others to a group with the same members and leader, and def itself can change.
+// Refusals wrap what.
+func (b *Broker) separate(ctx context.Context, what error, def *meta.ReplicaGroup, selected []*meta.Queue) (leave bool, err error) {
+	var others []*meta.Queue
+	for q := range b.State().AllQueues() {
+		if q.Group == def.ID && !slices.ContainsFunc(selected, func(s *meta.Queue) bool { return s.ID == q.ID }) {
+			others = append(others, q)
+		}
+	}
+	var saved int64 // by moving the others instead
+	for i, q := range slices.Concat(selected, others) {
+		a, err := b.CallStream(q, stream.Request{Op: stream.OpStats})
+		if err != nil && !errors.Is(err, queue.ErrGone) {
+			return false, &groups.Refusal{What: what, Reason: fmt.Sprintf("stream '%s' has no leader", q.Name), Later: true}
+		}
+		if cost := regroupCost + a.Stats.Bytes; i < len(selected) {
+			saved += cost
+		} else if saved -= cost; saved < regroupCost {
+			return true, nil
+		}
+	}
+	for _, q := range others {
+		if err := b.leaders.Regroup(ctx, what, q, def, def); err != nil && !errors.Is(err, meta.ErrNoQueue) {
+			return false, err
+		}
+	}
+	return false, nil
 }
 
 // regroup moves queues, one at a time, from the group def to a group like next.
@@ -139,6 +183,11 @@ func (b *Broker) PreferLeader(ctx context.Context, q *meta.Queue, def *meta.Repl
 	}
 	if err := b.leaders.Replicas().CheckMembers(def, def.Members); err != nil {
 		return false, groups.Refuse(groups.ErrCannotHandOver, err)
+	}
+	if def.Streams {
+		if leave, err := b.separate(ctx, groups.ErrCannotHandOver, def, []*meta.Queue{q}); !leave {
+			return false, err
+		}
 	}
 	return true, b.leaders.Regroup(ctx, groups.ErrCannotHandOver, q, def, next)
 }

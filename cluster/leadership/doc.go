@@ -9,7 +9,8 @@
 // [Leaders.MoveQueue] changes it, and [Leaders.Drain], [Leaders.Leave] and [Leaders.Rebalance] move
 // many queues. For a quorum queue the metadata names a Raft group, which elects the leader (package
 // groups). [Leaders.Convert] turns a classic queue into a quorum queue, [Leaders.Return] does the
-// reverse, and [Leaders.Regroup] moves a queue between groups.
+// reverse, and [Leaders.Regroup] moves a queue between groups. A stream is led like a quorum queue,
+// but cannot be converted.
 //
 // Package cluster creates Leaders, reports metadata changes to it, and builds the engines
 // (Options.NewEngine). This package knows nothing of queue arguments, bindings, permissions or

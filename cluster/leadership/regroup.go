@@ -18,10 +18,13 @@ const leaderTime = 10 * time.Second
 // leader of want. It creates that group if needed and waits until the queue is there. Clients keep
 // using the queue; see groups.Groups.Take. Errors are meta.ErrNoQueue and refusals that wrap what.
 func (l *Leaders) Regroup(ctx context.Context, what error, q *meta.Queue, from, want *meta.ReplicaGroup) error {
+	declare := meta.DeclareReplicaGroup{Members: want.Members, Preferred: want.Preferred, Size: want.Size, Exact: true}
+	if from.Streams { // want may equal from
+		declare.Streams, declare.Except = true, from.ID
+	}
 	return l.IntoGroup(func() (uint64, error) {
 		proposing, cancel := context.WithTimeout(ctx, l.opts.CommitTimeout)
-		r, err := l.cluster.Meta().Propose(proposing, meta.DeclareReplicaGroup{Members: want.Members, Preferred: want.Preferred, Size: want.Size,
-			Streams: from.Streams, Exact: true})
+		r, err := l.cluster.Meta().Propose(proposing, declare)
 		cancel()
 		if err != nil {
 			return 0, groups.Refuse(what, err)

@@ -161,7 +161,7 @@ func (c SettlePolicies) encode() *metav1.Command {
 }
 
 func (c DeclareReplicaGroup) encode() *metav1.Command {
-	g := ReplicaGroup{Members: c.Members, Preferred: c.Preferred, Size: c.Size, Streams: c.Streams}
+	g := ReplicaGroup{ID: c.Except, Members: c.Members, Preferred: c.Preferred, Size: c.Size, Streams: c.Streams}
 	if c.Exact {
 		return &metav1.Command{Kind: &metav1.Command_DeclareExactReplicaGroup{DeclareExactReplicaGroup: g.encode()}}
 	}
@@ -259,7 +259,7 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 		return DeclareReplicaGroup{Members: g.Members, Preferred: g.Preferred, Size: g.Size, Streams: g.Streams}, nil
 	case *metav1.Command_DeclareExactReplicaGroup:
 		g := decodeReplicaGroup(k.DeclareExactReplicaGroup)
-		return DeclareReplicaGroup{Members: g.Members, Preferred: g.Preferred, Size: g.Size, Streams: g.Streams, Exact: true}, nil
+		return DeclareReplicaGroup{Members: g.Members, Preferred: g.Preferred, Size: g.Size, Streams: g.Streams, Exact: true, Except: g.ID}, nil
 	case *metav1.Command_DropReplicaGroup:
 		return DropReplicaGroup{ID: k.DropReplicaGroup}, nil
 	case *metav1.Command_RegroupQueue:

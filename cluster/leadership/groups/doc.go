@@ -1,4 +1,4 @@
-// Package groups runs the quorum queues of a node.
+// Package groups runs the quorum queues and streams of a node.
 //
 // Quorum queues do not each have their own Raft instance. Several share a group: one Raft log, with
 // one set of members and one leader. Package replica implements a single member. [Groups] opens
@@ -6,6 +6,9 @@
 // damaged copies, and starts an election as soon as no member can reach a leader. Package
 // leadership creates Groups, and the admin API uses it to inspect and change members. It never
 // looks inside messages.
+//
+// Streams have groups apart from those of quorum queues, and engines of another type ([Engine]).
+// Otherwise, what this package says of quorum queues holds for them too.
 //
 // # Leaders
 //
