@@ -24,6 +24,7 @@ var (
 	seed     = flag.Uint64("seed", 0, "seed of the first round, 0 for a new one; the others count up from it")
 	only     = flag.String("faults", "", "kinds of faults for TestChaos, separated by commas; default: all")
 	quorum   = flag.Bool("quorum", false, "TestChaos uses quorum queues alone for messages")
+	streamed = flag.Bool("streams", false, "TestChaos uses streams: alone, or with -quorum beside quorum queues")
 	planted  = flag.Duration("planted", 15*time.Second, "length of the rounds that must find a planted bug")
 	program  = flag.String("brokerd", "", "the program for TestChaos; default: it is built")
 	race     = flag.Bool("race-brokerd", false, "build brokerd with the race detector")
@@ -62,7 +63,7 @@ func firstSeed() uint64 {
 func chosenFaults(t *testing.T) (kinds []FaultKind) {
 	t.Helper()
 	all := AllFaults()
-	if *quorum {
+	if *quorum || *streamed {
 		all = append(all, DiskFaults()...)
 	}
 	if *only == "" {
@@ -112,7 +113,7 @@ func TestChaos(t *testing.T) {
 			break
 		}
 		tag := ""
-		if s%2 == 1 && *program == "" {
+		if (s%2 == 1 || *streamed) && *program == "" {
 			tag = "compact_often,short_log"
 		}
 		if tag == "" && *program != "" {
@@ -127,7 +128,7 @@ func TestChaos(t *testing.T) {
 		}
 		o := Options{
 			Program: programs[tag], Dir: filepath.Join(dir, fmt.Sprintf("seed-%d", s)), Seed: s, Length: min(left, *length), Faults: kinds,
-			QuorumOnly: *quorum,
+			QuorumOnly: *quorum, Streams: *streamed,
 		}
 		left -= o.Length
 		rounds++
@@ -169,15 +170,17 @@ func TestFindsPlanted(t *testing.T) {
 	const plantedRounds = 8
 	for _, bug := range []struct {
 		tag    string
-		quorum bool // as in Options
+		uses   string // "quorum" or "streams", as the flags; "" for all queues
 		faults []FaultKind
 		rules  []string // one of them must be broken
 	}{
-		{"fault_confirm_early", false, []FaultKind{Kill, KillAll}, []string{"lost"}},
-		{"fault_apply_early", false, AllFaults(), []string{"names"}},
-		{"fault_commit_early", true, []FaultKind{Isolate, Strand}, []string{"lost"}},
+		{"fault_confirm_early", "", []FaultKind{Kill, KillAll}, []string{"lost"}},
+		{"fault_apply_early", "", AllFaults(), []string{"names"}},
+		{"fault_commit_early", "quorum", []FaultKind{Isolate, Strand}, []string{"lost"}},
+		{"fault_commit_early", "streams", []FaultKind{Isolate, Strand}, []string{"lost", "changed"}},
+		{"fault_resume_at_end", "streams", []FaultKind{Isolate}, []string{"gap"}},
 	} {
-		t.Run(bug.tag, func(t *testing.T) {
+		t.Run(strings.TrimSpace(bug.tag+" "+bug.uses), func(t *testing.T) {
 			dir := directory(t)
 			if err := os.MkdirAll(dir, 0o750); err != nil {
 				t.Fatal(err)
@@ -189,7 +192,7 @@ func TestFindsPlanted(t *testing.T) {
 			first := firstSeed()
 			for s := first; s < first+plantedRounds; s++ { // the faults of a round may spare the node with the bug
 				report, err := runRound(t, Options{Program: program, Dir: filepath.Join(dir, fmt.Sprint("round-", s)), Seed: s, Length: *planted,
-					Faults: bug.faults, QuorumOnly: bug.quorum}, true)
+					Faults: bug.faults, QuorumOnly: bug.uses == "quorum", Streams: bug.uses == "streams"}, true)
 				if err != nil {
 					t.Fatal(err)
 				}

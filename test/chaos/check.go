@@ -10,7 +10,7 @@ import (
 
 // Violation is a contract that was not kept.
 type Violation struct {
-	Rule   string // "lost", "foreign", "duplicate", "unmarked", "again", "order", "single", "names", "lingering", "phantom", "interrupted" or "process"
+	Rule   string // "lost", "foreign", "duplicate", "unmarked", "again", "gap", "changed", "order", "single", "names", "lingering", "phantom", "interrupted" or "process"
 	Detail string
 }
 
@@ -62,6 +62,7 @@ func Check(ops []Op, nodes int) Verdict {
 	c := newChecker(ops, nodes)
 	c.checkProcesses()
 	c.checkMessages()
+	c.checkStreams()
 	c.checkInterrupts()
 	if !c.replaced {
 		c.checkNames()
@@ -165,6 +166,9 @@ func (op *Op) line() string {
 	s := fmt.Sprintf("%9.4f - %9.4f  node %d  %-16s %-8s %s", seconds(op.Start), seconds(op.End), op.Node, op.Kind, op.Outcome, op.Client)
 	if op.Message != "" {
 		s += " " + op.Message
+	}
+	if op.Kind == Read {
+		s += fmt.Sprint(" at ", op.Offset)
 	}
 	if op.Error != "" {
 		s += " (" + op.Error + ")"

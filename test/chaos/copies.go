@@ -24,11 +24,8 @@ func awaitHealth(ctx context.Context, nodes []*node, queues []string, level bool
 	ctx, cancel := context.WithTimeout(ctx, healTime)
 	defer cancel()
 	for _, n := range nodes {
-		err := until(ctx, func() (Outcome, error) {
-			if err := n.ask(func(conn *grpc.ClientConn) error { return diagnose(ctx, conn, level) }); err != nil {
-				return Fail, err
-			}
-			return OK, nil
+		err := retry(ctx, func() error {
+			return n.ask(func(conn *grpc.ClientConn) error { return diagnose(ctx, conn, level) })
 		})
 		if err != nil {
 			return fmt.Errorf("node %d is not healthy: %w", n.index, err)
@@ -68,7 +65,7 @@ func copied(ctx context.Context, conn *grpc.ClientConn, name string, level bool)
 	if err != nil {
 		return Fail, err
 	}
-	if q.GetQueue().GetType() != "quorum" {
+	if q.GetQueue().GetType() == "classic" {
 		return OK, nil
 	}
 	list, err := adminv1.NewMemberServiceClient(conn).ListMembers(ctx, &adminv1.ListMembersRequest{Vhost: "/", Name: name})

@@ -14,6 +14,7 @@
 //	-seed 7 -duration 50s        repeat the faults of an earlier round
 //	-faults move,kill            only these kinds of faults
 //	-quorum                      only quorum queues; nodes also lose or damage their files
+//	-streams                     likewise with streams; with -quorum, both
 //
 // [NewPlan] derives the schedule of faults from a seed. [Run] runs a round and writes its history,
 // one [Op] per line of JSON, next to the nodes' logs. [Check] needs only a history, so it also
@@ -21,7 +22,8 @@
 //
 // Rounds with odd seeds build the broker with two tags that make rare paths common. With
 // compact_often, a node needs a metadata snapshot after a short absence. With short_log, quorum
-// queues soon move messages from the Raft log to the message store.
+// queues soon move messages from the Raft log to the message store. Rounds with streams always use
+// these tags, so that segments are written, copied and deleted.
 //
 // # What is checked
 //
@@ -42,6 +44,14 @@
 // Quorum queues also keep transient messages. Their clients do not notice faults of other nodes:
 // they get no nack, and keep their consumers and channels.
 //
+// Streams are written and read over both protocols, through all nodes. At the end each member leads
+// each stream in turn, and its copy is read:
+//   - An offset has one message for all readers, and a message has one offset, although named
+//     publishers repeat theirs.
+//   - A message that was confirmed or read is never lost, except by retention.
+//   - A reader gets consecutive offsets. An offset that the broker keeps is never ahead of it.
+//   - A confirmed message precedes the later ones of its writer, and all that follow its confirm.
+//
 // Operations on each queue, exchange and binding are linearizable (checked with porcupine). At the
 // end, every node is asked about each of them. An operation with an unknown outcome may take effect
 // at any later time, or never. A node that is or just was partitioned may still report a deleted
@@ -56,10 +66,11 @@
 //
 // # Planted bugs
 //
-// Three build tags add bugs that the checker must detect (TestFindsPlanted):
+// Four build tags add bugs that the checker must detect (TestFindsPlanted):
 //   - fault_confirm_early (store) confirms a message before writing it.
 //   - fault_apply_early (cluster/meta) answers a declaration before committing it.
 //   - fault_commit_early (cluster/replica) completes an operation before a majority has it.
+//   - fault_resume_at_end (cluster/leadership/handle) lets a reader skip ahead after a failover.
 //
 // Other planted bugs, such as a forgotten vote, matter only in moments that a round seldom hits.
 // The tests of cluster/replica find those.

@@ -140,7 +140,7 @@ func (e *finalCheck) drainPart(ctx context.Context, node int) error {
 	s := e.sessions[node]
 	var queues []string
 	for _, name := range e.stable {
-		if !strings.HasPrefix(name, boundPrefix) { // those hold what came from looking for bindings
+		if !strings.HasPrefix(name, boundPrefix) && !streams[name].Stream { // the former hold what came from looking for bindings
 			queues = append(queues, name)
 		}
 	}

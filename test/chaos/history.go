@@ -28,6 +28,8 @@ const (
 	LookBinding     Kind = "look-binding" // a mandatory publish, which is returned when nothing is bound
 	Publish         Kind = "publish"      // mandatory, with confirm
 	Deliver         Kind = "deliver"
+	Append          Kind = "append"    // Publish to a stream
+	Read            Kind = "read"      // Deliver from a stream
 	Interrupt       Kind = "interrupt" // the broker cancels a consumer, or closes the channel of a client for a queue's sake
 	Leave           Kind = "leave"     // the end of the connection that an exclusive queue belongs to
 	MoveQueue       Kind = "move-queue"
@@ -66,7 +68,9 @@ func (s Settled) consumed() bool { return s == Acked || s == Committed }
 // Traits are what the declaration of a queue says. The zero Traits are those of a plain durable
 // queue.
 type Traits struct {
-	Quorum     bool          `json:"quorum,omitempty"`     // on a majority of the nodes
+	Quorum     bool          `json:"quorum,omitempty"` // on a majority of the nodes
+	Stream     bool          `json:"stream,omitempty"`
+	MaxBytes   int           `json:"max_bytes,omitempty"`
 	Letters    string        `json:"letters,omitempty"`    // queue that gets what consumers reject, and what is given up otherwise
 	Single     bool          `json:"single,omitempty"`     // one consumer is active at a time
 	Priorities int           `json:"priorities,omitempty"` // greatest priority
@@ -87,9 +91,10 @@ type Op struct {
 	To     string  `json:"to,omitempty"`     // name of the node that a queue moves to
 
 	Message     string  `json:"message,omitempty"` // "channel of the publisher/serial number"
+	Offset      uint64  `json:"offset,omitempty"`  // of Read
 	Priority    uint8   `json:"priority,omitempty"`
-	Transient   bool    `json:"transient,omitempty"` // the message goes with the process that has it
-	Redelivered bool    `json:"redelivered,omitempty"`
+	Transient   bool    `json:"transient,omitempty"`   // the message goes with the process that has it
+	Redelivered bool    `json:"redelivered,omitempty"` // of Read: the first after a stored offset
 	Settled     Settled `json:"settled,omitempty"`
 
 	Fault *Fault `json:"fault,omitempty"`

@@ -7,9 +7,10 @@ import (
 	"time"
 )
 
+// isQuorum reports whether a queue is replicated. Clients of streams are promised the same.
 func (c *checker) isQuorum(queue string) bool {
 	t := c.traits[queue]
-	return t != nil && t.Quorum
+	return t != nil && (t.Quorum || t.Stream)
 }
 
 // checkInterrupts looks for clients of quorum queues that were told of a fault: by a nack, the end
@@ -18,7 +19,7 @@ func (c *checker) isQuorum(queue string) bool {
 func (c *checker) checkInterrupts() {
 	for i := range c.ops {
 		op := &c.ops[i]
-		if op.Outcome != Fail || op.Kind != Publish && op.Kind != Interrupt || !c.isQuorum(op.Name) || c.left(op) {
+		if op.Outcome != Fail || op.Kind != Publish && op.Kind != Append && op.Kind != Interrupt || !c.isQuorum(op.Name) || c.left(op) {
 			continue
 		}
 		// Others may have got what a client held when its node did not say so in time. Then its

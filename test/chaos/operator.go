@@ -51,7 +51,7 @@ func (n *nemesis) operate(ctx context.Context, f Fault) {
 		}
 	case Convert:
 		// Clients of those that were declared as quorum queues are promised more.
-		queues := slices.DeleteFunc(slices.Clone(n.stable), func(name string) bool { return strings.Contains(name, quorumMark) })
+		queues := slices.DeleteFunc(slices.Clone(n.stable), replicated)
 		rng := rand.New(rand.NewPCG(uint64(f.At), uint64(f.For)))
 		for ctx.Err() == nil && len(queues) > 0 {
 			if !n.convert(ctx, rng, queues[rng.IntN(len(queues))]) {
@@ -74,6 +74,9 @@ func (n *nemesis) operate(ctx context.Context, f Fault) {
 	}
 }
 
+// replicated reports whether a queue was declared as a quorum queue or a stream.
+func replicated(name string) bool { return strings.Contains(name, quorumMark) || streams[name].Stream }
+
 // move moves one queue and records that. It returns whether the queue has moved.
 func (n *nemesis) move(ctx context.Context, rng *rand.Rand) bool {
 	queue := n.stable[rng.IntN(len(n.stable))]
@@ -88,7 +91,7 @@ func (n *nemesis) move(ctx context.Context, rng *rand.Rand) bool {
 		ctx = short
 	}
 	op := Op{Client: "operator", Node: asked.index, Kind: MoveQueue, Name: queue, To: to.name(), Start: n.history.Now(), Outcome: OK}
-	if strings.Contains(queue, quorumMark) {
+	if replicated(queue) {
 		op.Kind = TransferQueue
 	}
 	err := asked.ask(func(conn *grpc.ClientConn) error {

@@ -3,6 +3,7 @@
 package chaos
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -12,9 +13,10 @@ import (
 
 // publisher sends messages to the queues of all nodes.
 type publisher struct {
-	w   *workers
-	s   *session
-	rng *rand.Rand
+	w    *workers
+	s    *session
+	rng  *rand.Rand
+	next func(*rand.Rand) Op // chooses a message
 }
 
 func (p *publisher) run() { p.w.onChannels(p.s, p.work) }
@@ -28,7 +30,7 @@ func (p *publisher) work(ch *amqp.Channel) {
 	defer f.finish()
 	for p.w.going() {
 		for range 1 + p.rng.IntN(publishBurst) {
-			if !f.publish(p.w.message(p.rng)) {
+			if !f.publish(p.next(p.rng)) {
 				return
 			}
 		}
@@ -77,7 +79,7 @@ func (f *flow) publish(m Op) bool {
 	}
 	f.serial++
 	op := &m
-	op.Client, op.Node, op.Kind, op.Message = f.client, f.s.node.index, Publish, messageID(f.client, f.serial)
+	op.Client, op.Node, op.Kind, op.Message = f.client, f.s.node.index, cmp.Or(m.Kind, Publish), messageID(f.client, f.serial)
 	op.Start, op.Outcome = f.s.history.Now(), Unknown
 	f.mu.Lock()
 	f.outstanding[f.ch.GetNextPublishSeqNo()] = op

@@ -36,6 +36,9 @@ func NewReport(p Plan, ops []Op, v Verdict) *Report {
 		if op.Outcome != OK {
 			continue
 		}
+		if op.Kind == Append {
+			successes["messages to "+op.Name] = append(successes["messages to "+op.Name], op.End)
+		}
 		switch nameActions[op.Kind].verb {
 		case look:
 			if op.Kind == Publish && strings.HasPrefix(op.Name, consumedPrefix) {
@@ -71,7 +74,7 @@ func (r *Report) String() string {
 		fmt.Fprintf(&b, " %s %d", kind, r.Faults[kind])
 	}
 	v := &r.Verdict
-	fmt.Fprintf(&b, "\nmessages: %d confirmed, %d of them consumed, %d gone with their queue or process\n", v.Confirmed, v.Consumed, v.Excused)
+	fmt.Fprintf(&b, "\nmessages: %d confirmed, %d of them consumed, %d gone with their queue or process, or by retention\n", v.Confirmed, v.Consumed, v.Excused)
 	fmt.Fprintf(&b, "names: %d checked, %d undecided\n", v.Names, len(v.Undecided))
 	fmt.Fprintf(&b, "error lines in the logs: %d\n", r.ErrorLines)
 	for _, what := range sorted(r.Gaps) {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -27,8 +28,13 @@ type Options struct {
 	Faults  []FaultKind   // nil for all
 	// QuorumOnly has clients use quorum queues alone for messages.
 	QuorumOnly bool
-	Log        func(string) // progress, for people; nil for none
+	// Streams has clients use streams: beside quorum queues with QuorumOnly, and otherwise alone.
+	Streams bool
+	Log     func(string) // progress, for people; nil for none
 }
+
+// usesQueues reports whether clients use queues that are not streams.
+func (o *Options) usesQueues() bool { return !o.Streams || o.QuorumOnly }
 
 // Files of a round in its directory, beside the logs and data of the nodes.
 const (
@@ -98,7 +104,7 @@ func Run(ctx context.Context, o Options) (report *Report, err error) {
 
 // prepare lays out the cluster without starting it.
 func (r *round) prepare() error {
-	addresses, err := testnet.FreeAddresses(2 * Nodes)
+	addresses, err := testnet.FreeAddresses(3 * Nodes)
 	if err != nil {
 		return err
 	}
@@ -106,6 +112,9 @@ func (r *round) prepare() error {
 	var initial []string
 	for i := range Nodes {
 		n := newNode(i, r.opts, r.history, addresses[2*i], addresses[2*i+1])
+		if r.opts.Streams {
+			n.streams = addresses[2*Nodes+i]
+		}
 		if n.address, err = r.wires.Add(&n.Process, n.listen); err != nil {
 			return errors.Join(err, r.wires.Close())
 		}
@@ -145,6 +154,7 @@ func (r *round) work(ctx context.Context) error {
 		do   func(context.Context) error
 	}{
 		{"the faults are over: waiting until all nodes answer", e.recover}, {"taking out all messages", e.drain}, {"looking for unsettled deliveries", e.lookForUnsettled},
+		{"reading all streams", e.readStreams},
 		{"looking for all names", e.askForNames},
 		{"waiting until all members are healthy", func(ctx context.Context) error { return awaitHealth(ctx, r.nodes, r.stable, true) }},
 	} {
@@ -167,7 +177,13 @@ func (r *round) declareStableQueues(ctx context.Context) error {
 	for _, n := range r.nodes {
 		s := &session{node: n, name: fmt.Sprintf("declarer-%d", n.index), history: r.history}
 		defer s.finish()
-		queues := stableQueues(n.index, r.opts.QuorumOnly)
+		queues := map[string]Traits{}
+		if r.opts.usesQueues() {
+			queues = stableQueues(n.index, r.opts.QuorumOnly)
+		}
+		if r.opts.Streams && n.index == 0 {
+			maps.Copy(queues, streams)
+		}
 		for _, name := range sorted(queues) {
 			if err := until(ctx, func() (Outcome, error) { return s.declareQueue(name, queues[name]) }); err != nil {
 				return fmt.Errorf("cluster not ready: node %d: %w", n.index, err)
@@ -202,7 +218,12 @@ func (r *round) disturb(ctx context.Context, used *usedNames) error {
 		nodes: r.nodes, history: r.history, seed: r.opts.Seed, ctx: working, used: used, doomed: make(chan string, 30),
 		quorumOnly: r.opts.QuorumOnly,
 	}
-	w.start()
+	if r.opts.usesQueues() {
+		w.start()
+	}
+	if r.opts.Streams {
+		w.startStreams()
+	}
 	n := &nemesis{nodes: r.nodes, wires: r.wires, history: r.history, say: r.opts.Log, stable: r.stable, used: used}
 	err := n.run(ctx, r.plan)
 	<-working.Done()

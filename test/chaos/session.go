@@ -243,6 +243,12 @@ func (t *Traits) arguments() amqp.Table {
 	if t.Quorum {
 		args["x-queue-type"] = "quorum"
 	}
+	if t.Stream {
+		args["x-queue-type"] = "stream"
+	}
+	if t.MaxBytes > 0 {
+		args["x-max-length-bytes"] = int64(t.MaxBytes)
+	}
 	if t.Letters != "" {
 		args["x-dead-letter-exchange"], args["x-dead-letter-routing-key"] = "", t.Letters
 	}

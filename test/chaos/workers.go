@@ -102,7 +102,7 @@ func (w *workers) start() {
 	for _, n := range w.nodes {
 		for i := range 2 {
 			stream++
-			p := &publisher{w: w, s: w.session(fmt.Sprintf("publisher%d", i), n), rng: w.rng(stream)}
+			p := &publisher{w: w, s: w.session(fmt.Sprintf("publisher%d", i), n), rng: w.rng(stream), next: w.message}
 			w.done.Go(p.run)
 			stream++
 			t := &nameClient{w: w, s: w.session(fmt.Sprintf("topology%d", i), n), rng: w.rng(stream)}

@@ -64,6 +64,9 @@ func (a *attachment) makeCurrent() {
 	c := a.of
 	if r := c.client.Stream; r != nil {
 		a.Stream = r.At(c.next)
+		if resumeAtEnd && a.Returning {
+			a.Stream.From = queue.Position{}
+		}
 	}
 	c.current.Store(a)
 }

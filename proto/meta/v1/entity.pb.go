@@ -721,7 +721,7 @@ func (x *Queue) GetTwoPriorities() bool {
 // ReplicaGroup is a Raft group that replicates a set of quorum queues. Since version 5.
 type ReplicaGroup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`              // 0 in a declare: assigned when it is applied
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`              // in a declare, a group that must not be the result, or 0
 	Members       []string               `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`     // ids of nodes, ascending
 	Preferred     string                 `protobuf:"bytes,3,opt,name=preferred,proto3" json:"preferred,omitempty"` // the preferred leader
 	Size          uint32                 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`          // target number of members
