@@ -133,6 +133,9 @@ func (a *api) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreaming
 	if q == nil {
 		return status.Errorf(codes.NotFound, "no queue %d", r.GetId())
 	}
+	if q.IsStream() {
+		return a.saveStream(ctx, q, r, stream.Send)
+	}
 	engine, conn, err := a.engineFor(ctx, q)
 	if err != nil {
 		return err
@@ -238,6 +241,16 @@ func (a *api) RestoreQueue(stream grpc.ClientStreamingServer[adminv1.RestoreQueu
 	if q == nil {
 		return status.Errorf(codes.NotFound, "no queue '%s' in vhost '%s'", first.GetName(), first.GetVhost())
 	}
+	if q.IsStream() {
+		n, err := a.restoreStream(ctx, q, &requestReader{next: first, receive: stream.Recv})
+		if err != nil {
+			return err
+		}
+		return stream.SendAndClose(&adminv1.RestoreQueueResponse{Messages: n})
+	}
+	if first.GetStream() != nil {
+		return violation("stream", "want none for a %s queue", q.Type)
+	}
 	engine, conn, err := a.engineFor(ctx, q)
 	if err != nil {
 		return err
@@ -331,15 +344,9 @@ func (a *api) restoreQueue(ctx context.Context, engine *queue.Queue, first *admi
 	})
 	defer end() // the dead letters of a failed restore must leave, too
 	for blocks := backup.NewBlocks(&r.parts); ; {
-		_, h, records, err := blocks.Next()
+		h, records, err := a.nextBlock(ctx, blocks)
 		if errors.Is(err, io.EOF) {
 			break
-		}
-		if errors.Is(err, backup.ErrDamaged) {
-			return 0, status.Error(codes.InvalidArgument, err.Error())
-		}
-		if err == nil && block.HasEnvelopes(records) {
-			err = a.Broker.EnableEnvelopes(ctx)
 		}
 		if err == nil {
 			err = r.restore(ctx, h.Count, bytes.Clone(records)) // the queue keeps them
@@ -361,6 +368,18 @@ func (a *api) restoreQueue(ctx context.Context, engine *queue.Queue, first *admi
 		return 0, status.Error(codes.Aborted, "the queue has refused messages")
 	}
 	return r.count, nil
+}
+
+// nextBlock reads a block to restore, and prepares the cluster for its records.
+func (a *api) nextBlock(ctx context.Context, blocks *backup.Blocks) (block.Header, []byte, error) {
+	_, h, records, err := blocks.Next()
+	if errors.Is(err, backup.ErrDamaged) {
+		err = status.Error(codes.InvalidArgument, err.Error())
+	}
+	if err == nil && block.HasEnvelopes(records) {
+		err = a.Broker.EnableEnvelopes(ctx)
+	}
+	return h, records, err
 }
 
 // touchPause is how often a queue that is being filled counts as used.

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 )
 
@@ -70,7 +71,7 @@ func (a *api) count() *census {
 		f.deadLetters += uint64(st.DeadLetters)
 		f.delayed += uint64(st.Delayed)
 		c.queues++
-		if q.Group != 0 {
+		if q.Type == meta.TypeQuorum {
 			c.quorumMemory += uint64(max(st.Resident, 0))
 		}
 	}

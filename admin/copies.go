@@ -95,7 +95,7 @@ func (d *diagnosis) singleCopies() {
 			d.found("single_copy", info, &adminv1.Finding{Object: node,
 				Finding:  fmt.Sprintf("node '%s' has the only copy of %s", node, (&membership.Holdings{Queues: len(queues)}).Text("durable queue")),
 				Evidence: text(membership.OnlyCopies(queues)),
-				Remedy:   "give copies to those that must survive the node (brokerctl queues convert, or add-member for a quorum queue)"})
+				Remedy:   "give copies to those that must survive the node (brokerctl queues convert, or add-member for a quorum queue or stream)"})
 		}
 	}
 }
@@ -122,17 +122,24 @@ func (d *diagnosis) singleStore(q *meta.Queue, node string) {
 
 // copiesOn says which copies a node has, as clauses for the evidence that it is down.
 func (d *diagnosis) copiesOn(node string) (clauses string) {
-	s, replicated := d.api.Broker.State(), 0
+	s, replicated, streams := d.api.Broker.State(), 0, 0
 	if only := s.OnlyCopies(node); len(only) > 0 {
 		clauses = "; it has the only copy of " + text(membership.OnlyCopies(only))
 	}
 	for def := range s.ReplicaGroups() {
-		if slices.Contains(def.Members, node) {
+		switch {
+		case !slices.Contains(def.Members, node):
+		case def.Streams:
+			streams += s.QueuesInGroup(def.ID)
+		default:
 			replicated += s.QueuesInGroup(def.ID)
 		}
 	}
 	if replicated > 0 {
 		clauses += "; it is a member of " + (&membership.Holdings{Queues: replicated}).Text("quorum queue")
+	}
+	if streams > 0 {
+		clauses += "; it is a member of " + (&membership.Holdings{Queues: streams}).Text("stream")
 	}
 	return clauses
 }

@@ -76,6 +76,8 @@ var checks = []struct {
 	{"quorum_lag", false, (*diagnosis).quorumLag},
 	{"quorum_repair", false, (*diagnosis).quorumRepair},
 	{"quorum_copies", true, (*diagnosis).quorumCopies},
+	{"stream_retention", false, (*diagnosis).streamRetention},
+	{"stream_lag", false, (*diagnosis).streamLag},
 	{"single_copy", true, (*diagnosis).singleCopies},
 	{"default_user", true, (*diagnosis).defaultUser},
 	{"without_effect", true, (*diagnosis).idle},
@@ -143,7 +145,7 @@ func limits(set *policy.Settings) bool {
 // queueLimits finds queues that can grow for ever, and have begun to.
 func (d *diagnosis) queueLimits() {
 	sets := policySets{broker: d.api.Broker}
-	for q, st := range d.api.Broker.LedQueues() {
+	for q, st := range d.backlogs {
 		if st.Ready < unboundedOver {
 			continue
 		}
@@ -161,7 +163,7 @@ func (d *diagnosis) queueLimits() {
 }
 
 func (d *diagnosis) idleQueues() {
-	for q, st := range d.api.Broker.LedQueues() {
+	for q, st := range d.backlogs {
 		if st.Ready == 0 || st.Consumers > 0 {
 			continue
 		}
@@ -178,7 +180,7 @@ func (d *diagnosis) idleQueues() {
 }
 
 func (d *diagnosis) unacknowledged() {
-	for q, st := range d.api.Broker.LedQueues() {
+	for q, st := range d.backlogs {
 		if st.Unacked < manyUnacked {
 			continue
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/leadership"
@@ -67,6 +68,8 @@ func toStatus(err error) error {
 		return withViolations(err.Error(), list...)
 	case errors.As(err, &problem):
 		return withViolations(err.Error(), &errdetails.BadRequest_FieldViolation{Field: problem.Field, Description: problem.Error()})
+	case errors.As(err, new(stream.Refusal)):
+		return status.Error(codes.FailedPrecondition, err.Error())
 	case errors.As(err, &amqp):
 		return status.Error(cmp.Or(amqpCodes[amqp.Code], codes.Internal), amqp.Text)
 	}

@@ -29,7 +29,7 @@ func (a *api) findQuorumQueue(vhost, name string) (*meta.Queue, *meta.ReplicaGro
 	q = cmp.Or(s.QueueByID(q.ID), q) // it may have left a group that is now deleted
 	g := s.ReplicaGroup(q.Group)
 	if g == nil {
-		return nil, nil, status.Errorf(codes.FailedPrecondition, "queue '%s' in vhost '%s' is a %s queue, which has one copy: only quorum queues have members",
+		return nil, nil, status.Errorf(codes.FailedPrecondition, "queue '%s' in vhost '%s' is a %s queue, which has one copy: only quorum queues and streams have members",
 			q.Name, q.VHost, q.StorageType())
 	}
 	return q, g, nil

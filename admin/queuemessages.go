@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -54,6 +55,23 @@ func messageOf(r *block.Record, offset uint64, lane uint8, redelivered bool, fai
 	}
 }
 
+// peeker is the engine of a queue or a stream.
+type peeker interface {
+	Peek(from queue.PeekFrom, limit int) ([]queue.Peeked, *uint64, error)
+}
+
+// inspect finds a queue that the caller may read. The engine is nil if another node leads it.
+func (a *api) inspect(access *cluster.Access, name string) (*meta.Queue, peeker, error) {
+	q, engine, err := access.Inspect(name)
+	if err != nil || engine != nil {
+		return q, engine, err
+	}
+	if s := a.Broker.StreamEngine(q.ID); s != nil {
+		return q, s, nil
+	}
+	return q, nil, nil
+}
+
 // PeekMessages runs on the queue's leader.
 func (a *api) PeekMessages(ctx context.Context, r *adminv1.PeekMessagesRequest) (*adminv1.PeekMessagesResponse, error) {
 	count, limit, err := bounds(r.GetCount(), defaultCount, maxCount, r.GetBodyBytes(), maxBody)
@@ -68,7 +86,7 @@ func (a *api) PeekMessages(ctx context.Context, r *adminv1.PeekMessagesRequest) 
 	if err != nil {
 		return nil, err
 	}
-	q, engine, err := access.Inspect(r.GetName())
+	q, engine, err := a.inspect(access, r.GetName())
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -80,7 +98,7 @@ func (a *api) PeekMessages(ctx context.Context, r *adminv1.PeekMessagesRequest) 
 		if conn != nil && !a.trusted {
 			return adminv1.NewQueueServiceClient(conn).PeekMessages(a.forPeer(ctx), r, grpc.MaxCallRecvMsgSize(maxAnswer))
 		}
-		if q, engine, err = access.Inspect(r.GetName()); err != nil {
+		if q, engine, err = a.inspect(access, r.GetName()); err != nil {
 			return nil, toStatus(err)
 		}
 		if engine == nil {

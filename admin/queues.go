@@ -23,6 +23,8 @@ type queueFilter struct {
 	withMessages bool
 	orFailing    bool
 	countBytes   bool
+	streamsOnly  bool
+	details      bool                    // include the offsets and readers of streams
 	policies     bool                    // include the policy definition
 	sees         func(vhost string) bool // nil: all
 	led          func(*meta.Queue) bool  // nil: all
@@ -35,10 +37,13 @@ type queuePage struct {
 
 // plain reports whether f matches all queues.
 func (f *queueFilter) plain() bool {
-	return f.led == nil && f.sees == nil && f.node == "" && !f.withMessages && f.all()
+	return f.led == nil && f.sees == nil && f.node == "" && !f.withMessages && !f.streamsOnly && f.all()
 }
 
 func (a *api) passes(f *queueFilter, q *indexed) bool {
+	if f.streamsOnly && !q.IsStream() {
+		return false
+	}
 	if f.led != nil && !f.led(q.Queue) || f.node != "" && a.leaderID(q.Queue) != f.node || !f.match(q.Name) || f.sees != nil && !f.sees(q.VHost) {
 		return false
 	}
@@ -196,6 +201,7 @@ func (a *api) queues(all []indexed, f *queueFilter, p queuePage) (list []*adminv
 		}
 		list[i] = &shown[i]
 		a.describeQueue(list[i], q.Queue, names)
+		list[i].Stream = a.streamStats(q.Queue, f.details)
 		if f.countBytes {
 			a.addBytes(list[i])
 		}
@@ -275,7 +281,8 @@ func (a *api) addBytes(q *adminv1.Queue) {
 func (a *api) ListQueues(ctx context.Context, r *adminv1.ListQueuesRequest) (*adminv1.ListQueuesResponse, error) {
 	var p queuePage
 	var err error
-	f := &queueFilter{withMessages: r.GetWithMessages(), orFailing: r.GetOrFailing(), countBytes: r.GetCountBytes(), policies: r.GetWithPolicyDefinition()}
+	f := &queueFilter{withMessages: r.GetWithMessages(), orFailing: r.GetOrFailing(), countBytes: r.GetCountBytes(), policies: r.GetWithPolicyDefinition(),
+		streamsOnly: r.GetStreamsOnly(), details: r.GetWithStreamDetails()}
 	if c := a.callerOf(ctx); !c.has(monitoring) {
 		f.sees = a.visible(c, monitoring)
 	}
@@ -295,7 +302,8 @@ func (a *api) ListQueues(ctx context.Context, r *adminv1.ListQueuesRequest) (*ad
 	s, self := a.Broker.State(), a.Broker.NodeID()
 	all, peers := a.index.in(s, r.GetVhost()), a.peers()
 	a.skip(all, f, &p)
-	if r.GetLocalOnly() || len(peers) == 0 {
+	// A node of a release without streams would ignore streams_only.
+	if r.GetLocalOnly() || len(peers) == 0 || f.streamsOnly && !slices.ContainsFunc(all, indexed.IsStream) {
 		if r.GetLocalOnly() {
 			f.led = func(q *meta.Queue) bool { return a.leaderID(q) == self }
 		}
@@ -311,7 +319,8 @@ func (a *api) ListQueues(ctx context.Context, r *adminv1.ListQueuesRequest) (*ad
 	}
 	wanted := adminv1.ListQueuesRequest{PageSize: uint32(p.size), PageToken: p.token(), NamePrefix: r.GetNamePrefix(), NameRegex: r.GetNameRegex(),
 		Node: r.GetNode(), LocalOnly: true, WithMessages: r.GetWithMessages(), OrFailing: r.GetOrFailing(), CountBytes: r.GetCountBytes(),
-		WithPolicyDefinition: r.GetWithPolicyDefinition(), OrderBy: r.GetOrderBy(), Descending: r.GetDescending()}
+		WithPolicyDefinition: r.GetWithPolicyDefinition(), OrderBy: r.GetOrderBy(), Descending: r.GetDescending(),
+		StreamsOnly: f.streamsOnly, WithStreamDetails: f.details}
 	if p.by != nil { // one node may hold all queues of the earlier pages
 		wanted.PageSize += uint32(p.offset)
 	}
@@ -398,7 +407,7 @@ func (a *api) leaderOf(q *meta.Queue) (grpc.ClientConnInterface, error) {
 		return nil, nil
 	}
 	if leader == "" {
-		return nil, status.Errorf(codes.Unavailable, "INTERNAL_ERROR - quorum queue '%s' in vhost '%s' has no leader at the moment", q.Name, q.VHost)
+		return nil, status.Errorf(codes.Unavailable, "INTERNAL_ERROR - %s queue '%s' in vhost '%s' has no leader at the moment", q.StorageType(), q.Name, q.VHost)
 	}
 	if conn := a.peers()[leader]; conn != nil && a.Broker.Cluster().Reachable(leader) {
 		return conn, nil
@@ -415,7 +424,7 @@ func (a *api) GetQueue(ctx context.Context, r *adminv1.GetQueueRequest) (*adminv
 	if conn, err := a.leaderOf(q); err == nil && conn != nil {
 		ctx, cancel := context.WithTimeout(a.forPeer(ctx), PeerTimeout)
 		defer cancel()
-		if out, err := adminv1.NewQueueServiceClient(conn).GetQueue(ctx, r); err == nil {
+		if out, err := adminv1.NewQueueServiceClient(conn).GetQueue(ctx, r, grpc.MaxCallRecvMsgSize(maxAnswer)); err == nil {
 			return out, nil
 		}
 	}
@@ -423,6 +432,7 @@ func (a *api) GetQueue(ctx context.Context, r *adminv1.GetQueueRequest) (*adminv
 	out := &adminv1.GetQueueResponse{Queue: &adminv1.Queue{}, Settings: settingsOf(settings)}
 	a.describeQueue(out.Queue, q, a.homeOf(q))
 	a.addBytes(out.Queue)
+	out.Queue.Stream = a.streamStats(q, true)
 	if r.GetWithHistory() {
 		out.History = a.meter.queueHistory(q.ID)
 	}
@@ -549,7 +559,7 @@ func (a *api) MoveQueue(ctx context.Context, r *adminv1.MoveQueueRequest) (*admi
 		return &adminv1.MoveQueueResponse{}, nil
 	}
 	if q.Group != 0 {
-		return nil, status.Errorf(codes.FailedPrecondition, "'%s' is a quorum queue: brokerctl queues transfer-leadership has another of its members lead it", q.Name)
+		return nil, status.Errorf(codes.FailedPrecondition, "'%s' is a %s queue: brokerctl queues transfer-leadership has another of its members lead it", q.Name, q.Type)
 	}
 	return &adminv1.MoveQueueResponse{}, toStatus(a.Broker.Leaders().MoveQueue(a.actor(ctx), q.VHost, q.Name, n.Name))
 }

@@ -31,7 +31,7 @@ func (d *diagnosis) quorumMajority() {
 			continue
 		}
 		f := &adminv1.Finding{Object: fmt.Sprintf("group %d", def.ID),
-			Finding:  fmt.Sprintf("%d quorum queues have no majority of their members, so they stand still", n),
+			Finding:  fmt.Sprintf("%s have no majority of their members, so they stand still", contentsOf(s, def.ID)),
 			Evidence: fmt.Sprintf("%d of %d members can be reached", len(q.Voters)-len(q.Missing), len(q.Voters)),
 			Remedy:   "start the nodes that are down, or restore their network"}
 		if len(q.Missing) > 0 {
@@ -41,7 +41,7 @@ func (d *diagnosis) quorumMajority() {
 			f.Evidence = fmt.Sprintf("%d of %d members with a vote were removed from the cluster", lost, len(q.Voters))
 			f.Remedy = "go on with the copies that are left (brokerctl queues recover)"
 		} else if q.Majority() {
-			f.Finding = fmt.Sprintf("%d quorum queues have no leader, so they stand still", n)
+			f.Finding = fmt.Sprintf("%s have no leader, so they stand still", contentsOf(s, def.ID))
 			f.Remedy = "start the nodes that are down; brokerctl queues members and the logs show which members do not vote"
 		}
 		d.found("quorum_majority", critical, f)
@@ -59,7 +59,7 @@ func (d *diagnosis) quorumLag() {
 			}
 			node := d.api.nodeName(m.Node)
 			d.found("quorum_lag", warning, &adminv1.Finding{Object: node,
-				Finding:  fmt.Sprintf("node '%s' is behind with its copies of %d quorum queues", node, n),
+				Finding:  fmt.Sprintf("node '%s' is behind with its copies of %s", node, contentsOf(s, def.ID)),
 				Evidence: fmt.Sprintf("%d entries of group %d are missing, the first for %v", m.Lag.Entries, def.ID, m.Lag.Time.Round(time.Second)),
 				Remedy:   "look at its disk and its network; brokerctl queues members shows how it gets on"})
 		}
@@ -75,7 +75,7 @@ func (d *diagnosis) quorumCopies() {
 			continue
 		}
 		d.found("quorum_copies", info, &adminv1.Finding{Object: fmt.Sprintf("group %d", def.ID),
-			Finding:  fmt.Sprintf("%d quorum queues have an even number of copies, which survive no more failures than one copy less", n),
+			Finding:  fmt.Sprintf("%s have an even number of copies, which survive no more failures than one copy less", contentsOf(s, def.ID)),
 			Evidence: fmt.Sprintf("members are %s", strings.Join(d.api.names(def.Members), ", ")),
 			Remedy:   "give them a copy on another node (brokerctl queues grow NODE --even)"})
 	}
@@ -86,12 +86,12 @@ func (d *diagnosis) quorumRepair() {
 	faults := d.api.replicas().Faults()
 	for _, id := range slices.Sorted(maps.Keys(faults)) {
 		d.found("quorum_repair", warning, &adminv1.Finding{Object: fmt.Sprintf("group %d", id),
-			Finding:  fmt.Sprintf("this node's copy of %d quorum queues does not count until it is repaired", d.api.Broker.State().QueuesInGroup(id)),
+			Finding:  fmt.Sprintf("this node's copy of %s does not count until it is repaired", contentsOf(d.api.Broker.State(), id)),
 			Evidence: faults[id].Error(),
 			Remedy:   "start the other members if they are down, and keep them up: the node repairs its copy from theirs"})
 	}
 	if n := d.api.replicas().Stats().Damages; n > 0 && len(faults) == 0 {
-		d.found("quorum_repair", info, &adminv1.Finding{Finding: "files of quorum queues were damaged on this node, and are sound again",
+		d.found("quorum_repair", info, &adminv1.Finding{Finding: "files of quorum queues or streams were damaged on this node, and are sound again",
 			Evidence: fmt.Sprintf("damage was found %d times since the start; the log names it", n), Remedy: "check the disk, which may be failing"})
 	}
 }

@@ -76,6 +76,14 @@ var rules = map[string]rule{
 	prefix + "QueueService/GetMessages":     {tag: management, free: administrator, change: true},
 	prefix + "QueueService/RedriveMessages": {tag: management, free: administrator, change: true},
 
+	prefix + "StreamService/ReadStream":        {tag: management, free: administrator},
+	prefix + "StreamService/ListSuperStreams":  {tag: management, free: monitoring},
+	prefix + "StreamService/ResetOffset":       {tag: management, free: administrator, change: true},
+	prefix + "StreamService/DeleteOffset":      {tag: management, free: administrator, change: true},
+	prefix + "StreamService/TrimStream":        {tag: management, free: administrator, change: true},
+	prefix + "StreamService/CreateSuperStream": {tag: management, free: administrator, change: true},
+	prefix + "StreamService/DeleteSuperStream": {tag: management, free: administrator, change: true},
+
 	prefix + "MemberService/ListMembers":        {tag: management, free: monitoring},
 	prefix + "MemberService/ChangeMembers":      {tag: administrator, change: true},
 	prefix + "MemberService/TransferLeadership": {tag: administrator, change: true},

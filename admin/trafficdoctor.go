@@ -21,7 +21,7 @@ const (
 
 // slowConsumers finds queues whose consumers do not work off their backlog.
 func (d *diagnosis) slowConsumers() {
-	for q, st := range d.api.Broker.LedQueues() {
+	for q, st := range d.backlogs {
 		if st.Consumers == 0 || st.Ready < slowBacklog {
 			continue
 		}

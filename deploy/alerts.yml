@@ -25,7 +25,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value }} quorum queues have no majority of their members"
+          summary: "{{ $value }} quorum queues or streams have no majority of their members"
           description: "Their publishers wait and then get a nack, and nothing is delivered. Start the nodes that are down: brokerctl doctor names them."
       - alert: BrokerdPublishersBlocked
         expr: max by (instance) ({__name__=~"brokerd_alarm_(memory|disk|file_descriptors)"}) == 1
@@ -66,18 +66,35 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} has found damage in its files of quorum queues"
+          summary: "{{ $labels.instance }} has found damage in its files of quorum queues or streams"
           description: "The node repairs them from the other members; brokerctl doctor shows whether it is done. Check its disk. The alert ends when the node is restarted."
       - alert: BrokerdQueueWithoutConsumers
         expr: |
           rabbitmq_queue_messages_ready > 1000
             and rabbitmq_queue_consumers{queue!=""} == 0
             and delta(rabbitmq_queue_messages_ready[15m]) > 0
+            unless brokerd_stream_bytes
         for: 15m
         labels: {severity: ticket}
         annotations:
           summary: "Queue {{ $labels.queue }} in {{ $labels.vhost }} grows and nobody consumes"
           description: "{{ $value }} messages wait. Start its consumers; if there are none any more, delete the queue or its bindings. Needs the job brokerd-queues."
+      - alert: BrokerdStreamConsumerNearRetention
+        expr: |
+          brokerd_stream_offset_lag > ignoring (consumer) group_left 0.8 * (brokerd_stream_next_offset - brokerd_stream_first_offset)
+            and ignoring (consumer) delta(brokerd_stream_first_offset[15m]) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Retention of stream {{ $labels.queue }} in {{ $labels.vhost }} is catching up with {{ $labels.consumer }}"
+          description: "It is {{ $value }} messages behind, in the oldest fifth of the stream. Start it or speed it up, or raise the retention. Needs the job brokerd-queues."
+      - alert: BrokerdStreamConsumerMissesMessages
+        expr: brokerd_stream_offset_missed > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "Stream {{ $labels.queue }} in {{ $labels.vhost }} has deleted messages that {{ $labels.consumer }} has not processed"
+          description: "It has missed {{ $value }} messages. Raise the retention and start it; if it is retired, run brokerctl streams delete-offset. Needs the job brokerd-queues."
       - alert: BrokerdCertificateExpires
         expr: brokerd_tls_certificate_expiry_timestamp_seconds > 0 and brokerd_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h

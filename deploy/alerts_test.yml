@@ -70,6 +70,27 @@ tests:
         exp_samples:
           - {labels: '{alertname="BrokerdQuorumQueuesWithoutMajority"}', value: 1}
           - {labels: '{alertname="BrokerdQuorumMemberBehind", instance="b"}', value: 1}
+  - name: streams
+    interval: 1m
+    input_series:
+      - {series: 'brokerd_stream_first_offset{queue="full"}', values: "0+10x60"}
+      - {series: 'brokerd_stream_next_offset{queue="full"}', values: "1000+10x60"}
+      - {series: 'brokerd_stream_offset_lag{queue="full", consumer="slow"}', values: "900x60"}
+      - {series: 'brokerd_stream_offset_lag{queue="full", consumer="quick"}', values: "5x60"}
+      - {series: 'brokerd_stream_offset_missed{queue="full", consumer="quick"}', values: "0x60"}
+      - {series: 'brokerd_stream_offset_missed{queue="full", consumer="stopped"}', values: "0+10x60"}
+      - {series: 'brokerd_stream_first_offset{queue="young"}', values: "0x60"} # deletes nothing yet
+      - {series: 'brokerd_stream_next_offset{queue="young"}', values: "0+100x60"}
+      - {series: 'brokerd_stream_offset_lag{queue="young", consumer="nightly"}', values: "0+100x60"}
+      - {series: 'brokerd_stream_bytes{queue="young"}', values: "0+10000x60"}
+      - {series: 'rabbitmq_queue_messages_ready{queue="young"}', values: "0+100x60"}
+      - {series: 'rabbitmq_queue_consumers{queue="young"}', values: "0x60"}
+    promql_expr_test:
+      - expr: sum by (alertname, consumer) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples:
+          - {labels: '{alertname="BrokerdStreamConsumerNearRetention", consumer="slow"}', value: 1}
+          - {labels: '{alertname="BrokerdStreamConsumerMissesMessages", consumer="stopped"}', value: 1}
   - name: what will hurt
     interval: 1m
     input_series:

@@ -1,10 +1,13 @@
 package node
 
 import (
+	"cmp"
 	"iter"
+	"slices"
 
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
@@ -30,6 +33,25 @@ func (o objects) QueueTotals(id uint64) queue.Totals {
 		return g.Totals()
 	}
 	return queue.Totals{}
+}
+
+// LedStreams implements metrics.Objects.
+func (o objects) LedStreams(yield func(*meta.Queue, stream.Response) bool) {
+	if !slices.ContainsFunc(slices.Collect(o.State().ReplicaGroups()), func(g *meta.ReplicaGroup) bool { return g.Streams }) {
+		return // spares a cluster without streams the walk over all queues
+	}
+	var led []*meta.Queue
+	for q := range o.LedQueues() {
+		if q.IsStream() {
+			led = append(led, q)
+		}
+	}
+	slices.SortFunc(led, func(a, b *meta.Queue) int { return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name)) })
+	for _, q := range led {
+		if s := o.StreamEngine(q.ID); s != nil && !yield(q, s.Describe()) {
+			return
+		}
+	}
 }
 
 // Copies implements metrics.Objects.

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // ErrDamaged reports that a backup is corrupt or incomplete.
@@ -27,6 +28,7 @@ var ErrDamaged = errors.New("damaged")
 const (
 	formatPlain     = 1
 	formatEnvelopes = 2 // some records have an envelope
+	formatStreams   = 3 // some queues are streams
 )
 
 // Names of files in a backup.
@@ -73,6 +75,8 @@ type Queue struct {
 	Parts    []Part    `json:"parts,omitempty"`   // where its blocks are, in order
 	Next     []uint64  `json:"next,omitempty"`    // for the next incremental backup
 	Epoch    string    `json:"epoch,omitempty"`
+
+	Stream *adminv1.SavedStream `json:"stream,omitempty"` // nil for other queues
 }
 
 // Part is a run of blocks in a file of messages.
@@ -122,8 +126,8 @@ func Open(dir string) (*Backup, error) {
 	if err := json.Unmarshal(data, &b.Info); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, infoFile, err)
 	}
-	if b.Info.Format < formatPlain || b.Info.Format > formatEnvelopes {
-		return nil, fmt.Errorf("%s has format %d, this program reads 1 to %d: use a newer one", dir, b.Info.Format, formatEnvelopes)
+	if b.Info.Format < formatPlain || b.Info.Format > formatStreams {
+		return nil, fmt.Errorf("%s has format %d, this program reads 1 to %d: use a newer one", dir, b.Info.Format, formatStreams)
 	}
 	return b, nil
 }
@@ -197,6 +201,9 @@ func (b *Backup) Verify(ctx context.Context, progress func(done, total int)) err
 		}
 		queues++
 		messages += q.Messages
+		if q.Stream != nil {
+			return b.streamBlocks(q, func([]byte, uint64) error { return nil })
+		}
 		return b.messages(q, func(Run, []byte) error { return nil })
 	})
 	if err == nil && (queues != b.Info.Queues || messages != b.Info.Messages) {
@@ -255,50 +262,59 @@ func (b *Backup) messages(q *Queue, visit func(Run, []byte) error) error {
 		return fmt.Errorf("queue '%s' in vhost '%s': %w", q.Name, q.VHost, err)
 	}
 	found := uint64(0)
-	for _, p := range q.Parts {
-		if b.sums[p.File] == "" {
-			return fmt.Errorf("%w: %s does not name %s, which queue '%s' in vhost '%s' needs", ErrDamaged, sumsFile, p.File, q.Name, q.VHost)
-		}
-		n, err := b.part(p, there, visit)
-		if err != nil {
-			return fmt.Errorf("queue '%s' in vhost '%s', %s: %w", q.Name, q.VHost, p.File, err)
-		}
-		found += n
-	}
-	if found != q.Messages {
-		return fmt.Errorf("%w: queue '%s' in vhost '%s' has %d messages of %d", ErrDamaged, q.Name, q.VHost, found, q.Messages)
-	}
-	return nil
-}
-
-func (b *Backup) part(p Part, there presence, visit func(Run, []byte) error) (found uint64, err error) {
-	f, err := os.Open(filepath.Join(b.dir, p.File))
-	if err != nil {
-		return 0, err
-	}
-	defer f.Close()
-	for blocks := NewBlocks(bufio.NewReaderSize(io.NewSectionReader(f, p.At, p.Size), 1<<16)); ; {
-		_, h, records, err := blocks.Next()
-		if errors.Is(err, io.EOF) {
-			return found, nil
-		}
-		if err != nil {
-			return found, err
-		}
+	err = b.blocks(q, func(_ []byte, h block.Header, records []byte) error {
 		for i := range uint64(h.Count) {
 			record := records[:block.RecordLen(records)]
 			records = records[len(record):]
 			run, ok, err := there.at(h.Base + i)
+			if ok {
+				found++
+				err = visit(run, record)
+			}
 			if err != nil {
-				return found, err
+				return err
 			}
-			if !ok {
-				continue
-			}
-			found++
-			if err := visit(run, record); err != nil {
-				return found, err
-			}
+		}
+		return nil
+	})
+	if err == nil && found != q.Messages {
+		err = fmt.Errorf("%w: queue '%s' in vhost '%s' has %d messages of %d", ErrDamaged, q.Name, q.VHost, found, q.Messages)
+	}
+	return err
+}
+
+// blockVisitor receives the results of Blocks.Next.
+type blockVisitor func(stored []byte, h block.Header, records []byte) error
+
+// blocks visits the blocks in all parts of q.
+func (b *Backup) blocks(q *Queue, visit blockVisitor) error {
+	for _, p := range q.Parts {
+		if b.sums[p.File] == "" {
+			return fmt.Errorf("%w: %s does not name %s, which queue '%s' in vhost '%s' needs", ErrDamaged, sumsFile, p.File, q.Name, q.VHost)
+		}
+		if err := b.part(p, visit); err != nil {
+			return fmt.Errorf("queue '%s' in vhost '%s', %s: %w", q.Name, q.VHost, p.File, err)
+		}
+	}
+	return nil
+}
+
+func (b *Backup) part(p Part, visit blockVisitor) error {
+	f, err := os.Open(filepath.Join(b.dir, p.File))
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	for blocks := NewBlocks(bufio.NewReaderSize(io.NewSectionReader(f, p.At, p.Size), 1<<16)); ; {
+		stored, h, records, err := blocks.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err == nil {
+			err = visit(stored, h, records)
+		}
+		if err != nil {
+			return err
 		}
 	}
 }

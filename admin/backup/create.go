@@ -182,7 +182,7 @@ func (c *creation) readSince() error {
 	c.info.Since = b.Info.ID
 	c.before = make(map[uint64]*Queue)
 	return b.Queues(func(q *Queue) error {
-		q.Present, q.Held = nil, nil
+		q.Present, q.Held, q.Stream = nil, nil, nil
 		c.before[q.ID] = q
 		return nil
 	})
@@ -243,7 +243,7 @@ func retry(ctx context.Context, warn func(string), do func() (int64, error)) err
 func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue) (*Queue, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	request := &adminv1.SaveQueueRequest{Id: q.GetId()}
+	request := &adminv1.SaveQueueRequest{Id: q.GetId(), Streams: true}
 	before := c.before[q.GetId()]
 	if before != nil && before.Lost == 0 { // the base does not record which messages were lost
 		request.From, request.Epoch = before.Next, before.Epoch
@@ -264,13 +264,14 @@ func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue) (*Queue, er
 			return nil, err
 		}
 		if block.HasEnvelopes(records) {
-			c.info.Format = formatEnvelopes
+			c.info.Format = max(c.info.Format, formatEnvelopes)
 		}
-		if err := c.put(out, stored, h.Base, uint64(h.Count)); err != nil {
+		messages := Offsets(records)
+		if err := c.put(out, stored, h.Base, messages); err != nil {
 			return nil, err
 		}
 		copied += int64(len(stored))
-		c.progress.Messages += uint64(h.Count)
+		c.progress.Messages += messages
 		c.progress.Bytes += int64(len(stored))
 		if err := c.pace.wait(ctx, len(stored), copied/max(answers.size, 1<<20)); err != nil {
 			return nil, err
@@ -283,6 +284,9 @@ func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue) (*Queue, er
 	}
 	out.Moment, out.Messages, out.Lost = end.GetMoment().AsTime(), end.GetMessages(), end.GetLost()
 	out.Present, out.Held, out.Next, out.Epoch = answers.present, answers.held, end.GetNext(), end.GetEpoch()
+	if out.Stream = end.GetStream(); out.Stream != nil {
+		c.info.Format = formatStreams
+	}
 	if end.GetPartial() {
 		return out, c.reuse(out, before)
 	}

@@ -2,7 +2,7 @@
 // restores them. [Create] and [Backup.Restore] talk to the cluster through the admin API
 // (BackupService), and never touch a node's files. [Open] reads a backup, and [Backup.Verify]
 // checks all of it. brokerctl calls these functions. The broker's side of the service uses only
-// [Present] and [Blocks].
+// [Present], [Blocks] and [Offsets].
 //
 // Queues are saved one after the other, in the caller's goroutine. Each queue is a snapshot of one
 // instant, but different queues have different instants.
@@ -43,6 +43,12 @@
 //
 // A backup has format 2 only if its files may hold messages with an envelope (see block.Record).
 // The layout is the same. Older releases refuse such a backup, and each block with an envelope.
+//
+// # Format 3
+//
+// A backup has format 3 if it holds a stream. The line of a stream has the field "stream", with its
+// first and next offset, stored offsets and publisher sequences. Its records are saved as they are
+// stored, so one may take several offsets (see amqp/stream).
 //
 // # Memory
 //

@@ -49,9 +49,9 @@ func (b *Backup) Restore(ctx context.Context, conn grpc.ClientConnInterface, o R
 		return r.progress, err
 	}
 	// Held dead letters come last: they follow their targets' own messages, if there is room.
-	err := r.fill(ctx, false)
+	err := r.fill(ctx, func(q *Queue) bool { return q.Stream == nil && len(q.Held) == 0 })
 	if err == nil {
-		err = r.fill(ctx, true)
+		err = r.fill(ctx, func(q *Queue) bool { return len(q.Held) > 0 })
 	}
 	if r.people != nil { // also if messages are missing
 		if failed := r.load(ctx, &adminv1.ImportDefinitionsRequest{File: definitionsFile, Definitions: r.people}); failed != nil {
@@ -61,14 +61,14 @@ func (b *Backup) Restore(ctx context.Context, conn grpc.ClientConnInterface, o R
 	return r.progress, err
 }
 
-// fill restores the queues with held messages, or those without.
-func (r *restoration) fill(ctx context.Context, holding bool) error {
+// fill restores the messages of the wanted queues.
+func (r *restoration) fill(ctx context.Context, wanted func(*Queue) bool) error {
 	o := &r.opts
 	return r.backup.Queues(func(q *Queue) error {
-		if o.VHost != "" && q.VHost != o.VHost || (len(q.Held) > 0) != holding {
+		if o.VHost != "" && q.VHost != o.VHost || !wanted(q) {
 			return nil
 		}
-		if q.Messages > 0 {
+		if q.Messages > 0 || q.Stream != nil {
 			before := r.progress
 			err := r.queue(ctx, q)
 			if status.Code(err) == codes.NotFound { // expired or deleted
@@ -99,7 +99,7 @@ func (r *restoration) warn(w string) {
 	}
 }
 
-// define restores the definitions.
+// define restores the definitions and the streams.
 func (r *restoration) define(ctx context.Context) error {
 	data, err := r.backup.Definitions()
 	if err != nil {
@@ -134,6 +134,9 @@ func (r *restoration) define(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+	}
+	if err := r.streams(ctx, request.Vhost, data); err != nil {
+		return err
 	}
 	request.Definitions = data
 	return r.load(ctx, request)
@@ -177,31 +180,11 @@ func (r *restoration) queue(ctx context.Context, q *Queue) error {
 		return err
 	}
 	s := &sending{stream: stream}
-	err = r.backup.messages(q, func(run Run, record []byte) error {
-		run.First, run.Last = 0, 0
-		if run != s.past || len(s.records)+len(record) > block.TargetLen {
-			s.endBlock()
-		}
-		if run != s.past {
-			if err := s.flush(); err != nil {
-				return err
-			}
-			s.past = run
-			s.turned = true
-		}
-		s.records = append(s.records, record...)
-		s.count++
-		r.progress.Messages++
-		r.progress.Bytes += int64(len(record))
-		if len(s.blocks) < restorePart {
-			return nil
-		}
-		if err := r.pace.wait(ctx, len(s.blocks), 1); err != nil {
-			return err
-		}
-		r.tell()
-		return s.flush()
-	})
+	if q.Stream != nil {
+		err = r.sendStream(ctx, q, s)
+	} else {
+		err = r.sendMessages(ctx, q, s)
+	}
 	if err == nil {
 		s.endBlock()
 		err = s.flush()
@@ -217,6 +200,40 @@ func (r *restoration) queue(ctx context.Context, q *Queue) error {
 		return fmt.Errorf("it has taken %d messages of %d", answer.GetMessages(), q.Messages)
 	}
 	return nil
+}
+
+// sendMessages sends the messages of a queue, in new blocks for each delivery history.
+func (r *restoration) sendMessages(ctx context.Context, q *Queue, s *sending) error {
+	return r.backup.messages(q, func(run Run, record []byte) error {
+		run.First, run.Last = 0, 0
+		if run != s.past || len(s.records)+len(record) > block.TargetLen {
+			s.endBlock()
+		}
+		if run != s.past {
+			if err := s.flush(); err != nil {
+				return err
+			}
+			s.past = run
+			s.turned = true
+		}
+		s.records = append(s.records, record...)
+		s.count++
+		return r.added(ctx, s, 1, len(record))
+	})
+}
+
+// added counts messages that were added to s, and sends its blocks once they fill a part.
+func (r *restoration) added(ctx context.Context, s *sending, messages uint64, bytes int) error {
+	r.progress.Messages += messages
+	r.progress.Bytes += int64(bytes)
+	if len(s.blocks) < restorePart {
+		return nil
+	}
+	if err := r.pace.wait(ctx, len(s.blocks), 1); err != nil {
+		return err
+	}
+	r.tell()
+	return s.flush()
 }
 
 // open opens a stream to a queue. It first probes with empty ones until the queue has a leader.
@@ -245,6 +262,7 @@ func (r *restoration) open(ctx context.Context, q *Queue) (grpc.ClientStreamingC
 	if err != nil {
 		return nil, err
 	}
+	first.Stream = q.Stream
 	return stream, stream.Send(first)
 }
 

@@ -14,7 +14,7 @@ func TestAllMistakes(t *testing.T) {
 	b := startBroker(t)
 	const file = `{"vhosts": [{"name": "/"}],
 "permissions": [{"user": "nobody", "vhost": "/", "configure": "", "write": "", "read": ""}],
-"queues": [{"name": "log", "vhost": "/", "arguments": {"x-queue-type": "stream"}}, {"name": "q", "vhost": "/"}],
+"queues": [{"name": "log", "vhost": "/", "arguments": {"x-queue-type": "stream", "x-max-age": "soon"}}, {"name": "q", "vhost": "/"}],
 "bindings": [{"source": "missing", "vhost": "/", "destination": "q", "destination_type": "queue"},
 	{"source": "amq.direct", "vhost": "/", "destination": "log", "destination_type": "queue"}]}`
 	want := func(err error) {
@@ -26,7 +26,7 @@ func TestAllMistakes(t *testing.T) {
 		if len(lines) != 3 {
 			t.Errorf("%d mistakes, want 3", len(lines))
 		}
-		for _, part := range []string{"stream", `"nobody"`, `"missing"`} {
+		for _, part := range []string{"max-age", `"nobody"`, `"missing"`} {
 			if !strings.Contains(err.Error(), part) {
 				t.Errorf("%s is not named in\n%v", part, err)
 			}

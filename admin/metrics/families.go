@@ -103,7 +103,7 @@ func families(s *Snapshot) []family {
 	}
 	return slices.Concat(list, messageFamilies(&s.Server), deadLetterFamilies(s), channelFamilies(s),
 		loginFamilies("http", s.HTTPLoginsAccepted, s.HTTPLoginsRefused),
-		contentFamilies(s), quorumFamilies(s), metadataFamilies(s), resourceFamilies(s))
+		contentFamilies(s), quorumFamilies(s), streamFamilies(s), metadataFamilies(s), resourceFamilies(s))
 }
 
 // loginFamilies count the logins by one protocol.

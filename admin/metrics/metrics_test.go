@@ -17,6 +17,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/deadletter"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -62,7 +63,7 @@ func world(n int) Source {
 	}}
 }
 
-// onlyQueues is a node with classic queues and no clients.
+// onlyQueues is a node with classic queues, one stream and no clients.
 type onlyQueues struct {
 	Objects
 	led iter.Seq2[*meta.Queue, queue.Status]
@@ -80,6 +81,10 @@ func (onlyQueues) OpenConnections(func(frontend.Connection) bool) []frontend.Ope
 	return nil
 }
 func (onlyQueues) OpenChannels(func(frontend.Connection) bool) []frontend.OpenChannel { return nil }
+
+func (onlyQueues) LedStreams(yield func(*meta.Queue, stream.Response) bool) {
+	yield(&meta.Queue{VHost: "logs", Name: "events"}, stream.Response{Offsets: []stream.Named{{Name: "billing"}}})
+}
 
 func (onlyQueues) Copies() iter.Seq2[*meta.Queue, replica.Standing] {
 	return func(func(*meta.Queue, replica.Standing) bool) {}

@@ -150,6 +150,9 @@ func (v *view) writeQueues() (leftOut int) {
 			if q.Group != 0 {
 				kind, shown[q.ID] = quorumQueue, true
 			}
+			if q.IsStream() {
+				kind = streamQueue
+			}
 			add(struct{}{}, "membership", membership, "queue", q.Name, "queue_type", kind, "vhost", q.VHost)
 		}
 		for _, q := range led {

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -29,6 +30,8 @@ type Objects interface {
 	State() *meta.State
 	// LedQueues yields the queues that this node leads, in any order.
 	LedQueues() iter.Seq2[*meta.Queue, queue.Status]
+	// LedStreams yields the streams among them, by name.
+	LedStreams(yield func(*meta.Queue, stream.Response) bool)
 	QueueTotals(id uint64) queue.Totals
 	ConsumerCapacity(id uint64, consumers int) float64
 	// QueueContents is the only method that waits for a queue.
@@ -97,7 +100,7 @@ func Sum(queues iter.Seq2[*meta.Queue, queue.Status]) (t Totals) {
 		t.DeadLetters += s.DeadLetters
 		t.Consumers += s.Consumers
 		t.Resident += s.Resident
-		if q.Group != 0 {
+		if q.Type == meta.TypeQuorum {
 			t.QuorumResident += s.Resident
 		}
 	}

@@ -36,7 +36,8 @@ const (
 	OpDeleteOffset
 	// OpSequence returns a publisher's highest committed id: Name -> Offset, Found.
 	OpSequence
-	// OpList lists the names and consumers -> Offsets, Publishers, Readers.
+	// OpList lists the names and consumers -> Offsets, Publishers, Readers, and in Offset the end
+	// of the messages that Publishers accounts for.
 	OpList
 	// OpTrim removes the messages before From -> Offset, the number removed.
 	OpTrim

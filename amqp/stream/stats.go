@@ -34,7 +34,7 @@ func (st *Stats) Lag(next uint64) uint64 { return st.Next - min(max(next, st.Fir
 // Describe is OpList without waiting, so the names' values may be uncommitted.
 func (s *Stream) Describe() Response {
 	s.mu.Lock()
-	a := Response{Stats: s.stats(), Offsets: s.offsets.list(), Publishers: s.publishers.list()}
+	a := Response{Stats: s.stats(), Offset: s.next, Offsets: s.offsets.list(), Publishers: s.publishers.list()}
 	for c, r := range s.readers {
 		d := Reader{Tag: c.Tag, Group: r.opts.Group, Member: r.opts.Member, Join: r.opts.Join, Activity: c.Activity()}
 		if !d.Join {

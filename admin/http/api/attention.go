@@ -45,6 +45,8 @@ func whyFilled(q *adminv1.Queue) string {
 	switch {
 	case !hasStats(q):
 		return whyDown
+	case q.GetStream() != nil: // its messages are no backlog
+		return ""
 	case q.GetConsumers() == 0 && (stands || q.GetRates().GetGot()+q.GetRates().GetGetEmpty() == 0):
 		return whyUnused
 	case t.GetRejected() > t.GetConsumed():

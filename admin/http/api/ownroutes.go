@@ -15,6 +15,13 @@ var ownRoutes = []route{
 	{"POST", "brokerd/exchanges/:vhost/:name/convert", administrator, convertExchange, `{"type": "quorum"}: copies of its delayed messages, history and deduplication keys`, false},
 	{"POST", "brokerd/queues/:vhost/:name/convert", administrator, convertQueue, `{"type": "quorum"}: with its messages, while clients use it; a long one goes on after the answer`, false},
 
+	{"GET", "brokerd/streams", management, listStreams, "streams with their offsets, size, retention and lag", false},
+	{"GET", "brokerd/streams/:vhost", inVHost, listStreams, "the same in one virtual host", false},
+	{"POST", "brokerd/streams/:vhost/:name/trim", inVHost, trimStream, `deletes the oldest messages: {"before": "7D", "dry_run": false}; also an offset or a time`, false},
+	{"PUT", "brokerd/streams/:vhost/:name/offsets/:consumer", inVHost, resetOffset, `sets where a consumer resumes: {"to": "first"}; also next, an offset, a time or an age`, false},
+	{"DELETE", "brokerd/streams/:vhost/:name/offsets/:consumer", inVHost, deleteOffset, "deletes a stored offset", false},
+	{"GET", "brokerd/super-streams", management, listSuperStreams, "super streams with their partitions", false},
+
 	{"POST", "brokerd/explain/:vhost", inVHost, explainRoute, `where a message would go, and why: {"exchange": "", "routing_key": "", "headers": {}}`, false},
 	{"GET", "brokerd/topology/:vhost", inVHost, getTopology, "bindings with the rates at both ends; ?exchange= or ?queue=: around that one; ?dead_letters=true: and where dead letters go", false},
 	{"POST", "brokerd/trace", administrator, trace, `what happens to messages, one JSON object a line while the request lasts: {"vhost": "/", "queue": "", "exchange": null, "message_id": ""}`, false},

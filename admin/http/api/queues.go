@@ -93,7 +93,7 @@ func (c *call) showDeclared(o *object, q *adminv1.Queue) {
 	o.add("name", q.GetName())
 	o.add("node", q.GetLeader())
 	o.add("type", q.GetType())
-	if q.GetType() == meta.TypeQuorum {
+	if q.GetType() == meta.TypeQuorum || q.GetType() == meta.TypeStream {
 		o.add("leader", q.GetLeader())
 		o.add("members", q.GetMembers())
 		o.add("online", q.GetOnline())
@@ -143,6 +143,10 @@ func (c *call) showQueue(q *adminv1.Queue, history histories, only *columns) *ob
 	o.add("single_active_consumer_tag", orNull(q.GetSingleActiveConsumerTag()))
 	c.lengths(o, q.GetMessagesReady(), q.GetMessagesUnacknowledged(), q.GetMessagesDelayed(), q.GetRates(), history)
 	c.addStats(o, traffic{n: q.GetMessages(), rates: q.GetRates(), history: history}, true)
+	if s := q.GetStream(); s != nil {
+		o.add("committed_offset", int64(s.GetNextOffset())-1)
+		o.add("readers", obj(q.GetLeader(), q.GetConsumers())) // the leader serves all consumers
+	}
 	ready, unacked := q.GetMessageBytesReady(), q.GetMessageBytesUnacknowledged()
 	o.add("message_bytes", ready+unacked)
 	o.add("message_bytes_ready", ready)

@@ -39,8 +39,12 @@ func checkElected(c *call) (any, error) {
 
 // nameQuorumQueue names a queue in the answer of a health check.
 func nameQuorumQueue(q *meta.Queue) *object {
+	kind := "rabbit_quorum_queue"
+	if q.IsStream() {
+		kind = "rabbit_stream_queue"
+	}
 	return obj("readable_name", fmt.Sprintf("queue '%s' in vhost '%s'", q.Name, q.VHost), "name", q.Name,
-		"virtual_host", q.VHost, "type", "rabbit_quorum_queue")
+		"virtual_host", q.VHost, "type", kind)
 }
 
 var raftStates = map[adminv1.MemberRole]string{

@@ -16,6 +16,9 @@ func summarizeQueue(c *call) (any, error) {
 	o := showAttention(r.GetQueue())
 	o.add("settings", showSettings(r.GetSettings()))
 	o.add("access", c.showAccess("queue"))
+	if r.GetQueue().GetStream() != nil {
+		o.add("stream", showStreamDetails(r.GetQueue()))
+	}
 	if hasStats(r.GetQueue()) {
 		o.add("moving_to", orNull(r.GetQueue().GetMovingTo()))
 		o.add("messages_copied", r.GetQueue().GetMessagesCopied())

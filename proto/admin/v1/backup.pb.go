@@ -204,7 +204,9 @@ type SaveQueueRequest struct {
 	// Only messages from these offsets on, one for each priority, as an earlier answer gave them; none for all.
 	From []uint64 `protobuf:"varint,2,rep,packed,name=from,proto3" json:"from,omitempty"`
 	// Epoch of that answer. If it is another one by now, all messages come.
-	Epoch         string `protobuf:"bytes,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Epoch string `protobuf:"bytes,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The client understands SavedQueue.stream. Otherwise a stream is refused.
+	Streams       bool `protobuf:"varint,4,opt,name=streams,proto3" json:"streams,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -258,6 +260,13 @@ func (x *SaveQueueRequest) GetEpoch() string {
 		return x.Epoch
 	}
 	return ""
+}
+
+func (x *SaveQueueRequest) GetStreams() bool {
+	if x != nil {
+		return x.Streams
+	}
+	return false
 }
 
 // SaveQueueResponse is a part of the answer.
@@ -357,7 +366,9 @@ type SavedQueue struct {
 	// Changes when offsets may have been given anew.
 	Epoch string `protobuf:"bytes,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// Whether the messages from the offsets of the request on came, and not all.
-	Partial       bool `protobuf:"varint,6,opt,name=partial,proto3" json:"partial,omitempty"`
+	Partial bool `protobuf:"varint,6,opt,name=partial,proto3" json:"partial,omitempty"`
+	// Set for a stream.
+	Stream        *SavedStream `protobuf:"bytes,7,opt,name=stream,proto3" json:"stream,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -434,6 +445,141 @@ func (x *SavedQueue) GetPartial() bool {
 	return false
 }
 
+func (x *SavedQueue) GetStream() *SavedStream {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
+// SavedStream is the state of a stream beside its messages. Backups store it under these field names.
+type SavedStream struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Offset of the oldest message.
+	FirstOffset uint64 `protobuf:"varint,1,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	// Offset that the next message gets.
+	NextOffset uint64 `protobuf:"varint,2,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	// Stored offsets of consumers.
+	Offsets []*SavedName `protobuf:"bytes,3,rep,name=offsets,proto3" json:"offsets,omitempty"`
+	// Highest ids of named publishers.
+	Sequences     []*SavedName `protobuf:"bytes,4,rep,name=sequences,proto3" json:"sequences,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SavedStream) Reset() {
+	*x = SavedStream{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SavedStream) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SavedStream) ProtoMessage() {}
+
+func (x *SavedStream) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SavedStream.ProtoReflect.Descriptor instead.
+func (*SavedStream) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SavedStream) GetFirstOffset() uint64 {
+	if x != nil {
+		return x.FirstOffset
+	}
+	return 0
+}
+
+func (x *SavedStream) GetNextOffset() uint64 {
+	if x != nil {
+		return x.NextOffset
+	}
+	return 0
+}
+
+func (x *SavedStream) GetOffsets() []*SavedName {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+func (x *SavedStream) GetSequences() []*SavedName {
+	if x != nil {
+		return x.Sequences
+	}
+	return nil
+}
+
+// SavedName is a number that a stream keeps under a name.
+type SavedName struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name, which need not be UTF-8.
+	Name []byte `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The offset or id.
+	Value         uint64 `protobuf:"varint,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SavedName) Reset() {
+	*x = SavedName{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SavedName) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SavedName) ProtoMessage() {}
+
+func (x *SavedName) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SavedName.ProtoReflect.Descriptor instead.
+func (*SavedName) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *SavedName) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *SavedName) GetValue() uint64 {
+	if x != nil {
+		return x.Value
+	}
+	return 0
+}
+
 // RestoreQueueRequest is a part of what to restore.
 type RestoreQueueRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -446,14 +592,16 @@ type RestoreQueueRequest struct {
 	// How the messages were delivered before, from the block on that begins with this part.
 	Past *RestoredPast `protobuf:"bytes,4,opt,name=past,proto3" json:"past,omitempty"`
 	// The moment as of which the messages were saved, in the first part only. Their times to live go on from there.
-	Moment        *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=moment,proto3" json:"moment,omitempty"`
+	Moment *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=moment,proto3" json:"moment,omitempty"`
+	// For a stream, in the first part only. It must be new; its messages keep their offsets and times.
+	Stream        *SavedStream `protobuf:"bytes,6,opt,name=stream,proto3" json:"stream,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreQueueRequest) Reset() {
 	*x = RestoreQueueRequest{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -465,7 +613,7 @@ func (x *RestoreQueueRequest) String() string {
 func (*RestoreQueueRequest) ProtoMessage() {}
 
 func (x *RestoreQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -478,7 +626,7 @@ func (x *RestoreQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreQueueRequest.ProtoReflect.Descriptor instead.
 func (*RestoreQueueRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{6}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RestoreQueueRequest) GetVhost() string {
@@ -516,6 +664,13 @@ func (x *RestoreQueueRequest) GetMoment() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *RestoreQueueRequest) GetStream() *SavedStream {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
 // RestoredPast is what messages have behind them.
 type RestoredPast struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -537,7 +692,7 @@ type RestoredPast struct {
 
 func (x *RestoredPast) Reset() {
 	*x = RestoredPast{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -549,7 +704,7 @@ func (x *RestoredPast) String() string {
 func (*RestoredPast) ProtoMessage() {}
 
 func (x *RestoredPast) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -562,7 +717,7 @@ func (x *RestoredPast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredPast.ProtoReflect.Descriptor instead.
 func (*RestoredPast) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{7}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RestoredPast) GetRedelivered() bool {
@@ -618,7 +773,7 @@ type RestoreQueueResponse struct {
 
 func (x *RestoreQueueResponse) Reset() {
 	*x = RestoreQueueResponse{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -630,7 +785,7 @@ func (x *RestoreQueueResponse) String() string {
 func (*RestoreQueueResponse) ProtoMessage() {}
 
 func (x *RestoreQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -643,7 +798,7 @@ func (x *RestoreQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreQueueResponse.ProtoReflect.Descriptor instead.
 func (*RestoreQueueResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{8}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RestoreQueueResponse) GetMessages() uint64 {
@@ -667,17 +822,18 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\vBackupQueue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\tR\x05vhost\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\tR\x04name\"L\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\"f\n" +
 	"\x10SaveQueueRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04from\x18\x02 \x03(\x04R\x04from\x12\x14\n" +
-	"\x05epoch\x18\x03 \x01(\tR\x05epoch\"\x9d\x01\n" +
+	"\x05epoch\x18\x03 \x01(\tR\x05epoch\x12\x18\n" +
+	"\astreams\x18\x04 \x01(\bR\astreams\"\x9d\x01\n" +
 	"\x11SaveQueueResponse\x12\x16\n" +
 	"\x06blocks\x18\x01 \x01(\fR\x06blocks\x12\x18\n" +
 	"\apresent\x18\x02 \x01(\fR\apresent\x12.\n" +
 	"\x03end\x18\x03 \x01(\v2\x1c.brokerd.admin.v1.SavedQueueR\x03end\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\x04R\x04size\x12\x12\n" +
-	"\x04held\x18\x05 \x01(\fR\x04held\"\xb4\x01\n" +
+	"\x04held\x18\x05 \x01(\fR\x04held\"\xeb\x01\n" +
 	"\n" +
 	"SavedQueue\x122\n" +
 	"\x06moment\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06moment\x12\x1a\n" +
@@ -685,13 +841,24 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\x04lost\x18\x03 \x01(\x04R\x04lost\x12\x12\n" +
 	"\x04next\x18\x04 \x03(\x04R\x04next\x12\x14\n" +
 	"\x05epoch\x18\x05 \x01(\tR\x05epoch\x12\x18\n" +
-	"\apartial\x18\x06 \x01(\bR\apartial\"\xbf\x01\n" +
+	"\apartial\x18\x06 \x01(\bR\apartial\x125\n" +
+	"\x06stream\x18\a \x01(\v2\x1d.brokerd.admin.v1.SavedStreamR\x06stream\"\xc3\x01\n" +
+	"\vSavedStream\x12!\n" +
+	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
+	"\vnext_offset\x18\x02 \x01(\x04R\n" +
+	"nextOffset\x125\n" +
+	"\aoffsets\x18\x03 \x03(\v2\x1b.brokerd.admin.v1.SavedNameR\aoffsets\x129\n" +
+	"\tsequences\x18\x04 \x03(\v2\x1b.brokerd.admin.v1.SavedNameR\tsequences\"5\n" +
+	"\tSavedName\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value\"\xf6\x01\n" +
 	"\x13RestoreQueueRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
 	"\x06blocks\x18\x03 \x01(\fR\x06blocks\x122\n" +
 	"\x04past\x18\x04 \x01(\v2\x1e.brokerd.admin.v1.RestoredPastR\x04past\x122\n" +
-	"\x06moment\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x06moment\"\xd0\x01\n" +
+	"\x06moment\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x06moment\x125\n" +
+	"\x06stream\x18\x06 \x01(\v2\x1d.brokerd.admin.v1.SavedStreamR\x06stream\"\xd0\x01\n" +
 	"\fRestoredPast\x12 \n" +
 	"\vredelivered\x18\x01 \x01(\bR\vredelivered\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\rR\bfailures\x12$\n" +
@@ -720,7 +887,7 @@ func file_proto_admin_v1_backup_proto_rawDescGZIP() []byte {
 	return file_proto_admin_v1_backup_proto_rawDescData
 }
 
-var file_proto_admin_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_proto_admin_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_proto_admin_v1_backup_proto_goTypes = []any{
 	(*ListBackupRequest)(nil),     // 0: brokerd.admin.v1.ListBackupRequest
 	(*ListBackupResponse)(nil),    // 1: brokerd.admin.v1.ListBackupResponse
@@ -728,28 +895,34 @@ var file_proto_admin_v1_backup_proto_goTypes = []any{
 	(*SaveQueueRequest)(nil),      // 3: brokerd.admin.v1.SaveQueueRequest
 	(*SaveQueueResponse)(nil),     // 4: brokerd.admin.v1.SaveQueueResponse
 	(*SavedQueue)(nil),            // 5: brokerd.admin.v1.SavedQueue
-	(*RestoreQueueRequest)(nil),   // 6: brokerd.admin.v1.RestoreQueueRequest
-	(*RestoredPast)(nil),          // 7: brokerd.admin.v1.RestoredPast
-	(*RestoreQueueResponse)(nil),  // 8: brokerd.admin.v1.RestoreQueueResponse
-	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
+	(*SavedStream)(nil),           // 6: brokerd.admin.v1.SavedStream
+	(*SavedName)(nil),             // 7: brokerd.admin.v1.SavedName
+	(*RestoreQueueRequest)(nil),   // 8: brokerd.admin.v1.RestoreQueueRequest
+	(*RestoredPast)(nil),          // 9: brokerd.admin.v1.RestoredPast
+	(*RestoreQueueResponse)(nil),  // 10: brokerd.admin.v1.RestoreQueueResponse
+	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
 }
 var file_proto_admin_v1_backup_proto_depIdxs = []int32{
-	2, // 0: brokerd.admin.v1.ListBackupResponse.queues:type_name -> brokerd.admin.v1.BackupQueue
-	5, // 1: brokerd.admin.v1.SaveQueueResponse.end:type_name -> brokerd.admin.v1.SavedQueue
-	9, // 2: brokerd.admin.v1.SavedQueue.moment:type_name -> google.protobuf.Timestamp
-	7, // 3: brokerd.admin.v1.RestoreQueueRequest.past:type_name -> brokerd.admin.v1.RestoredPast
-	9, // 4: brokerd.admin.v1.RestoreQueueRequest.moment:type_name -> google.protobuf.Timestamp
-	0, // 5: brokerd.admin.v1.BackupService.ListBackup:input_type -> brokerd.admin.v1.ListBackupRequest
-	3, // 6: brokerd.admin.v1.BackupService.SaveQueue:input_type -> brokerd.admin.v1.SaveQueueRequest
-	6, // 7: brokerd.admin.v1.BackupService.RestoreQueue:input_type -> brokerd.admin.v1.RestoreQueueRequest
-	1, // 8: brokerd.admin.v1.BackupService.ListBackup:output_type -> brokerd.admin.v1.ListBackupResponse
-	4, // 9: brokerd.admin.v1.BackupService.SaveQueue:output_type -> brokerd.admin.v1.SaveQueueResponse
-	8, // 10: brokerd.admin.v1.BackupService.RestoreQueue:output_type -> brokerd.admin.v1.RestoreQueueResponse
-	8, // [8:11] is the sub-list for method output_type
-	5, // [5:8] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	2,  // 0: brokerd.admin.v1.ListBackupResponse.queues:type_name -> brokerd.admin.v1.BackupQueue
+	5,  // 1: brokerd.admin.v1.SaveQueueResponse.end:type_name -> brokerd.admin.v1.SavedQueue
+	11, // 2: brokerd.admin.v1.SavedQueue.moment:type_name -> google.protobuf.Timestamp
+	6,  // 3: brokerd.admin.v1.SavedQueue.stream:type_name -> brokerd.admin.v1.SavedStream
+	7,  // 4: brokerd.admin.v1.SavedStream.offsets:type_name -> brokerd.admin.v1.SavedName
+	7,  // 5: brokerd.admin.v1.SavedStream.sequences:type_name -> brokerd.admin.v1.SavedName
+	9,  // 6: brokerd.admin.v1.RestoreQueueRequest.past:type_name -> brokerd.admin.v1.RestoredPast
+	11, // 7: brokerd.admin.v1.RestoreQueueRequest.moment:type_name -> google.protobuf.Timestamp
+	6,  // 8: brokerd.admin.v1.RestoreQueueRequest.stream:type_name -> brokerd.admin.v1.SavedStream
+	0,  // 9: brokerd.admin.v1.BackupService.ListBackup:input_type -> brokerd.admin.v1.ListBackupRequest
+	3,  // 10: brokerd.admin.v1.BackupService.SaveQueue:input_type -> brokerd.admin.v1.SaveQueueRequest
+	8,  // 11: brokerd.admin.v1.BackupService.RestoreQueue:input_type -> brokerd.admin.v1.RestoreQueueRequest
+	1,  // 12: brokerd.admin.v1.BackupService.ListBackup:output_type -> brokerd.admin.v1.ListBackupResponse
+	4,  // 13: brokerd.admin.v1.BackupService.SaveQueue:output_type -> brokerd.admin.v1.SaveQueueResponse
+	10, // 14: brokerd.admin.v1.BackupService.RestoreQueue:output_type -> brokerd.admin.v1.RestoreQueueResponse
+	12, // [12:15] is the sub-list for method output_type
+	9,  // [9:12] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_backup_proto_init() }
@@ -763,7 +936,7 @@ func file_proto_admin_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_backup_proto_rawDesc), len(file_proto_admin_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -196,7 +196,7 @@ type Queue struct {
 	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
 	// Its name.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// classic or quorum; empty for the virtual host's default.
+	// classic, quorum or stream; empty for the virtual host's default.
 	Type string `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
 	// Whether it survives a restart.
 	Durable bool `protobuf:"varint,4,opt,name=durable,proto3" json:"durable,omitempty"`
@@ -252,7 +252,7 @@ type Queue struct {
 	MessageBytesInMemory uint64 `protobuf:"varint,29,opt,name=message_bytes_in_memory,json=messageBytesInMemory,proto3" json:"message_bytes_in_memory,omitempty"`
 	// When messages last came, were delivered or acknowledged, to within seconds; not set if that was never since the node started.
 	LastActive *timestamppb.Timestamp `protobuf:"bytes,30,opt,name=last_active,json=lastActive,proto3" json:"last_active,omitempty"`
-	// Names of the nodes that are to have a copy of a quorum queue, empty for others.
+	// Names of the nodes that are to have a copy of a quorum queue or stream, empty for others.
 	Members []string `protobuf:"bytes,31,rep,name=members,proto3" json:"members,omitempty"`
 	// Names of those members that can be reached.
 	Online []string `protobuf:"bytes,32,rep,name=online,proto3" json:"online,omitempty"`
@@ -270,8 +270,10 @@ type Queue struct {
 	MessagesReadyReturned uint64 `protobuf:"varint,38,opt,name=messages_ready_returned,json=messagesReadyReturned,proto3" json:"messages_ready_returned,omitempty"`
 	// The other ready messages that wait at a priority above 4.
 	MessagesReadyHigh uint64 `protobuf:"varint,39,opt,name=messages_ready_high,json=messagesReadyHigh,proto3" json:"messages_ready_high,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Set for a stream whose leader answers. All its messages count as ready.
+	Stream        *StreamStats `protobuf:"bytes,40,opt,name=stream,proto3" json:"stream,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Queue) Reset() {
@@ -577,6 +579,13 @@ func (x *Queue) GetMessagesReadyHigh() uint64 {
 	return 0
 }
 
+func (x *Queue) GetStream() *StreamStats {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
 // QueueTrend describes the last 30 seconds of a queue. Rates are messages per second.
 type QueueTrend struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -717,9 +726,13 @@ type ListQueuesRequest struct {
 	// Leave out so many items in front.
 	Offset uint32 `protobuf:"varint,13,opt,name=offset,proto3" json:"offset,omitempty"`
 	// With with_messages: also those that are down, or have lately rejected or discarded messages.
-	OrFailing     bool `protobuf:"varint,14,opt,name=or_failing,json=orFailing,proto3" json:"or_failing,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OrFailing bool `protobuf:"varint,14,opt,name=or_failing,json=orFailing,proto3" json:"or_failing,omitempty"`
+	// Only streams.
+	StreamsOnly bool `protobuf:"varint,15,opt,name=streams_only,json=streamsOnly,proto3" json:"streams_only,omitempty"`
+	// Add the stored offsets, readers and publisher sequences of streams.
+	WithStreamDetails bool `protobuf:"varint,16,opt,name=with_stream_details,json=withStreamDetails,proto3" json:"with_stream_details,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ListQueuesRequest) Reset() {
@@ -846,6 +859,20 @@ func (x *ListQueuesRequest) GetOffset() uint32 {
 func (x *ListQueuesRequest) GetOrFailing() bool {
 	if x != nil {
 		return x.OrFailing
+	}
+	return false
+}
+
+func (x *ListQueuesRequest) GetStreamsOnly() bool {
+	if x != nil {
+		return x.StreamsOnly
+	}
+	return false
+}
+
+func (x *ListQueuesRequest) GetWithStreamDetails() bool {
+	if x != nil {
+		return x.WithStreamDetails
 	}
 	return false
 }
@@ -2180,7 +2207,7 @@ var File_proto_admin_v1_queue_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/admin/v1/queue.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cproto/admin/v1/message.proto\x1a\x1bproto/admin/v1/policy.proto\x1a\x1aproto/admin/v1/value.proto\"\xe1\x0e\n" +
+	"\x1aproto/admin/v1/queue.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cproto/admin/v1/message.proto\x1a\x1bproto/admin/v1/policy.proto\x1a\x1bproto/admin/v1/stream.proto\x1a\x1aproto/admin/v1/value.proto\"\x98\x0f\n" +
 	"\x05Queue\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -2224,7 +2251,8 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x05trend\x18$ \x01(\v2\x1c.brokerd.admin.v1.QueueTrendR\x05trend\x12*\n" +
 	"\x11message_bytes_dlx\x18% \x01(\x04R\x0fmessageBytesDlx\x126\n" +
 	"\x17messages_ready_returned\x18& \x01(\x04R\x15messagesReadyReturned\x12.\n" +
-	"\x13messages_ready_high\x18' \x01(\x04R\x11messagesReadyHigh\x1aU\n" +
+	"\x13messages_ready_high\x18' \x01(\x04R\x11messagesReadyHigh\x125\n" +
+	"\x06stream\x18( \x01(\v2\x1d.brokerd.admin.v1.StreamStatsR\x06stream\x1aU\n" +
 	"\x0eArgumentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\x1a\\\n" +
@@ -2240,7 +2268,7 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\vredelivered\x18\x05 \x01(\x01R\vredelivered\x12\x16\n" +
 	"\x06growth\x18\x06 \x01(\x01R\x06growth\x12\x18\n" +
 	"\abacklog\x18\a \x01(\x04R\abacklog\x12+\n" +
-	"\x11consumer_capacity\x18\b \x01(\x01R\x10consumerCapacity\"\xc6\x03\n" +
+	"\x11consumer_capacity\x18\b \x01(\x01R\x10consumerCapacity\"\x99\x04\n" +
 	"\x11ListQueuesRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -2264,7 +2292,9 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"descending\x12\x16\n" +
 	"\x06offset\x18\r \x01(\rR\x06offset\x12\x1d\n" +
 	"\n" +
-	"or_failing\x18\x0e \x01(\bR\torFailing\"\xd8\x01\n" +
+	"or_failing\x18\x0e \x01(\bR\torFailing\x12!\n" +
+	"\fstreams_only\x18\x0f \x01(\bR\vstreamsOnly\x12.\n" +
+	"\x13with_stream_details\x18\x10 \x01(\bR\x11withStreamDetails\"\xd8\x01\n" +
 	"\x12ListQueuesResponse\x12/\n" +
 	"\x06queues\x18\x01 \x03(\v2\x17.brokerd.admin.v1.QueueR\x06queues\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1d\n" +
@@ -2437,11 +2467,12 @@ var file_proto_admin_v1_queue_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil),   // 30: google.protobuf.Timestamp
 	(*MessageCounts)(nil),           // 31: brokerd.admin.v1.MessageCounts
 	(*MessageRates)(nil),            // 32: brokerd.admin.v1.MessageRates
-	(*EffectiveSetting)(nil),        // 33: brokerd.admin.v1.EffectiveSetting
-	(*Sample)(nil),                  // 34: brokerd.admin.v1.Sample
-	(*MessageFilter)(nil),           // 35: brokerd.admin.v1.MessageFilter
-	(*Message)(nil),                 // 36: brokerd.admin.v1.Message
-	(*Value)(nil),                   // 37: brokerd.admin.v1.Value
+	(*StreamStats)(nil),             // 33: brokerd.admin.v1.StreamStats
+	(*EffectiveSetting)(nil),        // 34: brokerd.admin.v1.EffectiveSetting
+	(*Sample)(nil),                  // 35: brokerd.admin.v1.Sample
+	(*MessageFilter)(nil),           // 36: brokerd.admin.v1.MessageFilter
+	(*Message)(nil),                 // 37: brokerd.admin.v1.Message
+	(*Value)(nil),                   // 38: brokerd.admin.v1.Value
 }
 var file_proto_admin_v1_queue_proto_depIdxs = []int32{
 	27, // 0: brokerd.admin.v1.Queue.arguments:type_name -> brokerd.admin.v1.Queue.ArgumentsEntry
@@ -2452,47 +2483,48 @@ var file_proto_admin_v1_queue_proto_depIdxs = []int32{
 	32, // 5: brokerd.admin.v1.Queue.rates:type_name -> brokerd.admin.v1.MessageRates
 	30, // 6: brokerd.admin.v1.Queue.last_active:type_name -> google.protobuf.Timestamp
 	4,  // 7: brokerd.admin.v1.Queue.trend:type_name -> brokerd.admin.v1.QueueTrend
-	3,  // 8: brokerd.admin.v1.ListQueuesResponse.queues:type_name -> brokerd.admin.v1.Queue
-	3,  // 9: brokerd.admin.v1.GetQueueResponse.queue:type_name -> brokerd.admin.v1.Queue
-	33, // 10: brokerd.admin.v1.GetQueueResponse.settings:type_name -> brokerd.admin.v1.EffectiveSetting
-	34, // 11: brokerd.admin.v1.GetQueueResponse.history:type_name -> brokerd.admin.v1.Sample
-	3,  // 12: brokerd.admin.v1.DeclareQueueRequest.queue:type_name -> brokerd.admin.v1.Queue
-	1,  // 13: brokerd.admin.v1.PeekMessagesRequest.from:type_name -> brokerd.admin.v1.PeekFrom
-	35, // 14: brokerd.admin.v1.PeekMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	36, // 15: brokerd.admin.v1.PeekMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
-	2,  // 16: brokerd.admin.v1.GetMessagesRequest.ack_mode:type_name -> brokerd.admin.v1.AckMode
-	36, // 17: brokerd.admin.v1.GetMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
-	35, // 18: brokerd.admin.v1.RedriveMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	29, // 19: brokerd.admin.v1.CountPublishersResponse.publishers:type_name -> brokerd.admin.v1.CountPublishersResponse.PublishersEntry
-	37, // 20: brokerd.admin.v1.Queue.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
-	37, // 21: brokerd.admin.v1.Queue.PolicyDefinitionEntry.value:type_name -> brokerd.admin.v1.Value
-	5,  // 22: brokerd.admin.v1.QueueService.ListQueues:input_type -> brokerd.admin.v1.ListQueuesRequest
-	7,  // 23: brokerd.admin.v1.QueueService.GetQueue:input_type -> brokerd.admin.v1.GetQueueRequest
-	25, // 24: brokerd.admin.v1.QueueService.CountPublishers:input_type -> brokerd.admin.v1.CountPublishersRequest
-	9,  // 25: brokerd.admin.v1.QueueService.DeclareQueue:input_type -> brokerd.admin.v1.DeclareQueueRequest
-	11, // 26: brokerd.admin.v1.QueueService.DeleteQueue:input_type -> brokerd.admin.v1.DeleteQueueRequest
-	13, // 27: brokerd.admin.v1.QueueService.PurgeQueue:input_type -> brokerd.admin.v1.PurgeQueueRequest
-	15, // 28: brokerd.admin.v1.QueueService.MoveQueue:input_type -> brokerd.admin.v1.MoveQueueRequest
-	17, // 29: brokerd.admin.v1.QueueService.ConvertQueue:input_type -> brokerd.admin.v1.ConvertQueueRequest
-	19, // 30: brokerd.admin.v1.QueueService.PeekMessages:input_type -> brokerd.admin.v1.PeekMessagesRequest
-	21, // 31: brokerd.admin.v1.QueueService.GetMessages:input_type -> brokerd.admin.v1.GetMessagesRequest
-	23, // 32: brokerd.admin.v1.QueueService.RedriveMessages:input_type -> brokerd.admin.v1.RedriveMessagesRequest
-	6,  // 33: brokerd.admin.v1.QueueService.ListQueues:output_type -> brokerd.admin.v1.ListQueuesResponse
-	8,  // 34: brokerd.admin.v1.QueueService.GetQueue:output_type -> brokerd.admin.v1.GetQueueResponse
-	26, // 35: brokerd.admin.v1.QueueService.CountPublishers:output_type -> brokerd.admin.v1.CountPublishersResponse
-	10, // 36: brokerd.admin.v1.QueueService.DeclareQueue:output_type -> brokerd.admin.v1.DeclareQueueResponse
-	12, // 37: brokerd.admin.v1.QueueService.DeleteQueue:output_type -> brokerd.admin.v1.DeleteQueueResponse
-	14, // 38: brokerd.admin.v1.QueueService.PurgeQueue:output_type -> brokerd.admin.v1.PurgeQueueResponse
-	16, // 39: brokerd.admin.v1.QueueService.MoveQueue:output_type -> brokerd.admin.v1.MoveQueueResponse
-	18, // 40: brokerd.admin.v1.QueueService.ConvertQueue:output_type -> brokerd.admin.v1.ConvertQueueResponse
-	20, // 41: brokerd.admin.v1.QueueService.PeekMessages:output_type -> brokerd.admin.v1.PeekMessagesResponse
-	22, // 42: brokerd.admin.v1.QueueService.GetMessages:output_type -> brokerd.admin.v1.GetMessagesResponse
-	24, // 43: brokerd.admin.v1.QueueService.RedriveMessages:output_type -> brokerd.admin.v1.RedriveMessagesResponse
-	33, // [33:44] is the sub-list for method output_type
-	22, // [22:33] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	33, // 8: brokerd.admin.v1.Queue.stream:type_name -> brokerd.admin.v1.StreamStats
+	3,  // 9: brokerd.admin.v1.ListQueuesResponse.queues:type_name -> brokerd.admin.v1.Queue
+	3,  // 10: brokerd.admin.v1.GetQueueResponse.queue:type_name -> brokerd.admin.v1.Queue
+	34, // 11: brokerd.admin.v1.GetQueueResponse.settings:type_name -> brokerd.admin.v1.EffectiveSetting
+	35, // 12: brokerd.admin.v1.GetQueueResponse.history:type_name -> brokerd.admin.v1.Sample
+	3,  // 13: brokerd.admin.v1.DeclareQueueRequest.queue:type_name -> brokerd.admin.v1.Queue
+	1,  // 14: brokerd.admin.v1.PeekMessagesRequest.from:type_name -> brokerd.admin.v1.PeekFrom
+	36, // 15: brokerd.admin.v1.PeekMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	37, // 16: brokerd.admin.v1.PeekMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
+	2,  // 17: brokerd.admin.v1.GetMessagesRequest.ack_mode:type_name -> brokerd.admin.v1.AckMode
+	37, // 18: brokerd.admin.v1.GetMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
+	36, // 19: brokerd.admin.v1.RedriveMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	29, // 20: brokerd.admin.v1.CountPublishersResponse.publishers:type_name -> brokerd.admin.v1.CountPublishersResponse.PublishersEntry
+	38, // 21: brokerd.admin.v1.Queue.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
+	38, // 22: brokerd.admin.v1.Queue.PolicyDefinitionEntry.value:type_name -> brokerd.admin.v1.Value
+	5,  // 23: brokerd.admin.v1.QueueService.ListQueues:input_type -> brokerd.admin.v1.ListQueuesRequest
+	7,  // 24: brokerd.admin.v1.QueueService.GetQueue:input_type -> brokerd.admin.v1.GetQueueRequest
+	25, // 25: brokerd.admin.v1.QueueService.CountPublishers:input_type -> brokerd.admin.v1.CountPublishersRequest
+	9,  // 26: brokerd.admin.v1.QueueService.DeclareQueue:input_type -> brokerd.admin.v1.DeclareQueueRequest
+	11, // 27: brokerd.admin.v1.QueueService.DeleteQueue:input_type -> brokerd.admin.v1.DeleteQueueRequest
+	13, // 28: brokerd.admin.v1.QueueService.PurgeQueue:input_type -> brokerd.admin.v1.PurgeQueueRequest
+	15, // 29: brokerd.admin.v1.QueueService.MoveQueue:input_type -> brokerd.admin.v1.MoveQueueRequest
+	17, // 30: brokerd.admin.v1.QueueService.ConvertQueue:input_type -> brokerd.admin.v1.ConvertQueueRequest
+	19, // 31: brokerd.admin.v1.QueueService.PeekMessages:input_type -> brokerd.admin.v1.PeekMessagesRequest
+	21, // 32: brokerd.admin.v1.QueueService.GetMessages:input_type -> brokerd.admin.v1.GetMessagesRequest
+	23, // 33: brokerd.admin.v1.QueueService.RedriveMessages:input_type -> brokerd.admin.v1.RedriveMessagesRequest
+	6,  // 34: brokerd.admin.v1.QueueService.ListQueues:output_type -> brokerd.admin.v1.ListQueuesResponse
+	8,  // 35: brokerd.admin.v1.QueueService.GetQueue:output_type -> brokerd.admin.v1.GetQueueResponse
+	26, // 36: brokerd.admin.v1.QueueService.CountPublishers:output_type -> brokerd.admin.v1.CountPublishersResponse
+	10, // 37: brokerd.admin.v1.QueueService.DeclareQueue:output_type -> brokerd.admin.v1.DeclareQueueResponse
+	12, // 38: brokerd.admin.v1.QueueService.DeleteQueue:output_type -> brokerd.admin.v1.DeleteQueueResponse
+	14, // 39: brokerd.admin.v1.QueueService.PurgeQueue:output_type -> brokerd.admin.v1.PurgeQueueResponse
+	16, // 40: brokerd.admin.v1.QueueService.MoveQueue:output_type -> brokerd.admin.v1.MoveQueueResponse
+	18, // 41: brokerd.admin.v1.QueueService.ConvertQueue:output_type -> brokerd.admin.v1.ConvertQueueResponse
+	20, // 42: brokerd.admin.v1.QueueService.PeekMessages:output_type -> brokerd.admin.v1.PeekMessagesResponse
+	22, // 43: brokerd.admin.v1.QueueService.GetMessages:output_type -> brokerd.admin.v1.GetMessagesResponse
+	24, // 44: brokerd.admin.v1.QueueService.RedriveMessages:output_type -> brokerd.admin.v1.RedriveMessagesResponse
+	34, // [34:45] is the sub-list for method output_type
+	23, // [23:34] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_queue_proto_init() }
@@ -2502,6 +2534,7 @@ func file_proto_admin_v1_queue_proto_init() {
 	}
 	file_proto_admin_v1_message_proto_init()
 	file_proto_admin_v1_policy_proto_init()
+	file_proto_admin_v1_stream_proto_init()
 	file_proto_admin_v1_value_proto_init()
 	file_proto_admin_v1_queue_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}

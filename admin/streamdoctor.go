@@ -1,0 +1,97 @@
+package admin
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+const (
+	largeStream = 1 << 30 // bytes from which a stream without retention is a warning
+	// retentionNear is the share of its limit from which a stream is about to delete messages, and the
+	// share of its messages that a consumer must have left to be among the first to lose some.
+	retentionNear = 0.9
+)
+
+// backlogs yields the led queues except streams, whose messages are meant to stay.
+func (d *diagnosis) backlogs(yield func(*meta.Queue, queue.Status) bool) {
+	for q, st := range d.api.Broker.LedQueues() {
+		if !q.IsStream() && !yield(q, st) {
+			return
+		}
+	}
+}
+
+// streams yields the streams that this node leads.
+func (d *diagnosis) streams(yield func(*meta.Queue, *adminv1.StreamStats) bool) {
+	for q := range d.api.Broker.LedQueues() {
+		if s := d.api.streamStats(q, true); s != nil && !yield(q, s) {
+			return
+		}
+	}
+}
+
+// streamRetention finds streams that grow until the disk is full.
+func (d *diagnosis) streamRetention() {
+	for q, s := range d.streams {
+		if s.MaxAge != "" || s.MaxBytes > 0 || s.FirstOffset == s.NextOffset {
+			continue
+		}
+		severity := info
+		if s.Bytes >= largeStream {
+			severity = warning
+		}
+		d.found("stream_retention", severity, &adminv1.Finding{Vhost: text(q.VHost), Object: text(q.Name),
+			Finding:  fmt.Sprintf("stream '%s' has no retention, so it grows until the disk is full", text(q.Name)),
+			Evidence: fmt.Sprintf("%d messages take %d bytes on each member", s.NextOffset-s.FirstOffset, s.Bytes),
+			Remedy:   "set max-age or max-length-bytes by a policy (brokerctl policies set --apply-to streams)"})
+	}
+}
+
+// streamLag finds, for each stream, the consumer that is closest to losing unread messages.
+func (d *diagnosis) streamLag() {
+	for q, s := range d.streams {
+		var worst *adminv1.StoredOffset
+		for _, r := range s.Readers {
+			s.Offsets = append(s.Offsets, &adminv1.StoredOffset{Name: r.Tag, Lag: r.Lag})
+		}
+		for _, o := range s.Offsets {
+			if o.Missed+o.Lag > worst.GetMissed()+worst.GetLag() {
+				worst = o
+			}
+		}
+		f := &adminv1.Finding{Vhost: text(q.VHost), Object: text(q.Name),
+			Remedy: "start the consumer or speed it up, or raise the retention; if it is retired, brokerctl streams delete-offset"}
+		switch messages := s.NextOffset - s.FirstOffset; {
+		case worst.GetMissed() > 0:
+			f.Finding = fmt.Sprintf("stream '%s' has deleted messages that consumer '%s' has not processed", f.Object, worst.GetName())
+			f.Evidence = fmt.Sprintf("%d messages lie between its stored offset %d and the first offset %d", worst.GetMissed(), worst.GetOffset(), s.FirstOffset)
+		case float64(worst.GetLag()) > retentionNear*float64(messages) && nearRetention(s):
+			f.Finding = fmt.Sprintf("stream '%s' is about to delete messages that consumer '%s' has not processed", f.Object, worst.GetName())
+			f.Evidence = fmt.Sprintf("its lag is %d of %d messages, and the stream is close to its retention limit", worst.GetLag(), messages)
+		default:
+			continue
+		}
+		d.found("stream_lag", warning, f)
+	}
+}
+
+func nearRetention(s *adminv1.StreamStats) bool {
+	maxAge, _ := policy.ParseAge(s.MaxAge)
+	age := time.Since(s.FirstTime.AsTime()).Milliseconds()
+	return s.MaxBytes > 0 && float64(s.Bytes) >= retentionNear*float64(s.MaxBytes) ||
+		maxAge > 0 && float64(age) >= retentionNear*float64(maxAge)
+}
+
+// contentsOf names the queues of a Raft group in a finding, such as "3 streams".
+func contentsOf(s *meta.State, group uint64) string {
+	noun := "quorum queues"
+	if g := s.ReplicaGroup(group); g != nil && g.Streams {
+		noun = "streams"
+	}
+	return fmt.Sprintf("%d %s", s.QueuesInGroup(group), noun)
+}
