@@ -157,6 +157,45 @@ test('a quorum queue is declared, and one made of a classic queue', async t => {
   await card(page, 'Details').getByText('leader').waitFor()
 })
 
+test('a stream is declared, its lag shown and reset, and it is trimmed', async t => {
+  const page = await open(t, 'guest')
+  const dialog = page.getByRole('dialog')
+  await view(page, 'Streams')
+  await page.getByRole('button', { name: 'Add a new stream' }).click()
+  await dialog.getByLabel('Name').fill('clicks')
+  await dialog.getByRole('button', { name: 'x-max-age' }).click()
+  await dialog.getByRole('button', { name: 'Add stream' }).click()
+  for (const payload of ['/home', '/shoes', '/cart']) {
+    await page.getByRole('button', { name: 'Publish' }).click()
+    await dialog.getByLabel('Payload', { exact: true }).fill(payload)
+    await dialog.getByRole('button', { name: 'Publish' }).click()
+    await dialog.waitFor({ state: 'detached' })
+  }
+  await page.getByRole('button', { name: 'Set an offset' }).click()
+  await dialog.getByLabel('Consumer name').fill('billing')
+  await dialog.getByLabel('Resume at').fill('1')
+  await dialog.getByRole('button', { name: 'Save' }).click()
+  const offsets = card(page, 'Stored offsets').locator('tbody')
+  await reads(offsets, 'billing 0 2 *')
+
+  await page.getByRole('button', { name: 'Trim' }).click()
+  await dialog.getByLabel('Keep from').fill('last')
+  await dialog.getByRole('button', { name: 'Delete 2 messages' }).click()
+  await reads(offsets, 'billing missed 1 0 1 *')
+  await page.getByRole('button', { name: 'Get messages' }).click()
+  await page.getByText('/cart').waitFor()
+  await look(page, 'stream')
+  await view(page, 'Streams')
+  await reads(rowOf(page, 'clicks'), 'clicks / 1 * 7D * 0 1')
+  await look(page, 'streams')
+
+  await page.getByRole('link', { name: 'clicks' }).click()
+  await page.getByRole('button', { name: 'Delete', exact: true }).click()
+  await dialog.getByLabel('Type the name').fill('clicks')
+  await dialog.getByRole('button', { name: 'Delete' }).click()
+  await page.getByText('Queue deleted.').waitFor()
+})
+
 test('users and virtual hosts are limited, and others by operator policies', async t => {
   const page = await open(t, 'guest')
   const dialog = page.getByRole('dialog')

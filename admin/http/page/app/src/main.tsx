@@ -16,6 +16,7 @@ import { ParametersView } from './views/parameters'
 import { PoliciesView } from './views/policies'
 import { QueuesView } from './views/queues'
 import { QueueView } from './views/queue'
+import { StreamsView } from './views/streams'
 import { TopologyView } from './views/topology'
 import { TraceView } from './views/trace'
 import { UsersView, UserView, VHostsView } from './views/users'
@@ -108,6 +109,7 @@ function Page({ logOut }: { logOut: () => void }) {
       <nav class="side" aria-label="Views">
         {item('overview', 'Overview')}
         {item('queues', 'Queues')}
+        {item('streams', 'Streams')}
         {item('exchanges', 'Exchanges')}
         {item('topology', 'Topology')}
         {session.administrator && item('trace', 'Trace')}
@@ -138,6 +140,7 @@ function View({ path: [view, first, second], vhost }: { path: string[]; vhost: s
   switch (view || 'overview') {
     case 'overview': return <OverviewView />
     case 'queues': return second !== undefined ? <QueueView vhost={first} name={second} /> : <QueuesView vhost={vhost} />
+    case 'streams': return second !== undefined ? <QueueView vhost={first} name={second} /> : <StreamsView vhost={vhost} />
     case 'exchanges': return second !== undefined ? <ExchangeView vhost={first} name={second} /> : <ExchangesView vhost={vhost} />
     case 'topology': return <TopologyView vhost={vhost} />
     case 'connections': return first !== undefined ? <ConnectionView name={first} /> : <ConnectionsView vhost={vhost} />

@@ -26,7 +26,7 @@ export interface Found {
 }
 
 /** Messages looks into a queue and leaves it as it is. */
-export function Messages({ vhost, queue }: { vhost: string; queue: string }) {
+export function Messages({ vhost, queue, stream }: { vhost: string; queue: string; stream?: boolean }) {
   const [found, set] = useState<Found>()
   const [error, setError] = useState('')
   const { values: v, bind } = useFields({ from: 'head', contains: '' })
@@ -45,13 +45,13 @@ export function Messages({ vhost, queue }: { vhost: string; queue: string }) {
         <Select label="From" options={[['head', 'Head (oldest first)'], ['tail', 'Tail (newest first)']]} {...bind('from')} />
         <Field label="Payload contains" {...bind('contains')} />
         <button class="primary">Get messages</button>
-        <small>Messages stay in the queue and are not marked as redelivered.</small>
+        {!stream && <small>Messages stay in the queue and are not marked as redelivered.</small>}
       </form>
       {error && <Notice kind="bad">{error}</Notice>}
       {found && (
         <>
           {found.messages.length === 0 && <p class="empty">{found.examined ? `None of ${plural(found.examined, 'message')} matches.` : 'No ready messages.'}</p>}
-          <ol class="messages">{found.messages.map((m, i) => <li key={m.offset}><MessageRow m={m} open={i === 0} /></li>)}</ol>
+          <ol class="messages">{found.messages.map((m, i) => <li key={m.offset}><MessageRow m={m} open={i === 0} numbered={stream} /></li>)}</ol>
           {!found.end && found.next !== undefined && <button type="button" onClick={() => look(found.next)}>Show more</button>}
         </>
       )}
@@ -80,14 +80,14 @@ function pretty(text: string): string {
   })
 }
 
-function MessageRow({ m, open }: { m: Message; open: boolean }) {
+function MessageRow({ m, open, numbered }: { m: Message; open: boolean; numbered?: boolean }) {
   const { headers, ...properties } = m.properties
   const shown = m.payload_encoding === 'base64' ? (m.payload.length * 3) / 4 : new TextEncoder().encode(m.payload).length
   return (
     <details open={open}>
       <summary>
         <Name none="(no routing key)">{m.routing_key}</Name>
-        <span class="quiet">{bytes(m.payload_bytes)}{m.enqueued && ' · ' + ago(m.enqueued)}</span>
+        <span class="quiet">{numbered && `offset ${m.offset} · `}{bytes(m.payload_bytes)}{m.enqueued && ' · ' + ago(m.enqueued)}</span>
         {m.redelivered && <Badge kind="warn">redelivered</Badge>}
         {headers?.['x-death'] !== undefined && <Badge kind="bad">dead letter</Badge>}
       </summary>

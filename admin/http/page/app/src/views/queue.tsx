@@ -13,6 +13,7 @@ import { Messages, Publish } from './messages'
 import { NodeLink } from './node'
 import { capacity, flow, type Queue } from './queues'
 import { Redrive } from './redrive'
+import { Positions, type StreamDetails, StreamTiles, Trim } from './streams'
 
 interface Consumer {
   consumer_tag: string
@@ -41,6 +42,7 @@ export interface Access {
 type Summary = Flow & {
   settings: Setting[]
   access: Access
+  stream?: StreamDetails
   moving_to?: string | null
   messages_copied?: number
 }
@@ -48,7 +50,7 @@ type Summary = Flow & {
 /** messagesOf says how many messages a queue has, if that is known. */
 const messagesOf = (q: Queue) => (q.messages === undefined ? 'messages' : plural(q.messages, 'message'))
 
-type Question = 'publish' | 'purge' | 'move' | 'convert' | 'redrive' | 'delete' | 'bind' | ''
+type Question = 'publish' | 'purge' | 'trim' | 'move' | 'convert' | 'redrive' | 'delete' | 'bind' | ''
 
 export function QueueView({ vhost, name }: { vhost: string; name: string }) {
   const { administrator, monitor } = useSession()
@@ -58,26 +60,28 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
   const { data: cluster } = usePoll<Cluster>(administrator && monitor ? 'brokerd/cluster' : null, 0)
   const [question, ask] = useState<Question>('')
   const down = queue.data?.state === 'down'
+  const stream = queue.data?.type === 'stream'
   const may = summary?.access
   const close = () => ask('')
   const others = cluster?.nodes.filter(n => n.state === 'running' && n.name !== queue.data?.node) ?? []
   const button = (q: Question, label: string, danger = false) => <button type="button" class={danger ? 'danger' : ''} onClick={() => ask(q)}>{label}</button>
   return (
     <>
-      <p class="crumbs"><a href="#/queues">Queues</a> in virtual host <Name>{vhost}</Name></p>
+      <p class="crumbs">{stream ? <a href="#/streams">Streams</a> : <a href="#/queues">Queues</a>} in virtual host <Name>{vhost}</Name></p>
       <h1><Name>{name}</Name></h1>
       {queue.data && (
         <div class="actions">
           {may?.write && !down && button('publish', 'Publish message')}
-          {may?.read && !!queue.data.messages_ready && button('redrive', 'Redrive dead letters')}
+          {may?.read && !stream && !!queue.data.messages_ready && button('redrive', 'Redrive dead letters')}
           {administrator && !down && queue.data.type === 'classic' && others.length > 0 && button('move', 'Move')}
           {administrator && !down && may?.configure && queue.data.type === 'classic' && queue.data.durable && !queue.data.exclusive && !queue.data.auto_delete &&
             button('convert', 'Convert to quorum')}
-          {may?.read && !down && button('purge', 'Purge', true)}
+          {may?.read && !down && !stream && button('purge', 'Purge', true)}
+          {may?.configure && !down && stream && button('trim', 'Trim', true)}
           {may?.configure && button('delete', 'Delete', true)}
         </div>
       )}
-      {summary && (
+      {summary && !summary.stream && (
         <Notice kind={severity(summary)}>
           {summary.why !== 'down' && <>Last 30 s: <Growth of={summary} /> · </>}{whyText(summary)} {remedyText(summary)}
         </Notice>
@@ -88,14 +92,15 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
           const stats = q.message_stats ?? {}
           return (
             <>
-              <div class="tiles">
+              {stream ? <StreamTiles of={summary?.stream} /> : <div class="tiles">
                 <Tile label="Ready">{count(q.messages_ready)}</Tile>
                 <Tile label="Unacked">{count(q.messages_unacknowledged)}</Tile>
                 <Tile label="Incoming">{flow(q, 'publish')}</Tile>
                 <Tile label="Ack">{flow(q, 'ack')}</Tile>
                 <Tile label="Consumers">{count(q.consumers)}</Tile>
                 <Tile label="Body bytes">{bytes(q.message_bytes)}</Tile>
-              </div>
+              </div>}
+              {summary?.stream && <Positions vhost={vhost} name={name} of={summary.stream} editable={summary.access.read} />}
               {!down && (
                 <Charts range={range} choose={choose}>
                   <Chart title="Message rates" format={n => rate(n)} lines={[
@@ -110,7 +115,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
                   ]} />
                 </Charts>
               )}
-              {may?.read && !down && <Messages key={vhost + '\0' + name} vhost={vhost} queue={name} />}
+              {may?.read && !down && <Messages key={vhost + '\0' + name} vhost={vhost} queue={name} stream={stream} />}
               <Consumers of={q.consumer_details} />
               <Bindings vhost={vhost} queue={name} may={may} actions={may?.write && button('bind', 'Bind')} />
               <Card title="Details">
@@ -132,6 +137,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
                   <p>All {q.messages_ready !== undefined && exact(q.messages_ready)} messages that are ready in <Name>{name}</Name> will be deleted permanently. Unacked messages stay.</p>
                 </Dialog>
               )}
+              {question === 'trim' && <Trim vhost={vhost} name={name} close={close} />}
               {question === 'delete' && <DeleteQueue q={q} close={close} />}
               {question === 'move' && <Move q={q} nodes={others.map(n => n.name)} close={close} />}
               {question === 'convert' && <Convert q={q} close={close} />}
@@ -210,7 +216,7 @@ function Move({ q, nodes, close }: { q: Queue; nodes: string[]; close: () => voi
   )
 }
 
-/** Members shows which nodes have a quorum queue. */
+/** Members shows which nodes have a quorum queue or a stream. */
 function Members({ of }: { of: Queue }) {
   const { members = [], online = [] } = of
   const needed = Math.floor(members.length / 2) + 1

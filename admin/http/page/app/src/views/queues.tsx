@@ -77,18 +77,22 @@ export function QueuesView({ vhost }: { vhost: string }) {
 /** common arguments, with values to begin with */
 const hints: [string, unknown][] = [['x-max-length', 10000], ['x-message-ttl', 60000], ['x-dead-letter-exchange', ''], ['x-overflow', 'reject-publish'], ['x-expires', 3600000]]
 const quorumHints: [string, unknown][] = [['x-delivery-limit', 20], ['x-quorum-initial-group-size', 3], ...hints]
+const streamHints: [string, unknown][] = [['x-max-age', '7D'], ['x-max-length-bytes', 20e9], ['x-initial-cluster-size', 3]]
 
 const types: [string, string][] = [
   ['', 'Default for virtual host'],
   ['classic', 'Classic (on one node)'],
   ['quorum', 'Quorum (replicated)'],
+  ['stream', 'Stream (replicated log)'],
 ]
 
-function DeclareQueue({ vhost, close }: { vhost: string; close: () => void }) {
+export function DeclareQueue({ vhost, type = '', close }: { vhost: string; type?: string; close: () => void }) {
   const { may } = useSession()
   const vhosts = may('configure')
-  const { values: v, bind, set } = useFields({ vhost: vhosts.includes(vhost) ? vhost : vhosts[0], name: '', type: '', durable: true, autoDelete: false, arguments: '' })
-  const quorum = v.type === 'quorum'
+  const { values: v, bind, set } = useFields({ vhost: vhosts.includes(vhost) ? vhost : vhosts[0], name: '', type, durable: true, autoDelete: false, arguments: '' })
+  const stream = v.type === 'stream'
+  const replicated = stream || v.type === 'quorum'
+  const noun = stream ? 'stream' : 'queue'
   const add = (name: string, value: unknown) => {
     let now = {}
     try {
@@ -99,20 +103,20 @@ function DeclareQueue({ vhost, close }: { vhost: string; close: () => void }) {
     set({ ...v, arguments: JSON.stringify({ ...now, [name]: value }, null, 1) })
   }
   return (
-    <Dialog title="Add a new queue" label="Add queue" close={close} send={async () => {
+    <Dialog title={'Add a new ' + noun} label={'Add ' + noun} close={close} send={async () => {
       await call('PUT', path`queues/${v.vhost}/${v.name}`, {
-        durable: quorum || v.durable, auto_delete: !quorum && v.autoDelete,
+        durable: replicated || v.durable, auto_delete: !replicated && v.autoDelete,
         arguments: { ...readJSON(v.arguments, 'Arguments'), ...(v.type && { 'x-queue-type': v.type }) },
       })
-      tell('Queue added.')
-      go(to(['queues', v.vhost, v.name]))
+      tell(stream ? 'Stream added.' : 'Queue added.')
+      go(to([noun + 's', v.vhost, v.name]))
     }}>
       {vhosts.length > 1 && <Select label="Virtual host" options={vhosts} {...bind('vhost')} />}
       <Field label="Name" required autofocus {...bind('name')} />
       <Select label="Type" options={types} {...bind('type')} />
-      {!quorum && <Check label="Durable" {...bind('durable')} />}
-      {!quorum && <Check label="Auto delete" {...bind('autoDelete')} />}
-      <TextArea label="Arguments" placeholder="{}" {...bind('arguments')} help={<>Add {(quorum ? quorumHints : hints).map(([name, value]) => (
+      {!replicated && <Check label="Durable" {...bind('durable')} />}
+      {!replicated && <Check label="Auto delete" {...bind('autoDelete')} />}
+      <TextArea label="Arguments" placeholder="{}" {...bind('arguments')} help={<>Add {(stream ? streamHints : replicated ? quorumHints : hints).map(([name, value]) => (
         <button type="button" class="link" key={name} onClick={() => add(name, value)}>{name}</button>))}</>} />
     </Dialog>
   )
