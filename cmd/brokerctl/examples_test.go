@@ -37,7 +37,7 @@ var elsewhere = map[string]bool{"perf": true, "perf scenario": true, "backup cre
 
 // restless are the commands whose stats change from run to run: their golden files have 0 for each
 // number.
-var restless = regexp.MustCompile(`^$|^(status|top|logs|log_tail|events|doctor|health|nodes (show|list|environment|adjust)|queues members|quorum_status|cluster (status|rebalance)|rebalance|cluster_status|metadata_store_status|environment|listeners|memory_breakdown|report|connections|channels|consumers|list_(connections|channels|consumers)|trace|certs|completion|close_|definitions export|export_definitions|hash_password|message_size|list_node_auth)`)
+var restless = regexp.MustCompile(`^$|^(status|top|logs|log_tail|events|doctor|health|nodes (show|list|environment|adjust)|queues members|quorum_status|stream_status|cluster (status|rebalance)|rebalance|cluster_status|metadata_store_status|environment|listeners|memory_breakdown|report|connections|channels|consumers|list_(connections|channels|consumers)|trace|certs|completion|close_|definitions export|export_definitions|hash_password|message_size|list_node_auth)`)
 
 // harmless are the commands that change nothing: each node of the cluster has to give the same
 // answer.
@@ -52,6 +52,9 @@ var (
 	replicated = regexp.MustCompile(`member|grow$|shrink|quorum_status|transfer.leadership`)
 	growing    = regexp.MustCompile(`add.member|grow$`)
 )
+
+// streaming are the commands that need a stream.
+var streaming = regexp.MustCompile(`^streams |^(stream_status|list_stream_tracking|reset_offset|restart_stream)$|_replica$|_super_stream$`)
 
 // adjusting are the commands that change a running node.
 var adjusting = regexp.MustCompile(`^(nodes adjust|set_log_level|set_vm_memory_high_watermark|set_disk_free_limit|suspend_listeners)$`)
@@ -104,10 +107,10 @@ func (e *examples) run(t *testing.T, path, line string, turn int) string {
 	fixed := harmless.MatchString(path) || answered
 	filled := !strings.Contains(path, "delete") && !answered && messages.MatchString(path)
 	if !answered { // a fixed answer does not depend on the cluster
-		if !e.clean || !fixed || filled != e.filled || replicated.MatchString(path) {
+		if !e.clean || !fixed || filled != e.filled || replicated.MatchString(path) || streaming.MatchString(path) {
 			e.reset(t, path, filled)
 		}
-		e.clean = fixed && !replicated.MatchString(path)
+		e.clean = fixed && !replicated.MatchString(path) && !streaming.MatchString(path)
 	}
 	if adjusting.MatchString(path) {
 		defer e.readjust(t)
@@ -289,15 +292,13 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 	if replicated.MatchString(path) {
 		n.must(t, "queues", "delete", "orders", "--yes")
 		n.must(t, "queues", "declare", "orders", "--type", "quorum")
-		testwait.Until(t, "all members are level", func() bool {
-			return n.must(t, "queues", "members", "orders", "--output", "csv", "--no-headers", "--columns", "voter,level") == strings.Repeat("true,true\n", len(e.nodes))
-		})
-		testwait.Until(t, "node1 leads the queue", func() bool { // a busy machine may elect another one
-			return runWith("", n.here([]string{"queues", "transfer-leadership", "orders", "node1"})...).code == 0
-		})
+		n.lead(t, "orders")
 		if growing.MatchString(path) {
 			n.must(t, "queues", "remove-member", "orders", "node3", "--yes")
 		}
+	}
+	if streaming.MatchString(path) {
+		e.addStreams(t, path)
 	}
 	testwait.Until(t, "node1 leads the metadata", func() bool { // a busy machine may elect another one at any time
 		b := n.node.Broker()
@@ -338,6 +339,33 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 	}
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// lead waits until the three copies of a queue are level and n is their leader.
+func (n *testNode) lead(t *testing.T, queue string) {
+	t.Helper()
+	testwait.Until(t, n.name+" leads three level members", func() bool { // a busy machine may elect another one
+		return runWith("", n.here([]string{"queues", "transfer-leadership", queue, n.name})...).code == 0 &&
+			n.must(t, "queues", "members", queue, "--output", "csv", "--no-headers", "--columns", "voter,level") == strings.Repeat("true,true\n", 3)
+	})
+}
+
+// addStreams creates the stream or super stream that the examples of a command speak of.
+func (e *examples) addStreams(t *testing.T, path string) {
+	n := e.nodes[0]
+	if strings.Contains(path, "super") {
+		n.csv(t, "streams super create invoices --partitions 2 --leader-locator client-local")
+		return
+	}
+	n.csv(t, "streams declare clicks --max-age 7D")
+	for _, page := range []string{"/home", "/shoes", "/cart"} {
+		n.csv(t, "queues publish clicks "+page)
+	}
+	n.csv(t, "streams reset-offset clicks billing --to 1")
+	n.lead(t, "clicks")
+	if path == "add_replica" {
+		n.csv(t, "queues remove-member clicks node3")
 	}
 }
 

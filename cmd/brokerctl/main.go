@@ -126,7 +126,7 @@ func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
 			add(group, a.single(v))
 		}
 	}
-	verbs(groupBroker, queuesCommand, exchangesCommand, bindingsCommand, vhostsCommand, usersCommand,
+	verbs(groupBroker, queuesCommand, streamsCommand, exchangesCommand, bindingsCommand, vhostsCommand, usersCommand,
 		permissionsCommand, policiesCommand, parametersCommand, limitsCommand, definitionsCommand, backupCommand)
 	verbs(groupCluster, clusterCommand, nodesCommand, a.statusCommand(), healthCommand, doctorCommand)
 	verbs(groupLook, connectionsCommand, channelsCommand, consumersCommand, topCommand, eventsCommand,

@@ -51,7 +51,7 @@ func (c *call) membersOf(queue string) fetcher[*adminv1.Member] {
 }
 
 var queuesMembers = verb{
-	use: "members NAME", short: "List the nodes that have a copy of a quorum queue, and how far each is",
+	use: "members NAME", short: "List the nodes that have a copy of a quorum queue or stream, and how far each is",
 	columns: memberColumns.Names(),
 	long: "members lists the nodes that have a copy of a quorum queue. A majority of those that are voters has each message before it is\n" +
 		"confirmed. One is level if it has all that is older than a second; a new member becomes a voter then.",
@@ -81,7 +81,7 @@ func queueAndNode(v verb, flags func(*pflag.FlagSet), run func(c *call, queue, n
 func dryRunFlag(fs *pflag.FlagSet) { fs.Bool("dry-run", false, "only tell what would be done") }
 
 var queuesAddMember = queueAndNode(verb{
-	use: "add-member NAME NODE", short: "Give a quorum queue a copy on another node",
+	use: "add-member NAME NODE", short: "Give a quorum queue or stream a copy on another node",
 	long: "add-member gives a quorum queue a copy on another node, which counts for the majority as soon as it is level: see brokerctl queues\n" +
 		"members. " + sharing,
 	example: "brokerctl queues add-member orders node3",
@@ -90,7 +90,7 @@ var queuesAddMember = queueAndNode(verb{
 })
 
 var queuesRemoveMember = queueAndNode(verb{
-	use: "remove-member NAME NODE", short: "Take the copy of a quorum queue on a node away",
+	use: "remove-member NAME NODE", short: "Take the copy of a quorum queue or stream on a node away",
 	long: "remove-member takes the copy of a quorum queue on a node away. No other node takes its place. It is refused if no majority of those\n" +
 		"left can be reached. " + sharing,
 	example: "brokerctl queues remove-member orders node3 --yes",
@@ -139,7 +139,7 @@ func alongText(n int) string {
 }
 
 var queuesTransferLeadership = queueAndNode(verb{
-	use: "transfer-leadership NAME NODE", short: "Have another member lead a quorum queue",
+	use: "transfer-leadership NAME NODE", short: "Have another member lead a quorum queue or stream",
 	long: "transfer-leadership has another member lead a quorum queue, at once and whenever it can from then on. Clients notice a short\n" +
 		"pause. " + sharing,
 	example: "brokerctl queues transfer-leadership orders node2",
@@ -164,7 +164,7 @@ var recoveredColumns = output.Columns[*adminv1.RecoveredGroup]{
 }
 
 var queuesRecover = verb{
-	use: "recover", short: "Have quorum queues go on whose majority is lost for ever",
+	use: "recover", short: "Have quorum queues and streams go on whose majority is lost for ever",
 	columns: recoveredColumns.Names(),
 	long: "recover looks for quorum queues that have lost the majority of their members for ever: to nodes that were removed from the cluster\n" +
 		"(brokerctl cluster remove), or to damaged files. The member with the latest messages goes on alone, and others are added to it.\n" +
@@ -209,9 +209,9 @@ func manyFlags(fs *pflag.FlagSet) {
 }
 
 var queuesGrow = verb{
-	use: "grow NODE", short: "Give all quorum queues a copy on a node",
+	use: "grow NODE", short: "Give all quorum queues and streams a copy on a node",
 	columns: changedColumns.Names(),
-	long: "grow gives quorum queues that have no copy on a node one there, and prints a line for each. Only the queues of --vhost get one if that\n" +
+	long: "grow gives quorum queues and streams that have no copy on a node one there, and prints a line for each. Only the queues of --vhost get one if that\n" +
 		"is given. The exit code is 75 if a queue could not get one.",
 	example: "brokerctl queues grow node3 --even",
 	args:    atMost(1, "one node"), complete: completeNodes,
@@ -225,16 +225,16 @@ var queuesGrow = verb{
 }
 
 var queuesShrink = verb{
-	use: "shrink NODE", short: "Take the copies of all quorum queues on a node away",
+	use: "shrink NODE", short: "Take the copies of all quorum queues and streams on a node away",
 	columns: changedColumns.Names(),
-	long: "shrink takes the copies of quorum queues on a node away, and prints a line for each. No other node takes its place: a node that is to\n" +
+	long: "shrink takes the copies of quorum queues and streams on a node away, and prints a line for each. No other node takes its place: a node that is to\n" +
 		"go for good hands its copies to others by brokerctl cluster leave. Only the queues of --vhost lose theirs if that is given.\n" +
 		"The exit code is 75 if a queue has its copy still.",
 	example: "brokerctl queues shrink node3 --yes",
 	args:    atMost(1, "one node"), complete: completeNodes, flags: manyFlags,
 	run: func(c *call) error {
 		if len(c.args) > 0 && !c.bool("dry-run") {
-			if err := c.confirm("Take the copies of quorum queues on %s away", c.args[0]); err != nil {
+			if err := c.confirm("Take the copies of quorum queues and streams on %s away", c.args[0]); err != nil {
 				return err
 			}
 		}

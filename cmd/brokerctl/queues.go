@@ -115,7 +115,7 @@ var queuesDeclare = verb{
 		"brokerctl queues declare --name priorities --type classic --argument x-max-priority:=5",
 	subject: "queue", args: atMost(1, "one name"),
 	flags: func(fs *pflag.FlagSet) {
-		fs.String("type", "", "type of the queue, such as classic (the virtual host's default)")
+		fs.String("type", "", "classic, quorum or stream (the virtual host's default)")
 		fs.Bool("durable", true, "it survives a restart, with its persistent messages")
 		fs.Bool("auto-delete", false, "it goes with its last consumer")
 		fs.String("leader", "", "node that shall lead it, name or id (the cluster chooses)")

@@ -19,7 +19,7 @@ import (
 // rabbitCommands are the names of rabbitmqctl that people script.
 func (a *app) rabbitCommands() []*cobra.Command {
 	return slices.Concat(a.rabbitLists(), a.rabbitStreamClients(), a.rabbitUsers(), a.rabbitVHosts(), a.rabbitLimits(),
-		a.rabbitPoliciesCommands(), a.rabbitQueues(), a.rabbitQuorum(), a.rabbitConnections(),
+		a.rabbitPoliciesCommands(), a.rabbitQueues(), a.rabbitQuorum(), a.rabbitStreams(), a.rabbitConnections(),
 		a.rabbitNodes(), a.rabbitMaintenance(), a.rabbitAdjusting(), a.rabbitDiagnostics(),
 		a.rabbitHealth(), a.rabbitChecks(), a.rabbitControl(), rabbitReplaced())
 }

@@ -109,11 +109,11 @@ func (a *app) rabbitMaintenance() []*cobra.Command {
 				if err := c.say("Rebalancing the leaders of queues ..."); err != nil {
 					return err
 				}
-				if c.arg(0, "") == "quorum" {
-					return c.tell("Quorum queues are led where they belong within half a minute by themselves: brokerctl queues transfer-leadership changes where")
+				if kind := c.arg(0, ""); kind == "quorum" || kind == "stream" {
+					return c.tell("Quorum queues and streams are led where they belong within half a minute by themselves: brokerctl queues transfer-leadership changes where")
 				}
 				if len(c.args) > 0 && c.args[0] != "all" && c.args[0] != "classic" {
-					return client.Problemf(client.ExitData, "there are no queues of type %q to rebalance; there are all, classic and quorum", c.args[0])
+					return client.Problemf(client.ExitData, "there are no queues of type %q to rebalance; there are all, classic, quorum and stream", c.args[0])
 				}
 				return c.rebalance(&adminv1.RebalanceQueuesRequest{VhostRegex: c.text("vhost-pattern"), NameRegex: c.text("queue-pattern")})
 			}}),

@@ -44,7 +44,8 @@ var resultColumns = output.Columns[*adminv1.ChangedMembers]{
 	}},
 }
 
-// rabbitQuorum are the commands of rabbitmq-queues about the members of quorum queues.
+// rabbitQuorum are the commands of rabbitmq-queues about the members of quorum queues, and those of
+// rabbitmq-streams that do the same for streams.
 func (a *app) rabbitQuorum() []*cobra.Command {
 	change := func(kind adminv1.MemberChange) func(*call) error {
 		return func(c *call) error {
@@ -73,6 +74,10 @@ func (a *app) rabbitQuorum() []*cobra.Command {
 			[]string{"QUEUE", "NODE"}, change(adminv1.MemberChange_MEMBER_CHANGE_ADD), ignoredOptions("membership")),
 		a.change("delete_member", "queues remove-member", "brokerctl delete_member orders node3", "Removing a replica of queue %s on node %s...",
 			[]string{"QUEUE", "NODE"}, change(adminv1.MemberChange_MEMBER_CHANGE_REMOVE)),
+		a.change("add_replica", "queues add-member", "brokerctl add_replica clicks node3", "Adding a replica for stream %s on node %s...",
+			[]string{"STREAM", "NODE"}, change(adminv1.MemberChange_MEMBER_CHANGE_ADD)),
+		a.change("delete_replica", "queues remove-member", "brokerctl delete_replica clicks node3", "Removing a replica of queue %s on node %s...",
+			[]string{"STREAM", "NODE"}, change(adminv1.MemberChange_MEMBER_CHANGE_REMOVE)),
 		a.change("grow", "queues grow", "brokerctl grow node3 all --queue-pattern '^orders'", "Growing quorum queues on %s...", []string{"NODE", "STRATEGY"},
 			func(c *call) error {
 				if c.args[1] != "all" && c.args[1] != "even" {

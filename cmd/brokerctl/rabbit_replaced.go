@@ -20,11 +20,12 @@ var replaced = []struct {
 	{names: "enable_feature_flag", done: true, example: "all",
 		answer: "there are no feature flags: what all nodes of the cluster know is in use as soon as the last one is upgraded"},
 	{names: "grow_to_count", example: "orders", answer: "brokerctl queues grow gives quorum queues a copy on a node"},
-	{names: "add_replica delete_replica restart_stream stream_status coordinator_status", example: "events",
-		answer: "there are no streams: brokerctl queues list shows the queues there are"},
-	{names: "set_stream_retention_policy " +
-		"list_stream_tracking add_super_stream delete_super_stream activate_stream_consumer reset_offset", example: "events",
-		answer: "there are no streams: brokerctl queues list shows the queues there are"},
+	{names: "coordinator_status", done: true,
+		answer: "streams need no coordinator, their members elect a leader: brokerctl streams status shows them"},
+	{names: "activate_stream_consumer", done: true, example: "--stream clicks --reference billing",
+		answer: "a stream's leader keeps one consumer of each group active by itself: list_stream_group_consumers shows which"},
+	{names: "set_stream_retention_policy", example: "clicks 7D",
+		answer: "retention is set by a policy with max-age or max-length-bytes: brokerctl policies set --apply-to streams"},
 	{names: "post_upgrade await_online_synchronized_mirror check_if_node_is_mirror_sync_critical check_if_cluster_has_classic_queue_mirroring_policy " +
 		"remove_classic_queue_mirroring_from_policies", done: true,
 		answer: "queues have no mirrors, and a new member of a quorum queue counts once it has caught up: there is nothing to wait for"},
