@@ -1,12 +1,15 @@
 package admin
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -81,10 +84,25 @@ func (d *diagnosis) quorumCopies() {
 	}
 }
 
+// streamRepair reports the fault of this node's member of a group of streams.
+func (d *diagnosis) streamRepair(group uint64, fault error) {
+	severity, f := warning, &adminv1.Finding{Object: fmt.Sprintf("group %d", group), Evidence: fault.Error(),
+		Finding: fmt.Sprintf("this node's copy of %d streams is incomplete", d.api.Broker.State().QueuesInGroup(group)),
+		Remedy:  cmp.Or(groups.Remedy(fault), "keep the other members up and space free on this node: it copies what it lacks")}
+	if damage, ok := errors.AsType[*block.DamageError](fault); ok && !damage.Repairable {
+		severity, f.Finding = critical, "the only copy of a stream is damaged"
+	}
+	d.found("quorum_repair", severity, f)
+}
+
 // quorumRepair finds copies of quorum queues that this node is repairing, or has repaired.
 func (d *diagnosis) quorumRepair() {
 	faults := d.api.replicas().Faults()
 	for _, id := range slices.Sorted(maps.Keys(faults)) {
+		if def := d.api.Broker.State().ReplicaGroup(id); def != nil && def.Streams {
+			d.streamRepair(id, faults[id])
+			continue
+		}
 		d.found("quorum_repair", warning, &adminv1.Finding{Object: fmt.Sprintf("group %d", id),
 			Finding:  fmt.Sprintf("this node's copy of %s does not count until it is repaired", contentsOf(d.api.Broker.State(), id)),
 			Evidence: faults[id].Error(),

@@ -13,6 +13,8 @@ func quorumFamilies(s *Snapshot) []family {
 			float64(s.Quorum.Faulty)},
 		{"brokerd_quorum_damage_total", "", nil, counter, "Times that damage was found in this node's files of quorum queues.",
 			float64(s.Quorum.Damages)},
+		{"brokerd_stream_missing_bytes", "", nil, gauge, "Bytes of streams that this node has yet to copy or repair.",
+			float64(s.Quorum.Standing.Missing)},
 		{"brokerd_quorum_lag_entries", "", nil, gauge,
 			"Entries that the member lacks which is furthest behind, of the groups that this node leads.",
 			float64(s.Quorum.Lag.Entries)},

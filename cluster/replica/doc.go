@@ -1,4 +1,4 @@
-// Package replica replicates the contents of quorum queues with Raft.
+// Package replica replicates the contents of quorum queues and streams with Raft.
 //
 // One Raft group carries many queues, and a [Group] is this node's member of one such group.
 // Package cluster/leadership/groups opens the members and decides which nodes have one. This
@@ -38,6 +38,19 @@
 // A follower that needs deleted entries receives the index and all blocks from the leader
 // (transfer.go). A [Mirror] copies one queue to another group.
 //
+// # Streams
+//
+// A group carries either quorum queues or streams (stream_*.go). For a stream the index holds only
+// its extent and engine state. An applied block is in the stream's tail, which points into the log,
+// until a background goroutine has written it to a segment file (package store/segment). Compaction
+// syncs the segments before it saves the snapshot, and a restart writes the later blocks again.
+//
+// A transfer carries no blocks of streams. The receiver keeps all that it has acknowledged, records
+// the rest as gaps, and follows the log at once. Damaged ranges become gaps too. A member fills its
+// gaps from any other member, and reads from them meanwhile. Every committed block thus stays on
+// the majority that stored it, provided that the owner gives no vote to a new member with a
+// [Group.Fault].
+//
 // # Damage
 //
 // A member that may have lost the end of its log neither leads nor votes for a candidate that may
@@ -54,8 +67,8 @@
 //
 //   - A follower syncs each AppendEntries request before it handles the next.
 //   - Each compaction copies and writes the whole index, about 60 bytes per block.
-//   - A follower that needs a snapshot receives all messages and applies nothing meanwhile. It does
-//     not rewrite the blocks that its store already holds.
+//   - A follower that needs a snapshot of quorum queues receives all messages and applies nothing
+//     meanwhile. It does not rewrite the blocks that its store already holds.
 //   - A large message is split over several entries. If the epoch ends before the last, the others
 //     stay in the log until the next compaction.
 package replica

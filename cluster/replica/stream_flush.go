@@ -35,6 +35,7 @@ type streamStore struct {
 	lacking   chan struct{} // capacity 1: there is a new gap
 
 	unwritable sharedError // the result of the last flush
+	unfilled   sharedError // why the last fillSome has stopped
 	lack       atomic.Pointer[lack]
 	source     atomic.Pointer[string] // the member that answered the last fetch
 	answering  sync.WaitGroup

@@ -1,8 +1,10 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -102,7 +104,7 @@ func (s *streamStore) noteLack(saved bool) {
 // fault returns why the member's segments are not a full copy, or nil.
 func (s *streamStore) fault() error {
 	l := s.lack.Load()
-	if err := s.unwritable.get(); err != nil {
+	if err := cmp.Or(s.unwritable.get(), s.unfilled.get()); err != nil {
 		return fmt.Errorf("the segments of streams cannot be written: %w", err)
 	}
 	if l == nil {
@@ -127,6 +129,7 @@ func (s *streamStore) noteDamage(id segment.ID, r segment.Range) {
 
 // repair fills the gaps from other members, until this one closes.
 func (s *streamStore) repair() {
+	s.recheck()
 	for {
 		select {
 		case <-s.lacking:
@@ -139,7 +142,8 @@ func (s *streamStore) repair() {
 		}
 		s.m.logger.Info("this member lacks parts of streams", "group", s.g.opts.ID, "bytes", l.bytes)
 		for saved := int64(-1); s.lack.Load() != nil; { // saved: bytes lacking at the last saveGaps
-			filled := s.fillSome()
+			filled, err := s.fillSome()
+			s.unfilled.set(err)
 			left := int64(0)
 			for _, st := range s.views(hasGaps) {
 				for _, g := range st.gaps {
@@ -153,21 +157,47 @@ func (s *streamStore) repair() {
 				return
 			}
 		}
+		s.unfilled.set(nil)
 		s.m.logger.Info("this member has all of its streams", "group", s.g.opts.ID)
+	}
+}
+
+// recheck reads the ranges that were damaged before the start, because an operator may have put
+// their files back.
+func (s *streamStore) recheck() {
+	for _, st := range s.views(hasGaps) {
+		for _, g := range st.gaps {
+			for g.damaged && g.Bytes() > 0 && !s.m.closing.Load() {
+				f, err := s.segments.Read(st.id, g.Range, atOffset(g.From.Offset), flushBytes)
+				if d, ok := errors.AsType[*segment.Damage](err); ok {
+					f.Range = d.Range
+				} else if err != nil || s.fill(st.id, f) != nil {
+					break
+				}
+				g.From = f.To
+			}
+		}
 	}
 }
 
 func hasGaps(st *streamState) bool { return len(st.gaps) > 0 }
 
+// copyFloor is the disk space that a copy leaves free. The disk alarm stops only publishers, and the
+// journal and the node's store must not starve.
+const copyFloor = 256 << 20
+
 // fillSome fetches up to a segment's worth of the gaps, which is what a crash makes the member
 // fetch again. It skips what no member has, and reports whether it got anything.
-func (s *streamStore) fillSome() bool {
+func (s *streamStore) fillSome() (bool, error) {
 	filled := int64(0)
 	for _, st := range s.views(hasGaps) {
 		for _, g := range st.gaps {
 			for rest := g.Range; rest.Bytes() > 0; {
 				if filled >= s.g.opts.segmentSize || s.m.closing.Load() {
-					return filled > 0
+					return filled > 0, nil
+				}
+				if !g.damaged && s.g.opts.Segments.Free() < copyFloor {
+					return filled > 0, fmt.Errorf("%w: a copy leaves %d bytes free", syscall.ENOSPC, copyFloor)
 				}
 				began := time.Now()
 				f, err := s.fetch(request{st.id, rest, atOffset(rest.From.Offset), min(maxFetch, s.g.opts.segmentSize)})
@@ -175,8 +205,11 @@ func (s *streamStore) fillSome() bool {
 					rest.From = d.To
 					continue
 				}
-				if err != nil || s.fill(st.id, f) != nil {
+				if err != nil {
 					break
+				}
+				if err := s.fill(st.id, f); err != nil {
+					return filled > 0, err
 				}
 				rest.From, filled = f.To, filled+f.Bytes()
 				// The pause leaves a third of the time to other users of the line and the disks.
@@ -184,7 +217,7 @@ func (s *streamStore) fillSome() bool {
 			}
 		}
 	}
-	return filled > 0
+	return filled > 0, nil
 }
 
 // fill writes and releases frames that lie before the tail.

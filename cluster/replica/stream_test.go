@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"errors"
 	"syscall"
 	"testing"
@@ -118,8 +119,11 @@ func TestStreamCopyResumes(t *testing.T) {
 	w.stop(n)
 	w.grow(48)
 	w.cutLogs()
+	n.segments.used.Store(unlimited)
 	w.limit.Store(3 * testSegment)
 	w.start(n)
+	testwait.Until(t, "a lack of space", func() bool { return errors.Is(n.group.Fault(), syscall.ENOSPC) })
+	n.segments.used.Store(0)
 	testwait.Until(t, "half of the copy", func() bool { return n.group.Standing().Missing == 3*testSegment })
 	if err := n.group.Fault(); !errors.Is(err, raftfence.ErrCatchingUp) {
 		t.Errorf("half a copy counts as whole: %v", err)
@@ -188,6 +192,22 @@ func TestDamageOnAllMembers(t *testing.T) {
 		w.whole(n)
 		must(t, w.holds(n.group, 40))
 	}
+}
+
+// TestStreamTailIsDamaged damages a block in the journal before it reaches a segment.
+func TestStreamTailIsDamaged(t *testing.T) {
+	t.Parallel()
+	finds(t, "")
+	w := newStreamWorld(t, 1, longLog)
+	n, _ := w.followers()
+	n.segments.full.Store(true)
+	w.grow(16)
+	w.level(n)
+	n.disk.Edit("journal/00000001.journal", func(b []byte) { b[bytes.Index(b, grown(20).Records)]++ })
+	n.segments.full.Store(false)
+	w.cutLogs()
+	w.whole(n)
+	must(t, w.holds(n.group, 0))
 }
 
 func TestTrimAndDropFreeSegments(t *testing.T) {

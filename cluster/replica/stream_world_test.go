@@ -29,6 +29,7 @@ type segmentDisk struct {
 	whole    *disktest.Disk
 	unsynced []string // names that a power cut may lose; changed inside whole.Do
 	full     atomic.Bool
+	used     atomic.Int64 // of unlimited bytes
 }
 
 func newSegmentDisk(d *disktest.Disk) *segmentDisk {
@@ -51,6 +52,7 @@ func (d *segmentDisk) Open(name string, create bool) (segment.File, error) {
 }
 
 func (d *segmentDisk) Sync() error             { return d.whole.Do(func() { d.unsynced = nil }) }
+func (d *segmentDisk) Free() int64             { return unlimited - d.used.Load() }
 func (d *segmentDisk) Path(name string) string { return "segments/" + name }
 
 // cut returns the files that a power cut loses. The disk calls it.
@@ -217,11 +219,11 @@ func (w *streamWorld) whole(n *node) {
 	testwait.Within(w.t, patience, n.id+" to have a full copy", func() bool { return n.group.Fault() == nil })
 }
 
-// spoil changes a byte in the body of the block that grow has appended at an offset.
+// spoil flips a bit in the body of the block that grow has appended at an offset.
 func (w *streamWorld) spoil(n *node, offset int64) {
 	position := offset/10*frameLen + 100
 	path := n.group.member.streams.segments.Path(n.group.member.view(queueID).id, position)
-	if !n.disk.Edit(path, func(b []byte) { b[segment.IndexLen+position%testSegment]++ }) {
+	if !n.disk.Edit(path, func(b []byte) { b[segment.IndexLen+position%testSegment] ^= 1 }) {
 		w.t.Fatalf("there is no %s", path)
 	}
 }

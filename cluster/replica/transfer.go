@@ -13,7 +13,7 @@ import (
 )
 
 // A transfer is a snapshot on the wire. It starts with the encoded state, preceded by its length as
-// a uint64. Each block follows, ordered by queue and offset:
+// a uint64. Each block of a quorum queue follows, ordered by queue and offset:
 //
 //	uint8   1, or 0 if the block was deleted meanwhile
 //	uint32  CRC-32C of the records

@@ -1,5 +1,6 @@
-// Package journal stores the logs of all Raft groups that replicate a node's quorum queues in one
-// shared set of files, the journal. Entries of many groups thus share one write and one sync.
+// Package journal stores the logs of all Raft groups that replicate a node's quorum queues and
+// streams in one shared set of files, the journal. Entries of many groups thus share one write and
+// one sync.
 //
 // A node opens one [Journal]. cluster/replica uses one [Log] for each Raft group, as its
 // raft.LogStore and raft.StableStore. The package never interprets entries.

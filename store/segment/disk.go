@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 
@@ -21,6 +22,8 @@ type Disk interface {
 	Remove(name string) error
 	// Sync makes the names of new files durable.
 	Sync() error
+	// Free returns the number of bytes that may still be written, or math.MaxInt64 if it is unknown.
+	Free() int64
 	// Path returns what an operator calls a file.
 	Path(name string) string
 }
@@ -71,6 +74,15 @@ func (d Dir) Remove(name string) error { return unlessMissing(os.Remove(d.Path(n
 func (d Dir) Sync() error {
 	parent := filepath.Dir(string(d))
 	return errors.Join(durable.SyncDir(string(d)), durable.SyncDir(parent), durable.SyncDir(filepath.Dir(parent)))
+}
+
+// Free implements Disk.
+func (d Dir) Free() int64 {
+	free, err := durable.FreeBytes(string(d))
+	if err != nil {
+		return math.MaxInt64
+	}
+	return free
 }
 
 // Path implements Disk.

@@ -6,15 +6,26 @@ import (
 	"slices"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/cluster/replica"
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/store/journal"
+	"github.com/brokerd/brokerd/store/segment"
 )
 
 // Remedy returns advice for the operator about an error from [Groups.Trouble] or [Groups.Faults],
 // or "" if there is none.
 func Remedy(err error) string {
+	damage, _ := errors.AsType[*block.DamageError](err)
 	switch {
+	case damage != nil:
+		first := "the stream has no other member: put the file back from a copy and restart the node"
+		if damage.Repairable {
+			first = "start the other members if they are down: the node repairs the offsets from their copies"
+		}
+		return fmt.Sprintf("%s; if no copy has them, read from offset %d on, or trim the stream there (brokerctl streams trim); check the disk", first, damage.Next)
+	case errors.Is(err, segment.ErrSync):
+		return "look at the disk, then restart the node"
 	case errors.Is(err, replica.ErrHalted):
 		return "upgrade this node to the release of the others"
 	case errors.Is(err, raftfence.ErrMajorityLost):

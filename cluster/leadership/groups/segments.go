@@ -39,7 +39,7 @@ func (g *Groups) deleteStraySegments(s *meta.State) {
 func (g *Groups) nameStream(fault error) error {
 	if d, ok := errors.AsType[*block.DamageError](fault); ok {
 		if q := g.opts.Cluster.State().QueueByID(d.Queue); q != nil {
-			return fmt.Errorf("stream %q in vhost %q: %w", q.Name, q.VHost, fault)
+			return fmt.Errorf("stream '%s' in vhost '%s': %w", q.Name, q.VHost, fault)
 		}
 	}
 	return fault
