@@ -13,8 +13,8 @@ import (
 // compactEvery is how often compact checks the length of the log.
 const compactEvery = time.Second
 
-// compact takes a snapshot when the log reaches twice KeepLog, or pins spanCut of the journal. Raft
-// then deletes the oldest entries.
+// compact takes a snapshot when the log reaches twice what is retained, or pins spanCut of the
+// journal. Raft then deletes the oldest entries.
 func (g *Group) compact() {
 	tick := clock.NewTicker(min(compactEvery, g.opts.Timeout/4))
 	defer tick.Stop()

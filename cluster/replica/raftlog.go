@@ -45,6 +45,9 @@ func (l *raftLog) StoreLogs(entries []*raft.Log) error {
 	}
 	m := l.snapshots.member
 	m.pressure.admit(entries)
+	if m.streams != nil {
+		m.streams.admit()
+	}
 	if err := m.ahead.waitAll(); err != nil || len(entries) == 0 {
 		return err
 	}

@@ -27,6 +27,7 @@ type state struct {
 	// Only a group of streams uses these.
 	serial uint64    // streams ever created
 	terms  []termEnd // the latest terms, oldest first
+	hold   bool      // a new block of a tail keeps its entry in memory; see streamStore.applied
 }
 
 // queueState is the replicated state of one queue.
@@ -54,7 +55,7 @@ type piece struct {
 	crc   uint32 // CRC-32C; unused if index is 0
 	count uint32 // records that end in the piece
 	// bytes holds the data if the piece arrived in a transfer while its block was incomplete. This
-	// node's log does not contain its entry.
+	// node's log does not contain its entry. In a stream's tail it saves reading the log.
 	bytes []byte
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"hash/crc32"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,8 +15,7 @@ import (
 	"github.com/brokerd/brokerd/store/segment"
 )
 
-// flushBytes is how many bytes of entries start a flush, and the size of its writes. It is well
-// below the journal's cache, so that a flush that keeps up reads no file.
+// flushBytes is how many bytes of entries start a flush, and the size of its writes.
 const flushBytes = 1 << 20
 
 // streamStore keeps a member's streams in segment files.
@@ -31,6 +31,7 @@ type streamStore struct {
 	// and before member.mu.
 	writing   sync.Mutex
 	unflushed int           // bytes of entries since the last signal on due; guarded by member.mu
+	held      atomic.Int64  // bytes of entries that no flush has covered
 	due       chan struct{} // capacity 1: starts a flush
 	lacking   chan struct{} // capacity 1: there is a new gap
 
@@ -60,12 +61,28 @@ func openStreamStore(g *Group) (*streamStore, error) {
 	return s, nil
 }
 
-// applied is called for each entry, with member.mu held.
+// applied is called for each entry, with member.mu held. Up to a segment of entries stays in
+// memory for the flush: once it has to read them from the disk, it falls further behind.
 func (s *streamStore) applied(l *raft.Log) {
 	s.m.state.noteTerm(l)
+	s.m.state.hold = s.held.Add(int64(len(l.Data))) <= s.g.opts.segmentSize
 	if s.unflushed += len(l.Data); s.unflushed >= flushBytes {
 		s.unflushed = 0
 		signal(s.due)
+	}
+}
+
+// maxBehind is how many bytes of entries the flush may lag before new ones wait for it.
+const maxBehind = 16 << 20
+
+// admit waits, for at most longestHold, until entries may be stored. It does not wait for a flush
+// that fails, because the entries may free the space that it needs.
+func (s *streamStore) admit() {
+	for waited := time.Duration(0); s.held.Load() > maxBehind && s.unwritable.get() == nil && waited < longestHold; {
+		began := time.Now()
+		signal(s.due)
+		time.Sleep(time.Millisecond)
+		waited += time.Since(began)
 	}
 }
 
@@ -90,8 +107,8 @@ func (s *streamStore) change(id segment.ID, f func(*streamState)) {
 	}
 }
 
-// run moves the tails to the segments and frees what was trimmed, until the member closes. Applying
-// entries never waits for it, so a trim takes effect even if the disk is full.
+// run moves the tails to the segments and frees what was trimmed, until the member closes. Entries
+// are applied without it, so a trim takes effect even if the disk is full.
 func (s *streamStore) run() {
 	tick := clock.NewTicker(min(compactEvery, s.g.opts.Timeout/4))
 	defer tick.Stop()
@@ -137,6 +154,7 @@ func (s *streamStore) reclaim() (more bool, err error) {
 // flush writes the blocks that are in the tails now. A block that the log cannot return becomes a
 // gap. writing is held.
 func (s *streamStore) flush() error {
+	held := s.held.Load()
 	for _, st := range s.views(func(st *streamState) bool { return len(st.tail) > 0 }) {
 		for len(st.tail) > 0 {
 			if s.m.closing.Load() {
@@ -150,10 +168,15 @@ func (s *streamStore) flush() error {
 				return err
 			}
 			s.m.pressure.copied(len(f.Data))
+			covered := min(held, f.Bytes())
+			held -= covered
+			s.held.Add(-covered)
 			st.dropTail(f.To.Position)
 			s.change(st.id, func(live *streamState) { live.dropTail(f.To.Position) })
 		}
+		s.change(st.id, func(live *streamState) { live.tail = slices.Clone(live.tail) }) // frees the entries
 	}
+	s.held.Add(-held)
 	return nil
 }
 

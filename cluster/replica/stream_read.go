@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"path/filepath"
 	"sort"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -79,7 +80,9 @@ func (s *streamStore) read(queue uint64, t segment.Target, limit int64) (segment
 	f, st, err := s.readLocal(queue, t, limit)
 	if d, ok := errors.AsType[*segment.Damage](err); ok {
 		if f, err = s.fetch(request{st.id, d.Range, t, limit}); err != nil {
-			return f, st, s.damageError(st.id, d.Range, s.g.hasOthers())
+			damage := s.damageError(st.id, d.Range, s.g.hasOthers())
+			damage.File = filepath.Base(damage.File) // clients see this error
+			return f, st, damage
 		}
 	}
 	return f, st, err

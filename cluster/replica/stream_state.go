@@ -60,6 +60,9 @@ func (s *state) applyStreamOp(index uint64, o *op) bool {
 		return true
 	}
 	pieces := append(q.parts, piece{index: index, pos: o.data.pos, size: o.data.size, crc: o.data.crc})
+	if s.hold {
+		pieces[len(pieces)-1].bytes = o.data.bytes
+	}
 	q.parts = nil
 	return q.stream.append(o, pieces)
 }

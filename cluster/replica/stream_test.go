@@ -203,10 +203,13 @@ func TestStreamTailIsDamaged(t *testing.T) {
 	n.segments.full.Store(true)
 	w.grow(16)
 	w.level(n)
-	n.disk.Edit("journal/00000001.journal", func(b []byte) { b[bytes.Index(b, grown(20).Records)]++ })
+	n.disk.Edit("journal/00000001.journal", func(b []byte) { b[bytes.Index(b, grown(100).Records)]++ })
 	n.segments.full.Store(false)
 	w.cutLogs()
 	w.whole(n)
+	if got := w.fetched.Load() / frameLen; got != 1 {
+		t.Errorf("%d blocks were fetched, want 1", got)
+	}
 	must(t, w.holds(n.group, 0))
 }
 

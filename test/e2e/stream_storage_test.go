@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"flag"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -87,7 +88,10 @@ func (b *broker) mustReadStored(first, next int) {
 }
 
 func (b *broker) replicaFiles(pattern string) []string {
-	paths, _ := filepath.Glob(filepath.Join(b.dir, "replicas", pattern)) // the patterns are valid
+	paths, _ := fs.Glob(os.DirFS(b.dir), "replicas/"+pattern) // the patterns are valid
+	for i, path := range paths {
+		paths[i] = filepath.Join(b.dir, path)
+	}
 	return paths
 }
 
@@ -131,6 +135,9 @@ const (
 
 func sameSegments(t *testing.T, a, b *member) {
 	t.Helper()
+	if n := len(a.segments()); n == 0 || n != len(b.segments()) {
+		t.Fatalf("the segments are %v and %v", a.segments(), b.segments())
+	}
 	for _, path := range a.segments() {
 		want, err := os.ReadFile(path)
 		testmust.Succeed(t, err)
@@ -175,7 +182,7 @@ func TestStreamDamageAlone(t *testing.T) {
 	b.start()
 	reached, _ := readStored(t, b.dial(), 0, 100)
 	named := b.logged(0, logDamaged)
-	if reached != named[0] || named[0] > 50 || named[1] < 50 {
+	if reached > named[0] || named[0] > 50 || named[1] < 50 { // the client drops what it has buffered
 		t.Fatalf("the reader has reached offset %d, and the log names %v", reached, named)
 	}
 	offsets := fmt.Sprintf("offsets %d to %d", named[0], named[1])
@@ -211,8 +218,11 @@ func TestStreamRetentionOnFullDisk(t *testing.T) {
 	_, err := b.channel().QueueDeclare(storedStream, true, false, false, false, amqp.Table{"x-queue-type": "stream", "x-max-age": "4s"})
 	testmust.Succeed(t, err)
 	b.appendStored(0, n)
+	m := member{broker: b}
+	m.pause() // so that the last messages cannot expire before the disk is full
 	fill(t, disk)
 	t.Logf("the disk is full, with %d MiB of segments", b.diskUsage("replicas", "streams")/mib)
+	m.resume()
 	testwait.Until(t, "the segments to be deleted", func() bool { return len(b.segments()) == 0 })
 	ch := b.channel()
 	testmust.Succeed(t, ch.Qos(1, 0, false))
