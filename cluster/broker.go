@@ -328,24 +328,32 @@ func (b *Broker) finishTasks(ctx context.Context) (finished bool) {
 // cluster_name, as in RabbitMQ, or else Options.ClusterName, or else the node name that sorts
 // first.
 func (b *Broker) ClusterName() string {
-	s := b.State()
-	if p := s.Parameter("", "", "cluster_name"); p != nil {
-		var name string
-		if json.Unmarshal(p.Value, &name) == nil && name != "" {
-			return name
-		}
-	}
-	if b.opts.ClusterName != "" {
-		return b.opts.ClusterName
+	if name := b.givenName(); name != "" {
+		return name
 	}
 	first := ""
-	for n := range s.Nodes() {
+	for n := range b.State().Nodes() {
 		if first == "" || n.DisplayName < first {
 			first = n.DisplayName
 		}
 	}
 	return first
 }
+
+// givenName returns the name that an operator has given the cluster, or "".
+func (b *Broker) givenName() string {
+	var name string
+	if p := b.State().Parameter("", "", "cluster_name"); p != nil && json.Unmarshal(p.Value, &name) == nil && name != "" {
+		return name
+	}
+	return b.opts.ClusterName
+}
+
+// ClusterID returns the ID that the cluster got when it was founded.
+func (b *Broker) ClusterID() string { return b.cluster.ID() }
+
+// LastingName is ClusterName with a default that is unique and does not change with the nodes.
+func (b *Broker) LastingName() string { return cmp.Or(b.givenName(), "brokerd-"+b.ClusterID()) }
 
 // Cluster returns this node's view of the membership.
 func (b *Broker) Cluster() *membership.Cluster { return b.cluster }

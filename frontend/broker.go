@@ -23,8 +23,9 @@ type Broker interface {
 	// Open grants a connection access to a vhost. connection is unique until the node restarts.
 	// Errors are 530.
 	Open(user *auth.Identity, vhost string, connection uint64) (Access, error)
-	// ClusterName is announced in the server properties.
+	// ClusterName and ClusterID are announced in the server properties.
 	ClusterName() string
+	ClusterID() string
 	// EnableEnvelopes allows records with envelopes in the cluster. It fails with meta.ErrTooNew
 	// while a node could not read them.
 	EnableEnvelopes(ctx context.Context) error

@@ -42,6 +42,9 @@ func (c *Conn) handshake() error {
 // ClusterName returns the name that handshakes announce.
 func (c *Conn) ClusterName() string { return c.srv.broker.ClusterName() }
 
+// ClusterID returns the ID by which federation tells clusters of the same name apart.
+func (c *Conn) ClusterID() string { return c.srv.broker.ClusterID() }
+
 // SetProperties records what the client says about itself, for operators.
 func (c *Conn) SetProperties(t wire.Table) {
 	if name, ok := t.Get("connection_name"); ok {

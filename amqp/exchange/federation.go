@@ -49,13 +49,13 @@ func (s Site) Trail(table []byte, field string) (hops int64, visited bool) {
 	return hops, visited
 }
 
-// is reports whether an encoded entry names s. Cluster names decide only if an ID is missing.
+// is reports whether an encoded entry names s. IDs count only if both have one.
 func (s Site) is(entry []byte) bool {
 	if vhost := fieldOf(entry, "vhost"); vhost.Kind == 0 || string(vhost.Data) != s.VHost {
 		return false
 	}
-	if id := fieldOf(entry, "cluster-id"); id.Kind != 0 && s.ID != "" {
-		return string(id.Data) == s.ID
+	if id := fieldOf(entry, "cluster-id"); id.Kind != 0 && s.ID != "" && string(id.Data) != s.ID {
+		return false
 	}
 	return string(fieldOf(entry, "cluster-name").Data) == s.Cluster
 }

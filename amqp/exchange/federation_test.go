@@ -20,7 +20,7 @@ func TestSiteAdmits(t *testing.T) {
 		"no hops left":             {wire.ArrayValue(other, other, other), false},
 		"loop":                     {wire.ArrayValue(other, from(here)), false},
 		"loop noted by RabbitMQ":   {wire.ArrayValue(from(Site{"host", "/", ""})), false},
-		"loop before a renaming":   {wire.ArrayValue(from(Site{"old", "/", "1"})), false},
+		"renamed clone":            {wire.ArrayValue(from(Site{"clone", "/", "1"})), true},
 		"other vhost":              {wire.ArrayValue(from(Site{"host", "v", "1"})), true},
 		"cluster of an equal name": {wire.ArrayValue(from(Site{"host", "/", "2"})), true},
 	} {

@@ -57,7 +57,7 @@ func (c *conn) protocolHeader() error {
 	c.In.Consume(len(wire.ProtocolHeader))
 	c.answer(0, &wire.ConnectionStart{
 		VersionMajor: version[0], VersionMinor: version[1],
-		ServerProperties: c.protocol.opts.serverProperties(c.ClusterName(), version == [2]byte{0, 9}),
+		ServerProperties: c.protocol.opts.serverProperties(c.ClusterName(), c.ClusterID(), version == [2]byte{0, 9}),
 		Mechanisms:       strings.Join(c.Mechanisms(), " "),
 		Locales:          "en_US",
 	})

@@ -72,7 +72,7 @@ func (o *Options) heartbeatSeconds() uint16 {
 
 // serverProperties is what connection.start tells clients. A client of protocol 0-8 knows no
 // capabilities.
-func (o *Options) serverProperties(clusterName string, capable bool) wire.Table {
+func (o *Options) serverProperties(clusterName, clusterID string, capable bool) wire.Table {
 	var caps wire.Table
 	if capable {
 		for _, name := range []string{"publisher_confirms", "exchange_exchange_bindings", "basic.nack", "consumer_cancel_notify",
@@ -82,6 +82,7 @@ func (o *Options) serverProperties(clusterName string, capable bool) wire.Table 
 	}
 	return wire.Table{
 		{Name: "capabilities", Value: wire.TableValue(caps)},
+		{Name: "cluster_id", Value: wire.String(clusterID)},
 		{Name: "cluster_name", Value: wire.String(clusterName)},
 		{Name: "copyright", Value: wire.String("Copyright (c) the brokerd authors")},
 		{Name: "information", Value: wire.String("Licensed under the Apache License 2.0")},

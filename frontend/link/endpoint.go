@@ -149,6 +149,7 @@ type Dialer struct {
 	Server       *frontend.Server
 	DefaultVHost string // of a local URI without a path
 	SecretsDir   string // holds the files that URIs may name; empty for none
+	Predeclared  bool   // the default of a shovel's src-predeclared and dest-predeclared
 }
 
 // DialOptions say for whom a connection is opened.

@@ -52,9 +52,9 @@ type definition struct {
 var errAMQP10 = errors.New("the protocol amqp10 is not supported for shovels: use amqp091 or local")
 
 // parse reads a definition. With an error it still returns what it could read.
-func parse(value []byte) (*definition, error) {
+func parse(value []byte, predeclared bool) (*definition, error) {
 	f := link.ReadFields(Component, value)
-	d := &definition{source: parseEnd(f, "src-"), destination: parseEnd(f, "dest-"), mode: f.AckMode("ack-mode")}
+	d := &definition{source: parseEnd(f, "src-", predeclared), destination: parseEnd(f, "dest-", predeclared), mode: f.AckMode("ack-mode")}
 	if d.source.Protocol == "amqp10" || d.destination.Protocol == "amqp10" {
 		return d, errAMQP10
 	}
@@ -86,13 +86,13 @@ func parse(value []byte) (*definition, error) {
 	return d, f.Err()
 }
 
-func parseEnd(f *link.Fields, prefix string) end {
+func parseEnd(f *link.Fields, prefix string, predeclared bool) end {
 	e := end{
 		End: End{Protocol: f.OneOf(prefix+"protocol", "amqp091", "local", "amqp10"),
 			Queue: f.Name(prefix + "queue"), Exchange: f.Name(prefix + "exchange"), Key: f.Name(prefix + "exchange-key")},
 		prefix: prefix, uris: f.URIs(prefix + "uri"),
 		hasExchange: f.Has(prefix + "exchange"), hasKey: f.Has(prefix + "exchange-key"),
-		queueArguments: f.Table(prefix + "queue-args"), predeclared: f.Bool(prefix + "predeclared"),
+		queueArguments: f.Table(prefix + "queue-args"), predeclared: f.Bool(prefix+"predeclared") || predeclared && !f.Has(prefix+"predeclared"),
 	}
 	if f.Has(prefix+"queue") && (e.hasExchange || e.Queue == "") {
 		f.Fail(prefix+"queue", "the name of a queue, and no "+prefix+"exchange beside it")

@@ -75,7 +75,7 @@ type shovel struct {
 }
 
 func newShovel(links *link.Supervisor, p *meta.Parameter) (*shovel, error) {
-	d, err := parse(p.Value)
+	d, err := parse(p.Value, links.Predeclared)
 	return &shovel{definition: d, links: links, parameter: p}, err
 }
 

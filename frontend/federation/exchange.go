@@ -1,0 +1,143 @@
+package federation
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/frontend/link"
+	"github.com/brokerd/brokerd/internal/tasks"
+)
+
+// exchangeLink copies messages from an upstream exchange to x.
+type exchangeLink struct {
+	*baseLink
+	x       *meta.Exchange
+	cluster string // this cluster in the name of the buffer
+}
+
+// buffer returns the name of the queue in which the upstream keeps the link's messages. It is the
+// name that RabbitMQ chooses, so a cluster that replaces a RabbitMQ finds its backlog.
+func (l exchangeLink) buffer(s *session) string {
+	name := "federation: " + l.Source + " -> " + l.cluster
+	switch {
+	case s.there.VHost != s.here.VHost:
+		name += ":" + s.here.VHost + ":" + l.Name
+	case l.Source != l.Name:
+		name += ":" + l.Name
+	}
+	return shorten(name)
+}
+
+func (l exchangeLink) run(ctx context.Context, s *session) (err error) {
+	defer func() { err = errors.Join(err, l.cleanUp(ctx, s)) }()
+	if err := l.declareSource(ctx, s); err != nil {
+		return err
+	}
+	if err := l.declareBuffer(ctx, s); err != nil {
+		return err
+	}
+	g, err := l.switchGates(ctx, s)
+	if err != nil {
+		return err
+	}
+	return l.forwardDuring(ctx, s, g.follow)
+}
+
+// declareSource declares the upstream exchange like the downstream one, unless it exists.
+func (l exchangeLink) declareSource(ctx context.Context, s *session) error {
+	if exists, err := s.hasExchange(ctx, l.Source); exists || err != nil {
+		return err
+	}
+	return s.call(ctx, &wire.ExchangeDeclare{Exchange: l.Source, Type: l.x.Type, Durable: l.x.Durable,
+		AutoDelete: l.x.AutoDelete, Arguments: table(l.x.Arguments)})
+}
+
+func (s *session) hasExchange(ctx context.Context, name string) (bool, error) {
+	err := s.call(ctx, &wire.ExchangeDeclare{Exchange: name, Type: "fanout", Passive: true})
+	if link.HasCode(err, wire.NotFound) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// declareBuffer declares the buffer. It empties and replaces one that has other arguments.
+func (l exchangeLink) declareBuffer(ctx context.Context, s *session) error {
+	declare := &wire.QueueDeclare{Queue: l.buffer(s), Durable: true, Arguments: s.bufferArguments}
+	err := s.call(ctx, declare)
+	if !link.HasCode(err, wire.PreconditionFailed) || !strings.Contains(err.Error(), "inequivalent") || s.keepBuffer {
+		return err
+	}
+	begin := time.Now()
+	err = l.forwardDuring(ctx, s, func(ctx context.Context) error {
+		for tasks.Sleep(ctx, pollInterval) {
+			q, err := link.EnsureQueue(ctx, s.up, wire.QueueDeclare{Queue: declare.Queue, Passive: true})
+			if err != nil || q.MessageCount == 0 && s.reporter.Status().State == link.Running {
+				return err
+			}
+		}
+		return ctx.Err()
+	})
+	if err != nil {
+		return err
+	}
+	if status := s.reporter.Status(); status.LastErrorAt.After(begin) {
+		return errors.New(status.LastError) // a refused message may have gone back to the buffer
+	}
+	return s.call(ctx, &wire.QueueDelete{Queue: declare.Queue}, declare)
+}
+
+// forwardDuring moves messages from the buffer to the exchange until work returns.
+func (l exchangeLink) forwardDuring(ctx context.Context, s *session, work func(context.Context) error) error {
+	source, err := s.up.Source(ctx, s.subscription(l.buffer(s)))
+	if err != nil {
+		return err
+	}
+	entry := slices.Concat(l.origin(s), s.there.Fields())
+	transform := func(m *link.Message) (bool, error) {
+		// The gate has checked this already, unless it is a fanout.
+		var view wire.PropertyView
+		if err := wire.ScanProperties(m.Properties, &view); err != nil || !s.here.Admits(view.Headers, s.maxHops) {
+			return false, err
+		}
+		m.Exchange = l.Name
+		return true, m.Edit(func(p *wire.Properties) { s.stamp(p, entry, m.Redelivered) })
+	}
+	both, ctx := errgroup.WithContext(ctx)
+	ctx, stop := context.WithCancel(ctx)
+	both.Go(func() error {
+		defer stop()
+		return work(ctx)
+	})
+	both.Go(func() error {
+		// A message is unroutable if its binding was removed while it travelled.
+		return s.pump(ctx, link.Pump{Source: source, Transform: transform, DropUnroutable: true})
+	})
+	return both.Wait()
+}
+
+const cleanUpTimeout = 5 * time.Second
+
+// cleanUp deletes the buffer, and with it the gate, once no link will read it again. The buffer
+// outlives restarts, moves and failures.
+func (l exchangeLink) cleanUp(ctx context.Context, s *session) error {
+	if s.keepBuffer {
+		return nil
+	}
+	state := l.jobs.Broker.State()
+	sameBroker := func(u link.URI) bool { return u.Address == s.up.URI().Address && u.VHost == s.there.VHost }
+	for _, next := range newPlanner(l.jobs, state, l.x.VHost).exchangeLinks(state.Exchange(l.x.VHost, l.Name)) {
+		if next.buffer(s) == l.buffer(s) && slices.ContainsFunc(next.upstream.uris, sameBroker) {
+			return nil
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTimeout)
+	defer cancel()
+	return s.call(ctx, &wire.QueueDelete{Queue: l.buffer(s)})
+}
