@@ -15,14 +15,14 @@ func TestIdle(t *testing.T) {
 	shovel, err := adminv1.NewParameterServiceClient(r.local).PutParameter(ctx, &adminv1.PutParameterRequest{
 		Parameter: &adminv1.Parameter{Vhost: "/", Component: "shovel", Name: "s", Value: `{"src-protocol": "amqp10"}`}})
 	must(t, err)
-	federation, err := adminv1.NewPolicyServiceClient(r.local).PutPolicy(ctx, &adminv1.PutPolicyRequest{
-		Policy: &adminv1.Policy{Vhost: "/", Name: "f", Pattern: "^f", Definition: `{"federation-upstream-set": "all"}`}})
+	idle, err := adminv1.NewPolicyServiceClient(r.local).PutPolicy(ctx, &adminv1.PutPolicyRequest{
+		Policy: &adminv1.Policy{Vhost: "/", Name: "f", Pattern: "^f", Definition: `{"consumer-disconnected-timeout": 1000}`}})
 	must(t, err)
 	limit, err := adminv1.NewPolicyServiceClient(r.local).PutPolicy(ctx, &adminv1.PutPolicyRequest{
 		Policy: &adminv1.Policy{Vhost: "/", Name: "l", Pattern: "^l", Definition: `{"max-length": 5, "queue-mode": "lazy"}`}})
 	must(t, err)
-	if len(shovel.GetWarnings()) != 1 || len(federation.GetWarnings()) != 1 || len(limit.GetWarnings()) != 0 {
-		t.Errorf("warnings: %q, %q and %q", shovel.GetWarnings(), federation.GetWarnings(), limit.GetWarnings())
+	if len(shovel.GetWarnings()) != 1 || len(idle.GetWarnings()) != 1 || len(limit.GetWarnings()) != 0 {
+		t.Errorf("warnings: %q, %q and %q", shovel.GetWarnings(), idle.GetWarnings(), limit.GetWarnings())
 	}
 	found, err := adminv1.NewDiagnosticServiceClient(r.local).Diagnose(ctx, &adminv1.DiagnoseRequest{Checks: []string{"without_effect"}})
 	must(t, err)

@@ -104,6 +104,9 @@ var rules = map[string]rule{
 	prefix + "ParameterService/PutParameter":    {tag: policymaker, free: administrator, change: true},
 	prefix + "ParameterService/DeleteParameter": {tag: policymaker, free: administrator, change: true},
 
+	prefix + "LinkService/ListLinks":   {tag: monitoring},
+	prefix + "LinkService/RestartLink": {tag: monitoring, free: administrator, change: true},
+
 	prefix + "LimitService/ListVHostLimits":  {tag: management, free: monitoring},
 	prefix + "LimitService/SetVHostLimits":   {tag: administrator, change: true},
 	prefix + "LimitService/ClearVHostLimits": {tag: administrator, change: true},

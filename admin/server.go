@@ -75,6 +75,7 @@ type api struct {
 	adminv1.UnimplementedDiagnosticServiceServer
 	adminv1.UnimplementedExchangeServiceServer
 	adminv1.UnimplementedLimitServiceServer
+	adminv1.UnimplementedLinkServiceServer
 	adminv1.UnimplementedMemberServiceServer
 	adminv1.UnimplementedMessageServiceServer
 	adminv1.UnimplementedNodeServiceServer
@@ -99,6 +100,7 @@ func (a *api) register(r grpc.ServiceRegistrar) {
 	adminv1.RegisterDiagnosticServiceServer(r, a)
 	adminv1.RegisterExchangeServiceServer(r, a)
 	adminv1.RegisterLimitServiceServer(r, a)
+	adminv1.RegisterLinkServiceServer(r, a)
 	adminv1.RegisterMemberServiceServer(r, a)
 	adminv1.RegisterMessageServiceServer(r, a)
 	adminv1.RegisterNodeServiceServer(r, a)

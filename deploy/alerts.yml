@@ -102,3 +102,20 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires in less than two weeks"
           description: "Put the new certificate and key in place of the old files: they are read again without a restart. brokerctl doctor says which one it is."
+      - alert: BrokerdLinkDown
+        expr: brokerd_link_up == 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The {{ $labels.kind }} link {{ $labels.name }} in {{ $labels.vhost }} is failed or blocked"
+          description: "Messages wait at its source. brokerctl doctor shows the error and what to do."
+      - alert: BrokerdLinkStalled
+        expr: |
+          brokerd_link_up == 1
+            and (brokerd_link_pending_messages > 0 or brokerd_link_backlog_messages{kind="shovel"} > 0)
+            and increase(brokerd_link_forwarded_total[5m]) == 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The {{ $labels.kind }} link {{ $labels.name }} in {{ $labels.vhost }} is connected and moves nothing"
+          description: "Its destination does not confirm, or its source does not deliver. Check both queues, then restart it with brokerctl shovels restart or brokerctl federation restart."

@@ -114,3 +114,22 @@ tests:
           - {labels: '{alertname="BrokerdDiskFillsUp", instance="a"}', value: 1}
           - {labels: '{alertname="BrokerdQueueWithoutConsumers", queue="lonely"}', value: 1}
           - {labels: '{alertname="BrokerdCertificateExpires", instance="a"}', value: 1}
+  - name: shovels and federation
+    interval: 1m
+    input_series:
+      - {series: 'brokerd_link_up{kind="shovel", name="down"}', values: "0x20"}
+      - {series: 'brokerd_link_up{kind="shovel", name="stalled"}', values: "1x20"}
+      - {series: 'brokerd_link_backlog_messages{kind="shovel", name="stalled"}', values: "9x20"}
+      - {series: 'brokerd_link_forwarded_total{kind="shovel", name="stalled"}', values: "5x20"}
+      - {series: 'brokerd_link_up{kind="shovel", name="busy"}', values: "1x20"}
+      - {series: 'brokerd_link_pending_messages{kind="shovel", name="busy"}', values: "9x20"}
+      - {series: 'brokerd_link_forwarded_total{kind="shovel", name="busy"}', values: "0+5x20"}
+      - {series: 'brokerd_link_up{kind="federation", name="no consumer"}', values: "1x20"}
+      - {series: 'brokerd_link_backlog_messages{kind="federation", name="no consumer"}', values: "9x20"}
+      - {series: 'brokerd_link_forwarded_total{kind="federation", name="no consumer"}', values: "0x20"}
+    promql_expr_test:
+      - expr: sum by (alertname, name) (ALERTS{alertstate="firing", name!=""})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="BrokerdLinkDown", name="down"}', value: 1}
+          - {labels: '{alertname="BrokerdLinkStalled", name="stalled"}', value: 1}

@@ -207,6 +207,8 @@ definitions:
 #  only_users: false
 
 links:
+## Shovels wait for missing queues instead of declaring them: the default of src-predeclared and dest-predeclared.
+#  predeclared: false
 ## Directory of the files that the URIs of shovels and upstreams may name (password_file, cacertfile, certfile, keyfile). A user who is not an administrator may name only those in the subdirectory of the vhost, such as %2F.
 #  secrets_dir: ""
 

@@ -154,7 +154,7 @@ class Image(unittest.TestCase):
             CONF: "\ufeffmanagement.load_definitions=/etc/d.json # ours\r\nlog.console.level = error\r\nhipe_compile = true\r\n",
             "/etc/rabbitmq/conf.d/20-web.conf": "management.path_prefix = /mq\nprometheus.return_per_object_metrics = true\ncluster_name = shops",
             "/etc/rabbitmq/advanced.config": "[{rabbit, [{tcp_listeners, [5673]}]}].",
-            "/etc/rabbitmq/enabled_plugins": "[rabbitmq_prometheus,rabbitmq_shovel_management].",
+            "/etc/rabbitmq/enabled_plugins": "[rabbitmq_prometheus,rabbitmq_shovel_management,rabbitmq_sharding].",
             "/etc/d.json": DEFINITIONS}).started()
         c.exec("rabbitmqctl", "status")
         c.publish("shop", "pw", queue="orders", port=5673)
@@ -163,7 +163,7 @@ class Image(unittest.TestCase):
         self.assertIn("page.js", c.get(15672, "/mq"))
         self.assertIn("shops", c.get(15672, "/mq/api/cluster-name", "shop:pw"))
         self.assertIn('queue="orders"', c.get(15692, "/metrics"))
-        self.assertEqual([c.log().count(name) for name in ("hipe_compile", "rabbitmq_shovel_management")], [1, 1])
+        self.assertEqual([c.log().count(name) for name in ("hipe_compile", "rabbitmq_sharding")], [1, 1])
 
     def test_only_tls_and_certificates(self):
         certs = directory({})

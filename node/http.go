@@ -150,6 +150,7 @@ func (n *Node) snapshot() *metrics.Snapshot {
 		DiskMinFree: n.diskLimit(), FewFiles: socket.Scarce(socket.Spare()),
 	}
 	m.Objects = objects{n.broker, n.server, n.admin}
+	m.Links = n.linkStatuses()
 	at := &m.Metadata
 	at.Term, at.Last, at.Committed, at.Applied, at.Cut = group.Progress()
 	at.CommitLatency = group.CommitLatency()

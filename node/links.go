@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"github.com/brokerd/brokerd/frontend/federation"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/frontend/shovel"
 )
@@ -10,9 +11,10 @@ import (
 // openLinks registers the kinds of links. It precedes the import of definitions, which they check.
 // No link runs before Supervisor.Start.
 func (n *Node) openLinks() {
-	d := link.Dialer{Broker: n.broker, DefaultVHost: n.cfg.DefaultVHost, SecretsDir: n.cfg.Links.SecretsDir}
+	d := link.Dialer{Broker: n.broker, DefaultVHost: n.cfg.DefaultVHost, SecretsDir: n.cfg.Links.SecretsDir, Predeclared: n.cfg.Links.Predeclared}
 	n.jobs = link.NewSupervisor(d, n.cfg.Cluster.NodeTimeout, n.log)
 	shovel.Register(n.jobs)
+	federation.Register(n.jobs)
 }
 
 // yieldLinks implements cluster.Options.Draining.
@@ -24,3 +26,7 @@ func (n *Node) yieldLinks(ctx context.Context) {
 
 // Links returns the supervisor of this node's shovels and other links.
 func (n *Node) Links() *link.Supervisor { return n.jobs }
+
+func (n *Node) linkStatuses() []link.Status {
+	return append(n.jobs.Statuses(shovel.Component), n.jobs.Statuses(federation.Kind)...)
+}

@@ -95,7 +95,7 @@ func TestFilesOfPeople(t *testing.T) {
 		{"what does nothing", `{"vhosts":[{"name":"/"}],"parameters":[{"vhost":"/","component":"shovel","name":"s","value":{"src-protocol":"amqp10"}},
 			{"vhost":"/","component":"federation-upstream","name":"up","value":{"uri":"amqp:///up"}}],
 			"policies":[{"vhost":"/","name":"f","pattern":"","apply-to":"exchanges","definition":{"federation-upstream-set":"all"}}]}`,
-			[]string{"amqp10 is not supported", "federation-upstream-set does nothing here"},
+			[]string{"amqp10 is not supported"},
 			func(b *cluster.Broker) bool {
 				return b.State().Parameter("/", "shovel", "s") != nil && b.State().Parameter("/", "federation-upstream", "up") != nil
 			}},

@@ -24,6 +24,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/replica"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/store"
 )
@@ -59,6 +60,7 @@ func world(n int) Source {
 			Store: store.Stats{Free: 1 << 30}, Queues: Sum(queues()), CertificateExpires: time.Unix(2e9, 0),
 			Quorum:          groups.Stats{Groups: 3, Led: 1, Lag: groups.Lag{Entries: 7, Time: 1500 * time.Millisecond}, Standing: replica.Standing{Committed: 40}},
 			WithoutMajority: 2, Objects: onlyQueues{led: queues()},
+			Links: []link.Status{{Key: link.Key{Kind: "shovel", VHost: "/", Name: "s"}, Here: true, State: link.Running}},
 		}
 	}}
 }

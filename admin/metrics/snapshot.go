@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/replica"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/internal/memoryuse"
 	"github.com/brokerd/brokerd/store"
 )
@@ -67,6 +68,8 @@ type Snapshot struct {
 
 	Quorum          groups.Stats
 	WithoutMajority int // quorum queues of the cluster, as this node sees it
+
+	Links []link.Status // shovels and federation links of the cluster
 
 	RelayedLinks int // nodes that this one reaches only through another
 

@@ -128,13 +128,13 @@ func parseDefinition(p *meta.Policy) (settings []setting, problems []error) {
 // idleKeys are keys of quorum queues that are not implemented.
 var idleKeys = []string{"consumer-disconnected-timeout"}
 
-// IdleKeys returns the keys of p that are not implemented: those of federation and streams, and
+// IdleKeys returns the keys of p that are not implemented: those of streams, and
 // idleKeys. It omits keys such as queue-mode, which ask for behaviour that every queue has here.
 func IdleKeys(p *meta.Policy) (names []string) {
 	settings, _ := parseDefinition(p)
 	for _, s := range settings {
 		k := &keys[s.key]
-		if strings.HasPrefix(k.name, "federation-") || k.targets&^stream == 0 || slices.Contains(idleKeys, k.name) {
+		if k.targets&^stream == 0 || slices.Contains(idleKeys, k.name) {
 			names = append(names, k.name)
 		}
 	}

@@ -56,6 +56,9 @@ var (
 // streaming are the commands that need a stream.
 var streaming = regexp.MustCompile(`^streams |^(stream_status|list_stream_tracking|reset_offset|restart_stream)$|_replica$|_super_stream$`)
 
+// linked are the commands that need a shovel and a federation link.
+var linked = regexp.MustCompile(`shovel|federation`)
+
 // adjusting are the commands that change a running node.
 var adjusting = regexp.MustCompile(`^(nodes adjust|set_log_level|set_vm_memory_high_watermark|set_disk_free_limit|suspend_listeners)$`)
 
@@ -107,10 +110,11 @@ func (e *examples) run(t *testing.T, path, line string, turn int) string {
 	fixed := harmless.MatchString(path) || answered
 	filled := !strings.Contains(path, "delete") && !answered && messages.MatchString(path)
 	if !answered { // a fixed answer does not depend on the cluster
-		if !e.clean || !fixed || filled != e.filled || replicated.MatchString(path) || streaming.MatchString(path) {
+		special := replicated.MatchString(path) || streaming.MatchString(path) || linked.MatchString(path)
+		if !e.clean || !fixed || filled != e.filled || special {
 			e.reset(t, path, filled)
 		}
-		e.clean = fixed && !replicated.MatchString(path) && !streaming.MatchString(path)
+		e.clean = fixed && !special
 	}
 	if adjusting.MatchString(path) {
 		defer e.readjust(t)
@@ -312,6 +316,9 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 		n.must(t, "vhosts", "set", "old", "--protected=false")
 		n.must(t, "vhosts", "set", "/", "--tracing=false", "--description=Default virtual host")
 	}
+	if linked.MatchString(path) {
+		e.link(t)
+	}
 	if path == "exchanges convert" {
 		n.must(t, "exchanges", "declare", "recent", "--type", "x-recent-history")
 	}
@@ -367,6 +374,22 @@ func (e *examples) addStreams(t *testing.T, path string) {
 	if path == "add_replica" {
 		n.csv(t, "queues remove-member clicks node3")
 	}
+}
+
+// link starts a shovel and a federation link inside the cluster, until the end of the test.
+func (e *examples) link(t *testing.T) {
+	n := e.nodes[0]
+	n.must(t, "shovels", "set", "archive", `{"src-uri": "amqp://", "src-queue": "orders.dead", "dest-uri": "amqp:///old", "dest-queue": "archive"}`)
+	n.must(t, "federation", "set", "origin", `{"uri": "amqp:///old"}`)
+	n.must(t, "policies", "set", "federate", "^events$", `{"federation-upstream": "origin"}`)
+	for _, command := range []string{"shovels", "federation"} {
+		testwait.Until(t, command+" run", func() bool { return strings.Contains(n.must(t, command, "list"), "running") })
+	}
+	t.Cleanup(func() {
+		_ = runWith("", n.here([]string{"shovels", "delete", "archive", "--yes"})...) // the example may have
+		n.must(t, "policies", "delete", "federate", "--yes")
+		testwait.Until(t, "the links have ended", func() bool { return n.must(t, "connections", "list", "--no-headers") == "" })
+	})
 }
 
 // place moves a queue to a node, unless it is there.
@@ -473,7 +496,7 @@ func split(line string) ([]string, error) {
 }
 
 var (
-	timeText   = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z`)
+	timeText   = regexp.MustCompile(`\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?Z?`)
 	portText   = regexp.MustCompile(`127\.0\.0\.1:\d+`)
 	numberText = regexp.MustCompile(`\d+(\.\d+)?`)
 	logText    = regexp.MustCompile(`(?m)^TIME\s.*\n`)

@@ -21,7 +21,7 @@ func (a *app) rabbitCommands() []*cobra.Command {
 	return slices.Concat(a.rabbitLists(), a.rabbitStreamClients(), a.rabbitUsers(), a.rabbitVHosts(), a.rabbitLimits(),
 		a.rabbitPoliciesCommands(), a.rabbitQueues(), a.rabbitQuorum(), a.rabbitStreams(), a.rabbitConnections(),
 		a.rabbitNodes(), a.rabbitMaintenance(), a.rabbitAdjusting(), a.rabbitDiagnostics(),
-		a.rabbitHealth(), a.rabbitChecks(), a.rabbitControl(), rabbitReplaced())
+		a.rabbitHealth(), a.rabbitChecks(), a.rabbitControl(), a.rabbitLinks(), rabbitReplaced())
 }
 
 // change builds a rabbitmqctl command with fixed arguments, which prints heading before it runs.

@@ -70,7 +70,7 @@ func (a *app) plugins(use, short, example string, flags func(*pflag.FlagSet), ru
 
 func (c *call) listPlugins() error {
 	var found []string
-	for _, name := range rabbit.BuiltIn {
+	for _, name := range slices.Sorted(slices.Values(rabbit.BuiltIn)) {
 		if strings.Contains(name, c.arg(0, "")) {
 			found = append(found, name)
 		}

@@ -43,8 +43,6 @@ var replaced = []struct {
 		answer: "brokerctl logs shows who was refused and from where"},
 	{names: "discover_peers", answer: "cluster.join lists the members that a node asks to take it in: brokerctl environment shows it"},
 	{names: "schema_info", answer: "use brokerctl cluster status"},
-	{names: "list_shovels shovel_status restart_shovel delete_shovel federation_status restart_federation_link",
-		answer: "there are no shovels and no federation: a client that consumes here and publishes there does the same"},
 	{names: "list_mqtt_connections decommission_mqtt_node list_stomp_connections list_amqp10_connections list_web_mqtt_connections list_web_stomp_connections",
 		answer: "clients speak AMQP 0-9-1: brokerctl connections list shows them"},
 	{names: "autocomplete", example: "list_q", answer: "use brokerctl completion"},

@@ -240,7 +240,8 @@ type Definitions struct {
 
 // Links configures shovels and federation.
 type Links struct {
-	SecretsDir string // holds the files that their URIs may name; empty for none
+	SecretsDir  string // holds the files that their URIs may name; empty for none
+	Predeclared bool   // shovels declare no queues unless their definitions say so
 }
 
 // LogFormat is the form of log lines.

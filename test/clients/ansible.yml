@@ -61,9 +61,9 @@
     - name: a plugin
       community.rabbitmq.rabbitmq_plugin: {names: rabbitmq_prometheus, new_only: true}
     - name: a plugin whose features brokerd does not have
-      community.rabbitmq.rabbitmq_plugin: {names: rabbitmq_shovel, new_only: true}
-      register: shovel
-      failed_when: shovel is not failed or 'no plugins' not in shovel.msg
+      community.rabbitmq.rabbitmq_plugin: {names: rabbitmq_sharding, new_only: true}
+      register: sharding
+      failed_when: sharding is not failed or 'no plugins' not in sharding.msg
     - name: maintenance of a node
       community.rabbitmq.rabbitmq_upgrade: {action: "{{ item }}"}
       loop: [await_online_quorum_plus_one, await_online_synchronized_mirror, drain, revive, post_upgrade]

@@ -3,9 +3,6 @@
 #   rabbit-hole.sh AMQP_PORT HTTP_PORT
 # The broker listens on 127.0.0.1 and should be a fresh one; guest is its administrator. What is left out, and why:
 excluded=(
-	# Want the links and the state of RabbitMQ's plugins for federation and shovels.
-	'GET /api/federation-links'
-	'GET /shovels/\{vhost\} reports status'
 	# Wants features that RabbitMQ 4 is about to drop.
 	'lists deprecated feature flags$'
 )
@@ -25,10 +22,11 @@ module=$(go mod download -json "github.com/michaelklishin/rabbit-hole/v3@$versio
 cp -r "$module/." "$copy"
 chmod -R u+w "$copy" # the module cache is read-only
 
-# The tests name the usual ports. Where they name other machines as upstreams, this one stands for them.
+# The tests name the usual ports. Shovels and upstreams connect to their URIs, so all must name the broker under test.
 sed -i -e "s/127\.0\.0\.1:15672/127.0.0.1:$http/; s/@localhost:5672/@127.0.0.1:$amqp/; s/BeEquivalentTo(5672)/BeEquivalentTo($amqp)/" \
 	-e "s/HealthCheckPortListener(5672)/HealthCheckPortListener($amqp)/" \
-	-e 's/server-name/localhost/g; s/example\.com/localhost/g; s/128\.0\.0\.[17]/localhost/g' rabbithole_test.go health_checks_test.go
+	-e 's/server-name/localhost/g; s/example\.com/localhost/g; s/128\.0\.0\.[17]/localhost/g' \
+	-e "s#amqp://\(localhost\|127\.0\.0\.1\)\([/\"]\)#amqp://127.0.0.1:$amqp\2#g" rabbithole_test.go health_checks_test.go
 
 # What the tests expect to find, as bin/ci/before_build.sh of the module makes it.
 put() { curl -sSf -u guest:guest -X PUT -H 'content-type: application/json' "http://127.0.0.1:$http/api/$1" -d "$2"; }

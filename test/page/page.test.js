@@ -122,7 +122,7 @@ test('a queue is declared, bound, filled, limited, moved, purged and deleted', a
 
   await page.goto(`${PAGE}/#/queues/%2F/orders.returns`)
   await card(page, 'Details').getByRole('row', { name: /max-length.*policy short/ }).waitFor()
-  await page.getByRole('button', { name: 'Move' }).click()
+  await page.getByRole('button', { name: 'Move', exact: true }).click()
   await page.getByLabel('Target node').selectOption('south')
   await page.getByRole('dialog').getByRole('button', { name: 'Move' }).click()
   await page.locator('.facts').getByText('south').waitFor()
@@ -329,7 +329,7 @@ test('definitions are exported and imported, and parameters set', async t => {
   await look(page, 'definitions')
 
   await view(page, 'Parameters')
-  await page.getByRole('row', { name: /shovel no effect.*me:\[redacted\]@localhost/ }).waitFor()
+  await page.getByRole('row', { name: /shovel.*me:\[redacted\]@localhost/ }).waitFor()
   await page.getByRole('button', { name: 'Add a global parameter' }).click()
   await dialog.getByLabel('Name').fill(strange[0])
   await dialog.getByLabel('Value').fill('["blue"]')
@@ -341,6 +341,52 @@ test('definitions are exported and imported, and parameters set', async t => {
     await dialog.getByRole('button', { name: 'Delete' }).click()
     await page.locator('tr').filter({ hasText: name }).waitFor({ state: 'detached' })
   }
+})
+
+test('shovels and federation are added, watched and deleted', async t => {
+  const page = await open(t, 'guest')
+  const dialog = page.getByRole('dialog')
+  const api = async (method, path, body) => {
+    const answer = await fetch(`${PAGE}/api/${path}`, { method, body: JSON.stringify(body), headers: { authorization: 'Basic ' + btoa('guest:guest') } })
+    assert.ok(answer.ok, await answer.text())
+  }
+  const send = async (button, fields) => {
+    for (const [label, text] of Object.entries(fields)) await dialog.getByLabel(label, { exact: true }).fill(text)
+    await dialog.getByRole('button', { name: button }).click()
+  }
+  const remove = async name => {
+    await page.getByRole('row', { name }).getByRole('button', { name: 'Delete' }).click()
+    await send('Delete', {})
+  }
+  await api('PUT', 'queues/staging/parked', { durable: true })
+  await api('POST', 'exchanges/staging/amq.default/publish', { routing_key: 'parked', payload: 'x', payload_encoding: 'string', properties: {} })
+  await page.goto(PAGE + '/#/queues/staging/parked')
+  await page.getByRole('button', { name: 'Move messages' }).click()
+  await send('Move messages', { 'Destination queue': 'outbox' })
+  await page.getByText('Moving the messages.').waitFor()
+
+  await view(page, 'Shovels')
+  await page.getByRole('button', { name: 'Add a shovel' }).click()
+  await send('Save', { Name: strange[0], 'Source URI': 'amqp:///staging', 'Source queue': 'outbox', 'Destination URI': 'staging' })
+  await dialog.getByRole('alert').getByText('dest-uri').waitFor()
+  await send('Save', { 'Destination URI': 'amqp:///staging', 'Further keys': '{"dest-exchange": "amq.fanout"}' })
+  await page.getByRole('row', { name: /blocked.*bind a queue/ }).waitFor() // by the message that was moved
+  await look(page, 'shovels')
+  await remove(strange[0])
+  await page.getByText('No shovels.').waitFor()
+
+  await api('PUT', 'policies/%2F/federate', { pattern: '^amq.match', definition: { 'federation-upstream': 'origin' } })
+  await view(page, 'Federation')
+  await page.getByRole('button', { name: 'Add an upstream' }).click()
+  await send('Save', { Name: 'origin', URI: 'amqp:///staging' })
+  const link = page.getByRole('row', { name: /amq.match.*running/ })
+  await link.waitFor()
+  await look(page, 'federation')
+  await link.getByRole('button', { name: 'Restart' }).click()
+  await page.getByText('Restarting.').waitFor()
+  await remove('origin')
+  await page.getByText('No links.').waitFor()
+  for (const path of ['policies/%2F/federate', 'queues/staging/parked', 'queues/staging/outbox']) await api('DELETE', path)
 })
 
 // The remaining tests compare figures with the load of load_test.go, which has run for a while by now.

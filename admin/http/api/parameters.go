@@ -42,9 +42,6 @@ func putParameter(c *call) (any, error) {
 
 func changeParameter(c *call, p *adminv1.Parameter) (any, error) {
 	f := c.fields("value")
-	if definition, ok := f.values["value"].(map[string]any); p.Component == "federation-upstream" && (!ok || definition["uri"] == nil) {
-		f.refuse("Validation failed\n\nKey \"uri\" not found in %s\n", p.Component)
-	}
 	if f.err != nil {
 		return nil, f.err
 	}

@@ -37,10 +37,13 @@ var whoMay = map[string]string{
 		GET brokerd/session, GET brokerd/queues/:vhost/:name, GET brokerd/exchanges/:vhost/:name, GET brokerd/attention, GET brokerd/queues/:vhost/:name/messages,
 		POST brokerd/queues/:vhost/:name/redrive, POST brokerd/explain/:vhost, GET brokerd/topology/:vhost`,
 	"am": `GET nodes, GET nodes/:node, GET nodes/:node/memory, GET nodes/:node/memory/relative, GET auth/attempts/:node, GET auth/attempts/:node/source,
+		GET shovels, GET shovels/:vhost, GET shovels/vhost/:vhost/:name, DELETE shovels/vhost/:vhost/:name/restart,
+		GET federation-links, GET federation-links/:vhost, GET federation-links/state/down, GET federation-links/:vhost/state/down,
+		DELETE federation-links/vhost/:vhost/:name/:node/restart,
 		GET brokerd/cluster, GET brokerd/doctor`,
 	"ap": `GET policies/:vhost/:name, PUT policies/:vhost/:name, DELETE policies/:vhost/:name,
 		GET parameters, GET parameters/:component, GET parameters/:component/:vhost, GET parameters/:component/:vhost/:name,
-		PUT parameters/:component/:vhost/:name, DELETE parameters/:component/:vhost/:name,
+		PUT parameters/:component/:vhost/:name, DELETE parameters/:component/:vhost/:name, DELETE shovels/vhost/:vhost/:name,
 		GET global-parameters, GET global-parameters/:name, PUT global-parameters/:name, DELETE global-parameters/:name,
 		POST brokerd/policies/:vhost/:name/preview`,
 	"a": `PUT cluster-name, PUT feature-flags/:name/enable, GET deprecated-features, GET deprecated-features/used, POST rebalance/queues,
@@ -139,7 +142,9 @@ func TestRoles(t *testing.T) {
 			if letter == "-" {
 				continue
 			}
-			want := !strings.Contains(roles, letter) || letter != "a" && strings.Contains(path, ":vhost")
+			// The routes of links hide another vhost's from a monitor, but do not refuse the request.
+			hides := roles == "am" && (strings.HasPrefix(path, "shovels") || strings.HasPrefix(path, "federation-links"))
+			want := !strings.Contains(roles, letter) || letter != "a" && strings.Contains(path, ":vhost") && !hides
 			if got := refused("foreign-" + tag); got != want {
 				t.Errorf("%s as %s without permissions in the virtual host: refused %v, want %v", route, tag, got, want)
 			}

@@ -3,7 +3,7 @@ package api
 import "slices"
 
 // routes lists all routes. The first matching path wins.
-var routes = slices.Concat(sharedRoutes, ownRoutes)
+var routes = slices.Concat(sharedRoutes, linkRoutes, ownRoutes)
 
 // sharedRoutes are those that RabbitMQ has as well.
 var sharedRoutes = []route{

@@ -123,7 +123,7 @@ var meanings = []struct {
 	{given{"rabbitmq.conf/x": ""}, "notes=rabbitmq.conf"},
 	{given{"rabbitmq-env.conf": "NODENAME=\"hare@$HOSTNAME\"\nexport NODE_PORT=1", "RABBITMQ_NODE_PORT": "2"}, "node.name=hare@b.example amqp.listen=:2"},
 	{given{"enabled_plugins": "[rabbitmq_shovel_management, % why\n rabbitmq_event_exchange]."},
-		"http.listen=:15672 metrics.listen=127.0.0.1:15692 notes=rabbitmq_shovel_management,rabbitmq_prometheus"},
+		"http.listen=:15672 metrics.listen=127.0.0.1:15692 notes=rabbitmq_prometheus"},
 	{given{"rabbitmq.config": `[{rabbit, [{loopback_users, [<<"x">>]}, {tcp_listeners, [1, {"::1", 2}]}, {default_pass, <<"5%\"">>}, % why
 		{vm_memory_high_watermark, 0.5}, {consumer_timeout, undefined}, {hipe_compile, false}]}, {rabbitmq_management, [{listener, [{port, 80}]}]}].`},
 		`loopback_users=x amqp.listen=:1,[::1]:2 default_pass=5%" memory.limit=50% amqp.consumer_timeout=0s http.listen=:80 notes=hipe_compile`},

@@ -10,6 +10,7 @@ import { ClusterView } from './views/cluster'
 import { DefinitionsView } from './views/definitions'
 import { DoctorView } from './views/doctor'
 import { ExchangesView, ExchangeView } from './views/exchanges'
+import { FederationView, ShovelsView } from './views/links'
 import { NodeView } from './views/node'
 import { OverviewView } from './views/overview'
 import { ParametersView } from './views/parameters'
@@ -116,6 +117,8 @@ function Page({ logOut }: { logOut: () => void }) {
         <hr />
         {item('connections', 'Connections')}
         {item('channels', 'Channels')}
+        {session.monitor && item('shovels', 'Shovels')}
+        {session.monitor && item('federation', 'Federation')}
         <hr />
         {item('policies', 'Policies')}
         {session.policymaker && item('parameters', 'Parameters')}
@@ -150,6 +153,8 @@ function View({ path: [view, first, second], vhost }: { path: string[]; vhost: s
   if (policymaker && view === 'parameters') return <ParametersView vhost={vhost} />
   if (monitor) {
     switch (view) {
+      case 'shovels': return <ShovelsView vhost={vhost} />
+      case 'federation': return <FederationView vhost={vhost} />
       case 'cluster': return <ClusterView />
       case 'nodes': return first ? <NodeView name={first} /> : <ClusterView />
       case 'doctor': return <DoctorView />

@@ -31,6 +31,10 @@ function place(f: Finding): [string, string] | undefined {
     case 'merged_policies':
     case 'without_effect':
       return ['#/policies', 'Open the policies']
+    case 'stuck_links':
+    case 'disabled_links':
+    case 'federation':
+      return f.finding.startsWith('shovel') ? ['#/shovels', 'Open the shovels'] : ['#/federation', 'Open federation']
     case 'default_user':
       return ['#/users', 'Open the users']
     case 'unroutable_messages':

@@ -2,10 +2,10 @@ import { useState } from 'preact/hooks'
 import { call, path } from '../api'
 import { usePoll } from '../poll'
 import { useSession } from '../session'
-import { Badge, Card, Dialog, Field, Name, Select, Table, TextArea, tell, useFields, Wait } from '../ui'
+import { Card, Dialog, Field, Name, Select, Table, TextArea, tell, useFields, Wait } from '../ui'
 
 /** Parameter is a runtime parameter. A global one has neither component nor virtual host. */
-interface Parameter {
+export interface Parameter {
   component?: string
   vhost?: string
   name: string
@@ -14,13 +14,10 @@ interface Parameter {
 
 const components = ['vhost-limits', 'shovel', 'federation-upstream', 'federation-upstream-set']
 
-/** isInert reports whether a component belongs to a plugin that the broker does not have. */
-const isInert = (component = '') => /^(shovel|federation)/.test(component)
-
-const route = (p: Parameter) => (p.component ? path`parameters/${p.component}/${p.vhost!}/${p.name}` : path`global-parameters/${p.name}`)
+export const route = (p: Omit<Parameter, 'value'>) => (p.component ? path`parameters/${p.component}/${p.vhost!}/${p.name}` : path`global-parameters/${p.name}`)
 
 /** value shows the value of a parameter without the passwords in its URIs. */
-const value = (p: Parameter) => <code><bdi>{JSON.stringify(p.value).replace(/(:\/\/[^:/@"]*:)[^"]*@/g, '$1[redacted]@')}</bdi></code>
+export const value = (p: Parameter) => <code><bdi>{JSON.stringify(p.value).replace(/(:\/\/[^:/@"]*:)[^"]*@/g, '$1[redacted]@')}</bdi></code>
 
 export function ParametersView({ vhost }: { vhost: string }) {
   const { administrator, vhosts } = useSession()
@@ -42,7 +39,7 @@ export function ParametersView({ vhost }: { vhost: string }) {
           {rows => rows.length === 0 ? <p class="empty">No parameters.</p> : <Table rows={rows} columns={[
             ['Name', p => <Name>{p.name}</Name>],
             ['Virtual host', p => <Name>{p.vhost}</Name>],
-            ['Component', p => <><Name>{p.component}</Name> {isInert(p.component) && <Badge kind="warn">no effect</Badge>}</>],
+            ['Component', p => <Name>{p.component}</Name>],
             ['Value', value],
             ['Actions', actions, true],
           ]} />}
@@ -73,7 +70,7 @@ function Edit({ parameter: p, close }: { parameter: Parameter; close: () => void
       {p.component && !p.name && (
         <>
           <Select label="Virtual host" options={vhosts.map(h => h.name)} {...bind('vhost')} />
-          <Select label="Component" options={components} help={isInert(v.component) && 'It is stored and exported, but there are no shovels or federation links.'} {...bind('component')} />
+          <Select label="Component" options={components} {...bind('component')} />
         </>
       )}
       <Field label="Name" required readOnly={!!p.name} {...bind('name')} />

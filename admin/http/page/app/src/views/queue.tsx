@@ -9,6 +9,7 @@ import { Arguments, Badge, Card, Dialog, Features, Field, Name, Notice, Select, 
 import { type Flow, Growth, remedyText, severity, whyText } from '../why'
 import { Bind, Bindings } from './bindings'
 import type { Cluster } from './cluster'
+import { MoveMessages } from './links'
 import { Messages, Publish } from './messages'
 import { NodeLink } from './node'
 import { capacity, flow, type Queue } from './queues'
@@ -50,10 +51,10 @@ type Summary = Flow & {
 /** messagesOf says how many messages a queue has, if that is known. */
 const messagesOf = (q: Queue) => (q.messages === undefined ? 'messages' : plural(q.messages, 'message'))
 
-type Question = 'publish' | 'purge' | 'trim' | 'move' | 'convert' | 'redrive' | 'delete' | 'bind' | ''
+type Question = 'publish' | 'purge' | 'trim' | 'move' | 'convert' | 'redrive' | 'shovel' | 'delete' | 'bind' | ''
 
 export function QueueView({ vhost, name }: { vhost: string; name: string }) {
-  const { administrator, monitor } = useSession()
+  const { administrator, monitor, policymaker } = useSession()
   const { range, choose, history } = useRange()
   const queue = usePoll<Queue & { consumer_details: Consumer[] }>(path`queues/${vhost}/${name}` + history)
   const { data: summary } = usePoll<Summary>(path`brokerd/queues/${vhost}/${name}`)
@@ -73,6 +74,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
         <div class="actions">
           {may?.write && !down && button('publish', 'Publish message')}
           {may?.read && !stream && !!queue.data.messages_ready && button('redrive', 'Redrive dead letters')}
+          {policymaker && may?.read && !!queue.data.messages_ready && !stream && button('shovel', 'Move messages')}
           {administrator && !down && queue.data.type === 'classic' && others.length > 0 && button('move', 'Move')}
           {administrator && !down && may?.configure && queue.data.type === 'classic' && queue.data.durable && !queue.data.exclusive && !queue.data.auto_delete &&
             button('convert', 'Convert to quorum')}
@@ -141,6 +143,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
               {question === 'delete' && <DeleteQueue q={q} close={close} />}
               {question === 'move' && <Move q={q} nodes={others.map(n => n.name)} close={close} />}
               {question === 'convert' && <Convert q={q} close={close} />}
+              {question === 'shovel' && <MoveMessages vhost={vhost} queue={name} ready={q.messages_ready ?? 0} close={close} />}
               {question === 'redrive' && <Redrive vhost={vhost} queue={name} ready={q.messages_ready ?? 0} close={close} />}
             </>
           )
