@@ -153,6 +153,11 @@ func (s *Stream) submit(a addition, time int64, waiting ...*queue.Publication) {
 
 // join adds a to the block, if that is still possible.
 func (w *write) join(a addition, p *queue.Publication) bool {
+	// A packed record of this many messages is worth a block, and queue.AtLast then finds its start.
+	const wholeBatch = 32
+	if p.Block.Count == 1 && a.offsets >= wholeBatch {
+		return false
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.claimed || w.tail != nil || a.tail != nil || len(w.records)+len(a.records) > block.TargetLen ||

@@ -227,7 +227,9 @@ func (c *conn) closeRequested(f *ws.Frame) error {
 // Release implements frontend.Client.
 func (c *conn) Release() {
 	c.offsets.wait()
+	deadline := time.Now().Add(lingerTime)
 	for _, p := range c.publishers {
+		p.awaitAnswers(deadline)
 		p.close()
 	}
 	for _, s := range c.subscriptions {
@@ -239,7 +241,7 @@ func (c *conn) Release() {
 	}
 }
 
-// lingerTime bounds the wait for the client's part of closing.
+// lingerTime bounds the wait for the last confirms, and that for the client's part of closing.
 const lingerTime = 2 * time.Second
 
 // Goodbye implements frontend.Client. As in RabbitMQ, a shutdown or an operator ends a connection

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
@@ -13,12 +14,18 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/clock"
 )
 
 const (
 	// packLen bounds a record of several entries, in bytes. Sub-batches count uncompressed, which
 	// bounds the memory that a reader needs for the record.
 	packLen = 256 << 10
+	// firstEntries bounds the first record of a burst. The bound doubles with each record that reaches
+	// it, and starts over after burstPause. Credit and the position "last" go by chunks, and clients
+	// expect those of a short burst to be small, as they are in RabbitMQ.
+	firstEntries = 32
+	burstPause   = 1000 // milliseconds
 	// maxAnswers bounds the publishing ids of one PublishConfirm or PublishError frame.
 	maxAnswers = 4096
 )
@@ -27,14 +34,18 @@ const (
 type publisher struct {
 	frontend.StreamPublisher // conn.mu guards the counts
 
-	conn    *conn
-	stream  cluster.Stream
-	core    *frontend.Publisher
-	unwatch func() bool
-	pack    *pack // nil between reads
+	conn     *conn
+	stream   cluster.Stream
+	core     *frontend.Publisher
+	unwatch  func() bool
+	pack     *pack // nil between reads
+	entries  int   // bounds the next record
+	lastRead int64 // Unix milliseconds
 
-	// unanswered has the publishing ids of each record in flight, oldest first. conn.mu guards it.
+	// unanswered has the publishing ids of each record in flight, oldest first. conn.mu guards it
+	// and answered.
 	unanswered [][]idRun
+	answered   chan struct{} // closed when unanswered is empty; nil until the publisher ends
 }
 
 // idRun is n consecutive publishing ids.
@@ -86,8 +97,24 @@ func (c *conn) deletePublisher(id uint8) error {
 	if p == nil {
 		return ws.NoPublisher
 	}
+	p.awaitAnswers(time.Now().Add(lingerTime))
 	p.close()
 	return nil
+}
+
+// awaitAnswers lets the records in flight be confirmed, so that the client need not repeat them.
+func (p *publisher) awaitAnswers(deadline time.Time) {
+	answered := make(chan struct{})
+	p.conn.mu.Lock()
+	inFlight := len(p.unanswered) > 0
+	p.answered = answered
+	p.conn.mu.Unlock()
+	if inFlight {
+		select {
+		case <-answered: // close waits for the rest of that Confirm
+		case <-time.After(time.Until(deadline)):
+		}
+	}
 }
 
 // close frees the id. Records in flight are still stored, but get no confirm, which a new publisher
@@ -151,6 +178,11 @@ func (p *publisher) begin() error {
 	if err := c.access.CheckStream(p.Stream, auth.Write); err != nil {
 		return err
 	}
+	now := clock.Now()
+	if now-p.lastRead > burstPause {
+		p.entries = firstEntries
+	}
+	p.lastRead = now
 	p.pack = packs.Get().(*pack)
 	p.pack.Reference = p.Reference
 	c.packing, c.published = append(c.packing, p), true
@@ -173,7 +205,10 @@ func (p *publisher) add(e *engine.Entry) (err error) {
 		return invalid("message size %d is larger than configured max size %d", largest, limit)
 	}
 	k, weight := p.pack, max(size, len(e.Wire))+len(e.Filter)
-	if k.size+weight > packLen || k.Entries == engine.MaxEntries {
+	if k.Entries == p.entries {
+		p.entries = min(2*p.entries, engine.MaxEntries)
+		p.push()
+	} else if k.size+weight > packLen {
 		p.push()
 	}
 	k.Add(*e)
@@ -231,6 +266,9 @@ func (p *publisher) Confirm(first, last uint64, refused []uint64, _ bool) {
 	c.mu.Lock()
 	ids := p.unanswered[0]
 	p.unanswered[0], p.unanswered = nil, p.unanswered[1:]
+	if len(p.unanswered) == 0 && p.answered != nil {
+		close(p.answered)
+	}
 	if stored {
 		p.Confirmed += last - first + 1
 	} else {

@@ -78,16 +78,34 @@ func TestSubBatches(t *testing.T) {
 	equal(t, r.server.Stats().Confirmed, "3")
 }
 
-// One frame can hold more than a record, a chunk or a confirm does.
+// One frame can hold more than a record or a confirm does.
 func TestLargeFrames(t *testing.T) {
 	t.Parallel()
 	r := start(t, Options{})
 	p, c := r.publisher("", "s"), r.reader("s", first, nil)
-	messages := append(make([]string, 66_000), strings.Repeat("x", 20<<10), strings.Repeat("y", 300<<10), "z")
-	p.put(0, messages[:66_001]...)
-	p.put(0, messages[66_001:]...)
+	messages := append(make([]string, 20_000), strings.Repeat("x", 20<<10), strings.Repeat("y", 300<<10), "z")
+	p.put(0, messages[:20_001]...)
+	p.put(0, messages[20_001:]...)
 	for i, m := range messages {
 		c.expect(fmt.Sprint(i, "=", m))
+	}
+}
+
+func TestChunksOfABurstGrow(t *testing.T) {
+	t.Parallel()
+	r := start(t, Options{})
+	p := r.publisher("", "s")
+	p.put(0, make([]string, 32+64+100)...)
+	r.reader("s", ws.Start{Kind: ws.FromLast}, nil).expect("96=")
+}
+
+func TestConfirmsPrecedeTheEnd(t *testing.T) {
+	t.Parallel()
+	r := start(t, Options{})
+	for _, key := range []ws.Key{ws.DeletePublisher, ws.Close} {
+		p := r.publisher("", "s")
+		p.raw(ws.AppendFrame(ws.AppendPublish(nil, 0, 1, nil), key, uint32(99), uint32(0)))
+		p.expect("confirm:1")
 	}
 }
 

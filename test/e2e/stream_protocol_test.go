@@ -17,8 +17,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestStreamProtocolFailover kills the leader of a stream under clients of the other nodes, who use
-// TLS. They notice nothing, and a waiting consumer replaces the active one that died with the leader.
+// TestStreamProtocolFailover kills the leader of a stream under clients of the other nodes, over
+// TLS. They notice nothing, and a waiting consumer replaces the active one of the killed node.
 func TestStreamProtocolFailover(t *testing.T) {
 	t.Parallel()
 	const batch, total = 50, 20_000
@@ -108,7 +108,7 @@ func TestStreamProtocolFailover(t *testing.T) {
 	await(total+batch, total)
 	testwait.Until(t, "the waiting member is active", func() bool { return activations.Load() == 1 })
 
-	g.nodes[0].start() // lists fail while a node is missing
+	g.nodes[0].start() // so that the lists are complete
 	g.awaitLinks()
 	shows("0 s shop 150 150 0", "list_stream_publishers")
 	shows("0 s 20000 19999 0", "list_stream_consumers")

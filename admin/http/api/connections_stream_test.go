@@ -26,21 +26,21 @@ func TestStreamProtocolClients(t *testing.T) {
 	testmust.Succeed(t, c.Publish(7, 1, nil, nil, nil))
 	testwait.Closed(t, "confirmed", confirmed)
 
-	one := "stream/connections/%2F/" + url.PathEscape(r.get("stream/connections").([]any)[0].(map[string]any)["name"].(string))
-	r.user("other", "management", "/")
-	for _, path := range []string{"stream/connections", "stream/publishers/%2F", "stream/consumers"} {
+	one := "/api/stream/connections/%2F/" + url.PathEscape(r.get("/api/stream/connections").([]any)[0].(map[string]any)["name"].(string))
+	r.user("other", "management", "%2F")
+	for _, path := range []string{"/api/stream/connections", "/api/stream/publishers/%2F", "/api/stream/consumers"} {
 		if a := r.ask("other", "GET", path, ""); strings.TrimSpace(a.body) != "[]" {
 			t.Errorf("%s shows another user %s", path, a.body)
 		}
 	}
 	r.expect(
-		step{"GET", "connections", "", 200, `"protocol":"stream"`},
-		step{"GET", "health/checks/protocol-listener/stream", "", 200, "ok"},
+		step{"GET", "/api/connections", "", 200, `"protocol":"stream"`},
+		step{"GET", "/api/health/checks/protocol-listener/stream", "", 200, "ok"},
 		step{"GET", one, "", 200, `"connection_name":"shop"`},
 		step{"GET", one + "0/publishers", "", 404, ""},
 		step{"GET", one + "/publishers", "", 200, `"publisher_id":7,"reference":"ref","published":3,"confirmed":3,"errored":0`},
-		step{"GET", "stream/publishers/%2F/t", "", 200, "[]"},
-		step{"GET", "stream/consumers/%2F", "", 200, `"offset_lag":3,"properties":{"name":"billing"}`},
+		step{"GET", "/api/stream/publishers/%2F/t", "", 200, "[]"},
+		step{"GET", "/api/stream/consumers/%2F", "", 200, `"offset_lag":3,"properties":{"name":"billing"}`},
 		step{"DELETE", one, "", 204, ""},
 	)
 	testwait.Closed(t, "the connection", c.Done())
