@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sort"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -31,7 +30,6 @@ type extent struct {
 	tail   []byte // body of the only record, see block.Block
 	// buffer backs tail if there is one, and otherwise the blocks. It may be nil.
 	buffer *block.Buffer
-	pinned atomic.Bool
 	size   int
 	of     *Stream // set by Cache.add
 }
@@ -39,14 +37,6 @@ type extent struct {
 func (e *extent) next() uint64 {
 	b := &e.blocks[len(e.blocks)-1]
 	return b.First + uint64(b.Count)
-}
-
-// pin leaves the buffer to the garbage collector, for a receiver that keeps records without a
-// reference.
-func (e *extent) pin() {
-	if e.buffer != nil && !e.pinned.Swap(true) {
-		e.buffer.Hold()
-	}
 }
 
 // Cache holds the blocks that the streams of a node have lately written or read, so that readers

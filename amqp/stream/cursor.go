@@ -15,8 +15,7 @@ const (
 	FilterHeader = "x-stream-filter-value"
 	// MaxFilterValues bounds the values of a filter.
 	MaxFilterValues = 10_000
-	// apartLen is the size from which a packed body is passed as a Tail, so that its buffer can be
-	// reused.
+	// apartLen is the size from which a packed body is passed as a Tail, which saves a copy.
 	apartLen = 1 << 10
 )
 
@@ -85,11 +84,8 @@ func (c *cursor) scan(e *extent) bool {
 func (c *cursor) scanBlock(e *extent, b *block.StreamBlock) bool {
 	var run queue.Piece // ordinary records that are not emitted yet
 	for rest, offset := b.Records, b.First; len(rest) > 0; {
-		n, span := block.RecordLen(rest), uint64(1)
-		p, packed := packedHead(rest)
-		if packed {
-			span = uint64(p.Messages)
-		}
+		n := block.RecordLen(rest)
+		span, packed, _ := measure(rest)
 		wanted := offset+span > c.next && (packed || c.values == nil || c.selects(filterValue(rest, e.tail)))
 		if run.Count > 0 && (packed || !wanted) {
 			if !c.passStored(e, run) {
@@ -119,12 +115,14 @@ func (c *cursor) passStored(e *extent, p queue.Piece) bool {
 	switch body := block.BodyLenOf(p.Records); {
 	case e.tail != nil:
 		p.Tail, p.Buffer = e.tail, e.buffer
-	case p.Count == 1 && (body >= block.LargeBody || c.packed && body >= apartLen && e.buffer != nil):
+	case p.Count == 1 && (body >= block.LargeBody || c.packed && c.values == nil && body >= apartLen && e.buffer != nil):
 		head := p.Bytes - body
 		p.Records, p.Tail, p.Buffer = bytes.Clone(p.Records[:head]), p.Records[head:p.Bytes:p.Bytes], e.buffer
+	case e.buffer != nil || c.values != nil:
+		// A receiver keeps Records without a reference, and counts only the bytes that it got.
+		p.Records = bytes.Clone(p.Records[:p.Bytes])
 	default:
 		p.Records = p.Records[:p.Bytes:p.Bytes]
-		e.pin()
 	}
 	return c.pass(p)
 }

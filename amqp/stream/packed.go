@@ -175,19 +175,18 @@ func (k *Packer) Reset() {
 // Span returns the number of offsets that the record at the start of b takes. b need not hold the
 // body.
 func Span(b []byte) uint64 {
-	if p, ok := packedHead(b); ok {
-		return uint64(p.Messages)
-	}
-	return 1
+	span, _, _ := measure(b)
+	return span
 }
 
-// packedHead is ParsePacked, without Body, for the record at the start of b.
-func packedHead(b []byte) (Packed, bool) {
-	e := block.EnvelopeOf(b)
-	if e == nil {
-		return Packed{}, false
+// measure is Span. It also reports whether the record is packed, and has a publisher's reference.
+func measure(b []byte) (span uint64, packed, named bool) {
+	if e := block.EnvelopeOf(b); e != nil {
+		if p, ok := ParsePacked(&block.Record{Envelope: e}); ok {
+			return uint64(p.Messages), true, len(p.Reference) > 0
+		}
 	}
-	return ParsePacked(&block.Record{Envelope: e})
+	return 1, false, false
 }
 
 // End returns the offset after the last message of a piece that a stream has delivered.

@@ -88,19 +88,17 @@ func (s *Stream) prepare(a *addition, now int64) {
 		n := lenOf(b, 1)
 		block.SetDeadline(b, 0)
 		block.ShiftTimes(b, now-block.ArrivedOf(b))
-		p, packed := packedHead(b)
-		if packed && len(p.Reference) > 0 {
+		span, _, named := measure(b)
+		if named {
 			if kept, changed := s.deduplicate(a, b, now); changed {
 				a.records, a.tail = slices.Replace(a.records, pos, pos+n, kept...), nil
-				p, _ = packedHead(kept)
-				n = len(kept)
+				if n, span = len(kept), Span(kept); n == 0 {
+					continue
+				}
 			}
 		}
-		if pos += n; packed {
-			a.offsets += uint64(p.Messages)
-		} else {
-			a.offsets++
-		}
+		pos += n
+		a.offsets += span
 	}
 }
 

@@ -1,5 +1,10 @@
 package conformance
 
+import (
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/stream"
+)
+
 // emptyStream declares the stream s, and filledStream publishes a, b and c to it, one at a time.
 const (
 	emptyStream = `
@@ -56,6 +61,13 @@ func refusesDeclaration(id string, name, value script) conformanceCase {
 	return conformanceCase{id: id, about: "a stream has no " + string(name), script: `
 		> queue.declare queue=s durable @x-queue-type=stream @` + name + `=` + value + `
 		< channel.close 406 PRECONDITION_FAILED - invalid arg '` + name + `' for queue 's' in vhost '/' of queue type rabbit_stream_queue (50,10)`}
+}
+
+// restoreTwo puts two messages of 1,000 bytes into the stream s, which no alarm prevents.
+func restoreTwo(r *run) error {
+	b, record := r.target.broker, block.AppendRecord(nil, &block.Record{Properties: []byte{0, 0}, Body: make([]byte, 1000)})
+	_, err := b.CallStream(b.State().Queue("/", "s"), stream.Request{Op: stream.OpRestore, Runs: []stream.Run{{Records: record}, {First: 1, Records: record}}})
+	return err
 }
 
 var streamCases = []conformanceCase{
@@ -152,6 +164,15 @@ var streamCases = []conformanceCase{
 		< basic.ack delivery-tag=1
 		> basic.publish routing-key=s body=x*1000
 		< basic.ack delivery-tag=2
+		~> queue.declare queue=s passive
+		< queue.declare-ok queue=s message-count=1`},
+	{id: "S18.6a", about: "retention works during alarms", on: desperate, do: map[string]func(*run) error{"fill": restoreTwo}, script: `
+		> queue.declare queue=s durable @x-queue-type=stream @x-max-length-bytes=1500
+		< queue.declare-ok queue=s
+		~p> basic.publish exchange=amq.fanout
+		p0< connection.blocked …
+		cut p
+		do fill
 		~> queue.declare queue=s passive
 		< queue.declare-ok queue=s message-count=1`},
 	{id: "S18.7a", about: "a stream has no basic.get", script: emptyStream + `
