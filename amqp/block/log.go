@@ -37,9 +37,9 @@ const (
 	OpBarrier
 	// OpSync is an OpBarrier that forces a sync even if the log's sync mode would not.
 	OpSync
-	// OpAppend adds a block to a stream; only a [StreamLog] takes it. Desc.Base must be the stream's
-	// next offset, Desc.Count is the number of offsets that the block takes, at least 1, and
-	// Desc.Size its length. Time must not be less than that of the block before.
+	// OpAppend adds a block to a stream; only a [StreamLog] takes it. Desc.Base must be the
+	// stream's next offset, Desc.Count is the number of offsets that the block takes, at least 1,
+	// and Desc.Size its length. Time must not be less than that of the block before.
 	OpAppend
 	// OpTrim deletes the beginning of a stream; see [TrimOp].
 	OpTrim

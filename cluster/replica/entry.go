@@ -46,7 +46,8 @@ const (
 	opDrop
 	// opAppend is opPut for a stream.
 	opAppend
-	// opTrim deletes a stream's offsets below desc.Base. mark is the position of that offset's block.
+	// opTrim deletes a stream's offsets below desc.Base. mark is the position of that offset's
+	// block.
 	opTrim
 )
 

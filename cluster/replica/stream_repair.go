@@ -182,8 +182,8 @@ func (s *streamStore) recheck() {
 
 func hasGaps(st *streamState) bool { return len(st.gaps) > 0 }
 
-// copyFloor is the disk space that a copy leaves free. The disk alarm stops only publishers, and the
-// journal and the node's store must not starve.
+// copyFloor is the disk space that a copy leaves free. The disk alarm stops only publishers, and
+// the journal and the node's store must not starve.
 const copyFloor = 256 << 20
 
 // fillSome fetches up to a segment's worth of the gaps, which is what a crash makes the member

@@ -151,11 +151,11 @@ func (w *streamWorld) level(n *node) {
 // cutLogs makes the running nodes save a snapshot and delete their entries.
 func (w *streamWorld) cutLogs() {
 	w.t.Helper()
-	for _, n := range w.nodes {
-		if n.group == nil {
-			continue
-		}
+	running := slices.DeleteFunc(slices.Clone(w.nodes[:]), func(n *node) bool { return n.group == nil })
+	for _, n := range running { // first, so that none needs a snapshot
 		w.level(n)
+	}
+	for _, n := range running {
 		testwait.Within(w.t, patience, "an empty log", func() bool {
 			n.group.snapshots.kept.Store(0)
 			_ = n.group.raft.Snapshot().Error()

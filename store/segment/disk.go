@@ -22,7 +22,8 @@ type Disk interface {
 	Remove(name string) error
 	// Sync makes the names of new files durable.
 	Sync() error
-	// Free returns the number of bytes that may still be written, or math.MaxInt64 if it is unknown.
+	// Free returns the number of bytes that may still be written, or math.MaxInt64 if it is
+	// unknown.
 	Free() int64
 	// Path returns what an operator calls a file.
 	Path(name string) string

@@ -15,8 +15,8 @@ const (
 	IndexLen = slots * slotLen
 	// maxReaders bounds the reads in progress, each of which has one file open.
 	maxReaders = 16
-	// writeBackStep is the unit in which written bytes are sent to the disk ahead of Sync. One large
-	// sync would delay the journal's syncs on the same disk.
+	// writeBackStep is the unit in which written bytes are sent to the disk ahead of Sync. One
+	// large sync would delay the journal's syncs on the same disk.
 	writeBackStep = 1 << 20
 	pageLen       = 4 << 10
 )

@@ -97,7 +97,8 @@ func (b *broker) replicaFiles(pattern string) []string {
 
 func (b *broker) segments() []string { return b.replicaFiles("streams/*/*.segment") }
 
-// awaitSnapshot waits until the node has cut the log of the stream, which it does when that is idle.
+// awaitSnapshot waits until the node has cut the log of the stream, which it does when that is
+// idle.
 func (b *broker) awaitSnapshot() {
 	b.t.Helper()
 	testwait.Until(b.t, "a snapshot", func() bool { return len(b.replicaFiles("snapshots/*[0-9]")) > 0 })
