@@ -106,6 +106,7 @@ var needs = map[string]string{
 	"ConnectionService": "management", "ConnectionService.ListConnections": "management+vhost|monitoring",
 	"ChannelService": "management+vhost|monitoring", "ConsumerService": "management+vhost|monitoring",
 	"MessageService": "management+vhost", "MessageService.ExplainRoute": "management+vhost|monitoring", "MessageService.TraceMessages": "administrator",
+	"StreamService": "management+vhost", "StreamService.ListSuperStreams": "management+vhost|monitoring",
 	"MemberService": "administrator", "MemberService.ListMembers": "management+vhost|monitoring",
 	"BackupService": "administrator", "DefinitionService": "administrator", "DiagnosticService": "monitoring",
 	"WatchService": "monitoring", "WatchService.WatchLogs": "administrator",
