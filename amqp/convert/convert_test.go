@@ -135,7 +135,8 @@ func TestPropertiesWithoutCounterpartSurvive(t *testing.T) {
 	equal(t, "first header", p.Headers[0], wire.Field{Name: "x-message-id", Value: wire.Binary([]byte{1})})
 	equal(t, "round trip", marshal(t, &amqp.Message{Properties: as10(t, r).Properties}), marshal(t, &amqp.Message{Properties: sent}))
 
-	_, p = as091(t, marshal(t, &amqp.Message{Properties: &amqp.MessageProperties{MessageID: uint64(42), ReplyTo: new("a%20b")}}))
+	_, p = as091(t, marshal(t, &amqp.Message{Properties: &amqp.MessageProperties{MessageID: uint64(42), ReplyTo: new("a%20b"),
+		GroupSequence: new(uint32(0))}}))
 	equal(t, "properties", p, wire.Properties{MessageID: "42", ReplyTo: "a%20b"})
 }
 

@@ -59,6 +59,10 @@ func fromSections(b, message []byte, r *block.Record) []byte {
 			c.flags |= fields[i].flag
 		}
 	}
+	// RabbitMQ's Go client sends the sequence 0 with every message that has properties.
+	if c.properties[wire10.GroupSequence].Uint() == 0 {
+		c.properties[wire10.GroupSequence] = wire10.Value{}
+	}
 	b = c.appendProperties(b, wire10.ContentType, wire10.ContentEncoding)
 	b = c.appendHeaders(b, r)
 	header := c.Header.Items()
