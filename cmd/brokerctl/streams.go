@@ -27,6 +27,12 @@ func completeStreams(c *call, prefix string) ([]string, error) {
 	return namesOf(r.GetQueues()), err
 }
 
+// streamPages lists streams. It checks the type itself, because an older node lists all queues.
+func (c *call) streamPages(r *adminv1.ListQueuesRequest) fetcher[*adminv1.Queue] {
+	r.StreamsOnly = true
+	return c.queuePages(r).where(func(q *adminv1.Queue) bool { return q.GetType() == "stream" })
+}
+
 // getStream returns a stream. It has no stats while it has no leader.
 func (c *call) getStream(name string) (*adminv1.Queue, error) {
 	r, err := c.queues().GetQueue(c.ctx, &adminv1.GetQueueRequest{Vhost: c.vhost, Name: name})
@@ -84,7 +90,7 @@ var streamsList = verb{
 		filterFlags(fs, "name")
 	},
 	run: inVHosts(func(c *call, vhost string) error {
-		return list(c, streamColumns, c.queuePages(&adminv1.ListQueuesRequest{Vhost: vhost, StreamsOnly: true,
+		return list(c, streamColumns, c.streamPages(&adminv1.ListQueuesRequest{Vhost: vhost,
 			NamePrefix: c.text("prefix"), NameRegex: c.text("regex")}))
 	}),
 }

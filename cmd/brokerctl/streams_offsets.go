@@ -78,7 +78,7 @@ var streamsLag = verb{
 		if c.name != "" {
 			return list(c, lagColumns, ofStream(c, c.name, positionsIn))
 		}
-		all := c.queuePages(&adminv1.ListQueuesRequest{Vhost: vhost, StreamsOnly: true, WithStreamDetails: true})
+		all := c.streamPages(&adminv1.ListQueuesRequest{Vhost: vhost, WithStreamDetails: true})
 		return list(c, lagColumns, flatMap(all, func(q *adminv1.Queue) []streamPosition {
 			if q.GetStream() == nil {
 				c.warn("stream %q in virtual host %q has no leader, so its lag is unknown", q.GetName(), q.GetVhost())
