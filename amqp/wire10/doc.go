@@ -6,7 +6,11 @@
 // same for a message. Encoders append to a buffer and choose the shortest encoding. A list or map
 // is written between [Begin] and [EndList], [EndFields] or [EndMap].
 //
-// Nothing is allocated, so a declared size or count costs no memory. The work of parsing is linear
-// in the input, and nesting is limited to [MaxDepth]. Text is not checked for valid UTF-8. The
-// package does no I/O and holds no state.
+// [ParseFrame] reads a frame of the transport (part 2). Each performative is a struct with the
+// methods Decode and Append, for clients and servers alike. Its Values and byte slices point into
+// the frame; only names, termini and errors are copied.
+//
+// Values allocate nothing, so a declared size or count costs no memory. The work of parsing is
+// linear in the input, and nesting is limited to [MaxDepth]. Text is not checked for valid UTF-8.
+// The package does no I/O and holds no state.
 package wire10
