@@ -245,6 +245,8 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 		return ConvertQueue{ID: k.ConvertQueue.GetId(), From: k.ConvertQueue.GetFrom(), FromRun: k.ConvertQueue.GetFromRun(),
 			Group: k.ConvertQueue.GetGroup(), Attempt: k.ConvertQueue.GetAttempt(),
 			Noted: k.ConvertQueue.GetNoted(), Store: k.ConvertQueue.GetStore()}, nil
+	case *metav1.Command_UpdateMigration:
+		return UpdateMigration(*decodeMigration(k.UpdateMigration)), nil
 	case *metav1.Command_KeepExchanges:
 		return KeepExchanges{Node: k.KeepExchanges.GetNode()}, nil
 	case *metav1.Command_ReturnQueue:

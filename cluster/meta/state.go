@@ -42,6 +42,8 @@ type scalars struct {
 	version     uint32 // highest version of any command applied so far
 	initialized bool   // Initialize was applied
 	clusterID   string // "" if the cluster was not given one
+
+	migration *Migration // nil if there has been none
 }
 
 func newState() *State {

@@ -85,6 +85,8 @@ func versionOf(c Command) uint32 {
 		return versionOfReturns
 	case DropReplicaGroup:
 		return versionOfDropping
+	case UpdateMigration:
+		return versionOfMigrations
 	case KeepExchanges:
 		return versionOfKeeping
 	case ChangeReplicaGroup:

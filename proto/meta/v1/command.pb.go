@@ -116,6 +116,7 @@ type Command struct {
 	//	*Command_DeclareExactReplicaGroup
 	//	*Command_DropReplicaGroup
 	//	*Command_AssignJobs
+	//	*Command_UpdateMigration
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// Actor is the user for whom the command was proposed, for events. It has no effect on the state,
 	// so a node that does not know it may ignore it.
@@ -485,6 +486,15 @@ func (x *Command) GetAssignJobs() *AssignJobs {
 	return nil
 }
 
+func (x *Command) GetUpdateMigration() *Migration {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_UpdateMigration); ok {
+			return x.UpdateMigration
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetActor() []byte {
 	if x != nil {
 		return x.Actor
@@ -648,6 +658,10 @@ type Command_AssignJobs struct {
 	AssignJobs *AssignJobs `protobuf:"bytes,41,opt,name=assign_jobs,json=assignJobs,proto3,oneof"`
 }
 
+type Command_UpdateMigration struct {
+	UpdateMigration *Migration `protobuf:"bytes,51,opt,name=update_migration,json=updateMigration,proto3,oneof"`
+}
+
 func (*Command_Initialize) isCommand_Kind() {}
 
 func (*Command_PutVhost) isCommand_Kind() {}
@@ -719,6 +733,8 @@ func (*Command_DeclareExactReplicaGroup) isCommand_Kind() {}
 func (*Command_DropReplicaGroup) isCommand_Kind() {}
 
 func (*Command_AssignJobs) isCommand_Kind() {}
+
+func (*Command_UpdateMigration) isCommand_Kind() {}
 
 // Initialize fills an empty state; it does nothing to one that was initialized before.
 type Initialize struct {
@@ -2046,7 +2062,7 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x1bproto/meta/v1/command.proto\x12\x0fbrokerd.meta.v1\x1a\x1aproto/meta/v1/entity.proto\"W\n" +
 	"\x05Batch\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x124\n" +
-	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\xc7\x13\n" +
+	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\x90\x14\n" +
 	"\aCommand\x12=\n" +
 	"\n" +
 	"initialize\x18\x01 \x01(\v2\x1b.brokerd.meta.v1.InitializeH\x00R\n" +
@@ -2092,7 +2108,8 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x1bdeclare_exact_replica_group\x18\" \x01(\v2\x1d.brokerd.meta.v1.ReplicaGroupH\x00R\x18declareExactReplicaGroup\x12.\n" +
 	"\x12drop_replica_group\x18( \x01(\x04H\x00R\x10dropReplicaGroup\x12>\n" +
 	"\vassign_jobs\x18) \x01(\v2\x1b.brokerd.meta.v1.AssignJobsH\x00R\n" +
-	"assignJobs\x12\x14\n" +
+	"assignJobs\x12G\n" +
+	"\x10update_migration\x183 \x01(\v2\x1a.brokerd.meta.v1.MigrationH\x00R\x0fupdateMigration\x12\x14\n" +
 	"\x05actor\x18d \x01(\fR\x05actorB\x06\n" +
 	"\x04kind\"\xc1\x01\n" +
 	"\n" +
@@ -2243,8 +2260,9 @@ var file_proto_meta_v1_command_proto_goTypes = []any{
 	(*Parameter)(nil),            // 32: brokerd.meta.v1.Parameter
 	(*Node)(nil),                 // 33: brokerd.meta.v1.Node
 	(*ReplicaGroup)(nil),         // 34: brokerd.meta.v1.ReplicaGroup
-	(*Assignment)(nil),           // 35: brokerd.meta.v1.Assignment
-	(*Owner)(nil),                // 36: brokerd.meta.v1.Owner
+	(*Migration)(nil),            // 35: brokerd.meta.v1.Migration
+	(*Assignment)(nil),           // 36: brokerd.meta.v1.Assignment
+	(*Owner)(nil),                // 37: brokerd.meta.v1.Owner
 }
 var file_proto_meta_v1_command_proto_depIdxs = []int32{
 	1,  // 0: brokerd.meta.v1.Batch.commands:type_name -> brokerd.meta.v1.Command
@@ -2283,16 +2301,17 @@ var file_proto_meta_v1_command_proto_depIdxs = []int32{
 	19, // 33: brokerd.meta.v1.Command.regroup_queue:type_name -> brokerd.meta.v1.RegroupQueue
 	34, // 34: brokerd.meta.v1.Command.declare_exact_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
 	11, // 35: brokerd.meta.v1.Command.assign_jobs:type_name -> brokerd.meta.v1.AssignJobs
-	24, // 36: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
-	25, // 37: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
-	26, // 38: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
-	35, // 39: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
-	36, // 40: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
-	41, // [41:41] is the sub-list for method output_type
-	41, // [41:41] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	35, // 36: brokerd.meta.v1.Command.update_migration:type_name -> brokerd.meta.v1.Migration
+	24, // 37: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
+	25, // 38: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
+	26, // 39: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
+	36, // 40: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
+	37, // 41: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
+	42, // [42:42] is the sub-list for method output_type
+	42, // [42:42] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_command_proto_init() }
@@ -2338,6 +2357,7 @@ func file_proto_meta_v1_command_proto_init() {
 		(*Command_DeclareExactReplicaGroup)(nil),
 		(*Command_DropReplicaGroup)(nil),
 		(*Command_AssignJobs)(nil),
+		(*Command_UpdateMigration)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -1274,6 +1274,75 @@ func (x *Node) GetDraining() bool {
 	return false
 }
 
+// Migration is the current or last migration from RabbitMQ. Since version 12.
+type Migration struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Spec          []byte                 `protobuf:"bytes,2,opt,name=spec,proto3" json:"spec,omitempty"`
+	Seen          []byte                 `protobuf:"bytes,3,opt,name=seen,proto3" json:"seen,omitempty"`
+	Progress      []byte                 `protobuf:"bytes,4,opt,name=progress,proto3" json:"progress,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Migration) Reset() {
+	*x = Migration{}
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Migration) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Migration) ProtoMessage() {}
+
+func (x *Migration) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Migration.ProtoReflect.Descriptor instead.
+func (*Migration) Descriptor() ([]byte, []int) {
+	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Migration) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Migration) GetSpec() []byte {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+func (x *Migration) GetSeen() []byte {
+	if x != nil {
+		return x.Seen
+	}
+	return nil
+}
+
+func (x *Migration) GetProgress() []byte {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
 var File_proto_meta_v1_entity_proto protoreflect.FileDescriptor
 
 const file_proto_meta_v1_entity_proto_rawDesc = "" +
@@ -1396,7 +1465,12 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\bprotocol\x18\n" +
 	" \x01(\rR\bprotocol\x12'\n" +
 	"\x0fcommand_version\x18\v \x01(\rR\x0ecommandVersion\x12\x1a\n" +
-	"\bdraining\x18\f \x01(\bR\bdraining*L\n" +
+	"\bdraining\x18\f \x01(\bR\bdraining\"k\n" +
+	"\tMigration\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x12\n" +
+	"\x04spec\x18\x02 \x01(\fR\x04spec\x12\x12\n" +
+	"\x04seen\x18\x03 \x01(\fR\x04seen\x12\x1a\n" +
+	"\bprogress\x18\x04 \x01(\fR\bprogress*L\n" +
 	"\x0fDestinationKind\x12\x1a\n" +
 	"\x16DESTINATION_KIND_QUEUE\x10\x00\x12\x1d\n" +
 	"\x19DESTINATION_KIND_EXCHANGE\x10\x01B1Z/github.com/brokerd/brokerd/proto/meta/v1;metav1b\x06proto3"
@@ -1414,7 +1488,7 @@ func file_proto_meta_v1_entity_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_meta_v1_entity_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_meta_v1_entity_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_proto_meta_v1_entity_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_proto_meta_v1_entity_proto_goTypes = []any{
 	(DestinationKind)(0),    // 0: brokerd.meta.v1.DestinationKind
 	(*VHost)(nil),           // 1: brokerd.meta.v1.VHost
@@ -1430,6 +1504,7 @@ var file_proto_meta_v1_entity_proto_goTypes = []any{
 	(*Parameter)(nil),       // 11: brokerd.meta.v1.Parameter
 	(*Assignment)(nil),      // 12: brokerd.meta.v1.Assignment
 	(*Node)(nil),            // 13: brokerd.meta.v1.Node
+	(*Migration)(nil),       // 14: brokerd.meta.v1.Migration
 }
 var file_proto_meta_v1_entity_proto_depIdxs = []int32{
 	5, // 0: brokerd.meta.v1.Exchange.owner:type_name -> brokerd.meta.v1.Owner
@@ -1454,7 +1529,7 @@ func file_proto_meta_v1_entity_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_meta_v1_entity_proto_rawDesc), len(file_proto_meta_v1_entity_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -305,6 +305,7 @@ type SnapshotHeader struct {
 	Initialized   bool                   `protobuf:"varint,4,opt,name=initialized,proto3" json:"initialized,omitempty"`
 	ClusterId     string                 `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	LastGroupId   uint64                 `protobuf:"varint,6,opt,name=last_group_id,json=lastGroupId,proto3" json:"last_group_id,omitempty"` // the greatest ever assigned to a replica group
+	Migration     *Migration             `protobuf:"bytes,17,opt,name=migration,proto3" json:"migration,omitempty"`                          // since version 12
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -381,6 +382,13 @@ func (x *SnapshotHeader) GetLastGroupId() uint64 {
 	return 0
 }
 
+func (x *SnapshotHeader) GetMigration() *Migration {
+	if x != nil {
+		return x.Migration
+	}
+	return nil
+}
+
 type SnapshotTrailer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Entities      uint64                 `protobuf:"varint,1,opt,name=entities,proto3" json:"entities,omitempty"` // number of records between header and trailer
@@ -450,7 +458,7 @@ const file_proto_meta_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"assignment\x18\x0e \x01(\v2\x1b.brokerd.meta.v1.AssignmentH\x00R\n" +
 	"assignmentB\x06\n" +
-	"\x04kind\"\xc9\x01\n" +
+	"\x04kind\"\x83\x02\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\"\n" +
@@ -458,7 +466,8 @@ const file_proto_meta_v1_snapshot_proto_rawDesc = "" +
 	"\vinitialized\x18\x04 \x01(\bR\vinitialized\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x05 \x01(\tR\tclusterId\x12\"\n" +
-	"\rlast_group_id\x18\x06 \x01(\x04R\vlastGroupId\"-\n" +
+	"\rlast_group_id\x18\x06 \x01(\x04R\vlastGroupId\x128\n" +
+	"\tmigration\x18\x11 \x01(\v2\x1a.brokerd.meta.v1.MigrationR\tmigration\"-\n" +
 	"\x0fSnapshotTrailer\x12\x1a\n" +
 	"\bentities\x18\x01 \x01(\x04R\bentitiesB1Z/github.com/brokerd/brokerd/proto/meta/v1;metav1b\x06proto3"
 
@@ -491,6 +500,7 @@ var file_proto_meta_v1_snapshot_proto_goTypes = []any{
 	(*Node)(nil),            // 12: brokerd.meta.v1.Node
 	(*ReplicaGroup)(nil),    // 13: brokerd.meta.v1.ReplicaGroup
 	(*Assignment)(nil),      // 14: brokerd.meta.v1.Assignment
+	(*Migration)(nil),       // 15: brokerd.meta.v1.Migration
 }
 var file_proto_meta_v1_snapshot_proto_depIdxs = []int32{
 	1,  // 0: brokerd.meta.v1.SnapshotRecord.header:type_name -> brokerd.meta.v1.SnapshotHeader
@@ -507,11 +517,12 @@ var file_proto_meta_v1_snapshot_proto_depIdxs = []int32{
 	2,  // 11: brokerd.meta.v1.SnapshotRecord.trailer:type_name -> brokerd.meta.v1.SnapshotTrailer
 	13, // 12: brokerd.meta.v1.SnapshotRecord.replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
 	14, // 13: brokerd.meta.v1.SnapshotRecord.assignment:type_name -> brokerd.meta.v1.Assignment
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	15, // 14: brokerd.meta.v1.SnapshotHeader.migration:type_name -> brokerd.meta.v1.Migration
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_snapshot_proto_init() }
