@@ -107,6 +107,7 @@ var needs = map[string]string{
 	"ChannelService": "management+vhost|monitoring", "ConsumerService": "management+vhost|monitoring",
 	"MessageService": "management+vhost", "MessageService.ExplainRoute": "management+vhost|monitoring", "MessageService.TraceMessages": "administrator",
 	"StreamService": "management+vhost", "StreamService.ListSuperStreams": "management+vhost|monitoring",
+	"MigrationService": "administrator", "MigrationService.GetMigration": "monitoring",
 	"MemberService": "administrator", "MemberService.ListMembers": "management+vhost|monitoring",
 	"BackupService": "administrator", "DefinitionService": "administrator", "DiagnosticService": "monitoring",
 	"WatchService": "monitoring", "WatchService.WatchLogs": "administrator",

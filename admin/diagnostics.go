@@ -70,6 +70,7 @@ var checks = []struct {
 	{"file_descriptors", false, (*diagnosis).descriptors},
 	{"certificates", false, (*diagnosis).certificates},
 	{"maintenance", false, (*diagnosis).maintenance},
+	{"migration", false, (*diagnosis).migration},
 	{"nodes", true, (*diagnosis).reachable},
 	{"links", false, (*diagnosis).links},
 	{"quorum_majority", true, (*diagnosis).quorumMajority},

@@ -37,6 +37,11 @@ var rules = map[string]rule{
 	prefix + "NodeService/ResetLogins":    {tag: administrator, change: true},
 	prefix + "NodeService/GetEnvironment": {tag: administrator},
 
+	prefix + "MigrationService/PlanMigration":  {tag: administrator},
+	prefix + "MigrationService/StartMigration": {tag: administrator, change: true},
+	prefix + "MigrationService/GetMigration":   {tag: monitoring},
+	prefix + "MigrationService/EndMigration":   {tag: administrator, change: true},
+
 	prefix + "VHostService/ListVHosts":  {tag: management},
 	prefix + "VHostService/GetVHost":    {tag: management},
 	prefix + "VHostService/PutVHost":    {tag: administrator, change: true},

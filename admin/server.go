@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/brokerd/brokerd/admin/migrate"
 	"github.com/brokerd/brokerd/admin/socket"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
@@ -41,6 +42,8 @@ type Options struct {
 	Join func(ctx context.Context, address string) (members []string, err error)
 	// Control stops the node or its process, and releases the Server. nil if unsupported.
 	Control func(context.Context, adminv1.NodeAction) error
+	// Plugins names the plugins of RabbitMQ whose features are built in.
+	Plugins []string
 	// Logs feeds WatchLogs. It may be nil.
 	Logs   *Logs
 	Logger *slog.Logger // slog.Default() if nil
@@ -65,6 +68,8 @@ type api struct {
 	index   *queueIndex
 	latest  *latest
 
+	migrations *migrate.Service
+
 	adminv1.UnimplementedBackupServiceServer
 	adminv1.UnimplementedBindingServiceServer
 	adminv1.UnimplementedChannelServiceServer
@@ -78,6 +83,7 @@ type api struct {
 	adminv1.UnimplementedLinkServiceServer
 	adminv1.UnimplementedMemberServiceServer
 	adminv1.UnimplementedMessageServiceServer
+	adminv1.UnimplementedMigrationServiceServer
 	adminv1.UnimplementedNodeServiceServer
 	adminv1.UnimplementedParameterServiceServer
 	adminv1.UnimplementedPermissionServiceServer
@@ -103,6 +109,7 @@ func (a *api) register(r grpc.ServiceRegistrar) {
 	adminv1.RegisterLinkServiceServer(r, a)
 	adminv1.RegisterMemberServiceServer(r, a)
 	adminv1.RegisterMessageServiceServer(r, a)
+	adminv1.RegisterMigrationServiceServer(r, a)
 	adminv1.RegisterNodeServiceServer(r, a)
 	adminv1.RegisterParameterServiceServer(r, a)
 	adminv1.RegisterPermissionServiceServer(r, a)
@@ -147,6 +154,7 @@ func New(o Options) (*Server, error) {
 	s.life, s.release = context.WithCancel(context.Background())
 	s.api = &api{Options: o, log: o.Logger, started: time.Now(), index: &queueIndex{broker: o.Broker},
 		latest: &latest{wanted: make(chan struct{}, 1)}}
+	s.openMigrations()
 	s.api.meter = newMeter(s.api)
 	s.serving.Go(func() { s.api.meter.run(s.done) })
 	s.methods = &methodTable{make(map[string]grpc.MethodDesc), make(map[string]grpc.StreamDesc)}

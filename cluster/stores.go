@@ -96,3 +96,13 @@ func (a *Access) convertStore(ctx context.Context, q *meta.Queue, kind string) e
 	}
 	return a.replicate(ctx, r, q, b.groupSizeBy(b.Policies(x.VHost).ForExchange(x.Name, x.Type), args))
 }
+
+// DelayedMessages returns the number of messages that x holds back, on whichever node.
+func (b *Broker) DelayedMessages(x *meta.Exchange) (int64, error) {
+	q := b.State().AnyQueue(x.VHost, x.StoreName())
+	if q == nil || q.KeepsHistory() {
+		return 0, nil
+	}
+	s, err := b.engines.handle(q).Status()
+	return int64(s.Ready + s.Unacked + s.Delayed + s.DeadLetters), err
+}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/internal/socket"
+	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 
 // openAdmin opens the admin API on the Unix socket, and on TCP if that is configured.
@@ -19,7 +20,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	var err error
 	if n.admin, err = admin.New(admin.Options{
 		Broker: n.broker, AMQP: n.server, Host: host{n}, Peers: n.peers, Join: n.join, Control: n.inbox.control, Logs: n.logs, Logger: n.log,
-		Links: n.jobs,
+		Links: n.jobs, Plugins: rabbit.BuiltIn,
 	}); err != nil {
 		return err
 	}

@@ -146,7 +146,7 @@ func (n *Node) snapshot() *metrics.Snapshot {
 		Exchanges: s.NumExchanges(), Bindings: s.NumBindings(), ClusterQueues: s.NumQueues(),
 		MetadataLeads: group.IsLeader(), MetadataHasLeader: group.Leader() != "", RelayedLinks: len(n.broker.Cluster().Relays()),
 		MemoryUsed: memoryInUse(), MemoryLimit: n.live.Load().Memory.Watermark(),
-		MessageMemory: n.memory.Resident(), MessageBudget: n.memory.Budget(),
+		MessageMemory: n.memory.Resident(), MessageBudget: n.memory.Budget(), Migration: n.admin.Migration(),
 		DiskMinFree: n.diskLimit(), FewFiles: socket.Scarce(socket.Spare()),
 	}
 	m.Objects = objects{n.broker, n.server, n.admin}

@@ -34,6 +34,24 @@ func (e *argumentError) in(step string) *argumentError {
 	return e
 }
 
+// ParseArguments converts a JSON object to a field table, as an import does. Any other JSON value
+// gives an empty table.
+func ParseArguments(data []byte) (wire.Table, error) {
+	s := &scanner{src: &source{name: "arguments", data: data}, data: data, most: wire.MaxRequestValues}
+	v, err := s.value()
+	if err != nil || v.kind != object {
+		return nil, err
+	}
+	t, wrong := tableOf(&v)
+	if wrong != nil {
+		return nil, &Problem{Field: "arguments" + wrong.path, Text: wrong.want}
+	}
+	return t, nil
+}
+
+// SortedJSON returns a text that is equal for tables that an export does not tell apart.
+func SortedJSON(t wire.Table) string { return string(appendTable(nil, t, true)) }
+
 // tableOf makes a field table of a JSON object.
 func tableOf(v *value) (wire.Table, *argumentError) {
 	if len(v.members) == 0 {

@@ -102,7 +102,7 @@ func families(s *Snapshot) []family {
 			"Consumers on the connections to this node.", float64(p.Consumers)})
 	}
 	return slices.Concat(list, linkFamilies(s), messageFamilies(&s.Server), deadLetterFamilies(s), channelFamilies(s),
-		loginFamilies("http", s.HTTPLoginsAccepted, s.HTTPLoginsRefused),
+		loginFamilies("http", s.HTTPLoginsAccepted, s.HTTPLoginsRefused), migrationFamilies(s),
 		contentFamilies(s), quorumFamilies(s), streamFamilies(s), metadataFamilies(s), resourceFamilies(s))
 }
 

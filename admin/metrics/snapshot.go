@@ -16,6 +16,7 @@ import (
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/internal/memoryuse"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/store"
 )
 
@@ -65,6 +66,8 @@ type Snapshot struct {
 	Metadata  replica.Standing // of this node in the metadata group
 
 	HTTPLoginsAccepted, HTTPLoginsRefused uint64
+
+	Migration *adminv1.Migration // nil unless this node runs one
 
 	Quorum          groups.Stats
 	WithoutMajority int // quorum queues of the cluster, as this node sees it

@@ -128,7 +128,7 @@ func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
 	}
 	verbs(groupBroker, queuesCommand, streamsCommand, exchangesCommand, bindingsCommand, vhostsCommand, usersCommand,
 		permissionsCommand, policiesCommand, parametersCommand, limitsCommand, definitionsCommand, backupCommand)
-	verbs(groupBroker, shovelsCommand, federationCommand)
+	verbs(groupBroker, shovelsCommand, federationCommand, migrateCommand)
 	verbs(groupCluster, clusterCommand, nodesCommand, a.statusCommand(), healthCommand, doctorCommand)
 	verbs(groupLook, connectionsCommand, channelsCommand, consumersCommand, topCommand, eventsCommand,
 		logsCommand, traceCommand, routeCommand)

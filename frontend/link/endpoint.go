@@ -2,6 +2,7 @@ package link
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -162,6 +163,8 @@ type DialOptions struct {
 	// Dedicated promises that the connection gets only one Source or Sink, and lets it end with
 	// that. A local Source can read the connection's exclusive queues only if this is set.
 	Dedicated bool
+	// Authorities, if not nil, replace those of the system for a URI without cacertfile.
+	Authorities *x509.CertPool
 }
 
 // Dial tries the URIs in random order and returns the first connection that opens, or the last

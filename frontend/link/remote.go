@@ -68,6 +68,14 @@ func (c *remoteConn) ServerProperties() wire.Table { return c.properties }
 func (c *remoteConn) Done() <-chan struct{}        { return c.life.Done() }
 func (c *remoteConn) Err() error                   { return context.Cause(c.life) }
 
+// LocalAddress returns this end's address of a connection to another broker, and otherwise "".
+func LocalAddress(c Conn) string {
+	if remote, ok := c.(*remoteConn); ok {
+		return remote.socket.LocalAddr().String()
+	}
+	return ""
+}
+
 func (c *remoteConn) Close() {
 	c.mu.Lock()
 	c.send(0, &wire.ConnectionClose{ReplyCode: wire.ReplySuccess, ReplyText: "Goodbye"})

@@ -1,6 +1,6 @@
 // What people do with the management page, in Chromium. page_test.go starts the cluster and its clients, and this script.
 // PAGE is the address of the page, SHOTS a directory for screenshots, CHROMIUM the browser,
-// WEST the process id of the node that the last test kills.
+// OLD the address of a broker to migrate from, WEST the process id of the node that the last test kills.
 
 import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
@@ -9,7 +9,7 @@ import { setTimeout } from 'node:timers/promises'
 import axe from 'axe-core'
 import { chromium } from 'playwright-core'
 
-const { PAGE, SHOTS, WEST, CHROMIUM = '/usr/bin/chromium' } = process.env
+const { PAGE, SHOTS, OLD, WEST, CHROMIUM = '/usr/bin/chromium' } = process.env
 const widths = { phone: 390, laptop: 1024, wide: 1680 }
 const strange = [`<img src=x onerror="document.title='broken'">`, 'طلبات.جديدة (2)', 'long-name.'.repeat(25) + '12345']
 
@@ -516,6 +516,28 @@ test('dead letters are counted, previewed and redriven', async t => {
   await dialog.getByRole('button', { name: 'Redrive 5 messages' }).click()
   await page.getByText('5 messages redriven.').waitFor()
   await eventually(async () => assert.deepEqual([(await api('queues/%2F/imports')).messages, (await api('queues/%2F/imports.failed')).messages], [5, 8]))
+})
+
+test('a migration shows its progress, and is finished', async t => {
+  const send = async (broker, method, path, body = {}) => {
+    const answer = await fetch(`${broker}/api/${path}`, { method, body: JSON.stringify(body), headers: { Authorization: 'Basic ' + btoa('guest:guest') } })
+    assert.ok(answer.ok, await answer.text())
+  }
+  const page = await open(t, 'guest')
+  await view(page, 'Migration')
+  await page.getByText('There is no migration').waitFor()
+  await send(OLD, 'PUT', 'vhosts/legacy')
+  await send(OLD, 'PUT', 'queues/legacy/letters', { durable: true })
+  await send(OLD, 'POST', 'exchanges/legacy/amq.default/publish', { routing_key: 'letters', payload: 'x', payload_encoding: 'string', properties: {} })
+  await send(OLD, 'DELETE', 'permissions/legacy/guest') // importing the user would end the session
+  await send(PAGE, 'POST', 'brokerd/migration/start', { from: OLD.replace('//', '//guest:guest@'), vhosts: ['legacy'] })
+  await reads(rowOf(page, 'letters'), 'letters in legacy idle 1 0 0 0 0 there, 0 here')
+  await look(page, 'migration')
+  await page.getByRole('button', { name: 'Finish' }).click()
+  await page.getByRole('dialog').getByRole('button', { name: 'Finish' }).click()
+  await page.getByText('finished', { exact: true }).waitFor()
+  await reads(rowOf(page, 'letters'), 'letters in legacy – – 1 0')
+  await send(PAGE, 'DELETE', 'vhosts/legacy')
 })
 
 test('a killed node and its queues are shown as down', async t => {

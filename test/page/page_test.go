@@ -56,6 +56,8 @@ func TestPage(t *testing.T) {
 	b.define()
 	declare(t, north.Addrs()[0], south.Addrs()[0], westAddr)
 	defer startLoad(t, north.Addrs()[0]).stop()
+	// A further broker plays RabbitMQ, from which the script migrates.
+	old := testnode.Run(t, node.Start, testnode.Config(t.TempDir(), func(c *config.Config) { c.HTTP.Listen = "127.0.0.1:0" }))
 
 	shots, err := filepath.Abs("../../dist/page")
 	if err != nil {
@@ -65,7 +67,7 @@ func TestPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := exec.CommandContext(ctx, "node", "--test", "--test-reporter=spec", "page.test.js")
-	c.Env = append(os.Environ(), "PAGE="+b.url, "SHOTS="+shots, fmt.Sprint("WEST=", west.PID()))
+	c.Env = append(os.Environ(), "PAGE="+b.url, "SHOTS="+shots, "OLD=http://"+old.HTTPAddr(), fmt.Sprint("WEST=", west.PID()))
 	out, err := c.CombinedOutput()
 	t.Logf("%s", out)
 	if err != nil {

@@ -28,6 +28,12 @@ var ownRoutes = []route{
 	{"POST", "brokerd/policies/:vhost/:name/preview", policymaker, previewPolicy, "what a policy would change if it were saved like this", false},
 	{"POST", "brokerd/operator-policies/:vhost/:name/preview", administrator, previewPolicy, "the same for an operator policy", false},
 
+	{"GET", "brokerd/migration", monitoring, getMigration, "the migration from RabbitMQ: what is left, what has moved, who is connected; ?max_queues=", false},
+	{"POST", "brokerd/migration/plan", administrator, planMigration, `what a start would do: {"from": "http://USER:PASSWORD@HOST:15672", "vhosts": [], "quorum": "", "amqp": [], "ca": "", "prefetch": 256}`, false},
+	{"POST", "brokerd/migration/start", administrator, startMigration, "imports the definitions and starts to move messages; the same body", false},
+	{"POST", "brokerd/migration/finish", administrator, finishMigration, `begins to drain RabbitMQ: {"restart_delays": false, "ignore_idle_clients": false, "only_chosen": false}`, false},
+	{"POST", "brokerd/migration/abort", administrator, abortMigration, `begins to move messages back; the same body, or {"force": true}`, false},
+
 	{"GET", "brokerd/cluster", monitoring, getCluster, "nodes and alarms", false},
 	{"GET", "brokerd/doctor", monitoring, diagnose, "what is wrong or may become so, and what to do", false},
 	{"POST", "brokerd/nodes/:node/drain", administrator, drainNode, "takes clients and queues off a node; it goes on after the answer", false},

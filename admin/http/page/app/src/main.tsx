@@ -11,6 +11,7 @@ import { DefinitionsView } from './views/definitions'
 import { DoctorView } from './views/doctor'
 import { ExchangesView, ExchangeView } from './views/exchanges'
 import { FederationView, ShovelsView } from './views/links'
+import { MigrationView } from './views/migration'
 import { NodeView } from './views/node'
 import { OverviewView } from './views/overview'
 import { ParametersView } from './views/parameters'
@@ -128,6 +129,7 @@ function Page({ logOut }: { logOut: () => void }) {
         {session.monitor && <hr />}
         {session.monitor && item('cluster', 'Cluster')}
         {session.monitor && item('doctor', 'Doctor')}
+        {session.monitor && item('migration', 'Migration')}
         <small>{session.version}<br /><a href="api/index.html">HTTP API</a> · <a href="metrics">Metrics</a></small>
       </nav>
       <main tabIndex={-1}>
@@ -158,6 +160,7 @@ function View({ path: [view, first, second], vhost }: { path: string[]; vhost: s
       case 'cluster': return <ClusterView />
       case 'nodes': return first ? <NodeView name={first} /> : <ClusterView />
       case 'doctor': return <DoctorView />
+      case 'migration': return <MigrationView />
     }
   }
   if (administrator) {

@@ -39,6 +39,8 @@ function place(f: Finding): [string, string] | undefined {
       return ['#/users', 'Open the users']
     case 'unroutable_messages':
       return ['#/channels', 'Open the channels']
+    case 'migration':
+      return ['#/migration', 'Open the migration']
     case 'connection_churn':
       return ['#/connections', 'Open the connections']
     case 'alarms':

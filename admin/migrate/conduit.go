@@ -1,0 +1,231 @@
+package migrate
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend/link"
+	"github.com/brokerd/brokerd/internal/tasks"
+)
+
+// Headers for what a message cannot keep when it is published to RabbitMQ.
+const (
+	headerExchange = "x-migration-exchange"
+	headerKey      = "x-migration-routing-key"
+	headerUser     = "x-migration-user-id"
+)
+
+// conduit is a consumer of one queue of a pair, and a publisher to the other. One goroutine uses it.
+type conduit struct {
+	*pair
+	from        side
+	worker      side // index of its goroutine in pairState
+	destination *queueInfo
+	source      link.Source
+	sink        link.Sink
+	close       func()
+	gone        string // the last reply queue that was found to be deleted
+}
+
+// returnExchange names a fanout exchange at RabbitMQ that leads only to the pair's queue, so that a
+// message can keep its routing key.
+func (p *pair) returnExchange() string { return fmt.Sprintf("%s%x", ownPrefix, queueID(p.name)) }
+
+// open starts the consumer last, so that a failure requeues nothing.
+func (p *pair) open(ctx context.Context, from side, queues [2]*queueInfo, window int64, args wire.Table) (*conduit, error) {
+	c := &conduit{pair: p, from: from, destination: queues[from.other()]}
+	if queues[from].stream() {
+		c.worker = from
+	}
+	out := p.lane(from.other())
+	if from == here && !c.destination.Exclusive {
+		if _, err := p.r.pool.call(ctx, out,
+			&wire.ExchangeDeclare{Exchange: p.returnExchange(), Type: "fanout", Durable: true, AutoDelete: true},
+			&wire.QueueBind{Queue: c.destination.Queue, Exchange: p.returnExchange()}); err != nil {
+			return nil, err
+		}
+	}
+	out.use = publishing
+	publisher, err := p.r.pool.get(ctx, out)
+	if err != nil {
+		return nil, err
+	}
+	if c.sink, err = publisher.Sink(ctx); err != nil {
+		return nil, err
+	}
+	if c.source, err = p.consume(ctx, from, queues[from], window, args); err != nil {
+		c.sink.Close()
+		return nil, err
+	}
+	p.change(func(s *pairState) { s.attached[from], s.sinks[c.worker], s.problems[c.worker] = true, c.sink, nil })
+	c.close = sync.OnceFunc(func() {
+		c.source.Close()
+		c.sink.Close()
+		p.change(func(s *pairState) { s.attached[from], s.sinks[c.worker] = false, nil })
+	})
+	return c, nil
+}
+
+func (p *pair) consume(ctx context.Context, at side, q *queueInfo, window int64, args wire.Table) (link.Source, error) {
+	in := p.lane(at)
+	in.use = consuming
+	conn, err := p.r.pool.get(ctx, in)
+	if err != nil {
+		return nil, err
+	}
+	return conn.Source(ctx, link.Subscription{Queue: q.Queue, Tag: p.r.user(), Prefetch: uint16(window), Arguments: args})
+}
+
+// receive returns no messages and no error after idlePause, or when ctx ends.
+func (c *conduit) receive(ctx context.Context) ([]link.Message, error) {
+	ctx, cancel := context.WithTimeout(ctx, idlePause)
+	defer cancel()
+	batch, err := c.source.Receive(ctx)
+	if ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))) {
+		return nil, nil
+	}
+	return batch, err
+}
+
+func (c *conduit) ack(tags []uint64) error {
+	if len(tags) == 0 {
+		return nil
+	}
+	return c.source.Ack(tags...)
+}
+
+// send publishes messages until all are confirmed. It returns the tags of the confirmed ones, also
+// with an error.
+func (c *conduit) send(ctx context.Context, batch []link.Message) (tags []uint64, err error) {
+	defer func() {
+		c.moved[c.from].Add(uint64(len(tags)))
+		c.r.moved[c.from].Add(uint64(len(tags)))
+	}()
+	declared := make(map[string]bool)
+	for i := range batch {
+		if err := cmp.Or(c.redirectReplies(ctx, &batch[i], declared), c.address(&batch[i])); err != nil {
+			return nil, err
+		}
+	}
+	for len(batch) > 0 {
+		if err := c.sink.Publish(ctx, batch); err != nil {
+			return tags, err
+		}
+		var again []link.Message
+		var refusal error
+		for len(batch) > 0 {
+			confirms, err := c.sink.Confirms(ctx)
+			if err != nil {
+				return tags, err
+			}
+			for _, confirm := range confirms {
+				for _, m := range batch[:confirm.Count] {
+					if confirm.Err == nil {
+						tags = append(tags, m.Tag)
+					} else {
+						again, refusal = append(again, m), confirm.Err
+					}
+				}
+				batch = batch[confirm.Count:]
+			}
+		}
+		c.change(func(s *pairState) { s.problems[c.worker] = refusal })
+		if batch = again; errors.Is(refusal, link.ErrUnroutable) || refusal != nil && !tasks.Sleep(ctx, restPause) {
+			return tags, refusal
+		}
+	}
+	return tags, nil
+}
+
+// redirectReplies replaces a reply_to that names a private queue, which the other broker cannot
+// reach, with the name of a stand-in. declared holds the queues whose stand-ins are known to exist.
+func (c *conduit) redirectReplies(ctx context.Context, m *link.Message, declared map[string]bool) error {
+	var view wire.PropertyView
+	if err := wire.ScanProperties(m.Properties, &view); err != nil || len(view.ReplyTo) == 0 || c.destination.stream() {
+		return err
+	}
+	target, returning := strings.CutPrefix(string(view.ReplyTo), ownPrefix)
+	if !returning {
+		standIn := standInFor(target, c.from.other())
+		if standIn == nil || !declared[target] && !c.isPrivate(ctx, target) {
+			return nil
+		}
+		if !declared[target] {
+			if _, err := c.r.pool.call(ctx, c.lane(c.from.other()), standIn); err != nil {
+				return err
+			}
+		}
+		declared[target], target = true, standIn.Queue
+	}
+	return m.Edit(func(p *wire.Properties) { p.ReplyTo = target })
+}
+
+// isPrivate reports whether the source has a private queue of this name.
+func (c *conduit) isPrivate(ctx context.Context, queue string) bool {
+	generated := strings.HasPrefix(queue, "amq.gen-")
+	if c.from == here {
+		q := c.r.broker.State().Queue(c.VHost, queue)
+		return q != nil && (q.Exclusive || generated)
+	}
+	if q := c.r.remote.Load().queues[name{c.VHost, queue}]; q != nil || !generated || queue == c.gone {
+		return q != nil && q.private()
+	}
+	// A client often sends its request before a survey has seen its queue.
+	_, err := c.r.pool.call(ctx, c.lane(there), &wire.QueueDeclare{Queue: queue, Passive: true})
+	if link.HasCode(err, wire.NotFound) {
+		c.gone = queue
+	}
+	return queue != c.gone
+}
+
+// address directs a message to the destination queue and no other.
+func (c *conduit) address(m *link.Message) error {
+	if m.Exchange == "" { // a reply has the name of the stand-in as its key
+		m.RoutingKey = strings.TrimPrefix(m.RoutingKey, ownPrefix)
+	}
+	if c.from == here {
+		return m.Edit(func(p *wire.Properties) { c.addressThere(m, p) })
+	}
+	if m.Queue = c.destination.Queue; !isOwn(m.Exchange) {
+		return nil
+	}
+	return m.Edit(func(p *wire.Properties) { // it has been here before
+		if v, ok := p.Headers.Get(headerExchange); ok && len(v.Str) <= block.MaxNameLen {
+			m.Exchange = v.Str
+			removeHeader(p, headerExchange)
+		}
+	})
+}
+
+func (c *conduit) addressThere(m *link.Message, p *wire.Properties) {
+	queue, user := c.destination.Queue, c.r.spec.Login.User
+	if p.Has(wire.FlagUserID) && !isOwn(user) && p.UserID != user { // RabbitMQ would refuse it
+		p.Headers = p.Headers.Set(headerUser, wire.String(p.UserID))
+		p.Clear(wire.FlagUserID)
+	}
+	if _, copied := p.Headers.Get("CC"); m.Exchange == "" && m.RoutingKey == queue && !copied {
+		return
+	}
+	p.Headers = p.Headers.Set(headerExchange, wire.String(m.Exchange))
+	if m.Exchange = c.returnExchange(); !c.destination.Exclusive {
+		return
+	}
+	// Only its owner can bind an exclusive queue. The default exchange reaches it by BCC, but would
+	// also route by the message's own keys.
+	m.Exchange, p.Headers = "", without(p.Headers, "CC").Set("BCC", wire.ArrayValue(wire.String(queue)))
+	if c.r.remote.Load().queues[name{c.VHost, m.RoutingKey}] != nil {
+		p.Headers, m.RoutingKey = p.Headers.Set(headerKey, wire.String(m.RoutingKey)), queue
+	}
+}
+
+func removeHeader(p *wire.Properties, header string) {
+	if p.Headers = without(p.Headers, header); len(p.Headers) == 0 {
+		p.Clear(wire.FlagHeaders)
+	}
+}

@@ -1,0 +1,34 @@
+// Package migrate moves a running RabbitMQ's definitions and messages to this cluster while the
+// applications move one at a time. The admin API calls its [Service]; docs/from-rabbitmq.md says
+// what operators can rely on. "Here" is this cluster, and "there" is RabbitMQ.
+//
+// # Start
+//
+// [Service.Start] imports the definitions and writes a spec to the metadata. The spec makes the
+// supervisor of package link run one job in the cluster. Every change of the spec restarts that
+// job, so one run knows only one phase.
+//
+// # The job
+//
+// A runner surveys both brokers every few seconds: RabbitMQ through its management API, and this
+// cluster through the admin API. It copies new queues, exchanges and bindings to the other broker
+// (mirror.go), so each broker routes its own publishers' messages to the same queues. Messages then
+// move from queue to queue and are never routed twice.
+//
+// The two queues of one name are a pair. A pair that may have work gets a goroutine, which moves
+// messages towards the consumers (pair.go, transfer.go). It chooses the direction from counts that
+// it has just read, while it has no consumer of its own, and it moves in one direction at a time.
+// Messages therefore cannot circle. Streams are copied in both directions, and a header keeps a
+// copy from being copied back (stream.go).
+//
+// # The end
+//
+// Finishing and aborting are the same procedure with the brokers swapped: drain the broker that is
+// being left, and prove that it is empty (end.go). RabbitMQ's statistics lag, so they may delay
+// that proof but never supply it.
+//
+// # Concurrency
+//
+// A Service is safe for concurrent use. The job's goroutine owns the runner and waits for the
+// goroutines of the pairs. Surveys and published statuses are immutable.
+package migrate

@@ -1,0 +1,189 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend/link"
+)
+
+// quorumLag is the interval at which RabbitMQ updates the listed counts of a quorum queue.
+const quorumLag = 5 * time.Second
+
+// obstacles says why the last survey does not allow the migration to end.
+func (r *runner) obstacles() (list []string) {
+	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
+	sp, at := r.spec, r.spec.leaving()
+	v := r.surveys[at]
+	matters := func(vhost string) bool { return !sp.OnlyChosen || sp.chosen(vhost) }
+	for _, node := range v.down {
+		add("node %s cannot be reached", node)
+	}
+	for _, c := range v.clients {
+		who := fmt.Sprintf("client %s of user '%s' in vhost '%s'", c.GetName(), c.GetUser(), c.GetVhost())
+		switch {
+		case !matters(c.GetVhost()):
+		case c.GetRole() == rolePublisher:
+			add("%s is a publisher at %s", who, at)
+		case c.GetRole() == roleUnknown:
+			add("%s is connected to %s, and may be a publisher", who, at)
+		case !sp.IgnoreIdleClients:
+			add("%s is still connected to %s: move it, or use --ignore-idle-clients", who, at)
+		}
+	}
+	for n, count := range v.delayed {
+		if count > 0 && matters(n.VHost) {
+			add("exchange %s holds %d delayed messages at %s until they are due", n, count, at)
+		}
+	}
+	for n, q := range v.queues {
+		if matters(n.VHost) && !r.foreign(n) {
+			if why := r.remainder(n, q); why != "" {
+				add("queue %s %s", n, why)
+			}
+		}
+	}
+	return list
+}
+
+// foreign reports whether a queue of this cluster has nothing to do with the migration.
+func (r *runner) foreign(n name) bool { return r.seen[queueID(n)] && r.surveys[there].queues[n] == nil }
+
+// remainder says what is left in a queue of the broker that is being left, or returns "".
+func (r *runner) remainder(n name, q *queueInfo) string {
+	s, at := r.pairs[n].look(), r.spec.leaving()
+	has := fmt.Sprintf("has %d messages at %s", q.messages, at)
+	switch {
+	case q.stream() && s.complete():
+		if s.caughtUp[at] {
+			return ""
+		}
+		has = "is a stream that is still being copied"
+	case !q.counted:
+		return fmt.Sprintf("does not report its length at %s", at)
+	case q.messages == 0:
+		return ""
+	}
+	switch problem := r.problem(n, &s); {
+	case !r.spec.chosen(n.VHost):
+		return has + ", but its vhost was not chosen: start again with that vhost, or use --only-chosen"
+	case q.private():
+		return has + ", and is exclusive or server-named: consume or delete it"
+	case problem != "":
+		return has + ": " + problem
+	case r.expiring(&s):
+		return has + " that wait to expire: wait, or use --restart-delays"
+	case q.unacked > 0:
+		return fmt.Sprintf("%s, %d of them unacknowledged", has, q.unacked)
+	}
+	return has
+}
+
+// quiet reports, after a survey, whether there has been no obstacle and no message for longer than
+// RabbitMQ's counts lag. That also exposes a publisher that connects for each message.
+func (r *runner) quiet() bool {
+	at := r.spec.leaving()
+	moved := r.moved[at].Load()
+	if !r.spec.ending() || r.failure != nil || len(r.obstacles()) > 0 {
+		r.quietSince = time.Time{}
+		return false
+	}
+	if r.quietSince.IsZero() || moved != r.quietMoved {
+		r.quietSince, r.quietMoved = time.Now(), moved
+	}
+	need := surveyPause
+	if at == there {
+		need += quorumLag
+	}
+	return r.surveyed.Sub(r.quietSince) > need
+}
+
+// conclude proves that the broker that is being left is empty, and ends the migration. The
+// migration has no consumer now, so a queue without consumers has no unacknowledged message that
+// the survey could miss: RabbitMQ counts any holder of a quorum queue's message as its consumer.
+func (r *runner) conclude(ctx context.Context, api *management) error {
+	if err := r.survey(ctx, api); err != nil {
+		return err
+	}
+	if list := r.obstacles(); len(list) > 0 {
+		return errors.New(list[0])
+	}
+	at := r.spec.leaving()
+	for n, q := range r.surveys[at].queues {
+		if r.spec.chosen(n.VHost) && !r.foreign(n) {
+			if err := r.pairs[n].checkEmpty(ctx, at, q); err != nil {
+				return fmt.Errorf("queue %s at %s: %w", n, at, err)
+			}
+		}
+	}
+	if r.moved[at].Load() != r.quietMoved {
+		return fmt.Errorf("messages still arrive at %s", at)
+	}
+	last := *r.spec
+	if last.Phase = finished; at == here {
+		last.Phase = aborted
+	}
+	update := last.update()
+	update.Progress, update.Seen = encodeProgress(r.describe()), seen{}.encode()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace) // the commit ends the job's context
+	defer cancel()
+	if err := r.commit(ctx, update); err != nil {
+		return err
+	}
+	r.log.Info("the migration has ended", "from", last.From, "aborted", at == here, "moved", r.moved[there].Load(), "returned", r.moved[here].Load())
+	if err := r.cleanUp(ctx, &last); err != nil {
+		r.log.Warn("the migration has left objects behind", "prefix", ownPrefix, "error", err)
+	}
+	return nil
+}
+
+func (p *pair) checkEmpty(ctx context.Context, at side, q *queueInfo) error {
+	now, err := p.r.pool.count(ctx, p.lane(at), q)
+	switch {
+	case q.AutoDelete && link.HasCode(err, wire.NotFound):
+		return nil
+	case err != nil:
+		return err
+	case q.stream() && now.ready > 0:
+		return p.checkCopied(ctx, at, q)
+	case now.ready > 0 || now.consumers > 0 && !q.stream() && !p.r.spec.IgnoreIdleClients:
+		return fmt.Errorf("it has %d messages and %d consumers", now.ready, now.consumers)
+	}
+	return nil
+}
+
+// cleanUp deletes the stand-ins, return exchanges and user of a migration that has ended.
+func (s *Service) cleanUp(ctx context.Context, sp *spec) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
+	defer cancel()
+	api, conns := sp.management(), &pool{service: s, spec: sp}
+	defer api.close()
+	local, errHere := s.surveyHere(ctx, sp)
+	if errHere == nil {
+		errHere = conns.deleteOwn(ctx, here, local)
+	}
+	remote, errThere := api.survey(ctx)
+	if errThere == nil {
+		errThere = conns.deleteOwn(ctx, there, remote)
+	}
+	conns.close()
+	return errors.Join(errHere, errThere, s.dismiss(ctx, api))
+}
+
+func (p *pool) deleteOwn(ctx context.Context, at side, v *survey) (err error) {
+	remove := func(n name, m wire.Method) {
+		if err == nil && isOwn(n.Name) && p.spec.chosen(n.VHost) {
+			_, err = p.call(ctx, lane{side: at, vhost: n.VHost}, m)
+		}
+	}
+	for n, q := range v.queues {
+		remove(name{n.VHost, q.Queue}, &wire.QueueDelete{Queue: q.Queue})
+	}
+	for n := range v.exchanges {
+		remove(n, &wire.ExchangeDelete{Exchange: n.Name})
+	}
+	return err
+}

@@ -1,0 +1,123 @@
+package migrate
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// Bounds of one request to RabbitMQ's management API.
+const (
+	requestTimeout = time.Minute
+	maxResponse    = 256 << 20 // bytes
+)
+
+// management is a client of RabbitMQ's management API. Its errors contain no password.
+type management struct {
+	base   string
+	login  login
+	client *http.Client
+}
+
+// management returns a client that uses the spec's login. The caller must close it.
+func (s *spec) management() *management {
+	return &management{base: s.From, login: s.Login, client: &http.Client{
+		Timeout:   requestTimeout,
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: s.authorities()}},
+		// The login must go only to the address that the operator named.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}}
+}
+
+// authorities returns the certificates in CA, or nil if it has none.
+func (s *spec) authorities() *x509.CertPool {
+	if pool := x509.NewCertPool(); pool.AppendCertsFromPEM([]byte(s.CA)) {
+		return pool
+	}
+	return nil
+}
+
+func (m *management) close() { m.client.CloseIdleConnections() }
+
+// refusal is an error response of the management API.
+type refusal struct {
+	status int
+	Reason string
+}
+
+func (r *refusal) Error() string {
+	return fmt.Sprintf("%d %s %.200q", r.status, http.StatusText(r.status), r.Reason)
+}
+
+func refused(err error, status int) bool {
+	r, ok := errors.AsType[*refusal](err)
+	return ok && r.status == status
+}
+
+func (m *management) get(ctx context.Context, path string, answer any) error {
+	return m.call(ctx, http.MethodGet, path, nil, answer)
+}
+
+// call requests a path below /api/. body and answer may be nil.
+func (m *management) call(ctx context.Context, method, path string, body map[string]string, answer any) error {
+	var content []byte
+	if body != nil {
+		content, _ = json.Marshal(body) // strings always encode
+	}
+	request, err := http.NewRequestWithContext(ctx, method, m.base+"/api/"+path, bytes.NewReader(content))
+	if err != nil {
+		return err
+	}
+	request.SetBasicAuth(m.login.User, m.login.Password)
+	request.Header.Set("Content-Type", "application/json")
+	if err := m.send(request, answer); err != nil {
+		return fmt.Errorf("%s %s at %s as user '%s': %w", method, request.URL.Path, request.URL.Host, m.login.User, err)
+	}
+	return nil
+}
+
+func (m *management) send(request *http.Request, answer any) error {
+	response, err := m.client.Do(request)
+	if e, ok := errors.AsType[*url.Error](err); ok {
+		return e.Err
+	} else if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	content, err := io.ReadAll(io.LimitReader(response.Body, maxResponse+1))
+	switch {
+	case err != nil:
+		return err
+	case len(content) > maxResponse:
+		return fmt.Errorf("the response is longer than %d bytes", maxResponse)
+	case response.StatusCode >= http.StatusMultipleChoices:
+		r := &refusal{status: response.StatusCode}
+		_ = json.Unmarshal(content, r) // the reason is optional
+		return r
+	case answer == nil:
+		return nil
+	}
+	if err := json.Unmarshal(content, answer); err != nil {
+		return fmt.Errorf("the response is not that of RabbitMQ's management API: %w", err)
+	}
+	return nil
+}
+
+// maybe is a JSON value for which RabbitMQ sends null, "" or [] if it has none.
+type maybe[T any] struct {
+	value T
+	known bool
+}
+
+func (m *maybe[T]) UnmarshalJSON(b []byte) error {
+	m.known = string(b) != "null" && json.Unmarshal(b, &m.value) == nil
+	return nil
+}

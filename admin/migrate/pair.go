@@ -1,0 +1,163 @@
+package migrate
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/brokerd/brokerd/frontend/link"
+)
+
+const (
+	// restPause is the pause of a pair that has found no work, or has failed.
+	restPause = time.Second
+	// pollLease is how long an empty basic.get counts as a consumer.
+	pollLease = 30 * time.Second
+)
+
+// pair is the two queues of one name.
+type pair struct {
+	r *runner
+	name
+	number int              // of its lanes
+	moved  [2]atomic.Uint64 // messages that have left each side
+
+	// The pair's goroutine owns these.
+	largest   int64 // bytes of the largest body so far
+	heldAbove int64 // with expiring: the ready count at which the held messages have expired
+
+	mu    sync.Mutex
+	state pairState
+}
+
+// pairState is what the runner and a pair's goroutines share. Arrays are indexed by side.
+type pairState struct {
+	queues   [2]*queueInfo // nil where the queue is missing
+	polled   [2]time.Time  // when an application last found the queue empty with basic.get
+	attached [2]bool       // the migration consumes the queue
+	caughtUp [2]bool       // all messages of the stream are copied
+	expiring bool          // the first messages wait to expire and be dead-lettered
+
+	// A stream has a goroutine for each side. Other pairs have one, at index 0.
+	working  [2]bool
+	restsTo  [2]time.Time
+	problems [2]error
+	sinks    [2]link.Sink
+}
+
+func (p *pair) look() pairState {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.state
+}
+
+func (p *pair) change(f func(*pairState)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	f(&p.state)
+}
+
+func (p *pair) busy() bool { return p.look().working != [2]bool{} }
+
+func (p *pair) lane(at side) lane { return lane{side: at, vhost: p.VHost, number: p.number} }
+
+func (p *pair) update(queues [2]*queueInfo) {
+	p.change(func(s *pairState) {
+		for at, q := range queues {
+			if old := s.queues[at]; q != nil && old != nil && old.counted && q.emptyGets > old.emptyGets {
+				s.polled[at] = time.Now()
+			}
+		}
+		s.queues = queues
+	})
+}
+
+func (s *pairState) complete() bool { return s.queues[there] != nil && s.queues[here] != nil }
+
+// retries asks both queues, because RabbitMQ reports the policies of a new queue late.
+func (s *pairState) retries() bool {
+	return s.complete() && (s.queues[there].retries() || s.queues[here].retries())
+}
+
+// course is a decision to move messages.
+type course struct {
+	from side
+	// drain moves all messages. Otherwise the destination gets only a few windows ahead.
+	drain bool
+	// unasked means that the destination has no consumer.
+	unasked bool
+}
+
+// choose decides where the messages of a complete pair go, given the applications' consumers.
+func (s *pairState) choose(sp *spec, consumers [2]int64) (c course, ok bool) {
+	for _, at := range sides {
+		if q, other := s.queues[at], s.queues[at.other()]; q.private() || other.standIn() {
+			return course{from: at.other()}, q.private() && other.standIn()
+		}
+	}
+	wants := func(at side) bool {
+		return consumers[at] != 0 || time.Since(s.polled[at]) < pollLease && !s.retries() && !sp.ending()
+	}
+	switch old := sp.leaving(); {
+	case wants(old.other()):
+		return course{from: old, drain: sp.ending()}, true
+	case wants(old) && !sp.IgnoreIdleClients:
+		return course{from: old.other()}, true
+	default:
+		return course{from: old, drain: true, unasked: true}, sp.ending() && (sp.RestartDelays || !s.retries())
+	}
+}
+
+// waits reports whether a transfer stays attached to an empty queue. That spares a consumer here
+// the wait for the next survey, and an auto-delete queue lives as long as its counterpart.
+func (s *pairState) waits(c course) bool {
+	q := s.queues[c.from]
+	return !c.unasked && (c.from == there || q.AutoDelete || q.standIn())
+}
+
+// wake starts the pair's goroutines if the surveys suggest work.
+func (p *pair) wake(ctx context.Context) {
+	s, sp := p.look(), p.r.spec
+	switch {
+	case !s.complete():
+	case s.queues[there].stream():
+		p.spawn(ctx, there, func() (bool, error) { return false, p.copyStream(ctx, there) })
+		if sp.Phase == aborting || p.r.surveys[there].hasClients(p.VHost) {
+			p.spawn(ctx, here, func() (bool, error) { return false, p.copyStream(ctx, here) })
+		}
+		return
+	default:
+		c, ok := s.choose(sp, [2]int64{s.queues[there].consumers, s.queues[here].consumers})
+		if ok && (s.waits(c) || s.queues[c.from].ready > 0) || sp.ending() && s.queues[sp.leaving()].ready > 0 {
+			p.spawn(ctx, 0, func() (bool, error) { return p.step(ctx) })
+			return
+		}
+	}
+	if !p.busy() {
+		p.change(func(s *pairState) { s.problems = [2]error{} })
+	}
+}
+
+// spawn repeats step in a goroutine while it returns true, unless that goroutine runs or rests.
+func (p *pair) spawn(ctx context.Context, i side, step func() (again bool, err error)) {
+	if s := p.look(); s.working[i] || time.Now().Before(s.restsTo[i]) {
+		return
+	}
+	p.change(func(s *pairState) { s.working[i] = true })
+	p.r.workers.Go(func() {
+		again, err := step()
+		worked := again
+		for again && err == nil && ctx.Err() == nil {
+			again, err = step()
+		}
+		p.change(func(s *pairState) {
+			if s.working[i] = false; ctx.Err() != nil {
+				return
+			}
+			if s.problems[i] = err; err != nil || !worked {
+				s.restsTo[i] = time.Now().Add(restPause)
+			}
+		})
+	})
+}

@@ -1,0 +1,310 @@
+package migrate
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/brokerd/brokerd/admin/definitions"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// plan is what a start has to do, and the report about it.
+type plan struct {
+	*adminv1.MigrationPlan
+	spec      *spec
+	there     *survey
+	steps     definitions.Plan
+	convert   []name        // queues that become quorum queues
+	mirroring map[name]bool // the policies that mirror queues
+	// entries holds the imported entries by section, to name them in place of their index.
+	entries map[string][]entry
+}
+
+// entry has the fields of an exported definition that decide whether it is imported.
+type entry struct {
+	name
+	User, Component, Source, Destination string
+	Definition, Value                    maybe[map[string]any]
+	raw                                  json.RawMessage
+}
+
+func (e *entry) UnmarshalJSON(b []byte) error {
+	type fields entry
+	e.raw = slices.Clone(b)
+	return json.Unmarshal(b, (*fields)(e))
+}
+
+func (e entry) MarshalJSON() ([]byte, error) { return e.raw, nil }
+
+func (p *plan) note(format string, args ...any) {
+	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
+}
+
+func (p *plan) leaveOut(format string, args ...any) {
+	p.LeftOut = append(p.LeftOut, fmt.Sprintf(format, args...))
+}
+
+// plan reads RabbitMQ and completes sp. It changes nothing at either broker.
+func (s *Service) plan(ctx context.Context, sp *spec, api *management) (_ *plan, err error) {
+	p := &plan{MigrationPlan: &adminv1.MigrationPlan{Definitions: make(map[string]uint64)}, spec: sp,
+		mirroring: make(map[name]bool), entries: make(map[string][]entry)}
+	var export map[string]json.RawMessage
+	if err := api.get(ctx, "definitions", &export); refused(err, http.StatusUnauthorized) {
+		return nil, fmt.Errorf("%w: check the password, and that the user has the tag administrator", err)
+	} else if err != nil {
+		return nil, err
+	}
+	if err := p.choose(export, s.broker.State()); err != nil {
+		return nil, err
+	}
+	if err := p.readServer(ctx, api, s.plugins); err != nil {
+		return nil, err
+	}
+	if p.there, err = api.survey(ctx); err != nil {
+		return nil, err
+	}
+	if err := p.compare(ctx, s.broker); err != nil {
+		return nil, err
+	}
+	p.reviewQueues()
+	r := s.newRunner(sp)
+	r.surveys = [2]*survey{there: p.there, here: {}}
+	r.match()
+	p.Source = r.describe()
+	p.Source.Phase = 0
+	return p, nil
+}
+
+// sections are those of an export, with the ones first that decide about others.
+var sections = []string{"vhosts", "permissions", "users", "topic_permissions", "global_parameters", "parameters", "policies",
+	"exchanges", "queues", "bindings"}
+
+// choose keeps the definitions of the chosen vhosts, and the users who may use these.
+func (p *plan) choose(export map[string]json.RawMessage, state *meta.State) error {
+	all, permitted := len(p.spec.VHosts) == 0, make(map[string]bool)
+	keep := func(section string, e entry) bool {
+		switch {
+		case isOwn(e.Name) || isOwn(e.User) || isOwn(e.Source) || isOwn(e.Destination):
+			return false
+		case section == "vhosts":
+			return all || p.spec.chosen(e.Name)
+		case section == "users":
+			return all || permitted[e.Name]
+		case section == "global_parameters": // two clusters of one name would look like a federation loop
+			return all && !slices.Contains([]string{"cluster_name", "cluster_tags", "internal_cluster_id"}, e.Name)
+		case !all && !p.spec.chosen(e.VHost):
+			return false
+		case section == "permissions":
+			permitted[e.User] = true
+		case section == "policies":
+			p.mirroring[e.name] = e.Definition.value["ha-mode"] != nil
+		case e.Component == cluster.VHostLimitsComponent && e.Value.value["max-connections"] != nil:
+			p.note("vhost '%s' limits its connections: the migration needs a few at RabbitMQ, and here one for each queue in use", e.VHost)
+		case enableCommands[e.Component] != "":
+			if state.Parameter(e.VHost, e.Component, e.Name) != nil {
+				return false // the operator may have enabled it since an earlier start
+			}
+			p.note("%s %s is imported disabled: delete it at RabbitMQ, then run brokerctl %s", e.Component, e.name, enableCommands[e.Component])
+		}
+		return true
+	}
+	for _, section := range sections {
+		list := []entry{}
+		if err := json.Unmarshal(export[section], &list); err != nil {
+			return fmt.Errorf("the %s in RabbitMQ's definitions: %w", section, err)
+		}
+		p.entries[section] = slices.DeleteFunc(list, func(e entry) bool { return !keep(section, e) })
+	}
+	var found []string
+	for _, v := range p.entries["vhosts"] {
+		found = append(found, v.Name)
+	}
+	for _, vhost := range p.spec.VHosts {
+		if !slices.Contains(found, vhost) {
+			return invalid("vhosts", fmt.Sprintf("virtual hosts of RabbitMQ, which has no '%s'", vhost))
+		}
+	}
+	slices.Sort(found)
+	p.spec.VHosts = found
+	return nil
+}
+
+// enableCommands start the parameters that an import holds back, by component.
+var enableCommands = map[string]string{"shovel": "shovels enable", "federation-upstream": "federation enable"}
+
+// protocols are those of RabbitMQ's listeners that have a counterpart here, without their suffix.
+var protocols = []string{"amqp", "clustering", "http", "https", "http/prometheus", "https/prometheus", "stream"}
+
+// readServer finds RabbitMQ's version and AMQP listener, and the plugins and protocols that are
+// missing here.
+func (p *plan) readServer(ctx context.Context, api *management, builtIn []string) error {
+	var overview struct {
+		Version   string `json:"rabbitmq_version"`
+		Cluster   string `json:"cluster_name"`
+		Node      string
+		Listeners []struct {
+			Node, Protocol string
+			Port           int
+		}
+	}
+	var nodes []struct {
+		Plugins []string `json:"enabled_plugins"`
+	}
+	if err := cmp.Or(api.get(ctx, "overview", &overview), api.statistics(ctx, "nodes?columns=name,enabled_plugins", &nodes)); err != nil {
+		return err
+	}
+	p.spec.Version, p.spec.Cluster = overview.Version, overview.Cluster
+	for _, n := range nodes {
+		for _, plugin := range n.Plugins {
+			if !slices.Contains(builtIn, plugin) {
+				p.leaveOut("plugin %s: brokerd does not have it", plugin)
+			}
+		}
+	}
+	ports := make(map[string]int)
+	for _, l := range overview.Listeners {
+		if !slices.Contains(protocols, strings.TrimSuffix(l.Protocol, "/ssl")) {
+			p.leaveOut("protocol %s on port %d: its clients, sessions and retained messages cannot move", l.Protocol, l.Port)
+		} else if l.Node == overview.Node || ports[l.Protocol] == 0 {
+			ports[l.Protocol] = l.Port
+		}
+	}
+	slices.Sort(p.LeftOut)
+	p.LeftOut = slices.Compact(p.LeftOut)
+	if len(p.spec.AMQP) == 0 {
+		from, _ := url.Parse(p.spec.From) // parseOptions has made it
+		scheme, port := "amqp", ports["amqp"]
+		if from.Scheme == "https" || port == 0 { // never fall back from TLS unasked
+			scheme, port = "amqps", ports["amqp/ssl"]
+		}
+		if port == 0 {
+			return invalid("amqp", "the URI of RabbitMQ's AMQP listener (--amqp): RabbitMQ lists none, or for https none with TLS")
+		}
+		p.spec.AMQP = []string{scheme + "://" + net.JoinHostPort(from.Hostname(), strconv.Itoa(port))}
+	}
+	return nil
+}
+
+// compare plans the import.
+func (p *plan) compare(ctx context.Context, b *cluster.Broker) error {
+	file, err := json.Marshal(p.entries)
+	if err != nil {
+		return err
+	}
+	d, err := definitions.ParseValid(ctx, file, "RabbitMQ's definitions")
+	if err != nil {
+		return err
+	}
+	state := b.State()
+	d = definitions.Fit(state, d)
+	if p.steps, err = definitions.Diff(state, d); err != nil {
+		return err
+	}
+	for _, problem := range d.Skipped {
+		p.leaveOut("%s", p.explain(problem))
+	}
+	for _, problem := range slices.Concat(p.steps.TypeWarnings(b), d.Warnings) {
+		p.note("%s", p.explain(problem))
+	}
+	for i := range p.steps {
+		switch step := &p.steps[i]; step.Action {
+		case definitions.Delete:
+		case definitions.Update, definitions.Conflict:
+			p.note("exists here and differs: %s", step)
+			fallthrough
+		default:
+			p.Definitions[string(step.Kind)]++
+		}
+	}
+	return nil
+}
+
+// explain names the object of a problem, because the operator has no file to look into.
+func (p *plan) explain(problem *definitions.Problem) string {
+	shown := *problem
+	shown.Position = definitions.Position{}
+	section, rest, _ := strings.Cut(problem.Field, "[")
+	index, field, _ := strings.Cut(rest, "]")
+	i, err := strconv.Atoi(index)
+	if err != nil || i >= len(p.entries[section]) {
+		return shown.Error()
+	}
+	e := p.entries[section][i]
+	shown.Field = strings.TrimPrefix(field, ".")
+	object := fmt.Sprintf("'%s'", cmp.Or(e.Name, e.User, e.Source+" -> "+e.Destination))
+	if e.VHost != "" {
+		object += fmt.Sprintf(" in vhost '%s'", e.VHost)
+	}
+	return fmt.Sprintf("%s, %s: %s", section, object, &shown)
+}
+
+// reviewQueues notes the queues that need attention. Queues with the same note share a line.
+func (p *plan) reviewQueues() {
+	notes := make(map[string][]string)
+	for n, q := range p.there.queues {
+		note := func(text string) { notes[text] = append(notes[text], n.String()) }
+		switch {
+		case q.standIn():
+			continue
+		case !p.spec.chosen(n.VHost):
+			note("queues of other vhosts stay at RabbitMQ, and finish waits for them unless it gets --only-chosen")
+			continue
+		case q.private():
+			note("exclusive and server-named queues are not imported; stand-ins serve their bindings and replies across both brokers")
+		case q.stream():
+			note("streams get new offsets and arrival times; stored offsets and publisher sequences do not carry over")
+		case q.retries():
+			note("messages in retry queues expire at RabbitMQ; their TTL starts over only if a consumer here, or --restart-delays, asks for them")
+		case q.ttl:
+			note("the TTL of a moved message starts over")
+		}
+		p.Bytes += uint64(q.bytes)
+		mirrored := q.kind == meta.TypeClassic && p.mirroring[name{n.VHost, q.policy}]
+		if q.convertible() && (p.spec.Quorum == quorumAll || p.spec.Quorum == quorumMirrored && mirrored) {
+			p.convert = append(p.convert, n)
+			note("classic queues become quorum queues")
+		} else if mirrored && q.convertible() {
+			note("classic queues are not mirrored here; --quorum mirrored makes them quorum queues")
+		}
+		if v, _ := q.Arguments.Get("x-single-active-consumer"); v.Int != 0 || q.exclusiveConsumer {
+			note("a single active or exclusive consumer is the only one at its broker, so stop it at RabbitMQ before it starts here")
+		}
+		for _, f := range q.Arguments {
+			if a := policy.QueueArgument(f.Name); a == nil || a.Inert {
+				note("the argument " + f.Name + " is kept but has no effect here")
+			}
+		}
+	}
+	for _, text := range slices.Sorted(maps.Keys(notes)) {
+		p.note("%s: %s", text, strings.Join(shorten(notes[text], 5), ", "))
+	}
+	for _, c := range p.there.clients {
+		if protocol := c.GetProtocol(); protocol != "" && !strings.Contains(protocol, " 0-") && protocol != "stream" {
+			p.leaveOut("client %s of user '%s': brokerd does not speak %s", c.GetName(), c.GetUser(), protocol)
+		}
+	}
+}
+
+func (q *queueInfo) convertible() bool {
+	return q.kind == meta.TypeClassic && q.Durable && !q.AutoDelete && !q.private()
+}
+
+// shorten sorts list, and replaces what exceeds n entries by its count.
+func shorten(list []string, n int) []string {
+	if slices.Sort(list); len(list) <= n {
+		return list
+	}
+	return append(list[:n-1], fmt.Sprintf("and %d more", len(list)-n+1))
+}

@@ -1,0 +1,251 @@
+package migrate
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/brokerd/brokerd/admin/definitions"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/membership"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/frontend/link"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// Host lists the objects of the whole cluster.
+type Host interface {
+	Queues(ctx context.Context, countBytes bool) ([]*adminv1.Queue, error)
+	Connections(ctx context.Context) (list []*adminv1.Connection, unreachable []string, err error)
+}
+
+// Service is one node's part in migrations.
+type Service struct {
+	broker  *cluster.Broker
+	dialer  *link.Dialer
+	host    Host
+	plugins []string
+	log     *slog.Logger
+
+	live atomic.Pointer[report] // nil unless this node runs the job
+}
+
+// New returns a service, whose Kind the caller must register. plugins names those of RabbitMQ whose
+// features brokerd has.
+func New(dialer *link.Dialer, host Host, plugins []string, log *slog.Logger) *Service {
+	return &Service{broker: dialer.Broker, dialer: dialer, host: host, plugins: plugins, log: log}
+}
+
+// Kind describes the job of a migration.
+func (s *Service) Kind() link.Kind {
+	const kind = "migration"
+	return link.Kind{
+		Name: kind,
+		Affected: func(_ *meta.State, c meta.Change) bool {
+			_, ok := c.After.(*meta.Migration)
+			return ok
+		},
+		Plan: func(state *meta.State) []link.Job {
+			sp := specIn(state)
+			if !sp.active() {
+				return nil
+			}
+			return []link.Job{{Key: link.Key{Kind: kind, Name: kind}, Revision: strconv.FormatUint(sp.revision, 10),
+				Run: func(ctx context.Context, _ *link.Reporter) error { return s.newRunner(sp).run(ctx) }}}
+		},
+	}
+}
+
+// Plan reports what Start would do.
+func (s *Service) Plan(ctx context.Context, o *adminv1.MigrationOptions) (*adminv1.MigrationPlan, error) {
+	sp, err := parseOptions(o)
+	if err != nil {
+		return nil, err
+	}
+	api := sp.management()
+	defer api.close()
+	p, err := s.plan(ctx, sp, api)
+	if err != nil {
+		return nil, err
+	}
+	p.note("start adds the administrator '%s' to RabbitMQ until the migration ends, and moves messages over %s", s.user(), sp.addresses())
+	return p.MigrationPlan, nil
+}
+
+// Start imports the definitions and starts the job. It can be repeated after any failure.
+func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (_ *adminv1.MigrationPlan, err error) {
+	sp, err := parseOptions(o)
+	if err := cmp.Or(err, s.broker.State().CheckMigrations()); err != nil {
+		return nil, err
+	}
+	api := sp.management()
+	defer api.close()
+	p, err := s.plan(ctx, sp, api)
+	if err != nil {
+		return nil, err
+	}
+	before, password := specIn(s.broker.State()), rand.Text()
+	sp.revision, sp.ID = before.revision, rand.Text()
+	if before.active() {
+		if before.Cluster != sp.Cluster {
+			return nil, fmt.Errorf("the migration from '%s' at %s has not ended: finish or abort it first", before.Cluster, before.From)
+		}
+		if sp.ID = before.ID; isOwn(before.Login.User) {
+			password = before.Login.Password // the job keeps working if this start fails
+		}
+	}
+	if err := s.prepare(ctx, p, api, password); err != nil {
+		if !before.active() {
+			err = errors.Join(err, s.dismiss(ctx, api))
+		}
+		return nil, err
+	}
+	if before.active() {
+		sp.VHosts = slices.Compact(slices.Sorted(slices.Values(slices.Concat(sp.VHosts, before.VHosts))))
+	}
+	local, err := s.surveyHere(ctx, sp)
+	if err != nil {
+		return nil, err
+	}
+	update, known := sp.update(), decodeSeen(s.broker.State().Migration().Seen)
+	if !before.active() {
+		known, before.VHosts, update.Progress = seen{}, nil, encodeProgress(sp.describe())
+	}
+	known.begin([2]*survey{there: p.there, here: local}, func(vhost string) bool { return sp.chosen(vhost) && !before.chosen(vhost) })
+	update.Seen = known.encode()
+	s.log.Info("starting a migration", "from", sp.From, "vhosts", sp.VHosts)
+	return p.MigrationPlan, s.commit(ctx, update)
+}
+
+// prepare gets access to RabbitMQ's vhosts, and then imports the definitions.
+func (s *Service) prepare(ctx context.Context, p *plan, api *management, password string) error {
+	sp := p.spec
+	sp.Login = login{s.user(), password}
+	failure := enroll(ctx, api, sp)
+	if s.broker.State().User(s.user()) != nil {
+		return invalid("from", "another broker, but the URL leads to this cluster")
+	}
+	if failure != nil { // RabbitMQ may keep its users elsewhere, as in LDAP
+		if err := s.dismiss(ctx, api); err != nil {
+			return errors.Join(failure, err)
+		}
+		sp.Login = api.login
+		p.note("the migration stores and uses the login of '%s', because RabbitMQ accepts no new user: %v", api.login.User, failure)
+	}
+	for _, vhost := range sp.VHosts {
+		c, err := s.dial(ctx, sp, there, vhost)
+		if err != nil {
+			return fmt.Errorf("%v (as user '%s'; --amqp names another address)", err, sp.Login.User) // not this cluster's refusal
+		}
+		c.Close()
+	}
+	options := definitions.ApplyOptions{Spread: true, Actor: membership.ActorOf(ctx)}
+	if _, err := definitions.Apply(cluster.HoldBack(ctx), s.broker, p.steps, options); err != nil {
+		return err
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(conversions)
+	for _, n := range p.convert {
+		group.Go(func() error { return s.makeQuorum(ctx, n) })
+	}
+	return group.Wait()
+}
+
+// conversions bounds the queues that are converted at a time.
+const conversions = 8
+
+// makeQuorum converts a queue, if it was imported. Unlike a queue that is declared as a quorum
+// queue, a converted one accepts applications that still declare it as classic.
+func (s *Service) makeQuorum(ctx context.Context, n name) error {
+	a, err := s.broker.Act(ctx, nil, n.VHost)
+	if err != nil || s.broker.State().Queue(n.VHost, n.Name) == nil {
+		return err
+	}
+	return a.ConvertQueue(ctx, n.Name, meta.TypeQuorum)
+}
+
+// user returns the name of the migration's user at RabbitMQ.
+func (s *Service) user() string { return ownPrefix + s.origin() }
+
+// origin identifies this cluster.
+func (s *Service) origin() string { return cmp.Or(s.broker.State().ClusterID(), s.broker.NodeID()) }
+
+// enroll creates the user of sp at RabbitMQ. With a user of its own, the migration needs neither
+// the operator's permissions nor password, and may publish with any user_id.
+func enroll(ctx context.Context, admin *management, sp *spec) error {
+	user := url.PathEscape(sp.Login.User)
+	account := map[string]string{"password": sp.Login.Password, "tags": "administrator,impersonator"}
+	if err := admin.call(ctx, http.MethodPut, "users/"+user, account, nil); err != nil {
+		return err
+	}
+	everything := map[string]string{"configure": ".*", "write": ".*", "read": ".*"}
+	for _, vhost := range sp.VHosts {
+		if err := admin.call(ctx, http.MethodPut, "permissions/"+url.PathEscape(vhost)+"/"+user, everything, nil); err != nil {
+			return err
+		}
+	}
+	own := sp.management()
+	defer own.close()
+	return own.get(ctx, "whoami", nil)
+}
+
+// dismiss deletes the migration's user at RabbitMQ, even if ctx has ended.
+func (s *Service) dismiss(ctx context.Context, api *management) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
+	defer cancel()
+	err := api.call(ctx, http.MethodDelete, "users/"+url.PathEscape(s.user()), nil, nil)
+	if err != nil && !refused(err, http.StatusNotFound) {
+		return fmt.Errorf("delete the user '%s' at RabbitMQ by hand: %w", s.user(), err)
+	}
+	return nil
+}
+
+// End begins to finish or abort the migration. Repeating it is harmless.
+func (s *Service) End(ctx context.Context, r *adminv1.EndMigrationRequest) (warnings []string, err error) {
+	sp := specIn(s.broker.State())
+	switch {
+	case r.GetForce() && !r.GetAbort():
+		return nil, invalid("force", "it only for an abort")
+	case sp.Phase == finished && !r.GetAbort(), sp.Phase == aborted && r.GetAbort():
+		return nil, nil
+	case !sp.active():
+		return nil, errors.New("no migration is running")
+	case r.GetForce():
+		sp.Phase = aborted
+	case r.GetAbort():
+		sp.Phase = aborting
+	default:
+		sp.Phase = finishing
+	}
+	sp.RestartDelays, sp.IgnoreIdleClients, sp.OnlyChosen = r.GetRestartDelays(), r.GetIgnoreIdleClients(), r.GetOnlyChosen()
+	update := sp.update()
+	if slices.Equal(update.Spec, s.broker.State().Migration().Spec) {
+		return nil, nil
+	}
+	if err := s.commit(ctx, update); err != nil || sp.active() {
+		return nil, err
+	}
+	if err := s.cleanUp(ctx, sp); err != nil {
+		warnings = strings.Split(err.Error(), "\n")
+	}
+	return warnings, nil
+}
+
+func (s *Service) commit(ctx context.Context, u meta.UpdateMigration) error {
+	result, err := s.broker.Cluster().Propose(ctx, u)
+	if err == nil && !result.Created {
+		return errors.New("another command has changed the migration meanwhile: try again")
+	}
+	return err
+}

@@ -1,0 +1,230 @@
+package migrate
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strings"
+
+	"github.com/brokerd/brokerd/admin/definitions"
+	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/policy"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// With disable_stats, RabbitMQ answers from its tables and queue processes instead of its
+// statistics. Lists are then complete, and the counts of classic queues are exact. The counts of
+// quorum queues are still up to quorumLag old.
+const (
+	liveQueues      = "queues?disable_stats=true&enable_queue_totals=true"
+	liveConnections = "connections?disable_stats=true"
+	liveExchanges   = "exchanges?disable_stats=true"
+)
+
+// arguments is a field table in JSON.
+type arguments wire.Table
+
+func (a *arguments) UnmarshalJSON(b []byte) error {
+	t, err := definitions.ParseArguments(b)
+	*a = arguments(t)
+	return err
+}
+
+// declaration has the fields that RabbitMQ lists for both queues and exchanges.
+type declaration struct {
+	name
+	Type       string
+	Durable    bool
+	AutoDelete bool `json:"auto_delete"`
+	Arguments  arguments
+}
+
+// survey reads all vhosts of RabbitMQ. It reads the clients before the queues, so that the counts
+// include what a client published before it left.
+func (m *management) survey(ctx context.Context) (*survey, error) {
+	v := &survey{queues: make(map[name]*queueInfo), exchanges: make(map[name]*wire.ExchangeDeclare), delayed: make(map[name]int64)}
+	for _, read := range []func(context.Context, *survey) error{m.readClients, m.readBindings, m.readExchanges, m.readQueues, m.readConsumers} {
+		if err := read(ctx, v); err != nil {
+			return nil, err
+		}
+	}
+	aliasStandIns(v.queues)
+	return v, nil
+}
+
+// statistics is get for a list that RabbitMQ refuses if its statistics are switched off.
+func (m *management) statistics(ctx context.Context, path string, answer any) error {
+	if err := m.get(ctx, path, answer); !refused(err, http.StatusBadRequest) {
+		return err
+	}
+	return nil
+}
+
+func (m *management) readQueues(ctx context.Context, v *survey) error {
+	var sampled, live []struct {
+		declaration
+		Exclusive           maybe[bool]
+		Policy, State       maybe[string]
+		Messages, Consumers maybe[int64]
+		Ready               maybe[int64]            `json:"messages_ready"`
+		Unacked             maybe[int64]            `json:"messages_unacknowledged"`
+		Bytes               maybe[int64]            `json:"message_bytes_ready"`
+		Settings            arguments               `json:"effective_policy_definition"`
+		Stats               maybe[map[string]int64] `json:"message_stats"`
+	}
+	if err := m.get(ctx, "queues?columns=vhost,name,type,durable,auto_delete,exclusive,arguments,messages,messages_ready,consumers,"+
+		"message_bytes_ready,effective_policy_definition,message_stats.get_empty", &sampled); err != nil {
+		return err
+	}
+	if err := m.get(ctx, liveQueues, &live); err != nil {
+		return err
+	}
+	// A queue that is down may be only in the first list, and a new one only in the second.
+	for _, row := range append(sampled, live...) {
+		if v.queues[row.name] != nil {
+			continue
+		}
+		q := &queueInfo{kind: row.Type, bytes: row.Bytes.value, weighed: row.Ready.value,
+			consumers: -1, emptyGets: row.Stats.value["get_empty"],
+			QueueDeclare: wire.QueueDeclare{Queue: row.Name, Durable: row.Durable, Exclusive: row.Exclusive.value,
+				AutoDelete: row.AutoDelete, Arguments: wire.Table(row.Arguments)}}
+		if row.Consumers.known {
+			q.consumers = row.Consumers.value
+		}
+		if q.stream() {
+			q.messages, q.counted = row.Messages.value, row.Messages.known
+		}
+		q.configure(settingsOf(q.Arguments, row.Settings))
+		v.queues[row.name] = q
+	}
+	for _, row := range live {
+		if q := v.queues[row.name]; !q.stream() {
+			q.counted = row.Messages.known && !unavailable[row.State.value]
+			q.policy, q.messages, q.ready, q.unacked = row.Policy.value, row.Messages.value, row.Ready.value, row.Unacked.value
+		}
+	}
+	return nil
+}
+
+// unavailable are the states in which a queue's counts mean nothing.
+var unavailable = map[string]bool{"down": true, "crashed": true, "stopped": true, "minority": true}
+
+// settingsOf combines a queue's arguments with what RabbitMQ's policies set for it.
+func settingsOf(args wire.Table, byPolicy arguments) policy.Settings {
+	all := append(wire.Table(nil), args...)
+	for _, f := range byPolicy {
+		if own, ok := args.Get("x-" + f.Name); !ok || f.Value.Int < own.Int {
+			all = all.Set("x-"+f.Name, f.Value)
+		}
+	}
+	settings, _ := policy.QueueSettings(all, policy.Effective{})
+	return settings
+}
+
+func (m *management) readExchanges(ctx context.Context, v *survey) error {
+	var rows []struct {
+		declaration
+		Internal bool
+		Delayed  maybe[int64] `json:"messages_delayed"`
+	}
+	err := m.get(ctx, liveExchanges, &rows)
+	for _, x := range rows {
+		v.exchanges[x.name] = &wire.ExchangeDeclare{Exchange: x.Name, Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete,
+			Internal: x.Internal, Arguments: wire.Table(x.Arguments)}
+		if x.Type == exchange.Delayed {
+			v.delayed[x.name] = x.Delayed.value
+		}
+	}
+	return err
+}
+
+func (m *management) readBindings(ctx context.Context, v *survey) error {
+	var rows []struct {
+		VHost, Source, Destination string
+		Type                       string `json:"destination_type"`
+		Key                        string `json:"routing_key"`
+		Arguments                  arguments
+	}
+	err := m.get(ctx, "bindings", &rows)
+	for _, b := range rows {
+		v.bindings = append(v.bindings, binding{b.VHost, b.Source, b.Destination, b.Key, b.Type == "exchange", wire.Table(b.Arguments)})
+	}
+	return err
+}
+
+// readClients lists the connections. One whose channels are not all in the statistics may have
+// published, and has the role unknown.
+func (m *management) readClients(ctx context.Context, v *survey) error {
+	type connection struct {
+		Name                  string
+		VHost, User, Protocol maybe[string]
+		Channels              maybe[int]
+		Properties            maybe[struct {
+			Name    string `json:"connection_name"`
+			Product string
+		}] `json:"client_properties"`
+	}
+	var live, sampled []connection
+	var channels []struct {
+		Connection maybe[name]             `json:"connection_details"`
+		Consumers  maybe[int64]            `json:"consumer_count"`
+		Stats      maybe[map[string]int64] `json:"message_stats"`
+	}
+	var overview struct {
+		Rates string `json:"rates_mode"`
+	}
+	if err := m.get(ctx, liveConnections, &live); err != nil {
+		return err
+	}
+	if err := cmp.Or(m.get(ctx, "overview?columns=node,rates_mode", &overview),
+		m.statistics(ctx, "connections?columns=name,vhost,user,protocol,channels,client_properties", &sampled),
+		m.statistics(ctx, "channels?columns=name,connection_details.name,consumer_count,message_stats.publish", &channels)); err != nil {
+		return err
+	}
+	counted, published, consumers := make(map[string]int), make(map[string]int64), make(map[string]int64)
+	for _, ch := range channels {
+		if of := ch.Connection.value.Name; ch.Consumers.known {
+			counted[of]++
+			published[of] += ch.Stats.value["publish"]
+			consumers[of] += ch.Consumers.value
+		}
+	}
+	listed := make(map[string]bool)
+	for _, c := range append(sampled, live...) { // not every protocol's connections are in live
+		repeated, properties := listed[c.Name], c.Properties.value
+		if listed[c.Name] = true; repeated || isOwn(c.User.value) || isOwn(properties.Name) {
+			continue
+		}
+		client := &adminv1.MigrationClient{Vhost: c.VHost.value, Name: c.Name, User: c.User.value, Protocol: c.Protocol.value,
+			Client: cmp.Or(properties.Name, properties.Product), Role: roleIdle}
+		switch {
+		case published[c.Name] > 0:
+			client.Role = rolePublisher
+		case !strings.HasPrefix(client.Protocol, "AMQP 0-") || !c.Channels.known || counted[c.Name] < c.Channels.value || overview.Rates == "none":
+			client.Role = roleUnknown
+		case consumers[c.Name] > 0:
+			client.Role = roleConsumer
+		}
+		v.clients = append(v.clients, client)
+	}
+	return nil
+}
+
+func (m *management) readConsumers(ctx context.Context, v *survey) error {
+	var rows []struct {
+		Queue     name
+		Tag       string `json:"consumer_tag"`
+		Exclusive bool
+		Channel   maybe[struct {
+			Connection string `json:"connection_name"`
+		}] `json:"channel_details"`
+	}
+	err := m.statistics(ctx, "consumers?columns=queue,consumer_tag,exclusive,channel_details.connection_name", &rows)
+	for _, c := range rows {
+		if q := v.queues[c.Queue]; q != nil && !isOwn(c.Tag) {
+			q.clients, q.exclusiveConsumer = append(q.clients, cmp.Or(c.Channel.value.Connection, c.Tag)), c.Exclusive
+		}
+	}
+	return err
+}

@@ -1,0 +1,120 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/brokerd/brokerd/admin/migrate"
+	"github.com/brokerd/brokerd/admin/paging"
+	"github.com/brokerd/brokerd/frontend/link"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// openMigrations lets the supervisor, if there is one, run migrations.
+func (s *Server) openMigrations() {
+	o, host := s.opts, migrationHost{&inProcess{server: s, caller: &caller{local: true}}}
+	if o.Links == nil {
+		s.api.migrations = migrate.New(&link.Dialer{Broker: o.Broker, Server: o.AMQP}, host, o.Plugins, o.Logger)
+		return
+	}
+	s.api.migrations = migrate.New(&o.Links.Dialer, host, o.Plugins, o.Logger)
+	o.Links.Register(s.api.migrations.Kind())
+}
+
+// Migration returns the status of the migration that this node runs, or nil. It must not be changed.
+func (s *Server) Migration() *adminv1.Migration { return s.api.migrations.Live() }
+
+// migrationHost implements migrate.Host.
+type migrationHost struct{ conn grpc.ClientConnInterface }
+
+func (h migrationHost) Queues(ctx context.Context, countBytes bool) ([]*adminv1.Queue, error) {
+	return paging.All(ctx, adminv1.NewQueueServiceClient(h.conn).ListQueues, &adminv1.ListQueuesRequest{CountBytes: countBytes},
+		(*adminv1.ListQueuesResponse).GetQueues)
+}
+
+func (h migrationHost) Connections(ctx context.Context) (list []*adminv1.Connection, unreachable []string, err error) {
+	list, err = paging.All(ctx, adminv1.NewConnectionServiceClient(h.conn).ListConnections, &adminv1.ListConnectionsRequest{},
+		func(r *adminv1.ListConnectionsResponse) []*adminv1.Connection {
+			unreachable = append(unreachable, r.GetUnreachableNodes()...)
+			return r.GetConnections()
+		})
+	return list, unreachable, err
+}
+
+// migrationError keeps a failure at RabbitMQ from looking like a bug of this node.
+func migrationError(err error) error {
+	if status.Code(toStatus(err)) == codes.Internal {
+		return notHere("%v", err)
+	}
+	return toStatus(err)
+}
+
+func (a *api) PlanMigration(ctx context.Context, r *adminv1.PlanMigrationRequest) (*adminv1.PlanMigrationResponse, error) {
+	p, err := a.migrations.Plan(ctx, r.GetMigration())
+	return &adminv1.PlanMigrationResponse{Plan: p}, migrationError(err)
+}
+
+func (a *api) StartMigration(ctx context.Context, r *adminv1.StartMigrationRequest) (*adminv1.StartMigrationResponse, error) {
+	p, err := a.migrations.Start(a.actor(ctx), r.GetMigration())
+	return &adminv1.StartMigrationResponse{Plan: p}, migrationError(err)
+}
+
+func (a *api) EndMigration(ctx context.Context, r *adminv1.EndMigrationRequest) (*adminv1.EndMigrationResponse, error) {
+	warnings, err := a.migrations.End(ctx, r)
+	return &adminv1.EndMigrationResponse{Warnings: warnings}, migrationError(err)
+}
+
+func (a *api) GetMigration(ctx context.Context, r *adminv1.GetMigrationRequest) (*adminv1.GetMigrationResponse, error) {
+	m, active := a.migrations.Stored()
+	if live := a.migrations.Live(); live != nil {
+		m = proto.CloneOf(live)
+		m.Node = a.nodeName(a.Broker.NodeID())
+	} else if active && !r.GetLocalOnly() {
+		answers, _ := askPeers(ctx, a, adminv1.NewMigrationServiceClient, adminv1.MigrationServiceClient.GetMigration,
+			&adminv1.GetMigrationRequest{MaxQueues: r.GetMaxQueues(), LocalOnly: true}, grpc.MaxCallRecvMsgSize(maxAnswer))
+		for _, answer := range answers {
+			if other := answer.GetMigration(); other.GetNode() != "" && other.GetPhase() == m.GetPhase() {
+				m = other
+			}
+		}
+	}
+	if n := int(r.GetMaxQueues()); n > 0 && n < len(m.Queues) {
+		m.Queues = m.Queues[:n]
+	}
+	return &adminv1.GetMigrationResponse{Migration: m}, nil
+}
+
+// migration reports on the migration that this node runs.
+func (d *diagnosis) migration() {
+	m := d.api.migrations.Live()
+	if m == nil {
+		return
+	}
+	d.found("migration", info, &adminv1.Finding{
+		Finding:  "a migration from " + m.GetFrom() + " has not ended",
+		Evidence: fmt.Sprintf("%d messages and %d clients are left there", m.GetLeft(), m.GetClientCount()),
+		Remedy:   "move the remaining applications (brokerctl migrate status), then run brokerctl migrate finish",
+	})
+	if m.GetError() != "" {
+		d.found("migration", warning, &adminv1.Finding{Finding: "the migration cannot read " + m.GetFrom(), Evidence: m.GetError(),
+			Remedy: "start RabbitMQ; if its address or users have changed, run brokerctl migrate start again; if it is gone, brokerctl migrate abort --force"})
+		return
+	}
+	if list := m.GetWarnings(); len(list) > 0 {
+		d.found("migration", warning, &adminv1.Finding{Finding: "the brokers of the migration have different definitions",
+			Evidence: strings.Join(list, "; "), Remedy: "declare them by hand, or move their publishers and consumers together"})
+	}
+	for _, q := range m.GetQueues() {
+		if q.GetProblem() != "" {
+			d.found("migration", warning, &adminv1.Finding{Vhost: q.GetVhost(), Object: q.GetName(),
+				Finding:  fmt.Sprintf("the migration cannot move the messages of queue '%s'", q.GetName()),
+				Evidence: q.GetProblem(), Remedy: "remove the cause; the messages are kept, and the migration tries again"})
+		}
+	}
+}
