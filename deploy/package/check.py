@@ -130,17 +130,20 @@ setsid brokerctl perf --uri amqp://ops:change-me-too@127.0.0.1:5672/ -u backlog 
 
 
 def run_rabbit():
-    """Starts RabbitMQ, with messages in a queue."""
+    """Starts RabbitMQ, with an administrator and with messages in a queue."""
     m = machines["rabbit"]
-    m.type("""systemctl start rabbitmq-server
+    m.type("""echo '[rabbitmq_management].' >/etc/rabbitmq/enabled_plugins
+systemctl start rabbitmq-server
 dpkg --extract brokerd.deb unpacked
 until rabbitmqctl await_startup; do sleep 0.5; done
+rabbitmqctl add_user admin secret-of-admin
+rabbitmqctl set_user_tags admin administrator
 unpacked/usr/bin/brokerctl perf -u invoices -y 0 -C 1000 --persistent --keep""")
 
 
 # What has happened when somebody turns to a section.
 accidents = {
-    "Definitions": run_rabbit,
+    "Plan": run_rabbit,
     "A disk is full": fill_disk,
     "Replace a node": upgrade_beside_loss,
     "A majority is permanently lost": lambda: lose("node2", "node4"),
@@ -160,6 +163,8 @@ try:
         if document == "getting-started.md":
             check_package(machines[home])
             check_arm64(machines[home])
+        if document == "from-rabbitmq.md":
+            machines["node2"].type("brokerctl queues list --output csv --columns name,type,messages | grep invoices,quorum,1000")
     print("== ok")
 except BaseException:
     for m in machines.values():
