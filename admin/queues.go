@@ -522,7 +522,11 @@ func (a *api) DeleteQueue(ctx context.Context, r *adminv1.DeleteQueueRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	if _, err := a.findQueue(r.GetVhost(), r.GetName()); err != nil {
+	q, err := a.findQueue(r.GetVhost(), r.GetName())
+	if err == nil && q.IsStream() && r.GetIfEmpty() {
+		err = a.checkEmptyStream(ctx, q)
+	}
+	if err != nil {
 		return nil, err
 	}
 	n, err := access.DeleteQueue(r.GetName(), r.GetIfUnused(), r.GetIfEmpty())

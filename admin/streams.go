@@ -220,3 +220,17 @@ func (a *api) TrimStream(ctx context.Context, r *adminv1.TrimStreamRequest) (*ad
 	}
 	return &adminv1.TrimStreamResponse{Messages: first - stats.First, FirstOffset: first}, err
 }
+
+// checkEmptyStream gives operators the guard if-empty, which a stream ignores for AMQP clients as in
+// RabbitMQ. It does not stop a publish between the check and the deletion.
+func (a *api) checkEmptyStream(ctx context.Context, q *meta.Queue) error {
+	s, err := a.openStream(ctx, q.VHost, q.Name, auth.Configure)
+	if err != nil {
+		return err
+	}
+	r, err := s.call(stream.Request{Op: stream.OpStats})
+	if err == nil && r.Stats.First < r.Stats.Next {
+		return toStatus(s.access.QueueError(queue.ErrNotEmpty, q.Name))
+	}
+	return err
+}

@@ -132,6 +132,7 @@ func TestStreamsThroughAFollower(t *testing.T) {
 		"streams super create plain --partitions 0":   "partitions",
 		"streams declare bad --max-age soon":          "x-max-age",
 		"reset_offset --stream log --reference other": "no stored offset",
+		"queues delete log --if-empty":                "not empty",
 		"queues purge log":                            "not supported",
 		"queues get log":                              "not supported",
 		"queues redrive log":                          "not supported",
