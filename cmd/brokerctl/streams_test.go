@@ -26,9 +26,18 @@ func (n *testNode) csv(t *testing.T, line string) string {
 	return strings.Join(strings.Fields(n.must(t, strings.Fields(line+" --output csv --no-headers --yes")...)), " ")
 }
 
+// awaitLeaders waits until all streams have stats. A declaration returns before the election.
+func (n *testNode) awaitLeaders(t *testing.T) {
+	t.Helper()
+	testwait.Until(t, "all streams have a leader", func() bool {
+		return !strings.Contains(n.csv(t, "streams list --all-vhosts --columns state"), "down")
+	})
+}
+
 // prints takes command lines and the rows that each must print, in turn.
 func (n *testNode) prints(t *testing.T, pairs ...string) {
 	t.Helper()
+	n.awaitLeaders(t)
 	for i := 0; i < len(pairs); i += 2 {
 		if got := n.csv(t, pairs[i]); got != pairs[i+1] {
 			t.Errorf("%s:\n got %.300s\nwant %.300s", pairs[i], got, pairs[i+1])
@@ -80,7 +89,9 @@ func TestStreamsManual(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := nodes[i%len(nodes)].must(t, args...); step[2] != "" && got != step[2] {
+		n := nodes[i%len(nodes)]
+		n.awaitLeaders(t)
+		if got := n.must(t, args...); step[2] != "" && got != step[2] {
 			t.Errorf("%s prints\n%s\nthe manual shows\n%s", step[1], got, step[2])
 		}
 	}
@@ -222,6 +233,7 @@ func TestBackupOfStreams(t *testing.T) {
 		"streams tail log --from first --body-bytes 1000000 --columns offset,enqueued,routing_key,properties,body",
 		"list_stream_tracking log", "list_stream_tracking emptied", "streams super list --columns name,partitions",
 	} {
+		n.awaitLeaders(t)
 		want := n.csv(t, line)
 		alone[0].prints(t, line, want)
 		n.prints(t, line+" --vhost copy", want)
