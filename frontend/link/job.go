@@ -91,7 +91,7 @@ type Status struct {
 	Pending   int64  // messages that were received and are not confirmed
 	Forwarded uint64 // messages that the destination has confirmed
 	Repeated  uint64 // those among them that it may have got before
-	Dropped   uint64 // messages that were unroutable and given up
+	Dropped   uint64 // unroutable messages that were given up, and those that an AckMode has lost
 	Skipped   uint64 // messages that Pump.Transform has left out
 	Failures  uint64 // attempts that ended with an error
 }

@@ -98,6 +98,11 @@ func (p Pump) Run(ctx context.Context) error {
 	p.Sink.Close()
 	p.Source.Close()
 	helpers.Wait()
+	for _, m := range slices.Concat(s.refused.all(), s.waiting.all()) {
+		if p.Mode == NoAck || m.Tag <= s.ackedTo {
+			s.figures.dropped++ // the source no longer has it
+		}
+	}
 	p.Reporter.update(&s.figures, true)
 	return err
 }

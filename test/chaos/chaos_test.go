@@ -128,7 +128,7 @@ func TestChaos(t *testing.T) {
 		}
 		o := Options{
 			Program: programs[tag], Dir: filepath.Join(dir, fmt.Sprintf("seed-%d", s)), Seed: s, Length: min(left, *length), Faults: kinds,
-			QuorumOnly: *quorum, Streams: *streamed,
+			QuorumOnly: *quorum, Streams: *streamed, Links: true,
 		}
 		left -= o.Length
 		rounds++

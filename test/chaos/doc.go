@@ -52,6 +52,9 @@
 //   - A reader gets consecutive offsets. An offset that the broker keeps is never ahead of it.
 //   - A confirmed message precedes the later ones of its writer, and all that follow its confirm.
 //
+// Two shovels and a federation link carry every confirmed message, in order apart from those that
+// they mark as possible repeats.
+//
 // Operations on each queue, exchange and binding are linearizable (checked with porcupine). At the
 // end, every node is asked about each of them. An operation with an unknown outcome may take effect
 // at any later time, or never. A node that is or just was partitioned may still report a deleted

@@ -28,6 +28,7 @@ type Options struct {
 	Faults  []FaultKind   // nil for all
 	// QuorumOnly has clients use quorum queues alone for messages.
 	QuorumOnly bool
+	Links      bool // also run shovels and a federation link
 	// Streams has clients use streams: beside quorum queues with QuorumOnly, and otherwise alone.
 	Streams bool
 	Log     func(string) // progress, for people; nil for none
@@ -57,6 +58,7 @@ type round struct {
 	nodes   []*node
 	wires   *testproc.Wires
 	stable  []string
+	links   *linkClient // nil without Options.Links
 	broken  []Violation // seen outside of the history
 	errors  int         // error lines in logs
 }
@@ -139,6 +141,12 @@ func (r *round) work(ctx context.Context) error {
 	if err := awaitHealth(ctx, r.nodes, r.stable, true); err != nil { // the first queues were declared while the cluster was growing
 		return err
 	}
+	if r.opts.Links {
+		r.links = &linkClient{nodes: r.nodes}
+		if err := r.links.prepare(ctx); err != nil {
+			return fmt.Errorf("links not ready: %w", err)
+		}
+	}
 	used := newUsedNames()
 	if err := r.disturb(ctx, used); err != nil {
 		return err
@@ -156,6 +164,7 @@ func (r *round) work(ctx context.Context) error {
 		{"the faults are over: waiting until all nodes answer", e.recover}, {"taking out all messages", e.drain}, {"looking for unsettled deliveries", e.lookForUnsettled},
 		{"reading all streams", e.readStreams},
 		{"looking for all names", e.askForNames},
+		{"reading what the links have carried", r.checkLinks},
 		{"waiting until all members are healthy", func(ctx context.Context) error { return awaitHealth(ctx, r.nodes, r.stable, true) }},
 	} {
 		r.opts.Log(step.what)
@@ -223,6 +232,9 @@ func (r *round) disturb(ctx context.Context, used *usedNames) error {
 	}
 	if r.opts.Streams {
 		w.startStreams()
+	}
+	if r.links != nil {
+		w.done.Go(func() { r.links.publish(working) })
 	}
 	n := &nemesis{nodes: r.nodes, wires: r.wires, history: r.history, say: r.opts.Log, stable: r.stable, used: used}
 	err := n.run(ctx, r.plan)

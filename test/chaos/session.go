@@ -26,6 +26,7 @@ const (
 type session struct {
 	node    *node
 	name    string // of the worker
+	vhost   string // empty for /
 	history *History
 
 	conn   *amqp.Connection
@@ -57,7 +58,7 @@ func (s *session) channel() (*amqp.Channel, error) {
 		return nil, errEnded
 	}
 	if s.conn == nil || s.conn.IsClosed() {
-		conn, err := amqp.DialConfig("amqp://guest:guest@"+s.node.amqp+"/", amqp.Config{
+		conn, err := amqp.DialConfig("amqp://guest:guest@"+s.node.amqp+"/"+s.vhost, amqp.Config{
 			Heartbeat: heartbeat,
 			Dial: func(network, address string) (net.Conn, error) {
 				c, err := net.DialTimeout(network, address, dialTimeout)

@@ -45,6 +45,7 @@ func TestClusterUpgrade(t *testing.T) {
 			t.Run("data after a kill", func(t *testing.T) { startOld(t, old, 3).reopen((*member).kill) })
 			if old.brokerctl != "" {
 				t.Run("backup", func(t *testing.T) { startOld(t, old, 1).restore(brokerctl) })
+				t.Run("links", func(t *testing.T) { keepLinksOff(t, old, brokerctl) })
 			}
 		})
 	}

@@ -1,0 +1,30 @@
+package meta
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/brokerd/brokerd/test/kit/testmust"
+)
+
+func TestAssignmentsAndAuthorsSurviveASnapshot(t *testing.T) {
+	t.Parallel()
+	kept, released, a, b := JobKey{Name: "kept"}, JobKey{Name: "released"}, Owner{"a", 1}, Owner{"b", 1}
+	author, tx := Author{"pat", true}, newTxn(newState())
+	for _, c := range []Command{
+		AssignJobs{[]Assignment{{kept, a, 0}, {released, a, 0}}},
+		AssignJobs{[]Assignment{{kept, b, 0}, {released, Owner{}, 1}}}, // the first has lost a race
+		PutParameter{Parameter{Name: "p", Author: author}},
+	} {
+		if _, err := c.apply(tx); err != nil || versionOf(c) != versionOfJobs {
+			t.Fatalf("%v: version %d, %v", c, versionOf(c), err)
+		}
+	}
+	var snapshot bytes.Buffer
+	testmust.Succeed(t, writeSnapshot(&snapshot, tx.commit(1)))
+	s, err := readSnapshot(&snapshot, CommandVersion)
+	testmust.Succeed(t, err)
+	if got := s.Assignment(kept); *got != (Assignment{kept, a, 1}) || s.Assignment(released) != nil || s.Parameter("", "", "p").Author != author {
+		t.Errorf("got %v, %v and %v", got, s.Assignment(released), s.Parameter("", "", "p"))
+	}
+}
