@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
@@ -151,6 +152,8 @@ type Dialer struct {
 	DefaultVHost string // of a local URI without a path
 	SecretsDir   string // holds the files that URIs may name; empty for none
 	Predeclared  bool   // the default of a shovel's src-predeclared and dest-predeclared
+
+	down *sync.Map // by address, the error of a connect that has just failed; may be nil
 }
 
 // DialOptions say for whom a connection is opened.

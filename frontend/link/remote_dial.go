@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -35,7 +36,7 @@ func (d *Dialer) dialRemote(ctx context.Context, u URI, o DialOptions) (Conn, er
 	timeout := time.Duration(u.number("connection_timeout", defaultTimeout)) * time.Millisecond
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errNoAnswer)
 	defer cancel()
-	socket, err := new(net.Dialer).DialContext(ctx, "tcp", u.Address)
+	socket, err := d.connect(ctx, u.Address)
 	if err != nil {
 		return nil, err
 	}
@@ -56,6 +57,23 @@ func (d *Dialer) dialRemote(ctx context.Context, u URI, o DialOptions) (Conn, er
 	c.running.Go(func() { c.fail(c.read()) })
 	c.running.Go(func() { c.fail(c.write()) })
 	return c, nil
+}
+
+// downFor is how long a failed connect answers for all links to the same address. It spares the
+// network and the name server when many links have lost one broker.
+const downFor = 100 * time.Millisecond
+
+func (d *Dialer) connect(ctx context.Context, address string) (net.Conn, error) {
+	down := cmp.Or(d.down, new(sync.Map))
+	if err, ok := down.Load(address); ok {
+		return nil, err.(error)
+	}
+	socket, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err != nil && ctx.Err() == nil {
+		down.Store(address, err)
+		time.AfterFunc(downFor, func() { down.Delete(address) })
+	}
+	return socket, err
 }
 
 func (c *remoteConn) handshake(name, user, password string) error {

@@ -46,6 +46,7 @@ type plannedKind struct {
 // NewSupervisor returns a supervisor for d.Broker. nodeTimeout is the time after which the cluster
 // takes a silent node for dead.
 func NewSupervisor(d Dialer, nodeTimeout time.Duration, log *slog.Logger) *Supervisor {
+	d.down = new(sync.Map)
 	s := &Supervisor{Dialer: d, log: jobLog{to: log}, nodeTimeout: nodeTimeout, wake: make(chan struct{}, 1),
 		workers: make(map[Key]*worker)}
 	s.life, s.end = context.WithCancel(context.Background())

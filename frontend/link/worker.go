@@ -11,8 +11,10 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// maxRetryDelay bounds the growth of Job.RetryDelay.
-const maxRetryDelay = 30 * time.Second
+const (
+	maxRetryDelay = 30 * time.Second // bounds the growth of Job.RetryDelay
+	retryGrain    = 100 * time.Millisecond
+)
 
 // worker runs one revision of a job under one assignment.
 type worker struct {
@@ -69,8 +71,10 @@ func (w *worker) run(ctx context.Context) {
 			delay = first
 		}
 		w.reporter.ended(Failed, err)
-		// The jitter spreads out the jobs that have lost the same broker.
-		if !tasks.Sleep(ctx, delay+rand.N(delay/4+1)) {
+		// The jitter spreads out the jobs that have lost the same broker. The rounding lets them share
+		// a wake-up, which costs more than a failed attempt.
+		next := time.Now().Add(delay + rand.N(delay/4+1) + retryGrain).Truncate(retryGrain)
+		if !tasks.Sleep(ctx, time.Until(next)) {
 			return
 		}
 	}
