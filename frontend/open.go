@@ -45,8 +45,15 @@ func (c *Conn) ClusterName() string { return c.srv.broker.ClusterName() }
 // ClusterID returns the ID by which federation tells clusters of the same name apart.
 func (c *Conn) ClusterID() string { return c.srv.broker.ClusterID() }
 
-// SetProperties records what the client says about itself, for operators.
+// RelayedProperty is the client property of a connection that acts for a user on another machine.
+// Such a connection does not count as one from loopback.
+const RelayedProperty = "brokerd_relayed"
+
+// SetProperties records what the client says about itself, for operators. It precedes Login.
 func (c *Conn) SetProperties(t wire.Table) {
+	if _, ok := t.Get(RelayedProperty); ok {
+		c.Loopback = false
+	}
 	if name, ok := t.Get("connection_name"); ok {
 		c.Name = name.Str
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"math"
 	"net"
@@ -13,6 +14,8 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/socket"
 )
 
 // Defaults of a URI's parameters.
@@ -46,7 +49,7 @@ func (d *Dialer) dialRemote(ctx context.Context, u URI, o DialOptions) (Conn, er
 		c.stream = tls.Client(socket, secure)
 	}
 	stop := context.AfterFunc(ctx, func() { socket.Close() })
-	if err = c.handshake(o.Name, user, password); !stop() {
+	if err = c.handshake(o, user, password); !stop() {
 		err = context.Cause(ctx)
 	}
 	if err != nil {
@@ -76,7 +79,7 @@ func (d *Dialer) connect(ctx context.Context, address string) (net.Conn, error) 
 	return socket, err
 }
 
-func (c *remoteConn) handshake(name, user, password string) error {
+func (c *remoteConn) handshake(o DialOptions, user, password string) error {
 	start, err := exchange[*wire.ConnectionStart](c, []byte(wire.ProtocolHeader))
 	if HasCode(err, wire.FrameError) {
 		return errNotAMQP // the error would show the author what another service has sent
@@ -84,7 +87,15 @@ func (c *remoteConn) handshake(name, user, password string) error {
 		return err
 	}
 	c.properties = start.ServerProperties
-	login := wire.PlainLogin("brokerd", name, user, password)
+	login := wire.PlainLogin("brokerd", o.Name, user, password)
+	if !o.Author.Administrator {
+		// The author must not gain the logins that are limited to this machine. brokerd honours the
+		// property; for other brokers, only the usual name of such a user is known.
+		login.ClientProperties = login.ClientProperties.Set(frontend.RelayedProperty, wire.Bool(true))
+		if name, _, _ := strings.Cut(user, "\x00"); name == "guest" && socket.IsLoopback(c.socket.RemoteAddr()) {
+			return errors.New("only an administrator's link may log in as guest on this machine")
+		}
+	}
 	if wanted := c.uri.query["auth_mechanism"]; len(wanted) > 0 {
 		i := slices.IndexFunc(wanted, oneOf(strings.Fields(strings.ToLower(start.Mechanisms))...))
 		if i < 0 {

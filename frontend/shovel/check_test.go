@@ -73,6 +73,20 @@ func TestAuthorsRights(t *testing.T) {
 	s.holds("to", 2)
 }
 
+func TestLoopbackUsersAreForAdministrators(t *testing.T) {
+	t.Parallel()
+	s := start(t, func(c *config.Config) { c.LoopbackUsers = []string{"guest", "inside"} })
+	author := s.addUser("pat", ".*")
+	s.addUser("inside", ".*")
+	for login, refusal := range map[string]string{"": "only an administrator", "inside:hunter2@": "ACCESS_REFUSED"} {
+		definition := keys{"src-uri": "amqp://" + login + s.Addrs()[0]}
+		s.must(s.setAs(author, definition))
+		s.await(link.Failed, refusal)
+		s.set(definition)
+		s.await(link.Running, "")
+	}
+}
+
 func TestDisabled(t *testing.T) {
 	t.Parallel()
 	s := start(t)

@@ -204,6 +204,12 @@ func TestShovelRefusals(t *testing.T) {
 			t.Errorf("set_parameter: got %q, want a failure with %q", out, cause)
 		}
 	}
+	backup, restored := filepath.Join(t.TempDir(), "backup"), startGroup(t, 1, withPatience).nodes[0]
+	_, err := m.ctl("backup", "create", backup)
+	testmust.Succeed(t, err)
+	if out, err := restored.ctl("backup", "restore", backup, "--vhost", "/", "--as", "copy"); err != nil || !strings.Contains(out, "'login' in vhost 'copy' is stored disabled") {
+		t.Errorf("restore: got %v and %q, want a warning that the shovel is disabled", err, out)
+	}
 	doctor, _ := m.ctl("doctor") // it fails because of the shovel
 	for line := range strings.Lines(shown + doctor + m.log(0)) {
 		if strings.Contains(line, "hunter2") {
