@@ -135,8 +135,8 @@ func (a *api) apply(ctx context.Context, data []byte, file, vhost string, skip b
 }
 
 func (a *api) ImportDefinitions(ctx context.Context, r *adminv1.ImportDefinitionsRequest) (*adminv1.ImportDefinitionsResponse, error) {
-	// The second case is a restore by the brokerctl of an earlier release.
-	if r.GetHoldBackLinks() || r.GetSpreadLeaders() && r.GetFile() == "definitions.json" {
+	// The second case may be a restore by the brokerctl of an earlier release.
+	if r.GetHoldBackLinks() || r.HoldBackLinks == nil && r.GetFile() == "definitions.json" {
 		ctx = cluster.HoldBack(ctx)
 	}
 	p, err := a.apply(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), r.GetSkipInvalid(), definitions.ApplyOptions{Spread: r.GetSpreadLeaders()})

@@ -114,7 +114,7 @@ func (r *restoration) define(ctx context.Context) error {
 		return err
 	}
 	// A restored copy must not take messages from the brokers that the original was linked to.
-	request := &adminv1.ImportDefinitionsRequest{File: definitionsFile, SpreadLeaders: true, HoldBackLinks: true}
+	request := &adminv1.ImportDefinitionsRequest{File: definitionsFile, SpreadLeaders: true, HoldBackLinks: new(true)}
 	if r.opts.VHost == "" {
 		if err := r.checkEmpty(ctx); err != nil {
 			return err

@@ -181,7 +181,7 @@ func (c *call) importDefinitions(name string, data []byte) (*adminv1.DefinitionP
 	wait := c.working("importing " + name)
 	defer wait()
 	r, err := c.definitions().ImportDefinitions(c.long(), &adminv1.ImportDefinitionsRequest{Definitions: data, File: name, Vhost: c.chosenVHost(),
-		SkipInvalid: c.bool("skip-invalid")})
+		HoldBackLinks: new(false), SkipInvalid: c.bool("skip-invalid")})
 	return r.GetPlan(), err
 }
 

@@ -387,8 +387,9 @@ type ImportDefinitionsRequest struct {
 	SkipInvalid bool `protobuf:"varint,4,opt,name=skip_invalid,json=skipInvalid,proto3" json:"skip_invalid,omitempty"`
 	// Give new queues to all nodes in turn, whatever their leader locators say.
 	SpreadLeaders bool `protobuf:"varint,5,opt,name=spread_leaders,json=spreadLeaders,proto3" json:"spread_leaders,omitempty"`
-	// Store shovels and upstreams disabled and unchecked.
-	HoldBackLinks bool `protobuf:"varint,6,opt,name=hold_back_links,json=holdBackLinks,proto3" json:"hold_back_links,omitempty"`
+	// Store shovels and upstreams disabled and unchecked. The default is true if file is
+	// "definitions.json", because that is how brokerctl 0.2.0 restores a backup.
+	HoldBackLinks *bool `protobuf:"varint,6,opt,name=hold_back_links,json=holdBackLinks,proto3,oneof" json:"hold_back_links,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -459,8 +460,8 @@ func (x *ImportDefinitionsRequest) GetSpreadLeaders() bool {
 }
 
 func (x *ImportDefinitionsRequest) GetHoldBackLinks() bool {
-	if x != nil {
-		return x.HoldBackLinks
+	if x != nil && x.HoldBackLinks != nil {
+		return *x.HoldBackLinks
 	}
 	return false
 }
@@ -782,14 +783,15 @@ const file_proto_admin_v1_definition_proto_rawDesc = "" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\"Y\n" +
 	"\x19ExportDefinitionsResponse\x12 \n" +
 	"\vdefinitions\x18\x01 \x01(\fR\vdefinitions\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xd8\x01\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xf1\x01\n" +
 	"\x18ImportDefinitionsRequest\x12 \n" +
 	"\vdefinitions\x18\x01 \x01(\fR\vdefinitions\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x14\n" +
 	"\x05vhost\x18\x03 \x01(\tR\x05vhost\x12!\n" +
 	"\fskip_invalid\x18\x04 \x01(\bR\vskipInvalid\x12%\n" +
-	"\x0espread_leaders\x18\x05 \x01(\bR\rspreadLeaders\x12&\n" +
-	"\x0fhold_back_links\x18\x06 \x01(\bR\rholdBackLinks\"Q\n" +
+	"\x0espread_leaders\x18\x05 \x01(\bR\rspreadLeaders\x12+\n" +
+	"\x0fhold_back_links\x18\x06 \x01(\bH\x00R\rholdBackLinks\x88\x01\x01B\x12\n" +
+	"\x10_hold_back_links\"Q\n" +
 	"\x19ImportDefinitionsResponse\x124\n" +
 	"\x04plan\x18\x01 \x01(\v2 .brokerd.admin.v1.DefinitionPlanR\x04plan\"z\n" +
 	"\x16DiffDefinitionsRequest\x12 \n" +
@@ -872,6 +874,7 @@ func file_proto_admin_v1_definition_proto_init() {
 	if File_proto_admin_v1_definition_proto != nil {
 		return
 	}
+	file_proto_admin_v1_definition_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
