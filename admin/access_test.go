@@ -103,6 +103,7 @@ var needs = map[string]string{
 	"PolicyService": "management+vhost|monitoring", "PolicyService.PutPolicy": "policymaker+vhost", "PolicyService.DeletePolicy": "policymaker+vhost",
 	"ParameterService": "policymaker+vhost",
 	"LimitService":     "administrator", "LimitService.ListVHostLimits": "management+vhost|monitoring", "LimitService.ListUserLimits": "management",
+	"LinkService": "monitoring", "LinkService.RestartLink": "monitoring+vhost",
 	"ConnectionService": "management", "ConnectionService.ListConnections": "management+vhost|monitoring",
 	"ChannelService": "management+vhost|monitoring", "ConsumerService": "management+vhost|monitoring",
 	"MessageService": "management+vhost", "MessageService.ExplainRoute": "management+vhost|monitoring", "MessageService.TraceMessages": "administrator",

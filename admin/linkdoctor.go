@@ -58,8 +58,8 @@ func (d *diagnosis) stuckLinks() {
 			what = "federation link " + text(s.Name)
 		}
 		evidence := fmt.Sprintf("%s for %v: %s", s.State, time.Since(s.Since).Round(time.Second), l.Error)
-		if waiting := l.Backlog + l.Pending; waiting > 0 {
-			evidence += fmt.Sprintf("; %d messages wait", waiting)
+		if l.Backlog > 0 {
+			evidence += fmt.Sprintf("; %d messages wait", l.Backlog)
 		}
 		d.found("stuck_links", warning, &adminv1.Finding{Vhost: l.Vhost, Object: l.Name,
 			Finding: what + " moves no messages", Evidence: evidence, Remedy: l.Remedy})

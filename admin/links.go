@@ -87,7 +87,7 @@ func (a *api) linkOf(s *link.Status) *adminv1.Link {
 	l := &adminv1.Link{
 		Vhost: text(s.VHost), Name: text(s.Name), Node: a.nodeName(s.Node), State: linkStates[s.State],
 		Since:     timestamppb.New(cmp.Or(s.Since, a.started)),
-		Forwarded: s.Forwarded, Dropped: s.Dropped, Pending: uint64(max(s.Pending, 0)), Backlog: uint64(max(s.Backlog, 0)),
+		Forwarded: s.Forwarded, Dropped: s.Dropped, Pending: uint64(max(s.Pending, 0)), Backlog: uint64(max(s.Backlog, 0) + s.Pending),
 		LastError: text(s.LastError),
 	}
 	if !s.LastMessage.IsZero() {

@@ -123,7 +123,7 @@ func TestToolNames(t *testing.T) {
 		{"rabbitmq-queues quorum_status absent", client.ExitNotThere, "no queue 'absent'"},
 		{"rabbitmq-upgrade post_upgrade", 0, "there is nothing to wait for"},
 		{"rabbitmq-plugins list -E -m", 0, `(?m)^rabbitmq_prometheus$`},
-		{"rabbitmq-plugins list prom", 0, `^\[E\*\] rabbitmq_prometheus 4\.2\.0\n$`},
+		{"rabbitmq-plugins list mq_prom", 0, `^\[E\*\] rabbitmq_prometheus 4\.2\.0\n$`},
 		{"rabbitmq-plugins enable --offline rabbitmq_prometheus", 0, "always enabled"},
 		{"rabbitmq-plugins enable rabbitmq_management", 0, "always enabled"},
 		{"rabbitmq-plugins --data-dir no-node enable --offline rabbitmq_management_agent rabbitmq_web_dispatch", 0, "always enabled"},

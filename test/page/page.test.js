@@ -370,7 +370,7 @@ test('shovels and federation are added, watched and deleted', async t => {
   await send('Save', { Name: strange[0], 'Source URI': 'amqp:///staging', 'Source queue': 'outbox', 'Destination URI': 'staging' })
   await dialog.getByRole('alert').getByText('dest-uri').waitFor()
   await send('Save', { 'Destination URI': 'amqp:///staging', 'Further keys': '{"dest-exchange": "amq.fanout"}' })
-  await page.getByRole('row', { name: /blocked.*bind a queue/ }).waitFor() // by the message that was moved
+  await page.getByRole('row', { name: /to no queue.*bind a queue/ }).waitFor() // by the message that was moved
   await look(page, 'shovels')
   await remove(strange[0])
   await page.getByText('No shovels.').waitFor()

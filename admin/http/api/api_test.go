@@ -228,7 +228,7 @@ func TestObjects(t *testing.T) {
 		},
 		"parameters": {
 			{"PUT", "/api/parameters/nonsense/%2F/n", `{"value": 1}`, 400, "component nonsense not found"},
-			{"PUT", "/api/parameters/federation-upstream/%2F/n", `{"value": {"uri": null}}`, 400, "uri"},
+			{"PUT", "/api/parameters/federation-upstream/%2F/n", `{"value": {"uri": null}}`, 400, `Validation failed\n\nupstream 'n': uri`},
 			{"PUT", "/api/parameters/federation-upstream/%2F/n", `{"value": {"uri": "amqp:///up"}}`, 201, ""},
 			{"GET", "/api/parameters/federation-upstream/%2F/n", "", 200, `{"value":{"uri":"amqp:///up"},"vhost":"/","component":"federation-upstream","name":"n"}`},
 			{"DELETE", "/api/parameters/federation-upstream/%2F/n", "", 204, ""},

@@ -3,6 +3,9 @@ package api
 import (
 	"slices"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -47,6 +50,9 @@ func changeParameter(c *call, p *adminv1.Parameter) (any, error) {
 	}
 	p.Value = string(f.raw("value"))
 	r, err := adminv1.NewParameterServiceClient(c.admin).PutParameter(c.ctx(), &adminv1.PutParameterRequest{Parameter: p})
+	if s := status.Convert(err); s.Code() == codes.InvalidArgument {
+		return nil, bad("Validation failed\n\n%s\n", s.Message())
+	}
 	return created(r.GetCreated()), err
 }
 

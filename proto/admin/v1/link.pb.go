@@ -251,7 +251,7 @@ type Link struct {
 	Dropped uint64 `protobuf:"varint,12,opt,name=dropped,proto3" json:"dropped,omitempty"`
 	// Messages in flight.
 	Pending uint64 `protobuf:"varint,13,opt,name=pending,proto3" json:"pending,omitempty"`
-	// Messages that were ready in the source queue when it was last asked.
+	// The pending messages, and those that were ready in the source queue when it was last asked.
 	Backlog uint64 `protobuf:"varint,14,opt,name=backlog,proto3" json:"backlog,omitempty"`
 	// When it last forwarded a message; absent if never.
 	LastMessage *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=last_message,json=lastMessage,proto3" json:"last_message,omitempty"`

@@ -1,4 +1,4 @@
-import type { ComponentChildren } from 'preact'
+import { type ComponentChildren, Fragment } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { query, Refusal } from './api'
 import { exact } from './format'
@@ -41,6 +41,8 @@ export function List<T>(props: {
   sort?: string
   always?: string[]
   actions?: ComponentChildren
+  /** text too long for a column, shown below its row */
+  note?: (row: T) => ComponentChildren
 }) {
   const { path, query: asked } = useRoute()
   const kept = 'columns of ' + props.name
@@ -117,9 +119,10 @@ export function List<T>(props: {
               </thead>
               <tbody>
                 {data.items.map(row => (
-                  <tr key={props.rowKey(row)}>
-                    {columns.map(c => <td key={c.field} class={c.number ? 'number' : ''} data-label={c.title}>{c.show(row)}</td>)}
-                  </tr>
+                  <Fragment key={props.rowKey(row)}>
+                    <tr>{columns.map(c => <td key={c.field} class={c.number ? 'number' : ''} data-label={c.title}>{c.show(row)}</td>)}</tr>
+                    {props.note?.(row) && <tr><td colSpan={columns.length}>{props.note(row)}</td></tr>}
+                  </Fragment>
                 ))}
               </tbody>
             </table>

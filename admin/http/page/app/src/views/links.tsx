@@ -6,7 +6,7 @@ import { type Column, List } from '../list'
 import { usePoll } from '../poll'
 import { to } from '../route'
 import { useSession } from '../session'
-import { Badge, Card, Dialog, explain, Field, Name, readJSON, Select, Table, TextArea, tell, useFields, Wait } from '../ui'
+import { Badge, Card, Dialog, explain, Field, Name, Notice, readJSON, Select, Table, TextArea, tell, useFields, Wait } from '../ui'
 import { type Parameter, route, value } from './parameters'
 
 interface Link {
@@ -31,8 +31,11 @@ const counts: Column<Link>[] = [
 
 const withNote = (main: ComponentChildren, note?: string) => <div>{main}{note && <div><small><Name>{note}</Name></small></div>}</div>
 
-const state = (name: string, error?: string, remedy?: string) =>
-  withNote(withNote(<Badge kind={name === 'running' ? 'good' : !error ? 'info' : name === 'disabled' ? 'warn' : 'bad'}>{name}</Badge>, error), remedy)
+const kind = (state: string) => (state === 'running' ? 'good' : state === 'starting' ? 'info' : state === 'disabled' ? 'warn' : 'bad')
+
+const state = (name: string) => <Badge kind={kind(name)}>{name}</Badge>
+
+const trouble = (error?: string, remedy?: string) => error && <Notice kind="warn"><Name>{error}</Name>{remedy && <div>Remedy: {remedy}</div>}</Notice>
 
 const button = (label: string, click: () => void) => <> <button type="button" class="small" onClick={click}>{label}</button></>
 
@@ -66,14 +69,14 @@ export function ShovelsView({ vhost }: { vhost: string }) {
     <>
       <h1>Shovels</h1>
       <List<Shovel> name="shovels" path={vhost ? path`shovels/${vhost}` : 'shovels'} rowKey={s => s.vhost + '\0' + s.name} empty="No shovels."
-        always={['name', 'vhost', 'state']}
+        always={['name', 'vhost', 'state', 'reason', 'remedy']} note={s => trouble(s.reason, s.remedy)}
         actions={<Add title="Add a shovel" component="shovel" vhost={vhost} example='{"src-exchange": "events", "src-exchange-key": "#"}'
           fields={{ 'src-uri': 'Source URI', 'src-queue': 'Source queue', 'dest-uri': 'Destination URI', 'dest-queue': 'Destination queue' }} />}
         columns={[
           { title: 'Name', field: 'name', show: s => withNote(<Name>{s.name}</Name>, s.vhost) },
-          { title: 'State', field: 'state', more: ['reason', 'remedy'], show: s => state(s.state, s.reason, s.remedy) },
+          { title: 'State', field: 'state', show: s => state(s.state) },
           end('Source', 'src'), end('Destination', 'dest'), ...counts,
-          { title: 'Actions', field: 'type', fixed: true, number: true, show: s => (
+          { title: 'Actions', field: 'type', fixed: true, show: s => (
             <>{s.state === 'disabled' ? action('Enable', s.vhost, s.name) : restart(path`shovels/vhost/${s.vhost}/${s.name}`)}{action('Delete', s.vhost, s.name)}</>
           ) },
         ]} />
@@ -90,13 +93,14 @@ export function FederationView({ vhost }: { vhost: string }) {
   return (
     <>
       <h1>Federation</h1>
-      <List<Federated> name="federation links" path={'federation-links' + within} rowKey={l => l.id} always={['id', 'vhost', 'node', 'upstream', 'status']}
+      <List<Federated> name="federation links" path={'federation-links' + within} rowKey={l => l.id} always={['id', 'vhost', 'node', 'upstream', 'status', 'error', 'remedy']}
+        note={l => trouble(l.error, l.remedy)}
         empty={<>No links. A <a href="#/policies">policy</a> with the key federation-upstream links exchanges and queues to an upstream.</>}
         columns={[
           { title: 'Downstream', field: 'type', more: ['queue', 'exchange'],
             show: l => withNote(<>{l.type} <a href={to([l.type + 's', l.vhost, l.queue ?? l.exchange!])}><Name>{l.queue ?? l.exchange}</Name></a></>, l.vhost) },
           { title: 'Upstream', field: 'upstream', more: ['uri'], show: l => withNote(<Name>{l.upstream}</Name>, l.uri) },
-          { title: 'State', field: 'status', more: ['error', 'remedy'], show: l => state(l.status, l.error, l.remedy) },
+          { title: 'State', field: 'status', show: l => state(l.status) },
           ...counts,
           { title: 'Actions', field: 'id', fixed: true, number: true,
             show: l => l.status === 'disabled' ? action('Enable', l.vhost, l.upstream) : restart(path`federation-links/vhost/${l.vhost}/${l.id}/${l.node || '-'}`) },
