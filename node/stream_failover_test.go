@@ -152,6 +152,29 @@ func TestChangeOneStream(t *testing.T) {
 	}
 }
 
+// The last member of a stream continues at the next offset after a forced recovery.
+func TestRecoverStream(t *testing.T) {
+	t.Parallel()
+	q := newSharedStream(t)
+	q.stop(1) // so that the confirms need node 2
+	q.channel(t, 0).send("", "q", nil, "a", "b")
+	q.stopAll()
+	q.nodes = [3]*Node{}
+	orPanic(Recover(q.cfgs[2], q.log(2)))
+	q.start(2)
+	b := q.nodes[2].Broker()
+	testwait.Until(t, "the copy to open", func() bool { return len(b.Leaders().Replicas().Members(q.group)) == 3 })
+	for _, name := range []string{"n0", "n1"} {
+		testmust.Succeed(t, b.Cluster().RemoveNode(t.Context(), name, true))
+	}
+	testmust.Succeed(t, b.Leaders().Replicas().Recover(t.Context(), q.group))
+	ch := q.channel(t, 2)
+	ch.send("", "q", nil, "c")
+	if got := fmt.Sprint(bodies(take(t, ch.readFrom("q", 1), 2))); got != "[b c]" {
+		t.Errorf("from offset 1: %s", got)
+	}
+}
+
 // Exchanges with state and the dead letters of every kind of queue reach a stream, from the node
 // that leads it and from another.
 func TestEverythingFeedsStream(t *testing.T) {

@@ -180,6 +180,8 @@ type QueueType string
 const (
 	Classic QueueType = "classic" // one copy
 	Quorum  QueueType = "quorum"  // copies on several nodes
+	// StreamType is a log with copies on several nodes.
+	StreamType QueueType = "stream"
 )
 
 // QuorumQueues configures the queues that have copies on several nodes.
