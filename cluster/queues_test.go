@@ -438,7 +438,7 @@ func TestUnavailableQueue(t *testing.T) {
 	_, err = a.DeleteQueue("far", false, false)
 	want(t, err, down)
 	h := a.Routes().Queue("far").Handle
-	want(t, a.QueueError(h.Consume(nil), "far"), down)
+	want(t, a.QueueError(h.Consume(new(queue.Consumer)), "far"), down)
 	var b block.Block
 	b.Append(&block.Record{})
 	b.Append(&block.Record{})

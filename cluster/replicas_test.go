@@ -34,7 +34,7 @@ func TestDeclareQuorumQueue(t *testing.T) {
 		t.Errorf("declare-ok %+v", info)
 	}
 	q := n.queue("q")
-	if g := n.State().ReplicaGroup(q.Group); q.Type != "quorum" || q.Leader != "" || !q.Durable || fmt.Sprint(g) != "&{1 [n1] n1 3 [n1]}" {
+	if g := n.State().ReplicaGroup(q.Group); q.Type != "quorum" || q.Leader != "" || !q.Durable || fmt.Sprint(g) != "&{1 [n1] n1 3 [n1] false}" {
 		t.Errorf("queue %+v in group %v", q, g)
 	}
 	if !strings.Contains(n.logs.String(), "arguments=[x-max-in-memory-length]") {

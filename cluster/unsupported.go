@@ -46,5 +46,5 @@ func IdlePolicy(p *meta.Policy) string {
 	if len(names) > 1 {
 		does = " do nothing here"
 	}
-	return strings.Join(names, ", ") + does + ": there are no streams"
+	return strings.Join(names, ", ") + does
 }

@@ -152,11 +152,11 @@ queue:
 #  quorum_requeue: front
 
 quorum:
-## Number of nodes that have a copy of a new quorum queue that does not say it by x-quorum-initial-group-size. If there are fewer nodes, all have one.
+## Number of nodes that have a copy of a new quorum queue or stream that does not say it by x-quorum-initial-group-size or x-initial-cluster-size. If there are fewer nodes, all have one.
 #  group_size: 3
-## How long a message for a quorum queue waits while no majority of its nodes can be reached, until its publisher gets a nack. The commit of a transaction waits as long, and fails then.
+## How long a message for a quorum queue or stream waits while no majority of its nodes can be reached, until its publisher gets a nack. The commit of a transaction waits as long, and fails then.
 #  publish_timeout: 30s
-## How long a node with copies of quorum queues cannot be reached until another one gets them, if there is one.
+## How long a node with copies of quorum queues or streams cannot be reached until another one gets them, if there is one.
 #  replace_after: 10m
 ## After a power cut, how long a member waits to compare its log with all other members before it trusts its own.
 #  recovery_wait: 30s

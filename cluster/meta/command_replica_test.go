@@ -51,7 +51,7 @@ func TestReplicaGroups(t *testing.T) {
 	m := newReplicas(t)
 	declare := DeclareReplicaGroup{Members: []string{"n3", "n1", "n2"}, Preferred: "n1", Size: 3}
 	g := m.ok(declare)
-	if got := fmt.Sprint(*g.Group); !g.Created || got != "{1 [n1 n2 n3] n1 3 [n1 n2 n3]}" {
+	if got := fmt.Sprint(*g.Group); !g.Created || got != "{1 [n1 n2 n3] n1 3 [n1 n2 n3] false}" {
 		t.Errorf("group %s", got)
 	}
 	declare.Members = []string{"n1"}
@@ -73,7 +73,7 @@ func TestReplicaGroups(t *testing.T) {
 		t.Errorf("change based on other members: %v", err)
 	}
 	change.From = []string{"n3", "n2", "n1"}
-	if r := m.ok(change); fmt.Sprint(*r.Group) != "{1 [n2 n4] n2 3 []}" {
+	if r := m.ok(change); fmt.Sprint(*r.Group) != "{1 [n2 n4] n2 3 [] false}" {
 		t.Errorf("changed to %v; a founder that is gone must not begin the log anew", *r.Group)
 	}
 	change = ChangeReplicaGroup{ID: 1, From: []string{"n2", "n4"}, Members: []string{"n2", "n4"}, Preferred: "n1"}
@@ -81,7 +81,7 @@ func TestReplicaGroups(t *testing.T) {
 		t.Errorf("led by a node that is no member: %v", err)
 	}
 	change.Preferred, change.Size = "n4", 2
-	if r := m.ok(change); fmt.Sprint(*r.Group) != "{1 [n2 n4] n4 2 []}" || versionOf(change) != 6 {
+	if r := m.ok(change); fmt.Sprint(*r.Group) != "{1 [n2 n4] n4 2 [] false}" || versionOf(change) != 6 {
 		t.Errorf("changed to %v by version %d", *r.Group, versionOf(change))
 	}
 	restored, err := readSnapshot(bytes.NewReader(m.snapshot()), CommandVersion)
@@ -112,15 +112,15 @@ func TestRemoveMember(t *testing.T) {
 	if s.Queue("/", "alone") != nil || s.ReplicaGroup(3) != nil {
 		t.Error("queue and group of the only member are still there")
 	}
-	if got := fmt.Sprint(*s.ReplicaGroup(1), *s.ReplicaGroup(2)); got != "{1 [n1 n3 n5] n5 3 []} {2 [n1 n3 n5] n5 3 []}" {
+	if got := fmt.Sprint(*s.ReplicaGroup(1), *s.ReplicaGroup(2)); got != "{1 [n1 n3 n5] n5 3 [] false} {2 [n1 n3 n5] n5 3 [] false}" {
 		t.Errorf("groups %s", got)
 	}
 	m.ok(RemoveNode{Node: "n5"})
-	if s = m.state(); s.ReplicaGroup(2) != nil || fmt.Sprint(*s.ReplicaGroup(1)) != "{1 [n1 n2 n3] n1 3 []}" {
+	if s = m.state(); s.ReplicaGroup(2) != nil || fmt.Sprint(*s.ReplicaGroup(1)) != "{1 [n1 n2 n3] n1 3 [] false}" {
 		t.Errorf("groups %v and %v", s.ReplicaGroup(1), s.ReplicaGroup(2))
 	}
 	m.ok(RemoveNode{Node: "n1"}, RemoveNode{Node: "n2"})
-	if _, err := m.do(RemoveNode{Node: "n3"}); !errors.Is(err, ErrNodeInUse) || fmt.Sprint(*m.state().ReplicaGroup(1)) != "{1 [n3] n3 3 []}" {
+	if _, err := m.do(RemoveNode{Node: "n3"}); !errors.Is(err, ErrNodeInUse) || fmt.Sprint(*m.state().ReplicaGroup(1)) != "{1 [n3] n3 3 [] false}" {
 		t.Errorf("last node: %v, group %v", err, m.state().ReplicaGroup(1))
 	}
 }

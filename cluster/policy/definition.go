@@ -125,16 +125,16 @@ func parseDefinition(p *meta.Policy) (settings []setting, problems []error) {
 	return settings, problems
 }
 
-// idleKeys are keys of quorum queues that are not implemented.
-var idleKeys = []string{"consumer-disconnected-timeout"}
+// idleKeys are keys of quorum queues and streams that are not implemented.
+var idleKeys = []string{"consumer-disconnected-timeout", "stream-filter-size-bytes", "stream-max-segment-size-bytes"}
 
-// IdleKeys returns the keys of p that are not implemented: those of streams, and
-// idleKeys. It omits keys such as queue-mode, which ask for behaviour that every queue has here.
+// IdleKeys returns the keys of p that are not implemented. It omits keys such as queue-mode, which
+// ask for behaviour that every queue has here.
 func IdleKeys(p *meta.Policy) (names []string) {
 	settings, _ := parseDefinition(p)
 	for _, s := range settings {
 		k := &keys[s.key]
-		if k.targets&^stream == 0 || slices.Contains(idleKeys, k.name) {
+		if slices.Contains(idleKeys, k.name) {
 			names = append(names, k.name)
 		}
 	}

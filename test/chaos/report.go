@@ -36,7 +36,7 @@ func NewReport(p Plan, ops []Op, v Verdict) *Report {
 		if op.Outcome != OK {
 			continue
 		}
-		if op.Kind == Append {
+		if op.Kind == Append && !strings.HasPrefix(op.Client, "last-") {
 			successes["messages to "+op.Name] = append(successes["messages to "+op.Name], op.End)
 		}
 		switch nameActions[op.Kind].verb {

@@ -375,7 +375,7 @@ func (c *consumer) attach(t *transition) bool {
 		}
 		cancelled := c.cancelled
 		c.mu.Unlock()
-		if cancelled { // during Consume
+		if cancelled || a.superseded() { // during Consume
 			t.to.Cancel(&a.Consumer)
 		}
 	case isRefusal(err):

@@ -227,6 +227,9 @@ func (q *Queue) Consume(client *queue.Consumer) error {
 		q.mu.Unlock()
 		err := h.Consume(&a.Consumer)
 		if err == nil {
+			if a.superseded() {
+				h.Cancel(&a.Consumer)
+			}
 			return nil
 		}
 		a.end()

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/amqp/stream"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -137,10 +136,7 @@ func (s *clientLink) events(list []*peerv1.Event) error {
 			}
 		case e.Cancelled != nil:
 			if c := s.consumer(e.Cancelled.Consumer); c != nil {
-				if why := e.Cancelled.Refusal; len(why) > 0 {
-					c.c.Fail(stream.Refusal(why))
-				}
-				c.cancelled()
+				c.cancelledFor(e.Cancelled.Refusal)
 			}
 		case e.Paused != nil:
 			if c := s.consumer(e.Paused.Consumer); c != nil {

@@ -260,6 +260,7 @@ func (c *remoteConsumer) pull() {
 
 // resume offers the buffered deliveries again after Wake.
 func (c *remoteConsumer) resume() {
+	defer c.endIfRefused()
 	c.s.mu.Lock()
 	c.woken = false
 	c.s.mu.Unlock()

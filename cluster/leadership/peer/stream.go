@@ -67,3 +67,27 @@ func (c *remoteConsumer) offerSingly(pieces []queue.Piece, inline bool) {
 		c.credit(count, bytes)
 	}
 }
+
+// cancelledFor handles a Cancelled event. If a stream has refused to continue, the client first
+// receives the buffered messages, so that it stops where the refusal says; see resume.
+func (c *remoteConsumer) cancelledFor(refusal []byte) {
+	if len(refusal) == 0 {
+		c.cancelled()
+		return
+	}
+	c.c.Fail(stream.Refusal(refusal))
+	c.endIfRefused()
+}
+
+// endIfRefused ends a refused consumer that has no buffered messages. mu is not held.
+func (c *remoteConsumer) endIfRefused() {
+	if c.c.Stream == nil || c.c.Failure() == nil {
+		return
+	}
+	c.mu.Lock()
+	drained := len(c.kept) == 0
+	c.mu.Unlock()
+	if drained {
+		c.cancelled()
+	}
+}
