@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -190,8 +189,10 @@ func (r *round) declareStableQueues(ctx context.Context) error {
 		if r.opts.usesQueues() {
 			queues = stableQueues(n.index, r.opts.QuorumOnly)
 		}
-		if r.opts.Streams && n.index == 0 {
-			maps.Copy(queues, streams)
+		for i, name := range sorted(streams) {
+			if r.opts.Streams && i%Nodes == n.index {
+				queues[name] = streams[name]
+			}
 		}
 		for _, name := range sorted(queues) {
 			if err := until(ctx, func() (Outcome, error) { return s.declareQueue(name, queues[name]) }); err != nil {

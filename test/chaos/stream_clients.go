@@ -19,12 +19,13 @@ import (
 // streamMark starts the names of streams.
 const streamMark = "stream-"
 
-// streams are those of a round, by name. Node 0 declares all of them, so they start in one group,
-// whose log is soon long enough to be compacted.
+// streams are those of a round, by name. The nodes declare them in turn, so that each node leads
+// one at first, and two share a group.
 var streams = map[string]Traits{
 	streamMark + "a":     {Stream: true},
 	streamMark + "b":     {Stream: true},
-	streamMark + "short": {Stream: true, MaxBytes: 2 << 20},
+	streamMark + "c":     {Stream: true},
+	streamMark + "short": {Stream: true, MaxBytes: 1 << 20},
 }
 
 const (
