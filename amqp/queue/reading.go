@@ -50,6 +50,9 @@ const (
 type Filter struct {
 	Values     []string
 	Unfiltered bool // also select messages without a filter value
+	// Expression, if not empty, is an encoded filter set (package amqp/filter) that a message must
+	// match as well. The receiver then gets no packed records.
+	Expression []byte
 }
 
 // Fail records why a stream cannot serve c any further. Receiver.Cancelled follows.

@@ -16,7 +16,7 @@ func scans() map[string]func() {
 	s, message := New(Options{Name: "s", Log: &memoryLog{}}), strings.Repeat("x", 100)+"/red"
 	scan := func(r block.Record, records int, packed bool, values ...string) func() {
 		e := &extent{blocks: []block.StreamBlock{{Count: scanned, Records: slices.Repeat(block.AppendRecord(nil, &r), records)}}}
-		c := s.newCursor(0, queue.Filter{Values: values}, packed, func(p queue.Piece) int { return p.Count })
+		c, _ := s.newCursor(0, queue.Filter{Values: values}, packed, func(p queue.Piece) int { return p.Count })
 		return func() { c.next = 0; c.scan(e) }
 	}
 	all := packed("", 0, slices.Repeat([]string{message}, scanned)...)

@@ -153,7 +153,7 @@ func (s *Stream) read(r Request) (runs []Run, next uint64, err error) {
 		left = math.MaxInt
 	}
 	full := func() bool { return left == 0 || size >= readLen }
-	c := s.newCursor(next, r.Filter, r.Packed, func(p queue.Piece) int {
+	c, err := s.newCursor(next, r.Filter, r.Packed, func(p queue.Piece) int {
 		if full() {
 			return 0
 		}
@@ -162,6 +162,9 @@ func (s *Stream) read(r Request) (runs []Run, next uint64, err error) {
 		left, size = left-p.Count, size+p.Bytes
 		return p.Count
 	})
+	if err != nil {
+		return nil, 0, err
+	}
 	end := s.opts.Log.StreamBounds(s.opts.ID).Next
 	for loads := 0; c.next < end && !full() && (c.values == nil || loads < readLoads); loads++ {
 		e, err := s.load(c.next, false)

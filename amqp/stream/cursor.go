@@ -32,18 +32,20 @@ type cursor struct {
 	// Buffer to keep its Tail.
 	emit func(queue.Piece) int
 
-	properties []byte // scratch for expand
+	properties []byte    // scratch for expand
+	selector   *selector // nil without a filter expression
 }
 
-func (s *Stream) newCursor(from uint64, f queue.Filter, packed bool, emit func(queue.Piece) int) cursor {
-	c := cursor{s: s, next: from, packed: packed, unfiltered: f.Unfiltered, emit: emit}
+func (s *Stream) newCursor(from uint64, f queue.Filter, packed bool, emit func(queue.Piece) int) (cursor, error) {
+	selector, err := newSelector(f.Expression)
+	c := cursor{s: s, next: from, packed: packed && selector == nil, selector: selector, unfiltered: f.Unfiltered, emit: emit}
 	if len(f.Values) > 0 {
 		c.values = make(map[string]bool, len(f.Values))
 		for _, v := range f.Values {
 			c.values[v] = true
 		}
 	}
-	return c
+	return c, err
 }
 
 // selects reports whether the filter selects a value, which is nil for none.
@@ -86,7 +88,8 @@ func (c *cursor) scanBlock(e *extent, b *block.StreamBlock) bool {
 	for rest, offset := b.Records, b.First; len(rest) > 0; {
 		n := block.RecordLen(rest)
 		span, packed, _ := measure(rest)
-		wanted := offset+span > c.next && (packed || c.values == nil || c.selects(filterValue(rest, e.tail)))
+		wanted := offset+span > c.next && (packed || c.values == nil || c.selects(filterValue(rest, e.tail))) &&
+			(packed || c.selector == nil || c.selector.selectsRecord(rest, e.tail))
 		if run.Count > 0 && (packed || !wanted) {
 			if !c.passStored(e, run) {
 				return false
@@ -118,7 +121,7 @@ func (c *cursor) passStored(e *extent, p queue.Piece) bool {
 	case p.Count == 1 && (body >= block.LargeBody || c.packed && c.values == nil && body >= apartLen && e.buffer != nil):
 		head := p.Bytes - body
 		p.Records, p.Tail, p.Buffer = bytes.Clone(p.Records[:head]), p.Records[head:p.Bytes:p.Bytes], e.buffer
-	case e.buffer != nil || c.values != nil:
+	case e.buffer != nil || c.values != nil || c.selector != nil:
 		// A receiver keeps Records without a reference, and counts only the bytes that it got.
 		p.Records = bytes.Clone(p.Records[:p.Bytes])
 	default:
@@ -201,10 +204,13 @@ func (c *cursor) passAll(pieces []queue.Piece) bool {
 func (c *cursor) expand(arrived int64, p *Packed, offset uint64) bool {
 	var pieces []queue.Piece
 	key, room := []byte(c.s.opts.Name), 0
-	if c.values == nil {
+	if c.values == nil && c.selector == nil {
 		room = min(len(p.Body)+p.Messages*(block.PrefixLen+len(key)), block.TargetLen)
 	}
 	add := func(offset uint64, message []byte) {
+		if c.selector != nil && !c.selector.selects(message) {
+			return
+		}
 		r := block.Record{Arrived: arrived, RoutingKey: key}
 		c.properties = convert.FromAMQP10(c.properties[:0], message, &r)
 		n := len(pieces) - 1

@@ -70,7 +70,9 @@ func (s *Stream) Consume(c *queue.Consumer) error {
 		return err
 	}
 	r := &reader{s: s, c: c, opts: o, wake: make(chan struct{}, 1), done: make(chan struct{})}
-	r.cursor = s.newCursor(start.Offset, o.Filter, o.Packed, r.deliver)
+	if r.cursor, err = s.newCursor(start.Offset, o.Filter, o.Packed, r.deliver); err != nil {
+		return err
+	}
 	r.position.Store(start.Offset)
 	return s.locked(func() error {
 		if d := s.damage; d.DamageError != nil && !o.Join && start.Offset < d.Next &&

@@ -355,7 +355,7 @@ func FuzzRestoredRecords(f *testing.F) {
 	f.Fuzz(func(t *testing.T, records []byte, packed bool) {
 		blocks, _ := blocksOf([]Run{{Records: records}})
 		next := uint64(1)
-		c := s.newCursor(next, queue.Filter{Values: []string{"red"}, Unfiltered: true}, packed, func(p queue.Piece) int {
+		c, _ := s.newCursor(next, queue.Filter{Values: []string{"red"}, Unfiltered: true}, packed, func(p queue.Piece) int {
 			if p.First < next {
 				t.Fatalf("got offset %d, want at least %d", p.First, next)
 			}
