@@ -4,8 +4,8 @@
 #
 #   test/compare/streams.sh [NODES...]     1, 3, or by default both
 #
-# RUNS (3) and DURATION (3 seconds) apply to each load. BROKERS names those to run. BIN is a directory with brokerd, brokerctl, nats and
-# nats-server, which are otherwise built.
+# RUNS (3) and DURATION (3 seconds) apply to each load. BROKERS names those to run; the others show 0. BIN is a directory with brokerd,
+# brokerctl, nats and nats-server, which are otherwise built.
 . "$(dirname "$0")/common.sh"
 (($#)) || set -- 1 3
 runs=${RUNS:-3} duration=${DURATION:-3} brokers=${BROKERS:-brokerd RabbitMQ nats-server}
@@ -64,10 +64,9 @@ measure() {
 
 # row NODES LOAD TITLE PEER GOAL
 row() {
-	[[ -e $work/$1.brokerd.$2 || -e $work/$1.$4.$2 ]] || return 0
 	touch "$work/$1".{brokerd,"$4"}."$2"
 	awk -v nodes="$1" -v title="$3" -v peer="$4" -v goal="$5" -v a="$(median <"$work/$1.brokerd.$2")" -v b="$(median <"$work/$1.$4.$2")" \
-		'BEGIN {printf "%5d  %-40s %10d  %-12s %10d %6.1f %5d\n", nodes, title, a, peer, b, b ? a / b : 0, goal}'
+		'BEGIN {printf "%5d  %-40s %10d  %-12s %10d %6.2f %5d\n", nodes, title, a, peer, b, b ? a / b : 0, goal}'
 }
 
 printf '%5s  %-40s %10s  %-23s %6s %5s\n' nodes "load, on $(nproc) cores" brokerd peer ratio goal

@@ -37,8 +37,10 @@ func (l *load) connectStream(ctx context.Context, i int) (publisher, error) {
 		config.Retention = jetstream.InterestPolicy
 	}
 	for {
-		_ = js.DeleteStream(ctx, config.Name)
-		if _, err = js.CreateStream(ctx, config); err == nil {
+		attempt, cancel := context.WithTimeout(ctx, 5*time.Second) // without a leader no answer comes
+		_ = js.DeleteStream(attempt, config.Name)
+		_, err = js.CreateStream(attempt, config)
+		if cancel(); err == nil {
 			break
 		}
 		select {
