@@ -49,11 +49,16 @@ type from10 struct {
 
 func fromSections(b, message []byte, r *block.Record) []byte {
 	var c from10
+	if wire10.ParseMessage(message, &c.Message) != nil {
+		r.Body = message
+		return append(b, 0, 0)
+	}
+	return c.convert(b, message, r)
+}
+
+func (c *from10) convert(b, message []byte, r *block.Record) []byte {
 	start := len(b)
 	b, r.Body = append(b, 0, 0), message
-	if wire10.ParseMessage(message, &c.Message) != nil {
-		return b
-	}
 	for i, it := 0, c.Properties.Items(); i < len(fields) && it.Len() > 0; i++ {
 		if c.properties[i] = it.Next(); fitsProperty(i, c.properties[i]) {
 			c.flags |= fields[i].flag

@@ -15,26 +15,10 @@ import (
 
 // AppendAMQP10 appends r, which has 0-9-1 properties, as an encoded AMQP 1.0 message. The body
 // becomes one data section, unless it consists of body sections and has the type "amqp-1.0".
+// A record from [Wrap] gets its original bare message.
 func AppendAMQP10(dst []byte, r *block.Record) []byte {
-	var p wire.PropertyView
-	if wire.ScanProperties(r.Properties, &p) != nil { // validated at publish; the body still counts
-		p = wire.PropertyView{}
-	}
-	encoded := string(p.Type) == encodedType && isBody(r.Body)
-	if encoded {
-		p.Flags &^= wire.FlagType
-	}
-	dst = appendHeader(dst, &p)
-	dst = appendAnnotations(dst, r, &p)
-	dst = appendProperties(dst, &p)
-	if len(p.Headers) > 0 {
-		before := len(dst)
-		dst = appendMap(wire10.AppendDescriptor(dst, wire10.SectionApplicationProperties), before, &p, inApplicationProperties)
-	}
-	if encoded {
-		return append(dst, r.Body...)
-	}
-	return wire10.AppendData(dst, r.Body)
+	dst, rest := AppendDelivery(dst, r, nil)
+	return append(append(dst, rest.Body...), rest.Foot...)
 }
 
 func isBody(b []byte) bool {
@@ -42,8 +26,8 @@ func isBody(b []byte) bool {
 	return wire10.ParseMessage(b, &m) == nil && len(m.Body) == len(b)
 }
 
-func appendHeader(b []byte, p *wire.PropertyView) []byte {
-	if !p.Has(wire.FlagDeliveryMode | wire.FlagPriority | wire.FlagExpiration) {
+func appendHeader(b []byte, p *wire.PropertyView, d *Delivery) []byte {
+	if d == nil && !p.Has(wire.FlagDeliveryMode|wire.FlagPriority|wire.FlagExpiration) {
 		return b
 	}
 	b, start := wire10.Begin(wire10.AppendDescriptor(b, wire10.SectionHeader))
@@ -53,10 +37,14 @@ func appendHeader(b []byte, p *wire.PropertyView) []byte {
 	} else {
 		b = wire10.AppendNull(b)
 	}
+	b = wire10.AppendNull(b)
 	if len(p.Expiration) > 0 {
 		if ms, err := strconv.ParseUint(string(p.Expiration), 10, 64); err == nil {
-			b = wire10.AppendUint(b, uint32(min(ms, math.MaxUint32)))
+			b = wire10.AppendUint(b[:len(b)-1], uint32(min(ms, math.MaxUint32)))
 		}
+	}
+	if d != nil {
+		b = wire10.AppendUint(wire10.AppendBool(b, !d.Redelivered), d.Failures)
 	}
 	return wire10.EndFields(b, start)
 }
@@ -107,37 +95,20 @@ func restores(field int, v wire.RawValue) bool {
 	}
 }
 
-func appendAnnotations(b []byte, r *block.Record, p *wire.PropertyView) []byte {
-	b, start := wire10.Begin(wire10.AppendDescriptor(b, wire10.SectionAnnotations))
-	b = appendStringOrBinary(wire10.AppendSymbol(b, annotationExchange), r.Exchange)
-	b = appendStringOrBinary(wire10.AppendSymbol(b, annotationRoutingKey), r.RoutingKey)
-	if p.Has(wire.FlagType) {
-		b = appendStringOrBinary(wire10.AppendSymbol(b, annotationType), p.Type)
-	}
-	if p.Has(wire.FlagClusterID) {
-		b = appendStringOrBinary(wire10.AppendSymbol(b, annotationClusterID), p.ClusterID)
-	}
-	if len(p.Headers) > 0 {
-		b = appendHeadersOf(b, p, inAnnotations)
-		b = appendMap(wire10.AppendSymbol(b, annotationHeaders), len(b), p, inHeadersAnnotation)
-	}
-	return wire10.EndMap(b, start)
-}
-
 // appendMap appends a map of the headers of one place. If there are none, it returns b[:before].
 func appendMap(b []byte, before int, p *wire.PropertyView, place int) []byte {
 	b, start := wire10.Begin(b)
-	if b = appendHeadersOf(b, p, place); len(b) == start {
+	if b = appendHeadersOf(b, p, place, nil); len(b) == start {
 		return b[:before]
 	}
 	return wire10.EndMap(b, start)
 }
 
-func appendHeadersOf(b []byte, p *wire.PropertyView, place int) []byte {
+func appendHeadersOf(b []byte, p *wire.PropertyView, place int, skip func(name []byte) bool) []byte {
 	for table := p.Headers; len(table) > 0; {
 		name, v, rest := wire.CutField(table)
 		switch table = rest; {
-		case placeOf(name, v, p) != place:
+		case skip != nil && skip(name), placeOf(name, v, p) != place:
 			continue
 		case place != inAnnotations:
 			b = wire10.AppendString(b, validUTF8(name))

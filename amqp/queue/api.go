@@ -260,6 +260,10 @@ type Consumer struct {
 	// Shared is the prefetch limit of the channel, nil for none. The queue applies it to a
 	// RemoteReceiver.
 	Shared *SharedPrefetch
+	// Metered marks a link of AMQP 1.0. Piece.Failures leaves out its releases. A leader on another
+	// node sends it no more than Credit, which is set on the client's node and read after each Wake.
+	Metered bool
+	Credit  func() int
 	// Returning marks a consumer that re-attaches after a change of leader or a lost connection
 	// between nodes. Held lists its unsettled deliveries, ascending. Consume assigns them to it
 	// again, except those that are gone or that another client holds. It lists those in Void, and

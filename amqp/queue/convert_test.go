@@ -8,8 +8,8 @@ import (
 
 func threePriorities(o *Options) { o.MaxPriority = 2 }
 
-// convert moves a queue with three priorities to an engine of the given type.
-func convert(t *testing.T, q *Queue, replicated bool) (*Queue, *epochLog) {
+// convertQueue moves a queue with three priorities to an engine of the given type.
+func convertQueue(t *testing.T, q *Queue, replicated bool) (*Queue, *epochLog) {
 	t.Helper()
 	log := newEpochLog()
 	a := NewIncomingQueue(log, 1, true, nil)
@@ -80,7 +80,7 @@ func TestConversionAfterFailover(t *testing.T) {
 				q, log = failover(q, log, ops, threePriorities)
 				q.Begin()
 				for _, replicated := range way {
-					q, log = convert(t, q, replicated)
+					q, log = convertQueue(t, q, replicated)
 				}
 				wantOnce(t, q, log)
 			})
@@ -93,7 +93,7 @@ func TestFailoverAfterConversion(t *testing.T) {
 	log := newEpochLog()
 	q := New(Options{ID: 1, Durable: true, MaxPriority: 2, Log: log})
 	publishStored(q, span(1, 6)...)
-	q, log = convert(t, q, true)
+	q, log = convertQueue(t, q, true)
 	publishStored(q, span(1, 7)...)
 	log.flush(q)
 	q, log = failover(q, log, 0, threePriorities)
@@ -113,7 +113,7 @@ func TestConversionAfterRefusal(t *testing.T) {
 			q.Configure(NoSettings)
 			publishStored(q, 5, 6, 7)
 			log.flush(q)
-			q, log = convert(t, q, !replicated)
+			q, log = convertQueue(t, q, !replicated)
 			wantOnce(t, q, log, 4)
 		})
 	}
@@ -133,7 +133,7 @@ func TestConversionAfterReturnedClaim(t *testing.T) {
 	}
 	q.Begin()
 	returned(q, nil, Return, p.First, p.First)
-	q, log = convert(t, q, false)
+	q, log = convertQueue(t, q, false)
 	defer q.Drop()
 	got, _ := all(t, q, log)
 	equal(t, "messages", got, span(1, 3))

@@ -274,7 +274,7 @@ func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 	for _, r := range runs {
 		pos := r.blk.position(r.lo)
 		for i := r.lo; i <= r.hi; i++ {
-			letter := r.blk.letter(pos)
+			letter := r.blk.letter(i, pos)
 			size += len(letter.Record) + len(letter.Tail)
 			l.Records = append(l.Records, letter)
 			l.at = append(l.at, run{r.blk, i, i})
@@ -342,10 +342,10 @@ func (dl *deadLetters) routed(l *DeadLetterBatch, runs []run, done bool) {
 	dl.signalDrained()
 }
 
-// letter returns the record at pos of b, which is in memory.
-func (b *memBlock) letter(pos int) DeadLetter {
+// letter returns record i of b, which is in memory at pos.
+func (b *memBlock) letter(i uint32, pos int) DeadLetter {
 	end := min(pos+block.RecordLen(b.buf[pos:]), len(b.buf))
-	return DeadLetter{b.buf[pos:end:end], b.keepTail()}
+	return DeadLetter{b.notes[i].apply(b.buf[pos:end:end], b.tail), b.keepTail()}
 }
 
 // removal returns the ops that record runs as gone in the log. All runs are in one block.

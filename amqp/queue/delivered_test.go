@@ -95,8 +95,8 @@ func (j *journey) check(what string) {
 	}
 }
 
-// convert makes the queue a replicated one.
-func (j *journey) convert(noted bool) {
+// convertQueue makes the queue a replicated one.
+func (j *journey) convertQueue(noted bool) {
 	log := newEpochLog()
 	end := keepCommitting(log)
 	a := NewIncomingQueue(log, 1, true, nil)
@@ -159,15 +159,15 @@ func (j *journey) restarted(clean bool) {
 // of their messages, among fresh ones.
 func TestOnlyWhatClientsHadIsRedelivered(t *testing.T) {
 	ways := map[string]func(*journey){
-		"to a quorum queue":            func(j *journey) { j.convert(true) },
-		"to a quorum queue, and again": func(j *journey) { j.convert(true); j.restarted(false) },
-		"to a quorum queue and back":   func(j *journey) { j.convert(true); j.move() },
+		"to a quorum queue":            func(j *journey) { j.convertQueue(true) },
+		"to a quorum queue, and again": func(j *journey) { j.convertQueue(true); j.restarted(false) },
+		"to a quorum queue and back":   func(j *journey) { j.convertQueue(true); j.move() },
 		"to another node":              (*journey).move,
 		"restart":                      (*journey).stop,
 		"two restarts":                 func(j *journey) { j.stop(); j.stop() },
 		"restart, move, restart":       func(j *journey) { j.stop(); j.move(); j.stop() },
-		"quorum queue, restart":        func(j *journey) { j.convert(true); j.get(5, true); j.stop() },
-		"quorum queue, back, restart":  func(j *journey) { j.convert(true); j.get(5, true); j.move(); j.stop() },
+		"quorum queue, restart":        func(j *journey) { j.convertQueue(true); j.get(5, true); j.stop() },
+		"quorum queue, back, restart":  func(j *journey) { j.convertQueue(true); j.get(5, true); j.move(); j.stop() },
 		"used between restarts":        func(j *journey) { j.stop(); j.get(5, true); j.add(5); j.stop() },
 	}
 	uses := map[string]func(*journey){
@@ -214,7 +214,7 @@ func TestSeenIsRedelivered(t *testing.T) {
 		j.add(20)
 		j.get(8, true)
 		j.restore(true)
-		j.convert(noted)
+		j.convertQueue(noted)
 		for range 2 {
 			s := newSink()
 			s.room = 5

@@ -10,6 +10,8 @@ type Reading struct {
 	// Packed means that the receiver accepts packed records, see stream.Packed. Each is a piece of
 	// its own, with Count 1. The receiver gets one piece for each call of Reserve.
 	Packed bool
+	// Enveloped gives the messages of packed records the envelope of AMQP 1.0, see convert.Wrap.
+	Enveloped bool
 
 	// Group names a group with a single active consumer, and Member (see stream.NewMember) one of
 	// its members. With Join the consumer is that member: it receives changes of its Activity and no

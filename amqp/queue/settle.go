@@ -30,6 +30,9 @@ func (q *Queue) settle(s *Settlement) {
 			q.deadLetters.drop(r, deadletter.Rejected)
 		case Requeue, Release, Cut, Abandon:
 			q.expiry.expireReturned(r)
+			if s.Consumer != nil && s.Consumer.Metered {
+				q.noteReturn(r, s.Outcome)
+			}
 			q.requeue(r, true, s.Outcome)
 		}
 	}
@@ -244,5 +247,6 @@ func (q *Queue) release(b *memBlock) {
 	b.segs, b.open, b.spill, b.acked, b.redelivered, b.failures = nil, nil, nil, nil, nil, nil
 	b.back, b.reclaimed, b.deadLettering, b.owed, b.taken, b.timed = nil, nil, nil, nil, nil, nil
 	b.deaths, b.places = nil, nil
+	q.dropNotes(b)
 	b.subqueue.idx.released()
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/amqp/wire10"
 )
 
 const (
@@ -26,6 +27,7 @@ type cursor struct {
 	// next is the lowest offset that was neither emitted nor passed over.
 	next       uint64
 	packed     bool
+	enveloped  bool            // see queue.Reading
 	values     map[string]bool // nil without a filter
 	unfiltered bool
 	// emit takes the first records of a piece, and returns their number. It must Hold the piece's
@@ -212,7 +214,9 @@ func (c *cursor) expand(arrived int64, p *Packed, offset uint64) bool {
 			return
 		}
 		r := block.Record{Arrived: arrived, RoutingKey: key}
-		c.properties = convert.FromAMQP10(c.properties[:0], message, &r)
+		if !c.enveloped || !c.wrap(message, &r) {
+			c.properties = convert.FromAMQP10(c.properties[:0], message, &r)
+		}
 		n := len(pieces) - 1
 		if n < 0 || pieces[n].First+uint64(pieces[n].Count) != offset || len(pieces[n].Records)+r.Len() > block.TargetLen {
 			pieces, n = append(pieces, queue.Piece{First: offset, Records: make([]byte, 0, max(room, r.Len()))}), n+1
@@ -233,6 +237,17 @@ func (c *cursor) expand(arrived int64, p *Packed, offset uint64) bool {
 		}
 	}
 	return c.passAll(pieces)
+}
+
+// wrap converts a message so that its bytes can be restored. It returns false for one that is not
+// valid on a link of AMQP 1.0.
+func (c *cursor) wrap(message []byte, r *block.Record) bool {
+	var m wire10.Message
+	if wire10.ParseMessage(message, &m) != nil || m.Body == nil || m.Unordered {
+		return false
+	}
+	c.properties = convert.Wrap(c.properties[:0], message, &m, r)
+	return true
 }
 
 // repack emits the messages from next on of p, which starts below that at offset, as packed records.

@@ -73,6 +73,7 @@ func (s *Stream) Consume(c *queue.Consumer) error {
 	if r.cursor, err = s.newCursor(start.Offset, o.Filter, o.Packed, r.deliver); err != nil {
 		return err
 	}
+	r.cursor.enveloped = o.Enveloped
 	r.position.Store(start.Offset)
 	return s.locked(func() error {
 		if d := s.damage; d.DamageError != nil && !o.Join && start.Offset < d.Next &&
@@ -111,6 +112,16 @@ func (s *Stream) Wake(c *queue.Consumer) {
 	if r := s.readers[c]; r != nil {
 		r.signal()
 	}
+}
+
+// Query implements queue.Querier for queue.QueryPending.
+func (s *Stream) Query(c *queue.Consumer, _ queue.Query) (a queue.Answer, err error) {
+	err = s.locked(func() error {
+		r := s.readers[c]
+		a.More = r != nil && r.position.Load() < s.readable
+		return nil
+	})
+	return a, err
 }
 
 func (r *reader) signal() {

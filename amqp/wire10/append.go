@@ -165,3 +165,29 @@ func end(b []byte, start int, code byte, trim bool) []byte {
 	binary.BigEndian.PutUint32(b[head+5:], uint32(count))
 	return b
 }
+
+// AppendStrings appends an array of strings.
+func AppendStrings(b []byte, list []string) []byte {
+	return appendArray(b, codeString, list, func(b []byte, s string) []byte { return append(b, s...) })
+}
+
+// AppendMaps appends an array of maps.
+func AppendMaps(b []byte, list []Value) []byte {
+	return appendArray(b, codeMap, list, func(b []byte, v Value) []byte {
+		it := v.Items()
+		return append(binary.BigEndian.AppendUint32(b, uint32(it.left)), it.rest...)
+	})
+}
+
+// appendArray appends an array of a type with a size. data appends what follows an element's size.
+func appendArray[T any](b []byte, code byte, list []T, data func([]byte, T) []byte) []byte {
+	be, start := binary.BigEndian, len(b)+1
+	b = append(be.AppendUint32(append(b, codeArray|wide, 0, 0, 0, 0), uint32(len(list))), code|wide)
+	for _, v := range list {
+		at := len(b)
+		b = data(append(b, 0, 0, 0, 0), v)
+		be.PutUint32(b[at:], uint32(len(b)-at-4))
+	}
+	be.PutUint32(b[start:], uint32(len(b)-start-4))
+	return b
+}

@@ -67,6 +67,8 @@ type Message struct {
 	// Body is the encoded body sections, and BodyStart their position in the message.
 	Body      []byte
 	BodyStart int
+	// BareStart is the position after the header and the annotations.
+	BareStart int
 	// Data is the content of the body if that is a single data section, and otherwise nil.
 	Data []byte
 	// Unordered is set if the sections are not in the prescribed order.
@@ -99,6 +101,9 @@ func ParseMessage(b []byte, m *Message) error {
 			return errBody
 		default:
 			m.Body, m.Data = b[m.BodyStart:end:end], nil
+		}
+		if section <= SectionAnnotations {
+			m.BareStart = end
 		}
 		m.Unordered = m.Unordered || section < previous
 		if pos, previous = end, section; pos == len(b) {
@@ -161,4 +166,9 @@ func OnlyData(b []byte) (data []byte, ok bool) {
 }
 
 // AppendData appends a data section, which by itself is a complete message.
-func AppendData(b, data []byte) []byte { return AppendBinary(AppendDescriptor(b, SectionData), data) }
+func AppendData(b, data []byte) []byte { return append(AppendDataHead(b, len(data)), data...) }
+
+// AppendDataHead appends what precedes the n bytes of a data section.
+func AppendDataHead(b []byte, n int) []byte {
+	return appendSize(AppendDescriptor(b, SectionData), codeBinary, n)
+}

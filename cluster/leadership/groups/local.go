@@ -65,3 +65,7 @@ func (l local) Call(r stream.Request) (stream.Response, error) {
 	}
 	return stream.Response{}, queue.ErrUnavailable
 }
+
+func (l local) Query(c *queue.Consumer, r queue.Query) (queue.Answer, error) {
+	return queue.Ask(l.queue(), c, r)
+}

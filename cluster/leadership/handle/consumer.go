@@ -55,7 +55,7 @@ func (c *consumer) attachment(to Leader) *attachment {
 	a := &attachment{of: c, to: to}
 	k := c.client
 	a.Consumer = queue.Consumer{Tag: k.Tag, NoAck: k.NoAck, Exclusive: k.Exclusive, Priority: k.Priority, Prefetch: k.Prefetch,
-		Shared: k.Shared, Receiver: a, Tracked: true}
+		Shared: k.Shared, Metered: k.Metered, Credit: k.Credit, Receiver: a, Tracked: true}
 	return a
 }
 
@@ -166,6 +166,9 @@ func (a *attachment) giveBack(pieces []queue.Piece) {
 	c.client.Receiver.Unreserve(c.client, n)
 	v.Handle = a.to
 	go a.to.Settle(v)
+	if a.Metered {
+		go c.q.Wake(c.client) // the current leader may have been refused this credit
+	}
 }
 
 func rangeOf(p *queue.Piece) queue.Range {

@@ -49,6 +49,7 @@ type remoteConsumer struct {
 	flow    flowState
 	// recalled is set while a Recall must be answered after the next return of deliveries.
 	recalled bool
+	passed   int64 // messages that were delivered or returned
 
 	// messages and bytes are the credit that has not been sent yet.
 	messages, bytes atomic.Int64
@@ -140,6 +141,7 @@ func (c *remoteConsumer) deliverNow(pieces []queue.Piece, n int, inline bool) {
 
 // credit adds to the unsent credit. It goes with the next frame, and triggers one when it is large.
 func (c *remoteConsumer) credit(n, bytes int) {
+	c.passed += int64(n)
 	messages, size := c.messages.Add(int64(n)), c.bytes.Add(int64(bytes))
 	if !c.crediting.Swap(true) {
 		c.s.mu.Lock()
@@ -270,6 +272,7 @@ func (c *remoteConsumer) resume() {
 		return
 	}
 	c.blocked = false
+	c.tellLimit()
 	if c.flow == flowPaused {
 		c.pull()
 	}

@@ -168,6 +168,7 @@ func (h *remoteQueue) Consume(c *queue.Consumer) error {
 	if k.began { // attached; if it has ended since, its receiver was notified
 		if !k.ended {
 			k.watchShared(m.SharedPrefetch)
+			k.tellLimit()
 		}
 		return nil
 	}
@@ -363,7 +364,8 @@ func (s *clientLink) drop(h *remoteQueue) {
 // consumer returns the wire form of c.
 func (h *remoteQueue) consumer(id uint64, c *queue.Consumer) *peerv1.Consumer {
 	m := &peerv1.Consumer{Id: id, Tag: c.Tag, NoAck: c.NoAck, Exclusive: c.Exclusive, Priority: c.Priority,
-		Prefetch: uint32(min(max(c.Prefetch, 0), math.MaxInt32)), SharedPrefetch: c.Shared.Limit(), Reading: stream.EncodeReading(c.Stream)}
+		Prefetch: uint32(min(max(c.Prefetch, 0), math.MaxInt32)), SharedPrefetch: c.Shared.Limit(),
+		Metered: c.Metered, Reading: stream.EncodeReading(c.Stream)}
 	if c.Returning && !h.isProtocol1() {
 		m.Returning, m.Held, m.Served = true, appendRanges(nil, c.Held), c.Served
 	}

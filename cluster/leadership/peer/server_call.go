@@ -109,6 +109,8 @@ func (s *serverLink) call(h queue.Handle, m *peerv1.Call, until time.Time) {
 		err = s.claim(h, m, r)
 	case peerv1.Method_METHOD_STREAM:
 		r.Piece, err = serveStream(h, m.Request)
+	case peerv1.Method_METHOD_QUERY:
+		r.Piece, err = s.query(h, m)
 	default: // a method of another protocol version
 		err = s.legacyCall(h, m)
 	}

@@ -28,7 +28,9 @@ type subscription struct {
 	reserved  int        // granted to the queue and not delivered
 	messages  int        // in flight, or buffered on the other node
 	bytes     int64
-	blocked   bool // the queue waits for Wake
+	sent      int64 // messages since the start
+	limit     int64 // of sent, for a metered consumer
+	blocked   bool  // the queue waits for Wake
 	paused    bool
 	pausedDue bool        // Paused must be sent once reserved is zero
 	unwanted  bool        // cancel has started
@@ -101,7 +103,7 @@ func newSubscription(s *serverLink, h queue.Handle, m *peerv1.Consumer) *subscri
 	_, own := h.(claimer) // otherwise h is a handle, which must track the deliveries
 	sub := &subscription{s: s, h: h, id: m.Id, inFlight: &s.inFlight}
 	sub.c = queue.Consumer{Tag: m.Tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: m.Priority, Prefetch: int(m.Prefetch),
-		Receiver: sub, Tracked: own, Shared: &sub.shared}
+		Receiver: sub, Tracked: own, Shared: &sub.shared, Metered: m.Metered}
 	sub.shared.Set(m.SharedPrefetch)
 	return sub
 }
@@ -123,7 +125,11 @@ func (b *subscription) room() int {
 	if b.paused || b.ended || b.bytes >= limit {
 		return 0
 	}
-	return max(windowMessages-b.messages-b.reserved, 0)
+	room := windowMessages - b.messages
+	if b.c.Metered {
+		room = int(min(int64(room), b.limit-b.sent))
+	}
+	return max(room-b.reserved, 0)
 }
 
 // Reserve implements queue.Receiver.
@@ -162,6 +168,7 @@ func (b *subscription) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	}
 	b.reserved -= n
 	b.messages += n
+	b.sent += int64(n)
 	b.bytes += int64(bytes)
 	b.inFlight.Add(int64(bytes))
 	b.s.out.deliver(b, pieces, bytes)
@@ -243,6 +250,10 @@ func (b *subscription) signal(m *peerv1.Signal) {
 	case peerv1.SignalKind_SIGNAL_KIND_PULL:
 		b.mu.Lock()
 		b.paused = false
+		b.unblockLocked()
+	case peerv1.SignalKind_SIGNAL_KIND_LIMIT:
+		b.mu.Lock()
+		b.limit = m.Limit
 		b.unblockLocked()
 	case peerv1.SignalKind_SIGNAL_KIND_SHARED_PREFETCH:
 		b.shared.Set(m.SharedPrefetch)

@@ -111,6 +111,7 @@ const (
 	// epoch, it waits until the called node leads the queue.
 	Method_METHOD_CLAIM  Method = 10
 	Method_METHOD_STREAM Method = 11 // a request to a stream, which package amqp/stream encodes
+	Method_METHOD_QUERY  Method = 12 // a queue.Query in request, for consumer unless that is 0
 )
 
 // Enum value maps for Method.
@@ -128,6 +129,7 @@ var (
 		9:  "METHOD_SUCCEED",
 		10: "METHOD_CLAIM",
 		11: "METHOD_STREAM",
+		12: "METHOD_QUERY",
 	}
 	Method_value = map[string]int32{
 		"METHOD_UNSPECIFIED":    0,
@@ -142,6 +144,7 @@ var (
 		"METHOD_SUCCEED":        9,
 		"METHOD_CLAIM":          10,
 		"METHOD_STREAM":         11,
+		"METHOD_QUERY":          12,
 	}
 )
 
@@ -226,30 +229,32 @@ type SignalKind int32
 
 const (
 	SignalKind_SIGNAL_KIND_UNSPECIFIED     SignalKind = 0
-	SignalKind_SIGNAL_KIND_TOUCH           SignalKind = 1 // the queue is being used
-	SignalKind_SIGNAL_KIND_RESUME          SignalKind = 2 // ends prepare_delete
-	SignalKind_SIGNAL_KIND_FORGET          SignalKind = 3 // the prepared deletion was committed
-	SignalKind_SIGNAL_KIND_ABANDON         SignalKind = 4 // consumer: cancel it and requeue its deliveries
-	SignalKind_SIGNAL_KIND_PAUSE           SignalKind = 5 // consumer: stop delivering
-	SignalKind_SIGNAL_KIND_PULL            SignalKind = 6 // consumer: ends pause
-	SignalKind_SIGNAL_KIND_RENOUNCE        SignalKind = 7 // protocol 1: the previous leader will not settle its deliveries
-	SignalKind_SIGNAL_KIND_SHARED_PREFETCH SignalKind = 8 // consumer: its channel's global limit has changed
-	SignalKind_SIGNAL_KIND_RECALLED        SignalKind = 9 // consumer: answers Recall, after the returned deliveries
+	SignalKind_SIGNAL_KIND_TOUCH           SignalKind = 1  // the queue is being used
+	SignalKind_SIGNAL_KIND_RESUME          SignalKind = 2  // ends prepare_delete
+	SignalKind_SIGNAL_KIND_FORGET          SignalKind = 3  // the prepared deletion was committed
+	SignalKind_SIGNAL_KIND_ABANDON         SignalKind = 4  // consumer: cancel it and requeue its deliveries
+	SignalKind_SIGNAL_KIND_PAUSE           SignalKind = 5  // consumer: stop delivering
+	SignalKind_SIGNAL_KIND_PULL            SignalKind = 6  // consumer: ends pause
+	SignalKind_SIGNAL_KIND_RENOUNCE        SignalKind = 7  // protocol 1: the previous leader will not settle its deliveries
+	SignalKind_SIGNAL_KIND_SHARED_PREFETCH SignalKind = 8  // consumer: its channel's global limit has changed
+	SignalKind_SIGNAL_KIND_RECALLED        SignalKind = 9  // consumer: answers Recall, after the returned deliveries
+	SignalKind_SIGNAL_KIND_LIMIT           SignalKind = 10 // a metered consumer has new credit
 )
 
 // Enum value maps for SignalKind.
 var (
 	SignalKind_name = map[int32]string{
-		0: "SIGNAL_KIND_UNSPECIFIED",
-		1: "SIGNAL_KIND_TOUCH",
-		2: "SIGNAL_KIND_RESUME",
-		3: "SIGNAL_KIND_FORGET",
-		4: "SIGNAL_KIND_ABANDON",
-		5: "SIGNAL_KIND_PAUSE",
-		6: "SIGNAL_KIND_PULL",
-		7: "SIGNAL_KIND_RENOUNCE",
-		8: "SIGNAL_KIND_SHARED_PREFETCH",
-		9: "SIGNAL_KIND_RECALLED",
+		0:  "SIGNAL_KIND_UNSPECIFIED",
+		1:  "SIGNAL_KIND_TOUCH",
+		2:  "SIGNAL_KIND_RESUME",
+		3:  "SIGNAL_KIND_FORGET",
+		4:  "SIGNAL_KIND_ABANDON",
+		5:  "SIGNAL_KIND_PAUSE",
+		6:  "SIGNAL_KIND_PULL",
+		7:  "SIGNAL_KIND_RENOUNCE",
+		8:  "SIGNAL_KIND_SHARED_PREFETCH",
+		9:  "SIGNAL_KIND_RECALLED",
+		10: "SIGNAL_KIND_LIMIT",
 	}
 	SignalKind_value = map[string]int32{
 		"SIGNAL_KIND_UNSPECIFIED":     0,
@@ -262,6 +267,7 @@ var (
 		"SIGNAL_KIND_RENOUNCE":        7,
 		"SIGNAL_KIND_SHARED_PREFETCH": 8,
 		"SIGNAL_KIND_RECALLED":        9,
+		"SIGNAL_KIND_LIMIT":           10,
 	}
 )
 
@@ -1568,6 +1574,7 @@ type Consumer struct {
 	Served         bool     `protobuf:"varint,11,opt,name=served,proto3" json:"served,omitempty"`                                       // it has received messages before
 	SharedPrefetch uint32   `protobuf:"varint,12,opt,name=shared_prefetch,json=sharedPrefetch,proto3" json:"shared_prefetch,omitempty"` // global prefetch limit of its channel, 0 for none
 	Reading        []byte   `protobuf:"bytes,13,opt,name=reading,proto3" json:"reading,omitempty"`                                      // options of a consumer of a stream, which package amqp/stream encodes
+	Metered        bool     `protobuf:"varint,14,opt,name=metered,proto3" json:"metered,omitempty"`                                     // it gets only what SIGNAL_KIND_LIMIT allows
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1693,6 +1700,13 @@ func (x *Consumer) GetReading() []byte {
 	return nil
 }
 
+func (x *Consumer) GetMetered() bool {
+	if x != nil {
+		return x.Metered
+	}
+	return false
+}
+
 // Signal is a request without a Reply.
 type Signal struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1701,6 +1715,7 @@ type Signal struct {
 	Consumer       uint64                 `protobuf:"varint,3,opt,name=consumer,proto3" json:"consumer,omitempty"`
 	Estate         uint64                 `protobuf:"varint,4,opt,name=estate,proto3" json:"estate,omitempty"` // renounce
 	SharedPrefetch uint32                 `protobuf:"varint,5,opt,name=shared_prefetch,json=sharedPrefetch,proto3" json:"shared_prefetch,omitempty"`
+	Limit          int64                  `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"` // deliveries that the consumer may get, counted from its first
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1766,6 +1781,13 @@ func (x *Signal) GetEstate() uint64 {
 func (x *Signal) GetSharedPrefetch() uint32 {
 	if x != nil {
 		return x.SharedPrefetch
+	}
+	return 0
+}
+
+func (x *Signal) GetLimit() int64 {
+	if x != nil {
+		return x.Limit
 	}
 	return 0
 }
@@ -3301,7 +3323,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\tunsettled\x18\f \x03(\x04R\tunsettled\x12\x14\n" +
 	"\x05reign\x18\r \x01(\x04R\x05reign\x12\x18\n" +
 	"\arequest\x18\x0e \x01(\fR\arequest\x12%\n" +
-	"\x0erequest_before\x18\x0f \x01(\bR\rrequestBefore\"\xf1\x02\n" +
+	"\x0erequest_before\x18\x0f \x01(\bR\rrequestBefore\"\x8b\x03\n" +
 	"\bConsumer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
 	"\x03tag\x18\x02 \x01(\tR\x03tag\x12\x15\n" +
@@ -3316,13 +3338,15 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	" \x03(\x04R\x04held\x12\x16\n" +
 	"\x06served\x18\v \x01(\bR\x06served\x12'\n" +
 	"\x0fshared_prefetch\x18\f \x01(\rR\x0esharedPrefetch\x12\x18\n" +
-	"\areading\x18\r \x01(\fR\areading\"\xac\x01\n" +
+	"\areading\x18\r \x01(\fR\areading\x12\x18\n" +
+	"\ametered\x18\x0e \x01(\bR\ametered\"\xc2\x01\n" +
 	"\x06Signal\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.brokerd.peer.v1.SignalKindR\x04kind\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\x04R\x05queue\x12\x1a\n" +
 	"\bconsumer\x18\x03 \x01(\x04R\bconsumer\x12\x16\n" +
 	"\x06estate\x18\x04 \x01(\x04R\x06estate\x12'\n" +
-	"\x0fshared_prefetch\x18\x05 \x01(\rR\x0esharedPrefetch\"\xce\x02\n" +
+	"\x0fshared_prefetch\x18\x05 \x01(\rR\x0esharedPrefetch\x12\x14\n" +
+	"\x05limit\x18\x06 \x01(\x03R\x05limit\"\xce\x02\n" +
 	"\x05Reply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\afailure\x18\x02 \x01(\x0e2\x18.brokerd.peer.v1.FailureR\afailure\x12\x14\n" +
@@ -3436,7 +3460,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x0eOUTCOME_RETURN\x10\x03\x12\x13\n" +
 	"\x0fOUTCOME_RELEASE\x10\x04\x12\x0f\n" +
 	"\vOUTCOME_CUT\x10\x05\x12\x13\n" +
-	"\x0fOUTCOME_ABANDON\x10\x06*\xf6\x01\n" +
+	"\x0fOUTCOME_ABANDON\x10\x06*\x88\x02\n" +
 	"\x06Method\x12\x16\n" +
 	"\x12METHOD_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eMETHOD_CONSUME\x10\x01\x12\x11\n" +
@@ -3451,11 +3475,12 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x0eMETHOD_SUCCEED\x10\t\x12\x10\n" +
 	"\fMETHOD_CLAIM\x10\n" +
 	"\x12\x11\n" +
-	"\rMETHOD_STREAM\x10\v*D\n" +
+	"\rMETHOD_STREAM\x10\v\x12\x10\n" +
+	"\fMETHOD_QUERY\x10\f*D\n" +
 	"\x06Client\x12\x16\n" +
 	"\x12CLIENT_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vCLIENT_HERE\x10\x01\x12\x11\n" +
-	"\rCLIENT_BEHIND\x10\x02*\x8b\x02\n" +
+	"\rCLIENT_BEHIND\x10\x02*\xa2\x02\n" +
 	"\n" +
 	"SignalKind\x12\x1b\n" +
 	"\x17SIGNAL_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
@@ -3467,7 +3492,9 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x10SIGNAL_KIND_PULL\x10\x06\x12\x18\n" +
 	"\x14SIGNAL_KIND_RENOUNCE\x10\a\x12\x1f\n" +
 	"\x1bSIGNAL_KIND_SHARED_PREFETCH\x10\b\x12\x18\n" +
-	"\x14SIGNAL_KIND_RECALLED\x10\t*\x8c\x01\n" +
+	"\x14SIGNAL_KIND_RECALLED\x10\t\x12\x15\n" +
+	"\x11SIGNAL_KIND_LIMIT\x10\n" +
+	"*\x8c\x01\n" +
 	"\aFailure\x12\x10\n" +
 	"\fFAILURE_NONE\x10\x00\x12\x10\n" +
 	"\fFAILURE_GONE\x10\x01\x12\x19\n" +

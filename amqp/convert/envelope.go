@@ -1,0 +1,139 @@
+package convert
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/amqp/wire10"
+)
+
+// The envelope of a record from AMQP 1.0 holds what surrounds the record's body in the message:
+//
+//	uint8 EnvelopeKind | uvarint length, annotations | uvarint cut | uvarint length, head | foot
+//
+// The annotations are an encoded map. The head runs from the start of the bare message to the body,
+// and the foot from the body to the end. If the record's body is the whole message, both are empty
+// and the bare message starts at cut. The header section is rebuilt from the 0-9-1 properties, where
+// the broker changes it.
+
+// EnvelopeKind is the first byte of such an envelope.
+const EnvelopeKind = 10
+
+type envelope struct {
+	annotations, head, foot []byte
+	cut                     uint64
+}
+
+func (e *envelope) append(b []byte) []byte {
+	b = append(binary.AppendUvarint(append(b, EnvelopeKind), uint64(len(e.annotations))), e.annotations...)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, e.cut), uint64(len(e.head)))
+	return append(append(b, e.head...), e.foot...)
+}
+
+// parse returns false unless r has a well-formed envelope of AMQP 1.0.
+func (e *envelope) parse(r *block.Record) bool {
+	if len(r.Envelope) == 0 || r.Envelope[0] != EnvelopeKind {
+		return false
+	}
+	b, ok := r.Envelope[1:], true
+	number := func() uint64 {
+		n, size := binary.Uvarint(b)
+		b, ok = b[max(size, 0):], ok && size > 0
+		return n
+	}
+	take := func(n uint64) (part []byte) {
+		if ok = ok && n <= uint64(len(b)); ok {
+			part, b = b[:n], b[n:]
+		}
+		return part
+	}
+	e.annotations, e.cut, e.head = take(number()), number(), take(number())
+	e.foot = b
+	return ok && e.cut <= uint64(len(r.Body))
+}
+
+// Wrap is FromAMQP10 for a parsed message that has a body and its sections in order. It also
+// appends and sets r.Envelope, from which [AppendDelivery] restores the bare message and the footer
+// byte for byte. A message that conversion alone restores gets none.
+func Wrap(buf, message []byte, m *wire10.Message, r *block.Record) []byte {
+	c, start := from10{Message: *m}, len(buf)
+	r.Flags, r.Priority = r.Flags&^block.Persistent, 0
+	buf = c.convert(buf, message, r)
+	r.Properties, r.Envelope = buf[start:len(buf):len(buf)], nil
+
+	e := envelope{cut: uint64(m.BareStart)}
+	if end := m.BodyStart + len(m.Body); !c.inexpressible {
+		e = envelope{head: message[m.BareStart : end-len(r.Body)], foot: message[end:]}
+	}
+	var usual [8]byte
+	if start = len(buf); m.Annotations.Kind() == wire10.Map {
+		buf = wire10.AppendValue(buf, m.Annotations)
+		e.annotations = buf[start:]
+	} else if len(e.foot) == 0 && bytes.Equal(e.head, wire10.AppendDataHead(usual[:0], len(r.Body))) {
+		return buf
+	}
+	start = len(buf)
+	buf = e.append(buf)
+	r.Envelope = buf[start:len(buf):len(buf)]
+	return buf
+}
+
+// mapOf returns null unless b is an encoded value.
+func mapOf(b []byte) wire10.Value {
+	v, _, _ := wire10.Parse(b)
+	return v
+}
+
+// MergeAnnotations returns a new encoded map with the entries of both, those of later first.
+func MergeAnnotations(earlier, later []byte) []byte {
+	b, start := wire10.Begin(nil)
+	seen := make(map[string]bool)
+	for _, m := range [][]byte{later, earlier} {
+		for it := mapOf(m).Items(); it.Len() > 0; {
+			if key, v := it.Next(), it.Next(); !seen[string(key.Bytes())] {
+				b, seen[string(key.Bytes())] = wire10.AppendValue(wire10.AppendValue(b, key), v), true
+			}
+		}
+	}
+	return wire10.EndMap(b, start)
+}
+
+// Annotate sets the annotations of an encoded map in r, for readers of every protocol. It replaces
+// the slices of r and does not write to them.
+func Annotate(r *block.Record, annotations []byte) {
+	if e := new(envelope); e.parse(r) {
+		e.annotations = MergeAnnotations(e.annotations, annotations)
+		r.Envelope = e.append(nil)
+	}
+	p, err := wire.ParseProperties(r.Properties)
+	added, ok := ToTable(mapOf(annotations))
+	if err != nil || !ok {
+		return
+	}
+	for _, f := range added {
+		p.Headers = p.Headers.Set(f.Name, f.Value)
+	}
+	if b := p.Append(nil); len(b) <= MaxHeadersLen && wire.CheckValues(added.Encode()) == nil {
+		r.Properties = b
+	}
+}
+
+// ToTable converts a map, or null. It returns false if a table cannot express it.
+func ToTable(v wire10.Value) (wire.Table, bool) {
+	if v.Kind() != wire10.Map {
+		return nil, v.Kind() == wire10.Null
+	}
+	c := from10{limit: MaxHeadersLen}
+	t, err := wire.ParseTable(c.appendItems(nil, v, 1))
+	return t, err == nil && !c.inexpressible
+}
+
+// AppendTable appends the content of a well-formed table as a map with string keys.
+func AppendTable(b, table []byte) []byte {
+	return appendTableValue(b, wire.RawValue{Kind: wire.KindTable, Data: table})
+}
+
+// QueueAddress returns the address of a queue.
+func QueueAddress(name string) string { return string(appendAddress(nil, []byte(name))) }

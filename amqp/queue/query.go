@@ -1,0 +1,74 @@
+package queue
+
+import (
+	"errors"
+)
+
+// Querier is what engines and their handles offer beyond Handle, for the links of AMQP 1.0.
+type Querier interface {
+	// Query waits for the leader. A query may be repeated after a change of leader. c is nil except
+	// for QueryPending. Errors: ErrGone, ErrUnavailable and those of the log.
+	Query(c *Consumer, r Query) (Answer, error)
+}
+
+// QueryKind selects what a Query does. The comments name its fields and, after the arrow, those of
+// the answer. Nodes exchange these numbers and the names of the fields.
+type QueryKind uint8
+
+const (
+	// QueryPending asks whether messages are available that a consumer has not been offered yet ->
+	// More. The answer follows all earlier deliveries. Streams know only this kind.
+	QueryPending QueryKind = iota
+	// QueryBrowse is Peek: From, Limit -> Messages, More.
+	QueryBrowse
+	// QueryAnnotate attaches annotations to unsettled deliveries: Range, Annotations -> Full.
+	QueryAnnotate
+)
+
+// Query is the argument of Querier.Query.
+type Query struct {
+	Kind        QueryKind
+	From        PeekFrom
+	Limit       int
+	Range       Range
+	Annotations []byte // an encoded map of AMQP 1.0
+}
+
+// Answer is the result of Querier.Query.
+type Answer struct {
+	Messages []Peeked
+	More     bool
+	Full     bool // MaxAnnotations or MaxQueueAnnotations is reached
+}
+
+// Ask is Querier.Query for any handle. One without an engine behind it is unavailable.
+func Ask(h Handle, c *Consumer, r Query) (Answer, error) {
+	if q, ok := h.(Querier); ok {
+		return q.Query(c, r)
+	}
+	return Answer{}, ErrUnavailable
+}
+
+// Query implements Querier.
+func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
+	q.ask(true, func() {
+		switch cs := &q.consumers; {
+		case q.ended():
+			err = q.closed()
+		case r.Kind == QueryPending:
+			q.afterBatch()
+			a.More = q.backlog.readyN > 0 && (!q.opts.Replicated || q.backlog.deliverable()) &&
+				(cs.active == nil || cs.active == c && !cs.outranked)
+		case r.Kind == QueryAnnotate:
+			a.Full = !q.annotate(r.Range, r.Annotations)
+		}
+	})
+	if err != nil || r.Kind != QueryBrowse {
+		return a, err
+	}
+	list, next, err := q.Peek(r.From, r.Limit)
+	if errors.Is(err, ErrGone) { // the queue may only have moved
+		q.call(func() { err = q.closed() })
+	}
+	return Answer{Messages: list, More: next != nil}, err
+}

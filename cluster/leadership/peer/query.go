@@ -1,0 +1,82 @@
+package peer
+
+import (
+	"bytes"
+	"encoding/gob"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
+)
+
+// This file has both sides of what the links of AMQP 1.0 need. It takes no version of the protocol,
+// because such clients are refused until all nodes can read envelopes.
+
+// Query implements queue.Querier.
+func (h *remoteQueue) Query(c *queue.Consumer, r queue.Query) (a queue.Answer, err error) {
+	m := &peerv1.Call{Method: peerv1.Method_METHOD_QUERY}
+	if m.Request, err = encodeGob(r); err != nil {
+		return a, err
+	}
+	var k *remoteConsumer
+	if s := h.on; s != nil && c != nil {
+		s.mu.Lock()
+		k = s.consumerOf(h, c)
+		s.mu.Unlock()
+	}
+	if k != nil {
+		k.resume() // a Wake may still be on its way
+		m.Consumer = k.id
+	}
+	_, reply, err := h.ask(m, nil)
+	if err != nil {
+		return a, err
+	}
+	err = gob.NewDecoder(bytes.NewReader(reply.GetPiece().GetTail())).Decode(&a)
+	if k != nil {
+		k.mu.Lock()
+		a.More = a.More || k.blocked
+		k.mu.Unlock()
+	}
+	return a, err
+}
+
+// query answers a Query. Like that of a stream, the answer travels as a body.
+func (s *serverLink) query(h queue.Handle, m *peerv1.Call) (*peerv1.Deliver, error) {
+	var r queue.Query
+	if err := gob.NewDecoder(bytes.NewReader(m.Request)).Decode(&r); err != nil {
+		return nil, err
+	}
+	var c *queue.Consumer
+	sub := s.sub(m.Consumer)
+	if sub != nil {
+		c = &sub.c
+	} else if r.Kind == queue.QueryPending {
+		return nil, queue.ErrUnavailable
+	}
+	a, err := queue.Ask(h, c, r)
+	if err != nil {
+		return nil, err
+	}
+	if sub != nil {
+		sub.mu.Lock()
+		a.More = a.More || sub.reserved > 0
+		sub.mu.Unlock()
+	}
+	answer, err := encodeGob(a)
+	return &peerv1.Deliver{Tail: answer}, err
+}
+
+func encodeGob(v any) ([]byte, error) {
+	var b bytes.Buffer
+	err := gob.NewEncoder(&b).Encode(v)
+	return b.Bytes(), err
+}
+
+// tellLimit passes the credit of a metered consumer to the leader. It counts from the first
+// delivery, so that deliveries in flight use it up too. mu is held.
+func (c *remoteConsumer) tellLimit() {
+	if c.c.Metered {
+		c.s.push(queuedOperation{h: c.h, key: c.h.id, op: &peerv1.Operation{Signal: &peerv1.Signal{
+			Kind: peerv1.SignalKind_SIGNAL_KIND_LIMIT, Queue: c.h.id, Consumer: c.id, Limit: c.passed + int64(c.c.Credit())}}})
+	}
+}
