@@ -122,6 +122,7 @@ func (a *api) connectionOf(c *frontend.ConnectionStatus) *adminv1.Connection {
 		HeartbeatSeconds: uint32(c.Heartbeat / time.Second), FrameMax: c.FrameMax, ChannelMax: uint32(c.ChannelMax),
 		ReceivedBytes: c.Received, SentBytes: c.Sent, ReceiveRate: c.ReceiveRate, SendRate: c.SendRate, Messages: countedOf(&c.Counts).message(),
 		Reads: c.Reads, Writes: c.Writes, Rates: rates, Protocol: c.Protocol.Title, ProtocolTerm: c.Protocol.Term,
+		ContainerId: c.ContainerID,
 	}
 }
 
@@ -138,7 +139,9 @@ func (a *api) GetConnection(ctx context.Context, r *adminv1.GetConnectionRequest
 	})
 	if len(list) > 0 {
 		st := list[0].Status()
-		return &adminv1.GetConnectionResponse{Connection: a.connectionOf(&st)}, nil
+		shown := a.connectionOf(&st)
+		shown.Sessions = sessionsOf(&list[0])
+		return &adminv1.GetConnectionResponse{Connection: shown}, nil
 	}
 	if r.GetLocalOnly() {
 		return nil, errNoConnection(r.GetName())

@@ -37,6 +37,10 @@ type Conn struct {
 	// accordingly. Client.Parse sets it to read a large body without a copy.
 	Direct []byte
 
+	// Paced is set in the handshake by a protocol that tells its client to pause during an alarm.
+	// The reader then goes on.
+	Paced bool
+
 	srv      *Server
 	opts     *Options
 	names    *Names
@@ -274,7 +278,7 @@ func (c *Conn) Interrupted() bool {
 
 // published makes the reader stop after this chunk if an alarm is raised.
 func (c *Conn) published() {
-	if c.srv.alarm.Load() != nil {
+	if c.srv.alarm.Load() != nil && !c.Paced {
 		c.blockDue.Store(true)
 	}
 }

@@ -13,10 +13,11 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// Consumer is one subscription of a channel to a queue. Protocols only read its Tag, NoAck and
-// Stream; its methods are for the queue and the outbox.
+// Consumer is one subscription of a channel to a queue. Protocols only read its Tag, NoAck, Gate
+// and Stream; its methods are for the queue and the outbox.
 type Consumer struct {
 	queue.Consumer
+	Gate      Gate // see Subscription
 	handle    queue.Handle
 	queue     string // the queue's name
 	del       *Deliveries
@@ -40,6 +41,9 @@ func (c *Consumer) Reserve(_ *queue.Consumer, n int) int {
 	if out.Broken() || !out.Admit(c) {
 		return 0 // a NoAck delivery to a broken connection would be lost
 	}
+	if c.Gate != nil {
+		n = c.Gate.Reserve(n)
+	}
 	c.del.mu.Lock()
 	if c.NoAck {
 		defer c.del.mu.Unlock()
@@ -55,6 +59,9 @@ func (c *Consumer) Reserve(_ *queue.Consumer, n int) int {
 
 // Unreserve implements queue.Receiver.
 func (c *Consumer) Unreserve(_ *queue.Consumer, n int) {
+	if c.Gate != nil {
+		c.Gate.Unreserve(n)
+	}
 	if c.NoAck {
 		return
 	}
@@ -189,6 +196,8 @@ type Subscription struct {
 	// Chunks, if set, is the credit of a Packed Reading: each piece takes 1. After adding to it the
 	// protocol calls Deliveries.Wake.
 	Chunks *atomic.Int64
+	// Gate, if set, paces the consumer. Its channel must have no prefetch limit.
+	Gate Gate
 }
 
 func (s *Subscription) tag() string {
@@ -213,6 +222,9 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 	c.every = ackCheckInterval(d.timeoutOf(ackTimeoutKey{h, c}))
 	c.Consumer = queue.Consumer{Tag: tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: args.Priority, Prefetch: d.prefetch, Receiver: c,
 		Shared: &d.shared, Patient: m.Patient, Stream: args.Reading}
+	if c.Gate = m.Gate; c.Gate != nil {
+		c.Metered, c.Credit = true, c.Gate.Credit
+	}
 	if c.Stream != nil {
 		c.handle = newStreamReader(c, m.Chunks)
 	}

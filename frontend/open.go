@@ -39,6 +39,13 @@ func (c *Conn) handshake() error {
 	return nil
 }
 
+// Become hands the connection to the client of another protocol on the same port, and runs its
+// handshake. Client.Handshake calls it before it has consumed anything.
+func (c *Conn) Become(names *Names, client Client) error {
+	c.names, c.stats, c.client = names, c.srv.statsOf(names), client
+	return client.Handshake()
+}
+
 // ClusterName returns the name that handshakes announce.
 func (c *Conn) ClusterName() string { return c.srv.broker.ClusterName() }
 

@@ -22,6 +22,7 @@ type Publisher struct {
 	c         *Conn
 	ch        *Channel
 	confirmer Confirmer
+	explainer Explainer       // confirmer, if it is one
 	source    *routing.Source // a separate allocation, because queues may retain it
 
 	// The message being received.
@@ -67,6 +68,7 @@ type Publisher struct {
 	complete func(*queue.Batch) // called when a batch completes
 	singly   bool               // each message since the last flush is confirmed on its own
 	held     []heldPublish      // the open transaction
+	acks     []heldAck          // its settlements, see Deliveries.SettleRange
 
 	gathered  uint64 // messages since the last push
 	stats     *publishStats
@@ -407,6 +409,9 @@ func (p *Publisher) push(tx *queue.Batch, inline bool) {
 			}
 			pub.Seqs = b.seqs
 			batch.Add()
+			if p.explainer != nil && p.mode != ModePlain {
+				pub.Batch = p.explained(batch, b.queue)
+			}
 		}
 		p.countInflow(b)
 		p.c.flow.add(pub.Block.Size())
@@ -461,6 +466,7 @@ func (p *Publisher) Close() {
 		p.c.stats.publishers.Add(-1)
 	}
 	p.drop()
+	p.releaseAcks(false)
 	p.buffer = nil // the reader may still fill it
 	p.release()
 	p.own = nil

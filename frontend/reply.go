@@ -164,7 +164,11 @@ func (r *replyConsumer) deliver(b *block.Block) {
 	d := r.del
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.reply != r {
+	count := b.Count
+	if g := r.consumer.Gate; g != nil {
+		count = g.Reserve(count)
+		defer func() { g.Unreserve(count) }()
+	} else if d.reply != r {
 		return
 	}
 	out := d.c.Out
@@ -172,11 +176,11 @@ func (r *replyConsumer) deliver(b *block.Block) {
 	defer out.UnlockAndWrite()
 	switch {
 	case out.Stopped() || out.Broken():
-	case !out.Overflows():
-		r.piece = queue.Piece{Records: b.Records, Tail: b.Tail, Count: b.Count, Bytes: b.Size()}
+	case count > 0 && !out.Overflows():
+		r.piece = queue.Piece{Records: b.Records, Tail: b.Tail, Count: count, Bytes: b.Size()}
 		d.ch.owner.Send(&r.consumer, d.nextTag, &r.piece)
 		r.piece = queue.Piece{}
-		d.nextTag += uint64(b.Count)
+		d.nextTag, count = d.nextTag+uint64(count), 0
 	case !r.lossy:
 		r.lossy = true
 		d.c.Log.Warn("direct replies are dropped, as their requester does not read", "user", d.c.UserName(), "vhost", d.c.VHost, "name", d.c.Name)
@@ -200,8 +204,7 @@ func (d *Deliveries) ConsumeReplies(m Subscription) error {
 		return wire.Errorf(wire.PreconditionFailed, "reply consumer already set")
 	}
 	all := d.c.srv.replies
-	r := &replyConsumer{del: d, name: all.prefix + randomName() + replySuffix}
-	r.target = routing.Queue{Def: &meta.Queue{VHost: d.c.VHost, Name: r.name}, Handle: r}
+	r := d.newReplyConsumer()
 	d.reply = r
 	r.consumer.Tag, r.consumer.NoAck, r.consumer.announced = tag, true, m.Silent
 	d.announce(&r.consumer)
@@ -209,6 +212,12 @@ func (d *Deliveries) ConsumeReplies(m Subscription) error {
 	all.add(r) // last, so that no reply precedes Sender.Started
 	d.ch.forgetProperties()
 	return nil
+}
+
+func (d *Deliveries) newReplyConsumer() *replyConsumer {
+	r := &replyConsumer{del: d, name: d.c.srv.replies.prefix + randomName() + replySuffix}
+	r.target = routing.Queue{Def: &meta.Queue{VHost: d.c.VHost, Name: r.name}, Handle: r}
+	return r
 }
 
 // endReplies ends the reply consumer, if there is one. No more deliveries come once it returns.

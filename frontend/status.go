@@ -31,6 +31,7 @@ const (
 // ConnectionStatus is a snapshot of a connection and its stats.
 type ConnectionStatus struct {
 	Connection
+	ContainerID    string // of a SessionClient
 	State          ConnectionState
 	ChannelMax     uint16
 	Received, Sent uint64 // bytes
@@ -143,6 +144,9 @@ func (o *OpenConnection) Status() ConnectionStatus {
 	st := ConnectionStatus{Connection: c.describe(), ChannelMax: c.ChannelMax, properties: c.properties,
 		Received: c.received.Load(), Reads: c.reads.Load(), Counts: c.counts()}
 	st.Sent, st.Writes = c.Out.Sent()
+	if s, ok := c.client.(SessionClient); ok {
+		st.ContainerID = s.ContainerID()
+	}
 	switch {
 	case c.blocked.Load():
 		st.State = ConnectionBlocked

@@ -55,7 +55,7 @@ func newStreamReader(c *Consumer, chunks *atomic.Int64) *streamReader {
 	return r
 }
 
-// Wake tells the queue of a consumer that Subscription.Chunks has grown. It ignores unknown tags.
+// Wake tells the queue of a consumer that its credit has changed. It ignores unknown tags.
 func (d *Deliveries) Wake(tag string) {
 	d.mu.Lock()
 	c := d.consumers[tag]
@@ -159,13 +159,13 @@ func (r *streamReader) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 func (r *streamReader) Flush(_ *queue.Consumer, inline bool) { r.c.Flush(nil, inline) }
 
 // Cancelled implements queue.Receiver. A failure closes the channel, because a cancellation carries
-// no reason. A protocol that counts chunks reads Consumer.Failure instead.
+// no reason. A protocol with its own credit reads Consumer.Failure instead.
 func (r *streamReader) Cancelled(*queue.Consumer) {
 	d, err := r.c.del, r.cursor.Failure()
 	if err != nil {
 		r.c.Fail(err)
 	}
-	if r.c.Cancelled(nil); err != nil && r.chunks == nil {
+	if r.c.Cancelled(nil); err != nil && r.chunks == nil && r.c.Gate == nil {
 		d.ch.owner.Fail(wire.Errorf(wire.PreconditionFailed, "queue '%s' in vhost '%s': %v", r.c.queue, d.c.VHost, err))
 	}
 }

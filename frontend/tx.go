@@ -79,6 +79,7 @@ func (p *Publisher) Commit(done func(error)) {
 	}}
 	b.Add()
 	p.putHeld(b)
+	p.releaseAcks(true)
 	p.ch.Deliveries.commit(b)
 	b.Done()
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/amqp091"
+	"github.com/brokerd/brokerd/frontend/amqp10"
 	"github.com/brokerd/brokerd/frontend/stream"
 	"github.com/brokerd/brokerd/node/config"
 )
@@ -15,8 +16,16 @@ var protocols = map[string]struct {
 	secure  string // what operators call its TLS listeners; the plain ones have the section's name
 	make    func(*config.Config) (frontend.Protocol, error)
 }{
-	"amqp":   {amqp091.Service, "amqps", func(c *config.Config) (frontend.Protocol, error) { return amqp091.New(amqpOptions(c)) }},
+	"amqp":   {amqp091.Service, "amqps", newAMQPProtocol},
 	"stream": {stream.Service, "stream/ssl", newStreamProtocol},
+}
+
+// newAMQPProtocol returns both versions of AMQP, which share their listeners and settings.
+func newAMQPProtocol(c *config.Config) (frontend.Protocol, error) {
+	o := amqpOptions(c)
+	older, err := amqp091.New(o)
+	return amqp10.New(amqp10.Options{Product: o.Product, Version: o.Version, Release: o.Release, ChannelMax: o.ChannelMax,
+		FrameMax: o.FrameMax, Heartbeat: o.Heartbeat, VHost: c.DefaultVHost}, older), err
 }
 
 func newStreamProtocol(c *config.Config) (frontend.Protocol, error) {

@@ -291,7 +291,7 @@ func (p *plan) reviewQueues() {
 		p.note("%s: %s", text, strings.Join(shorten(notes[text], 5), ", "))
 	}
 	for _, c := range p.there.clients {
-		if protocol := c.GetProtocol(); protocol != "" && !strings.Contains(protocol, " 0-") && protocol != "stream" {
+		if protocol := c.GetProtocol(); protocol != "" && !strings.Contains(protocol, " 0-") && !strings.HasPrefix(protocol, "AMQP 1") && protocol != "stream" {
 			p.leaveOut("client %s of user '%s': brokerd does not speak %s", c.GetName(), c.GetUser(), protocol)
 		}
 	}

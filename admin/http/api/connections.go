@@ -74,6 +74,9 @@ func (c *call) showConnection(n *adminv1.Connection, only *columns) *object {
 		o.add("client_properties", shown(n.GetClientProperties()))
 	}
 	o.add("connected_at", n.GetConnected().AsTime().UnixMilli())
+	if n.GetContainerId() != "" {
+		o.add("container_id", n.GetContainerId())
+	}
 	o.add("frame_max", n.GetFrameMax())
 	host, port := endpoint(n.GetLocalAddress())
 	o.add("host", host)
@@ -132,12 +135,4 @@ func deleteConnection(c *call) (any, error) {
 func deleteUserConnections(c *call) (any, error) {
 	_, err := adminv1.NewConnectionServiceClient(c.admin).CloseConnections(c.ctx(), &adminv1.CloseConnectionsRequest{User: c.params["user"], Reason: c.reason()})
 	return nil, err
-}
-
-// listSessions answers as RabbitMQ does for a connection of AMQP 0-9-1.
-func listSessions(c *call) (any, error) {
-	if _, err := getConnection(c); err != nil {
-		return nil, err
-	}
-	return nil, bad("connection does not use AMQP 1.0")
 }

@@ -44,7 +44,7 @@ var sharedRoutes = []route{
 	{"GET", "connections/:name", management, getConnection, "one of them", false},
 	{"DELETE", "connections/:name", management, deleteConnection, "closes it", false},
 	{"GET", "connections/:name/channels", management, listConnectionChannels, "its channels", false},
-	{"GET", "connections/:name/sessions", management, listSessions, "always 400: only AMQP 1.0 has sessions", false},
+	{"GET", "connections/:name/sessions", management, listSessions, "filters are listed by name only", false},
 	{"GET", "channels", management, listChannels, "channels, those of others for monitors only", false},
 	{"GET", "channels/:name", management, getChannel, "one of them with its consumers", false},
 	{"GET", "consumers", management, listConsumers, "consumers, those of others for monitors only", false},

@@ -26,7 +26,8 @@ var harmless = []struct {
 	keys   *regexp.Regexp
 	reason string
 }{
-	{sections(`(web_)?(mqtt|stomp)`, `amqp1_0`), "brokerd does not have this protocol"},
+	{sections(`(web_)?(mqtt|stomp)`), "brokerd does not have this protocol"},
+	{sections(`amqp1_0`), "AMQP 1.0 follows the settings of AMQP 0-9-1, as in RabbitMQ 4"},
 	{sections(`stream`), "streams need no tuning of their own"},
 	{sections(`log`, `log_levels`, `lager`, `syslog`), "there is one log, on the console"},
 	{sections(`auth_(backend_)?(ldap|http|oauth2|cache)`), "this backend is not used"},

@@ -148,6 +148,10 @@ type Connection struct {
 	Publishers []*ConnectionPublisher `protobuf:"bytes,28,rep,name=publishers,proto3" json:"publishers,omitempty"`
 	// Its subscriptions of the stream protocol; only in lists with streams_only.
 	Subscriptions []*ConnectionSubscription `protobuf:"bytes,29,rep,name=subscriptions,proto3" json:"subscriptions,omitempty"`
+	// The client's container id; only for AMQP 1.0.
+	ContainerId string `protobuf:"bytes,30,opt,name=container_id,json=containerId,proto3" json:"container_id,omitempty"`
+	// Its sessions of AMQP 1.0, by channel; only in the answer of GetConnection.
+	Sessions      []*ConnectionSession `protobuf:"bytes,31,rep,name=sessions,proto3" json:"sessions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -385,6 +389,274 @@ func (x *Connection) GetSubscriptions() []*ConnectionSubscription {
 	return nil
 }
 
+func (x *Connection) GetContainerId() string {
+	if x != nil {
+		return x.ContainerId
+	}
+	return ""
+}
+
+func (x *Connection) GetSessions() []*ConnectionSession {
+	if x != nil {
+		return x.Sessions
+	}
+	return nil
+}
+
+// ConnectionSession is a session of AMQP 1.0. Ids and windows count transfer frames.
+type ConnectionSession struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of its channel.
+	Channel uint32 `protobuf:"varint,1,opt,name=channel,proto3" json:"channel,omitempty"`
+	// Highest handle that a link may have.
+	HandleMax uint32 `protobuf:"varint,2,opt,name=handle_max,json=handleMax,proto3" json:"handle_max,omitempty"`
+	// Id of the client's next transfer.
+	NextIncomingId uint32 `protobuf:"varint,3,opt,name=next_incoming_id,json=nextIncomingId,proto3" json:"next_incoming_id,omitempty"`
+	// Id of the node's next transfer.
+	NextOutgoingId uint32 `protobuf:"varint,4,opt,name=next_outgoing_id,json=nextOutgoingId,proto3" json:"next_outgoing_id,omitempty"`
+	// Transfers that the client may still send; 0 during an alarm.
+	IncomingWindow uint32 `protobuf:"varint,5,opt,name=incoming_window,json=incomingWindow,proto3" json:"incoming_window,omitempty"`
+	// Transfers that the node may still send.
+	RemoteIncomingWindow uint32 `protobuf:"varint,6,opt,name=remote_incoming_window,json=remoteIncomingWindow,proto3" json:"remote_incoming_window,omitempty"`
+	// Transfers that the client has announced.
+	RemoteOutgoingWindow uint32 `protobuf:"varint,7,opt,name=remote_outgoing_window,json=remoteOutgoingWindow,proto3" json:"remote_outgoing_window,omitempty"`
+	// Deliveries that the client has not settled.
+	Unsettled uint64 `protobuf:"varint,8,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
+	// Its links, by handle.
+	Links         []*SessionLink `protobuf:"bytes,9,rep,name=links,proto3" json:"links,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConnectionSession) Reset() {
+	*x = ConnectionSession{}
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConnectionSession) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConnectionSession) ProtoMessage() {}
+
+func (x *ConnectionSession) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConnectionSession.ProtoReflect.Descriptor instead.
+func (*ConnectionSession) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ConnectionSession) GetChannel() uint32 {
+	if x != nil {
+		return x.Channel
+	}
+	return 0
+}
+
+func (x *ConnectionSession) GetHandleMax() uint32 {
+	if x != nil {
+		return x.HandleMax
+	}
+	return 0
+}
+
+func (x *ConnectionSession) GetNextIncomingId() uint32 {
+	if x != nil {
+		return x.NextIncomingId
+	}
+	return 0
+}
+
+func (x *ConnectionSession) GetNextOutgoingId() uint32 {
+	if x != nil {
+		return x.NextOutgoingId
+	}
+	return 0
+}
+
+func (x *ConnectionSession) GetIncomingWindow() uint32 {
+	if x != nil {
+		return x.IncomingWindow
+	}
+	return 0
+}
+
+func (x *ConnectionSession) GetRemoteIncomingWindow() uint32 {
+	if x != nil {
+		return x.RemoteIncomingWindow
+	}
+	return 0
+}
+
+func (x *ConnectionSession) GetRemoteOutgoingWindow() uint32 {
+	if x != nil {
+		return x.RemoteOutgoingWindow
+	}
+	return 0
+}
+
+func (x *ConnectionSession) GetUnsettled() uint64 {
+	if x != nil {
+		return x.Unsettled
+	}
+	return 0
+}
+
+func (x *ConnectionSession) GetLinks() []*SessionLink {
+	if x != nil {
+		return x.Links
+	}
+	return nil
+}
+
+// SessionLink is a link of AMQP 1.0.
+type SessionLink struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number, unique in the session.
+	Handle uint32 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
+	// Name that the client gave it.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Whether messages go to the client.
+	Outgoing bool `protobuf:"varint,3,opt,name=outgoing,proto3" json:"outgoing,omitempty"`
+	// Address of its source or target; empty for an anonymous sender or a transaction coordinator.
+	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
+	// Name of its queue, empty for none.
+	Queue string `protobuf:"bytes,5,opt,name=queue,proto3" json:"queue,omitempty"`
+	// How messages are sent: settled, unsettled or mixed.
+	SendMode string `protobuf:"bytes,6,opt,name=send_mode,json=sendMode,proto3" json:"send_mode,omitempty"`
+	// Names of its filters.
+	Filters []string `protobuf:"bytes,7,rep,name=filters,proto3" json:"filters,omitempty"`
+	// Largest message in bytes, 0 for no limit.
+	MaxMessageSize uint64 `protobuf:"varint,8,opt,name=max_message_size,json=maxMessageSize,proto3" json:"max_message_size,omitempty"`
+	// The sender's delivery-count, which wraps.
+	DeliveryCount uint32 `protobuf:"varint,9,opt,name=delivery_count,json=deliveryCount,proto3" json:"delivery_count,omitempty"`
+	// Messages that the sender may still send.
+	Credit uint32 `protobuf:"varint,10,opt,name=credit,proto3" json:"credit,omitempty"`
+	// Messages of the client that wait for their outcome.
+	Unconfirmed   uint64 `protobuf:"varint,11,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SessionLink) Reset() {
+	*x = SessionLink{}
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SessionLink) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SessionLink) ProtoMessage() {}
+
+func (x *SessionLink) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SessionLink.ProtoReflect.Descriptor instead.
+func (*SessionLink) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SessionLink) GetHandle() uint32 {
+	if x != nil {
+		return x.Handle
+	}
+	return 0
+}
+
+func (x *SessionLink) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SessionLink) GetOutgoing() bool {
+	if x != nil {
+		return x.Outgoing
+	}
+	return false
+}
+
+func (x *SessionLink) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *SessionLink) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *SessionLink) GetSendMode() string {
+	if x != nil {
+		return x.SendMode
+	}
+	return ""
+}
+
+func (x *SessionLink) GetFilters() []string {
+	if x != nil {
+		return x.Filters
+	}
+	return nil
+}
+
+func (x *SessionLink) GetMaxMessageSize() uint64 {
+	if x != nil {
+		return x.MaxMessageSize
+	}
+	return 0
+}
+
+func (x *SessionLink) GetDeliveryCount() uint32 {
+	if x != nil {
+		return x.DeliveryCount
+	}
+	return 0
+}
+
+func (x *SessionLink) GetCredit() uint32 {
+	if x != nil {
+		return x.Credit
+	}
+	return 0
+}
+
+func (x *SessionLink) GetUnconfirmed() uint64 {
+	if x != nil {
+		return x.Unconfirmed
+	}
+	return 0
+}
+
 // ConnectionPublisher is a publisher of the stream protocol.
 type ConnectionPublisher struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -406,7 +678,7 @@ type ConnectionPublisher struct {
 
 func (x *ConnectionPublisher) Reset() {
 	*x = ConnectionPublisher{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[1]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -418,7 +690,7 @@ func (x *ConnectionPublisher) String() string {
 func (*ConnectionPublisher) ProtoMessage() {}
 
 func (x *ConnectionPublisher) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[1]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -431,7 +703,7 @@ func (x *ConnectionPublisher) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectionPublisher.ProtoReflect.Descriptor instead.
 func (*ConnectionPublisher) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{1}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ConnectionPublisher) GetId() uint32 {
@@ -503,7 +775,7 @@ type ConnectionSubscription struct {
 
 func (x *ConnectionSubscription) Reset() {
 	*x = ConnectionSubscription{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -515,7 +787,7 @@ func (x *ConnectionSubscription) String() string {
 func (*ConnectionSubscription) ProtoMessage() {}
 
 func (x *ConnectionSubscription) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -528,7 +800,7 @@ func (x *ConnectionSubscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectionSubscription.ProtoReflect.Descriptor instead.
 func (*ConnectionSubscription) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{2}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ConnectionSubscription) GetId() uint32 {
@@ -626,7 +898,7 @@ type ListConnectionsRequest struct {
 
 func (x *ListConnectionsRequest) Reset() {
 	*x = ListConnectionsRequest{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -638,7 +910,7 @@ func (x *ListConnectionsRequest) String() string {
 func (*ListConnectionsRequest) ProtoMessage() {}
 
 func (x *ListConnectionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -651,7 +923,7 @@ func (x *ListConnectionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConnectionsRequest.ProtoReflect.Descriptor instead.
 func (*ListConnectionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{3}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListConnectionsRequest) GetPageSize() uint32 {
@@ -748,7 +1020,7 @@ type ListConnectionsResponse struct {
 
 func (x *ListConnectionsResponse) Reset() {
 	*x = ListConnectionsResponse{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -760,7 +1032,7 @@ func (x *ListConnectionsResponse) String() string {
 func (*ListConnectionsResponse) ProtoMessage() {}
 
 func (x *ListConnectionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -773,7 +1045,7 @@ func (x *ListConnectionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConnectionsResponse.ProtoReflect.Descriptor instead.
 func (*ListConnectionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{4}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListConnectionsResponse) GetConnections() []*Connection {
@@ -817,7 +1089,7 @@ type GetConnectionRequest struct {
 
 func (x *GetConnectionRequest) Reset() {
 	*x = GetConnectionRequest{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -829,7 +1101,7 @@ func (x *GetConnectionRequest) String() string {
 func (*GetConnectionRequest) ProtoMessage() {}
 
 func (x *GetConnectionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -842,7 +1114,7 @@ func (x *GetConnectionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConnectionRequest.ProtoReflect.Descriptor instead.
 func (*GetConnectionRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{5}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetConnectionRequest) GetName() string {
@@ -870,7 +1142,7 @@ type GetConnectionResponse struct {
 
 func (x *GetConnectionResponse) Reset() {
 	*x = GetConnectionResponse{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +1154,7 @@ func (x *GetConnectionResponse) String() string {
 func (*GetConnectionResponse) ProtoMessage() {}
 
 func (x *GetConnectionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +1167,7 @@ func (x *GetConnectionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConnectionResponse.ProtoReflect.Descriptor instead.
 func (*GetConnectionResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{6}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetConnectionResponse) GetConnection() *Connection {
@@ -920,7 +1192,7 @@ type CloseConnectionRequest struct {
 
 func (x *CloseConnectionRequest) Reset() {
 	*x = CloseConnectionRequest{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -932,7 +1204,7 @@ func (x *CloseConnectionRequest) String() string {
 func (*CloseConnectionRequest) ProtoMessage() {}
 
 func (x *CloseConnectionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -945,7 +1217,7 @@ func (x *CloseConnectionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseConnectionRequest.ProtoReflect.Descriptor instead.
 func (*CloseConnectionRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{7}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CloseConnectionRequest) GetName() string {
@@ -978,7 +1250,7 @@ type CloseConnectionResponse struct {
 
 func (x *CloseConnectionResponse) Reset() {
 	*x = CloseConnectionResponse{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -990,7 +1262,7 @@ func (x *CloseConnectionResponse) String() string {
 func (*CloseConnectionResponse) ProtoMessage() {}
 
 func (x *CloseConnectionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1003,7 +1275,7 @@ func (x *CloseConnectionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseConnectionResponse.ProtoReflect.Descriptor instead.
 func (*CloseConnectionResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{8}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{10}
 }
 
 // CloseConnectionsRequest says which connections to close.
@@ -1025,7 +1297,7 @@ type CloseConnectionsRequest struct {
 
 func (x *CloseConnectionsRequest) Reset() {
 	*x = CloseConnectionsRequest{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1037,7 +1309,7 @@ func (x *CloseConnectionsRequest) String() string {
 func (*CloseConnectionsRequest) ProtoMessage() {}
 
 func (x *CloseConnectionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1050,7 +1322,7 @@ func (x *CloseConnectionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseConnectionsRequest.ProtoReflect.Descriptor instead.
 func (*CloseConnectionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{9}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CloseConnectionsRequest) GetVhost() string {
@@ -1101,7 +1373,7 @@ type CloseConnectionsResponse struct {
 
 func (x *CloseConnectionsResponse) Reset() {
 	*x = CloseConnectionsResponse{}
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1113,7 +1385,7 @@ func (x *CloseConnectionsResponse) String() string {
 func (*CloseConnectionsResponse) ProtoMessage() {}
 
 func (x *CloseConnectionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_connection_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_connection_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1126,7 +1398,7 @@ func (x *CloseConnectionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseConnectionsResponse.ProtoReflect.Descriptor instead.
 func (*CloseConnectionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{10}
+	return file_proto_admin_v1_connection_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CloseConnectionsResponse) GetClosed() uint64 {
@@ -1147,7 +1419,8 @@ var File_proto_admin_v1_connection_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_connection_proto_rawDesc = "" +
 	"\n" +
-	"\x1fproto/admin/v1/connection.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dproto/admin/v1/consumer.proto\x1a\x1aproto/admin/v1/value.proto\"\xbf\t\n" +
+	"\x1fproto/admin/v1/connection.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dproto/admin/v1/consumer.proto\x1a\x1aproto/admin/v1/value.proto\"\xa3\n" +
+	"\n" +
 	"\n" +
 	"Connection\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
@@ -1184,10 +1457,36 @@ const file_proto_admin_v1_connection_proto_rawDesc = "" +
 	"\n" +
 	"publishers\x18\x1c \x03(\v2%.brokerd.admin.v1.ConnectionPublisherR\n" +
 	"publishers\x12N\n" +
-	"\rsubscriptions\x18\x1d \x03(\v2(.brokerd.admin.v1.ConnectionSubscriptionR\rsubscriptions\x1a\\\n" +
+	"\rsubscriptions\x18\x1d \x03(\v2(.brokerd.admin.v1.ConnectionSubscriptionR\rsubscriptions\x12!\n" +
+	"\fcontainer_id\x18\x1e \x01(\tR\vcontainerId\x12?\n" +
+	"\bsessions\x18\x1f \x03(\v2#.brokerd.admin.v1.ConnectionSessionR\bsessions\x1a\\\n" +
 	"\x15ClientPropertiesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\"\xb1\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\"\x88\x03\n" +
+	"\x11ConnectionSession\x12\x18\n" +
+	"\achannel\x18\x01 \x01(\rR\achannel\x12\x1d\n" +
+	"\n" +
+	"handle_max\x18\x02 \x01(\rR\thandleMax\x12(\n" +
+	"\x10next_incoming_id\x18\x03 \x01(\rR\x0enextIncomingId\x12(\n" +
+	"\x10next_outgoing_id\x18\x04 \x01(\rR\x0enextOutgoingId\x12'\n" +
+	"\x0fincoming_window\x18\x05 \x01(\rR\x0eincomingWindow\x124\n" +
+	"\x16remote_incoming_window\x18\x06 \x01(\rR\x14remoteIncomingWindow\x124\n" +
+	"\x16remote_outgoing_window\x18\a \x01(\rR\x14remoteOutgoingWindow\x12\x1c\n" +
+	"\tunsettled\x18\b \x01(\x04R\tunsettled\x123\n" +
+	"\x05links\x18\t \x03(\v2\x1d.brokerd.admin.v1.SessionLinkR\x05links\"\xc7\x02\n" +
+	"\vSessionLink\x12\x16\n" +
+	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
+	"\boutgoing\x18\x03 \x01(\bR\boutgoing\x12\x18\n" +
+	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x14\n" +
+	"\x05queue\x18\x05 \x01(\tR\x05queue\x12\x1b\n" +
+	"\tsend_mode\x18\x06 \x01(\tR\bsendMode\x12\x18\n" +
+	"\afilters\x18\a \x03(\tR\afilters\x12(\n" +
+	"\x10max_message_size\x18\b \x01(\x04R\x0emaxMessageSize\x12%\n" +
+	"\x0edelivery_count\x18\t \x01(\rR\rdeliveryCount\x12\x16\n" +
+	"\x06credit\x18\n" +
+	" \x01(\rR\x06credit\x12 \n" +
+	"\vunconfirmed\x18\v \x01(\x04R\vunconfirmed\"\xb1\x01\n" +
 	"\x13ConnectionPublisher\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x1c\n" +
@@ -1287,54 +1586,58 @@ func file_proto_admin_v1_connection_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_connection_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_admin_v1_connection_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_proto_admin_v1_connection_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_proto_admin_v1_connection_proto_goTypes = []any{
 	(ConnectionState)(0),             // 0: brokerd.admin.v1.ConnectionState
 	(*Connection)(nil),               // 1: brokerd.admin.v1.Connection
-	(*ConnectionPublisher)(nil),      // 2: brokerd.admin.v1.ConnectionPublisher
-	(*ConnectionSubscription)(nil),   // 3: brokerd.admin.v1.ConnectionSubscription
-	(*ListConnectionsRequest)(nil),   // 4: brokerd.admin.v1.ListConnectionsRequest
-	(*ListConnectionsResponse)(nil),  // 5: brokerd.admin.v1.ListConnectionsResponse
-	(*GetConnectionRequest)(nil),     // 6: brokerd.admin.v1.GetConnectionRequest
-	(*GetConnectionResponse)(nil),    // 7: brokerd.admin.v1.GetConnectionResponse
-	(*CloseConnectionRequest)(nil),   // 8: brokerd.admin.v1.CloseConnectionRequest
-	(*CloseConnectionResponse)(nil),  // 9: brokerd.admin.v1.CloseConnectionResponse
-	(*CloseConnectionsRequest)(nil),  // 10: brokerd.admin.v1.CloseConnectionsRequest
-	(*CloseConnectionsResponse)(nil), // 11: brokerd.admin.v1.CloseConnectionsResponse
-	nil,                              // 12: brokerd.admin.v1.Connection.ClientPropertiesEntry
-	nil,                              // 13: brokerd.admin.v1.ConnectionSubscription.PropertiesEntry
-	(*timestamppb.Timestamp)(nil),    // 14: google.protobuf.Timestamp
-	(*MessageCounts)(nil),            // 15: brokerd.admin.v1.MessageCounts
-	(*MessageRates)(nil),             // 16: brokerd.admin.v1.MessageRates
-	(ConsumerActivity)(0),            // 17: brokerd.admin.v1.ConsumerActivity
-	(*Value)(nil),                    // 18: brokerd.admin.v1.Value
+	(*ConnectionSession)(nil),        // 2: brokerd.admin.v1.ConnectionSession
+	(*SessionLink)(nil),              // 3: brokerd.admin.v1.SessionLink
+	(*ConnectionPublisher)(nil),      // 4: brokerd.admin.v1.ConnectionPublisher
+	(*ConnectionSubscription)(nil),   // 5: brokerd.admin.v1.ConnectionSubscription
+	(*ListConnectionsRequest)(nil),   // 6: brokerd.admin.v1.ListConnectionsRequest
+	(*ListConnectionsResponse)(nil),  // 7: brokerd.admin.v1.ListConnectionsResponse
+	(*GetConnectionRequest)(nil),     // 8: brokerd.admin.v1.GetConnectionRequest
+	(*GetConnectionResponse)(nil),    // 9: brokerd.admin.v1.GetConnectionResponse
+	(*CloseConnectionRequest)(nil),   // 10: brokerd.admin.v1.CloseConnectionRequest
+	(*CloseConnectionResponse)(nil),  // 11: brokerd.admin.v1.CloseConnectionResponse
+	(*CloseConnectionsRequest)(nil),  // 12: brokerd.admin.v1.CloseConnectionsRequest
+	(*CloseConnectionsResponse)(nil), // 13: brokerd.admin.v1.CloseConnectionsResponse
+	nil,                              // 14: brokerd.admin.v1.Connection.ClientPropertiesEntry
+	nil,                              // 15: brokerd.admin.v1.ConnectionSubscription.PropertiesEntry
+	(*timestamppb.Timestamp)(nil),    // 16: google.protobuf.Timestamp
+	(*MessageCounts)(nil),            // 17: brokerd.admin.v1.MessageCounts
+	(*MessageRates)(nil),             // 18: brokerd.admin.v1.MessageRates
+	(ConsumerActivity)(0),            // 19: brokerd.admin.v1.ConsumerActivity
+	(*Value)(nil),                    // 20: brokerd.admin.v1.Value
 }
 var file_proto_admin_v1_connection_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.Connection.state:type_name -> brokerd.admin.v1.ConnectionState
-	14, // 1: brokerd.admin.v1.Connection.connected:type_name -> google.protobuf.Timestamp
-	12, // 2: brokerd.admin.v1.Connection.client_properties:type_name -> brokerd.admin.v1.Connection.ClientPropertiesEntry
-	15, // 3: brokerd.admin.v1.Connection.messages:type_name -> brokerd.admin.v1.MessageCounts
-	16, // 4: brokerd.admin.v1.Connection.rates:type_name -> brokerd.admin.v1.MessageRates
-	2,  // 5: brokerd.admin.v1.Connection.publishers:type_name -> brokerd.admin.v1.ConnectionPublisher
-	3,  // 6: brokerd.admin.v1.Connection.subscriptions:type_name -> brokerd.admin.v1.ConnectionSubscription
-	13, // 7: brokerd.admin.v1.ConnectionSubscription.properties:type_name -> brokerd.admin.v1.ConnectionSubscription.PropertiesEntry
-	17, // 8: brokerd.admin.v1.ConnectionSubscription.activity:type_name -> brokerd.admin.v1.ConsumerActivity
-	1,  // 9: brokerd.admin.v1.ListConnectionsResponse.connections:type_name -> brokerd.admin.v1.Connection
-	1,  // 10: brokerd.admin.v1.GetConnectionResponse.connection:type_name -> brokerd.admin.v1.Connection
-	18, // 11: brokerd.admin.v1.Connection.ClientPropertiesEntry.value:type_name -> brokerd.admin.v1.Value
-	4,  // 12: brokerd.admin.v1.ConnectionService.ListConnections:input_type -> brokerd.admin.v1.ListConnectionsRequest
-	6,  // 13: brokerd.admin.v1.ConnectionService.GetConnection:input_type -> brokerd.admin.v1.GetConnectionRequest
-	8,  // 14: brokerd.admin.v1.ConnectionService.CloseConnection:input_type -> brokerd.admin.v1.CloseConnectionRequest
-	10, // 15: brokerd.admin.v1.ConnectionService.CloseConnections:input_type -> brokerd.admin.v1.CloseConnectionsRequest
-	5,  // 16: brokerd.admin.v1.ConnectionService.ListConnections:output_type -> brokerd.admin.v1.ListConnectionsResponse
-	7,  // 17: brokerd.admin.v1.ConnectionService.GetConnection:output_type -> brokerd.admin.v1.GetConnectionResponse
-	9,  // 18: brokerd.admin.v1.ConnectionService.CloseConnection:output_type -> brokerd.admin.v1.CloseConnectionResponse
-	11, // 19: brokerd.admin.v1.ConnectionService.CloseConnections:output_type -> brokerd.admin.v1.CloseConnectionsResponse
-	16, // [16:20] is the sub-list for method output_type
-	12, // [12:16] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	16, // 1: brokerd.admin.v1.Connection.connected:type_name -> google.protobuf.Timestamp
+	14, // 2: brokerd.admin.v1.Connection.client_properties:type_name -> brokerd.admin.v1.Connection.ClientPropertiesEntry
+	17, // 3: brokerd.admin.v1.Connection.messages:type_name -> brokerd.admin.v1.MessageCounts
+	18, // 4: brokerd.admin.v1.Connection.rates:type_name -> brokerd.admin.v1.MessageRates
+	4,  // 5: brokerd.admin.v1.Connection.publishers:type_name -> brokerd.admin.v1.ConnectionPublisher
+	5,  // 6: brokerd.admin.v1.Connection.subscriptions:type_name -> brokerd.admin.v1.ConnectionSubscription
+	2,  // 7: brokerd.admin.v1.Connection.sessions:type_name -> brokerd.admin.v1.ConnectionSession
+	3,  // 8: brokerd.admin.v1.ConnectionSession.links:type_name -> brokerd.admin.v1.SessionLink
+	15, // 9: brokerd.admin.v1.ConnectionSubscription.properties:type_name -> brokerd.admin.v1.ConnectionSubscription.PropertiesEntry
+	19, // 10: brokerd.admin.v1.ConnectionSubscription.activity:type_name -> brokerd.admin.v1.ConsumerActivity
+	1,  // 11: brokerd.admin.v1.ListConnectionsResponse.connections:type_name -> brokerd.admin.v1.Connection
+	1,  // 12: brokerd.admin.v1.GetConnectionResponse.connection:type_name -> brokerd.admin.v1.Connection
+	20, // 13: brokerd.admin.v1.Connection.ClientPropertiesEntry.value:type_name -> brokerd.admin.v1.Value
+	6,  // 14: brokerd.admin.v1.ConnectionService.ListConnections:input_type -> brokerd.admin.v1.ListConnectionsRequest
+	8,  // 15: brokerd.admin.v1.ConnectionService.GetConnection:input_type -> brokerd.admin.v1.GetConnectionRequest
+	10, // 16: brokerd.admin.v1.ConnectionService.CloseConnection:input_type -> brokerd.admin.v1.CloseConnectionRequest
+	12, // 17: brokerd.admin.v1.ConnectionService.CloseConnections:input_type -> brokerd.admin.v1.CloseConnectionsRequest
+	7,  // 18: brokerd.admin.v1.ConnectionService.ListConnections:output_type -> brokerd.admin.v1.ListConnectionsResponse
+	9,  // 19: brokerd.admin.v1.ConnectionService.GetConnection:output_type -> brokerd.admin.v1.GetConnectionResponse
+	11, // 20: brokerd.admin.v1.ConnectionService.CloseConnection:output_type -> brokerd.admin.v1.CloseConnectionResponse
+	13, // 21: brokerd.admin.v1.ConnectionService.CloseConnections:output_type -> brokerd.admin.v1.CloseConnectionsResponse
+	18, // [18:22] is the sub-list for method output_type
+	14, // [14:18] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_connection_proto_init() }
@@ -1344,14 +1647,14 @@ func file_proto_admin_v1_connection_proto_init() {
 	}
 	file_proto_admin_v1_consumer_proto_init()
 	file_proto_admin_v1_value_proto_init()
-	file_proto_admin_v1_connection_proto_msgTypes[2].OneofWrappers = []any{}
+	file_proto_admin_v1_connection_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_connection_proto_rawDesc), len(file_proto_admin_v1_connection_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   13,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

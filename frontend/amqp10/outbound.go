@@ -1,0 +1,279 @@
+package amqp10
+
+import (
+	"bytes"
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/convert"
+	"github.com/brokerd/brokerd/amqp/filter"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wire10"
+	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/invariant"
+)
+
+// outbound is a link on which the server sends. It implements frontend.Gate.
+type outbound struct {
+	*link
+	settled  bool     // deliveries are settled when they are sent
+	consumes bool     // it has a consumer, whose tag is the link's name
+	browser  *browser // nil unless it copies the messages of a queue
+
+	// Only the session's owner uses these.
+	credited  bool     // listed in session.credited
+	responses [][]byte // of the management node; they wait for credit
+
+	// The outbox guards the rest.
+	count, credit uint32
+	reserved      int           // the part of credit that a queue is about to use
+	drain         bool          // as the client last said
+	draining      bool          // the client waits to hear that the credit is used up
+	flows         uint32        // counts the client's grants
+	nudge         chan struct{} // wakes the goroutine in pump; nil if there is none
+	// waiting counts its frames in the session's backlog. A flow or a detach must follow them.
+	waiting  int
+	flowDue  bool
+	farewell *wire10.Detach
+}
+
+// flow applies the link's part of a flow. The outbox is locked.
+func (o *outbound) flow(f *wire10.Flow) {
+	if f.Credit.Set {
+		o.credit = remaining(f.Credit.N, f.DeliveryCount.N, o.count)
+	}
+	o.drain, o.draining, o.flowDue, o.flows = f.Drain, f.Drain, o.flowDue || f.Echo, o.flows+1
+	o.answer()
+	o.markCredited()
+}
+
+func (o *outbound) markCredited() {
+	if !o.credited {
+		o.credited, o.s.credited = true, append(o.s.credited, o)
+	}
+}
+
+// answer sends the flow or the detach that is due, once no transfer can follow it. The outbox is
+// locked.
+func (o *outbound) answer() {
+	switch drained := o.draining && o.credit == 0; {
+	case o.waiting > 0:
+	case o.farewell != nil:
+		o.s.conn.sendLocked(o.s.id, o.farewell)
+		o.farewell = nil
+	case (o.flowDue || drained) && o.reserved == 0 && !o.closed:
+		o.flowDue, o.draining = false, o.draining && !drained
+		o.s.sendFlow(wire10.Flow{Handle: wire10.Some(o.handle), DeliveryCount: wire10.Some(o.count), Credit: wire10.Some(o.credit), Drain: o.drain})
+	}
+}
+
+// room returns how many of n messages may be sent now. The outbox is locked.
+func (o *outbound) room(n int) int {
+	if o.closed || o.failing {
+		return 0
+	}
+	w, granted := &o.s.window, min(int64(n), max(0, int64(o.credit)-int64(o.reserved)))
+	w.starved = w.starved || granted > int64(w.room)
+	return int(min(granted, int64(w.room)))
+}
+
+// Reserve implements frontend.Gate.
+func (o *outbound) Reserve(n int) int {
+	o.s.conn.Out.Lock()
+	defer o.s.conn.Out.UnlockForFlush()
+	n = o.room(n)
+	o.reserved += n
+	return n
+}
+
+// Unreserve implements frontend.Gate.
+func (o *outbound) Unreserve(n int) {
+	o.s.conn.Out.Lock()
+	defer o.s.conn.Out.UnlockAndWrite()
+	o.reserved = max(0, o.reserved-n)
+	o.answer()
+}
+
+// Credit implements frontend.Gate.
+func (o *outbound) Credit() int {
+	o.s.conn.Out.Lock()
+	defer o.s.conn.Out.UnlockForFlush()
+	return int(min(o.credit, math.MaxInt32))
+}
+
+// Started implements frontend.Sender.
+func (*session) Started(*frontend.Consumer) {}
+
+// Send implements frontend.Sender. Records that differ only in their bodies are converted once.
+func (s *session) Send(to *frontend.Consumer, firstTag uint64, p *queue.Piece) {
+	o, head := to.Gate.(*outbound), s.conn.head
+	d := convert.Delivery{Redelivered: p.Redelivered, Failures: p.Failures, FromStream: to.Stream != nil}
+	var r block.Record
+	var rest convert.Rest
+	var previous []byte // the last converted record without its body, if head can be reused
+	for i, records := uint64(0), p.Records; i < uint64(p.Count); i++ {
+		if previous != nil && bytes.HasPrefix(records, previous) {
+			n := len(previous) + len(rest.Body)
+			rest.Body, records = records[len(previous):n], records[n:]
+		} else {
+			n, err := block.Parse(records, p.Tail, &r)
+			if err != nil {
+				invariant.Broken("deliveries are not sent", err) // the queue has checked them
+				s.Fail(err)
+				break
+			}
+			d.Offset, previous = p.First+i, nil
+			if head, rest = convert.AppendDelivery(head[:0], &r, &d); rest.Opaque && !d.FromStream {
+				previous = records[:n-len(r.Body)]
+			}
+			records = records[min(n, len(records)):]
+		}
+		o.transmit(firstTag+i, head, rest, p.Buffer)
+	}
+	if p.Buffer.Done(); cap(head) <= keptScratch {
+		s.conn.head = head
+	}
+	o.reserved = max(0, o.reserved-p.Count)
+	o.answer()
+}
+
+// Cancelled implements frontend.Sender.
+func (s *session) Cancelled(c *frontend.Consumer) {
+	o := c.Gate.(*outbound)
+	s.later(func() { o.close(o.errLost(c.QueueID(), c.Failure()), true) })
+}
+
+// errLost explains why the link's queue serves it no longer. why may be nil.
+func (o *outbound) errLost(queueID uint64, why error) error {
+	if !o.s.conn.Access.Exists(queueID) {
+		return o.errDeleted()
+	}
+	return failure(detachForced, "queue '%s' in vhost '%s': %v", o.status.Queue, o.s.conn.VHost, cmp.Or(why, queue.ErrUnavailable))
+}
+
+// emit sends a message that no queue has delivered. It returns false if the client has no room.
+func (o *outbound) emit(head []byte, rest convert.Rest) bool {
+	return o.s.ch.Deliveries.Emit(func(tag uint64) bool {
+		if o.room(1) == 0 {
+			return false
+		}
+		o.transmit(tag, head, rest, nil)
+		o.answer()
+		return true
+	})
+}
+
+// wake acts on new credit or a reopened window.
+func (o *outbound) wake() {
+	if o.consumes {
+		o.s.ch.Deliveries.Wake(o.status.Name)
+	}
+	for len(o.responses) > 0 && o.emit(o.responses[0], convert.Rest{}) {
+		o.responses = slices.Delete(o.responses, 0, 1)
+	}
+	o.s.conn.Out.Lock()
+	defer o.s.conn.Out.UnlockAndWrite()
+	if o.nudge == nil && o.pumps() {
+		o.nudge = make(chan struct{}, 1)
+		go o.pump(o.nudge)
+		return
+	}
+	select {
+	case o.nudge <- struct{}{}:
+	default:
+	}
+}
+
+// pumps reports whether pump has work. The outbox is locked.
+func (o *outbound) pumps() bool {
+	return (o.draining || o.browser != nil) && o.credit > 0 && !o.closed && !o.failing
+}
+
+// pump asks its queue again after a pause, which doubles within these bounds.
+const minPause, maxPause = time.Millisecond, 250 * time.Millisecond
+
+// pump does what needs questions to the queue: it feeds a browser, and ends a drain when nothing is
+// left. It ends with the credit or the link.
+func (o *outbound) pump(nudge <-chan struct{}) {
+	c := o.s.conn
+	for pause := minPause; !c.Interrupted(); pause = min(2*pause, maxPause) {
+		c.Out.Lock()
+		flows, active := o.flows, o.pumps()
+		if !active {
+			o.nudge = nil
+		}
+		if c.Out.UnlockAndWrite(); !active {
+			return
+		}
+		more := o.pending()
+		c.Out.Lock()
+		// A later grant may follow a publish that the answer does not cover.
+		if !more && o.draining && o.flows == flows && o.reserved == 0 {
+			o.count, o.credit = o.count+o.credit, 0
+			o.answer()
+			o.s.later(o.wake) // a leader on another node must learn that the credit is gone
+		}
+		c.Out.UnlockAndWrite()
+		select {
+		case <-nudge:
+			pause = minPause
+		case <-time.After(pause):
+		case <-c.Ending():
+		}
+	}
+}
+
+// pending reports whether the source has more to send. A queue that stays without a leader has not.
+func (o *outbound) pending() bool {
+	if o.browser != nil {
+		return o.browse()
+	}
+	if !o.consumes {
+		return false
+	}
+	more, err := o.s.ch.Deliveries.Pending(o.status.Name)
+	return more && err == nil
+}
+
+// browser is a position among the ready messages of a queue. Only pump uses it.
+type browser struct {
+	handle  queue.Handle
+	from    queue.PeekFrom
+	selects *filter.Filter // nil for all
+}
+
+// browse sends copies while the client has room, and returns false at the end of the queue.
+func (o *outbound) browse() bool {
+	b, c := o.browser, o.s.conn
+	for c.Out.WaitForRoom(c.Ending()) {
+		c.Out.Lock()
+		limit := o.room(queue.MaxPeek)
+		if c.Out.UnlockAndWrite(); limit == 0 {
+			return true
+		}
+		if b.selects != nil {
+			limit = max(limit, queue.MaxPeek/10)
+		}
+		page, err := queue.Ask(b.handle, nil, queue.Query{Kind: queue.QueryBrowse, From: b.from, Limit: limit})
+		if err != nil {
+			o.fail(o.errLost(b.handle.ID(), err))
+			return true
+		}
+		for _, m := range page.Messages {
+			head, rest := convert.AppendDelivery(nil, &m.Record, &convert.Delivery{Redelivered: m.Redelivered, Failures: m.Failures})
+			var sections wire10.Message
+			selected := b.selects == nil || wire10.ParseMessage(slices.Concat(head, rest.Body, rest.Foot), &sections) == nil && b.selects.Match(&sections)
+			if selected && !o.emit(head, rest) {
+				return true
+			}
+			b.from.At = new(m.Offset + 1)
+		}
+		if !page.More {
+			return false
+		}
+	}
+	return true
+}

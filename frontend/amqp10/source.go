@@ -1,0 +1,185 @@
+package amqp10
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/brokerd/brokerd/amqp/convert"
+	"github.com/brokerd/brokerd/amqp/filter"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/amqp/wire10"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/frontend"
+)
+
+// The distribution modes of a source.
+const modeMove, modeCopy = "move", "copy"
+
+func (l *link) openOutbound(a, reply *wire10.Attach) error {
+	s, source := l.s, a.Source
+	o := &outbound{link: l, settled: a.SendMode != wire10.SendUnsettled}
+	l.status.MaxMessageSize, reply.SettleSecond = a.MaxMessageSize, a.SettleSecond
+	if source == nil {
+		return failure(notFound, "a receiving link needs a source: the server keeps none under the link's name")
+	}
+	f, err := parseFilters(source.Filter)
+	l.status.Filters = f.names
+	replies := source.Dynamic && source.Capabilities.Has("rabbitmq:volatile-queue")
+	switch mode := source.DistributionMode; {
+	case err != nil:
+		return err
+	case mode != "" && mode != modeMove && mode != modeCopy:
+		return failure(notImplemented, "distribution-mode '%.100s' is neither move nor copy", mode)
+	case (replies || source.Address == managementAddress) && (len(f.names) > 0 || mode == modeCopy):
+		return failure(notImplemented, "replies can be neither filtered nor browsed")
+	case replies:
+		name, stop := s.ch.Deliveries.OpenReplies(o)
+		source.Address, l.cleanup = convert.QueueAddress(name), append(l.cleanup, stop)
+	case source.Address != managementAddress:
+		if err := o.openQueue(a, &f); err != nil {
+			return err
+		}
+	}
+	source.DefaultOutcome = wire10.State{Code: wire10.CodeReleased}
+	source.Outcomes = wire10.Symbols("amqp:accepted:list", "amqp:rejected:list", "amqp:released:list", "amqp:modified:list")
+	l.out, l.status.Address = o, source.Address
+	return nil
+}
+
+// openQueue starts the link's consumer or browser.
+func (o *outbound) openQueue(a *wire10.Attach, f *filters) error {
+	c, source := o.s.conn, a.Source
+	from, err := o.resolve(source)
+	if err == nil && !from.queue {
+		err = o.subscribe(source, &from)
+	}
+	if err != nil {
+		return err
+	}
+	name := o.status.Queue
+	h, err := c.Access.QueueForRead(name)
+	if err != nil {
+		return err
+	}
+	sub := frontend.Subscription{Tag: a.Name, NoAck: a.SendMode == wire10.SendSettled, Silent: true, Gate: o}
+	if sub.Arguments, err = consumerArguments(a.Properties); err != nil {
+		return err
+	}
+	switch {
+	case a.Name == "":
+		return failure(invalidField, "a link needs a name")
+	case c.Access.IsStream(h.ID()):
+		if source.DistributionMode == modeMove {
+			return failure(notImplemented, "stream '%s' keeps its messages, so its distribution-mode is copy", name)
+		}
+		source.DistributionMode = modeCopy
+		err = f.read(name, c.VHost, &sub)
+	case len(f.arguments) > 0:
+		return failure(notImplemented, "queue '%s' is not a stream, so it has no offsets or filter values", name)
+	case source.DistributionMode == modeCopy && from.queue:
+		o.browser = &browser{handle: h, selects: f.selects}
+		return nil
+	case f.selects != nil:
+		return failure(notImplemented, "consumers of '%s' cannot filter: only a stream or a browser (distribution-mode copy) can", source.Address)
+	}
+	if err != nil {
+		return err
+	}
+	source.DistributionMode = cmp.Or(source.DistributionMode, modeMove)
+	o.settled, o.consumes = sub.NoAck, true
+	return o.s.ch.Deliveries.Consume(name, sub)
+}
+
+// subscribe gives the link a queue of its own that is bound to an exchange.
+func (o *outbound) subscribe(source *wire10.Terminus, from *address) (err error) {
+	switch {
+	case from.escaped || from.bySubject:
+		return failure(invalidField, "'%s' is no source: expected /queues/NAME, /exchange/NAME/KEY or /topic/KEY", source.Address)
+	case source.Capabilities.Has("shared"), source.Durable > 0 && source.ExpiryPolicy == "never":
+		return failure(notImplemented, "a subscription to an exchange ends with its link: bind a queue to keep or share it")
+	}
+	if o.status.Queue, err = o.temporaryQueue(); err != nil {
+		return err
+	}
+	source.Durable = 0
+	return o.s.conn.Access.BindQueue(cluster.BindingSpec{Source: string(from.exchange), Destination: o.status.Queue, RoutingKey: string(from.key)})
+}
+
+// consumerArguments returns the properties of a link that are arguments of basic.consume.
+func consumerArguments(properties wire10.Value) (wire.Table, error) {
+	t, ok := convert.ToTable(properties)
+	if !ok {
+		return nil, failure(invalidField, "the properties of the link are too large or too deep")
+	}
+	if v, ok := t.Get("rabbitmq:priority"); ok {
+		t = t.Set("x-priority", v)
+	}
+	return slices.DeleteFunc(t, func(f wire.Field) bool { return !strings.HasPrefix(f.Name, "x-") }), nil
+}
+
+// streamFilters maps RabbitMQ's filters to the arguments of basic.consume that mean the same.
+var streamFilters = map[string]string{
+	"rabbitmq:stream-offset-spec":      "x-stream-offset",
+	"rabbitmq:stream-filter":           "x-stream-filter",
+	"rabbitmq:stream-match-unfiltered": "x-stream-match-unfiltered",
+}
+
+// filters is the filter set of a source.
+type filters struct {
+	names      []string
+	arguments  wire.Table     // from streamFilters
+	since      *int64         // a time to start at, which a table cuts to seconds
+	expression []byte         // an encoded set of the other filters, or nil
+	selects    *filter.Filter // compiled from expression
+}
+
+func parseFilters(set wire10.Value) (f filters, err error) {
+	arguments, start := wire10.Begin(nil)
+	others, _ := wire10.Begin(nil)
+	for it := set.Items(); it.Len() > 0; {
+		key, v := it.Next(), it.Next()
+		descriptor, _ := v.Described()
+		switch name := cmp.Or(streamFilters[string(descriptor.Bytes())], streamFilters[string(key.Bytes())]); {
+		case v.Kind() == wire10.Null && descriptor.Kind() == wire10.Null: // no filter (section 3.5.8)
+			continue
+		case name == "":
+			others = wire10.AppendValue(wire10.AppendValue(others, key), v)
+		default:
+			if arguments = wire10.AppendValue(wire10.AppendSymbol(arguments, name), v); v.Kind() == wire10.Timestamp {
+				f.since = new(v.Int())
+			}
+		}
+		f.names = append(f.names, string(key.Bytes()))
+	}
+	var ok bool
+	if f.arguments, ok = convert.ToTable(wire10.Encoded(wire10.EndMap(arguments, start))); !ok {
+		return f, failure(invalidField, "the filters are too large or too deep")
+	}
+	if len(others) == start {
+		return f, nil
+	}
+	f.expression = wire10.EndMap(others, start)
+	if f.selects, err = filter.Compile(wire10.Encoded(f.expression)); err != nil {
+		return f, failure(invalidField, "%v", err)
+	}
+	return f, nil
+}
+
+// read makes sub a subscription to a stream.
+func (f *filters) read(name, vhost string, sub *frontend.Subscription) error {
+	sub.Arguments = append(sub.Arguments, f.arguments...)
+	args, err := cluster.CheckStreamArguments(name, vhost, sub.Tag, sub.Arguments)
+	if err != nil {
+		return err
+	}
+	r := args.Reading
+	if r.Name != "" && sub.NoAck {
+		return failure(invalidField, "the broker keeps the offset of a link only if the client settles its deliveries")
+	}
+	if f.since != nil {
+		r.From.Time = *f.since
+	}
+	r.Enveloped, r.Filter.Expression, sub.Reading = true, f.expression, r
+	return nil
+}

@@ -1,0 +1,169 @@
+package frontend
+
+import (
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wire"
+)
+
+// Gate is the credit of a consumer whose client grants each delivery, as on a link of AMQP 1.0.
+// Unlike a prefetch limit, it does not come back with a settlement. The protocol calls
+// Deliveries.Wake after every change. Queues call the methods with the outbox unlocked.
+type Gate interface {
+	// Reserve sets aside credit for up to n deliveries and returns their number. Sender.Send or
+	// Unreserve follows for each.
+	Reserve(n int) int
+	Unreserve(n int)
+	// Credit returns how many more deliveries the client has granted.
+	Credit() int
+}
+
+// QueueID returns the id of the consumer's queue.
+func (c *Consumer) QueueID() uint64 { return c.handle.ID() }
+
+// Pending reports whether the queue of a consumer has more messages for it. It returns after all
+// earlier deliveries have been reserved. Any goroutine may call it.
+func (d *Deliveries) Pending(tag string) (bool, error) {
+	d.mu.Lock()
+	c := d.consumers[tag]
+	d.mu.Unlock()
+	if c == nil {
+		return false, nil
+	}
+	h, attached := c.handle, &c.Consumer
+	if r, ok := h.(*streamReader); ok {
+		h, attached = r.Handle, &r.cursor
+	}
+	a, err := queue.Ask(h, attached, queue.Query{Kind: queue.QueryPending})
+	return a.More, err
+}
+
+// Withdraw is Cancel for the consumer behind a gate, and also requeues its unsettled deliveries.
+func (d *Deliveries) Withdraw(tag string, g Gate) {
+	d.Cancel(tag)
+	d.mu.Lock()
+	freed, rejected := 0, d.tally.Rejected
+	d.unacked.oldest(func(e *delivery, first uint64) bool {
+		if e.consumer != nil && e.consumer.Gate == g {
+			freed += d.settleRange(first, e.last(), queue.Abandon, false)
+		}
+		return true
+	})
+	d.tally.Rejected = rejected // these requeues are not the client's
+	wake := d.release(freed)
+	d.mu.Unlock()
+	d.push(false)
+	wakeAll(wake)
+}
+
+// Emit lets the protocol deliver a message of its own, which is not tracked. send is called like
+// Sender.Send, and reports whether it has used the tag. Any goroutine may call Emit.
+func (d *Deliveries) Emit(send func(tag uint64) bool) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.c.Out.Lock()
+	defer d.c.Out.UnlockAndWrite()
+	if d.c.Out.Stopped() || !send(d.nextTag) {
+		return false
+	}
+	d.nextTag++
+	return true
+}
+
+// SettleRange settles those tags from lo to hi that are outstanding, with the next Channel.Flush.
+// With tx, a publisher in ModeTx, they wait for its Commit, and its Close requeues them. A channel
+// can so have several transactions. It must not use SelectTx as well.
+func (d *Deliveries) SettleRange(lo, hi uint64, o queue.Outcome, tx *Publisher) {
+	d.mu.Lock()
+	freed := d.settleRange(lo, hi, o, tx != nil)
+	if tx != nil {
+		tx.acks, d.held = append(tx.acks, d.held...), d.held[:0]
+	}
+	wake := d.release(freed)
+	d.mu.Unlock()
+	wakeAll(wake)
+}
+
+// releaseAcks applies the settlements that SettleRange has left with p, or requeues the deliveries.
+func (p *Publisher) releaseAcks(commit bool) {
+	if len(p.acks) == 0 {
+		return
+	}
+	d, freed := p.ch.Deliveries, 0
+	d.mu.Lock()
+	for _, h := range p.acks {
+		if freed += h.count(); !commit {
+			h.outcome = queue.Abandon
+		}
+		d.add(h)
+	}
+	p.acks = nil
+	wake := d.release(freed)
+	d.mu.Unlock()
+	wakeAll(wake)
+}
+
+// Annotate attaches an encoded map of annotations to the outstanding deliveries from lo to hi,
+// except those of streams. It waits for their queues, and fails with 506 at their limits.
+func (d *Deliveries) Annotate(lo, hi uint64, annotations []byte) error {
+	var list []heldAck
+	d.mu.Lock()
+	d.unacked.settle(lo, hi, func(e *delivery, lo, hi uint64) {
+		list = append(list, heldAck{handle: e.handle, consumer: e.consumer, lo: lo, hi: hi, offset: e.offset + lo - e.first})
+	})
+	for _, h := range list {
+		d.unacked.unsettle(h.lo, h.hi)
+	}
+	d.mu.Unlock()
+	for _, h := range list {
+		if h.consumer.Stream != nil {
+			continue
+		}
+		a, err := queue.Ask(h.handle, nil, queue.Query{Kind: queue.QueryAnnotate, Range: h.offsets(), Annotations: annotations})
+		if err != nil { // a queue without a leader has lost its annotations anyway
+			d.c.Log.Warn("annotations of returned messages are dropped", "queue", h.consumer.queue, "cause", err)
+			break
+		}
+		if a.Full {
+			return wire.Errorf(wire.ResourceError, "queue '%s' keeps %d bytes of added annotations for a message and %d in all",
+				h.consumer.queue, queue.MaxAnnotations, queue.MaxQueueAnnotations)
+		}
+	}
+	return nil
+}
+
+// OpenReplies starts a consumer of direct replies and returns the name under which it is reached. A
+// channel may have several. Replies for which g has no credit are dropped. None follows stop.
+func (d *Deliveries) OpenReplies(g Gate) (name string, stop func()) {
+	r := d.newReplyConsumer()
+	r.consumer.Gate = g
+	d.c.srv.replies.add(r)
+	return r.name, func() {
+		d.c.srv.replies.remove(r)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		r.consumer.Gate = nil
+	}
+}
+
+// Alarmed reports whether publishers must pause; see Conn.Paced.
+func (c *Conn) Alarmed() bool { return c.srv.alarm.Load() != nil }
+
+// AfterAlarm shows the connection as blocked until the alarm is over, and then makes the reader
+// call f. Any goroutine may call it while the connection is served. Client.Release must call End.
+func (c *Conn) AfterAlarm(f func()) {
+	c.srv.running.Go(func() {
+		if alarm := c.srv.alarm.Load(); alarm != nil {
+			c.Log.Info("publishing connection blocked", "reason", alarm.reason)
+			c.blocked.Store(true)
+			select {
+			case <-alarm.cleared:
+			case <-c.interrupt:
+			}
+			c.blocked.Store(false)
+		}
+		c.RunOnReader(f, true)
+	})
+}
+
+// StopForAlarm makes the reader of a Paced connection wait for the end of the alarm after all.
+func (c *Conn) StopForAlarm() { c.blockDue.Store(true) }
