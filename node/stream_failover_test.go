@@ -118,6 +118,9 @@ func TestChangeOneStream(t *testing.T) {
 	q := newSharedStream(t)
 	ch, group, large := q.channel(t, 2), q.group, strings.Repeat("large", 1<<20)
 	ch.send("", "q", nil, large)
+	testwait.Until(t, "the segments to count as store", func() bool {
+		return host{q.nodes[1]}.Usage().Store >= q.nodes[1].store.Stats().Disk+int64(len(large))
+	})
 	ch.send("", "shares", nil, "trimmed", "kept")
 	q.call(2, "shares", stream.Request{Op: stream.OpTrim, From: queue.Position{Kind: queue.AtOffset, Offset: 1}})
 	all := stream.Request{Op: stream.OpRead, From: queue.Position{Kind: queue.AtFirst}}

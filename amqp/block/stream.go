@@ -80,6 +80,8 @@ type DamageError struct {
 	File        string
 	// Repairable is true if the stream has other members, so that a later read may succeed.
 	Repairable bool
+	// Everywhere is true if a read has asked all members, and none has the offsets.
+	Everywhere bool
 }
 
 func (e *DamageError) Error() string {

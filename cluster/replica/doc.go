@@ -49,7 +49,7 @@
 // the rest as gaps, and follows the log at once. Damaged ranges become gaps too. A member fills its
 // gaps from any other member, and reads from them meanwhile. Every committed block thus stays on
 // the majority that stored it, provided that the owner gives no vote to a new member with a
-// [Group.Fault].
+// [Group.Fault]. A member is removed only when a majority of those that stay has no gaps.
 //
 // # Damage
 //

@@ -35,9 +35,11 @@ type Options struct {
 	// Members are the initial members of a new group, including this one. An existing log overrides
 	// them.
 	Members []raft.Server
-	// Alone makes this member the only one, to recover from the permanent loss of a majority. It
-	// must have the most up-to-date log of the survivors.
-	Alone bool
+	// Alone makes this member the only voter, to recover from the permanent loss of a majority. It
+	// must have the most up-to-date log of the survivors. Sources then stay members without a vote,
+	// because they may have the only copy of what this member lacks of its streams.
+	Alone   bool
+	Sources []string
 	// Transport carries Raft's messages of this group alone. The group closes it.
 	Transport raft.Transport
 	// Journal holds the group's log, and Snapshots its snapshot files.
@@ -170,7 +172,7 @@ func Open(o Options) (*Group, error) {
 	g.background.Go(func() {
 		fenced := g.fence.Raised()
 		g.fence.Run(g.raft, g.stop)
-		if m := g.Members(); len(m) == 1 && m[0] == (Member{o.Node, true}) {
+		if m := g.Members(); (len(m) == 1 || o.Alone) && slices.Contains(m, Member{o.Node, true}) {
 			g.Stand() // the only voter need not wait for the election timeout
 		}
 		g.scrub(fenced || o.ScrubInterval > 0)

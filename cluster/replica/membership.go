@@ -45,7 +45,7 @@ const changeTimeout = 10 * time.Second
 // Change moves the membership as close to want as is possible now, and reports whether it is
 // reached. Only the leader may call it. It adds members before it removes any. It promotes the new
 // members for which caughtUp is true back to back, because an even number of voters in between
-// cannot survive an even split.
+// cannot survive an even split. caughtUp must be false for a member with a Fault.
 func (g *Group) Change(want []string, caughtUp func(node string) bool) (done bool, err error) {
 	for changed := true; changed; {
 		if done, changed, err = g.changeOne(want, caughtUp); err != nil {
@@ -95,9 +95,24 @@ func (g *Group) changeOne(want []string, caughtUp func(node string) bool) (done,
 		if g.Fault() != nil || len(have) == 2 && !g.scrubber.recentlyVerified() {
 			return false, false, nil
 		}
+		if g.opts.Streams && !g.wholeMajority(want, caughtUp) {
+			return false, false, nil
+		}
 		return step("removing "+string(s.ID), g.raft.RemoveServer(s.ID, f.Index(), changeTimeout))
 	}
 	return true, false, nil
+}
+
+// wholeMajority reports whether most of nodes have a full copy, given that this leader has one. Raft
+// does not ensure that for streams: a member acknowledges a new configuration while it has gaps.
+func (g *Group) wholeMajority(nodes []string, caughtUp func(node string) bool) bool {
+	whole := 0
+	for _, node := range nodes {
+		if node == g.opts.Node || caughtUp(node) {
+			whole++
+		}
+	}
+	return whole > len(nodes)/2
 }
 
 // Leader returns the member that leads the group as far as this node knows, "" for none.

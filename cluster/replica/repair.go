@@ -58,12 +58,15 @@ func (g *Group) restore() (*snapshots, *state, error) {
 			return nil, nil, err
 		}
 	}
-	snapshots, state, err := openSnapshots(o.Snapshots, o.ID, o.KeepLog)
-	if err == nil {
-		first, _ := g.log.FirstIndex()
-		saved, _ := g.log.GetUint64(keySnapshot)
-		if first > state.index+1 || saved > state.index {
-			err = fmt.Errorf("%w: the log begins with entry %d", errBadSnapshot, max(first, saved+1))
+	snapshots, state, err := g.readSnapshot()
+	if errors.Is(err, errBadSnapshot) && o.Streams {
+		switch failure := newSnapshots(o.Snapshots, o.ID, o.KeepLog).useSpare(); {
+		case failure == nil:
+			o.Logger.Error("the snapshot of a group of streams is damaged, and its spare is used", "group", o.ID, "error", err)
+			o.OnDamage()
+			snapshots, state, err = g.readSnapshot()
+		case !errors.Is(failure, errBadSnapshot): // a full disk is no reason to discard the segments
+			return nil, nil, failure
 		}
 	}
 	if !errors.Is(err, errBadSnapshot) || len(o.Peers()) < 2 {
@@ -78,6 +81,20 @@ func (g *Group) restore() (*snapshots, *state, error) {
 		return nil, nil, err
 	}
 	return openSnapshots(o.Snapshots, o.ID, o.KeepLog)
+}
+
+// readSnapshot is openSnapshots, and checks that the log continues the snapshot.
+func (g *Group) readSnapshot() (*snapshots, *state, error) {
+	o := &g.opts
+	snapshots, state, err := openSnapshots(o.Snapshots, o.ID, o.KeepLog)
+	if err == nil {
+		first, _ := g.log.FirstIndex()
+		saved, _ := g.log.GetUint64(keySnapshot)
+		if first > state.index+1 || saved > state.index {
+			err = fmt.Errorf("%w: the log begins with entry %d", errBadSnapshot, max(first, saved+1))
+		}
+	}
+	return snapshots, state, err
 }
 
 // clear deletes the entries and the snapshot of a fenced member. Its term and vote stay.

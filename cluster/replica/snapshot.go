@@ -51,10 +51,38 @@ const (
 	idReceived = "received"
 )
 
-// openSnapshots returns the last state that was saved, an empty one if there is none.
-func openSnapshots(disk journal.Disk, group uint64, keep int64) (*snapshots, *state, error) {
+func newSnapshots(disk journal.Disk, group uint64, keep int64) *snapshots {
 	s := &snapshots{disk: disk, prefix: fmt.Sprintf("%d-", group), keep: keep}
 	s.kept.Store(keep)
+	return s
+}
+
+func (s *snapshots) nameOf(st *state) string { return fmt.Sprintf("%s%020d", s.prefix, st.index) }
+
+// spare returns the name of the second file in which a group of streams saves its snapshot. The
+// file is small, and the segments are useless without it.
+func (s *snapshots) spare() string { return s.prefix + "spare" }
+
+// useSpare writes the snapshot file again from the spare.
+func (s *snapshots) useSpare() error {
+	st, err := s.read(s.spare())
+	if err != nil {
+		return err
+	}
+	return s.write(s.nameOf(st), encodeState(st))
+}
+
+func (s *snapshots) write(name string, b []byte) error {
+	f, err := s.disk.Create(name, b, int64(len(b)))
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
+// openSnapshots returns the last state that was saved, an empty one if there is none.
+func openSnapshots(disk journal.Disk, group uint64, keep int64) (*snapshots, *state, error) {
+	s := newSnapshots(disk, group, keep)
 	names, err := disk.List()
 	if err != nil {
 		return nil, nil, err
@@ -73,7 +101,7 @@ func openSnapshots(disk journal.Disk, group uint64, keep int64) (*snapshots, *st
 			return nil, nil, err
 		}
 	}
-	state, err := s.read()
+	state, err := s.read(s.name)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -81,9 +109,9 @@ func openSnapshots(disk journal.Disk, group uint64, keep int64) (*snapshots, *st
 	return s, state, nil
 }
 
-// read decodes the current file. The error wraps errBadSnapshot if it is missing or damaged.
-func (s *snapshots) read() (st *state, err error) {
-	f, err := s.disk.Open(s.name)
+// read decodes a file. The error wraps errBadSnapshot if it is missing or damaged.
+func (s *snapshots) read(name string) (st *state, err error) {
+	f, err := s.disk.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: %w", errBadSnapshot, err)
 	}
@@ -100,7 +128,7 @@ func (s *snapshots) read() (st *state, err error) {
 		st, err = decodeState(b)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", errBadSnapshot, s.name, err)
+		return nil, fmt.Errorf("%w: %s: %w", errBadSnapshot, name, err)
 	}
 	return st, nil
 }
@@ -132,14 +160,21 @@ func (s *snapshots) setLast(st *state) {
 // even when the log is empty.
 var keySnapshot = []byte("Snapshot")
 
-// load reads the file of the last snapshot. It returns nil if none was saved.
+// load reads the last snapshot, and repairs its spare. It returns nil if none was saved.
 func (s *snapshots) load() (*state, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.name == "" {
 		return nil, nil
 	}
-	return s.read()
+	st, err := s.read(s.name)
+	if err == nil && s.member.streams != nil {
+		if _, err = s.read(s.spare()); errors.Is(err, errBadSnapshot) {
+			s.member.logger.Error("the spare snapshot of a group of streams is damaged, and is written again", "error", err)
+			err = s.write(s.spare(), encodeState(st))
+		}
+	}
+	return st, err
 }
 
 // errOlder means that a newer snapshot was saved in the meantime.
@@ -153,12 +188,13 @@ func (s *snapshots) save(st *state) error {
 		return errOlder
 	}
 	b := encodeState(st)
-	name := fmt.Sprintf("%s%020d", s.prefix, st.index)
-	f, err := s.disk.Create(name, b, int64(len(b)))
-	if err != nil {
-		return err
+	if s.member.streams != nil { // first, so that the spare is never the older file
+		if err := s.write(s.spare(), b); err != nil {
+			return err
+		}
 	}
-	if err := f.Close(); err != nil {
+	name := s.nameOf(st)
+	if err := s.write(name, b); err != nil {
 		return err
 	}
 	if err := s.member.log.SetUint64(keySnapshot, st.index); err != nil {

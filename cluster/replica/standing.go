@@ -54,3 +54,16 @@ func (g *Group) Standing() Standing {
 	}
 	return s
 }
+
+// SegmentBytes returns the size of the blocks in this member's segments.
+func (g *Group) SegmentBytes() (n int64) {
+	if !g.opts.Streams {
+		return 0
+	}
+	g.member.mu.RLock()
+	defer g.member.mu.RUnlock()
+	for st := range g.member.state.streams {
+		n += st.flushed().Bytes() - st.missing()
+	}
+	return n
+}

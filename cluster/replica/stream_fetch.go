@@ -26,20 +26,27 @@ type request struct {
 // maxFetch bounds request.limit.
 const maxFetch = 1 << 20
 
-var errNotHere = errors.New("no other member that answers has these offsets")
+var errUnanswered = errors.New("a member has not said whether it has these offsets")
 
-// fetch returns verified frames from another member, which lie within r.gap. The error is a
-// *segment.Damage if the members that know the block lack it too.
+// fetch returns verified frames from another member, which lie within r.gap. The error wraps a
+// *segment.Damage if the members that know the block lack it too, and errUnanswered unless all know
+// it.
 func (s *streamStore) fetch(r request) (segment.Frames, error) {
 	var e encoder
 	e.numbers(r.id.Queue, r.id.Serial)
 	e.extent(r.gap)
 	e.numbers(uint64(r.target.Key), r.target.Value, uint64(r.limit))
+	sources := s.sources()
+	if len(sources) == 0 {
+		return segment.Frames{}, &segment.Damage{Range: r.gap}
+	}
 	var shortest *segment.Damage
-	for _, node := range s.sources() {
+	var unanswered error
+	for _, node := range sources {
 		d := decoder{buf: s.ask(node, e.buf)}
 		got := d.extent()
 		if d.err != nil || got.From.Position >= r.gap.To.Position || got.To.Position <= r.gap.From.Position {
+			unanswered = errUnanswered
 			continue
 		}
 		data := d.buf[d.pos:]
@@ -52,9 +59,9 @@ func (s *streamStore) fetch(r request) (segment.Frames, error) {
 		}
 	}
 	if shortest != nil {
-		return segment.Frames{}, shortest
+		return segment.Frames{}, errors.Join(shortest, unanswered)
 	}
-	return segment.Frames{}, errNotHere
+	return segment.Frames{}, unanswered
 }
 
 // sources returns the other members. The one that answered last, or else the leader, comes first.

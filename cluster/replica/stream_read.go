@@ -80,7 +80,12 @@ func (s *streamStore) read(queue uint64, t segment.Target, limit int64) (segment
 	f, st, err := s.readLocal(queue, t, limit)
 	if d, ok := errors.AsType[*segment.Damage](err); ok {
 		if f, err = s.fetch(request{st.id, d.Range, t, limit}); err != nil {
-			damage := s.damageError(st.id, d.Range, s.g.hasOthers())
+			everywhere := !errors.Is(err, errUnanswered)
+			if others, ok := errors.AsType[*segment.Damage](err); ok && others.To.Position < d.To.Position {
+				d.To = others.To
+			}
+			damage := s.damageError(st.id, d.Range, !everywhere || s.g.hasOthers())
+			damage.Everywhere = everywhere
 			damage.File = filepath.Base(damage.File) // clients see this error
 			return f, st, damage
 		}

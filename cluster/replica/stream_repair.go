@@ -110,8 +110,8 @@ func (s *streamStore) fault() error {
 	if l == nil {
 		return nil
 	}
-	if others := s.g.hasOthers(); l.example.damaged || !others {
-		return s.damageError(l.id, l.example.Range, others)
+	if l.example.damaged || !s.g.hasOthers() {
+		return s.damageError(l.id, l.example.Range, len(s.sources()) > 0)
 	}
 	return fmt.Errorf("%w: %d bytes of streams are left to copy", raftfence.ErrCatchingUp, l.bytes)
 }
@@ -146,9 +146,7 @@ func (s *streamStore) repair() {
 			s.unfilled.set(err)
 			left := int64(0)
 			for _, st := range s.views(hasGaps) {
-				for _, g := range st.gaps {
-					left += g.Bytes()
-				}
+				left += st.missing()
 			}
 			if (filled || left != saved || left == 0) && s.saveGaps() == nil {
 				saved = left

@@ -111,6 +111,14 @@ func (st *streamState) flushed() segment.Range {
 	return segment.Range{From: st.From, To: st.tail[0].From}
 }
 
+// missing returns the bytes in the gaps.
+func (st *streamState) missing() (n int64) {
+	for _, g := range st.gaps {
+		n += g.Bytes()
+	}
+	return n
+}
+
 // within returns the parts of gaps that lie in r.
 func within(gaps []gap, r segment.Range) (list []gap) {
 	for _, g := range gaps {

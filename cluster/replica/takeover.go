@@ -8,7 +8,7 @@ import (
 	"github.com/brokerd/brokerd/internal/raftfence"
 )
 
-// takeOver makes this member the only one of its group, and keeps all its entries, committed or
+// takeOver makes this member the only voter of its group, and keeps all its entries, committed or
 // not.
 //
 // It appends a configuration entry in a new term, as a leader would that had removed all others. No
@@ -38,6 +38,9 @@ func (g *Group) takeOver() error {
 		return err
 	}
 	sole := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(g.opts.Node), Address: raft.ServerAddress(g.opts.Node)}}}
+	for _, node := range g.opts.Sources {
+		sole.Servers = append(sole.Servers, raft.Server{Suffrage: raft.Nonvoter, ID: raft.ServerID(node), Address: raft.ServerAddress(node)})
+	}
 	err = g.log.StoreLog(&raft.Log{Index: max(last, g.member.state.index) + 1, Term: term + 1, Type: raft.LogConfiguration,
 		Data: raft.EncodeConfiguration(sole)})
 	if err != nil {

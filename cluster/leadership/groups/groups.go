@@ -125,8 +125,9 @@ type group struct {
 	applied   uint64
 	appliedBy map[string]uint64
 	lags      lags // valid while this node leads
-	// alone makes the member the only voter when it is next opened; see Recover.
-	alone atomic.Bool
+	// alone, if set, makes the member the only voter when it is next opened, and holds
+	// replica.Options.Sources; see Recover.
+	alone atomic.Pointer[[]string]
 }
 
 // of returns the entry for a group, creating it if needed. mu is held.

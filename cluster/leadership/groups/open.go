@@ -125,8 +125,14 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 			members = append(members, raft.Server{ID: raft.ServerID(m), Address: raft.ServerAddress(m)})
 		}
 	}
+	var sources []string
+	alone := p.alone.Load()
+	if alone != nil {
+		sources = *alone
+	}
 	member, err := replica.Open(replica.Options{
-		ID: p.id, Node: g.node, Members: members, Alone: p.alone.Load(), Transport: g.transport(p.id), Journal: g.journal, Snapshots: g.disk,
+		ID: p.id, Node: g.node, Members: members, Alone: alone != nil, Sources: sources,
+		Transport: g.transport(p.id), Journal: g.journal, Snapshots: g.disk,
 		Store: nodeStore{g.opts.Store, p.id}, Stored: g.storedOf(p.id),
 		Timeout: g.opts.Cluster.ElectionTimeout(), Streams: def.Streams,
 		Peers: func() []string { return g.peers(p.id) }, RecoveryWait: g.opts.RecoveryWait, ScrubInterval: g.opts.ScrubInterval,
@@ -141,7 +147,7 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 		Logger: g.opts.Logger,
 	})
 	if err == nil {
-		p.alone.Store(false)
+		p.alone.Store(nil)
 	}
 	if err == nil && members != nil && member.Standing().Last <= 1 { // it has never had a leader
 		g.opts.Tasks.Spawn(func() { g.electFirstLeader(member, def) })

@@ -56,6 +56,12 @@ func (g *Groups) Recover(ctx context.Context, id uint64) error {
 	}
 	p.member = nil // p.opened stays set, so Follow does not reopen it
 	g.mu.Unlock()
+	var sources []string
+	for _, m := range member.Members() {
+		if def.Streams && m.Node != g.node && s.Node(m.Node) != nil {
+			sources = append(sources, m.Node)
+		}
+	}
 	if err := member.Close(); err != nil {
 		g.opts.Logger.Warn("a group of replicated queues did not end in order", "group", id, "error", err)
 	}
@@ -64,7 +70,7 @@ func (g *Groups) Recover(ctx context.Context, id uint64) error {
 	for _, node := range g.opts.Cluster.Reached() {
 		g.opts.Cluster.Notify(node, &peerv1.Notice{Leads: &peerv1.Leads{Group: id, Anew: true}})
 	}
-	p.alone.Store(true)
+	p.alone.Store(&sources)
 	g.open(p, def)
 	if err := g.awaitLeader(ctx, id, g.node, recoverTime); err != nil {
 		return fmt.Errorf("this node goes on alone, and does not lead yet: %w", err)

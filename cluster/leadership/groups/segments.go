@@ -20,6 +20,16 @@ func (g *Groups) segments(id uint64) segment.Dir {
 	return segment.Dir(filepath.Join(g.opts.Dir, streamsDir, strconv.FormatUint(id, 10)))
 }
 
+// SegmentBytes returns the size of this node's copies of streams.
+func (g *Groups) SegmentBytes() (n int64) {
+	for _, p := range g.own() {
+		if member := g.member(p.id); member != nil {
+			n += member.SegmentBytes()
+		}
+	}
+	return n
+}
+
 // deleteStraySegments deletes the segments of groups for which this node has neither a log nor a
 // membership. opening is held.
 func (g *Groups) deleteStraySegments(s *meta.State) {

@@ -491,7 +491,7 @@ type NodeUsage struct {
 	DiskFreeBytes uint64 `protobuf:"varint,4,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
 	// Free bytes on disk below which publishers are blocked.
 	DiskMinFreeBytes uint64 `protobuf:"varint,5,opt,name=disk_min_free_bytes,json=diskMinFreeBytes,proto3" json:"disk_min_free_bytes,omitempty"`
-	// Bytes that the message store takes on disk.
+	// Bytes that the message store and the segments of streams take on disk.
 	StoreBytes uint64 `protobuf:"varint,6,opt,name=store_bytes,json=storeBytes,proto3" json:"store_bytes,omitempty"`
 	// Open file descriptors; 0 where it cannot be known.
 	FdsUsed uint64 `protobuf:"varint,7,opt,name=fds_used,json=fdsUsed,proto3" json:"fds_used,omitempty"`
