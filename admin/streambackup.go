@@ -47,7 +47,7 @@ func (a *api) saveStream(ctx context.Context, q *meta.Queue, r *adminv1.SaveQueu
 		return err
 	}
 	out := blockWriter{send: func(b []byte) error { return send(&adminv1.SaveQueueResponse{Blocks: b}) }}
-	if err := s.saveBlocks(&out, from, saved); err != nil {
+	if err := s.saveBlocks(&out, from, end); err != nil {
 		return err
 	}
 	var present backup.Present
@@ -57,12 +57,21 @@ func (a *api) saveStream(ctx context.Context, q *meta.Queue, r *adminv1.SaveQueu
 	return send(&adminv1.SaveQueueResponse{Present: present.Data, End: end})
 }
 
-// saveBlocks writes the records from an offset to saved.NextOffset. If retention overtakes it, it
-// advances saved.FirstOffset, which discards the blocks before the gap.
-func (s *openedStream) saveBlocks(out *blockWriter, from uint64, saved *adminv1.SavedStream) error {
+// saveBlocks writes the records from an offset to the stream's NextOffset. A restored stream can
+// have no gap. So if retention overtakes the backup, or no member can read some offsets, saveBlocks
+// advances FirstOffset, which discards the blocks before.
+func (s *openedStream) saveBlocks(out *blockWriter, from uint64, end *adminv1.SavedQueue) error {
+	saved := end.GetStream()
 	for from < saved.NextOffset {
 		r, err := s.call(stream.Request{Op: stream.OpRead, From: atOffset(from), Packed: true})
-		if err != nil {
+		switch d := r.Damage; {
+		case d != nil && d.Everywhere && d.Next > from:
+			from = min(d.Next, saved.NextOffset)
+			end.Lost, saved.FirstOffset = end.Lost+from-saved.FirstOffset, from
+			continue
+		case d != nil: // the client tries again
+			return status.Errorf(codes.Unavailable, "%v, and a member that may have them does not answer", d)
+		case err != nil:
 			return err
 		}
 		if r.Offset <= from {

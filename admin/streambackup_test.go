@@ -40,7 +40,7 @@ func TestSavingAStreamThatChanges(t *testing.T) {
 	} {
 		var out bytes.Buffer
 		s, saved := openedStream{leader: &leader, def: &meta.Queue{}}, &adminv1.SavedStream{NextOffset: 10}
-		err := s.saveBlocks(&blockWriter{send: func(b []byte) error { out.Write(b); return nil }}, 0, saved)
+		err := s.saveBlocks(&blockWriter{send: func(b []byte) error { out.Write(b); return nil }}, 0, &adminv1.SavedQueue{Stream: saved})
 		got := fmt.Sprintf("from %d:", saved.GetFirstOffset())
 		for blocks := backup.NewBlocks(&out); err == nil; {
 			var h block.Header
@@ -51,6 +51,22 @@ func TestSavingAStreamThatChanges(t *testing.T) {
 		if got != want || !errors.Is(err, io.EOF) {
 			t.Errorf("got %q, %v; want %q", got, err, want)
 		}
+	}
+}
+
+// damagedLeader cannot read, and does not know whether another member can.
+type damagedLeader struct{}
+
+func (damagedLeader) Call(stream.Request) (stream.Response, error) {
+	return stream.Response{Damage: &block.DamageError{Next: 5, Repairable: true}}, stream.Refusal("damaged")
+}
+
+func TestStreamBackupWaitsForRepair(t *testing.T) {
+	t.Parallel()
+	s := openedStream{leader: damagedLeader{}, def: &meta.Queue{}}
+	end := &adminv1.SavedQueue{Stream: &adminv1.SavedStream{NextOffset: 10}}
+	if err := s.saveBlocks(nil, 0, end); status.Code(err) != codes.Unavailable || end.GetLost() > 0 {
+		t.Errorf("got %v with %d lost, want an error that the client retries", err, end.GetLost())
 	}
 }
 

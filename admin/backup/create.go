@@ -286,6 +286,10 @@ func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue) (*Queue, er
 	out.Present, out.Held, out.Next, out.Epoch = answers.present, answers.held, end.GetNext(), end.GetEpoch()
 	if out.Stream = end.GetStream(); out.Stream != nil {
 		c.info.Format = formatStreams
+		if out.Lost > 0 && c.opts.Warn != nil {
+			c.opts.Warn(fmt.Sprintf("stream '%s' in vhost '%s' is damaged: the backup has none of its messages before offset %d",
+				out.Name, out.VHost, out.Stream.GetFirstOffset()))
+		}
 	}
 	if end.GetPartial() {
 		return out, c.reuse(out, before)

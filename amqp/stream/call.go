@@ -24,6 +24,7 @@ func (s *Stream) Call(r Request) (Response, error) {
 	}
 	defer s.working.Done()
 	a, err := s.serve(r)
+	a.Damage, _ = errors.AsType[*block.DamageError](err)
 	err = s.locked(func() error {
 		a.Stats = s.stats()
 		if _, refused := errors.AsType[Refusal](err); err != nil && !refused {

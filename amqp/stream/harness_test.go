@@ -31,6 +31,7 @@ type memoryLog struct {
 	states  map[uint64]block.State
 	reads   int
 	onRead  func() error
+	seekErr error // of the seeks by time and size
 }
 
 func (l *memoryLog) with(fn func()) {
@@ -143,14 +144,14 @@ func (l *memoryLog) ReadStream(_, from uint64, _ int, list []block.StreamBlock) 
 	return list, buffer, nil
 }
 
-func (l *memoryLog) seek(found func(rest []block.StreamBlock) bool) (p block.StreamPlace, _ error) {
+func (l *memoryLog) seek(found func(rest []block.StreamBlock) bool) (p block.StreamPlace, err error) {
 	l.with(func() {
-		p.Offset = l.bounds.Next
+		p.Offset, err = l.bounds.Next, l.seekErr
 		for i := len(l.blocks) - 1; i >= 0 && found(l.blocks[i:]); i-- {
 			p.Offset = max(l.blocks[i].First, l.bounds.First)
 		}
 	})
-	return p, nil
+	return p, err
 }
 
 func (l *memoryLog) SeekOffset(_, offset uint64) (block.StreamPlace, error) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/internal/invariant"
 )
@@ -78,6 +79,8 @@ type Response struct {
 	Runs                []Run
 	Offsets, Publishers []Named // by name
 	Readers             []Reader
+	// Damage comes with the Refusal of a request that has met unreadable offsets.
+	Damage *block.DamageError
 }
 
 // Stats describes the committed messages of a stream, those with offsets in [First, Next).

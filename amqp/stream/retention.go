@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"errors"
 	"math"
 	"time"
 
@@ -102,9 +103,14 @@ func (s *Stream) retain() {
 	s.planRetention()
 }
 
-// oldest returns the first offset that is not too old.
+// oldest returns the first offset that is not too old. If that lies in a damaged range, it returns
+// the start of the range, so that later offsets can still be read and the range can be trimmed.
 func (s *Stream) oldest(b block.StreamBounds) (uint64, error) {
-	return s.locate(queue.Position{Kind: queue.AtTime, Time: s.horizon()}, b)
+	first, err := s.locate(queue.Position{Kind: queue.AtTime, Time: s.horizon()}, b)
+	if d, ok := errors.AsType[*block.DamageError](err); ok {
+		return max(d.First, b.First), nil
+	}
+	return first, err
 }
 
 // trim removes the messages before first, and returns their number.

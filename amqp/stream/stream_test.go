@@ -303,6 +303,19 @@ func TestDamageIsNeverSkipped(t *testing.T) {
 	})
 }
 
+func TestDamageAtTheAgeLimit(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.put(plain("a"))
+		pass(time.Hour)
+		w.put(plain("b"))
+		w.put(plain("c"))
+		w.log.with(func() { w.log.seekErr = &block.DamageError{Next: 2} })
+		w.Configure(Settings{MaxAge: time.Minute.Milliseconds()})
+		w.equal("after the damage", w.consume(queue.Reading{From: at(2)}, plenty).got(), "2:c")
+		w.equal("trimmed", w.call(Request{Op: OpTrim, From: at(2)}).Stats.First, 2)
+	})
+}
+
 func TestRestoreKeepsOffsetsAndTimes(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.put(packed("p", 1, "a+b+c", "d"))

@@ -19,6 +19,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/admin/backup"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -199,6 +200,15 @@ func TestStreamDamageAlone(t *testing.T) {
 	}
 	b.appendStored(100, 110)
 	b.mustReadStored(named[1]+1, 110)
+
+	dir, warnings := filepath.Join(t.TempDir(), "backup"), ""
+	info, err := backup.Create(t.Context(), admin, dir, backup.CreateOptions{Warn: func(w string) { warnings += w }})
+	if lost := uint64(named[1] + 1); err != nil || info.Lost != lost || info.Messages != 110-lost || !strings.Contains(warnings, "stream 'stored'") {
+		t.Fatalf("backup: %+v, %v, warnings %q; want the messages from offset %d on", info, err, warnings, lost)
+	}
+	saved, err := backup.Open(dir)
+	testmust.Succeed(t, err)
+	testmust.Succeed(t, saved.Verify(t.Context(), func(int, int) {}))
 
 	b.stop()
 	b.flipStored(50)
