@@ -96,7 +96,10 @@ func (a *Access) ensureQueue(r resource, s *QueueSpec, generated bool) (q *meta.
 	if err != nil {
 		return nil, nil, false, err
 	}
-	return q, a.broker.engines.handle(q), made, nil
+	if h = a.broker.engines.handle(q); made && q.IsStream() {
+		awaitElection(h, func() bool { return a.broker.reachesMajority(q) })
+	}
+	return q, h, made, nil
 }
 
 func (a *Access) passiveQueue(r resource) (QueueInfo, error) {

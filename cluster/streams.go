@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -93,16 +94,33 @@ func (a *Access) createStream(s QueueSpec) (created bool, err error) {
 	if err := a.checkCreatable(r); err != nil {
 		return false, err
 	}
-	q, h, created, err := a.ensureQueue(r, &s, false)
+	q, _, created, err := a.ensureQueue(r, &s, false)
 	switch {
 	case err != nil:
 		return false, err
 	case !q.IsStream():
 		return false, errInequivalent(argQueueType, r, "'"+typeStream+"'", "'"+q.Type+"'")
-	case created:
-		_, _ = h.Status() // starts the engine; as for a declare, the stream exists even without a leader
 	}
 	return created, checkQueueEquivalence(q, &s, a.conn)
+}
+
+// electionTries bounds awaitElection. Each try waits a second.
+const electionTries = 5
+
+// awaitElection starts the engine of a new stream, which is listed as down until then. A new group
+// must first create its files and elect a leader. The stream exists even if that is not possible.
+func awaitElection(h queue.Handle, possible func() bool) {
+	for i := 0; i < electionTries && possible(); i++ {
+		if _, err := h.Status(); err == nil || errors.Is(err, queue.ErrGone) {
+			return
+		}
+	}
+}
+
+// reachesMajority reports whether this node reaches most voters of the group of q.
+func (b *Broker) reachesMajority(q *meta.Queue) bool {
+	def := b.State().ReplicaGroup(q.Group)
+	return def != nil && b.leaders.Replicas().Quorum(def).Majority()
 }
 
 // checkCreatable checks the name of a new stream or super stream, and the permission to create it.

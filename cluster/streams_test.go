@@ -211,3 +211,26 @@ func TestSuperStream(t *testing.T) {
 		t.Errorf("%d queues are left, want only the classic one, and no exchange", s.NumQueues())
 	}
 }
+
+// electing is a stream whose leader answers the third call.
+type electing struct {
+	queue.Handle
+	calls int
+}
+
+func (e *electing) Status() (queue.Status, error) {
+	if e.calls++; e.calls < 3 {
+		return queue.Status{}, queue.ErrUnavailable
+	}
+	return queue.Status{}, nil
+}
+
+func TestNewStreamAwaitsElection(t *testing.T) {
+	t.Parallel()
+	for possible, want := range map[bool]int{true: 3, false: 0} {
+		var h electing
+		if awaitElection(&h, func() bool { return possible }); h.calls != want {
+			t.Errorf("with a majority: %v; got %d calls, want %d", possible, h.calls, want)
+		}
+	}
+}

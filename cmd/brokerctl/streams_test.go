@@ -26,7 +26,7 @@ func (n *testNode) csv(t *testing.T, line string) string {
 	return strings.Join(strings.Fields(n.must(t, strings.Fields(line+" --output csv --no-headers --yes")...)), " ")
 }
 
-// awaitLeaders waits until all streams have stats. A declaration returns before the election.
+// awaitLeaders waits until all streams have stats. A declaration waits only a few seconds.
 func (n *testNode) awaitLeaders(t *testing.T) {
 	t.Helper()
 	testwait.Until(t, "all streams have a leader", func() bool {
