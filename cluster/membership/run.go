@@ -21,6 +21,10 @@ func (c *Cluster) Missed() uint64 { return c.missed }
 // beginRun starts this node's next run. last is the previous run of this process, or 0. It returns
 // ErrRemoved if there was one and the cluster no longer lists the node.
 func (c *Cluster) beginRun(ctx context.Context, last uint64) error {
+	// Open has caught up with the leader. Runs that the loop begins and loses are not missed.
+	if before := RunOf(c.meta.State(), c.opts.NodeID); last == 0 && c.opts.LastRun > 0 && before > c.opts.LastRun {
+		c.missed = before - c.opts.LastRun
+	}
 	c.keepExchanges(ctx, c.opts.NodeID)
 	for {
 		s := c.meta.State()
@@ -43,9 +47,6 @@ func (c *Cluster) beginRun(ctx context.Context, last uint64) error {
 			continue // the cluster ended the run meanwhile, and the state now shows it
 		}
 		if err == nil {
-			if last == 0 && c.opts.LastRun > 0 && r.Incarnation > c.opts.LastRun+1 {
-				c.missed = r.Incarnation - c.opts.LastRun - 1
-			}
 			c.owner.Store(&meta.Owner{Node: c.opts.NodeID, Incarnation: r.Incarnation})
 			c.nodes.change(func() bool { return true }) // see awaitRun
 		}

@@ -209,13 +209,17 @@ func (r *round) declareStableQueues(ctx context.Context) error {
 
 // until tries something until it works.
 func until(ctx context.Context, try func() (Outcome, error)) error {
+	var last error
 	for {
 		o, err := try()
 		if o == OK {
 			return nil
 		}
+		if last == nil || ctx.Err() == nil { // an attempt that ctx has cut short names no cause
+			last = err
+		}
 		if !pause(ctx, retryPause) {
-			return fmt.Errorf("%w; the last error was %w", ctx.Err(), err)
+			return fmt.Errorf("%w; the last error was %w", ctx.Err(), last)
 		}
 	}
 }
