@@ -36,7 +36,7 @@ func perfCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "perf",
 		Short: "Generate load and measure rates and latencies",
-		Long: "perf publishes to and consumes from an AMQP 0-9-1 broker and prints a line per second and a summary.\n" +
+		Long: "perf publishes to and consumes from an AMQP broker and prints a line per second and a summary.\n" +
 			"It declares its queues, and deletes those that did not exist before when it ends (--keep leaves them).\n" +
 			"It ends with --duration, with --count, or with an interrupt, which still prints the summary.\n" +
 			"Durations are numbers with a unit (500ms, 1m30s) or numbers of seconds.",
@@ -127,6 +127,8 @@ func addPerfFlags(cmd *cobra.Command, o *perf.Options, f *perfFlags) {
 	s.BoolVar(&f.durable, "durable", false, "durable queues and exchange (as --persistent)")
 	s.BoolVar(&o.AutoDelete, "auto-delete", o.AutoDelete, "auto-delete queues")
 
+	s.BoolVar(&o.AMQP10, "amqp10", o.AMQP10, "publish and consume over AMQP 1.0: settled without --confirm; --prefetch is the credit (10000)")
+	s.BoolVar(&o.BareAddresses, "bare-addresses", o.BareAddresses, "with --amqp10: address queues by name and declare nothing, for brokers without 0-9-1")
 	s.BoolVar(&o.Stream, "stream", o.Stream, "use streams, of which each consumer receives all messages (prefetch 1000)")
 	s.StringArrayVar(&o.StreamURIs, "stream-uri", o.StreamURIs,
 		"publish and consume over the stream protocol at this rabbitmq-stream:// URI, repeatable (confirm 10000, prefetch 10 chunks)")

@@ -102,6 +102,24 @@ start_nats() {
 	done
 }
 
+activemq_java=(java -cp "/usr/share/activemq/lib/*:$work/classes")
+# shellcheck disable=SC2034 # for the scripts
+activemq_load=("${activemq_java[@]}" Load)
+
+# has_activemq builds the load generator for Debian's ActiveMQ, or says what is missing. The package's own service is not used.
+has_activemq() {
+	[[ -d /usr/share/activemq/lib ]] && javac "${activemq_java[@]:1}" -d "$work/classes" test/compare/activemq/Load.java && return
+	echo "ActiveMQ is left out: it needs Debian's activemq and default-jdk-headless" >&2
+	return 1
+}
+
+# start_activemq NAME PORT: a broker as Debian configures it, with KahaDB, which syncs before it confirms. It gets a larger heap.
+start_activemq() {
+	"${activemq_java[@]}" -Xmx2g org.apache.activemq.console.command.ShellCommand start \
+		"broker:(tcp://127.0.0.1:$2)?useJmx=false&dataDirectory=$work/$1" >"$work/$1.log" 2>&1 &
+	pids+=($!)
+}
+
 # wait_for PORT...: until somebody listens at each.
 wait_for() {
 	local port

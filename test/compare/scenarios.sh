@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The scenarios of "brokerctl perf scenario" on brokerd and RabbitMQ in turn, so that a noisy machine treats both alike, and what comes nearest to them on
-# nats-server. Writes a table with medians and spread into docs/performance.md and a plot beside it, docs/performance.svg; -n only prints the table.
+# nats-server and ActiveMQ. Writes a table with medians and spread into docs/performance.md, and docs/performance.svg; -n only prints the table.
 #
 #   test/compare/scenarios.sh [-n] [RUNS [SECONDS [ROW...]]]     default: 3 runs of 5 seconds of all
 #
@@ -9,7 +9,7 @@
 #
 # A run that is not over after LIMIT seconds (60), with declaring and deleting, breaks off: its broker starts anew, and goes on with the next scenario.
 # Needs RabbitMQ (see common.sh), /proc, and TMPDIR on a disk that allows direct I/O;
-# nats-server comes as a Go module.
+# nats-server comes as a Go module, and ActiveMQ takes part if Debian's activemq is installed.
 . "$(dirname "$0")/common.sh"
 write=yes
 if [[ ${1:-} == -n ]]; then
@@ -43,6 +43,15 @@ declare -A nats=(
 	[replicated:cluster]="-kind file"
 	[confirm-window:cluster]="-kind file -size 1024"
 )
+# ActiveMQ is driven by its own client, see activemq/Load.java.
+declare -A activemq=(
+	[confirm]="size=1024 window=1"
+	[confirm-50]="size=1024 window=1 producers=50 consumers=5"
+	[confirm-window]="size=1024 window=1000"
+	[transient]="size=16"
+	[large]="size=$((1 << 20))"
+	[persistent]="window=1000"
+)
 need_rabbit
 ulimit -n "$(ulimit -Hn)" # for 10,000 connections
 
@@ -55,9 +64,11 @@ for name in "${names[@]}"; do
 		exit 64
 	fi
 	[[ -z ${nats[$name]:-} ]] || brokers[2]=nats-server
+	[[ -z ${activemq[$name]:-} ]] || brokers[3]=ActiveMQ
 done
 [[ -z ${brokers[2]:-} ]] || build_nats
-declare -A port=([brokerd]=$brokerd_port [RabbitMQ]=$rabbit_port [nats-server]=$nats_port)
+[[ -z ${brokers[3]:-} ]] || has_activemq || unset 'brokers[3]'
+declare -A port=([brokerd]=$brokerd_port [RabbitMQ]=$rabbit_port [nats-server]=$nats_port [ActiveMQ]=${ACTIVEMQ_PORT:-15708})
 declare -A roots=() # the pids of the nodes of each broker
 nodes=0             # how many nodes each broker has at present
 
@@ -90,6 +101,8 @@ start() {
 	RabbitMQ:1) start_rabbit "$1-node" "$at" ;;
 	RabbitMQ:3) start_rabbits "$1-node" "$at" ;;
 	nats-server:*) start_nats "$1-node" "$at" "$nodes" ;;
+	ActiveMQ:1) start_activemq "$1-node" "$at" ;;
+	ActiveMQ:3) return ;;
 	esac
 	roots[$1]=${pids[*]: -processes}
 	wait_for "$at"
@@ -126,6 +139,8 @@ value() { awk -v object="\"$1\": {" -v field="\"$2\":" 'index($0, object) {insid
 # cores BROKER TICKS TIME: how many it has kept busy since then.
 cores() { awk -v t=$(($(total ticks "$1") - $2)) -v from="${3/,/.}" -v to="${EPOCHREALTIME/,/.}" 'BEGIN {print t / 100 / (to - from)}'; }
 
+measured() { [[ ($2 != nats-server || -n ${nats[$1]:-}) && ($2 != ActiveMQ || -n ${activemq[$1]:-}) ]]; }
+
 # measure ROW BROKER: adds the results of a run to files in $work, unless the broker does not bear it.
 measure() {
 	local out=$work/$1.$2 before began=$EPOCHREALTIME flow latency=latency seconds=$seconds flags=()
@@ -134,11 +149,15 @@ measure() {
 	[[ $1 != *:* ]] || flags+=(--queue-arg x-queue-type=quorum)
 	[[ ${1%:*} != @(get|worker) ]] || flags+=(--count $((10000 * seconds))) # bounds the time for filling
 	before=$(total ticks "$2")
-	if [[ $2 == nats-server ]]; then
-		[[ -n ${nats[$1]:-} ]] || return 0
-		# shellcheck disable=SC2086 # a list
-		if ! timeout --foreground -v -s KILL "$limit" "$work/nats" -url "nats://127.0.0.1:$nats_port" -replicas "$nodes" -duration "${seconds}s" ${nats[$1]} >"$work/report" 2>>"$work/nats.err"; then
-			broke_off "$1" "$2" "$work/nats.err"
+	if [[ $2 == @(nats-server|ActiveMQ) ]]; then
+		measured "$1" "$2" || return 0
+		# shellcheck disable=SC2206 # lists
+		case $2 in
+		nats-server) flags=("$work/nats" -url "nats://127.0.0.1:$nats_port" -replicas "$nodes" -duration "${seconds}s" ${nats[$1]}) ;;
+		ActiveMQ) flags=("${activemq_load[@]}" "tcp://127.0.0.1:${port[$2]}" "$seconds" ${activemq[$1]}) ;;
+		esac
+		if ! timeout --foreground -v -s KILL "$limit" "${flags[@]}" >"$work/report" 2>>"$work/$2.err"; then
+			broke_off "$1" "$2" "$work/$2.err"
 			return
 		fi
 		cores "$2" "$before" "$began" >>"$out.cores"
@@ -171,9 +190,8 @@ for name in "${names[@]}"; do
 	for _ in $(seq "$runs"); do
 		for broker in "${brokers[@]}"; do measure "$name" "$broker"; done
 	done
+	[[ -z ${brokers[3]:-} || -z ${activemq[$name]:-} ]] || start ActiveMQ # its load leaves queues behind
 done
-
-measured() { [[ $2 != nats-server || -n ${nats[$1]:-} ]]; }
 
 # figures ROW BROKER: median, lowest and highest rate, p99 in µs, cores, MiB; all 0 if the first run broke off.
 figures() {
@@ -189,12 +207,12 @@ table() {
 		$seconds s, ± half their range. The last three columns are brokerd / RabbitMQ and include set-up and
 		clean-up. A run "failed" if it ended with an error or took more than $limit s.
 
-		| load | brokerd | RabbitMQ | ratio | disk | nats-server | p99 ms | cores | MiB |
-		| --- | --- | --- | --- | --- | --- | --- | --- | --- |
+		| load | brokerd | RabbitMQ | ratio | disk | nats-server | ActiveMQ | p99 ms | cores | MiB |
+		| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |
 	END
 	local name column
 	for name in "${names[@]}"; do
-		for column in brokerd RabbitMQ disk nats-server; do
+		for column in brokerd RabbitMQ disk nats-server ActiveMQ; do
 			echo "$(figures "$name" $column) $([[ ! -e $work/$name.$column.broken ]] || echo broken)"
 		done | awk -v name="$name" '
 			function grouped(n) { return n < 1000 ? n : sprintf("%s,%03d", grouped(int(n / 1000)), n % 1000) }
@@ -204,8 +222,8 @@ table() {
 			$1 { text[NR] = sprintf("%s ±%.0f%%", grouped(int($1)), 50 * ($3 - $2) / $1) }
 			$7 { text[NR] = text[NR] ($1 ? ", then " : "") "failed" }
 			END {
-				printf "| %s | %s | %s | %s | %s | %s | %s | %s | %s |\n", name, text[1], text[2], cell("%.1f", rate[2] ? rate[1] / rate[2] : 0),
-					text[3], text[4], pair("%.1f", p99), pair("%.2f", cores), pair("%d", memory)
+				printf "| %s | %s | %s | %s | %s | %s | %s | %s | %s | %s |\n", name, text[1], text[2], cell("%.1f", rate[2] ? rate[1] / rate[2] : 0),
+					text[3], text[4], text[5], pair("%.1f", p99), pair("%.2f", cores), pair("%d", memory)
 			}'
 	done
 }
@@ -222,7 +240,7 @@ plot() {
 		END {
 			printf "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"830\" height=\"%d\" font-family=\"sans-serif\" font-size=\"12\">\n", NR * 20 + 40
 			print "<rect width=\"100%\" height=\"100%\" fill=\"white\"/>"
-			fill["brokerd"] = "#0b7285"; fill["RabbitMQ"] = "#e8590c"; fill["nats-server"] = "#868e96"
+			fill["brokerd"] = "#0b7285"; fill["RabbitMQ"] = "#e8590c"; fill["nats-server"] = "#868e96"; fill["ActiveMQ"] = "#862e9c"
 			for (i = 1; i <= NR; i++) {
 				length_ = rate[i] > 10 ? (log(rate[i]) / log(10) - 1) * 80 : 1
 				y += name[i] == name[i - 1] ? 16 : 24

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/amqp/wire10"
 )
 
 // Sizes of a connection's buffers in bytes.
@@ -30,6 +31,9 @@ type conn struct {
 	frameMax uint32
 	channels uint16 // channel-max
 	stream   bool   // it speaks the stream protocol
+
+	amqp10  bool
+	session wire10.BeginSession // as the broker began it
 
 	blocked *wire.ConnectionBlocked // came during call and was not taken back; nil if none did
 
@@ -60,7 +64,7 @@ func dial(ctx context.Context, e endpoint, name string, read int, frameMax uint3
 	if e.secure != "" {
 		socket = tls.Client(socket, &tls.Config{ServerName: e.secure}) // handshakes on first write
 	}
-	c := &conn{socket: socket, name: name, stream: e.stream, buf: make([]byte, read)}
+	c := &conn{socket: socket, name: name, stream: e.stream, amqp10: e.amqp10, buf: make([]byte, read)}
 	stop := context.AfterFunc(ctx, func() { _ = socket.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	if err := c.handshake(e, frameMax); err != nil {
@@ -74,6 +78,9 @@ func dial(ctx context.Context, e endpoint, name string, read int, frameMax uint3
 }
 
 func (c *conn) handshake(e endpoint, frameMax uint32) error {
+	if c.amqp10 {
+		return c.handshake10(e, frameMax)
+	}
 	if c.stream {
 		return c.streamHandshake(e)
 	}

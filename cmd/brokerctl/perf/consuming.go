@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/amqp/wire10"
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
 )
 
@@ -20,7 +21,8 @@ const consumeAhead = 64
 type consumer struct {
 	channel       uint16
 	subscriptions []subscription
-	consumed      int // basic.consume sent
+	consumed      int       // basic.consume sent
+	link          *receiver // nil unless it speaks AMQP 1.0
 
 	message      content
 	from         *subscription // of the message under way
@@ -92,6 +94,9 @@ func openConsuming(ctx context.Context, r *run, first, n int, e endpoint) (*cons
 }
 
 func (k *consumer) open(c *conn, o *Options) error {
+	if c.amqp10 {
+		return k.attach(c, o)
+	}
 	if c.stream {
 		return nil
 	}
@@ -107,6 +112,10 @@ func (k *consumer) open(c *conn, o *Options) error {
 
 // subscribe appends up to n further basic.consume.
 func (b *consuming) subscribe(k *consumer, n int) {
+	if b.c.amqp10 { // the link is attached already
+		close(b.ready)
+		return
+	}
 	if b.c.stream {
 		b.subscribeStream(k)
 		return
@@ -190,6 +199,12 @@ func (b *consuming) end() error {
 	if err := b.flush(); err != nil {
 		return err
 	}
+	if b.c.amqp10 {
+		if _, err := b.c.call10("", goodbye10(), wire10.CodeClose); err != errClosed10 {
+			return err
+		}
+		return nil
+	}
 	return b.c.close(settleLimit)
 }
 
@@ -201,6 +216,9 @@ func (b *consuming) chunk() error {
 		for _, k := range b.consumers {
 			b.acknowledge(k, k.tag)
 		}
+	}
+	if b.c.amqp10 {
+		b.grant(b.consumers[0])
 	}
 	b.account()
 	return err
@@ -219,6 +237,9 @@ func (b *consuming) account() {
 }
 
 func (b *consuming) frames() error {
+	if b.c.amqp10 {
+		return b.frames10()
+	}
 	if b.c.stream {
 		return b.streamFrames()
 	}
@@ -337,7 +358,11 @@ func (b *consuming) acknowledge(k *consumer, tag uint64) {
 	if b.run.o.AutoAck || tag <= k.acknowledged {
 		return
 	}
-	b.out = wire.AppendAck(b.out, k.channel, tag, tag-k.acknowledged > 1)
+	if k.link != nil {
+		b.out = k.link.appendAccept(b.out, k.acknowledged, tag)
+	} else {
+		b.out = wire.AppendAck(b.out, k.channel, tag, tag-k.acknowledged > 1)
+	}
 	k.acknowledged = tag
 }
 

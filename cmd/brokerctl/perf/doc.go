@@ -18,7 +18,8 @@
 // read or write. Run waits for these goroutines.
 //
 // With [Options].StreamURIs producers and consumers speak RabbitMQ's stream protocol instead
-// (streamproto.go). The streams are still declared and deleted over AMQP.
+// (streamproto.go), and with [Options].AMQP10 they speak AMQP 1.0 (amqp10*.go). The queues are
+// still declared and deleted over 0-9-1.
 //
 // An [Operation] measures round trips instead. Each client is then one goroutine that waits for the
 // broker's answer before it continues.

@@ -46,7 +46,7 @@ func (d *drain) over() (bool, error) {
 	if quiet < 4*drainLook+2*d.r.o.ConsumerDelay {
 		return false, nil
 	}
-	if d.r.o.Stream { // it never empties, so only silence ends a replay
+	if d.r.o.Stream || d.r.control == nil { // it never empties or cannot be asked, so silence ends it
 		return d.expected == 0 && quiet >= 20*drainLook+2*d.r.o.ConsumerDelay, nil
 	}
 	ready, err := d.r.control.ready()

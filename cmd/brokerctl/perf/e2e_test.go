@@ -73,6 +73,16 @@ func TestBroker(t *testing.T) {
 		{"large over the stream protocol", func(o *Options) {
 			o.StreamURIs, o.Size, o.Count, o.Confirm = []string{"rabbitmq-stream://" + native}, 700_000, 20, 4
 		}, 20},
+		{"1.0 settled", func(o *Options) { o.AMQP10, o.AutoAck, o.Count = true, true, 50_000 }, 50_000},
+		{"1.0 durable", func(o *Options) {
+			o.AMQP10, o.Count, o.Persistent, o.Durable, o.Confirm, o.Prefetch, o.MultiAck = true, 5_000, true, true, 500, 100, 70
+		}, 5_000},
+		{"1.0 one by one", func(o *Options) { o.AMQP10, o.Count, o.Confirm, o.Prefetch = true, 300, 1, 1 }, 300},
+		{"1.0 large fanout", func(o *Options) {
+			o.AMQP10, o.Size, o.Count, o.Exchange, o.ExchangeType, o.Queues, o.Consumers = true, 300_000, 50, "perf.f", "fanout", 2, 2
+		}, 100},
+		{"1.0 stream", func(o *Options) { o.AMQP10, o.Stream, o.Offset, o.Count = true, true, "first", 5_000 }, 5_000},
+		{"1.0 bare addresses", func(o *Options) { o.AMQP10, o.BareAddresses, o.QueuePattern, o.Count = true, true, "bare", 100 }, 100},
 		{"limited rate", func(o *Options) { o.Rate, o.Count = 10_000, 2_000 }, 2_000},
 		{"auto-delete with arguments", func(o *Options) {
 			o.AutoDelete, o.Count = true, 1_000

@@ -25,6 +25,12 @@ const (
 type Options struct {
 	// URIs are the brokers, which connections use in turn. The control connection uses the first.
 	URIs []string
+	// AMQP10 makes producers and consumers speak AMQP 1.0. Messages are sent settled without
+	// Confirm, and delivered settled with AutoAck. Prefetch is the credit.
+	AMQP10 bool
+	// BareAddresses uses the names of queues as their addresses, and declares nothing. It is for
+	// brokers that do not speak 0-9-1.
+	BareAddresses bool
 	// Stream makes the queues streams, of which each consumer receives all messages.
 	Stream bool
 	// StreamURIs, if any, replace URIs for producers and consumers, which then speak the stream
@@ -150,6 +156,14 @@ func (o *Options) Validate() error {
 		check(o.Queues >= 1 && (o.Producers == 0 || o.Producers >= o.Queues) && (o.Consumers == 0 || o.Consumers >= o.Queues),
 			"over the stream protocol each producer and consumer uses one stream, so there must be at least as many as streams")
 		check(o.Size <= maxStreamSize, "size must be at most %d bytes for the stream protocol", maxStreamSize)
+	}
+	check(!o.BareAddresses || o.AMQP10 && o.Exchange == "" && !o.Purge, "bare addresses need AMQP 1.0, and neither an exchange nor purge")
+	if o.AMQP10 {
+		check(o.Channels == 1 && o.ExchangeType != "headers" && o.Bindings == 0 && len(o.StreamURIs) == 0 && o.Operation == "",
+			"channels, headers exchanges, bindings, stream URIs and scenarios of single operations do not apply to AMQP 1.0")
+		check((o.Producers == 0 || o.Producers >= o.Queues || o.RoutingKey != "" || o.ExchangeType == "fanout") && (o.Consumers == 0 || o.Consumers >= o.Queues),
+			"over AMQP 1.0 each producer and consumer uses one address, so there must be at least as many as queues")
+		check(o.Size <= maxSize10, "size must be at most %d bytes for AMQP 1.0", maxSize10)
 	}
 	check(o.Producers >= 0 && o.Producers <= maxProducers, "producers must be 0 to %d", maxProducers)
 	check(o.Consumers >= 0 && o.Consumers <= maxConsumers, "consumers must be 0 to %d", maxConsumers)

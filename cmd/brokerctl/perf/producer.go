@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/amqp/wire10"
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
 )
 
@@ -13,8 +14,9 @@ type producer struct {
 	id        uint16
 	channel   uint16
 	run       uint8
-	stream    string // where it publishes over the stream protocol; empty for AMQP
-	targets   []int  // indexes in the topology
+	stream    string  // where it publishes over the stream protocol; empty for AMQP
+	link      *sender // nil unless it speaks AMQP 1.0
+	targets   []int   // indexes in the topology
 	templates []template
 	count     int64     // messages to publish
 	schedule  *schedule // nil for as fast as possible
@@ -36,6 +38,9 @@ func (p *producer) ready(now, limit int64) (n, wake int64) {
 	n, wake = min(limit, p.count-p.sent), math.MaxInt64
 	if n > 0 && p.window != nil {
 		n = min(n, p.window.room())
+	}
+	if p.link != nil {
+		n = min(n, p.link.room(p.sent))
 	}
 	if n > 0 && p.schedule != nil {
 		if n = min(n, p.schedule.due(now)-p.sent); n <= 0 {
@@ -69,7 +74,9 @@ func (p *producer) append(b []byte, n, now int64) []byte {
 	}
 	for range n {
 		t, sent, id := p.step(now)
-		b = t.append(b, sent, id)
+		if b = t.append(b, sent, id); p.link != nil {
+			p.link.number(b[len(b)-len(t.frames):], p.sent)
+		}
 	}
 	if p.window != nil {
 		p.window.publish(p.sent)
@@ -82,6 +89,9 @@ func (p *producer) patch(now int64) []byte {
 	t, sent, id := p.step(now)
 	if p.window != nil {
 		p.window.publish(p.sent)
+	}
+	if p.link != nil {
+		p.link.number(t.frames, p.sent)
 	}
 	return t.patch(sent, id)
 }
@@ -146,6 +156,10 @@ func newProducer(r *run, i int, channel uint16, frameMax uint32) *producer {
 	}
 	for _, at := range p.targets {
 		to := r.topology.targets[at]
+		if o.AMQP10 {
+			p.link, p.templates = newSender(o, to, frameMax)
+			break
+		}
 		if len(o.StreamURIs) > 0 {
 			p.stream, p.templates = to.routingKey, []template{newEntryTemplate(o.Size)}
 			break
@@ -171,6 +185,9 @@ func (p *producer) start(now int64, o *Options) {
 }
 
 func (p *producer) open(c *conn) error {
+	if c.amqp10 {
+		return c.attach(&wire10.Attach{Source: new(wire10.Terminus), Target: &wire10.Terminus{Address: p.link.address}}, p.window == nil)
+	}
 	if c.stream {
 		return c.explain(c.request(ws.DeclarePublisher, uint8(0), "", p.stream))
 	}

@@ -231,6 +231,9 @@ func (b *publishing) end() error {
 	if err := b.c.socket.SetDeadline(time.Now().Add(settleLimit)); err != nil {
 		return err
 	}
+	if b.c.amqp10 {
+		return b.c.send(goodbye10())
+	}
 	if b.c.stream {
 		return b.c.send(streamRequest(ws.Close, ws.OK, "OK"))
 	}
@@ -250,8 +253,11 @@ func (b *publishing) outstanding() bool {
 // read handles what the broker sends until the connection ends.
 func (b *publishing) read() {
 	defer close(b.closed)
-	if b.c.stream {
-		if err := b.readStream(); err != nil && !b.cut.Load() {
+	if read := b.readStream; b.c.stream || b.c.amqp10 {
+		if b.c.amqp10 {
+			read = b.read10
+		}
+		if err := read(); err != nil && !b.cut.Load() {
 			b.run.fail(fmt.Errorf("%s: %w", b.c.name, err))
 		}
 		return

@@ -60,6 +60,7 @@ type ReportOptions struct {
 	Prefetch       int     `json:"prefetch"`
 	Stream         bool    `json:"stream,omitempty"`
 	StreamProtocol bool    `json:"stream_protocol,omitempty"`
+	AMQP10         bool    `json:"amqp10,omitempty"`
 	MultiAck       int     `json:"multi_ack"`
 	AutoAck        bool    `json:"auto_ack"`
 	Rate           float64 `json:"rate"`
@@ -173,7 +174,7 @@ func newReport(o *Options, s summary) *Report {
 			ExchangeType: o.ExchangeType, Size: o.Size, Persistent: o.Persistent, Durable: o.Durable, Mandatory: o.Mandatory,
 			Confirm: o.Confirm, Prefetch: o.Prefetch, MultiAck: o.MultiAck, AutoAck: o.AutoAck, Rate: o.Rate, Count: o.Count,
 			Duration: o.Duration.Seconds(), Warmup: o.Warmup.Seconds(), ConsumerDelay: o.ConsumerDelay.Seconds(), Verify: o.Verify,
-			Operation: o.Operation, Stream: o.Stream, StreamProtocol: len(o.StreamURIs) > 0,
+			Operation: o.Operation, Stream: o.Stream, StreamProtocol: len(o.StreamURIs) > 0, AMQP10: o.AMQP10,
 		},
 		Published:      newFlow(t.published, t.lastPublished-s.start, s.intervals, func(i Interval) float64 { return i.Published }),
 		Confirmed:      newFlow(t.confirmed, t.lastConfirmed-s.start, s.intervals, func(i Interval) float64 { return i.Confirmed }),

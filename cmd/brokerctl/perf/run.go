@@ -28,7 +28,7 @@ type run struct {
 	publishing []*publishing
 	consuming  []*consuming
 	callers    []*caller
-	control    *control
+	control    *control // nil with Options.BareAddresses
 
 	failed chan error // the first failure
 
@@ -67,6 +67,9 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		endpoints = append(endpoints, e)
 	}
 	r.readBuffer, r.frameMax = bufferSizes(connections(o.Producers, o.Channels) + connections(o.Consumers, o.Channels))
+	if o.BareAddresses {
+		return r.load(ctx, endpoints)
+	}
 
 	c, err := dial(ctx, endpoints[0], "control connection", minReadBuffer*2, minReadBuffer)
 	if err != nil {
@@ -100,7 +103,7 @@ func connections(members, channels int) int { return (members + channels - 1) / 
 // load connects, runs the load and closes the connections.
 func (r *run) load(ctx context.Context, endpoints []endpoint) (*Report, error) {
 	for i := range endpoints {
-		endpoints[i].delay = r.o.LineDelay
+		endpoints[i].delay, endpoints[i].amqp10 = r.o.LineDelay, r.o.AMQP10
 	}
 	var readers sync.WaitGroup
 	defer readers.Wait()

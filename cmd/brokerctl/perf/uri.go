@@ -17,6 +17,7 @@ type endpoint struct {
 	secure         string        // the name that the certificate must have; empty: no TLS
 	delay          time.Duration // of the line to it, each way
 	stream         bool          // it speaks the stream protocol
+	amqp10         bool
 }
 
 // usualPorts holds the schemes of URIs.
