@@ -41,6 +41,9 @@
 //     once.
 //   - On a queue with a single active consumer, deliveries to two consumers do not interleave.
 //
+// Clients of AMQP 1.0 share the queues. For them "accepted" is the confirm, and a repeated delivery
+// has first-acquirer false.
+//
 // Quorum queues also keep transient messages. Their clients do not notice faults of other nodes:
 // they get no nack, and keep their consumers and channels.
 //

@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// amqp10Prefix starts the names of the clients that speak AMQP 1.0.
+const amqp10Prefix = "amqp10-"
+
 // Report is the account of a round.
 type Report struct {
 	Plan       Plan
@@ -14,6 +17,7 @@ type Report struct {
 	ErrorLines int // of level error in the logs of the nodes
 
 	Counts map[Kind]map[Outcome]int
+	Over10 map[Kind]int // the successes of AMQP 1.0 clients
 	Faults map[FaultKind]int
 	// Gaps are the longest times without success while clients were at work: for messages to the
 	// queues that each node led first, and for changes of names anywhere.
@@ -23,6 +27,7 @@ type Report struct {
 // NewReport counts what is in a history.
 func NewReport(p Plan, ops []Op, v Verdict) *Report {
 	r := &Report{Plan: p, Verdict: v, Counts: map[Kind]map[Outcome]int{}, Faults: map[FaultKind]int{}, Gaps: map[string]time.Duration{}}
+	r.Over10 = map[Kind]int{}
 	successes := map[string][]int64{}
 	for _, op := range ops {
 		if op.Kind == FaultDone {
@@ -35,6 +40,9 @@ func NewReport(p Plan, ops []Op, v Verdict) *Report {
 		r.Counts[op.Kind][op.Outcome]++
 		if op.Outcome != OK {
 			continue
+		}
+		if strings.HasPrefix(op.Client, amqp10Prefix) {
+			r.Over10[op.Kind]++
 		}
 		if op.Kind == Append && !strings.HasPrefix(op.Client, "last-") {
 			successes["messages to "+op.Name] = append(successes["messages to "+op.Name], op.End)
@@ -75,6 +83,7 @@ func (r *Report) String() string {
 	}
 	v := &r.Verdict
 	fmt.Fprintf(&b, "\nmessages: %d confirmed, %d of them consumed, %d gone with their queue or process, or by retention\n", v.Confirmed, v.Consumed, v.Excused)
+	fmt.Fprintf(&b, "over AMQP 1.0: %d accepted, %d delivered\n", r.Over10[Publish], r.Over10[Deliver])
 	fmt.Fprintf(&b, "names: %d checked, %d undecided\n", v.Names, len(v.Undecided))
 	fmt.Fprintf(&b, "error lines in the logs: %d\n", r.ErrorLines)
 	for _, what := range sorted(r.Gaps) {

@@ -61,17 +61,9 @@ func (s *session) channel() (*amqp.Channel, error) {
 		conn, err := amqp.DialConfig("amqp://guest:guest@"+s.node.amqp+"/"+s.vhost, amqp.Config{
 			Heartbeat: heartbeat,
 			Dial: func(network, address string) (net.Conn, error) {
-				c, err := net.DialTimeout(network, address, dialTimeout)
+				c, err := s.dial(network, address)
 				if err != nil {
 					return nil, err
-				}
-				s.mu.Lock()
-				s.raw = c
-				over := s.over
-				s.mu.Unlock()
-				if over {
-					_ = c.Close()
-					return nil, errOver
 				}
 				return c, c.SetDeadline(time.Now().Add(dialTimeout)) // the library clears it after the handshake
 			},
@@ -89,6 +81,21 @@ func (s *session) channel() (*amqp.Channel, error) {
 	s.opened++
 	s.client = fmt.Sprintf("%s.%d", s.name, s.opened)
 	return ch, nil
+}
+
+// dial opens the socket that cut and close end.
+func (s *session) dial(network, address string) (net.Conn, error) {
+	c, err := net.DialTimeout(network, address, dialTimeout)
+	if err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.raw = c; s.over {
+		_ = c.Close()
+		return nil, errOver
+	}
+	return c, nil
 }
 
 // limitWait ends the connection when the returned function is not called within patience: then what

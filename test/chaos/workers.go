@@ -100,6 +100,7 @@ func (w *workers) rng(stream uint64) *rand.Rand { return rand.New(rand.NewPCG(w.
 func (w *workers) start() {
 	stream := uint64(1000)
 	for _, n := range w.nodes {
+		w.start10(n)
 		for i := range 2 {
 			stream++
 			p := &publisher{w: w, s: w.session(fmt.Sprintf("publisher%d", i), n), rng: w.rng(stream), next: w.message}
