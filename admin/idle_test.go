@@ -13,7 +13,8 @@ func TestIdle(t *testing.T) {
 	r := start(t)
 	ctx := t.Context()
 	shovel, err := adminv1.NewParameterServiceClient(r.local).PutParameter(ctx, &adminv1.PutParameterRequest{
-		Parameter: &adminv1.Parameter{Vhost: "/", Component: "shovel", Name: "s", Value: `{"src-protocol": "amqp10"}`}})
+		Parameter: &adminv1.Parameter{Vhost: "/", Component: "shovel", Name: "s",
+			Value: `{"src-uri": "amqp://", "src-queue": "i", "dest-uri": "amqp://", "dest-queue": "o", "dest-properties": {}}`}})
 	must(t, err)
 	idle, err := adminv1.NewPolicyServiceClient(r.local).PutPolicy(ctx, &adminv1.PutPolicyRequest{
 		Policy: &adminv1.Policy{Vhost: "/", Name: "f", Pattern: "^f", Definition: `{"consumer-disconnected-timeout": 1000}`}})

@@ -11,6 +11,9 @@ import (
 // Some parameters and policy keys have an effect in RabbitMQ but none here. They are stored so that
 // definitions survive an import and export, and the operator gets a warning.
 
+// IdleShovelKeys are the keys of a shovel that have had no effect since RabbitMQ 4.2.
+var IdleShovelKeys = []string{"dest-properties", "dest-application-properties", "dest-message-annotations"}
+
 // IdleParameter returns a warning if a runtime parameter has no effect here. It returns "" for
 // supported parameters and for global ones that are merely notes.
 func IdleParameter(p *meta.Parameter) string {
@@ -26,8 +29,11 @@ func IdleParameter(p *meta.Parameter) string {
 	switch p.Component {
 	case "shovel":
 		var keys map[string]any
-		if json.Unmarshal(p.Value, &keys) == nil && (keys["src-protocol"] == "amqp10" || keys["dest-protocol"] == "amqp10") {
-			return "the protocol amqp10 is not supported for shovels: it is stored disabled and moves no messages"
+		_ = json.Unmarshal(p.Value, &keys) // a malformed shovel reports itself
+		for _, key := range IdleShovelKeys {
+			if keys[key] != nil {
+				return key + " does nothing: a shovel does not change a message of AMQP 1.0"
+			}
 		}
 		return ""
 	case "federation-upstream", "federation-upstream-set":

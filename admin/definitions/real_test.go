@@ -92,10 +92,11 @@ func TestFilesOfPeople(t *testing.T) {
 			func(b *cluster.Broker) bool {
 				return string(b.State().Policy("/", "p", false).Definition) == `{"max-length":5}`
 			}},
-		{"what does nothing", `{"vhosts":[{"name":"/"}],"parameters":[{"vhost":"/","component":"shovel","name":"s","value":{"src-protocol":"amqp10"}},
+		{"what does nothing", `{"vhosts":[{"name":"/"}],"parameters":[{"vhost":"/","component":"shovel","name":"s","value":{
+			"src-uri":"amqp://","src-queue":"i","dest-uri":"amqp://","dest-queue":"o","dest-properties":{}}},
 			{"vhost":"/","component":"federation-upstream","name":"up","value":{"uri":"amqp:///up"}}],
 			"policies":[{"vhost":"/","name":"f","pattern":"","apply-to":"exchanges","definition":{"federation-upstream-set":"all"}}]}`,
-			[]string{"amqp10 is not supported"},
+			[]string{"dest-properties does nothing"},
 			func(b *cluster.Broker) bool {
 				return b.State().Parameter("/", "shovel", "s") != nil && b.State().Parameter("/", "federation-upstream", "up") != nil
 			}},

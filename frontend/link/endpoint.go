@@ -22,7 +22,7 @@ type Message struct {
 	// and RoutingKey, and CC headers route nothing. A remote sink uses the default exchange.
 	Queue      string
 	Properties []byte // in the encoding of AMQP 0-9-1
-	Envelope   []byte // see block.Record; it passes only between local ends
+	Envelope   []byte // see block.Record; an end that speaks 0-9-1 drops it
 	Body       []byte
 	Tag        uint64 // counts up from 1 in each Source
 	// Redelivered means that the sink may have got the message before.
@@ -166,6 +166,9 @@ type DialOptions struct {
 	// Dedicated promises that the connection gets only one Source or Sink, and lets it end with
 	// that. A local Source can read the connection's exclusive queues only if this is set.
 	Dedicated bool
+	// Address10, if set, makes a remote connection speak AMQP 1.0. Its one Source or Sink attaches
+	// to that address, and it takes no Call.
+	Address10 string
 	// Authorities, if not nil, replace those of the system for a URI without cacertfile.
 	Authorities *x509.CertPool
 }

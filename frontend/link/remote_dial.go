@@ -48,6 +48,13 @@ func (d *Dialer) dialRemote(ctx context.Context, u URI, o DialOptions) (Conn, er
 	if secure != nil {
 		c.stream = tls.Client(socket, secure)
 	}
+	if o.Address10 != "" {
+		opened, err := open10(ctx, socket, c.stream, u, o, user, password)
+		if err != nil {
+			socket.Close()
+		}
+		return opened, err
+	}
 	stop := context.AfterFunc(ctx, func() { socket.Close() })
 	if err = c.handshake(o, user, password); !stop() {
 		err = context.Cause(ctx)
@@ -92,8 +99,8 @@ func (c *remoteConn) handshake(o DialOptions, user, password string) error {
 		// The author must not gain the logins that are limited to this machine. brokerd honours the
 		// property; for other brokers, only the usual name of such a user is known.
 		login.ClientProperties = login.ClientProperties.Set(frontend.RelayedProperty, wire.Bool(true))
-		if name, _, _ := strings.Cut(user, "\x00"); name == "guest" && socket.IsLoopback(c.socket.RemoteAddr()) {
-			return errors.New("only an administrator's link may log in as guest on this machine")
+		if err := refuseGuest(user, c.socket); err != nil {
+			return err
 		}
 	}
 	if wanted := c.uri.query["auth_mechanism"]; len(wanted) > 0 {
@@ -119,6 +126,14 @@ func (c *remoteConn) handshake(o DialOptions, user, password string) error {
 	_, err = exchange[*wire.ConnectionOpenOk](c, wire.AppendMethod(out, 0, &wire.ConnectionOpen{VirtualHost: c.uri.VHost}))
 	c.heartbeat = time.Duration(seconds) * time.Second
 	return err
+}
+
+// refuseGuest applies to the links of authors who are not administrators.
+func refuseGuest(user string, to net.Conn) error {
+	if name, _, _ := strings.Cut(user, "\x00"); name == "guest" && socket.IsLoopback(to.RemoteAddr()) {
+		return errors.New("only an administrator's link may log in as guest on this machine")
+	}
+	return nil
 }
 
 // lowest negotiates a limit. 0 means none.

@@ -37,6 +37,9 @@ func (u URI) Local() bool { return u.Address == "" }
 // String returns the URI without user, password and parameters.
 func (u URI) String() string { return u.shown }
 
+// Hostname10 returns the parameter hostname, which over AMQP 1.0 may select a vhost.
+func (u URI) Hostname10() string { return u.query.Get("hostname") }
+
 // WithLogin returns u with other credentials.
 func (u URI) WithLogin(user, password string) URI {
 	u.login = url.UserPassword(user, password)
@@ -88,8 +91,14 @@ var parameters = map[string]func(string) bool{
 	"certfile":               given,
 	"keyfile":                given,
 	"password_file":          given,
+	// These apply to AMQP 1.0.
+	"hostname":       given,
+	"sasl":           oneOf("plain", "anon", "external", "none"),
+	"idle_time_out":  between(0, math.MaxInt32),
+	"max_frame_size": between(512, math.MaxInt32),
 	// These are accepted and have no effect.
 	"fail_if_no_peer_cert":     oneOf("true", "false"),
+	"transfer_limit_margin":    given,
 	"depth":                    between(0, 255),
 	"customize_hostname_check": given,
 }

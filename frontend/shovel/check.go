@@ -2,7 +2,6 @@ package shovel
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -17,11 +16,7 @@ import (
 // check refuses a definition that is invalid, exceeds its author's rights, or feeds itself.
 func check(links *link.Supervisor, p *meta.Parameter) error {
 	s, err := newShovel(links, p)
-	if errors.Is(err, errAMQP10) {
-		// Tools expect to read it back. It stays unchecked, so no later release may start it.
-		p.Author = meta.Author{}
-		return nil
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	for _, e := range []*end{&s.source, &s.destination} {
@@ -30,7 +25,9 @@ func check(links *link.Supervisor, p *meta.Parameter) error {
 		}
 	}
 	for _, from := range s.source.uris {
-		same := func(to link.URI) bool { return to.Address == from.Address && links.VHostOf(to) == links.VHostOf(from) }
+		same := func(to link.URI) bool {
+			return to.Address == from.Address && links.VHostOf(to) == links.VHostOf(from) && to.Hostname10() == from.Hostname10()
+		}
 		if slices.ContainsFunc(s.destination.uris, same) && (s.feedsItself() || from.Local() && s.routesBack(links.VHostOf(from))) {
 			return &cluster.ArgumentError{Entity: Component, Field: "dest-uri", Value: "a shovel that feeds itself",
 				Want: "a destination from which messages do not come back to the source"}
@@ -41,7 +38,7 @@ func check(links *link.Supervisor, p *meta.Parameter) error {
 
 // checkRights makes the checks of a local end in advance, as far as the names are known.
 func (s *shovel) checkRights(e *end) error {
-	o := s.dialOptions()
+	o := s.dialOptions(e)
 	if err := s.links.Check(e.uris, o); err != nil || o.Author.Administrator {
 		return err
 	}
@@ -75,10 +72,10 @@ func (s *shovel) checkRights(e *end) error {
 func (d *definition) feedsItself() bool {
 	from, to := &d.source, &d.destination
 	switch {
-	case to.Queue != "":
-		return to.Queue == from.Queue
+	case to.queueName() != "":
+		return to.queueName() == from.queueName()
 	case to.hasExchange && to.Exchange == "" && to.hasKey:
-		return to.Key == from.Queue
+		return to.Key == from.queueName()
 	case from.hasExchange:
 		return (!to.hasExchange || to.Exchange == from.Exchange) && (!to.hasKey || to.Key == from.Key || from.Key == "#")
 	}

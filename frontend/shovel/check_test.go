@@ -34,6 +34,10 @@ func TestRefusals(t *testing.T) {
 		{keys{"src-queue": nil}, "src-queue or src-exchange"},
 		{keys{"src-exchange": "x"}, "no src-exchange beside"},
 		{keys{"dest-queue": strings.Repeat("q", 256)}, "255 bytes"},
+		{keys{"dest-protocol": "amqp10"}, "dest-address: want an address"},
+		{keys{"dest-protocol": "amqp10", "dest-address": "a"}, "a URI with a host"},
+		{s.over10(keys{"src-uri": "amqp://" + remote}, "dest", "/queues/fro%6d"), "feeds itself"},
+		{s.over10(keys{"src-delete-after": "queue-length"}, "src", "a"), "never or a number"},
 		{keys{"ack-mode": "never"}, "on-confirm"},
 		{keys{"ack-mode": "no-ack", "delete-after": 3}, "delete-after"},
 		{keys{"src-delete-after": []int{3}}, "src-delete-after"},
@@ -95,8 +99,6 @@ func TestDisabled(t *testing.T) {
 	if err := s.Links().Restart(t.Context(), got.Key); !errors.Is(err, link.ErrNoJob) {
 		t.Errorf("restart: got %v, want ErrNoJob", err)
 	}
-	s.set(keys{"dest-protocol": "amqp10", "dest-address": "a"})
-	s.await(link.Disabled, "amqp10")
 }
 
 func TestPasswordFile(t *testing.T) {

@@ -3,12 +3,14 @@ package shovel
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"math"
+	"net/url"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend/link"
 )
 
@@ -19,7 +21,7 @@ type Details struct {
 }
 
 // End is one end of a shovel as it is defined. URI has no credentials; a list is joined by commas.
-type End struct{ Protocol, URI, Queue, Exchange, Key string }
+type End struct{ Protocol, URI, Queue, Exchange, Key, Address string }
 
 type end struct {
 	End
@@ -49,15 +51,10 @@ type definition struct {
 	overrides           []func(*wire.Properties)
 }
 
-var errAMQP10 = errors.New("the protocol amqp10 is not supported for shovels: use amqp091 or local")
-
 // parse reads a definition. With an error it still returns what it could read.
 func parse(value []byte, predeclared bool) (*definition, error) {
 	f := link.ReadFields(Component, value)
 	d := &definition{source: parseEnd(f, "src-", predeclared), destination: parseEnd(f, "dest-", predeclared), mode: f.AckMode("ack-mode")}
-	if d.source.Protocol == "amqp10" || d.destination.Protocol == "amqp10" {
-		return d, errAMQP10
-	}
 	// either returns the key in use, of a current one and its older form without a prefix.
 	either := func(prefix, old string) string {
 		if hasOld := f.Has(old); !f.Has(prefix+old) && hasOld {
@@ -75,8 +72,13 @@ func parse(value []byte, predeclared bool) (*definition, error) {
 	d.parseDeleteAfter(f, either("src-", "delete-after"))
 	f.Bool("internal") // these two protect a shovel that a plugin of RabbitMQ has made
 	f.Value("internal_owner")
+	for _, key := range cluster.IdleShovelKeys {
+		f.Value(key)
+	}
 	switch buffer := f.Name("src-exchange-queue"); {
-	case d.source.Queue == "" && d.source.Exchange == "":
+	case d.source.Address != "" && d.deleteAfter == queueLength:
+		f.Fail("src-delete-after", "never or a number, because amqp10 does not tell the length of a queue")
+	case d.source.Address == "" && d.source.Queue == "" && d.source.Exchange == "":
 		f.Fail("src-queue", "src-queue or src-exchange")
 	case d.source.hasExchange:
 		d.source.Queue = buffer
@@ -97,6 +99,9 @@ func parseEnd(f *link.Fields, prefix string, predeclared bool) end {
 	if f.Has(prefix+"queue") && (e.hasExchange || e.Queue == "") {
 		f.Fail(prefix+"queue", "the name of a queue, and no "+prefix+"exchange beside it")
 	}
+	if e.Protocol == "amqp10" {
+		e.parseAddress(f)
+	}
 	var shown []string
 	for i, u := range e.uris {
 		if shown = append(shown, u.String()); e.Protocol == "local" {
@@ -105,6 +110,28 @@ func parseEnd(f *link.Fields, prefix string, predeclared bool) end {
 	}
 	e.URI = strings.Join(shown, ", ")
 	return e
+}
+
+// parseAddress reads the keys of an end that speaks AMQP 1.0.
+func (e *end) parseAddress(f *link.Fields) {
+	if e.Address = f.Text(e.prefix + "address"); e.Address == "" {
+		f.Fail(e.prefix+"address", "an address, such as /queues/NAME")
+	}
+	if slices.ContainsFunc(e.uris, link.URI.Local) {
+		f.Fail(e.prefix+"uri", "a URI with a host for amqp10; the protocol local reaches this cluster")
+	}
+	if e.Queue != "" || e.hasExchange || e.hasKey || len(e.queueArguments) > 0 || e.prefix == "src-" && len(f.Table("src-consumer-args")) > 0 {
+		f.Fail(e.prefix+"address", "no queue, exchange, key or arguments beside it")
+	}
+}
+
+// queueName returns the queue of an end, or an address that does not evidently name one.
+func (e *end) queueName() string {
+	if name, ok := strings.CutPrefix(e.Address, "/queues/"); ok {
+		name, _ = url.PathUnescape(name) // the broker refuses a malformed address
+		return name
+	}
+	return cmp.Or(e.Address, e.Queue)
 }
 
 func (d *definition) parseDeleteAfter(f *link.Fields, key string) {

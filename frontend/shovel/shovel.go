@@ -79,9 +79,9 @@ func newShovel(links *link.Supervisor, p *meta.Parameter) (*shovel, error) {
 	return &shovel{definition: d, links: links, parameter: p}, err
 }
 
-func (s *shovel) dialOptions() link.DialOptions {
+func (s *shovel) dialOptions(e *end) link.DialOptions {
 	p := s.parameter
-	return link.DialOptions{Name: "Shovel " + p.Name, Author: p.Author, VHost: p.VHost, Dedicated: true}
+	return link.DialOptions{Name: "Shovel " + p.Name, Author: p.Author, VHost: p.VHost, Dedicated: true, Address10: e.Address}
 }
 
 // localQueue returns the queue of an end if it is in this cluster, or nil.
@@ -134,7 +134,7 @@ func (s *shovel) attempt(ctx context.Context, r *link.Reporter) error {
 	conns := make(map[*end]link.Conn)
 	var source *wire.QueueDeclareOk
 	for _, e := range order {
-		c, err := s.links.Dial(ctx, e.uris, s.dialOptions())
+		c, err := s.links.Dial(ctx, e.uris, s.dialOptions(e))
 		if err != nil {
 			return s.blame(e, err)
 		}
@@ -165,6 +165,9 @@ func (e *end) ensureQueue(ctx context.Context, c link.Conn) (*wire.QueueDeclareO
 // declareSource returns the queue to consume from.
 func (s *shovel) declareSource(ctx context.Context, c link.Conn) (q *wire.QueueDeclareOk, err error) {
 	e := &s.source
+	if e.Address != "" {
+		return new(wire.QueueDeclareOk), nil
+	}
 	if e.Queue != "" {
 		q, err = e.ensureQueue(ctx, c)
 	} else {
@@ -202,7 +205,9 @@ func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn,
 	if err != nil {
 		return s.blame(&s.source, err)
 	}
-	r.SetBacklog(int64(q.MessageCount))
+	if s.source.Address == "" {
+		r.SetBacklog(int64(q.MessageCount))
+	}
 	r.Running(from.URI(), to.URI())
 	before := r.Status()
 	err = pump.Run(ctx)

@@ -82,6 +82,7 @@ func (s *shovel) hop(from, to link.URI) wire.Value {
 	add("src-uri", from.String(), true)
 	add("dest-uri", to.String(), true)
 	for _, e := range []*end{&s.source, &s.destination} {
+		add(e.prefix+"address", e.Address, e.Address != "")
 		add(e.prefix+"queue", e.Queue, e.Queue != "")
 		add(e.prefix+"exchange", e.Exchange, e.hasExchange)
 		add(e.prefix+"exchange-key", e.Key, e.hasKey)

@@ -320,7 +320,7 @@ test('definitions are exported and imported, and parameters set', async t => {
   await dialog.getByRole('button', { name: 'Cancel' }).click()
   const large = '9007199254740993' // JavaScript would round it
   await upload(`{"queues": [{"vhost": "staging", "name": "uploaded", "durable": true, "arguments": {"x-max-length-bytes": ${large}}}],
-    "parameters": [{"vhost": "/", "component": "shovel", "name": "old", "value": {"src-protocol": "amqp10", "src-uri": "amqp://me:secret@localhost"}}]}`)
+    "parameters": [{"vhost": "/", "component": "shovel-notes", "name": "old", "value": {"src-uri": "amqp://me:secret@localhost"}}]}`)
   await page.getByText('Definitions imported.').waitFor()
   await page.locator('.notice.warn').getByText('shovel').waitFor()
   const [download] = await Promise.all([page.waitForEvent('download'), page.getByRole('button', { name: 'Download broker definitions' }).click()])
