@@ -150,6 +150,9 @@ func checkRound(t *testing.T, o Options) bool {
 		t.Error(err)
 		return false
 	}
+	if o.usesQueues() && (report.Over10[Publish] == 0 || report.Over10[Deliver] == 0) {
+		t.Errorf("the clients of AMQP 1.0 have not worked: %v", report.Over10)
+	}
 	n := len(report.Verdict.Violations)
 	if *clusters <= 1 || n > 0 {
 		fmt.Printf("\n%s\n", report)

@@ -6,12 +6,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 )
 
-// amqplibVersion is installed when NODE_PATH names no place that has amqplib.
-const amqplibVersion = "amqplib@2.3.1"
+var findAmqplib = nodeWith("amqplib@2.3.1")
 
 // javaClient is where Debian has RabbitMQ's client for Java and what that needs.
 const javaClient = "/usr/share/java/amqp-client.jar:/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-nop.jar"
@@ -71,21 +71,25 @@ func compileCSharp(t *testing.T, path string) ([]string, []string, error) {
 	return []string{"mono", binary}, nil, err
 }
 
-func findAmqplib(t *testing.T, path string) (command, env []string, err error) {
-	node := os.Getenv("E2E_NODE")
-	if node == "" {
-		if node, err = exec.LookPath("node"); err != nil {
-			return nil, nil, err
+// nodeWith finds Node.js, and installs NAME@VERSION unless NODE_PATH has that module.
+func nodeWith(module string) finder {
+	name, _, _ := strings.Cut(module, "@")
+	return func(t *testing.T, path string) (command, env []string, err error) {
+		node := os.Getenv("E2E_NODE")
+		if node == "" {
+			if node, err = exec.LookPath("node"); err != nil {
+				return nil, nil, err
+			}
 		}
-	}
-	if _, err := run(t, patience, nil, node, "-e", `require("amqplib")`); err != nil {
-		modules := t.TempDir()
-		if _, err := run(t, time.Minute, nil, "npm", "install", "--prefix", modules, "--no-audit", "--no-fund", amqplibVersion); err != nil {
-			return nil, nil, err
+		if _, err := run(t, patience, nil, node, "-e", `require("`+name+`")`); err != nil {
+			modules := t.TempDir()
+			if _, err := run(t, time.Minute, nil, "npm", "install", "--prefix", modules, "--no-audit", "--no-fund", module); err != nil {
+				return nil, nil, err
+			}
+			env = append(env, "NODE_PATH="+filepath.Join(modules, "node_modules"))
 		}
-		env = append(env, "NODE_PATH="+filepath.Join(modules, "node_modules"))
+		return []string{node, path}, env, nil
 	}
-	return []string{node, path}, env, nil
 }
 
 // program returns the command of a library's program, and its environment. Both last as long as the
