@@ -113,7 +113,7 @@ func (a *api) linkOf(s *link.Status) *adminv1.Link {
 // linkEnd describes e. connected is the URI in use, if any.
 func linkEnd(e shovel.End, connected string) *adminv1.LinkEnd {
 	return &adminv1.LinkEnd{Uri: text(cmp.Or(connected, e.URI)), Protocol: text(e.Protocol), Queue: text(e.Queue),
-		Exchange: text(e.Exchange), RoutingKey: text(e.Key)}
+		Exchange: text(e.Exchange), RoutingKey: text(e.Key), Address: text(e.Address)}
 }
 
 func (a *api) RestartLink(ctx context.Context, r *adminv1.RestartLinkRequest) (*adminv1.RestartLinkResponse, error) {

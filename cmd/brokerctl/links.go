@@ -98,7 +98,9 @@ var federationColumns = slices.Concat(federationIdentity, linkColumns, output.Co
 	{Name: "policy", Get: func(l *adminv1.Link) any { return l.GetPolicy() }, Extra: true},
 })
 
-func endName(e *adminv1.LinkEnd) string { return cmp.Or(e.GetQueue(), e.GetExchange()) }
+func endName(e *adminv1.LinkEnd) string {
+	return cmp.Or(e.GetQueue(), e.GetExchange(), e.GetAddress())
+}
 
 func (c *call) linkPages(kind adminv1.LinkKind, vhost string, onlyDown bool) fetcher[*adminv1.Link] {
 	all := pages(c, adminv1.NewLinkServiceClient(c.conn).ListLinks,

@@ -12,22 +12,26 @@ class Durable(LinkOption):
         link.target.durability = Terminus.DELIVERIES
 
 
-connection = BlockingConnection(os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672/"), allowed_mechs="PLAIN")
+def main():
+    connection = BlockingConnection(os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672/"), allowed_mechs="PLAIN")
 
-# The address /queue/NAME declares the queue, while /queues/NAME needs one that exists.
-sender = connection.create_sender("/queue/example-tasks", options=Durable())
-tasks = ["resize", "flaky"]
-for task in tasks:
-    sender.send(Message(task, durable=True))  # returns when the broker has accepted it
+    # The address /queue/NAME declares the queue, while /queues/NAME needs one that exists.
+    sender = connection.create_sender("/queue/example-tasks", options=Durable())
+    tasks = ["resize", "flaky"]
+    for task in tasks:
+        sender.send(Message(task, durable=True))  # returns when the broker has accepted it
 
-receiver = connection.create_receiver("/queues/example-tasks")
-while tasks:
-    message = receiver.receive()
-    if message.body == "flaky" and message.first_acquirer:
-        receiver.release(delivered=False)
-        print(f"{message.body}: given back")
-    else:
-        receiver.accept()
-        tasks.remove(message.body)
-        print(f"{message.body}: done")
-connection.close()
+    receiver = connection.create_receiver("/queues/example-tasks")
+    while tasks:
+        message = receiver.receive()
+        if message.body == "flaky" and message.first_acquirer:
+            receiver.release(delivered=False)
+            print(f"{message.body}: given back")
+        else:
+            receiver.accept()
+            tasks.remove(message.body)
+            print(f"{message.body}: done")
+    connection.close()
+
+
+main()

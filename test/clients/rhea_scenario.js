@@ -73,7 +73,7 @@ const scenarios = {
   },
 
   async expiry(a, b) {
-    const missing = b.open_receiver(queue('missing'))
+    const missing = b.open_receiver({ source: queue('missing'), credit_window: 0 })
     await once(missing, 'receiver_close')
     assert.equal(missing.error.condition, 'amqp:not-found')
     await send(a, queue('quorum'), [{ body: 'late', durable: true, ttl: 1 }])

@@ -89,6 +89,7 @@ func showShovel(l *adminv1.Link, only *columns) *object {
 	end := func(prefix string, e *adminv1.LinkEnd) {
 		addText(o, prefix+"uri", e.GetUri())
 		addText(o, prefix+"protocol", e.GetProtocol())
+		addText(o, prefix+"address", e.GetAddress())
 		addText(o, prefix+"queue", e.GetQueue())
 		addText(o, prefix+"exchange", e.GetExchange())
 		addText(o, prefix+"exchange_key", e.GetRoutingKey())

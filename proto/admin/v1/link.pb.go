@@ -152,7 +152,9 @@ type LinkEnd struct {
 	// The exchange, if the end is one.
 	Exchange string `protobuf:"bytes,4,opt,name=exchange,proto3" json:"exchange,omitempty"`
 	// The key that a shovel binds or publishes with.
-	RoutingKey    string `protobuf:"bytes,5,opt,name=routing_key,json=routingKey,proto3" json:"routing_key,omitempty"`
+	RoutingKey string `protobuf:"bytes,5,opt,name=routing_key,json=routingKey,proto3" json:"routing_key,omitempty"`
+	// The address, if the end speaks AMQP 1.0.
+	Address       string `protobuf:"bytes,6,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -218,6 +220,13 @@ func (x *LinkEnd) GetExchange() string {
 func (x *LinkEnd) GetRoutingKey() string {
 	if x != nil {
 		return x.RoutingKey
+	}
+	return ""
+}
+
+func (x *LinkEnd) GetAddress() string {
+	if x != nil {
+		return x.Address
 	}
 	return ""
 }
@@ -690,14 +699,15 @@ var File_proto_admin_v1_link_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_link_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/admin/v1/link.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x8a\x01\n" +
+	"\x19proto/admin/v1/link.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa4\x01\n" +
 	"\aLinkEnd\x12\x10\n" +
 	"\x03uri\x18\x01 \x01(\tR\x03uri\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x14\n" +
 	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x1a\n" +
 	"\bexchange\x18\x04 \x01(\tR\bexchange\x12\x1f\n" +
 	"\vrouting_key\x18\x05 \x01(\tR\n" +
-	"routingKey\"\x98\x05\n" +
+	"routingKey\x12\x18\n" +
+	"\aaddress\x18\x06 \x01(\tR\aaddress\"\x98\x05\n" +
 	"\x04Link\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.brokerd.admin.v1.LinkKindR\x04kind\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\tR\x05vhost\x12\x12\n" +

@@ -18,7 +18,7 @@ interface Link {
   remedy?: string
 }
 
-type Shovel = Link & { name: string; state: string; reason?: string } & Partial<Record<`${'src' | 'dest'}_${'uri' | 'queue' | 'exchange'}`, string>>
+type Shovel = Link & { name: string; state: string; reason?: string } & Partial<Record<`${'src' | 'dest'}_${'uri' | 'queue' | 'exchange' | 'address'}`, string>>
 
 type Federated = Link & Record<'id' | 'type' | 'upstream' | 'uri' | 'status', string> & Partial<Record<'error' | 'queue' | 'exchange', string>>
 
@@ -62,8 +62,8 @@ function useQuestions(component: string, what: string) {
 export function ShovelsView({ vhost }: { vhost: string }) {
   const { action, dialog } = useQuestions('shovel', 'shovel')
   const end = (title: string, e: 'src' | 'dest'): Column<Shovel> => ({
-    title, field: `${e}_uri`, more: [`${e}_queue`, `${e}_exchange`],
-    show: s => withNote(<>{s[`${e}_exchange`] && 'exchange '}<Name none="–">{s[`${e}_queue`] ?? s[`${e}_exchange`]}</Name></>, s[`${e}_uri`]),
+    title, field: `${e}_uri`, more: [`${e}_queue`, `${e}_exchange`, `${e}_address`],
+    show: s => withNote(<>{s[`${e}_exchange`] && 'exchange '}<Name none="–">{s[`${e}_queue`] ?? s[`${e}_exchange`] ?? s[`${e}_address`]}</Name></>, s[`${e}_uri`]),
   })
   return (
     <>
