@@ -105,6 +105,9 @@ func (d *definition) transform(m *link.Message, hop *wire.Value) error {
 	if !m.Redelivered && !d.forwardHeaders && !d.timestampHeader && len(d.overrides) == 0 {
 		return nil
 	}
+	if len(d.overrides) > 0 {
+		m.Envelope = nil // or readers of AMQP 1.0 would get the original properties
+	}
 	return m.Edit(func(p *wire.Properties) {
 		for _, override := range d.overrides {
 			override(p)
