@@ -94,6 +94,9 @@ type Frame struct {
 	Code    byte   // of the performative; 0 for a heartbeat
 	Fields  Value  // the performative, for the Decode methods
 	Payload []byte // what follows it: a part of a message
+
+	transfer Transfer
+	decoded  bool // transfer holds the content of Fields
 }
 
 var (
@@ -118,6 +121,9 @@ func ParseFrame(b []byte, limit uint32, f *Frame) (n int, err error) {
 		return int(size), nil
 	}
 	if f.Channel, f.Code = binary.BigEndian.Uint16(b[6:]), 0; offset == size {
+		return int(size), nil
+	}
+	if f.decoded = b[5] == frameType(CodeTransfer) && f.parseUsualTransfer(b[offset:size]); f.decoded {
 		return int(size), nil
 	}
 	if f.Fields, f.Payload, err = Parse(b[offset:size]); err != nil {

@@ -143,8 +143,8 @@ func (in *inbound) grant() {
 }
 
 func (s *session) transfer(f *wire10.Frame) error {
-	var t wire10.Transfer
-	if err := t.Decode(f.Fields); err != nil {
+	t, err := f.Transfer()
+	if err != nil {
 		return malformed(err)
 	}
 	l, err := s.link(t.Handle)
@@ -164,7 +164,7 @@ func (s *session) transfer(f *wire10.Frame) error {
 		s.conn.noteOverrun(int64(transferOverhead + len(f.Payload)))
 	}
 	l.in.touch()
-	if err = l.in.transfer(&t, f.Payload); err == nil || errors.Is(err, frontend.ErrEnding) {
+	if err = l.in.transfer(t, f.Payload); err == nil || errors.Is(err, frontend.ErrEnding) {
 		return err
 	}
 	l.in.deaf = true

@@ -58,7 +58,6 @@ func (b *consuming) frames10() error {
 	k := b.consumers[0]
 	l := k.link
 	var f wire10.Frame
-	var t wire10.Transfer
 	for {
 		if ok, err := b.c.next10(&f); !ok {
 			return err
@@ -66,7 +65,8 @@ func (b *consuming) frames10() error {
 		if f.Code != wire10.CodeTransfer {
 			continue
 		}
-		if err := t.Decode(f.Fields); err != nil {
+		t, err := f.Transfer()
+		if err != nil {
 			return err
 		}
 		if l.nextFrame++; !l.partial {
