@@ -184,22 +184,25 @@ func TestBackupUnderLoad(t *testing.T) {
 		there := make(map[uint64]bool)
 		last := uint64(0)
 		ch := nodes[0].channel(t, "/")
-		q, err := ch.QueueDeclarePassive(s.queue, true, false, false, false, nil)
-		if err != nil {
+		// Read up to a marker, because a declare counts no messages during an election.
+		if err := ch.Publish("", s.queue, false, false, amqp.Publishing{Type: "end"}); err != nil {
 			t.Fatal(err)
 		}
 		deliveries, err := ch.Consume(s.queue, "", true, false, false, false, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for range q.Messages {
+		for {
 			var d amqp.Delivery
 			select {
 			case d = <-deliveries:
 			case <-time.After(testwait.Patience):
 			}
+			if d.Type == "end" {
+				break
+			}
 			if d.Body == nil {
-				t.Fatalf("%s: %d of its %d messages have come", s.queue, len(there), q.Messages)
+				t.Fatalf("%s: no end marker after %d messages", s.queue, len(there))
 			}
 			id := binary.BigEndian.Uint64(d.Body)
 			if id <= last {
