@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -42,10 +43,10 @@ func (b *Broker) Authored(component string) bool {
 	return ok
 }
 
-// Authorize checks p as PutParameter does for the author of ctx, and sets p.Author. While a node of
-// an earlier release is in the cluster, p stays disabled.
+// Authorize checks p as PutParameter does for the author of ctx, and sets p.Author and p.Revision.
+// While a node of an earlier release is in the cluster, p stays disabled.
 func (b *Broker) Authorize(ctx context.Context, p *meta.Parameter) error {
-	p.Author = meta.Author{}
+	p.Author, p.Revision, p.Moved = meta.Author{}, 0, 0
 	check, ok := b.checks.Load(p.Component)
 	if !ok || p.VHost == "" || ctx.Value(holdBackKey{}) != nil {
 		return nil
@@ -56,6 +57,9 @@ func (b *Broker) Authorize(ctx context.Context, p *meta.Parameter) error {
 	err := check.(func(*meta.Parameter) error)(p)
 	if err != nil || b.State().CheckJobs() != nil {
 		p.Author = meta.Author{}
+	}
+	if p.Enabled() {
+		p.Revision = rand.Uint64()
 	}
 	return err
 }

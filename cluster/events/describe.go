@@ -72,6 +72,9 @@ func (p *Publisher) describe(c meta.Change) []description {
 			textField("pattern", e.Pattern), textField("apply-to", e.ApplyTo), field("priority", wire.Int32(e.Priority)),
 			textField("definition", string(e.Definition)))
 	case *meta.Parameter:
+		if e.Moved > 0 && !c.Deleted() {
+			return nil // meta.CountMoved leaves the definition as it is
+		}
 		return p.parameterEvents(c, e)
 	}
 	return nil

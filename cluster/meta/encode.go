@@ -139,13 +139,14 @@ func decodePolicy(m *metav1.Policy) *Policy {
 
 func (p *Parameter) encode() *metav1.Parameter {
 	return &metav1.Parameter{Vhost: []byte(p.VHost), Component: []byte(p.Component), Name: []byte(p.Name), Value: p.Value,
-		Author: []byte(p.Author.Name), AuthorIsAdministrator: p.Author.Administrator}
+		Author: []byte(p.Author.Name), AuthorIsAdministrator: p.Author.Administrator, Revision: p.Revision, Moved: p.Moved}
 }
 
 func decodeParameter(m *metav1.Parameter) *Parameter {
 	return &Parameter{
 		VHost: string(m.GetVhost()), Component: string(m.GetComponent()), Name: string(m.GetName()), Value: m.GetValue(),
-		Author: Author{Name: string(m.GetAuthor()), Administrator: m.GetAuthorIsAdministrator()},
+		Author:   Author{Name: string(m.GetAuthor()), Administrator: m.GetAuthorIsAdministrator()},
+		Revision: m.GetRevision(), Moved: m.GetMoved(),
 	}
 }
 

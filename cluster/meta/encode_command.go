@@ -223,6 +223,8 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 		return DeletePolicy{VHost: string(c.GetVhost()), Name: string(c.GetName()), Operator: c.GetOperator()}, nil
 	case *metav1.Command_PutParameter:
 		return PutParameter{*decodeParameter(k.PutParameter)}, nil
+	case *metav1.Command_CountMoved:
+		return CountMoved{*decodeParameter(k.CountMoved)}, nil
 	case *metav1.Command_AssignJobs:
 		return decodeAssignJobs(k.AssignJobs), nil
 	case *metav1.Command_DeleteParameter:

@@ -256,6 +256,8 @@ type Parameter struct {
 	VHost, Component, Name string
 	Value                  []byte // JSON
 	Author                 Author // zero unless it is an enabled shovel or upstream
+	Revision               uint64 // differs each time that an enabled parameter is set
+	Moved                  int64  // see CountMoved
 }
 
 // Hash algorithms of User.HashAlgorithm, by the names that RabbitMQ definitions use where it has

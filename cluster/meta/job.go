@@ -6,7 +6,7 @@ import (
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
-// versionOfJobs is the version that introduced AssignJobs and Parameter.Author.
+// versionOfJobs is the version that introduced AssignJobs, CountMoved and Parameter.Author.
 const versionOfJobs = 12
 
 // CheckJobs returns ErrTooNew, naming an outdated node, unless all nodes can run jobs.
@@ -22,6 +22,24 @@ type Author struct {
 // Enabled reports whether p was checked and has an author. A shovel or an upstream without one must
 // not run: releases before versionOfJobs stored them for any policymaker.
 func (p *Parameter) Enabled() bool { return p.Author != Author{} }
+
+// CountMoved records how many messages a shovel has moved, for the node that runs it next. Only the
+// key, Revision and Moved of Parameter matter. It never lowers the count, and does nothing if the
+// parameter has been deleted or set again.
+type CountMoved struct{ Parameter Parameter }
+
+func (c CountMoved) apply(t *txn) (Result, error) {
+	if old, ok := t.parameters.Get(c.Parameter.key()); ok && old.Revision == c.Parameter.Revision && old.Moved < c.Parameter.Moved {
+		next := *old
+		next.Moved = c.Parameter.Moved
+		put(t, t.parameters, &next)
+	}
+	return Result{}, nil
+}
+
+func (c CountMoved) encode() *metav1.Command {
+	return &metav1.Command{Kind: &metav1.Command_CountMoved{CountMoved: c.Parameter.encode()}}
+}
 
 // JobKey identifies work that runs on one node at a time, such as a shovel.
 type JobKey struct{ Kind, VHost, Name string }

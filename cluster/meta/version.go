@@ -134,7 +134,7 @@ func versionOf(c Command) uint32 {
 		if c.Exchange.Sequencer != "" {
 			return 3
 		}
-	case AssignJobs:
+	case AssignJobs, CountMoved:
 		return versionOfJobs
 	case PutParameter:
 		if c.Parameter.Enabled() {

@@ -24,6 +24,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	meta.UseCheapHashes()
 	testdir.PreferMemory()
 	testwait.Overlap()
 	goleak.VerifyTestMain(m)
@@ -42,7 +43,11 @@ type site struct {
 }
 
 func start(t *testing.T, edit ...func(*config.Config)) *site {
-	s := &site{Node: testnode.Run(t, node.Start, testnode.Config(t.TempDir(), edit...)), t: t, uri: "amqp://"}
+	return siteAt(t, testnode.Run(t, node.Start, testnode.Config(t.TempDir(), edit...)))
+}
+
+func siteAt(t *testing.T, n *node.Node) *site {
+	s := &site{Node: n, t: t, uri: "amqp://"}
 	conn, err := amqp.Dial("amqp://" + s.Addrs()[0])
 	s.must(err)
 	t.Cleanup(func() { conn.Close() })

@@ -29,9 +29,8 @@ func Register(links *link.Supervisor) {
 
 // planner turns parameters into jobs. It parses each only once.
 type planner struct {
-	links     *link.Supervisor
-	known     map[*meta.Parameter]link.Job
-	revisions int
+	links *link.Supervisor
+	known map[*meta.Parameter]link.Job
 }
 
 func (pl *planner) plan(state *meta.State) (jobs []link.Job) {
@@ -52,8 +51,8 @@ func (pl *planner) plan(state *meta.State) (jobs []link.Job) {
 
 func (pl *planner) newJob(p *meta.Parameter) link.Job {
 	s, err := newShovel(pl.links, p)
-	pl.revisions++ // setting the same value again restarts the shovel, as in RabbitMQ
-	j := link.Job{Key: link.Key{VHost: p.VHost, Name: p.Name}, Revision: fmt.Sprint(pl.revisions),
+	// Setting the same value again restarts the shovel, as in RabbitMQ.
+	j := link.Job{Key: link.Key{VHost: p.VHost, Name: p.Name}, Revision: fmt.Sprint(p.Revision),
 		Disabled: link.WhyDisabled("shovels enable", p), RetryDelay: s.retryDelay, Details: s.details(), Run: s.run}
 	if err != nil {
 		j.Disabled = "it starts once a valid definition is set with brokerctl parameters set: " + err.Error()
@@ -95,13 +94,16 @@ func (s *shovel) localQueue(e *end) *meta.Queue {
 // run implements link.Job.Run.
 func (s *shovel) run(ctx context.Context, r *link.Reporter) error {
 	b, p := s.links.Broker, s.parameter
+	if stored := s.stored(); stored != nil {
+		s.moved = max(s.moved, stored.Moved)
+	}
 	if !s.complete {
 		if err := s.attempt(ctx, r); !s.complete {
 			s.showBacklog(r)
 			return err
 		}
 	}
-	if b.State().Parameter(p.VHost, p.Component, p.Name) != p {
+	if s.stored() == nil {
 		return nil
 	}
 	// A shovel that completes while it stops must go too, or its next node would start it over.
@@ -209,10 +211,9 @@ func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn,
 		r.SetBacklog(int64(q.MessageCount))
 	}
 	r.Running(from.URI(), to.URI())
-	before := r.Status()
+	stopCounting := s.count(ctx, r)
 	err = pump.Run(ctx)
-	after := r.Status()
-	moved := int64(after.Forwarded + after.Dropped - before.Forwarded - before.Dropped)
+	moved := stopCounting()
 	s.moved += moved
 	s.complete = pump.Limit > 0 && moved == pump.Limit
 	return err

@@ -116,6 +116,7 @@ type Command struct {
 	//	*Command_DeclareExactReplicaGroup
 	//	*Command_DropReplicaGroup
 	//	*Command_AssignJobs
+	//	*Command_CountMoved
 	//	*Command_UpdateMigration
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// Actor is the user for whom the command was proposed, for events. It has no effect on the state,
@@ -486,6 +487,15 @@ func (x *Command) GetAssignJobs() *AssignJobs {
 	return nil
 }
 
+func (x *Command) GetCountMoved() *Parameter {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_CountMoved); ok {
+			return x.CountMoved
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetUpdateMigration() *Migration {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_UpdateMigration); ok {
@@ -658,6 +668,10 @@ type Command_AssignJobs struct {
 	AssignJobs *AssignJobs `protobuf:"bytes,41,opt,name=assign_jobs,json=assignJobs,proto3,oneof"`
 }
 
+type Command_CountMoved struct {
+	CountMoved *Parameter `protobuf:"bytes,42,opt,name=count_moved,json=countMoved,proto3,oneof"` // only its key, revision and moved
+}
+
 type Command_UpdateMigration struct {
 	UpdateMigration *Migration `protobuf:"bytes,51,opt,name=update_migration,json=updateMigration,proto3,oneof"`
 }
@@ -733,6 +747,8 @@ func (*Command_DeclareExactReplicaGroup) isCommand_Kind() {}
 func (*Command_DropReplicaGroup) isCommand_Kind() {}
 
 func (*Command_AssignJobs) isCommand_Kind() {}
+
+func (*Command_CountMoved) isCommand_Kind() {}
 
 func (*Command_UpdateMigration) isCommand_Kind() {}
 
@@ -2062,7 +2078,7 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x1bproto/meta/v1/command.proto\x12\x0fbrokerd.meta.v1\x1a\x1aproto/meta/v1/entity.proto\"W\n" +
 	"\x05Batch\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x124\n" +
-	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\x90\x14\n" +
+	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\xcf\x14\n" +
 	"\aCommand\x12=\n" +
 	"\n" +
 	"initialize\x18\x01 \x01(\v2\x1b.brokerd.meta.v1.InitializeH\x00R\n" +
@@ -2108,7 +2124,9 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x1bdeclare_exact_replica_group\x18\" \x01(\v2\x1d.brokerd.meta.v1.ReplicaGroupH\x00R\x18declareExactReplicaGroup\x12.\n" +
 	"\x12drop_replica_group\x18( \x01(\x04H\x00R\x10dropReplicaGroup\x12>\n" +
 	"\vassign_jobs\x18) \x01(\v2\x1b.brokerd.meta.v1.AssignJobsH\x00R\n" +
-	"assignJobs\x12G\n" +
+	"assignJobs\x12=\n" +
+	"\vcount_moved\x18* \x01(\v2\x1a.brokerd.meta.v1.ParameterH\x00R\n" +
+	"countMoved\x12G\n" +
 	"\x10update_migration\x183 \x01(\v2\x1a.brokerd.meta.v1.MigrationH\x00R\x0fupdateMigration\x12\x14\n" +
 	"\x05actor\x18d \x01(\fR\x05actorB\x06\n" +
 	"\x04kind\"\xc1\x01\n" +
@@ -2301,17 +2319,18 @@ var file_proto_meta_v1_command_proto_depIdxs = []int32{
 	19, // 33: brokerd.meta.v1.Command.regroup_queue:type_name -> brokerd.meta.v1.RegroupQueue
 	34, // 34: brokerd.meta.v1.Command.declare_exact_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
 	11, // 35: brokerd.meta.v1.Command.assign_jobs:type_name -> brokerd.meta.v1.AssignJobs
-	35, // 36: brokerd.meta.v1.Command.update_migration:type_name -> brokerd.meta.v1.Migration
-	24, // 37: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
-	25, // 38: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
-	26, // 39: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
-	36, // 40: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
-	37, // 41: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
-	42, // [42:42] is the sub-list for method output_type
-	42, // [42:42] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	32, // 36: brokerd.meta.v1.Command.count_moved:type_name -> brokerd.meta.v1.Parameter
+	35, // 37: brokerd.meta.v1.Command.update_migration:type_name -> brokerd.meta.v1.Migration
+	24, // 38: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
+	25, // 39: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
+	26, // 40: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
+	36, // 41: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
+	37, // 42: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
+	43, // [43:43] is the sub-list for method output_type
+	43, // [43:43] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_command_proto_init() }
@@ -2357,6 +2376,7 @@ func file_proto_meta_v1_command_proto_init() {
 		(*Command_DeclareExactReplicaGroup)(nil),
 		(*Command_DropReplicaGroup)(nil),
 		(*Command_AssignJobs)(nil),
+		(*Command_CountMoved)(nil),
 		(*Command_UpdateMigration)(nil),
 	}
 	type x struct{}

@@ -988,6 +988,8 @@ type Parameter struct {
 	// Since version 12: with whose rights a shovel or a federation link runs.
 	Author                []byte `protobuf:"bytes,5,opt,name=author,proto3" json:"author,omitempty"`
 	AuthorIsAdministrator bool   `protobuf:"varint,6,opt,name=author_is_administrator,json=authorIsAdministrator,proto3" json:"author_is_administrator,omitempty"`
+	Revision              uint64 `protobuf:"fixed64,7,opt,name=revision,proto3" json:"revision,omitempty"` // differs each time that a link is set
+	Moved                 int64  `protobuf:"varint,8,opt,name=moved,proto3" json:"moved,omitempty"`        // counts towards a shovel's src-delete-after
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -1062,6 +1064,20 @@ func (x *Parameter) GetAuthorIsAdministrator() bool {
 		return x.AuthorIsAdministrator
 	}
 	return false
+}
+
+func (x *Parameter) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Parameter) GetMoved() int64 {
+	if x != nil {
+		return x.Moved
+	}
+	return 0
 }
 
 // Assignment gives a job, such as a shovel, to one run of a node. Since version 12.
@@ -1437,14 +1453,16 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\bpriority\x18\x06 \x01(\x05R\bpriority\x12\x1e\n" +
 	"\n" +
 	"definition\x18\a \x01(\fR\n" +
-	"definition\"\xb9\x01\n" +
+	"definition\"\xeb\x01\n" +
 	"\tParameter\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x1c\n" +
 	"\tcomponent\x18\x02 \x01(\fR\tcomponent\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\fR\x04name\x12\x14\n" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x12\x16\n" +
 	"\x06author\x18\x05 \x01(\fR\x06author\x126\n" +
-	"\x17author_is_administrator\x18\x06 \x01(\bR\x15authorIsAdministrator\"\x8e\x01\n" +
+	"\x17author_is_administrator\x18\x06 \x01(\bR\x15authorIsAdministrator\x12\x1a\n" +
+	"\brevision\x18\a \x01(\x06R\brevision\x12\x14\n" +
+	"\x05moved\x18\b \x01(\x03R\x05moved\"\x8e\x01\n" +
 	"\n" +
 	"Assignment\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
