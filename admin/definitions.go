@@ -135,7 +135,8 @@ func (a *api) apply(ctx context.Context, data []byte, file, vhost string, skip b
 }
 
 func (a *api) ImportDefinitions(ctx context.Context, r *adminv1.ImportDefinitionsRequest) (*adminv1.ImportDefinitionsResponse, error) {
-	// The second case may be a restore by the brokerctl of an earlier release.
+	// brokerctl 0.2.0 restores a backup by a request that equals its import of a file of this name.
+	// Holding back is the safe guess: the answer warns of it, and that release started no links.
 	if r.GetHoldBackLinks() || r.HoldBackLinks == nil && r.GetFile() == "definitions.json" {
 		ctx = cluster.HoldBack(ctx)
 	}

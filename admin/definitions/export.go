@@ -130,7 +130,7 @@ func (c *collector) parameters() {
 	for p := range c.s.Parameters() {
 		switch {
 		case p.VHost != "" && c.wants(p.VHost):
-			c.d.add(&parameter{Parameter: *p})
+			c.d.add(&parameter{Parameter: *p, restriction: restrictionOf(p)})
 		case p.VHost == "" && c.only == "" && p.Component == "" && !strings.HasPrefix(p.Name, internalPrefix):
 			c.d.add(&parameter{Parameter: *p})
 			if p.Name == clusterName {

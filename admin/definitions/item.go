@@ -250,6 +250,7 @@ func (p *topicPermission) appendJSON(b []byte, _ bool) []byte {
 type parameter struct {
 	origin
 	meta.Parameter
+	restriction
 }
 
 func (p *parameter) kind() Kind {
@@ -300,6 +301,7 @@ func (p *parameter) appendJSON(b []byte, _ bool) []byte {
 	appendVHost(w, p.VHost)
 	w.text("component", p.Component)
 	w.text("name", p.Name)
+	p.restriction.write(w)
 	return w.end()
 }
 

@@ -80,6 +80,8 @@ func lines(t *testing.T, data []byte, bare bool) map[string]bool {
 				switch m.name + "." + f.name {
 				case "queues.type", "vhosts.limits": // of RabbitMQ 4; the limits are among the parameters as well
 					return true
+				case "parameters." + disabledField: // this broker runs no links
+					return true
 				case "vhosts.description", "vhosts.tags", "vhosts.metadata": // RabbitMQ 3.10 does not export them
 					return bare
 				}

@@ -199,7 +199,7 @@ func (p *parser) parameter(f *fields) {
 		p.operatorPolicy(f, v, vhost, name, given)
 		return
 	}
-	r := &parameter{origin: f.origin(),
+	r := &parameter{origin: f.origin(), restriction: f.restriction(),
 		Parameter: meta.Parameter{VHost: vhost, Component: component, Name: name, Value: f.raw(v, "value")}}
 	if f.bad {
 		return
