@@ -35,6 +35,9 @@ const (
 	firstRetry, lastRetry = 50 * time.Millisecond, 2 * time.Second
 	// surveyEvery is the interval at which a busy pump looks at its backlog and its destination.
 	surveyEvery = 2 * time.Second
+	// idleSurveyEvery is that of an idle pump. Messages can pile up without a delivery, as when it
+	// consumes on demand or another consumer is the single active one.
+	idleSurveyEvery = 30 * time.Second
 	// stallAfter is how long a pump waits for a confirm before it counts as blocked.
 	stallAfter = 10 * time.Second
 )
@@ -143,6 +146,7 @@ func (s *pumping) run(ctx, work context.Context, abort context.CancelCauseFunc, 
 		stop                             = ctx.Done()
 		retry                            <-chan time.Time
 		survey                           = time.After(0) // nil while the pump is idle
+		idleSurvey                       = time.Tick(idleSurveyEvery)
 		stopping, exhausted, busy, asked bool
 	)
 	for {
@@ -188,6 +192,8 @@ func (s *pumping) run(ctx, work context.Context, abort context.CancelCauseFunc, 
 		case <-retry:
 			s.refused.push(s.waiting.all()...)
 			retry, s.waiting, s.refused, s.allowed = nil, s.refused, fifo{}, 1
+		case <-idleSurvey:
+			survey = time.After(0)
 		case <-survey:
 			survey = nil
 			if s.survey(); stopping && time.Since(s.progress) > stopTimeout {

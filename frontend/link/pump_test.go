@@ -102,6 +102,29 @@ func TestPumpRetriesBeforeLaterMessages(t *testing.T) {
 	})
 }
 
+// filling is a source that delivers nothing, and whose queue is empty only at the first look.
+type filling struct {
+	*bench
+	looks int
+}
+
+func (f *filling) Backlog(context.Context) (int, error) {
+	f.looks++
+	return min(f.looks-1, 1), nil
+}
+
+func TestIdlePumpNoticesABacklog(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := &bench{deliveries: make(chan []Message), result: make(chan error, 1)}
+		go func() { b.result <- Pump{Source: &filling{bench: b}, Sink: b, Reporter: &b.reporter}.Run(t.Context()) }()
+		time.Sleep(idleSurveyEvery + time.Second) // simulated
+		if s := b.reporter.Status(); s.Backlog != 1 {
+			t.Errorf("status: %+v", s)
+		}
+	})
+}
+
 func TestPumpStopsAfterConfirms(t *testing.T) {
 	onBench(t, OnConfirm, func(t *testing.T, b *bench) {
 		b.stop(ErrMoved)

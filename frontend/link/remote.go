@@ -19,15 +19,18 @@ const (
 	closeTimeout = 2 * time.Second
 	// The reader pauses, for all channels, while the sources hold more than maxUnread bytes.
 	maxUnread = 32 << 20
+	// maxUnsentAcks ends the sources of a broker that delivers but does not read.
+	maxUnsentAcks = 1 << 20
 	// Publish waits while more than maxUnsent bytes are queued for the socket.
 	maxUnsent        = 1 << 20
 	minRead, maxRead = 4 << 10, 512 << 10
 )
 
 var (
-	errNoAnswer = errors.New("the broker does not answer")
-	errNotAMQP  = errors.New("the other end does not speak AMQP 0-9-1, or expects TLS")
-	errReturned = errors.New("the destination has returned one of several messages that look alike")
+	errNoAnswer   = errors.New("the broker does not answer")
+	errNotReading = errors.New("the broker delivers messages but reads no acknowledgements")
+	errNotAMQP    = errors.New("the other end does not speak AMQP 0-9-1, or expects TLS")
+	errReturned   = errors.New("the destination has returned one of several messages that look alike")
 )
 
 // remoteConn is a client of AMQP 0-9-1. One goroutine reads and one writes, so no caller blocks in
@@ -53,14 +56,16 @@ type remoteConn struct {
 	calling chan struct{} // a lock, held during Call
 	control *channel      // of Call; nil before the first
 
-	mu       sync.Mutex // guards the rest, and all channels
-	room     condition  // out or unread has shrunk
-	out      []byte
-	unread   int
-	blocked  string
-	closing  bool
-	channels map[uint16]*channel
-	lastID   uint16
+	mu         sync.Mutex // guards the rest, and all channels
+	room       condition  // out or unread has shrunk
+	out        []byte
+	unread     int
+	paused     time.Time // when the reader last had to wait for the sources
+	unsentAcks int       // messages whose acknowledgements are in out
+	blocked    string
+	closing    bool
+	channels   map[uint16]*channel
+	lastID     uint16
 }
 
 func (c *remoteConn) URI() URI                     { return c.uri }
@@ -128,7 +133,7 @@ func (c *remoteConn) write() error {
 			b = wire.AppendHeartbeat(nil) // this also frees the buffer of a past burst
 		case <-c.queued:
 			c.mu.Lock()
-			b, c.out = c.out, b[:0]
+			b, c.out, c.unsentAcks = c.out, b[:0], 0
 			c.room.wake()
 			c.mu.Unlock()
 		}

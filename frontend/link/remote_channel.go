@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 )
@@ -36,6 +37,7 @@ type channel struct {
 	inbox        []Message
 	unread       int // bytes in inbox
 	lastBatch    int
+	lastTag      uint64
 	cancelled    bool
 	acks         acks
 }
@@ -46,11 +48,9 @@ func (ch *channel) call(ctx context.Context, m wire.Method) (wire.Method, error)
 	if ch.err != nil {
 		return nil, ch.err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, callTimeout, errNoAnswer)
-	defer cancel()
 	ch.answer = nil
 	ch.conn.send(ch.id, m)
-	err := ch.changed.wait(ctx, &ch.conn.mu, func() bool { return ch.answer != nil || ch.err != nil })
+	err := ch.awaitAnswer(ctx)
 	if ch.answer != nil {
 		// exchange.unbind is the one method whose answer does not have the next number.
 		if ch.answer.Key() == m.Key()+1 || m.Key() == wire.KeyExchangeUnbind {
@@ -60,6 +60,19 @@ func (ch *channel) call(ctx context.Context, m wire.Method) (wire.Method, error)
 	}
 	ch.close(err)
 	return nil, ch.err
+}
+
+// awaitAnswer gives up only if the reader has not paused for callTimeout. The answer may wait behind
+// deliveries, and failing for that would requeue them again and again, up to their delivery limit.
+func (ch *channel) awaitAnswer(ctx context.Context) error {
+	for c := ch.conn; ; {
+		limited, cancel := context.WithTimeoutCause(ctx, callTimeout, errNoAnswer)
+		err := ch.changed.wait(limited, &c.mu, func() bool { return ch.answer != nil || ch.err != nil })
+		cancel()
+		if err == nil || ctx.Err() != nil || c.unread <= maxUnread && time.Since(c.paused) >= callTimeout {
+			return err
+		}
+	}
 }
 
 // close ends the channel from this side. It does not wait.
@@ -88,6 +101,9 @@ func (ch *channel) end(why error) {
 
 // take empties the inbox.
 func (ch *channel) take() (batch []Message) {
+	if ch.conn.unread > maxUnread {
+		ch.conn.paused = time.Now()
+	}
 	ch.conn.unread -= ch.unread
 	ch.conn.room.wake()
 	batch, ch.inbox, ch.unread, ch.lastBatch = ch.inbox, nil, 0, len(ch.inbox)
@@ -137,6 +153,9 @@ func (ch *channel) handle(f wire.Frame) (err error) {
 func (ch *channel) handleMethod(payload []byte) error {
 	if key, _ := wire.ParseMethodKey(payload); key == wire.KeyBasicDeliver {
 		d, err := wire.ParseDeliver(payload[4:])
+		if ch.lastTag++; err == nil && d.DeliveryTag != ch.lastTag { // acks would remember every tag after a gap
+			return fmt.Errorf("the broker sent delivery tag %d instead of %d", d.DeliveryTag, ch.lastTag)
+		}
 		ch.arriving = Message{Exchange: intern(ch.arriving.Exchange, d.Exchange), RoutingKey: intern(ch.arriving.RoutingKey, d.RoutingKey),
 			Tag: d.DeliveryTag, Redelivered: d.Redelivered}
 		ch.expected = wire.FrameHeader
@@ -206,6 +225,9 @@ func (ch *channel) Ack(tags ...uint64) error {
 	c := ch.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.unsentAcks += len(tags); c.unsentAcks > maxUnsentAcks {
+		ch.close(errNotReading)
+	}
 	if ch.err == nil {
 		ch.acks.merge(tags, func(tag uint64, multiple bool) { c.out = wire.AppendAck(c.out, ch.id, tag, multiple) })
 		signal(c.queued)
