@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -12,7 +11,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/link"
-	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // exchangeLink copies messages from an upstream exchange to x.
@@ -47,7 +45,7 @@ func (l exchangeLink) run(ctx context.Context, s *session) (err error) {
 	if err != nil {
 		return err
 	}
-	return l.forwardDuring(ctx, s, g.follow)
+	return l.forwardDuring(ctx, s, l.buffer(s), g.follow)
 }
 
 // declareSource declares the upstream exchange like the downstream one, unless it exists.
@@ -67,35 +65,9 @@ func (s *session) hasExchange(ctx context.Context, name string) (bool, error) {
 	return err == nil, err
 }
 
-// declareBuffer declares the buffer. It empties and replaces one that has other arguments.
-func (l exchangeLink) declareBuffer(ctx context.Context, s *session) error {
-	declare := &wire.QueueDeclare{Queue: l.buffer(s), Durable: true, Arguments: s.bufferArguments}
-	err := s.call(ctx, declare)
-	if !link.HasCode(err, wire.PreconditionFailed) || !strings.Contains(err.Error(), "inequivalent") || s.keepBuffer {
-		return err
-	}
-	begin := time.Now()
-	err = l.forwardDuring(ctx, s, func(ctx context.Context) error {
-		for tasks.Sleep(ctx, pollInterval) {
-			q, err := link.EnsureQueue(ctx, s.up, wire.QueueDeclare{Queue: declare.Queue, Passive: true})
-			if err != nil || q.MessageCount == 0 && s.reporter.Status().State == link.Running {
-				return err
-			}
-		}
-		return ctx.Err()
-	})
-	if err != nil {
-		return err
-	}
-	if status := s.reporter.Status(); status.LastErrorAt.After(begin) {
-		return errors.New(status.LastError) // a refused message may have gone back to the buffer
-	}
-	return s.call(ctx, &wire.QueueDelete{Queue: declare.Queue}, declare)
-}
-
-// forwardDuring moves messages from the buffer to the exchange until work returns.
-func (l exchangeLink) forwardDuring(ctx context.Context, s *session, work func(context.Context) error) error {
-	source, err := s.up.Source(ctx, s.subscription(l.buffer(s)))
+// forwardDuring moves messages from an upstream queue to the exchange until work returns.
+func (l exchangeLink) forwardDuring(ctx context.Context, s *session, queue string, work func(context.Context) error) error {
+	source, err := s.up.Source(ctx, s.subscription(queue))
 	if err != nil {
 		return err
 	}
@@ -139,5 +111,5 @@ func (l exchangeLink) cleanUp(ctx context.Context, s *session) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTimeout)
 	defer cancel()
-	return s.call(ctx, &wire.QueueDelete{Queue: l.buffer(s)})
+	return errors.Join(s.call(ctx, &wire.QueueDelete{Queue: l.buffer(s)}), l.detour(s).remove(ctx))
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"go.uber.org/goleak"
@@ -13,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/frontend/federation"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testdir"
@@ -108,7 +110,7 @@ func TestBufferOutlivesTheLink(t *testing.T) {
 			testmust.Succeed(t, up.ExchangeDeclare(buffer+" B", "fanout", true, true, true, false, nil))
 			testmust.Succeed(t, up.ExchangeBind(buffer+" B", "stale", "fed", false, nil))
 		}},
-		{"other arguments", " B", func() {
+		{"other arguments", " A", func() {
 			down.Upstream("up", uri, `"queue-type": "quorum"`, `"expires": 600000`, `"message-ttl": 500000`)
 		}},
 	} {
@@ -135,6 +137,73 @@ func TestBufferOutlivesTheLink(t *testing.T) {
 	}
 	_, err := up.QueueDeclare(buffer, true, false, false, false, amqp.Table{"x-queue-type": "quorum", "x-expires": 600000, "x-message-ttl": 500000})
 	testmust.Succeed(t, err)
+}
+
+func TestBufferIsReplacedWithoutAGap(t *testing.T) {
+	t.Parallel()
+	b := start(t)
+	testsite.ReplaceBuffer(t, b.site("up"), b.site("down"))
+}
+
+func TestInterruptedReplacement(t *testing.T) {
+	t.Parallel()
+	b := start(t)
+	up, down := b.site("up"), b.site("down")
+	const buffer = "federation: fed -> C:down:fed"
+	down.API("PUT", "cluster-name", `{"name": "C"}`, nil)
+	down.API("PUT", "policies/VHOST/full", `{"pattern": "^in", "definition": {"max-length": 1, "overflow": "reject-publish"}}`, nil)
+	down.Queue("in", "classic", "k")
+	down.Upstream("up", up.URI, `"prefetch-count": 1`)
+	down.Federate("federation-upstream", "up")
+	down.AwaitLinks(1, "running")
+	up.Send("fed", "k", "0", "1")
+	down.AwaitLinks(1, "blocked")
+	// The link is stuck in the old buffer twice, and then in the spare queue twice.
+	for i, body := range []string{"2", "3", "4", "5"} {
+		if i == 2 {
+			_, _, err := down.Get("in", true)
+			testmust.Succeed(t, err)
+			up.AwaitQueue(buffer+" S", 1, 1)
+		}
+		down.Upstream("up", up.URI, `"prefetch-count": 1, "expires": 600000, "consumer-tag": "`+body+`"`)
+		down.AwaitLinks(1, "blocked")
+		up.Send("fed", "k", body)
+	}
+	down.Inbox("in", 9).Expect("1", "2", "3", "4", "5")
+}
+
+// TestBindingsAreRepeated is not parallel, because it shortens the interval of all links.
+func TestBindingsAreRepeated(t *testing.T) {
+	usual := *federation.RepeatInterval
+	t.Cleanup(func() { *federation.RepeatInterval = usual })
+	*federation.RepeatInterval = 20 * time.Millisecond
+	b := start(t)
+	up, down := b.site("up"), b.site("down")
+	down.Queue("in", "classic", "k")
+	down.Upstream("up", up.URI)
+	down.Federate("federation-upstream", "up")
+	down.AwaitLinks(1, "running")
+	testmust.Succeed(t, up.ExchangeDelete("fed", false, false))
+	testmust.Succeed(t, up.ExchangeDeclare("fed", "topic", true, false, false, false, nil))
+	up.AwaitMirrored("k")
+	up.Send("fed", "k", "again")
+	down.Inbox("in", 9).Expect("again")
+}
+
+func TestIdleLinkLetsItsUpstreamExpire(t *testing.T) {
+	t.Parallel()
+	b := start(t)
+	up, down := b.site("up"), b.site("down")
+	up.Queue("fedq", "classic")
+	up.Send("", "fedq", "waiting")
+	_, err := down.QueueDeclare("fedq", true, false, false, false, amqp.Table{"x-expires": 600000})
+	testmust.Succeed(t, err)
+	down.Upstream("up", up.URI)
+	down.Federate("federation-upstream", "up")
+	down.AwaitLinks(1, "running")
+	// The time is longer than the interval at which a link asks for a backlog.
+	up.API("PUT", "policies/VHOST/expire", `{"pattern": "", "definition": {"expires": 2300}}`, nil)
+	testwait.Until(t, "the queue has expired", func() bool { return b.Broker().State().Queue("up", "fedq") == nil })
 }
 
 func TestSets(t *testing.T) {

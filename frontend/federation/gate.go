@@ -19,10 +19,10 @@ const boundFrom = "x-bound-from"
 
 // A link repeats some of its bindings at intervals. That notices an upstream exchange that was
 // deleted, and restores the bindings of one that was declared again.
-const (
-	repeatInterval = 30 * time.Second
-	maxRepeated    = 200
-)
+var repeatInterval = 30 * time.Second
+
+// maxRepeated bounds the bindings of one repetition.
+const maxRepeated = 200
 
 // gate is the internal exchange, upstream, to which a link mirrors its bindings.
 type gate struct {

@@ -164,10 +164,13 @@ func (p *planner) plan() (list []link.Job) {
 		}
 	}
 	for q := range p.state.QueuesIn(p.vhost) {
-		for _, base := range p.links("queue", q.Name, p.policies.ForQueue(q.Name, q.Type)) {
+		effective := p.policies.ForQueue(q.Name, q.Type)
+		for _, base := range p.links("queue", q.Name, effective) {
 			if _, internal := table(q.Arguments).Get(purpose.Name); !internal {
-				l := queueLink{base, q}
-				job := l.job(q.ID, l.run)
+				_, byArgument := table(q.Arguments).Get("x-expires")
+				_, byPolicy := effective.Get("expires")
+				l := queueLink{base, q, byArgument || byPolicy}
+				job := l.job([]any{q.ID, l.expires}, l.run)
 				job.Pinned = l.leader
 				list = append(list, job)
 			}

@@ -17,7 +17,8 @@ import (
 // queueLink moves messages from an upstream queue to idle consumers of q.
 type queueLink struct {
 	*baseLink
-	q *meta.Queue
+	q       *meta.Queue
+	expires bool // by an argument or a policy
 }
 
 func (l queueLink) leader() string { return l.jobs.Broker.Leaders().LeaderOf(l.q) }
@@ -40,10 +41,25 @@ func (l queueLink) run(ctx context.Context, s *session) error {
 			return queue.ErrUnavailable
 		}
 		source := link.OnDemand(s.up, subscription, engine.WatchDemand())
-		if err := s.pump(ctx, link.Pump{Source: source, Transform: transform}); !errors.Is(err, queue.ErrGone) {
+		if err := s.pump(ctx, link.Pump{Source: queueSource{source, l}, Transform: transform}); !errors.Is(err, queue.ErrGone) {
 			return err
 		}
 	}
+}
+
+// queueSource is the upstream queue of a link.
+type queueSource struct {
+	link.Source
+	of queueLink
+}
+
+// Backlog is unknown for a queue that expires. Asking counts as a use, so two queues that federate
+// each other would stay forever.
+func (s queueSource) Backlog(ctx context.Context) (int, error) {
+	if s.of.expires {
+		return -1, nil
+	}
+	return s.Source.Backlog(ctx)
 }
 
 // leaderWait covers an election or a conversion of the queue, and the move of its link.

@@ -37,6 +37,7 @@ func TestFederationWithRabbitMQ(t *testing.T) {
 			t.Run(kind+" queue "+way, func(t *testing.T) { testsite.Queue(t, ends[0](t, way+kind), ends[1](t, way+kind), kind) })
 		}
 	}
+	t.Run("new buffer", func(t *testing.T) { testsite.ReplaceBuffer(t, theirs(t, "buffer"), ours(t, "buffer")) })
 	for _, hops := range []int{1, 2, 9} {
 		t.Run(fmt.Sprint("ring with max-hops ", hops), func(t *testing.T) {
 			a, b := fmt.Sprint("a", hops), fmt.Sprint("b", hops)

@@ -127,3 +127,30 @@ func Ring(t *testing.T, maxHops int, sites ...*Site) {
 	sites[0].Send("fed", fmt.Sprint(reach), "only the farthest wants it")
 	inboxes[reach].Expect("only the farthest wants it")
 }
+
+// ReplaceBuffer changes the arguments of an exchange link's buffer under traffic. down is brokerd.
+func ReplaceBuffer(t *testing.T, up, down *Site) {
+	down.Queue("in", "classic", "k")
+	down.Upstream("up", up.URI)
+	down.Federate("federation-upstream", "up")
+	down.AwaitLinks(1, "running")
+	in := down.Inbox("in", 100)
+	for _, change := range []string{`"queue-type": "quorum"`, `"message-ttl": 600000`} {
+		gate, sent := up.AwaitMirrored("k")[0], 0
+		down.Upstream("up", up.URI, change)
+		up.await("the link has a new gate", &sent, func() bool {
+			for range 40 {
+				up.Send("fed", "k", fmt.Sprint(sent))
+				sent++
+			}
+			return up.AwaitMirrored("k")[0] != gate
+		})
+		up.Send("fed", "k", "end")
+		in.Expect(append(Numbers(sent), "end")...)
+	}
+	var all []struct{ Name string }
+	up.API("GET", "exchanges/VHOST", "", &all)
+	if strings.Count(fmt.Sprint(all), "federation: ") != 1 {
+		t.Errorf("the upstream has %v, want only the gate of the link", all)
+	}
+}

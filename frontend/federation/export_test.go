@@ -1,0 +1,4 @@
+package federation
+
+// RepeatInterval may be changed only by a test that is not parallel.
+var RepeatInterval = &repeatInterval
