@@ -11,12 +11,16 @@ const (
 	// pollEvery is the longest interval at which a node with jobs checks what the metadata do not
 	// tell: who leads, and which nodes it reaches.
 	pollEvery = 500 * time.Millisecond
+	// headStart is how long a node that starts with jobs leaves the processors to the clients that
+	// connect again, before it parses and starts all those jobs.
+	headStart = 250 * time.Millisecond
 	// maxAssignments bounds one command.
 	maxAssignments = 500
 )
 
 // loop reconciles until there are no jobs and no assignments.
 func (s *Supervisor) loop() {
+	tasks.Sleep(s.life, time.Until(s.notBefore))
 	poll := time.Tick(min(pollEvery, s.nodeTimeout/8))
 	var last round
 	connected := time.Now()

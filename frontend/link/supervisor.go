@@ -26,6 +26,7 @@ type Supervisor struct {
 	end         context.CancelFunc
 	wake        chan struct{}
 	running     sync.WaitGroup
+	notBefore   time.Time // of the first round; Start sets it
 
 	planning sync.Mutex // held during Kind.Plan; taken before mu
 
@@ -66,6 +67,10 @@ func (s *Supervisor) Start(server *frontend.Server) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.Server = server
+	for range s.Broker.State().Assignments() {
+		s.notBefore = time.Now().Add(headStart)
+		break
+	}
 	s.review()
 }
 
