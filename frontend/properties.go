@@ -20,6 +20,8 @@ type propsMemo struct {
 	hidden   []byte      // the BCC keys, encoded for the record
 	deadline int64       // TTL in milliseconds, -1 for none
 	persist  bool
+	hides    bool // Access.HidesKeys in the chunk hidesIn
+	hidesIn  uint64
 }
 
 // Properties sets the body size and the properties, in 0-9-1 encoding, which it copies. It may
@@ -67,7 +69,7 @@ func (p *Publisher) learnProperties() {
 	if m.failure = wire.CheckValues(m.view.Headers); m.failure != nil {
 		return
 	}
-	if m.view.Has(wire.FlagHeaders) && !p.c.Access.HidesKeys() {
+	if m.view.Has(wire.FlagHeaders) && !p.hidesKeys() {
 		m.full = forOlderNodes(m.raw)
 		m.out = m.full
 	}
@@ -90,6 +92,14 @@ func (p *Publisher) learnProperties() {
 	}
 }
 
+// hidesKeys asks once for a read chunk, because Access.HidesKeys visits every node.
+func (p *Publisher) hidesKeys() bool {
+	if m := &p.props; m.hidesIn != p.chunk {
+		m.hides, m.hidesIn = p.c.Access.HidesKeys(), p.chunk
+	}
+	return p.props.hides
+}
+
 // learnCopies extracts the CC and BCC keys and removes the BCC header.
 func (p *Publisher) learnCopies() {
 	m := &p.props
@@ -104,7 +114,7 @@ func (p *Publisher) learnCopies() {
 		return
 	}
 	m.out = out
-	if p.c.Access.HidesKeys() {
+	if p.hidesKeys() {
 		for _, key := range copies.Blind {
 			m.hidden = block.AppendHiddenKey(m.hidden, string(key))
 		}
