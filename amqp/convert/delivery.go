@@ -62,7 +62,7 @@ func setByBroker(name []byte) bool {
 	switch string(name) {
 	case headerDeath, "x-first-death-exchange", "x-first-death-queue", "x-first-death-reason",
 		"x-last-death-exchange", "x-last-death-queue", "x-last-death-reason",
-		headerCC, annotationCC, "x-received-from", "x-shovelled", "x-shovelled-timestamp":
+		headerCC, annotationCC, "x-received-from", "x-shovelled", "x-shovelled-timestamp", "x-shovel-redelivered":
 		return true
 	}
 	return false

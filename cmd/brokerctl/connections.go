@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/admin/client"
@@ -8,7 +10,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-var connectionsCommand = noun("connections", "connection", "Client connections", connectionsList, connectionsShow, connectionsClose)
+var connectionsCommand = noun("connections", "connection", "Client connections", connectionsList, connectionsShow, connectionsLinks, connectionsClose)
 
 var connectionColumns = append(output.Columns[*adminv1.Connection]{
 	{Name: "name", Get: func(x *adminv1.Connection) any { return x.GetName() }},
@@ -21,6 +23,8 @@ var connectionColumns = append(output.Columns[*adminv1.Connection]{
 	{Name: "receive_rate", Get: func(x *adminv1.Connection) any { return rounded(x.GetReceiveRate()) }},
 	{Name: "send_rate", Get: func(x *adminv1.Connection) any { return rounded(x.GetSendRate()) }},
 	{Name: "node", Get: func(x *adminv1.Connection) any { return x.GetNode() }, Extra: true},
+	{Name: "protocol", Get: func(x *adminv1.Connection) any { return cmp.Or(x.GetProtocol(), "AMQP 0-9-1") }, Extra: true},
+	{Name: "container_id", Get: func(x *adminv1.Connection) any { return x.GetContainerId() }, Extra: true},
 	{Name: "peer_address", Get: func(x *adminv1.Connection) any { return x.GetPeerAddress() }, Extra: true},
 	{Name: "local_address", Get: func(x *adminv1.Connection) any { return x.GetLocalAddress() }, Extra: true},
 	{Name: "connected", Get: func(x *adminv1.Connection) any { return moment(x.GetConnected()) }, Extra: true},

@@ -116,7 +116,7 @@ func onePage[T any](items []T) fetcher[T] {
 }
 
 // purposes are what RabbitMQ says of listeners.
-var purposes = map[string]string{"amqp": "AMQP 0-9-1", "amqps": "AMQP 0-9-1 over TLS", "stream": "stream protocol", "stream/ssl": "stream protocol over TLS",
+var purposes = map[string]string{"amqp": "AMQP 0-9-1 and AMQP 1.0", "amqps": "AMQP 0-9-1 and AMQP 1.0 over TLS", "stream": "stream protocol", "stream/ssl": "stream protocol over TLS",
 	"admin": "admin API", "metrics": "metrics for Prometheus", "http": "metrics and health over HTTP",
 	"cluster": "inter-node communication"}
 

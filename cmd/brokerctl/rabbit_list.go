@@ -59,7 +59,7 @@ var rabbitBindingColumns = renamed(bindingColumns, map[string]string{"source": "
 	"destination_type": "destination_kind"},
 	output.Column[*adminv1.Binding]{Name: "source_kind", Get: func(*adminv1.Binding) any { return "exchange" }})
 
-var rabbitConnectionColumns = withUnknown(renamed(connectionColumns, map[string]string{"tls": "ssl", "mechanism": "auth_mechanism", "heartbeat": "timeout",
+var rabbitConnectionColumns = withUnknown(renamed(connectionColumns, map[string]string{"protocol": "protocol_name", "tls": "ssl", "mechanism": "auth_mechanism", "heartbeat": "timeout",
 	"received_bytes": "recv_oct", "sent_bytes": "send_oct"},
 	addressColumn("peer_host", (*adminv1.Connection).GetPeerAddress, 0),
 	addressColumn("peer_port", (*adminv1.Connection).GetPeerAddress, 1),
@@ -163,6 +163,7 @@ func (a *app) rabbitLists() []*cobra.Command {
 				return rabbitList(c, rabbitConnectionColumns, []string{"user", "peer_host", "peer_port", "state"},
 					c.connectionPages(&adminv1.ListConnectionsRequest{Vhost: c.chosenVHost()}), "Listing connections ...")
 			}}),
+		a.rabbit(listAMQP10Connections(columns)),
 		a.rabbit(verb{use: "list_channels [COLUMN...]", short: "channels list", args: columns, example: "brokerctl list_channels connection number consumer_count",
 			run: func(c *call) error {
 				return rabbitList(c, rabbitChannelColumns, []string{"pid", "user", "consumer_count", "messages_unacknowledged"},

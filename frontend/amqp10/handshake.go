@@ -1,6 +1,7 @@
 package amqp10
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -33,13 +34,14 @@ func (c *conn) Handshake() error {
 	if err := c.exchangeHeader(wire10.HeaderSASL); err != nil {
 		return err
 	}
-	if err := c.login(); err != nil {
+	var login wire10.SASLInit
+	if err := c.login(&login); err != nil {
 		return err
 	}
 	if err := c.exchangeHeader(wire10.HeaderAMQP); err != nil {
 		return err
 	}
-	err := c.open()
+	err := c.open(&login)
 	properties := []string{"product", c.opts.Product, "version", c.opts.Version, "platform", c.opts.Release + " " + runtime.Version(),
 		"cluster_name", c.ClusterName(), "node", c.Options().NodeID}
 	if err != nil { // a refusal is a close, which must follow an open
@@ -94,9 +96,8 @@ func (c *conn) sendSASL(code byte, field []byte) {
 	c.Out.Send(wire10.EndFrame(append(b, field...), start, 0))
 }
 
-func (c *conn) login() error {
+func (c *conn) login(init *wire10.SASLInit) error {
 	c.sendSASL(wire10.CodeSASLMechanisms, wire10.AppendValue(nil, wire10.Symbols(c.Mechanisms()...)))
-	var init wire10.SASLInit
 	v, err := c.expect(wire10.CodeSASLInit)
 	if err != nil {
 		return err
@@ -111,6 +112,7 @@ func (c *conn) login() error {
 		}
 		init.Response = field(v, 0).Bytes()
 	}
+	init.Response = bytes.Clone(init.Response) // open may need it again
 	outcome := uint8(saslOK)
 	if err = c.Login(init.Mechanism, init.Response); errors.Is(err, auth.ErrLoginDelayed) {
 		outcome = saslTryLater
@@ -131,7 +133,7 @@ func field(list wire10.Value, i int) wire10.Value {
 }
 
 // open reads the client's open, and admits the connection to its vhost.
-func (c *conn) open() error {
+func (c *conn) open(login *wire10.SASLInit) error {
 	v, err := c.expect(wire10.CodeOpen)
 	if err != nil {
 		return err
@@ -151,8 +153,17 @@ func (c *conn) open() error {
 	}
 	c.FrameMax, c.ChannelMax = min(o.FrameMax, c.opts.FrameMax), min(o.ChannelMax, c.opts.ChannelMax)
 	c.container = strings.ToValidUTF8(o.ContainerID, "?")
-	properties, _ := convert.ToTable(o.Properties) // they are only shown
-	c.SetProperties(properties)
+	properties, ok := convert.ToTable(o.Properties)
+	if !ok {
+		return failure(invalidField, "the properties of the connection are too large or too deep")
+	}
+	loopback := c.Loopback
+	// frontend.RelayedProperty arrives after the login, which may have relied on the address.
+	if c.SetProperties(properties); loopback && !c.Loopback {
+		if err := c.Login(login.Mechanism, login.Response); err != nil {
+			return failure(unauthorized, "%v", err)
+		}
+	}
 	c.Name = cmp.Or(c.Name, c.container)
 
 	vhost, named := strings.CutPrefix(o.Hostname, "vhost:")

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/filter"
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -125,6 +126,8 @@ var streamFilters = map[string]string{
 	"rabbitmq:stream-match-unfiltered": "x-stream-match-unfiltered",
 }
 
+const maxFilters = 16
+
 // filters is the filter set of a source.
 type filters struct {
 	names      []string
@@ -143,6 +146,8 @@ func parseFilters(set wire10.Value) (f filters, err error) {
 		switch name := cmp.Or(streamFilters[string(descriptor.Bytes())], streamFilters[string(key.Bytes())]); {
 		case v.Kind() == wire10.Null && descriptor.Kind() == wire10.Null: // no filter (section 3.5.8)
 			continue
+		case len(f.names) == maxFilters || len(key.Bytes()) > block.MaxNameLen:
+			return f, failure(invalidField, "a source may have %d filters, with names of at most %d bytes", maxFilters, block.MaxNameLen)
 		case name == "":
 			others = wire10.AppendValue(wire10.AppendValue(others, key), v)
 		default:

@@ -80,14 +80,5 @@ for p in "${packages[@]}"; do
 		>"$SUITE/$mode-$p.log" 2>&1 || [[ -n ${EXPECTED:-} ]] || status=1
 	grep -aE '^ *\[(FAIL|PANICKED!)\]|^Ran |^(SUCCESS|FAIL)!|^panic' "$SUITE/$mode-$p.log" || true
 done
-[[ -z ${EXPECTED:-} ]] || python3 - "$EXPECTED" "$work"/*.json <<'END'
-import json, sys
-def tidy(name): return " ".join(name.split())
-specs = [s for path in sys.argv[2:] for suite in json.load(open(path)) for s in suite["SpecReports"]]
-passed = {tidy(" ".join((s["ContainerHierarchyTexts"] or []) + [s["LeafNodeText"]])) for s in specs if s["State"] == "passed"}
-expected = [tidy(line) for line in open(sys.argv[1])]
-missing = [name for name in expected if name not in passed]
-print(f"{len(expected) - len(missing)} of {len(expected)} expected cases passed", *missing, sep="\nnot passed: ")
-sys.exit(bool(missing))
-END
+[[ -z ${EXPECTED:-} ]] || python3 "$(dirname "$0")/ginkgo_expected.py" "$EXPECTED" "$work"/*.json
 exit $status

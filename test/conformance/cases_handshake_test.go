@@ -10,8 +10,7 @@ var handshakeCases = []conformanceCase{
 		dial b
 		b> raw 414d515001010800
 		b0< connection.start version-major=8 …`},
-	{id: "R6", about: "header of AMQP 1.0", script: headerScript("414d515000010000")},
-	{id: "R7", about: "header of AMQP 1.0 with SASL", script: headerScript("414d515003010000")},
+	{id: "R6", about: "header of AMQP 1.0", script: script("dial b\nb> raw 414d515000010000\nb0< header 3 1 0 0\nb0< EOF")},
 	{id: "R8", about: "header of AMQP 0-9-2", script: headerScript("414d515000000902")},
 	{id: "R9", about: "HTTP on the AMQP port", script: headerScript("474554202f204854")},
 	{id: "R10", about: "eight octets of garbage", script: headerScript("4741524241474521")},

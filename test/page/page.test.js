@@ -253,6 +253,14 @@ test('names are shown as they are', async t => {
   assert.notEqual(await page.title(), 'broken')
 })
 
+test('a connection of AMQP 1.0 shows its links', async t => {
+  const page = await open(t, 'guest')
+  await view(page, 'Connections')
+  await page.getByRole('link', { name: 'test', exact: true }).click()
+  await card(page, 'Links').getByRole('row', { name: /invoices.*sender.*amq.topic/ }).waitFor()
+  await look(page, 'connection-links')
+})
+
 test('all views open', async t => {
   const page = await open(t, 'guest')
   for (const [name, text] of Object.entries({

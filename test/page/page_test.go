@@ -17,9 +17,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/wire10"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/test10"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testproc"
@@ -34,7 +36,10 @@ const limit = 280 * time.Second
 func TestPage(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
-	cfg := testnode.Config(t.TempDir(), func(c *config.Config) { c.Node.Name, c.HTTP.Listen = "north", "127.0.0.1:0" })
+	cfg := testnode.Config(t.TempDir(), func(c *config.Config) {
+		c.Node.Name, c.HTTP.Listen = "north", "127.0.0.1:0"
+		c.AMQP.Heartbeat = limit // the client of AMQP 1.0 sends none
+	})
 	north := testnode.Run(t, node.Start, cfg)
 	seed := north.Broker().Cluster().Nodes()[0].Address
 	south := testnode.Run(t, node.Start, testnode.Config(t.TempDir(), func(c *config.Config) {
@@ -56,6 +61,11 @@ func TestPage(t *testing.T) {
 	b.define()
 	declare(t, north.Addrs()[0], south.Addrs()[0], westAddr)
 	defer startLoad(t, north.Addrs()[0]).stop()
+	linked, err := test10.Dial(north.Addrs()[0], "guest")
+	must(t, err)
+	defer linked.Close()
+	_, err = linked.Attach(wire10.Attach{Name: "invoices", Target: &wire10.Terminus{Address: "/exchanges/amq.topic/invoice"}})
+	must(t, err)
 	// A further broker plays RabbitMQ, from which the script migrates.
 	old := testnode.Run(t, node.Start, testnode.Config(t.TempDir(), func(c *config.Config) { c.HTTP.Listen = "127.0.0.1:0" }))
 

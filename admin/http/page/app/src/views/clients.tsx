@@ -6,6 +6,7 @@ import { usePoll } from '../poll'
 import { go, to } from '../route'
 import { Arguments, Badge, Card, Dialog, Field, Name, Notice, Tile, tell, useFields, Wait } from '../ui'
 import { NodeLink } from './node'
+import { Sessions } from './sessions'
 
 interface Connection {
   name: string
@@ -15,6 +16,8 @@ interface Connection {
   node: string
   state: string
   ssl: boolean
+  protocol: string
+  container_id?: string
   channels: number
   connected_at: number
   peer_host: string
@@ -55,6 +58,7 @@ const connections: Column<Connection>[] = [
   { title: 'Channels', field: 'channels', number: true, show: c => count(c.channels) },
   { title: 'From client', field: 'recv_oct_details.rate', number: true, show: c => bytes(c.recv_oct_details.rate) + '/s' },
   { title: 'To client', field: 'send_oct_details.rate', number: true, show: c => bytes(c.send_oct_details.rate) + '/s' },
+  { title: 'Protocol', field: 'protocol', extra: true, show: c => c.protocol },
   { title: 'Connected', field: 'connected_at', extra: true, show: c => ago(c.connected_at) },
   { title: 'Node', field: 'node', extra: true, show: c => <NodeLink name={c.node} /> },
   { title: 'SSL / TLS', field: 'ssl', extra: true, show: c => (c.ssl ? 'yes' : 'no') },
@@ -113,11 +117,14 @@ export function ConnectionView({ name }: { name: string }) {
                 <div><dt>User name</dt><dd><Name>{c.user}</Name></dd></div>
                 <div><dt>Virtual host</dt><dd><Name>{c.vhost}</Name></dd></div>
                 <div><dt>Node</dt><dd><NodeLink name={c.node} /></dd></div>
+                <div><dt>Protocol</dt><dd>{c.protocol}</dd></div>
+                {c.container_id && <div><dt>Container ID</dt><dd><Name>{c.container_id}</Name></dd></div>}
                 <div><dt>SSL / TLS</dt><dd>{c.ssl ? 'yes' : 'no'}</dd></div>
                 <div><dt>Heartbeat</dt><dd>{c.timeout ? c.timeout + ' s' : 'none'}</dd></div>
                 <div><dt>Client properties</dt><dd><Arguments of={c.client_properties} /></dd></div>
               </dl>
             </Card>
+            {c.protocol === 'AMQP 1-0' && <Sessions of={name} />}
           </>
         )}
       </Wait>
