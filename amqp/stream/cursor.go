@@ -50,9 +50,10 @@ func (s *Stream) newCursor(from uint64, f queue.Filter, packed bool, emit func(q
 	return c, err
 }
 
-// selects reports whether the filter selects a value, which is nil for none.
+// selects reports whether the filter selects a value, which is nil for none. As in RabbitMQ, an
+// empty value counts as unfiltered.
 func (c *cursor) selects(value []byte) bool {
-	return c.values == nil || value == nil && c.unfiltered || value != nil && c.values[string(value)]
+	return c.values == nil || len(value) == 0 && c.unfiltered || value != nil && c.values[string(value)]
 }
 
 // filterValue returns the filter value of the ordinary record at the start of b, or nil.

@@ -57,7 +57,11 @@ func translate(err error) *wire10.Error {
 		return e
 	}
 	if e, ok := errors.AsType[*wire.Error](err); ok {
-		return failure(cmp.Or(conditions[e.Code], internalError), "%s", strings.TrimPrefix(e.Text, e.Code.String()+" - "))
+		text := strings.TrimPrefix(e.Text, e.Code.String()+" - ")
+		if e.Code == wire.ConnectionForced {
+			text = "Connection forced: " + text // RabbitMQ's words, which clients look for
+		}
+		return failure(cmp.Or(conditions[e.Code], internalError), "%s", text)
 	}
 	return failure(internalError, "%v", err)
 }

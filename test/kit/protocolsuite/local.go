@@ -71,6 +71,9 @@ func (c *localClient) Consume(queue string, prefetch uint16) error {
 func (c *localClient) Receive() (Message, error) {
 	d, err := c.conn.Receive(c.ctx)
 	c.tag = d.Tag
+	if len(d.Envelope) > 0 && d.Envelope[0] != envelope[0] { // that of another protocol
+		d.Envelope = nil
+	}
 	return Message{Body: d.Body, Envelope: d.Envelope, Redelivered: d.Redelivered}, err
 }
 
