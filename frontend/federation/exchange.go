@@ -97,19 +97,28 @@ func (l exchangeLink) forwardDuring(ctx context.Context, s *session, queue strin
 const cleanUpTimeout = 5 * time.Second
 
 // cleanUp deletes the buffer, and with it the gate, once no link will read it again. The buffer
-// outlives restarts, moves and failures.
+// outlives restarts, moves and failures. If the link continues under another address or cluster
+// name, its backlog is still wanted, so the buffer is deleted only if it is empty.
 func (l exchangeLink) cleanUp(ctx context.Context, s *session) error {
 	if s.keepBuffer {
 		return nil
 	}
 	state := l.jobs.Broker.State()
 	sameBroker := func(u link.URI) bool { return u.Address == s.up.URI().Address && u.VHost == s.there.VHost }
+	continues := false
 	for _, next := range newPlanner(l.jobs, state, l.x.VHost).exchangeLinks(state.Exchange(l.x.VHost, l.Name)) {
 		if next.buffer(s) == l.buffer(s) && slices.ContainsFunc(next.upstream.uris, sameBroker) {
 			return nil
 		}
+		continues = continues || next.ID == l.ID
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTimeout)
 	defer cancel()
-	return errors.Join(s.call(ctx, &wire.QueueDelete{Queue: l.buffer(s)}), l.detour(s).remove(ctx))
+	d := l.detour(s)
+	if continues {
+		return errors.Join(
+			d.atGates(func(gate string) error { return s.call(ctx, &wire.ExchangeDelete{Exchange: gate}) }),
+			s.call(ctx, &wire.QueueDelete{Queue: d.buffer, IfUnused: true, IfEmpty: true}))
+	}
+	return errors.Join(s.call(ctx, &wire.QueueDelete{Queue: d.buffer}), d.remove(ctx))
 }

@@ -145,6 +145,28 @@ func TestBufferIsReplacedWithoutAGap(t *testing.T) {
 	testsite.ReplaceBuffer(t, b.site("up"), b.site("down"))
 }
 
+func TestRenameKeepsTheBacklog(t *testing.T) {
+	t.Parallel()
+	b := start(t)
+	up, down := b.site("up"), b.site("down")
+	down.API("PUT", "cluster-name", `{"name": "C"}`, nil)
+	down.API("PUT", "policies/VHOST/full", `{"pattern": "^in", "definition": {"max-length": 1, "overflow": "reject-publish"}}`, nil)
+	down.Queue("in", "classic", "k")
+	down.Upstream("up", up.URI, `"prefetch-count": 1`)
+	down.Federate("federation-upstream", "up")
+	down.AwaitLinks(1, "running")
+	up.Send("fed", "k", "0", "1", "2")
+	down.AwaitLinks(1, "blocked")
+	down.API("PUT", "cluster-name", `{"name": "D"}`, nil)
+	testwait.Until(t, "a second buffer", func() bool {
+		var queues []struct{}
+		up.API("GET", "queues/VHOST", "", &queues)
+		return len(queues) == 2
+	})
+	up.Send("fed", "k", "3")
+	up.AwaitQueue("federation: fed -> C:down:fed", 2, 0)
+}
+
 func TestInterruptedReplacement(t *testing.T) {
 	t.Parallel()
 	b := start(t)
