@@ -79,7 +79,7 @@ func (p *pair) consume(ctx context.Context, at side, q *queueInfo, window int64,
 	if err != nil {
 		return nil, err
 	}
-	return conn.Source(ctx, link.Subscription{Queue: q.Queue, Tag: p.r.user(), Prefetch: uint16(window), Arguments: args})
+	return conn.Source(ctx, link.Subscription{Queue: q.Queue, Tag: p.r.spec.ID, Prefetch: uint16(window), Arguments: args})
 }
 
 // receive returns no messages and no error after idlePause, or when ctx ends.
@@ -136,7 +136,8 @@ func (c *conduit) send(ctx context.Context, batch []link.Message) (tags []uint64
 			}
 		}
 		c.change(func(s *pairState) { s.problems[c.worker] = refusal })
-		if batch = again; errors.Is(refusal, link.ErrUnroutable) || refusal != nil && !tasks.Sleep(ctx, restPause) {
+		deleted := errors.Is(refusal, link.ErrUnroutable) || link.HasCode(refusal, wire.NotFound)
+		if batch = again; deleted || refusal != nil && !tasks.Sleep(ctx, restPause) {
 			return tags, refusal
 		}
 	}

@@ -136,7 +136,7 @@ func (s *Service) dial(ctx context.Context, sp *spec, at side, vhost string) (li
 	if at == there {
 		uris = sp.uris(vhost)
 	}
-	return s.dialer.Dial(ctx, uris, link.DialOptions{Name: s.user(), VHost: vhost, Author: meta.Author{Name: s.user(), Administrator: true},
+	return s.dialer.Dial(ctx, uris, link.DialOptions{Name: sp.ID, VHost: vhost, Author: meta.Author{Name: sp.ID, Administrator: true},
 		Authorities: sp.authorities()})
 }
 

@@ -1,12 +1,15 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/link"
 )
 
@@ -141,6 +144,11 @@ func (r *runner) conclude(ctx context.Context, api *management) error {
 }
 
 func (p *pair) checkEmpty(ctx context.Context, at side, q *queueInfo) error {
+	if at == there && q.kind == meta.TypeQuorum {
+		if err := p.checkLed(ctx, q); err != nil {
+			return err
+		}
+	}
 	now, err := p.r.pool.count(ctx, p.lane(at), q)
 	switch {
 	case q.AutoDelete && link.HasCode(err, wire.NotFound):
@@ -151,6 +159,23 @@ func (p *pair) checkEmpty(ctx context.Context, at side, q *queueInfo) error {
 		return p.checkCopied(ctx, at, q)
 	case now.ready > 0 || now.consumers > 0 && !q.stream() && !p.r.spec.IgnoreIdleClients:
 		return fmt.Errorf("it has %d messages and %d consumers", now.ready, now.consumers)
+	}
+	return nil
+}
+
+// checkLed starts and cancels a consumer, which needs a majority of the queue's members. RabbitMQ
+// reports a quorum queue without a leader as empty.
+func (p *pair) checkLed(ctx context.Context, q *queueInfo) error {
+	source, err := p.consume(ctx, there, q, 1, nil)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	if err := source.Cancel(ctx); err != nil {
+		return err
+	}
+	if _, err := source.Receive(ctx); err != io.EOF {
+		return cmp.Or(err, errors.New("it has messages"))
 	}
 	return nil
 }
@@ -170,7 +195,7 @@ func (s *Service) cleanUp(ctx context.Context, sp *spec) error {
 		errThere = conns.deleteOwn(ctx, there, remote)
 	}
 	conns.close()
-	return errors.Join(errHere, errThere, s.dismiss(ctx, api))
+	return errors.Join(errHere, errThere, dismiss(ctx, api, sp))
 }
 
 func (p *pool) deleteOwn(ctx context.Context, at side, v *survey) (err error) {

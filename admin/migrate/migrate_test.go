@@ -114,6 +114,7 @@ func TestObstacles(t *testing.T) {
 		{"may be a publisher", map[string]string{"connections?columns": `[{"name":"c","protocol":"MQTT 5-0","channels":0}]`}},
 		{"does not report", map[string]string{"queues?columns": `[{"vhost":"/","name":"q","messages":0}]`}},
 		{"does not report", map[string]string{"queues": `[{"vhost":"/","name":"q","messages":0,"state":"minority"}]`}},
+		{"does not report", map[string]string{"queues": `[{"vhost":"/","name":"q","messages":0,"members":["a","b"],"online":["a"]}]`}},
 		{"holds 3 delayed", map[string]string{"exchanges": `[{"vhost":"/","name":"x","type":"x-delayed-message","messages_delayed":3}]`}},
 	} {
 		remote, err := scripted(t, c.answers).survey(t.Context())

@@ -79,7 +79,8 @@ func (s *Service) Plan(ctx context.Context, o *adminv1.MigrationOptions) (*admin
 	if err != nil {
 		return nil, err
 	}
-	p.note("start adds the administrator '%s' to RabbitMQ until the migration ends, and moves messages over %s", s.user(), sp.addresses())
+	p.note("start adds the administrator '%s' to RabbitMQ until the migration ends, and moves messages over %s",
+		s.idAfter(specIn(s.broker.State())), sp.addresses())
 	return p.MigrationPlan, nil
 }
 
@@ -96,18 +97,18 @@ func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (_ *ad
 		return nil, err
 	}
 	before, password := specIn(s.broker.State()), rand.Text()
-	sp.revision, sp.ID = before.revision, rand.Text()
+	sp.revision, sp.ID = before.revision, s.idAfter(before)
 	if before.active() {
 		if before.Cluster != sp.Cluster {
 			return nil, fmt.Errorf("the migration from '%s' at %s has not ended: finish or abort it first", before.Cluster, before.From)
 		}
-		if sp.ID = before.ID; isOwn(before.Login.User) {
+		if isOwn(before.Login.User) {
 			password = before.Login.Password // the job keeps working if this start fails
 		}
 	}
 	if err := s.prepare(ctx, p, api, password); err != nil {
 		if !before.active() {
-			err = errors.Join(err, s.dismiss(ctx, api))
+			err = errors.Join(err, dismiss(ctx, api, sp))
 		}
 		return nil, err
 	}
@@ -131,13 +132,13 @@ func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (_ *ad
 // prepare gets access to RabbitMQ's vhosts, and then imports the definitions.
 func (s *Service) prepare(ctx context.Context, p *plan, api *management, password string) error {
 	sp := p.spec
-	sp.Login = login{s.user(), password}
+	sp.Login = login{sp.ID, password}
 	failure := enroll(ctx, api, sp)
-	if s.broker.State().User(s.user()) != nil {
+	if s.broker.State().User(sp.ID) != nil {
 		return invalid("from", "another broker, but the URL leads to this cluster")
 	}
 	if failure != nil { // RabbitMQ may keep its users elsewhere, as in LDAP
-		if err := s.dismiss(ctx, api); err != nil {
+		if err := dismiss(ctx, api, sp); err != nil {
 			return errors.Join(failure, err)
 		}
 		sp.Login = api.login
@@ -175,8 +176,14 @@ func (s *Service) makeQuorum(ctx context.Context, n name) error {
 	return a.ConvertQueue(ctx, n.Name, meta.TypeQuorum)
 }
 
-// user returns the name of the migration's user at RabbitMQ.
-func (s *Service) user() string { return ownPrefix + s.origin() }
+// idAfter returns spec.ID for a start. It is the same when a start is repeated. It differs from
+// that of a migration that has ended, whose user may be deleted only now.
+func (s *Service) idAfter(before *spec) string {
+	if before.active() {
+		return before.ID
+	}
+	return fmt.Sprintf("%s%.12s.%d", ownPrefix, s.origin(), before.revision)
+}
 
 // origin identifies this cluster.
 func (s *Service) origin() string { return cmp.Or(s.broker.State().ClusterID(), s.broker.NodeID()) }
@@ -201,12 +208,12 @@ func enroll(ctx context.Context, admin *management, sp *spec) error {
 }
 
 // dismiss deletes the migration's user at RabbitMQ, even if ctx has ended.
-func (s *Service) dismiss(ctx context.Context, api *management) error {
+func dismiss(ctx context.Context, api *management, sp *spec) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
 	defer cancel()
-	err := api.call(ctx, http.MethodDelete, "users/"+url.PathEscape(s.user()), nil, nil)
+	err := api.call(ctx, http.MethodDelete, "users/"+url.PathEscape(sp.ID), nil, nil)
 	if err != nil && !refused(err, http.StatusNotFound) {
-		return fmt.Errorf("delete the user '%s' at RabbitMQ by hand: %w", s.user(), err)
+		return fmt.Errorf("delete the user '%s' at RabbitMQ by hand: %w", sp.ID, err)
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ type login struct{ User, Password string }
 type spec struct {
 	revision uint64 // see meta.Migration
 
-	ID       string // stays the same from the first start to the end
+	ID       string // names the migration's user, connections and consumers
 	Phase    adminv1.MigrationPhase
 	From     string   // URL of the management listener, without a login
 	AMQP     []string // URIs without a login

@@ -65,6 +65,7 @@ func (m *management) readQueues(ctx context.Context, v *survey) error {
 	var sampled, live []struct {
 		declaration
 		Exclusive           maybe[bool]
+		Members, Online     maybe[[]string]
 		Policy, State       maybe[string]
 		Messages, Consumers maybe[int64]
 		Ready               maybe[int64]            `json:"messages_ready"`
@@ -100,7 +101,8 @@ func (m *management) readQueues(ctx context.Context, v *survey) error {
 	}
 	for _, row := range live {
 		if q := v.queues[row.name]; !q.stream() {
-			q.counted = row.Messages.known && !unavailable[row.State.value]
+			minority := row.Members.known && row.Online.known && 2*len(row.Online.value) <= len(row.Members.value)
+			q.counted = row.Messages.known && !minority && !unavailable[row.State.value]
 			q.policy, q.messages, q.ready, q.unacked = row.Policy.value, row.Messages.value, row.Ready.value, row.Unacked.value
 		}
 	}

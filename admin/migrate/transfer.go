@@ -163,7 +163,7 @@ func (t *transfer) flow(stop, ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if stop.Err() != nil || !t.continues(ctx, n) {
+		if stop.Err() != nil && !t.wouldDelete(ctx) || !t.continues(ctx, n) {
 			break
 		}
 		if err, t.confirmed = t.ack(t.confirmed), nil; err != nil {
@@ -180,6 +180,16 @@ func (t *transfer) flow(stop, ctx context.Context) error {
 		}
 	}
 	return ctx.Err()
+}
+
+// wouldDelete reports whether a cancellation would delete an auto-delete queue that has messages.
+func (t *transfer) wouldDelete(ctx context.Context) bool {
+	q := t.began.queues[t.from]
+	if !q.AutoDelete || ctx.Err() != nil {
+		return false
+	}
+	now, err := t.r.pool.count(ctx, t.lane(t.from), q)
+	return err == nil && now.ready > 0 && now.consumers == 1
 }
 
 // forward waits for one batch until wait ends, and sends it.

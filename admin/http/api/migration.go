@@ -49,7 +49,13 @@ func showPlan(p *adminv1.MigrationPlan) *object {
 
 func (c *call) migrationOptions() (*adminv1.MigrationOptions, error) {
 	f := c.fields("from")
-	o := &adminv1.MigrationOptions{From: f.text("from"), Amqp: f.tags("amqp"), Ca: f.text("ca"), Vhosts: f.tags("vhosts"), Quorum: f.text("quorum")}
+	o := &adminv1.MigrationOptions{From: f.text("from"), Ca: f.text("ca"), Quorum: f.text("quorum")}
+	if f.has("amqp") {
+		o.Amqp = f.tags("amqp")
+	}
+	if f.has("vhosts") {
+		o.Vhosts = f.tags("vhosts")
+	}
 	if f.has("prefetch") {
 		o.Prefetch = uint32(min(uint64(f.number("prefetch")), 1<<31)) // the admin API names the limit
 	}
