@@ -37,11 +37,15 @@ func (q *Queue) editNotes(r Range, edit func(*note)) {
 
 // annotate returns false if a bound has kept the annotations from some message.
 func (q *Queue) annotate(r Range, annotations []byte) (ok bool) {
-	ok = true
+	// The work for each message must be in proportion to what it keeps, which is bounded.
+	annotations, ok = convert.MergeAnnotations(nil, annotations), true
 	q.editNotes(r, func(n *note) {
+		if !ok {
+			return
+		}
 		merged := convert.MergeAnnotations(n.annotations, annotations)
 		total := int(q.annotated) + len(merged) - len(n.annotations)
-		if ok = ok && len(merged) <= MaxAnnotations && total <= MaxQueueAnnotations; ok {
+		if ok = len(merged) <= MaxAnnotations && total <= MaxQueueAnnotations; ok {
 			n.annotations, q.annotated = merged, int32(total)
 		}
 	})
