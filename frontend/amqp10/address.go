@@ -21,6 +21,7 @@ type form struct {
 	escaped   bool // version 2: percent-encoded
 	declares  bool // a missing queue is made
 	bySubject bool // the subject of each message is the key
+	jmsTopic  bool // a message without subscribers is accepted, as JMS requires
 }
 
 var forms = [...]form{
@@ -31,6 +32,16 @@ var forms = [...]form{
 	{prefix: "/exchange/"},
 	{prefix: "/topic/"},
 	{queue: true, declares: true},
+}
+
+// parseDestination is parse for an address that a JMS client may have marked as a topic.
+func (a *address) parseDestination(text []byte, topic bool) error {
+	if !topic || bytes.HasPrefix(text, []byte("/")) {
+		return a.parse(text)
+	}
+	err := a.parse(append([]byte("/topic/"), text...))
+	a.jmsTopic = true
+	return err
 }
 
 // parse copies the names into the buffers that a already has.

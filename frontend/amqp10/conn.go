@@ -22,12 +22,21 @@ type conn struct {
 	sessions map[uint16]*session // changed with the outbox locked
 	last     *session            // of the previous frame
 	dirty    []*session          // those that handled frames since the last Flush
+	serial   bool                // see span.go; it changes only while no worker runs
 
 	declared   atomic.Uint64 // counts transactions
 	assembling atomic.Int64  // bytes of incomplete messages
 	overrun    atomic.Int64  // bytes of transfers since the current alarm began
-	head       []byte        // scratch space for deliveries; guarded by the outbox
+	unsent     atomic.Int64  // bytes of management responses that wait for credit
+
+	// The outbox guards the rest.
+	head       []byte // scratch space for deliveries
+	backlogged int64  // bytes in the backlogs of all sessions
+	closing    bool   // no link takes more messages
 }
+
+// maxBuffered bounds both assembling and backlogged.
+func (c *conn) maxBuffered() int64 { return 2 * (c.Options().MaxMessageSize + maxSections) }
 
 // performative is a frame without a payload.
 type performative interface {
@@ -82,6 +91,10 @@ func (c *conn) frame(f *wire10.Frame, whole []byte) error {
 		return failure(illegalState, "channel %d has no session", f.Channel)
 	}
 	c.last, s.left = s, f.Code == wire10.CodeEnd
+	if c.declared.Load() > 0 && !c.serial && spans(f) {
+		c.pause(c.waitForWorkers)
+		c.serial = true
+	}
 	if s.busy.Load() && s.keep(whole, nil) {
 		return nil
 	}
@@ -192,12 +205,19 @@ func (c *conn) SendHeartbeat() {
 	}
 }
 
-// Release implements frontend.Client.
-func (c *conn) Release() {
+func (c *conn) waitForWorkers() {
 	for _, s := range c.sessions {
 		s.wait()
 	}
+}
+
+// Release implements frontend.Client.
+func (c *conn) Release() {
+	c.waitForWorkers()
 	c.End(frontend.ErrEnding)
+	c.Out.Lock()
+	c.closing = true // what one session requeues must not go to the next
+	c.Out.UnlockAndWrite()
 	for _, s := range c.sessions {
 		s.stop()
 	}

@@ -14,6 +14,7 @@
 //
 // One goroutine at a time owns a session with its links. That is the connection's reader, until a
 // frame needs an answer from the cluster: a worker then takes over, so that other sessions go on.
+// The exception is a connection whose transactions span sessions, see span.go.
 //
 // Queues deliver and confirm from their own goroutines. The lock of the outbox guards all that they
 // share with the owner, so credit and windows change in the order of the frames on the wire.

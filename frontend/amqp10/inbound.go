@@ -65,7 +65,7 @@ func (l *link) openInbound(a, reply *wire10.Attach) error {
 	case t.Coordinator && t.Capabilities.Has("amqp:distributed-transactions"):
 		return failure(notImplemented, "only local transactions are supported")
 	case t.Coordinator:
-		in.serve, t.Capabilities = in.coordinate, wire10.Symbols("amqp:local-transactions", "amqp:multi-txns-per-ssn")
+		in.serve, t.Capabilities = in.coordinate, wire10.Symbols("amqp:local-transactions", "amqp:multi-txns-per-ssn", "amqp:multi-ssns-per-txn")
 	case t.Address == managementAddress:
 		in.serve, l.status.Address = in.manage, t.Address
 	case t.Address == "" && !t.Dynamic:
@@ -108,6 +108,7 @@ func (in *inbound) openTarget(t *wire10.Terminus) (err error) {
 
 // stop ends the publisher, or the transactions that the link has declared.
 func (in *inbound) stop() {
+	in.doomPartial()
 	if in.pub != nil {
 		in.pub.Close()
 		in.pub = nil
@@ -116,6 +117,13 @@ func (in *inbound) stop() {
 		if tx.coordinator == in {
 			tx.finish(false)
 		}
+	}
+}
+
+// doomPartial keeps a transaction from committing without the message that is arriving.
+func (in *inbound) doomPartial() {
+	if in.partial {
+		in.current.tx.doom(failure(illegalState, "link '%s' is in the middle of a message", in.status.Name))
 	}
 }
 
@@ -155,6 +163,9 @@ func (s *session) transfer(f *wire10.Frame) error {
 		return failure(illegalState, "transfer on the receiving link '%s'", l.status.Name)
 	case l.closed || l.in.deaf:
 		s.received++
+		if tx := s.transaction(t.State.Transaction); tx != nil {
+			tx.doom(failure(illegalState, "link '%s' had failed when a message arrived", l.status.Name))
+		}
 		return nil
 	case l.in.serve != nil && !s.mayWait():
 		return errMustWait
@@ -182,7 +193,7 @@ func (in *inbound) transfer(t *wire10.Transfer, payload []byte) error {
 		*d = incoming{id: t.DeliveryID.N}
 	}
 	if id := t.State.Transaction; id != nil {
-		if d.tx = in.s.transactions[string(id)]; d.tx == nil {
+		if d.tx = in.s.transaction(id); d.tx == nil {
 			return errNoTransaction()
 		}
 	}
@@ -215,7 +226,7 @@ func (in *inbound) addPart(b []byte) error {
 		in.parts = append(make([]byte, 0, min(2*size, in.limit)), in.parts...)
 	}
 	in.parts = append(in.parts, b...)
-	if limit := 2 * (c.Options().MaxMessageSize + maxSections); c.assembling.Add(int64(len(b))) > limit {
+	if limit := c.maxBuffered(); c.assembling.Add(int64(len(b))) > limit {
 		return failure(limitExceeded, "the incomplete messages of the connection take more than %d bytes", limit)
 	}
 	return nil

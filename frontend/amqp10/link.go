@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/brokerd/brokerd/amqp/convert"
@@ -21,7 +20,7 @@ type link struct {
 	in     *inbound
 	out    *outbound
 
-	failing bool     // a task will close the link; guarded by the outbox
+	failure error    // why a task will close the link, or nil; guarded by the outbox
 	closed  bool     // the server has detached it; the owner sets it with the outbox locked
 	cleanup []func() // run by the owner when the link or its session ends
 }
@@ -89,8 +88,8 @@ func (s *session) detach(f *wire10.Frame) error {
 
 // failLocked has the link closed soon. Any goroutine may call it, with the outbox locked.
 func (l *link) failLocked(err error) {
-	if !l.failing {
-		l.failing = true
+	if l.failure == nil {
+		l.failure = err
 		l.s.later(func() { l.close(err, true) })
 	}
 }
@@ -107,13 +106,13 @@ func (l *link) close(err error, closing bool) {
 	if l.closed {
 		return
 	}
+	s.flush(false)
+	out.Lock()
+	l.closed, err = true, cmp.Or(err, l.failure) // the client's detach may have overtaken the task
+	out.UnlockAndWrite()
 	if err != nil {
 		s.warn("link detached", err, "link", l.status.Name)
 	}
-	s.flush(false)
-	out.Lock()
-	l.closed = true
-	out.UnlockAndWrite()
 	if l.in != nil {
 		l.in.stop()
 	} else if l.out != nil && l.out.consumes {
@@ -167,11 +166,7 @@ func (l *link) resolve(t *wire10.Terminus) (a address, err error) {
 		}
 		t.Address, t.Durable, t.ExpiryPolicy, t.Timeout, t.NodeProperties = convert.QueueAddress(name), 0, "link-detach", 0, wire10.Value{}
 	}
-	text := t.Address
-	if t.Capabilities.Has("topic") && !strings.HasPrefix(text, "/") { // a topic of JMS
-		text = "/topic/" + text
-	}
-	if err := a.parse([]byte(text)); err != nil {
+	if err := a.parseDestination([]byte(t.Address), t.Capabilities.Has("topic")); err != nil {
 		return a, err
 	}
 	if l.status.Address = t.Address; a.queue {

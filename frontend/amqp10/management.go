@@ -29,8 +29,9 @@ import (
 
 const (
 	managementAddress = "/management"
-	// maxResponses bounds the responses that wait for credit.
-	maxResponses = 256
+	// maxResponses bounds the responses that wait for the credit of a link, and maxUnsent their
+	// bytes for a connection.
+	maxResponses, maxUnsent = 256, 4 << 20
 )
 
 // request is a call of the management node.
@@ -64,6 +65,8 @@ func (in *inbound) manage(m *wire10.Message) (state wire10.State, err error) {
 		return state, failure(illegalState, "the session has no receiving link '%s' from %s", in.status.Name, managementAddress)
 	case len(back.responses) == maxResponses:
 		return state, failure(limitExceeded, "%d responses wait for credit", maxResponses)
+	case c.unsent.Load() > maxUnsent:
+		return state, failure(limitExceeded, "more than %d bytes of responses wait for credit", maxUnsent)
 	case !c.Out.WaitForRoom(c.Ending()):
 		return state, frontend.ErrEnding
 	}
@@ -78,9 +81,19 @@ func (in *inbound) manage(m *wire10.Message) (state wire10.State, err error) {
 			in.s.warn("management request refused", e)
 		}
 	}
-	back.responses = append(back.responses, result.encode(field(m.Properties, wire10.MessageID)))
+	encoded := result.encode(field(m.Properties, wire10.MessageID))
+	c.unsent.Add(int64(len(encoded)))
+	back.responses = append(back.responses, encoded)
 	back.markCredited()
 	return wire10.State{Code: wire10.CodeAccepted}, nil
+}
+
+// dropResponses forgets the n oldest responses.
+func (o *outbound) dropResponses(n int) {
+	for _, b := range o.responses[:n] {
+		o.s.conn.unsent.Add(-int64(len(b)))
+	}
+	o.responses = slices.Delete(o.responses, 0, n)
 }
 
 func (r response) encode(correlation wire10.Value) []byte {

@@ -72,7 +72,7 @@ func (o *outbound) answer() {
 
 // room returns how many of n messages may be sent now. The outbox is locked.
 func (o *outbound) room(n int) int {
-	if o.closed || o.failing {
+	if c := o.s.conn; o.closed || o.failure != nil || c.closing || c.congested() {
 		return 0
 	}
 	w, granted := &o.s.window, min(int64(n), max(0, int64(o.credit)-int64(o.reserved)))
@@ -172,7 +172,7 @@ func (o *outbound) wake() {
 		o.s.ch.Deliveries.Wake(o.status.Name)
 	}
 	for len(o.responses) > 0 && o.emit(o.responses[0], convert.Rest{}) {
-		o.responses = slices.Delete(o.responses, 0, 1)
+		o.dropResponses(1)
 	}
 	o.s.conn.Out.Lock()
 	defer o.s.conn.Out.UnlockAndWrite()
@@ -189,7 +189,7 @@ func (o *outbound) wake() {
 
 // pumps reports whether pump has work. The outbox is locked.
 func (o *outbound) pumps() bool {
-	return (o.draining || o.browser != nil) && o.credit > 0 && !o.closed && !o.failing
+	return (o.draining || o.browser != nil) && o.credit > 0 && !o.closed && o.failure == nil
 }
 
 // pump asks its queue again after a pause, which doubles within these bounds.

@@ -78,10 +78,11 @@ func (in *inbound) convert(b []byte) (body []byte, err error) {
 func (in *inbound) address(m *wire10.Message) error {
 	if in.anonymous {
 		to := field(m.Properties, wire10.To).Bytes()
-		if !bytes.HasPrefix(to, []byte("/")) {
+		jms := m.Annotations.Lookup("x-opt-jms-dest") // 0 for a queue, 1 for a topic
+		if !bytes.HasPrefix(to, []byte("/")) && jms.Kind() == wire10.Null {
 			return failure(preconditionFailed, "a link without a target needs an address such as /queues/NAME in the property 'to', not '%.200s'", string(to))
 		}
-		if err := in.to.parse(to); err != nil {
+		if err := in.to.parseDestination(to, jms.Int() == 1); err != nil {
 			return err
 		}
 	}
@@ -114,7 +115,7 @@ func (in *inbound) publish(b []byte) error {
 	if err := pub.Envelope(envelope); err != nil {
 		return err
 	}
-	if err := pub.Route(in.to.exchange, in.to.key, d.tx == nil && !d.settled); err != nil {
+	if err := pub.Route(in.to.exchange, in.to.key, d.tx == nil && !d.settled && !in.to.jmsTopic); err != nil {
 		return err
 	}
 	if err := pub.Properties(uint64(len(body)), properties); err != nil {
@@ -130,7 +131,7 @@ func (in *inbound) publish(b []byte) error {
 		return err
 	case confirmed:
 		in.seq++
-	case d.tx != nil && pub.Routed():
+	case d.tx != nil && (pub.Routed() || in.to.jmsTopic):
 		in.answer(wire10.State{Code: wire10.CodeAccepted})
 	case d.tx != nil:
 		in.answer(wire10.State{Code: wire10.CodeReleased})

@@ -85,6 +85,8 @@ func (s *session) flow(frame *wire10.Frame) (err error) {
 			s.sendFlow(wire10.Flow{})
 		}
 	case l.closed:
+	case f.Properties.Lookup("txn-id").Kind() != wire10.Null:
+		l.failLocked(failure(notImplemented, "transactional acquisition is not supported: put the outcomes into the transaction"))
 	case l.out != nil:
 		l.out.flow(&f)
 	default:
@@ -136,16 +138,20 @@ func (s *session) stop() {
 		return
 	}
 	s.flush(false)
+	for _, tx := range s.transactions {
+		tx.finishBranches(false)
+	}
 	s.conn.Out.Lock()
 	links := s.links
 	for _, l := range links {
 		l.closed = true
 	}
-	s.ended, s.links, s.last, s.window.backlog, s.transactions = true, nil, nil, nil, nil
+	s.ended, s.links, s.last, s.transactions = true, nil, nil, nil
 	s.conn.Out.UnlockAndWrite()
 	s.ch.Stop()
 	for _, l := range links {
 		l.cleanUp()
 	}
+	s.dropBacklog()
 	s.ch.Close()
 }

@@ -41,7 +41,7 @@ func (s *session) disposition(f *wire10.Frame) error {
 			return err
 		}
 	}
-	tx := s.transactions[string(d.State.Transaction)]
+	tx := s.transaction(d.State.Transaction)
 	if tx != nil {
 		next.tx = tx.pub
 	} else if d.State.Transaction != nil {

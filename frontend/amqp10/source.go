@@ -37,7 +37,9 @@ func (l *link) openOutbound(a, reply *wire10.Attach) error {
 	case replies:
 		name, stop := s.ch.Deliveries.OpenReplies(o)
 		source.Address, l.cleanup = convert.QueueAddress(name), append(l.cleanup, stop)
-	case source.Address != managementAddress:
+	case source.Address == managementAddress:
+		l.cleanup = append(l.cleanup, func() { o.dropResponses(len(o.responses)) })
+	default:
 		if err := o.openQueue(a, &f); err != nil {
 			return err
 		}

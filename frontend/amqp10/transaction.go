@@ -2,7 +2,6 @@ package amqp10
 
 import (
 	"cmp"
-	"encoding/binary"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -21,7 +20,9 @@ const (
 // frontend.Explainer.
 type transaction struct {
 	id          []byte
-	coordinator *inbound
+	s           *session
+	coordinator *inbound       // nil in a branch
+	branches    []*transaction // its work in other sessions
 	pub         *frontend.Publisher
 	owed        []settlement  // the outcomes that the client has not settled itself
 	failure     error         // why it takes no more messages and cannot commit
@@ -29,7 +30,7 @@ type transaction struct {
 }
 
 func errNoTransaction() *wire10.Error {
-	return failure(unknownTransaction, "the session has no open transaction with this id")
+	return failure(unknownTransaction, "no open transaction has this id")
 }
 
 // bodyValue returns the content of a body that is one amqp-value section.
@@ -55,26 +56,31 @@ func (in *inbound) coordinate(m *wire10.Message) (wire10.State, error) {
 	case len(s.transactions) == maxTransactions:
 		e = failure(limitExceeded, "a session may have %d open transactions", maxTransactions)
 	default:
-		tx := &transaction{id: binary.BigEndian.AppendUint64(nil, s.conn.declared.Add(1)), coordinator: in}
-		tx.pub = s.ch.NewPublisher(tx)
-		if tx.pub.SelectTx(); s.transactions == nil {
-			s.transactions = make(map[string]*transaction)
-		}
-		s.transactions[string(tx.id)] = tx
+		tx := s.newTransaction(s.newTransactionID(), in)
 		return wire10.State{Code: wire10.CodeDeclared, Transaction: tx.id}, nil
 	}
 	return wire10.State{Code: wire10.CodeRejected, Error: e}, nil
 }
 
+// newTransaction adds a transaction or, without a coordinator, a branch.
+func (s *session) newTransaction(id []byte, coordinator *inbound) *transaction {
+	tx := &transaction{s: s, id: id, coordinator: coordinator}
+	tx.pub = s.ch.NewPublisher(tx)
+	if tx.pub.SelectTx(); s.transactions == nil {
+		s.transactions = make(map[string]*transaction)
+	}
+	s.transactions[string(id)] = tx
+	return tx
+}
+
 func (s *session) discharge(id []byte, fail bool) *wire10.Error {
 	tx := s.transactions[string(id)]
-	if tx == nil {
+	if tx == nil || tx.coordinator == nil {
 		return errNoTransaction()
 	}
-	for _, l := range s.links {
-		if l.in != nil && l.in.partial && l.in.current.tx == tx {
-			tx.doom(failure(illegalState, "link '%s' is in the middle of a message", l.status.Name))
-		}
+	parts := append([]*transaction{tx}, tx.branches...)
+	for _, part := range parts {
+		tx.doom(part.prepare())
 	}
 	defer tx.finish(!fail && tx.failure == nil)
 	switch {
@@ -83,21 +89,46 @@ func (s *session) discharge(id []byte, fail bool) *wire10.Error {
 	case tx.failure != nil:
 		return failure(rolledBack, "the transaction is rolled back: %s", translate(tx.failure).Description)
 	}
-	done := make(chan error, 1)
-	tx.pub.Commit(func(err error) { done <- err })
-	select {
-	case err := <-done:
-		if err == nil {
-			return nil
-		}
-		// Other queues keep their part, so the condition must not claim a rollback.
-		cause := cmp.Or(tx.refusal, failure(internalError, "a queue could not store a settlement"))
-		e := failure(cause.Condition, "the transaction is only partly committed: %s", cause.Description)
-		e.Info = cause.Info
-		return e
-	case <-s.conn.Ending():
-		return translate(frontend.ErrEnding)
+	done := make(chan *wire10.Error, len(parts))
+	for _, part := range parts {
+		part.pub.Commit(func(err error) { done <- part.explain(err) })
 	}
+	var first *wire10.Error
+	for range parts {
+		select {
+		case e := <-done:
+			first = cmp.Or(first, e)
+		case <-s.conn.Ending():
+			return translate(frontend.ErrEnding)
+		}
+	}
+	return first
+}
+
+// prepare takes in the session's last outcomes, and returns why tx cannot commit.
+func (tx *transaction) prepare() error {
+	if tx.s.ended {
+		return failure(illegalState, "its session on channel %d has ended", tx.s.id)
+	}
+	tx.s.flush(false)
+	for _, l := range tx.s.links {
+		if l.in != nil && l.in.current.tx == tx {
+			l.in.doomPartial()
+		}
+	}
+	return tx.failure
+}
+
+// explain returns what the client is told of the result of a commit.
+func (tx *transaction) explain(err error) *wire10.Error {
+	if err == nil {
+		return nil
+	}
+	// Other queues keep their part, so the condition must not claim a rollback.
+	cause := cmp.Or(tx.refusal, failure(internalError, "a queue could not store a settlement"))
+	e := failure(cause.Condition, "the transaction is only partly committed: %s", cause.Description)
+	e.Info = cause.Info
+	return e
 }
 
 // doom records that a message of the transaction has failed. tx may be nil.
@@ -125,7 +156,8 @@ var states = map[queue.Outcome]wire10.State{
 
 // finish drops the messages and requeues the deliveries that are not committed.
 func (tx *transaction) finish(committed bool) {
-	s := tx.coordinator.s
+	s := tx.s
+	tx.finishBranches(committed)
 	delete(s.transactions, string(tx.id))
 	tx.doom(errNoTransaction())
 	tx.pub.Close()

@@ -29,7 +29,7 @@ type window struct {
 	starved        bool   // a link has found too little room
 	deliveries     uint64 // the last delivery tag
 	// backlog holds the frames of messages for which the room did not suffice. No link reserves
-	// credit while there are any, which bounds them.
+	// credit while there are any, or while those of all sessions exceed conn.maxBuffered.
 	backlog []waitingFrame
 }
 
@@ -95,16 +95,41 @@ func (s *session) updateWindow(f *wire10.Flow) {
 		next := w.backlog[0]
 		w.backlog[0], w.backlog = waitingFrame{}, w.backlog[1:]
 		s.conn.Out.Append(func(b []byte) []byte { return append(b, next.bytes...) })
+		s.conn.shrinkBacklog(len(next.bytes))
 		next.of.waiting--
 		next.of.answer()
 	}
-	if !w.starved || w.room == 0 {
-		return
+	if w.starved && w.room > 0 {
+		w.starved = false
+		s.wakeLinks()
 	}
-	w.starved = false
+}
+
+func (s *session) wakeLinks() {
 	for _, l := range s.links {
 		if l.out != nil {
 			l.out.markCredited()
+		}
+	}
+}
+
+func (s *session) dropBacklog() {
+	s.conn.Out.Lock()
+	defer s.conn.Out.UnlockAndWrite()
+	for _, f := range s.window.backlog {
+		s.conn.shrinkBacklog(len(f.bytes))
+	}
+	s.window.backlog = nil
+}
+
+// congested reports whether the backlogs stop all links. The outbox is locked, as for shrinkBacklog.
+func (c *conn) congested() bool { return c.backlogged > c.maxBuffered() }
+
+func (c *conn) shrinkBacklog(bytes int) {
+	was := c.congested()
+	if c.backlogged -= int64(bytes); was && !c.congested() {
+		for _, s := range c.sessions {
+			s.later(s.wakeLinks)
 		}
 	}
 }
@@ -149,7 +174,9 @@ func (o *outbound) transmit(tag uint64, head []byte, rest convert.Rest, buffer *
 		}
 		before, body, after := cut(&head), cut(&rest.Body), cut(&rest.Foot)
 		if !s.window.take() {
-			s.window.backlog = append(s.window.backlog, waitingFrame{o, slices.Concat(t.Append(nil, s.id, n), before, body, after)})
+			frame := slices.Concat(t.Append(nil, s.id, n), before, body, after)
+			s.window.backlog = append(s.window.backlog, waitingFrame{o, frame})
+			s.conn.backlogged += int64(len(frame))
 			o.waiting++
 			continue
 		}

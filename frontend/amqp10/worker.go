@@ -47,6 +47,10 @@ func (s *session) start(frame []byte, task func()) {
 	s.add(frame, task)
 	s.done, s.taken = make(chan struct{}), make(chan struct{}, 1)
 	s.busy.Store(true)
+	if s.conn.serial {
+		s.conn.pause(s.work)
+		return
+	}
 	go s.work()
 }
 
