@@ -56,7 +56,7 @@ func migrationError(err error) error {
 }
 
 func (a *api) PlanMigration(ctx context.Context, r *adminv1.PlanMigrationRequest) (*adminv1.PlanMigrationResponse, error) {
-	p, err := a.migrations.Plan(ctx, r.GetMigration())
+	p, err := a.migrations.Plan(a.actor(ctx), r.GetMigration())
 	return &adminv1.PlanMigrationResponse{Plan: p}, migrationError(err)
 }
 

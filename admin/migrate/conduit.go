@@ -1,7 +1,6 @@
 package migrate
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,6 +30,8 @@ type conduit struct {
 	sink        link.Sink
 	close       func()
 	gone        string // the last reply queue that was found to be deleted
+	// obsolete, if not nil, reports whether the messages should no longer go to the destination.
+	obsolete func(context.Context) bool
 }
 
 // returnExchange names a fanout exchange at RabbitMQ that leads only to the pair's queue, so that a
@@ -101,7 +102,8 @@ func (c *conduit) ack(tags []uint64) error {
 }
 
 // send publishes messages until all are confirmed. It returns the tags of the confirmed ones, also
-// with an error.
+// with an error. It waits out a refusal, because giving the messages back again and again would
+// exhaust their delivery limit.
 func (c *conduit) send(ctx context.Context, batch []link.Message) (tags []uint64, err error) {
 	defer func() {
 		c.moved[c.from].Add(uint64(len(tags)))
@@ -109,17 +111,26 @@ func (c *conduit) send(ctx context.Context, batch []link.Message) (tags []uint64
 	}()
 	declared := make(map[string]bool)
 	for i := range batch {
-		if err := cmp.Or(c.redirectReplies(ctx, &batch[i], declared), c.address(&batch[i])); err != nil {
+		for {
+			if err := c.redirectReplies(ctx, &batch[i], declared); err == nil {
+				break
+			} else if !c.stall(ctx, err) {
+				return nil, err
+			}
+		}
+		if err := c.address(&batch[i]); err != nil {
 			return nil, err
 		}
 	}
-	for len(batch) > 0 {
-		if err := c.sink.Publish(ctx, batch); err != nil {
+	// After a refusal, messages go one by one. RabbitMQ refuses a message by closing the channel,
+	// which also drops the confirms of earlier ones, so each attempt would store those again.
+	for n := len(batch); len(batch) > 0; n = 1 {
+		if err := c.sink.Publish(ctx, batch[:n]); err != nil {
 			return tags, err
 		}
 		var again []link.Message
 		var refusal error
-		for len(batch) > 0 {
+		for unsent := len(batch) - n; len(batch) > unsent; {
 			confirms, err := c.sink.Confirms(ctx)
 			if err != nil {
 				return tags, err
@@ -135,13 +146,26 @@ func (c *conduit) send(ctx context.Context, batch []link.Message) (tags []uint64
 				batch = batch[confirm.Count:]
 			}
 		}
-		c.change(func(s *pairState) { s.problems[c.worker] = refusal })
-		deleted := errors.Is(refusal, link.ErrUnroutable) || link.HasCode(refusal, wire.NotFound)
-		if batch = again; deleted || refusal != nil && !tasks.Sleep(ctx, restPause) {
+		switch {
+		case refusal == nil:
+			c.report(nil)
+		case errors.Is(refusal, link.ErrUnroutable), link.HasCode(refusal, wire.NotFound), !c.stall(ctx, refusal):
 			return tags, refusal
+		default:
+			batch = append(again, batch...)
 		}
 	}
 	return tags, nil
+}
+
+func (c *conduit) report(problem error) {
+	c.change(func(s *pairState) { s.problems[c.worker] = problem })
+}
+
+// stall reports a problem and pauses. It returns false if there is no reason to try again.
+func (c *conduit) stall(ctx context.Context, problem error) bool {
+	c.report(problem)
+	return tasks.Sleep(ctx, restPause) && (c.obsolete == nil || !c.obsolete(ctx))
 }
 
 // redirectReplies replaces a reply_to that names a private queue, which the other broker cannot
@@ -159,7 +183,7 @@ func (c *conduit) redirectReplies(ctx context.Context, m *link.Message, declared
 		}
 		if !declared[target] {
 			if _, err := c.r.pool.call(ctx, c.lane(c.from.other()), standIn); err != nil {
-				return err
+				return fmt.Errorf("declaring a stand-in for the reply queue '%s': %w", target, err)
 			}
 		}
 		declared[target], target = true, standIn.Queue

@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"sync"
 
@@ -136,8 +137,16 @@ func (s *Service) dial(ctx context.Context, sp *spec, at side, vhost string) (li
 	if at == there {
 		uris = sp.uris(vhost)
 	}
-	return s.dialer.Dial(ctx, uris, link.DialOptions{Name: sp.ID, VHost: vhost, Author: meta.Author{Name: sp.ID, Administrator: true},
+	c, err := s.dialer.Dial(ctx, uris, link.DialOptions{Name: sp.ID, VHost: vhost, Author: meta.Author{Name: sp.ID, Administrator: true},
 		Authorities: sp.authorities()})
+	if err != nil || at == here {
+		return c, err
+	}
+	if id, ok := c.ServerProperties().Get("cluster_id"); ok && id.Str == s.broker.Cluster().ID() {
+		c.Close()
+		return nil, fmt.Errorf("%s leads to this cluster, not to RabbitMQ", c.URI())
+	}
+	return c, nil
 }
 
 func (s *spec) uris(vhost string) (list []link.URI) {

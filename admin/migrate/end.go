@@ -23,7 +23,7 @@ func (r *runner) obstacles() (list []string) {
 	v := r.surveys[at]
 	matters := func(vhost string) bool { return !sp.OnlyChosen || sp.chosen(vhost) }
 	for _, node := range v.down {
-		add("node %s cannot be reached", node)
+		add("node %s of %s cannot be reached: start it, or remove it from its cluster", node, at)
 	}
 	for _, c := range v.clients {
 		who := fmt.Sprintf("client %s of user '%s' in vhost '%s'", c.GetName(), c.GetUser(), c.GetVhost())
@@ -91,7 +91,7 @@ func (r *runner) quiet() bool {
 	at := r.spec.leaving()
 	moved := r.moved[at].Load()
 	if !r.spec.ending() || r.failure != nil || len(r.obstacles()) > 0 {
-		r.quietSince = time.Time{}
+		r.quietSince, r.refuted = time.Time{}, nil
 		return false
 	}
 	if r.quietSince.IsZero() || moved != r.quietMoved {
@@ -155,7 +155,7 @@ func (p *pair) checkEmpty(ctx context.Context, at side, q *queueInfo) error {
 		return nil
 	case err != nil:
 		return err
-	case q.stream() && now.ready > 0:
+	case q.stream() && max(now.ready, q.messages) > 0: // a declare may count 0 for a stream
 		return p.checkCopied(ctx, at, q)
 	case now.ready > 0 || now.consumers > 0 && !q.stream() && !p.r.spec.IgnoreIdleClients:
 		return fmt.Errorf("it has %d messages and %d consumers", now.ready, now.consumers)
@@ -166,6 +166,8 @@ func (p *pair) checkEmpty(ctx context.Context, at side, q *queueInfo) error {
 // checkLed starts and cancels a consumer, which needs a majority of the queue's members. RabbitMQ
 // reports a quorum queue without a leader as empty.
 func (p *pair) checkLed(ctx context.Context, q *queueInfo) error {
+	ctx, cancel := context.WithTimeout(ctx, grace)
+	defer cancel()
 	source, err := p.consume(ctx, there, q, 1, nil)
 	if err != nil {
 		return err

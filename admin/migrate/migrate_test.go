@@ -1,7 +1,6 @@
 package migrate
 
 import (
-	"context"
 	"encoding/json"
 	"io"
 	"maps"
@@ -12,9 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/membership"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-	"github.com/brokerd/brokerd/test/kit/testlog"
-	"github.com/brokerd/brokerd/test/kit/testnode"
 )
 
 func TestOptionsAreRefusedWithoutThePassword(t *testing.T) {
@@ -115,6 +113,7 @@ func TestObstacles(t *testing.T) {
 		{"does not report", map[string]string{"queues?columns": `[{"vhost":"/","name":"q","messages":0}]`}},
 		{"does not report", map[string]string{"queues": `[{"vhost":"/","name":"q","messages":0,"state":"minority"}]`}},
 		{"does not report", map[string]string{"queues": `[{"vhost":"/","name":"q","messages":0,"members":["a","b"],"online":["a"]}]`}},
+		{"node b of RabbitMQ", map[string]string{"nodes": `[{"name":"a","running":true},{"name":"b","running":false}]`}},
 		{"holds 3 delayed", map[string]string{"exchanges": `[{"vhost":"/","name":"x","type":"x-delayed-message","messages_delayed":3}]`}},
 	} {
 		remote, err := scripted(t, c.answers).survey(t.Context())
@@ -141,21 +140,17 @@ func TestPlanNamesWhatIsLeftOut(t *testing.T) {
 	export["vhosts"], export["queues"] = json.RawMessage(`[{"name":"v"}]`), json.RawMessage(queues)
 	export["policies"] = json.RawMessage(`[{"vhost":"v","name":"p","pattern":"^ha$","definition":{"ha-mode":"all"}}]`)
 	export["exchanges"] = json.RawMessage(`[{"vhost":"v","name":"x","type":"x-lvc"}]`)
+	export["users"] = json.RawMessage(`[{"name":"guest","password_hash":"","tags":[]}]`)
 	file, _ := json.Marshal(export)
 	api := scripted(t, map[string]string{"definitions": string(file), "queues": queues, "nodes": `[{"enabled_plugins":["has","lacks"]}]`,
 		"overview": `{"listeners":[{"protocol":"amqp","port":1},{"protocol":"xmpp","port":2}]}`})
-	b, stop, err := testnode.OpenBroker(t.TempDir(), testlog.New(t))
+	s := &Service{broker: openBroker(t), plugins: []string{"has"}}
+	p, err := s.plan(membership.WithActor(t.Context(), "guest"), &spec{From: api.base, Quorum: quorumMirrored}, api)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer stop()
-	s := &Service{broker: b, plugins: []string{"has"}}
-	p, err := s.plan(context.Background(), &spec{From: api.base, Quorum: quorumMirrored}, api)
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := []string{"plugin lacks", "protocol xmpp", "exchanges, 'x' in vhost 'v'", "queues, 'odd' in vhost 'v'"}
-	if !slices.EqualFunc(p.LeftOut, want, strings.HasPrefix) || !slices.Equal(p.convert, []name{{"v", "ha"}}) {
+	want := []string{"plugin lacks", "protocol xmpp", "user 'guest' runs", "exchanges, 'x' in vhost 'v'", "queues, 'odd' in vhost 'v'"}
+	if !slices.EqualFunc(p.LeftOut, want, strings.HasPrefix) || p.Definitions["users"] > 0 || !slices.Equal(p.convert, []name{{"v", "ha"}}) {
 		t.Errorf("left out %q, converted %v", p.LeftOut, p.convert)
 	}
 }

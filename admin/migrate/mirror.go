@@ -97,6 +97,28 @@ func (v *survey) objects(in func(vhost string) bool) map[objectID]*binding {
 	return all
 }
 
+// forgetTransient makes the bindings of transient exchanges and queues count as new. RabbitMQ loses
+// them in a restart, and a consumer that has moved does not bind there again.
+func (r *runner) forgetTransient() {
+	v := r.surveys[there]
+	if v == nil {
+		return
+	}
+	transient := func(vhost, exchange string) bool {
+		x := v.exchanges[name{vhost, exchange}]
+		return x != nil && !x.Durable
+	}
+	for id, b := range v.objects(r.spec.chosen) {
+		if b == nil {
+			continue
+		}
+		q := v.queues[name{b.vhost, b.destination}]
+		if transient(b.vhost, b.source) || b.toExchange && transient(b.vhost, b.destination) || !b.toExchange && q != nil && !q.Durable {
+			delete(r.seen, id)
+		}
+	}
+}
+
 // mirrored reports whether an exchange carries the messages of applications through bindings.
 func mirrored(exchange string) bool {
 	return exchange != "" && !isOwn(exchange) && !strings.HasPrefix(exchange, "amq.rabbitmq.")

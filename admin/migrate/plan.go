@@ -15,6 +15,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -66,7 +67,7 @@ func (s *Service) plan(ctx context.Context, sp *spec, api *management) (_ *plan,
 	} else if err != nil {
 		return nil, err
 	}
-	if err := p.choose(export, s.broker.State()); err != nil {
+	if err := p.choose(export, s.broker.State(), membership.ActorOf(ctx)); err != nil {
 		return nil, err
 	}
 	if err := p.readServer(ctx, api, s.plugins); err != nil {
@@ -75,6 +76,7 @@ func (s *Service) plan(ctx context.Context, sp *spec, api *management) (_ *plan,
 	if p.there, err = api.survey(ctx); err != nil {
 		return nil, err
 	}
+	sp.Cluster = cmp.Or(p.there.cluster, sp.Cluster) // the default name depends on the node that answers
 	if err := p.compare(ctx, s.broker); err != nil {
 		return nil, err
 	}
@@ -91,8 +93,9 @@ func (s *Service) plan(ctx context.Context, sp *spec, api *management) (_ *plan,
 var sections = []string{"vhosts", "permissions", "users", "topic_permissions", "global_parameters", "parameters", "policies",
 	"exchanges", "queues", "bindings"}
 
-// choose keeps the definitions of the chosen vhosts, and the users who may use these.
-func (p *plan) choose(export map[string]json.RawMessage, state *meta.State) error {
+// choose keeps the definitions of the chosen vhosts, and the users who may use these. actor is
+// the user here who runs the command.
+func (p *plan) choose(export map[string]json.RawMessage, state *meta.State, actor string) error {
 	all, permitted := len(p.spec.VHosts) == 0, make(map[string]bool)
 	keep := func(section string, e entry) bool {
 		switch {
@@ -101,7 +104,12 @@ func (p *plan) choose(export map[string]json.RawMessage, state *meta.State) erro
 		case section == "vhosts":
 			return all || p.spec.chosen(e.Name)
 		case section == "users":
-			return all || permitted[e.Name]
+			wanted := all || permitted[e.Name]
+			if wanted && e.Name == actor && actor != p.spec.Login.User && state.User(actor) != nil {
+				p.leaveOut("user '%s' runs this command, and keeps the password and tags that it has here", actor)
+				return false
+			}
+			return wanted
 		case section == "global_parameters": // two clusters of one name would look like a federation loop
 			return all && !slices.Contains([]string{"cluster_name", "cluster_tags", "internal_cluster_id"}, e.Name)
 		case !all && !p.spec.chosen(e.VHost):

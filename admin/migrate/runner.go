@@ -3,6 +3,7 @@ package migrate
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -49,6 +50,7 @@ type runner struct {
 	// quietSince is when the surveys began to show no obstacle and quietMoved as the total moved.
 	quietSince time.Time
 	quietMoved uint64
+	refuted    error // why conclude has failed, until a survey shows an obstacle itself
 }
 
 func (s *Service) newRunner(sp *spec) *runner {
@@ -63,7 +65,7 @@ func (r *runner) run(ctx context.Context) error {
 	defer r.live.Store(nil)
 	r.load()
 	for r.work(ctx, api) {
-		if r.failure = r.conclude(ctx, api); r.failure == nil {
+		if r.refuted = r.conclude(ctx, api); r.refuted == nil {
 			return nil
 		}
 		r.quietSince = time.Time{}
@@ -128,7 +130,13 @@ func (r *runner) survey(ctx context.Context, api *management) error {
 	begin := time.Now()
 	remote, err := api.survey(ctx)
 	if err != nil {
+		if ctx.Err() == nil {
+			r.forgetTransient()
+		}
 		return err
+	}
+	if remote.cluster != "" && remote.cluster != r.spec.Cluster {
+		return fmt.Errorf("%s now leads to another cluster than at the start", r.spec.From)
 	}
 	remote.clients = slices.DeleteFunc(remote.clients, r.pool.owns)
 	local, err := r.surveyHere(ctx, r.spec)

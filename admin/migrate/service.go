@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -39,6 +40,8 @@ type Service struct {
 	log     *slog.Logger
 
 	live atomic.Pointer[report] // nil unless this node runs the job
+	// starting keeps an interrupted Start from deleting the user that its repetition has created.
+	starting sync.Mutex
 }
 
 // New returns a service, whose Kind the caller must register. plugins names those of RabbitMQ whose
@@ -90,23 +93,28 @@ func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (_ *ad
 	if err := cmp.Or(err, s.broker.State().CheckMigrations()); err != nil {
 		return nil, err
 	}
+	s.starting.Lock()
+	defer s.starting.Unlock()
 	api := sp.management()
 	defer api.close()
 	p, err := s.plan(ctx, sp, api)
 	if err != nil {
 		return nil, err
 	}
-	before, password := specIn(s.broker.State()), rand.Text()
+	before := specIn(s.broker.State())
 	sp.revision, sp.ID = before.revision, s.idAfter(before)
 	if before.active() {
 		if before.Cluster != sp.Cluster {
-			return nil, fmt.Errorf("the migration from '%s' at %s has not ended: finish or abort it first", before.Cluster, before.From)
+			return nil, fmt.Errorf("the migration from another RabbitMQ cluster at %s has not ended: finish or abort it first", before.From)
 		}
-		if isOwn(before.Login.User) {
-			password = before.Login.Password // the job keeps working if this start fails
+		// A new login needs access to the earlier vhosts too, unless RabbitMQ has deleted them.
+		for _, vhost := range before.VHosts {
+			if p.there.exchanges[name{vhost, "amq.direct"}] != nil && !slices.Contains(sp.VHosts, vhost) {
+				sp.VHosts = append(sp.VHosts, vhost)
+			}
 		}
 	}
-	if err := s.prepare(ctx, p, api, password); err != nil {
+	if err := s.prepare(ctx, p, api, before.Login); err != nil {
 		if !before.active() {
 			err = errors.Join(err, dismiss(ctx, api, sp))
 		}
@@ -129,15 +137,21 @@ func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (_ *ad
 	return p.MigrationPlan, s.commit(ctx, update)
 }
 
-// prepare gets access to RabbitMQ's vhosts, and then imports the definitions.
-func (s *Service) prepare(ctx context.Context, p *plan, api *management, password string) error {
+// prepare gets access to RabbitMQ's vhosts, and then imports the definitions. inUse is the login
+// of a running job, which must keep working if prepare fails.
+func (s *Service) prepare(ctx context.Context, p *plan, api *management, inUse login) error {
 	sp := p.spec
-	sp.Login = login{sp.ID, password}
+	if sp.Login = inUse; !isOwn(inUse.User) {
+		sp.Login = login{sp.ID, rand.Text()}
+	}
 	failure := enroll(ctx, api, sp)
 	if s.broker.State().User(sp.ID) != nil {
 		return invalid("from", "another broker, but the URL leads to this cluster")
 	}
 	if failure != nil { // RabbitMQ may keep its users elsewhere, as in LDAP
+		if r, ok := errors.AsType[*refusal](failure); !ok || r.status >= http.StatusInternalServerError || isOwn(inUse.User) {
+			return failure
+		}
 		if err := dismiss(ctx, api, sp); err != nil {
 			return errors.Join(failure, err)
 		}

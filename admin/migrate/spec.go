@@ -52,7 +52,7 @@ type spec struct {
 	AMQP     []string // URIs without a login
 	CA       string
 	Login    login  // empty once the migration has ended
-	Cluster  string // RabbitMQ's cluster name
+	Cluster  string // RabbitMQ's cluster ID, or its cluster name if it reports no ID
 	Version  string
 	VHosts   []string // sorted
 	Quorum   string

@@ -92,7 +92,9 @@ func (r *runner) describe() *adminv1.Migration {
 		m.Warnings = append(m.Warnings, f.text)
 	}
 	if m.Warnings = sentences(m.Warnings); r.spec.ending() {
-		m.Obstacles = sentences(r.obstacles())
+		if m.Obstacles = sentences(r.obstacles()); len(m.Obstacles) == 0 && r.refuted != nil {
+			m.Obstacles = []string{text(r.refuted.Error())}
+		}
 	}
 	return m
 }

@@ -47,6 +47,7 @@ type survey struct {
 	clients   []*adminv1.MigrationClient // without the migration's own connections
 	delayed   map[name]int64             // messages that wait in exchanges
 	down      []string                   // nodes whose clients are unknown
+	cluster   string                     // RabbitMQ's cluster ID, if it reports one
 }
 
 type binding struct {

@@ -44,7 +44,7 @@ type declaration struct {
 // include what a client published before it left.
 func (m *management) survey(ctx context.Context) (*survey, error) {
 	v := &survey{queues: make(map[name]*queueInfo), exchanges: make(map[name]*wire.ExchangeDeclare), delayed: make(map[name]int64)}
-	for _, read := range []func(context.Context, *survey) error{m.readClients, m.readBindings, m.readExchanges, m.readQueues, m.readConsumers} {
+	for _, read := range []func(context.Context, *survey) error{m.readClients, m.readBindings, m.readExchanges, m.readQueues, m.readConsumers, m.readCluster} {
 		if err := read(ctx, v); err != nil {
 			return nil, err
 		}
@@ -59,6 +59,27 @@ func (m *management) statistics(ctx context.Context, path string, answer any) er
 		return err
 	}
 	return nil
+}
+
+// readCluster identifies the cluster, and finds the nodes that are stopped or cut off. The other
+// lists omit their clients, transient queues and delayed messages.
+func (m *management) readCluster(ctx context.Context, v *survey) error {
+	var id struct{ Value maybe[string] }
+	if err := m.get(ctx, "global-parameters/internal_cluster_id", &id); err != nil && !refused(err, http.StatusNotFound) {
+		return err
+	}
+	v.cluster = id.Value.value
+	var nodes []struct {
+		Name    string
+		Running maybe[bool]
+	}
+	err := m.statistics(ctx, "nodes?columns=name,running", &nodes)
+	for _, n := range nodes {
+		if n.Running.known && !n.Running.value {
+			v.down = append(v.down, n.Name)
+		}
+	}
+	return err
 }
 
 func (m *management) readQueues(ctx context.Context, v *survey) error {

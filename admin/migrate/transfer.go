@@ -141,6 +141,10 @@ func (p *pair) transfer(stop context.Context, s situation) (err error) {
 	if t.conduit, err = p.open(ctx, s.from, s.queues, t.prefetch, nil); err != nil {
 		return err
 	}
+	t.obsolete = func(ctx context.Context) bool {
+		now, err := p.assess(ctx)
+		return err == nil && (!now.move || now.from != s.from)
+	}
 	err = errors.Join(t.flow(stop, ctx), t.ack(t.confirmed))
 	if t.held > 0 && err == nil {
 		// The held messages are requeued with their deadlines. They are gone when the queue is
@@ -229,8 +233,8 @@ func (t *transfer) admit(ctx context.Context, n int) (int, error) {
 		if fit := t.capacity(q, now); err != nil || fit > 0 {
 			return int(min(fit, int64(n))), err
 		}
-		if t.change(func(s *pairState) { s.problems[t.worker] = errFull(to) }); !tasks.Sleep(ctx, tick) {
-			return 0, ctx.Err()
+		if t.report(errFull(to)); !tasks.Sleep(ctx, tick) || t.obsolete(ctx) {
+			return 0, errFull(to)
 		}
 	}
 	return n, nil

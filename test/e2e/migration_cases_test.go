@@ -178,6 +178,7 @@ func TestMigrationFinish(t *testing.T) {
 		m.expect(moved.subscribe("full", nil), -5, 20)
 		m.expect(moved.subscribe("due", nil), 0, 4)
 
+		m.revokePermissions() // a start restores them, also for a vhost that it does not name
 		m.run("migrate", "start", "--from", m.from, "--vhosts", "other")
 		m.run("migrate", "finish", "--restart-delays", "--wait", "2m")
 		for name, want := range map[string]int{"classic": 20, "quorum": 20, "later": 20, "exact": 20, "auto": 1000, "each": 3, "soon": 0} {
@@ -190,12 +191,23 @@ func TestMigrationFinish(t *testing.T) {
 	})
 }
 
+// revokePermissions takes the vhost / from the migration's user.
+func (m *migration) revokePermissions() {
+	var users []struct{ Name string }
+	m.old.API(m.t, "GET", "users", nil, &users)
+	for _, u := range users {
+		if strings.HasPrefix(u.Name, "brokerd.migration") {
+			m.old.API(m.t, "DELETE", "permissions/%2F/"+u.Name, nil, nil)
+		}
+	}
+}
+
 // TestMigrationBridge checks what applications see while they are at different brokers, and then
 // aborts the migration.
 func TestMigrationBridge(t *testing.T) {
-	eachRabbit(t, testrabbit.Options{Version: testrabbit.V4}, func(m *migration) {
+	eachRabbit(t, testrabbit.Options{Version: testrabbit.V4, Config: []string{"max_message_size = 4096"}}, func(m *migration) {
 		t, old, plain := m.t, m.there(), amqp.Publishing{}
-		for name, args := range map[string]amqp.Table{"pulled": nil, "witness": nil, "returned": nil, "polled": nil, "back": nil,
+		for name, args := range map[string]amqp.Table{"pulled": nil, "witness": nil, "returned": nil, "polled": nil, "back": nil, "large": nil,
 			"asked-here": nil, "asked-there": nil, "limited": {"x-queue-type": "quorum", "x-delivery-limit": 0}} {
 			old.declare(name, args)
 		}
@@ -204,6 +216,7 @@ func TestMigrationBridge(t *testing.T) {
 		m.run("migrate", "start", "--from", m.from, "--prefetch", "8")
 		moved := m.here()
 		m.checkProperties(old, moved)
+		m.checkRefusal(old, moved)
 		m.checkNewQueues(old, moved)
 		m.checkReplies(old, moved, "asked-here")
 		m.checkReplies(moved, old, "asked-there")
@@ -247,6 +260,21 @@ func (m *migration) checkProperties(old, moved *migrationClient) {
 	want.Exchange, want.RoutingKey, want.Headers["x-migration-exchange"] = got.Exchange, "returned.key", "amq.topic"
 	if !reflect.DeepEqual(got, want) {
 		m.t.Errorf("returned message:\n%+v, want\n%+v", got, want)
+	}
+}
+
+// checkRefusal checks that a message that is too large for RabbitMQ reaches its consumer once that
+// has moved.
+func (m *migration) checkRefusal(old, moved *migrationClient) {
+	old.subscribe("large", nil)
+	moved.ok(moved.Publish("", "large", false, false, amqp.Publishing{Body: make([]byte, 5000)}))
+	m.until("the status names the refusal", func() bool { return strings.Contains(m.run("migrate", "status"), "message size 5000") })
+	deliveries := moved.subscribe("large", nil)
+	select {
+	case d := <-deliveries:
+		moved.ok(d.Ack(false))
+	case <-time.After(2 * patience):
+		m.t.Fatal("the migration keeps the refused message")
 	}
 }
 
@@ -306,6 +334,8 @@ func TestMigrationStream(t *testing.T) {
 		m.wantParts(refusal, "refused for user 'operator'")
 		m.old.API(m.t, "PUT", "permissions/%2F/operator", `{"configure":".*","write":".*","read":".*"}`, nil)
 		m.wantParts(m.run(start...), "streams get new offsets", "uses the login of 'operator'")
+		refusal, _ = m.try("migrate", "start", "--from", m.from, "--amqp", "amqp://"+m.nodes[0].addr)
+		m.wantParts(refusal, "leads to this cluster")
 		moved := m.here()
 		reader := moved.subscribe("log", first)
 		m.expect(reader, 0, 600)
