@@ -20,15 +20,15 @@ func (p *Publisher) CountPacked(n, size int) {
 // PublishPacked copies a packed record (see package amqp/stream) and pushes it straight to a
 // stream. The caller has checked the permission and the sizes. Each message that CountPacked has
 // counted takes a sequence number, and one call of Confirmer.Confirm answers exactly those. The
-// publisher must be in ModeConfirm, and publish in no other way.
-func (p *Publisher) PublishPacked(to queue.Handle, r block.Record) {
+// publisher must be in ModeConfirm, and publish in no other way. chain may be nil.
+func (p *Publisher) PublishPacked(to queue.Handle, r block.Record, chain *queue.Chain) {
 	p.c.published()
 	batch := &queue.Batch{First: p.seq + 1, Last: p.seq + p.gathered, Complete: p.completePacked}
 	p.unreported.received += p.gathered
 	p.unreported.routed += p.gathered
 	p.seq, p.gathered = batch.Last, 0
 
-	pub := &queue.Publication{Batch: batch, Seqs: []uint64{batch.First}, Flow: &p.c.flow}
+	pub := &queue.Publication{Batch: batch, Seqs: []uint64{batch.First}, Flow: &p.c.flow, Chain: chain}
 	r.Arrived = clock.Now()
 	size := r.Len()
 	if len(r.Body) >= block.LargeBody {

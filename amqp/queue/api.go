@@ -85,6 +85,8 @@ type Publication struct {
 	// Origin numbers the records so that the queue accepts each once. It may be nil. If it is set,
 	// so is Batch.
 	Origin *Origin
+	// Chain, if not nil, ties the publication to the earlier ones of its publisher.
+	Chain *Chain
 	// Again means that the sender resends these dead letters if Batch is lost.
 	Again bool
 	// Flow is credited with the block's size when the publisher may send more. It may be nil.
@@ -112,6 +114,20 @@ func (p *Publication) Refuse(indexes ...uint64) {
 	}
 	p.Batch.Refuse(seqs...)
 }
+
+// Chain links publications to one stream of which none may be stored without those before it. A
+// handle that refuses one refuses all later ones. The zero value is ready for use.
+type Chain struct{ broken atomic.Bool }
+
+// Break records a refusal. c may be nil.
+func (c *Chain) Break() {
+	if c != nil {
+		c.broken.Store(true)
+	}
+}
+
+// Broken reports whether Break was called. c may be nil.
+func (c *Chain) Broken() bool { return c != nil && c.broken.Load() }
 
 // Flow is a publisher's budget of bytes in flight. Its methods must not block.
 type Flow interface {

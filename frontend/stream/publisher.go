@@ -5,10 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
+	"github.com/brokerd/brokerd/amqp/queue"
 	engine "github.com/brokerd/brokerd/amqp/stream"
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
 	"github.com/brokerd/brokerd/cluster"
@@ -41,6 +43,12 @@ type publisher struct {
 	pack     *pack // nil between reads
 	entries  int   // bounds the next record
 	lastRead int64 // Unix milliseconds
+
+	// The stream confirms as a duplicate each id up to the highest of a reference, so nothing of a
+	// named publisher may be stored after a refusal. chain, which is nil without a reference, ensures
+	// that for the records in flight, and stopped for further entries.
+	chain   *queue.Chain
+	stopped atomic.Bool
 
 	// unanswered has the publishing ids of each record in flight, oldest first. conn.mu guards it
 	// and answered.
@@ -77,6 +85,9 @@ func (c *conn) declarePublisher(id uint8, reference, stream string) error {
 		return err
 	}
 	p := &publisher{StreamPublisher: frontend.StreamPublisher{ID: id, Stream: s.Def.Name, Reference: reference}, conn: c, stream: s}
+	if reference != "" {
+		p.chain = new(queue.Chain)
+	}
 	p.core = c.channel.NewPublisher(p)
 	p.core.SelectConfirm()
 	p.unwatch = s.AfterDrop(func() {
@@ -100,6 +111,21 @@ func (c *conn) deletePublisher(id uint8) error {
 	p.awaitAnswers(time.Now().Add(lingerTime))
 	p.close()
 	return nil
+}
+
+// stop ends a named publisher after a refusal. The client gets the confirms that are due and a
+// metadata update, upon which it declares the publisher again and repeats in order what has no
+// answer. Any goroutine may call it.
+func (p *publisher) stop() {
+	if p.stopped.Swap(true) {
+		return
+	}
+	p.conn.later(func() {
+		if p.conn.publishers[p.ID] == p {
+			p.awaitAnswers(time.Now().Add(lingerTime))
+			p.conn.dropStream(p.Stream)
+		}
+	})
 }
 
 // awaitAnswers lets the records in flight be confirmed, so that the client need not repeat them.
@@ -134,6 +160,9 @@ func (c *conn) publish(f *ws.Frame) error {
 	p := c.publishers[id]
 	var refusal error = ws.NoPublisher
 	if p != nil {
+		if p.stopped.Load() {
+			return nil
+		}
 		refusal = p.begin()
 	}
 	for len(f.Rest) > 0 {
@@ -152,7 +181,10 @@ func (c *conn) publish(f *ws.Frame) error {
 			err = p.add(&e)
 		}
 		if err != nil {
-			c.refuse(id, &e, err)
+			if c.refuse(id, &e, err); p != nil && p.chain != nil {
+				p.stop()
+				break
+			}
 		}
 	}
 	return nil
@@ -242,7 +274,7 @@ func (p *publisher) push() {
 	p.unanswered = append(p.unanswered, k.ids)
 	p.Published += uint64(k.Messages)
 	p.conn.mu.Unlock()
-	p.core.PublishPacked(p.stream.Queue, k.Record())
+	p.core.PublishPacked(p.stream.Queue, k.Record(), p.chain)
 	k.Reset()
 	k.ids, k.size = nil, 0
 }
@@ -275,6 +307,10 @@ func (p *publisher) Confirm(first, last uint64, refused []uint64, _ bool) {
 		p.Refused += last - first + 1
 	}
 	c.mu.Unlock()
+	if len(refused) > 0 && p.chain != nil {
+		p.stop() // after an error, a client would leave these ids out when it starts over
+		return
+	}
 
 	const headLen, idLen = 13, 10 // at most
 	limit := min(maxAnswers, max(1, (int(c.FrameMax)-headLen)/idLen))

@@ -119,6 +119,24 @@ func TestRefusalNamesEveryID(t *testing.T) {
 	equal(t, r.server.Stats().Refused, "3")
 }
 
+// If id 3 or 4 were stored at first, the second id 2 would be confirmed as a duplicate.
+func TestRefusalEndsNamedPublisher(t *testing.T) {
+	t.Parallel()
+	r := start(t, Options{})
+	p := r.publisher("ref", "s")
+	p.put(1, "a")
+	bad := append(ws.SubBatch{}.Append(nil), 0, 0, 0, 0, 0, 0, 0, 3)
+	p.raw(ws.AppendPublish(publishFrame(1, 2, ws.AppendMessage(bad, nil)), 0, 4, nil))
+	p.expect("error:2:17 gone:6:s")
+	must(t, p.DeclarePublisher(0, "ref", "s"))
+	p.put(2, "b", "c")
+	r.reader("s", first, nil).expect("0=a 1=b 2=c")
+
+	must(t, r.stop())
+	must(t, p.Publish(0, 4, nil))
+	p.expect("gone:6:s")
+}
+
 func (r *rig) amqpChannel() *amqp.Channel {
 	conn, err := amqp.Dial("amqp://guest:guest@" + r.server.Addrs(amqp091.Service, false)[0].String())
 	must(r.t, err)

@@ -49,6 +49,11 @@ func (p *namedWriter) write() {
 	c, err := client.Dial(ctx, p.node.streams, client.Options{Timeout: patience,
 		Confirmed: func(_ uint8, ids []uint64) { confirms <- len(ids) },
 		Refused:   func(uint8, uint64, wirestream.Code) { refused() },
+		Other: func(f wirestream.Frame) {
+			if f.Key == wirestream.MetadataUpdate {
+				refused()
+			}
+		},
 	})
 	if err != nil {
 		return

@@ -13,6 +13,7 @@
 // answers. After a leader change or a reconnect it resends the unanswered ones, in order and ahead
 // of new ones. The queue discards numbers that it has already accepted (see queue.Origin), so each
 // message is enqueued once. Publishers get a nack if there is no leader for Options.PublishTimeout.
+// That nack extends to the rest of a [queue.Chain].
 //
 // A quorum queue stores the accepted numbers in its Raft log. A classic queue keeps them in memory:
 // they survive a move but not a crash. The handle detects a crash by a changed

@@ -92,8 +92,9 @@ func (q *Queue) publish(p *queue.Publication) {
 		q.mu.Unlock()
 		return
 	}
-	if q.ended != nil || q.abandoned {
+	if q.ended != nil || q.abandoned || p.Chain.Broken() {
 		why := q.ended
+		p.Chain.Break()
 		q.mu.Unlock()
 		(&publication{q: q, client: p, size: p.Block.Size()}).finish(why)
 		return
@@ -361,6 +362,7 @@ func (p *publication) finish(why error) {
 func (s *senderSequence) takeAll() (list []*publication) {
 	for _, p := range s.open[s.off:] {
 		if !p.answered {
+			p.client.Chain.Break()
 			p.answered, p.holds = true, nil
 			list = append(list, p)
 		}
@@ -436,6 +438,24 @@ func (q *Queue) watch() {
 	}
 }
 
+// overdue returns the publications to give up, and breaks their chains: those that have waited for
+// timeout, and all up to the last one of a broken chain. If one in between were resent, the leader
+// could accept a delayed attempt of its successor. Queue.mu is held.
+func (s *senderSequence) overdue(timeout time.Duration) []*publication {
+	open, n := s.open[s.off:], 0
+	for i, p := range open {
+		if time.Since(p.since) < timeout && (p.answered || !p.client.Chain.Broken()) {
+			continue
+		}
+		for ; n <= i; n++ {
+			if !open[n].answered {
+				open[n].client.Chain.Break()
+			}
+		}
+	}
+	return open[:n]
+}
+
 func (q *Queue) refuseLate() {
 	q.mu.Lock()
 	s := &q.senderSequence
@@ -445,10 +465,7 @@ func (q *Queue) refuseLate() {
 		return
 	}
 	var late []*publication
-	for _, p := range s.open[s.off:] {
-		if time.Since(p.since) < q.opts.PublishTimeout {
-			break
-		}
+	for _, p := range s.overdue(q.opts.PublishTimeout) {
 		if !p.answered {
 			p.answered, p.holds = true, nil
 			s.arrived(p)

@@ -2,6 +2,8 @@ package handle
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -49,4 +51,39 @@ func TestAnswersOutOfOrder(t *testing.T) {
 			t.Errorf("publication %d has %+v, want %+v", i, got, want)
 		}
 	}
+}
+
+// TestTimeoutBreaksChain lets a leader appear when only the first publication has timed out.
+func TestTimeoutBreaksChain(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o := &Options{Node: 1, Run: 1}
+		o.SetDefaults()
+		q := New(theQueue, o)
+		defer q.Close()
+		publish := func(c *queue.Chain) *queue.Batch {
+			p := &queue.Publication{Batch: &queue.Batch{First: 1, Last: 1}, Chain: c}
+			p.Block.Append(&block.Record{Body: []byte("body")})
+			p.Batch.Add()
+			q.Publish(p)
+			return p.Batch
+		}
+		var late, between, after queue.Chain
+		refused := []*queue.Batch{publish(&late)}
+		time.Sleep(o.PublishTimeout * 2 / 3) // on the bubble's clock
+		refused = append(refused, publish(&between), publish(&late), publish(&between))
+		publish(&after)
+		time.Sleep(o.PublishTimeout * 2 / 3) // likewise
+		leader := &recorder{}
+		q.Lead(leader, func() {})
+		synctest.Wait()
+		for i, b := range append(refused, publish(&late), publish(&between)) {
+			if len(b.Refused()) == 0 {
+				t.Errorf("publication %d of the broken chains was not refused", i)
+			}
+		}
+		if publish(&after); len(leader.got) != 2 {
+			t.Errorf("the leader got %d publications, want the 2 of the intact chain", len(leader.got))
+		}
+	})
 }
