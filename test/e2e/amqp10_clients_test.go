@@ -5,6 +5,7 @@ package e2e
 import (
 	"fmt"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -99,7 +100,7 @@ func TestAMQP10ShovelsWithRabbitMQ(t *testing.T) {
 			for queue, ends := range map[string][2]string{"out": {"src", "dest"}, "back": {"dest", "src"}} {
 				near.API("PUT", "parameters/shovel/VHOST/"+queue, fmt.Sprintf(`{"value": {"%[1]s-uri": %[3]q, "%[1]s-queue": %[4]q,
 					"%[2]s-protocol": "amqp10", "%[2]s-uri": %[5]q, "%[2]s-address": "/queues/middle", "src-prefetch-count": 50,
-					"dest-add-timestamp-header": true}}`, ends[0], ends[1], near.URI, queue, far.URI+"?hostname=vhost:fed-"+name), nil)
+					"dest-add-timestamp-header": true}}`, ends[0], ends[1], near.URI, queue, strings.Replace(far.URI, "/fed-", "?hostname=vhost:fed-", 1)), nil)
 				defer near.API("DELETE", "parameters/shovel/VHOST/"+queue, "", nil)
 			}
 			bodies := testsite.Numbers(1000)
