@@ -17,6 +17,7 @@ type performative interface {
 type emptyTransfer struct{ Transfer }
 
 func (t *emptyTransfer) Append(b []byte, channel uint16) []byte {
+	t.Tag = t.Tag[:min(len(t.Tag), 32)] // Decode takes longer tags than Append does
 	return t.Transfer.Append(b, channel, 0)
 }
 
