@@ -31,8 +31,8 @@ export function Sessions({ of }: { of: string }) {
           return links.length === 0 ? <p class="empty">No links.</p> : (
             <>
               <Table rows={links.slice(0, shown)} columns={[
-                ['Channel', l => l.channel],
                 ['Name', l => <Name none="">{l.link_name}</Name>],
+                ['Channel', l => l.channel],
                 ['Role', l => (l.source_address === undefined ? 'sender' : 'receiver')],
                 ['Address', l => <Name none="(none)">{l.source_address ?? l.target_address}</Name>],
                 ['Filters', l => l.filter?.map(f => f.name).join(', ')],
