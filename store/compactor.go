@@ -41,6 +41,17 @@ func (c *compactor) expect() {
 	}
 }
 
+// hasRoomToCompact reports false if another program has filled the disk so far that a copy of the
+// tables may not fit. Badger writes that copy through a memory map, which would kill the process.
+// The store refuses all writes at that point, so no tables pile up.
+func (s *Store) hasRoomToCompact() bool {
+	var tables int64
+	for _, level := range s.db.Levels() {
+		tables += level.Size
+	}
+	return s.FreeBytes() >= min(2*tables, s.opt.MinFree/4)
+}
+
 func (c *compactor) run(s *Store) {
 	tick := clock.NewTicker(s.opt.tick)
 	defer tick.Stop()
@@ -56,7 +67,7 @@ func (c *compactor) run(s *Store) {
 			case <-time.After(flushPause):
 			}
 		}
-		if s.db.Levels()[0].NumTables > 0 {
+		if s.db.Levels()[0].NumTables > 0 && s.hasRoomToCompact() {
 			_ = s.db.Flatten(1) // Badger logs the error; the next tick retries
 		}
 	}

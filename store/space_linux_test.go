@@ -87,12 +87,15 @@ func TestDiskFull(t *testing.T) {
 		testwait.Until(t, "deleting blocks has not freed the disk", func() bool { return s.FreeBytes() > 80<<20 })
 	}
 
-	// Somebody else takes the rest: not even deletions can be written.
+	// Another program takes the rest: not even deletions can be written.
 	hog, err := os.Create(filepath.Join(disk, "hog"))
 	must(t, err)
 	del := &block.Op{Kind: block.OpDelete, Queue: 1, Remove: []block.Desc{stored[0].Desc}}
 	size := int64(0)
 	testwait.Until(t, "deletions are not refused on a disk that is full to the brim", func() bool {
+		if size == 0 && s.db.Levels()[0].NumTables > 0 {
+			return false // nothing can protect a compaction that has already begun
+		}
 		if more := s.FreeBytes() - opt.MinFree/4 + 1<<20; more > 0 { // again, because the janitor is still freeing some
 			must(t, unix.Fallocate(int(hog.Fd()), 0, size, more))
 			size += more
@@ -140,4 +143,29 @@ func TestDropOnFullDisk(t *testing.T) {
 	must(t, errors.Join(hog.Close(), os.Remove(hog.Name())))
 	testwait.Until(t, "the messages of the deleted queue stay on disk", func() bool { return s.Stats().Live == 0 })
 	testwait.Until(t, "the trouble is not over", func() bool { return s.Trouble() == nil })
+}
+
+func TestNoCompactionOnFullDisk(t *testing.T) {
+	t.Parallel()
+	disk := smallDisk(t, 160<<20)
+	opt := Options{Dir: filepath.Join(disk, "store"), MinFree: 32 << 20, ValueFile: 16 << 20, tick: time.Hour}
+	s := openAt(t, opt)
+	must(t, do(t, s, put(1, 0, 1, 1, 100)))
+	closeStore(t, s) // writes a table
+	s = openAt(t, opt)
+	defer closeStore(t, s)
+	idle := make(chan struct{})
+	s.janitor.add(func() error { close(idle); return nil })
+	<-idle
+	if !s.hasRoomToCompact() {
+		t.Error("no room to compact on an empty disk")
+	}
+	// The tick of an hour keeps the store idle while the disk is completely full.
+	hog, err := os.Create(filepath.Join(disk, "hog"))
+	must(t, err)
+	must(t, unix.Fallocate(int(hog.Fd()), 0, 0, s.FreeBytes()))
+	if s.hasRoomToCompact() {
+		t.Error("room to compact on a full disk")
+	}
+	must(t, errors.Join(hog.Close(), os.Remove(hog.Name())))
 }
