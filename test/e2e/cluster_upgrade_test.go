@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	amqp10 "github.com/Azure/go-amqp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/test/kit/testproc"
@@ -103,6 +104,9 @@ func (u *upgrade) roll(brokerctl string) {
 		control(t, brokerctl, m, "nodes", "resume")
 		g.awaitLinks()
 		u.check("the upgrade of " + m.name)
+		if m == g.nodes[0] {
+			refusesNewFormats(t, m)
+		}
 	}
 	control(t, brokerctl, g.nodes[0], "cluster", "rebalance")
 	r.awaitProgress("the downgrade")
@@ -129,6 +133,23 @@ func (u *upgrade) roll(brokerctl string) {
 	u.check("the second upgrade")
 	r.finish()
 	u.checkBodies()
+}
+
+// refusesNewFormats checks that an upgraded node accepts nothing that its older peers would misread.
+func refusesNewFormats(t *testing.T, m *member) {
+	t.Helper()
+	_, err := m.channel().QueueDeclare("early", true, false, false, false, amqp.Table{"x-queue-type": "stream"})
+	if err == nil || !strings.Contains(err.Error(), "upgrade") {
+		t.Errorf("declaring a stream: %v, want a refusal that asks for the upgrade", err)
+	}
+	conn, err := amqp10.Dial(t.Context(), "amqp://guest:guest@"+m.addr, nil)
+	if err == nil { // the refusal follows the open frame
+		defer conn.Close()
+		_, err = conn.NewSession(t.Context(), nil)
+	}
+	if err == nil || !strings.Contains(err.Error(), "upgrade") {
+		t.Errorf("connecting by AMQP 1.0: %v, want a refusal that asks for the upgrade", err)
+	}
 }
 
 // settles waits until a launched broker accepts connections, or has ended. It returns whether it
