@@ -206,7 +206,7 @@ func (d *diagnosis) prefetch() {
 		}
 	}
 	for _, c := range d.api.AMQP.ConsumerStatuses(allConnections) {
-		if c.NoAck || c.Prefetch > 0 || global[keyOf(c.Title, number(uint32(c.Channel)))] {
+		if c.NoAck || c.Metered || c.Prefetch > 0 || global[keyOf(c.Title, number(uint32(c.Channel)))] {
 			continue
 		}
 		d.found("unlimited_prefetch", info, &adminv1.Finding{

@@ -77,7 +77,8 @@ type ConsumerStatus struct {
 	Tag, Queue  string
 	NoAck       bool
 	Exclusive   bool
-	Prefetch    int // 0 for no limit
+	Prefetch    int  // 0 for no limit
+	Metered     bool // the client paces deliveries by credit instead of a prefetch limit
 	Priority    int32
 	Unacked     uint64
 	Delivered   uint64
@@ -280,7 +281,7 @@ func (s *Server) ConsumerStatuses(match func(Connection) bool) []ConsumerStatus 
 			consumers := slices.Collect(maps.Values(o.Deliveries.consumers))
 			for _, k := range consumers {
 				st := ConsumerStatus{Connection: c.id, Title: title, User: c.UserName(), VHost: c.VHost, Channel: o.id,
-					Tag: k.Tag, Queue: k.queue, NoAck: k.NoAck, Exclusive: k.Exclusive, Prefetch: k.Prefetch, Priority: k.Priority,
+					Tag: k.Tag, Queue: k.queue, NoAck: k.NoAck, Exclusive: k.Exclusive, Prefetch: k.Prefetch, Metered: k.Metered, Priority: k.Priority,
 					Unacked: k.unacked, Delivered: k.delivered, Activity: k.Activity(), ClientName: d.Name}
 				st.Arguments, _ = wire.ParseTable(k.arguments) // they were parsed before
 				list = append(list, st)

@@ -259,16 +259,20 @@ func monitoring(s site) {
 	c.Flow(must(c.Attach(from("watched"))), 0, 10, false)
 	c.Send(wire10.Transfer{Handle: must(c.Attach(to("watched")))}, data("a"))
 	must(c.Await(wire10.CodeTransfer))
-	shows := func(method, path string, texts ...string) {
+	shows := func(method, path string, texts ...string) string {
 		s.Helper()
 		r := must(http.DefaultClient.Do(must(http.NewRequestWithContext(s.ctx, method, "http://guest:guest@"+s.HTTPAddr()+path, nil))))
 		defer r.Body.Close()
-		s.fails(errors.New(string(must(io.ReadAll(r.Body)))), texts...)
+		body := string(must(io.ReadAll(r.Body)))
+		s.fails(errors.New(body), texts...)
+		return body
 	}
 	path := "/api/connections/" + url.PathEscape(fmt.Sprint(c.LocalAddr(), " -> ", c.RemoteAddr()))
 	shows("GET", path, `"container_id":"test"`, `"protocol":"AMQP 1-0"`)
 	shows("GET", path+"/sessions", `"outgoing_unsettled_deliveries":1`, `"credit":9,`, `"queue_name":"watched"`, `"target_address":"watched"`)
 	shows("GET", "/metrics", `protocol="amqp10"`)
+	findings := shows("GET", "/api/brokerd/doctor", "findings")
+	s.equal("doctor asks for a prefetch", strings.Contains(findings, "'watched' has no prefetch limit"), false)
 	shows("DELETE", path)
 	_, err := c.Await(wire10.CodeClose)
 	s.fails(err, "amqp:connection:forced")
