@@ -31,7 +31,8 @@ import (
 //	   DeclareQueue with TwoPriorities
 //	   DeclareExchange with a Group, ConvertQueue with Store, RemoveNode with KeepExchanges
 //	12 shovels, federation, migrations and streams
-const CommandVersion = 12
+//	13 MQTT sessions, external logins, message groups, leases and quotas
+const CommandVersion = 13
 
 // versionOfChoice is the version since which vhosts choose how policies apply.
 const versionOfChoice = 4
