@@ -18,18 +18,19 @@ func (b *Broker) Backends() *auth.Chain { return &b.backends }
 // auth.ErrLoginDelayed. A call can take tens of milliseconds, or many seconds when many clients log
 // in at once.
 func (b *Broker) Authenticate(user, password string, loopback bool) (*auth.Identity, error) {
-	return b.login(auth.Credentials{Name: user, Password: password}, loopback)
+	return b.Login(b.tasks.Context(), auth.Credentials{Name: user, Password: password, Loopback: loopback})
 }
 
 // AuthenticateExternal is like Authenticate for a name that the caller has already verified, for
 // example by a client certificate.
 func (b *Broker) AuthenticateExternal(user string, loopback bool) (*auth.Identity, error) {
-	return b.login(auth.Credentials{Name: user, Verified: true}, loopback)
+	return b.Login(b.tasks.Context(), auth.Credentials{Name: user, Verified: true, Loopback: loopback})
 }
 
-func (b *Broker) login(c auth.Credentials, loopback bool) (*auth.Identity, error) {
-	id, err := b.backends.Login(b.tasks.Context(), c)
-	if err == nil && !loopback && slices.Contains(b.opts.LoopbackUsers, id.Name) {
+// Login is Authenticate for any credentials.
+func (b *Broker) Login(ctx context.Context, c auth.Credentials) (*auth.Identity, error) {
+	id, err := b.backends.Login(ctx, c)
+	if err == nil && !c.Loopback && slices.Contains(b.opts.LoopbackUsers, id.Name) {
 		id, err = nil, fmt.Errorf("%w: user '%s' can only connect via localhost", auth.ErrLoginRefused, id.Name)
 	}
 	if !errors.Is(err, auth.ErrLoginDelayed) {

@@ -31,6 +31,7 @@ type Conn struct {
 	Heartbeat  time.Duration  // set by StartMonitor; 0 for none
 	user       *auth.Identity // set by Login
 	mechanism  string         // of SASL
+	clientID   string         // see LoginFor
 	properties []byte         // the client's, encoded; nil if too long to keep
 
 	// Direct, while not empty, receives the next bytes from the socket in place of In and shrinks

@@ -64,6 +64,10 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 	return nil
 }
 
+// LoginFor names the vhost and the client ID of the following Login, for a protocol that knows them
+// by then. Backends receive them, and topic permissions may use {client_id}.
+func (c *Conn) LoginFor(vhost, clientID string) { c.VHost, c.clientID = vhost, clientID }
+
 // authenticate checks a SASL response. name is the claimed user name, if known.
 func (c *Conn) authenticate(mechanism string, response []byte) (user *auth.Identity, name string, err error) {
 	if mechanism == "EXTERNAL" && c.allows(mechanism) {

@@ -197,6 +197,9 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 	pprof.SetGoroutineLabels(context.Background())
 	n.watchDisk()
 	n.openLinks()
+	if err := n.openLogins(); err != nil {
+		return nil, err
+	}
 	if err := n.loadDefinitions(ctx); err != nil {
 		return nil, err
 	}

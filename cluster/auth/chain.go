@@ -3,34 +3,9 @@ package auth
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 )
-
-var (
-	// ErrLoginRefused means that the credentials are not valid. Errors that wrap it give the
-	// reason, which is for the log and must not be sent to the client.
-	ErrLoginRefused = errors.New("login refused")
-	// ErrLoginDelayed means that the credentials could not be checked in time. They may be valid.
-	ErrLoginDelayed = errors.New("too many logins are waiting for their passwords to be verified")
-)
-
-// Credentials are what a client presents to log in.
-type Credentials struct {
-	Name, Password string
-	// Verified means that the listener has already proved Name, for example by a client
-	// certificate. Password is then ignored.
-	Verified bool
-}
-
-// Backend is a source of identities.
-type Backend interface {
-	// Name identifies the backend. It is printable ASCII, unique in a Chain, and the same on all
-	// nodes.
-	Name() string
-	// Login returns a new Identity with a name and Grants, or an error that wraps ErrLoginRefused
-	// or ErrLoginDelayed. It may block, and is called concurrently.
-	Login(ctx context.Context, c Credentials) (*Identity, error)
-}
 
 // Chain is an ordered list of backends. The zero value refuses every login.
 type Chain struct {
@@ -45,6 +20,16 @@ func (c *Chain) Append(b Backend) {
 	c.backends = append(c.backends, b)
 }
 
+// Backend returns the backend with this name, or nil.
+func (c *Chain) Backend(name string) Backend {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if i := slices.IndexFunc(c.backends, func(b Backend) bool { return b.Name() == name }); i >= 0 {
+		return c.backends[i]
+	}
+	return nil
+}
+
 // Login returns the identity from the first backend that accepts the credentials, or else the last
 // refusal. A backend that cannot answer ends the search, so that the identity a client gets does
 // not depend on load or outages.
@@ -52,8 +37,14 @@ func (c *Chain) Login(ctx context.Context, given Credentials) (id *Identity, err
 	c.mu.Lock()
 	backends := c.backends
 	c.mu.Unlock()
+	claims := func(b Backend) bool { c, ok := b.(Claimer); return ok && c.Claims(given) }
+	token := given.Bearer || slices.ContainsFunc(backends, claims)
 	err = ErrLoginRefused
 	for _, b := range backends {
+		if _, claimer := b.(Claimer); claimer != token {
+			continue
+		}
+		given.Trace.of(b)
 		if id, err = b.Login(ctx, given); err == nil {
 			id.Backend = b.Name()
 			return id, nil

@@ -1,6 +1,10 @@
 package auth
 
-import "github.com/brokerd/brokerd/cluster/meta"
+import (
+	"time"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+)
 
 // Operation is one of RabbitMQ's three kinds of access to an exchange or queue.
 type Operation uint8
@@ -41,8 +45,12 @@ type Grants interface {
 type Identity struct {
 	// Name is unique only within Backend. It confers no rights.
 	Name string
-	// Backend is the name of the backend that accepted the login. The Chain sets it.
+	// Backend is the name of the backend that gives the rights. The Chain sets it.
 	Backend string
+	// Via is the name of the backend that checked the secret, if that is another. The Chain sets it.
+	Via string
+	// Expires is when the rights end, leeway included. The zero time means never.
+	Expires time.Time
 	// Tags are the roles at the time of the login, such as "monitoring".
 	Tags []string
 	// Grants are the permissions in virtual hosts. Nil allows nothing.
@@ -60,6 +68,9 @@ func (id *Identity) Key() string {
 	}
 	return id.Backend + "\x00" + id.Name
 }
+
+// External reports whether a backend other than Users has had a part in the login.
+func (id *Identity) External() bool { return id.Backend != Internal || id.Via != "" }
 
 // Stored returns the identity's current entry in the metadata. It returns nil if the user has been
 // deleted or the identity comes from another backend.

@@ -23,6 +23,7 @@ type Config struct {
 	// Definitions are imported before clients are served.
 	Definitions Definitions
 	Links       Links
+	Auth        Auth
 	Log         Log
 	Shutdown    Shutdown
 

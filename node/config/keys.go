@@ -3,6 +3,7 @@ package config
 import (
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 	"time"
 )
@@ -44,7 +45,9 @@ func (k *Key) defaultValue() string {
 const envPrefix = "BROKERD_"
 
 // keys lists all settings in the order of the documentation.
-var keys = []Key{
+var keys = slices.Concat(generalKeys, authKeys)
+
+var generalKeys = []Key{
 	{Name: "data_dir", Default: "./brokerd-data", Flag: "data-dir",
 		kind: text(func(c *Config) *string { return &c.DataDir }, 1, 4096),
 		Help: "Directory of everything that survives a restart. Created if it does not exist."},

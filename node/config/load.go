@@ -224,6 +224,9 @@ func build(v *viper.Viper, presets Presets, source func(*Key) Source) (*Config, 
 		if p, ok := presets[k.Name]; ok && c.sources[k.Name].Origin == FromDefault {
 			raw, c.sources[k.Name] = p.Value, p.Source
 		}
+		if k.typ == recordsType {
+			raw = recordsText(raw)
+		}
 		written, err := valueOf(raw)
 		if k.Name == "memory.limit" && raw == BlockPublishers {
 			err = k.parse(c, scalar(k.Default)) // for consumers and the Go runtime
