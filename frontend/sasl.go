@@ -19,6 +19,9 @@ func (c *Conn) Mechanisms() []string {
 
 // allows reports whether this client may use a mechanism.
 func (c *Conn) allows(mechanism string) bool {
+	if c.ForeignPage && (mechanism == "EXTERNAL" || mechanism == "ANONYMOUS") {
+		return false
+	}
 	enabled := c.opts.Mechanisms == nil || slices.Contains(c.opts.Mechanisms, mechanism)
 	return enabled && (mechanism != "EXTERNAL" || c.hasCertificate()) && (mechanism != "ANONYMOUS" || c.opts.AnonymousUser != "")
 }

@@ -2,14 +2,15 @@ package transport
 
 import (
 	"crypto/tls"
+	"io"
 	"net"
 	"time"
 
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
-// Conn is a client's byte stream. The exported fields do not change after ReadProxyHeader and
-// HandshakeTLS, and any goroutine may then read them.
+// Conn is a client's byte stream. The exported fields do not change after ReadProxyHeader,
+// HandshakeTLS and Upgrade, and any goroutine may then read them.
 type Conn struct {
 	Socket      net.Conn    // below TLS; nil for a client inside the node
 	In          *Input      // used by the reader only
@@ -17,6 +18,10 @@ type Conn struct {
 	Peer, Local net.Addr    // as announced by the proxy, if there is one
 	Loopback    bool        // the client runs on this machine
 	TLS         *TLSSession // nil without TLS
+	Web         *WebSocket  // nil without a WebSocket
+	// ForeignPage marks a web page that is not trusted. It must log in with credentials of its own,
+	// not with the server's defaults or the browser's certificate.
+	ForeignPage bool
 
 	tls       *tls.Conn  // nil without TLS
 	tlsBuffer *tlsBuffer // between tls and Socket
@@ -72,6 +77,19 @@ func (c *Conn) Break() {
 
 // flushTimeout bounds the wait for the last bytes to be written.
 const flushTimeout = time.Second
+
+// Linger ends the output, and briefly discards input until the client closes its side. Closing a
+// socket with unread input resets it, and the client may then miss the last output.
+func (c *Conn) Linger() {
+	c.Out.Close(flushTimeout)
+	if c.tls != nil {
+		_ = c.tls.CloseWrite()
+	}
+	if tcp, ok := c.Socket.(interface{ CloseWrite() error }); ok && tcp.CloseWrite() == nil {
+		c.SetReadDeadline(time.Now().Add(flushTimeout))
+		_, _ = io.Copy(io.Discard, c.Socket)
+	}
+}
 
 // Close flushes the outbox, closes the socket and releases the buffers. The reader calls it last.
 func (c *Conn) Close() {

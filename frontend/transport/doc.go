@@ -1,5 +1,5 @@
 // Package transport moves bytes between clients' sockets and package frontend. It handles
-// listening, TCP options, the PROXY protocol and TLS, and parses no messaging protocol.
+// listening, TCP options, the PROXY protocol, TLS and WebSockets, and parses no messaging protocol.
 //
 // [Listeners] accepts sockets, and [NewConn] gives each an [Input] and an [Outbox]. Both batch
 // their system calls and borrow their buffers from pools, so an idle connection holds no buffer and

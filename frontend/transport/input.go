@@ -35,6 +35,7 @@ type Input struct {
 	raw   syscall.RawConn // nil when nc cannot be read directly
 	plain io.Reader       // reads nc when raw is nil
 	tls   *tlsBuffer      // below nc with TLS, and then waited on in its place
+	web   *WebSocket      // nil without one
 	ready func(fd uintptr) bool
 
 	buf    []byte // nil, or from a pool
@@ -97,6 +98,13 @@ func (in *Input) Consume(n int) {
 // Fill waits for bytes and reads as many as are available and fit. It makes room for need unread
 // bytes, which the caller must bound, but may return with fewer.
 func (in *Input) Fill(need int) error {
+	if in.web != nil {
+		return in.fillWeb(need)
+	}
+	return in.fill(need)
+}
+
+func (in *Input) fill(need int) error {
 	in.need, in.direct, in.err = need, nil, nil
 	if in.raw != nil {
 		if err := in.raw.Read(in.ready); err != nil {
@@ -167,6 +175,9 @@ func (in *Input) readSecureTo(b []byte) (int, error) {
 // ReadTo waits for bytes, reads them into b and returns their number. Unread must be empty. Bytes
 // beyond b may appear in Unread afterwards.
 func (in *Input) ReadTo(b []byte) (int, error) {
+	if in.web != nil {
+		return in.readWebTo(b)
+	}
 	if in.tls != nil {
 		return in.readSecureTo(b)
 	}

@@ -48,7 +48,8 @@ type Outbox struct {
 	writes  uint64    // number of writes
 	stopped bool      // Close was called
 	idle    chan struct{}
-	held    []Waker // to be woken when there is room
+	web     *WebSocket // nil without one
+	held    []Waker    // to be woken when there is room
 
 	broken    atomic.Bool
 	lastNanos atomic.Int64 // end of the last write, by clock.Steady
@@ -221,6 +222,9 @@ func (o *Outbox) SinceWrite(now time.Time) time.Duration {
 // after timeout. It does not close the socket.
 func (o *Outbox) Close(timeout time.Duration) {
 	o.mu.Lock()
+	if o.web != nil && !o.stopped {
+		o.web.queueClose()
+	}
 	start := o.begin() // a sender may not have called Flush yet
 	o.stopped = true
 	o.held = nil

@@ -119,6 +119,10 @@ func (o *Outbox) takeAll() bool {
 	if o.chunk != nil {
 		o.seal(true)
 	}
+	if w := o.web; w != nil {
+		w.endMessage()
+		w.framed, w.pongs = 0, 0
+	}
 	o.taken, o.sealed = o.sealed, o.taken[:0]
 	o.fresh = 0
 	return true
