@@ -115,8 +115,8 @@ func (h host) Listeners() (list []admin.Listener) {
 		}
 	}
 	for _, p := range h.cfg.Protocols() {
-		add(p.Section, h.ProtocolAddrs(p.Section, false)...)
-		add(protocols[p.Section].secure, h.ProtocolAddrs(p.Section, true)...)
+		add(p.Name, h.ProtocolAddrs(p.Section, false)...)
+		add(p.TLSName, h.ProtocolAddrs(p.Section, true)...)
 	}
 	add("admin", filepath.Join(h.DataDir(), "admin.sock"), h.AdminAddr())
 	for _, l := range h.http {

@@ -63,6 +63,7 @@ type Node struct {
 	http      []httpListener
 	phase     atomic.Int32              // phaseStarting and so on
 	shortages atomic.Pointer[shortages] // as of the last look; nil before the first
+	services  map[string]string         // frontend.Names.Service by section; set by listen
 	certs     *certs.Source             // of the clients' TLS listeners, nil without
 
 	logs       *admin.Logs

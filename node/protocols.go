@@ -7,29 +7,26 @@ import (
 	"github.com/brokerd/brokerd/frontend/amqp091"
 	"github.com/brokerd/brokerd/frontend/amqp10"
 	"github.com/brokerd/brokerd/frontend/stream"
-	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/frontend/transport"
 )
 
-// protocols has an entry for each section of config.Config.Protocols.
-var protocols = map[string]struct {
-	service string // see frontend.Names
-	secure  string // what operators call its TLS listeners; the plain ones have the section's name
-	make    func(*config.Config) (frontend.Protocol, error)
-}{
-	"amqp":   {amqp091.Service, "amqps", newAMQPProtocol},
-	"stream": {stream.Service, "stream/ssl", newStreamProtocol},
+// protocols has the constructor for each ports.Kind.Protocol. A node calls it once, and only if the
+// protocol has a listener.
+var protocols = map[string]func(*Node) (frontend.Protocol, error){
+	"amqp":   (*Node).newAMQPProtocol,
+	"stream": (*Node).newStreamProtocol,
 }
 
 // newAMQPProtocol returns both versions of AMQP, which share their listeners and settings.
-func newAMQPProtocol(c *config.Config) (frontend.Protocol, error) {
-	o := amqpOptions(c)
+func (n *Node) newAMQPProtocol() (frontend.Protocol, error) {
+	o := amqpOptions(n.cfg)
 	older, err := amqp091.New(o)
 	return amqp10.New(amqp10.Options{Product: o.Product, Version: o.Version, Release: o.Release, ChannelMax: o.ChannelMax,
-		FrameMax: o.FrameMax, Heartbeat: o.Heartbeat, VHost: c.DefaultVHost}, older), err
+		FrameMax: o.FrameMax, Heartbeat: o.Heartbeat, VHost: n.cfg.DefaultVHost}, older), err
 }
 
-func newStreamProtocol(c *config.Config) (frontend.Protocol, error) {
-	s := &c.Stream
+func (n *Node) newStreamProtocol() (frontend.Protocol, error) {
+	c, s := n.cfg, &n.cfg.Stream
 	return stream.New(stream.Options{Product: c.AMQP.Product, Version: c.AMQP.Version, Release: Release, FrameMax: s.FrameMax,
 		Heartbeat: s.Heartbeat, Advertised: stream.Endpoint(s.Advertised), AdvertisedTLS: stream.Endpoint(s.AdvertisedTLS)}), nil
 }
@@ -41,9 +38,23 @@ func (n *Node) listen(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	made, services := make(map[string]frontend.Protocol), make(map[string]string)
 	for _, l := range n.cfg.Protocols() {
-		p, err := protocols[l.Section].make(n.cfg)
-		if err == nil && len(*l.Listen) > 0 {
+		if len(*l.Listen)+len(*l.TLSListen) == 0 || protocols[l.Protocol()] == nil {
+			continue
+		}
+		p := made[l.Protocol()]
+		if p == nil {
+			if p, err = protocols[l.Protocol()](n); err != nil {
+				return err
+			}
+			made[l.Protocol()] = p
+		}
+		if l.Web() {
+			p = frontend.OverWebSocket(p, l.Purpose, transport.WebOptions{Path: *l.Path, Subprotocols: l.Subprotocols, Origins: n.cfg.WebOrigins})
+		}
+		services[l.Section] = p.Names().Service
+		if len(*l.Listen) > 0 {
 			err = n.server.Listen(ctx, p, nil, *l.Listen...)
 		}
 		if err == nil && len(*l.TLSListen) > 0 {
@@ -53,11 +64,12 @@ func (n *Node) listen(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	n.services = services
 	return nil
 }
 
 // ProtocolAddrs returns the plain or the TLS addresses of the protocol with this section of the
 // configuration, such as "stream".
 func (n *Node) ProtocolAddrs(section string, secure bool) []string {
-	return texts(n.server.Addrs(protocols[section].service, secure))
+	return texts(n.server.Addrs(n.services[section], secure))
 }

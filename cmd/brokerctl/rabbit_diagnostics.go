@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
 	"github.com/brokerd/brokerd/admin/features"
+	"github.com/brokerd/brokerd/internal/ports"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -115,16 +116,23 @@ func onePage[T any](items []T) fetcher[T] {
 	return func(string) (page[T], error) { return page[T]{items: items}, nil }
 }
 
-// purposes are what RabbitMQ says of listeners.
-var purposes = map[string]string{"amqp": "AMQP 0-9-1 and AMQP 1.0", "amqps": "AMQP 0-9-1 and AMQP 1.0 over TLS", "stream": "stream protocol", "stream/ssl": "stream protocol over TLS",
-	"admin": "admin API", "metrics": "metrics for Prometheus", "http": "metrics and health over HTTP",
+// purposes describe the listeners that are not for clients.
+var purposes = map[string]string{"admin": "admin API", "metrics": "metrics for Prometheus", "http": "metrics and health over HTTP",
 	"cluster": "inter-node communication"}
+
+func purposeOf(listener string) string {
+	k, ok := ports.Named(listener)
+	if ok && listener == k.TLSName {
+		return k.Purpose + " over TLS"
+	}
+	return cmp.Or(k.Purpose, purposes[listener])
+}
 
 var listenerColumns = output.Columns[*adminv1.Listener]{
 	{Name: "interface", Get: func(l *adminv1.Listener) any { host, _ := hostPort(l); return host }},
 	{Name: "port", Get: func(l *adminv1.Listener) any { _, port := hostPort(l); return port }},
 	{Name: "protocol", Get: func(l *adminv1.Listener) any { return l.GetProtocol() }},
-	{Name: "purpose", Get: func(l *adminv1.Listener) any { return purposes[l.GetProtocol()] }},
+	{Name: "purpose", Get: func(l *adminv1.Listener) any { return purposeOf(l.GetProtocol()) }},
 }
 
 // hostPort takes the address of a listener apart; a socket has a path and port 0.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/brokerd/brokerd/internal/ports"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 
 	"github.com/brokerd/brokerd/admin/client"
@@ -56,7 +57,7 @@ func (a *app) rabbitHealth() []*cobra.Command {
 					return err
 				}
 				for _, l := range s.GetListeners() {
-					if strings.EqualFold(l.GetProtocol(), protocols[c.args[0]]) || strings.EqualFold(l.GetProtocol(), c.args[0]) {
+					if strings.EqualFold(l.GetProtocol(), protocols[c.args[0]]) || strings.EqualFold(l.GetProtocol(), ports.Canonical(c.args[0])) {
 						return c.say("A listener for protocol %s is running on %s", c.args[0], l.GetAddress())
 					}
 				}
@@ -66,7 +67,7 @@ func (a *app) rabbitHealth() []*cobra.Command {
 }
 
 // protocols maps RabbitMQ's protocol names to those of brokerd's listeners.
-var protocols = map[string]string{"amqp091": "amqp", "amqp0.9.1": "amqp", "amqp/ssl": "amqps", "clustering": "cluster", "http/prometheus": "http", "prometheus": "http"}
+var protocols = map[string]string{"clustering": "cluster", "http/prometheus": "http", "prometheus": "http"}
 
 // answer prints a yes or no: a sentence, or in JSON what programs read.
 func (c *call) answer(yes bool, format string, args ...any) error {

@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"net"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -26,15 +25,6 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Ports of the first node of a development cluster; the others count up from there.
-const (
-	devAMQP    = 5672
-	devStream  = 5552
-	devCluster = 7672
-	devAdmin   = 8672
-	devHTTP    = 15672
-)
-
 // maxDevNodes keeps the port ranges from overlapping.
 const maxDevNodes = 9
 
@@ -42,7 +32,8 @@ const maxDevNodes = 9
 type dev struct {
 	nodes        int
 	dir          string
-	ports        int // added to all ports
+	ports        int                 // added to all ports
+	optional     map[string][]string // addresses by section and node; "" where the port is taken
 	restartAfter time.Duration
 	settings     []string   // of the nodes, as environment variables, beside those of this process
 	chatty       bool       // BROKERD_LOG_LEVEL says what is shown
@@ -162,25 +153,7 @@ func (d *dev) setUp() error {
 	return err
 }
 
-// checkPorts finds out before anything is started whether the ports are free.
-func (d *dev) checkPorts() error {
-	for i := range d.nodes {
-		for _, port := range []int{devAMQP, devStream, devCluster, devAdmin, devHTTP} {
-			l, err := net.Listen("tcp", d.address(port, i))
-			if err != nil {
-				return fmt.Errorf("%w (--port-offset moves all ports)", err)
-			}
-			_ = l.Close()
-		}
-	}
-	return nil
-}
-
 func (d *dev) name(i int) string { return "node" + strconv.Itoa(i+1) }
-
-func (d *dev) address(port, i int) string {
-	return net.JoinHostPort("127.0.0.1", strconv.Itoa(port+d.ports+i))
-}
 
 func (d *dev) dataDir(i int) string { return filepath.Join(d.dir, d.name(i)) }
 
@@ -189,7 +162,7 @@ func (d *dev) arguments(i int) []string {
 	for j := range d.nodes {
 		initial = append(initial, d.address(devCluster, j))
 	}
-	return []string{
+	return append([]string{
 		"--data-dir", d.dataDir(i),
 		"--node-name", d.name(i),
 		"--amqp-listen", d.address(devAMQP, i),
@@ -198,7 +171,7 @@ func (d *dev) arguments(i int) []string {
 		"--cluster-initial", strings.Join(initial, ","),
 		"--admin-listen", d.address(devAdmin, i),
 		"--http-listen", d.address(devHTTP, i),
-	}
+	}, d.optionalFlags(i)...)
 }
 
 // keep runs and restarts node i until ctx ends. It returns an error if the node cannot run.
@@ -317,7 +290,8 @@ func (d *dev) greet() {
 	for i := range d.nodes {
 		fmt.Fprintf(d.out, "    amqp://guest:guest@%s/    %s, process %d\n", d.address(devAMQP, i), d.name(i), d.pids[i])
 	}
-	fmt.Fprintf(d.out, "\nand stream clients to rabbitmq-stream://guest:guest@%s/, or the next ports for the other nodes.\n", d.address(devStream, 0))
+	fmt.Fprintf(d.out, "\nand stream clients to rabbitmq-stream://guest:guest@%s/, or the next ports for the other nodes.\n\n", d.address(devStream, 0))
+	d.printOptional()
 	fmt.Fprintf(d.out, "\nTry\n\n")
 	ctl := brokerctl() + " --data-dir " + shellWord(d.dataDir(0))
 	for _, line := range []string{

@@ -12,6 +12,8 @@ type Config struct {
 	Node    Node
 	AMQP    AMQP
 	Stream  Stream
+	MQTT    MQTT
+	STOMP   STOMP
 	HTTP    HTTP
 	Metrics Metrics
 	Admin   Admin
@@ -26,6 +28,10 @@ type Config struct {
 	Auth        Auth
 	Log         Log
 	Shutdown    Shutdown
+
+	WebAMQP, WebMQTT, WebSTOMP Web
+	// WebOrigins are the pages that WebSocket listeners trust.
+	WebOrigins []string
 
 	// DefaultUser, DefaultPass and DefaultVHost are created at the first start.
 	DefaultUser, DefaultPass, DefaultVHost string

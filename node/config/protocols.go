@@ -1,20 +1,55 @@
 package config
 
-import "time"
+import (
+	"fmt"
+	"slices"
+	"time"
 
-// Protocol points to the listeners of one client protocol. Their keys are SECTION.listen and
-// SECTION.tls.listen.
+	"github.com/brokerd/brokerd/internal/ports"
+)
+
+// Protocol points to the settings of one kind of listeners.
 type Protocol struct {
-	Section           string
+	ports.Kind
 	Listen, TLSListen *[]string
+	Path              *string // nil without WebSockets
 }
 
-// Protocols returns all client protocols, also those without a listener.
+// Protocols returns all kinds of client listeners, also those without an address.
 func (c *Config) Protocols() []Protocol {
 	return []Protocol{
-		{"amqp", &c.AMQP.Listen, &c.AMQP.TLS.Listen},
-		{"stream", &c.Stream.Listen, &c.Stream.TLSListen},
+		{ports.Of("amqp"), &c.AMQP.Listen, &c.AMQP.TLS.Listen, nil},
+		{ports.Of("stream"), &c.Stream.Listen, &c.Stream.TLSListen, nil},
+		{ports.Of("mqtt"), &c.MQTT.Listen, &c.MQTT.TLSListen, nil},
+		{ports.Of("stomp"), &c.STOMP.Listen, &c.STOMP.TLSListen, nil},
+		{ports.Of("web_amqp"), &c.WebAMQP.Listen, &c.WebAMQP.TLSListen, &c.WebAMQP.Path},
+		{ports.Of("web_mqtt"), &c.WebMQTT.Listen, &c.WebMQTT.TLSListen, &c.WebMQTT.Path},
+		{ports.Of("web_stomp"), &c.WebSTOMP.Listen, &c.WebSTOMP.TLSListen, &c.WebSTOMP.Path},
 	}
+}
+
+func (c *Config) protocol(section string) Protocol {
+	all := c.Protocols()
+	return all[slices.IndexFunc(all, func(p Protocol) bool { return p.Section == section })]
+}
+
+func listenKey(section string) Key {
+	k := ports.Of(section)
+	return Key{Name: section + ".listen", Flag: k.Flag(),
+		kind: addresses(func(c *Config) *[]string { return c.protocol(section).Listen }),
+		Help: fmt.Sprintf("Addresses to accept %s clients on, usually port %d. The settings of `amqp` for logins, limits, sockets and proxies apply to them too.", k.Purpose, k.Port)}
+}
+
+func tlsListenKey(section string) Key {
+	return Key{Name: section + ".tls.listen",
+		kind: addresses(func(c *Config) *[]string { return c.protocol(section).TLSListen }),
+		Help: fmt.Sprintf("As `%s.listen`, with the certificate and the other settings of `amqp.tls`; usually port %d.", section, ports.Of(section).TLSPort)}
+}
+
+func pathKey(section string) Key {
+	return Key{Name: section + ".path", Default: "/ws",
+		kind: pathPrefix(func(c *Config) *string { return c.protocol(section).Path }),
+		Help: "Path in the URL of the WebSocket."}
 }
 
 // TLSListener returns the key of a listener that needs the files of amqp.tls, or "" if none does.
@@ -25,6 +60,22 @@ func (c *Config) TLSListener() string {
 		}
 	}
 	return ""
+}
+
+// MQTT configures MQTT.
+type MQTT struct {
+	Listen, TLSListen []string // host:port, may be none
+}
+
+// Web configures the WebSocket listeners of one protocol.
+type Web struct {
+	Listen, TLSListen []string // host:port, may be none
+	Path              string   // does not end in a slash
+}
+
+// STOMP configures STOMP.
+type STOMP struct {
+	Listen, TLSListen []string // host:port, may be none
 }
 
 // Stream configures the stream protocol. Logins, limits, sockets and certificates follow AMQP.

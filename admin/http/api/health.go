@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/membership"
+	"github.com/brokerd/brokerd/internal/ports"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -210,24 +211,23 @@ func checkPort(c *call) (any, error) {
 	if err != nil {
 		return nil, bad("Invalid port")
 	}
-	ports := []any{}
+	open := []any{}
 	for _, l := range c.api.Host.Listeners() {
 		if protocols[l.Protocol] != "" {
 			_, p := endpoint(l.Address)
-			ports = append(ports, p)
+			open = append(open, p)
 		}
 	}
-	if !slices.Contains(ports, any(port)) {
-		return failed("No active listener", "missing", port, "ports", ports)
+	if !slices.Contains(open, any(port)) {
+		return failed("No active listener", "missing", port, "ports", open)
 	}
 	return healthy("port", port), nil
 }
 
 // spellings are other names of protocols.
 var spellings = map[string]string{
-	"amqp091": "amqp", "amqp0.9.1": "amqp", "amqp0-9-1": "amqp", "amqp0_9_1": "amqp", "amqps": "amqp/ssl", "amqp/tls": "amqp/ssl",
 	"http1": "http", "http1.1": "http", "http_api": "http", "management": "http", "management_ui": "http", "ui": "http",
-	"cli": "clustering", "distribution": "clustering", "streams": "stream", "stream/tls": "stream/ssl",
+	"cli": "clustering", "distribution": "clustering",
 }
 
 // protocols returns what this node listens for, by RabbitMQ's names.
@@ -245,7 +245,7 @@ func checkProtocol(c *call) (any, error) {
 	spoken, asked := c.protocols(), strings.Split(strings.ToLower(c.params["protocol"]), ",")
 	var lacking []string
 	for i, name := range asked {
-		if asked[i] = cmp.Or(spellings[name], name); !slices.Contains(spoken, asked[i]) {
+		if asked[i] = cmp.Or(spellings[name], protocols[ports.Canonical(name)], name); !slices.Contains(spoken, asked[i]) {
 			lacking = append(lacking, asked[i])
 		}
 	}

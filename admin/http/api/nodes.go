@@ -181,7 +181,7 @@ func authMechanisms(enabled []string) []*object {
 func contextsOf(node string, s *adminv1.GetNodeStatusResponse) []*object {
 	list := []*object{}
 	for _, l := range s.GetListeners() {
-		if strings.HasPrefix(l.GetProtocol(), "http") {
+		if l.GetProtocol() == "http" || l.GetProtocol() == "https" {
 			_, port := endpoint(l.GetAddress())
 			list = append(list, obj("node", node, "description", "RabbitMQ Management", "path", "/", "port", strconv.Itoa(port)))
 		}

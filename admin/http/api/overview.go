@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/ports"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -166,15 +167,21 @@ func exchangeTypes() []*object {
 }
 
 // protocols maps listeners to RabbitMQ's protocol names.
-var protocols = map[string]string{"amqp": "amqp", "amqps": "amqp/ssl", "http": "http", "https": "https", "metrics": "http/prometheus", "cluster": "clustering",
-	"stream": "stream", "stream/ssl": "stream/ssl"}
+var protocols = func() map[string]string {
+	m := map[string]string{"http": "http", "https": "https", "metrics": "http/prometheus", "cluster": "clustering"}
+	for _, k := range ports.All {
+		m[k.Name], m[k.TLSName] = k.Name, k.TLSName
+	}
+	m["amqps"] = "amqp/ssl"
+	return m
+}()
 
 func listenersOf(node string, s *adminv1.GetNodeStatusResponse) (list []*object) {
 	for _, l := range s.GetListeners() {
 		if protocol := protocols[l.GetProtocol()]; protocol != "" {
 			host, port := endpoint(l.GetAddress())
 			list = append(list, obj("node", node, "protocol", protocol, "ip_address", host, "port", port, "socket_opts", obj(),
-				"tls", protocol == "amqp/ssl" || protocol == "stream/ssl" || protocol == "https"))
+				"tls", strings.HasSuffix(protocol, "/ssl") || strings.HasPrefix(protocol, "https")))
 		}
 	}
 	return list

@@ -2,14 +2,20 @@ package rabbit
 
 import (
 	"slices"
+	"strconv"
 	"strings"
+
+	"github.com/brokerd/brokerd/internal/ports"
 )
 
-// protocol translates the listeners of a plugin whose section has the same name here, and reports
-// whether the plugin is enabled.
-func (t *translator) protocol(section, defaultPort string) bool {
+// hasPlugin reports whether the plugin of a section is enabled, by name or as one that another
+// needs. If not, it takes the section's settings.
+func (t *translator) hasPlugin(section string) bool {
 	plugin := "rabbitmq_" + section
-	enabled := slices.Contains(t.enabled, plugin) || slices.Contains(t.enabled, plugin+"_management")
+	enabled := slices.ContainsFunc(t.enabled, func(name string) bool {
+		name = strings.TrimSuffix(strings.TrimSuffix(name, "_management"), "_examples")
+		return name == plugin || name == "rabbitmq_web_"+section
+	})
 	if t.filesOnly { // the list of plugins is unknown, so go by their settings
 		enabled = slices.ContainsFunc(sorted(t.entries), func(e *entry) bool { return strings.HasPrefix(e.key, section+".") })
 	}
@@ -17,16 +23,24 @@ func (t *translator) protocol(section, defaultPort string) bool {
 		for _, e := range t.takeBelow(section) {
 			t.note(e, "has no meaning without the plugin "+plugin)
 		}
+	}
+	return enabled
+}
+
+// protocol translates the listeners of a plugin whose section has the same name here, and reports
+// whether the plugin is enabled.
+func (t *translator) protocol(section string) bool {
+	if !t.hasPlugin(section) {
 		return false
 	}
-	t.set(section+".listen", ":"+defaultPort, nil)
+	t.set(section+".listen", ":"+strconv.Itoa(ports.Of(section).Port), nil)
 	t.listeners(section+".listen", section+".listeners.tcp")
 	t.secure = t.listeners(section+".tls.listen", section+".listeners.ssl") || t.secure
 	return true
 }
 
 func (t *translator) stream() {
-	if !t.protocol("stream", "5552") {
+	if !t.protocol("stream") {
 		return
 	}
 	t.copy("stream.heartbeat", withUnit("s"), "stream.heartbeat")
@@ -35,4 +49,10 @@ func (t *translator) stream() {
 	t.copy("stream.advertised_port", same, "stream.advertised_port")
 	t.copy("stream.tls.advertised_host", same, "stream.advertised_tls_host")
 	t.copy("stream.tls.advertised_port", same, "stream.advertised_tls_port")
+}
+
+func (t *translator) mqtt() {
+	if !t.protocol("mqtt") {
+		return
+	}
 }

@@ -59,6 +59,7 @@ func (t *translator) translate() {
 	t.logins()
 	t.definitions()
 	t.stream()
+	t.mqtt()
 	t.amqp() // after the other protocols, which share its TLS options
 	t.management()
 	t.prometheus()
