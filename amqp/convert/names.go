@@ -83,10 +83,11 @@ func parseURN(text []byte) (uuid [16]byte, ok bool) {
 }
 
 // appendAddress appends the percent-encoded 1.0 address of a queue.
-func appendAddress(b, queue []byte) []byte {
+func appendAddress(b, queue []byte) []byte { return appendEscaped(append(b, queuePrefix...), queue) }
+
+func appendEscaped(b, name []byte) []byte {
 	const digits = "0123456789ABCDEF"
-	b = append(b, queuePrefix...)
-	for _, c := range queue {
+	for _, c := range name {
 		switch {
 		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '-', c == '.', c == '_', c == '~':
 			b = append(b, c)
@@ -103,6 +104,10 @@ func appendQueueName(b, address []byte) []byte {
 	if !ok {
 		return append(b, address...)
 	}
+	return appendUnescaped(b, name)
+}
+
+func appendUnescaped(b, name []byte) []byte {
 	for len(name) > 0 {
 		if name[0] == '%' && len(name) >= 3 {
 			if decoded, err := hex.AppendDecode(b, name[1:3]); err == nil {
