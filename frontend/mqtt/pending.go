@@ -1,0 +1,5 @@
+package mqtt
+
+import "errors"
+
+var errPending = errors.ErrUnsupported

@@ -1,0 +1,106 @@
+package mqtt
+
+import (
+	"bytes"
+	"slices"
+	"sort"
+	"strings"
+
+	"github.com/brokerd/brokerd/amqp/convert"
+	"github.com/brokerd/brokerd/amqp/wiremqtt"
+)
+
+// subscription is a topic filter of a session. It does not change after session.subscribe.
+type subscription struct {
+	text          string // as the client wrote it; unique in the session
+	group, filter string // see wiremqtt.SplitFilter
+	id            uint32 // subscription identifier, 0 for none
+	options       wiremqtt.Options
+	existed       bool  // it replaces a subscription with the same text
+	err           error // why it is refused
+}
+
+// subscriptions is sorted by text. Filters with a common prefix are adjacent, so the slice serves
+// as a trie without the memory of one.
+type subscriptions []*subscription
+
+func (l subscriptions) find(text string) (int, bool) {
+	return slices.BinarySearchFunc(l, text, func(s *subscription, text string) int { return strings.Compare(s.text, text) })
+}
+
+// put adds or replaces a subscription.
+func (l *subscriptions) put(s *subscription) {
+	if i, found := l.find(s.text); found {
+		(*l)[i] = s
+	} else {
+		*l = slices.Insert(*l, i, s)
+	}
+}
+
+// fewSubscriptions is the number of filters that are faster to try than to search.
+const fewSubscriptions = 8
+
+// match calls visit for each subscription that matches topic and is not shared. All texts in l have
+// a common prefix of depth bytes, which stands for the levels in topic[:at].
+func (l subscriptions) match(topic []byte, depth, at int, visit func(*subscription)) {
+	try := func(some subscriptions) {
+		for _, s := range some {
+			if s.group == "" && wiremqtt.Match(s.text, topic) {
+				visit(s)
+			}
+		}
+	}
+	if len(l) <= fewSubscriptions {
+		try(l)
+		return
+	}
+	if try(l.narrow(depth, []byte("#"))); at > len(topic) {
+		return
+	}
+	level, _, _ := bytes.Cut(topic[at:], []byte("/"))
+	for _, word := range [...][]byte{level, []byte("+")} {
+		some, end := l.narrow(depth, word), depth+len(word)
+		if len(some) > 0 && len(some[0].text) == end {
+			try(some[:1])
+		}
+		some.narrow(end, []byte("/")).match(topic, end+1, at+len(level)+1, visit)
+	}
+}
+
+// narrow returns the subscriptions whose text continues with next after the common prefix.
+func (l subscriptions) narrow(depth int, next []byte) subscriptions {
+	part := func(i int) string { return l[i].text[depth:min(depth+len(next), len(l[i].text))] }
+	from := sort.Search(len(l), func(i int) bool { return part(i) >= string(next) })
+	return l[from:sort.Search(len(l), func(i int) bool { return part(i) > string(next) })]
+}
+
+// delivery says how a message goes to the client.
+type delivery struct {
+	id          uint16 // 0 at QoS 0
+	qos         uint8
+	dup, retain bool
+	identifiers wiremqtt.Properties // of the subscriptions
+}
+
+// add makes d serve the subscription s, too.
+func (d *delivery) add(s *subscription, m *convert.MQTTMessage) {
+	d.qos = max(d.qos, min(m.QoS, s.options.QoS()))
+	d.retain = d.retain || m.Retain && s.options.Has(wiremqtt.RetainAsPublished)
+	if s.id != 0 {
+		d.identifiers = d.identifiers.AddNumber(wiremqtt.SubscriptionID, s.id)
+	}
+}
+
+// match returns the one delivery for all subscriptions that want m, apart from shared ones. It is
+// valid until the next call. The outbox must be locked.
+func (c *conn) match(m *convert.MQTTMessage) (d delivery, wanted bool) {
+	d.identifiers = c.identifiers[:0]
+	c.subscriptions.match(m.Topic, 0, 0, func(s *subscription) {
+		if m.Origin != c.origin || !s.options.Has(wiremqtt.NoLocal) {
+			d.add(s, m)
+			wanted = true
+		}
+	})
+	c.identifiers = d.identifiers
+	return d, wanted
+}
