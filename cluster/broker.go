@@ -20,6 +20,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -134,6 +135,7 @@ type Broker struct {
 	usage    *usage
 	events   *events.Publisher
 	sender   *republish.Sender
+	hub      *pubsub.Hub
 	admin    nameLocks
 	stats    stats
 	owners   sync.Map // IDs of the open connections that may own exclusive queues
@@ -179,7 +181,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b := &Broker{opts: o, log: o.Logger, types: newTypeReview(), routed: make(chan struct{}),
 		tasks: tasks.New(), streamCache: stream.NewCache(o.Memory)}
 	b.policies.log, b.policies.requeueToBack = b.log, b.opts.RequeueToBack
-	b.routes.broker = b
+	b.routes = routes{broker: b, taps: map[pubsub.Exchange]routing.Tap{}}
 	o.Meta.NodeID = o.NodeID
 	o.Meta.OnApply = b.apply
 	o.Meta.ScrubInterval = o.ScrubInterval
@@ -190,7 +192,12 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		RosterFile: o.RosterFile, ReplicaMark: mark, Needed: o.Needed,
 		LastRun: o.LastRun, NoteRun: o.NoteRun, CommitTimeout: o.CommitTimeout, NodeTimeout: o.NodeTimeout,
 		Removed: o.Removed, Alarmed: o.Alarmed, NamesActors: func() bool { return b.events.Listening() }, Logger: o.Logger,
-		Linked:  func(node string, up bool) { b.usage.linked(node, up) },
+		Linked: func(node string, up bool) {
+			b.usage.linked(node, up)
+			if up {
+				b.hub.Reached(node)
+			}
+		},
 		Noticed: b.noticed,
 	})
 	b.users = auth.NewUsers(b.cluster.State, b.readIndex)
@@ -206,6 +213,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.finder = finder{cluster: b.cluster, engines: b.engines, tasks: b.tasks, timeout: o.CommitTimeout, effect: &b.mu}
 	b.deleter = deleter{finder: &b.finder, tasks: b.tasks, log: b.log}
 	b.events = b.newEvents()
+	b.hub = b.newHub()
 	b.openExchangeFeatures()
 	if o.Network != nil {
 		peerv1.RegisterReplyServiceServer(o.Network.Server(), &replyServer{broker: b})
@@ -215,6 +223,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	}
 	if err := b.open(ctx); err != nil {
 		b.tasks.Cancel()
+		b.hub.Close(ctx)
 		ctx := context.WithoutCancel(ctx)
 		return nil, errors.Join(err, b.cluster.Close(ctx, ctx))
 	}
@@ -229,6 +238,7 @@ func (b *Broker) open(ctx context.Context) error {
 	if err := b.leaders.EndDraining(ctx); err != nil {
 		return fmt.Errorf("cluster: taking node %s back into service: %w", b.opts.NodeID, err)
 	}
+	b.startHub(ctx)
 	b.start()
 	b.cluster.Watch()
 	if b.opts.Network != nil {
@@ -299,6 +309,7 @@ func (b *Broker) Close(ctx context.Context) error {
 	b.mu.Lock()
 	b.running = false
 	b.mu.Unlock()
+	b.hub.Close(others)
 	b.leaders.Stop()
 	return b.cluster.Close(ctx, others)
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
@@ -11,6 +12,7 @@ import (
 type routes struct {
 	broker  *Broker
 	builder *routing.Builder
+	taps    map[pubsub.Exchange]routing.Tap // also of exchanges that do not exist now
 }
 
 // rebuild compiles a whole state from scratch.
@@ -67,6 +69,7 @@ func (r *routes) putExchange(x *meta.Exchange) {
 		r.note(err)
 		return
 	}
+	r.builder.SetTap(x.VHost, x.Name, r.taps[pubsub.Exchange{VHost: x.VHost, Name: x.Name}])
 	r.setAlternate(x)
 }
 

@@ -52,6 +52,8 @@ type Message struct {
 	CorrelationID []byte // nil or empty: absent
 	MessageID     []byte // nil or empty: absent
 	Timestamp     uint64 // Unix seconds; 0: absent
+	// Envelope is that of block.Record. It may hold an MQTT topic that Key cannot express.
+	Envelope []byte
 	// Anywhere lets x-local-random fall back to a remote destination. It is set for messages that
 	// another node has already accepted.
 	Anywhere bool

@@ -145,7 +145,7 @@ func (n *Network) admit(k kind) code {
 	case len(n.conns) >= maxConns:
 		return codeBusy
 	case k == kindProbe, k == kindGRPC, k == kindRaft && n.members[0] != nil, k == kindGroup, k == kindBeats, k == kindRelay,
-		k == kindStream && n.onStream != nil:
+		k == kindStream && n.onStream != nil, k == kindFeed && n.onFeed != nil:
 		return codeOK
 	}
 	return codeNotReady
@@ -158,6 +158,9 @@ func (n *Network) deliver(c *conn, k kind) error {
 		return n.grpcIn.deliver(c)
 	case kindStream:
 		n.serveConn(c, func(c *conn) { n.onStream(c.peer.Node, c) })
+		return nil
+	case kindFeed:
+		n.serveConn(c, func(c *conn) { n.onFeed(c.peer.Node, c) })
 		return nil
 	case kindBeats:
 		n.serveConn(c, n.sendBeats)

@@ -52,11 +52,12 @@ const (
 	kindGroup  kind = 5 // Raft for a replica group; starts with the group id
 	kindBeats  kind = 6 // heartbeats for the failure detector
 	kindRelay  kind = 7 // relayed to a third node
+	kindFeed   kind = 8 // see DialFeed
 )
 
 var kindNames = map[kind]string{
 	kindProbe: "probe", kindRaft: "raft", kindGRPC: "grpc", kindStream: "stream",
-	kindGroup: "group", kindBeats: "beats", kindRelay: "relay",
+	kindGroup: "group", kindBeats: "beats", kindRelay: "relay", kindFeed: "feed",
 }
 
 func (k kind) String() string {

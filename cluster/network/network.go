@@ -37,6 +37,7 @@ type Network struct {
 	grpcIn     *connQueue // to the server
 	grpcClosed sync.Once  // closes grpcIn.done
 	onStream   func(node string, c net.Conn)
+	onFeed     func(node string, c net.Conn)
 
 	life    context.Context // ends with Close
 	stop    context.CancelFunc

@@ -46,7 +46,7 @@ func (o *Outgoing) Add(to *routing.Queue, r *block.Record, letter int, only bool
 	part := o.part(to, r, letter)
 	part.Block.Append(r)
 	o.next = letter + 1
-	if only {
+	if only && !to.Tapped() {
 		part.only = append(part.only, letter)
 	}
 	return part

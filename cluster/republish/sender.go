@@ -156,7 +156,7 @@ func (s *Sender) Outgoing(l *queue.DeadLetterBatch) *Outgoing {
 // different logs. It returns false if the caller must send the message now. It may be called only
 // during the callback that passed l.
 func sendLater(to *routing.Queue, l *queue.DeadLetterBatch, letter int) bool {
-	return (l.Apart() || !to.Local() || l.InLine(to.Def.ID)) && l.SendLater(to.Def.ID, letter)
+	return !to.Tapped() && (l.Apart() || !to.Local() || l.InLine(to.Def.ID)) && l.SendLater(to.Def.ID, letter)
 }
 
 // Send publishes all parts of o. A message with a single, local target moves in one transaction.

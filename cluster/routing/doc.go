@@ -7,7 +7,7 @@
 //
 // Some exchanges own queues that clients cannot see. A store holds an exchange's delayed messages
 // or its recent history. A sequencer receives everything published to a deduplicating exchange and
-// forwards what is not a duplicate.
+// forwards what is not a duplicate. A [Tap] leads to subscribers that have no queue.
 //
 // Routing allocates only to grow the caller's buffer or to fill a cache. Direct and topic exchanges
 // cache the queues for each routing key until one of their bindings changes (see BenchmarkRoute).

@@ -33,12 +33,12 @@ func (v *VHost) RouteMessage(buf []*Queue, x *Exchange, m *exchange.Message) (qu
 			}
 			return buf, exchange.ByKeys
 		}
-	} else if x.table.Len() == 0 && !x.hasAlternate && x.store == nil {
+	} else if x.table.Len() == 0 && !x.hasAlternate && x.store == nil && x.tap == nil {
 		return buf, exchange.ByKeys
 	}
 	var set *cacheSet
 	var tag uint32
-	if x.cache != nil && len(m.Extra) == 0 {
+	if x.cache != nil && len(m.Extra) == 0 && (x.tap == nil || len(m.Envelope) == 0) {
 		if set, tag = x.cache.find(m.Key, x.table.Len()); set != nil {
 			if known := set.route(m.Key, tag); known != nil {
 				return append(buf, known.queues...), exchange.ByKeys
@@ -130,6 +130,9 @@ func (r *router) match(v *VHost, x *Exchange) {
 	}
 	if x != v.standard {
 		r.matches = x.table.Match(r.matches, &r.message)
+		if x.tap != nil {
+			r.matches = x.tap.Match(r.matches, &r.message)
+		}
 		return
 	}
 	if q := v.QueueBytes(r.message.Key); q != nil {

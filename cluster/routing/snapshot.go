@@ -58,6 +58,9 @@ func (v *VHost) QueueBytes(name []byte) *Queue {
 // Present returns this snapshot's counterpart of a queue from an earlier one, or nil. That is the
 // queue with the same name, or the current store or sequencer of the same exchange.
 func (v *VHost) Present(q *Queue) *Queue {
+	if q.Tapped() {
+		return q
+	}
 	name, owned := q.Def.StoreOf()
 	if !owned {
 		return v.Queue(q.Def.Name)
@@ -128,6 +131,7 @@ type Exchange struct {
 	policy       alternative
 	store        *Queue // holds delayed messages or the recent history; may be nil
 	sequencer    *Queue // see Sequencer
+	tap          Tap    // may be nil
 	cache        *cache // nil unless direct or topic; replaced on every change
 	fresh        bool   // see VHost.fresh
 }

@@ -1,0 +1,60 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/cluster/pubsub"
+	"github.com/brokerd/brokerd/cluster/routing"
+)
+
+// Hub returns the registry of MQTT client ids and of the subscriptions of clean sessions.
+func (b *Broker) Hub() *pubsub.Hub { return b.hub }
+
+func (b *Broker) newHub() *pubsub.Hub {
+	n := b.opts.Network
+	o := pubsub.Options{Node: b.opts.NodeID, NodeName: b.cluster.NodeName, SetTap: b.setTap, Logger: b.log}
+	if n == nil {
+		return pubsub.New(o)
+	}
+	o.Dial, o.Silent = n.DialFeed, n.Silent
+	o.Peers = func() (ids []string) {
+		for m := range b.State().Nodes() {
+			if m.Name != b.opts.NodeID {
+				ids = append(ids, m.Name)
+			}
+		}
+		return ids
+	}
+	h := pubsub.New(o)
+	n.OnFeed(h.Serve)
+	return h
+}
+
+// startHub fetches the subscriptions of the running nodes, before this one routes a message.
+func (b *Broker) startHub(ctx context.Context) {
+	var running []string
+	// Without envelopes, no MQTT client has ever logged in.
+	if n := b.opts.Network; n != nil && b.Meta().State().AllowsEnvelopes() {
+		for m := range b.State().Nodes() {
+			if m.Name != b.opts.NodeID && !m.Ended && n.Learn(network.Identity{Node: m.Name, Name: m.DisplayName, Address: m.Address}) == nil {
+				running = append(running, m.Name)
+			}
+		}
+	}
+	b.hub.Start(ctx, running)
+}
+
+// setTap implements pubsub.Options.SetTap.
+func (b *Broker) setTap(x pubsub.Exchange, t routing.Tap) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	r := &b.routes
+	if r.taps[x] = t; t == nil {
+		delete(r.taps, x)
+	}
+	if b.running {
+		r.builder.SetTap(x.VHost, x.Name, t)
+		r.publish()
+	}
+}

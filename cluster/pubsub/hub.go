@@ -1,0 +1,219 @@
+package pubsub
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/convert"
+	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/routing"
+	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
+)
+
+// Exchange names the exchange whose messages a subscriber receives.
+type Exchange struct{ VHost, Name string }
+
+// Options connect a Hub to its node.
+type Options struct {
+	Node     string // id
+	NodeName func(id string) string
+	Logger   *slog.Logger
+	// SetTap installs the tap of an exchange, or removes it if t is nil, before it returns.
+	SetTap func(x Exchange, t routing.Tap)
+
+	// The rest is nil for a node that stays alone.
+
+	// Peers returns the ids of the other nodes.
+	Peers func() []string
+	// Dial connects to another node's Hub.Serve.
+	Dial func(ctx context.Context, node string) (net.Conn, error)
+	// Silent reports whether a node hangs or is cut off.
+	Silent func(node string) bool
+}
+
+// Hub holds one node's claims and subscribers, and the filters of the other nodes. It is safe for
+// concurrent use.
+type Hub struct {
+	opts       Options
+	dispatcher dispatcher
+	life       context.Context // cancelled under mu
+	stop       context.CancelFunc
+	running    sync.WaitGroup // feeds
+
+	mu      sync.Mutex
+	started bool
+	spaces  map[Exchange]*space
+	claims  map[clientID][]*Claim // not released, oldest first; all but the last are evicted
+	clock   uint64                // the greatest stamp that was made or seen
+	change  uint64                // number of the latest change; 0 before the first client
+	targets uint64                // how many were made
+	feeds   map[string]*feed
+	outlets map[string]*outlet
+	moved   chan struct{} // closed when a condition of await may hold; nil if none waits
+}
+
+// New returns a Hub. It runs no goroutine until a node of the cluster has a client.
+func New(o Options) *Hub {
+	h := &Hub{opts: o, spaces: map[Exchange]*space{}, claims: map[clientID][]*Claim{},
+		feeds: map[string]*feed{}, outlets: map[string]*outlet{}}
+	h.dispatcher.maxWorkers = runtime.GOMAXPROCS(0)
+	h.life, h.stop = context.WithCancel(context.Background())
+	return h
+}
+
+// peerWait bounds how long a node that starts or stops waits for the others.
+const peerWait = 2 * time.Second
+
+// Start waits until the given nodes have announced their filters and claims, or peerWait is over.
+// The node must route no message before it returns.
+func (h *Hub) Start(ctx context.Context, nodes []string) {
+	ctx, cancel := context.WithTimeout(ctx, peerWait)
+	defer cancel()
+	var asking sync.WaitGroup
+	for _, node := range nodes {
+		asking.Go(func() {
+			if c, err := h.opts.Dial(ctx, node); err == nil {
+				l := h.newLink(ctx, node, c)
+				defer l.close()
+				if l.send(&peerv1.FeedHello{Starting: true}) == nil {
+					_ = l.receive(new(peerv1.FeedWelcome)) // the answer is the end of the connection
+				}
+			}
+		})
+	}
+	asking.Wait()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.started = true
+}
+
+// Close ends the connections to other nodes. The subscribers must be closed. It first lets the
+// other nodes learn that, so that their publishers do not wait for this one.
+func (h *Hub) Close(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, peerWait)
+	defer cancel()
+	h.mu.Lock()
+	h.awaitChange(h.change, ctx.Done())
+	h.stop()
+	var unsent []*queue.Publication
+	for _, o := range h.outlets {
+		unsent = append(unsent, o.drop()...)
+	}
+	h.mu.Unlock()
+	confirm(unsent...)
+	h.running.Wait()
+}
+
+// await waits until ok, or returns false when cancel is closed. mu is held, except while it waits.
+func (h *Hub) await(cancel <-chan struct{}, ok func() bool) bool {
+	for !ok() {
+		if h.moved == nil {
+			h.moved = make(chan struct{})
+		}
+		moved := h.moved
+		h.mu.Unlock()
+		select {
+		case <-moved:
+			h.mu.Lock()
+		case <-cancel:
+			h.mu.Lock()
+			return false
+		}
+	}
+	return true
+}
+
+// notify makes the callers of await check again. mu is held.
+func (h *Hub) notify() {
+	if h.moved != nil {
+		close(h.moved)
+		h.moved = nil
+	}
+}
+
+// branch holds one node's filters on one exchange, and the way to that node.
+type branch struct {
+	filters *trie
+	to      *routing.Queue
+}
+
+// target is the handle of a branch.
+type target struct {
+	queue.Handle // nil: publishers only call Publish
+	publish      func(*queue.Publication)
+}
+
+func (t *target) Publish(p *queue.Publication) { t.publish(p) }
+
+// newBranch returns a branch without filters. mu is held.
+func (h *Hub) newBranch(x Exchange, node string, publish func(*queue.Publication)) branch {
+	h.targets++
+	return branch{to: routing.NewTapped(h.targets, x.VHost, "amq.mqtt@"+h.opts.NodeName(node), &target{publish: publish})}
+}
+
+// tap implements routing.Tap.
+type tap []branch
+
+func (t tap) Match(buf []exchange.Destination, m *exchange.Message) []exchange.Destination {
+	var room [block.MaxNameLen]byte
+	topic := convert.MQTTTopic(room[:0], m.Key, m.Envelope)
+	for _, b := range t {
+		if !b.filters.match(topic, func(*audience) bool { return false }) {
+			buf = append(buf, b.to)
+		}
+	}
+	return buf
+}
+
+// install makes the current filters on x take effect in routing. mu is held.
+func (h *Hub) install(x Exchange) {
+	var t tap
+	for _, o := range h.outlets {
+		if b, ok := o.branches[x]; ok {
+			t = append(t, b)
+		}
+	}
+	if s := h.spaces[x]; s != nil {
+		t = append(t, s.branch)
+	}
+	if t == nil {
+		h.opts.SetTap(x, nil)
+	} else {
+		h.opts.SetTap(x, t)
+	}
+}
+
+// confirm answers the publishers of messages that need no more of their attention.
+func confirm(list ...*queue.Publication) {
+	for _, p := range list {
+		if p.Flow != nil {
+			p.Flow.Done(p.Block.Size())
+		}
+		if p.Batch != nil {
+			p.Batch.Done()
+		}
+	}
+}
+
+// surcharge is how many times a block that waits behind a backlog counts against its publisher's
+// budget. The budget is sized for a disk, and would let one publisher fill a subscriber's backlog.
+const surcharge = 16
+
+// surcharged is the flow of a publication that slowDown has charged.
+type surcharged struct{ queue.Flow }
+
+func (f surcharged) Done(bytes int) { f.Flow.Done(surcharge * bytes) }
+
+// slowDown applies the surcharge to p until it is confirmed.
+func slowDown(p *queue.Publication) {
+	if p.Flow != nil {
+		p.Flow.Done((1 - surcharge) * p.Block.Size())
+		p.Flow = surcharged{p.Flow}
+	}
+}

@@ -1,0 +1,34 @@
+package routing
+
+import (
+	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
+)
+
+// Tap gives an exchange destinations that are not in the metadata. They count like bound queues. A
+// Tap is immutable.
+type Tap interface {
+	// Match appends the destinations of m, each once. They come from NewTapped, and depend only on
+	// the routing key and the envelope.
+	Match(buf []exchange.Destination, m *exchange.Message) []exchange.Destination
+}
+
+// tappedID marks the IDs of the destinations of taps. A Builder never counts that far.
+const tappedID = 1 << 63
+
+// NewTapped returns a destination for a Tap. id is unique among these. Only h.Publish is called.
+func NewTapped(id uint64, vhost, name string, h queue.Handle) *Queue {
+	return &Queue{Def: &meta.Queue{VHost: vhost, Name: name}, Handle: h, id: id | tappedID, local: true}
+}
+
+// Tapped reports whether q comes from NewTapped. It then stores nothing, refuses nothing, and
+// cannot be found by name or ID.
+func (q *Queue) Tapped() bool { return q.id&tappedID != 0 }
+
+// SetTap replaces the tap of an exchange, if that exists. t may be nil.
+func (b *Builder) SetTap(vhost, name string, t Tap) {
+	if v := b.look(vhost); v != nil && name != "" && v.Exchange(name) != nil {
+		b.exchange(b.vhost(vhost), name).tap = t
+	}
+}
