@@ -36,7 +36,7 @@ func perfCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "perf",
 		Short: "Generate load and measure rates and latencies",
-		Long: "perf publishes to and consumes from an AMQP broker and prints a line per second and a summary.\n" +
+		Long: "perf publishes to and consumes from an AMQP or MQTT broker and prints a line per second and a summary.\n" +
 			"It declares its queues, and deletes those that did not exist before when it ends (--keep leaves them).\n" +
 			"It ends with --duration, with --count, or with an interrupt, which still prints the summary.\n" +
 			"Durations are numbers with a unit (500ms, 1m30s) or numbers of seconds.",
@@ -45,6 +45,7 @@ func perfCommand() *cobra.Command {
 			"  brokerctl perf -z 30 -r 50000 -a                       # latency at a fixed rate\n" +
 			"  brokerctl perf -x 4 -y 4 --queues 8 -C 100000 --verify # nothing lost, doubled or out of order?\n" +
 			"  brokerctl perf -y 0 -C 1000000 --keep && brokerctl perf -x 0 --drain\n" +
+			"  brokerctl perf -z 10 --uri mqtt://127.0.0.1 --qos 1 -y 1000  # one topic, 1,000 subscribers\n" +
 			"  brokerctl perf --stream -y 0 -C 1000000 -c 1000 --keep && brokerctl perf --stream -x 0 --offset first --drain\n" +
 			"  brokerctl perf -z 10 -y 100 --stream-uri rabbitmq-stream://127.0.0.1  # 100 readers at the end of a stream",
 		Args: noArguments,
@@ -111,7 +112,8 @@ func changeFlags(cmd *cobra.Command, o *perf.Options, f *perfFlags) error {
 func addPerfFlags(cmd *cobra.Command, o *perf.Options, f *perfFlags) {
 	s := cmd.Flags()
 	s.SortFlags = false
-	s.StringArrayVar(&o.URIs, "uri", o.URIs, "broker; repeat it to spread the connections over several")
+	s.StringArrayVar(&o.URIs, "uri", o.URIs, "broker, amqp[s]:// or mqtt[s]://; repeat it to spread the connections over several")
+	s.IntVar(&o.ConnectAhead, "connect-ahead", o.ConnectAhead, "connections that are opened at the same time (32)")
 	s.IntVarP(&o.Producers, "producers", "x", o.Producers, "publishing channels, 0 to consume only")
 	s.IntVarP(&o.Consumers, "consumers", "y", o.Consumers, "consuming channels, 0 to publish only")
 	s.IntVar(&o.Channels, "channels", o.Channels, "channels (producers or consumers) per connection")
@@ -127,6 +129,7 @@ func addPerfFlags(cmd *cobra.Command, o *perf.Options, f *perfFlags) {
 	s.BoolVar(&f.durable, "durable", false, "durable queues and exchange (as --persistent)")
 	s.BoolVar(&o.AutoDelete, "auto-delete", o.AutoDelete, "auto-delete queues")
 
+	s.IntVar(&o.QoS, "qos", o.QoS, "QoS over MQTT, where the queues are topics of which each consumer receives all messages (confirm 20)")
 	s.BoolVar(&o.AMQP10, "amqp10", o.AMQP10, "publish and consume over AMQP 1.0: settled without --confirm; --prefetch is the credit (10000)")
 	s.BoolVar(&o.BareAddresses, "bare-addresses", o.BareAddresses, "with --amqp10: address queues by name and declare nothing, for brokers without 0-9-1")
 	s.BoolVar(&o.Stream, "stream", o.Stream, "use streams, of which each consumer receives all messages (prefetch 1000)")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -31,6 +32,7 @@ type conn struct {
 	frameMax uint32
 	channels uint16 // channel-max
 	stream   bool   // it speaks the stream protocol
+	mqtt     bool
 
 	amqp10  bool
 	session wire10.BeginSession // as the broker began it
@@ -64,7 +66,7 @@ func dial(ctx context.Context, e endpoint, name string, read int, frameMax uint3
 	if e.secure != "" {
 		socket = tls.Client(socket, &tls.Config{ServerName: e.secure}) // handshakes on first write
 	}
-	c := &conn{socket: socket, name: name, stream: e.stream, amqp10: e.amqp10, buf: make([]byte, read)}
+	c := &conn{socket: socket, name: name, stream: e.stream, mqtt: e.mqtt, amqp10: e.amqp10, buf: make([]byte, read)}
 	stop := context.AfterFunc(ctx, func() { _ = socket.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	if err := c.handshake(e, frameMax); err != nil {
@@ -78,6 +80,9 @@ func dial(ctx context.Context, e endpoint, name string, read int, frameMax uint3
 }
 
 func (c *conn) handshake(e endpoint, frameMax uint32) error {
+	if c.mqtt {
+		return c.handshakeMQTT(e)
+	}
 	if c.amqp10 {
 		return c.handshake10(e, frameMax)
 	}
@@ -123,6 +128,13 @@ func (c *conn) next() (f wire.Frame, ok bool, err error) {
 	f, n, err := wire.ParseFrame(c.buf[c.start:c.end], c.frameMax)
 	c.start += n
 	return f, n > 0, err
+}
+
+// growFor makes room for a frame of n bytes.
+func (c *conn) growFor(n int) {
+	if 2*n > len(c.buf) {
+		c.buf = slices.Grow(c.buf, 2*n-len(c.buf))[:2*n]
+	}
 }
 
 // fill reads once. A frame always fits, because the buffer is twice as large as frame-max.

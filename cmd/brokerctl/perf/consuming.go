@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wire10"
+	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
 )
 
@@ -75,7 +76,7 @@ func openConsuming(ctx context.Context, r *run, first, n int, e endpoint) (*cons
 		k := &consumer{channel: uint16(i + 1)}
 		for _, q := range share(first+i, r.o.Consumers, len(r.topology.queues)) {
 			s := subscription{queue: r.topology.queues[q]}
-			if r.o.Stream {
+			if r.o.broadcasts() {
 				q = max(q, first+i) // see topology.copies
 			}
 			if r.verifier != nil {
@@ -97,7 +98,7 @@ func (k *consumer) open(c *conn, o *Options) error {
 	if c.amqp10 {
 		return k.attach(c, o)
 	}
-	if c.stream {
+	if c.stream || c.mqtt {
 		return nil
 	}
 	if err := c.openChannel(k.channel); err != nil {
@@ -112,6 +113,10 @@ func (k *consumer) open(c *conn, o *Options) error {
 
 // subscribe appends up to n further basic.consume.
 func (b *consuming) subscribe(k *consumer, n int) {
+	if b.c.mqtt {
+		b.subscribeMQTT(k)
+		return
+	}
 	if b.c.amqp10 { // the link is attached already
 		close(b.ready)
 		return
@@ -190,6 +195,9 @@ func (b *consuming) unlockVerifier() {
 
 // end acknowledges what was received and not acknowledged yet, and closes.
 func (b *consuming) end() error {
+	if b.c.mqtt {
+		return b.c.send(mq.AppendEmpty(b.out, mq.TypeDisconnect))
+	}
 	if b.c.stream {
 		return b.c.request(ws.Close, ws.OK, "OK")
 	}
@@ -237,6 +245,9 @@ func (b *consuming) account() {
 }
 
 func (b *consuming) frames() error {
+	if b.c.mqtt {
+		return b.packets()
+	}
 	if b.c.amqp10 {
 		return b.frames10()
 	}

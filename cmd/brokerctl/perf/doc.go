@@ -19,7 +19,7 @@
 //
 // With [Options].StreamURIs producers and consumers speak RabbitMQ's stream protocol instead
 // (streamproto.go), and with [Options].AMQP10 they speak AMQP 1.0 (amqp10*.go). The queues are
-// still declared and deleted over 0-9-1.
+// still declared and deleted over 0-9-1. With an mqtt:// URI they speak MQTT 3.1.1 (mqtt.go).
 //
 // An [Operation] measures round trips instead. Each client is then one goroutine that waits for the
 // broker's answer before it continues.

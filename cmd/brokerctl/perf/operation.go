@@ -71,7 +71,7 @@ func (r *run) connectCallers(ctx context.Context, endpoints []endpoint) error {
 	if r.o.Operation == OpConnect {
 		return nil
 	}
-	return parallel(len(r.callers), func(i int) (err error) {
+	return r.parallel(len(r.callers), func(i int) (err error) {
 		k := r.callers[i]
 		if k.c, err = dial(ctx, k.endpoint, k.name, r.readBuffer, r.frameMax); err != nil {
 			return err

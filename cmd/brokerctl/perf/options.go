@@ -24,7 +24,12 @@ const (
 // Options say what to run. The zero value is not valid; start from [DefaultOptions].
 type Options struct {
 	// URIs are the brokers, which connections use in turn. The control connection uses the first.
+	// With mqtt:// or mqtts://, the queues are topics and nothing is declared.
 	URIs []string
+	// QoS is that of MQTT messages and subscriptions.
+	QoS int
+	// ConnectAhead is how many connections are opened at the same time, 0 for 32.
+	ConnectAhead int
 	// AMQP10 makes producers and consumers speak AMQP 1.0. Messages are sent settled without
 	// Confirm, and delivered settled with AutoAck. Prefetch is the credit.
 	AMQP10 bool
@@ -145,6 +150,16 @@ func (o *Options) Validate() error {
 		e, err := parseURI(u)
 		check(err == nil, "%v", err)
 		check(err != nil || e.stream == (i >= len(o.URIs)), "URI %q: stream URIs, and no others, start with rabbitmq-stream", redact(u))
+		check(err != nil || e.mqtt == o.usesMQTT(), "URI %q: either all URIs or none start with mqtt", redact(u))
+	}
+	check(o.QoS == 0 || o.usesMQTT() && (o.QoS == 1 || o.QoS == 2), "a QoS must be 0 to 2, and needs an mqtt:// URI")
+	check(o.ConnectAhead >= 0, "connect-ahead must not be negative")
+	if o.usesMQTT() {
+		check(o.Channels == 1 && o.Exchange == "" && o.Prefetch == 0 && o.MultiAck == 0 && o.Operation == "" && len(o.QueueArguments) == 0 &&
+			!o.AMQP10 && !o.Stream && !o.Mandatory && !o.Persistent && !o.AutoAck && !o.Purge,
+			"options for channels, exchanges, declarations, persistence and acknowledgements do not apply to MQTT: use a QoS")
+		check(o.Queues > 0, "MQTT needs a topic: queues must be at least 1")
+		check(o.Confirm <= maxMQTTWindow && (o.Confirm == 0 || o.QoS > 0), "over MQTT the confirm window needs QoS 1 or 2, and is at most %d", maxMQTTWindow)
 	}
 	check(streamStarts[o.Offset] != 0, "offset %q is none of first, last, next", o.Offset)
 	check(o.Offset == "" || o.usesStreams(), "an offset needs streams")

@@ -60,7 +60,9 @@ func (p *producer) step(now int64) (t *template, sent int64, id messageID) {
 		p.next = 0
 		p.sequence++
 	}
-	p.sent++
+	if p.sent++; t.hasPacketID {
+		t.setPacketID(p.sent)
+	}
 	if p.window != nil {
 		p.window.note(p.sent, sent)
 	}
@@ -156,6 +158,10 @@ func newProducer(r *run, i int, channel uint16, frameMax uint32) *producer {
 	}
 	for _, at := range p.targets {
 		to := r.topology.targets[at]
+		if o.usesMQTT() {
+			p.templates = append(p.templates, newPublishTemplate(o, to.routingKey))
+			continue
+		}
 		if o.AMQP10 {
 			p.link, p.templates = newSender(o, to, frameMax)
 			break
@@ -185,6 +191,9 @@ func (p *producer) start(now int64, o *Options) {
 }
 
 func (p *producer) open(c *conn) error {
+	if c.mqtt {
+		return nil
+	}
 	if c.amqp10 {
 		return c.attach(&wire10.Attach{Source: new(wire10.Terminus), Target: &wire10.Terminus{Address: p.link.address}}, p.window == nil)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
 )
 
@@ -174,7 +175,8 @@ func (b *publishing) publish(stop <-chan struct{}) error {
 func (b *publishing) limitWrites() { _ = b.c.socket.SetWriteDeadline(time.Now().Add(b.limit())) }
 
 func (b *publishing) limit() time.Duration {
-	if b.blocked.Load() {
+	// MQTT does not report a blockage, and fanning out a full socket buffer can take minutes.
+	if o := b.run.o; b.blocked.Load() || b.c.mqtt && !o.Verify && o.Count == 0 {
 		return blockedLimit
 	}
 	return settleLimit
@@ -228,8 +230,12 @@ func (b *publishing) end() error {
 		b.c.socket.Close()
 		return nil
 	}
-	if err := b.c.socket.SetDeadline(time.Now().Add(settleLimit)); err != nil {
+	if err := b.c.socket.SetDeadline(time.Now().Add(b.limit())); err != nil {
 		return err
+	}
+	if b.c.mqtt {
+		b.cut.CompareAndSwap(false, b.c.send(mq.AppendEmpty(nil, mq.TypePingreq)) != nil)
+		return nil
 	}
 	if b.c.amqp10 {
 		return b.c.send(goodbye10())
@@ -253,9 +259,11 @@ func (b *publishing) outstanding() bool {
 // read handles what the broker sends until the connection ends.
 func (b *publishing) read() {
 	defer close(b.closed)
-	if read := b.readStream; b.c.stream || b.c.amqp10 {
+	if read := b.readStream; b.c.stream || b.c.amqp10 || b.c.mqtt {
 		if b.c.amqp10 {
 			read = b.read10
+		} else if b.c.mqtt {
+			read = b.readMQTT
 		}
 		if err := read(); err != nil && !b.cut.Load() {
 			b.run.fail(fmt.Errorf("%s: %w", b.c.name, err))

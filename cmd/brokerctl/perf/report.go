@@ -15,7 +15,8 @@ import (
 // Report is the result of a run. Its JSON field names are stable; see docs/brokerctl.md.
 type Report struct {
 	Started     time.Time     `json:"started"`
-	Elapsed     float64       `json:"elapsed_s"` // without warm-up
+	Elapsed     float64       `json:"elapsed_s"`   // without warm-up
+	Connected   float64       `json:"connected_s"` // to open all connections and subscribe
 	Interrupted bool          `json:"interrupted"`
 	Options     ReportOptions `json:"options"`
 
@@ -61,6 +62,8 @@ type ReportOptions struct {
 	Stream         bool    `json:"stream,omitempty"`
 	StreamProtocol bool    `json:"stream_protocol,omitempty"`
 	AMQP10         bool    `json:"amqp10,omitempty"`
+	MQTT           bool    `json:"mqtt,omitempty"`
+	QoS            int     `json:"qos,omitempty"`
 	MultiAck       int     `json:"multi_ack"`
 	AutoAck        bool    `json:"auto_ack"`
 	Rate           float64 `json:"rate"`
@@ -175,6 +178,7 @@ func newReport(o *Options, s summary) *Report {
 			Confirm: o.Confirm, Prefetch: o.Prefetch, MultiAck: o.MultiAck, AutoAck: o.AutoAck, Rate: o.Rate, Count: o.Count,
 			Duration: o.Duration.Seconds(), Warmup: o.Warmup.Seconds(), ConsumerDelay: o.ConsumerDelay.Seconds(), Verify: o.Verify,
 			Operation: o.Operation, Stream: o.Stream, StreamProtocol: len(o.StreamURIs) > 0, AMQP10: o.AMQP10,
+			MQTT: o.usesMQTT(), QoS: o.QoS,
 		},
 		Published:      newFlow(t.published, t.lastPublished-s.start, s.intervals, func(i Interval) float64 { return i.Published }),
 		Confirmed:      newFlow(t.confirmed, t.lastConfirmed-s.start, s.intervals, func(i Interval) float64 { return i.Confirmed }),
@@ -257,6 +261,9 @@ func (r *Report) WriteText(w io.Writer) error {
 			fmt.Fprintf(&b, "%-10s %12d messages in %8.3f s: %9.0f/s on average, %9.0f/s median\n",
 				name, f.Total, f.Seconds, f.Average, f.Median)
 		}
+	}
+	if o := r.Options; o.MQTT {
+		fmt.Fprintf(&b, "connected  %12d clients  in %8.3f s\n", o.Producers+o.Consumers, r.Connected)
 	}
 	flow("published", r.Published)
 	flow("confirmed", r.Confirmed)

@@ -146,11 +146,12 @@ func TestParseURI(t *testing.T) {
 		want endpoint
 		bad  string
 	}{
-		{in: "amqp://h", want: endpoint{"h:5672", "guest", "guest", "/", "", 0, false, false}},
-		{in: "amqp://u:p%40@h:1/", want: endpoint{"h:1", "u", "p@", "/", "", 0, false, false}},
-		{in: "amqp://u:p@[::1]:1/%2f", want: endpoint{"[::1]:1", "u", "p", "/", "", 0, false, false}},
-		{in: "amqp://u@h/my%20host", want: endpoint{"h:5672", "u", "", "my host", "", 0, false, false}},
-		{in: "amqps://h", want: endpoint{"h:5671", "guest", "guest", "/", "h", 0, false, false}},
+		{in: "amqp://h", want: endpoint{address: "h:5672", user: "guest", password: "guest", vhost: "/"}},
+		{in: "amqp://u:p%40@h:1/", want: endpoint{address: "h:1", user: "u", password: "p@", vhost: "/"}},
+		{in: "amqp://u:p@[::1]:1/%2f", want: endpoint{address: "[::1]:1", user: "u", password: "p", vhost: "/"}},
+		{in: "amqp://u@h/my%20host", want: endpoint{address: "h:5672", user: "u", password: "", vhost: "my host"}},
+		{in: "amqps://h", want: endpoint{address: "h:5671", user: "guest", password: "guest", vhost: "/", secure: "h"}},
+		{in: "mqtts://u:p@h", want: endpoint{address: "h:8883", user: "u", password: "p", vhost: "/", secure: "h", mqtt: true}},
 		{in: "http://u:secret@h", bad: "starts with neither amqp:// nor amqps://"},
 		{in: "amqp://u:secret@", bad: "no host"},
 		{in: "amqp://u:secret@h?x=1", bad: "query"},

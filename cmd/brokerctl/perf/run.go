@@ -1,6 +1,7 @@
 package perf
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +12,7 @@ import (
 	"time"
 )
 
-// dialAhead is how many connections are opened at the same time.
+// dialAhead is the default of Options.ConnectAhead.
 const dialAhead = 32
 
 // run is one measurement. The goroutine of Run owns it; connections call fail and blocked.
@@ -28,7 +29,7 @@ type run struct {
 	publishing []*publishing
 	consuming  []*consuming
 	callers    []*caller
-	control    *control // nil with Options.BareAddresses
+	control    *control // nil with Options.BareAddresses and over MQTT
 
 	failed chan error // the first failure
 
@@ -45,6 +46,9 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	}
 	if o.usesStreams() {
 		o.setStreamDefaults()
+	}
+	if o.QoS > 0 {
+		o.Confirm = cmp.Or(o.Confirm, defaultMQTTWindow)
 	}
 	r := &run{
 		o:        &o,
@@ -67,7 +71,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		endpoints = append(endpoints, e)
 	}
 	r.readBuffer, r.frameMax = bufferSizes(connections(o.Producers, o.Channels) + connections(o.Consumers, o.Channels))
-	if o.BareAddresses {
+	if o.BareAddresses || o.usesMQTT() {
 		return r.load(ctx, endpoints)
 	}
 
@@ -108,6 +112,7 @@ func (r *run) load(ctx context.Context, endpoints []endpoint) (*Report, error) {
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	defer r.closeSockets() // ends the readers
+	begin := r.clock.now()
 	if err := r.connect(ctx, endpoints, &readers); err != nil {
 		return nil, err
 	}
@@ -160,7 +165,9 @@ func (r *run) load(ctx context.Context, endpoints []endpoint) (*Report, error) {
 		default:
 		}
 	}
-	return m.report(), err
+	report := m.report()
+	report.Connected = time.Duration(now - begin).Seconds()
+	return report, err
 }
 
 // watch runs until the load is over. It closes stop to end the producers, and awaits published.
@@ -304,7 +311,7 @@ func (r *run) connect(ctx context.Context, endpoints []endpoint, readers *sync.W
 func openAll[T any](ctx context.Context, r *run, n int, endpoints []endpoint,
 	open func(ctx context.Context, r *run, first, n int, e endpoint) (*T, error)) ([]*T, error) {
 	all := make([]*T, connections(n, r.o.Channels))
-	err := parallel(len(all), func(i int) (err error) {
+	err := r.parallel(len(all), func(i int) (err error) {
 		first := i * r.o.Channels
 		all[i], err = open(ctx, r, first, min(r.o.Channels, n-first), endpoints[i%len(endpoints)])
 		return err
@@ -312,10 +319,10 @@ func openAll[T any](ctx context.Context, r *run, n int, endpoints []endpoint,
 	return slices.DeleteFunc(all, func(c *T) bool { return c == nil }), err
 }
 
-// parallel calls open for 0 to n-1, dialAhead at a time. It stops at the first error.
-func parallel(n int, open func(i int) error) error {
+// parallel calls open for 0 to n-1, Options.ConnectAhead at a time. It stops at the first error.
+func (r *run) parallel(n int, open func(i int) error) error {
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, dialAhead)
+	slots := make(chan struct{}, cmp.Or(r.o.ConnectAhead, dialAhead))
 	failed := make(chan error, n)
 	for i := 0; i < n && len(failed) == 0; i++ {
 		slots <- struct{}{}

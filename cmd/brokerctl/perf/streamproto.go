@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire10"
@@ -38,9 +37,7 @@ func (c *conn) nextStream() (f ws.Frame, ok bool, err error) {
 		return f, false, err
 	}
 	if n > c.end-c.start {
-		if 2*n > len(c.buf) {
-			c.buf = slices.Grow(c.buf, 2*n-len(c.buf))[:2*n]
-		}
+		c.growFor(n)
 		return f, false, nil
 	}
 	switch c.start += n; f.Key {

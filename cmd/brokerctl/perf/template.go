@@ -11,6 +11,8 @@ type template struct {
 	frames []byte
 	stamp  int // where the stamp starts in frames
 	room   int // its length: stampLen, timeLen or 0
+
+	hasPacketID bool // see setPacketID
 }
 
 // newTemplate needs a frameMax of at least wire.FrameMinSize, so that one frame holds the stamp.

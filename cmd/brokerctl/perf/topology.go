@@ -80,7 +80,7 @@ func share(i, members, n int) []int {
 // followed by the consumers of streams beyond the first of each. Copy i is of queue i modulo Queues.
 func (t *topology) copies() []string {
 	names := slices.Clone(t.queues)
-	for i := len(names); t.o.Stream && i < t.o.Consumers; i++ {
+	for i := len(names); t.o.broadcasts() && i < t.o.Consumers; i++ {
 		names = append(names, fmt.Sprintf("%s at consumer %d", t.queues[i%len(t.queues)], i))
 	}
 	return names
@@ -88,7 +88,7 @@ func (t *topology) copies() []string {
 
 // copiesOf returns the indexes of the copies of some queues.
 func (t *topology) copiesOf(queues []int) (copies []int) {
-	if !t.o.Stream {
+	if !t.o.broadcasts() {
 		return queues
 	}
 	for _, q := range queues {

@@ -17,11 +17,13 @@ type endpoint struct {
 	secure         string        // the name that the certificate must have; empty: no TLS
 	delay          time.Duration // of the line to it, each way
 	stream         bool          // it speaks the stream protocol
-	amqp10         bool
+	amqp10, mqtt   bool
+	anonymous      bool // MQTT without credentials
 }
 
 // usualPorts holds the schemes of URIs.
-var usualPorts = map[string]string{"amqp": "5672", "amqps": "5671", "rabbitmq-stream": "5552", "rabbitmq-stream+tls": "5551"}
+var usualPorts = map[string]string{"amqp": "5672", "amqps": "5671", "rabbitmq-stream": "5552", "rabbitmq-stream+tls": "5551",
+	"mqtt": "1883", "mqtts": "8883"}
 
 // parseURI parses scheme://[user:password@]host[:port][/vhost]. As in client libraries, the path
 // "/" means the virtual host "/". TLS uses the system's roots. Query parameters are refused.
@@ -32,14 +34,15 @@ func parseURI(s string) (endpoint, error) {
 	}
 	switch {
 	case usualPorts[u.Scheme] == "":
-		return endpoint{}, fmt.Errorf("URI %q starts with neither amqp:// nor amqps://, nor rabbitmq-stream[+tls]://", u.Redacted())
+		return endpoint{}, fmt.Errorf("URI %q starts with neither amqp:// nor amqps://, nor rabbitmq-stream[+tls]:// or mqtt[s]://", u.Redacted())
 	case u.Hostname() == "":
 		return endpoint{}, fmt.Errorf("URI %q has no host", u.Redacted())
 	case u.RawQuery != "":
 		return endpoint{}, fmt.Errorf("URI %q: query parameters are not supported", u.Redacted())
 	}
-	e := endpoint{user: "guest", password: "guest", stream: !strings.HasPrefix(u.Scheme, "amqp")}
-	if u.Scheme == "amqps" || strings.HasSuffix(u.Scheme, "+tls") {
+	e := endpoint{user: "guest", password: "guest", stream: strings.HasPrefix(u.Scheme, "rabbitmq"), mqtt: strings.HasPrefix(u.Scheme, "mqtt")}
+	e.anonymous = e.mqtt && u.User == nil
+	if strings.HasSuffix(u.Scheme, "s") {
 		e.secure = u.Hostname()
 	}
 	e.address = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), usualPorts[u.Scheme]))
