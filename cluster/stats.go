@@ -7,6 +7,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/deadletter"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
@@ -21,6 +22,8 @@ type Stats struct {
 	AtLeastOnce map[deadletter.Reason]uint64
 	// ClassicDiscards and QuorumDiscards are the live counters of each queue type.
 	ClassicDiscards, QuorumDiscards *queue.DiscardCounts
+	// Subscribers are the clean MQTT sessions.
+	Subscribers pubsub.Stats
 }
 
 // stats holds the counters behind Stats.
@@ -28,11 +31,12 @@ type stats struct {
 	created, deleted atomic.Uint64
 }
 
-// Stats returns the counters. It takes no lock.
+// Stats returns the counters.
 func (b *Broker) Stats() Stats {
 	f := Stats{QueuesCreated: b.stats.created.Load(), QueuesDeleted: b.stats.deleted.Load()}
 	f.DeadLettered, f.QuorumDeadLettered, f.AtLeastOnce = b.sender.DeadLetterCounts()
 	f.ClassicDiscards, f.QuorumDiscards = b.sender.Discards(false), b.sender.Discards(true)
+	f.Subscribers = b.hub.Stats()
 	return f
 }
 

@@ -233,6 +233,7 @@ func (p *Publisher) accept() error {
 			CorrelationID: view.CorrelationID,
 			MessageID:     view.MessageID,
 			Timestamp:     view.Timestamp,
+			Envelope:      p.envelope,
 		})
 		reply := false
 		if r.exchange == "" {

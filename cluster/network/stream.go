@@ -14,7 +14,7 @@ func (n *Network) OnStream(fn func(node string, c net.Conn)) { n.onStream = fn }
 // closes it, as does Network.Close. Errors: ErrUnknownNode, ErrSelf, ErrClosed, ErrNotReady, and
 // dial errors.
 func (n *Network) Dial(ctx context.Context, node string) (net.Conn, error) {
-	return n.dialRaw(ctx, node, kindStream)
+	return n.dialStream(ctx, node, kindStream)
 }
 
 // OnFeed is OnStream for the connections of DialFeed.
@@ -22,10 +22,10 @@ func (n *Network) OnFeed(fn func(node string, c net.Conn)) { n.onFeed = fn }
 
 // DialFeed is Dial for a node's OnFeed handler. A release without one answers ErrNotReady.
 func (n *Network) DialFeed(ctx context.Context, node string) (net.Conn, error) {
-	return n.dialRaw(ctx, node, kindFeed)
+	return n.dialStream(ctx, node, kindFeed)
 }
 
-func (n *Network) dialRaw(ctx context.Context, node string, k kind) (net.Conn, error) {
+func (n *Network) dialStream(ctx context.Context, node string, k kind) (net.Conn, error) {
 	c, err := n.dialNode(ctx, node, k)
 	if err != nil {
 		return nil, err

@@ -68,7 +68,7 @@ func (d *dispatcher) publish(sp *space, p *queue.Publication) {
 			break
 		}
 		found := d.match(sp, convert.MQTTTopic(room[:0], first.RoutingKey, first.Envelope))
-		d.spread(found, run{whole, from, from + n, h, first.Flags&block.Persistent != 0}, count)
+		d.spread(found, run{whole, from, from + n, h, convert.MQTTQoS(&first) > 0}, count)
 		clear(found)
 		from += n
 	}

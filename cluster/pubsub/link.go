@@ -50,12 +50,13 @@ func (h *Hub) newLink(ctx context.Context, node string, c net.Conn) *link {
 	l.running.Go(func() {
 		defer c.Close()
 		defer l.cut()
-		for check := time.Tick(silenceCheck); ; {
+		for born, check := time.Now(), time.Tick(silenceCheck); ; {
 			select {
 			case <-l.life.Done():
 				return
 			case <-check:
-				if h.opts.Silent(node) {
+				// The detector may not have heard yet of a node that has just answered the dial.
+				if time.Since(born) > 2*heartbeat && h.opts.Silent(node) {
 					return
 				}
 			}

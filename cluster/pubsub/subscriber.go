@@ -2,10 +2,10 @@ package pubsub
 
 import (
 	"errors"
-	"maps"
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/few"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -30,7 +30,7 @@ type Receiver interface {
 // Filter is a subscription.
 type Filter struct {
 	Topic string // a valid MQTT topic filter
-	// Reliable means that a persistent message is never dropped without Receiver.End.
+	// Reliable means that a message of QoS 1 or 2 is never dropped without Receiver.End.
 	Reliable bool
 }
 
@@ -59,13 +59,13 @@ type Subscriber struct {
 	hub           *Hub
 	exchange      Exchange
 	receiver      Receiver
-	subscriptions map[string]*subscription // by filter; guarded by Hub.mu
+	subscriptions few.Map[string, *subscription] // by filter; guarded by Hub.mu
 	backlog
 }
 
 // NewSubscriber returns a subscriber without filters.
 func (h *Hub) NewSubscriber(x Exchange, r Receiver) *Subscriber {
-	return &Subscriber{hub: h, exchange: x, receiver: r, subscriptions: map[string]*subscription{}}
+	return &Subscriber{hub: h, exchange: x, receiver: r}
 }
 
 // Subscribe adds or replaces subscriptions, and waits until all reachable nodes route by them.
@@ -91,10 +91,11 @@ func (s *Subscriber) Subscribe(filters []Filter, cancel <-chan struct{}) error {
 		}
 		change = max(change, a.since)
 		d.mu.Lock()
-		m := s.subscriptions[f.Topic]
+		m := s.subscriptions.Get(f.Topic)
 		if m == nil {
 			m = &subscription{subscriber: s, index: int32(len(a.members))}
-			s.subscriptions[f.Topic], a.members = m, append(a.members, m)
+			s.subscriptions.Set(f.Topic, m)
+			a.members = append(a.members, m)
 		}
 		m.reliable = f.Reliable
 		d.mu.Unlock()
@@ -120,11 +121,11 @@ func (s *Subscriber) unsubscribe(filters []string) {
 	}
 	trie := sp.filters
 	for _, filter := range filters {
-		m := s.subscriptions[filter]
+		m := s.subscriptions.Get(filter)
 		if m == nil {
 			continue
 		}
-		delete(s.subscriptions, filter)
+		s.subscriptions.Delete(filter)
 		a := sp.audiences[filter]
 		last := len(a.members) - 1
 		d.mu.Lock()
@@ -165,7 +166,11 @@ func (s *Subscriber) setFilters(sp *space, t *trie) {
 // Close removes all subscriptions and discards the backlog.
 func (s *Subscriber) Close() {
 	s.hub.mu.Lock()
-	s.unsubscribe(slices.Collect(maps.Keys(s.subscriptions)))
+	var all []string
+	for filter := range s.subscriptions.All() {
+		all = append(all, filter)
+	}
+	s.unsubscribe(all)
 	s.hub.mu.Unlock()
 	s.end(nil)
 }

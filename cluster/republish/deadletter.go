@@ -6,6 +6,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
+	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/clock"
@@ -128,7 +129,8 @@ func (r routes) targets(buf []*routing.Queue, d *deadMessage) []*routing.Queue {
 	if r.exchange == nil {
 		return buf
 	}
-	return r.vhost.Route(buf, r.exchange, d.keys[0], d.keys[1:], d.headers)
+	buf, _ = r.vhost.RouteMessage(buf, r.exchange, &exchange.Message{Key: d.keys[0], Extra: d.keys[1:], Headers: d.headers, Envelope: d.record.Envelope})
+	return buf
 }
 
 // routesAny reports whether one of the samples, which were unroutable before, now has a target.

@@ -42,7 +42,7 @@ func (s *Sender) RouteDue(vhost, name string, l *queue.DeadLetterBatch) {
 			out.Add(to, &r, i, false)
 			continue
 		}
-		targets, _ := v.RouteMessage(nil, x, m.forRouting(r.RoutingKey))
+		targets, _ := v.RouteMessage(nil, x, m.forRouting(&r))
 		for _, t := range targets {
 			if !sendLater(t, l, i) {
 				out.Add(t, &r, i, len(targets) == 1)

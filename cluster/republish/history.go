@@ -51,7 +51,7 @@ func (s *Sender) Replay(ctx context.Context, bind *meta.Binding) error {
 				return err
 			}
 			m.renew(&r, now)
-			for _, q := range replayTargets(vhost, bind, r.RoutingKey, &m) {
+			for _, q := range replayTargets(vhost, bind, &r, &m) {
 				out.Add(q, &r, 0, false)
 			}
 		}
@@ -66,7 +66,7 @@ func (s *Sender) Replay(ctx context.Context, bind *meta.Binding) error {
 }
 
 // replayTargets returns where a message of the history goes.
-func replayTargets(vhost *routing.VHost, bind *meta.Binding, key []byte, m *message) []*routing.Queue {
+func replayTargets(vhost *routing.VHost, bind *meta.Binding, r *block.Record, m *message) []*routing.Queue {
 	if bind.DestinationKind == meta.ToQueue {
 		if q := vhost.Queue(bind.Destination); q != nil {
 			return []*routing.Queue{q}
@@ -77,6 +77,6 @@ func replayTargets(vhost *routing.VHost, bind *meta.Binding, key []byte, m *mess
 	if x == nil {
 		return nil
 	}
-	to, _ := vhost.RouteMessage(nil, x, m.forRouting(key))
+	to, _ := vhost.RouteMessage(nil, x, m.forRouting(r))
 	return to
 }

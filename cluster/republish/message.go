@@ -47,10 +47,11 @@ func (m *message) readCopies() error {
 // hasCopies reports whether CC or BCC added routing keys.
 func (m *message) hasCopies() bool { return len(m.keys) > 0 }
 
-// forRouting returns m in the form that exchanges match.
-func (m *message) forRouting(routingKey []byte) *exchange.Message {
+// forRouting returns r, whose properties are m, in the form that exchanges match.
+func (m *message) forRouting(r *block.Record) *exchange.Message {
 	return &exchange.Message{
-		Key:           routingKey,
+		Key:           r.RoutingKey,
+		Envelope:      r.Envelope,
 		Extra:         m.keys,
 		Headers:       m.view.Headers,
 		CorrelationID: m.view.CorrelationID,

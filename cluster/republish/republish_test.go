@@ -76,7 +76,7 @@ func TestRead(t *testing.T) {
 	p := wire.Properties{Expiration: "50", MessageID: "m", Headers: wire.Table{{Name: "CC", Value: keys("a")}, {Name: "BCC", Value: keys("b")}}}
 	m, err := readMessage(p.Append(nil))
 	must(t, err)
-	routing := m.forRouting([]byte("k"))
+	routing := m.forRouting(&block.Record{RoutingKey: []byte("k")})
 	if len(routing.Extra) != 2 || string(routing.Extra[0]) != "a" || string(routing.Extra[1]) != "b" || string(routing.MessageID) != "m" {
 		t.Errorf("routed as %+v", routing)
 	}

@@ -38,7 +38,7 @@ type forwarding struct {
 	out      Outgoing
 
 	// The last route. If basis is ByKeys, it is reused for messages with the same routing key and
-	// no CC or BCC.
+	// no CC, BCC or envelope.
 	targets []*routing.Queue
 	key     []byte
 	basis   exchange.Basis
@@ -104,13 +104,13 @@ func (f *forwarding) repeated(r *block.Record, view *wire.PropertyView, i uint64
 
 // find routes a message and sets f.targets.
 func (f *forwarding) find(r *block.Record, m *message) {
-	if f.routed && f.basis == exchange.ByKeys && !m.hasCopies() && string(r.RoutingKey) == string(f.key) {
+	if f.routed && f.basis == exchange.ByKeys && !m.hasCopies() && len(r.Envelope) == 0 && string(r.RoutingKey) == string(f.key) {
 		return
 	}
-	routed := m.forRouting(r.RoutingKey)
+	routed := m.forRouting(r)
 	routed.Anywhere = true
 	f.targets, f.basis = f.vhost.RouteMessage(f.targets[:0], f.exchange, routed)
-	f.key, f.routed = r.RoutingKey, !m.hasCopies()
+	f.key, f.routed = r.RoutingKey, !m.hasCopies() && len(r.Envelope) == 0
 }
 
 // send publishes the collected blocks.

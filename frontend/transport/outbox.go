@@ -163,7 +163,12 @@ type Waker interface {
 func (o *Outbox) Admit(w Waker) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.pending < o.limit && !o.stopped {
+	return o.AdmitUpTo(o.limit, w)
+}
+
+// AdmitUpTo is Admit with a lower limit. The outbox must be locked.
+func (o *Outbox) AdmitUpTo(limit int, w Waker) bool {
+	if o.pending < min(limit, o.limit) && !o.stopped {
 		return true
 	}
 	o.held = append(o.held, w)

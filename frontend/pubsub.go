@@ -1,0 +1,20 @@
+package frontend
+
+import "github.com/brokerd/brokerd/cluster/pubsub"
+
+// Hub returns the node's registry of client ids and of subscribers without a queue.
+func (c *Conn) Hub() *pubsub.Hub { return c.srv.broker.Hub() }
+
+// CountDirect counts deliveries that come from no queue, and their acknowledgements. They appear
+// among those of classic queues. Any goroutine may call it.
+func (c *Conn) CountDirect(n Counts) {
+	c.mu.Lock()
+	c.past.add(n)
+	c.mu.Unlock()
+	c.stats.classic.delivered(int(n.DeliveredNoAck), 0, true)
+	c.stats.classic.delivered(int(n.Delivered-n.DeliveredNoAck), 0, false)
+	c.stats.settled(n.Acknowledged, 0, 0)
+}
+
+// Reroute drops the cached route. A protocol calls it when the topic in the envelope changes.
+func (p *Publisher) Reroute() { p.route.vhost = nil }
