@@ -71,7 +71,7 @@ amqp:
 #    trusted: []
 
 stream:
-## Addresses to accept RabbitMQ's stream protocol on, usually port 5552. The settings of amqp for logins, limits, sockets and proxies apply to it too. Streams work over AMQP without this listener.
+## Addresses to accept stream protocol clients on, usually port 5552. The settings of amqp for logins, limits, sockets and proxies apply to them too.
 #  listen: []
 ## Largest frame that a stream client may send. A message must fit in one frame.
 #  frame_max: 1MiB
@@ -82,12 +82,57 @@ stream:
 ## Port that stream clients are told to connect to. 0: the port that each client has reached.
 #  advertised_port: 0
   tls:
-## Addresses to accept the stream protocol over TLS on, usually port 5551. It uses the certificate and the other settings of amqp.tls.
+## As stream.listen, with the certificate and the other settings of amqp.tls; usually port 5551.
 #    listen: []
 ## Host that stream clients with TLS are told to connect to. Empty: the server name in each client's TLS handshake, else as without TLS.
 #    advertised_host: ""
 ## Port that stream clients with TLS are told to connect to. 0: the port that each client has reached.
 #    advertised_port: 0
+
+mqtt:
+## Addresses to accept MQTT clients on, usually port 1883. The settings of amqp for logins, limits, sockets and proxies apply to them too.
+#  listen: []
+  tls:
+## As mqtt.listen, with the certificate and the other settings of amqp.tls; usually port 8883.
+#    listen: []
+
+stomp:
+## Addresses to accept STOMP clients on, usually port 61613. The settings of amqp for logins, limits, sockets and proxies apply to them too.
+#  listen: []
+  tls:
+## As stomp.listen, with the certificate and the other settings of amqp.tls; usually port 61614.
+#    listen: []
+
+web_amqp:
+## Addresses to accept AMQP over WebSockets clients on, usually port 15678. The settings of amqp for logins, limits, sockets and proxies apply to them too.
+#  listen: []
+## Path in the URL of the WebSocket.
+#  path: /ws
+  tls:
+## As web_amqp.listen, with the certificate and the other settings of amqp.tls; usually port 15677.
+#    listen: []
+
+web_mqtt:
+## Addresses to accept MQTT over WebSockets clients on, usually port 15675. The settings of amqp for logins, limits, sockets and proxies apply to them too.
+#  listen: []
+## Path in the URL of the WebSocket.
+#  path: /ws
+  tls:
+## As web_mqtt.listen, with the certificate and the other settings of amqp.tls; usually port 15676.
+#    listen: []
+
+web_stomp:
+## Addresses to accept STOMP over WebSockets clients on, usually port 15674. The settings of amqp for logins, limits, sockets and proxies apply to them too.
+#  listen: []
+## Path in the URL of the WebSocket.
+#  path: /ws
+  tls:
+## As web_stomp.listen, with the certificate and the other settings of amqp.tls; usually port 15673.
+#    listen: []
+
+websocket:
+## Web pages that are trusted like other clients, beside those from localhost. Any other page needs a password or token of its own, and cannot be one of loopback_users. * lifts only the first of these rules.
+#  origins: []
 
 admin:
 ## Address of the admin API (gRPC) for users with the tag administrator, monitoring, policymaker or management. The local administrator reaches it by the Unix socket admin.sock in data_dir in any case. An address beyond loopback needs admin.tls.cert, or admin.insecure.
@@ -243,3 +288,77 @@ default_permissions:
 #default_vhost: /
 ## Users that may only log in from a loopback address. An empty list lifts the restriction.
 #loopback_users: [guest]
+
+auth:
+## Where users come from, in the order of asking. In a pair the first backend checks the password or token, and the second gives the rights of its user with that name.
+#  backends: [internal]
+## Time that a provider, directory or service has for one login or one question about a right.
+#  timeout: 5s
+  oauth2:
+## URL of the provider. Its discovery names the keys, and tokens must have it in iss.
+#    issuer: ""
+## What tokens for this broker have in aud. RabbitMQ calls it the resource server ID.
+#    audience: ""
+## Adds the claims in which Keycloak or Entra ID keep roles and user names.
+#    preset: none
+## What scopes for this broker begin with. Empty means the audience and a dot, and none no prefix.
+#    scope_prefix: ""
+## Further claims with scopes or roles. Dots lead into nested claims.
+#    scope_claims: []
+## Claims with the user name, tried in order before sub and client_id.
+#    name_claims: []
+## Scopes, with their prefix, that a token gets for having a certain role or scope.
+#    aliases: ""
+## The type of the entries in authorization_details that give rights.
+#    details_type: ""
+## Accept tokens that were issued for other applications, too.
+#    any_audience: false
+## Further accepted values of iss, or * for any.
+#    token_issuers: []
+## Address of the provider's metadata, if it is not at the usual path below the issuer.
+#    discovery_url: ""
+## Address of the keys, in place of the one from discovery.
+#    jwks_url: ""
+## Keys as FILE or KID=FILE: a public key or certificate in PEM, a JWK or a JWK set. A changed file needs no restart.
+#    key_files: []
+## ID of the key for tokens that name none. Without it, every key is tried.
+#    default_key: ""
+## Accepted signatures. The HS algorithms work only with a secret in key_files.
+#    algorithms: [RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512, EdDSA, HS256, HS384, HS512]
+## File with the authorities in PEM for the provider's certificate, in place of the system's.
+#    ca: ""
+## Accept plain HTTP beyond loopback, and any certificate of the provider. A machine in between can then forge logins.
+#    insecure: false
+    page:
+## Client ID of the management page at the provider. It switches single sign-on on.
+#      client_id: ""
+## Secret of that client, if it has one. Browsers never get it.
+#      client_secret: ""
+## Name on the button, if there are several resource servers. Empty means the audience.
+#      label: ""
+## Scopes that the page asks for. Empty means openid and profile.
+#      scopes: []
+## Further parameters for the authorization endpoint, each as NAME=VALUE.
+#      authorization_params: []
+## The same for the token endpoint.
+#      token_params: []
+## Address of the metadata for signing on, if it differs from that for the keys.
+#      discovery_url: ""
+## Authorization endpoint, in place of the one from discovery.
+#      authorization_url: ""
+## Token endpoint, in place of the one from discovery.
+#      token_url: ""
+## End-session endpoint, in place of the one from discovery.
+#      logout_url: ""
+## The client is registered for RabbitMQ's page: as a browser application that returns to js/oidc-oauth/login-callback.html.
+#      rabbitmq_client: false
+## Further audiences or providers. They inherit none of the keys above, and share those below.
+#    resource_servers: ""
+## Refuse tokens without exp.
+#    require_expiry: true
+## Time by which a token's nbf may lie ahead. exp gets no leeway.
+#    leeway: 30s
+## Age at which a login fetches the keys again, so that withdrawn ones stop working. A new key is fetched with its first token.
+#    key_refresh: 5m
+## With hide, the page offers only single sign-on. With refuse, the HTTP API also takes only bearer tokens.
+#    http_passwords: allow

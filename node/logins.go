@@ -5,11 +5,16 @@ import (
 	"log/slog"
 
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/auth/oauth"
 	"github.com/brokerd/brokerd/node/config"
 )
 
 // backends makes the external backends of auth.backends. None of them dials before it is asked.
-var backends = map[string]func(*config.Config, *slog.Logger) (auth.Backend, error){}
+var backends = map[string]func(*config.Config, *slog.Logger) (auth.Backend, error){
+	oauth.Name: func(c *config.Config, log *slog.Logger) (auth.Backend, error) {
+		return oauth.New(c.OAuth2.Options, c.Auth.Timeout, log)
+	},
+}
 
 // openLogins builds the chain of backends.
 func (n *Node) openLogins() error {

@@ -33,6 +33,8 @@ type Config struct {
 	// WebOrigins are the pages that WebSocket listeners trust.
 	WebOrigins []string
 
+	OAuth2 OAuth2
+
 	// DefaultUser, DefaultPass and DefaultVHost are created at the first start.
 	DefaultUser, DefaultPass, DefaultVHost string
 	// DefaultUserTags and DefaultPermissions are what DefaultUser is created with.

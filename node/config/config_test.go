@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/brokerd/brokerd/cluster/auth/oauth"
 )
 
 // load writes file (unless empty), sets the variables and parses the flags, then loads.
@@ -39,6 +41,8 @@ func load(t *testing.T, file string, environ map[string]string, flags ...string)
 func TestDefaults(t *testing.T) {
 	c := Default()
 	want := &Config{
+		OAuth2: OAuth2{HTTPPasswords: "allow", Options: oauth.Options{RequireExpiry: true, Leeway: 30 * time.Second, KeyRefresh: 5 * time.Minute,
+			ResourceServer: oauth.ResourceServer{Preset: "none", Algorithms: oauth.Algorithms}}},
 		DefaultUserTags: []string{"administrator"}, DefaultPermissions: Permissions{".*", ".*", ".*"},
 		DataDir: "./brokerd-data",
 		Node:    Node{Name: hostName()},
