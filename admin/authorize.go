@@ -18,11 +18,16 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
+var errExpired = status.Error(codes.Unauthenticated, "the access token has expired")
+
 // check returns an error unless c may call the method. request is nil if it has not arrived yet.
 func (s *Server) check(c *caller, method string, request any) error {
 	r, ok := rules[method]
 	if !ok {
 		return status.Errorf(codes.PermissionDenied, "nobody may use %s", method)
+	}
+	if !c.user.Expires.IsZero() && !time.Now().Before(c.user.Expires) {
+		return errExpired
 	}
 	if !c.has(r.tag) {
 		return status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s for %s", c.user.Name, r.tag, method)
@@ -109,12 +114,18 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(ss.Context())
-	defer cancel()
-	defer context.AfterFunc(s.life, cancel)()
+	ctx, cancel := context.WithCancelCause(ss.Context())
+	defer cancel(nil)
+	defer context.AfterFunc(s.life, func() { cancel(nil) })()
+	if end := c.user.Expires; !end.IsZero() {
+		defer time.AfterFunc(time.Until(end), func() { cancel(errExpired) }).Stop()
+	}
 	checked := &checkedStream{ServerStream: ss, ctx: ctx, server: s, method: info.FullMethod, caller: c}
 	begin := time.Now()
 	err = toStatus(handler(srv, checked))
+	if context.Cause(ctx) == errExpired {
+		err = errExpired
+	}
 	if rules[info.FullMethod].change {
 		s.changed(c, info.FullMethod, checked.request, begin, err)
 	}
@@ -124,7 +135,7 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 // checkedStream authorizes each request that it receives.
 type checkedStream struct {
 	grpc.ServerStream
-	ctx     context.Context // ends with the stream, and when the server is released
+	ctx     context.Context // ends with the stream or its token, and when the server is released
 	server  *Server
 	method  string
 	caller  *caller
@@ -132,6 +143,13 @@ type checkedStream struct {
 }
 
 func (c *checkedStream) Context() context.Context { return c.ctx }
+
+func (c *checkedStream) SendMsg(m any) error {
+	if !c.caller.user.Expires.IsZero() && context.Cause(c.ctx) == errExpired {
+		return errExpired // also for a handler that does not watch its context
+	}
+	return c.ServerStream.SendMsg(m)
+}
 
 func (c *checkedStream) RecvMsg(m any) error {
 	if err := c.ServerStream.RecvMsg(m); err != nil {

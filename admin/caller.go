@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -116,9 +117,6 @@ func first(list []string) string {
 	return list[0]
 }
 
-// maxLogins bounds concurrent password checks, each of which takes about 20 ms of CPU.
-const maxLogins = 4
-
 // identify authenticates a caller. Errors: UNAUTHENTICATED, PERMISSION_DENIED without a tag.
 func (s *Server) identify(ctx context.Context) (*caller, error) {
 	p, ok := peer.FromContext(ctx)
@@ -130,10 +128,17 @@ func (s *Server) identify(ctx context.Context) (*caller, error) {
 		c.local, c.address = true, "admin.sock"
 		return c, nil
 	}
-	u, err := s.login(ctx, p, socket.IsLoopback(p.Addr))
+	given, err := credentialsOf(ctx, p)
 	if err != nil {
 		s.log.Warn("admin login refused", "address", c.address, "error", err)
 		return nil, err
+	}
+	from, _ := netip.ParseAddrPort(c.address) // a TCP listener has written it
+	given.Address, given.Loopback = from.Addr(), socket.IsLoopback(p.Addr)
+	u, err := s.opts.Broker.Login(ctx, given)
+	if err != nil {
+		s.log.Warn("admin login refused", "address", c.address, "error", err)
+		return nil, loginStatus(given, err)
 	}
 	c.user = *u
 	if !c.has(anyTag) {
@@ -142,40 +147,41 @@ func (s *Server) identify(ctx context.Context) (*caller, error) {
 	return c, nil
 }
 
-// login checks credentials, or else the client's certificate.
-func (s *Server) login(ctx context.Context, p *peer.Peer, loopback bool) (*auth.Identity, error) {
+// credentialsOf returns the password or token of a call, or else the name in its certificate.
+func credentialsOf(ctx context.Context, p *peer.Peer) (c auth.Credentials, _ error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	if given := md.Get("authorization"); len(given) > 0 {
-		user, password, ok := basic(given[0])
+		var ok bool
+		if scheme, token, _ := strings.Cut(given[0], " "); strings.EqualFold(scheme, "bearer") {
+			c.Password, c.Bearer, ok = token, true, true
+		} else {
+			c.Name, c.Password, ok = basic(given[0])
+		}
 		if !ok || len(given) > 1 {
-			return nil, status.Error(codes.Unauthenticated, "metadata authorization: want one value \"Basic\" and base64 of user:password")
+			return c, status.Error(codes.Unauthenticated, "metadata authorization: want one value "+authorizationForms)
 		}
-		select {
-		case s.logins <- struct{}{}:
-			defer func() { <-s.logins }()
-		case <-ctx.Done():
-			return nil, status.FromContextError(ctx.Err()).Err()
-		}
-		u, err := s.opts.Broker.Authenticate(user, password, loopback)
-		if errors.Is(err, auth.ErrLoginDelayed) {
-			return nil, status.Error(codes.Unavailable, err.Error())
-		}
-		if err != nil {
-			s.log.Debug("admin login refused", "user", user, "error", err)
-			return nil, status.Error(codes.Unauthenticated, "login refused: wrong user or password, or a user who may only log in from this machine")
-		}
-		return u, nil
+		return c, nil
 	}
 	info, ok := p.AuthInfo.(credentials.TLSInfo)
 	if !ok || len(info.State.VerifiedChains) == 0 {
-		return nil, status.Error(codes.Unauthenticated, "credentials are needed: metadata authorization with \"Basic\" and base64 of user:password")
+		return c, status.Error(codes.Unauthenticated, "credentials are needed: metadata authorization with "+authorizationForms)
 	}
-	name := info.State.PeerCertificates[0].Subject.CommonName
-	u, err := s.opts.Broker.AuthenticateExternal(name, loopback)
-	if err != nil {
-		return nil, status.Errorf(codes.Unauthenticated, "login refused: the certificate's common name '%s' is no user who may log in from here", name)
+	return auth.Credentials{Name: info.State.PeerCertificates[0].Subject.CommonName, Verified: true}, nil
+}
+
+const authorizationForms = `"Basic" and base64 of user:password, or "Bearer" and a token`
+
+// loginStatus is what the client learns of a failed login. The cause is only for the log.
+func loginStatus(given auth.Credentials, cause error) error {
+	switch {
+	case errors.Is(cause, auth.ErrLoginDelayed):
+		return status.Error(codes.Unavailable, auth.ErrLoginDelayed.Error())
+	case given.Bearer:
+		return status.Error(codes.Unauthenticated, "login refused: the access token is not accepted, and the node's log says why")
+	case given.Verified:
+		return status.Errorf(codes.Unauthenticated, "login refused: the certificate's common name '%s' is no user who may log in from here", given.Name)
 	}
-	return u, nil
+	return status.Error(codes.Unauthenticated, "login refused: wrong user or password, or a user who may only log in from this machine")
 }
 
 // basic splits the credentials of HTTP's basic authentication.

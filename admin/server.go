@@ -127,7 +127,6 @@ type Server struct {
 	log     *slog.Logger
 	api     *api
 	methods *methodTable  // for As
-	logins  chan struct{} // semaphore for password checks
 	streams chan struct{} // semaphore for open streams
 	health  *health.Server
 
@@ -149,7 +148,7 @@ func New(o Options) (*Server, error) {
 		return nil, errors.New("admin: a server needs a broker, an AMQP server and a host")
 	}
 	o.Logger = cmp.Or(o.Logger, slog.Default())
-	s := &Server{opts: o, log: o.Logger, logins: make(chan struct{}, maxLogins), streams: make(chan struct{}, maxStreams),
+	s := &Server{opts: o, log: o.Logger, streams: make(chan struct{}, maxStreams),
 		health: health.NewServer(), done: make(chan struct{})}
 	s.life, s.release = context.WithCancel(context.Background())
 	s.api = &api{Options: o, log: o.Logger, started: time.Now(), index: &queueIndex{broker: o.Broker},

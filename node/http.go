@@ -69,6 +69,7 @@ func (n *Node) openAPI() {
 	c := n.cfg
 	n.api.Store(api.New(api.Options{Broker: n.broker, AMQP: n.server, Admin: n.admin, Host: host{n}, Product: c.AMQP.Product, Version: c.AMQP.Version,
 		NotReady: n.notReady, TargetSize: max(len(c.Cluster.Initial), c.Cluster.TargetSize), PathPrefix: c.HTTP.PathPrefix, NodeTags: c.Node.Tags,
+		HidePasswords: c.OAuth2.HTTPPasswords != "allow", OnlyTokens: c.OAuth2.HTTPPasswords == "refuse",
 		MaxBody: c.HTTP.MaxBody, Origins: c.HTTP.Origins, Insecure: c.HTTP.Insecure, Secret: c.Cluster.Secret, Logger: n.log}))
 }
 

@@ -222,7 +222,7 @@ func (c namesakes) testHTTP(t *testing.T) {
 			{"GET", "exchanges", "", "private"},
 			{"GET", "whoami", "", `"is_internal_user":true`},
 			{"GET", "brokerd/session", "", "private"},
-			{"POST", "brokerd/session", `{"user":"admin","password":"` + password + `"}`, "HttpOnly"},
+			{"POST", "brokerd/session", `{"user":"admin","password":"` + password + `"}`, "private"},
 		} {
 			r := orPanic(http.NewRequestWithContext(t.Context(), step.method, "http://"+c[0].HTTPAddr()+"/api/"+step.path, strings.NewReader(step.body)))
 			r.Close = true

@@ -34,6 +34,8 @@ type Context struct {
 	User         string `yaml:"user,omitempty" mapstructure:"user"`
 	Password     string `yaml:"password,omitempty" mapstructure:"password"`
 	PasswordFile string `yaml:"password-file,omitempty" mapstructure:"password-file"`
+	// AccessTokenFile holds an OAuth 2 token, which is used in place of User.
+	AccessTokenFile string `yaml:"access-token-file,omitempty" mapstructure:"access-token-file"`
 	// VHost is used where a command names none.
 	VHost string `yaml:"vhost,omitempty" mapstructure:"vhost"`
 	// TLS and the rest are as in Target.
@@ -139,7 +141,7 @@ func (x Context) Settings() map[string]any {
 	m := map[string]any{
 		"address": x.Address, "data-dir": x.DataDir, "user": x.User, "password": x.Password, "password-file": x.PasswordFile,
 		"vhost": x.VHost, "tls-ca": x.TLSCA, "tls-cert": x.TLSCert, "tls-key": x.TLSKey, "tls-server-name": x.TLSServerName,
-		"tls": x.TLS, "insecure-skip-verify": x.InsecureSkip, "insecure-plaintext": x.InsecurePlaintext,
+		"tls": x.TLS, "insecure-skip-verify": x.InsecureSkip, "insecure-plaintext": x.InsecurePlaintext, "access-token-file": x.AccessTokenFile,
 	}
 	maps.DeleteFunc(m, func(_ string, value any) bool { return value == "" || value == false })
 	return m

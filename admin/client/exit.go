@@ -131,6 +131,9 @@ func explainStatus(s *status.Status, target Target) string {
 	case codes.DeadlineExceeded:
 		return fmt.Sprintf("%s did not answer in time; try again, or allow more with --timeout", target)
 	case codes.Unauthenticated:
+		if target.Token != nil {
+			return text + "; get a new one for BROKERCTL_ACCESS_TOKEN or --access-token-file"
+		}
 		return text + "; set --user and the password (BROKERCTL_PASSWORD, --password-file)"
 	case codes.Unimplemented:
 		return fmt.Sprintf("%s does not know this request (%s); use the brokerctl of its release", target, text)

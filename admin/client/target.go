@@ -64,6 +64,8 @@ type Target struct {
 	DataDir string
 	// User and Password to log in with; unused for the socket.
 	User, Password string
+	// Token, if not nil, returns the OAuth 2 access token for a request, in place of User.
+	Token func() string
 	// TLS enables encryption.
 	TLS bool
 	// CA is a file of trusted authorities; empty for the system's.
@@ -104,13 +106,16 @@ func (t *Target) Validate() error {
 	if (t.Cert == "") != (t.Key == "") {
 		return Problemf(ExitUsage, "--tls-cert and --tls-key go together, but only one is set")
 	}
-	if t.Local() || t.TLS || t.User == "" || t.Plaintext {
+	if t.Local() || t.TLS || t.User == "" && t.Token == nil || t.Plaintext {
 		return nil
+	}
+	secret := fmt.Sprintf("the password of %q", t.User)
+	if t.Token != nil {
+		secret = "the access token"
 	}
 	for _, a := range t.Addresses {
 		if !netsocket.IsLoopbackAddress(a) {
-			return Problemf(ExitUsage, "the password of %q would go to %s unencrypted: use --tls (or --tls-ca), or allow it with --insecure-plaintext",
-				t.User, a)
+			return Problemf(ExitUsage, "%s would go to %s unencrypted: use --tls (or --tls-ca), or allow it with --insecure-plaintext", secret, a)
 		}
 	}
 	return nil
@@ -150,7 +155,9 @@ func (t Target) Dial() (*grpc.ClientConn, error) {
 		transport = credentials.NewTLS(config)
 	}
 	options = append(options, grpc.WithTransportCredentials(transport))
-	if t.User != "" {
+	if t.Token != nil {
+		options = append(options, grpc.WithPerRPCCredentials(bearer(t.Token)))
+	} else if t.User != "" {
 		options = append(options, grpc.WithPerRPCCredentials(basic{t.User, t.Password}))
 	}
 	addresses := make([]resolver.Address, len(t.Addresses))
@@ -212,3 +219,13 @@ func (b basic) GetRequestMetadata(context.Context, ...string) (map[string]string
 
 // RequireTransportSecurity is false because Target.Validate makes that decision.
 func (b basic) RequireTransportSecurity() bool { return false }
+
+// bearer sends an access token with each request.
+type bearer func() string
+
+func (b bearer) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return map[string]string{"authorization": "Bearer " + b()}, nil
+}
+
+// RequireTransportSecurity is false because Target.Validate makes that decision.
+func (b bearer) RequireTransportSecurity() bool { return false }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/admin/http/page"
+	"github.com/brokerd/brokerd/cluster/auth/oauth"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
@@ -132,6 +133,10 @@ func (s *Server) handler() nethttp.Handler {
 	for _, path := range page.Paths() {
 		mux.Handle("GET "+path, s.private(page.Handler()))
 	}
+	mux.HandleFunc("GET /"+oauth.RabbitMQCallback, func(w nethttp.ResponseWriter, r *nethttp.Request) {
+		w.Header().Set("Location", "../../?"+r.URL.RawQuery) // relative, so that it keeps a path prefix
+		w.WriteHeader(nethttp.StatusSeeOther)
+	})
 	mux.HandleFunc("GET /", func(w nethttp.ResponseWriter, _ *nethttp.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(nethttp.StatusNotFound)

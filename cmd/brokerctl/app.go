@@ -28,6 +28,7 @@ type app struct {
 	config, context           string
 	address, dataDir          string
 	user, passwordFile        string
+	accessTokenFile           string
 	tls, skipVerify           bool
 	insecurePlaintext         bool
 	ca, cert, key, serverName string
@@ -62,6 +63,7 @@ func (a *app) globalFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&a.dataDir, "data-dir", "", "data directory of the node on this machine, whose socket is used ("+client.DefaultDataDir+", or else "+client.SystemDataDir+")")
 	fs.StringVar(&a.user, "user", "", "user to log in as; the password comes from BROKERCTL_PASSWORD, --password-file or a prompt")
 	fs.StringVar(&a.passwordFile, "password-file", "", "file with the password")
+	fs.StringVar(&a.accessTokenFile, "access-token-file", "", "file with an OAuth 2 token to log in with; or set BROKERCTL_ACCESS_TOKEN")
 	fs.BoolVar(&a.tls, "tls", false, "use TLS; any other --tls flag implies it")
 	fs.StringVar(&a.ca, "tls-ca", "", "file with the authorities to trust, PEM (those of the system)")
 	fs.StringVar(&a.cert, "tls-cert", "", "file with a client certificate, PEM")
@@ -99,7 +101,7 @@ const shownConfigFile = "~/.config/brokerctl/config.yaml"
 
 // connectionSettings are the flags that BROKERCTL_* variables and contexts can also set.
 var connectionSettings = []string{"user", "password-file", "vhost", "tls", "tls-ca", "tls-cert", "tls-key", "tls-server-name",
-	"insecure-skip-verify", "insecure-plaintext"}
+	"insecure-skip-verify", "insecure-plaintext", "access-token-file"}
 
 func (a *app) configFile() string {
 	return cmp.Or(a.config, os.Getenv("BROKERCTL_CONFIG"), client.DefaultConfigFile())
@@ -163,10 +165,13 @@ func (a *app) target(cmd *cobra.Command) (client.Target, error) {
 			return t, nil // the socket needs no user
 		}
 	}
+	if t.Token, err = a.accessToken(cmd, v); err != nil {
+		return t, err
+	}
 	if err := t.Validate(); err != nil {
 		return t, err
 	}
-	if t.User != "" {
+	if t.User != "" && t.Token == nil {
 		t.Password, err = a.password(cmd, v, t.User)
 	}
 	return t, err
@@ -198,8 +203,31 @@ func (a *app) password(cmd *cobra.Command, v *viper.Viper, user string) (string,
 	return promptSecret(cmd, fmt.Sprintf("Password of %s: ", user))
 }
 
-// maxSecret bounds a password in bytes.
-const maxSecret = 4096
+// accessToken returns the source of the token to log in with, or nil. Each request reads the file
+// again, so that --watch outlasts a token which another program renews.
+func (a *app) accessToken(cmd *cobra.Command, v *viper.Viper) (_ func() string, err error) {
+	token, file := os.Getenv("BROKERCTL_ACCESS_TOKEN"), v.GetString("access-token-file")
+	switch {
+	case a.user != "" && a.accessTokenFile != "":
+		return nil, usagef("--user and --access-token-file are both given; use one")
+	case a.user != "" || token == "" && file == "":
+		return nil, nil
+	case token != "" && a.accessTokenFile == "":
+		file = ""
+	default:
+		token, err = readSecretFile(cmd, file)
+	}
+	return func() string {
+		var latest string
+		if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() && file != "-" {
+			latest, _ = readSecretFile(cmd, file) // it may be in the middle of a replacement
+		}
+		return strings.TrimSpace(cmp.Or(latest, token))
+	}, err
+}
+
+// maxSecret bounds a password or token in bytes.
+const maxSecret = 64 << 10
 
 // readSecretFile reads a password from a file, or - for standard input, and drops one line end.
 func readSecretFile(cmd *cobra.Command, file string) (string, error) {

@@ -34,6 +34,7 @@ var contextColumns = output.Columns[namedContext]{
 	{Name: "user", Get: func(x namedContext) any { return x.User }},
 	{Name: "password", Get: func(x namedContext) any { return hidden(x.Password) }, Extra: true},
 	{Name: "password_file", Get: func(x namedContext) any { return x.PasswordFile }, Extra: true},
+	{Name: "access_token_file", Get: func(x namedContext) any { return x.AccessTokenFile }, Extra: true},
 	{Name: "vhost", Get: func(x namedContext) any { return x.VHost }},
 	{Name: "tls", Get: func(x namedContext) any { return x.TLS || x.TLSCA != "" || x.TLSCert != "" }},
 	{Name: "tls_ca", Get: func(x namedContext) any { return x.TLSCA }, Extra: true},
@@ -160,7 +161,7 @@ func (c *call) changeContext(x *client.Context) error {
 	}
 	for name, field := range map[string]*string{
 		"address": &x.Address, "data-dir": &x.DataDir, "user": &x.User, "password-file": &x.PasswordFile, "vhost": &x.VHost,
-		"tls-ca": &x.TLSCA, "tls-cert": &x.TLSCert, "tls-key": &x.TLSKey, "tls-server-name": &x.TLSServerName,
+		"tls-ca": &x.TLSCA, "tls-cert": &x.TLSCert, "tls-key": &x.TLSKey, "tls-server-name": &x.TLSServerName, "access-token-file": &x.AccessTokenFile,
 	} {
 		override(c, field, name, c.text)
 	}

@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"fmt"
 	nethttp "net/http"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strconv"
@@ -196,6 +198,9 @@ func (c *call) login() error {
 		return errNoLogin
 	}
 	scheme, encoded, _ := strings.Cut(header, " ")
+	if strings.EqualFold(scheme, "bearer") {
+		return c.authenticate(auth.Credentials{Password: strings.TrimSpace(encoded), Bearer: true})
+	}
 	if !strings.EqualFold(scheme, "basic") {
 		return errLoginFailed
 	}
@@ -204,28 +209,54 @@ func (c *call) login() error {
 	if err != nil || !ok {
 		return errMalformedLogin
 	}
-	return c.authenticate(name, password)
+	return c.authenticate(auth.Credentials{Name: name, Password: password})
 }
 
-func (c *call) authenticate(name, password string) error {
-	select {
-	case c.api.logins <- struct{}{}:
-		defer func() { <-c.api.logins }()
-	case <-c.ctx().Done():
-		return c.ctx().Err()
+// authenticate is identify for a login that is counted, unlike the requests of a session.
+func (c *call) authenticate(given auth.Credentials) error {
+	err := c.identify(given)
+	if err == nil {
+		c.api.accepted.Add(1)
 	}
-	u, err := c.api.Broker.Authenticate(name, password, onLoopback(c.r))
-	if errors.Is(err, auth.ErrLoginDelayed) {
-		return &problem{nethttp.StatusServiceUnavailable, "service_unavailable", err.Error()}
+	return err
+}
+
+func (c *call) identify(given auth.Credentials) error {
+	if c.api.OnlyTokens && !given.Bearer {
+		return c.refuseLogin(given.Name, auth.Refused("auth.oauth2.http_passwords allows only bearer tokens"))
 	}
+	from, _ := netip.ParseAddrPort(c.r.RemoteAddr) // a TCP listener has written it
+	given.Address, given.Loopback = from.Addr(), onLoopback(c.r)
+	u, err := c.api.Broker.Login(c.ctx(), given)
 	if err != nil {
-		c.api.refused.Add(1)
-		c.api.log.Warn("HTTP login refused", "user", name, "address", c.r.RemoteAddr, "error", err)
-		return errLoginFailed
+		return c.refuseLogin(given.Name, err)
 	}
-	c.api.accepted.Add(1)
 	c.user, c.admin = u, c.api.Admin.As(u, c.r.RemoteAddr)
 	return nil
+}
+
+// refuseLogin logs the cause, and returns an answer without it. It cuts the name short, in case a
+// client has put its token there.
+func (c *call) refuseLogin(name string, cause error) error {
+	c.api.log.Warn("HTTP login refused", "user", fmt.Sprintf("%.64s", name), "address", c.r.RemoteAddr, "error", cause)
+	if !errors.Is(cause, auth.ErrLoginRefused) {
+		return &problem{nethttp.StatusServiceUnavailable, "service_unavailable", auth.ErrLoginDelayed.Error()}
+	}
+	c.api.refused.Add(1)
+	return errLoginFailed
+}
+
+// requireTag refuses a user without a management tag. An operator cannot look up the tags of an
+// external user, so the log shows them.
+func (c *call) requireTag() error {
+	if c.has("management", "policymaker", "monitoring", "administrator") {
+		return nil
+	}
+	if c.user.External() {
+		c.api.log.Warn("HTTP login refused", "user", c.user.Name, "address", c.r.RemoteAddr, "backend", c.user.Backend, "tags", c.user.Tags,
+			"error", "no management tag; brokerctl auth explain shows why")
+	}
+	return errNotManagement
 }
 
 func (c *call) has(tags ...string) bool {
@@ -259,8 +290,8 @@ func (c *call) permit() error {
 	if need == anybody {
 		return nil
 	}
-	if !c.has("management", "policymaker", "monitoring", "administrator") {
-		return errNotManagement
+	if err := c.requireTag(); err != nil {
+		return err
 	}
 	vhost, named := c.params["vhost"]
 	seen := !named || c.state().VHost(vhost) == nil || c.sees(vhost)
@@ -282,7 +313,11 @@ func (c *call) fail(err error) {
 	h := c.w.Header()
 	// the page must not trigger the browser's password dialog
 	if (p == errNoLogin || p == errLoginFailed) && !c.ofPage() {
-		h.Set("WWW-Authenticate", `Basic realm="RabbitMQ Management"`)
+		scheme := "Basic"
+		if c.api.OnlyTokens {
+			scheme = "Bearer"
+		}
+		h.Set("WWW-Authenticate", scheme+` realm="RabbitMQ Management"`)
 	}
 	if p.status >= nethttp.StatusInternalServerError {
 		c.api.log.Warn("HTTP request failed", "method", c.r.Method, "path", c.r.URL.Path, "error", err)

@@ -228,9 +228,9 @@ func putClusterName(c *call) (any, error) {
 // getExtensions exists for old versions of rabbitmqadmin.
 func getExtensions(*call) (any, error) { return []*object{obj("javascript", "dispatcher.js")}, nil }
 
-// getLogin tells pages that only passwords are supported.
-func getLogin(*call) (any, error) {
-	return obj("oauth_enabled", false, "enable_uaa", false, "uaa_client_id", "", "uaa_location", ""), nil
+// getLogin reports whether the page has single sign-on.
+func getLogin(c *call) (any, error) {
+	return obj("oauth_enabled", len(c.api.clients()) > 0, "enable_uaa", false, "uaa_client_id", "", "uaa_location", ""), nil
 }
 
 func listFeatureFlags(c *call) (any, error) {

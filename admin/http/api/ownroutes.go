@@ -5,6 +5,10 @@ var ownRoutes = []route{
 	{"POST", "brokerd/session", anybody, postSession, `{"user": "", "password": ""}: logs in by a cookie, for pages; needs the header ` + pageHeader, false},
 	{"GET", "brokerd/session", management, getSession, "who is logged in, and where he may do something", false},
 	{"DELETE", "brokerd/session", anybody, deleteSession, "logs out", false},
+	{"PUT", "brokerd/session", anybody, renewSession, "renews the token of a session from single sign-on", false},
+	{"GET", "brokerd/sign-on", anybody, listSignOns, "the providers at which the page can sign on", false},
+	{"POST", "brokerd/sign-on", anybody, beginSignOn, `{"provider": "", "page": "https://HOST/"}: returns the address to send the browser to`, false},
+	{"PUT", "brokerd/sign-on", anybody, finishSignOn, `{"query": "code=...&state=..."}: logs in with the provider's answer`, false},
 
 	{"GET", "brokerd/attention", management, listAttention, "queues that are down, and those that grow, are stuck or lose messages, worst first, and why", false},
 	{"GET", "brokerd/queues/:vhost/:name", inVHost, summarizeQueue, "how a queue does, what is in force there, and what the user may do with it", false},

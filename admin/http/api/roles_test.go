@@ -13,7 +13,7 @@ import (
 // policymakers, u for other users of the API. Those in a virtual host are for users with
 // permissions there, and for administrators.
 var whoMay = map[string]string{
-	"anybody": `GET auth, GET health/checks/ready-to-serve-clients, GET health/checks/is-in-service,
+	"anybody": `GET auth, GET brokerd/sign-on, GET health/checks/ready-to-serve-clients, GET health/checks/is-in-service,
 		GET health/checks/below-node-connection-limit, GET health/checks/reached-target-cluster-size`,
 	"ampu": `GET overview, GET cluster-name, GET extensions, GET feature-flags, GET version, GET auth/hash_password/:password, GET whoami,
 		GET connections, GET connections/username/:user, DELETE connections/username/:user, GET connections/:name, DELETE connections/:name,
@@ -110,7 +110,7 @@ func TestRoles(t *testing.T) {
 	const last = "DELETE vhosts/:vhost" // it takes the ground away
 	for _, route := range append(slices.DeleteFunc(api.Routes(), func(r string) bool { return r == last }), last) {
 		method, path, _ := strings.Cut(route, " ")
-		if path == "brokerd/session" && method != "GET" {
+		if (path == "brokerd/session" || path == "brokerd/sign-on") && method != "GET" {
 			continue // it needs no login
 		}
 		if who[route] == "anybody" {

@@ -39,6 +39,8 @@ type Options struct {
 	Origins          []string // allowed CORS origins, "*" for any
 	// Insecure admits clients beyond loopback without TLS.
 	Insecure bool
+	// HidePasswords leaves the page with single sign-on alone. OnlyTokens refuses passwords.
+	HidePasswords, OnlyTokens bool
 	// Secret is the cluster's shared secret, if any. It makes a session valid on all nodes.
 	Secret string
 	Logger *slog.Logger // slog.Default() if nil
@@ -48,8 +50,6 @@ type Options struct {
 const (
 	// maxCalls is the number of worker slots. Sending a response does not occupy one.
 	maxCalls = 32
-	// maxLogins bounds the passwords that are checked at a time.
-	maxLogins = 4
 	// maxArrival is how long the body of a request may take to arrive.
 	maxArrival = 30 * time.Second
 	// maxSending is how long a client may take to read an answer.
@@ -67,7 +67,6 @@ type API struct {
 	log    *slog.Logger
 	routes routeTable
 	calls  chan struct{} // semaphore for maxCalls
-	logins chan struct{} // semaphore for maxLogins
 	shares shares        // of users
 	// answers enforces maxAnswers.
 	answers *semaphore.Weighted
@@ -89,7 +88,7 @@ type API struct {
 // New returns an API that serves until Close.
 func New(o Options) *API {
 	o.Logger = cmp.Or(o.Logger, slog.Default())
-	a := &API{Options: o, log: o.Logger, routes: newRouteTable(routes), calls: make(chan struct{}, maxCalls), logins: make(chan struct{}, maxLogins),
+	a := &API{Options: o, log: o.Logger, routes: newRouteTable(routes), calls: make(chan struct{}, maxCalls),
 		answers: semaphore.NewWeighted(maxAnswers), began: time.Now(), observer: o.Admin.As(&auth.Identity{Tags: []string{"monitoring"}}, "http")}
 	a.sessionKey = sync.OnceValue(func() []byte { return newSessionKey(o.Secret) })
 	a.life, a.end = context.WithCancel(context.Background())

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/crypto/argon2"
 
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/auth/oauth"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
@@ -24,7 +25,7 @@ const (
 	sessionCookie = "brokerd_"
 	sessionLife   = 12 * time.Hour
 	// maxLogin bounds the bytes of a login request, which anybody may send.
-	maxLogin = 4 << 10
+	maxLogin = 16 << 10
 )
 
 // newSessionKey derives the key slowly, so that a cookie does not help to guess the secret. Without
@@ -54,13 +55,43 @@ func (a *API) session(u *meta.User, until int64) string {
 	return head + "." + base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
 }
 
-// resume logs in by session cookie. It refuses other origins, regardless of http.origins.
-func (c *call) resume() error {
-	cookie, err := c.r.Cookie(c.cookieName())
-	if err != nil || ofOtherOrigin(c.r) {
+// externalSession is sealed in the cookie of a user from another backend. No node keeps anything:
+// each request logs in with the secret again, so the session ends when the backend refuses that.
+type externalSession struct {
+	Name, Password string // from the form
+	signOn                // or else from single sign-on
+	oauth.Tokens
+	Expires time.Time // of the identity, if it does
+}
+
+func (s *externalSession) credentials() auth.Credentials {
+	if s.Client != "" {
+		return auth.Credentials{Password: s.Access, Bearer: true}
+	}
+	return auth.Credentials{Name: s.Name, Password: s.Password}
+}
+
+func (c *call) resumeExternal(s externalSession) error {
+	if !s.Expires.IsZero() && !time.Now().Before(s.Expires) {
 		return errNoLogin
 	}
-	deadline, rest, _ := strings.Cut(cookie.Value, ".")
+	if err := c.identify(s.credentials()); err != errLoginFailed {
+		return err
+	}
+	if s.Refresh == "" { // repeating an outdated password could lock the account
+		c.setCookie(c.cookieName(), "", 0)
+	}
+	return errNoLogin
+}
+
+// resume logs in by session cookie.
+func (c *call) resume() error {
+	var s externalSession
+	if _, ok := c.unseal(c.cookieName(), &s); ok {
+		return c.resumeExternal(s)
+	}
+	cookie := c.cookie(c.cookieName())
+	deadline, rest, _ := strings.Cut(cookie, ".")
 	encoded, _, _ := strings.Cut(rest, ".")
 	until, err := strconv.ParseInt(deadline, 10, 64)
 	name, wrong := base64.RawURLEncoding.DecodeString(encoded)
@@ -68,7 +99,7 @@ func (c *call) resume() error {
 		return errNoLogin
 	}
 	u := c.state().User(string(name))
-	if u == nil || !hmac.Equal([]byte(cookie.Value), []byte(c.api.session(u, until))) {
+	if u == nil || c.api.OnlyTokens || !hmac.Equal([]byte(cookie), []byte(c.api.session(u, until))) {
 		return errNoLogin
 	}
 	user, err := c.api.Broker.AuthenticateExternal(u.Name, onLoopback(c.r))
@@ -88,23 +119,26 @@ func ofOtherOrigin(r *nethttp.Request) bool {
 	return given && host != r.Host
 }
 
-// setCookie deletes the cookie if value is empty.
-func (c *call) setCookie(value string) {
-	k := &nethttp.Cookie{Name: c.cookieName(), Value: value, Path: c.api.PathPrefix + "/api/", HttpOnly: true, SameSite: nethttp.SameSiteStrictMode,
-		Secure: c.r.TLS != nil || c.r.Header.Get("X-Forwarded-Proto") == "https", MaxAge: int(sessionLife.Seconds())}
-	if value == "" {
-		k.MaxAge = -1
+// requirePage refuses a request that is not from this node's page.
+func (c *call) requirePage() error {
+	if !c.ofPage() || ofOtherOrigin(c.r) {
+		return &problem{nethttp.StatusForbidden, "not_authorised", "sessions are for pages of this node: the header " + pageHeader + " must be there"}
 	}
-	nethttp.SetCookie(c.w, k)
+	return nil
 }
 
-func postSession(c *call) (any, error) {
-	if !c.ofPage() || ofOtherOrigin(c.r) {
-		return nil, &problem{nethttp.StatusForbidden, "not_authorised", "sessions are for pages of this node: the header " + pageHeader + " must be there"}
+// loginFields is fields for a request that the page sends before it has a session.
+func (c *call) loginFields(required ...string) *fields {
+	if err := c.requirePage(); err != nil {
+		return &fields{err: err}
 	}
 	c.release() // a slow stranger must not hold a worker slot
 	c.r.Body = nethttp.MaxBytesReader(c.w, c.r.Body, maxLogin)
-	f := c.fields("user", "password")
+	return c.fields(required...)
+}
+
+func postSession(c *call) (any, error) {
+	f := c.loginFields("user", "password")
 	if f.err != nil {
 		return nil, f.err
 	}
@@ -113,28 +147,46 @@ func postSession(c *call) (any, error) {
 	if !ok || !is {
 		return nil, bad("user and password: want strings")
 	}
-	if err := c.authenticate(name, password); err != nil {
+	return c.openSession(externalSession{Name: name, Password: password}, time.Now().Add(sessionLife))
+}
+
+// openSession logs in and sets the cookie. That of an internal user contains no secret.
+func (c *call) openSession(s externalSession, until time.Time) (any, error) {
+	if err := c.authenticate(s.credentials()); err != nil {
 		return nil, err
 	}
 	if err := c.work(); err != nil {
 		return nil, err
 	}
-	if !c.has("management", "policymaker", "monitoring", "administrator") {
-		return nil, errNotManagement
+	if err := c.requireTag(); err != nil {
+		return nil, err
 	}
-	u := c.user.Stored()
-	if u == nil {
-		return nil, errLoginFailed // just deleted, or from a backend without stored users
+	switch u := c.user.Stored(); {
+	case c.user.External():
+		s.Expires = c.user.Expires
+		if err := c.seal(c.cookieName(), s, until); err != nil {
+			return nil, err
+		}
+	case u == nil:
+		return nil, errLoginFailed // just deleted
+	default:
+		c.setCookie(c.cookieName(), c.api.session(u, until.Unix()), sessionLife)
 	}
-	c.setCookie(c.api.session(u, time.Now().Add(sessionLife).Unix()))
 	return getSession(c)
 }
 
 // errNotManagement refuses users who may use AMQP only.
 var errNotManagement = &problem{nethttp.StatusUnauthorized, "not_authorised", "Not management user"}
 
+// deleteSession tells the page where to end the provider's session too, if there is one.
 func deleteSession(c *call) (any, error) {
-	c.setCookie("")
+	c.setCookie(c.cookieName(), "", 0)
+	var s externalSession
+	c.unseal(c.cookieName(), &s)
+	if client := c.api.client(s.Client); client != nil {
+		c.release() // a slow provider must not hold a worker slot
+		return obj("url", client.LogoutURL(c.ctx(), s.Page, s.Tokens)), nil
+	}
 	return nil, nil
 }
 

@@ -5,13 +5,12 @@ import (
 	"encoding/base64"
 	"iter"
 
-	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 func whoami(c *call) (any, error) {
-	return obj("name", c.user.Name, "tags", c.user.Tags, "is_internal_user", c.user.Backend == auth.Internal), nil
+	return obj("name", c.user.Name, "tags", c.user.Tags, "is_internal_user", !c.user.External()), nil
 }
 
 func (c *call) answerUsers(users iter.Seq[*meta.User]) (any, error) {
