@@ -18,8 +18,8 @@ var IdleShovelKeys = []string{"dest-properties", "dest-application-properties", 
 // supported parameters and for global ones that are merely notes.
 func IdleParameter(p *meta.Parameter) string {
 	if p.VHost == "" {
-		if strings.HasPrefix(p.Name, "mqtt_") {
-			return "there is no MQTT here: it does nothing"
+		if (p.Name == MQTTCertificateVHosts || p.Name == MQTTPortVHosts) && json.Unmarshal(p.Value, new(map[string]string)) != nil {
+			return "it is not an object of vhost names: the MQTT clients that it applies to are refused"
 		}
 		return ""
 	}

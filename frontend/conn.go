@@ -38,6 +38,10 @@ type Conn struct {
 	// accordingly. Client.Parse sets it to read a large body without a copy.
 	Direct []byte
 
+	// MaxSilence, if set before StartMonitor, replaces the two intervals for which the client may be
+	// silent. The connection then ends with ErrSilent, so that the protocol can say why.
+	MaxSilence time.Duration
+
 	// Paced is set in the handshake by a protocol that tells its client to pause during an alarm.
 	// The reader then goes on.
 	Paced bool
@@ -83,6 +87,8 @@ var (
 	ErrClosedByClient = errors.New("closed by client")
 	// ErrWrongProtocol is the cause of a connection whose client speaks another protocol.
 	ErrWrongProtocol = errors.New("unsupported protocol")
+	// ErrSilent is the cause of a connection that has exceeded Conn.MaxSilence.
+	ErrSilent = errors.New("the client has sent nothing within its keep-alive time")
 	// ErrEnding is returned for work that End has interrupted. Conn.Cause tells why.
 	ErrEnding = errors.New("connection is ending")
 	// errAborted is the cause of a connection that is dropped without telling the client.

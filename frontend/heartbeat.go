@@ -46,7 +46,12 @@ func (c *Conn) check(tick time.Duration) {
 			// the server is not reading, so silence means nothing
 			c.lastRead.Store(clock.Steady(now))
 		}
-		if silent := time.Duration(clock.Steady(now) - c.lastRead.Load()); silent > 2*c.Heartbeat {
+		if silent := time.Duration(clock.Steady(now) - c.lastRead.Load()); c.MaxSilence > 0 {
+			if tick = min(tick, c.MaxSilence-silent); tick <= 0 {
+				c.End(ErrSilent)
+				return
+			}
+		} else if silent > 2*c.Heartbeat {
 			c.Log.Warn("missed heartbeats from client", "timeout", 2*c.Heartbeat)
 			c.abort()
 			return

@@ -318,6 +318,10 @@ func (s *Server) Publish(ctx context.Context, access Access, user *auth.Identity
 	if s.alarm.Load() != nil {
 		return false, false, ErrBlocked
 	}
+	return s.publish(ctx, access, user, vhost, m)
+}
+
+func (s *Server) publish(ctx context.Context, access Access, user *auth.Identity, vhost string, m Message) (routed, confirmed bool, err error) {
 	l := s.newLocal(user, s.nextID.Add(1), "admin", "admin")
 	l.c.VHost, l.c.Access = vhost, access
 	p := l.c.newChannel(1, localClient{Local: l}).NewPublisher(noAnswers{})

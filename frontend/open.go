@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/transport"
 )
 
@@ -48,6 +49,12 @@ func (c *Conn) Become(names *Names, client Client) error {
 
 // ClusterName returns the name that handshakes announce.
 func (c *Conn) ClusterName() string { return c.srv.broker.ClusterName() }
+
+// SetNames shows and counts the connection under the version that its handshake has chosen.
+func (c *Conn) SetNames(names *Names) { c.names, c.stats = names, c.srv.statsOf(names) }
+
+// Metadata returns the cluster's metadata. The server's broker must be a cluster.Broker.
+func (c *Conn) Metadata() *meta.State { return c.srv.broker.(interface{ State() *meta.State }).State() }
 
 // ClusterID returns the ID by which federation tells clusters of the same name apart.
 func (c *Conn) ClusterID() string { return c.srv.broker.ClusterID() }

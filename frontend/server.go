@@ -45,6 +45,7 @@ type Server struct {
 	// connections that are releasing their resources; closed when done
 	ending   map[*Conn]chan struct{}
 	stopping bool
+	stopped  chan struct{}      // closed when stopping is set
 	refusing bool               // see Refuse
 	past     map[string]Traffic // of connections that have ended, by virtual host
 	// readers, started under mu while not stopping, and their reply senders
@@ -63,7 +64,7 @@ func New(o Options, broker Broker, log *slog.Logger) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{opts: opts, broker: broker, log: log, conns: make(map[*Conn]struct{}),
+	s := &Server{opts: opts, broker: broker, log: log, conns: make(map[*Conn]struct{}), stopped: make(chan struct{}),
 		ending: make(map[*Conn]chan struct{}), replies: newReplies(opts), bodies: bodyAdmission{limit: opts.ArrivingBytes},
 		listeners: transport.Listeners{TCP: opts.TCP, SpareDescriptors: opts.SpareDescriptors, Log: log}}
 	s.statsOf(&localNames)
@@ -124,6 +125,9 @@ func (s *Server) start(c *Conn, handshake, read func() error) bool {
 // Calling it again is harmless.
 func (s *Server) Shutdown(ctx context.Context, reason string) error {
 	s.mu.Lock()
+	if !s.stopping {
+		close(s.stopped)
+	}
 	s.stopping = true
 	s.mu.Unlock()
 	s.listeners.Close()

@@ -13,6 +13,7 @@ import (
 // protocols has the constructor for each ports.Kind.Protocol. A node calls it once, and only if the
 // protocol has a listener.
 var protocols = map[string]func(*Node) (frontend.Protocol, error){
+	"mqtt":   (*Node).newMQTTProtocol,
 	"amqp":   (*Node).newAMQPProtocol,
 	"stream": (*Node).newStreamProtocol,
 }

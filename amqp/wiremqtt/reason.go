@@ -1,6 +1,9 @@
 package wiremqtt
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Reason is a reason code (2.4). In a SUBACK, 0 to 2 are the granted QoS.
 type Reason uint8
@@ -33,7 +36,6 @@ const (
 	PacketTooLarge        Reason = 0x95
 	QuotaExceeded         Reason = 0x97
 	AdministrativeAction  Reason = 0x98
-	MaximumConnectTime    Reason = 0xA0
 )
 
 // Failed reports whether r is an error.
@@ -52,4 +54,25 @@ func Errorf(r Reason, format string, args ...any) *Error {
 
 func (e *Error) Error() string {
 	return fmt.Sprintf("%s (reason code 0x%02X)", e.Text, uint8(e.Reason))
+}
+
+// failures lists the errors that a server may report in each packet, beside UnspecifiedError,
+// ImplementationError and NotAuthorized.
+var failures = [TypeAuth + 1][]Reason{
+	TypeConnack: {MalformedPacket, ProtocolError, UnsupportedVersion, ClientIDNotValid, BadCredentials,
+		ServerUnavailable, ServerBusy, BadAuthMethod, TopicInvalid, PacketTooLarge, QuotaExceeded},
+	TypePuback: {TopicInvalid, QuotaExceeded},
+	TypePubrec: {TopicInvalid, QuotaExceeded},
+	TypeSuback: {FilterInvalid, QuotaExceeded},
+	TypeDisconnect: {MalformedPacket, ProtocolError, ServerBusy, ServerShuttingDown, KeepAliveTimeout, SessionTakenOver,
+		FilterInvalid, TopicInvalid, ReceiveMaxExceeded, TopicAliasInvalid, PacketTooLarge, QuotaExceeded, AdministrativeAction},
+}
+
+// For returns the error r if a packet of type t may carry it, and otherwise UnspecifiedError. Some
+// clients fail to parse any other code.
+func (r Reason) For(t Type) Reason {
+	if r == ImplementationError || r == NotAuthorized || slices.Contains(failures[t], r) {
+		return r
+	}
+	return UnspecifiedError
 }

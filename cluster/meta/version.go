@@ -179,6 +179,9 @@ func (s *State) CheckReplicas() error { return s.checkVersion(versionOfReplicas)
 // CheckReturns returns ErrTooNew, naming an outdated node, unless all nodes support ReturnQueue.
 func (s *State) CheckReturns() error { return s.checkVersion(versionOfReturns) }
 
+// CheckMQTT returns ErrTooNew, naming an outdated node, unless all nodes serve MQTT subscribers.
+func (s *State) CheckMQTT() error { return s.checkVersion(13) }
+
 // KnowsDropping reports whether all nodes know DropReplicaGroup.
 func (s *State) KnowsDropping() bool { return s.checkVersion(versionOfDropping) == nil }
 

@@ -65,6 +65,15 @@ func (c *Config) TLSListener() string {
 // MQTT configures MQTT.
 type MQTT struct {
 	Listen, TLSListen []string // host:port, may be none
+
+	VHost, Exchange                      string // an empty VHost is Config.DefaultVHost
+	AllowAnonymous, CertificateLogin     bool
+	IgnoreColons, DisconnectUnauthorized bool
+	ClientIDFrom                         string        // "none", or as TLS.UserFrom
+	MaxSessionExpiry, MaxKeepAlive       time.Duration // 0: no limit
+	MaxPacketSize, MaxConnectSize        int           // bytes
+	Prefetch, ReceiveMaximum             int
+	TopicAliases, MaxSubscriptions       int
 }
 
 // Web configures the WebSocket listeners of one protocol.

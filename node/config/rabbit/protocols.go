@@ -55,4 +55,5 @@ func (t *translator) mqtt() {
 	if !t.protocol("mqtt") {
 		return
 	}
+	t.mqttBehaviour()
 }

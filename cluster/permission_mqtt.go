@@ -1,0 +1,29 @@
+package cluster
+
+import (
+	"github.com/brokerd/brokerd/amqp/convert"
+	"github.com/brokerd/brokerd/cluster/auth"
+)
+
+// Global parameters that choose the vhost of an MQTT client. Each is a JSON object of vhost names.
+const (
+	MQTTCertificateVHosts = "mqtt_default_vhosts"        // by the subject of the certificate
+	MQTTPortVHosts        = "mqtt_port_to_vhost_mapping" // by the port of the listener
+)
+
+// CheckMQTTPublish returns 403 unless the user may write to the exchange with the routing key of
+// the whole topic.
+func (a *Access) CheckMQTTPublish(exchange string, topic []byte) error {
+	if err := a.CheckPublish(exchange); err != nil || !a.user.RestrictsTopics() {
+		return err
+	}
+	return a.checkTopic(auth.Write, exchange, convert.AppendRoutingKey(nil, topic))
+}
+
+// CheckMQTTSubscribe returns 403 unless the user may bind to the exchange with the key of a filter.
+func (a *Access) CheckMQTTSubscribe(exchange, filter string) error {
+	if err := a.check(auth.Read, resource{kindExchange, exchange, a.vhost}); err != nil || !a.user.RestrictsTopics() {
+		return err
+	}
+	return a.checkTopic(auth.Read, exchange, convert.AppendRoutingKey(nil, filter))
+}

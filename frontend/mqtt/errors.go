@@ -1,0 +1,65 @@
+package mqtt
+
+import (
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"syscall"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/frontend"
+)
+
+// maxReasonString bounds a reason string in bytes. It may quote a topic.
+const maxReasonString = 1 << 10
+
+// tellsClient reports whether the client is still there to learn why its connection ends.
+func tellsClient(cause error) bool {
+	for _, gone := range []error{frontend.ErrClosedByClient, io.EOF, net.ErrClosed, syscall.ECONNRESET} {
+		if errors.Is(cause, gone) {
+			return false
+		}
+	}
+	return true
+}
+
+// reasonOf returns the reason code for an error of any layer.
+func reasonOf(err error) wiremqtt.Reason {
+	if e, ok := errors.AsType[*wiremqtt.Error](err); ok {
+		return e.Reason
+	}
+	e, ok := errors.AsType[*wire.Error](err)
+	switch {
+	case errors.Is(err, frontend.ErrSilent):
+		return wiremqtt.KeepAliveTimeout
+	case errors.Is(err, frontend.ErrLoginRefused):
+		return wiremqtt.BadCredentials
+	case !ok, e.Code == wire.InternalError:
+		return wiremqtt.ServerUnavailable
+	case e.Code == wire.ConnectionForced && strings.Contains(e.Text, "broker forced connection closure"):
+		return wiremqtt.ServerShuttingDown
+	case e.Code == wire.ConnectionForced:
+		return wiremqtt.AdministrativeAction
+	case e.Code == wire.ResourceError, e.Code != wire.AccessRefused && strings.Contains(e.Text, " limit "):
+		return wiremqtt.QuotaExceeded // 0-9-1 has no reply code that marks a limit
+	case e.Code == wire.AccessRefused, e.Code == wire.NotAllowed:
+		return wiremqtt.NotAuthorized
+	}
+	return wiremqtt.ImplementationError
+}
+
+// reasonString returns the property that explains err, or none for nil.
+func reasonString(err error) (p wiremqtt.Properties) {
+	if err == nil {
+		return nil
+	}
+	text := err.Error()
+	if e, ok := errors.AsType[*wiremqtt.Error](err); ok {
+		text = e.Text
+	}
+	// Clients may refuse control characters. Map also replaces invalid UTF-8.
+	text = strings.Map(func(r rune) rune { return max(r, ' ') }, text[:min(len(text), maxReasonString)])
+	return p.AddData(wiremqtt.ReasonString, []byte(text))
+}

@@ -1,5 +1,0 @@
-package mqtt
-
-import "errors"
-
-var errPending = errors.ErrUnsupported

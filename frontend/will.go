@@ -1,0 +1,22 @@
+package frontend
+
+import (
+	"context"
+	"errors"
+)
+
+// Outlast runs f on a goroutine that may outlast the connection. Server.Shutdown closes stopping
+// and waits for f. Only the reader may call it.
+func (c *Conn) Outlast(f func(stopping <-chan struct{})) {
+	c.srv.running.Go(func() { f(c.srv.stopped) })
+}
+
+// PublishWill is Server.Publish in the name of a client whose connection has ended. It ignores
+// alarms, because the message is in memory already and cannot be sent again.
+func (c *Conn) PublishWill(ctx context.Context, m Message) error {
+	_, confirmed, err := c.srv.publish(ctx, c.Access, c.user, c.VHost, m)
+	if err == nil && !confirmed {
+		return errors.New("a queue has not accepted the message")
+	}
+	return err
+}

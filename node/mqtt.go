@@ -1,0 +1,26 @@
+package node
+
+import (
+	"cmp"
+
+	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/frontend/mqtt"
+	"github.com/brokerd/brokerd/frontend/transport"
+)
+
+func (n *Node) newMQTTProtocol() (frontend.Protocol, error) {
+	c := &n.cfg.MQTT
+	o := mqtt.Options{
+		VHost: cmp.Or(c.VHost, n.cfg.DefaultVHost), Exchange: c.Exchange,
+		DenyAnonymous: !c.AllowAnonymous, CertificateLogin: c.CertificateLogin,
+		IgnoreColons: c.IgnoreColons, KeepUnauthorized: !c.DisconnectUnauthorized,
+		MaxSessionExpiry: c.MaxSessionExpiry, MaxKeepAlive: c.MaxKeepAlive,
+		MaxPacketSize: c.MaxPacketSize, MaxConnectSize: c.MaxConnectSize,
+		Prefetch: c.Prefetch, ReceiveMaximum: c.ReceiveMaximum,
+		TopicAliases: c.TopicAliases, MaxSubscriptions: c.MaxSubscriptions,
+	}
+	if from := transport.UserFrom(c.ClientIDFrom); from.Valid() {
+		o.ClientIDFrom = from
+	}
+	return mqtt.New(o), nil
+}
