@@ -40,7 +40,7 @@ func AppendDelivery(dst []byte, r *block.Record, d *Delivery) ([]byte, Rest) {
 	if encoded {
 		p.Flags &^= wire.FlagType
 	}
-	dst = appendProperties(appendAnnotations(dst, r, &p, nil, d), &p)
+	dst = appendProperties(appendAnnotations(dst, r, &p, nil, d), &p, r.Exchange)
 	if before := len(dst); len(p.Headers) > 0 {
 		dst = appendMap(wire10.AppendDescriptor(dst, wire10.SectionApplicationProperties), before, &p, inApplicationProperties)
 	}

@@ -7,6 +7,9 @@
 // the message has been confirmed and its consumer must get past it. [WalkSubBatch] unpacks the
 // compressed batches of stream publishers in bounded memory.
 //
+// [FromMQTT] and [ToMQTT] do the same for MQTT, whose topic and properties travel in an envelope;
+// docs/mqtt.md has that table.
+//
 // Conversions append to the caller's buffer and do not allocate for usual messages. All functions
 // may be called concurrently.
 package convert

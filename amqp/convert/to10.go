@@ -122,7 +122,8 @@ func appendHeadersOf(b []byte, p *wire.PropertyView, place int, skip func(name [
 	return b
 }
 
-func appendProperties(b []byte, p *wire.PropertyView) []byte {
+// appendProperties appends the section. The response topic of MQTT becomes an address in exchange.
+func appendProperties(b []byte, p *wire.PropertyView, exchange []byte) []byte {
 	if p.Flags&^wire.FlagDeliveryMode == 0 {
 		return b
 	}
@@ -131,10 +132,13 @@ func appendProperties(b []byte, p *wire.PropertyView) []byte {
 		wire10.ContentType: {Data: p.ContentType}, wire10.ContentEncoding: {Data: p.ContentEncoding},
 		wire10.UserID: {Data: p.UserID}, wire10.GroupID: {Data: p.AppID},
 	}
+	var response []byte
 	for table := p.Headers; len(table) > 0; {
 		name, v, rest := wire.CutField(table)
 		if place := placeOf(name, v, p); place < len(values) {
 			values[place] = v
+		} else if v.Kind == wire.KindString && string(name) == headerReplyTopic {
+			response = v.Data
 		}
 		table = rest
 	}
@@ -151,6 +155,9 @@ func appendProperties(b []byte, p *wire.PropertyView) []byte {
 			b = appendTextAs(b, fields[i].kind, values[i].Data)
 		case values[i].Kind != 0:
 			b = appendTableValue(b, values[i])
+		case i == wire10.ReplyTo && len(response) > 0 && len(exchange) > 0:
+			address := append(make([]byte, 0, maxShortLen), exchangePrefix...)
+			b = wire10.AppendString(b, appendEscaped(append(appendEscaped(address, exchange), '/'), response))
 		default:
 			b = wire10.AppendNull(b)
 			continue

@@ -36,9 +36,13 @@ func (v *VHost) RouteMessage(buf []*Queue, x *Exchange, m *exchange.Message) (qu
 	} else if x.table.Len() == 0 && !x.hasAlternate && x.store == nil && x.tap == nil {
 		return buf, exchange.ByKeys
 	}
+	var topic []byte
+	if len(m.Envelope) > 0 {
+		topic = irregularTopic(m)
+	}
 	var set *cacheSet
 	var tag uint32
-	if x.cache != nil && len(m.Extra) == 0 && (x.tap == nil || len(m.Envelope) == 0) {
+	if x.cache != nil && topic == nil && len(m.Extra) == 0 && (x.tap == nil || len(m.Envelope) == 0) {
 		if set, tag = x.cache.find(m.Key, x.table.Len()); set != nil {
 			if known := set.route(m.Key, tag); known != nil {
 				return append(buf, known.queues...), exchange.ByKeys
@@ -47,7 +51,7 @@ func (v *VHost) RouteMessage(buf []*Queue, x *Exchange, m *exchange.Message) (qu
 	}
 	base := len(buf)
 	r := routers.Get().(*router)
-	r.message = *m
+	r.message, r.topic = *m, topic
 	buf, basis = r.route(v, buf, x)
 	// A route through other exchanges depends on their bindings too, and one that is empty on
 	// whether the alternate exchange exists.
@@ -61,6 +65,8 @@ func (v *VHost) RouteMessage(buf []*Queue, x *Exchange, m *exchange.Message) (qu
 // router is the working memory of one call of RouteMessage.
 type router struct {
 	message exchange.Message // a copy here, so that the caller's does not escape
+	topic   []byte           // see irregularTopic
+	key     []byte           // for matchTopic
 	matches []exchange.Destination
 	// visit holds the exchanges to visit, in order; those before the current one are done.
 	visit   []*Exchange
@@ -82,7 +88,7 @@ func (r *router) release() {
 	}
 	clear(r.visit) // they would keep old snapshots alive
 	r.visit = r.visit[:0]
-	r.message = exchange.Message{}
+	r.message, r.topic = exchange.Message{}, nil
 	routers.Put(r)
 }
 
@@ -129,7 +135,11 @@ func (r *router) match(v *VHost, x *Exchange) {
 		return
 	}
 	if x != v.standard {
-		r.matches = x.table.Match(r.matches, &r.message)
+		if r.topic != nil && x.typ.Name == exchange.Topic {
+			r.matchTopic(x)
+		} else {
+			r.matches = x.table.Match(r.matches, &r.message)
+		}
 		if x.tap != nil {
 			r.matches = x.tap.Match(r.matches, &r.message)
 		}
