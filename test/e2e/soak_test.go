@@ -49,6 +49,9 @@ const (
 // grown compares the last third of the rounds with the first one. What grows steadily has nearly
 // all of its late figures above nearly all of its early ones: so the lower quartile of these must
 // be above the upper one of those, by more than the slack. It returns both.
+//
+// The middle third must lie between them. A single step is no leak: a reused buffer, such as the
+// journal's, keeps the size of its largest batch, and batches grow when the machine is busy.
 func (f figure) grown(rounds []float64) (before, after float64, yes bool) {
 	rounds = rounds[min(warmUp, len(rounds)):]
 	third := len(rounds) / 3
@@ -57,7 +60,8 @@ func (f figure) grown(rounds []float64) (before, after float64, yes bool) {
 	}
 	early, late := slices.Sorted(slices.Values(rounds[:third])), slices.Sorted(slices.Values(rounds[len(rounds)-third:]))
 	before, after = early[third-1-third/4], late[third/4]
-	return before, after, after-before > f.slack
+	middle := slices.Sorted(slices.Values(rounds[third : 2*third]))[third/4]
+	return before, after, after-before > f.slack && min(middle-early[third/4], after-middle) > f.slack/2
 }
 
 // TestSoakFindsGrowth has small leaks in the rounds of five minutes, in figures that go up and
@@ -75,6 +79,15 @@ func TestSoakFindsGrowth(t *testing.T) {
 		}
 		if before, after, yes := f.grown(sound); yes {
 			t.Errorf("%s: from %v to %v is no growth", f.name, before/f.unit, after/f.unit)
+		}
+		for at := range sound {
+			stepped := slices.Clone(sound)
+			for i := at; i < len(stepped); i++ {
+				stepped[i] += 2 * f.slack
+			}
+			if _, _, yes := f.grown(stepped); yes && c.noise <= f.slack/2 {
+				t.Errorf("%s: a step in round %d is no leak", f.name, at)
+			}
 		}
 		if before, after, yes := f.grown(leaking); !yes {
 			t.Errorf("%s: a leak was not found, from %v to %v", f.name, before/f.unit, after/f.unit)
