@@ -183,7 +183,11 @@ func (s *streamStore) flush() error {
 // write stores and releases f. writing is held.
 func (s *streamStore) write(id segment.ID, f segment.Frames) error {
 	defer f.Buffer.Done()
-	return s.segments.Write(id, f)
+	err := s.segments.Write(id, f)
+	if s.g.current() == nil { // only the leader serves readers
+		s.segments.EvictBehind(id, f.Range)
+	}
+	return err
 }
 
 // readTail returns the first block of tail, and more up to limit bytes. It stops at a block that it

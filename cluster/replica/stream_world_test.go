@@ -67,6 +67,7 @@ func (d *segmentDisk) files() []string {
 
 type segmentFile struct{ journal.File }
 
+func (segmentFile) Evict(_, _ int64)      {}
 func (segmentFile) WriteBack(_, _ int64)  {}
 func (f segmentFile) Discard(at, n int64) { _, _ = f.WriteAt(make([]byte, n), at) }
 

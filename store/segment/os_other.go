@@ -4,4 +4,6 @@ package segment
 
 func (osFile) WriteBack(_, _ int64) {}
 
+func (osFile) Evict(_, _ int64) {}
+
 func (osFile) Discard(_, _ int64) {}

@@ -117,6 +117,22 @@ func (s *Store) writeFile(name string, at int64, data, index []byte) error {
 	return errors.Join(err, f.Close())
 }
 
+// evictStep is the unit of EvictBehind, and its distance from the last write: the kernel drops only
+// pages whose write-back is complete.
+const evictStep = 2 * writeBackStep
+
+// EvictBehind releases the page cache behind a sequential writer that expects no readers. Call it
+// after each Write. Reusing a few pages is cheaper than filling the cache, and displaces nothing.
+func (s *Store) EvictBehind(id ID, written Range) {
+	for step := max(written.From.Position/evictStep, 1); step < written.To.Position/evictStep; step++ {
+		last := step*evictStep - 1
+		if f, err := s.disk.Open(s.name(id, last), false); err == nil {
+			f.Evict(IndexLen, last%s.size+1)
+			_ = f.Close() // nothing was written
+		}
+	}
+}
+
 // index returns the slots that f determines. The layout of one, little endian: uint32 seal, uint32
 // zero, and the fields of a Mark.
 func (s *Store) index(id ID, f Frames) []byte {

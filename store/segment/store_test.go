@@ -5,6 +5,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"io/fs"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"syscall"
@@ -54,6 +55,40 @@ func newSample(t testing.TB, disk Disk) *sample {
 		s.all, s.valid.To = append(s.all, s.frames[i].Data...), s.frames[i].To
 	}
 	return s
+}
+
+// evictions is a Disk that notes how far each file was evicted.
+type evictions struct {
+	Disk
+	ends map[string]int64
+}
+
+type evictedFile struct {
+	File
+	note func(end int64)
+}
+
+func (d evictions) Open(name string, create bool) (File, error) {
+	f, err := d.Disk.Open(name, create)
+	return evictedFile{f, func(end int64) { d.ends[name] = end }}, err
+}
+
+func (f evictedFile) Evict(at, n int64) { f.note(at + n) }
+
+func TestEvictBehind(t *testing.T) {
+	t.Parallel()
+	const size = 2 * evictStep
+	disk := evictions{Dir(t.TempDir()), map[string]int64{}}
+	s, err := Open(disk, size, nil)
+	must(t, err)
+	for _, f := range generate(Mark{}, 100, evictStep, 3*evictStep, 100) {
+		must(t, s.Write(testID, f))
+		s.EvictBehind(testID, f.Range)
+	}
+	want := map[string]int64{s.name(testID, 0): IndexLen + size, s.name(testID, size): IndexLen + evictStep}
+	if !maps.Equal(disk.ends, want) {
+		t.Errorf("evicted up to %v, want %v", disk.ends, want)
+	}
 }
 
 // check reads each frame by each key. A read must return what was written, or damage that includes

@@ -6,12 +6,14 @@ import (
 	"flag"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/brokerd/brokerd/store/segment"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -41,7 +43,7 @@ func TestStreamScale(t *testing.T) {
 			testwait.Until(t, "an idle journal", func() bool { return len(m.replicaFiles("*.journal")) <= 3 })
 		}
 		var starts, failovers, seeks []time.Duration
-		for range 5 {
+		for range 11 {
 			var failover time.Duration // the longest pause is the leader's
 			for i, m := range g.nodes {
 				c := newConfirmer(t, g.nodes[(i+1)%3].dial(), 1)
@@ -59,6 +61,7 @@ func TestStreamScale(t *testing.T) {
 			failovers = append(failovers, failover)
 		}
 		for _, m := range g.nodes {
+			g.evictSegments()
 			conn := m.dial()
 			for range 200 {
 				offset, began := rand.IntN(next), time.Now()
@@ -67,10 +70,26 @@ func TestStreamScale(t *testing.T) {
 				seeks = append(seeks, time.Since(began))
 			}
 		}
-		middle := func(list []time.Duration) time.Duration { return slices.Sorted(slices.Values(list))[len(list)/2] }
-		t.Logf("%d MiB: medians: start %v, failover %v, seek %v", total, middle(starts), middle(failovers), middle(seeks))
+		t.Logf("%d MiB: quartiles: start %v, failover %v, seek %v", total, quartiles(starts), quartiles(failovers), quartiles(seeks))
 		for _, m := range g.nodes {
 			t.Logf("%d MiB: %s after the restarts and seeks: %v", total, m.name, m.memory())
+		}
+	}
+}
+
+func quartiles(list []time.Duration) []time.Duration {
+	slices.Sort(list)
+	return []time.Duration{list[len(list)/4], list[len(list)/2], list[len(list)*3/4]}
+}
+
+// evictSegments drops the segments from the page cache, into which only the small stream would fit.
+func (g *group) evictSegments() {
+	for _, m := range g.nodes {
+		for _, path := range m.segments() {
+			f, err := segment.Dir(filepath.Dir(path)).Open(filepath.Base(path), false)
+			testmust.Succeed(g.t, err)
+			f.Evict(0, 64*mib)
+			testmust.Succeed(g.t, f.Close())
 		}
 	}
 }

@@ -265,18 +265,25 @@ func TestStreamCopy(t *testing.T) {
 	}
 	first.publishAll("q", 1) // it has a leader
 	beside := publishSteadily(t, first.broker, "q")
+	pause := func(phase string) {
+		t.Logf("%s: the quorum queue paused for at most %v", phase, time.Duration(beside.pause.Swap(0)))
+	}
 	late.start()
 	before, began := late.logged(0, logLacks)[0], time.Now()
+	pause("start")
 	limit := patience + time.Duration(total)*time.Second/5
 	testwait.Within(t, limit, "half of the copy", func() bool { return late.diskUsage("replicas", "streams") > int64(total)*mib/2 })
+	pause("first half")
 	late.kill()
 	restart := late.logSize()
 	late.start()
 	after := late.logged(restart, logLacks)[0]
+	pause("kill and restart")
 	testwait.Within(t, limit, "the whole copy", func() bool { return strings.Contains(late.log(restart), logWhole) })
 	beside.end()
-	t.Logf("copied %d MiB in %v, %d MiB of them after the kill; the quorum queue confirmed %d messages and paused for at most %v",
-		before/mib, time.Since(began), after/mib, beside.confirmed.Load(), time.Duration(beside.pause.Load()))
+	pause("second half")
+	t.Logf("copied %d MiB in %v, %d MiB of them after the kill; the quorum queue confirmed %d messages",
+		before/mib, time.Since(began), after/mib, beside.confirmed.Load())
 	if after >= before || beside.nacked.Load() > 0 {
 		t.Errorf("the copy began again, or the quorum queue refused messages (%d)", beside.nacked.Load())
 	}
