@@ -51,6 +51,19 @@ func (t Target) After(m Mark) bool {
 	return m.Time < int64(t.Value)
 }
 
+// estimate returns the position of the selected block if the blocks of r are evenly spread.
+func (t Target) estimate(r Range) int64 {
+	from, to := float64(r.From.Offset), float64(r.To.Offset)
+	switch t.Key {
+	case ByPosition:
+		from, to = float64(r.From.Position), float64(r.To.Position)
+	case ByTime:
+		from, to = float64(r.From.Time), float64(r.To.Time)
+	}
+	share := (float64(t.Value) - from) / max(to-from, 1)
+	return r.From.Position + int64(min(max(share, 0), 1)*float64(r.Bytes()))
+}
+
 // HeaderLen is the length of a frame's header. Its layout, little endian: uint32 seal, uint32
 // CRC-32C of the block, uint64 first offset, int64 time, uint32 offsets, uint32 bytes of the block.
 const HeaderLen = block.StreamBlockOverhead

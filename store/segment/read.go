@@ -137,18 +137,22 @@ func (r *reader) markAfter(position int64) Mark {
 	return r.nextMark(position/r.stride, r.valid.To.Position/r.stride)
 }
 
-// search returns the last mark before t that the index knows.
+// search returns the last mark before t that the index knows. Each file that it looks at may cost
+// a disk read, so before it bisects, it tries to enclose t by probes on both sides of an estimate.
 func (r *reader) search(t Target) Mark {
-	at := r.valid.From
-	for lo, hi := at.Position/r.stride, r.valid.To.Position/r.stride; lo < hi; {
-		mid := lo + (hi-lo)/2
-		if m := r.nextMark(mid, hi); t.After(m) {
-			at, lo = m, m.Position/r.stride
+	left, aims := r.valid, []int64{-16, 16, -16, 16} // in slots
+	for lo, hi := left.From.Position/r.stride, left.To.Position/r.stride; lo < hi; {
+		probe := lo + (hi-lo)/2
+		if len(aims) > 0 && hi-lo > slots {
+			probe, aims = min(max(t.estimate(left)/r.stride+aims[0], lo), hi-1), aims[1:]
+		}
+		if m := r.nextMark(probe, hi); t.After(m) {
+			left.From, lo = m, m.Position/r.stride
 		} else {
-			hi = mid
+			left.To, hi = m, probe
 		}
 	}
-	return at
+	return left.From
 }
 
 // walk follows the headers from at, and returns the start of the frame that t selects or whose

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -57,8 +58,8 @@ func newSample(t testing.TB, disk Disk) *sample {
 	return s
 }
 
-// evictions is a Disk that notes how far each file was evicted.
-type evictions struct {
+// watchedDisk is a Disk that notes the opened files, and how far each was evicted.
+type watchedDisk struct {
 	Disk
 	ends map[string]int64
 }
@@ -68,24 +69,43 @@ type evictedFile struct {
 	note func(end int64)
 }
 
-func (d evictions) Open(name string, create bool) (File, error) {
+func (d watchedDisk) Open(name string, create bool) (File, error) {
 	f, err := d.Disk.Open(name, create)
+	d.ends[name] = 0
 	return evictedFile{f, func(end int64) { d.ends[name] = end }}, err
 }
 
 func (f evictedFile) Evict(at, n int64) { f.note(at + n) }
 
+func TestSeekOpensFewFiles(t *testing.T) {
+	t.Parallel()
+	disk := watchedDisk{Dir(t.TempDir()), map[string]int64{}}
+	s, err := Open(disk, testSize, nil)
+	must(t, err)
+	frames := generate(Mark{}, slices.Repeat([]int{1000}, 2000)...)
+	for _, f := range frames {
+		must(t, s.Write(testID, f))
+	}
+	for i := 0; i < len(frames); i += 37 {
+		clear(disk.ends)
+		got, err := s.Read(testID, Range{To: frames[len(frames)-1].To}, Target{ByOffset, frames[i].From.Offset}, 1)
+		if err != nil || got.Range != frames[i].Range || len(disk.ends) > 2 {
+			t.Fatalf("frame %d: got %+v, %v from %d files", i, got.Range, err, len(disk.ends))
+		}
+	}
+}
+
 func TestEvictBehind(t *testing.T) {
 	t.Parallel()
 	const size = 2 * evictStep
-	disk := evictions{Dir(t.TempDir()), map[string]int64{}}
+	disk := watchedDisk{Dir(t.TempDir()), map[string]int64{}}
 	s, err := Open(disk, size, nil)
 	must(t, err)
 	for _, f := range generate(Mark{}, 100, evictStep, 3*evictStep, 100) {
 		must(t, s.Write(testID, f))
 		s.EvictBehind(testID, f.Range)
 	}
-	want := map[string]int64{s.name(testID, 0): IndexLen + size, s.name(testID, size): IndexLen + evictStep}
+	want := map[string]int64{s.name(testID, 0): IndexLen + size, s.name(testID, size): IndexLen + evictStep, s.name(testID, 2*size): 0}
 	if !maps.Equal(disk.ends, want) {
 		t.Errorf("evicted up to %v, want %v", disk.ends, want)
 	}
