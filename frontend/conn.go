@@ -45,6 +45,10 @@ type Conn struct {
 	// Paced is set in the handshake by a protocol that tells its client to pause during an alarm.
 	// The reader then goes on.
 	Paced bool
+	// AllowExternal is set before Login by a protocol that has its own setting for logins by
+	// certificate. Options.Mechanisms then need not list EXTERNAL.
+	AllowExternal bool
+	unproxied     bool // see WithoutProxy
 
 	srv      *Server
 	opts     *Options

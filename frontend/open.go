@@ -16,7 +16,7 @@ func (c *Conn) handshake() error {
 	if c.Interrupted() { // the deadline may have replaced the one that End set
 		return errAborted
 	}
-	if proxy := c.Peer; transport.IsProxy(proxy, c.opts.ProxyTrusted) {
+	if proxy := c.Peer; !c.unproxied && transport.IsProxy(proxy, c.opts.ProxyTrusted) {
 		if err := c.ReadProxyHeader(); err != nil {
 			return err
 		}
@@ -38,6 +38,16 @@ func (c *Conn) handshake() error {
 	}
 	c.Access.Announce(c.announcement)
 	return nil
+}
+
+// WithoutProxy returns p for listeners to which Options.ProxyTrusted does not apply.
+func WithoutProxy(p Protocol) Protocol { return unproxied{p} }
+
+type unproxied struct{ Protocol }
+
+func (p unproxied) NewClient(c *Conn) Client {
+	c.unproxied = true
+	return p.Protocol.NewClient(c)
 }
 
 // Become hands the connection to the client of another protocol on the same port, and runs its

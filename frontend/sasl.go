@@ -22,7 +22,7 @@ func (c *Conn) allows(mechanism string) bool {
 	if c.ForeignPage && (mechanism == "EXTERNAL" || mechanism == "ANONYMOUS") {
 		return false
 	}
-	enabled := c.opts.Mechanisms == nil || slices.Contains(c.opts.Mechanisms, mechanism)
+	enabled := c.opts.Mechanisms == nil || slices.Contains(c.opts.Mechanisms, mechanism) || c.AllowExternal && mechanism == "EXTERNAL"
 	return enabled && (mechanism != "EXTERNAL" || c.hasCertificate()) && (mechanism != "ANONYMOUS" || c.opts.AnonymousUser != "")
 }
 

@@ -112,7 +112,7 @@ func (s *Server) start(c *Conn, handshake, read func() error) bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.conns, c)
-		if c.VHost != "" {
+		if c.Access != nil {
 			s.keepTraffic(c.VHost, last)
 		}
 	})

@@ -152,6 +152,9 @@ func (h host) Certificates() (list []admin.Certificate) {
 	if h.certs != nil {
 		add("amqp.tls", h.certs.Leaf())
 	}
+	if h.webCerts != nil {
+		add("websocket.tls", h.webCerts.Leaf())
+	}
 	if h.adminCerts != nil {
 		add("admin.tls", h.adminCerts.Leaf())
 	}

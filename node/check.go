@@ -24,6 +24,10 @@ func Check(cfg *config.Config) error {
 		_, err := amqpCertificates(cfg, quiet)
 		problems = append(problems, err)
 	}
+	if cfg.WebCert != "" {
+		_, err := webCertificates(cfg, quiet)
+		problems = append(problems, err)
+	}
 	if cfg.Admin.Listen != "" && cfg.Admin.Cert != "" {
 		_, err := adminCertificates(cfg, quiet)
 		problems = append(problems, err)
@@ -95,6 +99,10 @@ func adminCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, err
 		o.ClientAuth = tls.VerifyClientCertIfGiven
 	}
 	return certs.Load(o)
+}
+
+func webCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, error) {
+	return certs.Load(certs.Options{Field: "websocket.tls", Cert: cfg.WebCert, Key: cfg.WebKey, Logger: log})
 }
 
 func httpCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, error) {

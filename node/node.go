@@ -65,6 +65,7 @@ type Node struct {
 	shortages atomic.Pointer[shortages] // as of the last look; nil before the first
 	services  map[string]string         // frontend.Names.Service by section; set by listen
 	certs     *certs.Source             // of the clients' TLS listeners, nil without
+	webCerts  *certs.Source             // replaces certs for WebSockets; may be nil
 
 	logs       *admin.Logs
 	admin      *admin.Server       // nil before it is open

@@ -1,7 +1,9 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/amqp091"
@@ -14,6 +16,7 @@ import (
 // protocol has a listener.
 var protocols = map[string]func(*Node) (frontend.Protocol, error){
 	"mqtt":   (*Node).newMQTTProtocol,
+	"stomp":  (*Node).newSTOMPProtocol,
 	"amqp":   (*Node).newAMQPProtocol,
 	"stream": (*Node).newStreamProtocol,
 }
@@ -32,16 +35,21 @@ func (n *Node) newStreamProtocol() (frontend.Protocol, error) {
 		Heartbeat: s.Heartbeat, Advertised: stream.Endpoint(s.Advertised), AdvertisedTLS: stream.Endpoint(s.AdvertisedTLS)}), nil
 }
 
-// listen opens the listeners for clients. All protocols share the certificates of amqp.tls.
+// listen opens the listeners for clients.
 func (n *Node) listen(ctx context.Context) (err error) {
 	if n.cfg.TLSListener() != "" {
 		if n.certs, err = amqpCertificates(n.cfg, n.log); err != nil {
 			return err
 		}
 	}
+	if n.cfg.WebCert != "" {
+		if n.webCerts, err = webCertificates(n.cfg, n.log); err != nil {
+			return err
+		}
+	}
 	made, services := make(map[string]frontend.Protocol), make(map[string]string)
 	for _, l := range n.cfg.Protocols() {
-		if len(*l.Listen)+len(*l.TLSListen) == 0 || protocols[l.Protocol()] == nil {
+		if len(*l.Listen)+len(*l.TLSListen) == 0 {
 			continue
 		}
 		p := made[l.Protocol()]
@@ -51,15 +59,20 @@ func (n *Node) listen(ctx context.Context) (err error) {
 			}
 			made[l.Protocol()] = p
 		}
+		certs := n.certs
 		if l.Web() {
+			certs = cmp.Or(n.webCerts, certs)
 			p = frontend.OverWebSocket(p, l.Purpose, transport.WebOptions{Path: *l.Path, Subprotocols: l.Subprotocols, Origins: n.cfg.WebOrigins})
+		}
+		if !slices.Contains(n.cfg.AMQP.Proxied, l.Section) {
+			p = frontend.WithoutProxy(p)
 		}
 		services[l.Section] = p.Names().Service
 		if len(*l.Listen) > 0 {
 			err = n.server.Listen(ctx, p, nil, *l.Listen...)
 		}
 		if err == nil && len(*l.TLSListen) > 0 {
-			err = n.server.Listen(ctx, p, n.certs.Config(), *l.TLSListen...)
+			err = n.server.Listen(ctx, p, certs.Config(), *l.TLSListen...)
 		}
 		if err != nil {
 			return err

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -55,16 +56,22 @@ type WebSocket struct {
 
 // fillWeb is Fill for a WebSocket. It adds no bytes if only headers or control frames arrive.
 func (in *Input) fillWeb(need int) error {
-	if in.web.err != nil {
-		return in.web.err
+	if err := cmp.Or(in.web.checkText(), in.web.err); err != nil {
+		return err
 	}
 	had := len(in.Unread())
 	if err := in.fill(need); err != nil {
 		return err
 	}
-	if in.unframe(had); in.web.sawText && !in.web.Textual {
-		in.web.fail(closeUnsupported, "a text message, but the protocol is binary")
-		return in.web.err
+	in.unframe(had)
+	return in.web.checkText()
+}
+
+// checkText is apart from decode, which may run before the protocol has set Textual.
+func (w *WebSocket) checkText() error {
+	if w.sawText && !w.Textual {
+		w.fail(closeUnsupported, "a text message, but the protocol is binary")
+		return w.err
 	}
 	return nil
 }

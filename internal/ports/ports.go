@@ -32,6 +32,14 @@ var All = []Kind{
 	{"web_stomp", "STOMP over WebSockets", "http/web-stomp", "https/web-stomp", 15674, 15673, []string{"v12.stomp", "v11.stomp", "v10.stomp"}},
 }
 
+// Sections returns the section of each kind.
+func Sections() (list []string) {
+	for _, k := range All {
+		list = append(list, k.Section)
+	}
+	return list
+}
+
 // Of returns the kind with this section, which must exist.
 func Of(section string) Kind {
 	return All[slices.IndexFunc(All, func(k Kind) bool { return k.Section == section })]

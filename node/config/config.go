@@ -32,6 +32,8 @@ type Config struct {
 	WebAMQP, WebMQTT, WebSTOMP Web
 	// WebOrigins are the pages that WebSocket listeners trust.
 	WebOrigins []string
+	// WebCert and WebKey are paths of PEM files that replace AMQP.TLS for WebSockets, or both empty.
+	WebCert, WebKey string
 
 	OAuth2 OAuth2
 
@@ -83,6 +85,7 @@ type AMQP struct {
 	TCP              TCP
 	TLS              TLS
 	ProxyTrusted     []netip.Prefix // peers that send a PROXY protocol header
+	Proxied          []string       // the sections whose listeners expect that
 }
 
 // TLS configures AMQP over TLS. A listener requires Cert and Key, and CA to verify clients.

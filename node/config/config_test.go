@@ -51,6 +51,7 @@ func TestDefaults(t *testing.T) {
 			ChannelMax: 2047, FrameMax: 131072, Heartbeat: time.Minute, HandshakeTimeout: 10 * time.Second,
 			ConsumerTimeout: 30 * time.Minute,
 			Mechanisms:      []string{"AMQPLAIN", "PLAIN", "EXTERNAL", "ANONYMOUS"},
+			Proxied:         []string{"amqp", "stream", "mqtt", "stomp", "web_amqp", "web_mqtt", "web_stomp"},
 			MaxConnections:  65535, MaxMessageSize: 128 * mib, OutboxBytes: mib, InflightBytes: 16 * mib, PublisherShare: 5,
 			TCP: TCP{NoDelay: true, KeepAlive: 30 * time.Second},
 			TLS: TLS{ClientCerts: ClientCertsNone, UserFrom: "cn", MinVersion: "1.2"},
@@ -65,6 +66,8 @@ func TestDefaults(t *testing.T) {
 		Cluster: Cluster{
 			Listen: "127.0.0.1:7672", LeaderLocator: ClientLocal, FailureTimeout: 1500 * time.Millisecond, FoundingWait: 2 * time.Second, NodeTimeout: 5 * time.Second, CommitTimeout: 5 * time.Second,
 		},
+		WebAMQP: Web{Path: "/ws"}, WebMQTT: Web{Path: "/ws"}, WebSTOMP: Web{Path: "/ws"},
+		STOMP:       STOMP{User: "guest", Password: "guest", TopicExchange: "amq.topic", NackRequeue: true, FrameMax: 4 * mib, WebFrames: "text"},
 		Log:         Log{Level: slog.LevelInfo, Format: LogText, Exchange: "none"},
 		Shutdown:    Shutdown{Timeout: 10 * time.Second},
 		DefaultUser: "guest", DefaultPass: "guest", DefaultVHost: "/", LoopbackUsers: []string{"guest"},

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/ports"
 )
 
 // Units of sizes in bytes.
@@ -142,7 +144,10 @@ var generalKeys = []Key{
 		Help: "Oldest version of TLS that is accepted."},
 	{Name: "amqp.proxy_protocol.trusted", Default: "",
 		kind: networks(func(c *Config) *[]netip.Prefix { return &c.AMQP.ProxyTrusted }),
-		Help: "Addresses of proxies that speak the PROXY protocol, version 1 or 2, on the listeners of all client protocols. Connections from there must begin with its header and count as coming from the address in it; connections from elsewhere must not."},
+		Help: "Addresses of proxies that speak the PROXY protocol, version 1 or 2, on the listeners for clients. Connections from there must begin with its header and count as coming from the address in it; connections from elsewhere must not."},
+	{Name: "amqp.proxy_protocol.listeners", Default: strings.Join(ports.Sections(), ","),
+		kind: subset(func(c *Config) *[]string { return &c.AMQP.Proxied }, ports.Sections()...),
+		Help: "The listeners on which those proxies speak it."},
 
 	listenKey("stream"),
 	{Name: "stream.frame_max", Default: "1MiB",
@@ -214,15 +219,54 @@ var generalKeys = []Key{
 		Help: "The name in a client's certificate that its client id must equal."},
 
 	listenKey("stomp"),
+	{Name: "stomp.vhost", Default: "",
+		kind: text(func(c *Config) *string { return &c.STOMP.VHost }, 0, 255),
+		Help: "Virtual host of STOMP clients that send no `host` header. Empty: `default_vhost`."},
+	{Name: "stomp.default_user", Default: "guest",
+		kind: text(func(c *Config) *string { return &c.STOMP.User }, 0, 255),
+		Help: "User of STOMP clients that send no credentials. Empty: they are refused. `loopback_users` applies."},
+	{Name: "stomp.default_pass", Default: "guest", Secret: true,
+		kind: text(func(c *Config) *string { return &c.STOMP.Password }, 0, 255),
+		Help: "Password of that user."},
+	{Name: "stomp.cert_login", Default: "false",
+		kind: boolean(func(c *Config) *bool { return &c.STOMP.CertLogin }),
+		Help: "A client with a certificate and no `login` header is the user that `amqp.tls.user_from` finds in the certificate."},
+	{Name: "stomp.implicit_connect", Default: "false",
+		kind: boolean(func(c *Config) *bool { return &c.STOMP.ImplicitConnect }),
+		Help: "A client may omit CONNECT. It then speaks STOMP 1.0, as the default user or that of its certificate."},
+	{Name: "stomp.topic_exchange", Default: "amq.topic",
+		kind: text(func(c *Config) *string { return &c.STOMP.TopicExchange }, 1, 255),
+		Help: "Exchange of `/topic` destinations. It is not created."},
+	{Name: "stomp.nack_requeue", Default: "true",
+		kind: boolean(func(c *Config) *bool { return &c.STOMP.NackRequeue }),
+		Help: "A NACK without a `requeue` header returns the message to its queue. Otherwise the message is dropped or dead-lettered."},
+	{Name: "stomp.frame_max", Default: "4MiB",
+		kind: size(func(c *Config) *uint32 { return &c.STOMP.FrameMax }, 64, 512*mib, ""),
+		Help: "Largest frame that a STOMP client may send. Each connection may hold one in memory."},
+	{Name: "stomp.hide_server", Default: "false",
+		kind: boolean(func(c *Config) *bool { return &c.STOMP.HideServer }),
+		Help: "Leave the `server` header out of CONNECTED."},
 	tlsListenKey("stomp"),
 
 	listenKey("web_amqp"), pathKey("web_amqp"), tlsListenKey("web_amqp"),
 	listenKey("web_mqtt"), pathKey("web_mqtt"), tlsListenKey("web_mqtt"),
 	listenKey("web_stomp"), pathKey("web_stomp"),
+	{Name: "web_stomp.frames", Default: "text",
+		kind: choice(func(c *Config) *string { return &c.STOMP.WebFrames }, "text", "binary"),
+		Help: "Type of the WebSocket messages that carry STOMP frames. A frame that is not valid UTF-8 is always binary."},
+	{Name: "web_stomp.http_login", Default: "false",
+		kind: boolean(func(c *Config) *bool { return &c.STOMP.HTTPLogin }),
+		Help: "A client that sends no STOMP credentials logs in with the basic authentication of its WebSocket request."},
 	tlsListenKey("web_stomp"),
 	{Name: "websocket.origins", Default: "",
 		kind: origins(func(c *Config) *[]string { return &c.WebOrigins }),
 		Help: "Web pages that are trusted like other clients, beside those from `localhost`. Any other page needs a password or token of its own, and cannot be one of `loopback_users`. `*` lifts only the first of these rules."},
+	{Name: "websocket.tls.cert", Default: "",
+		kind: text(func(c *Config) *string { return &c.WebCert }, 0, 4096),
+		Help: "File with a certificate chain in PEM that WebSocket listeners use in place of `amqp.tls`. They then ask for no client certificate."},
+	{Name: "websocket.tls.key", Default: "",
+		kind: text(func(c *Config) *string { return &c.WebKey }, 0, 4096),
+		Help: "File with the private key of that certificate in PEM."},
 
 	{Name: "admin.listen", Default: "127.0.0.1:8672", Flag: "admin-listen",
 		kind: address(func(c *Config) *string { return &c.Admin.Listen }, "the Unix socket only"),

@@ -271,6 +271,10 @@ func checkTLS(c *Config) Errors {
 			missing("amqp.tls.ca", t.CA, "amqp.tls.client_certs: "+string(t.ClientCerts)+" needs one")
 		}
 	}
+	if c.WebCert+c.WebKey != "" {
+		missing("websocket.tls.cert", c.WebCert, "websocket.tls.key needs one")
+		missing("websocket.tls.key", c.WebKey, "websocket.tls.cert needs one")
+	}
 	a := &c.Admin
 	switch {
 	case a.Cert != "" && a.Key == "":

@@ -55,7 +55,7 @@ func pathKey(section string) Key {
 // TLSListener returns the key of a listener that needs the files of amqp.tls, or "" if none does.
 func (c *Config) TLSListener() string {
 	for _, p := range c.Protocols() {
-		if len(*p.TLSListen) > 0 {
+		if len(*p.TLSListen) > 0 && (!p.Web() || c.WebCert == "") {
 			return p.Section + ".tls.listen"
 		}
 	}
@@ -80,11 +80,6 @@ type MQTT struct {
 type Web struct {
 	Listen, TLSListen []string // host:port, may be none
 	Path              string   // does not end in a slash
-}
-
-// STOMP configures STOMP.
-type STOMP struct {
-	Listen, TLSListen []string // host:port, may be none
 }
 
 // Stream configures the stream protocol. Logins, limits, sockets and certificates follow AMQP.

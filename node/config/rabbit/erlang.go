@@ -29,15 +29,14 @@ func (t *translator) parseErlang(path, text string) {
 
 // confNames are the keys of rabbitmq.conf that differ from the path to the term.
 var confNames = map[string]string{
-	"tcp_listeners": "listeners.tcp", "ssl_listeners": "listeners.ssl",
-	"stream.tcp_listeners": "stream.listeners.tcp", "stream.ssl_listeners": "stream.listeners.ssl",
-	"management.tcp_config": "management.tcp", "management.ssl_config": "management.ssl",
-	"prometheus.tcp_config": "prometheus.tcp", "prometheus.ssl_config": "prometheus.ssl",
 	"management.cors_allow_origins": "management.cors.allow_origins",
 	"disk_free_limit.mem_relative":  "disk_free_limit.relative",
 	"definitions.local_path":        "definitions.local.path",
 	"quorum_cluster_size":           "quorum_queue.initial_cluster_size",
 }
+
+// listenerNames are like confNames, for the parts of keys that all plugins share.
+var listenerNames = strings.NewReplacer("tcp_listeners", "listeners.tcp", "ssl_listeners", "listeners.ssl", ".tcp_config", ".tcp", ".ssl_config", ".ssl")
 
 // scalarNames are like confNames, for a key whose value is a scalar.
 var scalarNames = map[string]string{
@@ -47,7 +46,7 @@ var scalarNames = map[string]string{
 // flatten adds the entries that say in rabbitmq.conf what x says at a path of keys.
 func (t *translator) flatten(from *entry, path string, x term) {
 	key := strings.TrimPrefix(strings.TrimPrefix(path, "rabbit."), "rabbitmq_")
-	key = cmp.Or(confNames[key], key)
+	key = cmp.Or(confNames[key], listenerNames.Replace(key))
 	switch name, value, isPair := x.pair(); {
 	case x.kind == scalar:
 		t.add(from.with(cmp.Or(scalarNames[key], key), x.text))
@@ -57,6 +56,10 @@ func (t *translator) flatten(from *entry, path string, x term) {
 		t.flatten(from, key+"."+name, value)
 	case key == "cluster_nodes" && x.kind == tuple && len(x.items) == 2:
 		t.flatten(from, classicNodes, x.items[0])
+	case key == "stomp.default_user" && len(x.items) == 0:
+		t.add(from.with(key, ""))
+	case strings.HasPrefix(key, "web_") && strings.HasSuffix(key, ".tcp") && len(x.items) == 0:
+		t.add(from.with(key+".listener", "none"))
 	case x.kind == tuple:
 		t.add(from.with(key, "{...}"))
 	default:

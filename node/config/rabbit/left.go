@@ -26,7 +26,8 @@ var harmless = []struct {
 	keys   *regexp.Regexp
 	reason string
 }{
-	{sections(`(web_)?(mqtt|stomp)`), "brokerd does not have this protocol"},
+	{sections(`(web_)?(amqp|mqtt|stomp)\.(num_\w*acceptors|tcp_listen_options|tcp\.backlog|login_timeout|max_connections|(cowboy_)?(ws_)?opts|use_file_handle_cache)`),
+		"sockets, timeouts and limits follow the settings of AMQP"},
 	{sections(`amqp1_0`), "AMQP 1.0 follows the settings of AMQP 0-9-1, as in RabbitMQ 4"},
 	{sections(`stream`), "streams need no tuning of their own"},
 	{sections(`log`, `log_levels`, `lager`, `syslog`), "there is one log, on the console"},

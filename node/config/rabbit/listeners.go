@@ -5,6 +5,8 @@ import (
 	"net"
 	"slices"
 	"strings"
+
+	"github.com/brokerd/brokerd/internal/ports"
 )
 
 // address joins a host and a port. A Go listener for every interface serves both IPv4 and IPv6.
@@ -54,6 +56,24 @@ func (t *translator) amqp() {
 	t.copy("amqp.tls.user_from", oneOf(map[string]string{
 		"distinguished_name": "dn", "common_name": "cn", "subject_alternative_name": san, "subject_alt_name": san,
 	}), "ssl_cert_login_from")
+}
+
+// proxies translates the switches for the PROXY protocol. Each plugin has its own.
+func (t *translator) proxies() {
+	var on []string
+	for _, section := range ports.Sections() {
+		key := section + ".proxy_protocol"
+		if section == "amqp" || section == "stream" {
+			key = "proxy_protocol"
+		} else if t.Presets[section+".listen"].Value == nil {
+			continue
+		}
+		if e := t.take(key); t.is(e, "true", "false") {
+			on = append(on, section)
+			t.set("amqp.proxy_protocol.trusted", "0.0.0.0/0,::/0", e)
+			t.set("amqp.proxy_protocol.listeners", on, e)
+		}
+	}
 }
 
 // withoutListener takes the TLS options of a listener that is not there. They guard nothing.
@@ -114,7 +134,7 @@ func (t *translator) management() {
 			t.set("http.listen", "", nil)
 		}
 		t.listener("http.tls.listen", "15671", secure)
-		t.managementTLS(options)
+		t.serverTLS("http.tls", options)
 	}
 	t.copy("http.path_prefix", urlPath, "management.path_prefix")
 	t.copy("http.max_body", size(64<<10), "management.http.max_body_size")
@@ -135,9 +155,10 @@ func (t *translator) listener(to, defaultPort string, sections ...string) bool {
 	return ip != nil || port != nil
 }
 
-func (t *translator) managementTLS(section string) {
-	t.copy("http.tls.cert", file, section+".certfile")
-	t.copy("http.tls.key", file, section+".keyfile")
+// serverTLS translates the TLS options of a listener that has no client certificates here.
+func (t *translator) serverTLS(to, section string) {
+	t.copy(to+".cert", file, section+".certfile")
+	t.copy(to+".key", file, section+".keyfile")
 	const noCerts = "has no meaning here: HTTP clients are not asked for certificates"
 	if e := t.take(section + ".cacertfile"); e != nil {
 		t.note(e, noCerts)

@@ -16,6 +16,7 @@ var BuiltIn = []string{
 	"rabbitmq_federation_prometheus", "rabbitmq_queue_federation", "rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_shovel_prometheus",
 	"rabbitmq_management", "rabbitmq_management_agent", "rabbitmq_prometheus", "rabbitmq_random_exchange",
 	"rabbitmq_recent_history_exchange", "rabbitmq_stream", "rabbitmq_stream_management", "rabbitmq_web_dispatch",
+	"rabbitmq_mqtt", "rabbitmq_stomp", "rabbitmq_web_amqp", "rabbitmq_web_mqtt", "rabbitmq_web_stomp",
 }
 
 // trustStore is the only plugin that guards something merely by being enabled.

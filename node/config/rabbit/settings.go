@@ -31,7 +31,6 @@ func (t *translator) translate() {
 	t.copy("amqp.tcp.keepalive", either("30s", "0"), "tcp_listen_options.keepalive")
 	t.copy("amqp.tcp.rcvbuf", size(4<<10), "tcp_listen_options.recbuf")
 	t.copy("amqp.tcp.sndbuf", size(4<<10), "tcp_listen_options.sndbuf")
-	t.copy("amqp.proxy_protocol.trusted", either("0.0.0.0/0,::/0", ""), "proxy_protocol")
 
 	// An absolute limit wins over a relative one.
 	t.copy("memory.limit", percentage, "vm_memory_high_watermark.relative")
@@ -60,7 +59,10 @@ func (t *translator) translate() {
 	t.definitions()
 	t.stream()
 	t.mqtt()
-	t.amqp() // after the other protocols, which share its TLS options
+	t.stomp()
+	t.webSockets()
+	t.proxies() // after the protocols, as it skips disabled ones
+	t.amqp()    // after the other protocols, which share its TLS options
 	t.management()
 	t.prometheus()
 }

@@ -1,0 +1,71 @@
+package stomp
+
+import (
+	"bytes"
+	"strconv"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wirestomp"
+	"github.com/brokerd/brokerd/frontend"
+)
+
+// separator joins the parts of a message-id: consumer tag, session and delivery tag.
+const separator = "@@"
+
+// ack is a translated ACK or NACK frame.
+type ack struct {
+	tag      uint64
+	outcome  queue.Outcome
+	consumer string // whose earlier deliveries are included; empty for none
+}
+
+// acknowledge handles ACK and NACK. Settling a message again has no effect.
+func (c *conn) acknowledge() error {
+	f, header := &c.frame, "message-id"
+	if f.Version == wirestomp.V12 {
+		header = "id"
+	}
+	id := f.Get(header)
+	if id == nil {
+		return invalid("Missing header", "%q must include the %q header\n", f.Command, header)
+	}
+	id, number := cutLast(id)
+	consumer, session := cutLast(id)
+	tag, err := strconv.ParseUint(string(number), 10, 63)
+	// The tag of an earlier connection would settle another message here.
+	if err != nil || string(session) != c.session {
+		return invalid("Invalid header", "%q must include a valid %q header, from a message of this connection\n", f.Command, header)
+	}
+	a := ack{tag: tag, outcome: queue.Ack}
+	if string(f.Command) == "NACK" {
+		if a.outcome = queue.Drop; f.Bool("requeue", !c.opts.NackDrops) {
+			a.outcome = queue.Requeue
+		}
+	}
+	if s := c.subscriptions[string(consumer)]; s != nil && s.cumulative {
+		a.consumer = s.consumer.Tag
+	}
+	tx, err := c.transaction()
+	if tx != nil {
+		tx.acks = append(tx.acks, a)
+		return c.hold(tx, 0)
+	} else if err == nil {
+		a.settle(c.ch.Deliveries, nil)
+	}
+	return err
+}
+
+func cutLast(id []byte) (before, after []byte) {
+	if i := bytes.LastIndex(id, []byte(separator)); i >= 0 {
+		return id[:i], id[i+len(separator):]
+	}
+	return nil, nil
+}
+
+func (a ack) settle(d *frontend.Deliveries, tx *frontend.Publisher) {
+	if a.consumer != "" {
+		d.SettleThrough(a.consumer, a.tag, a.outcome, tx)
+	} else {
+		d.SettleRange(a.tag, a.tag, a.outcome, tx)
+	}
+}
