@@ -3,6 +3,7 @@
 #   BROKERD_SECRET=$(openssl rand -hex 32) BROKERD_PASS=... docker compose -f deploy/compose.yaml up -d
 # Clients connect as the user app to any of 127.0.0.1:5672, 5673 and 5674. It needs Docker Compose 2.23.1 or later.
 # Stream clients use 5552, 5553 and 5554. Each port is the same inside its container, because the node tells it to its clients.
+# MQTT and STOMP are off. To open one, remove the # before its variable below, and add its port to each node: "127.0.0.1:1883:1883", "127.0.0.1:1884:1883", ...
 # Upgrade one node after the other, with the same variables: make release, then docker compose -f deploy/compose.yaml up -d --build node1, and so on.
 x-node: &node
   build: {context: .., dockerfile: deploy/Dockerfile}
@@ -15,6 +16,11 @@ x-environment: &environment
   BROKERD_CLUSTER_SECRET: "${BROKERD_SECRET:?set a secret that the nodes share}"
   BROKERD_DEFAULT_USER: app
   BROKERD_DEFAULT_PASS: "${BROKERD_PASS:?set the password of the user app}"
+  # BROKERD_MQTT_LISTEN: ":1883"
+  # BROKERD_STOMP_LISTEN: ":61613"
+  # BROKERD_WEB_STOMP_LISTEN: ":15674"
+  # BROKERD_WEB_MQTT_LISTEN: ":15675"
+  # BROKERD_WEB_AMQP_LISTEN: ":15678"
 services:
   node1:
     <<: *node

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -153,7 +154,11 @@ func (p *plan) choose(export map[string]json.RawMessage, state *meta.State, acto
 var enableCommands = map[string]string{"shovel": "shovels enable", "federation-upstream": "federation enable"}
 
 // protocols are those of RabbitMQ's listeners that have a counterpart here, without their suffix.
-var protocols = []string{"amqp", "clustering", "http", "https", "http/prometheus", "https/prometheus", "stream"}
+var protocols = []string{"amqp", "clustering", "http", "https", "http/prometheus", "https/prometheus", "stream",
+	"stomp", "http/web-stomp", "https/web-stomp", "http/web-amqp", "https/web-amqp"}
+
+// spoken matches the protocols of RabbitMQ's connections that exist here, and an unknown one.
+var spoken = regexp.MustCompile(`^$| 0-|^(Web )?(AMQP 1|MQTT|STOMP)|^stream$`)
 
 // readServer finds RabbitMQ's version and AMQP listener, and the plugins and protocols that are
 // missing here.
@@ -183,8 +188,10 @@ func (p *plan) readServer(ctx context.Context, api *management, builtIn []string
 	}
 	ports := make(map[string]int)
 	for _, l := range overview.Listeners {
-		if !slices.Contains(protocols, strings.TrimSuffix(l.Protocol, "/ssl")) {
-			p.leaveOut("protocol %s on port %d: its clients, sessions and retained messages cannot move", l.Protocol, l.Port)
+		if strings.Contains(l.Protocol, "mqtt") {
+			p.leaveOut("MQTT's retained messages: publish them again here; persistent sessions move with their queues")
+		} else if !slices.Contains(protocols, strings.TrimSuffix(l.Protocol, "/ssl")) {
+			p.leaveOut("protocol %s on port %d: its clients cannot move", l.Protocol, l.Port)
 		} else if l.Node == overview.Node || ports[l.Protocol] == 0 {
 			ports[l.Protocol] = l.Port
 		}
@@ -299,7 +306,7 @@ func (p *plan) reviewQueues() {
 		p.note("%s: %s", text, strings.Join(shorten(notes[text], 5), ", "))
 	}
 	for _, c := range p.there.clients {
-		if protocol := c.GetProtocol(); protocol != "" && !strings.Contains(protocol, " 0-") && !strings.HasPrefix(protocol, "AMQP 1") && protocol != "stream" {
+		if protocol := c.GetProtocol(); !spoken.MatchString(protocol) {
 			p.leaveOut("client %s of user '%s': brokerd does not speak %s", c.GetName(), c.GetUser(), protocol)
 		}
 	}

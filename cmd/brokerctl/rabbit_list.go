@@ -164,6 +164,10 @@ func (a *app) rabbitLists() []*cobra.Command {
 					c.connectionPages(&adminv1.ListConnectionsRequest{Vhost: c.chosenVHost()}), "Listing connections ...")
 			}}),
 		a.rabbit(listAMQP10Connections(columns)),
+		a.rabbit(listProtocolConnections("MQTT", "client_id", columns)),
+		a.rabbit(listProtocolConnections("Web MQTT", "client_id", columns)),
+		a.rabbit(listProtocolConnections("STOMP", "session_id", columns)),
+		a.rabbit(listProtocolConnections("Web STOMP", "session_id", columns)),
 		a.rabbit(verb{use: "list_channels [COLUMN...]", short: "channels list", args: columns, example: "brokerctl list_channels connection number consumer_count",
 			run: func(c *call) error {
 				return rabbitList(c, rabbitChannelColumns, []string{"pid", "user", "consumer_count", "messages_unacknowledged"},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	"github.com/brokerd/brokerd/internal/ports"
 	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 
@@ -110,8 +111,10 @@ func (c *call) enablePlugins() error {
 	if edited, err := c.editPlugins(); edited || err != nil || len(present) == 0 && len(c.args) > 0 {
 		return err
 	}
-	if slices.Contains(present, "rabbitmq_stream") && !rabbit.InImage() {
-		c.warn("the stream protocol has a port only with the setting stream.listen")
+	for _, k := range ports.All {
+		if slices.Contains(present, "rabbitmq_"+k.Section) && !rabbit.InImage() {
+			c.warn("rabbitmq_%s has a port only with the setting %[1]s.listen", k.Section)
+		}
 	}
 	return c.say("Part of brokerd and always enabled: %s", strings.Join(present, " "))
 }

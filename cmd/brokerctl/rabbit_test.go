@@ -127,7 +127,7 @@ func TestToolNames(t *testing.T) {
 		{"rabbitmq-plugins enable --offline rabbitmq_prometheus", 0, "always enabled"},
 		{"rabbitmq-plugins enable rabbitmq_management", 0, "always enabled"},
 		{"rabbitmq-plugins --data-dir no-node enable --offline rabbitmq_management_agent rabbitmq_web_dispatch", 0, "always enabled"},
-		{"rabbitmq-plugins is_enabled rabbitmq_mqtt", client.ExitData, "has no plugins"},
+		{"rabbitmq-plugins is_enabled rabbitmq_xmpp", client.ExitData, "has no plugins"},
 		{"rabbitmq-plugins disable rabbitmq_prometheus", 0, "cannot be disabled"},
 		{"brokerctl list", exitUsage, `brokerctl has no command "list"`},
 		{"rabbitmqctl list_queues name messages_persistent slave_pids", 0, ""},
@@ -180,10 +180,10 @@ func TestPluginsFileInImage(t *testing.T) {
 		{"disable rabbitmq_shovel", "rabbitmq_management", 0, "Updated"},
 		{"set rabbitmq_prometheus", "rabbitmq_prometheus", 0, "Updated"},
 		{"disable --all", "", 0, "Updated"},
-		{"enable rabbitmq_mqtt", "rabbitmq_mqtt", 0, "rabbitmq_mqtt has no effect"},
-		{"is_enabled rabbitmq_mqtt", "rabbitmq_mqtt", client.ExitData, "has no plugins"},
-		{"enable rabbitmq_trust_store", "rabbitmq_mqtt", client.ExitData, "cannot be enabled"},
-		{"set [a].", "rabbitmq_mqtt", client.ExitData, "cannot be enabled"},
+		{"enable rabbitmq_xmpp", "rabbitmq_xmpp", 0, "rabbitmq_xmpp has no effect"},
+		{"is_enabled rabbitmq_xmpp", "rabbitmq_xmpp", client.ExitData, "has no plugins"},
+		{"enable rabbitmq_trust_store", "rabbitmq_xmpp", client.ExitData, "cannot be enabled"},
+		{"set [a].", "rabbitmq_xmpp", client.ExitData, "cannot be enabled"},
 	} {
 		var out bytes.Buffer
 		code := run(t.Context(), strings.Fields("rabbitmq-plugins "+c.line), strings.NewReader(""), &out, &out)

@@ -22,6 +22,6 @@ RUN set -eu; \
     ln -s "$PWD"/broker* "$PWD"/rabbitmq* /usr/local/bin/
 ENV HOME=/var/lib/rabbitmq LANG=C.UTF-8 RABBITMQ_IMAGE_DEFAULTS=/etc/rabbitmq/conf.d/10-defaults.conf
 VOLUME /var/lib/rabbitmq
-EXPOSE 5551 5552 5671 5672 15671 15672 15692 25672
+EXPOSE 1883 5551 5552 5671 5672 8883 15671 15672 15673 15674 15675 15676 15677 15678 15692 25672 61613 61614
 ENTRYPOINT ["docker-entrypoint.sh"]
 CMD ["rabbitmq-server"]

@@ -33,6 +33,13 @@ stream:
   # cluster without TLS, set config.stream.advertised_host to the name of the load balancer.
   enabled: false
 
+# Further protocols. The second port is for TLS. Their other settings belong under config.
+mqtt: {enabled: false} # 1883, 8883
+stomp: {enabled: false} # 61613, 61614
+web_amqp: {enabled: false} # over WebSockets: 15678, 15677
+web_mqtt: {enabled: false} # 15675, 15676
+web_stomp: {enabled: false} # 15674, 15673
+
 # The service for clients. Unless it is a ClusterIP, it has the HTTP port only with TLS or with
 # config.http.insecure: true. The service NAME-admin has that port in any case, inside the cluster.
 service:

@@ -47,3 +47,15 @@ imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
 {{- end }}
+{{- /* The listeners of the protocols that are enabled beside AMQP, as a YAML list. */}}
+{{- define "brokerd.listeners" -}}
+{{- range list (list "stream" 5552 5551) (list "mqtt" 1883 8883) (list "stomp" 61613 61614) (list "web_amqp" 15678 15677) (list "web_mqtt" 15675 15676) (list "web_stomp" 15674 15673) }}
+{{- $section := first . }}
+{{- if (index $.Values $section | default dict).enabled }}
+- {name: {{ replace "_" "-" $section }}, port: {{ index . 1 }}, variable: BROKERD_{{ upper $section }}_LISTEN}
+{{- if include "brokerd.tls" $ }}
+- {name: {{ replace "_" "-" $section }}s, port: {{ index . 2 }}, variable: BROKERD_{{ upper $section }}_TLS_LISTEN}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}

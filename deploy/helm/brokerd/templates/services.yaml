@@ -15,11 +15,8 @@ spec:
     {{- if include "brokerd.tls" . }}
     - {name: amqps, port: 5671, targetPort: amqps}
     {{- end }}
-    {{- if (.Values.stream).enabled }}
-    - {name: stream, port: 5552, targetPort: stream}
-    {{- if include "brokerd.tls" . }}
-    - {name: streams, port: 5551, targetPort: streams}
-    {{- end }}
+    {{- range include "brokerd.listeners" . | fromYamlArray }}
+    - {name: {{ .name }}, port: {{ .port }}, targetPort: {{ .name }}}
     {{- end }}
     {{- if or (eq .Values.service.type "ClusterIP") (include "brokerd.https" .) (dig "http" "insecure" false .Values.config) }}
     - {name: http, port: 15672, targetPort: http}

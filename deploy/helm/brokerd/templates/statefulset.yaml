@@ -92,22 +92,16 @@ spec:
             {{- else if eq $scheme "HTTP" }}
             - {name: BROKERD_HTTP_INSECURE, value: {{ dig "http" "insecure" true .Values.config | quote }}}
             {{- end }}
-            {{- if (.Values.stream).enabled }}
-            - {name: BROKERD_STREAM_LISTEN, value: ":5552"}
-            {{- if $tls }}
-            - {name: BROKERD_STREAM_TLS_LISTEN, value: ":5551"}
-            {{- end }}
+            {{- range include "brokerd.listeners" . | fromYamlArray }}
+            - {name: {{ .variable }}, value: ":{{ .port }}"}
             {{- end }}
           ports:
             - {name: amqp, containerPort: 5672}
             {{- if $tls }}
             - {name: amqps, containerPort: 5671}
             {{- end }}
-            {{- if (.Values.stream).enabled }}
-            - {name: stream, containerPort: 5552}
-            {{- if $tls }}
-            - {name: streams, containerPort: 5551}
-            {{- end }}
+            {{- range include "brokerd.listeners" . | fromYamlArray }}
+            - {name: {{ .name }}, containerPort: {{ .port }}}
             {{- end }}
             - {name: http, containerPort: 15672}
             - {name: cluster, containerPort: 7672}
