@@ -55,6 +55,7 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 			} else {
 				b.applyQueue(e, c.Deleted())
 			}
+			b.followArguments(new, c)
 		case *meta.ReplicaGroup:
 			groups = true
 		case *meta.Node:
@@ -76,7 +77,7 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 		b.routes.change(c)
 	}
 	for vhost, matters := range affected {
-		b.policies.reconfigure(b.engines.all(), vhost, matters)
+		b.policies.reconfigure(new, b.engines.all(), vhost, matters)
 		b.routes.applyPolicies(new, vhost, matters)
 	}
 	if members {
@@ -137,7 +138,7 @@ func (b *Broker) replace(s *meta.State) (ending []revocation) {
 	b.leaders.Review(s)
 	queues := b.engines.all()
 	for v := range s.VHosts() {
-		b.policies.reconfigure(queues, v.Name, everything)
+		b.policies.reconfigure(s, queues, v.Name, everything)
 	}
 	b.rebuild(s)
 	return ending

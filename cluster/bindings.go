@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"strings"
 
 	"github.com/brokerd/brokerd/amqp/exchange"
@@ -34,6 +35,12 @@ func (a *Access) binding(kind meta.DestinationKind, s BindingSpec) *meta.Binding
 		RoutingKey:      s.RoutingKey,
 		Arguments:       s.Arguments.Encode(),
 	}
+}
+
+// Same reports whether two bindings to queues are one and the same in the metadata.
+func (s BindingSpec) Same(other BindingSpec) bool {
+	var a Access
+	return bytes.Equal(a.binding(meta.ToQueue, s).Key(), a.binding(meta.ToQueue, other).Key())
 }
 
 func destination(b *meta.Binding) resource {

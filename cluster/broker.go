@@ -19,6 +19,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/cluster/republish"
@@ -92,6 +93,8 @@ type Options struct {
 	// ReplaceAfter is how long a node may be unreachable before its replicas of quorum queues are
 	// rebuilt on another node; never if 0.
 	ReplaceAfter time.Duration
+	// MaxRetainedBytes bounds the retained MQTT messages of a vhost; mqttstore.DefaultLimit if 0.
+	MaxRetainedBytes int64
 	// RosterFile, if set, records the other nodes, so that lost metadata can be fetched from them.
 	// It must be outside Meta.Dir.
 	RosterFile string
@@ -136,6 +139,7 @@ type Broker struct {
 	events   *events.Publisher
 	sender   *republish.Sender
 	hub      *pubsub.Hub
+	mqtt     *mqttstore.Client
 	admin    nameLocks
 	stats    stats
 	owners   sync.Map // IDs of the open connections that may own exclusive queues
@@ -182,6 +186,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		tasks: tasks.New(), streamCache: stream.NewCache(o.Memory)}
 	b.policies.log, b.policies.requeueToBack = b.log, b.opts.RequeueToBack
 	b.routes = routes{broker: b, taps: map[pubsub.Exchange]routing.Tap{}}
+	b.mqtt = mqttstore.NewClient(mqttStores{b})
 	o.Meta.NodeID = o.NodeID
 	o.Meta.OnApply = b.apply
 	o.Meta.ScrubInterval = o.ScrubInterval

@@ -123,6 +123,10 @@ func (d *deleter) settled(ctx context.Context, id uint64) {
 // block.
 func (d *deleter) expired(q *meta.Queue, h *queue.Queue) {
 	d.tasks.Spawn(func() {
+		if sharedBySession(d.finder.cluster.State(), q.VHost, q.Name) {
+			h.Touch()
+			return
+		}
 		if _, err := d.delete(d.tasks.Context(), "", q, h, true, false); err != nil {
 			d.log.Debug("expired queue not deleted", "vhost", q.VHost, "queue", q.Name, "error", err)
 			h.Touch()

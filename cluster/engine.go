@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/republish"
 )
@@ -23,6 +24,7 @@ type engine struct {
 	// Exactly one of queue and stream is set.
 	queue  *queue.Queue
 	stream *stream.Stream
+	mqtt   *mqttstore.Engine // set for a meta.MQTTStore
 	// settings are resolved from the queue's arguments and policies.
 	settings atomic.Pointer[policy.Settings]
 	// policies are the names of the policy and the operator policy in force.
@@ -89,6 +91,9 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		b.sender.WhenChanged(e.deadLetterSource, to, since, pause, again)
 	}
 	switch name, store := q.StoreOf(); {
+	case q.IsMQTTStore():
+		e.mqtt = b.newMQTTEngine(q, &o)
+		o.Service = e.mqtt
 	case q.Sequences():
 		o.Deduplication = exchangeDeduplication(q.Arguments)
 		o.Forward = func(g *dedup.Sequencer, p *queue.Publication, done func()) {

@@ -102,12 +102,16 @@ func (p *policies) follow(s *meta.State, changes []meta.Change) map[string]touch
 }
 
 // reconfigure applies a vhost's current policies to its affected queues.
-func (p *policies) reconfigure(queues []*engine, vhost string, matters touched) {
+func (p *policies) reconfigure(s *meta.State, queues []*engine, vhost string, matters touched) {
 	for _, e := range queues {
 		if e.def.VHost != vhost || !matters(e.def.Name) {
 			continue
 		}
-		set, names := p.settingsOf(e.def)
+		def := *e.def
+		if now := s.QueueByID(def.ID); now != nil {
+			def.Arguments = now.Arguments // see meta.SetQueueArguments
+		}
+		set, names := p.settingsOf(&def)
 		e.policies.Store(names)
 		if set.Equal(*e.settings.Load()) {
 			continue

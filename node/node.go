@@ -160,7 +160,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 		Node:             meta.Node{DisplayName: cfg.Node.Name, Release: Release},
 		NodeTimeout:      cfg.Cluster.NodeTimeout,
 		Balanced:         cfg.Cluster.LeaderLocator == config.Balanced,
-		DefaultQueueType: string(cfg.Queue.DefaultType), GroupSize: cfg.Quorum.GroupSize,
+		DefaultQueueType: string(cfg.Queue.DefaultType), GroupSize: cfg.Quorum.GroupSize, MaxRetainedBytes: cfg.MQTT.MaxRetainedBytes,
 		RequeueToBack:  cfg.Queue.QuorumRequeue == config.RequeueBack,
 		TwoPriorities:  cfg.Queue.QuorumPriorities == config.TwoPriorities,
 		PublishTimeout: cfg.Quorum.PublishTimeout, ReplaceAfter: cfg.Quorum.ReplaceAfter,

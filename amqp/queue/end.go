@@ -123,6 +123,9 @@ func (lw *logWriter) answerAll(err error) {
 
 // forgetMessages forgets all messages in memory.
 func (q *Queue) forgetMessages() {
+	if q.opts.Service != nil {
+		q.opts.Service.Stop()
+	}
 	q.transfer.endCopy()
 	for i := range q.pager.held {
 		q.pager.held[i].done(nil)

@@ -4,7 +4,7 @@ import (
 	"errors"
 )
 
-// Querier is what engines and their handles offer beyond Handle, for the links of AMQP 1.0.
+// Querier is what engines and their handles offer beyond Handle, for AMQP 1.0 and MQTT.
 type Querier interface {
 	// Query waits for the leader. A query may be repeated after a change of leader. c is nil except
 	// for QueryPending. Errors: ErrGone, ErrUnavailable and those of the log.
@@ -23,6 +23,11 @@ const (
 	QueryBrowse
 	// QueryAnnotate attaches annotations to unsettled deliveries: Range, Annotations -> Full.
 	QueryAnnotate
+	// QueryService is for Options.Service: Request -> Response.
+	QueryService
+	// QueryHeld asks which messages are still in the queue: Offsets -> Offsets. The removal of the
+	// others is durable.
+	QueryHeld
 )
 
 // Query is the argument of Querier.Query.
@@ -32,6 +37,8 @@ type Query struct {
 	Limit       int
 	Range       Range
 	Annotations []byte // an encoded map of AMQP 1.0
+	Offsets     []uint64
+	Request     any
 }
 
 // Answer is the result of Querier.Query.
@@ -39,6 +46,8 @@ type Answer struct {
 	Messages []Peeked
 	More     bool
 	Full     bool // MaxAnnotations or MaxQueueAnnotations is reached
+	Offsets  []uint64
+	Response any
 }
 
 // Ask is Querier.Query for any handle. One without an engine behind it is unavailable.
@@ -51,6 +60,9 @@ func Ask(h Handle, c *Consumer, r Query) (Answer, error) {
 
 // Query implements Querier.
 func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
+	if r.Kind == QueryService || r.Kind == QueryHeld {
+		return q.queryCommitted(r)
+	}
 	q.ask(true, func() {
 		switch cs := &q.consumers; {
 		case q.ended():

@@ -62,6 +62,9 @@ func (c *Cluster) renewsStores(node string) bool {
 
 // OnlyCopy describes the data that is lost with the only copy of q.
 func OnlyCopy(q *meta.Queue) string {
+	if q.IsMQTTStore() {
+		return fmt.Sprintf("the retained messages and QoS 2 state of MQTT in vhost '%s'", q.VHost)
+	}
 	if exchange, store := q.StoreOf(); store {
 		return fmt.Sprintf("the %s of exchange '%s' in vhost '%s'", q.Holds(), exchange, q.VHost)
 	}

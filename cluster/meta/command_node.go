@@ -183,7 +183,7 @@ func (c RemoveNode) apply(t *txn) (Result, error) {
 		if q.Durable && q.Owner.Node != c.Node {
 			durable++
 		}
-		if c.KeepExchanges && q.Type == TypeStore && q.Durable && successor != "" {
+		if c.KeepExchanges && q.Type == TypeStore && !q.IsMQTTStore() && q.Durable && successor != "" {
 			inherited = append(inherited, q)
 		} else {
 			led = append(led, q)

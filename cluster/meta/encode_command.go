@@ -209,6 +209,9 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 		return DeleteExchange{VHost: string(c.GetVhost()), Name: string(c.GetName()), IfUnused: c.GetIfUnused()}, nil
 	case *metav1.Command_DeclareQueue:
 		return DeclareQueue{*decodeQueue(k.DeclareQueue)}, nil
+	case *metav1.Command_SetQueueArguments:
+		q := decodeQueue(k.SetQueueArguments)
+		return SetQueueArguments{ID: q.ID, Arguments: q.Arguments}, nil
 	case *metav1.Command_DeleteQueue:
 		c := k.DeleteQueue
 		return DeleteQueue{VHost: string(c.GetVhost()), Name: string(c.GetName()), ID: c.GetId()}, nil

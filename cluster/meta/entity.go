@@ -81,7 +81,7 @@ const (
 	TypeClassic = "classic" // one leader, which has the only copy
 	TypeQuorum  = "quorum"  // copies on the members of a ReplicaGroup
 	TypeStream  = "stream"  // an append-only log, in a ReplicaGroup of streams
-	// TypeStore marks the internal queues of exchanges, which clients do not see.
+	// TypeStore marks the internal queues of exchanges and the MQTTStore, which clients do not see.
 	TypeStore = "exchange-store"
 )
 

@@ -95,7 +95,12 @@ func versionOf(c Command) uint32 {
 			return 6
 		}
 		return versionOfReplicas
+	case SetQueueArguments:
+		return versionOfMQTT
 	case DeclareQueue:
+		if c.Queue.IsMQTTStore() {
+			return versionOfMQTT
+		}
 		if c.Queue.IsStream() {
 			return versionOfStreams
 		}
@@ -180,7 +185,7 @@ func (s *State) CheckReplicas() error { return s.checkVersion(versionOfReplicas)
 func (s *State) CheckReturns() error { return s.checkVersion(versionOfReturns) }
 
 // CheckMQTT returns ErrTooNew, naming an outdated node, unless all nodes serve MQTT subscribers.
-func (s *State) CheckMQTT() error { return s.checkVersion(13) }
+func (s *State) CheckMQTT() error { return s.checkVersion(versionOfMQTT) }
 
 // KnowsDropping reports whether all nodes know DropReplicaGroup.
 func (s *State) KnowsDropping() bool { return s.checkVersion(versionOfDropping) == nil }

@@ -67,6 +67,10 @@ func (d *dispatcher) publish(sp *space, p *queue.Publication) {
 			invariant.Broken("messages for MQTT subscribers are lost", err)
 			break
 		}
+		if sp.stamp.repeats(&first) {
+			from += n
+			continue
+		}
 		found := d.match(sp, convert.MQTTTopic(room[:0], first.RoutingKey, first.Envelope))
 		d.spread(found, run{whole, from, from + n, h, convert.MQTTQoS(&first) > 0}, count)
 		clear(found)
@@ -92,7 +96,7 @@ func alike(records, tail []byte, first *block.Record) (size, count int, err erro
 	var r block.Record
 	for count = 1; err == nil && size < len(records); count++ {
 		n, err := block.Parse(records[size:], nil, &r)
-		if err != nil || r.Flags != first.Flags || !bytes.Equal(r.RoutingKey, first.RoutingKey) || !bytes.Equal(r.Envelope, first.Envelope) {
+		if err != nil || r.Flags != first.Flags || len(r.HiddenKeys) > 0 || !bytes.Equal(r.RoutingKey, first.RoutingKey) || !bytes.Equal(r.Envelope, first.Envelope) {
 			break
 		}
 		size += n

@@ -39,6 +39,7 @@ type Filter struct {
 type space struct {
 	branch
 	audiences map[string]*audience // by filter; guarded by Hub.mu
+	stamp     stamp                // guarded by dispatcher.mu
 }
 
 // audience holds the subscriptions with one filter.

@@ -243,6 +243,9 @@ func (b *Builder) PutQueue(def *meta.Queue, h queue.Handle) error {
 	if v == nil {
 		return fmt.Errorf("%w: vhost %q of queue %q", ErrMissing, def.VHost, def.Name)
 	}
+	if def.IsMQTTStore() {
+		return nil // nothing is routed to it
+	}
 	if name, ok := def.StoreOf(); ok {
 		return b.putOwn(v, name, def, h)
 	}

@@ -58,7 +58,7 @@ func TestDefaults(t *testing.T) {
 		},
 		Admin: Admin{Listen: "127.0.0.1:8672"},
 		MQTT: MQTT{Exchange: "amq.topic", AllowAnonymous: true, DisconnectUnauthorized: true, ClientIDFrom: "none", MaxSessionExpiry: 24 * time.Hour,
-			MaxPacketSize: 16 * mib, MaxConnectSize: 128 * kib, Prefetch: 1024, ReceiveMaximum: 65535, TopicAliases: 16, MaxSubscriptions: 10000},
+			MaxPacketSize: 16 * mib, MaxConnectSize: 128 * kib, Prefetch: 1024, ReceiveMaximum: 65535, TopicAliases: 16, MaxSubscriptions: 10000, MaxRetainedBytes: 64 * mib},
 		Stream: Stream{FrameMax: 1 << 20, Heartbeat: time.Minute},
 		HTTP:   HTTP{Listen: "127.0.0.1:15672", MaxBody: 20 * mib},
 		Store:  Store{Sync: SyncAlways, Interval: 100 * time.Millisecond, MinFree: 256 * mib, ScrubInterval: 6 * time.Hour},

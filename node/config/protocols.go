@@ -74,6 +74,7 @@ type MQTT struct {
 	MaxPacketSize, MaxConnectSize        int           // bytes
 	Prefetch, ReceiveMaximum             int
 	TopicAliases, MaxSubscriptions       int
+	MaxRetainedBytes                     int64
 }
 
 // Web configures the WebSocket listeners of one protocol.

@@ -118,6 +118,7 @@ type Command struct {
 	//	*Command_AssignJobs
 	//	*Command_CountMoved
 	//	*Command_UpdateMigration
+	//	*Command_SetQueueArguments
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// Actor is the user for whom the command was proposed, for events. It has no effect on the state,
 	// so a node that does not know it may ignore it.
@@ -505,6 +506,15 @@ func (x *Command) GetUpdateMigration() *Migration {
 	return nil
 }
 
+func (x *Command) GetSetQueueArguments() *Queue {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetQueueArguments); ok {
+			return x.SetQueueArguments
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetActor() []byte {
 	if x != nil {
 		return x.Actor
@@ -676,6 +686,11 @@ type Command_UpdateMigration struct {
 	UpdateMigration *Migration `protobuf:"bytes,51,opt,name=update_migration,json=updateMigration,proto3,oneof"`
 }
 
+type Command_SetQueueArguments struct {
+	// Since version 13.
+	SetQueueArguments *Queue `protobuf:"bytes,60,opt,name=set_queue_arguments,json=setQueueArguments,proto3,oneof"` // only its id and arguments
+}
+
 func (*Command_Initialize) isCommand_Kind() {}
 
 func (*Command_PutVhost) isCommand_Kind() {}
@@ -751,6 +766,8 @@ func (*Command_AssignJobs) isCommand_Kind() {}
 func (*Command_CountMoved) isCommand_Kind() {}
 
 func (*Command_UpdateMigration) isCommand_Kind() {}
+
+func (*Command_SetQueueArguments) isCommand_Kind() {}
 
 // Initialize fills an empty state; it does nothing to one that was initialized before.
 type Initialize struct {
@@ -2078,7 +2095,7 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x1bproto/meta/v1/command.proto\x12\x0fbrokerd.meta.v1\x1a\x1aproto/meta/v1/entity.proto\"W\n" +
 	"\x05Batch\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x124\n" +
-	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\xcf\x14\n" +
+	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\x99\x15\n" +
 	"\aCommand\x12=\n" +
 	"\n" +
 	"initialize\x18\x01 \x01(\v2\x1b.brokerd.meta.v1.InitializeH\x00R\n" +
@@ -2127,7 +2144,8 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"assignJobs\x12=\n" +
 	"\vcount_moved\x18* \x01(\v2\x1a.brokerd.meta.v1.ParameterH\x00R\n" +
 	"countMoved\x12G\n" +
-	"\x10update_migration\x183 \x01(\v2\x1a.brokerd.meta.v1.MigrationH\x00R\x0fupdateMigration\x12\x14\n" +
+	"\x10update_migration\x183 \x01(\v2\x1a.brokerd.meta.v1.MigrationH\x00R\x0fupdateMigration\x12H\n" +
+	"\x13set_queue_arguments\x18< \x01(\v2\x16.brokerd.meta.v1.QueueH\x00R\x11setQueueArguments\x12\x14\n" +
 	"\x05actor\x18d \x01(\fR\x05actorB\x06\n" +
 	"\x04kind\"\xc1\x01\n" +
 	"\n" +
@@ -2321,16 +2339,17 @@ var file_proto_meta_v1_command_proto_depIdxs = []int32{
 	11, // 35: brokerd.meta.v1.Command.assign_jobs:type_name -> brokerd.meta.v1.AssignJobs
 	32, // 36: brokerd.meta.v1.Command.count_moved:type_name -> brokerd.meta.v1.Parameter
 	35, // 37: brokerd.meta.v1.Command.update_migration:type_name -> brokerd.meta.v1.Migration
-	24, // 38: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
-	25, // 39: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
-	26, // 40: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
-	36, // 41: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
-	37, // 42: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
-	43, // [43:43] is the sub-list for method output_type
-	43, // [43:43] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	29, // 38: brokerd.meta.v1.Command.set_queue_arguments:type_name -> brokerd.meta.v1.Queue
+	24, // 39: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
+	25, // 40: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
+	26, // 41: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
+	36, // 42: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
+	37, // 43: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
+	44, // [44:44] is the sub-list for method output_type
+	44, // [44:44] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_command_proto_init() }
@@ -2378,6 +2397,7 @@ func file_proto_meta_v1_command_proto_init() {
 		(*Command_AssignJobs)(nil),
 		(*Command_CountMoved)(nil),
 		(*Command_UpdateMigration)(nil),
+		(*Command_SetQueueArguments)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -1,0 +1,36 @@
+package meta
+
+import metav1 "github.com/brokerd/brokerd/proto/meta/v1"
+
+// versionOfMQTT is the version that introduced MQTTStore and SetQueueArguments.
+const versionOfMQTT = 13
+
+// MQTTStore is the name of the internal queue whose log holds a vhost's retained messages and QoS 2
+// state. It has TypeStore but belongs to no exchange, and is always replicated.
+const MQTTStore = "amq.mqtt.store"
+
+// IsMQTTStore reports whether q is the MQTTStore of its vhost.
+func (q *Queue) IsMQTTStore() bool { return q.Type == TypeStore && q.Name == MQTTStore }
+
+// SetQueueArguments replaces the arguments of a queue. Only those that a policy could set as well
+// may differ. Errors: ErrNoQueue.
+type SetQueueArguments struct {
+	ID        uint64
+	Arguments []byte
+}
+
+func (c SetQueueArguments) apply(t *txn) (Result, error) {
+	old, ok := t.queuesByID.Get(idKey(nil, c.ID))
+	if !ok {
+		return Result{}, idError(ErrNoQueue, c.ID)
+	}
+	q := *old
+	q.Arguments = c.Arguments
+	t.replaceQueue(old, &q)
+	return Result{Queue: &q}, nil
+}
+
+func (c SetQueueArguments) encode() *metav1.Command {
+	q := Queue{ID: c.ID, Arguments: c.Arguments}
+	return &metav1.Command{Kind: &metav1.Command_SetQueueArguments{SetQueueArguments: q.encode()}}
+}

@@ -1,0 +1,91 @@
+package cluster
+
+import (
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/mqttstore"
+	"github.com/brokerd/brokerd/cluster/routing"
+)
+
+// MQTTStore returns this node's client of the vhosts' stores. It checks no permission.
+func (b *Broker) MQTTStore() *mqttstore.Client { return b.mqtt }
+
+// MQTTStore is Broker.MQTTStore. It may be used after Close.
+func (a *Access) MQTTStore() *mqttstore.Client { return a.broker.mqtt }
+
+// MQTTStores yields the vhosts and stats of the stores that this node leads.
+func (b *Broker) MQTTStores(yield func(string, mqttstore.Stats) bool) {
+	s := b.State()
+	for v := range s.VHosts() {
+		if q := s.AnyQueue(v.Name, meta.MQTTStore); q != nil {
+			if e := b.engines.get(q.ID); e != nil && !yield(v.Name, e.mqtt.Stats()) {
+				return
+			}
+		}
+	}
+}
+
+// MQTTStats sums the counts of the sessions and stores that a node leads.
+type MQTTStats struct {
+	mqttstore.Stats
+	Sessions int
+}
+
+// MQTTStats visits all engines of this node.
+func (b *Broker) MQTTStats() (sum MQTTStats) {
+	state := b.State()
+	for _, e := range b.engines.all() {
+		if e.mqtt != nil {
+			s := e.mqtt.Stats()
+			sum.Retained, sum.RetainedBytes, sum.Waiting = sum.Retained+s.Retained, sum.RetainedBytes+s.RetainedBytes, sum.Waiting+s.Waiting
+			sum.Refused, sum.Dropped = sum.Refused+s.Refused, sum.Dropped+s.Dropped
+		} else if MQTTSessionOf(state, e.def.VHost, e.def.Name) != nil {
+			sum.Sessions++
+		}
+	}
+	return sum
+}
+
+// mqttStores implements mqttstore.Stores.
+type mqttStores struct{ broker *Broker }
+
+func (s mqttStores) Spawn(task func()) bool { return s.broker.tasks.Spawn(task) }
+
+func (s mqttStores) Find(vhost string) queue.Handle {
+	if q := s.broker.State().AnyQueue(vhost, meta.MQTTStore); q != nil {
+		return s.broker.engines.handle(q)
+	}
+	return nil
+}
+
+func (s mqttStores) Create(vhost string) (queue.Handle, error) {
+	b := s.broker
+	a, err := b.Act(b.tasks.Staying(), nil, vhost)
+	if err != nil {
+		return nil, err
+	}
+	q := meta.Queue{VHost: vhost, Name: meta.MQTTStore, Type: meta.TypeStore, Durable: true}
+	r, err := a.proposeReplicated(&q.Group, placement{leader: b.leaders.Place(false).Node, size: min(b.opts.GroupSize, MaxGroupSize)},
+		func() (meta.Result, error) { return a.propose(meta.DeclareQueue{Queue: q}) })
+	if err != nil {
+		return nil, err
+	}
+	return b.engines.handle(r.Queue), nil
+}
+
+func (b *Broker) newMQTTEngine(q *meta.Queue, o *queue.Options) *mqttstore.Engine {
+	routes := func() *routing.VHost { return b.routing.Load().VHost(q.VHost) }
+	return mqttstore.New(mqttstore.Options{ID: q.ID, Log: o.Log, States: o.Recovered.States, Limit: b.opts.MaxRetainedBytes,
+		Routes: routes, Spawn: b.tasks.Spawn, Logger: b.log.With("vhost", q.VHost),
+		Deleted: func(id uint64) bool { return b.State().Deleted(id) },
+		Target: func(id uint64) *routing.Queue {
+			def, v := b.State().QueueByID(id), routes()
+			if def == nil || v == nil {
+				return nil
+			}
+			if to := v.Present(&routing.Queue{Def: def}); to != nil && to.Def.ID == id {
+				return to
+			}
+			return nil
+		}})
+}

@@ -1,0 +1,26 @@
+// Package mqttstore holds what MQTT keeps for one virtual host apart from queues: retained
+// messages, the QoS 2 state of persistent sessions, and accepted QoS 2 messages that have not
+// reached all their queues yet.
+//
+// The data are state values (block.State) in the Raft log of an internal quorum queue that never
+// holds a message. The store therefore has that queue's failover, membership changes and repair. An
+// [Engine] runs on the queue's leader for one epoch and has all data in memory. Each node reaches
+// it through its [Client], which sends the operations of all connections in batches. Reads cost no
+// Raft entry.
+//
+// # Exactly once
+//
+// A session writes its packet identifiers and its new messages in one Raft entry, so a publisher
+// that reconnects to any node finds either both or neither. A connection first claims the session,
+// after which the writes of earlier connections are refused.
+//
+// That entry also fixes each message's target queues and gives it a number. The engine sends
+// committed messages to their targets in the order of these numbers, and deletes them when all have
+// answered. The next leader sends what remains with the same numbers, and a queue accepts each
+// number once (queue.Origin).
+//
+// # Concurrency
+//
+// Client and Engine are safe for concurrent use, and have goroutines only while they have work: one
+// for each virtual host and one for each target queue.
+package mqttstore

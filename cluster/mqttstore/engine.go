@@ -1,0 +1,192 @@
+package mqttstore
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	iradix "github.com/hashicorp/go-immutable-radix/v2"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/cluster/routing"
+)
+
+// DefaultLimit is the default of Options.Limit.
+const DefaultLimit = 64 << 20
+
+// sweepPause is how often expired messages and the state of deleted sessions are removed.
+const sweepPause = time.Minute
+
+// Options configure an Engine. All fields but Limit and States must be set.
+type Options struct {
+	ID     uint64 // of the store's queue
+	Log    block.Log
+	States []block.State // what Log holds of the queue
+	Limit  int64         // bytes of retained messages
+	// Deleted reports whether a queue is known to be deleted. It must not block.
+	Deleted func(queue uint64) bool
+	// Target returns a queue, or nil if this node does not know it.
+	Target func(queue uint64) *routing.Queue
+	// Routes returns those of the vhost, or nil if that is deleted.
+	Routes func() *routing.VHost
+	// Spawn runs a task in a goroutine, unless the node is stopping.
+	Spawn  func(task func()) bool
+	Logger *slog.Logger
+}
+
+// Engine is a store on its leader. It implements queue.Service. Its memory includes uncommitted
+// changes: the queue holds back answers until they are committed, and a failed write ends the epoch.
+type Engine struct {
+	opts Options
+	ctx  context.Context // ends with Stop
+	stop context.CancelFunc
+
+	mu       sync.Mutex // guards the rest, and orders submissions to the log
+	values   values
+	retained *iradix.Txn[*retained] // by keyOf
+	sessions map[uint64]*session
+	relay    relay
+	stats    Stats
+	sweeper  *time.Timer
+	swept    time.Time
+}
+
+type session struct {
+	place
+	owner, number uint64
+	state         []byte
+}
+
+// New starts an engine from the committed log. It does not block.
+func New(o Options) *Engine {
+	e := &Engine{opts: o, values: values{log: o.Log, queue: o.ID}, retained: iradix.New[*retained]().Txn(),
+		sessions: map[uint64]*session{}, stats: Stats{Limit: cmp.Or(o.Limit, DefaultLimit)}}
+	e.opts.States, e.relay.lines = nil, map[uint64]*line{}
+	e.ctx, e.stop = context.WithCancel(context.Background())
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.values.recover(o.States, e.load)
+	e.sweeper = time.AfterFunc(sweepPause, func() {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		if e.ctx.Err() == nil {
+			e.sweep()
+			e.sweeper.Reset(sweepPause)
+		}
+	})
+	return e
+}
+
+func (e *Engine) load(p place, value []byte) {
+	switch f := fields(value[1:]); value[0] {
+	case tagRetained:
+		e.index(p, f)
+	case tagSession:
+		id := f.number()
+		e.sessions[id] = &session{p, f.number(), f.number(), f.bytes()}
+	case tagBatch:
+		close(e.enqueue(p, f).committed)
+	case tagCounter:
+		e.relay.counter, e.relay.last = p, f.number()
+	}
+}
+
+// Stop implements queue.Service.
+func (e *Engine) Stop() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.stop()
+	e.sweeper.Stop()
+}
+
+// Serve implements queue.Service.
+func (e *Engine) Serve(request any) any {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	ops, _ := request.([]op)
+	results, budget := make([]result, len(ops)), answerLen
+	for i := range ops {
+		switch o, r := &ops[i], &results[i]; o.Kind {
+		case opStats:
+			r.Stats = e.describe()
+		case opMatch:
+			r.Page = e.match(o.Topic, o.From, &budget)
+		case opRetain:
+			r.Refusal = e.retain(o.Topic, o.Record)
+		case opClaim:
+			r.State = e.claim(o.Write.Session, o.Write.Owner)
+		case opWrite:
+			r.Refusal = e.write(&o.Write)
+		default:
+			r.Refusal = errUnknown
+		}
+	}
+	return results
+}
+
+// Stats describes the store.
+func (e *Engine) Stats() Stats {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.describe()
+}
+
+func (e *Engine) describe() Stats {
+	s := e.stats
+	for id, l := range e.relay.lines {
+		if at := block.ArrivedOf(l.parcels[0].records[0]); s.WaitingSince == 0 || at < s.WaitingSince {
+			s.WaitingSince, s.WaitingFor = at, id
+		}
+	}
+	return s
+}
+
+func (e *Engine) claim(id, owner uint64) (state []byte) {
+	s := e.sessions[id]
+	if s == nil {
+		s = new(session)
+		e.sessions[id] = s
+	}
+	if s.owner != owner {
+		s.owner, s.number = owner, 0
+		e.opts.Log.Submit(e.save(id, s))
+	}
+	return s.state
+}
+
+func (e *Engine) write(w *Write) Refusal {
+	s := e.sessions[w.Session]
+	switch {
+	case s == nil || s.owner != w.Owner:
+		return ErrClaimed
+	case w.Number <= s.number: // repeated
+		return ""
+	case e.relay.full(w.Messages):
+		return ErrBusy
+	}
+	s.number, s.state = w.Number, w.State
+	op := e.save(w.Session, s)
+	if len(w.Messages) > 0 {
+		e.accept(op, w.Messages)
+	}
+	e.opts.Log.Submit(op)
+	return ""
+}
+
+func (e *Engine) save(id uint64, s *session) *block.Op {
+	return e.values.put(&s.place, appendBytes(appendNumbers([]byte{tagSession}, id, s.owner, s.number), s.state))
+}
+
+// sweep removes expired messages and the state of deleted sessions.
+func (e *Engine) sweep() {
+	e.swept = time.Now()
+	e.expire(e.swept.UnixMilli())
+	for id, s := range e.sessions {
+		if e.opts.Deleted(id) {
+			e.values.remove(s.parts())
+			delete(e.sessions, id)
+		}
+	}
+}

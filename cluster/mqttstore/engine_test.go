@@ -1,0 +1,227 @@
+package mqttstore
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/routing"
+)
+
+// recorder is a log that commits at once, and can be recovered after any of its ops.
+type recorder struct {
+	block.Log
+	mu  sync.Mutex
+	ops []*block.Op
+}
+
+func (l *recorder) Submit(op *block.Op) {
+	l.mu.Lock()
+	l.ops = append(l.ops, op)
+	l.mu.Unlock()
+	if op.Owner != nil && op.Owner.Claim(op) {
+		op.Owner.Done(op, nil)
+	}
+}
+
+func (l *recorder) states() (list []block.State) {
+	all := map[uint64]block.State{}
+	for _, entry := range l.ops {
+		for _, op := range append([]*block.Op{entry}, entry.With...) {
+			for _, d := range op.Remove {
+				delete(all, d.Base)
+			}
+			if len(op.Records) > 0 {
+				all[op.Desc.Base] = block.State{Desc: op.Desc, Value: op.Records}
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		list = append(list, all[name])
+	}
+	return list
+}
+
+// deletedQueue is the ID of a queue that no longer exists.
+const deletedQueue = 99
+
+func lead(t *testing.T, l *recorder, targets map[uint64]*queue.Queue) *Engine {
+	e := New(Options{ID: 7, Log: l, States: l.states(), Logger: slog.New(slog.DiscardHandler),
+		Spawn:   func(task func()) bool { go task(); return true },
+		Deleted: func(id uint64) bool { return id == deletedQueue },
+		Target: func(id uint64) *routing.Queue {
+			if q := targets[id]; q != nil {
+				return &routing.Queue{Def: &meta.Queue{ID: id}, Handle: q}
+			}
+			return nil
+		}})
+	t.Cleanup(e.Stop)
+	return e
+}
+
+func (e *Engine) do(o op) result { return e.Serve([]op{o}).([]result)[0] }
+
+func record(body string) []byte { return block.AppendRecord(nil, &block.Record{Body: []byte(body)}) }
+
+func (e *Engine) topics(filter string) (list []string) {
+	for p := (Page{}); ; {
+		budget := 3 * stepCost
+		p = e.match(filter, p.Next, &budget)
+		for _, m := range p.Messages {
+			list = append(list, m.Topic)
+		}
+		if p.Next == "" {
+			return slices.Sorted(slices.Values(list))
+		}
+	}
+}
+
+func want(t *testing.T, what string, got, want any) {
+	t.Helper()
+	if fmt.Sprint(got) != fmt.Sprint(want) {
+		t.Fatalf("%s: got %v, want %v", what, got, want)
+	}
+}
+
+func TestMatchAgreesWithModel(t *testing.T) {
+	t.Parallel()
+	rng := rand.New(rand.NewPCG(1, 2))
+	name := func(more ...string) string {
+		words, levels := append(more, "", "a", "ab", "a!", "$x", "é"), make([]string, 1+rng.IntN(4))
+		for i := range levels {
+			levels[i] = words[rng.IntN(len(words))]
+		}
+		return strings.Join(levels, "/")
+	}
+	l, model := new(recorder), map[string]bool{}
+	e := lead(t, l, nil)
+	for step := range 2000 {
+		if topic := name(); topic == "" || rng.IntN(2) == 0 {
+			e.do(op{Kind: opRetain, Topic: topic})
+			delete(model, topic)
+		} else {
+			e.do(op{Kind: opRetain, Topic: topic, Record: record("x")})
+			model[topic] = true
+		}
+		if step%500 == 499 {
+			before := e.Stats()
+			e = lead(t, l, nil)
+			want(t, "stats of the next leader", e.Stats(), before)
+		}
+		if filter := name("+", "+", "+", "#"); filter == "" || wiremqtt.ValidFilter(filter) {
+			want(t, filter, e.topics(filter), slices.DeleteFunc(slices.Sorted(maps.Keys(model)),
+				func(topic string) bool { return filter != "" && !wiremqtt.Match(filter, topic) }))
+		}
+	}
+}
+
+func TestMatchSkipsOtherTopics(t *testing.T) {
+	t.Parallel()
+	e := lead(t, new(recorder), nil)
+	for i := range 3000 {
+		e.do(op{Kind: opRetain, Topic: fmt.Sprintf("site%d/device%d/state", i%3, i/3), Record: record("x")})
+	}
+	budget := 20 * stepCost
+	p := e.match("+/device500/#", "", &budget)
+	want(t, "messages and rest after 20 steps", []any{len(p.Messages), p.Next}, []any{3, ""})
+}
+
+func TestLargeValueIsReplacedAtomically(t *testing.T) {
+	t.Parallel()
+	l, values := new(recorder), [][]byte{record(strings.Repeat("a", partLen)), record(strings.Repeat("b", 3*partLen))}
+	e := lead(t, l, nil)
+	for _, v := range values {
+		e.do(op{Kind: opRetain, Topic: "t", Record: v})
+	}
+	for cut := 2; cut <= len(l.ops); cut++ {
+		rest, value := &recorder{ops: slices.Clone(l.ops[:cut])}, values[cut/len(l.ops)]
+		got := lead(t, rest, nil).do(op{Kind: opMatch, Topic: "t"}).Page.Messages[0].Record
+		want(t, "intact", bytes.Equal(got, value), true)
+		want(t, "stored parts", len(rest.states()), len(value)/partLen+1)
+	}
+}
+
+func TestLimitExpiryAndSweep(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := new(recorder)
+		e, brief := lead(t, l, nil), record("x")
+		block.SetDeadline(brief, time.Now().Add(5*time.Second).UnixMilli())
+		e.stats.Limit = 2 * entryOverhead
+		retain := func(topic string) Refusal { return e.do(op{Kind: opRetain, Topic: topic, Record: brief}).Refusal }
+		want(t, "first, second, replaced", []Refusal{retain("a"), retain("b"), retain("a")}, []Refusal{"", ErrFull, ""})
+		time.Sleep(5 * time.Second) // in the bubble's time
+		want(t, "after the expiry", len(e.topics("#")), 0)
+		want(t, "in the room of an expired one", retain("b"), "")
+		e.do(op{Kind: opClaim, Write: Write{Session: deletedQueue, Owner: 1}})
+		time.Sleep(sweepPause) // likewise
+		e.Stop()
+		want(t, "states", len(l.states()), 0)
+	})
+}
+
+func TestClaimFencesEarlierOwner(t *testing.T) {
+	t.Parallel()
+	l := new(recorder)
+	e, w := lead(t, l, nil), Write{Session: 1, Owner: 1, Number: 1, State: []byte("s")}
+	e.do(op{Kind: opClaim, Write: w})
+	e.do(op{Kind: opWrite, Write: w})
+	want(t, "state", lead(t, l, nil).do(op{Kind: opClaim, Write: Write{Session: 1, Owner: 2}}).State, w.State)
+	w.Number++
+	want(t, "late write", lead(t, l, nil).do(op{Kind: opWrite, Write: w}).Refusal, ErrClaimed)
+}
+
+// Each leader dies before its deletions are committed, and some cannot reach one of the targets.
+func TestRelayDeliversOnceAcrossLeaders(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		all := map[uint64]*queue.Queue{1: queue.New(queue.Options{ID: 1, Log: new(recorder)}), 2: queue.New(queue.Options{ID: 2, Log: new(recorder), Replicated: true})}
+		all[2].Begin()
+		l, w := new(recorder), Write{Session: 1, Owner: 1}
+		for turn, lost := range []uint64{1, 2, 0, 0} {
+			reachable := maps.Clone(all)
+			delete(reachable, lost)
+			e := lead(t, l, reachable)
+			e.do(op{Kind: opClaim, Write: w})
+			e.do(op{Kind: opWrite, Write: w}) // its answer was lost
+			w.Number, w.Messages = w.Number+1, []Message{{record(fmt.Sprint("a", turn)), []uint64{1, deletedQueue}}, {record(fmt.Sprint("b", turn)), []uint64{1, 2}}}
+			e.do(op{Kind: opWrite, Write: w})
+			synctest.Wait()
+			want(t, "nothing waits", e.Stats().Waiting == 0, lost == 0)
+			e.Stop()
+			l.ops = slices.DeleteFunc(l.ops, func(op *block.Op) bool { return op.Lazy })
+		}
+		for id, bodies := range map[uint64]string{1: "a0b0a1b1a2b2a3b3", 2: "b0b1b2b3"} {
+			list, _, err := all[id].Peek(queue.PeekFrom{}, 100)
+			var got []byte
+			for _, m := range list {
+				got = append(got, m.Record.Body...)
+			}
+			want(t, "queue", []any{string(got), err}, []any{bodies, nil})
+			all[id].Stop()
+		}
+	})
+}
+
+func TestUnreachableQueueStopsOnlyItsPublishers(t *testing.T) {
+	t.Parallel()
+	e, w := lead(t, new(recorder), nil), Write{Session: 1, Owner: 1}
+	e.do(op{Kind: opClaim, Write: w})
+	write := func(size int, target uint64) Refusal {
+		w.Number, w.Messages = w.Number+1, []Message{{record(strings.Repeat("x", size)), []uint64{target}}}
+		return e.do(op{Kind: opWrite, Write: w}).Refusal
+	}
+	want(t, "refusals", []Refusal{write(maxLine, 1), write(1, 1), write(1, 2)}, []Refusal{"", ErrBusy, ""})
+}

@@ -1,0 +1,107 @@
+package mqttstore
+
+import "encoding/gob"
+
+// kind selects what an op does. The comments name its fields and, after the arrow, those of its
+// result. Nodes exchange these numbers and the names of the fields. Every op may be repeated after
+// a change of leader.
+type kind uint8
+
+const (
+	opStats  kind = iota // -> Stats
+	opMatch              // Topic (a filter), From -> Page
+	opRetain             // Topic, Record; an empty record deletes
+	opClaim              // Write.Session, Write.Owner -> State
+	opWrite              // Write
+)
+
+type op struct {
+	Kind        kind
+	Topic, From string
+	Record      []byte
+	Write       Write
+}
+
+// creates reports whether o needs a store. Without one, other ops have the zero result.
+func (o *op) creates() bool { return o.Kind >= opClaim || len(o.Record) > 0 }
+
+// size estimates the memory that o holds, in bytes.
+func (o *op) size() int {
+	return entryOverhead + len(o.Topic) + len(o.From) + len(o.Record) + len(o.Write.State) + SizeOf(o.Write.Messages)
+}
+
+type result struct {
+	Refusal Refusal
+	Page    Page
+	State   []byte
+	Stats   Stats
+}
+
+func init() {
+	gob.RegisterName("mqtt.ops", []op(nil))
+	gob.RegisterName("mqtt.results", []result(nil))
+}
+
+// Refusal is an error that the store decided on. The operation had no effect.
+type Refusal string
+
+func (r Refusal) Error() string { return string(r) }
+
+// The refusals.
+const (
+	ErrFull     Refusal = "the retained messages of the vhost have reached mqtt.max_retained_bytes"
+	ErrTooLarge Refusal = "a retained message, or one with QoS 2 in a persistent session, has at most 32 MiB"
+	ErrClaimed  Refusal = "another connection has taken over the session"
+	ErrBusy     Refusal = "too many QoS 2 messages wait for their queues"
+	errUnknown  Refusal = "the leader of the MQTT store does not know the request"
+)
+
+// Write replaces the state of a session and accepts messages, atomically.
+type Write struct {
+	Session uint64 // ID of the session's queue; the state is deleted soon after the queue
+	Owner   uint64 // as given to Claim
+	Number  uint64 // increases with each write of the owner, from 1
+	State   []byte
+	// Messages reach each of their targets once and in order.
+	Messages []Message
+}
+
+// Message is an encoded record and the IDs of its target queues, each once.
+type Message struct {
+	Record  []byte
+	Targets []uint64
+}
+
+// SizeOf returns about how many bytes the messages take.
+func SizeOf(list []Message) (n int) {
+	for _, m := range list {
+		n += len(m.Record) + 8*len(m.Targets)
+	}
+	return n
+}
+
+// Retained is a retained message. Record is encoded, and must not be modified.
+type Retained struct {
+	Topic  string
+	Record []byte
+}
+
+// Page is a part of the retained messages that match a filter, ordered by topic level.
+type Page struct {
+	Messages []Retained
+	// Next is the topic at which the search continues, even if Messages is empty, or "" at the end.
+	Next string
+}
+
+// Stats describes a store.
+type Stats struct {
+	Retained      int
+	RetainedBytes int64 // as counted against Limit
+	Limit         int64
+	Waiting       int    // accepted QoS 2 messages that some target has not answered for
+	WaitingSince  int64  // arrival of the oldest, Unix milliseconds
+	WaitingFor    uint64 // ID of its target
+	// Refused counts the messages not retained because of Limit, and Dropped the QoS 2 messages
+	// that a target refused. Both restart with each leader.
+	Refused, Dropped uint64
+}

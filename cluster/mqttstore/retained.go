@@ -1,0 +1,151 @@
+package mqttstore
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+)
+
+const (
+	// entryOverhead is added to the size of each retained message, for the memory of its index.
+	entryOverhead = 256
+	// pageLen and answerLen bound the work for one Page and for all of a request: bytes returned,
+	// plus stepCost for each topic looked at. The last message may exceed them.
+	pageLen   = 256 << 10
+	answerLen = 8 << 20
+	stepCost  = 64
+)
+
+type retained struct {
+	place
+	Retained
+}
+
+func (r *retained) cost() int64 { return int64(r.size + entryOverhead) }
+
+func (r *retained) expired(now int64) bool {
+	deadline := block.DeadlineOf(r.Record)
+	return deadline != 0 && deadline <= now
+}
+
+// keyOf ends each level of a topic with a zero byte, which no topic contains. The topics below a
+// level are then adjacent in the index.
+func keyOf(topic string) []byte { return []byte(strings.ReplaceAll(topic, "/", "\x00") + "\x00") }
+
+// index adds a stored message, or replaces that of its topic.
+func (e *Engine) index(p place, f fields) {
+	r := &retained{p, Retained{string(f.bytes()), f.bytes()}}
+	if old, replaced := e.retained.Insert(keyOf(r.Topic), r); replaced {
+		e.stats.RetainedBytes -= old.cost()
+	} else {
+		e.stats.Retained++
+	}
+	e.stats.RetainedBytes += r.cost()
+}
+
+func (e *Engine) retain(topic string, record []byte) Refusal {
+	if len(record) == 0 {
+		e.forget(topic)
+		return ""
+	}
+	value := appendBytes(appendBytes([]byte{tagRetained}, []byte(topic)), record)
+	growth := int64(len(value) + entryOverhead)
+	if e.stats.RetainedBytes+growth > e.stats.Limit && time.Since(e.swept) > time.Second {
+		e.sweep()
+	}
+	var p place
+	if old, ok := e.retained.Get(keyOf(topic)); ok {
+		p, growth = old.place, growth-old.cost()
+	}
+	if growth > 0 && e.stats.RetainedBytes+growth > e.stats.Limit {
+		if e.stats.Refused++; e.stats.Refused == 1 {
+			e.opts.Logger.Warn("MQTT messages are not retained", "reason", ErrFull)
+		}
+		return ErrFull
+	}
+	e.opts.Log.Submit(e.values.put(&p, value))
+	e.index(p, value[1:])
+	return ""
+}
+
+func (e *Engine) forget(topic string) {
+	if r, ok := e.retained.Delete(keyOf(topic)); ok {
+		e.values.remove(r.parts())
+		e.stats.Retained--
+		e.stats.RetainedBytes -= r.cost()
+	}
+}
+
+func (e *Engine) expire(now int64) {
+	var topics []string
+	e.retained.Root().Walk(func(_ []byte, r *retained) bool {
+		if r.expired(now) {
+			topics = append(topics, r.Topic)
+		}
+		return false
+	})
+	for _, topic := range topics {
+		e.forget(topic)
+	}
+}
+
+// match returns the page of a filter that starts at the topic from, and charges budget. It seeks
+// past topics that cannot match, so its cost follows the levels that the wildcards stand for.
+func (e *Engine) match(filter, from string, budget *int) (p Page) {
+	var levels [][]byte
+	if filter != "" {
+		levels = bytes.Split([]byte(filter), []byte("/"))
+	}
+	now, floor := time.Now().UnixMilli(), max(*budget-pageLen, 0)
+	it := e.retained.Root().Iterator()
+	it.SeekLowerBound(keyOf(from))
+	for key, r, ok := it.Next(); ok; key, r, ok = it.Next() {
+		if *budget <= floor {
+			p.Next = r.Topic
+			break
+		}
+		*budget -= stepCost
+		if next := skip(levels, key); next != nil {
+			it = e.retained.Root().Iterator()
+			it.SeekLowerBound(next)
+		} else if !r.expired(now) {
+			p.Messages = append(p.Messages, r.Retained)
+			*budget -= r.size
+		}
+	}
+	return p
+}
+
+// skip returns nil if key matches the levels of a filter, or there are none. Otherwise it returns a
+// greater key, before which nothing else matches.
+func skip(levels [][]byte, key []byte) []byte {
+	at := 0
+	pastParent := func() []byte { return append(key[:at:at], 0xff) } // no byte of UTF-8 is as high
+	for _, want := range levels {
+		wild := string(want) == "+" || string(want) == "#"
+		switch {
+		case wild && at == 0 && key[0] == '$': // MQTT 5, 4.7.2
+			return []byte{'$' + 1}
+		case string(want) == "#":
+			return nil
+		case at == len(key):
+			return append(key[:at:at], 0)
+		}
+		have := key[at : at+bytes.IndexByte(key[at:], 0)]
+		switch order := bytes.Compare(have, want); {
+		case wild || order == 0:
+			at += len(have) + 1
+		case order < 0:
+			return slices.Concat(key[:at], want)
+		default:
+			return pastParent()
+		}
+	}
+	if levels != nil && at < len(key) {
+		return pastParent()
+	}
+	return nil
+}
