@@ -171,6 +171,10 @@ func (d *Deliveries) flush(inline bool) {
 	d.push(inline && len(d.settled) == 1)
 }
 
+// Push passes the results of SettleRange to the queues. Unlike Channel.Flush, the two may run while
+// another goroutine publishes or starts a consumer on the channel.
+func (d *Deliveries) Push() { d.push(false) }
+
 func (d *Deliveries) push(inline bool) {
 	if len(d.settled) == 0 {
 		return

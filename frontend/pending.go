@@ -60,6 +60,10 @@ func (p *Publisher) mayRepeat() bool {
 	return slices.ContainsFunc(p.pending, func(b pendingBlock) bool { return b.queue.DropsRepetitions() })
 }
 
+// Divert makes Finish pass each routed message and its targets to f, which must publish it. The
+// arguments are valid during the call. The publisher must stay in ModePlain.
+func (p *Publisher) Divert(f func(block.Record, []*routing.Queue)) { p.divert = f }
+
 // take encodes the message into the pending block of each target.
 func (p *Publisher) take() {
 	r := &p.route
@@ -85,6 +89,10 @@ func (p *Publisher) take() {
 		rec.Deadline = rec.Arrived + p.props.deadline
 	}
 	rec.Priority = p.props.view.Priority
+	if p.divert != nil {
+		p.divert(rec, r.to)
+		return
+	}
 	if r.sequencer != p.sequencer {
 		p.part(r.sequencer)
 	}

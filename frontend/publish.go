@@ -62,6 +62,8 @@ type Publisher struct {
 	mayEnvelop bool             // Conn.EnableEnvelopes has succeeded
 	outgoing   *outgoingReplies // nil until the first reply to another node
 
+	divert func(block.Record, []*routing.Queue) // see Divert
+
 	mode     Mode
 	seq      uint64 // publish sequence number of the last message in confirm mode
 	confirms *confirms

@@ -43,6 +43,7 @@ type conn struct {
 	subscribing   bool
 	retainedDue   []*subscription // whose retained messages are not all sent
 	retainedRest  []block.Record  // of retainedDue[0]; nil before they are fetched
+	retainedNext  string          // the topic at which the next page begins; empty after the last
 	retainedHeld  bool            // the outbox will call Wake
 	unanswered    int             // messages of the client that count against Options.ReceiveMaximum
 	aliases       map[string]uint16

@@ -162,13 +162,13 @@ func (c *conn) unsubscribe(id uint16, list []*subscription) error {
 // cancelRetained drops the retained messages that are due for a filter. The outbox is locked.
 func (c *conn) cancelRetained(text string) {
 	if len(c.retainedDue) > 0 && c.retainedDue[0].text == text {
-		c.retainedRest = nil
+		c.retainedRest, c.retainedNext = nil, ""
 	}
 	c.retainedDue = slices.DeleteFunc(c.retainedDue, func(s *subscription) bool { return s.text == text })
 }
 
 // sendRetained sends retained messages as far as the outbox and the window allow. The reader cannot
-// wait for room, because it must read the acknowledgements. It fetches the messages of one filter
+// wait for room, because it must read the acknowledgements. It fetches one page of messages
 // at a time, which bounds what a client that does not read can hold.
 func (c *conn) sendRetained() {
 	for len(c.retainedDue) > 0 && !c.retainedHeld && !c.Interrupted() {
@@ -184,8 +184,11 @@ func (c *conn) sendRetained() {
 				return
 			}
 		}
+		if c.retainedRest = nil; c.retainedNext != "" {
+			continue
+		}
 		c.Out.Lock()
-		c.retainedDue, c.retainedRest = c.retainedDue[1:], nil
+		c.retainedDue = c.retainedDue[1:]
 		c.Out.UnlockForFlush()
 	}
 }

@@ -1,0 +1,289 @@
+package mqtt
+
+import (
+	"bytes"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/convert"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/clock"
+)
+
+const (
+	// attachTime is how long a connection waits for the queue to drop the consumer of a lost node.
+	attachTime = 10 * time.Second
+	// retryPause separates attempts that wait for another node.
+	retryPause = 100 * time.Millisecond
+	// firstExpiry is the least expiry of a new queue until it has its consumer.
+	firstExpiry = time.Minute
+)
+
+// kept is a persistent session: a queue, its bindings, and the state of QoS 2 in the vhost's store.
+type kept struct {
+	*feed
+	exact
+	name          string
+	handle        queue.Handle
+	connectExpiry uint32 // conn.expiry, unless a DISCONNECT has changed that
+	// bindings holds those of each subscription, by its text. The reader owns it.
+	bindings map[string][]cluster.BindingSpec
+
+	// The outbox's lock guards the rest.
+	byOffset map[uint64]*flight // the flights from the session's queue
+	// newer holds the arrival times of messages with the retain flag, by topic, until newerUntil.
+	// Such a message can enter the queue ahead of the retained one that it replaces.
+	newer      map[string]int64
+	newerUntil int64
+}
+
+// openSession resumes, replaces or creates the client's session, and fills c.subscriptions.
+func openSession(c *conn) (_ session, present bool, _ error) {
+	old, err := c.vhost().MQTTSession(c.clientID, !c.cleanStart || c.expiry > 0)
+	if old != nil && c.cleanStart {
+		old, err = nil, c.vhost().DeleteMQTTSession(old)
+	}
+	switch {
+	case err != nil:
+		return nil, false, err
+	case old == nil && c.expiry == 0:
+		s, err := newCleanSession(c)
+		if err != nil {
+			return nil, false, err
+		}
+		return &sharing{session: s, conn: c}, false, nil
+	case len(c.clientID) > cluster.MaxSessionClientID || strings.ContainsAny(c.clientID, "\r\n"):
+		return nil, false, wiremqtt.Errorf(wiremqtt.ClientIDNotValid,
+			"the client id of a persistent session has at most %d bytes and no line break", cluster.MaxSessionClientID)
+	}
+	k := &kept{connectExpiry: c.expiry, bindings: map[string][]cluster.BindingSpec{}, byOffset: map[uint64]*flight{}}
+	if k.feed, err = newFeed(c); err != nil {
+		return nil, false, err
+	}
+	k.feed.kept = k
+	if present, err = k.open(old); err != nil {
+		k.feed.close()
+		return nil, false, err
+	}
+	return k, present, nil
+}
+
+// expiry returns that of the queue, for which 0 would mean never.
+func (k *kept) expiry() time.Duration { return time.Duration(max(k.conn.expiry, 1)) * time.Second }
+
+// open attaches the connection to its queue. old may be nil.
+func (k *kept) open(old *cluster.MQTTSession) (present bool, _ error) {
+	v := k.conn.vhost()
+	q, err := v.DeclareMQTTSession(k.conn.clientID, max(k.expiry(), firstExpiry))
+	if err != nil {
+		return false, err
+	}
+	k.name = q.Name
+	if k.handle, err = v.QueueForRead(k.name); err != nil {
+		return false, err
+	}
+	own := &source{queue: k.name, own: true}
+	for began := time.Now(); ; {
+		if err = k.consume(own, math.MaxUint16); err == nil {
+			break
+		} else if !hasCode(err, wire.AccessRefused) {
+			return false, err
+		} else if time.Since(began) > attachTime || !k.sleep(retryPause) {
+			return false, wiremqtt.Errorf(wiremqtt.ServerBusy, "queue '%s' has another consumer", k.name)
+		}
+	}
+	if err := k.load(own); err != nil {
+		return false, err
+	}
+	if err := v.SetMQTTExpiry(q.ID, k.expiry()); err != nil {
+		return false, err
+	}
+	if old == nil || old.Queues[1] != nil && old.Queues[1].ID != q.ID { // it has just expired
+		return false, nil
+	}
+	return true, k.resume(old)
+}
+
+// sleep returns false if the connection ends first.
+func (k *kept) sleep(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-k.conn.Ending():
+		return false
+	}
+}
+
+// resume restores the subscriptions. Those of an imported queue for QoS 0 move to the main queue.
+func (k *kept) resume(old *cluster.MQTTSession) error {
+	c := k.conn
+	var all subscriptions
+	for stored, b := range old.Subscriptions {
+		s := &subscription{text: stored.Filter, id: stored.ID, options: stored.Options}
+		s.group, s.filter, _ = wiremqtt.SplitFilter(s.text)
+		k.bindings[s.text] = append(k.bindings[s.text], b)
+		all.put(s)
+	}
+	for _, s := range all {
+		if s.group != "" || k.bindings[s.text][0].Destination != k.name {
+			if err := k.add(s); err != nil {
+				return err
+			}
+		}
+	}
+	c.Out.Lock()
+	c.subscriptions = all
+	c.Out.UnlockForFlush()
+	if q := old.Queues[0]; q != nil {
+		if _, err := c.vhost().DeleteQueue(q.Name, false, true); hasCode(err, wire.PreconditionFailed) {
+			return k.consume(&source{queue: q.Name}, math.MaxUint16) // a later connection deletes it
+		}
+	}
+	return nil
+}
+
+// start sends the due PUBRELs first, because their messages are older than those in the queue.
+func (k *kept) start() error {
+	err := k.check()
+	if err == nil {
+		k.feed.start()
+	}
+	return err
+}
+
+func (k *kept) subscribe(list []*subscription) {
+	for _, s := range list {
+		if s.err = k.add(s); s.err != nil && s.group != "" && !s.existed {
+			k.leave(s)
+		}
+	}
+	k.conn.Out.Lock()
+	defer k.conn.Out.UnlockForFlush()
+	k.newerUntil = clock.Now() + attachTime.Milliseconds()
+}
+
+// add stores a subscription. It binds before it unbinds, so that a change loses no message.
+func (k *kept) add(s *subscription) error {
+	if s.group != "" {
+		if err := k.join(s); err != nil {
+			return err
+		}
+	}
+	b := cluster.MQTTSubscription{Filter: s.text, Options: s.options, ID: s.id}.Binding(k.conn.protocol.opts.Exchange, k.name)
+	if err := k.conn.vhost().SetMQTTBinding(b, true); err != nil {
+		return err
+	}
+	k.bindings[s.text] = slices.DeleteFunc(k.bindings[s.text], b.Same)
+	err := k.unbind(s)
+	k.bindings[s.text] = append(k.bindings[s.text], b)
+	return err
+}
+
+func (k *kept) unbind(s *subscription) error {
+	for _, b := range k.bindings[s.text] {
+		if err := k.conn.vhost().SetMQTTBinding(b, false); err != nil {
+			return err
+		}
+	}
+	delete(k.bindings, s.text)
+	return nil
+}
+
+func (k *kept) unsubscribe(list []*subscription) error {
+	for _, s := range list {
+		if err := k.unbind(s); err != nil {
+			return err
+		}
+		if s.group != "" {
+			k.leave(s)
+		}
+	}
+	return nil
+}
+
+// A retained message enters the session's queue with this in place of its exchange, followed by the
+// QoS and the identifier of the subscription. Clients cannot declare such an exchange.
+const (
+	retainedPrefix = "amq.retained."
+	retainedFormat = retainedPrefix + "%d.%d"
+)
+
+// maxNewer bounds kept.newer.
+const maxNewer = 1024
+
+func (k *kept) keepRetained(s *subscription, records []block.Record) error {
+	mark := fmt.Appendf(nil, retainedFormat, s.options.QoS(), s.id)
+	for len(records) > 0 {
+		var b block.Block
+		for ; len(records) > 0; records = records[1:] {
+			r := records[0]
+			if r.Exchange = mark; !b.Fits(&r) {
+				break
+			}
+			var m convert.MQTTMessage
+			if convert.ToMQTT(nil, &r, &m); m.Origin != k.conn.origin || !s.options.Has(wiremqtt.NoLocal) {
+				b.Append(&r)
+			}
+		}
+		done := make(chan struct{})
+		batch := &queue.Batch{First: 1, Last: uint64(b.Count), Complete: func(*queue.Batch) { close(done) }}
+		batch.Add()
+		k.handle.Publish(&queue.Publication{Block: b, Batch: batch})
+		select {
+		case <-done:
+		case <-k.conn.Ending():
+			return frontend.ErrEnding
+		}
+		if len(batch.Refused()) > 0 {
+			return wiremqtt.Errorf(wiremqtt.QuotaExceeded, "queue '%s' has not accepted the retained messages", k.name)
+		}
+	}
+	return nil
+}
+
+// match is conn.match for a message from the session's queues.
+func (k *kept) match(r *block.Record, m *convert.MQTTMessage) (d delivery, wanted bool) {
+	switch {
+	case bytes.HasPrefix(r.Exchange, []byte(retainedPrefix)):
+		var s subscription
+		_, err := fmt.Sscanf(string(r.Exchange), retainedFormat, &s.options, &s.id)
+		d.retain = true
+		d.add(&s, m)
+		return d, err == nil && k.newer[string(m.Topic)] <= m.Arrived
+	case !m.Retain:
+	case m.Arrived > k.newerUntil:
+		k.newer = nil
+	case k.newer == nil:
+		k.newer = map[string]int64{string(m.Topic): m.Arrived}
+	case len(k.newer) < maxNewer && len(m.Topic) <= maxAliased:
+		k.newer[string(m.Topic)] = m.Arrived
+	}
+	return k.conn.match(m)
+}
+
+func (k *kept) close() {
+	c := k.conn
+	k.stop()
+	k.drain()
+	var err error
+	if c.expiry != k.connectExpiry && c.expiry > 0 {
+		err = c.vhost().SetMQTTExpiry(k.handle.ID(), k.expiry())
+	}
+	k.feed.close()
+	if m, _ := c.vhost().MQTTSession(c.clientID, false); c.expiry == 0 && m != nil && m.Queue().ID == k.handle.ID() {
+		err = c.vhost().DeleteMQTTSession(m)
+	} else {
+		_, _ = k.handle.Status() // the requeued messages must precede the next connection's consumer
+	}
+	if err != nil {
+		c.Log.Warn("an MQTT session keeps its former expiry", "queue", k.name, "error", err)
+	}
+}

@@ -1,0 +1,62 @@
+package mqtt_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/node/config"
+)
+
+func retained(topic, payload string, qos uint8) mq.Message {
+	m := message(topic, payload, qos)
+	m.Retain = true
+	return m
+}
+
+func TestRetainedSurviveRestart(t *testing.T) {
+	t.Parallel()
+	s, large := start(t), strings.Repeat("x", 600_000) // several parts and pages
+	p := s.dial("p").subscribe(0, "other")
+	s.equal("a subscription creates no store", s.Broker().State().AnyQueue("/", meta.MQTTStore) == nil, true)
+	for _, m := range []mq.Message{retained("a/1", "old", 0), retained("a/1", large, 0), retained("a/2", "deleted", 1), retained("a/2", "", 0),
+		retained("a/3.1", "dot", 2), retained("$a/4", "hidden", 1)} {
+		p.publish(m)
+	}
+	s.stop()
+	s = open(t, s.cfg)
+	for _, c := range []client{s.dial("clean"), s.dial("kept", resuming)} {
+		s.equal("retain flag", c.subscribe(1, "+/+").expect("a/1", large, 0).Retain, true)
+		c.take("a/3.1", "dot", 1)
+		c.subscribe(2, "$a/#").take("$a/4", "hidden", 1)
+	}
+}
+
+func TestRetainedLimit(t *testing.T) {
+	t.Parallel()
+	s, large := start(t, func(c *config.Config) { c.MQTT.MaxRetainedBytes = 1 << 20 }), strings.Repeat("x", 600_000)
+	p := s.dial("p", resuming)
+	s.equal("first refused", p.publish(retained("a", large, 1)).Failed(), false)
+	s.equal("QoS 1", p.publish(retained("b", large, 1)), mq.QuotaExceeded)
+	s.equal("QoS 2", p.publish(retained("b", large, 2)), mq.QuotaExceeded)
+	s.dial("old", version(mq.V311)).publish(retained("b", large, 1))
+	s.equal("refused", s.Broker().MQTTStats().Refused, 3)
+}
+
+func TestReadingRetainedCostsNoRaftEntry(t *testing.T) {
+	t.Parallel()
+	s := start(t)
+	s.dial("p").publish(retained("a/b", "x", 1))
+	indexes := func() []uint64 {
+		state := s.Broker().State()
+		group, _ := s.Broker().Leaders().Replicas().Standing(state.AnyQueue("/", meta.MQTTStore).Group)
+		return []uint64{state.Index(), group.Last}
+	}
+	before := indexes()
+	for i := range 50 {
+		s.dial(fmt.Sprint(i)).subscribe(1, "a/#").take("a/b", "x", 1)
+	}
+	s.equal("indexes", indexes(), before)
+}
