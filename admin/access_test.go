@@ -107,6 +107,7 @@ var needs = map[string]string{
 	"ConnectionService": "management", "ConnectionService.ListConnections": "management+vhost|monitoring",
 	"ChannelService": "management+vhost|monitoring", "ConsumerService": "management+vhost|monitoring",
 	"MessageService": "management+vhost", "MessageService.ExplainRoute": "management+vhost|monitoring", "MessageService.TraceMessages": "administrator",
+	"MQTTService": "management+vhost", "MQTTService.ListMQTTSessions": "management+vhost|monitoring",
 	"StreamService": "management+vhost", "StreamService.ListSuperStreams": "management+vhost|monitoring",
 	"MigrationService": "administrator", "MigrationService.GetMigration": "monitoring",
 	"MemberService": "administrator", "MemberService.ListMembers": "management+vhost|monitoring",

@@ -77,7 +77,7 @@ func (a *api) backupQueues(s *meta.State, vhost string) (list []*meta.Queue) {
 		if store {
 			name = exchange
 		}
-		if vhost != "" && q.VHost != vhost || q.Exclusive || q.Sequences() || strings.HasPrefix(name, "amq.") ||
+		if vhost != "" && q.VHost != vhost || q.Exclusive || q.Sequences() || strings.HasPrefix(name, "amq.") && !q.IsMQTTStore() ||
 			!utf8.ValidString(q.Name) || !utf8.ValidString(q.VHost) {
 			continue
 		}
@@ -132,6 +132,9 @@ func (a *api) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreaming
 	q := a.Broker.State().QueueByID(r.GetId())
 	if q == nil {
 		return status.Errorf(codes.NotFound, "no queue %d", r.GetId())
+	}
+	if q.IsMQTTStore() {
+		return a.saveRetained(ctx, q, stream.Send)
 	}
 	if q.IsStream() {
 		return a.saveStream(ctx, q, r, stream.Send)
@@ -236,6 +239,9 @@ func (a *api) RestoreQueue(stream grpc.ClientStreamingServer[adminv1.RestoreQueu
 	first, err := stream.Recv()
 	if err != nil {
 		return err
+	}
+	if first.GetName() == meta.MQTTStore {
+		return a.restoreRetained(ctx, &requestReader{next: first, receive: stream.Recv}, stream.SendAndClose)
 	}
 	q := a.Broker.State().AnyQueue(first.GetVhost(), first.GetName())
 	if q == nil {

@@ -79,6 +79,7 @@ var checks = []struct {
 	{"quorum_copies", true, (*diagnosis).quorumCopies},
 	{"stream_retention", false, (*diagnosis).streamRetention},
 	{"stream_lag", false, (*diagnosis).streamLag},
+	{"mqtt_store", false, (*diagnosis).mqttStores},
 	{"single_copy", true, (*diagnosis).singleCopies},
 	{"stuck_links", false, (*diagnosis).stuckLinks},
 	{"disabled_links", true, (*diagnosis).disabledLinks},

@@ -137,6 +137,11 @@ var rules = map[string]rule{
 	prefix + "DefinitionService/DiffDefinitions":   {tag: administrator},
 	prefix + "DefinitionService/ApplyDefinitions":  {tag: administrator, change: true},
 
+	prefix + "MQTTService/ListMQTTSessions":  {tag: management, free: monitoring},
+	prefix + "MQTTService/DeleteMQTTSession": {tag: management, free: administrator, change: true},
+	prefix + "MQTTService/ListRetained":      {tag: management, free: administrator},
+	prefix + "MQTTService/DeleteRetained":    {tag: management, free: administrator, change: true},
+
 	prefix + "BackupService/ListBackup":   {tag: administrator},
 	prefix + "BackupService/SaveQueue":    {tag: administrator},
 	prefix + "BackupService/RestoreQueue": {tag: administrator, change: true},

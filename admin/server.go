@@ -90,6 +90,7 @@ type api struct {
 	adminv1.UnimplementedPolicyServiceServer
 	adminv1.UnimplementedQueueServiceServer
 	adminv1.UnimplementedStreamServiceServer
+	adminv1.UnimplementedMQTTServiceServer
 	adminv1.UnimplementedUserServiceServer
 	adminv1.UnimplementedVHostServiceServer
 	adminv1.UnimplementedWatchServiceServer
@@ -116,6 +117,7 @@ func (a *api) register(r grpc.ServiceRegistrar) {
 	adminv1.RegisterPolicyServiceServer(r, a)
 	adminv1.RegisterQueueServiceServer(r, a)
 	adminv1.RegisterStreamServiceServer(r, a)
+	adminv1.RegisterMQTTServiceServer(r, a)
 	adminv1.RegisterUserServiceServer(r, a)
 	adminv1.RegisterVHostServiceServer(r, a)
 	adminv1.RegisterWatchServiceServer(r, a)

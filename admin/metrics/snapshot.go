@@ -60,6 +60,7 @@ type Snapshot struct {
 	Protocols map[string]frontend.ProtocolStats // by label
 	Uptime    time.Duration
 	Broker    cluster.Stats
+	MQTT      cluster.MQTTStats
 	Store     store.Stats
 	Queues    Totals
 	Objects   Objects

@@ -26,6 +26,12 @@ var ownRoutes = []route{
 	{"DELETE", "brokerd/streams/:vhost/:name/offsets/:consumer", inVHost, deleteOffset, "deletes a stored offset", false},
 	{"GET", "brokerd/super-streams", management, listSuperStreams, "super streams with their partitions", false},
 
+	{"GET", "brokerd/mqtt/sessions", management, listMQTTSessions, "persistent MQTT sessions with their subscriptions", false},
+	{"GET", "brokerd/mqtt/sessions/:vhost", inVHost, listMQTTSessions, "the same in one virtual host", false},
+	{"DELETE", "brokerd/mqtt/sessions/:vhost/:client", inVHost, deleteMQTTSession, "deletes a session and disconnects its client", false},
+	{"GET", "brokerd/mqtt/retained/:vhost", inVHost, listRetained, "retained messages, 100 at a time; ?filter= a topic filter&from= the last answer's next", false},
+	{"DELETE", "brokerd/mqtt/retained/:vhost", inVHost, deleteRetained, "deletes those that ?filter= matches", false},
+
 	{"POST", "brokerd/explain/:vhost", inVHost, explainRoute, `where a message would go, and why: {"exchange": "", "routing_key": "", "headers": {}}`, false},
 	{"GET", "brokerd/topology/:vhost", inVHost, getTopology, "bindings with the rates at both ends; ?exchange= or ?queue=: around that one; ?dead_letters=true: and where dead letters go", false},
 	{"POST", "brokerd/trace", administrator, trace, `what happens to messages, one JSON object a line while the request lasts: {"vhost": "/", "queue": "", "exchange": null, "message_id": ""}`, false},

@@ -34,6 +34,8 @@ var whoMay = map[string]string{
 		GET health/checks/metadata-store/initialized, GET health/checks/metadata-store/initialized/with-data,
 		GET queues/detailed, GET queues/quorum/:vhost/:name/status, GET connections/:name/sessions,
 		GET health/checks/certificate-expiration/:within/:unit, GET health/checks/port-listener/:port, GET health/checks/protocol-listener/:protocol,
+		GET brokerd/mqtt/sessions, GET brokerd/mqtt/sessions/:vhost, DELETE brokerd/mqtt/sessions/:vhost/:client,
+		GET brokerd/mqtt/retained/:vhost, DELETE brokerd/mqtt/retained/:vhost,
 		GET brokerd/streams, GET brokerd/streams/:vhost, DELETE brokerd/streams/:vhost/:name/offsets/:consumer,
 		PUT brokerd/streams/:vhost/:name/offsets/:consumer, POST brokerd/streams/:vhost/:name/trim, GET brokerd/super-streams,
 		GET stream/connections, GET stream/connections/:vhost, DELETE stream/connections/:vhost/:connection,

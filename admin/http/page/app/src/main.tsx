@@ -17,6 +17,7 @@ import { OverviewView } from './views/overview'
 import { ParametersView } from './views/parameters'
 import { PoliciesView } from './views/policies'
 import { QueuesView } from './views/queues'
+import { MQTTView } from './views/mqtt'
 import { QueueView } from './views/queue'
 import { StreamsView } from './views/streams'
 import { TopologyView } from './views/topology'
@@ -112,6 +113,7 @@ function Page({ logOut }: { logOut: () => void }) {
         {item('overview', 'Overview')}
         {item('queues', 'Queues')}
         {item('streams', 'Streams')}
+        {item('mqtt', 'MQTT')}
         {item('exchanges', 'Exchanges')}
         {item('topology', 'Topology')}
         {session.administrator && item('trace', 'Trace')}
@@ -146,6 +148,7 @@ function View({ path: [view, first, second], vhost }: { path: string[]; vhost: s
     case 'overview': return <OverviewView />
     case 'queues': return second !== undefined ? <QueueView vhost={first} name={second} /> : <QueuesView vhost={vhost} />
     case 'streams': return second !== undefined ? <QueueView vhost={first} name={second} /> : <StreamsView vhost={vhost} />
+    case 'mqtt': return <MQTTView vhost={vhost} />
     case 'exchanges': return second !== undefined ? <ExchangeView vhost={first} name={second} /> : <ExchangesView vhost={vhost} />
     case 'topology': return <TopologyView vhost={vhost} />
     case 'connections': return first !== undefined ? <ConnectionView name={first} /> : <ConnectionsView vhost={vhost} />

@@ -1,0 +1,14 @@
+package metrics
+
+// mqttFamilies describe the persistent sessions and the stores that the node leads.
+func mqttFamilies(s *Snapshot) []family {
+	m := &s.MQTT
+	return []family{
+		{"brokerd_mqtt_sessions", "", nil, gauge, "Persistent MQTT sessions whose queue this node leads.", float64(m.Sessions)},
+		{"brokerd_mqtt_retained_messages", "", nil, gauge, "Retained messages in the MQTT stores that this node leads.", float64(m.Retained)},
+		{"brokerd_mqtt_retained_bytes", "", nil, gauge, "Size of these, as counted against mqtt.max_retained_bytes.", float64(m.RetainedBytes)},
+		{"brokerd_mqtt_retained_refused_total", "", nil, counter, "Messages not retained because of that limit.", float64(m.Refused)},
+		{"brokerd_mqtt_qos2_waiting_messages", "", nil, gauge, "Accepted QoS 2 messages that have not reached all their queues.", float64(m.Waiting)},
+		{"brokerd_mqtt_qos2_dropped_total", "", nil, counter, "Accepted QoS 2 messages that a queue refused.", float64(m.Dropped)},
+	}
+}

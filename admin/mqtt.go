@@ -1,0 +1,183 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/convert"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/mqttstore"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+const (
+	shownSubscriptions = 100
+	shownPayload       = 256     // bytes
+	retainedPage       = 1 << 20 // bytes of topics at which a page ends
+	// relayStuck is how long a QoS 2 message may wait for its queue before the doctor reports it.
+	relayStuck = 30 * time.Second
+)
+
+func (a *api) ListMQTTSessions(ctx context.Context, r *adminv1.ListMQTTSessionsRequest) (*adminv1.ListMQTTSessionsResponse, error) {
+	queues, err := a.ListQueues(ctx, &adminv1.ListQueuesRequest{PageSize: r.GetPageSize(), PageToken: r.GetPageToken(), Vhost: r.GetVhost(),
+		NamePrefix: cluster.SessionPrefix + r.GetClientIdPrefix()})
+	if err != nil {
+		return nil, err
+	}
+	out, s := &adminv1.ListMQTTSessionsResponse{NextPageToken: queues.GetNextPageToken()}, a.Broker.State()
+	for _, q := range queues.GetQueues() {
+		m := cluster.MQTTSessionOf(s, q.GetVhost(), q.GetName())
+		if m == nil || len(m.ClientID) < len(r.GetClientIdPrefix()) {
+			continue
+		}
+		one := &adminv1.MQTTSession{ClientId: m.ClientID, Queue: q, ExpirySeconds: uint64(m.Expiry() / time.Second)}
+		for sub := range m.Subscriptions {
+			if one.SubscriptionCount++; len(one.Subscriptions) < shownSubscriptions {
+				one.Subscriptions = append(one.Subscriptions, &adminv1.MQTTSubscription{Filter: text(sub.Filter), Qos: uint32(sub.Options.QoS())})
+			}
+		}
+		out.Sessions = append(out.Sessions, one)
+	}
+	return out, nil
+}
+
+func (a *api) DeleteMQTTSession(ctx context.Context, r *adminv1.DeleteMQTTSessionRequest) (*adminv1.DeleteMQTTSessionResponse, error) {
+	access, err := a.act(ctx, r.GetVhost())
+	if err != nil {
+		return nil, err
+	}
+	m, err := access.MQTTSession(r.GetClientId(), true)
+	if m != nil {
+		err = access.DeleteMQTTSession(m)
+	} else if err == nil {
+		err = status.Errorf(codes.NotFound, "no persistent MQTT session '%s' in vhost '%s'", r.GetClientId(), r.GetVhost())
+	}
+	return &adminv1.DeleteMQTTSessionResponse{}, toStatus(err)
+}
+
+func checkFilter(filter string) error {
+	if len(filter) > wiremqtt.MaxString || !wiremqtt.ValidString([]byte(filter)) || !wiremqtt.ValidFilter(filter) {
+		return violation("filter", "got %.100q, want an MQTT topic or filter such as sensors/+/temperature", filter)
+	}
+	return nil
+}
+
+// storeStatus is toStatus for the errors of an MQTT store.
+func storeStatus(err error) error {
+	if _, refused := errors.AsType[mqttstore.Refusal](err); refused {
+		return status.Error(codes.FailedPrecondition, err.Error())
+	}
+	if errors.Is(err, queue.ErrUnavailable) {
+		return status.Error(codes.Unavailable, "the MQTT store of the vhost has no leader at the moment")
+	}
+	return toStatus(err)
+}
+
+// eachRetained visits matching messages from a topic on, until visit returns false.
+func (a *api) eachRetained(ctx context.Context, vhost, filter, from string, visit func(mqttstore.Retained, *block.Record) bool) error {
+	for more := true; more && ctx.Err() == nil; more = from != "" {
+		p, err := a.Broker.MQTTStore().Page(vhost, filter, from)
+		if from = p.Next; err != nil {
+			return storeStatus(err)
+		}
+		for _, m := range p.Messages {
+			var r block.Record
+			if _, err := block.Parse(m.Record, nil, &r); err != nil || !visit(m, &r) {
+				return toStatus(err)
+			}
+		}
+	}
+	return toStatus(ctx.Err())
+}
+
+func (a *api) ListRetained(ctx context.Context, r *adminv1.ListRetainedRequest) (*adminv1.ListRetainedResponse, error) {
+	p, err := newPage(r.GetPageSize(), r.GetPageToken())
+	if err == nil && r.GetFilter() != "" {
+		err = checkFilter(r.GetFilter())
+	}
+	if err != nil {
+		return nil, err
+	}
+	access, err := a.act(ctx, r.GetVhost())
+	if err != nil {
+		return nil, err
+	}
+	s, err := a.Broker.MQTTStore().Stats(r.GetVhost())
+	if err != nil {
+		return nil, storeStatus(err)
+	}
+	out, size := &adminv1.ListRetainedResponse{StoredMessages: uint64(s.Retained), StoredBytes: uint64(s.RetainedBytes), LimitBytes: uint64(s.Limit)}, 0
+	return out, a.eachRetained(ctx, r.GetVhost(), r.GetFilter(), p.after, func(m mqttstore.Retained, r *block.Record) bool {
+		if access.CheckMQTTSubscribe(string(r.Exchange), m.Topic) != nil {
+			return true
+		}
+		if size += len(m.Topic); len(out.Messages) == p.size || size > retainedPage {
+			out.NextPageToken = pageToken(m.Topic)
+			return false
+		}
+		one := &adminv1.RetainedMessage{Topic: text(m.Topic), Qos: uint32(convert.MQTTQoS(r)), Payload: r.Body[:min(len(r.Body), shownPayload)],
+			PayloadBytes: uint64(len(r.Body)), Published: timestamppb.New(time.UnixMilli(r.Arrived))}
+		if r.Deadline != 0 {
+			one.Expires = timestamppb.New(time.UnixMilli(r.Deadline))
+		}
+		out.Messages = append(out.Messages, one)
+		return true
+	})
+}
+
+func (a *api) DeleteRetained(ctx context.Context, r *adminv1.DeleteRetainedRequest) (*adminv1.DeleteRetainedResponse, error) {
+	if err := checkFilter(r.GetFilter()); err != nil {
+		return nil, err
+	}
+	access, err := a.act(ctx, r.GetVhost())
+	if err != nil {
+		return nil, err
+	}
+	var list []mqttstore.Retained
+	allowed := true
+	err = a.eachRetained(ctx, r.GetVhost(), r.GetFilter(), "", func(m mqttstore.Retained, r *block.Record) bool {
+		list, allowed = append(list, mqttstore.Retained{Topic: m.Topic}), access.CheckMQTTPublish(string(r.Exchange), []byte(m.Topic)) == nil
+		return allowed
+	})
+	if !allowed { // the user may not be allowed to know the topic either
+		err = status.Errorf(codes.PermissionDenied, "the user may not publish to every topic that '%s' matches", r.GetFilter())
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &adminv1.DeleteRetainedResponse{Messages: uint64(len(list))}, storeStatus(a.Broker.MQTTStore().RetainAll(r.GetVhost(), list))
+}
+
+// mqttStores checks the stores that this node leads.
+func (d *diagnosis) mqttStores() {
+	for vhost, s := range d.api.Broker.MQTTStores {
+		found := func(finding, evidence, remedy string) {
+			d.found("mqtt_store", warning, &adminv1.Finding{Vhost: text(vhost), Object: text(vhost),
+				Finding: fmt.Sprintf("in vhost '%s', %s", text(vhost), finding), Evidence: evidence, Remedy: remedy})
+		}
+		if s.RetainedBytes >= s.Limit/10*9 {
+			found("the retained MQTT messages are at or near their limit",
+				fmt.Sprintf("%d messages take %d of %d bytes; %d were not retained", s.Retained, s.RetainedBytes, s.Limit, s.Refused),
+				"delete some (brokerctl mqtt retained delete), publish them with an expiry, or raise mqtt.max_retained_bytes")
+		}
+		if q, age := d.api.Broker.State().QueueByID(s.WaitingFor), time.Since(time.UnixMilli(s.WaitingSince)); q != nil && age > relayStuck {
+			found(fmt.Sprintf("MQTT messages with QoS 2 wait for queue '%s'", text(q.Name)),
+				fmt.Sprintf("%d are stored, the oldest for %s", s.Waiting, age.Round(time.Second)),
+				"bring the queue's nodes back or delete the queue, before its publishers are stopped")
+		}
+		if s.Dropped > 0 {
+			found("queues have refused MQTT messages that were accepted with QoS 2",
+				fmt.Sprintf("%d since this node leads the store; its log names the first queue", s.Dropped),
+				"raise the length limit of the queue, or let it dead-letter what it refuses")
+		}
+	}
+}

@@ -1,0 +1,72 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/brokerd/brokerd/admin/backup"
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/convert"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/mqttstore"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// saveRetained is SaveQueue for an MQTT store, which appears as a queue of its retained messages.
+// The state of QoS 2 is left out: the clients will have moved on by the time of a restore.
+func (a *api) saveRetained(ctx context.Context, q *meta.Queue, send func(*adminv1.SaveQueueResponse) error) error {
+	end := &adminv1.SavedQueue{Moment: timestamppb.Now()}
+	out := blockWriter{send: func(b []byte) error { return send(&adminv1.SaveQueueResponse{Blocks: b}) }}
+	var unsent error
+	err := a.eachRetained(ctx, q.VHost, "", "", func(m mqttstore.Retained, _ *block.Record) bool {
+		unsent = out.add(block.Header{Queue: q.ID, Base: end.Messages, Count: 1}, m.Record)
+		end.Messages++
+		return unsent == nil
+	})
+	if err := cmp.Or(err, unsent, out.flush()); err != nil {
+		return err
+	}
+	var present backup.Present
+	if end.Messages > 0 {
+		present.Add(backup.Run{Last: end.Messages - 1})
+	}
+	return send(&adminv1.SaveQueueResponse{Present: present.Data, End: end})
+}
+
+// restoreRetained is RestoreQueue for an MQTT store.
+func (a *api) restoreRetained(ctx context.Context, parts *requestReader, answer func(*adminv1.RestoreQueueResponse) error) error {
+	vhost, shift, count := parts.next.GetVhost(), int64(0), uint64(0)
+	if m := parts.next.GetMoment(); m != nil {
+		shift = time.Since(m.AsTime()).Milliseconds()
+	}
+	for blocks := backup.NewBlocks(parts); ; {
+		_, records, err := a.nextBlock(ctx, blocks)
+		if errors.Is(err, io.EOF) {
+			return answer(&adminv1.RestoreQueueResponse{Messages: count})
+		} else if err != nil {
+			return toStatus(err)
+		}
+		var list []mqttstore.Retained
+		for records = bytes.Clone(records); len(records) > 0; count++ {
+			var r block.Record
+			n, _ := block.Parse(records, nil, &r) // checked with its block
+			if r.Deadline != 0 {
+				block.SetDeadline(records, r.Deadline+shift)
+			}
+			topic := string(convert.MQTTTopic(nil, r.RoutingKey, r.Envelope))
+			if err := checkFilter(topic); err != nil {
+				return err
+			}
+			list, records = append(list, mqttstore.Retained{Topic: topic, Record: records[:n]}), records[n:]
+		}
+		if err := a.Broker.MQTTStore().RetainAll(vhost, list); err != nil {
+			return storeStatus(err)
+		}
+	}
+}
