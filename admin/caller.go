@@ -76,6 +76,8 @@ func (c *caller) title() string {
 		return "local administrator of " + c.node
 	case c.local:
 		return "local administrator"
+	case c.user.Backend != "" && c.user.External():
+		return c.user.Name + " (" + c.user.Origin() + ")"
 	}
 	return c.user.Name
 }

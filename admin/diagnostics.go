@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
@@ -69,6 +70,8 @@ var checks = []struct {
 	{"data_directory", false, (*diagnosis).dataDirectory},
 	{"file_descriptors", false, (*diagnosis).descriptors},
 	{"certificates", false, (*diagnosis).certificates},
+	{"login_backends", false, (*diagnosis).loginBackends},
+	{"wrong_passwords", false, (*diagnosis).wrongPasswords},
 	{"maintenance", false, (*diagnosis).maintenance},
 	{"migration", false, (*diagnosis).migration},
 	{"nodes", true, (*diagnosis).reachable},
@@ -379,7 +382,7 @@ func (d *diagnosis) defaultUser() {
 	if u == nil || !meta.VerifyPassword(u, "guest") {
 		return
 	}
-	if _, err := d.api.Broker.Authenticate("guest", "guest", false); err == nil {
+	if _, err := d.api.Broker.Login(context.Background(), auth.Credentials{Name: "guest", Password: "guest", Origin: auth.Internal}); err == nil {
 		d.found("default_user", critical, &adminv1.Finding{Object: "guest", Finding: "user 'guest' has its default password and may log in from everywhere",
 			Evidence: "guest is not among loopback_users", Remedy: "change the password, delete the user, or put it back into loopback_users"})
 	}

@@ -35,6 +35,9 @@ func gatherIDs[T any](ctx context.Context, a *api, ask func(context.Context, grp
 	var mu sync.Mutex
 	var all sync.WaitGroup
 	for id, conn := range conns {
+		if a.mistakesOwner(ctx, id) {
+			continue
+		}
 		all.Go(func() {
 			answer, err := ask(ctx, conn)
 			mu.Lock()

@@ -37,6 +37,9 @@ var rules = map[string]rule{
 	prefix + "NodeService/ResetLogins":    {tag: administrator, change: true},
 	prefix + "NodeService/GetEnvironment": {tag: administrator},
 
+	prefix + "NodeService/ExplainLogin":    {tag: administrator},
+	prefix + "NodeService/ClearLoginCache": {tag: administrator, change: true},
+
 	prefix + "MigrationService/PlanMigration":  {tag: administrator},
 	prefix + "MigrationService/StartMigration": {tag: administrator, change: true},
 	prefix + "MigrationService/GetMigration":   {tag: monitoring},

@@ -42,7 +42,7 @@ func (a *api) GetCurrentUser(ctx context.Context, _ *adminv1.GetCurrentUserReque
 	if c.local || c.node != "" {
 		return &adminv1.GetCurrentUserResponse{User: &adminv1.User{Tags: []string{string(administrator)}}, Local: true}, nil
 	}
-	if c.user.Backend != auth.Internal {
+	if c.user.External() {
 		return &adminv1.GetCurrentUserResponse{User: &adminv1.User{Name: text(c.user.Name), Tags: texts(c.user.Tags)}}, nil
 	}
 	u := c.user.Stored()

@@ -26,7 +26,8 @@ func (c connection) owns(q *meta.Queue) bool {
 }
 
 // Access is one connection's view of one virtual host. Its errors are *wire.Error; the front end
-// adds the failing method. The connection's channels may use it concurrently.
+// adds the failing method. The connection's channels may use it concurrently. Any check of a
+// permission may wait if auth.Identity.Asks.
 type Access struct {
 	broker *Broker
 	user   *auth.Identity
@@ -56,16 +57,18 @@ func (b *Broker) Open(user *auth.Identity, vhost string, id uint64) (*Access, er
 		conn:   connection{broker: b, id: id},
 		events: events.Connection{ID: id, Node: b.opts.NodeID, VHost: vhost, User: user.Name},
 	}
-	if b.State().VHost(vhost) == nil || !user.AllowsVHost(vhost) {
+	stored := user.Backend == auth.Internal
+	if b.State().VHost(vhost) == nil || stored && !user.AllowsVHost(vhost) {
 		b.readIndex(b.tasks.Context())
 	}
+	granted := !stored && b.State().VHost(vhost) != nil && user.AllowsVHost(vhost) // may wait
 	// With the lock held, a concurrent deletion of the vhost is either visible here or revokes a.
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	if b.State().VHost(vhost) == nil {
 		return nil, errNotAllowed("vhost %s not found", vhost)
 	}
-	if err := b.usage.connect(a); err != nil {
+	if err := b.usage.connect(a, granted || stored && user.AllowsVHost(vhost)); err != nil {
 		return nil, err
 	}
 	return a, nil
@@ -109,7 +112,7 @@ func (a *Access) Announce(details func() wire.Table) {
 // block.
 func (a *Access) Routes() *routing.VHost { return a.broker.routing.Load().VHost(a.vhost) }
 
-// CheckPublish checks the write permission on an exchange. It does not block.
+// CheckPublish checks the write permission on an exchange.
 func (a *Access) CheckPublish(exchange string) error {
 	return a.check(auth.Write, resource{kindExchange, exchange, a.vhost})
 }

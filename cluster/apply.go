@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
@@ -178,7 +179,9 @@ func (u *usage) revokeVHost(name string) revocation {
 }
 
 func (u *usage) revokeUser(name string) revocation {
-	return u.revoke(fmt.Sprintf("user '%s' is deleted", name), func(a *Access) bool { return a.user.Key() == name })
+	return u.revoke(fmt.Sprintf("user '%s' is deleted", name), func(a *Access) bool {
+		return a.user.Key() == name || a.user.Via == auth.Internal && a.user.Name == name
+	})
 }
 
 // revokeOwners revokes the connections that may have declared exclusive queues.

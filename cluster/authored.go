@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 
@@ -66,11 +67,18 @@ func (b *Broker) Authorize(ctx context.Context, p *meta.Parameter) error {
 
 // IdentityOf returns the identity under which the cluster acts for an author. That of an
 // administrator may do everything and keep any user-id. Other authors have their current
-// permissions, and must be users in the metadata.
+// permissions in their own backend, which must know them without a secret.
 func (b *Broker) IdentityOf(ctx context.Context, a meta.Author) (*auth.Identity, error) {
 	if a.Administrator {
 		// "none" is what RabbitMQ lists as the user of such connections.
-		return &auth.Identity{Name: "none", Backend: "link", Tags: []string{impersonator}, Grants: allGrants{}}, nil
+		return &auth.Identity{Name: "none", Backend: linkBackend, Tags: []string{impersonator}, Grants: allGrants{}}, nil
+	}
+	if !auth.IsStoredKey(a.Name) {
+		id, err := b.backends.Recall(ctx, a.Name)
+		if errors.Is(err, auth.ErrLoginRefused) {
+			err = fmt.Errorf("%w; name a user and a password in the URI", err)
+		}
+		return id, err
 	}
 	id, err := b.users.Login(ctx, auth.Credentials{Name: a.Name, Verified: true})
 	if err == nil {
@@ -78,6 +86,9 @@ func (b *Broker) IdentityOf(ctx context.Context, a meta.Author) (*auth.Identity,
 	}
 	return id, err
 }
+
+// linkBackend is the backend of the links that administrators have set.
+const linkBackend = "link"
 
 // allGrants allows everything. Unlike auth.Identity.Elevate, it opens no exclusive queue.
 type allGrants struct{}

@@ -50,6 +50,8 @@ type Options struct {
 	Memory *queue.Memory
 	// LoopbackUsers may only log in from this machine.
 	LoopbackUsers []string
+	// ExternalLimits apply to each user whose rights are not in the metadata.
+	ExternalLimits Limits
 	// CommitTimeout bounds how long a client waits for a change of the metadata; 10 s if 0.
 	CommitTimeout time.Duration
 	// CloseConnections closes this node's matching client connections with 320 and the given
@@ -305,6 +307,7 @@ func (b *Broker) Close(ctx context.Context) error {
 	if !b.tasks.Refuse() {
 		return nil // it was called before
 	}
+	b.backends.Close()
 	others, cancel := peerDeadline(ctx)
 	defer cancel()
 	finished := b.finishTasks(others)

@@ -9,8 +9,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 )
 
-// Backends returns the authentication backends that all listeners share. The first one serves the
-// users in the metadata.
+// Backends returns the authentication backends that all listeners share. At first it has only the
+// one for the users in the metadata.
 func (b *Broker) Backends() *auth.Chain { return &b.backends }
 
 // Authenticate logs a client in by password. loopback reports whether the client is on this
@@ -30,13 +30,21 @@ func (b *Broker) AuthenticateExternal(user string, loopback bool) (*auth.Identit
 // Login is Authenticate for any credentials.
 func (b *Broker) Login(ctx context.Context, c auth.Credentials) (*auth.Identity, error) {
 	id, err := b.backends.Login(ctx, c)
-	if err == nil && !c.Loopback && slices.Contains(b.opts.LoopbackUsers, id.Name) {
+	if err == nil && !c.Loopback && b.OnlyLoopback(id) {
 		id, err = nil, fmt.Errorf("%w: user '%s' can only connect via localhost", auth.ErrLoginRefused, id.Name)
 	}
-	if !errors.Is(err, auth.ErrLoginDelayed) {
-		b.events.Authenticated(c.Name, err)
+	if err == nil {
+		b.events.Authenticated(id.Name, nil)
+	} else if !errors.Is(err, auth.ErrLoginDelayed) {
+		b.events.Authenticated(c.ShownName(), err)
 	}
 	return id, err
+}
+
+// OnlyLoopback reports whether id may log in only from this machine. As in RabbitMQ, that goes by
+// the name, whatever the backend.
+func (b *Broker) OnlyLoopback(id *auth.Identity) bool {
+	return slices.Contains(b.opts.LoopbackUsers, id.Name)
 }
 
 // readIndex waits until this node has applied what the cluster has committed. If the cluster does

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/brokerd/brokerd/amqp/exchange"
@@ -35,7 +36,7 @@ func (a *Access) checkAny(r resource) error {
 }
 
 // CheckTopicWrite returns 403 if exchange is a topic exchange and the user may not publish to it
-// with this routing key (docs/behaviour.md 15.3). It does not block or retain key. While no topic
+// with this routing key (docs/behaviour.md 15.3). It does not retain key. While no topic
 // permissions exist, it costs one atomic load.
 func (a *Access) CheckTopicWrite(exchange string, key []byte) error {
 	if !a.user.RestrictsTopics() {
@@ -47,12 +48,24 @@ func (a *Access) CheckTopicWrite(exchange string, key []byte) error {
 // checkTopic returns 403 unless the user may perform op with key on the named exchange. Only
 // existing topic exchanges are restricted. The caller has checked RestrictsTopics.
 func (a *Access) checkTopic(op auth.Operation, name string, key []byte) error {
-	if a.user.Grants.AllowsTopic(op, auth.Resource{Kind: kindExchange, Name: name, VHost: a.vhost}, key) {
-		return nil
+	unrestricted := func() bool {
+		x := a.broker.State().Exchange(a.vhost, name)
+		return x == nil || x.Type != exchange.Topic
 	}
-	if x := a.broker.State().Exchange(a.vhost, name); x == nil || x.Type != exchange.Topic {
+	// The lookup costs more than a pattern, and less than a question to a provider.
+	if a.user.Asks() && unrestricted() || a.user.Grants.AllowsTopic(op, auth.Resource{Kind: kindExchange, Name: name, VHost: a.vhost}, key) || unrestricted() {
 		return nil
 	}
 	return errAccessRefused(fmt.Sprintf("%s access to topic '%s' in %s refused for user '%s'", op, key,
 		resource{kindExchange, name, a.vhost}, a.user.Name))
+}
+
+// CheckRead returns 403 unless the user may consume from the queue.
+func (a *Access) CheckRead(queue string) error {
+	return a.check(auth.Read, resource{kindQueue, cleanName(queue), a.vhost})
+}
+
+// KnowsWrite is auth.Identity.Knows for publishing to an exchange, or to one of its topics.
+func (a *Access) KnowsWrite(kind, exchange string, key []byte) bool {
+	return a.user.Knows(auth.Write, auth.Resource{Kind: kind, Name: cmp.Or(exchange, defaultExchangeName), VHost: a.vhost}, key)
 }

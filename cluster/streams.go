@@ -70,7 +70,7 @@ func (a *Access) OpenStream(name string, op auth.Operation) (Stream, error) {
 	return a.FindStream(name)
 }
 
-// CheckStream returns 403 unless the user has the permission op on a stream. It does not block.
+// CheckStream returns 403 unless the user has the permission op on a stream.
 func (a *Access) CheckStream(name string, op auth.Operation) error {
 	return a.check(op, resource{kindQueue, cleanName(name), a.vhost})
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
@@ -61,6 +62,15 @@ func look(accounts map[string]*account, name string) account {
 		return *a
 	}
 	return account{}
+}
+
+// userOf returns a copy of the account of a's user.
+func (u *usage) userOf(a *Access) account {
+	user := look(u.users, a.user.Key())
+	if backend := a.user.Backend; backend != auth.Internal && backend != linkBackend {
+		user.limits = a.broker.opts.ExternalLimits
+	}
+	return user
 }
 
 // follow applies one change of the metadata.
@@ -122,17 +132,17 @@ func (u *usage) rebuild(s *meta.State) {
 
 // connect counts a connection. Errors are 530 when a limit is reached (docs/behaviour.md 1.14), or
 // the user may not use the vhost.
-func (u *usage) connect(a *Access) error {
+func (u *usage) connect(a *Access, allowed bool) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	vhost, user := look(u.vhosts, a.vhost), look(u.users, a.user.Key())
+	vhost, user := look(u.vhosts, a.vhost), u.userOf(a)
 	if n, reached := vhost.limits.reached(MaxConnections, vhost.connections+u.others(ofVHosts, a.vhost).connections); reached {
 		return errNotAllowed("access to vhost '%s' refused for user '%s': connection limit (%d) is reached", a.vhost, a.user.Name, n)
 	}
 	if n, reached := user.limits.reached(MaxConnections, user.connections+u.others(ofUsers, a.user.Key()).connections); reached {
 		return errNotAllowed("connection refused for user '%s': user connection limit (%d) is reached", a.user.Name, n)
 	}
-	if !a.user.AllowsVHost(a.vhost) {
+	if !allowed {
 		return errNotAllowed("access to vhost '%s' refused for user '%s'", a.vhost, a.user.Name)
 	}
 	change(u.vhosts, a.vhost, func(c *account) { c.connections++ })
@@ -164,7 +174,7 @@ func (u *usage) openChannel(a *Access) error {
 	if _, open := u.open[a]; !open {
 		return wire.Errorf(wire.InternalError, "connection is closed")
 	}
-	user := look(u.users, a.user.Key())
+	user := u.userOf(a)
 	if n, reached := user.limits.reached(MaxChannels, user.channels+u.others(ofUsers, a.user.Key()).channels); reached {
 		return errNotAllowed("number of channels opened for user '%s' has reached the maximum allowed user limit of %d",
 			a.user.Name, n)

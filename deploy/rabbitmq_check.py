@@ -208,7 +208,7 @@ class Image(unittest.TestCase):
         self.assertLessEqual(before.items(), changed().items())
 
     def test_guard(self):
-        code, log = Container(files={CONF: "auth_backends.1 = ldap"}).end()
+        code, log = Container(files={CONF: "auth_backends.1 = amqp"}).end()
         self.assertEqual((code, "auth_backends.1" in log), (78, True))
 
     def member(self, host, *options):

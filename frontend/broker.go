@@ -15,12 +15,9 @@ import (
 // Broker is the server's view of the cluster. Unless noted, errors are *wire.Error with the code
 // and text for the client.
 type Broker interface {
-	// Authenticate checks a password. loopback reports that the client is on this machine. The
-	// error's text is for the log only. An unknown user takes as long as a wrong password.
-	Authenticate(user, password string, loopback bool) (*auth.Identity, error)
-	// AuthenticateExternal finds a user whose identity was proven otherwise, by a certificate.
-	// Errors are like Authenticate's.
-	AuthenticateExternal(user string, loopback bool) (*auth.Identity, error)
+	// Login checks credentials. Errors wrap auth.ErrLoginRefused or auth.ErrLoginDelayed, and their
+	// text is for the log only.
+	Login(ctx context.Context, c auth.Credentials) (*auth.Identity, error)
 	// Open grants a connection access to a vhost. connection is unique until the node restarts.
 	// Errors are 530.
 	Open(user *auth.Identity, vhost string, connection uint64) (Access, error)
@@ -35,7 +32,8 @@ type Broker interface {
 }
 
 // Access is one connection's handle on its vhost. It checks the user's permissions. Methods that
-// declare, delete, bind or purge may block. All are safe for concurrent use.
+// declare, delete, bind or purge may block, and so may checks if auth.Identity.Asks. All are
+// safe for concurrent use.
 type Access interface {
 	DeclareExchange(s cluster.ExchangeSpec) error
 	DeleteExchange(name string, ifUnused bool) error
@@ -67,10 +65,14 @@ type Access interface {
 	// FindExchange waits for an exchange that Routes lacks but another node may just have declared.
 	// After nil, Routes includes it. Errors are 404 and 541.
 	FindExchange(name string) error
-	// CheckPublish checks the write permission on an exchange. It never waits.
+	// CheckRead checks the read permission on a queue.
+	CheckRead(queue string) error
+	// KnowsWrite reports, for a user whose checks may wait, whether one would pass at once.
+	KnowsWrite(kind, exchange string, key []byte) bool
+	// CheckPublish checks the write permission on an exchange.
 	CheckPublish(exchange string) error
 	// CheckTopicWrite checks the topic permission on the messages of an exchange with this routing
-	// key. It never waits and does not keep key. Errors are 403.
+	// key. It does not keep key. Errors are 403.
 	CheckTopicWrite(exchange string, key []byte) error
 	// HidesKeys reports whether all nodes can read records with BCC keys and with the field types L
 	// and U. It never waits.

@@ -32,6 +32,8 @@ type Conn struct {
 	user       *auth.Identity // set by Login
 	mechanism  string         // of SASL
 	clientID   string         // see LoginFor
+	loginName  string         // as the client gave it
+	asks       bool           // user.Asks
 	properties []byte         // the client's, encoded; nil if too long to keep
 
 	// Direct, while not empty, receives the next bytes from the socket in place of In and shrinks
@@ -82,6 +84,7 @@ type Conn struct {
 	listed    []*Channel  // open channels
 	past      Counts      // of closed channels
 	monitor   *time.Timer // nil when stopped
+	expiry    *time.Timer // nil unless the login expires
 	stall     stall
 	traffic   traffic
 }
@@ -148,6 +151,9 @@ func (c *Conn) finish(cause error) {
 	c.reportRead()
 	c.srv.closing(c)
 	c.client.Release()
+	c.mu.Lock()
+	c.stopExpiry()
+	c.mu.Unlock()
 	if c.Access != nil {
 		c.Access.Close()
 	}

@@ -28,6 +28,10 @@ type Consumer struct {
 	place     place         // in the channel's limiter; guarded by del.mu
 	arguments []byte        // Subscription.Arguments, encoded
 
+	// Forbidden is set before Sender.Cancelled if the user has lost the right to read the queue.
+	Forbidden error
+	started   bool // the queue has attached it; guarded by del.mu
+
 	// Message counts for status reports, guarded by del.mu.
 	delivered, unacked uint64
 }
@@ -140,6 +144,8 @@ type Deliveries struct {
 	ch *Channel
 	// shared passes limiter.limit to queues on other nodes.
 	shared queue.SharedPrefetch
+	// cancelling orders cancelForbidden with the channel's own cancellations. It is taken before mu.
+	cancelling sync.Mutex
 
 	mu        sync.Mutex // guards this group, which queues use too; taken before the outbox's lock
 	nextTag   uint64
@@ -209,6 +215,7 @@ func (s *Subscription) tag() string {
 
 // Consume checks access to the named queue and starts a consumer. It waits for the queue.
 func (d *Deliveries) Consume(name string, m Subscription) error {
+	login := d.c.latestLogin()
 	h, err := d.c.Access.QueueForRead(name)
 	if err != nil {
 		return err
@@ -242,7 +249,11 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 	}
 	d.mu.Lock()
 	d.announce(c)
+	c.started = true
 	d.mu.Unlock()
+	if d.c.latestLogin() != login {
+		d.cancelForbidden()
+	}
 	return nil
 }
 
@@ -267,6 +278,8 @@ func randomName() string {
 
 // Cancel ends a consumer and returns after its last delivery. It ignores unknown tags.
 func (d *Deliveries) Cancel(tag string) {
+	d.cancelling.Lock()
+	defer d.cancelling.Unlock()
 	if d.reply != nil && d.reply.consumer.Tag == tag {
 		d.endReplies()
 	}
@@ -395,6 +408,8 @@ func (d *Deliveries) Get(name string, noAck bool, send func(m Delivery, remainin
 
 // close cancels all consumers and requeues what is not settled. It waits for the queues.
 func (d *Deliveries) close() {
+	d.cancelling.Lock()
+	defer d.cancelling.Unlock()
 	if d.tx {
 		d.rollback()
 		d.tx = false

@@ -108,6 +108,7 @@ func (c *Conn) opened() error {
 		return c.cause
 	}
 	c.isOpen = true
+	c.watchExpiry()
 	c.SetReadDeadline(time.Time{})
 	return nil
 }

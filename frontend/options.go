@@ -30,6 +30,8 @@ type Options struct {
 	// LoginDelay is how long a connection that failed to log in is kept before it is closed, so
 	// that guessing is slow. Default: 3 s.
 	LoginDelay time.Duration
+	// KeepExpired leaves an AMQP 0-9-1 connection open, without rights, when its token expires.
+	KeepExpired bool
 	// CloseTimeout bounds the wait for the client's part of closing the connection; the heartbeat
 	// interval does, too, when it is shorter. Default: 30 s.
 	CloseTimeout time.Duration

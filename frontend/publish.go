@@ -59,6 +59,7 @@ type Publisher struct {
 	sizes      sizeRun
 	active     bool // counted in Stats.Publishers
 
+	asking     bool             // within acceptAfterAsking
 	mayEnvelop bool             // Conn.EnableEnvelopes has succeeded
 	outgoing   *outgoingReplies // nil until the first reply to another node
 
@@ -185,6 +186,9 @@ func (p *Publisher) accept() error {
 		if p.vhost = p.c.Access.Routes(); p.vhost == nil {
 			return wire.Errorf(wire.ConnectionForced, "vhost '%s' is deleted", p.c.VHost)
 		}
+	}
+	if p.c.asks && !p.asking && p.mustAsk() {
+		return p.acceptAfterAsking()
 	}
 	if r.checkedIn != p.chunk {
 		if err := p.c.Access.CheckPublish(r.exchange); err != nil {
@@ -318,12 +322,16 @@ func (p *Publisher) put() {
 	}
 }
 
+func (r *routeMemo) mayBeTopic() bool { return r.found == nil || r.found.Def.Type == exchange.Topic }
+
 // checkTopics checks the topic permissions on all routing keys of the message.
 func (p *Publisher) checkTopics() error {
 	r := &p.route
 	if r.topicIn != p.chunk {
-		if err := p.c.Access.CheckTopicWrite(r.exchange, r.parsed.RoutingKey); err != nil {
-			return err
+		if r.mayBeTopic() {
+			if err := p.c.Access.CheckTopicWrite(r.exchange, r.parsed.RoutingKey); err != nil {
+				return err
+			}
 		}
 		r.topicIn = p.chunk
 	}

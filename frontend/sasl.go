@@ -2,8 +2,10 @@ package frontend
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -48,55 +50,77 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 	if c.user != nil && mechanism != c.mechanism {
 		return ErrOtherMechanism
 	}
-	user, name, err := c.authenticate(mechanism, response)
-	if _, malformed := errors.AsType[malformedLogin](err); malformed || errors.Is(err, auth.ErrLoginDelayed) {
+	given, err := c.readResponse(mechanism, response)
+	if _, malformed := errors.AsType[malformedLogin](err); malformed {
 		return err
+	} else if err != nil {
+		return c.refuseLogin(mechanism, given, err)
+	}
+	return c.login(mechanism, given)
+}
+
+func (c *Conn) login(mechanism string, given auth.Credentials) error {
+	peer, _ := netip.ParseAddrPort(c.Peer.String()) // invalid unless it is an IP address
+	given.Address, given.Loopback = peer.Addr(), c.Loopback
+	if c.clientID != "" {
+		given.VHost, given.ClientID = c.VHost, c.clientID
+	}
+	if c.user != nil {
+		given.Origin = c.user.Origin()
+		c.Suspend()
+		defer c.Resume()
+	}
+	user, err := c.srv.broker.Login(context.Background(), given)
+	if err == nil && c.user == nil {
+		c.mechanism, c.loginName = mechanism, given.Name
+		c.setUser(user)
+	} else if err == nil {
+		err = c.renew(user)
 	}
 	if err != nil {
-		c.stats.loginsRefused.Add(1)
-		c.Log.Warn("login refused", "user", name, "mechanism", mechanism, "cause", err)
-		return ErrLoginRefused
-	}
-	if c.user == nil {
-		c.user, c.mechanism = user, mechanism
-	} else if user.Name != c.user.Name || user.Backend != c.user.Backend {
-		c.stats.loginsRefused.Add(1)
-		return ErrOtherUser
+		return c.refuseLogin(mechanism, given, err)
 	}
 	c.stats.loginsAccepted.Add(1)
 	return nil
+}
+
+// refuseLogin logs why a login has failed, and returns what the client may learn.
+func (c *Conn) refuseLogin(mechanism string, given auth.Credentials, cause error) error {
+	details := []any{"user", given.ShownName(), "mechanism", mechanism, "cause", cause}
+	if errors.Is(cause, auth.ErrLoginDelayed) {
+		c.Log.Warn("login failed", details...)
+		return auth.ErrLoginDelayed
+	}
+	c.stats.loginsRefused.Add(1)
+	if c.Log.Warn("login refused", details...); errors.Is(cause, ErrOtherUser) {
+		return cause
+	}
+	return ErrLoginRefused
 }
 
 // LoginFor names the vhost and the client ID of the following Login, for a protocol that knows them
 // by then. Backends receive them, and topic permissions may use {client_id}.
 func (c *Conn) LoginFor(vhost, clientID string) { c.VHost, c.clientID = vhost, clientID }
 
-// authenticate checks a SASL response. name is the claimed user name, if known.
-func (c *Conn) authenticate(mechanism string, response []byte) (user *auth.Identity, name string, err error) {
+// readResponse parses a SASL response. After an error, given has the claimed name if that is known.
+func (c *Conn) readResponse(mechanism string, response []byte) (given auth.Credentials, err error) {
 	if mechanism == "EXTERNAL" && c.allows(mechanism) {
 		// The response would be an identity to act as, which can only be that of the certificate
 		// here.
-		if name, err = c.opts.UserFrom.User(c.TLS.Certificate); err != nil {
-			return nil, "", err
-		}
-		user, err = c.srv.broker.AuthenticateExternal(name, c.Loopback)
-		return user, name, err
+		name, err := c.opts.UserFrom.User(c.TLS.Certificate)
+		return auth.Credentials{Name: name, Verified: true}, err
 	}
 	name, password, known, err := credentials(mechanism, response)
 	if mechanism == "ANONYMOUS" { // RFC 4505: the response means nothing
 		name, password, known = c.opts.AnonymousUser, c.opts.AnonymousPass, true
 	}
 	if !known || !c.allows(mechanism) {
-		return nil, "", malformedLogin{fmt.Errorf("unknown authentication mechanism '%s'", mechanism)}
+		return given, malformedLogin{fmt.Errorf("unknown authentication mechanism '%s'", mechanism)}
 	}
-	if errors.Is(err, errOtherIdentity) {
-		return nil, name, err
+	if err != nil && !errors.Is(err, errOtherIdentity) {
+		return given, malformedLogin{fmt.Errorf("%s login: %w", mechanism, err)}
 	}
-	if err != nil {
-		return nil, "", malformedLogin{fmt.Errorf("%s login: %w", mechanism, err)}
-	}
-	user, err = c.srv.broker.Authenticate(name, password, c.Loopback)
-	return user, name, err
+	return auth.Credentials{Name: name, Password: password}, err
 }
 
 var (

@@ -14,7 +14,7 @@ func TestDisabledMechanism(t *testing.T) {
 		t.Errorf("offers %q, want AMQPLAIN", got)
 	}
 	var refused malformedLogin
-	if _, _, err := c.authenticate("PLAIN", []byte("\x00guest\x00guest")); !errors.As(err, &refused) {
+	if _, err := c.readResponse("PLAIN", []byte("\x00guest\x00guest")); !errors.As(err, &refused) {
 		t.Errorf("PLAIN: got %v, want a refusal", err)
 	}
 }

@@ -35,9 +35,10 @@ type Server struct {
 
 	pausing atomic.Int32 // readers that pause in takeTurn
 
-	nextID atomic.Uint64
-	open   atomic.Int64  // connections that count against MaxConnections
-	ended  atomic.Uint64 // connections that have released their resources
+	nextID  atomic.Uint64
+	expired atomic.Uint64 // see ExpiredLogins
+	open    atomic.Int64  // connections that count against MaxConnections
+	ended   atomic.Uint64 // connections that have released their resources
 
 	mu         sync.Mutex
 	conns      map[*Conn]struct{}
@@ -239,8 +240,10 @@ type Connection struct {
 	Peer          string // address of the client, as a trusted proxy has announced it if there is one
 	Local         string // address that the client has connected to
 	User, VHost   string
-	Mechanism     string // SASL mechanism
-	TLSVersion    string // such as "TLS 1.3"; empty: plain
+	Mechanism     string    // SASL mechanism
+	Backend       string    // see auth.Identity.Origin
+	Expires       time.Time // of the credentials; zero for never
+	TLSVersion    string    // such as "TLS 1.3"; empty: plain
 	TLSCipher     string
 	Certificate   string // subject of the client's certificate, empty without
 	Name          string // as the client calls it, may be empty
@@ -283,7 +286,7 @@ func (c *Conn) describe() Connection {
 	d := Connection{
 		ID: c.id, Protocol: c.names, Peer: peer, Local: local, title: title, Mechanism: c.mechanism, User: c.user.Name, VHost: c.VHost, Name: c.Name,
 		Channels: int(c.openChannels.Load()), Since: c.born, FrameMax: c.FrameMax, Heartbeat: c.Heartbeat,
-		BlockedByNode: c.blocked.Load(), Certificate: c.TLS.Subject(),
+		BlockedByNode: c.blocked.Load(), Certificate: c.TLS.Subject(), Backend: c.user.Origin(), Expires: c.user.Latest().Expires,
 	}
 	if c.TLS != nil {
 		d.TLSVersion, d.TLSCipher = c.TLS.Version, c.TLS.Cipher

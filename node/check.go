@@ -16,10 +16,11 @@ import (
 	"github.com/brokerd/brokerd/node/datadir"
 )
 
-// Check reports why a node would refuse cfg or the files that it names. It changes nothing.
+// Check reports why a node would refuse cfg or the files that it names, and which login backends
+// do not answer. It changes nothing.
 func Check(cfg *config.Config) error {
 	quiet := slog.New(slog.DiscardHandler)
-	problems := append(checkHosts(cfg), datadir.Check(cfg.DataDir), checkPermissions(cfg))
+	problems := append(checkHosts(cfg), datadir.Check(cfg.DataDir), checkPermissions(cfg), checkLogins(cfg, quiet))
 	if cfg.TLSListener() != "" {
 		_, err := amqpCertificates(cfg, quiet)
 		problems = append(problems, err)

@@ -151,6 +151,8 @@ func (n *Node) snapshot() *metrics.Snapshot {
 		DiskMinFree: n.diskLimit(), FewFiles: socket.Scarce(socket.Spare()),
 	}
 	m.Objects = objects{n.broker, n.server, n.admin}
+	m.Logins.Backends, m.Logins.Throttled = n.broker.Backends().Stats()
+	m.Logins.Expired = n.server.ExpiredLogins()
 	m.Links = n.linkStatuses()
 	at := &m.Metadata
 	at.Term, at.Last, at.Committed, at.Applied, at.Cut = group.Progress()

@@ -1,11 +1,22 @@
 package node
 
 import (
+	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
 
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/auth/httpauth"
+	"github.com/brokerd/brokerd/cluster/auth/ldap"
 	"github.com/brokerd/brokerd/cluster/auth/oauth"
+	"github.com/brokerd/brokerd/internal/certs"
 	"github.com/brokerd/brokerd/node/config"
 )
 
@@ -14,18 +25,101 @@ var backends = map[string]func(*config.Config, *slog.Logger) (auth.Backend, erro
 	oauth.Name: func(c *config.Config, log *slog.Logger) (auth.Backend, error) {
 		return oauth.New(c.OAuth2.Options, c.Auth.Timeout, log)
 	},
+	"ldap": openDirectory,
+	"http": openAuthService,
 }
 
 // openLogins builds the chain of backends.
 func (n *Node) openLogins() error {
-	for _, name := range n.cfg.Auth.Backends {
-		if open := backends[name]; open != nil {
-			b, err := open(n.cfg, n.log)
-			if err != nil {
-				return fmt.Errorf("auth.%s: %w", name, err)
+	chain := n.broker.Backends()
+	return configureChain(chain, chain.Backend(auth.Internal), n.cfg, n.log)
+}
+
+// checkLogins asks the servers of the external backends.
+func checkLogins(cfg *config.Config, log *slog.Logger) error {
+	var chain auth.Chain
+	if err := configureChain(&chain, new(auth.Users), cfg, log); err != nil {
+		return err
+	}
+	defer chain.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), cfg.Auth.Timeout)
+	defer cancel()
+	return errors.Join(chain.Check(ctx)...)
+}
+
+func configureChain(chain *auth.Chain, internal auth.Backend, cfg *config.Config, log *slog.Logger) (err error) {
+	a := &cfg.Auth
+	opened := map[string]auth.Backend{auth.Internal: internal}
+	for _, name := range slices.Sorted(maps.Keys(backends)) {
+		if a.Uses(name) {
+			if opened[name], err = backends[name](cfg, log); err != nil {
+				return config.Errors{{Source: cfg.Source("auth.backends"), Key: "auth." + name, Text: err.Error()}}
 			}
-			n.broker.Backends().Append(b)
 		}
 	}
+	o := auth.Options{Timeout: a.Timeout, ReserveNames: !a.SharedNames, FreeFailures: a.FreeFailures,
+		MaxDelay: min(a.MaxDelay, cfg.AMQP.HandshakeTimeout/2)}
+	for _, pair := range a.Backends {
+		first, second, _ := strings.Cut(pair, "+")
+		l := auth.Link{Backend: opened[first]}
+		if second != first {
+			l.Rights = opened[second]
+		}
+		if names := map[string]string{"ldap": a.LDAP.Users, "http": a.HTTP.Users}[first]; names != "" {
+			if l.Names, err = regexp.Compile(names); err != nil {
+				return fmt.Errorf("auth.%s.users: %w", first, err)
+			}
+		}
+		o.Links = append(o.Links, l)
+	}
+	chain.Configure(o)
 	return nil
+}
+
+func externalLimits(a *config.Auth) cluster.Limits {
+	return cluster.Limits{cluster.MaxConnections: a.MaxConnections, cluster.MaxChannels: a.MaxChannels}
+}
+
+func providerTLS(t *config.ProviderTLS) (*tls.Config, error) {
+	c, err := certs.Client(certs.Options{Field: "tls", CA: t.CA, Cert: t.Cert, Key: t.Key, MinVersion: tlsVersions[t.MinVersion]})
+	if err == nil {
+		c.ServerName, c.InsecureSkipVerify = t.ServerName, t.Insecure
+	}
+	return c, err
+}
+
+func remoteBackend(p auth.Provider, a *config.Auth, log *slog.Logger) auth.Backend {
+	return auth.NewRemote(p, auth.RemoteOptions{Timeout: a.Timeout, Cache: a.Cache, Logger: log})
+}
+
+func openDirectory(cfg *config.Config, log *slog.Logger) (auth.Backend, error) {
+	l := &cfg.Auth.LDAP
+	secure, err := providerTLS(&l.TLS)
+	if err != nil {
+		return nil, err
+	}
+	d, err := ldap.New(ldap.Options{
+		Servers: l.Servers, StartTLS: l.StartTLS, TLS: secure, PoolSize: l.PoolSize, IdleTimeout: l.IdleTimeout,
+		BindDN: l.BindDN, BindPassword: l.BindPassword, ReadAs: l.ReadAs,
+		UserDN: l.UserDN, UserBind: l.UserBind, UserBase: l.UserBase, UserFilter: l.UserFilter, NameAttribute: l.NameAttribute,
+		GroupBase: l.GroupBase, GroupFilter: l.GroupFilter, Nested: l.Nested, Rules: l.Rules, Queries: l.Queries,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return remoteBackend(d, &cfg.Auth, log), nil
+}
+
+func openAuthService(cfg *config.Config, log *slog.Logger) (auth.Backend, error) {
+	h := &cfg.Auth.HTTP
+	givesRights := slices.ContainsFunc(cfg.Auth.Backends, func(pair string) bool { return strings.HasSuffix(pair, "http") })
+	if h.UserURL == "" || givesRights && (h.VHostURL == "" || h.ResourceURL == "") {
+		return nil, errors.New("set user_url and, unless another backend gives the rights, vhost_url and resource_url")
+	}
+	secure, err := providerTLS(&h.TLS)
+	if err != nil {
+		return nil, err
+	}
+	return remoteBackend(httpauth.New(httpauth.Options{UserURL: h.UserURL, VHostURL: h.VHostURL, ResourceURL: h.ResourceURL,
+		TopicURL: h.TopicURL, Get: h.Method == "get", TLS: secure}), &cfg.Auth, log), nil
 }

@@ -181,6 +181,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 		NoteRun:          n.dir.NoteRun,
 		Memory:           n.memory,
 		LoopbackUsers:    cfg.LoopbackUsers,
+		ExternalLimits:   externalLimits(&cfg.Auth),
 		LogExchange:      logExchange,
 		CloseConnections: n.closeConnections,
 		Refuse:           n.refuse,
@@ -297,6 +298,7 @@ func serverOptions(cfg *config.Config) frontend.Options {
 	a := &cfg.AMQP
 	o := frontend.Options{
 		HandshakeTimeout: a.HandshakeTimeout,
+		KeepExpired:      !cfg.Auth.CloseExpired,
 		ConsumerTimeout:  cmp.Or(a.ConsumerTimeout, -1),
 		MaxConnections:   a.MaxConnections,
 		SpareDescriptors: socket.Spare(),

@@ -67,6 +67,7 @@ type Snapshot struct {
 	Metadata  replica.Standing // of this node in the metadata group
 
 	HTTPLoginsAccepted, HTTPLoginsRefused uint64
+	Logins                                Logins
 
 	Migration *adminv1.Migration // nil unless this node runs one
 

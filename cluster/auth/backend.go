@@ -41,8 +41,20 @@ type Credentials struct {
 	Address netip.Addr
 	// Loopback reports whether the client is on this machine.
 	Loopback bool
+	// Origin, if set, limits the login to the link with this Identity.Origin.
+	Origin string
+	// First is the identity from the first backend of a pair. The Chain sets it for the second.
+	First *Identity
 	// Trace, if not nil, receives the steps of the login, which then bypasses the cache.
 	Trace *Trace
+}
+
+// ShownName returns Name for a log or an event, unless it is so long that it may be a token.
+func (c Credentials) ShownName() string {
+	if len(c.Name) > maxName {
+		return fmt.Sprintf("(%d bytes)", len(c.Name))
+	}
+	return c.Name
 }
 
 // Backend is a source of identities. It may also implement Claimer, Checker and io.Closer.

@@ -1,10 +1,6 @@
 package auth
 
 import (
-	"crypto/hmac"
-	"crypto/rand"
-	"crypto/sha256"
-	"encoding/binary"
 	"hash/maphash"
 	"sync"
 	"time"
@@ -31,11 +27,10 @@ const (
 // meta.VerifyPassword). The user name selects the line, whether or not the user exists. A client
 // that guesses one user's passwords thus delays only itself and one in loginTurns other users.
 type credentials struct {
-	secret [sha256.Size]byte
-	check  func(u *meta.User, password string) bool // meta.VerifyPassword
-	wait   time.Duration                            // maxLoginWait
-	seed   maphash.Seed
-	turns  [loginTurns]chan struct{} // one semaphore per waiting line
+	check func(u *meta.User, password string) bool // meta.VerifyPassword
+	wait  time.Duration                            // maxLoginWait
+	seed  maphash.Seed
+	turns [loginTurns]chan struct{} // one semaphore per waiting line
 
 	mu    sync.Mutex
 	right map[digest]struct{}
@@ -43,9 +38,6 @@ type credentials struct {
 	// running holds the verifications in progress. Identical logins share the result.
 	running map[digest]*verification
 }
-
-// digest identifies a user name, a password and the stored hash.
-type digest [sha256.Size]byte
 
 // verification is one run of a password hash. right and err are set before done is closed.
 type verification struct {
@@ -66,32 +58,20 @@ func newCredentials() *credentials {
 	for i := range c.turns {
 		c.turns[i] = make(chan struct{}, 1)
 	}
-	rand.Read(c.secret[:]) // never fails
 	return c
 }
 
 // digest returns the cache key of a login. u is nil for an unknown user.
-func (c *credentials) digest(name, password string, u *meta.User) (d digest) {
-	h := hmac.New(sha256.New, c.secret[:])
-	write := func(part []byte) {
-		var n [8]byte
-		binary.BigEndian.PutUint64(n[:], uint64(len(part)))
-		h.Write(n[:])
-		h.Write(part)
+func (c *credentials) digest(name, password string, u *meta.User) digest {
+	if u == nil {
+		return digestOf(name, password)
 	}
-	write([]byte(name))
-	write([]byte(password))
-	if u != nil {
-		write([]byte(u.HashAlgorithm))
-		write(u.PasswordHash)
-	}
-	h.Sum(d[:0])
-	return d
+	return digestOf(name, password, u.HashAlgorithm, string(u.PasswordHash))
 }
 
 // verify reports whether password is u's; u is nil for an unknown name. Refusals are cached and
-// shared in both cases, so that timing does not reveal whether the user exists. The only error is
-// ErrLoginDelayed.
+// shared in both cases, so that timing does not reveal whether the user exists. The only error
+// wraps ErrLoginDelayed.
 func (c *credentials) verify(name, password string, u *meta.User) (right bool, err error) {
 	d := c.digest(name, password, u)
 	c.mu.Lock()
@@ -116,9 +96,9 @@ func (c *credentials) verify(name, password string, u *meta.User) (right bool, e
 		switch {
 		case v.err != nil:
 		case v.right:
-			remember(c.right, d)
+			putBounded(&c.right, maxCredentials, d, struct{}{})
 		default:
-			remember(c.wrong, d)
+			putBounded(&c.wrong, maxCredentials, d, struct{}{})
 		}
 		close(v.done)
 	}()
@@ -130,24 +110,13 @@ func (c *credentials) verify(name, password string, u *meta.User) (right bool, e
 		defer func() { <-turn }()
 		v.right = c.check(u, password)
 	case <-patience.C:
-		v.err = ErrLoginDelayed
+		v.err = Delayed("too many logins are waiting for their passwords to be verified")
 	}
 	return v.right, v.err
 }
 
 // line returns a name's index in turns. Clients cannot predict it.
 func (c *credentials) line(name string) int { return int(maphash.String(c.seed, name) % loginTurns) }
-
-// remember adds d, evicting an arbitrary entry if the cache is full.
-func remember(known map[digest]struct{}, d digest) {
-	if len(known) >= maxCredentials {
-		for other := range known {
-			delete(known, other)
-			break
-		}
-	}
-	known[d] = struct{}{}
-}
 
 // forget empties the caches, so that digests of old passwords do not stay in memory.
 func (c *credentials) forget() {

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"maps"
 	"regexp"
 	"strings"
@@ -14,10 +15,11 @@ import (
 // permission and recompiles its patterns only if it differs from the cached one. Cached values are
 // immutable. Goroutines that race to fill a cache at worst compile a pattern twice.
 type storedGrants struct {
-	state  func() *meta.State
-	user   string
-	last   atomic.Pointer[grant]                  // one entry, since a connection uses one vhost
-	topics atomic.Pointer[map[string]*topicGrant] // by exchange; at most maxTopicGrants
+	state    func() *meta.State
+	user     string
+	clientID string
+	last     atomic.Pointer[grant]                  // one entry, since a connection uses one vhost
+	topics   atomic.Pointer[map[string]*topicGrant] // by exchange; at most maxTopicGrants
 }
 
 const maxTopicGrants = 64
@@ -69,6 +71,25 @@ func (s *storedGrants) AllowsTopic(op Operation, exchange Resource, key []byte) 
 	return p == nil || s.compileTopic(p).patterns[op].matchBytes(key)
 }
 
+// Describe implements Describer.
+func (s *storedGrants) Describe() []string {
+	var rules []Rule
+	state := s.state()
+	for p := range state.Permissions() {
+		if p.User != s.user {
+			continue
+		}
+		r := Rule{VHost: p.VHost, Configure: p.Configure, Write: p.Write, Read: p.Read}
+		for t := range state.TopicPermissionsIn(p.VHost) {
+			if t.User == s.user {
+				r.Topics = append(r.Topics, TopicRule{t.Exchange, t.Write, t.Read})
+			}
+		}
+		rules = append(rules, r)
+	}
+	return describeRules(rules)
+}
+
 func (s *storedGrants) compileTopic(p *meta.TopicPermission) *topicGrant {
 	var known map[string]*topicGrant
 	if m := s.topics.Load(); m != nil {
@@ -82,8 +103,8 @@ func (s *storedGrants) compileTopic(p *meta.TopicPermission) *topicGrant {
 		maps.Copy(next, known)
 	}
 	g := &topicGrant{*p, [...]pattern{
-		Write: newPattern(ExpandTopic(p.Write, p.User, p.VHost)),
-		Read:  newPattern(ExpandTopic(p.Read, p.User, p.VHost)),
+		Write: newPattern(expand(p.Write, p.User, p.VHost, s.clientID)),
+		Read:  newPattern(expand(p.Read, p.User, p.VHost, s.clientID)),
 	}}
 	next[p.Exchange] = g
 	s.topics.Store(&next)
@@ -92,11 +113,15 @@ func (s *storedGrants) compileTopic(p *meta.TopicPermission) *topicGrant {
 
 // ExpandTopic substitutes {username} and {vhost} in a topic permission's pattern. The values are
 // quoted. RabbitMQ does not quote them, which lets a user "a.b" reach the topics of a user "axb".
-func ExpandTopic(expr, user, vhost string) string {
+func ExpandTopic(expr, user, vhost string) string { return expand(expr, user, vhost, "") }
+
+// expand also substitutes {client_id}, which stays as it is for a client without one.
+func expand(expr, user, vhost, clientID string) string {
 	if !strings.Contains(expr, "{") {
 		return expr
 	}
-	return strings.NewReplacer("{username}", regexp.QuoteMeta(user), "{vhost}", regexp.QuoteMeta(vhost)).Replace(expr)
+	return strings.NewReplacer("{username}", regexp.QuoteMeta(user), "{vhost}", regexp.QuoteMeta(vhost),
+		"{client_id}", cmp.Or(regexp.QuoteMeta(clientID), "{client_id}")).Replace(expr)
 }
 
 // pattern matches resource names. The zero pattern matches none.

@@ -1,6 +1,8 @@
 package auth
 
 import (
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -26,7 +28,7 @@ type Resource struct {
 }
 
 // Grants are the permissions that a backend gives to one identity. The answers may change over
-// time. The methods must be safe for concurrent use and must not block.
+// time. The methods must be safe for concurrent use. They block only if Identity.Asks.
 type Grants interface {
 	// AllowsVHost reports whether the identity may connect to vhost and list its contents.
 	AllowsVHost(vhost string) bool
@@ -56,8 +58,9 @@ type Identity struct {
 	// Grants are the permissions in virtual hosts. Nil allows nothing.
 	Grants Grants
 
-	users    *Users // set only for a user that is stored in the metadata
-	elevated bool   // see Elevate
+	users    *Users   // set only for a user that is stored in the metadata
+	viaTags  []string // the part of Tags that Via gave
+	elevated bool     // see Elevate
 }
 
 // Key returns a string that is equal for two identities only if backend and name are. For a stored
@@ -66,7 +69,32 @@ func (id *Identity) Key() string {
 	if id.Backend == Internal {
 		return id.Name
 	}
-	return id.Backend + "\x00" + id.Name
+	return id.Backend + keySeparator + id.Name
+}
+
+const keySeparator = "\x00"
+
+// IsStoredKey reports whether key is the Key of a stored user.
+func IsStoredKey(key string) bool { return !strings.Contains(key, keySeparator) }
+
+// Origin names the link of the chain that accepted the login, such as "ldap" or "ldap+internal".
+func (id *Identity) Origin() string {
+	if id.Via == "" {
+		return id.Backend
+	}
+	return id.Via + "+" + id.Backend
+}
+
+// Asks reports whether a check may wait for a provider, for RemoteOptions.Timeout at most.
+func (id *Identity) Asks() bool {
+	_, ok := id.Latest().Grants.(*askedGrants)
+	return ok
+}
+
+// Knows reports whether an identity that Asks has a right without waiting. key is for KindTopic.
+func (id *Identity) Knows(op Operation, r Resource, key []byte) bool {
+	g, ok := id.Latest().Grants.(*askedGrants)
+	return ok && g.known(op, r, key)
 }
 
 // External reports whether a backend other than Users has had a part in the login.
@@ -83,8 +111,9 @@ func (id *Identity) Stored() *meta.User {
 
 // CurrentTags returns a stored user's tags as they are now, and otherwise those of the login.
 func (id *Identity) CurrentTags() []string {
+	id = id.Latest()
 	if u := id.Stored(); u != nil {
-		return u.Tags
+		return append(slices.Clip(u.Tags), id.viaTags...)
 	}
 	return id.Tags
 }

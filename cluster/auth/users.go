@@ -50,8 +50,14 @@ func (b *Users) Login(ctx context.Context, c Credentials) (*Identity, error) {
 	case !valid:
 		return nil, fmt.Errorf("%w: wrong password for user '%s'", ErrLoginRefused, c.Name)
 	}
-	grants := &storedGrants{state: b.state, user: u.Name}
+	grants := &storedGrants{state: b.state, user: u.Name, clientID: c.ClientID}
 	return &Identity{Name: u.Name, Tags: slices.Clone(u.Tags), Grants: grants, users: b}, nil
+}
+
+// has reports whether there is a user who can log in with credentials of this kind.
+func (b *Users) has(c Credentials) bool {
+	u := b.state().User(c.Name)
+	return u != nil && (c.Verified || len(u.PasswordHash) > 0)
 }
 
 func (b *Users) verify(c Credentials, u *meta.User) (bool, error) {

@@ -29,6 +29,8 @@ var connectionColumns = append(output.Columns[*adminv1.Connection]{
 	{Name: "local_address", Get: func(x *adminv1.Connection) any { return x.GetLocalAddress() }, Extra: true},
 	{Name: "connected", Get: func(x *adminv1.Connection) any { return moment(x.GetConnected()) }, Extra: true},
 	{Name: "mechanism", Get: func(x *adminv1.Connection) any { return x.GetMechanism() }, Extra: true},
+	{Name: "auth_backend", Get: func(x *adminv1.Connection) any { return cmp.Or(x.GetAuthBackend(), "internal") }, Extra: true},
+	{Name: "auth_expires", Get: func(x *adminv1.Connection) any { return moment(x.GetAuthExpires()) }, Extra: true},
 	{Name: "heartbeat", Get: func(x *adminv1.Connection) any { return x.GetHeartbeatSeconds() }, Extra: true},
 	{Name: "frame_max", Get: func(x *adminv1.Connection) any { return x.GetFrameMax() }, Extra: true},
 	{Name: "channel_max", Get: func(x *adminv1.Connection) any { return x.GetChannelMax() }, Extra: true},

@@ -126,7 +126,7 @@ func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
 			add(group, a.single(v))
 		}
 	}
-	verbs(groupBroker, queuesCommand, streamsCommand, mqttCommand, exchangesCommand, bindingsCommand, vhostsCommand, usersCommand,
+	verbs(groupBroker, queuesCommand, streamsCommand, mqttCommand, exchangesCommand, bindingsCommand, vhostsCommand, usersCommand, authCommand,
 		permissionsCommand, policiesCommand, parametersCommand, limitsCommand, definitionsCommand, backupCommand)
 	verbs(groupBroker, shovelsCommand, federationCommand, migrateCommand)
 	verbs(groupCluster, clusterCommand, nodesCommand, a.statusCommand(), healthCommand, doctorCommand)

@@ -40,6 +40,8 @@ func (a *app) rabbitDiagnostics() []*cobra.Command {
 				_, err := c.nodes().ResetLogins(c.ctx, &adminv1.ResetLoginsRequest{Node: c.node})
 				return err
 			}),
+		a.change("clear_auth_backend_cache", "auth clear-cache", "brokerctl clear_auth_backend_cache",
+			"Clearing the cache of the authentication backends ...", nil, (*call).clearLoginCache),
 		a.listMatchingPolicies(),
 		a.checkCertificates(),
 		a.ofNode("memory_breakdown", "status", "Reporting memory breakdown of the node ...", func(c *call, s *adminv1.GetNodeStatusResponse) error {

@@ -60,7 +60,7 @@ var replaced = []struct {
 	{names: "observer", answer: "use brokerctl top"},
 	{names: "force_checkpoint", done: true, answer: "the logs of quorum queues are compacted continuously: there are no checkpoints to force"},
 	{names: "reset_stats_db", done: true, answer: "there is no statistics database: each node keeps a bounded history in memory"},
-	{names: "add_signing_key add_uaa_key clear_auth_backend_cache", answer: "there are no external authentication backends: brokerctl users list shows who can log in"},
+	{names: "add_signing_key add_uaa_key", answer: "signing keys come from the provider, or from the files that the settings auth.oauth2 name"},
 	{names: "consistent_hash_exchange_ring_state", example: "shards", answer: "brokerctl route explain shows which queue gets a routing key"},
 }
 

@@ -142,13 +142,11 @@ func (c *conn) control(f wire.Frame) error {
 	if err != nil {
 		return err
 	}
-	switch m.(type) {
+	switch m := m.(type) {
 	case *wire.ConnectionClose:
 		return frontend.ErrClosedByClient
 	case *wire.ConnectionUpdateSecret:
-		// Passwords are checked at login only, so there is nothing to renew.
-		c.send(0, &wire.ConnectionUpdateSecretOk{})
-		return nil
+		return c.updateSecret(m)
 	}
 	return wire.Errorf(wire.ChannelError, "unexpected method in connection state running").WithMethod(m.Key())
 }

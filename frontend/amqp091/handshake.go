@@ -14,7 +14,7 @@ import (
 
 // initialFrameMax bounds frames until frame-max is negotiated. Tokens in credentials can be longer
 // than the 4096 bytes that AMQP grants.
-const initialFrameMax = 8192
+const initialFrameMax = 64 << 10
 
 // Handshake implements frontend.Client: it runs from the protocol header to connection.open-ok.
 // A *refusal closes the socket after a pause, any other *wire.Error is sent to the client, and
@@ -138,6 +138,20 @@ func (c *conn) login() error {
 	c.answer(0, &wire.ConnectionTune{
 		ChannelMax: c.protocol.opts.ChannelMax, FrameMax: c.protocol.opts.FrameMax, Heartbeat: c.protocol.opts.heartbeatSeconds(),
 	})
+	return nil
+}
+
+// updateSecret answers connection.update-secret. As in RabbitMQ, the secret of a stored user is not
+// looked at. The method cannot fail without closing the connection, so while the provider is down
+// it succeeds and the old credentials stay in force.
+func (c *conn) updateSecret(m *wire.ConnectionUpdateSecret) error {
+	if c.Renewable() {
+		c.pushAll()
+		if err := c.Renew(m.NewSecret); err != nil && !errors.Is(err, auth.ErrLoginDelayed) {
+			return wire.Errorf(wire.NotAllowed, "New secret was refused by one of the backends").WithMethod(m.Key())
+		}
+	}
+	c.send(0, &wire.ConnectionUpdateSecretOk{})
 	return nil
 }
 

@@ -53,6 +53,9 @@ func failure(condition, format string, args ...any) *wire10.Error {
 
 // translate returns what the client is told of err, which may be nil.
 func translate(err error) *wire10.Error {
+	if errors.Is(err, frontend.ErrExpired) {
+		return failure(unauthorized, "credential expired")
+	}
 	if e, ok := errors.AsType[*wire10.Error](err); ok || err == nil {
 		return e
 	}

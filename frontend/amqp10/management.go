@@ -285,7 +285,7 @@ func digest(arguments []byte) string {
 
 // renewToken logs in again with a new secret. A refusal ends the connection.
 func (r request) renewToken() error {
-	err := r.Login("PLAIN", slices.Concat([]byte("\x00"+r.UserName()+"\x00"), r.body.Bytes()))
+	err := r.Renew(r.body.Bytes())
 	if err != nil && !errors.Is(err, auth.ErrLoginDelayed) {
 		err = failure(unauthorized, "the new token is refused: %v", err)
 		r.End(err)

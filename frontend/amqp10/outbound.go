@@ -143,7 +143,8 @@ func (s *session) Send(to *frontend.Consumer, firstTag uint64, p *queue.Piece) {
 // Cancelled implements frontend.Sender.
 func (s *session) Cancelled(c *frontend.Consumer) {
 	o := c.Gate.(*outbound)
-	s.later(func() { o.close(o.errLost(c.QueueID(), c.Failure()), true) })
+	forbidden := c.Forbidden
+	s.later(func() { o.close(cmp.Or(forbidden, o.errLost(c.QueueID(), c.Failure())), true) })
 }
 
 // errLost explains why the link's queue serves it no longer. why may be nil.

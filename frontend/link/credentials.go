@@ -54,8 +54,11 @@ func (d *Dialer) Identity(ctx context.Context, u URI, o DialOptions) (*auth.Iden
 	if err != nil {
 		return nil, err
 	}
-	if password == "" && (o.Author.Administrator || o.Author.Name == user) {
+	if password == "" && o.Author.Administrator {
 		return d.Broker.AuthenticateExternal(user, true)
+	}
+	if password == "" && o.Author.Name == user {
+		return d.Broker.IdentityOf(ctx, o.Author) // the chain might find a namesake
 	}
 	id, err := d.Broker.Authenticate(user, password, o.Author.Administrator)
 	if errors.Is(err, auth.ErrLoginRefused) {

@@ -19,7 +19,7 @@ import (
 )
 
 // handshakeFrameMax bounds frames until the connection is open. It leaves room for a long token.
-const handshakeFrameMax = 32 << 10
+const handshakeFrameMax = 64 << 10
 
 // Handshake implements frontend.Client.
 func (c *conn) Handshake() error {
@@ -131,6 +131,8 @@ func (c *conn) authenticate(f *ws.Frame) error {
 	switch {
 	case err == nil:
 		code = ws.OK
+	case errors.Is(err, auth.ErrLoginDelayed) && c.access != nil:
+		err = nil // the renewal fails, and the old credentials stay in force
 	case errors.Is(err, auth.ErrLoginDelayed):
 		return err // the client retries, which it might not do after a refusal
 	case errors.Is(err, frontend.ErrLoginRefused):

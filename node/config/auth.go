@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/brokerd/brokerd/cluster/auth"
 )
 
 // Auth configures where users and their rights come from.
@@ -13,6 +15,15 @@ type Auth struct {
 	// Backends are asked in order. In "A+B", A checks the secret and B gives the rights.
 	Backends []string
 	Timeout  time.Duration // of one question to a backend
+	Cache    auth.CacheOptions
+
+	SharedNames, CloseExpired   bool
+	FreeFailures                int // see auth.Options
+	MaxDelay                    time.Duration
+	MaxConnections, MaxChannels int64 // of each external user; -1 for no limit
+
+	LDAP LDAP
+	HTTP AuthService
 }
 
 // Uses reports whether a backend is in the chain.
@@ -20,13 +31,42 @@ func (a *Auth) Uses(backend string) bool {
 	return slices.ContainsFunc(a.Backends, func(s string) bool { return slices.Contains(strings.Split(s, "+"), backend) })
 }
 
-var authKeys = []Key{
+var authKeys = slices.Concat(chainKeys, providerKeys)
+
+var chainKeys = []Key{
 	{Name: "auth.backends", Default: "internal",
 		kind: stringList(func(c *Config) *[]string { return &c.Auth.Backends }, "a list of internal, oauth2, ldap, http, or pairs such as ldap+internal", checkBackends),
 		Help: "Where users come from, in the order of asking. In a pair the first backend checks the password or token, and the second gives the rights of its user with that name."},
 	{Name: "auth.timeout", Default: "5s",
 		kind: duration(func(c *Config) *time.Duration { return &c.Auth.Timeout }, 0, 10*time.Millisecond, 5*time.Minute, ""),
 		Help: "Time that a provider, directory or service has for one login or one question about a right."},
+	{Name: "auth.shared_names", Default: "false",
+		kind: boolean(func(c *Config) *bool { return &c.Auth.SharedNames }),
+		Help: "Pass a wrong password for an internal user on to the other backends, which may have another user of that name."},
+	{Name: "auth.close_expired", Default: "true",
+		kind: boolean(func(c *Config) *bool { return &c.Auth.CloseExpired }),
+		Help: "Close an AMQP 0-9-1 connection when its token expires. With `false` its consumers go on and only new operations are refused, as in RabbitMQ. Other protocols are always closed."},
+	{Name: "auth.cache.ttl", Default: "15s",
+		kind: duration(func(c *Config) *time.Duration { return &c.Auth.Cache.TTL }, 0, time.Millisecond, 24*time.Hour, "no caching"),
+		Help: "How long a login or right that a directory or HTTP service has allowed is used without asking again."},
+	{Name: "auth.cache.refusal_ttl", Default: "1s",
+		kind: duration(func(c *Config) *time.Duration { return &c.Auth.Cache.RefusalTTL }, 0, time.Millisecond, 24*time.Hour, "no caching"),
+		Help: "The same for a refusal."},
+	{Name: "auth.cache.size", Default: "50000",
+		kind: number(func(c *Config) *int { return &c.Auth.Cache.Size }, 100, 10_000_000),
+		Help: "Most answers that are kept for one backend."},
+	{Name: "auth.throttle.free_failures", Default: "10",
+		kind: number(func(c *Config) *int { return &c.Auth.FreeFailures }, 1, 1_000_000),
+		Help: "Wrong passwords from one address after which its logins wait, 100 ms longer for each further one. One failure is forgiven every 10 s."},
+	{Name: "auth.throttle.max_delay", Default: "3s",
+		kind: duration(func(c *Config) *time.Duration { return &c.Auth.MaxDelay }, 0, 100*time.Millisecond, 8*time.Second, "no waiting"),
+		Help: "Longest such wait. It is cut to half of `amqp.handshake_timeout`."},
+	{Name: "auth.limits.max_connections", Default: "-1",
+		kind: number(func(c *Config) *int64 { return &c.Auth.MaxConnections }, -1, 1<<31),
+		Help: "Most connections, in the whole cluster, of each user whose rights come from an external backend; -1 for no limit."},
+	{Name: "auth.limits.max_channels", Default: "-1",
+		kind: number(func(c *Config) *int64 { return &c.Auth.MaxChannels }, -1, 1<<31),
+		Help: "The same for channels."},
 }
 
 func checkBackends(_ value, items []string) error {

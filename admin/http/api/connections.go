@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/admin/paging"
+	"github.com/brokerd/brokerd/cluster/auth"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -67,6 +68,12 @@ var connectionStates = map[adminv1.ConnectionState]string{
 
 func (c *call) showConnection(n *adminv1.Connection, only *columns) *object {
 	o := newObject(only, 40)
+	if backend := n.GetAuthBackend(); backend != "" && backend != auth.Internal {
+		o.add("auth_backend", backend)
+	}
+	if t := n.GetAuthExpires(); t != nil {
+		o.add("auth_expires_at", t.AsTime().UnixMilli())
+	}
 	o.add("auth_mechanism", n.GetMechanism())
 	o.add("channel_max", n.GetChannelMax())
 	o.add("channels", n.GetChannels())

@@ -29,6 +29,7 @@ func (t *translator) parseErlang(path, text string) {
 
 // confNames are the keys of rabbitmq.conf that differ from the path to the term.
 var confNames = map[string]string{
+	"auth_backend_ldap": "auth_ldap", "auth_backend_http": "auth_http", "auth_backend_cache": "auth_cache",
 	"management.cors_allow_origins": "management.cors.allow_origins",
 	"disk_free_limit.mem_relative":  "disk_free_limit.relative",
 	"definitions.local_path":        "definitions.local.path",
@@ -48,6 +49,7 @@ func (t *translator) flatten(from *entry, path string, x term) {
 	key := strings.TrimPrefix(strings.TrimPrefix(path, "rabbit."), "rabbitmq_")
 	key = cmp.Or(confNames[key], listenerNames.Replace(key))
 	switch name, value, isPair := x.pair(); {
+	case t.flattenLDAP(from, key, x):
 	case x.kind == scalar:
 		t.add(from.with(cmp.Or(scalarNames[key], key), x.text))
 	case isPair && strings.Contains("."+key, ".listeners."):

@@ -183,8 +183,8 @@ func TestZeroWatermark(t *testing.T) {
 func TestRefusals(t *testing.T) {
 	t.Parallel()
 	for want, g := range map[string]given{
-		"auth_backends.2":           conf("auth_backends.1 = internal;auth_backends.2 = http"),
-		"only the internal":         advanced("[{rabbit, [{auth_backends, [{rabbit_auth_backend_ldap, rabbit_auth_backend_internal}]}]}]."),
+		"auth_backends.2":           conf("auth_backends.1 = internal;auth_backends.2 = amqp"),
+		"one of them gives":         advanced("[{rabbit, [{auth_backends, [{rabbit_auth_backend_ldap, [rabbit_auth_backend_internal, rabbit_auth_backend_http]}]}]}]."),
 		"amqp.mechanisms":           conf("auth_mechanisms.1 = RABBIT-CR-DEMO"),
 		"ssl_options.crl_check":     conf(withTLS + "ssl_options.crl_check = true"),
 		"ssl_option.verify":         conf(withTLS + "ssl_option.verify = verify_peer"),
@@ -297,7 +297,7 @@ func FuzzParsers(f *testing.F) {
 			t.Skip("an include directive would open whatever path the fuzzer has made up")
 		}
 		newTranslator(Host{}).parseArguments(&entry{value: text})
-		for _, later := range []string{"", "auth_backends.1 = ldap"} {
+		for _, later := range []string{"", "auth_backends.1 = amqp"} {
 			tr := newTranslator(Host{})
 			tr.parseConfig("first", text)
 			tr.parseConfig("later", later)

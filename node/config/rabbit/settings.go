@@ -142,11 +142,7 @@ func (t *translator) nameSet(key string, names ...string) {
 }
 
 func (t *translator) logins() {
-	for _, e := range t.takeBelow("auth_backends") {
-		if e.value != "internal" && e.value != "rabbit_auth_backend_internal" || strings.Contains(e.key, "rabbit") {
-			t.fail(e, "brokerd has only the internal backend, and does not start with other logins than were asked for")
-		}
-	}
+	t.backends()
 	t.copy("amqp.anonymous_pass", credential, "anonymous_login_pass")
 	if user := t.take("anonymous_login_user"); user.or("guest") != "none" {
 		t.set("amqp.anonymous_user", user.or("guest"), user)

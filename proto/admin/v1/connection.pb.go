@@ -116,6 +116,10 @@ type Connection struct {
 	ClientName string `protobuf:"bytes,12,opt,name=client_name,json=clientName,proto3" json:"client_name,omitempty"`
 	// SASL mechanism.
 	Mechanism string `protobuf:"bytes,13,opt,name=mechanism,proto3" json:"mechanism,omitempty"`
+	// The element of auth.backends that accepted the login. Older nodes leave it empty.
+	AuthBackend string `protobuf:"bytes,47,opt,name=auth_backend,json=authBackend,proto3" json:"auth_backend,omitempty"`
+	// When the credentials expire; unset for never.
+	AuthExpires *timestamppb.Timestamp `protobuf:"bytes,48,opt,name=auth_expires,json=authExpires,proto3" json:"auth_expires,omitempty"`
 	// Whether it is encrypted.
 	Tls bool `protobuf:"varint,14,opt,name=tls,proto3" json:"tls,omitempty"`
 	// Seconds between heartbeats, 0 for none.
@@ -275,6 +279,20 @@ func (x *Connection) GetMechanism() string {
 		return x.Mechanism
 	}
 	return ""
+}
+
+func (x *Connection) GetAuthBackend() string {
+	if x != nil {
+		return x.AuthBackend
+	}
+	return ""
+}
+
+func (x *Connection) GetAuthExpires() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AuthExpires
+	}
+	return nil
 }
 
 func (x *Connection) GetTls() bool {
@@ -1419,8 +1437,7 @@ var File_proto_admin_v1_connection_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_connection_proto_rawDesc = "" +
 	"\n" +
-	"\x1fproto/admin/v1/connection.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dproto/admin/v1/consumer.proto\x1a\x1aproto/admin/v1/value.proto\"\xa3\n" +
-	"\n" +
+	"\x1fproto/admin/v1/connection.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dproto/admin/v1/consumer.proto\x1a\x1aproto/admin/v1/value.proto\"\x85\v\n" +
 	"\n" +
 	"Connection\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
@@ -1437,7 +1454,9 @@ const file_proto_admin_v1_connection_proto_rawDesc = "" +
 	"\x11client_properties\x18\v \x03(\v22.brokerd.admin.v1.Connection.ClientPropertiesEntryR\x10clientProperties\x12\x1f\n" +
 	"\vclient_name\x18\f \x01(\tR\n" +
 	"clientName\x12\x1c\n" +
-	"\tmechanism\x18\r \x01(\tR\tmechanism\x12\x10\n" +
+	"\tmechanism\x18\r \x01(\tR\tmechanism\x12!\n" +
+	"\fauth_backend\x18/ \x01(\tR\vauthBackend\x12=\n" +
+	"\fauth_expires\x180 \x01(\v2\x1a.google.protobuf.TimestampR\vauthExpires\x12\x10\n" +
 	"\x03tls\x18\x0e \x01(\bR\x03tls\x12+\n" +
 	"\x11heartbeat_seconds\x18\x0f \x01(\rR\x10heartbeatSeconds\x12\x1b\n" +
 	"\tframe_max\x18\x10 \x01(\rR\bframeMax\x12\x1f\n" +
@@ -1614,30 +1633,31 @@ var file_proto_admin_v1_connection_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.Connection.state:type_name -> brokerd.admin.v1.ConnectionState
 	16, // 1: brokerd.admin.v1.Connection.connected:type_name -> google.protobuf.Timestamp
 	14, // 2: brokerd.admin.v1.Connection.client_properties:type_name -> brokerd.admin.v1.Connection.ClientPropertiesEntry
-	17, // 3: brokerd.admin.v1.Connection.messages:type_name -> brokerd.admin.v1.MessageCounts
-	18, // 4: brokerd.admin.v1.Connection.rates:type_name -> brokerd.admin.v1.MessageRates
-	4,  // 5: brokerd.admin.v1.Connection.publishers:type_name -> brokerd.admin.v1.ConnectionPublisher
-	5,  // 6: brokerd.admin.v1.Connection.subscriptions:type_name -> brokerd.admin.v1.ConnectionSubscription
-	2,  // 7: brokerd.admin.v1.Connection.sessions:type_name -> brokerd.admin.v1.ConnectionSession
-	3,  // 8: brokerd.admin.v1.ConnectionSession.links:type_name -> brokerd.admin.v1.SessionLink
-	15, // 9: brokerd.admin.v1.ConnectionSubscription.properties:type_name -> brokerd.admin.v1.ConnectionSubscription.PropertiesEntry
-	19, // 10: brokerd.admin.v1.ConnectionSubscription.activity:type_name -> brokerd.admin.v1.ConsumerActivity
-	1,  // 11: brokerd.admin.v1.ListConnectionsResponse.connections:type_name -> brokerd.admin.v1.Connection
-	1,  // 12: brokerd.admin.v1.GetConnectionResponse.connection:type_name -> brokerd.admin.v1.Connection
-	20, // 13: brokerd.admin.v1.Connection.ClientPropertiesEntry.value:type_name -> brokerd.admin.v1.Value
-	6,  // 14: brokerd.admin.v1.ConnectionService.ListConnections:input_type -> brokerd.admin.v1.ListConnectionsRequest
-	8,  // 15: brokerd.admin.v1.ConnectionService.GetConnection:input_type -> brokerd.admin.v1.GetConnectionRequest
-	10, // 16: brokerd.admin.v1.ConnectionService.CloseConnection:input_type -> brokerd.admin.v1.CloseConnectionRequest
-	12, // 17: brokerd.admin.v1.ConnectionService.CloseConnections:input_type -> brokerd.admin.v1.CloseConnectionsRequest
-	7,  // 18: brokerd.admin.v1.ConnectionService.ListConnections:output_type -> brokerd.admin.v1.ListConnectionsResponse
-	9,  // 19: brokerd.admin.v1.ConnectionService.GetConnection:output_type -> brokerd.admin.v1.GetConnectionResponse
-	11, // 20: brokerd.admin.v1.ConnectionService.CloseConnection:output_type -> brokerd.admin.v1.CloseConnectionResponse
-	13, // 21: brokerd.admin.v1.ConnectionService.CloseConnections:output_type -> brokerd.admin.v1.CloseConnectionsResponse
-	18, // [18:22] is the sub-list for method output_type
-	14, // [14:18] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	16, // 3: brokerd.admin.v1.Connection.auth_expires:type_name -> google.protobuf.Timestamp
+	17, // 4: brokerd.admin.v1.Connection.messages:type_name -> brokerd.admin.v1.MessageCounts
+	18, // 5: brokerd.admin.v1.Connection.rates:type_name -> brokerd.admin.v1.MessageRates
+	4,  // 6: brokerd.admin.v1.Connection.publishers:type_name -> brokerd.admin.v1.ConnectionPublisher
+	5,  // 7: brokerd.admin.v1.Connection.subscriptions:type_name -> brokerd.admin.v1.ConnectionSubscription
+	2,  // 8: brokerd.admin.v1.Connection.sessions:type_name -> brokerd.admin.v1.ConnectionSession
+	3,  // 9: brokerd.admin.v1.ConnectionSession.links:type_name -> brokerd.admin.v1.SessionLink
+	15, // 10: brokerd.admin.v1.ConnectionSubscription.properties:type_name -> brokerd.admin.v1.ConnectionSubscription.PropertiesEntry
+	19, // 11: brokerd.admin.v1.ConnectionSubscription.activity:type_name -> brokerd.admin.v1.ConsumerActivity
+	1,  // 12: brokerd.admin.v1.ListConnectionsResponse.connections:type_name -> brokerd.admin.v1.Connection
+	1,  // 13: brokerd.admin.v1.GetConnectionResponse.connection:type_name -> brokerd.admin.v1.Connection
+	20, // 14: brokerd.admin.v1.Connection.ClientPropertiesEntry.value:type_name -> brokerd.admin.v1.Value
+	6,  // 15: brokerd.admin.v1.ConnectionService.ListConnections:input_type -> brokerd.admin.v1.ListConnectionsRequest
+	8,  // 16: brokerd.admin.v1.ConnectionService.GetConnection:input_type -> brokerd.admin.v1.GetConnectionRequest
+	10, // 17: brokerd.admin.v1.ConnectionService.CloseConnection:input_type -> brokerd.admin.v1.CloseConnectionRequest
+	12, // 18: brokerd.admin.v1.ConnectionService.CloseConnections:input_type -> brokerd.admin.v1.CloseConnectionsRequest
+	7,  // 19: brokerd.admin.v1.ConnectionService.ListConnections:output_type -> brokerd.admin.v1.ListConnectionsResponse
+	9,  // 20: brokerd.admin.v1.ConnectionService.GetConnection:output_type -> brokerd.admin.v1.GetConnectionResponse
+	11, // 21: brokerd.admin.v1.ConnectionService.CloseConnection:output_type -> brokerd.admin.v1.CloseConnectionResponse
+	13, // 22: brokerd.admin.v1.ConnectionService.CloseConnections:output_type -> brokerd.admin.v1.CloseConnectionsResponse
+	19, // [19:23] is the sub-list for method output_type
+	15, // [15:19] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_connection_proto_init() }

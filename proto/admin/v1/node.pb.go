@@ -1436,7 +1436,7 @@ var File_proto_admin_v1_node_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/admin/v1/node.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1cproto/admin/v1/cluster.proto\x1a\x1bproto/admin/v1/member.proto\"M\n" +
+	"\x19proto/admin/v1/node.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1cproto/admin/v1/cluster.proto\x1a\x1aproto/admin/v1/login.proto\x1a\x1bproto/admin/v1/member.proto\"M\n" +
 	"\x14GetNodeStatusRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12!\n" +
 	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\"\xc3\n" +
@@ -1552,13 +1552,15 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\x11NODE_ACTION_START\x10\x02\x12\x15\n" +
 	"\x11NODE_ACTION_RESET\x10\x03\x12\x1b\n" +
 	"\x17NODE_ACTION_FORCE_RESET\x10\x04\x12\x14\n" +
-	"\x10NODE_ACTION_EXIT\x10\x052\x96\x05\n" +
+	"\x10NODE_ACTION_EXIT\x10\x052\xdd\x06\n" +
 	"\vNodeService\x12`\n" +
 	"\rGetNodeStatus\x12&.brokerd.admin.v1.GetNodeStatusRequest\x1a'.brokerd.admin.v1.GetNodeStatusResponse\x12V\n" +
 	"\tDrainNode\x12\".brokerd.admin.v1.DrainNodeRequest\x1a#.brokerd.admin.v1.DrainNodeResponse0\x01\x12W\n" +
 	"\n" +
 	"ResumeNode\x12#.brokerd.admin.v1.ResumeNodeRequest\x1a$.brokerd.admin.v1.ResumeNodeResponse\x12Z\n" +
-	"\vResetLogins\x12$.brokerd.admin.v1.ResetLoginsRequest\x1a%.brokerd.admin.v1.ResetLoginsResponse\x12c\n" +
+	"\vResetLogins\x12$.brokerd.admin.v1.ResetLoginsRequest\x1a%.brokerd.admin.v1.ResetLoginsResponse\x12]\n" +
+	"\fExplainLogin\x12%.brokerd.admin.v1.ExplainLoginRequest\x1a&.brokerd.admin.v1.ExplainLoginResponse\x12f\n" +
+	"\x0fClearLoginCache\x12(.brokerd.admin.v1.ClearLoginCacheRequest\x1a).brokerd.admin.v1.ClearLoginCacheResponse\x12c\n" +
 	"\x0eGetEnvironment\x12'.brokerd.admin.v1.GetEnvironmentRequest\x1a(.brokerd.admin.v1.GetEnvironmentResponse\x12W\n" +
 	"\n" +
 	"AdjustNode\x12#.brokerd.admin.v1.AdjustNodeRequest\x1a$.brokerd.admin.v1.AdjustNodeResponse\x12Z\n" +
@@ -1579,38 +1581,42 @@ func file_proto_admin_v1_node_proto_rawDescGZIP() []byte {
 var file_proto_admin_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_proto_admin_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_proto_admin_v1_node_proto_goTypes = []any{
-	(NodeAction)(0),                // 0: brokerd.admin.v1.NodeAction
-	(*GetNodeStatusRequest)(nil),   // 1: brokerd.admin.v1.GetNodeStatusRequest
-	(*GetNodeStatusResponse)(nil),  // 2: brokerd.admin.v1.GetNodeStatusResponse
-	(*Certificate)(nil),            // 3: brokerd.admin.v1.Certificate
-	(*NodeUsage)(nil),              // 4: brokerd.admin.v1.NodeUsage
-	(*LoginCounts)(nil),            // 5: brokerd.admin.v1.LoginCounts
-	(*Listener)(nil),               // 6: brokerd.admin.v1.Listener
-	(*DrainNodeRequest)(nil),       // 7: brokerd.admin.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),      // 8: brokerd.admin.v1.DrainNodeResponse
-	(*ResumeNodeRequest)(nil),      // 9: brokerd.admin.v1.ResumeNodeRequest
-	(*ResumeNodeResponse)(nil),     // 10: brokerd.admin.v1.ResumeNodeResponse
-	(*ResetLoginsRequest)(nil),     // 11: brokerd.admin.v1.ResetLoginsRequest
-	(*ResetLoginsResponse)(nil),    // 12: brokerd.admin.v1.ResetLoginsResponse
-	(*GetEnvironmentRequest)(nil),  // 13: brokerd.admin.v1.GetEnvironmentRequest
-	(*GetEnvironmentResponse)(nil), // 14: brokerd.admin.v1.GetEnvironmentResponse
-	(*Setting)(nil),                // 15: brokerd.admin.v1.Setting
-	(*AdjustNodeRequest)(nil),      // 16: brokerd.admin.v1.AdjustNodeRequest
-	(*AdjustNodeResponse)(nil),     // 17: brokerd.admin.v1.AdjustNodeResponse
-	(*ControlNodeRequest)(nil),     // 18: brokerd.admin.v1.ControlNodeRequest
-	(*ControlNodeResponse)(nil),    // 19: brokerd.admin.v1.ControlNodeResponse
-	nil,                            // 20: brokerd.admin.v1.GetNodeStatusResponse.MessageSizesEntry
-	nil,                            // 21: brokerd.admin.v1.AdjustNodeRequest.SettingsEntry
-	(*Node)(nil),                   // 22: brokerd.admin.v1.Node
-	(*durationpb.Duration)(nil),    // 23: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),  // 24: google.protobuf.Timestamp
-	(*ObjectCounts)(nil),           // 25: brokerd.admin.v1.ObjectCounts
-	(*MessageCounts)(nil),          // 26: brokerd.admin.v1.MessageCounts
-	(*Alarm)(nil),                  // 27: brokerd.admin.v1.Alarm
-	(*Churn)(nil),                  // 28: brokerd.admin.v1.Churn
-	(*MessageRates)(nil),           // 29: brokerd.admin.v1.MessageRates
-	(*Sample)(nil),                 // 30: brokerd.admin.v1.Sample
-	(*QuorumCounts)(nil),           // 31: brokerd.admin.v1.QuorumCounts
+	(NodeAction)(0),                 // 0: brokerd.admin.v1.NodeAction
+	(*GetNodeStatusRequest)(nil),    // 1: brokerd.admin.v1.GetNodeStatusRequest
+	(*GetNodeStatusResponse)(nil),   // 2: brokerd.admin.v1.GetNodeStatusResponse
+	(*Certificate)(nil),             // 3: brokerd.admin.v1.Certificate
+	(*NodeUsage)(nil),               // 4: brokerd.admin.v1.NodeUsage
+	(*LoginCounts)(nil),             // 5: brokerd.admin.v1.LoginCounts
+	(*Listener)(nil),                // 6: brokerd.admin.v1.Listener
+	(*DrainNodeRequest)(nil),        // 7: brokerd.admin.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),       // 8: brokerd.admin.v1.DrainNodeResponse
+	(*ResumeNodeRequest)(nil),       // 9: brokerd.admin.v1.ResumeNodeRequest
+	(*ResumeNodeResponse)(nil),      // 10: brokerd.admin.v1.ResumeNodeResponse
+	(*ResetLoginsRequest)(nil),      // 11: brokerd.admin.v1.ResetLoginsRequest
+	(*ResetLoginsResponse)(nil),     // 12: brokerd.admin.v1.ResetLoginsResponse
+	(*GetEnvironmentRequest)(nil),   // 13: brokerd.admin.v1.GetEnvironmentRequest
+	(*GetEnvironmentResponse)(nil),  // 14: brokerd.admin.v1.GetEnvironmentResponse
+	(*Setting)(nil),                 // 15: brokerd.admin.v1.Setting
+	(*AdjustNodeRequest)(nil),       // 16: brokerd.admin.v1.AdjustNodeRequest
+	(*AdjustNodeResponse)(nil),      // 17: brokerd.admin.v1.AdjustNodeResponse
+	(*ControlNodeRequest)(nil),      // 18: brokerd.admin.v1.ControlNodeRequest
+	(*ControlNodeResponse)(nil),     // 19: brokerd.admin.v1.ControlNodeResponse
+	nil,                             // 20: brokerd.admin.v1.GetNodeStatusResponse.MessageSizesEntry
+	nil,                             // 21: brokerd.admin.v1.AdjustNodeRequest.SettingsEntry
+	(*Node)(nil),                    // 22: brokerd.admin.v1.Node
+	(*durationpb.Duration)(nil),     // 23: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),   // 24: google.protobuf.Timestamp
+	(*ObjectCounts)(nil),            // 25: brokerd.admin.v1.ObjectCounts
+	(*MessageCounts)(nil),           // 26: brokerd.admin.v1.MessageCounts
+	(*Alarm)(nil),                   // 27: brokerd.admin.v1.Alarm
+	(*Churn)(nil),                   // 28: brokerd.admin.v1.Churn
+	(*MessageRates)(nil),            // 29: brokerd.admin.v1.MessageRates
+	(*Sample)(nil),                  // 30: brokerd.admin.v1.Sample
+	(*QuorumCounts)(nil),            // 31: brokerd.admin.v1.QuorumCounts
+	(*ExplainLoginRequest)(nil),     // 32: brokerd.admin.v1.ExplainLoginRequest
+	(*ClearLoginCacheRequest)(nil),  // 33: brokerd.admin.v1.ClearLoginCacheRequest
+	(*ExplainLoginResponse)(nil),    // 34: brokerd.admin.v1.ExplainLoginResponse
+	(*ClearLoginCacheResponse)(nil), // 35: brokerd.admin.v1.ClearLoginCacheResponse
 }
 var file_proto_admin_v1_node_proto_depIdxs = []int32{
 	22, // 0: brokerd.admin.v1.GetNodeStatusResponse.node:type_name -> brokerd.admin.v1.Node
@@ -1639,18 +1645,22 @@ var file_proto_admin_v1_node_proto_depIdxs = []int32{
 	7,  // 23: brokerd.admin.v1.NodeService.DrainNode:input_type -> brokerd.admin.v1.DrainNodeRequest
 	9,  // 24: brokerd.admin.v1.NodeService.ResumeNode:input_type -> brokerd.admin.v1.ResumeNodeRequest
 	11, // 25: brokerd.admin.v1.NodeService.ResetLogins:input_type -> brokerd.admin.v1.ResetLoginsRequest
-	13, // 26: brokerd.admin.v1.NodeService.GetEnvironment:input_type -> brokerd.admin.v1.GetEnvironmentRequest
-	16, // 27: brokerd.admin.v1.NodeService.AdjustNode:input_type -> brokerd.admin.v1.AdjustNodeRequest
-	18, // 28: brokerd.admin.v1.NodeService.ControlNode:input_type -> brokerd.admin.v1.ControlNodeRequest
-	2,  // 29: brokerd.admin.v1.NodeService.GetNodeStatus:output_type -> brokerd.admin.v1.GetNodeStatusResponse
-	8,  // 30: brokerd.admin.v1.NodeService.DrainNode:output_type -> brokerd.admin.v1.DrainNodeResponse
-	10, // 31: brokerd.admin.v1.NodeService.ResumeNode:output_type -> brokerd.admin.v1.ResumeNodeResponse
-	12, // 32: brokerd.admin.v1.NodeService.ResetLogins:output_type -> brokerd.admin.v1.ResetLoginsResponse
-	14, // 33: brokerd.admin.v1.NodeService.GetEnvironment:output_type -> brokerd.admin.v1.GetEnvironmentResponse
-	17, // 34: brokerd.admin.v1.NodeService.AdjustNode:output_type -> brokerd.admin.v1.AdjustNodeResponse
-	19, // 35: brokerd.admin.v1.NodeService.ControlNode:output_type -> brokerd.admin.v1.ControlNodeResponse
-	29, // [29:36] is the sub-list for method output_type
-	22, // [22:29] is the sub-list for method input_type
+	32, // 26: brokerd.admin.v1.NodeService.ExplainLogin:input_type -> brokerd.admin.v1.ExplainLoginRequest
+	33, // 27: brokerd.admin.v1.NodeService.ClearLoginCache:input_type -> brokerd.admin.v1.ClearLoginCacheRequest
+	13, // 28: brokerd.admin.v1.NodeService.GetEnvironment:input_type -> brokerd.admin.v1.GetEnvironmentRequest
+	16, // 29: brokerd.admin.v1.NodeService.AdjustNode:input_type -> brokerd.admin.v1.AdjustNodeRequest
+	18, // 30: brokerd.admin.v1.NodeService.ControlNode:input_type -> brokerd.admin.v1.ControlNodeRequest
+	2,  // 31: brokerd.admin.v1.NodeService.GetNodeStatus:output_type -> brokerd.admin.v1.GetNodeStatusResponse
+	8,  // 32: brokerd.admin.v1.NodeService.DrainNode:output_type -> brokerd.admin.v1.DrainNodeResponse
+	10, // 33: brokerd.admin.v1.NodeService.ResumeNode:output_type -> brokerd.admin.v1.ResumeNodeResponse
+	12, // 34: brokerd.admin.v1.NodeService.ResetLogins:output_type -> brokerd.admin.v1.ResetLoginsResponse
+	34, // 35: brokerd.admin.v1.NodeService.ExplainLogin:output_type -> brokerd.admin.v1.ExplainLoginResponse
+	35, // 36: brokerd.admin.v1.NodeService.ClearLoginCache:output_type -> brokerd.admin.v1.ClearLoginCacheResponse
+	14, // 37: brokerd.admin.v1.NodeService.GetEnvironment:output_type -> brokerd.admin.v1.GetEnvironmentResponse
+	17, // 38: brokerd.admin.v1.NodeService.AdjustNode:output_type -> brokerd.admin.v1.AdjustNodeResponse
+	19, // 39: brokerd.admin.v1.NodeService.ControlNode:output_type -> brokerd.admin.v1.ControlNodeResponse
+	31, // [31:40] is the sub-list for method output_type
+	22, // [22:31] is the sub-list for method input_type
 	22, // [22:22] is the sub-list for extension type_name
 	22, // [22:22] is the sub-list for extension extendee
 	0,  // [0:22] is the sub-list for field type_name
@@ -1663,6 +1673,7 @@ func file_proto_admin_v1_node_proto_init() {
 	}
 	file_proto_admin_v1_value_proto_init()
 	file_proto_admin_v1_cluster_proto_init()
+	file_proto_admin_v1_login_proto_init()
 	file_proto_admin_v1_member_proto_init()
 	file_proto_admin_v1_node_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}

@@ -19,13 +19,15 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	NodeService_GetNodeStatus_FullMethodName  = "/brokerd.admin.v1.NodeService/GetNodeStatus"
-	NodeService_DrainNode_FullMethodName      = "/brokerd.admin.v1.NodeService/DrainNode"
-	NodeService_ResumeNode_FullMethodName     = "/brokerd.admin.v1.NodeService/ResumeNode"
-	NodeService_ResetLogins_FullMethodName    = "/brokerd.admin.v1.NodeService/ResetLogins"
-	NodeService_GetEnvironment_FullMethodName = "/brokerd.admin.v1.NodeService/GetEnvironment"
-	NodeService_AdjustNode_FullMethodName     = "/brokerd.admin.v1.NodeService/AdjustNode"
-	NodeService_ControlNode_FullMethodName    = "/brokerd.admin.v1.NodeService/ControlNode"
+	NodeService_GetNodeStatus_FullMethodName   = "/brokerd.admin.v1.NodeService/GetNodeStatus"
+	NodeService_DrainNode_FullMethodName       = "/brokerd.admin.v1.NodeService/DrainNode"
+	NodeService_ResumeNode_FullMethodName      = "/brokerd.admin.v1.NodeService/ResumeNode"
+	NodeService_ResetLogins_FullMethodName     = "/brokerd.admin.v1.NodeService/ResetLogins"
+	NodeService_ExplainLogin_FullMethodName    = "/brokerd.admin.v1.NodeService/ExplainLogin"
+	NodeService_ClearLoginCache_FullMethodName = "/brokerd.admin.v1.NodeService/ClearLoginCache"
+	NodeService_GetEnvironment_FullMethodName  = "/brokerd.admin.v1.NodeService/GetEnvironment"
+	NodeService_AdjustNode_FullMethodName      = "/brokerd.admin.v1.NodeService/AdjustNode"
+	NodeService_ControlNode_FullMethodName     = "/brokerd.admin.v1.NodeService/ControlNode"
 )
 
 // NodeServiceClient is the client API for NodeService service.
@@ -43,6 +45,10 @@ type NodeServiceClient interface {
 	ResumeNode(ctx context.Context, in *ResumeNodeRequest, opts ...grpc.CallOption) (*ResumeNodeResponse, error)
 	// ResetLogins sets the counts of logins in a node's status to 0. The metrics keep counting.
 	ResetLogins(ctx context.Context, in *ResetLoginsRequest, opts ...grpc.CallOption) (*ResetLoginsResponse, error)
+	// ExplainLogin shows each step of a login, past the cache, and the rights that result.
+	ExplainLogin(ctx context.Context, in *ExplainLoginRequest, opts ...grpc.CallOption) (*ExplainLoginResponse, error)
+	// ClearLoginCache makes all nodes forget the answers of the backends ldap and http.
+	ClearLoginCache(ctx context.Context, in *ClearLoginCacheRequest, opts ...grpc.CallOption) (*ClearLoginCacheResponse, error)
 	// GetEnvironment shows the configuration a node runs with. Secrets are not shown.
 	GetEnvironment(ctx context.Context, in *GetEnvironmentRequest, opts ...grpc.CallOption) (*GetEnvironmentResponse, error)
 	// AdjustNode changes what a node does until it is started again, and tells what is in force.
@@ -109,6 +115,26 @@ func (c *nodeServiceClient) ResetLogins(ctx context.Context, in *ResetLoginsRequ
 	return out, nil
 }
 
+func (c *nodeServiceClient) ExplainLogin(ctx context.Context, in *ExplainLoginRequest, opts ...grpc.CallOption) (*ExplainLoginResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExplainLoginResponse)
+	err := c.cc.Invoke(ctx, NodeService_ExplainLogin_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) ClearLoginCache(ctx context.Context, in *ClearLoginCacheRequest, opts ...grpc.CallOption) (*ClearLoginCacheResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ClearLoginCacheResponse)
+	err := c.cc.Invoke(ctx, NodeService_ClearLoginCache_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *nodeServiceClient) GetEnvironment(ctx context.Context, in *GetEnvironmentRequest, opts ...grpc.CallOption) (*GetEnvironmentResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetEnvironmentResponse)
@@ -154,6 +180,10 @@ type NodeServiceServer interface {
 	ResumeNode(context.Context, *ResumeNodeRequest) (*ResumeNodeResponse, error)
 	// ResetLogins sets the counts of logins in a node's status to 0. The metrics keep counting.
 	ResetLogins(context.Context, *ResetLoginsRequest) (*ResetLoginsResponse, error)
+	// ExplainLogin shows each step of a login, past the cache, and the rights that result.
+	ExplainLogin(context.Context, *ExplainLoginRequest) (*ExplainLoginResponse, error)
+	// ClearLoginCache makes all nodes forget the answers of the backends ldap and http.
+	ClearLoginCache(context.Context, *ClearLoginCacheRequest) (*ClearLoginCacheResponse, error)
 	// GetEnvironment shows the configuration a node runs with. Secrets are not shown.
 	GetEnvironment(context.Context, *GetEnvironmentRequest) (*GetEnvironmentResponse, error)
 	// AdjustNode changes what a node does until it is started again, and tells what is in force.
@@ -182,6 +212,12 @@ func (UnimplementedNodeServiceServer) ResumeNode(context.Context, *ResumeNodeReq
 }
 func (UnimplementedNodeServiceServer) ResetLogins(context.Context, *ResetLoginsRequest) (*ResetLoginsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ResetLogins not implemented")
+}
+func (UnimplementedNodeServiceServer) ExplainLogin(context.Context, *ExplainLoginRequest) (*ExplainLoginResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExplainLogin not implemented")
+}
+func (UnimplementedNodeServiceServer) ClearLoginCache(context.Context, *ClearLoginCacheRequest) (*ClearLoginCacheResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ClearLoginCache not implemented")
 }
 func (UnimplementedNodeServiceServer) GetEnvironment(context.Context, *GetEnvironmentRequest) (*GetEnvironmentResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetEnvironment not implemented")
@@ -278,6 +314,42 @@ func _NodeService_ResetLogins_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeService_ExplainLogin_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExplainLoginRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).ExplainLogin(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_ExplainLogin_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).ExplainLogin(ctx, req.(*ExplainLoginRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_ClearLoginCache_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ClearLoginCacheRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).ClearLoginCache(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_ClearLoginCache_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).ClearLoginCache(ctx, req.(*ClearLoginCacheRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _NodeService_GetEnvironment_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetEnvironmentRequest)
 	if err := dec(in); err != nil {
@@ -350,6 +422,14 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ResetLogins",
 			Handler:    _NodeService_ResetLogins_Handler,
+		},
+		{
+			MethodName: "ExplainLogin",
+			Handler:    _NodeService_ExplainLogin_Handler,
+		},
+		{
+			MethodName: "ClearLoginCache",
+			Handler:    _NodeService_ClearLoginCache_Handler,
 		},
 		{
 			MethodName: "GetEnvironment",

@@ -1,0 +1,128 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/brokerd/brokerd/cluster/auth"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// maxExplainedVHosts bounds the requests that one explanation causes.
+const maxExplainedVHosts = 100
+
+func (a *api) ExplainLogin(ctx context.Context, r *adminv1.ExplainLoginRequest) (*adminv1.ExplainLoginResponse, error) {
+	switch {
+	case r.GetName() == "" && r.GetSecret() == "":
+		return nil, violation("name", "want a name, or a token as the secret")
+	case r.GetVhost() == "" && r.GetQueue()+r.GetExchange() != "":
+		return nil, violation("vhost", "want the virtual host of the queue or exchange")
+	case r.GetExchange() == "" && r.GetRoutingKey() != "":
+		return nil, violation("exchange", "want the exchange of the routing key")
+	}
+	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.ExplainLogin, r); done {
+		return out, err
+	}
+	c := auth.Credentials{Name: r.GetName(), Password: r.GetSecret(), Verified: r.GetSecret() == "", Bearer: r.GetName() == "", Trace: new(auth.Trace)}
+	if c.ClientID = r.GetClientId(); c.ClientID != "" {
+		c.VHost = r.GetVhost()
+	}
+	out := &adminv1.ExplainLoginResponse{}
+	if id, err := a.Broker.Backends().Login(ctx, c); err != nil {
+		out.Cause = text(err.Error())
+	} else {
+		out = &adminv1.ExplainLoginResponse{Accepted: true, User: text(id.Name), Backend: id.Origin(), Tags: texts(id.Tags), Checks: a.loginChecks(id, r)}
+		out.Expires = expiryOf(id.Expires)
+		if d, ok := id.Grants.(auth.Describer); ok {
+			out.Rights = texts(d.Describe())
+		}
+		if a.Broker.OnlyLoopback(id) {
+			c.Trace.Addf("the user is among loopback_users, and is refused from other machines")
+		}
+	}
+	for _, s := range c.Trace.Steps {
+		out.Steps = append(out.Steps, &adminv1.LoginStep{Backend: s.Backend, Text: text(s.Text)})
+	}
+	return out, nil
+}
+
+func expiryOf(t time.Time) *timestamppb.Timestamp {
+	if t.IsZero() {
+		return nil
+	}
+	return timestamppb.New(t)
+}
+
+func (a *api) loginChecks(id *auth.Identity, r *adminv1.ExplainLoginRequest) (checks []*adminv1.LoginCheck) {
+	add := func(allowed bool, verb any, kind, name string) {
+		checks = append(checks, &adminv1.LoginCheck{Operation: text(fmt.Sprintf("%s %s '%s'", verb, kind, name)), Allowed: allowed})
+	}
+	vhost := r.GetVhost()
+	if vhost == "" {
+		for v := range a.Broker.State().VHosts() {
+			if add(id.AllowsVHost(v.Name), "open", "vhost", v.Name); len(checks) == maxExplainedVHosts {
+				break
+			}
+		}
+		return checks
+	}
+	add(id.AllowsVHost(vhost), "open", "vhost", vhost)
+	for _, on := range []auth.Resource{{Kind: "queue", Name: r.GetQueue(), VHost: vhost}, {Kind: "exchange", Name: r.GetExchange(), VHost: vhost}} {
+		for op := auth.Configure; op <= auth.Read && on.Name != ""; op++ {
+			allowed := id.Allows(op, on)
+			add(allowed, op, on.Kind, on.Name)
+			if key := r.GetRoutingKey(); key != "" && on.Kind == "exchange" && op != auth.Configure {
+				add(allowed && id.Grants.AllowsTopic(op, on, []byte(key)), op, "topic", key)
+			}
+		}
+	}
+	return checks
+}
+
+func (a *api) ClearLoginCache(ctx context.Context, r *adminv1.ClearLoginCacheRequest) (*adminv1.ClearLoginCacheResponse, error) {
+	a.Broker.Backends().ClearCache()
+	out := &adminv1.ClearLoginCacheResponse{}
+	if !r.GetLocalOnly() {
+		_, out.UnreachableNodes = askPeers(ctx, a, adminv1.NewNodeServiceClient, adminv1.NodeServiceClient.ClearLoginCache,
+			&adminv1.ClearLoginCacheRequest{LocalOnly: true})
+	}
+	return out, nil
+}
+
+// versionOfOwners is the version of the metadata commands since which nodes honour ownerHeader.
+const versionOfOwners = 12
+
+// mistakesOwner reports whether a node would take the external user to whose connections a call is
+// limited for the stored user of that name. Such a node has no connections of external users.
+func (a *api) mistakesOwner(ctx context.Context, node string) bool {
+	md, _ := metadata.FromOutgoingContext(ctx)
+	owner, n := first(md.Get(ownerHeader)), a.Broker.State().Node(node)
+	return owner != "" && owner != auth.Internal && (n == nil || n.CommandVersion < versionOfOwners)
+}
+
+// loginBackends finds providers that do not answer, or do not fit the settings.
+func (d *diagnosis) loginBackends() {
+	const patience = PeerTimeout * 3 / 4 // another node may be waiting for the findings
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	for _, err := range d.api.Broker.Backends().Check(ctx) {
+		backend, cause, _ := strings.Cut(err.Error(), ": ")
+		d.found("login_backends", warning, &adminv1.Finding{Object: backend, Evidence: text(cause),
+			Finding: fmt.Sprintf("a server of %s fails its check or takes more than %v, so new logins may fail", backend, patience),
+			Remedy:  "check the server and the settings; brokerctl auth explain shows each step of a login"})
+	}
+}
+
+// wrongPasswords finds the addresses whose logins are slowed down.
+func (d *diagnosis) wrongPasswords() {
+	if list := d.api.Broker.Backends().Throttled(); len(list) > 0 {
+		d.found("wrong_passwords", warning, &adminv1.Finding{Finding: "logins from some addresses are slowed down after many wrong passwords",
+			Evidence: fmt.Sprintf("%s (%d in all)", strings.Join(list[:min(len(list), 5)], ", "), len(list)),
+			Remedy:   "the log has the user names; correct the clients' passwords or block the addresses"})
+	}
+}

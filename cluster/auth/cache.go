@@ -1,0 +1,100 @@
+package auth
+
+import (
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"sync"
+	"time"
+)
+
+// digest is a cache key that does not reveal the passwords in it.
+type digest [sha256.Size]byte
+
+// salt differs between processes.
+var salt = sync.OnceValue(func() []byte { return []byte(rand.Text()) })
+
+func digestOf(parts ...string) (d digest) {
+	var b []byte
+	for _, part := range parts {
+		b = append(binary.AppendUvarint(b, uint64(len(part))), part...)
+	}
+	h := hmac.New(sha256.New, salt())
+	h.Write(b)
+	h.Sum(d[:0])
+	return d
+}
+
+// putBounded sets a key, and evicts an arbitrary entry if the map would exceed limit.
+func putBounded[K comparable, V any](m *map[K]V, limit int, key K, value V) {
+	if *m == nil {
+		*m = make(map[K]V)
+	}
+	if _, known := (*m)[key]; !known && len(*m) >= limit {
+		for other := range *m {
+			delete(*m, other)
+			break
+		}
+	}
+	(*m)[key] = value
+}
+
+// CacheOptions say how long the answers of a provider are used.
+type CacheOptions struct {
+	TTL        time.Duration // of an accepted login or a granted right
+	RefusalTTL time.Duration
+	Size       int // entries
+}
+
+// cache holds the answers of a provider, and joins equal requests. It keeps no failure.
+type cache struct {
+	CacheOptions
+	mu      sync.Mutex
+	answers map[digest]*answer
+}
+
+// answer is the result of one request. Its fields are set before done is closed.
+type answer struct {
+	done    chan struct{}
+	account *Account // of a login
+	err     error
+	until   time.Time
+}
+
+// find returns a valid or pending answer. If mine is true, the caller must fill it.
+func (c *cache) find(key digest) (a *answer, mine bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if a = c.answers[key]; a != nil && (a.pending() || time.Now().Before(a.until)) {
+		return a, false
+	}
+	a = &answer{done: make(chan struct{})}
+	putBounded(&c.answers, c.Size, key, a)
+	return a, true
+}
+
+func (a *answer) pending() bool {
+	select {
+	case <-a.done:
+		return false
+	default:
+		return true
+	}
+}
+
+func (c *cache) fill(a *answer, account *Account, err error) {
+	if a.account, a.err = account, err; err == nil {
+		a.until = time.Now().Add(c.TTL)
+	} else if errors.Is(err, ErrLoginRefused) {
+		a.until = time.Now().Add(c.RefusalTTL)
+	}
+	close(a.done)
+}
+
+func (c *cache) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.answers = nil
+}

@@ -1,0 +1,92 @@
+package auth
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	delayStep    = 100 * time.Millisecond // added by each failure beyond the free ones
+	forgiveEvery = 10 * time.Second       // one failure
+	maxAddresses = 1 << 14
+)
+
+// throttle slows down password guessing. A login from an address with many recent failures waits
+// before its password is checked, so hanging up early reveals nothing. The throttle never refuses
+// and does not count by user, so it cannot lock a user out. Credentials that have worked from an
+// address do not wait, which spares the other clients behind a shared one.
+type throttle struct {
+	slowed atomic.Uint64
+
+	mu       sync.Mutex
+	forgiven map[netip.Prefix]time.Time // when the last failure of an address is forgiven
+	proven   map[digest]struct{}
+}
+
+// sourceOf groups the addresses that one machine can choose among.
+func sourceOf(a netip.Addr) netip.Prefix {
+	a = a.Unmap()
+	p, _ := a.Prefix(min(a.BitLen(), 64)) // the length fits
+	return p
+}
+
+func proofOf(c Credentials) digest { return digestOf(sourceOf(c.Address).String(), c.Name, c.Password) }
+
+// delay returns the wait of an address whose failures are forgiven at the given time.
+func (o *Options) delay(forgiven time.Time) time.Duration {
+	failures := (max(time.Until(forgiven), 0) + forgiveEvery - 1) / forgiveEvery
+	return min((failures+1-time.Duration(o.FreeFailures))*delayStep, o.MaxDelay)
+}
+
+func (t *throttle) wait(ctx context.Context, o *Options, c Credentials) error {
+	proof := proofOf(c)
+	t.mu.Lock()
+	delay := o.delay(t.forgiven[sourceOf(c.Address)])
+	_, proven := t.proven[proof]
+	t.mu.Unlock()
+	if delay <= 0 || proven {
+		return nil
+	}
+	t.slowed.Add(1)
+	select {
+	case <-time.After(delay):
+		return nil
+	case <-ctx.Done():
+		return Delayed("too many wrong passwords have come from this address")
+	}
+}
+
+// note records the result of a login. A success forgives nothing, or else one valid account would
+// be enough to guess at full speed.
+func (t *throttle) note(o *Options, c Credentials, err error) {
+	source, proof := sourceOf(c.Address), proofOf(c)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if err == nil {
+		putBounded(&t.proven, maxAddresses, proof, struct{}{})
+	} else if errors.Is(err, ErrLoginRefused) {
+		delete(t.proven, proof)
+		most := (time.Duration(o.FreeFailures) + o.MaxDelay/delayStep) * forgiveEvery
+		debt := min(max(time.Until(t.forgiven[source]), 0)+forgiveEvery, most)
+		putBounded(&t.forgiven, maxAddresses, source, time.Now().Add(debt))
+	}
+}
+
+// Throttled returns the addresses whose logins are being slowed down, sorted.
+func (c *Chain) Throttled() (list []string) {
+	o, t := c.options(), &c.throttle
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for source, forgiven := range t.forgiven {
+		if o.delay(forgiven) > 0 {
+			list = append(list, source.String())
+		}
+	}
+	slices.Sort(list)
+	return list
+}
