@@ -71,7 +71,7 @@ func startNamesakes(t *testing.T) (c namesakes) {
 	var join []string
 	for i, name := range []string{"a", "b"} {
 		c[i] = testnode.Run(t, Start, testnode.Config(t.TempDir(), func(cfg *config.Config) {
-			cfg.Node.Name, cfg.Cluster.Join = name, join
+			cfg.Node.Name, cfg.Cluster.Join, cfg.Auth.SharedNames = name, join, true
 			cfg.Admin.Listen, cfg.HTTP.Listen = "127.0.0.1:0", "127.0.0.1:0"
 		}))
 		b := c[i].broker

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/auth/oauth"
 )
 
@@ -67,9 +68,13 @@ func TestDefaults(t *testing.T) {
 			Listen: "127.0.0.1:7672", LeaderLocator: ClientLocal, FailureTimeout: 1500 * time.Millisecond, FoundingWait: 2 * time.Second, NodeTimeout: 5 * time.Second, CommitTimeout: 5 * time.Second,
 		},
 		WebAMQP: Web{Path: "/ws"}, WebMQTT: Web{Path: "/ws"}, WebSTOMP: Web{Path: "/ws"},
-		STOMP:       STOMP{User: "guest", Password: "guest", TopicExchange: "amq.topic", NackRequeue: true, FrameMax: 4 * mib, WebFrames: "text"},
-		Log:         Log{Level: slog.LevelInfo, Format: LogText, Exchange: "none"},
-		Shutdown:    Shutdown{Timeout: 10 * time.Second},
+		STOMP:    STOMP{User: "guest", Password: "guest", TopicExchange: "amq.topic", NackRequeue: true, FrameMax: 4 * mib, WebFrames: "text"},
+		Log:      Log{Level: slog.LevelInfo, Format: LogText, Exchange: "none"},
+		Shutdown: Shutdown{Timeout: 10 * time.Second},
+		Auth: Auth{Backends: []string{"internal"}, Timeout: 5 * time.Second, Cache: auth.CacheOptions{TTL: 15 * time.Second, RefusalTTL: time.Second, Size: 50000},
+			CloseExpired: true, FreeFailures: 10, MaxDelay: 3 * time.Second, MaxConnections: -1, MaxChannels: -1,
+			LDAP: LDAP{TLS: ProviderTLS{MinVersion: "1.2"}, PoolSize: 16, IdleTimeout: time.Minute, ReadAs: "auto", GroupFilter: "(member={user_dn})", Nested: true},
+			HTTP: AuthService{Method: "post", TLS: ProviderTLS{MinVersion: "1.2"}}},
 		DefaultUser: "guest", DefaultPass: "guest", DefaultVHost: "/", LoopbackUsers: []string{"guest"},
 		memoryLimit: "60%",
 	}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -96,6 +97,7 @@ func (t *translator) text(path string) string {
 var (
 	erlangStart = regexp.MustCompile(`^\s*[%\[]`)
 	confSetting = regexp.MustCompile(`^((?:[\w.@-]|\\\.)+)[\s\p{Zs}]*=[\s\p{Zs}]*(?:'([^']*)'[\s\p{Zs}]*|([^#]*))(?:#.*)?$`)
+	confLong    = regexp.MustCompile(`^\s*([\w.]+)\s*=\s*'''\s*$`) // begins a value of several lines
 	confInclude = regexp.MustCompile(`^include\s+([^#]+)`)
 	confEnv     = regexp.MustCompile(`\$\(\s*\w+\s*\)`)
 )
@@ -108,7 +110,15 @@ func (t *translator) parseConfig(path, text string) {
 		t.parseErlang(path, text)
 		return
 	}
-	for i, line := range strings.Split(text, "\n") {
+	for i, lines := 0, strings.Split(text, "\n"); i < len(lines); i++ {
+		line := lines[i]
+		if m := confLong.FindStringSubmatch(line); m != nil {
+			if n := slices.IndexFunc(lines[i:], func(l string) bool { return strings.TrimSpace(l) == "'''" }); n > 0 {
+				t.addSetting(at(path, i+1).with(m[1], strings.TrimSpace(strings.Join(lines[i+1:i+n], "\n"))))
+				i += n
+				continue
+			}
+		}
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}

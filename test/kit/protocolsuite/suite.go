@@ -33,6 +33,7 @@ func Run(t *testing.T, d Driver) {
 		{name: "drain", run: drain},
 		{name: "shutdown", run: shutdown},
 		{name: "user", run: user},
+		{name: "external user", run: externalUser},
 		{name: "fairness", run: fairness},
 		{"limits", frontend.Options{MaxConnections: 2, MaxMessageSize: 100}, limits},
 		{"acknowledgement timeout", frontend.Options{ConsumerTimeout: time.Millisecond}, ackTimeout},
