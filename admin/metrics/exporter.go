@@ -70,6 +70,9 @@ func (c nodeCollector) Collect(to chan<- prometheus.Metric) {
 		send(f.own, f.help, nil, f.kind, f.value)
 		send(f.rabbit, f.help, f.labels, f.kind, f.value)
 	}
+	for _, f := range backendFamilies(&s.Logins) {
+		send(f.own, f.help, f.labels, f.kind, f.value)
+	}
 	collectLinks(s, to)
 	if !s.CertificateExpires.IsZero() {
 		send("brokerd_tls_certificate_expiry_timestamp_seconds", "When the certificate of the AMQP listener expires.",

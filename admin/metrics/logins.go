@@ -1,9 +1,6 @@
 package metrics
 
 import (
-	"maps"
-	"slices"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -20,10 +17,8 @@ func backendFamilies(l *Logins) []family {
 		{"brokerd_logins_throttled_total", "", nil, counter, "Logins that waited because of wrong passwords from their address.", float64(l.Throttled)},
 		{"brokerd_logins_expired_total", "", nil, counter, "Tokens that expired on open connections.", float64(l.Expired)},
 	}
-	backends := map[string]auth.Stats{auth.Internal: {}}
-	maps.Copy(backends, l.Backends)
-	for _, name := range slices.Sorted(maps.Keys(backends)) {
-		n, labels := backends[name], prometheus.Labels{"backend": name}
+	for name, n := range l.Backends {
+		labels := prometheus.Labels{"backend": name}
 		list = append(list, []family{
 			{"brokerd_auth_accepted_total", "", labels, counter, "Logins that a backend accepted.", float64(n.Accepted)},
 			{"brokerd_auth_refused_total", "", labels, counter, "Logins that a backend refused.", float64(n.Refused)},

@@ -36,6 +36,7 @@ const (
 	PacketTooLarge        Reason = 0x95
 	QuotaExceeded         Reason = 0x97
 	AdministrativeAction  Reason = 0x98
+	MaximumConnectTime    Reason = 0xA0
 )
 
 // Failed reports whether r is an error.
@@ -65,7 +66,7 @@ var failures = [TypeAuth + 1][]Reason{
 	TypePubrec: {TopicInvalid, QuotaExceeded},
 	TypeSuback: {FilterInvalid, QuotaExceeded},
 	TypeDisconnect: {MalformedPacket, ProtocolError, ServerBusy, ServerShuttingDown, KeepAliveTimeout, SessionTakenOver,
-		FilterInvalid, TopicInvalid, ReceiveMaxExceeded, TopicAliasInvalid, PacketTooLarge, QuotaExceeded, AdministrativeAction},
+		FilterInvalid, TopicInvalid, ReceiveMaxExceeded, TopicAliasInvalid, PacketTooLarge, QuotaExceeded, AdministrativeAction, MaximumConnectTime},
 }
 
 // For returns the error r if a packet of type t may carry it, and otherwise UnspecifiedError. Some

@@ -7,7 +7,7 @@ import (
 )
 
 // maxGranted bounds the rights that one connection remembers.
-const maxGranted = 4096
+const maxGranted = 1 << 14
 
 // askedGrants implements Grants by asking a provider. Only the first use of a right waits. Later
 // uses renew it in the background, and it lasts while the provider is down.

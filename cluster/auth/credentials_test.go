@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -71,7 +72,7 @@ func TestGuessesWaitInLine(t *testing.T) {
 			}
 		}
 		for range guesses - 1 { // after maxLoginWait
-			if err := <-errs; err != ErrLoginDelayed {
+			if err := <-errs; !errors.Is(err, ErrLoginDelayed) {
 				t.Fatalf("a guess without a turn: %v", err)
 			}
 		}

@@ -34,6 +34,8 @@ func reasonOf(err error) wiremqtt.Reason {
 	switch {
 	case errors.Is(err, frontend.ErrSilent):
 		return wiremqtt.KeepAliveTimeout
+	case errors.Is(err, frontend.ErrExpired):
+		return wiremqtt.MaximumConnectTime
 	case errors.Is(err, frontend.ErrLoginRefused):
 		return wiremqtt.BadCredentials
 	case !ok, e.Code == wire.InternalError:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
-	"fmt"
 	nethttp "net/http"
 	"net/netip"
 	"net/url"
@@ -238,7 +237,7 @@ func (c *call) identify(given auth.Credentials) error {
 // refuseLogin logs the cause, and returns an answer without it. It cuts the name short, in case a
 // client has put its token there.
 func (c *call) refuseLogin(name string, cause error) error {
-	c.api.log.Warn("HTTP login refused", "user", fmt.Sprintf("%.64s", name), "address", c.r.RemoteAddr, "error", cause)
+	c.api.log.Warn("HTTP login refused", "user", auth.Credentials{Name: name}.ShownName(), "address", c.r.RemoteAddr, "error", cause)
 	if !errors.Is(cause, auth.ErrLoginRefused) {
 		return &problem{nethttp.StatusServiceUnavailable, "service_unavailable", auth.ErrLoginDelayed.Error()}
 	}

@@ -102,7 +102,7 @@ func (c *call) resume() error {
 	if u == nil || c.api.OnlyTokens || !hmac.Equal([]byte(cookie), []byte(c.api.session(u, until))) {
 		return errNoLogin
 	}
-	user, err := c.api.Broker.AuthenticateExternal(u.Name, onLoopback(c.r))
+	user, err := c.api.Broker.Login(c.ctx(), auth.Credentials{Name: u.Name, Verified: true, Origin: auth.Internal, Loopback: onLoopback(c.r)})
 	if err != nil || user.Backend != auth.Internal {
 		return errNoLogin
 	}

@@ -12,6 +12,7 @@ interface Connection {
   name: string
   user_provided_name?: string
   user: string
+  auth_backend?: string
   vhost: string
   node: string
   state: string
@@ -114,7 +115,7 @@ export function ConnectionView({ name }: { name: string }) {
             <Card title="Details">
               <dl class="facts">
                 <div><dt>Name</dt><dd><Name>{c.name}</Name></dd></div>
-                <div><dt>User name</dt><dd><Name>{c.user}</Name></dd></div>
+                <div><dt>User name</dt><dd><Name>{c.user}</Name>{c.auth_backend && ` (${c.auth_backend})`}</dd></div>
                 <div><dt>Virtual host</dt><dd><Name>{c.vhost}</Name></dd></div>
                 <div><dt>Node</dt><dd><NodeLink name={c.node} /></dd></div>
                 <div><dt>Protocol</dt><dd>{c.protocol}</dd></div>
