@@ -24,7 +24,7 @@ type conn struct {
 	last       []byte // receipt header of the frame that has ended the connection
 
 	subscriptions map[string]*subscription // by consumer tag
-	started       *frontend.Consumer       // set by Started while the reader is in Consume
+	starting      *subscription            // belongs to Started while the reader is in Consume
 	transactions  map[string]*transaction
 	held          int // bytes in all transactions
 
@@ -80,7 +80,9 @@ func (c *conn) handle() (err error) {
 	case "ACK", "NACK":
 		err = c.acknowledge()
 	case "SUBSCRIBE":
-		err = c.wait(c.subscribe)
+		if err = c.wait(c.subscribe); err == nil {
+			return c.waitForRoom() // Started has sent the receipt
+		}
 	case "UNSUBSCRIBE":
 		err = c.wait(c.unsubscribe)
 	case "BEGIN":

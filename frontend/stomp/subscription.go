@@ -20,8 +20,9 @@ const (
 type subscription struct {
 	consumer   *frontend.Consumer
 	queue      []byte
-	topic      bool // the destination is a /topic
-	cumulative bool // the ack mode is client
+	receipt    []byte // due when the consumer starts; may be nil
+	topic      bool   // the destination is a /topic
+	cumulative bool   // the ack mode is client
 }
 
 // durable reports whether a SUBSCRIBE or UNSUBSCRIBE frame is about a durable subscription.
@@ -67,7 +68,7 @@ func (c *conn) subscribe() error {
 	if err != nil {
 		return err
 	}
-	s := &subscription{topic: d.kind == toTopic, cumulative: string(c.frame.Get("ack")) == "client"}
+	s := &subscription{topic: d.kind == toTopic, cumulative: string(c.frame.Get("ack")) == "client", receipt: bytes.Clone(c.frame.Get("receipt"))}
 	switch d.kind {
 	case toExchange, toTopic:
 		return c.subscribeToExchange(d, s, m)
@@ -131,18 +132,25 @@ func (c *conn) subscribeToExchange(d destination, s *subscription, m frontend.Su
 }
 
 func (c *conn) consume(s *subscription, m frontend.Subscription) error {
+	c.starting = s
 	if err := c.ch.Deliveries.Consume(string(s.queue), m); err != nil {
 		return err
 	}
 	if c.subscriptions == nil {
 		c.subscriptions = make(map[string]*subscription)
 	}
-	s.consumer, c.subscriptions[m.Tag] = c.started, s
+	c.subscriptions[m.Tag] = s
 	return nil
 }
 
-// Started implements frontend.Sender.
-func (c *conn) Started(consumer *frontend.Consumer) { c.started = consumer }
+// Started implements frontend.Sender. Clients expect the receipt before the first message.
+func (c *conn) Started(consumer *frontend.Consumer) {
+	s := c.starting
+	if s.receipt != nil {
+		c.sendReceipt(s.receipt)
+	}
+	s.consumer, s.receipt = consumer, nil
+}
 
 // unsubscribe handles UNSUBSCRIBE. The client may still settle what it has received, one by one.
 func (c *conn) unsubscribe() error {

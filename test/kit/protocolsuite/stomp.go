@@ -7,7 +7,6 @@ import (
 
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/test/kit/teststomp"
-	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // STOMP drives p, which must speak STOMP 1.2, with raw frames.
@@ -17,7 +16,7 @@ func STOMP(p frontend.Protocol) Driver {
 		if err != nil {
 			return nil, err
 		}
-		c := &stompClient{raw: teststomp.New(nc), n: n}
+		c := &stompClient{raw: teststomp.New(nc)}
 		if err := c.raw.Login(user); err != nil {
 			c.Close()
 			return nil, err
@@ -28,7 +27,6 @@ func STOMP(p frontend.Protocol) Driver {
 
 type stompClient struct {
 	raw *teststomp.Client
-	n   *Node
 	ack []byte // of the last message
 }
 
@@ -41,20 +39,11 @@ func (c *stompClient) Publish(queue string, body []byte, n int) error {
 	return err
 }
 
-// Consume watches the queue, because a receipt might come behind any number of messages.
 func (c *stompClient) Consume(queue string, prefetch uint16) error {
-	h, err := c.n.admin.QueueForRead(queue)
-	if err != nil {
-		return err
+	err := c.raw.Send(teststomp.Frame(fmt.Sprintf("SUBSCRIBE|id:0|receipt:r|ack:client|destination:/amq/queue/%s|prefetch-count:%d", queue, prefetch), ""))
+	if err == nil {
+		_, err = c.raw.Expect("RECEIPT")
 	}
-	consumers := func() int {
-		s, err := h.Status()
-		c.n.must(err)
-		return s.Consumers
-	}
-	before := consumers()
-	err = c.raw.Send(teststomp.Frame(fmt.Sprintf("SUBSCRIBE|id:0|ack:client|destination:/amq/queue/%s|prefetch-count:%d", queue, prefetch), ""))
-	testwait.Until(c.n.t, "subscribed", func() bool { return err != nil || consumers() > before })
 	return err
 }
 
