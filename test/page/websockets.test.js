@@ -47,6 +47,8 @@ test('STOMP and MQTT hear each other, and operators see both', async t => {
   await page.getByLabel('Password').fill('guest')
   await page.getByRole('button', { name: 'Log in' }).click()
   await page.getByRole('link', { name: 'Connections' }).first().click()
+  await page.getByText('Columns', { exact: true }).click()
+  await page.getByRole('checkbox', { name: 'Protocol' }).check()
   for (const title of ['Web STOMP 1.2', 'Web MQTT 5-0']) await page.getByText(title).waitFor()
   await page.screenshot({ path: '../../dist/page/websockets.png' })
 })
