@@ -309,6 +309,7 @@ type Consumer struct {
 	unacked    int    // deliveries not settled
 	blocked    bool   // Reserve refused; Wake will come
 	waiting    bool   // in the ready ring of its priority
+	load       int32  // with Settings.LeastBusy, unacked when it entered that ring; else 0
 	slot       int    // position in that ring, see level
 	place      int    // index in consumers.list
 	batch      []Piece

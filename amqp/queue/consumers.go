@@ -40,7 +40,7 @@ func (q *Queue) Consume(c *Consumer) (err error) {
 		}
 		unacked := 0
 		if c.Returning {
-			unacked, c.Void = q.backlog.reclaim(c.Held)
+			unacked, c.Void = q.backlog.reclaim(c.Held, c)
 		}
 		q.consumers.attach(c, unacked)
 		if unacked > 0 && !c.Tracked {
@@ -54,7 +54,7 @@ func (q *Queue) Consume(c *Consumer) (err error) {
 // attach adds a consumer with the given number of unsettled deliveries.
 func (cs *consumers) attach(c *Consumer, unacked int) {
 	cs.joined++
-	c.joined = cs.joined
+	c.joined, c.load = cs.joined, 0
 	_, c.remote = c.Receiver.(RemoteReceiver)
 	c.attached, c.unacked, c.blocked, c.waiting, c.place = true, unacked, false, false, len(cs.list)
 	if c.had, c.hadLive = nil, 0; !c.Tracked {
@@ -88,7 +88,20 @@ func (cs *consumers) detachAll(tell func(*Consumer) bool) {
 // makeReady adds c to the ready ring if it can accept messages.
 func (cs *consumers) makeReady(c *Consumer) {
 	if c.attached && !c.blocked && c.credit() > 0 && (cs.active == nil || cs.active == c && !cs.outranked) {
+		if cs.q.set.LeastBusy && int(c.load) != c.unacked {
+			cs.ready.remove(c)
+			c.load = int32(min(c.unacked, maxCredit))
+		}
 		cs.ready.add(c)
+	}
+}
+
+// reorder follows a change of Settings.LeastBusy.
+func (cs *consumers) reorder() {
+	for _, c := range cs.list {
+		cs.ready.remove(c)
+		c.load = 0
+		cs.makeReady(c)
 	}
 }
 

@@ -104,7 +104,7 @@ func (c *counters) publish(q *Queue) {
 // waitsForConsumers reports whether dispatch has left messages only because no consumer has room.
 func (q *Queue) waitsForConsumers() bool {
 	return q.backlog.readyN > 0 && len(q.consumers.list) > 0 && !q.stalled &&
-		(!q.opts.Replicated || q.backlog.deliverable())
+		(!q.opts.Replicated || q.backlog.deliverable()) && (q.groups == nil || q.consumers.ready.empty())
 }
 
 // Saturated returns the total milliseconds during which the queue had consumers, and ready messages
@@ -180,6 +180,10 @@ type Contents struct {
 	// Returned counts the ready messages that were requeued. High counts the other ready messages
 	// that wait at a priority above 4.
 	Returned, High int
+	// ActiveGroups counts the message groups that are blocked or have messages that were passed
+	// over, and HeldBack those messages. It may include some that have expired or were dropped.
+	ActiveGroups, HeldBack int
+	IndexFull              bool // see GroupReport
 }
 
 // Contents computes the summary on the runner, so that the message path need not maintain it. It
@@ -224,6 +228,9 @@ func (q *Queue) LastContents() (Status, Contents) {
 // contents walks the queue's blocks. It runs on the runner.
 func (q *Queue) contents() (c Contents) {
 	c.ReadyBytes = q.backlog.sumReady()
+	if gs := q.groups; gs != nil {
+		c.ActiveGroups, c.HeldBack, c.IndexFull = len(gs.known), min(gs.listed, q.backlog.readyN), gs.full()
+	}
 	if q.deadLetters.count > 0 {
 		c.LetterBytes = q.backlog.sumLetters()
 	}

@@ -35,6 +35,11 @@
 // including a few that no consumer saw. New messages are numbered above the mark, because a client
 // on another node may outlive the crash and still acknowledge an old offset.
 //
+// # Message groups
+//
+// With [Settings].Groups, messages that share a key go to one consumer at a time, in order, and a
+// group that must wait is passed over. An index of bounded size decides what is next (group.go).
+//
 // # Concurrency
 //
 // The methods of Queue are safe for concurrent use. They push work to a lock-free inbox, which one

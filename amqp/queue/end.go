@@ -130,7 +130,7 @@ func (q *Queue) forgetMessages() {
 	for i := range q.pager.held {
 		q.pager.held[i].done(nil)
 	}
-	q.pager.held = nil
+	q.pager.held, q.groups = nil, nil
 	q.pager.account(-q.pager.resident)
 	for i, l := range q.backlog.subqueues {
 		q.backlog.subqueues[i] = newSubqueue(q, i)

@@ -15,7 +15,7 @@ type getCall struct {
 	done      chan struct{}
 	until     time.Time // when the caller stops waiting; zero for never
 	// asked is set once the call waits for earlier publishes to commit, and current once they have.
-	// Only a replicated queue uses them.
+	// Only a queue that is replicated or has groups uses them.
 	asked, current bool
 	recalled       bool // see Queue.recall
 }
@@ -50,11 +50,11 @@ func (q *Queue) serveGets() {
 		if q.backlog.readyN > 0 {
 			c := Consumer{NoAck: g.noAck, Tracked: true}
 			q.stalled = false
-			if q.take(&c, 1) == 0 {
+			if q.takeFor(&c, nil, 1) == 0 {
 				if q.stalled {
 					return // retried when the stall ends
 				}
-				if q.opts.Replicated && !g.current {
+				if !g.current && (q.groups.awaitsAcks() || q.opts.Replicated) {
 					q.awaitCommit(g)
 					return
 				}

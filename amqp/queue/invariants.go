@@ -22,6 +22,11 @@ func (q *Queue) checkInvariants() {
 		ready += l.ready
 		size += 1 + l.idx.len() + len(l.requeued) + len(l.rear.entries)
 	}
+	if gs := q.groups; gs != nil {
+		gs.check()
+		sums.resident += gs.charged
+		size += len(gs.known)
+	}
 	q.uncheckedRounds = int32(size / checkedPerRound)
 
 	q.assert(ready == q.backlog.readyN, "readyN is the sum of the subqueues")
@@ -93,6 +98,20 @@ func (b *memBlock) check(sums *blockSums) {
 	sums.live += int(b.live())
 	sums.deadLetters += b.deadLetteringN
 	sums.resident += int64(b.inMemory() + rearCost*len(b.places))
+}
+
+func (gs *groups) check() {
+	q, listed, bytes := gs.q, 0, 0
+	for _, g := range gs.known {
+		q.assert(g.lanes != nil || g.inFlight > 0 || g.waits > 0, "an idle group is forgotten")
+		for n := g.lanes; n != nil; n = n.next {
+			q.assert(n.len() > 0 && n.head == n.lowest(), "a lane knows its lowest entry")
+			q.assert((n.heap != nil) == gs.admits(g, g.holder), "a lane is in a heap unless its group is blocked")
+			q.assert(n.heap == nil || n.heap.holder == g.holder, "only its holder takes from a group")
+			listed, bytes = listed+n.len(), bytes+laneCost+n.bytes()
+		}
+	}
+	q.assert(listed == gs.listed && bytes == gs.laneBytes, "listed and laneBytes are the sums of the lanes")
 }
 
 func (q *Queue) assert(holds bool, rule string) {

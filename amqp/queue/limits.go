@@ -38,6 +38,9 @@ func (q *Queue) leaving() (n int, bytes int64) {
 	if !q.awaitsMark && (!q.opts.Replicated || q.backlog.deliverable()) {
 		return 0, 0
 	}
+	if q.groups != nil && q.set.Overflow != DropHead { // their groups may be blocked
+		return 0, 0
+	}
 	ready := q.backlog.readyN
 	if n = q.consumers.ready.credit(ready); n < ready {
 		return n, q.backlog.readyBytes / int64(ready) * int64(n)

@@ -31,6 +31,7 @@ type memBlock struct {
 	// A dead block has no live record or dead letter. It stays in the index until it reaches the
 	// front or the index is compacted.
 	dead bool
+	warm bool // see warmBlocks
 
 	acked       bitset // gone records: acknowledged, discarded or lost; ackedN counts them
 	ackedN      uint32
@@ -57,7 +58,7 @@ type memBlock struct {
 	immediate   bool    // one of them has a TTL of 0
 	overdue     *drop   // position reserved by lookLater, or nil
 	// reclaimed marks records that lie in a ready range of the subqueue but are not ready, because
-	// a client has claimed them (Queue.Claim) or they are delayed.
+	// a client has claimed them (Queue.Claim), groups has delivered them, or they are delayed.
 	reclaimed bitset
 	// deadLettering marks the dead letters that some target has not stored yet, and deadLetteringN
 	// counts them. It is a subset of acked, but the log still holds these records.

@@ -13,7 +13,7 @@ import (
 type pager struct {
 	q        *Queue
 	mem      *Memory
-	resident int64       // bytes of the blocks in memory, plus rearCost for each place
+	resident int64       // bytes of the blocks in memory, plus rearCost for each place and groups.charged
 	held     []waiter    // budgets of publishers, withheld while memory is short
 	spilling int         // spills in flight
 	pinned   bool        // enforce is dropping messages; disables pageOut
@@ -47,8 +47,14 @@ func (pg *pager) pageOut(b *memBlock) {
 		return
 	}
 	stored, unstored := pg.mem.share()
+	if q.groups != nil {
+		stored /= 2 // blocked messages must leave room for the index and the warm blocks
+	}
 	if !q.deadLetters.idle(b) && (pg.resident <= stored || b.subqueue.near(b)) {
 		return
+	}
+	if q.backlog.countBytes && b.reclaimed != nil {
+		b.noteLengths()
 	}
 	switch {
 	case b.stored():
@@ -85,7 +91,7 @@ func (l *subqueue) near(b *memBlock) bool {
 	if l.q.opts.Delays {
 		return b.minDeadline != 0 && b.minDeadline <= l.q.wheel.lookedAt+readLead
 	}
-	if b == l.cur && l.curOff < b.end() {
+	if b == l.cur && l.curOff < b.end() || l.q.groups != nil && l.q.groups.near(b) {
 		return true
 	}
 	if b.size < aheadBytes/2 && l.rear.needsSoon(b) {

@@ -63,7 +63,8 @@ func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 	if r.Kind == QueryService || r.Kind == QueryHeld {
 		return q.queryCommitted(r)
 	}
-	q.ask(true, func() {
+	var durable chan struct{} // closed when the log has the acknowledgements that block groups
+	answer := func() {
 		switch cs := &q.consumers; {
 		case q.ended():
 			err = q.closed()
@@ -71,10 +72,20 @@ func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 			q.afterBatch()
 			a.More = q.backlog.readyN > 0 && (!q.opts.Replicated || q.backlog.deliverable()) &&
 				(cs.active == nil || cs.active == c && !cs.outranked)
+			if q.groups != nil && c != nil && c.waiting && !q.stalled { // the ready messages are not for c
+				if a.More = false; durable == nil && q.groups.awaitsAcks() {
+					durable = make(chan struct{})
+					q.log.after(func(error) { close(durable) })
+				}
+			}
 		case r.Kind == QueryAnnotate:
 			a.Full = !q.annotate(r.Range, r.Annotations)
 		}
-	})
+	}
+	if q.ask(true, answer); durable != nil {
+		<-durable
+		q.ask(true, answer)
+	}
 	if err != nil || r.Kind != QueryBrowse {
 		return a, err
 	}

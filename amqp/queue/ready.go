@@ -5,16 +5,17 @@ import (
 	"slices"
 )
 
-// ready holds the consumers that can accept messages. They are served by descending priority, and
-// round robin within a priority.
+// ready holds the consumers that can accept messages. They are served by descending priority, then
+// by ascending Consumer.load, and then round robin.
 type ready struct {
-	levels []*level // by priority, descending
+	levels []*level // in the order of service
 }
 
-// level is the FIFO of waiting consumers of one priority. Consumer.slot is an absolute position in
-// it, so a consumer can be removed without a search. That leaves a nil entry.
+// level is the FIFO of waiting consumers of one priority and load. Consumer.slot is an absolute
+// position in it, so a consumer can be removed without a search. That leaves a nil entry.
 type level struct {
 	priority int32
+	load     int32
 	ring     []*Consumer // ring[0] has slot first
 	first    int
 	head     int // entries before are empty
@@ -24,10 +25,29 @@ type level struct {
 // maxIdleLevels bounds the empty levels that are kept for reuse.
 const maxIdleLevels = 8
 
-func (r *ready) find(priority int32) (int, bool) {
-	return slices.BinarySearchFunc(r.levels, priority, func(l *level, p int32) int {
-		return cmp.Compare(p, l.priority)
+func (r *ready) find(c *Consumer) (int, bool) {
+	return slices.BinarySearchFunc(r.levels, c, func(l *level, c *Consumer) int {
+		if l.priority == c.Priority {
+			return int(l.load - c.load)
+		}
+		return cmp.Compare(c.Priority, l.priority)
 	})
+}
+
+// lead returns how many messages c, which next has returned, can get before another consumer of its
+// priority is less busy or has waited longer.
+func (r *ready) lead(c *Consumer) int {
+	for _, l := range r.levels {
+		if l.n > 0 && l.priority == c.Priority {
+			return max(1, int(l.load-c.load))
+		}
+	}
+	return maxCredit
+}
+
+// empty reports whether no consumer waits.
+func (r *ready) empty() bool {
+	return !slices.ContainsFunc(r.levels, func(l *level) bool { return l.n > 0 })
 }
 
 // add puts c at the end of its priority's ring, if it is not waiting already.
@@ -35,11 +55,11 @@ func (r *ready) add(c *Consumer) {
 	if c.waiting {
 		return
 	}
-	i, ok := r.find(c.Priority)
+	i, ok := r.find(c)
 	if !ok {
 		r.prune()
-		i, _ = r.find(c.Priority)
-		r.levels = slices.Insert(r.levels, i, &level{priority: c.Priority})
+		i, _ = r.find(c)
+		r.levels = slices.Insert(r.levels, i, &level{priority: c.Priority, load: c.load})
 	}
 	l := r.levels[i]
 	c.waiting = true
@@ -50,7 +70,7 @@ func (r *ready) add(c *Consumer) {
 
 // addFirst undoes the call of next that returned c.
 func (r *ready) addFirst(c *Consumer) {
-	i, _ := r.find(c.Priority)
+	i, _ := r.find(c)
 	l := r.levels[i]
 	if l.head == 0 { // the ring was compacted
 		l.ring = slices.Insert(l.ring, 0, nil)
@@ -118,10 +138,15 @@ func (r *ready) remove(c *Consumer) {
 		return
 	}
 	c.waiting = false
-	i, _ := r.find(c.Priority)
+	i, _ := r.find(c)
 	l := r.levels[i]
 	l.ring[c.slot-l.first] = nil
-	l.n--
+	if l.n--; len(l.ring)-l.head > 2*l.n+64 { // others come and go behind a consumer that stays
+		l.ring, l.head = slices.DeleteFunc(l.ring, func(c *Consumer) bool { return c == nil }), 0
+		for i, c := range l.ring {
+			c.slot = l.first + i
+		}
+	}
 	l.compact()
 }
 

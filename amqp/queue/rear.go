@@ -35,7 +35,7 @@ type rear struct {
 // chooseRear gives record i of b, which is being requeued, a place at the back if the settings ask
 // for that. What a closed channel held stays in front, as in RabbitMQ.
 func (q *Queue) chooseRear(b *memBlock, i uint32, a attempts, how Outcome) {
-	if q.set.RequeueToBack && q.opts.Replicated && how != Abandon && int64(a.total()) > q.set.DeliveryLimit {
+	if q.set.RequeueToBack && q.opts.Replicated && q.groups == nil && how != Abandon && int64(a.total()) > q.set.DeliveryLimit {
 		b.setPlace(i, rearPlace{b.subqueue.rear.turns + 1, b.subqueue.next})
 	}
 }

@@ -60,7 +60,7 @@ func (q *Queue) Claim(held []Range) (void, taken []Range, err error) {
 			err = ErrUnavailable
 			return
 		}
-		_, void = q.backlog.reclaim(held)
+		_, void = q.backlog.reclaim(held, nil)
 		taken = q.backlog.stillLive(void)
 	})
 	return void, taken, err
@@ -80,11 +80,11 @@ func (bl *backlog) stillLive(list []Range) (there []Range) {
 }
 
 // reclaim makes the ready messages of held unacknowledged. It returns their number and the rest of
-// held.
+// held. by is nil for basic.get and cancelled consumers.
 //
 // Its cost does not depend on the backlog, because it leaves the ready ranges unchanged and only
 // sets memBlock.reclaimed.
-func (bl *backlog) reclaim(held []Range) (n int, void []Range) {
+func (bl *backlog) reclaim(held []Range, by *Consumer) (n int, void []Range) {
 	for _, r := range held {
 		next := r.First // all lower offsets are handled
 		if r.First > r.Last || r.First>>subqueueShift != r.Last>>subqueueShift || r.Last>>subqueueShift >= uint64(len(bl.subqueues)) {
@@ -103,6 +103,7 @@ func (bl *backlog) reclaim(held []Range) (n int, void []Range) {
 					i++
 				}
 				l.reclaimIn(b, first, i)
+				bl.q.groups.note(change{b.offsets(first, i), by, true})
 				n += int(i - first + 1)
 				if from := b.base + uint64(first); from > next {
 					void = appendRange(void, Range{next, from - 1})
@@ -187,6 +188,9 @@ func (bl *backlog) noteHeld() {
 // It cannot use the requeued ranges, which still include claimed and gone messages.
 func (l *subqueue) describeAllReady(number int) MovedSubqueue {
 	m := MovedSubqueue{Number: number, Next: l.next, Fresh: l.reach(), Seen: l.seen}
+	if l.q.groups != nil { // a blocked group could need a range for each of its messages
+		m.Fresh = l.curOff
+	}
 	l.eachLiveBefore(m.Fresh, func(b *memBlock, i uint32) {
 		m.Requeued = appendRange(m.Requeued, b.offsets(i, i))
 	})

@@ -123,6 +123,7 @@ func (rt *retries) add(b *memBlock, t retryTime) {
 		heap.Fix(&rt.blocks, r.heapAt)
 	}
 	rt.tally(b, i, 1)
+	rt.q.groups.note(change{Range: b.offsets(i, i)})
 }
 
 // end removes the delayed records [lo, hi] of b.
@@ -130,6 +131,7 @@ func (rt *retries) end(b *memBlock, lo, hi uint32) {
 	b.touch()
 	b.retries.waits.clearRange(lo, hi)
 	rt.tally(b, lo, -int(hi-lo+1))
+	rt.q.groups.note(change{Range: b.offsets(lo, hi)})
 }
 
 // tally counts n records of b from index lo as delayed. A negative n subtracts them.

@@ -192,6 +192,9 @@ func (q *Queue) afterBatch() {
 				q.enforceSoon() // enforce waits while drops is not empty
 			}
 		}
+		if q.groups != nil {
+			q.groups.endRound()
+		}
 	}
 	if len(q.deadLetters.senders) > 0 && !q.ended() {
 		q.deadLetters.serveSenders()

@@ -21,7 +21,11 @@ type Settings struct {
 	// Release. It applies if there is no DeliveryLimit, or free returns have taken the message
 	// beyond it.
 	RequeueToBack bool
-	Retry         Retry
+	// LeastBusy gives the next message to the consumer with the fewest unsettled ones.
+	LeastBusy bool
+	Retry     Retry
+	// Groups is nil for a queue without message groups. It overrides RequeueToBack.
+	Groups *Grouping
 }
 
 // NoSettings are the settings of a plain queue.
@@ -59,8 +63,12 @@ func (q *Queue) Configure(s Settings) {
 }
 
 func (q *Queue) configure(s Settings) {
-	counted := q.backlog.countBytes
+	counted, leastBusy := q.backlog.countBytes, q.set.LeastBusy
 	q.set = s
+	if leastBusy != s.LeastBusy {
+		q.consumers.reorder()
+	}
+	q.regroup()
 	q.backlog.countBytes = s.MaxBytes >= 0
 	if counted != q.backlog.countBytes {
 		q.backlog.countReadyBytes()

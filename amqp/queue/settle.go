@@ -44,6 +44,9 @@ func (q *Queue) settle(s *Settlement) {
 	case Cut:
 		q.verifyLeadership()
 	}
+	if q.groups != nil {
+		q.groups.settled(s)
+	}
 	if q.backlog.unackedN -= n; q.backlog.unackedN < 0 {
 		q.oversettled = true
 	}

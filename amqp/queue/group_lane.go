@@ -1,0 +1,191 @@
+package queue
+
+import (
+	"container/heap"
+	"encoding/binary"
+)
+
+// lane lists the ready messages of one group and subqueue that lie below the cursor. An entry may
+// be stale or repeated, so the runner checks a message before it delivers it. A lane is not empty.
+type lane struct {
+	group    *group
+	next     *lane // of the same group
+	skipped  offsetList
+	returned rangeHeap // single offsets that became ready again
+	head     uint64    // the lowest entry, as of the last groups.schedule
+	heap     *laneHeap // nil while the group is blocked
+	heapAt   int32
+	subqueue uint8
+}
+
+func (n *lane) len() int   { return n.skipped.n + len(n.returned) }
+func (n *lane) bytes() int { return len(n.skipped.gaps) + 16*len(n.returned) }
+
+// lowest returns the lowest entry.
+func (n *lane) lowest() uint64 {
+	if n.returned.empty() || n.skipped.n > 0 && n.skipped.first < n.returned[0].First {
+		return n.skipped.first
+	}
+	return n.returned[0].First
+}
+
+// pop removes the lowest entry and returns it.
+func (n *lane) pop() uint64 {
+	offset := n.lowest()
+	if n.skipped.n > 0 && offset == n.skipped.first {
+		n.skipped.pop()
+	} else {
+		n.returned.pop()
+	}
+	return offset
+}
+
+// offsetList is a FIFO of ascending offsets. The offsets of a large group are close together, so
+// each takes one byte.
+type offsetList struct {
+	n           int
+	first, last uint64
+	gaps        []byte // a varint for each offset after first
+}
+
+func (o *offsetList) push(offset uint64) {
+	if o.n == 0 {
+		o.first = offset
+	} else {
+		o.gaps = binary.AppendUvarint(o.gaps, offset-o.last)
+	}
+	o.n, o.last = o.n+1, offset
+}
+
+func (o *offsetList) pop() {
+	gap, size := binary.Uvarint(o.gaps)
+	o.n, o.first, o.gaps = o.n-1, o.first+gap, o.gaps[size:]
+}
+
+// audience names the lanes of a subqueue that one consumer may take from. A nil holder means any.
+type audience struct {
+	holder   *Consumer
+	subqueue uint8
+}
+
+// laneHeap is a min-heap of lanes by head, so the group with the oldest message is served first.
+type laneHeap struct {
+	audience
+	lanes []*lane
+}
+
+func (h *laneHeap) Len() int           { return len(h.lanes) }
+func (h *laneHeap) Less(i, j int) bool { return h.lanes[i].head < h.lanes[j].head }
+func (h *laneHeap) Swap(i, j int) {
+	s := h.lanes
+	s[i], s[j] = s[j], s[i]
+	s[i].heapAt, s[j].heapAt = int32(i), int32(j)
+}
+
+// Push implements heap.Interface.
+func (h *laneHeap) Push(x any) {
+	n := x.(*lane)
+	n.heap, n.heapAt = h, int32(len(h.lanes))
+	h.lanes = append(h.lanes, n)
+}
+
+// Pop implements heap.Interface.
+func (h *laneHeap) Pop() any {
+	last := len(h.lanes) - 1
+	n := h.lanes[last]
+	n.heap, h.lanes[last], h.lanes = nil, nil, h.lanes[:last]
+	return n
+}
+
+// list adds a ready message to its lane. It reports whether the lane is new. The caller must
+// schedule g unless the message lies behind others of the lane.
+func (gs *groups) list(g *group, offset uint64) (created bool) {
+	n, subqueue := g.lanes, uint8(offset>>subqueueShift)
+	for n != nil && n.subqueue != subqueue {
+		n = n.next
+	}
+	if created = n == nil; created {
+		n = &lane{group: g, next: g.lanes, subqueue: subqueue}
+		g.lanes = n
+		gs.laneBytes += laneCost
+	}
+	gs.tally(n, -1)
+	if n.skipped.n == 0 || offset > n.skipped.last {
+		n.skipped.push(offset)
+	} else {
+		n.returned.push(Range{offset, offset})
+	}
+	gs.tally(n, 1)
+	return created
+}
+
+// unlist removes the lowest entry of n. The caller must schedule the group.
+func (gs *groups) unlist(n *lane) {
+	gs.tally(n, -1)
+	n.pop()
+	gs.tally(n, 1)
+}
+
+func (gs *groups) tally(n *lane, sign int) {
+	gs.listed += sign * n.len()
+	gs.laneBytes += sign * n.bytes()
+}
+
+// schedule follows a change of g. It puts the lanes where the consumers that may take from them
+// look, and forgets g if nothing is left to remember.
+func (gs *groups) schedule(g *group) {
+	for at := &g.lanes; *at != nil; {
+		n := *at
+		if h := n.heap; h != nil {
+			if heap.Remove(h, int(n.heapAt)); h.Len() == 0 && h.holder != nil {
+				delete(gs.owed, h.audience)
+			}
+		}
+		if n.len() == 0 {
+			*at = n.next
+			gs.laneBytes -= laneCost
+			continue
+		}
+		if n.head, at = n.lowest(), &n.next; gs.admits(g, g.holder) {
+			heap.Push(gs.heapFor(audience{g.holder, n.subqueue}), n)
+		}
+		gs.acks.urgent = gs.acks.urgent || g.unsubmitted
+	}
+	if g.lanes == nil && g.inFlight == 0 && g.waits == 0 {
+		delete(gs.known, g.id)
+		if len(gs.spare) < maxSpareGroups {
+			gs.spare = append(gs.spare, g)
+		}
+	}
+}
+
+func (gs *groups) heapFor(a audience) *laneHeap {
+	if a.holder == nil {
+		return &gs.cursors[a.subqueue].free
+	}
+	h := gs.owed[a]
+	if h == nil {
+		h = &laneHeap{audience: a}
+		gs.owed[a] = h
+	}
+	return h
+}
+
+// sweep removes the stale entries, which expiry, purges and length limits leave in the lanes.
+func (gs *groups) sweep() {
+	for _, g := range gs.known {
+		for n := g.lanes; n != nil; n = n.next {
+			gs.tally(n, -1)
+			var kept offsetList
+			for n.len() > 0 {
+				offset := n.pop()
+				if b, i := gs.q.backlog.locate(offset); b != nil && b.ready(i) && (kept.n == 0 || offset > kept.last) {
+					kept.push(offset)
+				}
+			}
+			n.skipped = kept
+			gs.tally(n, 1)
+		}
+		gs.schedule(g)
+	}
+}
