@@ -117,7 +117,7 @@ func (c *client10) consume(session *amqp10.Session, queue string) {
 		if m, err = r.Receive(ctx, nil); err != nil {
 			break
 		}
-		d := delivery{amqp.Delivery{Body: m.GetData(), Redelivered: m.Header != nil && !m.Header.FirstAcquirer}, s.history.Now()}
+		d := delivery{Delivery: amqp.Delivery{Body: m.GetData(), Redelivered: m.Header != nil && !m.Header.FirstAcquirer}, came: s.history.Now()}
 		if m.Properties != nil {
 			d.MessageId = fmt.Sprint(m.Properties.MessageID)
 		}

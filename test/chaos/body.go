@@ -19,7 +19,7 @@ const (
 
 // publishing returns the message that op publishes.
 func publishing(op *Op) amqp.Publishing {
-	p := amqp.Publishing{DeliveryMode: amqp.Persistent, Priority: op.Priority, MessageId: op.Message, Body: bodyOf(op.Message)}
+	p := amqp.Publishing{DeliveryMode: amqp.Persistent, Priority: op.Priority, MessageId: op.Message, CorrelationId: op.Group, Body: bodyOf(op.Message)}
 	if op.Transient {
 		p.DeliveryMode = amqp.Transient
 	}

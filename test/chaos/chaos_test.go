@@ -25,6 +25,7 @@ var (
 	only     = flag.String("faults", "", "kinds of faults for TestChaos, separated by commas; default: all")
 	quorum   = flag.Bool("quorum", false, "TestChaos uses quorum queues alone for messages")
 	streamed = flag.Bool("streams", false, "TestChaos uses streams: alone, or with -quorum beside quorum queues")
+	grouped  = flag.Bool("groups", false, "TestChaos uses queues with message groups instead of the others")
 	planted  = flag.Duration("planted", 15*time.Second, "length of the rounds that must find a planted bug")
 	program  = flag.String("brokerd", "", "the program for TestChaos; default: it is built")
 	race     = flag.Bool("race-brokerd", false, "build brokerd with the race detector")
@@ -128,7 +129,7 @@ func TestChaos(t *testing.T) {
 		}
 		o := Options{
 			Program: programs[tag], Dir: filepath.Join(dir, fmt.Sprintf("seed-%d", s)), Seed: s, Length: min(left, *length), Faults: kinds,
-			QuorumOnly: *quorum, Streams: *streamed, Links: true,
+			QuorumOnly: *quorum, Streams: *streamed, Groups: *grouped, Links: true,
 		}
 		left -= o.Length
 		rounds++
@@ -173,7 +174,7 @@ func TestFindsPlanted(t *testing.T) {
 	const plantedRounds = 8
 	for _, bug := range []struct {
 		tag    string
-		uses   string // "quorum" or "streams", as the flags; "" for all queues
+		uses   string // "quorum", "streams" or "groups", as the flags; "" for all queues
 		faults []FaultKind
 		rules  []string // one of them must be broken
 	}{
@@ -181,6 +182,7 @@ func TestFindsPlanted(t *testing.T) {
 		{"fault_apply_early", "", AllFaults(), []string{"names"}},
 		{"fault_commit_early", "quorum", []FaultKind{Isolate, Strand}, []string{"lost"}},
 		{"fault_commit_early", "streams", []FaultKind{Isolate, Strand}, []string{"lost", "changed"}},
+		{"fault_forget_holders", "groups", []FaultKind{Move}, []string{"shared"}},
 		{"fault_resume_at_end", "streams", []FaultKind{Isolate}, []string{"gap"}},
 	} {
 		t.Run(strings.TrimSpace(bug.tag+" "+bug.uses), func(t *testing.T) {
@@ -195,7 +197,7 @@ func TestFindsPlanted(t *testing.T) {
 			first := firstSeed()
 			for s := first; s < first+plantedRounds; s++ { // the faults of a round may spare the node with the bug
 				report, err := runRound(t, Options{Program: program, Dir: filepath.Join(dir, fmt.Sprint("round-", s)), Seed: s, Length: *planted,
-					Faults: bug.faults, QuorumOnly: bug.uses == "quorum", Streams: bug.uses == "streams"}, true)
+					Faults: bug.faults, QuorumOnly: bug.uses == "quorum", Streams: bug.uses == "streams", Groups: bug.uses == "groups"}, true)
 				if err != nil {
 					t.Fatal(err)
 				}

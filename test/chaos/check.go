@@ -10,7 +10,7 @@ import (
 
 // Violation is a contract that was not kept.
 type Violation struct {
-	Rule   string // "lost", "foreign", "duplicate", "unmarked", "again", "gap", "changed", "order", "single", "names", "lingering", "phantom", "interrupted" or "process"
+	Rule   string // "lost", "foreign", "duplicate", "unmarked", "again", "gap", "changed", "order", "single", "shared", "names", "lingering", "phantom", "interrupted" or "process"
 	Detail string
 }
 

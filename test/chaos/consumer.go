@@ -27,7 +27,8 @@ type consumer struct {
 // delivery is what a client has got, and when.
 type delivery struct {
 	amqp.Delivery
-	came int64
+	came   int64
+	worked int64 // see Op.Worked
 }
 
 func (c *consumer) run() { c.w.onChannels(c.s, c.work) }
@@ -116,7 +117,7 @@ func (c *consumer) stamp(deliveries <-chan amqp.Delivery) <-chan delivery {
 		defer close(came)
 		for d := range deliveries {
 			select {
-			case came <- delivery{d, c.s.history.Now()}:
+			case came <- delivery{Delivery: d, came: c.s.history.Now()}:
 			case <-c.w.ctx.Done(): // nobody takes them any more: the client must not get, and acknowledge, one behind
 				return
 			}
@@ -128,6 +129,9 @@ func (c *consumer) stamp(deliveries <-chan amqp.Delivery) <-chan delivery {
 // take settles a delivery and records it, or holds it for a while. It returns false when the
 // channel is to end.
 func (c *consumer) take(d delivery) bool {
+	if strings.HasPrefix(c.queue, groupedPrefix) {
+		return c.takeGrouped(d)
+	}
 	settled := Acked
 	switch n := c.rng.IntN(300); {
 	case n < 5:
@@ -196,7 +200,7 @@ func record(s *session, queue string, settled Settled, err error, deliveries ...
 	for _, d := range deliveries {
 		op := Op{
 			Client: s.client, Node: s.node.index, Kind: Deliver, Name: queue, Message: identify(&d.Delivery),
-			Redelivered: d.Redelivered, Settled: settled, Start: d.came, End: s.history.Now(), Outcome: OK,
+			Redelivered: d.Redelivered, Settled: settled, Start: d.came, Worked: d.worked, End: s.history.Now(), Outcome: OK,
 		}
 		if err != nil {
 			op.Outcome, op.Error = Unknown, err.Error()
@@ -231,7 +235,7 @@ func fetch(s *session, ch *amqp.Channel, queue string) (delivery, bool, error) {
 		s.recordAbsent(Op{Client: s.client, Node: s.node.index, Start: start, End: s.history.Now(), Outcome: Fail, Error: err.Error()})
 		s.recordRefusal(queue, err)
 	}
-	return delivery{d, s.history.Now()}, ok, err
+	return delivery{Delivery: d, came: s.history.Now()}, ok, err
 }
 
 // getter takes messages one by one from queues that others consume, and from those where they do

@@ -15,6 +15,7 @@
 //	-faults move,kill            only these kinds of faults
 //	-quorum                      only quorum queues; nodes also lose or damage their files
 //	-streams                     likewise with streams; with -quorum, both
+//	-groups                      only queues with message groups; with -quorum, only such quorum queues
 //
 // [NewPlan] derives the schedule of faults from a seed. [Run] runs a round and writes its history,
 // one [Op] per line of JSON, next to the nodes' logs. [Check] needs only a history, so it also
@@ -40,6 +41,8 @@
 //   - Rejected, expired and overflowing messages reach a dead-letter queue on another node at least
 //     once.
 //   - On a queue with a single active consumer, deliveries to two consumers do not interleave.
+//   - A message group has one delivery at a time, and all its deliveries keep each channel's order.
+//     The exception is a delivery that the queue took back when it lost the consumer's node.
 //
 // Clients of AMQP 1.0 share the queues. For them "accepted" is the confirm, and a repeated delivery
 // has first-acquirer false.
@@ -72,10 +75,11 @@
 //
 // # Planted bugs
 //
-// Four build tags add bugs that the checker must detect (TestFindsPlanted):
+// These build tags add bugs that the checker must detect (TestFindsPlanted):
 //   - fault_confirm_early (store) confirms a message before writing it.
 //   - fault_apply_early (cluster/meta) answers a declaration before committing it.
 //   - fault_commit_early (cluster/replica) completes an operation before a majority has it.
+//   - fault_forget_holders (amqp/queue) frees a message group that is held while its queue moves.
 //   - fault_resume_at_end (cluster/leadership/handle) lets a reader skip ahead after a failover.
 //
 // Other planted bugs, such as a forgotten vote, matter only in moments that a round seldom hits.

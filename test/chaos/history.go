@@ -73,6 +73,7 @@ type Traits struct {
 	MaxBytes   int           `json:"max_bytes,omitempty"`
 	Letters    string        `json:"letters,omitempty"`    // queue that gets what consumers reject, and what is given up otherwise
 	Single     bool          `json:"single,omitempty"`     // one consumer is active at a time
+	Grouped    bool          `json:"grouped,omitempty"`    // by Op.Group, with delayed retries
 	Priorities int           `json:"priorities,omitempty"` // greatest priority
 	MaxLength  int           `json:"max_length,omitempty"`
 	Lifetime   time.Duration `json:"lifetime,omitempty"`  // of messages
@@ -92,6 +93,8 @@ type Op struct {
 
 	Message     string  `json:"message,omitempty"` // "channel of the publisher/serial number"
 	Offset      uint64  `json:"offset,omitempty"`  // of Read
+	Group       string  `json:"group,omitempty"`   // of Publish
+	Worked      int64   `json:"worked,omitempty"`  // of Deliver with groups: when the client began to settle
 	Priority    uint8   `json:"priority,omitempty"`
 	Transient   bool    `json:"transient,omitempty"`   // the message goes with the process that has it
 	Redelivered bool    `json:"redelivered,omitempty"` // of Read: the first after a stored offset

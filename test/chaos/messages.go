@@ -35,6 +35,7 @@ func (c *checker) checkMessages() {
 	messages, deletions := c.gather()
 	c.checkDeliveries(messages)
 	c.checkSingles(messages)
+	c.checkGroups(messages)
 	for i := range c.ops {
 		op := &c.ops[i]
 		if op.Kind != Publish || op.Outcome != OK {
@@ -119,8 +120,8 @@ func (c *checker) foreign(op *Op, m *message) bool {
 // twice.
 func (c *checker) checkDeliveries(messages map[string]*message) {
 	type flow struct {
-		consumer, queue, channel string
-		priority                 uint8
+		consumer, queue, channel, group string
+		priority                        uint8
 	}
 	lasts := map[flow]int64{}
 	for i := range c.ops {
@@ -148,7 +149,7 @@ func (c *checker) checkDeliveries(messages map[string]*message) {
 		if !ok {
 			continue
 		}
-		f := flow{op.Client, op.Name, channel, m.publish.Priority}
+		f := flow{op.Client, op.Name, channel, m.publish.Group, m.publish.Priority}
 		if last, ok := lasts[f]; ok && last >= serial {
 			c.violate("order", fmt.Sprintf("message %s of queue %s came after number %d\n    %s", op.Message, op.Name, last, op.line()))
 		}

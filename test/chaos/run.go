@@ -30,11 +30,12 @@ type Options struct {
 	Links      bool // also run shovels and a federation link
 	// Streams has clients use streams: beside quorum queues with QuorumOnly, and otherwise alone.
 	Streams bool
+	Groups  bool         // queues with message groups take the place of the usual ones
 	Log     func(string) // progress, for people; nil for none
 }
 
-// usesQueues reports whether clients use queues that are not streams.
-func (o *Options) usesQueues() bool { return !o.Streams || o.QuorumOnly }
+// usesQueues reports whether clients use the usual queues: no streams, and without groups.
+func (o *Options) usesQueues() bool { return !o.Groups && (!o.Streams || o.QuorumOnly) }
 
 // Files of a round in its directory, beside the logs and data of the nodes.
 const (
@@ -189,6 +190,9 @@ func (r *round) declareStableQueues(ctx context.Context) error {
 		if r.opts.usesQueues() {
 			queues = stableQueues(n.index, r.opts.QuorumOnly)
 		}
+		if r.opts.Groups {
+			queues = groupedQueues(n.index, r.opts.QuorumOnly)
+		}
 		for i, name := range sorted(streams) {
 			if r.opts.Streams && i%Nodes == n.index {
 				queues[name] = streams[name]
@@ -237,6 +241,9 @@ func (r *round) disturb(ctx context.Context, used *usedNames) error {
 	}
 	if r.opts.Streams {
 		w.startStreams()
+	}
+	if r.opts.Groups {
+		w.startGroups()
 	}
 	if r.links != nil {
 		w.done.Go(func() { r.links.publish(working) })

@@ -260,6 +260,10 @@ func (t *Traits) arguments() amqp.Table {
 	if t.Letters != "" {
 		args["x-dead-letter-exchange"], args["x-dead-letter-routing-key"] = "", t.Letters
 	}
+	if t.Grouped {
+		args["x-group-by"], args["x-dispatch"] = "correlation-id", "least-busy"
+		args["x-delayed-retry-type"], args["x-delayed-retry-min"] = "returned", int32(30)
+	}
 	if t.Single {
 		args["x-single-active-consumer"] = true
 	}
