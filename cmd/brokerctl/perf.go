@@ -123,6 +123,7 @@ func addPerfFlags(cmd *cobra.Command, o *perf.Options, f *perfFlags) {
 	s.StringVarP(&o.Exchange, "exchange", "e", o.Exchange, "exchange to publish to, empty for the default exchange")
 	s.StringVarP(&o.ExchangeType, "type", "t", o.ExchangeType, "direct, fanout, topic or headers")
 	s.StringVarP(&o.RoutingKey, "routing-key", "k", o.RoutingKey, "routing key of all messages, so that each goes to all queues (the name of one queue)")
+	s.IntVar(&o.RoutingKeys, "routing-keys", o.RoutingKeys, "numbered routing keys that go to a fanout exchange in turn, such as for message groups")
 	s.StringVar(&o.BindingKey, "binding-key", o.BindingKey, "binding key, such as a topic pattern (the routing key)")
 	s.IntVar(&o.Bindings, "bindings", o.Bindings, "bindings with a routing key each, spread over the queues, 0 for one for each queue")
 	s.BoolVarP(&o.Predeclared, "predeclared", "p", o.Predeclared, "use existing queues and bindings, declare and delete nothing")

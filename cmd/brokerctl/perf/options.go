@@ -69,6 +69,8 @@ type Options struct {
 	BindingKey string
 	// Bindings, if above Queues, is the number of bindings. Their routing keys are used in turn.
 	Bindings int
+	// RoutingKeys, if not 0, is the number of routing keys that go to a fanout exchange in turn.
+	RoutingKeys int
 	// QueueArguments are the arguments of queue.declare.
 	QueueArguments wire.Table
 	// Predeclared uses the existing exchange, queues and bindings, and deletes nothing.
@@ -200,6 +202,8 @@ func (o *Options) Validate() error {
 	check(o.Bindings >= 0 && o.Bindings <= maxQueues, "bindings must be 0 to %d", maxQueues)
 	check(o.Bindings == 0 || o.Exchange != "" && o.ExchangeType != "fanout" && o.RoutingKey == "" && o.Queues > 0,
 		"several bindings need an exchange that is no fanout, queues, and no routing key")
+	check(o.RoutingKeys >= 0 && int64(o.RoutingKeys) <= (1<<30)/(int64(max(o.Size, 0))+256), "routing keys must be 0 or more, and one message for each must fit in 1 GiB")
+	check(o.RoutingKeys == 0 || o.ExchangeType == "fanout" && !o.Verify && !o.AMQP10, "several routing keys need a fanout exchange, AMQP 0-9-1 and no verification")
 	check(o.Bindings <= o.Queues || !o.Verify, "verification needs one binding for each queue")
 	check(len(o.Exchange) <= 255 && len(o.RoutingKey) <= 255 && len(o.BindingKey) <= 255 && len(o.QueuePattern) <= 245,
 		"names are at most 255 bytes long")

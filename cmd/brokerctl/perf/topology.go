@@ -40,6 +40,10 @@ func newTopology(o *Options) *topology {
 			all.queues = append(all.queues, i)
 		}
 		t.targets = []target{all}
+		for i := range o.RoutingKeys { // the binding of the first serves all
+			all.routingKey = o.RoutingKey + strconv.Itoa(i)
+			t.targets, all.queues = append(t.targets[:i], all), nil
+		}
 		return t
 	}
 	for i, name := range t.queues {
