@@ -58,6 +58,8 @@ var checks = []struct {
 	{"queues_without_consumers", false, (*diagnosis).idleQueues},
 	{"unacknowledged_growth", false, (*diagnosis).unacknowledged},
 	{"unlimited_prefetch", false, (*diagnosis).prefetch},
+	{"hashed_queues", true, (*diagnosis).hashedQueues},
+	{"blocked_groups", false, (*diagnosis).blockedGroups},
 	{"looping_messages", false, (*diagnosis).loops},
 	{"missing_dead_letter_exchange", true, (*diagnosis).deadLetters},
 	{"connection_churn", false, (*diagnosis).churn},

@@ -72,6 +72,25 @@ func (a *api) inspect(access *cluster.Access, name string) (*meta.Queue, peeker,
 	return q, nil, nil
 }
 
+// inspectAnywhere is inspect, but returns either the engine or a client of the node that has it.
+func (a *api) inspectAnywhere(ctx context.Context, access *cluster.Access, name string) (*meta.Queue, peeker, adminv1.QueueServiceClient, error) {
+	q, engine, err := a.inspect(access, name)
+	if err != nil || engine != nil {
+		return q, engine, nil, toStatus(err)
+	}
+	conn, err := a.awaitLeader(ctx, q)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	if conn != nil && !a.trusted {
+		return q, nil, adminv1.NewQueueServiceClient(conn), nil
+	}
+	if q, engine, err = a.inspect(access, name); err == nil && engine == nil {
+		return nil, nil, nil, errMoving(q)
+	}
+	return q, engine, nil, toStatus(err)
+}
+
 // PeekMessages runs on the queue's leader.
 func (a *api) PeekMessages(ctx context.Context, r *adminv1.PeekMessagesRequest) (*adminv1.PeekMessagesResponse, error) {
 	count, limit, err := bounds(r.GetCount(), defaultCount, maxCount, r.GetBodyBytes(), maxBody)
@@ -86,24 +105,12 @@ func (a *api) PeekMessages(ctx context.Context, r *adminv1.PeekMessagesRequest) 
 	if err != nil {
 		return nil, err
 	}
-	q, engine, err := a.inspect(access, r.GetName())
+	q, engine, leader, err := a.inspectAnywhere(ctx, access, r.GetName())
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, err
 	}
-	if engine == nil {
-		conn, err := a.awaitLeader(ctx, q)
-		if err != nil {
-			return nil, err
-		}
-		if conn != nil && !a.trusted {
-			return adminv1.NewQueueServiceClient(conn).PeekMessages(a.forPeer(ctx), r, grpc.MaxCallRecvMsgSize(maxAnswer))
-		}
-		if q, engine, err = a.inspect(access, r.GetName()); err != nil {
-			return nil, toStatus(err)
-		}
-		if engine == nil {
-			return nil, errMoving(q)
-		}
+	if leader != nil {
+		return leader.PeekMessages(a.forPeer(ctx), r, grpc.MaxCallRecvMsgSize(maxAnswer))
 	}
 	from := queue.PeekFrom{}
 	switch r.GetFrom() {

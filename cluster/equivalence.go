@@ -78,7 +78,8 @@ func checkQueueEquivalence(q *meta.Queue, s *QueueSpec, owner connection) error 
 			if a.Name == argQueueType && (!named || declaredType(received) == q.Type || q.Returns() > 0) {
 				continue // the queue may have been converted since its declaration
 			}
-			if err := compareArgument(a.Name, r, received, current); err != nil {
+			// A wrong value is from a release that did not know the argument, and has no effect.
+			if err := compareArgument(a.Name, r, received, current); err != nil && a.Check(current) == "" {
 				return err
 			}
 		}

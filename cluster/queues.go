@@ -149,6 +149,11 @@ func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, 
 	if err != nil {
 		return nil, false, errPrecondition("queue type '%s' of %s is not available yet: %v", kind, r, err)
 	}
+	if _, grouped := s.Arguments.Get("x-group-by"); grouped {
+		if err := a.broker.State().CheckMessageGroups(); err != nil {
+			return nil, false, errPrecondition("arg 'x-group-by' of %s is not available yet: %v", r, err)
+		}
+	}
 	ctx, cancel := context.WithTimeout(a.broker.tasks.Context(), a.broker.opts.CommitTimeout)
 	defer cancel()
 	done, err := a.broker.usage.declareQueue(ctx, r)

@@ -22,7 +22,17 @@ func (p *policies) engineSettings(s *policy.Settings) queue.Settings {
 		ReturnsAreFree: s.ReturnsAreFree,
 		RequeueToBack:  p.requeueToBack,
 		Retry:          retry(s),
+		LeastBusy:      s.LeastBusy,
+		Groups:         grouping(s),
 	}
+}
+
+// grouping translates the settings of message groups. It returns nil if the queue has none.
+func grouping(s *policy.Settings) *queue.Grouping {
+	if s.GroupBy == nil {
+		return nil
+	}
+	return &queue.Grouping{By: *s.GroupBy, MaxInFlight: max(s.GroupMaxInFlight, 1)}
 }
 
 // streamSettings translates settings for the engine of a stream. A limit of 0 bytes keeps as little

@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -165,7 +166,11 @@ func resourceFamilies(s *Snapshot) []family {
 // summed returns a gauge for each series of table, and a function that adds an object to them.
 func summed[T any](table []series[T]) (list []family, add func(T)) {
 	for _, m := range table {
-		list = append(list, family{rabbit: "rabbitmq_" + m.name, kind: gauge, help: m.help})
+		f := family{rabbit: "rabbitmq_" + m.name, kind: gauge, help: m.help}
+		if strings.HasPrefix(m.name, "brokerd_") {
+			f.own, f.rabbit = m.name, ""
+		}
+		list = append(list, f)
 	}
 	var current T // escapes once, not for each object
 	return list, func(object T) {

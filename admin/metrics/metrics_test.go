@@ -131,6 +131,7 @@ func TestNodeMetrics(t *testing.T) {
 		`rabbitmq_global_messages_received_total{protocol="amqp091"} 70`,
 		`rabbitmq_global_messages_received_total{protocol="other"} 30`, "brokerd_messages_received_total 100",
 		"brokerd_queues 10", "rabbitmq_queue_messages_ready 45", "rabbitmq_queue_messages_unacked 10", "rabbitmq_queue_messages 75", "brokerd_queue_messages_dlx 20",
+		"brokerd_queue_groups_active 0", "brokerd_queue_messages_held_back 0",
 		"rabbitmq_consumers 20", "rabbitmq_disk_space_available_bytes 1.073741824e+09",
 		`rabbitmq_global_messages_dead_lettered_expired_total{dead_letter_strategy="at_most_once",queue_type="rabbit_classic_queue"} 5`,
 		"brokerd_quorum_groups 3", "brokerd_quorum_groups_led 1", "brokerd_quorum_lag_entries 7", "brokerd_quorum_lag_seconds 1.5",

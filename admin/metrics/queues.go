@@ -94,6 +94,11 @@ var contentGauges = []series[ledQueue]{
 		func(q *ledQueue) float64 { return float64(max(q.Ready+q.Unacked-q.contents().Resident, 0)) }},
 	{"queue_metrics", "queue_messages_paged_out_bytes", "Bodies of messages that are only on disk.",
 		func(q *ledQueue) float64 { return float64(max(q.bytes()-q.contents().ResidentBytes, 0)) }},
+
+	{"", "brokerd_queue_groups_active", "Message groups that are held, wait for a retry or have messages held back.",
+		func(q *ledQueue) float64 { return float64(q.contents().ActiveGroups) }},
+	{"", "brokerd_queue_messages_held_back", "Ready messages that were passed over because their group was busy.",
+		func(q *ledQueue) float64 { return float64(q.contents().HeldBack) }},
 }
 
 // contentFamilies are the sums of contentGauges as of the previous scrape.

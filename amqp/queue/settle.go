@@ -92,7 +92,7 @@ func (q *Queue) takeBack(ranges []Range) {
 			}
 			// A claimed message can lie above curOff.
 			if l.seen = min(unseen, l.curOff); unseen == l.begin {
-				l.seen = l.found
+				l.seen = min(l.found, l.curOff)
 			}
 			if r.Last = unseen - 1; unseen == r.First {
 				continue

@@ -62,6 +62,8 @@ func (a *ArgumentRule) Check(args wire.Table) string {
 	given = given.ByValue()
 	d, v := &a.domain, value{given.Int, given.Str}
 	switch {
+	case d.explained && (d.text != (given.Kind == wire.KindString) || !d.text && !given.IsInteger() || !d.check(v)):
+		return "expected " + d.want
 	case d.text && given.Kind != wire.KindString, d.boolean && given.Kind != wire.KindBool:
 		return "{unacceptable_type," + given.Kind.String() + "}"
 	case !d.text && !d.boolean && !given.IsInteger():

@@ -23,7 +23,8 @@ type domain struct {
 	want          string           // describes the valid values in errors about policies
 	// refusal returns the end of RabbitMQ's reply text, an Erlang term, for an argument that fails
 	// check. If it is nil, a declaration may have any value of the right type.
-	refusal func(value) string
+	refusal   func(value) string
+	explained bool // the refusal of an argument quotes want instead
 }
 
 const (
@@ -97,6 +98,12 @@ func oneOf(refusal string, words ...string) domain {
 	last := len(words) - 1
 	want := strings.Join(words[:last], ", ") + " or " + words[last]
 	return textual(want, refusal, func(s string) bool { return slices.Contains(words, s) })
+}
+
+// explained returns d for an argument that RabbitMQ lacks, so its refusal can say what is allowed.
+func explained(d domain) domain {
+	d.explained = true
+	return d
 }
 
 // unsupported returns d with a refusal that quotes the value.

@@ -99,6 +99,9 @@ var known = []key{
 	{"delayed-retry-type", "x-delayed-retry-type", classic | quorum, 0, policyFirst, retryType},
 	{"delayed-retry-min", "x-delayed-retry-min", classic | quorum, 0, minimum, positive},
 	{"delayed-retry-max", "x-delayed-retry-max", classic | quorum, 0, minimum, positive},
+	{"group-by", "x-group-by", classic | quorum, 0, argumentFirst, groupBy},
+	{"group-max-in-flight", "x-group-max-in-flight", classic | quorum, 0, minimum, groupInFlight},
+	{"dispatch", "x-dispatch", classic | quorum, 0, argumentFirst, dispatch},
 	{"", "x-quorum-initial-group-size", quorum, 0, argumentFirst, positive},
 	{"target-group-size", "x-quorum-target-group-size", quorum | exchange, forOperators, minimum, positive},
 	{"", "x-member-placement-tag", quorum, inert, argumentFirst, notEmpty},
@@ -130,7 +133,7 @@ var keys = func() []key {
 func (k *key) operator() bool { return k.traits&forOperators != 0 }
 
 // keyCount is an upper bound for len(keys), so that a table by key needs no allocation.
-const keyCount = 32
+const keyCount = 40
 
 // keyOf returns the index of a key in keys, -1 for an unknown one.
 func keyOf(name string) int {

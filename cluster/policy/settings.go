@@ -73,6 +73,9 @@ type Settings struct {
 
 	MaxPriority          uint8 // 0 for no priorities
 	SingleActiveConsumer bool
+	LeastBusy            bool    // dispatch
+	GroupMaxInFlight     int32   // 0 for not set
+	GroupBy              *string // nil for no message groups
 	Deduplication        Deduplication
 }
 
@@ -96,6 +99,8 @@ func (s Settings) Equal(t Settings) bool {
 	same := equalText(s.DeadLetterExchange, t.DeadLetterExchange) && equalText(s.DeadLetterRoutingKey, t.DeadLetterRoutingKey)
 	s.DeadLetterExchange, s.DeadLetterRoutingKey = nil, nil
 	t.DeadLetterExchange, t.DeadLetterRoutingKey = nil, nil
+	same = same && equalText(s.GroupBy, t.GroupBy)
+	s.GroupBy, t.GroupBy = nil, nil
 	return same && s == t
 }
 
@@ -112,7 +117,8 @@ type Origins map[string]Origin
 // The smallest value wins for expires, message-ttl, max-length, max-length-bytes, delivery-limit
 // (where negative means unlimited), consumer-timeout and delayed-retry-min and -max. The argument
 // wins for dead-letter-*. The policy wins for delayed-retry-type, max-age and a stream's
-// max-length-bytes. For overflow the order is operator policy, argument, policy.
+// max-length-bytes. For overflow the order is operator policy, argument, policy. The argument wins
+// for group-by and dispatch, and the smallest value for group-max-in-flight.
 func QueueSettings(args wire.Table, e Effective) (Settings, Origins) {
 	r := resolver{args: args, effective: &e, on: e.on, origins: make(Origins)}
 	if r.on == 0 {
@@ -134,6 +140,10 @@ func QueueSettings(args wire.Table, e Effective) (Settings, Origins) {
 		DeadLetterExchange:   r.text("dead-letter-exchange"),
 		DeadLetterRoutingKey: r.text("dead-letter-routing-key"),
 		DeadLetterStrategy:   DeadLetterStrategy(r.word("dead-letter-strategy", strategyNames[:])),
+
+		GroupBy:          r.text("group-by"),
+		GroupMaxInFlight: int32(max(r.number("group-max-in-flight"), 0)),
+		LeastBusy:        r.word("dispatch", dispatchNames) > 0,
 
 		SingleActiveConsumer: r.flag("x-single-active-consumer"),
 		Deduplication:        r.deduplication(),

@@ -38,7 +38,7 @@ var elsewhere = map[string]bool{"perf": true, "perf scenario": true, "backup cre
 
 // restless are the commands whose stats change from run to run: their golden files have 0 for each
 // number.
-var restless = regexp.MustCompile(`^$|^(status|top|logs|log_tail|events|doctor|health|nodes (show|list|environment|adjust)|queues members|quorum_status|stream_status|cluster (status|rebalance)|rebalance|cluster_status|metadata_store_status|environment|listeners|memory_breakdown|report|connections|channels|consumers|list_(connections|channels|consumers)|trace|certs|completion|close_|definitions export|export_definitions|hash_password|message_size|list_node_auth)`)
+var restless = regexp.MustCompile(`^$|^(status|top|logs|log_tail|events|doctor|health|nodes (show|list|environment|adjust)|queues (members|groups)|quorum_status|stream_status|cluster (status|rebalance)|rebalance|cluster_status|metadata_store_status|environment|listeners|memory_breakdown|report|connections|channels|consumers|list_(connections|channels|consumers)|trace|certs|completion|close_|definitions export|export_definitions|hash_password|message_size|list_node_auth)`)
 
 // harmless are the commands that change nothing: each node of the cluster has to give the same
 // answer.
@@ -319,6 +319,9 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 	}
 	if linked.MatchString(path) {
 		e.link(t)
+	}
+	if path == "queues groups" {
+		n.must(t, "policies", "set", "grouped", "^orders$", `{"group-by":"routing-key"}`, "--priority", "99")
 	}
 	if path == "exchanges convert" {
 		n.must(t, "exchanges", "declare", "recent", "--type", "x-recent-history")

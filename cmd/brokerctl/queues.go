@@ -15,7 +15,7 @@ import (
 var queuesCommand = noun("queues", "queue", "Queues and the messages in them",
 	queuesList, queuesShow, queuesDeclare, queuesDelete, queuesPurge, queuesMove, queuesConvert,
 	queuesMembers, queuesAddMember, queuesRemoveMember, queuesGrow, queuesShrink, queuesTransferLeadership, queuesRecover,
-	queuesPeek, queuesGet, queuesPublish, queuesRedrive)
+	queuesGroups, queuesPeek, queuesGet, queuesPublish, queuesRedrive)
 
 var queueColumns = append(output.Columns[*adminv1.Queue]{
 	{Name: "name", Get: func(q *adminv1.Queue) any { return q.GetName() }},

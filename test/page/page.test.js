@@ -526,6 +526,23 @@ test('dead letters are counted, previewed and redriven', async t => {
   await eventually(async () => assert.deepEqual([(await api('queues/%2F/imports')).messages, (await api('queues/%2F/imports.failed')).messages], [5, 8]))
 })
 
+test('a queue with message groups shows the largest and the oldest', async t => {
+  const send = (method, path, body) => fetch(`${PAGE}/api/${path}`, { method, body: JSON.stringify(body), headers: { Authorization: 'Basic ' + btoa('guest:guest') } })
+  const page = await open(t, 'guest')
+  await send('PUT', 'queues/%2F/grouped', { durable: true, arguments: { 'x-group-by': 'correlation-id' } })
+  t.after(() => send('DELETE', 'queues/%2F/grouped'))
+  for (const correlation_id of ['ada', 'bob', 'bob', strange[0]]) {
+    await send('POST', 'exchanges/%2F/amq.default/publish', { routing_key: 'grouped', payload: 'x', payload_encoding: 'string', properties: { correlation_id } })
+  }
+  await page.goto(`${PAGE}/#/queues/%2F/grouped`)
+  const groups = card(page, 'Message groups')
+  await groups.getByText('3 groups by').waitFor()
+  await reads(groups.locator('tbody td').first(), 'bob')
+  await look(page, 'groups')
+  await groups.getByRole('button', { name: 'Show oldest' }).click()
+  await reads(groups.locator('tbody td').first(), 'ada')
+})
+
 test('a migration shows its progress, and is finished', async t => {
   const send = async (broker, method, path, body = {}) => {
     const answer = await fetch(`${broker}/api/${path}`, { method, body: JSON.stringify(body), headers: { Authorization: 'Basic ' + btoa('guest:guest') } })

@@ -13,6 +13,7 @@ var ownRoutes = []route{
 	{"GET", "brokerd/attention", management, listAttention, "queues that are down, and those that grow, are stuck or lose messages, worst first, and why", false},
 	{"GET", "brokerd/queues/:vhost/:name", inVHost, summarizeQueue, "how a queue does, what is in force there, and what the user may do with it", false},
 	{"GET", "brokerd/exchanges/:vhost/:name", inVHost, summarizeExchange, "the same for an exchange", false},
+	{"GET", "brokerd/queues/:vhost/:name/groups", inVHost, messageGroups, "the largest and the oldest message groups, and who holds them; ?count=10", false},
 	{"GET", "brokerd/queues/:vhost/:name/messages", inVHost, peekMessages, "shows messages and leaves them where they are; ?from=head, tail or an offset&count=10&bytes=65536", false},
 	{"POST", "brokerd/queues/:vhost/:name/redrive", inVHost, redrive, `sends dead letters back to where they came from: {"count": 100, "dry_run": false, "exchange": null}`, false},
 	{"POST", "brokerd/queues/:vhost/:name/move", administrator, moveQueue, `{"node": ...}; a long one goes on to move after the answer`, false},

@@ -1783,6 +1783,279 @@ func (x *PeekMessagesResponse) GetNextOffset() uint64 {
 	return 0
 }
 
+// GetMessageGroupsRequest names a queue.
+type GetMessageGroupsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Virtual host that the queue is in.
+	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// Name of the queue.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Most groups in each list; 0 means 10, at most 1000.
+	Count         uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetMessageGroupsRequest) Reset() {
+	*x = GetMessageGroupsRequest{}
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetMessageGroupsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetMessageGroupsRequest) ProtoMessage() {}
+
+func (x *GetMessageGroupsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetMessageGroupsRequest.ProtoReflect.Descriptor instead.
+func (*GetMessageGroupsRequest) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *GetMessageGroupsRequest) GetVhost() string {
+	if x != nil {
+		return x.Vhost
+	}
+	return ""
+}
+
+func (x *GetMessageGroupsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *GetMessageGroupsRequest) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+// GetMessageGroupsResponse describes the message groups of a queue.
+type GetMessageGroupsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The key of the groups; empty if the queue has no groups.
+	GroupBy string `protobuf:"bytes,1,opt,name=group_by,json=groupBy,proto3" json:"group_by,omitempty"`
+	// Most unacknowledged messages of a group.
+	MaxInFlight uint32 `protobuf:"varint,2,opt,name=max_in_flight,json=maxInFlight,proto3" json:"max_in_flight,omitempty"`
+	// The groups with the most messages.
+	Largest []*MessageGroup `protobuf:"bytes,3,rep,name=largest,proto3" json:"largest,omitempty"`
+	// The groups with the oldest messages.
+	Oldest []*MessageGroup `protobuf:"bytes,4,rep,name=oldest,proto3" json:"oldest,omitempty"`
+	// Groups that have messages.
+	Groups uint64 `protobuf:"varint,5,opt,name=groups,proto3" json:"groups,omitempty"`
+	// Messages that were looked at.
+	Examined uint64 `protobuf:"varint,6,opt,name=examined,proto3" json:"examined,omitempty"`
+	// Those of them that have no key.
+	Ungrouped uint64 `protobuf:"varint,7,opt,name=ungrouped,proto3" json:"ungrouped,omitempty"`
+	// Whether there were too many messages or groups, so that all counts are lower bounds.
+	Partial bool `protobuf:"varint,8,opt,name=partial,proto3" json:"partial,omitempty"`
+	// Whether so many groups are blocked that the queue has stopped looking for others.
+	IndexFull     bool `protobuf:"varint,9,opt,name=index_full,json=indexFull,proto3" json:"index_full,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetMessageGroupsResponse) Reset() {
+	*x = GetMessageGroupsResponse{}
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetMessageGroupsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetMessageGroupsResponse) ProtoMessage() {}
+
+func (x *GetMessageGroupsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetMessageGroupsResponse.ProtoReflect.Descriptor instead.
+func (*GetMessageGroupsResponse) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *GetMessageGroupsResponse) GetGroupBy() string {
+	if x != nil {
+		return x.GroupBy
+	}
+	return ""
+}
+
+func (x *GetMessageGroupsResponse) GetMaxInFlight() uint32 {
+	if x != nil {
+		return x.MaxInFlight
+	}
+	return 0
+}
+
+func (x *GetMessageGroupsResponse) GetLargest() []*MessageGroup {
+	if x != nil {
+		return x.Largest
+	}
+	return nil
+}
+
+func (x *GetMessageGroupsResponse) GetOldest() []*MessageGroup {
+	if x != nil {
+		return x.Oldest
+	}
+	return nil
+}
+
+func (x *GetMessageGroupsResponse) GetGroups() uint64 {
+	if x != nil {
+		return x.Groups
+	}
+	return 0
+}
+
+func (x *GetMessageGroupsResponse) GetExamined() uint64 {
+	if x != nil {
+		return x.Examined
+	}
+	return 0
+}
+
+func (x *GetMessageGroupsResponse) GetUngrouped() uint64 {
+	if x != nil {
+		return x.Ungrouped
+	}
+	return 0
+}
+
+func (x *GetMessageGroupsResponse) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+func (x *GetMessageGroupsResponse) GetIndexFull() bool {
+	if x != nil {
+		return x.IndexFull
+	}
+	return false
+}
+
+// MessageGroup is the messages of a queue that share a key.
+type MessageGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The key, up to 255 bytes of it.
+	Key string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// Messages that wait for a consumer.
+	MessagesReady uint64 `protobuf:"varint,2,opt,name=messages_ready,json=messagesReady,proto3" json:"messages_ready,omitempty"`
+	// Messages that a client holds.
+	MessagesUnacknowledged uint64 `protobuf:"varint,3,opt,name=messages_unacknowledged,json=messagesUnacknowledged,proto3" json:"messages_unacknowledged,omitempty"`
+	// Messages that wait for a retry.
+	MessagesDelayed uint64 `protobuf:"varint,4,opt,name=messages_delayed,json=messagesDelayed,proto3" json:"messages_delayed,omitempty"`
+	// Milliseconds since the oldest message arrived.
+	AgeMs uint64 `protobuf:"varint,5,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	// Tag of the consumer that holds the group; empty if there is none or it is not known.
+	ConsumerTag   string `protobuf:"bytes,6,opt,name=consumer_tag,json=consumerTag,proto3" json:"consumer_tag,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MessageGroup) Reset() {
+	*x = MessageGroup{}
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MessageGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MessageGroup) ProtoMessage() {}
+
+func (x *MessageGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MessageGroup.ProtoReflect.Descriptor instead.
+func (*MessageGroup) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *MessageGroup) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *MessageGroup) GetMessagesReady() uint64 {
+	if x != nil {
+		return x.MessagesReady
+	}
+	return 0
+}
+
+func (x *MessageGroup) GetMessagesUnacknowledged() uint64 {
+	if x != nil {
+		return x.MessagesUnacknowledged
+	}
+	return 0
+}
+
+func (x *MessageGroup) GetMessagesDelayed() uint64 {
+	if x != nil {
+		return x.MessagesDelayed
+	}
+	return 0
+}
+
+func (x *MessageGroup) GetAgeMs() uint64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *MessageGroup) GetConsumerTag() string {
+	if x != nil {
+		return x.ConsumerTag
+	}
+	return ""
+}
+
 // GetMessagesRequest says what to take.
 type GetMessagesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1802,7 +2075,7 @@ type GetMessagesRequest struct {
 
 func (x *GetMessagesRequest) Reset() {
 	*x = GetMessagesRequest{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[18]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1814,7 +2087,7 @@ func (x *GetMessagesRequest) String() string {
 func (*GetMessagesRequest) ProtoMessage() {}
 
 func (x *GetMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[18]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1827,7 +2100,7 @@ func (x *GetMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMessagesRequest.ProtoReflect.Descriptor instead.
 func (*GetMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{18}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GetMessagesRequest) GetVhost() string {
@@ -1878,7 +2151,7 @@ type GetMessagesResponse struct {
 
 func (x *GetMessagesResponse) Reset() {
 	*x = GetMessagesResponse{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[19]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1890,7 +2163,7 @@ func (x *GetMessagesResponse) String() string {
 func (*GetMessagesResponse) ProtoMessage() {}
 
 func (x *GetMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[19]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1903,7 +2176,7 @@ func (x *GetMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMessagesResponse.ProtoReflect.Descriptor instead.
 func (*GetMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{19}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GetMessagesResponse) GetMessages() []*Message {
@@ -1943,7 +2216,7 @@ type RedriveMessagesRequest struct {
 
 func (x *RedriveMessagesRequest) Reset() {
 	*x = RedriveMessagesRequest{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[20]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1955,7 +2228,7 @@ func (x *RedriveMessagesRequest) String() string {
 func (*RedriveMessagesRequest) ProtoMessage() {}
 
 func (x *RedriveMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[20]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1968,7 +2241,7 @@ func (x *RedriveMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveMessagesRequest.ProtoReflect.Descriptor instead.
 func (*RedriveMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{20}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RedriveMessagesRequest) GetVhost() string {
@@ -2037,7 +2310,7 @@ type RedriveMessagesResponse struct {
 
 func (x *RedriveMessagesResponse) Reset() {
 	*x = RedriveMessagesResponse{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[21]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2049,7 +2322,7 @@ func (x *RedriveMessagesResponse) String() string {
 func (*RedriveMessagesResponse) ProtoMessage() {}
 
 func (x *RedriveMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[21]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2062,7 +2335,7 @@ func (x *RedriveMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveMessagesResponse.ProtoReflect.Descriptor instead.
 func (*RedriveMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{21}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RedriveMessagesResponse) GetSent() uint64 {
@@ -2108,7 +2381,7 @@ type CountPublishersRequest struct {
 
 func (x *CountPublishersRequest) Reset() {
 	*x = CountPublishersRequest{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[22]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2120,7 +2393,7 @@ func (x *CountPublishersRequest) String() string {
 func (*CountPublishersRequest) ProtoMessage() {}
 
 func (x *CountPublishersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[22]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2133,7 +2406,7 @@ func (x *CountPublishersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountPublishersRequest.ProtoReflect.Descriptor instead.
 func (*CountPublishersRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{22}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CountPublishersRequest) GetVhost() string {
@@ -2168,7 +2441,7 @@ type CountPublishersResponse struct {
 
 func (x *CountPublishersResponse) Reset() {
 	*x = CountPublishersResponse{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[23]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2180,7 +2453,7 @@ func (x *CountPublishersResponse) String() string {
 func (*CountPublishersResponse) ProtoMessage() {}
 
 func (x *CountPublishersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[23]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2193,7 +2466,7 @@ func (x *CountPublishersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountPublishersResponse.ProtoReflect.Descriptor instead.
 func (*CountPublishersResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{23}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CountPublishersResponse) GetPublishers() map[uint64]uint64 {
@@ -2352,7 +2625,29 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\bexamined\x18\x02 \x01(\x04R\bexamined\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\bR\x03end\x12\x1f\n" +
 	"\vnext_offset\x18\x04 \x01(\x04R\n" +
-	"nextOffset\"\xa9\x01\n" +
+	"nextOffset\"Y\n" +
+	"\x17GetMessageGroupsRequest\x12\x14\n" +
+	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\rR\x05count\"\xd6\x02\n" +
+	"\x18GetMessageGroupsResponse\x12\x19\n" +
+	"\bgroup_by\x18\x01 \x01(\tR\agroupBy\x12\"\n" +
+	"\rmax_in_flight\x18\x02 \x01(\rR\vmaxInFlight\x128\n" +
+	"\alargest\x18\x03 \x03(\v2\x1e.brokerd.admin.v1.MessageGroupR\alargest\x126\n" +
+	"\x06oldest\x18\x04 \x03(\v2\x1e.brokerd.admin.v1.MessageGroupR\x06oldest\x12\x16\n" +
+	"\x06groups\x18\x05 \x01(\x04R\x06groups\x12\x1a\n" +
+	"\bexamined\x18\x06 \x01(\x04R\bexamined\x12\x1c\n" +
+	"\tungrouped\x18\a \x01(\x04R\tungrouped\x12\x18\n" +
+	"\apartial\x18\b \x01(\bR\apartial\x12\x1d\n" +
+	"\n" +
+	"index_full\x18\t \x01(\bR\tindexFull\"\xe5\x01\n" +
+	"\fMessageGroup\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12%\n" +
+	"\x0emessages_ready\x18\x02 \x01(\x04R\rmessagesReady\x127\n" +
+	"\x17messages_unacknowledged\x18\x03 \x01(\x04R\x16messagesUnacknowledged\x12)\n" +
+	"\x10messages_delayed\x18\x04 \x01(\x04R\x0fmessagesDelayed\x12\x15\n" +
+	"\x06age_ms\x18\x05 \x01(\x04R\x05ageMs\x12!\n" +
+	"\fconsumer_tag\x18\x06 \x01(\tR\vconsumerTag\"\xa9\x01\n" +
 	"\x12GetMessagesRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -2403,7 +2698,7 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x14ACK_MODE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10ACK_MODE_REQUEUE\x10\x01\x12\x18\n" +
 	"\x14ACK_MODE_ACKNOWLEDGE\x10\x02\x12\x13\n" +
-	"\x0fACK_MODE_REJECT\x10\x032\x90\b\n" +
+	"\x0fACK_MODE_REJECT\x10\x032\xfb\b\n" +
 	"\fQueueService\x12W\n" +
 	"\n" +
 	"ListQueues\x12#.brokerd.admin.v1.ListQueuesRequest\x1a$.brokerd.admin.v1.ListQueuesResponse\x12Q\n" +
@@ -2415,7 +2710,8 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"PurgeQueue\x12#.brokerd.admin.v1.PurgeQueueRequest\x1a$.brokerd.admin.v1.PurgeQueueResponse\x12T\n" +
 	"\tMoveQueue\x12\".brokerd.admin.v1.MoveQueueRequest\x1a#.brokerd.admin.v1.MoveQueueResponse\x12]\n" +
 	"\fConvertQueue\x12%.brokerd.admin.v1.ConvertQueueRequest\x1a&.brokerd.admin.v1.ConvertQueueResponse\x12]\n" +
-	"\fPeekMessages\x12%.brokerd.admin.v1.PeekMessagesRequest\x1a&.brokerd.admin.v1.PeekMessagesResponse\x12Z\n" +
+	"\fPeekMessages\x12%.brokerd.admin.v1.PeekMessagesRequest\x1a&.brokerd.admin.v1.PeekMessagesResponse\x12i\n" +
+	"\x10GetMessageGroups\x12).brokerd.admin.v1.GetMessageGroupsRequest\x1a*.brokerd.admin.v1.GetMessageGroupsResponse\x12Z\n" +
 	"\vGetMessages\x12$.brokerd.admin.v1.GetMessagesRequest\x1a%.brokerd.admin.v1.GetMessagesResponse\x12h\n" +
 	"\x0fRedriveMessages\x12(.brokerd.admin.v1.RedriveMessagesRequest\x1a).brokerd.admin.v1.RedriveMessagesResponse0\x01B3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
 
@@ -2432,99 +2728,106 @@ func file_proto_admin_v1_queue_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proto_admin_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_proto_admin_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_proto_admin_v1_queue_proto_goTypes = []any{
-	(QueueState)(0),                 // 0: brokerd.admin.v1.QueueState
-	(PeekFrom)(0),                   // 1: brokerd.admin.v1.PeekFrom
-	(AckMode)(0),                    // 2: brokerd.admin.v1.AckMode
-	(*Queue)(nil),                   // 3: brokerd.admin.v1.Queue
-	(*QueueTrend)(nil),              // 4: brokerd.admin.v1.QueueTrend
-	(*ListQueuesRequest)(nil),       // 5: brokerd.admin.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),      // 6: brokerd.admin.v1.ListQueuesResponse
-	(*GetQueueRequest)(nil),         // 7: brokerd.admin.v1.GetQueueRequest
-	(*GetQueueResponse)(nil),        // 8: brokerd.admin.v1.GetQueueResponse
-	(*DeclareQueueRequest)(nil),     // 9: brokerd.admin.v1.DeclareQueueRequest
-	(*DeclareQueueResponse)(nil),    // 10: brokerd.admin.v1.DeclareQueueResponse
-	(*DeleteQueueRequest)(nil),      // 11: brokerd.admin.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),     // 12: brokerd.admin.v1.DeleteQueueResponse
-	(*PurgeQueueRequest)(nil),       // 13: brokerd.admin.v1.PurgeQueueRequest
-	(*PurgeQueueResponse)(nil),      // 14: brokerd.admin.v1.PurgeQueueResponse
-	(*MoveQueueRequest)(nil),        // 15: brokerd.admin.v1.MoveQueueRequest
-	(*MoveQueueResponse)(nil),       // 16: brokerd.admin.v1.MoveQueueResponse
-	(*ConvertQueueRequest)(nil),     // 17: brokerd.admin.v1.ConvertQueueRequest
-	(*ConvertQueueResponse)(nil),    // 18: brokerd.admin.v1.ConvertQueueResponse
-	(*PeekMessagesRequest)(nil),     // 19: brokerd.admin.v1.PeekMessagesRequest
-	(*PeekMessagesResponse)(nil),    // 20: brokerd.admin.v1.PeekMessagesResponse
-	(*GetMessagesRequest)(nil),      // 21: brokerd.admin.v1.GetMessagesRequest
-	(*GetMessagesResponse)(nil),     // 22: brokerd.admin.v1.GetMessagesResponse
-	(*RedriveMessagesRequest)(nil),  // 23: brokerd.admin.v1.RedriveMessagesRequest
-	(*RedriveMessagesResponse)(nil), // 24: brokerd.admin.v1.RedriveMessagesResponse
-	(*CountPublishersRequest)(nil),  // 25: brokerd.admin.v1.CountPublishersRequest
-	(*CountPublishersResponse)(nil), // 26: brokerd.admin.v1.CountPublishersResponse
-	nil,                             // 27: brokerd.admin.v1.Queue.ArgumentsEntry
-	nil,                             // 28: brokerd.admin.v1.Queue.PolicyDefinitionEntry
-	nil,                             // 29: brokerd.admin.v1.CountPublishersResponse.PublishersEntry
-	(*timestamppb.Timestamp)(nil),   // 30: google.protobuf.Timestamp
-	(*MessageCounts)(nil),           // 31: brokerd.admin.v1.MessageCounts
-	(*MessageRates)(nil),            // 32: brokerd.admin.v1.MessageRates
-	(*StreamStats)(nil),             // 33: brokerd.admin.v1.StreamStats
-	(*EffectiveSetting)(nil),        // 34: brokerd.admin.v1.EffectiveSetting
-	(*Sample)(nil),                  // 35: brokerd.admin.v1.Sample
-	(*MessageFilter)(nil),           // 36: brokerd.admin.v1.MessageFilter
-	(*Message)(nil),                 // 37: brokerd.admin.v1.Message
-	(*Value)(nil),                   // 38: brokerd.admin.v1.Value
+	(QueueState)(0),                  // 0: brokerd.admin.v1.QueueState
+	(PeekFrom)(0),                    // 1: brokerd.admin.v1.PeekFrom
+	(AckMode)(0),                     // 2: brokerd.admin.v1.AckMode
+	(*Queue)(nil),                    // 3: brokerd.admin.v1.Queue
+	(*QueueTrend)(nil),               // 4: brokerd.admin.v1.QueueTrend
+	(*ListQueuesRequest)(nil),        // 5: brokerd.admin.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),       // 6: brokerd.admin.v1.ListQueuesResponse
+	(*GetQueueRequest)(nil),          // 7: brokerd.admin.v1.GetQueueRequest
+	(*GetQueueResponse)(nil),         // 8: brokerd.admin.v1.GetQueueResponse
+	(*DeclareQueueRequest)(nil),      // 9: brokerd.admin.v1.DeclareQueueRequest
+	(*DeclareQueueResponse)(nil),     // 10: brokerd.admin.v1.DeclareQueueResponse
+	(*DeleteQueueRequest)(nil),       // 11: brokerd.admin.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),      // 12: brokerd.admin.v1.DeleteQueueResponse
+	(*PurgeQueueRequest)(nil),        // 13: brokerd.admin.v1.PurgeQueueRequest
+	(*PurgeQueueResponse)(nil),       // 14: brokerd.admin.v1.PurgeQueueResponse
+	(*MoveQueueRequest)(nil),         // 15: brokerd.admin.v1.MoveQueueRequest
+	(*MoveQueueResponse)(nil),        // 16: brokerd.admin.v1.MoveQueueResponse
+	(*ConvertQueueRequest)(nil),      // 17: brokerd.admin.v1.ConvertQueueRequest
+	(*ConvertQueueResponse)(nil),     // 18: brokerd.admin.v1.ConvertQueueResponse
+	(*PeekMessagesRequest)(nil),      // 19: brokerd.admin.v1.PeekMessagesRequest
+	(*PeekMessagesResponse)(nil),     // 20: brokerd.admin.v1.PeekMessagesResponse
+	(*GetMessageGroupsRequest)(nil),  // 21: brokerd.admin.v1.GetMessageGroupsRequest
+	(*GetMessageGroupsResponse)(nil), // 22: brokerd.admin.v1.GetMessageGroupsResponse
+	(*MessageGroup)(nil),             // 23: brokerd.admin.v1.MessageGroup
+	(*GetMessagesRequest)(nil),       // 24: brokerd.admin.v1.GetMessagesRequest
+	(*GetMessagesResponse)(nil),      // 25: brokerd.admin.v1.GetMessagesResponse
+	(*RedriveMessagesRequest)(nil),   // 26: brokerd.admin.v1.RedriveMessagesRequest
+	(*RedriveMessagesResponse)(nil),  // 27: brokerd.admin.v1.RedriveMessagesResponse
+	(*CountPublishersRequest)(nil),   // 28: brokerd.admin.v1.CountPublishersRequest
+	(*CountPublishersResponse)(nil),  // 29: brokerd.admin.v1.CountPublishersResponse
+	nil,                              // 30: brokerd.admin.v1.Queue.ArgumentsEntry
+	nil,                              // 31: brokerd.admin.v1.Queue.PolicyDefinitionEntry
+	nil,                              // 32: brokerd.admin.v1.CountPublishersResponse.PublishersEntry
+	(*timestamppb.Timestamp)(nil),    // 33: google.protobuf.Timestamp
+	(*MessageCounts)(nil),            // 34: brokerd.admin.v1.MessageCounts
+	(*MessageRates)(nil),             // 35: brokerd.admin.v1.MessageRates
+	(*StreamStats)(nil),              // 36: brokerd.admin.v1.StreamStats
+	(*EffectiveSetting)(nil),         // 37: brokerd.admin.v1.EffectiveSetting
+	(*Sample)(nil),                   // 38: brokerd.admin.v1.Sample
+	(*MessageFilter)(nil),            // 39: brokerd.admin.v1.MessageFilter
+	(*Message)(nil),                  // 40: brokerd.admin.v1.Message
+	(*Value)(nil),                    // 41: brokerd.admin.v1.Value
 }
 var file_proto_admin_v1_queue_proto_depIdxs = []int32{
-	27, // 0: brokerd.admin.v1.Queue.arguments:type_name -> brokerd.admin.v1.Queue.ArgumentsEntry
+	30, // 0: brokerd.admin.v1.Queue.arguments:type_name -> brokerd.admin.v1.Queue.ArgumentsEntry
 	0,  // 1: brokerd.admin.v1.Queue.state:type_name -> brokerd.admin.v1.QueueState
-	30, // 2: brokerd.admin.v1.Queue.idle_since:type_name -> google.protobuf.Timestamp
-	28, // 3: brokerd.admin.v1.Queue.policy_definition:type_name -> brokerd.admin.v1.Queue.PolicyDefinitionEntry
-	31, // 4: brokerd.admin.v1.Queue.messages:type_name -> brokerd.admin.v1.MessageCounts
-	32, // 5: brokerd.admin.v1.Queue.rates:type_name -> brokerd.admin.v1.MessageRates
-	30, // 6: brokerd.admin.v1.Queue.last_active:type_name -> google.protobuf.Timestamp
+	33, // 2: brokerd.admin.v1.Queue.idle_since:type_name -> google.protobuf.Timestamp
+	31, // 3: brokerd.admin.v1.Queue.policy_definition:type_name -> brokerd.admin.v1.Queue.PolicyDefinitionEntry
+	34, // 4: brokerd.admin.v1.Queue.messages:type_name -> brokerd.admin.v1.MessageCounts
+	35, // 5: brokerd.admin.v1.Queue.rates:type_name -> brokerd.admin.v1.MessageRates
+	33, // 6: brokerd.admin.v1.Queue.last_active:type_name -> google.protobuf.Timestamp
 	4,  // 7: brokerd.admin.v1.Queue.trend:type_name -> brokerd.admin.v1.QueueTrend
-	33, // 8: brokerd.admin.v1.Queue.stream:type_name -> brokerd.admin.v1.StreamStats
+	36, // 8: brokerd.admin.v1.Queue.stream:type_name -> brokerd.admin.v1.StreamStats
 	3,  // 9: brokerd.admin.v1.ListQueuesResponse.queues:type_name -> brokerd.admin.v1.Queue
 	3,  // 10: brokerd.admin.v1.GetQueueResponse.queue:type_name -> brokerd.admin.v1.Queue
-	34, // 11: brokerd.admin.v1.GetQueueResponse.settings:type_name -> brokerd.admin.v1.EffectiveSetting
-	35, // 12: brokerd.admin.v1.GetQueueResponse.history:type_name -> brokerd.admin.v1.Sample
+	37, // 11: brokerd.admin.v1.GetQueueResponse.settings:type_name -> brokerd.admin.v1.EffectiveSetting
+	38, // 12: brokerd.admin.v1.GetQueueResponse.history:type_name -> brokerd.admin.v1.Sample
 	3,  // 13: brokerd.admin.v1.DeclareQueueRequest.queue:type_name -> brokerd.admin.v1.Queue
 	1,  // 14: brokerd.admin.v1.PeekMessagesRequest.from:type_name -> brokerd.admin.v1.PeekFrom
-	36, // 15: brokerd.admin.v1.PeekMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	37, // 16: brokerd.admin.v1.PeekMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
-	2,  // 17: brokerd.admin.v1.GetMessagesRequest.ack_mode:type_name -> brokerd.admin.v1.AckMode
-	37, // 18: brokerd.admin.v1.GetMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
-	36, // 19: brokerd.admin.v1.RedriveMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	29, // 20: brokerd.admin.v1.CountPublishersResponse.publishers:type_name -> brokerd.admin.v1.CountPublishersResponse.PublishersEntry
-	38, // 21: brokerd.admin.v1.Queue.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
-	38, // 22: brokerd.admin.v1.Queue.PolicyDefinitionEntry.value:type_name -> brokerd.admin.v1.Value
-	5,  // 23: brokerd.admin.v1.QueueService.ListQueues:input_type -> brokerd.admin.v1.ListQueuesRequest
-	7,  // 24: brokerd.admin.v1.QueueService.GetQueue:input_type -> brokerd.admin.v1.GetQueueRequest
-	25, // 25: brokerd.admin.v1.QueueService.CountPublishers:input_type -> brokerd.admin.v1.CountPublishersRequest
-	9,  // 26: brokerd.admin.v1.QueueService.DeclareQueue:input_type -> brokerd.admin.v1.DeclareQueueRequest
-	11, // 27: brokerd.admin.v1.QueueService.DeleteQueue:input_type -> brokerd.admin.v1.DeleteQueueRequest
-	13, // 28: brokerd.admin.v1.QueueService.PurgeQueue:input_type -> brokerd.admin.v1.PurgeQueueRequest
-	15, // 29: brokerd.admin.v1.QueueService.MoveQueue:input_type -> brokerd.admin.v1.MoveQueueRequest
-	17, // 30: brokerd.admin.v1.QueueService.ConvertQueue:input_type -> brokerd.admin.v1.ConvertQueueRequest
-	19, // 31: brokerd.admin.v1.QueueService.PeekMessages:input_type -> brokerd.admin.v1.PeekMessagesRequest
-	21, // 32: brokerd.admin.v1.QueueService.GetMessages:input_type -> brokerd.admin.v1.GetMessagesRequest
-	23, // 33: brokerd.admin.v1.QueueService.RedriveMessages:input_type -> brokerd.admin.v1.RedriveMessagesRequest
-	6,  // 34: brokerd.admin.v1.QueueService.ListQueues:output_type -> brokerd.admin.v1.ListQueuesResponse
-	8,  // 35: brokerd.admin.v1.QueueService.GetQueue:output_type -> brokerd.admin.v1.GetQueueResponse
-	26, // 36: brokerd.admin.v1.QueueService.CountPublishers:output_type -> brokerd.admin.v1.CountPublishersResponse
-	10, // 37: brokerd.admin.v1.QueueService.DeclareQueue:output_type -> brokerd.admin.v1.DeclareQueueResponse
-	12, // 38: brokerd.admin.v1.QueueService.DeleteQueue:output_type -> brokerd.admin.v1.DeleteQueueResponse
-	14, // 39: brokerd.admin.v1.QueueService.PurgeQueue:output_type -> brokerd.admin.v1.PurgeQueueResponse
-	16, // 40: brokerd.admin.v1.QueueService.MoveQueue:output_type -> brokerd.admin.v1.MoveQueueResponse
-	18, // 41: brokerd.admin.v1.QueueService.ConvertQueue:output_type -> brokerd.admin.v1.ConvertQueueResponse
-	20, // 42: brokerd.admin.v1.QueueService.PeekMessages:output_type -> brokerd.admin.v1.PeekMessagesResponse
-	22, // 43: brokerd.admin.v1.QueueService.GetMessages:output_type -> brokerd.admin.v1.GetMessagesResponse
-	24, // 44: brokerd.admin.v1.QueueService.RedriveMessages:output_type -> brokerd.admin.v1.RedriveMessagesResponse
-	34, // [34:45] is the sub-list for method output_type
-	23, // [23:34] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	39, // 15: brokerd.admin.v1.PeekMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	40, // 16: brokerd.admin.v1.PeekMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
+	23, // 17: brokerd.admin.v1.GetMessageGroupsResponse.largest:type_name -> brokerd.admin.v1.MessageGroup
+	23, // 18: brokerd.admin.v1.GetMessageGroupsResponse.oldest:type_name -> brokerd.admin.v1.MessageGroup
+	2,  // 19: brokerd.admin.v1.GetMessagesRequest.ack_mode:type_name -> brokerd.admin.v1.AckMode
+	40, // 20: brokerd.admin.v1.GetMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
+	39, // 21: brokerd.admin.v1.RedriveMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	32, // 22: brokerd.admin.v1.CountPublishersResponse.publishers:type_name -> brokerd.admin.v1.CountPublishersResponse.PublishersEntry
+	41, // 23: brokerd.admin.v1.Queue.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
+	41, // 24: brokerd.admin.v1.Queue.PolicyDefinitionEntry.value:type_name -> brokerd.admin.v1.Value
+	5,  // 25: brokerd.admin.v1.QueueService.ListQueues:input_type -> brokerd.admin.v1.ListQueuesRequest
+	7,  // 26: brokerd.admin.v1.QueueService.GetQueue:input_type -> brokerd.admin.v1.GetQueueRequest
+	28, // 27: brokerd.admin.v1.QueueService.CountPublishers:input_type -> brokerd.admin.v1.CountPublishersRequest
+	9,  // 28: brokerd.admin.v1.QueueService.DeclareQueue:input_type -> brokerd.admin.v1.DeclareQueueRequest
+	11, // 29: brokerd.admin.v1.QueueService.DeleteQueue:input_type -> brokerd.admin.v1.DeleteQueueRequest
+	13, // 30: brokerd.admin.v1.QueueService.PurgeQueue:input_type -> brokerd.admin.v1.PurgeQueueRequest
+	15, // 31: brokerd.admin.v1.QueueService.MoveQueue:input_type -> brokerd.admin.v1.MoveQueueRequest
+	17, // 32: brokerd.admin.v1.QueueService.ConvertQueue:input_type -> brokerd.admin.v1.ConvertQueueRequest
+	19, // 33: brokerd.admin.v1.QueueService.PeekMessages:input_type -> brokerd.admin.v1.PeekMessagesRequest
+	21, // 34: brokerd.admin.v1.QueueService.GetMessageGroups:input_type -> brokerd.admin.v1.GetMessageGroupsRequest
+	24, // 35: brokerd.admin.v1.QueueService.GetMessages:input_type -> brokerd.admin.v1.GetMessagesRequest
+	26, // 36: brokerd.admin.v1.QueueService.RedriveMessages:input_type -> brokerd.admin.v1.RedriveMessagesRequest
+	6,  // 37: brokerd.admin.v1.QueueService.ListQueues:output_type -> brokerd.admin.v1.ListQueuesResponse
+	8,  // 38: brokerd.admin.v1.QueueService.GetQueue:output_type -> brokerd.admin.v1.GetQueueResponse
+	29, // 39: brokerd.admin.v1.QueueService.CountPublishers:output_type -> brokerd.admin.v1.CountPublishersResponse
+	10, // 40: brokerd.admin.v1.QueueService.DeclareQueue:output_type -> brokerd.admin.v1.DeclareQueueResponse
+	12, // 41: brokerd.admin.v1.QueueService.DeleteQueue:output_type -> brokerd.admin.v1.DeleteQueueResponse
+	14, // 42: brokerd.admin.v1.QueueService.PurgeQueue:output_type -> brokerd.admin.v1.PurgeQueueResponse
+	16, // 43: brokerd.admin.v1.QueueService.MoveQueue:output_type -> brokerd.admin.v1.MoveQueueResponse
+	18, // 44: brokerd.admin.v1.QueueService.ConvertQueue:output_type -> brokerd.admin.v1.ConvertQueueResponse
+	20, // 45: brokerd.admin.v1.QueueService.PeekMessages:output_type -> brokerd.admin.v1.PeekMessagesResponse
+	22, // 46: brokerd.admin.v1.QueueService.GetMessageGroups:output_type -> brokerd.admin.v1.GetMessageGroupsResponse
+	25, // 47: brokerd.admin.v1.QueueService.GetMessages:output_type -> brokerd.admin.v1.GetMessagesResponse
+	27, // 48: brokerd.admin.v1.QueueService.RedriveMessages:output_type -> brokerd.admin.v1.RedriveMessagesResponse
+	37, // [37:49] is the sub-list for method output_type
+	25, // [25:37] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_queue_proto_init() }
@@ -2536,14 +2839,14 @@ func file_proto_admin_v1_queue_proto_init() {
 	file_proto_admin_v1_policy_proto_init()
 	file_proto_admin_v1_stream_proto_init()
 	file_proto_admin_v1_value_proto_init()
-	file_proto_admin_v1_queue_proto_msgTypes[20].OneofWrappers = []any{}
+	file_proto_admin_v1_queue_proto_msgTypes[23].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_queue_proto_rawDesc), len(file_proto_admin_v1_queue_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   27,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

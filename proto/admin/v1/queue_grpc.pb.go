@@ -19,17 +19,18 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	QueueService_ListQueues_FullMethodName      = "/brokerd.admin.v1.QueueService/ListQueues"
-	QueueService_GetQueue_FullMethodName        = "/brokerd.admin.v1.QueueService/GetQueue"
-	QueueService_CountPublishers_FullMethodName = "/brokerd.admin.v1.QueueService/CountPublishers"
-	QueueService_DeclareQueue_FullMethodName    = "/brokerd.admin.v1.QueueService/DeclareQueue"
-	QueueService_DeleteQueue_FullMethodName     = "/brokerd.admin.v1.QueueService/DeleteQueue"
-	QueueService_PurgeQueue_FullMethodName      = "/brokerd.admin.v1.QueueService/PurgeQueue"
-	QueueService_MoveQueue_FullMethodName       = "/brokerd.admin.v1.QueueService/MoveQueue"
-	QueueService_ConvertQueue_FullMethodName    = "/brokerd.admin.v1.QueueService/ConvertQueue"
-	QueueService_PeekMessages_FullMethodName    = "/brokerd.admin.v1.QueueService/PeekMessages"
-	QueueService_GetMessages_FullMethodName     = "/brokerd.admin.v1.QueueService/GetMessages"
-	QueueService_RedriveMessages_FullMethodName = "/brokerd.admin.v1.QueueService/RedriveMessages"
+	QueueService_ListQueues_FullMethodName       = "/brokerd.admin.v1.QueueService/ListQueues"
+	QueueService_GetQueue_FullMethodName         = "/brokerd.admin.v1.QueueService/GetQueue"
+	QueueService_CountPublishers_FullMethodName  = "/brokerd.admin.v1.QueueService/CountPublishers"
+	QueueService_DeclareQueue_FullMethodName     = "/brokerd.admin.v1.QueueService/DeclareQueue"
+	QueueService_DeleteQueue_FullMethodName      = "/brokerd.admin.v1.QueueService/DeleteQueue"
+	QueueService_PurgeQueue_FullMethodName       = "/brokerd.admin.v1.QueueService/PurgeQueue"
+	QueueService_MoveQueue_FullMethodName        = "/brokerd.admin.v1.QueueService/MoveQueue"
+	QueueService_ConvertQueue_FullMethodName     = "/brokerd.admin.v1.QueueService/ConvertQueue"
+	QueueService_PeekMessages_FullMethodName     = "/brokerd.admin.v1.QueueService/PeekMessages"
+	QueueService_GetMessageGroups_FullMethodName = "/brokerd.admin.v1.QueueService/GetMessageGroups"
+	QueueService_GetMessages_FullMethodName      = "/brokerd.admin.v1.QueueService/GetMessages"
+	QueueService_RedriveMessages_FullMethodName  = "/brokerd.admin.v1.QueueService/RedriveMessages"
 )
 
 // QueueServiceClient is the client API for QueueService service.
@@ -57,6 +58,9 @@ type QueueServiceClient interface {
 	ConvertQueue(ctx context.Context, in *ConvertQueueRequest, opts ...grpc.CallOption) (*ConvertQueueResponse, error)
 	// PeekMessages shows ready messages and leaves the queue exactly as it is.
 	PeekMessages(ctx context.Context, in *PeekMessagesRequest, opts ...grpc.CallOption) (*PeekMessagesResponse, error)
+	// GetMessageGroups counts the messages of each group of a queue with group-by. It reads the
+	// backlog for up to two seconds.
+	GetMessageGroups(ctx context.Context, in *GetMessageGroupsRequest, opts ...grpc.CallOption) (*GetMessageGroupsResponse, error)
 	// GetMessages takes messages, as basic.get does, and acknowledges, rejects or requeues them.
 	GetMessages(ctx context.Context, in *GetMessagesRequest, opts ...grpc.CallOption) (*GetMessagesResponse, error)
 	// RedriveMessages sends dead letters back to where they came from. It streams its progress.
@@ -161,6 +165,16 @@ func (c *queueServiceClient) PeekMessages(ctx context.Context, in *PeekMessagesR
 	return out, nil
 }
 
+func (c *queueServiceClient) GetMessageGroups(ctx context.Context, in *GetMessageGroupsRequest, opts ...grpc.CallOption) (*GetMessageGroupsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetMessageGroupsResponse)
+	err := c.cc.Invoke(ctx, QueueService_GetMessageGroups_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *queueServiceClient) GetMessages(ctx context.Context, in *GetMessagesRequest, opts ...grpc.CallOption) (*GetMessagesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetMessagesResponse)
@@ -215,6 +229,9 @@ type QueueServiceServer interface {
 	ConvertQueue(context.Context, *ConvertQueueRequest) (*ConvertQueueResponse, error)
 	// PeekMessages shows ready messages and leaves the queue exactly as it is.
 	PeekMessages(context.Context, *PeekMessagesRequest) (*PeekMessagesResponse, error)
+	// GetMessageGroups counts the messages of each group of a queue with group-by. It reads the
+	// backlog for up to two seconds.
+	GetMessageGroups(context.Context, *GetMessageGroupsRequest) (*GetMessageGroupsResponse, error)
 	// GetMessages takes messages, as basic.get does, and acknowledges, rejects or requeues them.
 	GetMessages(context.Context, *GetMessagesRequest) (*GetMessagesResponse, error)
 	// RedriveMessages sends dead letters back to where they came from. It streams its progress.
@@ -255,6 +272,9 @@ func (UnimplementedQueueServiceServer) ConvertQueue(context.Context, *ConvertQue
 }
 func (UnimplementedQueueServiceServer) PeekMessages(context.Context, *PeekMessagesRequest) (*PeekMessagesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PeekMessages not implemented")
+}
+func (UnimplementedQueueServiceServer) GetMessageGroups(context.Context, *GetMessageGroupsRequest) (*GetMessageGroupsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetMessageGroups not implemented")
 }
 func (UnimplementedQueueServiceServer) GetMessages(context.Context, *GetMessagesRequest) (*GetMessagesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetMessages not implemented")
@@ -445,6 +465,24 @@ func _QueueService_PeekMessages_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _QueueService_GetMessageGroups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetMessageGroupsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).GetMessageGroups(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_GetMessageGroups_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).GetMessageGroups(ctx, req.(*GetMessageGroupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _QueueService_GetMessages_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetMessagesRequest)
 	if err := dec(in); err != nil {
@@ -516,6 +554,10 @@ var QueueService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PeekMessages",
 			Handler:    _QueueService_PeekMessages_Handler,
+		},
+		{
+			MethodName: "GetMessageGroups",
+			Handler:    _QueueService_GetMessageGroups_Handler,
 		},
 		{
 			MethodName: "GetMessages",

@@ -25,6 +25,7 @@ function place(f: Finding): [string, string] | undefined {
     case 'unacknowledged_growth':
     case 'unlimited_prefetch':
     case 'slow_consumers':
+    case 'blocked_groups':
     case 'looping_messages':
     case 'missing_dead_letter_exchange':
       return f.vhost && f.object ? [to(['queues', f.vhost, f.object]), 'Open the queue'] : ['#/queues', 'Open the queues']

@@ -9,6 +9,7 @@ import { Arguments, Badge, Card, Dialog, Features, Field, Name, Notice, Select, 
 import { type Flow, Growth, remedyText, severity, whyText } from '../why'
 import { Bind, Bindings } from './bindings'
 import type { Cluster } from './cluster'
+import { Groups } from './groups'
 import { MoveMessages } from './links'
 import { Messages, Publish } from './messages'
 import { NodeLink } from './node'
@@ -16,7 +17,7 @@ import { capacity, flow, type Queue } from './queues'
 import { Redrive } from './redrive'
 import { Positions, type StreamDetails, StreamTiles, Trim } from './streams'
 
-interface Consumer {
+export interface Consumer {
   consumer_tag: string
   prefetch_count: number
   ack_required: boolean
@@ -117,6 +118,8 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
                   ]} />
                 </Charts>
               )}
+              {may?.read && !down && summary?.settings.some(s => s.key === 'group-by' && !s.ignored) &&
+                <Groups vhost={vhost} queue={name} consumers={q.consumer_details} />}
               {may?.read && !down && <Messages key={vhost + '\0' + name} vhost={vhost} queue={name} stream={stream} />}
               <Consumers of={q.consumer_details} />
               <Bindings vhost={vhost} queue={name} may={may} actions={may?.write && button('bind', 'Bind')} />

@@ -1,0 +1,21 @@
+package meta
+
+import (
+	"testing"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+)
+
+func TestMessageGroupsNeedTheirVersion(t *testing.T) {
+	t.Parallel()
+	for key, want := range map[string]uint32{"group-by": versionOfMessageGroups, "group-by-hand": 1} {
+		for _, c := range []Command{
+			DeclareQueue{Queue: Queue{Arguments: wire.Table{}.Set("x-"+key, wire.String("group-id")).Encode()}},
+			PutPolicy{Policy: Policy{Definition: []byte(`{"` + key + `":"group-id"}`)}},
+		} {
+			if got := versionOf(c); got != want {
+				t.Errorf("%T with %s has version %d, want %d", c, key, got, want)
+			}
+		}
+	}
+}
