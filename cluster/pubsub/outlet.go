@@ -49,7 +49,7 @@ func (h *Hub) Serve(node string, c net.Conn) {
 	l := h.newLink(h.life, node, c)
 	defer l.close()
 	var hello peerv1.FeedHello
-	if l.receive(&hello) != nil {
+	if l.receive(&hello) != nil || h.life.Err() != nil { // a new outlet would tell the feed of a gap
 		return
 	}
 	if hello.Starting {

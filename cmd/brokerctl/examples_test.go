@@ -111,7 +111,7 @@ func (e *examples) run(t *testing.T, path, line string, turn int) string {
 	fixed := harmless.MatchString(path) || answered
 	filled := !strings.Contains(path, "delete") && !answered && messages.MatchString(path)
 	if !answered { // a fixed answer does not depend on the cluster
-		special := replicated.MatchString(path) || streaming.MatchString(path) || linked.MatchString(path)
+		special := replicated.MatchString(path) || streaming.MatchString(path) || linked.MatchString(path) || strings.HasPrefix(path, "mqtt ")
 		if !e.clean || !fixed || filled != e.filled || special {
 			e.reset(t, path, filled)
 		}
@@ -301,6 +301,9 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 		if growing.MatchString(path) {
 			n.must(t, "queues", "remove-member", "orders", "node3", "--yes")
 		}
+	}
+	if strings.HasPrefix(path, "mqtt ") {
+		n.addMeters(t, "/")
 	}
 	if streaming.MatchString(path) {
 		e.addStreams(t, path)

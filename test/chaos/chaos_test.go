@@ -25,6 +25,7 @@ var (
 	only     = flag.String("faults", "", "kinds of faults for TestChaos, separated by commas; default: all")
 	quorum   = flag.Bool("quorum", false, "TestChaos uses quorum queues alone for messages")
 	streamed = flag.Bool("streams", false, "TestChaos uses streams: alone, or with -quorum beside quorum queues")
+	devices  = flag.Bool("mqtt", false, "TestChaos uses MQTT clients: alone, or with -quorum beside quorum queues")
 	grouped  = flag.Bool("groups", false, "TestChaos uses queues with message groups instead of the others")
 	planted  = flag.Duration("planted", 15*time.Second, "length of the rounds that must find a planted bug")
 	program  = flag.String("brokerd", "", "the program for TestChaos; default: it is built")
@@ -64,7 +65,7 @@ func firstSeed() uint64 {
 func chosenFaults(t *testing.T) (kinds []FaultKind) {
 	t.Helper()
 	all := AllFaults()
-	if *quorum || *streamed {
+	if *quorum || *streamed || *devices {
 		all = append(all, DiskFaults()...)
 	}
 	if *only == "" {
@@ -114,7 +115,7 @@ func TestChaos(t *testing.T) {
 			break
 		}
 		tag := ""
-		if (s%2 == 1 || *streamed) && *program == "" {
+		if (s%2 == 1 || *streamed || *devices) && *program == "" {
 			tag = "compact_often,short_log"
 		}
 		if tag == "" && *program != "" {
@@ -129,7 +130,7 @@ func TestChaos(t *testing.T) {
 		}
 		o := Options{
 			Program: programs[tag], Dir: filepath.Join(dir, fmt.Sprintf("seed-%d", s)), Seed: s, Length: min(left, *length), Faults: kinds,
-			QuorumOnly: *quorum, Streams: *streamed, Groups: *grouped, Links: true,
+			QuorumOnly: *quorum, Streams: *streamed, MQTT: *devices, Groups: *grouped, Links: true,
 		}
 		left -= o.Length
 		rounds++
@@ -174,7 +175,7 @@ func TestFindsPlanted(t *testing.T) {
 	const plantedRounds = 8
 	for _, bug := range []struct {
 		tag    string
-		uses   string // "quorum", "streams" or "groups", as the flags; "" for all queues
+		uses   string // "quorum", "streams", "mqtt" or "groups", as the flags; "" for all queues
 		faults []FaultKind
 		rules  []string // one of them must be broken
 	}{
@@ -184,6 +185,7 @@ func TestFindsPlanted(t *testing.T) {
 		{"fault_commit_early", "streams", []FaultKind{Isolate, Strand}, []string{"lost", "changed"}},
 		{"fault_forget_holders", "groups", []FaultKind{Move}, []string{"shared"}},
 		{"fault_resume_at_end", "streams", []FaultKind{Isolate}, []string{"gap"}},
+		{"fault_forget_ids", "mqtt", []FaultKind{Kill}, []string{"duplicate", "lost"}},
 	} {
 		t.Run(strings.TrimSpace(bug.tag+" "+bug.uses), func(t *testing.T) {
 			dir := directory(t)
@@ -197,7 +199,7 @@ func TestFindsPlanted(t *testing.T) {
 			first := firstSeed()
 			for s := first; s < first+plantedRounds; s++ { // the faults of a round may spare the node with the bug
 				report, err := runRound(t, Options{Program: program, Dir: filepath.Join(dir, fmt.Sprint("round-", s)), Seed: s, Length: *planted,
-					Faults: bug.faults, QuorumOnly: bug.uses == "quorum", Streams: bug.uses == "streams", Groups: bug.uses == "groups"}, true)
+					Faults: bug.faults, QuorumOnly: bug.uses == "quorum", Streams: bug.uses == "streams", MQTT: bug.uses == "mqtt", Groups: bug.uses == "groups"}, true)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -63,6 +63,7 @@ func Check(ops []Op, nodes int) Verdict {
 	c.checkProcesses()
 	c.checkMessages()
 	c.checkStreams()
+	c.checkMQTT()
 	c.checkInterrupts()
 	if !c.replaced {
 		c.checkNames()

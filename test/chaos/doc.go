@@ -15,6 +15,7 @@
 //	-faults move,kill            only these kinds of faults
 //	-quorum                      only quorum queues; nodes also lose or damage their files
 //	-streams                     likewise with streams; with -quorum, both
+//	-mqtt                        likewise with MQTT clients
 //	-groups                      only queues with message groups; with -quorum, only such quorum queues
 //
 // [NewPlan] derives the schedule of faults from a seed. [Run] runs a round and writes its history,
@@ -23,8 +24,8 @@
 //
 // Rounds with odd seeds build the broker with two tags that make rare paths common. With
 // compact_often, a node needs a metadata snapshot after a short absence. With short_log, quorum
-// queues soon move messages from the Raft log to the message store. Rounds with streams always use
-// these tags, so that segments are written, copied and deleted.
+// queues soon move messages from the Raft log to the message store. Rounds with streams or MQTT
+// always use these tags, so that segments are written, copied and deleted.
 //
 // # What is checked
 //
@@ -58,6 +59,13 @@
 //   - A reader gets consecutive offsets. An offset that the broker keeps is never ahead of it.
 //   - A confirmed message precedes the later ones of its writer, and all that follow its confirm.
 //
+// MQTT clients with persistent sessions cut their connections at random and resume on any node:
+//   - No session is lost. Each subscriber and a shared subscription get every acknowledged message.
+//   - With QoS 2 a subscriber gets it once, and in the publisher's order.
+//   - In the end all nodes give out the last retained message.
+//   - A connection does not answer after another has taken over its client id, unless a fault
+//     separates the nodes. After the faults one is left.
+//
 // Two shovels and a federation link carry every confirmed message, in order apart from those that
 // they mark as possible repeats.
 //
@@ -81,6 +89,7 @@
 //   - fault_commit_early (cluster/replica) completes an operation before a majority has it.
 //   - fault_forget_holders (amqp/queue) frees a message group that is held while its queue moves.
 //   - fault_resume_at_end (cluster/leadership/handle) lets a reader skip ahead after a failover.
+//   - fault_forget_ids (frontend/mqtt) resumes a session without its packet ids.
 //
 // Other planted bugs, such as a forgotten vote, matter only in moments that a round seldom hits.
 // The tests of cluster/replica find those.

@@ -93,8 +93,9 @@ type Op struct {
 
 	Message     string  `json:"message,omitempty"` // "channel of the publisher/serial number"
 	Offset      uint64  `json:"offset,omitempty"`  // of Read
-	Group       string  `json:"group,omitempty"`   // of Publish
-	Worked      int64   `json:"worked,omitempty"`  // of Deliver with groups: when the client began to settle
+	QoS         uint8   `json:"qos,omitempty"`
+	Group       string  `json:"group,omitempty"`  // of Publish
+	Worked      int64   `json:"worked,omitempty"` // of Deliver with groups: when the client began to settle
 	Priority    uint8   `json:"priority,omitempty"`
 	Transient   bool    `json:"transient,omitempty"`   // the message goes with the process that has it
 	Redelivered bool    `json:"redelivered,omitempty"` // of Read: the first after a stored offset

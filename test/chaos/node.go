@@ -28,6 +28,7 @@ type node struct {
 	dir     string // data, and the log beside it
 	amqp    string
 	streams string // stream.listen; empty in a round without streams
+	mqtt    string // mqtt.listen; likewise
 	listen  string // cluster.listen
 	address string // where the others reach that
 	history *History
@@ -57,6 +58,9 @@ func (n *node) join(initial string) {
 		"--data-dir", n.dataDir(), "--node-name", n.name(),
 		"--amqp-listen", n.amqp, "--cluster-listen", n.listen, "--cluster-advertise", n.address, "--cluster-initial", initial,
 		"--admin-listen", "", "--http-listen", "", // their ports may be those of another broker on this machine
+	}
+	if n.mqtt != "" {
+		n.Args = append(n.Args, "--mqtt-listen", n.mqtt)
 	}
 	if n.streams != "" {
 		n.Args = append(n.Args, "--stream-listen", n.streams)

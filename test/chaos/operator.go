@@ -75,7 +75,9 @@ func (n *nemesis) operate(ctx context.Context, f Fault) {
 }
 
 // replicated reports whether a queue was declared as a quorum queue or a stream.
-func replicated(name string) bool { return strings.Contains(name, quorumMark) || streams[name].Stream }
+func replicated(name string) bool {
+	return strings.Contains(name, quorumMark) || strings.Contains(name, "mqtt") || streams[name].Stream
+}
 
 // move moves one queue and records that. It returns whether the queue has moved.
 func (n *nemesis) move(ctx context.Context, rng *rand.Rand) bool {

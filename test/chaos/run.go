@@ -30,12 +30,13 @@ type Options struct {
 	Links      bool // also run shovels and a federation link
 	// Streams has clients use streams: beside quorum queues with QuorumOnly, and otherwise alone.
 	Streams bool
+	MQTT    bool         // likewise for MQTT clients
 	Groups  bool         // queues with message groups take the place of the usual ones
 	Log     func(string) // progress, for people; nil for none
 }
 
 // usesQueues reports whether clients use the usual queues: no streams, and without groups.
-func (o *Options) usesQueues() bool { return !o.Groups && (!o.Streams || o.QuorumOnly) }
+func (o *Options) usesQueues() bool { return !o.Groups && (!o.Streams && !o.MQTT || o.QuorumOnly) }
 
 // Files of a round in its directory, beside the logs and data of the nodes.
 const (
@@ -59,6 +60,7 @@ type round struct {
 	wires   *testproc.Wires
 	stable  []string
 	links   *linkClient // nil without Options.Links
+	fleet   *fleet      // nil without Options.MQTT
 	broken  []Violation // seen outside of the history
 	errors  int         // error lines in logs
 }
@@ -106,7 +108,7 @@ func Run(ctx context.Context, o Options) (report *Report, err error) {
 
 // prepare lays out the cluster without starting it.
 func (r *round) prepare() error {
-	addresses, err := testnet.FreeAddresses(3 * Nodes)
+	addresses, err := testnet.FreeAddresses(4 * Nodes)
 	if err != nil {
 		return err
 	}
@@ -116,6 +118,9 @@ func (r *round) prepare() error {
 		n := newNode(i, r.opts, r.history, addresses[2*i], addresses[2*i+1])
 		if r.opts.Streams {
 			n.streams = addresses[2*Nodes+i]
+		}
+		if r.opts.MQTT {
+			n.mqtt = addresses[3*Nodes+i]
 		}
 		if n.address, err = r.wires.Add(&n.Process, n.listen); err != nil {
 			return errors.Join(err, r.wires.Close())
@@ -147,6 +152,13 @@ func (r *round) work(ctx context.Context) error {
 			return fmt.Errorf("links not ready: %w", err)
 		}
 	}
+	if r.opts.MQTT {
+		var err error
+		if r.fleet, err = r.prepareFleet(ctx); err != nil {
+			return err
+		}
+		defer r.fleet.close()
+	}
 	used := newUsedNames()
 	if err := r.disturb(ctx, used); err != nil {
 		return err
@@ -163,6 +175,7 @@ func (r *round) work(ctx context.Context) error {
 	}{
 		{"the faults are over: waiting until all nodes answer", e.recover}, {"taking out all messages", e.drain}, {"looking for unsettled deliveries", e.lookForUnsettled},
 		{"reading all streams", e.readStreams},
+		{"completing the exchanges of MQTT", r.fleet.finish},
 		{"looking for all names", e.askForNames},
 		{"reading what the links have carried", r.checkLinks},
 		{"waiting until all members are healthy", func(ctx context.Context) error { return awaitHealth(ctx, r.nodes, r.stable, true) }},
@@ -249,6 +262,10 @@ func (r *round) disturb(ctx context.Context, used *usedNames) error {
 		w.done.Go(func() { r.links.publish(working) })
 	}
 	n := &nemesis{nodes: r.nodes, wires: r.wires, history: r.history, say: r.opts.Log, stable: r.stable, used: used}
+	if r.fleet != nil {
+		r.fleet.start(ctx, working)
+		n.stable = append(r.fleet.queues, n.stable...)
+	}
 	err := n.run(ctx, r.plan)
 	<-working.Done()
 	w.stop(workersEnd)

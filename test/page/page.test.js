@@ -66,6 +66,24 @@ async function check(page, name) {
 const view = (page, name) => page.getByRole('navigation', { name: 'Views' }).getByRole('link', { name, exact: true }).click()
 const card = (page, title) => page.locator('.card').filter({ has: page.getByRole('heading', { name: title }) })
 
+test('an MQTT session and a retained message are found and deleted', async t => {
+  const page = await open(t, 'guest')
+  const confirm = () => page.getByRole('dialog').getByRole('button', { name: 'Delete' }).click()
+  await view(page, 'MQTT')
+  const sessions = card(page, 'Persistent sessions')
+  const retained = card(page, 'Retained messages')
+  await sessions.getByText('tariffs/+').waitFor()
+  await retained.getByText('<b>online').first().waitFor()
+  await look(page, 'mqtt')
+  await sessions.getByRole('button', { name: 'Delete' }).click()
+  await confirm()
+  await sessions.getByText('No persistent sessions.').waitFor()
+  await retained.getByLabel('Topic filter').fill('+/7/#')
+  await retained.getByRole('button', { name: 'Delete all that match' }).click()
+  await confirm()
+  await page.getByText('1 message deleted.').waitFor()
+})
+
 test('who cannot log in is told why', async t => {
   const context = await browser.newContext()
   t.after(() => context.close())

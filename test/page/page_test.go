@@ -38,6 +38,7 @@ func TestPage(t *testing.T) {
 	defer cancel()
 	cfg := testnode.Config(t.TempDir(), func(c *config.Config) {
 		c.Node.Name, c.HTTP.Listen = "north", "127.0.0.1:0"
+		c.MQTT.Listen = []string{"127.0.0.1:0"}
 		c.AMQP.Heartbeat = limit // the client of AMQP 1.0 sends none
 	})
 	north := testnode.Run(t, node.Start, cfg)
@@ -67,6 +68,7 @@ func TestPage(t *testing.T) {
 	_, err = linked.Attach(wire10.Attach{Name: "invoices", Target: &wire10.Terminus{Address: "/exchanges/amq.topic/invoice"}})
 	must(t, err)
 	// A further broker plays RabbitMQ, from which the script migrates.
+	leaveMeter(t, north.ProtocolAddrs("mqtt", false)[0])
 	old := testnode.Run(t, node.Start, testnode.Config(t.TempDir(), func(c *config.Config) { c.HTTP.Listen = "127.0.0.1:0" }))
 
 	shots, err := filepath.Abs("../../dist/page")
