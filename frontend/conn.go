@@ -60,6 +60,7 @@ type Conn struct {
 	id       uint64 // unique until the node restarts
 	born     time.Time
 	counted  bool              // against Options.MaxConnections
+	idles    bool              // see ExpectIdle
 	sample   transport.Sampler // of Parse and Flush
 	reported uint64            // the part of In.Total that the stats include
 	due      time.Duration     // since born: when the pause of takeTurn ends
@@ -79,6 +80,7 @@ type Conn struct {
 
 	mu        sync.Mutex  // guards the rest; never held while taking Deliveries.mu
 	isOpen    bool        // the handshake is complete
+	rested    bool        // the server may be watching the socket; see rest
 	cause     error       // passed to End
 	attention []func()    // passed to RunOnReader
 	listed    []*Channel  // open channels
@@ -121,26 +123,35 @@ func (s *Server) newConn(t transport.Conn, id uint64, names *Names) *Conn {
 // Options returns the server's options with defaults applied. The caller must not change them.
 func (c *Conn) Options() *Options { return c.opts }
 
-// serve is the reader goroutine. It runs the connection to its end.
+// serve is the reader goroutine.
 func (c *Conn) serve(handshake, read func() error) {
 	pprof.SetGoroutineLabels(readerLabels)
-	err := handshake()
-	if err == nil {
-		c.srv.handshakeDone()
-		c.stats.connectionsOpened.Add(1)
-		err = read()
-		c.In.Turns.Rest()
-		// Bound the wait of channels that are blocked on a client that does not read.
-		hurry := time.AfterFunc(c.opts.CloseTimeout, func() { c.End(errAborted) })
-		c.client.Flush()
+	if err := handshake(); err != nil {
+		c.stats.handshakesFailed.Add(1)
 		c.finish(err)
-		c.stats.connectionsClosed.Add(1)
-		hurry.Stop()
+		c.srv.handshakeDone() // a refused client counts against MaxHandshakes while it is delayed
+		c.srv.forget(c)
 		return
 	}
-	c.stats.handshakesFailed.Add(1)
+	c.srv.handshakeDone()
+	c.stats.connectionsOpened.Add(1)
+	c.run(read)
+}
+
+// run serves an open connection to its end, or until it idles; see ExpectIdle.
+func (c *Conn) run(read func() error) {
+	err := read()
+	if err == errIdle {
+		return
+	}
+	c.In.Turns.Rest()
+	// Bound the wait of channels that are blocked on a client that does not read.
+	hurry := time.AfterFunc(c.opts.CloseTimeout, func() { c.End(errAborted) })
+	c.client.Flush()
 	c.finish(err)
-	c.srv.handshakeDone() // a refused client counts against MaxHandshakes while it is delayed
+	c.stats.connectionsClosed.Add(1)
+	hurry.Stop()
+	c.srv.forget(c)
 }
 
 // finish releases all that the connection holds before it says goodbye, so that a client that
@@ -178,6 +189,9 @@ func (c *Conn) read() error {
 		if c.blockDue.Load() {
 			c.In.Park() // the wait may be long
 			c.waitForAlarm()
+		}
+		if c.idles && c.rest() {
+			return errIdle
 		}
 		if err := c.receive(need); err != nil {
 			return err
@@ -249,7 +263,7 @@ func (c *Conn) RunOnReader(f func(), wake bool) {
 	defer c.mu.Unlock()
 	c.attention = append(c.attention, f)
 	if wake && c.cause == nil {
-		c.WakeReader()
+		c.wake()
 	}
 }
 
@@ -280,7 +294,7 @@ func (c *Conn) End(cause error) {
 	}
 	c.cause = cause
 	close(c.interrupt)
-	c.WakeReader()
+	c.wake()
 }
 
 // Interrupted reports whether End was called.

@@ -44,8 +44,8 @@ type Options struct {
 	// SpareDescriptors is the number of file descriptors reserved for the rest of the process. A
 	// connection that would use one is closed at once.
 	SpareDescriptors int
-	// MaxHandshakes bounds the connections that are not open yet; more are closed at once. Default:
-	// 4096.
+	// MaxHandshakes bounds the connections that are not open yet. Another one waits for a tenth of
+	// HandshakeTimeout, and is then closed. Default: 4096.
 	MaxHandshakes int
 	// MaxMessageSize bounds the body of a message in bytes, at most 512 MiB. Default: 128 MiB.
 	MaxMessageSize int64

@@ -14,6 +14,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/internal/socket"
 )
 
 // Server serves the client connections of a node, for all protocols. All methods are safe for
@@ -29,6 +30,7 @@ type Server struct {
 	tracers atomic.Pointer[[]*Tracer] // nil if none; replaced, never changed in place
 
 	listeners       transport.Listeners
+	idle            socket.Idle
 	protocols       sync.Map // *stats by Names.Label
 	io              transport.Stats
 	dispatchLatency transport.Histogram
@@ -42,7 +44,8 @@ type Server struct {
 
 	mu         sync.Mutex
 	conns      map[*Conn]struct{}
-	handshakes int // connections that are in their handshake
+	handshakes int       // connections that are in their handshake
+	shaken     sync.Cond // signals a decrease of handshakes
 	// connections that are releasing their resources; closed when done
 	ending   map[*Conn]chan struct{}
 	stopping bool
@@ -68,6 +71,7 @@ func New(o Options, broker Broker, log *slog.Logger) (*Server, error) {
 	s := &Server{opts: opts, broker: broker, log: log, conns: make(map[*Conn]struct{}), stopped: make(chan struct{}),
 		ending: make(map[*Conn]chan struct{}), replies: newReplies(opts), bodies: bodyAdmission{limit: opts.ArrivingBytes},
 		listeners: transport.Listeners{TCP: opts.TCP, SpareDescriptors: opts.SpareDescriptors, Log: log}}
+	s.shaken.L = &s.mu
 	s.statsOf(&localNames)
 	return s, nil
 }
@@ -85,7 +89,8 @@ func (s *Server) Addrs(service string, secure bool) []net.Addr {
 	return s.listeners.Addrs(service, secure)
 }
 
-// ServeConn takes ownership of an accepted socket and serves p on it. It does not block.
+// ServeConn takes ownership of an accepted socket and serves p on it. It blocks only at
+// Options.MaxHandshakes.
 func (s *Server) ServeConn(p Protocol, secure *tls.Config, nc net.Conn) {
 	id := s.nextID.Add(1)
 	c := s.newConn(transport.NewConn(nc, secure, s.opts.OutboxBytes, &s.io, id), id, p.Names())
@@ -100,24 +105,47 @@ func (s *Server) ServeConn(p Protocol, secure *tls.Config, nc net.Conn) {
 func (s *Server) start(c *Conn, handshake, read func() error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.awaitHandshakes()
 	if s.stopping || s.refusing || s.handshakes >= s.opts.MaxHandshakes {
 		s.log.Debug("connection refused", "peer", c.Peer.String(), "handshakes", s.handshakes)
 		return false
 	}
 	s.handshakes++
 	s.conns[c] = struct{}{}
-	s.running.Go(func() {
-		c.serve(handshake, read)
-		var last Traffic
-		last.add(c)
+	s.running.Add(1)
+	go c.serve(handshake, read)
+	return true
+}
+
+// forget is the counterpart of start. The reader calls it last.
+func (s *Server) forget(c *Conn) {
+	defer s.running.Done()
+	var last Traffic
+	last.add(c)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.conns, c)
+	if c.Access != nil {
+		s.keepTraffic(c.VHost, last)
+	}
+}
+
+// awaitHandshakes waits for a while if there are too many handshakes. In a reconnect storm, further
+// clients then wait in the listen backlog instead of being refused. mu is held, except in the wait.
+func (s *Server) awaitHandshakes() {
+	if s.handshakes < s.opts.MaxHandshakes {
+		return
+	}
+	late := false
+	defer time.AfterFunc(s.opts.HandshakeTimeout/10, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		delete(s.conns, c)
-		if c.Access != nil {
-			s.keepTraffic(c.VHost, last)
-		}
-	})
-	return true
+		late = true
+		s.shaken.Broadcast()
+	}).Stop()
+	for !late && s.handshakes >= s.opts.MaxHandshakes {
+		s.shaken.Wait()
+	}
 }
 
 // Shutdown stops accepting, closes all connections with 320 "broker forced connection closure with
@@ -308,6 +336,7 @@ func (s *Server) handshakeDone() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.handshakes--
+	s.shaken.Broadcast()
 }
 
 // closing records that c starts to release its resources.

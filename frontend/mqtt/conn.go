@@ -77,6 +77,7 @@ func (c *conn) Parse() (int, error) {
 			if errors.Is(err, frontend.ErrEnding) && c.Interrupted() {
 				err = c.Cause()
 			}
+			c.In.Park() // thousands may leave at once
 			return 0, err
 		}
 	}
@@ -89,8 +90,10 @@ func (c *conn) handle(p wiremqtt.Packet) error {
 	case wiremqtt.TypePuback, wiremqtt.TypePubrec, wiremqtt.TypePubrel, wiremqtt.TypePubcomp, wiremqtt.TypeDisconnect:
 		return c.handleAck(p)
 	case wiremqtt.TypeSubscribe, wiremqtt.TypeUnsubscribe:
+		c.ExpectIdle()
 		return c.changeSubscriptions(p)
 	case wiremqtt.TypePingreq:
+		c.ExpectIdle()
 		err := wiremqtt.ParseEmpty(p)
 		if err == nil {
 			c.answer(nil, func(b []byte, _ wiremqtt.Properties) []byte { return wiremqtt.AppendEmpty(b, wiremqtt.TypePingresp) })

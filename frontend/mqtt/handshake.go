@@ -60,6 +60,7 @@ func (c *conn) Handshake() error {
 	err = s.start()
 	c.MaxSilence = keepAlive * 3 / 2
 	c.StartMonitor(keepAlive)
+	c.ExpectIdle()
 	return err
 }
 

@@ -71,6 +71,9 @@ func newSecureInput(nc net.Conn, r *tlsBuffer) *Input {
 // Prepend makes b the unread bytes and takes ownership of it. It must precede the first Fill.
 func (in *Input) Prepend(b []byte) { in.parked = b }
 
+// Raw returns the socket, or nil if a layer in between may hold input.
+func (in *Input) Raw() syscall.RawConn { return in.raw }
+
 // Size returns the size of the read buffer in bytes, 0 while none is held.
 func (in *Input) Size() int { return len(in.buf) }
 
@@ -234,6 +237,9 @@ func (in *Input) tryRead(fd uintptr) bool {
 	in.sample.End(begin)
 	if n == 0 && err == nil {
 		in.err = io.EOF
+	}
+	if in.err != nil {
+		in.Park() // thousands of connections may end at once, and queue for locks
 	}
 	return true
 }

@@ -32,7 +32,7 @@ type Listeners struct {
 type Service struct {
 	Name   string         // for the log and for Addrs, such as "AMQP"
 	Secure bool           // clients use TLS
-	Serve  func(net.Conn) // takes ownership of a socket; must not block
+	Serve  func(net.Conn) // takes ownership of a socket; the next accept waits for it
 }
 
 // Refuse closes the sockets, or reopens them on the same addresses.
