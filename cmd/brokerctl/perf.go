@@ -45,7 +45,7 @@ func perfCommand() *cobra.Command {
 			"  brokerctl perf -z 30 -r 50000 -a                       # latency at a fixed rate\n" +
 			"  brokerctl perf -x 4 -y 4 --queues 8 -C 100000 --verify # nothing lost, doubled or out of order?\n" +
 			"  brokerctl perf -y 0 -C 1000000 --keep && brokerctl perf -x 0 --drain\n" +
-			"  brokerctl perf -z 10 --uri mqtt://127.0.0.1 --qos 1 -y 1000  # one topic, 1,000 subscribers\n" +
+			"  brokerctl perf -z 10 --uri mqtt://guest:guest@127.0.0.1 --qos 1 -y 1000  # 1,000 subscribers\n" +
 			"  brokerctl perf --stream -y 0 -C 1000000 -c 1000 --keep && brokerctl perf --stream -x 0 --offset first --drain\n" +
 			"  brokerctl perf -z 10 -y 100 --stream-uri rabbitmq-stream://127.0.0.1  # 100 readers at the end of a stream",
 		Args: noArguments,

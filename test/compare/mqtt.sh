@@ -71,13 +71,15 @@ rates() {
 	echo
 }
 
-# storm BROKER SUBSCRIPTIONS AHEAD: a row of clients. The first line of progress shows that all have subscribed and idled for 2 s.
+# storm BROKER SUBSCRIPTIONS AHEAD: a row of clients. The first line of progress shows that all have subscribed and idled for 7 s. Like the
+# pause before, that lets a broker return the memory that it needed only for a moment.
 storm() {
 	local memory cpu generator
 	start "$1"
 	"${load[@]}" -C 1 >/dev/null 2>>"$work/perf.err"
+	sleep 7
 	memory=$(resident "$broker") cpu=$(ticks "$broker")
-	timeout -s KILL 32 "${load[@]}" -x 0 -y "$clients" --queues $((clients * $2)) -u devices/%d/commands --connect-ahead "$3" -i 2 -z 3 \
+	timeout -s KILL 38 "${load[@]}" -x 0 -y "$clients" --queues $((clients * $2)) -u devices/%d/commands --connect-ahead "$3" -i 7 -z 8 \
 		>"$work/storm$port" 2>>"$work/perf.err" &
 	generator=$! pids+=($!)
 	{ while [[ ! -s $work/storm$port ]] && kill -0 $generator; do sleep 0.1; done; } 2>/dev/null

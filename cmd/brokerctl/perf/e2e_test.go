@@ -43,8 +43,9 @@ func startBroker(t *testing.T, flags ...string) string {
 }
 
 func TestBroker(t *testing.T) {
-	native := testnet.FreeAddress(t)
-	uri := startBroker(t, "--stream-listen", native)
+	native, mqtt := testnet.FreeAddress(t), testnet.FreeAddress(t)
+	devices := []string{"mqtt://guest:guest@" + mqtt}
+	uri := startBroker(t, "--stream-listen", native, "--mqtt-listen", mqtt)
 	for _, c := range []struct {
 		name     string
 		change   func(o *Options)
@@ -83,6 +84,9 @@ func TestBroker(t *testing.T) {
 		}, 100},
 		{"1.0 stream", func(o *Options) { o.AMQP10, o.Stream, o.Offset, o.Count = true, true, "first", 5_000 }, 5_000},
 		{"1.0 bare addresses", func(o *Options) { o.AMQP10, o.BareAddresses, o.QueuePattern, o.Count = true, true, "bare", 100 }, 100},
+		{"MQTT", func(o *Options) { o.URIs, o.Count, o.Consumers = devices, 10_000, 3 }, 30_000},
+		{"MQTT QoS 1", func(o *Options) { o.URIs, o.QoS, o.Count, o.Confirm, o.Queues = devices, 1, 70_000, 500, 150 }, 70_000},
+		{"MQTT QoS 2 large", func(o *Options) { o.URIs, o.QoS, o.Count, o.Size, o.Confirm = devices, 2, 20, 700_000, 4 }, 20},
 		{"limited rate", func(o *Options) { o.Rate, o.Count = 10_000, 2_000 }, 2_000},
 		{"auto-delete with arguments", func(o *Options) {
 			o.AutoDelete, o.Count = true, 1_000
