@@ -317,8 +317,8 @@ func (b *Broker) Close(ctx context.Context) error {
 	b.mu.Lock()
 	b.running = false
 	b.mu.Unlock()
-	b.hub.Close(others)
 	b.leaders.Stop()
+	b.hub.Close(others) // after the last dead letter
 	return b.cluster.Close(ctx, others)
 }
 

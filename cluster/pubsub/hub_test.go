@@ -145,7 +145,7 @@ func TestLongCutEndsReliableSubscribers(t *testing.T) {
 func TestRestartedNodeKnowsTheFilters(t *testing.T) {
 	withRig(t, func(r *rig) {
 		early := r.b.subscribe(true, "t")
-		r.a.stop()
+		r.a.Close(r.Context())
 		pass(time.Minute)
 		late := r.c.subscribe(true, "t")
 		r.start("a").publish("t", 1, "first")

@@ -81,7 +81,7 @@ func (r *rig) start(name string) *node {
 		Dial: func(_ context.Context, to string) (net.Conn, error) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			if r.away == name || r.away == to || r.nodes[to] == nil || r.nodes[to].life.Err() != nil {
+			if r.away == name || r.away == to || r.nodes[to] == nil {
 				return nil, net.ErrClosed
 			}
 			near, far := net.Pipe()
