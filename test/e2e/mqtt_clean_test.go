@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testnet"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestMQTTCleanSessionFailures kills the publisher's node, and then cuts off the subscribers'.
@@ -60,7 +61,14 @@ func TestMQTTCleanSessionFailures(t *testing.T) {
 			t.Errorf("after the partition: %v, want the reason code %#x", err, want)
 		}
 	}
-	subscriber = dial(b, "subscriber")
-	testmust.Succeed(t, subscriber.Subscribe(1, "t"))
-	publish(later, "healed", subscriber)
+	// The links return one by one, and each may end the subscriber.
+	testwait.Until(t, "a delivery after the partition", func() bool {
+		subscriber = dial(b, "subscriber")
+		if subscriber.Subscribe(1, "t") != nil {
+			return false
+		}
+		publish(later, "healed")
+		m, err := subscriber.Receive()
+		return err == nil && string(m.Payload) == "healed"
+	})
 }
