@@ -122,7 +122,7 @@ func (a *api) connectionOf(c *frontend.ConnectionStatus) *adminv1.Connection {
 		HeartbeatSeconds: uint32(c.Heartbeat / time.Second), FrameMax: c.FrameMax, ChannelMax: uint32(c.ChannelMax),
 		ReceivedBytes: c.Received, SentBytes: c.Sent, ReceiveRate: c.ReceiveRate, SendRate: c.SendRate, Messages: countedOf(&c.Counts).message(),
 		Reads: c.Reads, Writes: c.Writes, Rates: rates, Protocol: c.Protocol.Title, ProtocolTerm: c.Protocol.Term,
-		ContainerId: c.ContainerID, AuthBackend: c.Backend, AuthExpires: expiryOf(c.Expires),
+		ContainerId: c.ContainerID, HeldBy: text(c.HeldBy), AuthBackend: c.Backend, AuthExpires: expiryOf(c.Expires),
 	}
 }
 

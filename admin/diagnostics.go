@@ -66,6 +66,8 @@ var checks = []struct {
 	{"slow_consumers", false, (*diagnosis).slowConsumers},
 	{"unroutable_messages", false, (*diagnosis).unroutable},
 	{"alarms", false, (*diagnosis).alarms},
+	{"quotas", true, (*diagnosis).quotas},
+	{"held_publishers", false, (*diagnosis).heldPublishers},
 	{"memory", false, (*diagnosis).memory},
 	{"disk", false, (*diagnosis).disk},
 	{"store", false, (*diagnosis).store},

@@ -6,6 +6,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/quota"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -39,7 +40,7 @@ func (a *api) ListVHostLimits(ctx context.Context, r *adminv1.ListVHostLimitsReq
 				continue
 			}
 			l := a.Broker.VHostLimits(v.Name)
-			if len(l) > 0 && !yield(keyOf(v.Name), &adminv1.VHostLimits{Vhost: text(v.Name), Limits: limitsOf(l)}) {
+			if len(l) > 0 && !yield(keyOf(v.Name), &adminv1.VHostLimits{Vhost: text(v.Name), Limits: limitsOf(l), Usage: a.quotaUsage(quota.Owner{Name: v.Name})}) {
 				return
 			}
 		}
@@ -50,7 +51,7 @@ func (a *api) ListVHostLimits(ctx context.Context, r *adminv1.ListVHostLimitsReq
 func (a *api) SetVHostLimits(ctx context.Context, r *adminv1.SetVHostLimitsRequest) (*adminv1.SetVHostLimitsResponse, error) {
 	l := r.GetLimits()
 	if len(l.GetLimits()) == 0 {
-		return nil, violation("limits.limits", "want at least one of %s, %s", cluster.MaxConnections, cluster.MaxQueues)
+		return nil, violation("limits.limits", "want at least one of %s", cluster.LimitNames(cluster.VHostLimitsComponent))
 	}
 	err := a.Broker.SetVHostLimits(a.actor(ctx), l.GetVhost(), edited(a.Broker.VHostLimits(l.GetVhost()), l.GetLimits()))
 	return &adminv1.SetVHostLimitsResponse{}, toStatus(err)
@@ -73,7 +74,7 @@ func (a *api) ListUserLimits(ctx context.Context, r *adminv1.ListUserLimitsReque
 				continue
 			}
 			l := a.Broker.UserLimits(u.Name)
-			if len(l) > 0 && !yield(keyOf(u.Name), &adminv1.UserLimits{User: text(u.Name), Limits: limitsOf(l)}) {
+			if len(l) > 0 && !yield(keyOf(u.Name), &adminv1.UserLimits{User: text(u.Name), Limits: limitsOf(l), Usage: a.quotaUsage(quota.Owner{User: true, Name: u.Name})}) {
 				return
 			}
 		}
@@ -84,7 +85,7 @@ func (a *api) ListUserLimits(ctx context.Context, r *adminv1.ListUserLimitsReque
 func (a *api) SetUserLimits(ctx context.Context, r *adminv1.SetUserLimitsRequest) (*adminv1.SetUserLimitsResponse, error) {
 	l := r.GetLimits()
 	if len(l.GetLimits()) == 0 {
-		return nil, violation("limits.limits", "want at least one of %s, %s", cluster.MaxConnections, cluster.MaxChannels)
+		return nil, violation("limits.limits", "want at least one of %s", cluster.LimitNames(cluster.UserLimitsComponent))
 	}
 	err := a.Broker.SetUserLimits(a.actor(ctx), l.GetUser(), edited(a.Broker.UserLimits(l.GetUser()), l.GetLimits()))
 	return &adminv1.SetUserLimitsResponse{}, toStatus(err)

@@ -8,8 +8,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// SetVHostLimits replaces all limits of a vhost (MaxConnections, MaxQueues). An empty l removes
-// them. Limits only refuse new connections and queues; existing ones stay.
+// SetVHostLimits replaces all limits of a vhost. An empty l removes them. Existing connections,
+// queues and messages stay.
 func (b *Broker) SetVHostLimits(ctx context.Context, vhost string, l Limits) error {
 	defer b.admin.lock(vhost)()
 	if err := cmp.Or(CheckVHostLimits(l), b.needVHost(vhost)); err != nil {
@@ -18,7 +18,7 @@ func (b *Broker) SetVHostLimits(ctx context.Context, vhost string, l Limits) err
 	return b.setLimits(ctx, limitsParameter(VHostLimitsComponent, vhost), l.encode())
 }
 
-// SetUserLimits is like SetVHostLimits for a user's MaxConnections and MaxChannels.
+// SetUserLimits is like SetVHostLimits for a user.
 func (b *Broker) SetUserLimits(ctx context.Context, user string, l Limits) error {
 	defer b.admin.lock(user)()
 	if err := cmp.Or(CheckUserLimits(l), b.needUser(user)); err != nil {

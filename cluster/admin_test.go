@@ -115,11 +115,11 @@ func TestArguments(t *testing.T) {
 			`parameter: component: got "operator_policy", want a policy to be set as a policy`},
 		{"limits as parameter", putParameter(meta.Parameter{VHost: "/", Component: "vhost-limits", Name: "limits", Value: []byte(`{"max-queues": 1000}`)}), ""},
 		{"unknown limit as parameter", putParameter(meta.Parameter{VHost: "/", Component: "vhost-limits", Name: "limits", Value: []byte(`{"max-x": 1}`)}),
-			`vhost-limits: limit: got "max-x", want one of max-connections, max-queues`},
+			`vhost-limits: limit: got "max-x", want one of max-connections, max-queues, max-publish-rate, max-publish-bytes-rate, max-stored-bytes`},
 		{"no number", putParameter(meta.Parameter{VHost: "/", Component: "vhost-limits", Name: "limits", Value: []byte(`{"max-queues": "1"}`)}),
 			`parameter: value: got "{\"max-queues\": \"1\"}", want a JSON object of integers`},
 		{"user limit", n.SetUserLimits(ctx, "u", Limits{MaxQueues: 1}),
-			`user-limits: limit: got "max-queues", want one of max-connections, max-channels`},
+			`user-limits: limit: got "max-queues", want one of max-connections, max-channels, max-publish-rate, max-publish-bytes-rate`},
 		{"limit of nobody", n.SetUserLimits(ctx, "nobody", Limits{MaxChannels: 1}), `no such user: "nobody"`},
 		{"limit of nowhere", n.SetVHostLimits(ctx, "nowhere", Limits{MaxQueues: 1}), `no such vhost: "nowhere"`},
 	} {

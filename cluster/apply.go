@@ -57,6 +57,8 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 				b.applyQueue(e, c.Deleted())
 			}
 			b.followArguments(new, c)
+		case *meta.Parameter:
+			b.followQuotas(new, e)
 		case *meta.ReplicaGroup:
 			groups = true
 		case *meta.Node:
@@ -149,6 +151,7 @@ func (b *Broker) replace(s *meta.State) (ending []revocation) {
 func (b *Broker) rebuild(s *meta.State) {
 	b.users.Reset(s)
 	b.usage.rebuild(s)
+	b.rebuildQuotas(s)
 	b.routes.rebuild(s)
 	b.routes.publish()
 	b.events.RoutesChanged()

@@ -51,7 +51,7 @@ func TestQueueArguments(t *testing.T) {
 		{table("x-overflow", "drop-head"), "", ""},
 		{table("x-overflow", "reject-publish"), "", ""},
 		{table("x-overflow", "reject-publish-dlx"), "", ""},
-		{table("x-overflow", "bogus"), "x-overflow", "invalid_overflow"},
+		{table("x-overflow", "bogus"), "x-overflow", "invalid_overflow: want drop-head, reject-publish, reject-publish-dlx or block-publish"},
 		{table("x-overflow", 1), "x-overflow", "{unacceptable_type,signedint}"},
 		{table("x-dead-letter-exchange", ""), "", ""},
 		{table("x-dead-letter-exchange", "some.dlx", "x-dead-letter-routing-key", "k"), "", ""},

@@ -138,6 +138,7 @@ type Broker struct {
 	users    *auth.Users
 	backends auth.Chain
 	usage    *usage
+	quotas   quotas
 	events   *events.Publisher
 	sender   *republish.Sender
 	hub      *pubsub.Hub

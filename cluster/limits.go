@@ -22,6 +22,11 @@ const (
 	MaxConnections Limit = "max-connections" // of a vhost, or of a user in all vhosts
 	MaxQueues      Limit = "max-queues"      // of a vhost
 	MaxChannels    Limit = "max-channels"    // of a user in all vhosts
+
+	// The quotas, see package quota.
+	MaxPublishRate      Limit = "max-publish-rate"       // of a vhost, or of a user in all vhosts
+	MaxPublishBytesRate Limit = "max-publish-bytes-rate" // likewise
+	MaxStoredBytes      Limit = "max-stored-bytes"       // of a vhost
 )
 
 // Limits maps limits to their values. A missing or negative value means no limit; 0 allows nothing.
@@ -43,9 +48,12 @@ const (
 
 // limitsOf are the limits that a component may have.
 var limitsOf = map[string][]string{
-	VHostLimitsComponent: {string(MaxConnections), string(MaxQueues)},
-	UserLimitsComponent:  {string(MaxConnections), string(MaxChannels)},
+	VHostLimitsComponent: {string(MaxConnections), string(MaxQueues), string(MaxPublishRate), string(MaxPublishBytesRate), string(MaxStoredBytes)},
+	UserLimitsComponent:  {string(MaxConnections), string(MaxChannels), string(MaxPublishRate), string(MaxPublishBytesRate)},
 }
+
+// LimitNames lists the limits of a component, for error messages.
+func LimitNames(component string) string { return strings.Join(limitsOf[component], ", ") }
 
 // limitsParameter returns where the limits of a vhost or user are stored, without their value.
 func limitsParameter(component, of string) meta.Parameter {
@@ -85,7 +93,7 @@ func ParseLimits(value []byte) (Limits, error) {
 				n, ok = wire.Double(*f).Whole()
 			}
 			if !ok {
-				return nil, fmt.Errorf("limit %q: %q is no integer", name, v)
+				return nil, fmt.Errorf("limit %q: %q is no integer: want 0 or more, or -1 for no limit", name, v)
 			}
 		}
 		limits[Limit(name)] = n
@@ -105,8 +113,8 @@ func storedLimits(p *meta.Parameter) Limits {
 // checkLimits returns an *ArgumentError unless the component has all of these limits.
 func checkLimits(component string, l Limits) error {
 	for _, name := range slices.Sorted(maps.Keys(l)) {
-		if known := limitsOf[component]; !slices.Contains(known, string(name)) {
-			return argumentError(component, "limit", string(name), "one of "+strings.Join(known, ", "))
+		if !slices.Contains(limitsOf[component], string(name)) {
+			return argumentError(component, "limit", string(name), "one of "+LimitNames(component))
 		}
 	}
 	return nil

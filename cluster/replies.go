@@ -78,6 +78,8 @@ func (b *Broker) noticed(node string, notice *peerv1.Notice) {
 	switch {
 	case notice.GetUsage() != nil:
 		b.usage.receiveReport(node, notice.GetUsage())
+	case notice.GetQuotas() != nil:
+		b.quotas.Receive(node, notice.GetQuotas())
 	case notice.GetReply() != nil:
 		if deliver := b.opts.DeliverReply; deliver != nil {
 			r := notice.GetReply()

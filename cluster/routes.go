@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
@@ -26,7 +27,7 @@ func (r *routes) rebuild(s *meta.State) {
 		r.putExchange(x)
 	}
 	for q := range s.AllQueues() {
-		r.note(r.builder.PutQueue(q, r.broker.engines.handle(q)))
+		r.putQueue(q)
 	}
 	for b := range s.Bindings() {
 		r.note(r.builder.PutBinding(*b))
@@ -52,7 +53,7 @@ func (r *routes) change(c meta.Change) {
 		if c.Deleted() {
 			r.builder.DeleteQueue(e.VHost, e.Name)
 		} else {
-			r.note(r.builder.PutQueue(e, r.broker.engines.handle(e)))
+			r.putQueue(e)
 		}
 	case *meta.Binding:
 		if c.Deleted() {
@@ -61,6 +62,19 @@ func (r *routes) change(c meta.Change) {
 			r.note(r.builder.PutBinding(*e))
 		}
 	}
+}
+
+func (r *routes) putQueue(q *meta.Queue) {
+	r.note(r.builder.PutQueue(q, r.broker.engines.handle(q)))
+	if q.BlocksPublishers() || r.broker.policies.byVHost[q.VHost].EverBlocked() {
+		r.setOverflow(q)
+	}
+}
+
+// setOverflow tells publishers whether they must ask q for room.
+func (r *routes) setOverflow(q *meta.Queue) {
+	s, _ := r.broker.policies.settingsOf(q)
+	r.builder.SetBlocksPublishers(q, s.Overflow == policy.BlockPublish && (s.MaxLength >= 0 || s.MaxLengthBytes >= 0))
 }
 
 // putExchange adds an exchange with the alternate exchange that policies give it.
@@ -82,8 +96,14 @@ func (r *routes) setAlternate(x *meta.Exchange) {
 	}
 }
 
-// applyPolicies applies a vhost's current policies to its affected exchanges.
+// applyPolicies applies a vhost's current policies to its affected exchanges and queues.
 func (r *routes) applyPolicies(s *meta.State, vhost string, matters touched) {
+	byPolicy := r.broker.policies.byVHost[vhost].EverBlocked()
+	for q := range s.QueuesIn(vhost) {
+		if (byPolicy || q.BlocksPublishers()) && matters(q.Name) {
+			r.setOverflow(q)
+		}
+	}
 	for x := range s.ExchangesIn(vhost) {
 		if matters(x.Name) {
 			r.setAlternate(x)

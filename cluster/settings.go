@@ -104,6 +104,7 @@ var overflows = map[policy.Overflow]queue.Overflow{
 	policy.DropHead:         queue.DropHead,
 	policy.RejectPublish:    queue.RejectPublish,
 	policy.RejectPublishDLX: queue.RejectPublishDLX,
+	policy.BlockPublish:     queue.BlockPublish,
 }
 
 // ConsumerTimeout returns the acknowledgement timeout, in milliseconds, that a queue's argument or

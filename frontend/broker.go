@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/pubsub"
+	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
@@ -50,6 +51,8 @@ type Access interface {
 	// Routes returns the current routing state of the vhost, nil when the vhost is gone. It never
 	// waits.
 	Routes() *routing.VHost
+	// Quotas returns the current quotas of the user and the vhost. It never waits.
+	Quotas() quota.Tenant
 	// ConsumerTimeout returns for how many milliseconds deliveries of a queue may stay
 	// unacknowledged, 0 for ever; ok is false if neither the queue nor a policy says so. It never
 	// waits.

@@ -67,6 +67,7 @@ type Conn struct {
 
 	// These are safe for concurrent use.
 	flow         flow
+	holder       atomic.Pointer[holder] // nil until a quota or a queue may hold messages back
 	titled       atomic.Pointer[string] // caches title
 	gave         atomic.Bool            // messages without confirms were pushed since takeTurn last ran
 	openChannels atomic.Int32
@@ -165,6 +166,9 @@ func (c *Conn) finish(cause error) {
 	c.mu.Lock()
 	c.stopExpiry()
 	c.mu.Unlock()
+	if h := c.holder.Load(); h != nil {
+		h.drain()
+	}
 	if c.Access != nil {
 		c.Access.Close()
 	}
@@ -190,6 +194,7 @@ func (c *Conn) read() error {
 			c.In.Park() // the wait may be long
 			c.waitForAlarm()
 		}
+		c.awaitHeld()
 		if c.idles && c.rest() {
 			return errIdle
 		}
@@ -287,6 +292,9 @@ func (c *Conn) abort() {
 // End makes the reader end the connection and pass cause to Client.Goodbye. The first cause wins.
 // Any goroutine may call it; it never blocks.
 func (c *Conn) End(cause error) {
+	if h := c.holder.Load(); h != nil {
+		defer h.hurry(cause)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.cause != nil {
@@ -328,7 +336,7 @@ func (c *Conn) waitForAlarm() {
 	c.Suspend()
 	select {
 	case <-alarm.cleared:
-		c.client.Blocked("")
+		c.alarmOver()
 	case <-c.interrupt:
 	}
 	c.Resume()

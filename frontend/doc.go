@@ -46,6 +46,10 @@
 // waits too, acknowledgements included. A consumer whose outbox is full gets no deliveries, so a
 // slow client never blocks a queue.
 //
+// Messages that are over a quota, or for a full queue with the overflow mode block-publish, wait
+// between steps 2 and 3 in the connection's holder (hold.go). The reader goes on up to a bound, so
+// acknowledgements and other requests overtake them.
+//
 // While busy readers are as many as the processors, those that publish without confirms to queues
 // with lagging consumers are limited to a share of the CPU time ([Options].PublisherShare).
 //

@@ -36,7 +36,7 @@ type Message struct {
 const maxLocalProperties = 128<<10 - wire.FrameOverhead - 12
 
 var (
-	// ErrBlocked is returned by Server.Publish during an alarm.
+	// ErrBlocked is returned by Server.Publish during an alarm, at a quota or for a full queue.
 	ErrBlocked = errors.New("publishers are blocked")
 	// ErrRefusing is returned by Server.Local while the server accepts no connections.
 	ErrRefusing = errors.New("connections are refused")
@@ -113,6 +113,7 @@ func (l *Local) Do(f func(*Conn) error) error {
 // an alarm and while too much is in flight. A refused message does not end the connection.
 func (l *Local) Publish(messages ...Message) (n int, err error) {
 	l.c.waitForAlarm() // without mu: acknowledgements may be what ends the alarm
+	l.c.awaitHeld()
 	err = l.Do(func(*Conn) error {
 		defer l.ch.Flush(false)
 		for ; n < len(messages); n++ {
@@ -189,10 +190,13 @@ func (l *Local) Arrived() int {
 	return n
 }
 
-// BlockedBy returns the reason of the alarm that blocks Publish, or "".
+// BlockedBy returns the alarm, quota or full queue that blocks Publish, or "".
 func (l *Local) BlockedBy() string {
 	if a := l.c.srv.alarm.Load(); a != nil {
 		return a.reason
+	}
+	if held := l.c.heldBy(); held.Blocked {
+		return held.Reason
 	}
 	return ""
 }
@@ -318,12 +322,15 @@ func (s *Server) Publish(ctx context.Context, access Access, user *auth.Identity
 	if s.alarm.Load() != nil {
 		return false, false, ErrBlocked
 	}
-	return s.publish(ctx, access, user, vhost, m)
+	return s.publish(ctx, access, user, vhost, m, false)
 }
 
-func (s *Server) publish(ctx context.Context, access Access, user *auth.Identity, vhost string, m Message) (routed, confirmed bool, err error) {
+// publish ignores alarms, and with exempt also quotas and full queues.
+func (s *Server) publish(ctx context.Context, access Access, user *auth.Identity, vhost string, m Message, exempt bool) (routed, confirmed bool, err error) {
 	l := s.newLocal(user, s.nextID.Add(1), "admin", "admin")
 	l.c.VHost, l.c.Access = vhost, access
+	once := &oneMessage{ctx: ctx, exempt: exempt}
+	l.c.holding().once = once
 	p := l.c.newChannel(1, localClient{Local: l}).NewPublisher(noAnswers{})
 	defer p.Close()
 	p.SelectConfirm()
@@ -333,7 +340,9 @@ func (s *Server) publish(ctx context.Context, access Access, user *auth.Identity
 	if err := p.publish(&m); err != nil {
 		return false, false, err
 	}
-	p.flush(false)
+	if p.flush(false); once.err != nil {
+		return false, false, once.err
+	}
 	routed = p.stats.returned.Load() == 0
 	defer func() {
 		t := Traffic{Counts: Counts{Published: 1}}

@@ -3,12 +3,14 @@ package frontend
 import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // CountPacked counts n messages of the next packed record, which take size bytes together.
 func (p *Publisher) CountPacked(n, size int) {
 	p.gathered += uint64(n)
+	p.bodies += uint64(size)
 	if n > 1 {
 		size /= n
 	}
@@ -26,7 +28,8 @@ func (p *Publisher) PublishPacked(to queue.Handle, r block.Record, chain *queue.
 	batch := &queue.Batch{First: p.seq + 1, Last: p.seq + p.gathered, Complete: p.completePacked}
 	p.unreported.received += p.gathered
 	p.unreported.routed += p.gathered
-	p.seq, p.gathered = batch.Last, 0
+	held := p.newParcel()
+	p.seq, p.gathered, p.bodies = batch.Last, 0, 0
 
 	pub := &queue.Publication{Batch: batch, Seqs: []uint64{batch.First}, Flow: &p.c.flow, Chain: chain}
 	r.Arrived = clock.Now()
@@ -39,8 +42,13 @@ func (p *Publisher) PublishPacked(to queue.Handle, r block.Record, chain *queue.
 	pub.Block.Records = block.Grow(nil, size)
 	pub.Block.Append(&r)
 	p.confirms.add(batch, true)
-	p.c.flow.add(pub.Block.Size())
 	batch.Add()
+	if held != nil {
+		held.add(&routing.Queue{Handle: to}, pub)
+		held.submit(nil)
+		return
+	}
+	p.c.flow.add(pub.Block.Size())
 	to.Publish(pub)
 }
 

@@ -61,7 +61,8 @@ func (p *Publisher) mayRepeat() bool {
 }
 
 // Divert makes Finish pass each routed message and its targets to f, which must publish it. The
-// arguments are valid during the call. The publisher must stay in ModePlain.
+// arguments are valid during the call. The publisher must stay in ModePlain. Quotas and full queues
+// apply afterwards: the protocol withholds its answers while HeldBack is true.
 func (p *Publisher) Divert(f func(block.Record, []*routing.Queue)) { p.divert = f }
 
 // take encodes the message into the pending block of each target.
@@ -91,6 +92,8 @@ func (p *Publisher) take() {
 	rec.Priority = p.props.view.Priority
 	if p.divert != nil {
 		p.divert(rec, r.to)
+		p.bytes += rec.Len()
+		p.noteForwarded()
 		return
 	}
 	if r.sequencer != p.sequencer {
@@ -98,6 +101,7 @@ func (p *Publisher) take() {
 	}
 	if r.sequencer != nil {
 		rec.Properties = p.props.full
+		p.noteForwarded()
 	}
 	size := rec.Len()
 	if len(rec.Body) >= block.LargeBody {
@@ -211,6 +215,7 @@ func (p *Publisher) slot(q *routing.Queue) int {
 // open starts a new block for q.
 func (p *Publisher) open(q *routing.Queue) int {
 	i := len(p.pending)
+	p.blockable = p.blockable || q.BlocksPublishers()
 	p.pending = append(p.pending, pendingBlock{queue: q, from: p.into})
 	if len(p.byQueue) > 0 {
 		p.byQueue[q] = i

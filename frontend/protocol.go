@@ -38,7 +38,8 @@ type Client interface {
 	// Goodbye tells the client why the connection ends. Its exclusive queues are gone by now.
 	Goodbye(cause error)
 
-	// Blocked reports that an alarm stops the reader, or with an empty reason that it reads again.
+	// Blocked reports that an alarm, a quota or a full queue blocks publishing, or with an empty
+	// reason that none does any more. Any goroutine may call it, until Goodbye.
 	Blocked(reason string)
 	// SendHeartbeat is called by a timer when the connection is idle. It must not block.
 	SendHeartbeat()

@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
@@ -76,6 +77,12 @@ type Publisher struct {
 	gathered  uint64 // messages since the last push
 	stats     *publishStats
 	following []followed // traced messages since the last push
+
+	// For quotas and queues that block publishers, see hold.go. All but slice are since the last push.
+	slice     quota.Slice
+	bodies    uint64                  // bytes
+	forwarded map[*routing.Queue]bool // see noteForwarded
+	blockable bool                    // a target blocks publishers
 }
 
 // routeMemo caches the route of the last message.
@@ -186,6 +193,7 @@ func (p *Publisher) accept() error {
 		if p.vhost = p.c.Access.Routes(); p.vhost == nil {
 			return wire.Errorf(wire.ConnectionForced, "vhost '%s' is deleted", p.c.VHost)
 		}
+		p.LoadQuotas()
 	}
 	if p.c.asks && !p.asking && p.mustAsk() {
 		return p.acceptAfterAsking()
@@ -265,6 +273,7 @@ func (p *Publisher) accept() error {
 	p.unreported.received++
 	p.sizes.add(p.bodySize)
 	p.gathered++
+	p.bodies += p.bodySize
 	if p.mode == ModeTx {
 		p.hold()
 	} else {
@@ -279,7 +288,7 @@ func (p *Publisher) accept() error {
 	switch {
 	case p.mode == ModeTx && p.bytes > maxTxBytes:
 		return wire.Errorf(wire.ResourceError, "transaction of more than %d bytes", maxTxBytes)
-	case p.mode != ModeTx && (p.bytes >= maxPendingBytes || r.undecided), p.mode == ModeConfirm && returned:
+	case p.mode != ModeTx && (p.bytes >= maxPendingBytes || r.undecided || p.SliceFull()), p.mode == ModeConfirm && returned:
 		p.singly = returned
 		p.flush(false)
 		if p.c.Interrupted() {
@@ -357,6 +366,9 @@ func (p *Publisher) flush(inline bool) {
 	if p.mode == ModeTx {
 		return
 	}
+	if h := p.c.holder.Load(); h != nil && h.weight.Load() > 0 {
+		h.awaitLanes(p)
+	}
 	if p.c.flow.full() {
 		p.suspend() // the peer's heartbeats wait in the socket
 		p.c.flow.wait(p.c.interrupt)
@@ -411,6 +423,10 @@ func (p *Publisher) push(tx *queue.Batch, inline bool) {
 	if p.mode == ModePlain && len(p.pending) > 0 && !p.c.gave.Load() {
 		p.c.gave.Store(true)
 	}
+	var held *parcel
+	if tx == nil { // see admitCommit
+		held = p.newParcel()
+	}
 	for i := range p.pending {
 		b := &p.pending[i]
 		pub := &queue.Publication{Block: b.block, Buffer: b.buffer, Batch: batch, Flow: &p.c.flow, Inline: inline}
@@ -425,9 +441,14 @@ func (p *Publisher) push(tx *queue.Batch, inline bool) {
 			}
 		}
 		p.countInflow(b)
-		p.c.flow.add(pub.Block.Size())
-		b.queue.Handle.Publish(pub)
+		if held == nil || !held.add(b.queue, pub) {
+			p.c.flow.add(pub.Block.Size())
+			b.queue.Handle.Publish(pub)
+		}
 		*b = pendingBlock{}
+	}
+	if held != nil {
+		held.submit(batch)
 	}
 	p.empty()
 	if batch != nil {
@@ -443,7 +464,7 @@ func (p *Publisher) empty() {
 	p.pending = p.pending[:0]
 	clear(p.byQueue)
 	p.bytes, p.first, p.sealed = 0, 0, 0
-	p.gathered = 0
+	p.gathered, p.bodies, p.forwarded, p.blockable = 0, 0, nil, false
 	p.epoch++
 }
 

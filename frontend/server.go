@@ -37,6 +37,9 @@ type Server struct {
 
 	pausing atomic.Int32 // readers that pause in takeTurn
 
+	held      atomic.Int64 // sum of holder.weight
+	roomGates roomGates
+
 	nextID  atomic.Uint64
 	expired atomic.Uint64 // see ExpiredLogins
 	open    atomic.Int64  // connections that count against MaxConnections

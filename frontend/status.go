@@ -33,6 +33,7 @@ type ConnectionStatus struct {
 	Connection
 	ContainerID    string // of a SessionClient
 	State          ConnectionState
+	HeldBy         string // see Hold.Reason
 	ChannelMax     uint16
 	Received, Sent uint64 // bytes
 	Reads, Writes  uint64 // number of reads and writes
@@ -148,10 +149,11 @@ func (o *OpenConnection) Status() ConnectionStatus {
 	if s, ok := c.client.(SessionClient); ok {
 		st.ContainerID = s.ContainerID()
 	}
-	switch {
-	case c.blocked.Load():
+	held := c.heldBy()
+	switch st.HeldBy = held.Reason; {
+	case c.blocked.Load(), held.Blocked:
 		st.State = ConnectionBlocked
-	case c.paused.Load() > 0:
+	case c.paused.Load() > 0, held.Reason != "":
 		st.State = ConnectionFlow
 	}
 	c.mu.Lock()

@@ -64,9 +64,13 @@ func (p *Publisher) hold() {
 // Commit pushes the transaction's messages and the channel's held acknowledgements, and returns
 // unroutable messages. It calls done once, on any goroutine, when the queues have made everything
 // durable. The error is 406 if a queue refused a message; the other queues keep theirs
-// (docs/behaviour.md 12.3).
+// (docs/behaviour.md 12.3). Commit blocks while a quota or a full queue holds the transaction back.
 func (p *Publisher) Commit(done func(error)) {
 	if err := p.ch.Deliveries.Apply(); err != nil {
+		done(err)
+		return
+	}
+	if err := p.admitCommit(); err != nil {
 		done(err)
 		return
 	}

@@ -14,7 +14,7 @@ func (c *Conn) Outlast(f func(stopping <-chan struct{})) {
 // PublishWill is Server.Publish in the name of a client whose connection has ended. It ignores
 // alarms, because the message is in memory already and cannot be sent again.
 func (c *Conn) PublishWill(ctx context.Context, m Message) error {
-	_, confirmed, err := c.srv.publish(ctx, c.Access, c.user, c.VHost, m)
+	_, confirmed, err := c.srv.publish(ctx, c.Access, c.user, c.VHost, m, true)
 	if err == nil && !confirmed {
 		return errors.New("a queue has not accepted the message")
 	}

@@ -150,6 +150,8 @@ func (n *Node) snapshot() *metrics.Snapshot {
 		MessageMemory: n.memory.Resident(), MessageBudget: n.memory.Budget(), Migration: n.admin.Migration(),
 		DiskMinFree: n.diskLimit(), FewFiles: socket.Scarce(socket.Spare()),
 	}
+	m.Quotas = n.broker.Quotas().All()
+	m.Held, m.HeldBytes = n.server.Held()
 	m.Objects = objects{n.broker, n.server, n.admin}
 	m.Logins.Backends, m.Logins.Throttled = n.broker.Backends().Stats()
 	m.Logins.Expired = n.server.ExpiredLogins()

@@ -74,6 +74,7 @@ func (c nodeCollector) Collect(to chan<- prometheus.Metric) {
 		send(f.own, f.help, f.labels, f.kind, f.value)
 	}
 	collectLinks(s, to)
+	collectQuotas(s, to)
 	if !s.CertificateExpires.IsZero() {
 		send("brokerd_tls_certificate_expiry_timestamp_seconds", "When the certificate of the AMQP listener expires.",
 			nil, gauge, float64(s.CertificateExpires.Unix()))

@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/replica"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/frontend"
@@ -68,6 +69,10 @@ type Snapshot struct {
 
 	HTTPLoginsAccepted, HTTPLoginsRefused uint64
 	Logins                                Logins
+
+	Quotas    []quota.Status
+	Held      []frontend.HeldConnection
+	HeldBytes int64
 
 	Migration *adminv1.Migration // nil unless this node runs one
 

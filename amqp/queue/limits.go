@@ -51,7 +51,9 @@ func (q *Queue) leaving() (n int, bytes int64) {
 func (s *Settings) limited() bool { return s.MaxLength >= 0 || s.MaxBytes >= 0 }
 
 // refuses reports whether a full queue refuses new messages.
-func (s *Settings) refuses() bool { return s.limited() && s.Overflow != DropHead }
+func (s *Settings) refuses() bool {
+	return s.limited() && s.Overflow != DropHead && s.Overflow != BlockPublish
+}
 
 // forwardsRefused reports whether what the queue refuses goes to its dead-letter exchange.
 func (q *Queue) forwardsRefused() bool {

@@ -27,6 +27,9 @@ func (q *Queue) publish(p *Publication) {
 		q.forwarder.forward(p)
 		return
 	}
+	if q.room != nil {
+		q.room.arrived(p)
+	}
 	if p.Flow != nil {
 		p.Flow.Behind(q.behind)
 	}
@@ -38,10 +41,10 @@ func (q *Queue) publish(p *Publication) {
 	case p.Origin != nil && !q.origins.takeOnce(p):
 		return
 	}
-	if q.deduplicator != nil && q.set.refuses() && !q.deduplicator.filter(q, p, q.deduplicator.now(), false) {
+	if q.deduplicator != nil && q.refuses(p) && !q.deduplicator.filter(q, p, q.deduplicator.now(), false) {
 		return // duplicates need no room; keys are remembered only in accept
 	}
-	if barred := q.barred(p); barred || q.set.refuses() && q.backlog.full(b.Count, b.Bodies) && !q.has(p) {
+	if barred := q.barred(p); barred || q.refuses(p) && q.backlog.full(b.Count, b.Bodies) && !q.has(p) {
 		q.admit(p, barred)
 	} else {
 		q.accept(p)

@@ -33,6 +33,7 @@ const (
 // Query is the argument of Querier.Query.
 type Query struct {
 	Kind        QueryKind
+	Room        RoomRequest
 	From        PeekFrom
 	Limit       int
 	Range       Range
@@ -43,6 +44,7 @@ type Query struct {
 
 // Answer is the result of Querier.Query.
 type Answer struct {
+	Granted  int
 	Messages []Peeked
 	More     bool
 	Full     bool // MaxAnnotations or MaxQueueAnnotations is reached
@@ -60,6 +62,9 @@ func Ask(h Handle, c *Consumer, r Query) (Answer, error) {
 
 // Query implements Querier.
 func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
+	if r.Kind == QueryRoom {
+		return q.askRoom(r.Room)
+	}
 	if r.Kind == QueryService || r.Kind == QueryHeld {
 		return q.queryCommitted(r)
 	}

@@ -202,6 +202,9 @@ func (q *Queue) afterBatch() {
 	if q.transfer.drained != nil {
 		q.transfer.finishHold()
 	}
+	if q.room != nil {
+		q.serveRoom()
+	}
 	q.log.flushReturnedSoon()
 	q.log.flushDeletes()
 	q.pager.releaseHeld()

@@ -12,7 +12,7 @@ type Settings struct {
 	Overflow    Overflow
 	DeadLetters bool // discarded messages go to Options.DeadLetter
 	// AtLeastOnce keeps dead letters, and counts them for the limits, until all their targets have
-	// accepted them. Overflow must be RejectPublish.
+	// accepted them. Overflow must be RejectPublish or BlockPublish.
 	AtLeastOnce   bool
 	DeliveryLimit int64 // a message with more failed deliveries is discarded; or None
 	// ReturnsAreFree means that a Release is not a failed delivery, unless Retry delays it.
@@ -49,6 +49,7 @@ const (
 	DropHead         Overflow = iota // the oldest ready messages are discarded
 	RejectPublish                    // the new one is refused
 	RejectPublishDLX                 // the new one is refused, and dead-lettered
+	BlockPublish                     // its publisher waits, see room.go
 )
 
 // Configure changes the settings without waiting. Queued messages keep their deadlines

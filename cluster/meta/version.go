@@ -64,6 +64,9 @@ func versionOf(c Command) uint32 {
 	if usesMessageGroups(c) {
 		return versionOfMessageGroups
 	}
+	if usesQuotas(c) {
+		return versionOfQuotas
+	}
 	switch c := c.(type) {
 	case DeclareReplicaGroup:
 		if c.Streams {

@@ -46,7 +46,7 @@ var (
 	queueVersion  = unsupported("queue version", integer(1, 2, "", ""))
 
 	strategy     = oneOf("invalid_dlx_strategy", strategyNames[:]...)
-	overflow     = oneOf("invalid_overflow", overflowNames[:]...)
+	overflow     = oneOf("invalid_overflow: want drop-head, reject-publish, reject-publish-dlx or block-publish", overflowNames[:]...)
 	retryType    = oneOf("invalid_delayed_retry_type", "disabled", "all", "failed", "returned")
 	locator      = oneOf("invalid_queue_locator_arg", "client-local", "balanced", "random", "least-leaders", "min-masters")
 	queueMode    = unsupported("queue mode", oneOf("", "default", "lazy"))

@@ -14,6 +14,8 @@ type Live struct {
 	merge bool
 	known map[policyID]*compiled
 	set   *Set // nil if it must be rebuilt
+
+	everBlocked bool
 }
 
 // policyID tells the policies of a vhost apart.
@@ -47,6 +49,7 @@ func (l *Live) Change(steps []Step) (changed *Set, problems []error) {
 		if s.After != nil {
 			c, wrong := compile(s.After)
 			l.known[idOf(s.After)] = c
+			l.everBlocked = l.everBlocked || s.After.BlocksPublishers()
 			changed.add(c)
 			problems = append(problems, wrong...)
 		}
@@ -82,4 +85,14 @@ func (l *Live) Set() *Set {
 		l.set.index()
 	}
 	return l.set
+}
+
+// EverBlocked reports whether any policy, present or past, has chosen the overflow mode block-publish.
+func (l *Live) EverBlocked() bool {
+	if l == nil {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.everBlocked
 }

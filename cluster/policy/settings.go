@@ -24,9 +24,10 @@ const (
 	DropHead         Overflow = iota // make room at the head
 	RejectPublish                    // nack the new message
 	RejectPublishDLX                 // nack the new message, and dead-letter it
+	BlockPublish                     // hold back its publisher
 )
 
-var overflowNames = [...]string{"drop-head", "reject-publish", "reject-publish-dlx"}
+var overflowNames = [...]string{"drop-head", "reject-publish", "reject-publish-dlx", "block-publish"}
 
 // String returns the word that arguments and policies use.
 func (o Overflow) String() string { return overflowNames[o] }
@@ -80,10 +81,10 @@ type Settings struct {
 }
 
 // KeepsDeadLetters reports whether the queue keeps dead letters until all targets have confirmed
-// them. That requires overflow reject-publish, since kept dead letters count towards the queue's
-// length.
+// them. That requires overflow reject-publish or block-publish, since kept dead letters count
+// towards the queue's length.
 func (s *Settings) KeepsDeadLetters() bool {
-	return s.DeadLetterStrategy == AtLeastOnce && s.DeadLetterExchange != nil && s.Overflow == RejectPublish
+	return s.DeadLetterStrategy == AtLeastOnce && s.DeadLetterExchange != nil && (s.Overflow == RejectPublish || s.Overflow == BlockPublish)
 }
 
 // Deduplication configures how a queue or exchange drops duplicates.

@@ -302,6 +302,15 @@ func (b *Builder) putOwn(v *VHost, exchange string, def *meta.Queue, h queue.Han
 	return nil
 }
 
+// SetBlocksPublishers changes Queue.BlocksPublishers at once, in all snapshots, if the queue exists.
+func (b *Builder) SetBlocksPublishers(def *meta.Queue, blocks bool) {
+	if v := b.look(def.VHost); v != nil {
+		if q := v.Queue(def.Name); q != nil {
+			q.holds.Store(blocks)
+		}
+	}
+}
+
 // DeleteQueue removes a queue and its bindings.
 func (b *Builder) DeleteQueue(vhost, name string) {
 	v := b.look(vhost)

@@ -90,8 +90,9 @@ type Queue struct {
 
 	id    uint64 // see ID
 	local bool
-	store bool // of an x-delayed-message exchange
-	past  bool // the history of an x-recent-history exchange
+	store bool        // of an x-delayed-message exchange
+	past  bool        // the history of an x-recent-history exchange
+	holds atomic.Bool // see BlocksPublishers
 	in    *binding
 }
 
@@ -111,6 +112,9 @@ func (q *Queue) Delays() bool { return q.store }
 // History reports whether q is the history of an x-recent-history exchange. A message for it must
 // have no deadline, and counts as unroutable if no other queue receives it.
 func (q *Queue) History() bool { return q.past }
+
+// BlocksPublishers reports whether q has the overflow mode block-publish and a length limit.
+func (q *Queue) BlocksPublishers() bool { return q.holds.Load() }
 
 // DropsRepetitions reports whether q might deduplicate messages.
 func (q *Queue) DropsRepetitions() bool {

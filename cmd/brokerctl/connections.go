@@ -24,6 +24,7 @@ var connectionColumns = append(output.Columns[*adminv1.Connection]{
 	{Name: "send_rate", Get: func(x *adminv1.Connection) any { return rounded(x.GetSendRate()) }},
 	{Name: "node", Get: func(x *adminv1.Connection) any { return x.GetNode() }, Extra: true},
 	{Name: "protocol", Get: func(x *adminv1.Connection) any { return cmp.Or(x.GetProtocol(), "AMQP 0-9-1") }, Extra: true},
+	{Name: "held_by", Get: func(x *adminv1.Connection) any { return x.GetHeldBy() }, Extra: true},
 	{Name: "container_id", Get: func(x *adminv1.Connection) any { return x.GetContainerId() }, Extra: true},
 	{Name: "peer_address", Get: func(x *adminv1.Connection) any { return x.GetPeerAddress() }, Extra: true},
 	{Name: "local_address", Get: func(x *adminv1.Connection) any { return x.GetLocalAddress() }, Extra: true},

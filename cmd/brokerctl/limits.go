@@ -18,6 +18,7 @@ var limitsCommand = noun("limits", "limit", "Limits of virtual hosts and users",
 type limit struct {
 	kind, name, limit string
 	value             int64
+	used, reached     any // nil unless it is a quota
 }
 
 var limitColumns = output.Columns[limit]{
@@ -25,6 +26,8 @@ var limitColumns = output.Columns[limit]{
 	{Name: "name", Get: func(l limit) any { return l.name }},
 	{Name: "limit", Get: func(l limit) any { return l.limit }},
 	{Name: "value", Get: func(l limit) any { return l.value }},
+	{Name: "used", Get: func(l limit) any { return l.used }},
+	{Name: "reached", Get: func(l limit) any { return l.reached }},
 }
 
 const (
@@ -35,10 +38,14 @@ const (
 func (c *call) limits() adminv1.LimitServiceClient { return adminv1.NewLimitServiceClient(c.conn) }
 
 // limitsOf makes a row of each limit.
-func limitsOf(kind, name string, limits map[string]int64) []limit {
+func limitsOf(kind, name string, limits map[string]int64, usage map[string]*adminv1.QuotaUsage) []limit {
 	var list []limit
 	for l, value := range limits {
-		list = append(list, limit{kind, name, l, value})
+		row := limit{kind: kind, name: name, limit: l, value: value}
+		if u := usage[l]; u != nil {
+			row.used, row.reached = u.GetUsed(), u.GetReached()
+		}
+		list = append(list, row)
 	}
 	slices.SortFunc(list, func(a, b limit) int { return strings.Compare(a.limit, b.limit) })
 	return list
@@ -47,13 +54,17 @@ func limitsOf(kind, name string, limits map[string]int64) []limit {
 // vhostLimitPages lists the limits of a virtual host, or of all.
 func (c *call) vhostLimitPages(vhost string) fetcher[limit] {
 	owners := pages(c, c.limits().ListVHostLimits, &adminv1.ListVHostLimitsRequest{Vhost: vhost}, (*adminv1.ListVHostLimitsResponse).GetLimits)
-	return flatMap(owners, func(l *adminv1.VHostLimits) []limit { return limitsOf(kindVHost, l.GetVhost(), l.GetLimits()) })
+	return flatMap(owners, func(l *adminv1.VHostLimits) []limit {
+		return limitsOf(kindVHost, l.GetVhost(), l.GetLimits(), l.GetUsage())
+	})
 }
 
 // userLimitPages lists the limits of a user, or of all.
 func (c *call) userLimitPages(user string) fetcher[limit] {
 	owners := pages(c, c.limits().ListUserLimits, &adminv1.ListUserLimitsRequest{User: user}, (*adminv1.ListUserLimitsResponse).GetLimits)
-	return flatMap(owners, func(l *adminv1.UserLimits) []limit { return limitsOf(kindUser, l.GetUser(), l.GetLimits()) })
+	return flatMap(owners, func(l *adminv1.UserLimits) []limit {
+		return limitsOf(kindUser, l.GetUser(), l.GetLimits(), l.GetUsage())
+	})
 }
 
 // chained concatenates two lists. It marks the page tokens of the second with a prefix.
@@ -112,8 +123,10 @@ func (c *call) limitTarget() (kind, name string, rest []string, _ error) {
 var limitsSet = verb{
 	use: "set vhost|user NAME LIMIT=VALUE...", short: "Set limits of a virtual host or user and leave the others",
 	long: "set sets max-connections and max-queues of a virtual host, or max-connections and max-channels of a user. 0 allows none, a\n" +
-		"negative value takes the limit away.",
-	example: "brokerctl limits set vhost / max-connections=1000 max-queues=5000\nbrokerctl limits set user app max-channels=200",
+		"negative value takes the limit away.\n\n" +
+		"The quotas max-publish-rate (messages a second) and max-publish-bytes-rate slow down the publishers of a virtual host or user\n" +
+		"in the whole cluster. max-stored-bytes blocks those of a virtual host whose queues hold that much.",
+	example: "brokerctl limits set vhost / max-connections=1000 max-queues=5000\nbrokerctl limits set user app max-channels=200 max-publish-rate=10000",
 	args:    cobra.ArbitraryArgs,
 	run: func(c *call) error {
 		kind, name, rest, err := c.limitTarget()

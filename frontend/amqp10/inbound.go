@@ -44,6 +44,7 @@ type inbound struct {
 	// The outbox guards the rest.
 	credit, granted uint32 // the last grant, and count at that time
 	grantedAt       time.Time
+	slowed          bool   // a quota or a full queue has delayed the next grant, which must not be larger
 	shownCount      uint32 // count at the last flush
 	shownSeq        uint64 // likewise
 	outcomes
@@ -139,7 +140,13 @@ func (in *inbound) renew() {
 	if in.count-in.granted < in.credit/2 || in.s.held || in.closed {
 		return
 	}
-	if time.Since(in.grantedAt) < creditTime {
+	if in.pub != nil && in.pub.HeldBack(func() { in.s.later(in.touch) }) {
+		in.slowed = true
+		return
+	}
+	if in.slowed {
+		in.slowed = false
+	} else if time.Since(in.grantedAt) < creditTime {
 		in.credit = min(2*in.credit, maxCredit)
 	}
 	in.grant()

@@ -52,7 +52,7 @@ type exact struct {
 	write  mqttstore.Write // the worker owns it
 
 	// The reader owns these.
-	router *publisher // nil before the first message
+	router *publisher // nil before the first message; set with the outbox locked
 	routed mqttstore.Message
 
 	// The outbox's lock guards the rest.
@@ -136,7 +136,10 @@ func (k *kept) receive(id uint16, r *block.Record, retain bool) error {
 // route checks, counts and routes a message, and leaves the result in routed.
 func (k *kept) route(r *block.Record) error {
 	if k.router == nil {
-		k.router = &publisher{Publisher: k.channel.NewPublisher(nil), conn: k.conn}
+		router := &publisher{Publisher: k.channel.NewPublisher(nil), conn: k.conn}
+		k.conn.Out.Lock()
+		k.router = router
+		k.conn.Out.UnlockForFlush()
 		k.router.Divert(func(r block.Record, to []*routing.Queue) {
 			k.routed.Record = block.AppendRecord(make([]byte, 0, r.Len()), &r)
 			for _, q := range to {
@@ -266,10 +269,15 @@ func (k *kept) save() error {
 	c.Out.Lock()
 	w, answers, flights := k.write, k.answers, k.inStage(stageUnsaved)
 	w.State, w.Messages = k.encode(), k.messages
-	if k.taken != nil {
-		close(k.taken)
+	k.messages, k.outdated = nil, false
+	if k.router != nil && k.router.HeldBack(k.saveAgain) {
+		answers = nil
+	} else {
+		if k.taken != nil {
+			close(k.taken)
+		}
+		k.answers, k.unsaved, k.taken = nil, 0, nil
 	}
-	k.messages, k.answers, k.unsaved, k.taken, k.outdated = nil, nil, 0, nil, false
 	c.Out.UnlockForFlush()
 	for began := time.Now(); ; {
 		err := c.vhost().MQTTStore().Write(c.VHost, w)
@@ -290,6 +298,13 @@ func (k *kept) save() error {
 	}
 	k.pump()
 	return nil
+}
+
+// saveAgain has the answers sent that a quota or a full queue has held back.
+func (k *kept) saveAgain() {
+	k.conn.Out.Lock()
+	defer k.conn.Out.UnlockForFlush()
+	k.due(taskSave)
 }
 
 // inStage returns the flights in some stages, oldest first. The outbox is locked.

@@ -215,6 +215,7 @@ func (p *publisher) begin() error {
 		p.entries = firstEntries
 	}
 	p.lastRead = now
+	p.core.LoadQuotas()
 	p.pack = packs.Get().(*pack)
 	p.pack.Reference = p.Reference
 	c.packing, c.published = append(c.packing, p), true
@@ -240,7 +241,7 @@ func (p *publisher) add(e *engine.Entry) (err error) {
 	if k.Entries == p.entries {
 		p.entries = min(2*p.entries, engine.MaxEntries)
 		p.push()
-	} else if k.size+weight > packLen {
+	} else if k.size+weight > packLen || p.core.SliceFull() {
 		p.push()
 	}
 	k.Add(*e)

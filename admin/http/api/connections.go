@@ -81,6 +81,9 @@ func (c *call) showConnection(n *adminv1.Connection, only *columns) *object {
 		o.add("client_properties", shown(n.GetClientProperties()))
 	}
 	o.add("connected_at", n.GetConnected().AsTime().UnixMilli())
+	if n.GetHeldBy() != "" {
+		o.add("held_by", n.GetHeldBy())
+	}
 	if n.GetContainerId() != "" {
 		o.add("container_id", n.GetContainerId())
 	}

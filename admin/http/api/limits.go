@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/quota"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -23,11 +24,25 @@ func showLimits(l cluster.Limits) *object {
 	return o
 }
 
+func showUsage(quotas []quota.Status) *object {
+	all := newObject(nil, len(quotas))
+	for _, q := range quotas {
+		o := newObject(nil, 2)
+		o.add("used", q.Used)
+		o.add("reached", q.Reached)
+		all.add(q.Kind.String(), o)
+	}
+	return all
+}
+
 func answerLimits(c *call, kind string, all []limited) (any, error) {
 	return answerItems(c, slices.Values(all), func(l limited, only *columns) *object {
 		o := newObject(only, 2)
 		o.add(kind, l.name)
 		o.add("value", showLimits(l.limits))
+		if quotas := c.api.Broker.Quotas().Of(quota.Owner{User: kind == "user", Name: l.name}); len(quotas) > 0 {
+			o.add("usage", showUsage(quotas))
+		}
 		return o
 	})
 }

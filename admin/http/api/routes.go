@@ -145,11 +145,11 @@ var sharedRoutes = []route{
 	{"DELETE", "global-parameters/:name", policymaker, deleteParameter, "", false},
 	{"GET", "vhost-limits", management, listVHostLimits, "limits of virtual hosts", false},
 	{"GET", "vhost-limits/:vhost", inVHost, listVHostLimits, "those of one", false},
-	{"PUT", "vhost-limits/:vhost/:name", administrator, putVHostLimit, `max-connections or max-queues: {"value": 10}`, false},
+	{"PUT", "vhost-limits/:vhost/:name", administrator, putVHostLimit, `max-connections, max-queues, max-publish-rate, max-publish-bytes-rate or max-stored-bytes: {"value": 10}`, false},
 	{"DELETE", "vhost-limits/:vhost/:name", administrator, deleteVHostLimit, "", false},
 	{"GET", "user-limits", management, listUserLimits, "limits of users, those of others for monitors only", false},
 	{"GET", "user-limits/:user", management, listUserLimits, "those of one", false},
-	{"PUT", "user-limits/:user/:name", administrator, putUserLimit, `max-connections or max-channels: {"value": 10}`, false},
+	{"PUT", "user-limits/:user/:name", administrator, putUserLimit, `max-connections, max-channels, max-publish-rate or max-publish-bytes-rate: {"value": 10}`, false},
 	{"DELETE", "user-limits/:user/:name", administrator, deleteUserLimit, "", false},
 
 	{"GET", "aliveness-test/:vhost", inVHost, testAliveness, "declares a queue, publishes and takes a message", false},

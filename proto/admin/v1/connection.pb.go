@@ -32,9 +32,9 @@ const (
 	ConnectionState_CONNECTION_STATE_STARTING ConnectionState = 1
 	// It is open.
 	ConnectionState_CONNECTION_STATE_RUNNING ConnectionState = 2
-	// It is open and not read, because it publishes faster than queues take.
+	// It is open and publishes faster than queues take, or than a quota allows.
 	ConnectionState_CONNECTION_STATE_FLOW ConnectionState = 3
-	// It is open and not read, because of an alarm.
+	// It is open and cannot publish, because of an alarm, a quota or a full queue.
 	ConnectionState_CONNECTION_STATE_BLOCKED ConnectionState = 4
 	// It is being closed.
 	ConnectionState_CONNECTION_STATE_CLOSING ConnectionState = 5
@@ -154,6 +154,8 @@ type Connection struct {
 	Subscriptions []*ConnectionSubscription `protobuf:"bytes,29,rep,name=subscriptions,proto3" json:"subscriptions,omitempty"`
 	// The client's container id; only for AMQP 1.0.
 	ContainerId string `protobuf:"bytes,30,opt,name=container_id,json=containerId,proto3" json:"container_id,omitempty"`
+	// The quota or full queue that holds back its messages; empty if none does.
+	HeldBy string `protobuf:"bytes,60,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`
 	// Its sessions of AMQP 1.0, by channel; only in the answer of GetConnection.
 	Sessions      []*ConnectionSession `protobuf:"bytes,31,rep,name=sessions,proto3" json:"sessions,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -410,6 +412,13 @@ func (x *Connection) GetSubscriptions() []*ConnectionSubscription {
 func (x *Connection) GetContainerId() string {
 	if x != nil {
 		return x.ContainerId
+	}
+	return ""
+}
+
+func (x *Connection) GetHeldBy() string {
+	if x != nil {
+		return x.HeldBy
 	}
 	return ""
 }
@@ -1437,7 +1446,7 @@ var File_proto_admin_v1_connection_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_connection_proto_rawDesc = "" +
 	"\n" +
-	"\x1fproto/admin/v1/connection.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dproto/admin/v1/consumer.proto\x1a\x1aproto/admin/v1/value.proto\"\x85\v\n" +
+	"\x1fproto/admin/v1/connection.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dproto/admin/v1/consumer.proto\x1a\x1aproto/admin/v1/value.proto\"\x9e\v\n" +
 	"\n" +
 	"Connection\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
@@ -1477,7 +1486,8 @@ const file_proto_admin_v1_connection_proto_rawDesc = "" +
 	"publishers\x18\x1c \x03(\v2%.brokerd.admin.v1.ConnectionPublisherR\n" +
 	"publishers\x12N\n" +
 	"\rsubscriptions\x18\x1d \x03(\v2(.brokerd.admin.v1.ConnectionSubscriptionR\rsubscriptions\x12!\n" +
-	"\fcontainer_id\x18\x1e \x01(\tR\vcontainerId\x12?\n" +
+	"\fcontainer_id\x18\x1e \x01(\tR\vcontainerId\x12\x17\n" +
+	"\aheld_by\x18< \x01(\tR\x06heldBy\x12?\n" +
 	"\bsessions\x18\x1f \x03(\v2#.brokerd.admin.v1.ConnectionSessionR\bsessions\x1a\\\n" +
 	"\x15ClientPropertiesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +

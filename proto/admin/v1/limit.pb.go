@@ -26,8 +26,11 @@ type VHostLimits struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the virtual host.
 	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
-	// The limits by name: max-connections, max-queues. 0 allows none; when setting, a negative one takes the limit away.
-	Limits        map[string]int64 `protobuf:"bytes,2,rep,name=limits,proto3" json:"limits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The limits by name: max-connections, max-queues, max-publish-rate, max-publish-bytes-rate, max-stored-bytes.
+	// 0 allows none; when setting, a negative one takes the limit away.
+	Limits map[string]int64 `protobuf:"bytes,2,rep,name=limits,proto3" json:"limits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The use of those limits that are quotas, by name. Ignored when setting.
+	Usage         map[string]*QuotaUsage `protobuf:"bytes,3,rep,name=usage,proto3" json:"usage,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -76,13 +79,23 @@ func (x *VHostLimits) GetLimits() map[string]int64 {
 	return nil
 }
 
+func (x *VHostLimits) GetUsage() map[string]*QuotaUsage {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
 // UserLimits are the limits of a user.
 type UserLimits struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the user.
 	User string `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
-	// The limits by name: max-connections, max-channels. 0 allows none; when setting, a negative one takes the limit away.
-	Limits        map[string]int64 `protobuf:"bytes,2,rep,name=limits,proto3" json:"limits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The limits by name: max-connections, max-channels, max-publish-rate, max-publish-bytes-rate.
+	// 0 allows none; when setting, a negative one takes the limit away.
+	Limits map[string]int64 `protobuf:"bytes,2,rep,name=limits,proto3" json:"limits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The use of those limits that are quotas, by name. Ignored when setting.
+	Usage         map[string]*QuotaUsage `protobuf:"bytes,3,rep,name=usage,proto3" json:"usage,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -131,6 +144,68 @@ func (x *UserLimits) GetLimits() map[string]int64 {
 	return nil
 }
 
+func (x *UserLimits) GetUsage() map[string]*QuotaUsage {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
+// QuotaUsage is the use of a quota in the whole cluster.
+type QuotaUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Messages or bytes per second, or bytes stored.
+	Used int64 `protobuf:"varint,1,opt,name=used,proto3" json:"used,omitempty"`
+	// Whether publishers are slowed down or blocked.
+	Reached       bool `protobuf:"varint,2,opt,name=reached,proto3" json:"reached,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaUsage) Reset() {
+	*x = QuotaUsage{}
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaUsage) ProtoMessage() {}
+
+func (x *QuotaUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaUsage.ProtoReflect.Descriptor instead.
+func (*QuotaUsage) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *QuotaUsage) GetUsed() int64 {
+	if x != nil {
+		return x.Used
+	}
+	return 0
+}
+
+func (x *QuotaUsage) GetReached() bool {
+	if x != nil {
+		return x.Reached
+	}
+	return false
+}
+
 // ListVHostLimitsRequest asks for limits.
 type ListVHostLimitsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -150,7 +225,7 @@ type ListVHostLimitsRequest struct {
 
 func (x *ListVHostLimitsRequest) Reset() {
 	*x = ListVHostLimitsRequest{}
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -162,7 +237,7 @@ func (x *ListVHostLimitsRequest) String() string {
 func (*ListVHostLimitsRequest) ProtoMessage() {}
 
 func (x *ListVHostLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -175,7 +250,7 @@ func (x *ListVHostLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVHostLimitsRequest.ProtoReflect.Descriptor instead.
 func (*ListVHostLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{2}
+	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ListVHostLimitsRequest) GetPageSize() uint32 {
@@ -228,7 +303,7 @@ type ListVHostLimitsResponse struct {
 
 func (x *ListVHostLimitsResponse) Reset() {
 	*x = ListVHostLimitsResponse{}
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -240,7 +315,7 @@ func (x *ListVHostLimitsResponse) String() string {
 func (*ListVHostLimitsResponse) ProtoMessage() {}
 
 func (x *ListVHostLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -253,7 +328,7 @@ func (x *ListVHostLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVHostLimitsResponse.ProtoReflect.Descriptor instead.
 func (*ListVHostLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{3}
+	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ListVHostLimitsResponse) GetLimits() []*VHostLimits {
@@ -288,7 +363,7 @@ type SetVHostLimitsRequest struct {
 
 func (x *SetVHostLimitsRequest) Reset() {
 	*x = SetVHostLimitsRequest{}
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -300,7 +375,7 @@ func (x *SetVHostLimitsRequest) String() string {
 func (*SetVHostLimitsRequest) ProtoMessage() {}
 
 func (x *SetVHostLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -313,7 +388,7 @@ func (x *SetVHostLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVHostLimitsRequest.ProtoReflect.Descriptor instead.
 func (*SetVHostLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{4}
+	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SetVHostLimitsRequest) GetLimits() *VHostLimits {
@@ -332,7 +407,7 @@ type SetVHostLimitsResponse struct {
 
 func (x *SetVHostLimitsResponse) Reset() {
 	*x = SetVHostLimitsResponse{}
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -344,7 +419,7 @@ func (x *SetVHostLimitsResponse) String() string {
 func (*SetVHostLimitsResponse) ProtoMessage() {}
 
 func (x *SetVHostLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -357,7 +432,7 @@ func (x *SetVHostLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVHostLimitsResponse.ProtoReflect.Descriptor instead.
 func (*SetVHostLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{5}
+	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{6}
 }
 
 // ClearVHostLimitsRequest names a virtual host.
@@ -371,7 +446,7 @@ type ClearVHostLimitsRequest struct {
 
 func (x *ClearVHostLimitsRequest) Reset() {
 	*x = ClearVHostLimitsRequest{}
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -383,7 +458,7 @@ func (x *ClearVHostLimitsRequest) String() string {
 func (*ClearVHostLimitsRequest) ProtoMessage() {}
 
 func (x *ClearVHostLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -396,7 +471,7 @@ func (x *ClearVHostLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearVHostLimitsRequest.ProtoReflect.Descriptor instead.
 func (*ClearVHostLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{6}
+	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ClearVHostLimitsRequest) GetVhost() string {
@@ -415,7 +490,7 @@ type ClearVHostLimitsResponse struct {
 
 func (x *ClearVHostLimitsResponse) Reset() {
 	*x = ClearVHostLimitsResponse{}
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -427,7 +502,7 @@ func (x *ClearVHostLimitsResponse) String() string {
 func (*ClearVHostLimitsResponse) ProtoMessage() {}
 
 func (x *ClearVHostLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -440,7 +515,7 @@ func (x *ClearVHostLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearVHostLimitsResponse.ProtoReflect.Descriptor instead.
 func (*ClearVHostLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{7}
+	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{8}
 }
 
 // ListUserLimitsRequest asks for limits.
@@ -462,7 +537,7 @@ type ListUserLimitsRequest struct {
 
 func (x *ListUserLimitsRequest) Reset() {
 	*x = ListUserLimitsRequest{}
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -474,7 +549,7 @@ func (x *ListUserLimitsRequest) String() string {
 func (*ListUserLimitsRequest) ProtoMessage() {}
 
 func (x *ListUserLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -487,7 +562,7 @@ func (x *ListUserLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUserLimitsRequest.ProtoReflect.Descriptor instead.
 func (*ListUserLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{8}
+	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListUserLimitsRequest) GetPageSize() uint32 {
@@ -540,7 +615,7 @@ type ListUserLimitsResponse struct {
 
 func (x *ListUserLimitsResponse) Reset() {
 	*x = ListUserLimitsResponse{}
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -552,7 +627,7 @@ func (x *ListUserLimitsResponse) String() string {
 func (*ListUserLimitsResponse) ProtoMessage() {}
 
 func (x *ListUserLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -565,7 +640,7 @@ func (x *ListUserLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUserLimitsResponse.ProtoReflect.Descriptor instead.
 func (*ListUserLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{9}
+	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListUserLimitsResponse) GetLimits() []*UserLimits {
@@ -600,7 +675,7 @@ type SetUserLimitsRequest struct {
 
 func (x *SetUserLimitsRequest) Reset() {
 	*x = SetUserLimitsRequest{}
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -612,7 +687,7 @@ func (x *SetUserLimitsRequest) String() string {
 func (*SetUserLimitsRequest) ProtoMessage() {}
 
 func (x *SetUserLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -625,7 +700,7 @@ func (x *SetUserLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetUserLimitsRequest.ProtoReflect.Descriptor instead.
 func (*SetUserLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{10}
+	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SetUserLimitsRequest) GetLimits() *UserLimits {
@@ -644,7 +719,7 @@ type SetUserLimitsResponse struct {
 
 func (x *SetUserLimitsResponse) Reset() {
 	*x = SetUserLimitsResponse{}
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -656,7 +731,7 @@ func (x *SetUserLimitsResponse) String() string {
 func (*SetUserLimitsResponse) ProtoMessage() {}
 
 func (x *SetUserLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -669,7 +744,7 @@ func (x *SetUserLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetUserLimitsResponse.ProtoReflect.Descriptor instead.
 func (*SetUserLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{11}
+	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{12}
 }
 
 // ClearUserLimitsRequest names a user.
@@ -683,7 +758,7 @@ type ClearUserLimitsRequest struct {
 
 func (x *ClearUserLimitsRequest) Reset() {
 	*x = ClearUserLimitsRequest{}
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -695,7 +770,7 @@ func (x *ClearUserLimitsRequest) String() string {
 func (*ClearUserLimitsRequest) ProtoMessage() {}
 
 func (x *ClearUserLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -708,7 +783,7 @@ func (x *ClearUserLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearUserLimitsRequest.ProtoReflect.Descriptor instead.
 func (*ClearUserLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{12}
+	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ClearUserLimitsRequest) GetUser() string {
@@ -727,7 +802,7 @@ type ClearUserLimitsResponse struct {
 
 func (x *ClearUserLimitsResponse) Reset() {
 	*x = ClearUserLimitsResponse{}
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -739,7 +814,7 @@ func (x *ClearUserLimitsResponse) String() string {
 func (*ClearUserLimitsResponse) ProtoMessage() {}
 
 func (x *ClearUserLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_limit_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_limit_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -752,27 +827,41 @@ func (x *ClearUserLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearUserLimitsResponse.ProtoReflect.Descriptor instead.
 func (*ClearUserLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{13}
+	return file_proto_admin_v1_limit_proto_rawDescGZIP(), []int{14}
 }
 
 var File_proto_admin_v1_limit_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_limit_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/admin/v1/limit.proto\x12\x10brokerd.admin.v1\"\xa1\x01\n" +
+	"\x1aproto/admin/v1/limit.proto\x12\x10brokerd.admin.v1\"\xb9\x02\n" +
 	"\vVHostLimits\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12A\n" +
-	"\x06limits\x18\x02 \x03(\v2).brokerd.admin.v1.VHostLimits.LimitsEntryR\x06limits\x1a9\n" +
+	"\x06limits\x18\x02 \x03(\v2).brokerd.admin.v1.VHostLimits.LimitsEntryR\x06limits\x12>\n" +
+	"\x05usage\x18\x03 \x03(\v2(.brokerd.admin.v1.VHostLimits.UsageEntryR\x05usage\x1a9\n" +
 	"\vLimitsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x9d\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1aV\n" +
+	"\n" +
+	"UsageEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x122\n" +
+	"\x05value\x18\x02 \x01(\v2\x1c.brokerd.admin.v1.QuotaUsageR\x05value:\x028\x01\"\xb4\x02\n" +
 	"\n" +
 	"UserLimits\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12@\n" +
-	"\x06limits\x18\x02 \x03(\v2(.brokerd.admin.v1.UserLimits.LimitsEntryR\x06limits\x1a9\n" +
+	"\x06limits\x18\x02 \x03(\v2(.brokerd.admin.v1.UserLimits.LimitsEntryR\x06limits\x12=\n" +
+	"\x05usage\x18\x03 \x03(\v2'.brokerd.admin.v1.UserLimits.UsageEntryR\x05usage\x1a9\n" +
 	"\vLimitsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xaa\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1aV\n" +
+	"\n" +
+	"UsageEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x122\n" +
+	"\x05value\x18\x02 \x01(\v2\x1c.brokerd.admin.v1.QuotaUsageR\x05value:\x028\x01\":\n" +
+	"\n" +
+	"QuotaUsage\x12\x12\n" +
+	"\x04used\x18\x01 \x01(\x03R\x04used\x12\x18\n" +
+	"\areached\x18\x02 \x01(\bR\areached\"\xaa\x01\n" +
 	"\x16ListVHostLimitsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -833,49 +922,56 @@ func file_proto_admin_v1_limit_proto_rawDescGZIP() []byte {
 	return file_proto_admin_v1_limit_proto_rawDescData
 }
 
-var file_proto_admin_v1_limit_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_proto_admin_v1_limit_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_proto_admin_v1_limit_proto_goTypes = []any{
 	(*VHostLimits)(nil),              // 0: brokerd.admin.v1.VHostLimits
 	(*UserLimits)(nil),               // 1: brokerd.admin.v1.UserLimits
-	(*ListVHostLimitsRequest)(nil),   // 2: brokerd.admin.v1.ListVHostLimitsRequest
-	(*ListVHostLimitsResponse)(nil),  // 3: brokerd.admin.v1.ListVHostLimitsResponse
-	(*SetVHostLimitsRequest)(nil),    // 4: brokerd.admin.v1.SetVHostLimitsRequest
-	(*SetVHostLimitsResponse)(nil),   // 5: brokerd.admin.v1.SetVHostLimitsResponse
-	(*ClearVHostLimitsRequest)(nil),  // 6: brokerd.admin.v1.ClearVHostLimitsRequest
-	(*ClearVHostLimitsResponse)(nil), // 7: brokerd.admin.v1.ClearVHostLimitsResponse
-	(*ListUserLimitsRequest)(nil),    // 8: brokerd.admin.v1.ListUserLimitsRequest
-	(*ListUserLimitsResponse)(nil),   // 9: brokerd.admin.v1.ListUserLimitsResponse
-	(*SetUserLimitsRequest)(nil),     // 10: brokerd.admin.v1.SetUserLimitsRequest
-	(*SetUserLimitsResponse)(nil),    // 11: brokerd.admin.v1.SetUserLimitsResponse
-	(*ClearUserLimitsRequest)(nil),   // 12: brokerd.admin.v1.ClearUserLimitsRequest
-	(*ClearUserLimitsResponse)(nil),  // 13: brokerd.admin.v1.ClearUserLimitsResponse
-	nil,                              // 14: brokerd.admin.v1.VHostLimits.LimitsEntry
-	nil,                              // 15: brokerd.admin.v1.UserLimits.LimitsEntry
+	(*QuotaUsage)(nil),               // 2: brokerd.admin.v1.QuotaUsage
+	(*ListVHostLimitsRequest)(nil),   // 3: brokerd.admin.v1.ListVHostLimitsRequest
+	(*ListVHostLimitsResponse)(nil),  // 4: brokerd.admin.v1.ListVHostLimitsResponse
+	(*SetVHostLimitsRequest)(nil),    // 5: brokerd.admin.v1.SetVHostLimitsRequest
+	(*SetVHostLimitsResponse)(nil),   // 6: brokerd.admin.v1.SetVHostLimitsResponse
+	(*ClearVHostLimitsRequest)(nil),  // 7: brokerd.admin.v1.ClearVHostLimitsRequest
+	(*ClearVHostLimitsResponse)(nil), // 8: brokerd.admin.v1.ClearVHostLimitsResponse
+	(*ListUserLimitsRequest)(nil),    // 9: brokerd.admin.v1.ListUserLimitsRequest
+	(*ListUserLimitsResponse)(nil),   // 10: brokerd.admin.v1.ListUserLimitsResponse
+	(*SetUserLimitsRequest)(nil),     // 11: brokerd.admin.v1.SetUserLimitsRequest
+	(*SetUserLimitsResponse)(nil),    // 12: brokerd.admin.v1.SetUserLimitsResponse
+	(*ClearUserLimitsRequest)(nil),   // 13: brokerd.admin.v1.ClearUserLimitsRequest
+	(*ClearUserLimitsResponse)(nil),  // 14: brokerd.admin.v1.ClearUserLimitsResponse
+	nil,                              // 15: brokerd.admin.v1.VHostLimits.LimitsEntry
+	nil,                              // 16: brokerd.admin.v1.VHostLimits.UsageEntry
+	nil,                              // 17: brokerd.admin.v1.UserLimits.LimitsEntry
+	nil,                              // 18: brokerd.admin.v1.UserLimits.UsageEntry
 }
 var file_proto_admin_v1_limit_proto_depIdxs = []int32{
-	14, // 0: brokerd.admin.v1.VHostLimits.limits:type_name -> brokerd.admin.v1.VHostLimits.LimitsEntry
-	15, // 1: brokerd.admin.v1.UserLimits.limits:type_name -> brokerd.admin.v1.UserLimits.LimitsEntry
-	0,  // 2: brokerd.admin.v1.ListVHostLimitsResponse.limits:type_name -> brokerd.admin.v1.VHostLimits
-	0,  // 3: brokerd.admin.v1.SetVHostLimitsRequest.limits:type_name -> brokerd.admin.v1.VHostLimits
-	1,  // 4: brokerd.admin.v1.ListUserLimitsResponse.limits:type_name -> brokerd.admin.v1.UserLimits
-	1,  // 5: brokerd.admin.v1.SetUserLimitsRequest.limits:type_name -> brokerd.admin.v1.UserLimits
-	2,  // 6: brokerd.admin.v1.LimitService.ListVHostLimits:input_type -> brokerd.admin.v1.ListVHostLimitsRequest
-	4,  // 7: brokerd.admin.v1.LimitService.SetVHostLimits:input_type -> brokerd.admin.v1.SetVHostLimitsRequest
-	6,  // 8: brokerd.admin.v1.LimitService.ClearVHostLimits:input_type -> brokerd.admin.v1.ClearVHostLimitsRequest
-	8,  // 9: brokerd.admin.v1.LimitService.ListUserLimits:input_type -> brokerd.admin.v1.ListUserLimitsRequest
-	10, // 10: brokerd.admin.v1.LimitService.SetUserLimits:input_type -> brokerd.admin.v1.SetUserLimitsRequest
-	12, // 11: brokerd.admin.v1.LimitService.ClearUserLimits:input_type -> brokerd.admin.v1.ClearUserLimitsRequest
-	3,  // 12: brokerd.admin.v1.LimitService.ListVHostLimits:output_type -> brokerd.admin.v1.ListVHostLimitsResponse
-	5,  // 13: brokerd.admin.v1.LimitService.SetVHostLimits:output_type -> brokerd.admin.v1.SetVHostLimitsResponse
-	7,  // 14: brokerd.admin.v1.LimitService.ClearVHostLimits:output_type -> brokerd.admin.v1.ClearVHostLimitsResponse
-	9,  // 15: brokerd.admin.v1.LimitService.ListUserLimits:output_type -> brokerd.admin.v1.ListUserLimitsResponse
-	11, // 16: brokerd.admin.v1.LimitService.SetUserLimits:output_type -> brokerd.admin.v1.SetUserLimitsResponse
-	13, // 17: brokerd.admin.v1.LimitService.ClearUserLimits:output_type -> brokerd.admin.v1.ClearUserLimitsResponse
-	12, // [12:18] is the sub-list for method output_type
-	6,  // [6:12] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	15, // 0: brokerd.admin.v1.VHostLimits.limits:type_name -> brokerd.admin.v1.VHostLimits.LimitsEntry
+	16, // 1: brokerd.admin.v1.VHostLimits.usage:type_name -> brokerd.admin.v1.VHostLimits.UsageEntry
+	17, // 2: brokerd.admin.v1.UserLimits.limits:type_name -> brokerd.admin.v1.UserLimits.LimitsEntry
+	18, // 3: brokerd.admin.v1.UserLimits.usage:type_name -> brokerd.admin.v1.UserLimits.UsageEntry
+	0,  // 4: brokerd.admin.v1.ListVHostLimitsResponse.limits:type_name -> brokerd.admin.v1.VHostLimits
+	0,  // 5: brokerd.admin.v1.SetVHostLimitsRequest.limits:type_name -> brokerd.admin.v1.VHostLimits
+	1,  // 6: brokerd.admin.v1.ListUserLimitsResponse.limits:type_name -> brokerd.admin.v1.UserLimits
+	1,  // 7: brokerd.admin.v1.SetUserLimitsRequest.limits:type_name -> brokerd.admin.v1.UserLimits
+	2,  // 8: brokerd.admin.v1.VHostLimits.UsageEntry.value:type_name -> brokerd.admin.v1.QuotaUsage
+	2,  // 9: brokerd.admin.v1.UserLimits.UsageEntry.value:type_name -> brokerd.admin.v1.QuotaUsage
+	3,  // 10: brokerd.admin.v1.LimitService.ListVHostLimits:input_type -> brokerd.admin.v1.ListVHostLimitsRequest
+	5,  // 11: brokerd.admin.v1.LimitService.SetVHostLimits:input_type -> brokerd.admin.v1.SetVHostLimitsRequest
+	7,  // 12: brokerd.admin.v1.LimitService.ClearVHostLimits:input_type -> brokerd.admin.v1.ClearVHostLimitsRequest
+	9,  // 13: brokerd.admin.v1.LimitService.ListUserLimits:input_type -> brokerd.admin.v1.ListUserLimitsRequest
+	11, // 14: brokerd.admin.v1.LimitService.SetUserLimits:input_type -> brokerd.admin.v1.SetUserLimitsRequest
+	13, // 15: brokerd.admin.v1.LimitService.ClearUserLimits:input_type -> brokerd.admin.v1.ClearUserLimitsRequest
+	4,  // 16: brokerd.admin.v1.LimitService.ListVHostLimits:output_type -> brokerd.admin.v1.ListVHostLimitsResponse
+	6,  // 17: brokerd.admin.v1.LimitService.SetVHostLimits:output_type -> brokerd.admin.v1.SetVHostLimitsResponse
+	8,  // 18: brokerd.admin.v1.LimitService.ClearVHostLimits:output_type -> brokerd.admin.v1.ClearVHostLimitsResponse
+	10, // 19: brokerd.admin.v1.LimitService.ListUserLimits:output_type -> brokerd.admin.v1.ListUserLimitsResponse
+	12, // 20: brokerd.admin.v1.LimitService.SetUserLimits:output_type -> brokerd.admin.v1.SetUserLimitsResponse
+	14, // 21: brokerd.admin.v1.LimitService.ClearUserLimits:output_type -> brokerd.admin.v1.ClearUserLimitsResponse
+	16, // [16:22] is the sub-list for method output_type
+	10, // [10:16] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_limit_proto_init() }
@@ -889,7 +985,7 @@ func file_proto_admin_v1_limit_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_limit_proto_rawDesc), len(file_proto_admin_v1_limit_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

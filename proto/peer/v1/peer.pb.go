@@ -2505,6 +2505,7 @@ type Notice struct {
 	Event         []byte                 `protobuf:"bytes,3,opt,name=event,proto3" json:"event,omitempty"`
 	Applied       *Applied               `protobuf:"bytes,4,opt,name=applied,proto3" json:"applied,omitempty"`
 	Usage         *Usage                 `protobuf:"bytes,5,opt,name=usage,proto3" json:"usage,omitempty"`
+	Quotas        *Quotas                `protobuf:"bytes,20,opt,name=quotas,proto3" json:"quotas,omitempty"`
 	Reach         *Reach                 `protobuf:"bytes,6,opt,name=reach,proto3" json:"reach,omitempty"`
 	Leads         *Leads                 `protobuf:"bytes,7,opt,name=leads,proto3" json:"leads,omitempty"`
 	Attached      *Attached              `protobuf:"bytes,8,opt,name=attached,proto3" json:"attached,omitempty"`
@@ -2575,6 +2576,13 @@ func (x *Notice) GetApplied() *Applied {
 func (x *Notice) GetUsage() *Usage {
 	if x != nil {
 		return x.Usage
+	}
+	return nil
+}
+
+func (x *Notice) GetQuotas() *Quotas {
+	if x != nil {
+		return x.Quotas
 	}
 	return nil
 }
@@ -2668,6 +2676,128 @@ func (x *Leaderless) GetVoters() []string {
 	return nil
 }
 
+// Quotas is the sender's complete use of quotas. It is repeated while it is not empty.
+type Quotas struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Uses          []*QuotaUse            `protobuf:"bytes,1,rep,name=uses,proto3" json:"uses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Quotas) Reset() {
+	*x = Quotas{}
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Quotas) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Quotas) ProtoMessage() {}
+
+func (x *Quotas) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Quotas.ProtoReflect.Descriptor instead.
+func (*Quotas) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *Quotas) GetUses() []*QuotaUse {
+	if x != nil {
+		return x.Uses
+	}
+	return nil
+}
+
+// QuotaUse is a node's use of one quota of a vhost or user.
+type QuotaUse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	User          bool                   `protobuf:"varint,1,opt,name=user,proto3" json:"user,omitempty"`
+	Name          []byte                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Kind          uint32                 `protobuf:"varint,3,opt,name=kind,proto3" json:"kind,omitempty"`      // a quota.Kind
+	Used          float64                `protobuf:"fixed64,4,opt,name=used,proto3" json:"used,omitempty"`     // per second, or bytes stored
+	Weight        float64                `protobuf:"fixed64,5,opt,name=weight,proto3" json:"weight,omitempty"` // about how many connections wait for more
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaUse) Reset() {
+	*x = QuotaUse{}
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaUse) ProtoMessage() {}
+
+func (x *QuotaUse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaUse.ProtoReflect.Descriptor instead.
+func (*QuotaUse) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *QuotaUse) GetUser() bool {
+	if x != nil {
+		return x.User
+	}
+	return false
+}
+
+func (x *QuotaUse) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *QuotaUse) GetKind() uint32 {
+	if x != nil {
+		return x.Kind
+	}
+	return 0
+}
+
+func (x *QuotaUse) GetUsed() float64 {
+	if x != nil {
+		return x.Used
+	}
+	return 0
+}
+
+func (x *QuotaUse) GetWeight() float64 {
+	if x != nil {
+		return x.Weight
+	}
+	return 0
+}
+
 // Level reports a member's progress to the leader of its replica group.
 type Level struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2680,7 +2810,7 @@ type Level struct {
 
 func (x *Level) Reset() {
 	*x = Level{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2692,7 +2822,7 @@ func (x *Level) String() string {
 func (*Level) ProtoMessage() {}
 
 func (x *Level) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2705,7 +2835,7 @@ func (x *Level) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Level.ProtoReflect.Descriptor instead.
 func (*Level) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Level) GetGroup() uint64 {
@@ -2743,7 +2873,7 @@ type Leads struct {
 
 func (x *Leads) Reset() {
 	*x = Leads{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2755,7 +2885,7 @@ func (x *Leads) String() string {
 func (*Leads) ProtoMessage() {}
 
 func (x *Leads) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2768,7 +2898,7 @@ func (x *Leads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leads.ProtoReflect.Descriptor instead.
 func (*Leads) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Leads) GetGroup() uint64 {
@@ -2810,7 +2940,7 @@ type Attached struct {
 
 func (x *Attached) Reset() {
 	*x = Attached{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2822,7 +2952,7 @@ func (x *Attached) String() string {
 func (*Attached) ProtoMessage() {}
 
 func (x *Attached) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2835,7 +2965,7 @@ func (x *Attached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attached.ProtoReflect.Descriptor instead.
 func (*Attached) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Attached) GetGroup() uint64 {
@@ -2862,7 +2992,7 @@ type Reach struct {
 
 func (x *Reach) Reset() {
 	*x = Reach{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2874,7 +3004,7 @@ func (x *Reach) String() string {
 func (*Reach) ProtoMessage() {}
 
 func (x *Reach) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2887,7 +3017,7 @@ func (x *Reach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reach.ProtoReflect.Descriptor instead.
 func (*Reach) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Reach) GetNodes() []string {
@@ -2910,7 +3040,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2922,7 +3052,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2935,7 +3065,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Usage) GetVhosts() []*Tally {
@@ -2971,7 +3101,7 @@ type Tally struct {
 
 func (x *Tally) Reset() {
 	*x = Tally{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2983,7 +3113,7 @@ func (x *Tally) String() string {
 func (*Tally) ProtoMessage() {}
 
 func (x *Tally) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2996,7 +3126,7 @@ func (x *Tally) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tally.ProtoReflect.Descriptor instead.
 func (*Tally) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{33}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Tally) GetName() []byte {
@@ -3037,7 +3167,7 @@ type Applied struct {
 
 func (x *Applied) Reset() {
 	*x = Applied{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3049,7 +3179,7 @@ func (x *Applied) String() string {
 func (*Applied) ProtoMessage() {}
 
 func (x *Applied) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3062,7 +3192,7 @@ func (x *Applied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Applied.ProtoReflect.Descriptor instead.
 func (*Applied) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{34}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Applied) GetIndex() uint64 {
@@ -3103,7 +3233,7 @@ type Alarms struct {
 
 func (x *Alarms) Reset() {
 	*x = Alarms{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3115,7 +3245,7 @@ func (x *Alarms) String() string {
 func (*Alarms) ProtoMessage() {}
 
 func (x *Alarms) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3128,7 +3258,7 @@ func (x *Alarms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarms.ProtoReflect.Descriptor instead.
 func (*Alarms) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{35}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Alarms) GetNames() []string {
@@ -3152,7 +3282,7 @@ type DirectReply struct {
 
 func (x *DirectReply) Reset() {
 	*x = DirectReply{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3164,7 +3294,7 @@ func (x *DirectReply) String() string {
 func (*DirectReply) ProtoMessage() {}
 
 func (x *DirectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3177,7 +3307,7 @@ func (x *DirectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectReply.ProtoReflect.Descriptor instead.
 func (*DirectReply) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{36}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DirectReply) GetVhost() []byte {
@@ -3399,13 +3529,14 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\tunsettled\x18\x02 \x03(\x04R\tunsettled\"1\n" +
 	"\x05Chunk\x12\x14\n" +
 	"\x05total\x18\x01 \x01(\x04R\x05total\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"\xe3\x03\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"\x94\x04\n" +
 	"\x06Notice\x12/\n" +
 	"\x06alarms\x18\x01 \x01(\v2\x17.brokerd.peer.v1.AlarmsR\x06alarms\x122\n" +
 	"\x05reply\x18\x02 \x01(\v2\x1c.brokerd.peer.v1.DirectReplyR\x05reply\x12\x14\n" +
 	"\x05event\x18\x03 \x01(\fR\x05event\x122\n" +
 	"\aapplied\x18\x04 \x01(\v2\x18.brokerd.peer.v1.AppliedR\aapplied\x12,\n" +
-	"\x05usage\x18\x05 \x01(\v2\x16.brokerd.peer.v1.UsageR\x05usage\x12,\n" +
+	"\x05usage\x18\x05 \x01(\v2\x16.brokerd.peer.v1.UsageR\x05usage\x12/\n" +
+	"\x06quotas\x18\x14 \x01(\v2\x17.brokerd.peer.v1.QuotasR\x06quotas\x12,\n" +
 	"\x05reach\x18\x06 \x01(\v2\x16.brokerd.peer.v1.ReachR\x05reach\x12,\n" +
 	"\x05leads\x18\a \x01(\v2\x16.brokerd.peer.v1.LeadsR\x05leads\x125\n" +
 	"\battached\x18\b \x01(\v2\x19.brokerd.peer.v1.AttachedR\battached\x12,\n" +
@@ -3416,7 +3547,15 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"Leaderless\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x16\n" +
-	"\x06voters\x18\x02 \x03(\tR\x06voters\"G\n" +
+	"\x06voters\x18\x02 \x03(\tR\x06voters\"7\n" +
+	"\x06Quotas\x12-\n" +
+	"\x04uses\x18\x01 \x03(\v2\x19.brokerd.peer.v1.QuotaUseR\x04uses\"r\n" +
+	"\bQuotaUse\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\bR\x04user\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\fR\x04name\x12\x12\n" +
+	"\x04kind\x18\x03 \x01(\rR\x04kind\x12\x12\n" +
+	"\x04used\x18\x04 \x01(\x01R\x04used\x12\x16\n" +
+	"\x06weight\x18\x05 \x01(\x01R\x06weight\"G\n" +
 	"\x05Level\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
@@ -3520,7 +3659,7 @@ func file_proto_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_proto_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_proto_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_proto_peer_v1_peer_proto_goTypes = []any{
 	(Outcome)(0),                 // 0: brokerd.peer.v1.Outcome
 	(Method)(0),                  // 1: brokerd.peer.v1.Method
@@ -3555,15 +3694,17 @@ var file_proto_peer_v1_peer_proto_goTypes = []any{
 	(*Chunk)(nil),                // 30: brokerd.peer.v1.Chunk
 	(*Notice)(nil),               // 31: brokerd.peer.v1.Notice
 	(*Leaderless)(nil),           // 32: brokerd.peer.v1.Leaderless
-	(*Level)(nil),                // 33: brokerd.peer.v1.Level
-	(*Leads)(nil),                // 34: brokerd.peer.v1.Leads
-	(*Attached)(nil),             // 35: brokerd.peer.v1.Attached
-	(*Reach)(nil),                // 36: brokerd.peer.v1.Reach
-	(*Usage)(nil),                // 37: brokerd.peer.v1.Usage
-	(*Tally)(nil),                // 38: brokerd.peer.v1.Tally
-	(*Applied)(nil),              // 39: brokerd.peer.v1.Applied
-	(*Alarms)(nil),               // 40: brokerd.peer.v1.Alarms
-	(*DirectReply)(nil),          // 41: brokerd.peer.v1.DirectReply
+	(*Quotas)(nil),               // 33: brokerd.peer.v1.Quotas
+	(*QuotaUse)(nil),             // 34: brokerd.peer.v1.QuotaUse
+	(*Level)(nil),                // 35: brokerd.peer.v1.Level
+	(*Leads)(nil),                // 36: brokerd.peer.v1.Leads
+	(*Attached)(nil),             // 37: brokerd.peer.v1.Attached
+	(*Reach)(nil),                // 38: brokerd.peer.v1.Reach
+	(*Usage)(nil),                // 39: brokerd.peer.v1.Usage
+	(*Tally)(nil),                // 40: brokerd.peer.v1.Tally
+	(*Applied)(nil),              // 41: brokerd.peer.v1.Applied
+	(*Alarms)(nil),               // 42: brokerd.peer.v1.Alarms
+	(*DirectReply)(nil),          // 43: brokerd.peer.v1.DirectReply
 }
 var file_proto_peer_v1_peer_proto_depIdxs = []int32{
 	9,  // 0: brokerd.peer.v1.LinkRequest.operations:type_name -> brokerd.peer.v1.Operation
@@ -3599,26 +3740,28 @@ var file_proto_peer_v1_peer_proto_depIdxs = []int32{
 	4,  // 30: brokerd.peer.v1.Reply.failure:type_name -> brokerd.peer.v1.Failure
 	23, // 31: brokerd.peer.v1.Reply.piece:type_name -> brokerd.peer.v1.Deliver
 	22, // 32: brokerd.peer.v1.Reply.status:type_name -> brokerd.peer.v1.Status
-	40, // 33: brokerd.peer.v1.Notice.alarms:type_name -> brokerd.peer.v1.Alarms
-	41, // 34: brokerd.peer.v1.Notice.reply:type_name -> brokerd.peer.v1.DirectReply
-	39, // 35: brokerd.peer.v1.Notice.applied:type_name -> brokerd.peer.v1.Applied
-	37, // 36: brokerd.peer.v1.Notice.usage:type_name -> brokerd.peer.v1.Usage
-	36, // 37: brokerd.peer.v1.Notice.reach:type_name -> brokerd.peer.v1.Reach
-	34, // 38: brokerd.peer.v1.Notice.leads:type_name -> brokerd.peer.v1.Leads
-	35, // 39: brokerd.peer.v1.Notice.attached:type_name -> brokerd.peer.v1.Attached
-	33, // 40: brokerd.peer.v1.Notice.level:type_name -> brokerd.peer.v1.Level
-	32, // 41: brokerd.peer.v1.Notice.leaderless:type_name -> brokerd.peer.v1.Leaderless
-	38, // 42: brokerd.peer.v1.Usage.vhosts:type_name -> brokerd.peer.v1.Tally
-	38, // 43: brokerd.peer.v1.Usage.users:type_name -> brokerd.peer.v1.Tally
-	7,  // 44: brokerd.peer.v1.Queues.Link:input_type -> brokerd.peer.v1.LinkRequest
-	5,  // 45: brokerd.peer.v1.ReplyService.FindConsumer:input_type -> brokerd.peer.v1.FindConsumerRequest
-	8,  // 46: brokerd.peer.v1.Queues.Link:output_type -> brokerd.peer.v1.LinkResponse
-	6,  // 47: brokerd.peer.v1.ReplyService.FindConsumer:output_type -> brokerd.peer.v1.FindConsumerResponse
-	46, // [46:48] is the sub-list for method output_type
-	44, // [44:46] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	42, // 33: brokerd.peer.v1.Notice.alarms:type_name -> brokerd.peer.v1.Alarms
+	43, // 34: brokerd.peer.v1.Notice.reply:type_name -> brokerd.peer.v1.DirectReply
+	41, // 35: brokerd.peer.v1.Notice.applied:type_name -> brokerd.peer.v1.Applied
+	39, // 36: brokerd.peer.v1.Notice.usage:type_name -> brokerd.peer.v1.Usage
+	33, // 37: brokerd.peer.v1.Notice.quotas:type_name -> brokerd.peer.v1.Quotas
+	38, // 38: brokerd.peer.v1.Notice.reach:type_name -> brokerd.peer.v1.Reach
+	36, // 39: brokerd.peer.v1.Notice.leads:type_name -> brokerd.peer.v1.Leads
+	37, // 40: brokerd.peer.v1.Notice.attached:type_name -> brokerd.peer.v1.Attached
+	35, // 41: brokerd.peer.v1.Notice.level:type_name -> brokerd.peer.v1.Level
+	32, // 42: brokerd.peer.v1.Notice.leaderless:type_name -> brokerd.peer.v1.Leaderless
+	34, // 43: brokerd.peer.v1.Quotas.uses:type_name -> brokerd.peer.v1.QuotaUse
+	40, // 44: brokerd.peer.v1.Usage.vhosts:type_name -> brokerd.peer.v1.Tally
+	40, // 45: brokerd.peer.v1.Usage.users:type_name -> brokerd.peer.v1.Tally
+	7,  // 46: brokerd.peer.v1.Queues.Link:input_type -> brokerd.peer.v1.LinkRequest
+	5,  // 47: brokerd.peer.v1.ReplyService.FindConsumer:input_type -> brokerd.peer.v1.FindConsumerRequest
+	8,  // 48: brokerd.peer.v1.Queues.Link:output_type -> brokerd.peer.v1.LinkResponse
+	6,  // 49: brokerd.peer.v1.ReplyService.FindConsumer:output_type -> brokerd.peer.v1.FindConsumerResponse
+	48, // [48:50] is the sub-list for method output_type
+	46, // [46:48] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_proto_peer_v1_peer_proto_init() }
@@ -3632,7 +3775,7 @@ func file_proto_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_peer_v1_peer_proto_rawDesc), len(file_proto_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   37,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -30,6 +30,8 @@ func Run(t *testing.T, d Driver) {
 		{name: "allocations", run: allocations},
 		{name: "stats", run: stats},
 		{name: "alarm", run: alarm},
+		{name: "quotas", run: quotas},
+		{name: "block-publish", run: blockPublish},
 		{name: "drain", run: drain},
 		{name: "shutdown", run: shutdown},
 		{name: "user", run: user},

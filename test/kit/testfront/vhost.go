@@ -6,6 +6,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
@@ -54,6 +55,7 @@ func (r *VHost) CheckPublish(exchange string) error {
 }
 
 func (r *VHost) CheckTopicWrite(string, []byte) error { return nil }
+func (r *VHost) Quotas() quota.Tenant                 { return quota.Tenant{} }
 func (r *VHost) HidesKeys() bool                      { return !r.OldNode }
 func (r *VHost) OpenChannel() error                   { return nil }
 func (r *VHost) CloseChannel()                        {}

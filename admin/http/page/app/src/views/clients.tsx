@@ -18,6 +18,7 @@ interface Connection {
   state: string
   ssl: boolean
   protocol: string
+  held_by?: string
   container_id?: string
   channels: number
   connected_at: number
@@ -44,8 +45,8 @@ interface Channel {
 
 const states: Record<string, [kind: 'good' | 'warn' | 'bad', text: string]> = {
   running: ['good', 'running'],
-  flow: ['warn', 'in flow control: it publishes faster than queues can accept'],
-  blocked: ['bad', 'blocked by a resource alarm'],
+  flow: ['warn', 'in flow control: it publishes faster than queues accept or a quota allows'],
+  blocked: ['bad', 'blocked by a resource alarm, a quota or a full queue'],
 }
 
 const State = ({ of }: { of: string }) => <Badge kind={states[of]?.[0] ?? 'warn'}>{of}</Badge>
@@ -119,6 +120,7 @@ export function ConnectionView({ name }: { name: string }) {
                 <div><dt>Virtual host</dt><dd><Name>{c.vhost}</Name></dd></div>
                 <div><dt>Node</dt><dd><NodeLink name={c.node} /></dd></div>
                 <div><dt>Protocol</dt><dd>{c.protocol}</dd></div>
+                {c.held_by && <div><dt>Held back</dt><dd><Name>{c.held_by}</Name></dd></div>}
                 {c.container_id && <div><dt>Container ID</dt><dd><Name>{c.container_id}</Name></dd></div>}
                 <div><dt>SSL / TLS</dt><dd>{c.ssl ? 'yes' : 'no'}</dd></div>
                 <div><dt>Heartbeat</dt><dd>{c.timeout ? c.timeout + ' s' : 'none'}</dd></div>

@@ -42,6 +42,9 @@ function place(f: Finding): [string, string] | undefined {
       return ['#/channels', 'Open the channels']
     case 'migration':
       return ['#/migration', 'Open the migration']
+    case 'quotas':
+      return f.vhost ? ['#/vhosts', 'Open the virtual hosts'] : [to(['users', f.object]), 'Open the user']
+    case 'held_publishers':
     case 'connection_churn':
       return ['#/connections', 'Open the connections']
     case 'alarms':

@@ -6,7 +6,7 @@ import { usePoll } from '../poll'
 import { go, to } from '../route'
 import { useSession } from '../session'
 import { Badge, Card, Check, Dialog, Field, Name, Notice, Select, tell, useFields, Wait } from '../ui'
-import { EditLimits, type Limits, LimitsCard, LimitsText } from './limits'
+import { EditLimits, type Limited, type Limits, LimitsCard, LimitsText } from './limits'
 import { TopicPermissions } from './topics'
 
 interface User {
@@ -150,14 +150,14 @@ export function VHostsView() {
   const [creating, create] = useState(false)
   const [doomed, doom] = useState<VHost>()
   const [limited, limit] = useState<string>()
-  const { data: limits } = usePoll<{ vhost: string; value: Limits }[]>('vhost-limits')
-  const limitsOf = (name: string) => limits?.find(l => l.vhost === name)?.value
+  const { data: limits } = usePoll<(Limited & { vhost: string })[]>('vhost-limits')
+  const limitsOf = (name: string) => limits?.find(l => l.vhost === name)
   const vhosts: Column<VHost>[] = [
     { title: 'Name', field: 'name', show: v => <Name>{v.name}</Name> },
     { title: 'Description', field: 'description', show: v => <Name none="–">{v.description}</Name> },
     { title: 'Ready', field: 'messages_ready', number: true, show: v => count(v.messages_ready) },
     { title: 'Unacked', field: 'messages_unacknowledged', number: true, show: v => count(v.messages_unacknowledged) },
-    { title: 'Limits', field: 'limits', fixed: true, show: v => <LimitsText kind="vhost" limits={limitsOf(v.name)} /> },
+    { title: 'Limits', field: 'limits', fixed: true, show: v => <LimitsText kind="vhost" of={limitsOf(v.name)} /> },
     { title: 'Actions', field: 'change', fixed: true, show: v => (
       <>
         <button type="button" class="small" disabled={!limits} onClick={() => limit(v.name)}>Limits</button>{' '}
@@ -172,7 +172,7 @@ export function VHostsView() {
       <List name="vhosts" path="vhosts" columns={vhosts} always={['name']} rowKey={v => v.name} empty="No virtual hosts."
         actions={<button type="button" class="primary" onClick={() => create(true)}>Add a new virtual host</button>} />
       {creating && <NewVHost close={() => create(false)} />}
-      {limited !== undefined && <EditLimits kind="vhost" name={limited} limits={limitsOf(limited) ?? {}} close={() => limit(undefined)} />}
+      {limited !== undefined && <EditLimits kind="vhost" name={limited} limits={limitsOf(limited)?.value ?? {}} close={() => limit(undefined)} />}
       {doomed && <DeleteVHost name={doomed.name} close={() => doom(undefined)} />}
     </>
   )

@@ -1,0 +1,106 @@
+package cluster
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/quota"
+	"github.com/brokerd/brokerd/internal/tasks"
+	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
+)
+
+// quotas connects the ledger with the metadata, the engines and the other nodes.
+type quotas struct {
+	quota.Ledger
+	ticking atomic.Bool // tickQuotas runs
+}
+
+// Quotas returns this node's view of the cluster's quotas.
+func (b *Broker) Quotas() *quota.Ledger { return &b.quotas.Ledger }
+
+// Quotas returns the quotas that apply to the connection now. It does not block.
+func (a *Access) Quotas() quota.Tenant {
+	if l := &a.broker.quotas; l.Active() {
+		return l.Tenant(a.vhost, a.user.Key())
+	}
+	return quota.Tenant{}
+}
+
+// followQuotas takes the quotas from s, if p is where limits are stored. Broker.mu is held.
+func (b *Broker) followQuotas(s *meta.State, p *meta.Parameter) {
+	of, ok := limited(p)
+	if !ok {
+		return
+	}
+	limits := storedLimits(s.Parameter(p.VHost, p.Component, p.Name))
+	b.quotas.Set(quota.Owner{User: p.Component == UserLimitsComponent, Name: of}, func(k quota.Kind) int64 {
+		if n, ok := limits[Limit(k.String())]; ok {
+			return n
+		}
+		return -1
+	})
+	b.ensureQuotaTicks()
+}
+
+// rebuildQuotas takes all quotas from s, which replaces the current state. Broker.mu is held.
+func (b *Broker) rebuildQuotas(s *meta.State) {
+	for _, from := range []*meta.State{b.State(), s} {
+		for p := range from.Parameters() {
+			b.followQuotas(s, p)
+		}
+	}
+}
+
+func (b *Broker) ensureQuotaTicks() {
+	if b.quotas.Active() && b.quotas.ticking.CompareAndSwap(false, true) {
+		b.tasks.Spawn(b.tickQuotas)
+	}
+}
+
+// tickQuotas measures, divides and reports while there are quotas.
+func (b *Broker) tickQuotas() {
+	var scale queue.Scale
+	var due time.Time // of the next measurement
+	for reported := false; b.quotas.Active(); {
+		var stored map[string]int64
+		if begin := time.Now(); !begin.Before(due) {
+			stored = b.measureStored(&scale)
+			due = begin.Add(min(10*time.Since(begin), time.Second)) // less often with very many queues
+		}
+		others := b.cluster.Reached()
+		report := b.quotas.Tick(1+len(others), stored)
+		if reported || len(report.Uses) > 0 {
+			for _, node := range others {
+				b.cluster.Notify(node, &peerv1.Notice{Quotas: report})
+			}
+		}
+		reported = len(report.Uses) > 0
+		if !tasks.Sleep(b.tasks.Staying(), quota.Interval) {
+			return
+		}
+	}
+	b.quotas.ticking.Store(false)
+	b.ensureQuotaTicks() // a quota may have been set since the last look
+}
+
+// measureStored returns the bytes in the queues that this node leads, for the vhosts that limit them.
+func (b *Broker) measureStored(scale *queue.Scale) map[string]int64 {
+	stored := b.quotas.ToMeasure()
+	var queues []*queue.Queue
+	var vhosts []string
+	if len(stored) > 0 {
+		for _, e := range b.engines.all() {
+			if _, limited := stored[e.def.VHost]; limited && e.stream != nil {
+				stored[e.def.VHost] += e.stream.Contents().ReadyBytes
+			} else if limited {
+				queues, vhosts = append(queues, e.queue), append(vhosts, e.def.VHost)
+			}
+		}
+	}
+	for i, bytes := range scale.Weigh(queues) {
+		stored[vhosts[i]] += bytes
+	}
+	return stored
+}

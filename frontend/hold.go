@@ -1,0 +1,325 @@
+package frontend
+
+import (
+	"bytes"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/quota"
+	"github.com/brokerd/brokerd/cluster/routing"
+)
+
+const (
+	// recheck is how often a waiting goroutine looks for changes that nothing signals.
+	recheck = time.Second
+	// parcelOverhead is about how many bytes a parcel, or a block in it, needs beside its records.
+	parcelOverhead = 256
+)
+
+// holder keeps a connection's messages while a quota or a full queue holds them back. They pass the
+// quotas in one line, and then wait in a lane if their queue blocks publishers. A connection gets a
+// holder when it first meets either, and a goroutine runs only while something waits.
+type holder struct {
+	c      *Conn
+	weight atomic.Int64  // bytes of memory in line and lanes; changed under mu
+	forced chan struct{} // closed when all messages must go to their queues at once
+	force  func()        // closes forced
+	work   sync.WaitGroup
+	once   *oneMessage // nil except in Server.Publish
+
+	// order is held while parcels leave the line, and guards these. It is the first lock taken.
+	order   sync.Mutex
+	line    []*parcel
+	client  quota.Client
+	serving bool // serve runs
+
+	// mu guards the rest. No other lock is taken under it.
+	mu       sync.Mutex
+	wait     quota.Wait       // of line[0]
+	lanes    map[uint64]*lane // by queue ID
+	asking   int              // lanes that are not full
+	owners   map[*Publisher]heldBy
+	progress chan struct{} // closed at the next change; nil while no goroutine waits
+
+	telling sync.Mutex // guards blocks, and orders the calls of Client.Blocked
+	blocks  [2]string  // reasons, at byQuota and byQueue
+}
+
+// heldBy is a publisher's part of holder.weight.
+type heldBy struct {
+	weight int
+	resume func() // see Publisher.HeldBack
+}
+
+// parcel holds the blocks of one push.
+type parcel struct {
+	quota.Load
+	from   *Publisher
+	batch  *queue.Batch // counted down when the parcel leaves the line; may be nil
+	blocks []heldBlock
+	worker bool // it is a transaction with settlements
+	weight int  // without that of blocks
+}
+
+// heldBlock is a publication on its way to a queue. One without messages only waits until the queue
+// is not full, and then counts its batch down.
+type heldBlock struct {
+	*queue.Publication
+	to     *routing.Queue
+	from   *Publisher
+	weight int
+}
+
+// holding returns the connection's holder, which it creates if needed.
+func (c *Conn) holding() *holder {
+	if c.holder.Load() == nil {
+		h := &holder{c: c, forced: make(chan struct{}), lanes: make(map[uint64]*lane), owners: make(map[*Publisher]heldBy)}
+		h.force = sync.OnceFunc(func() { close(h.forced) })
+		c.holder.CompareAndSwap(nil, h)
+	}
+	return c.holder.Load()
+}
+
+// LoadQuotas looks up the quotas for the next messages. Finish does so itself. A caller of
+// PublishPacked calls it once for each read.
+func (p *Publisher) LoadQuotas() { p.slice = p.c.Access.Quotas().Slice() }
+
+// SliceFull reports whether the messages since the last push are as many as may pass a quota at once.
+func (p *Publisher) SliceFull() bool {
+	return p.slice.Messages != 0 && (p.gathered >= uint64(p.slice.Messages) || max(p.bodies, uint64(p.bytes)) >= uint64(p.slice.Bytes))
+}
+
+// newParcel returns a parcel for the messages since the last push, or nil if nothing can hold them
+// back.
+func (p *Publisher) newParcel() *parcel {
+	if p.gathered == 0 && len(p.pending) == 0 {
+		return nil
+	}
+	if h := p.c.holder.Load(); p.slice.Messages == 0 && !p.blockable && (h == nil || h.weight.Load() == 0) {
+		return nil
+	}
+	k := &parcel{from: p, weight: parcelOverhead}
+	k.Cost[quota.Messages], k.Cost[quota.Bytes] = p.gathered, p.bodies
+	return k
+}
+
+// add takes pub, unless it holds direct replies. Those are stored nowhere, and only the
+// publisher's goroutine may pass them on.
+func (k *parcel) add(to *routing.Queue, pub *queue.Publication) bool {
+	if to.Def != nil && isReplyQueue(to.Def.Name) {
+		return false
+	}
+	b := &pub.Block
+	if arena := b.Records; k.from.c.holding().weight.Load() > 0 && len(arena) < cap(arena)/2 { // it will probably wait
+		b.Records = bytes.Clone(arena)
+		block.PutArena(arena)
+	}
+	if to.Def == nil || to.Def.ID != 0 { // a tap has no ID, and stores nothing
+		k.Cost[quota.Stored] += uint64(b.Size())
+	}
+	k.blocks = append(k.blocks, heldBlock{pub, to, k.from, parcelOverhead + b.Size()})
+	return true
+}
+
+// awaitRoom makes batch, which may be nil, wait until a queue is not full.
+func (k *parcel) awaitRoom(in *routing.Queue, batch *queue.Batch, weight int) {
+	if batch != nil {
+		batch.Add()
+	}
+	k.blocks = append(k.blocks, heldBlock{&queue.Publication{Batch: batch}, in, k.from, parcelOverhead + weight})
+}
+
+// noteForwarded remembers the targets that block publishers, for a message that reaches them by way
+// of a sequencer or of Divert. Those cannot wait, so the publisher waits afterwards.
+func (p *Publisher) noteForwarded() {
+	for _, q := range p.route.targets {
+		if q.BlocksPublishers() {
+			if p.blockable = true; p.forwarded == nil {
+				p.forwarded = make(map[*routing.Queue]bool)
+			}
+			p.forwarded[q] = true
+		}
+	}
+}
+
+// submit passes k on as far as it can go without waiting. batch, which may be nil, completes no
+// sooner than k has passed the quotas.
+func (k *parcel) submit(batch *queue.Batch) {
+	p, h := k.from, k.from.c.holding()
+	for q := range p.forwarded {
+		k.awaitRoom(q, batch, p.bytes)
+	}
+	if p.divert != nil {
+		k.Cost[quota.Stored] = uint64(p.bytes)
+	}
+	if k.batch = batch; batch != nil {
+		batch.Add()
+	}
+	if len(k.blocks) == 0 {
+		k.weight += int(p.bodies) // takes no memory, but must stop the reader too
+	}
+	if h.once != nil {
+		h.passOnce(k)
+		return
+	}
+	weight := k.weight
+	for _, b := range k.blocks {
+		weight += b.weight
+	}
+	h.account(p, weight)
+	h.order.Lock()
+	defer h.order.Unlock()
+	if h.line = append(h.line, k); len(h.line) == 1 && h.advance().Over != nil && !h.serving {
+		h.serving = true
+		h.work.Go(h.serve)
+	}
+}
+
+// advance passes on the first parcel of the line, or returns what it waits for. order is held.
+func (h *holder) advance() (w quota.Wait) {
+	k := h.line[0]
+	if h.isForced() {
+		k.Withdraw()
+	} else {
+		w = h.client.Admit(h.c.Access.Quotas(), &k.Load, func() bool { return k.worker || h.c.holds(0, 1) })
+	}
+	h.mu.Lock()
+	if h.wait = w; w.Blocked {
+		h.signal()
+	}
+	h.mu.Unlock()
+	if w.Blocked {
+		h.tell(byQuota, w.Reason)
+	}
+	if w.Over != nil {
+		return w
+	}
+	h.tell(byQuota, "")
+	h.line[0], h.line = nil, h.line[1:]
+	for _, b := range k.blocks {
+		if !h.enterLane(b) {
+			k.weight += b.weight
+			h.send(b)
+		}
+	}
+	h.account(k.from, -k.weight)
+	if k.batch != nil {
+		k.batch.Done()
+	}
+	return w
+}
+
+// serve works off the line.
+func (h *holder) serve() {
+	again := time.NewTicker(recheck)
+	defer again.Stop()
+	for {
+		h.c.flow.wait(h.forced)
+		h.order.Lock()
+		if h.serving = len(h.line) > 0; !h.serving {
+			h.order.Unlock()
+			return
+		}
+		w := h.advance()
+		h.order.Unlock()
+		if w.Over != nil {
+			select {
+			case <-w.Over:
+			case <-again.C:
+			case <-h.forced:
+			}
+		}
+	}
+}
+
+func (h *holder) isForced() bool {
+	select {
+	case <-h.forced:
+		return true
+	default:
+		return false
+	}
+}
+
+// send publishes b.
+func (h *holder) send(b heldBlock) {
+	if b.Block.Count == 0 {
+		b.Answer(nil)
+		return
+	}
+	h.c.flow.add(b.Block.Size())
+	b.to.Handle.Publish(b.Publication)
+}
+
+// account changes the weight that is held for p.
+func (h *holder) account(p *Publisher, weight int) {
+	h.c.srv.held.Add(int64(weight))
+	h.mu.Lock()
+	h.weight.Add(int64(weight))
+	o := h.owners[p]
+	if o.weight += weight; o.weight > 0 {
+		h.owners[p] = o
+	} else {
+		delete(h.owners, p)
+	}
+	h.signal()
+	h.mu.Unlock()
+	if o.weight == 0 && o.resume != nil {
+		o.resume()
+	}
+}
+
+// signal wakes the goroutines that wait for progress. mu is held.
+func (h *holder) signal() {
+	if h.progress != nil {
+		close(h.progress)
+		h.progress = nil
+	}
+}
+
+// HeldBack reports whether messages of p wait for a quota or a full queue. If so, the latest resume
+// is called once none does, on any goroutine; it must not block. A protocol with credit withholds it
+// meanwhile. The outbox may be locked.
+func (p *Publisher) HeldBack(resume func()) bool {
+	h := p.c.holder.Load()
+	if h == nil {
+		return false
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	o, held := h.owners[p]
+	if held {
+		h.owners[p] = heldBy{o.weight, resume}
+	}
+	return held
+}
+
+// anyDeliveries reports whether f, which is called with d.mu held, is true for any channel.
+func (c *Conn) anyDeliveries(f func(d *Deliveries) bool) bool {
+	c.mu.Lock()
+	open := slices.Clone(c.listed)
+	c.mu.Unlock()
+	return slices.ContainsFunc(open, func(ch *Channel) bool {
+		ch.Deliveries.mu.Lock()
+		defer ch.Deliveries.mu.Unlock()
+		return f(ch.Deliveries)
+	})
+}
+
+// holds reports whether the client has at least n unsettled deliveries of a queue, or with the ID 0
+// of all queues together.
+func (c *Conn) holds(queueID uint64, n int) bool {
+	return c.anyDeliveries(func(d *Deliveries) bool {
+		d.unacked.oldest(func(e *delivery, _ uint64) bool {
+			if queueID == 0 || e.handle.ID() == queueID {
+				n -= int(e.left)
+			}
+			return n > 0
+		})
+		return n <= 0
+	})
+}

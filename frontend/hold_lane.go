@@ -1,0 +1,228 @@
+package frontend
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/invariant"
+)
+
+const (
+	// A lane asks for room for twice as many messages as it got last time, within these bounds.
+	minRequest, maxRequest = 64, 4096
+	// maxRoomCalls bounds a node's requests that wait at leaders, so that they leave the links between
+	// nodes enough calls for other work.
+	maxRoomCalls = 4096
+	// leaderPause is the time between requests to a queue without a leader.
+	leaderPause = 100 * time.Millisecond
+)
+
+// lane holds a connection's blocks for one queue with the overflow mode block-publish. It lives as
+// long as its goroutine, and holder.mu guards it.
+type lane struct {
+	to     *routing.Queue
+	blocks []heldBlock // only the goroutine removes or changes them
+	full   bool        // the queue has not granted all that it was asked for
+}
+
+func fullReason(q *routing.Queue) string {
+	return fmt.Sprintf("block-publish: queue '%s' in vhost '%s' is full", q.Def.Name, q.Def.VHost)
+}
+
+// enterLane takes b if its queue blocks publishers, or did when earlier blocks began to wait.
+func (h *holder) enterLane(b heldBlock) bool {
+	if b.to.Def == nil {
+		return false
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	l := h.lanes[b.to.Def.ID]
+	if l == nil {
+		if !b.to.BlocksPublishers() {
+			return false
+		}
+		l = &lane{to: b.to}
+		h.lanes[b.to.Def.ID] = l
+		h.asking++
+		h.work.Go(func() { h.serveLane(l) })
+	}
+	l.blocks = append(l.blocks, b)
+	return true
+}
+
+// setFull ends the wait of awaitLanes for l. mu is held.
+func (h *holder) setFull(l *lane) {
+	if !l.full {
+		l.full = true
+		h.asking--
+		h.signal()
+	}
+}
+
+// serveLane asks for room and fills it, until the lane is empty.
+func (h *holder) serveLane(l *lane) {
+	for most := maxRequest; ; {
+		h.mu.Lock()
+		blocks, full := l.blocks, l.full
+		if len(blocks) == 0 {
+			h.setFull(l)
+			delete(h.lanes, l.to.Def.ID)
+			h.mu.Unlock()
+			return
+		}
+		h.mu.Unlock()
+		h.c.flow.wait(h.forced)
+		r := queue.RoomRequest{Sizes: bodySizes(blocks, most), Wait: full}
+		r.Worker = full && len(r.Sizes) < most && h.c.holds(l.to.Def.ID, max(len(r.Sizes), 1))
+		granted := h.askRoom(l.to, r)
+		most = min(max(2*granted, minRequest), maxRequest)
+
+		sent := 0
+		for n := granted; n > 0; sent++ {
+			b := blocks[sent]
+			if n < b.Block.Count {
+				h.send(heldBlock{Publication: cutFront(b.Publication, n), to: b.to})
+				break
+			}
+			n -= max(b.Block.Count, 1)
+			h.send(b)
+			h.account(b.from, -b.weight)
+		}
+		h.mu.Lock()
+		clear(l.blocks[:sent])
+		if l.blocks = l.blocks[sent:]; granted < max(len(r.Sizes), 1) {
+			h.setFull(l)
+		}
+		h.mu.Unlock()
+	}
+}
+
+// askRoom returns for how many messages a queue has room. A queue without a leader has none.
+func (h *holder) askRoom(q *routing.Queue, r queue.RoomRequest) int {
+	all, gates := max(len(r.Sizes), 1), &h.c.srv.roomGates
+	key := gateKey{q.Def.ID, r.Worker}
+	if r.Wait {
+		defer gates.enter(key, h.forced)()
+	} else if gates.inUse(key) {
+		return 0
+	}
+	if h.isForced() {
+		return all
+	}
+	a, err := queue.Ask(q.Handle, nil, queue.Query{Kind: queue.QueryRoom, Room: r})
+	switch {
+	case err == nil:
+		return min(a.Granted, all)
+	case errors.Is(err, queue.ErrGone), !h.c.Access.Exists(q.Def.ID), !q.BlocksPublishers():
+		return all // the handle answers them
+	case r.Wait:
+		time.Sleep(leaderPause)
+	}
+	return 0
+}
+
+// eachRecord visits the first n records of b, and returns their length in b.Records.
+func eachRecord(b *block.Block, n int, visit func(*block.Record)) (length int) {
+	var r block.Record
+	for range n {
+		size, err := block.Parse(b.Records[length:], b.Tail, &r)
+		if err != nil {
+			invariant.Broken("a held message is damaged", err) // the publisher has encoded it
+		}
+		length = min(length+size, len(b.Records))
+		visit(&r)
+	}
+	return length
+}
+
+// bodySizes returns the sizes of the first bodies, up to a block without messages.
+func bodySizes(blocks []heldBlock, most int) (sizes []uint32) {
+	for _, b := range blocks {
+		n := min(b.Block.Count, most-len(sizes))
+		if n == 0 {
+			break
+		}
+		eachRecord(&b.Block, n, func(r *block.Record) { sizes = append(sizes, uint32(len(r.Body))) })
+	}
+	return sizes
+}
+
+// cutFront moves the first n messages of p, which has more, to a new publication.
+func cutFront(p *queue.Publication, n int) *queue.Publication {
+	front, rest := &queue.Publication{Batch: p.Batch, Flow: p.Flow}, &p.Block
+	if p.Batch != nil {
+		for i := len(p.Seqs); i < rest.Count; i++ {
+			p.Seqs = append(p.Seqs, min(p.Batch.First+uint64(i), p.Batch.Last))
+		}
+		front.Seqs, p.Seqs = slices.Clip(p.Seqs[:n]), p.Seqs[n:]
+		p.Batch.Add()
+	}
+	length := eachRecord(rest, n, front.Block.Append)
+	// MinDeadline may now be too early, which costs the queue a look at the block.
+	rest.Records = rest.Records[:copy(rest.Records, rest.Records[length:])]
+	rest.Count, rest.Persistent, rest.Bodies = rest.Count-n, rest.Persistent-front.Block.Persistent, rest.Bodies-front.Block.Bodies
+	return front
+}
+
+// roomGates lets the lanes of a node wait at a full queue's leader one at a time, in turn. A full
+// queue then costs the same however many publishers it holds back.
+type roomGates struct {
+	mu    sync.Mutex
+	gates map[gateKey]*roomGate
+	calls chan struct{} // a semaphore, see maxRoomCalls
+}
+
+type gateKey struct {
+	queue  uint64
+	worker bool
+}
+
+type roomGate struct {
+	turn  chan struct{} // a mutex that is granted in order
+	users int
+}
+
+func (g *roomGates) inUse(key gateKey) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.gates[key] != nil
+}
+
+// enter waits for the caller's turn, or until interrupt is closed.
+func (g *roomGates) enter(key gateKey, interrupt <-chan struct{}) (leave func()) {
+	g.mu.Lock()
+	if g.gates == nil {
+		g.gates, g.calls = make(map[gateKey]*roomGate), make(chan struct{}, maxRoomCalls)
+	}
+	gate := g.gates[key]
+	if gate == nil {
+		gate = &roomGate{turn: make(chan struct{}, 1)}
+		g.gates[key] = gate
+	}
+	gate.users++
+	g.mu.Unlock()
+	var taken []chan struct{}
+	for _, lock := range []chan struct{}{gate.turn, g.calls} {
+		select {
+		case lock <- struct{}{}:
+			taken = append(taken, lock)
+		case <-interrupt:
+		}
+	}
+	return func() {
+		for _, lock := range taken {
+			<-lock
+		}
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if gate.users--; gate.users == 0 {
+			delete(g.gates, key)
+		}
+	}
+}

@@ -1,0 +1,308 @@
+package frontend
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/quota"
+	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/frontend/transport"
+)
+
+// The reader goes on while messages are held, because the acknowledgements that end the wait may lie
+// behind them. These bound the held bytes; see holder.readAhead.
+const (
+	slowedAhead  = transport.SmallInput // of any connection
+	blockedAhead = 1 << 20              // of one whose wait has no known end
+	nodeAhead    = 4                    // of all connections, in units of Options.InflightBytes
+)
+
+// holdState is a snapshot of a holder.
+type holdState struct {
+	wait     quota.Wait
+	full     *routing.Queue // one of the full queues, or nil
+	asking   bool
+	progress <-chan struct{}
+}
+
+func (h *holder) state() holdState {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.progress == nil {
+		h.progress = make(chan struct{})
+	}
+	s := holdState{wait: h.wait, asking: h.asking > 0, progress: h.progress}
+	if len(h.lanes) > h.asking {
+		for _, l := range h.lanes {
+			if l.full {
+				s.full = l.to
+				break
+			}
+		}
+	}
+	return s
+}
+
+// readAhead returns the weight above which the reader stops. Half of the node's budget is kept for
+// connections that consume.
+func (h *holder) readAhead(s holdState) int64 {
+	most, all := int64(h.c.opts.InflightBytes), h.c.srv.held.Load()
+	switch {
+	case all < nodeAhead*most && h.c.anyDeliveries(func(d *Deliveries) bool { return len(d.consumers) > 0 || d.tally.unacked > 0 }):
+		return max(most, slowedAhead)
+	case all < nodeAhead*most/2 && (s.wait.Blocked || s.full != nil):
+		return blockedAhead
+	}
+	return slowedAhead
+}
+
+// awaitHeld stops the reader between two reads while too much is held. It goes on serving RunOnReader.
+func (c *Conn) awaitHeld() {
+	if h := c.holder.Load(); h != nil && h.weight.Load() > slowedAhead {
+		h.awaitWeight(func(s holdState) int64 {
+			_ = c.attend() // the error also interrupts the wait
+			return h.readAhead(s)
+		})
+	}
+}
+
+// awaitWeight waits until the weight is within the limit, or the connection ends. A full queue
+// concerns the whole connection only now, so only now does the client hear of it.
+func (h *holder) awaitWeight(limit func(holdState) int64) {
+	h.c.Suspend()
+	defer h.c.Resume()
+	defer h.tell(byQueue, "")
+	for s := h.state(); h.weight.Load() > limit(s); s = h.state() {
+		select {
+		case <-s.progress:
+		case <-h.c.interrupt:
+			return
+		case <-time.After(recheck):
+			if s.full != nil {
+				h.tell(byQueue, fullReason(s.full))
+			}
+		}
+	}
+}
+
+// awaitLanes lets messages reach queues that are not full before the client's next request. It also
+// bounds what a single read can add to the weight, by fanning out.
+func (h *holder) awaitLanes(p *Publisher) {
+	s, most := h.state(), 2*int64(max(h.c.opts.InflightBytes, blockedAhead))
+	if !s.asking && h.weight.Load() <= most {
+		return
+	}
+	p.suspend()
+	defer h.c.Resume()
+	for late := time.After(recheck); s.asking; s = h.state() {
+		select {
+		case <-s.progress:
+		case <-late: // there is no leader
+			h.mu.Lock()
+			for _, l := range h.lanes {
+				h.setFull(l)
+			}
+			h.mu.Unlock()
+			late = time.After(recheck)
+		}
+	}
+	if h.weight.Load() > most {
+		h.awaitWeight(func(holdState) int64 { return most })
+	}
+}
+
+// Indexes into holder.blocks.
+const (
+	byQuota = iota
+	byQueue
+)
+
+// tell records a reason why the connection is blocked, or with "" its end, and informs the client.
+func (h *holder) tell(by int, reason string) {
+	h.telling.Lock()
+	defer h.telling.Unlock()
+	was := cmp.Or(h.blocks[:]...)
+	h.blocks[by] = strings.ToValidUTF8(reason[:min(len(reason), math.MaxUint8)], "")
+	// During an alarm the client stays blocked; see alarmOver.
+	if now := cmp.Or(h.blocks[:]...); now != was && !h.c.blocked.Load() && !h.c.Interrupted() {
+		h.c.Log.Debug("publishing connection blocked or released", "reason", now)
+		h.c.client.Blocked(now)
+	}
+}
+
+// alarmOver tells the client that it may publish again, or what still blocks it.
+func (c *Conn) alarmOver() {
+	c.blocked.Store(false)
+	reason := ""
+	if h := c.holder.Load(); h != nil {
+		h.telling.Lock()
+		defer h.telling.Unlock()
+		reason = cmp.Or(h.blocks[:]...)
+	}
+	c.client.Blocked(reason)
+}
+
+// Hold says what holds back the messages of a connection. It is zero if nothing does.
+type Hold struct {
+	Reason  string // names the quota or the queue
+	Queue   string // the full queue; empty for a quota
+	Blocked bool   // the messages wait for consumers or an operator, not just for their turn
+	// Stuck means that the server has stopped reading although the client holds deliveries, so their
+	// acknowledgements wait too.
+	Stuck bool
+}
+
+func (c *Conn) heldBy() (held Hold) {
+	h := c.holder.Load()
+	if h == nil || h.weight.Load() == 0 {
+		return held
+	}
+	s := h.state()
+	if held = (Hold{Reason: s.wait.Reason, Blocked: s.wait.Blocked}); s.full != nil && !held.Blocked {
+		held = Hold{Reason: fullReason(s.full), Queue: s.full.Def.Name, Blocked: true}
+	}
+	held.Stuck = held.Blocked && h.weight.Load() > h.readAhead(s) && c.holds(0, 1)
+	return held
+}
+
+// HeldConnection is a connection whose messages are held back.
+type HeldConnection struct {
+	Connection
+	Hold
+}
+
+// Held returns the open connections whose messages are held back, and the bytes of all such messages.
+func (s *Server) Held() (list []HeldConnection, bytes int64) {
+	if bytes = s.held.Load(); bytes == 0 {
+		return nil, 0
+	}
+	var holding []*Conn
+	s.mu.Lock()
+	for c := range s.conns {
+		if c.holder.Load() != nil && c.ready() {
+			holding = append(holding, c)
+		}
+	}
+	s.mu.Unlock()
+	for _, c := range holding {
+		if held := c.heldBy(); held.Reason != "" {
+			list = append(list, HeldConnection{c.describe(), held})
+		}
+	}
+	return list, bytes
+}
+
+// hurry sends the held messages to their queues, past all limits, if cause leaves no time to wait.
+// An ordinary close becomes such a cause after Options.CloseTimeout.
+func (h *holder) hurry(cause error) {
+	_, local := h.c.client.(localClient)
+	if e, ok := errors.AsType[*wire.Error](cause); local || cause == errAborted || ok && e.Code == wire.ConnectionForced {
+		h.force()
+	}
+}
+
+// drain waits until the messages of a connection that has ended are with their queues.
+func (h *holder) drain() {
+	h.hurry(h.c.Cause()) // the holder may be younger than the cause
+	defer time.AfterFunc(h.c.opts.CloseTimeout, h.force).Stop()
+	h.work.Wait()
+	h.force() // nothing would wait for a message that Client.Goodbye publishes
+}
+
+// admitCommit waits until the transaction has passed the quotas and none of its queues is full. It
+// then takes effect as a whole, so no settlement precedes its messages. It does not wait for a queue
+// whose deliveries it settles, which may be the only way for that queue to get room.
+func (p *Publisher) admitCommit() error {
+	var full map[*routing.Queue]bool
+	for i := range p.held {
+		for _, q := range p.held[i].targets {
+			if q.BlocksPublishers() {
+				if p.blockable = true; full == nil {
+					full = make(map[*routing.Queue]bool)
+				}
+				full[q] = true
+			}
+		}
+	}
+	k := p.newParcel()
+	if k == nil {
+		return nil
+	}
+	d := p.ch.Deliveries
+	d.mu.Lock()
+	acks := slices.Concat(d.held, p.acks)
+	d.mu.Unlock()
+	admitted := make(chan struct{})
+	batch := &queue.Batch{Complete: func(*queue.Batch) { close(admitted) }}
+	for q := range full {
+		if !slices.ContainsFunc(acks, func(a heldAck) bool { return a.handle.ID() == q.Def.ID }) {
+			k.awaitRoom(q, batch, 0)
+		}
+	}
+	k.Cost[quota.Stored], k.worker, p.bodies = uint64(p.bytes), len(acks) > 0, 0
+	k.submit(batch)
+	p.suspend()
+	defer p.c.Resume()
+	select {
+	case <-admitted:
+	case <-p.c.interrupt:
+	}
+	if p.c.Interrupted() {
+		return ErrEnding
+	}
+	return nil
+}
+
+// oneMessage is a call of Server.Publish, which has no connection to hold its message for it.
+type oneMessage struct {
+	ctx    context.Context
+	exempt bool  // nothing could repeat the message, so it passes all limits
+	err    error // why the message was not published
+}
+
+// passOnce waits for the rates, and publishes k either to all its queues or to none.
+func (h *holder) passOnce(k *parcel) {
+	if h.once.err = h.admitOnce(k); h.once.err != nil {
+		k.Withdraw()
+		return
+	}
+	for _, b := range k.blocks {
+		h.send(b)
+	}
+	k.batch.Done()
+}
+
+func (h *holder) admitOnce(k *parcel) error {
+	if h.once.exempt {
+		return nil
+	}
+	for {
+		w := h.client.Admit(h.c.Access.Quotas(), &k.Load, func() bool { return false })
+		if w.Blocked {
+			return fmt.Errorf("%w: %s", ErrBlocked, w.Reason)
+		} else if w.Over == nil {
+			break
+		}
+		select {
+		case <-w.Over:
+		case <-time.After(recheck):
+		case <-h.once.ctx.Done():
+			return h.once.ctx.Err()
+		}
+	}
+	defer context.AfterFunc(h.once.ctx, h.force)()
+	for i, b := range k.blocks {
+		if b.to.BlocksPublishers() && h.askRoom(b.to, queue.RoomRequest{Sizes: bodySizes(k.blocks[i:], 1), Wait: true}) == 0 {
+			return fmt.Errorf("%w: %s", ErrBlocked, fullReason(b.to))
+		}
+	}
+	return h.once.ctx.Err()
+}

@@ -1,0 +1,337 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/quota"
+	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/node/config"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testwait"
+)
+
+func blocking(kind string, length int) amqp.Table {
+	return amqp.Table{"x-queue-type": kind, "x-max-length": length, "x-overflow": "block-publish"}
+}
+
+// offer publishes the numbers below n behind a prefix, and returns a wait for their confirms.
+func (c *channel) offer(exchange, key, prefix string, n int) (confirmed func()) {
+	var all []*amqp.DeferredConfirmation
+	for i := range n {
+		all = append(all, orPanic(c.PublishWithDeferredConfirm(exchange, key, false, false,
+			amqp.Publishing{DeliveryMode: amqp.Persistent, Body: fmt.Append(nil, prefix, ":", i)})))
+	}
+	return func() {
+		c.t.Helper()
+		for i, d := range all {
+			if testwait.Closed(c.t, "confirm", d.Done()); !d.Acked() {
+				c.t.Fatalf("message %d was nacked", i)
+			}
+		}
+	}
+}
+
+// workOff acknowledges n messages of offer one by one, after each, and checks their order.
+func (c *channel) workOff(queue string, n int, each func(amqp.Delivery)) {
+	c.t.Helper()
+	c.must(c.Qos(1, 0, false))
+	deliveries, next := orPanic(c.Consume(queue, "", false, false, false, false, nil)), map[string]int{}
+	for range n {
+		d := take(c.t, deliveries, 1)[0]
+		prefix, number, _ := strings.Cut(string(d.Body), ":")
+		if number != fmt.Sprint(next[prefix]) {
+			c.t.Fatalf("got message %s of %.10s, want %d", number, prefix, next[prefix])
+		}
+		if next[prefix]++; each != nil {
+			each(d)
+		}
+		c.must(d.Ack(false))
+	}
+}
+
+// awaitFull waits until a client of node i waits for a queue that has exactly this length.
+func (c *three) awaitFull(t *testing.T, i int, queue string, length int) {
+	t.Helper()
+	conn := c.dial(t, i)
+	testwait.Until(t, fmt.Sprint(queue, " is full at ", length), func() bool {
+		held, _ := c.nodes[i].server.Held()
+		return slices.ContainsFunc(held, func(h frontend.HeldConnection) bool { return h.Queue == queue }) && ready(conn, queue) == length
+	})
+}
+
+// awaitBlocking waits for a notice with this reason, or with "" for connection.unblocked.
+func awaitBlocking(t *testing.T, notices <-chan amqp.Blocking, reason string) {
+	t.Helper()
+	testwait.Until(t, "the notice "+reason, func() bool { return len(notices) > 0 && (<-notices).Reason == reason })
+}
+
+func (c *three) publishAsOperator(t *testing.T, queue string) error {
+	n := c.nodes[1]
+	_, _, err := n.server.Publish(t.Context(), c.access(1), guestOf(n), "/", frontend.Message{RoutingKey: queue, Properties: []byte{0, 0}})
+	return err
+}
+
+func (c *three) awaitPage(t *testing.T, path, want string) {
+	t.Helper()
+	testwait.Until(t, path+" shows "+want, func() bool {
+		_, body := get(t, c.nodes[1], path, "guest", "guest")
+		return strings.Contains(body, want)
+	})
+}
+
+func servingHTTP(cfg *config.Config) { cfg.HTTP.Listen = "127.0.0.1:0" }
+
+func TestBlockPublish(t *testing.T) {
+	t.Parallel()
+	c := newThree(t, servingHTTP)
+	for name, run := range map[string]func(t *testing.T, ch *channel, q string){
+		"any node": c.blockAnyNode, "republish": c.blockRepublish, "transaction": c.blockTransaction, "dead letters": c.blockDeadLetters,
+		"policy": c.blockByPolicy, "close": c.blockAndClose, "deduplication": c.blockBehindSequencer,
+	} {
+		for _, kind := range []string{"classic", "quorum"} {
+			t.Run(name+" "+kind, func(t *testing.T) {
+				t.Parallel()
+				c.channel(t, 0).declare(t.Name(), blocking(kind, 5))
+				run(t, c.channel(t, 1), t.Name())
+			})
+		}
+	}
+}
+
+func (c *three) blockAnyNode(t *testing.T, ch *channel, q string) {
+	conn := c.dial(t, 2)
+	waits := []func(){c.channel(t, 0).offer("", q, "a", 20), ch.offer("", q, "b", 20), newChannel(t, conn).offer("", q, "c", 20)}
+	for i := range 3 {
+		c.awaitFull(t, i, q, 5)
+	}
+	c.channel(t, 0).declare(q+" other", nil)
+	newChannel(t, conn).send("", q+" other", nil, "shares the connection and the link")
+	if err := c.publishAsOperator(t, q); !errors.Is(err, frontend.ErrBlocked) || !strings.Contains(err.Error(), q) {
+		t.Errorf("an operator's publish: %v, want a refusal that names the queue", err)
+	}
+	c.awaitPage(t, "/api/brokerd/doctor", q+"' is full")
+	ch.workOff(q, 60, func(amqp.Delivery) {
+		if n := ready(conn, q); n > 6 { // the consumer's last message may exceed the limit
+			t.Errorf("%d messages are ready", n)
+		}
+	})
+	for _, confirmed := range waits {
+		confirmed()
+	}
+}
+
+func (c *three) blockRepublish(t *testing.T, ch *channel, q string) {
+	confirmed := c.channel(t, 2).offer("", q, "a", 20)
+	c.awaitFull(t, 2, q, 5)
+	ch.workOff(q, 40, func(d amqp.Delivery) {
+		if d.Body[0] == 'a' {
+			ch.send("", q, nil, "retry "+string(d.Body))
+		}
+	})
+	confirmed()
+}
+
+func (c *three) blockTransaction(t *testing.T, ch *channel, q string) {
+	ch.offer("", q, "a", 5)()
+	ch.declare(q+" other", nil)
+	conn := c.dial(t, 2)
+	tx := &channel{orPanic(conn.Channel()), t}
+	tx.must(tx.Tx())
+	tx.offer("", q+" other", "b", 1)
+	tx.offer("", q, "b", 8)
+	committed := make(chan error, 1)
+	go func() { committed <- tx.TxCommit() }()
+	if c.awaitFull(t, 2, q, 5); len(committed) > 0 || ready(conn, q+" other") != 0 {
+		t.Fatal("the transaction has taken effect while its queue is full")
+	}
+	orPanic(ch.QueuePurge(q, false))
+	tx.must(<-committed)
+	d, _, err := tx.Get(q, false)
+	tx.offer("", q, "c", 1)
+	if tx.must(errors.Join(err, d.Ack(false), tx.TxCommit())); ready(conn, q) != 8 {
+		t.Errorf("%d messages are ready, want 8", ready(conn, q))
+	}
+}
+
+func (c *three) blockDeadLetters(t *testing.T, ch *channel, q string) {
+	plain, keeping := amqp.Table{"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": q}, blocking("quorum", 3)
+	maps.Copy(keeping, plain)
+	keeping["x-dead-letter-strategy"] = "at-least-once"
+	ch.declare(q+" plain", plain)
+	ch.declare(q+" keeping", keeping)
+	ch.offer("", q+" plain", "a", 8)()
+	conn := c.dial(t, 0)
+	testwait.Until(t, "dead letters above the limit", func() bool { return ready(conn, q) == 8 })
+	confirmed := ch.offer("", q+" keeping", "b", 6)
+	if c.awaitFull(t, 1, q+" keeping", 0); ready(conn, q) != 8 {
+		t.Error("dead letters that can wait have entered a full queue")
+	}
+	ch.workOff(q, 14, nil)
+	confirmed()
+}
+
+func (c *three) blockByPolicy(t *testing.T, ch *channel, q string) {
+	q += " plain"
+	c.channel(t, 0).declare(q, nil)
+	set := func(definition string) {
+		orPanic(c.nodes[1].broker.Cluster().Propose(t.Context(), meta.PutPolicy{Policy: meta.Policy{VHost: "/", Name: q, Pattern: q, ApplyTo: "queues", Definition: []byte(definition)}}))
+	}
+	set(`{"overflow": "block-publish", "max-length-bytes": 2}`)
+	confirmed := ch.offer("", q, "a", 10)
+	c.awaitFull(t, 1, q, 1)
+	set(`{"overflow": "block-publish", "max-length-bytes": 13}`)
+	c.awaitFull(t, 1, q, 4)
+	set(`{"max-length": 100}`)
+	confirmed()
+	ch.workOff(q, 10, nil)
+}
+
+func (c *three) blockAndClose(t *testing.T, ch *channel, q string) {
+	conn := c.dial(t, 2)
+	(&channel{orPanic(conn.Channel()), t}).offer("", q, "a", 20)
+	c.awaitFull(t, 2, q, 5)
+	_ = conn.CloseDeadline(time.Now()) // drops the socket
+	ch.workOff(q, 20, nil)
+	confirmed := ch.offer("", q, "b", 20)
+	c.awaitFull(t, 1, q, 5)
+	orPanic(ch.QueueDelete(q, false, false, false))
+	confirmed()
+}
+
+func (c *three) blockBehindSequencer(t *testing.T, ch *channel, q string) {
+	ch.exchange(q, "fanout", amqp.Table{"x-message-deduplication": true, "x-cache-size": 10})
+	ch.bind(q, "", q)
+	ch.offer("", q, "a", 5)()
+	confirmed := ch.offer(q, "", "b", 1)
+	c.awaitFull(t, 1, q, 6)
+	ch.workOff(q, 6, nil)
+	confirmed()
+}
+
+func TestBlockPublishOutlivesLeaders(t *testing.T) {
+	t.Parallel()
+	c := newThree(t)
+	waits := map[string]func(){}
+	for _, kind := range []string{"classic", "quorum"} {
+		c.channel(t, 0).declare(kind, blocking(kind, 5))
+		waits[kind] = c.channel(t, 1).offer("", kind, "a", 30)
+		c.awaitFull(t, 1, kind, 5)
+	}
+	leaving := c.channel(t, 0)
+	leaving.must(c.move(0, "classic", 2, patience))
+	leaving.offer("", "classic", "b", 3)
+	orPanic(leaving.QueueDeclarePassive("classic", true, false, false, false, nil)) // the node has read them
+	c.stop(0)
+	for kind, extra := range map[string]int{"classic": 3, "quorum": 0} {
+		c.awaitFull(t, 1, kind, 5+extra)
+		c.channel(t, 2).workOff(kind, 30+extra, nil)
+		waits[kind]()
+	}
+}
+
+// withoutReadDeadline keeps the client from closing its own connection: it does not renew its read
+// deadline while a write blocks.
+type withoutReadDeadline struct{ net.Conn }
+
+func (withoutReadDeadline) SetReadDeadline(time.Time) error { return nil }
+
+// A client that publishes without end is no longer read, learns why, and stays connected.
+func TestBlockedFloodKeepsItsConnection(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, nil)
+	url := "amqp://guest:guest@" + n.Addrs()[0]
+	conn := dial(t, url, amqp.Config{Heartbeat: time.Second, Dial: func(network, address string) (net.Conn, error) {
+		nc, err := net.Dial(network, address)
+		return withoutReadDeadline{nc}, err
+	}})
+	notices, ch := conn.NotifyBlocked(make(chan amqp.Blocking, 100)), newChannel(t, conn)
+	ch.declare("q", blocking("classic", 5))
+	offered := make(chan func(), 1)
+	go func() { offered <- ch.offer("", "q", strings.Repeat("x", 100_000), 100) }()
+	awaitBlocking(t, notices, "block-publish: queue 'q' in vhost '/' is full")
+	time.Sleep(1700 * time.Millisecond) // with the second before the notice, past the heartbeat timeout
+	if _, bytes := n.server.Held(); bytes > 2<<20 {
+		t.Errorf("the node holds %d bytes", bytes)
+	}
+	newChannel(t, dial(t, url, amqp.Config{})).workOff("q", 100, nil)
+	(<-offered)()
+	awaitBlocking(t, notices, "")
+}
+
+func TestStoredBytesQuota(t *testing.T) {
+	t.Parallel()
+	c := newThree(t, servingHTTP)
+	b, body := c.nodes[1].broker, strings.Repeat("x", 10_000)
+	for i, kind := range []string{"classic", "quorum", "stream"} {
+		ch := c.channel(t, i)
+		ch.declare(kind, amqp.Table{"x-queue-type": kind})
+		ch.offer("", kind, body, 4)()
+	}
+	conn := c.dial(t, 1)
+	notices, ch := conn.NotifyBlocked(make(chan amqp.Blocking, 100)), newChannel(t, conn)
+	ch.declare("results", nil)
+	ch.must(b.SetVHostLimits(t.Context(), "/", cluster.Limits{cluster.MaxStoredBytes: 60_000}))
+	testwait.Until(t, "all types are counted, and each once", func() bool { return b.Quotas().Of(quota.Owner{Name: "/"})[0].Used/10_000 == 12 })
+	confirmed := ch.offer("", "results", "a", 3)
+	const reason = "max-stored-bytes (60000) of vhost '/' is reached"
+	if awaitBlocking(t, notices, reason); ready(conn, "results") != 0 {
+		t.Error("messages have entered a full vhost")
+	}
+	if err := c.publishAsOperator(t, "results"); err == nil || !strings.Contains(err.Error(), reason) {
+		t.Errorf("an operator's publish: %v", err)
+	}
+	c.awaitPage(t, "/api/connections", reason)
+	c.awaitPage(t, "/api/vhost-limits", `"reached":true`)
+	c.awaitPage(t, "/api/definitions", `"max-stored-bytes":60000`)
+	c.awaitPage(t, "/api/brokerd/doctor", "blocked by max-stored-bytes")
+	c.awaitPage(t, "/metrics", `brokerd_quota_reached{kind="vhost",name="/",quota="max-stored-bytes"} 1`)
+	c.awaitPage(t, "/metrics", "brokerd_held_connections_blocked 1")
+	list := orPanic(adminv1.NewLimitServiceClient(operator(c.nodes[1])).ListVHostLimits(t.Context(), &adminv1.ListVHostLimitsRequest{}))
+	if !list.GetLimits()[0].GetUsage()["max-stored-bytes"].GetReached() {
+		t.Errorf("limits: %v", list)
+	}
+
+	orPanic(b.Cluster().Propose(t.Context(), meta.PutVHost{VHost: meta.VHost{Name: "other"}}))
+	orPanic(b.SetPermission(t.Context(), meta.Permission{User: "guest", VHost: "other", Configure: ".*", Write: ".*", Read: ".*"}))
+	other := newChannel(t, dial(t, "amqp://guest:guest@"+c.addr(1)+"/other", amqp.Config{}))
+	other.declare("q", nil)
+	other.send("", "q", nil, "another tenant goes on")
+
+	worker := c.channel(t, 1)
+	worker.workOff("classic", 4, func(amqp.Delivery) { worker.send("", "results", nil, "confirmed before the ack") })
+	ch.workOff("quorum", 4, nil)
+	confirmed()
+	awaitBlocking(t, notices, "")
+}
+
+// The rates themselves are checked in package quota, on a simulated clock.
+func TestUserRateReachesAllNodes(t *testing.T) {
+	t.Parallel()
+	c := newThree(t)
+	ch, b := c.channel(t, 0), c.nodes[2].broker
+	ch.declare("q", nil)
+	ch.must(b.SetUserLimits(t.Context(), "guest", cluster.Limits{cluster.MaxPublishRate: 2}))
+	c.stop(1)
+	c.start(1)
+	c.linked()
+	confirmed := c.channel(t, 1).offer("", "q", "a", 200)
+	testwait.Until(t, "another node sees the demand", func() bool { return b.Quotas().All()[0].Reached })
+	ch.must(b.SetUserLimits(t.Context(), "guest", cluster.Limits{cluster.MaxPublishRate: 5000}))
+	confirmed()
+	ch.workOff("q", 200, nil)
+	ch.must(c.publishAsOperator(t, "q"))
+	if ch.must(b.DeleteUser(t.Context(), "guest")); b.Quotas().Active() {
+		t.Error("the quota has outlived its user")
+	}
+}
