@@ -67,8 +67,10 @@ amqp:
 ## Oldest version of TLS that is accepted.
 #    min_version: "1.2"
   proxy_protocol:
-## Addresses of proxies that speak the PROXY protocol, version 1 or 2, on the listeners of all client protocols. Connections from there must begin with its header and count as coming from the address in it; connections from elsewhere must not.
+## Addresses of proxies that speak the PROXY protocol, version 1 or 2, on the listeners for clients. Connections from there must begin with its header and count as coming from the address in it; connections from elsewhere must not.
 #    trusted: []
+## The listeners on which those proxies speak it.
+#    listeners: [amqp, stream, mqtt, stomp, web_amqp, web_mqtt, web_stomp]
 
 stream:
 ## Addresses to accept stream protocol clients on, usually port 5552. The settings of amqp for logins, limits, sockets and proxies apply to them too.
@@ -92,13 +94,63 @@ stream:
 mqtt:
 ## Addresses to accept MQTT clients on, usually port 1883. The settings of amqp for logins, limits, sockets and proxies apply to them too.
 #  listen: []
+## Virtual host of MQTT clients that choose none. Empty: default_vhost.
+#  vhost: ""
+## Topic exchange that carries the messages of MQTT clients. It must exist in their virtual hosts, and be the same on all nodes.
+#  exchange: amq.topic
+## Whether MQTT clients without credentials log in as amqp.anonymous_user, if that is set.
+#  allow_anonymous: true
+## Whether a:b is a user name, instead of the user b in the virtual host a.
+#  ignore_colons_in_username: false
+## Whether a forbidden PUBLISH ends the connection. If not, the message is dropped, which only clients of MQTT 5 can be told.
+#  disconnect_on_unauthorized: true
+## Longest time for which a session outlasts its connection. Sessions of MQTT 3 that are not clean last this long.
+#  max_session_expiry: 24h
+## Keep-alive interval for clients of MQTT 5 that ask for a longer one, or for none.
+#  max_keep_alive: "0"
+## Largest packet that a connected MQTT client may send.
+#  max_packet_size: 16MiB
+## Largest CONNECT packet, with its will and password.
+#  max_connect_size: 128KiB
+## Unacknowledged messages of QoS 1 and 2 that an MQTT client is sent, unless its Receive Maximum is lower.
+#  prefetch: 1024
+## Unacknowledged messages of QoS 1 and 2 that a client of MQTT 5 may send.
+#  receive_maximum: 65535
+## Topic aliases of a connection in each direction.
+#  topic_alias_maximum: 16
+## Subscriptions of one MQTT session. Their filters may have 256 bytes on average.
+#  max_subscriptions: 10000
+## Size of the retained messages of one virtual host, which are held in memory. Give all nodes the same.
+#  max_retained_bytes: 64MiB
   tls:
 ## As mqtt.listen, with the certificate and the other settings of amqp.tls; usually port 8883.
 #    listen: []
+## Whether an MQTT client without credentials logs in as the user of its certificate; see amqp.tls.user_from.
+#    cert_login: false
+## The name in a client's certificate that its client id must equal.
+#    client_id_from: none
 
 stomp:
 ## Addresses to accept STOMP clients on, usually port 61613. The settings of amqp for logins, limits, sockets and proxies apply to them too.
 #  listen: []
+## Virtual host of STOMP clients that send no host header. Empty: default_vhost.
+#  vhost: ""
+## User of STOMP clients that send no credentials. Empty: they are refused. loopback_users applies.
+#  default_user: guest
+## Password of that user.
+#  default_pass: guest
+## A client with a certificate and no login header is the user that amqp.tls.user_from finds in the certificate.
+#  cert_login: false
+## A client may omit CONNECT. It then speaks STOMP 1.0, as the default user or that of its certificate.
+#  implicit_connect: false
+## Exchange of /topic destinations. It is not created.
+#  topic_exchange: amq.topic
+## A NACK without a requeue header returns the message to its queue. Otherwise the message is dropped or dead-lettered.
+#  nack_requeue: true
+## Largest frame that a STOMP client may send. Each connection may hold one in memory.
+#  frame_max: 4MiB
+## Leave the server header out of CONNECTED.
+#  hide_server: false
   tls:
 ## As stomp.listen, with the certificate and the other settings of amqp.tls; usually port 61614.
 #    listen: []
@@ -126,6 +178,10 @@ web_stomp:
 #  listen: []
 ## Path in the URL of the WebSocket.
 #  path: /ws
+## Type of the WebSocket messages that carry STOMP frames. A frame that is not valid UTF-8 is always binary.
+#  frames: text
+## A client that sends no STOMP credentials logs in with the basic authentication of its WebSocket request.
+#  http_login: false
   tls:
 ## As web_stomp.listen, with the certificate and the other settings of amqp.tls; usually port 15673.
 #    listen: []
@@ -133,6 +189,11 @@ web_stomp:
 websocket:
 ## Web pages that are trusted like other clients, beside those from localhost. Any other page needs a password or token of its own, and cannot be one of loopback_users. * lifts only the first of these rules.
 #  origins: []
+  tls:
+## File with a certificate chain in PEM that WebSocket listeners use in place of amqp.tls. They then ask for no client certificate.
+#    cert: ""
+## File with the private key of that certificate in PEM.
+#    key: ""
 
 admin:
 ## Address of the admin API (gRPC) for users with the tag administrator, monitoring, policymaker or management. The local administrator reaches it by the Unix socket admin.sock in data_dir in any case. An address beyond loopback needs admin.tls.cert, or admin.insecure.
@@ -294,6 +355,110 @@ auth:
 #  backends: [internal]
 ## Time that a provider, directory or service has for one login or one question about a right.
 #  timeout: 5s
+## Pass a wrong password for an internal user on to the other backends, which may have another user of that name.
+#  shared_names: false
+## Close an AMQP 0-9-1 connection when its token expires. With false its consumers go on and only new operations are refused, as in RabbitMQ. Other protocols are always closed.
+#  close_expired: true
+  cache:
+## How long a login or right that a directory or HTTP service has allowed is used without asking again.
+#    ttl: 15s
+## The same for a refusal.
+#    refusal_ttl: 1s
+## Most answers that are kept for one backend.
+#    size: 50000
+  throttle:
+## Wrong passwords from one address after which its logins wait, 100 ms longer for each further one. One failure is forgiven every 10 s.
+#    free_failures: 10
+## Longest such wait. It is cut to half of amqp.handshake_timeout.
+#    max_delay: 3s
+  limits:
+## Most connections, in the whole cluster, of each user whose rights come from an external backend; -1 for no limit.
+#    max_connections: -1
+## The same for channels.
+#    max_channels: -1
+  ldap:
+## Servers of the directory, each as ldaps://HOST[:PORT] or ldap://HOST[:PORT]. The next one is asked when one fails.
+#    servers: []
+## Require StartTLS on ldap:// connections.
+#    start_tls: false
+## If set, only the names that match, and their passwords, go to this backend.
+#    users: ""
+## The broker's own account in the directory. Without one, the search before a user's bind is anonymous.
+#    bind_dn: ""
+## Password of that account.
+#    bind_password: ""
+## The bind under which groups are read and queries run. auto is the broker's account if there is one, and else the user.
+#    read_as: auto
+## Pattern of a user's DN, such as uid={username},ou=people,dc=example,dc=org.
+#    user_dn: ""
+## Pattern of the name to bind as, if that is not the DN, such as {username}@example.org.
+#    user_bind: ""
+## DN below which user_filter searches.
+#    user_base: ""
+## Filter that finds a user's one entry, such as (uid={username}). The search precedes the bind unless user_dn or user_bind is set.
+#    user_filter: ""
+## Attribute that holds the user's name. Without it the name is as the client spelt it.
+#    name_attribute: ""
+## DN below which group_filter searches. Without it the groups are the values of the user's memberOf.
+#    group_base: ""
+## Filter that finds the groups of a user. For POSIX groups it is (memberUid={username}).
+#    group_filter: (member={user_dn})
+## Also search for the groups of groups.
+#    nested_groups: true
+## Tags and permissions by group. A user of the directory has none until a rule grants them.
+#    rules: ""
+## Most connections to the directory that are in use at a time.
+#    pool_size: 16
+## A connection that was idle for longer is not used again.
+#    idle_timeout: 1m
+    queries:
+## RabbitMQ's vhost_access_query, with lists for tuples. Queries take the place of rules.
+#      vhost: ""
+## RabbitMQ's resource_access_query.
+#      resource: ""
+## RabbitMQ's topic_access_query. Empty allows all routing keys.
+#      topic: ""
+## RabbitMQ's tag_queries.
+#      tags: ""
+    tls:
+## PEM file of the authorities that sign the server's certificate; empty for the system's.
+#      ca: ""
+## PEM file of a client certificate.
+#      cert: ""
+## PEM file of its key.
+#      key: ""
+## Name in the server's certificate, if it is not the host of the URL.
+#      server_name: ""
+## Oldest version of TLS that is accepted.
+#      min_version: "1.2"
+## Accept any certificate from the server.
+#      insecure: false
+  http:
+## Where the HTTP service checks a name and password.
+#    user_url: ""
+## Where it is asked about a virtual host.
+#    vhost_url: ""
+## Where it is asked about an exchange or queue.
+#    resource_url: ""
+## Where it is asked about a routing key of a topic exchange. Empty allows all keys.
+#    topic_url: ""
+## Method of the requests. With get, passwords are part of the URL, which servers tend to log.
+#    method: post
+## If set, only the names that match, and their passwords, go to this backend.
+#    users: ""
+    tls:
+## PEM file of the authorities that sign the server's certificate; empty for the system's.
+#      ca: ""
+## PEM file of a client certificate.
+#      cert: ""
+## PEM file of its key.
+#      key: ""
+## Name in the server's certificate, if it is not the host of the URL.
+#      server_name: ""
+## Oldest version of TLS that is accepted.
+#      min_version: "1.2"
+## Accept any certificate from the server.
+#      insecure: false
   oauth2:
 ## URL of the provider. Its discovery names the keys, and tokens must have it in iss.
 #    issuer: ""
