@@ -104,10 +104,10 @@ func checkExposure(c *chart.Chart) error {
 		"service.type=LoadBalancer,config.http.insecure=true": {"amqp", "http"},
 		"service.type=LoadBalancer,tls.secretName=tls":        {"amqp", "amqps", "http"},
 
-		"stomp.enabled=true,web_amqp.enabled=true,web_mqtt.enabled=true": {"amqp", "stomp", "web-amqp", "web-mqtt", "http"},
-		"mqtt.enabled=true,web_stomp.enabled=true,tls.secretName=tls":    {"amqp", "amqps", "mqtt", "mqtts", "web-stomp", "web-stomps", "http"},
-		"service.type=NodePort,stream.enabled=true":                      {"amqp", "stream"},
-		"service.type=NodePort,stream.enabled=true,tls.secretName=tls":   {"amqp", "amqps", "stream", "streams", "http"},
+		"service.type=NodePort,stomp.enabled=true,web_amqp.enabled=true,web_mqtt.enabled=true": {"amqp", "stomp", "web-amqp", "web-mqtt"},
+		"service.type=NodePort,mqtt.enabled=true,web_stomp.enabled=true,tls.secretName=tls":    {"amqp", "amqps", "mqtt", "mqtts", "web-stomp", "web-stomps", "http"},
+		"service.type=NodePort,stream.enabled=true":                                            {"amqp", "stream"},
+		"service.type=NodePort,stream.enabled=true,tls.secretName=tls":                         {"amqp", "amqps", "stream", "streams", "http"},
 	} {
 		services, err := rendered[corev1.Service](c, secrets+",backup.enabled=true,"+set)
 		if err != nil {
