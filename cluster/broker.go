@@ -308,7 +308,6 @@ func (b *Broker) Close(ctx context.Context) error {
 	if !b.tasks.Refuse() {
 		return nil // it was called before
 	}
-	b.backends.Close()
 	others, cancel := peerDeadline(ctx)
 	defer cancel()
 	finished := b.finishTasks(others)

@@ -344,6 +344,9 @@ func (n *Node) removed(err error) {
 
 // takeDown stops whatever was started. Clients are told the reason.
 func (n *Node) takeDown(ctx context.Context, reason string) error {
+	if n.broker != nil {
+		n.broker.Backends().Close() // first, so that no connection waits for a provider
+	}
 	var errs []error
 	note := func(what string, err error) {
 		if err != nil {

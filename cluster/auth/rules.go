@@ -108,8 +108,8 @@ func (g *ruleGrants) reload() {
 	a := g.remote.login(g.client)
 	if a.err == nil {
 		g.account.Store(a.account)
-	} else if errors.Is(a.err, ErrLoginRefused) {
-		g.account.Store(new(Account))
+	} else if errors.Is(a.err, ErrLoginRefused) && len(g.account.Swap(new(Account)).Rules) > 0 {
+		g.remote.opts.Logger.Warn("a connection has lost all rights", "backend", g.remote.Name(), "user", g.client.Name, "cause", Cause(a.err))
 	}
 	g.remote.warn(g.client, a.err)
 	g.due.Store(a.due())

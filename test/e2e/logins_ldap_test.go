@@ -50,12 +50,10 @@ func TestLDAPManual(t *testing.T) {
 
 	before := s.Requests()
 	var wg sync.WaitGroup
-	for range size(100, 2500) { // a node admits 4,096 handshakes at a time
+	for range size(200, 5000) {
 		wg.Go(func() {
-			for range 2 {
-				if _, err := b.login("ann", "ann-secret"); err != nil {
-					t.Error(err)
-				}
+			if _, err := b.login("ann", "ann-secret"); err != nil {
+				t.Error(err)
 			}
 		})
 	}

@@ -4,7 +4,10 @@ package e2e
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
+	"io"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -108,5 +111,49 @@ func TestLoginExpiryAsInRabbitMQ(t *testing.T) {
 	}
 	if prepared(0, conn.UpdateSecret(renewalToken(p, "*", time.Now().Add(time.Hour)), "test")); !mayPublish(conn, "", "q") {
 		t.Error("a renewal does not restore the rights")
+	}
+}
+
+// TestLoginByMQTTAndSTOMP logs in with a large token that expires, and checks the uses of MQTT's
+// client ID.
+func TestLoginByMQTTAndSTOMP(t *testing.T) {
+	t.Parallel()
+	mqtt, stomp := testnet.FreeAddress(t), testnet.FreeAddress(t)
+	b, s, p := startWithProviders(t, "auth.oauth2.leeway=0", "mqtt.listen="+mqtt, "stomp.listen="+stomp)
+	// talk returns a function that reads until the broker closes the connection.
+	talk := func(address, text string) func() string {
+		conn := prepared(net.Dial("tcp", address))
+		prepared(0, conn.SetDeadline(time.Now().Add(patience)))
+		prepared(io.WriteString(conn, text))
+		return func() string {
+			defer conn.Close()
+			return string(prepared(io.ReadAll(conn)))
+		}
+	}
+	field := func(s string) string { return string(binary.BigEndian.AppendUint16(nil, uint16(len(s)))) + s }
+	packet := func(kind byte, body string) string {
+		return string(binary.AppendUvarint([]byte{kind}, uint64(len(body)))) + body
+	}
+	connect := func(id, name, password string) string {
+		return packet(0x10, field("MQTT")+"\x05\xc2\x00\x00\x00"+field(id)+field(name)+field(password))
+	}
+	publish := func(topic string) string { return packet(0x30, field(topic)+"\x00") }
+
+	token := renewalToken(p, "*", soonExpiring())
+	byMQTT, bySTOMP := talk(mqtt, connect("c0", "", token)), talk(stomp, "CONNECT\naccept-version:1.2\nhost:/\nlogin:\npasscode:"+token+"\n\n\x00")
+	if got := byMQTT(); !strings.Contains(got, "\xa0") || !strings.Contains(got, "expired") {
+		t.Errorf("MQTT: got %q", got)
+	}
+	if got := bySTOMP(); !strings.HasPrefix(got, "CONNECTED") || !strings.Contains(got, "expired") {
+		t.Errorf("STOMP: got %q", got)
+	}
+	b.prints("brokerctl set_topic_permissions guest amq.topic '^{client_id}$' ''")
+	for name, password := range map[string]string{"guest": "guest", "ann": "service-secret"} {
+		if got := talk(mqtt, connect("c1", name, password)+publish("c1")+publish("private"))(); !strings.Contains(got, "topic 'private'") {
+			t.Errorf("%s: got %q, want only the second topic refused", name, got)
+		}
+	}
+	if s.saw("/user client_id=c1") != 1 || s.saw("variable_map.client_id=c1") != 2 {
+		t.Error("the service lacks the client ID")
 	}
 }

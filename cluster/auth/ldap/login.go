@@ -66,7 +66,10 @@ func (u *user) identify(c *conn, given auth.Credentials) error {
 			return err
 		}
 	}
-	if !given.Verified && o.NameAttribute == "" {
+	// A pattern yields a DN for any name. A reload must be able to read the entry, so a login that
+	// could not be reloaded fails now, not later.
+	unseen := o.UserFilter == "" && (given.Verified || len(o.Rules) > 0 && o.ReadAs != "user")
+	if !unseen && o.NameAttribute == "" {
 		return nil
 	}
 	names, err := c.values(u.vars[userDN], cmp.Or(o.NameAttribute, noAttributes))
