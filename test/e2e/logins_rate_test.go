@@ -13,7 +13,7 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testtoken"
 )
 
-// TestLoginRates reports the rate of publishing with each backend, as the median of three runs. The
+// TestLoginRates reports the rate of publishing with each backend, as the median of five runs. The
 // goal is the rate of an internal user.
 func TestLoginRates(t *testing.T) {
 	if !*long {
@@ -24,11 +24,11 @@ func TestLoginRates(t *testing.T) {
 		"auth.ldap.read_as=anonymous", "auth.ldap.user_dn="+testldap.PersonDN("{username}"),
 		"auth.ldap.rules=[{user: ldap, vhost: /, configure: .*, write: .*, read: .*}]")
 	users := []string{"guest:guest", "ldap:ldap-secret", "http:service-secret",
-		"oauth2:" + p.Token(testtoken.Claims{"sub": "ann", "scope": "rabbitmq.configure:*/* rabbitmq.write:*/* rabbitmq.read:*/*"})}
+		"oauth2:" + p.Token(testtoken.Claims{"sub": "ann", "scope": "rabbitmq.configure:*/* rabbitmq.write:*/*/* rabbitmq.read:*/*/*"})}
 	published := regexp.MustCompile(`(?m)^published.* (\d+)/s on`)
 	for name, flags := range map[string]string{"one queue": "", "100 topics in turn": "-e x -t topic --bindings 100"} {
 		rates := make([][]int, len(users))
-		for range 3 {
+		for range 5 {
 			for i, user := range users {
 				out, err := run(t, patience, nil, prepared(brokerctl()), strings.Fields("perf --no-progress -a --size 16 -z 1 --uri amqp://"+user+"@"+b.addr+"/ "+flags)...)
 				m := published.FindStringSubmatch(out)
@@ -40,7 +40,7 @@ func TestLoginRates(t *testing.T) {
 		}
 		for i, user := range users {
 			slices.Sort(rates[i])
-			t.Logf("%s, %s: %d/s, %d%% of guest's; all runs: %d", name, strings.Split(user, ":")[0], rates[i][1], 100*rates[i][1]/rates[0][1], rates[i])
+			t.Logf("%s, %s: %d/s, %d%% of guest's; all runs: %d", name, strings.Split(user, ":")[0], rates[i][2], 100*rates[i][2]/rates[0][2], rates[i])
 		}
 	}
 }
