@@ -229,7 +229,7 @@ func (q *Queue) LastContents() (Status, Contents) {
 func (q *Queue) contents() (c Contents) {
 	c.ReadyBytes = q.backlog.sumReady()
 	if gs := q.groups; gs != nil {
-		c.ActiveGroups, c.HeldBack, c.IndexFull = len(gs.known), min(gs.listed, q.backlog.readyN), gs.full()
+		c.ActiveGroups, c.HeldBack, c.IndexFull = gs.known.n, min(gs.listed, q.backlog.readyN), gs.full()
 	}
 	if q.deadLetters.count > 0 {
 		c.LetterBytes = q.backlog.sumLetters()

@@ -18,9 +18,9 @@ type groups struct {
 	q       *Queue
 	keys    keyReader
 	cursors []cursor // by subqueue
-	known   map[groupID]*group
+	known   table[groupID, *group]
 	// holds has the unacknowledged and the delayed messages that have a key, by offset.
-	holds map[uint64]groupHold
+	holds table[uint64, groupHold]
 	// owed has the lanes that only the holder of their group may take from. No heap is empty.
 	owed map[audience]*laneHeap
 	// changed lists the messages whose state the index must look up before the next delivery.
@@ -32,7 +32,6 @@ type groups struct {
 	listed    int   // entries of all lanes
 	laneBytes int   // memory of all lanes
 	charged   int64 // the part of pager.resident that stands for the index
-	grown     bool  // the maps have been large, and a map never shrinks
 	steps     int   // messages that this round has passed without delivering them
 	streak    int   // deliveries since consumers last had to wait for groups, see available
 	woken     bool  // another round is on its way
@@ -65,10 +64,10 @@ type change struct {
 	claimed bool
 }
 
-// Estimated bytes of the parts of the index, with their map entries.
+// Estimated bytes of the parts of the index, with their table slots.
 const (
-	groupCost = 80
-	holdCost  = 48
+	groupCost = 88
+	holdCost  = 56
 	laneCost  = 136
 )
 
@@ -96,7 +95,7 @@ func (q *Queue) regroup() {
 		return
 	}
 	gs := &groups{Grouping: *to, q: q, keys: newKeyReader(to.By), cursors: make([]cursor, len(q.backlog.subqueues)),
-		known: map[groupID]*group{}, holds: map[uint64]groupHold{}, owed: map[audience]*laneHeap{}}
+		owed: map[audience]*laneHeap{}}
 	q.groups, q.backlog.claimed = gs, true
 	gs.acks.unknown = q.totals[Delivered]+q.totals[Got] > 0
 	for number, l := range q.backlog.subqueues {
@@ -130,7 +129,7 @@ func (b *memBlock) ready(i uint32) bool {
 
 // size estimates the memory of the index in bytes.
 func (gs *groups) size() int64 {
-	return int64(groupCost*len(gs.known) + holdCost*len(gs.holds) + gs.laneBytes)
+	return int64(groupCost*gs.known.n + holdCost*gs.holds.n + gs.laneBytes)
 }
 
 // full reports whether the cursors must wait until settlements have made the index smaller.
@@ -143,7 +142,8 @@ func (gs *groups) add(id groupID) (g *group) {
 	} else {
 		g = new(group)
 	}
-	g.id, gs.known[id] = id, g
+	g.id = id
+	gs.known.add(id, g)
 	return g
 }
 
@@ -155,7 +155,7 @@ func (gs *groups) admits(g *group, c *Consumer) bool {
 // hold blocks g for record i of b, which is delayed or else with c.
 func (gs *groups) hold(g *group, b *memBlock, i uint32, c *Consumer) {
 	h := groupHold{group: g, delayed: b.delayed(i), stored: gs.q.opts.Durable && b.persistent > 0}
-	gs.holds[b.base+uint64(i)] = h
+	gs.holds.add(b.base+uint64(i), h)
 	if h.delayed {
 		g.waits++
 		return
@@ -169,12 +169,11 @@ func (gs *groups) hold(g *group, b *memBlock, i uint32, c *Consumer) {
 // release undoes hold. It returns the group, which the caller must schedule, or nil if the message
 // blocked none.
 func (gs *groups) release(offset uint64, gone bool) *group {
-	h, ok := gs.holds[offset]
-	if !ok {
+	h := gs.holds.remove(offset)
+	g := h.group
+	if g == nil {
 		return nil
 	}
-	delete(gs.holds, offset)
-	g := h.group
 	if h.delayed {
 		g.waits--
 	} else if g.inFlight--; g.inFlight == 0 {
@@ -253,7 +252,7 @@ func (gs *groups) review(c *change) bool {
 			return false
 		}
 		id := gs.keys.id(b, i)
-		if g = gs.known[id]; g == nil {
+		if g = gs.known.get(id); g == nil {
 			g = gs.add(id)
 		}
 	}
@@ -283,17 +282,13 @@ func (gs *groups) endRound() {
 	q := gs.q
 	gs.steps = 0
 	// Most entries are stale then, and they pay for the visit to each group.
-	if len(gs.changed) == 0 && gs.listed > 2*q.backlog.readyN+len(gs.known)/8 {
+	if len(gs.changed) == 0 && gs.listed > 2*q.backlog.readyN+gs.known.n/8 {
 		gs.sweep()
 		gs.wake()
 	}
 	gs.submitAcksSoon()
 	gs.cool()
-	size := gs.size()
-	if gs.grown = gs.grown || size > MinIndexLimit; gs.grown && size == 0 {
-		gs.known, gs.holds, gs.spare, gs.grown = map[groupID]*group{}, map[uint64]groupHold{}, nil, false
-	}
-	if size != gs.charged {
+	if size := gs.size(); size != gs.charged {
 		q.pager.account(size - gs.charged)
 		gs.charged = size
 	}
@@ -314,7 +309,7 @@ const (
 	// Settlements that no message waits for are collected for ackPause, up to maxUnsubmitted.
 	ackPause       = 100 * time.Millisecond
 	maxUnsubmitted = 2048
-	maxAckCommits  = 4
+	maxAckCommits  = 64
 )
 
 // awaitsAcks reports whether a ready message may be waiting for a settlement to become durable, and

@@ -20,6 +20,7 @@ type candidate struct {
 	id    groupID
 	group *group // nil if it is not known
 	lane  *lane  // nil if the message is at the cursor
+	end   uint64 // a piece that begins with the message stays below this offset
 }
 
 // maxSteps bounds the messages that one round passes, so that a long search delays no other work.
@@ -39,7 +40,7 @@ func (gs *groups) dispatch(f *feeder) {
 			return
 		}
 		if !gs.find(c, &m) {
-			if ring.addFirst(c); gs.listed > len(gs.holds) {
+			if ring.addFirst(c); gs.listed > gs.holds.n {
 				gs.streak = 0
 			}
 			break
@@ -75,26 +76,50 @@ func (gs *groups) take(c, holder *Consumer, n int) (got int) {
 		return 0
 	}
 	var m candidate
-	for ; got < n && c.batchBytes < maxTurn && gs.find(holder, &m); got++ {
-		if m.lane != nil {
+	for got < n && c.batchBytes < maxTurn && gs.find(holder, &m) {
+		b, first, k := m.blk, m.index, 1
+		pos := b.position(first)
+		if gs.assign(&m, c, holder); m.lane != nil {
 			gs.unlist(m.lane)
-		} else {
-			gs.cursors[m.blk.base>>subqueueShift].offset++
-		}
-		if m.id != noGroup && !c.NoAck {
-			if m.group == nil {
-				m.group = gs.add(m.id)
-			}
-			gs.hold(m.group, m.blk, m.index, holder)
 		}
 		if m.group != nil {
 			gs.schedule(m.group)
 		}
-		m.blk.subqueue.takeAt(c, m.blk, m.index)
-		gs.q.backlog.cycle = (gs.q.backlog.cycle + 1) % (highTurns + 1)
+		if m.lane == nil {
+			for ; got+k < n && gs.findFollowing(holder, &m); k++ {
+				gs.assign(&m, c, holder)
+			}
+			gs.cursors[b.base>>subqueueShift].offset += uint64(k)
+		}
+		b.subqueue.takeAt(c, b, first, k, pos)
+		gs.q.backlog.cycle = uint8((int(gs.q.backlog.cycle) + k) % (highTurns + 1))
+		got += k
 	}
 	gs.streak = min(gs.streak+got, maxCredit/2)
 	return got
+}
+
+// assign blocks the group of m for its delivery to c.
+func (gs *groups) assign(m *candidate, c, holder *Consumer) {
+	if m.id == noGroup || c.NoAck {
+		return
+	}
+	if m.group == nil {
+		m.group = gs.add(m.id)
+	}
+	gs.hold(m.group, m.blk, m.index, holder)
+}
+
+// findFollowing advances m, which is not from a lane, to the next record if c can have it in the
+// same piece.
+func (gs *groups) findFollowing(c *Consumer, m *candidate) bool {
+	q, b, i := gs.q, m.blk, m.index+1
+	if b.base+uint64(i) >= m.end || !b.ready(i) || b.failures != nil || q.wasDelivered(b, i) != q.wasDelivered(b, i-1) {
+		return false
+	}
+	m.index, m.id = i, gs.keys.id(b, i)
+	m.group = gs.known.get(m.id)
+	return m.group == nil || m.group.lanes == nil && gs.admits(m.group, c)
 }
 
 // find sets m to the next message for c: highest priority first, then lowest offset. With
@@ -111,8 +136,14 @@ func (gs *groups) find(c *Consumer, m *candidate) bool {
 		if l.ready == 0 || !gs.findListed(l, c, m) && (q.stalled || !gs.findUnread(l, c, m)) {
 			continue
 		}
-		serial := (m.blk.base + uint64(m.index)) & serialMask
-		if !q.opts.Durable || serial < q.mark.deliverable(serial, m.blk.persistent > 0) {
+		offset := m.blk.base + uint64(m.index)
+		if m.end = min(m.blk.end(), l.committed); q.opts.TwoPriorities && l.ready < q.backlog.readyN {
+			m.end = offset + 1 // the next turn may be the other priority's
+		}
+		if q.opts.Durable {
+			m.end = min(m.end, offset&^serialMask+q.mark.deliverable(offset&serialMask, m.blk.persistent > 0))
+		}
+		if offset < m.end {
 			return true
 		}
 		q.stalled, q.awaitsMark = true, !q.mark.refused
@@ -134,7 +165,7 @@ func (gs *groups) findListed(l *subqueue, c *Consumer, m *candidate) bool {
 		}
 		n := h.lanes[0]
 		if b, i := gs.q.backlog.locate(n.head); b != nil && b.ready(i) {
-			*m = candidate{b, i, n.group.id, n.group, n}
+			*m = candidate{blk: b, index: i, id: n.group.id, group: n.group, lane: n}
 			return gs.fetch(b)
 		}
 		gs.unlist(n)
@@ -156,9 +187,9 @@ func (gs *groups) findUnread(l *subqueue, c *Consumer, m *candidate) bool {
 				break
 			}
 			id := gs.keys.id(b, i)
-			g := gs.known[id]
+			g := gs.known.get(id)
 			if g == nil || gs.admits(g, c) {
-				*m = candidate{b, i, id, g, nil}
+				*m = candidate{blk: b, index: i, id: id, group: g}
 				return true
 			}
 			if gs.list(g, at.offset) {
@@ -205,28 +236,23 @@ func (at *cursor) seek(l *subqueue) bool {
 	return at.offset < l.committed
 }
 
-// takeAt moves the ready record i of b to c.batch, and leaves it in its ready range. Its offset then
-// does not tell that it was delivered, so it is flagged as redelivered from now on.
-func (l *subqueue) takeAt(c *Consumer, b *memBlock, i uint32) {
-	q, offset, pos := l.q, b.base+uint64(i), b.position(i)
-	again, joins := q.wasDelivered(b, i), i > 0 && b.notes == nil
+// takeAt moves k ready records of b to c.batch, from index i and byte position pos on. They stay in
+// their ready ranges. Their offsets then do not tell that they were delivered, so they are flagged
+// as redelivered from now on.
+func (l *subqueue) takeAt(c *Consumer, b *memBlock, i uint32, k, pos int) {
+	q, last := l.q, i+uint32(k)-1
+	again, size := q.wasDelivered(b, i), runLen(b, pos, k)
 	b.touch()
-	b.reclaimed.setRange(i, i, b.count)
-	b.redelivered.setRange(i, i, b.count)
-	b.back.clearRange(i, i)
-	b.clearPlace(i)
-	if serial := offset & serialMask; serial >= transientReach {
+	b.reclaimed.setRange(i, last, b.count)
+	b.redelivered.setRange(i, last, b.count)
+	b.back.clearRange(i, last)
+	b.clearPlace(i) // a record with a place has failures, and goes alone
+	if serial := (b.base + uint64(last)) & serialMask; serial >= transientReach {
 		q.mark.floor = max(q.mark.floor, serial+1-transientReach)
 	}
-	l.emit(c, b, i, 1, pos, runLen(b, pos, 1), again, b.attemptsOf(i))
+	b.hintIdx, b.hintPos = i, pos // a byte limit reads the records again
+	l.emit(c, b, i, k, pos, size, again, b.attemptsOf(i))
 	l.seen = min(l.seen, l.curOff)
-	if last := len(c.batch) - 1; joins && last > 0 {
-		p, next := &c.batch[last-1], &c.batch[last]
-		if p.First+uint64(p.Count) == offset && p.Redelivered == again && p.Failures == next.Failures {
-			p.Count, p.Bytes = p.Count+1, p.Bytes+next.Bytes
-			next.Records, c.batch = nil, c.batch[:last]
-		}
-	}
 }
 
 // warmBlocks keeps the blocks in memory that lanes have needed lately. Groups advance through a
@@ -275,4 +301,13 @@ func (gs *groups) near(b *memBlock) bool {
 	}
 	d := idx.find(b.base) - idx.find(offset)
 	return d == 0 || d < aheadBlocks && b.size < aheadBytes/2
+}
+
+// share adapts the results of Memory.share for b. Blocked messages must leave room for the index
+// and the warm blocks. Once most messages are blocked, even transient ones go to disk early.
+func (gs *groups) share(b *memBlock, stored, unstored int64) (_, _ int64) {
+	if 2*gs.listed > gs.q.backlog.readyN && b.end() <= gs.cursors[b.base>>subqueueShift].offset {
+		unstored = min(unstored, stored/2)
+	}
+	return stored / 2, unstored
 }

@@ -81,7 +81,7 @@ func groupOf(key []byte) groupID {
 	if len(key) == 0 {
 		return noGroup
 	}
-	return groupID(maphash.Bytes(groupSeed, key) | 1)
+	return groupID(maphash.Bytes(groupSeed, key)>>1 + 1)
 }
 
 // id returns the group of record i of b, which must be in memory.

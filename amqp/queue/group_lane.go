@@ -1,8 +1,10 @@
 package queue
 
 import (
+	"cmp"
 	"container/heap"
 	"encoding/binary"
+	"slices"
 )
 
 // lane lists the ready messages of one group and subqueue that lie below the cursor. An entry may
@@ -152,7 +154,7 @@ func (gs *groups) schedule(g *group) {
 		gs.acks.urgent = gs.acks.urgent || g.unsubmitted
 	}
 	if g.lanes == nil && g.inFlight == 0 && g.waits == 0 {
-		delete(gs.known, g.id)
+		gs.known.remove(g.id)
 		if len(gs.spare) < maxSpareGroups {
 			gs.spare = append(gs.spare, g)
 		}
@@ -173,7 +175,9 @@ func (gs *groups) heapFor(a audience) *laneHeap {
 
 // sweep removes the stale entries, which expiry, purges and length limits leave in the lanes.
 func (gs *groups) sweep() {
-	for _, g := range gs.known {
+	// In the order of the table, removals would crowd the rest into one end of it as it shrinks.
+	all := slices.SortedFunc(gs.known.values, func(a, b *group) int { return cmp.Compare(a.id, b.id) })
+	for _, g := range all {
 		for n := g.lanes; n != nil; n = n.next {
 			gs.tally(n, -1)
 			var kept offsetList

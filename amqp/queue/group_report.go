@@ -171,7 +171,7 @@ func (c *census) rank(n int) {
 // nameHolders sets GroupStatus.Holder. gs may be nil.
 func (gs *groups) nameHolders(list []GroupStatus) {
 	for i := 0; gs != nil && i < len(list); i++ {
-		if g := gs.known[list[i].id]; g != nil && g.holder != nil {
+		if g := gs.known.get(list[i].id); g != nil && g.holder != nil {
 			list[i].Holder = g.holder.Tag
 		}
 	}

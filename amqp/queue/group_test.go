@@ -2,6 +2,7 @@ package queue
 
 import (
 	"flag"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"testing"
@@ -209,5 +210,43 @@ func TestLeastBusy(t *testing.T) {
 		log.flush(q)
 		equal(t, "equally busy consumers take turns", slow.taken(), []uint64{0, 201, 203})
 		equal(t, "the consumer of lower priority", low.taken(), nil)
+	}
+}
+
+func TestGroupsWithTwoPriorities(t *testing.T) {
+	t.Parallel()
+	l := newEpochLog()
+	q := leading(l, func(o *Options) { o.Settings, o.TwoPriorities = byRoutingKey(9), true })
+	defer q.StepDown()
+	q.Begin()
+	p := &Publication{}
+	for id := range uint64(9) {
+		r := rec(id, 16, true)
+		r.Priority = uint8(id)
+		p.Block.Append(r)
+	}
+	q.Publish(p)
+	l.flush(q)
+	got, _ := all(t, q, l)
+	equal(t, "deliveries", got, []uint64{5, 6, 0, 7, 8, 1, 2, 3, 4})
+}
+
+func TestGroupTable(t *testing.T) {
+	t.Parallel()
+	var got table[uint64, int]
+	want, rng := map[uint64]int{}, rand.New(rand.NewPCG(1, 1))
+	for i := 1; i < 200_000; i++ {
+		key := rng.Uint64N(20_000)
+		key *= key
+		if got.get(key) != want[key] || got.n != len(want) || got.remove(key) != want[key] {
+			t.Fatalf("step %d: key %d has lost the value %d", i, key, want[key])
+		}
+		if delete(want, key); i < 100_000 && i%3 > 0 {
+			want[key] = i
+			got.add(key, i)
+		}
+	}
+	if len(got.slots) != keptSlots {
+		t.Errorf("%d slots for %d entries", len(got.slots), got.n)
 	}
 }

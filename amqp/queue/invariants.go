@@ -25,7 +25,7 @@ func (q *Queue) checkInvariants() {
 	if gs := q.groups; gs != nil {
 		gs.check()
 		sums.resident += gs.charged
-		size += len(gs.known)
+		size += len(gs.known.slots)
 	}
 	q.uncheckedRounds = int32(size / checkedPerRound)
 
@@ -102,7 +102,7 @@ func (b *memBlock) check(sums *blockSums) {
 
 func (gs *groups) check() {
 	q, listed, bytes := gs.q, 0, 0
-	for _, g := range gs.known {
+	for g := range gs.known.values {
 		q.assert(g.lanes != nil || g.inFlight > 0 || g.waits > 0, "an idle group is forgotten")
 		for n := g.lanes; n != nil; n = n.next {
 			q.assert(n.len() > 0 && n.head == n.lowest(), "a lane knows its lowest entry")

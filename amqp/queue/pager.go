@@ -48,7 +48,7 @@ func (pg *pager) pageOut(b *memBlock) {
 	}
 	stored, unstored := pg.mem.share()
 	if q.groups != nil {
-		stored /= 2 // blocked messages must leave room for the index and the warm blocks
+		stored, unstored = q.groups.share(b, stored, unstored)
 	}
 	if !q.deadLetters.idle(b) && (pg.resident <= stored || b.subqueue.near(b)) {
 		return

@@ -43,6 +43,9 @@ skewed() {
 	for kind in "${kinds[@]}"; do
 		result=$(load "$port" -kind "$kind")
 		row "  $kind" "${result% *}" "${result#* }"
+		[[ $kind != transient ]] || continue
+		result=$(load "$port" -kind "$kind" -in-flight 2) # does not wait for the disk
+		row "  $kind, max-in-flight 2" "${result% *}" "${result#* }"
 	done
 	[[ -n ${PEERS-RabbitMQ} ]] || return 0
 	need_rabbit

@@ -20,6 +20,7 @@ import (
 var (
 	uri    = flag.String("uri", "", "the broker")
 	kind   = flag.String("kind", "transient", "transient, persistent or quorum")
+	flight = flag.Int("in-flight", 1, "x-group-max-in-flight")
 	hashed = flag.Bool("hashed", false, "use a consistent-hash exchange and a queue for each consumer")
 	stuck  = flag.Int("stuck", 0, "measure the latency behind a stuck group of this size, instead of skewed groups")
 )
@@ -46,7 +47,7 @@ func main() {
 	flag.Parse()
 	time.AfterFunc(time.Minute, func() { log.Fatal("not done after a minute") })
 	ch := channel()
-	exchange, queues, args := "fanout", []string{name}, amqp.Table{"x-group-by": "routing-key"}
+	exchange, queues, args := "fanout", []string{name}, amqp.Table{"x-group-by": "routing-key", "x-group-max-in-flight": *flight}
 	if *hashed {
 		exchange, queues, args = "x-consistent-hash", nil, amqp.Table{"x-single-active-consumer": true}
 		for i := range workers {
