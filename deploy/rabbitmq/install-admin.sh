@@ -6,7 +6,8 @@ command -v rabbitmqadmin && exit
 work=$(mktemp -d)
 cd "$work"
 apt-get update -qq
-DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends python3
+# The node needs the authorities to verify a login provider.
+DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends python3 ca-certificates
 apt-get download rabbitmq-server
 dpkg-deb -x rabbitmq-server_*.deb .
 install usr/bin/rabbitmqadmin /usr/local/bin/

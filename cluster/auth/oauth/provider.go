@@ -3,8 +3,6 @@ package oauth
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/brokerd/brokerd/internal/textfile"
+	"github.com/brokerd/brokerd/internal/certs"
 )
 
 const (
@@ -37,16 +35,11 @@ type provider struct {
 }
 
 func newProvider(r *ResourceServer, timeout, maxAge time.Duration, log *slog.Logger) (*provider, error) {
-	secure := &tls.Config{InsecureSkipVerify: r.Insecure}
-	if r.CA != "" {
-		pem, err := textfile.Read(r.CA)
-		if err != nil {
-			return nil, fmt.Errorf("ca: %w", err)
-		}
-		if secure.RootCAs = x509.NewCertPool(); !secure.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("ca: %s holds no certificate in PEM", r.CA)
-		}
+	secure, err := certs.Client(certs.Options{Field: "auth.oauth2", CA: r.CA})
+	if err != nil {
+		return nil, err
 	}
+	secure.InsecureSkipVerify = r.Insecure
 	p := &provider{maxAge: maxAge, log: log, http: &http.Client{
 		Timeout:   timeout,
 		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: secure, TLSHandshakeTimeout: timeout, DisableKeepAlives: true},

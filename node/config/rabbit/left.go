@@ -14,8 +14,7 @@ const (
 var inEffect = map[string]string{
 	"log.console": "true", "log.file": "false", "prometheus.path": "/metrics",
 	"ssl_cert_login_san_index": "0", "ssl_options.crl_check": "false",
-	"prometheus.authentication.enabled": "false", "management.disable_basic_auth": "false",
-	"management.oauth_enabled": "false",
+	"prometheus.authentication.enabled": "false",
 }
 
 // guards matches keys that protect something. It goes by words, to catch misspelt and future keys.

@@ -56,6 +56,7 @@ func (t *translator) translate() {
 	t.logExchange()
 	t.users()
 	t.logins()
+	t.oauth()
 	t.definitions()
 	t.stream()
 	t.mqtt()
