@@ -142,9 +142,10 @@ func TestPlanNamesWhatIsLeftOut(t *testing.T) {
 	export["exchanges"] = json.RawMessage(`[{"vhost":"v","name":"x","type":"x-lvc"}]`)
 	export["users"] = json.RawMessage(`[{"name":"guest","password_hash":"","tags":[]}]`)
 	file, _ := json.Marshal(export)
-	api := scripted(t, map[string]string{"definitions": string(file), "queues": queues, "nodes": `[{"enabled_plugins":["has","lacks"]}]`,
-		"overview": `{"listeners":[{"protocol":"amqp","port":1},{"protocol":"stomp/ssl"},{"protocol":"mqtt"},{"protocol":"http/web-mqtt"},{"protocol":"xmpp","port":2}]}`})
-	s := &Service{broker: openBroker(t), plugins: []string{"has"}}
+	api := scripted(t, map[string]string{"definitions": string(file), "queues": queues, "nodes": `[{"enabled_plugins":["rabbitmq_auth_backend_ldap","lacks"]}]`,
+		"connections": `[{"name":"a","vhost":"v","user":"ann"},{"name":"b","vhost":"v","user":"guest"}]`,
+		"overview":    `{"listeners":[{"protocol":"amqp","port":1},{"protocol":"stomp/ssl"},{"protocol":"mqtt"},{"protocol":"http/web-mqtt"},{"protocol":"xmpp","port":2}]}`})
+	s := &Service{broker: openBroker(t), plugins: []string{"rabbitmq_auth_backend_ldap"}}
 	p, err := s.plan(membership.WithActor(t.Context(), "guest"), &spec{From: api.base, Quorum: quorumMirrored}, api)
 	if err != nil {
 		t.Fatal(err)
@@ -152,5 +153,8 @@ func TestPlanNamesWhatIsLeftOut(t *testing.T) {
 	want := []string{"MQTT's retained", "plugin lacks", "protocol xmpp", "user 'guest' runs", "exchanges, 'x' in vhost 'v'", "queues, 'odd' in vhost 'v'"}
 	if !slices.EqualFunc(p.LeftOut, want, strings.HasPrefix) || p.Definitions["users"] > 0 || !slices.Equal(p.convert, []name{{"v", "ha"}}) {
 		t.Errorf("left out %q, converted %v", p.LeftOut, p.convert)
+	}
+	if notes := strings.Join(p.Notes, "\n"); !strings.Contains(notes, "here lacks ldap") || !strings.HasSuffix(notes, "auth explain: 'ann'") {
+		t.Errorf("notes: %s", notes)
 	}
 }

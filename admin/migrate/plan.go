@@ -30,6 +30,7 @@ type plan struct {
 	steps     definitions.Plan
 	convert   []name        // queues that become quorum queues
 	mirroring map[name]bool // the policies that mirror queues
+	plugins   []string      // enabled on RabbitMQ's nodes
 	// entries holds the imported entries by section, to name them in place of their index.
 	entries map[string][]entry
 }
@@ -82,6 +83,7 @@ func (s *Service) plan(ctx context.Context, sp *spec, api *management) (_ *plan,
 		return nil, err
 	}
 	p.reviewQueues()
+	p.reviewLogins(s.broker)
 	r := s.newRunner(sp)
 	r.surveys = [2]*survey{there: p.there, here: {}}
 	r.match()
@@ -180,6 +182,7 @@ func (p *plan) readServer(ctx context.Context, api *management, builtIn []string
 	}
 	p.spec.Version, p.spec.Cluster = overview.Version, overview.Cluster
 	for _, n := range nodes {
+		p.plugins = append(p.plugins, n.Plugins...)
 		for _, plugin := range n.Plugins {
 			if !slices.Contains(builtIn, plugin) {
 				p.leaveOut("plugin %s: brokerd does not have it", plugin)
