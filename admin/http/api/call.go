@@ -222,22 +222,21 @@ func (c *call) authenticate(given auth.Credentials) error {
 
 func (c *call) identify(given auth.Credentials) error {
 	if c.api.OnlyTokens && !given.Bearer {
-		return c.refuseLogin(given.Name, auth.Refused("auth.oauth2.http_passwords allows only bearer tokens"))
+		return c.refuseLogin(given.ShownName(), auth.Refused("auth.oauth2.http_passwords allows only bearer tokens"))
 	}
 	from, _ := netip.ParseAddrPort(c.r.RemoteAddr) // a TCP listener has written it
 	given.Address, given.Loopback = from.Addr(), onLoopback(c.r)
 	u, err := c.api.Broker.Login(c.ctx(), given)
 	if err != nil {
-		return c.refuseLogin(given.Name, err)
+		return c.refuseLogin(given.ShownName(), err)
 	}
 	c.user, c.admin = u, c.api.Admin.As(u, c.r.RemoteAddr)
 	return nil
 }
 
-// refuseLogin logs the cause, and returns an answer without it. It cuts the name short, in case a
-// client has put its token there.
+// refuseLogin logs the cause, and returns an answer without it.
 func (c *call) refuseLogin(name string, cause error) error {
-	c.api.log.Warn("HTTP login refused", "user", auth.Credentials{Name: name}.ShownName(), "address", c.r.RemoteAddr, "error", cause)
+	c.api.log.Warn("HTTP login refused", "user", name, "address", c.r.RemoteAddr, "error", cause)
 	if !errors.Is(cause, auth.ErrLoginRefused) {
 		return &problem{nethttp.StatusServiceUnavailable, "service_unavailable", auth.ErrLoginDelayed.Error()}
 	}

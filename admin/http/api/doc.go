@@ -10,7 +10,7 @@
 // from those of the admin API.
 //
 // Routes that RabbitMQ does not have are below /api/brokerd (ownroutes.go). They mainly serve the
-// management page, which logs in with a session cookie (session.go).
+// management page, which logs in with a session cookie (session.go, signon.go).
 //
 // Each kind of object has its own file. A handler returns a value, which is encoded as JSON, or an
 // error, which is converted to the status and text that RabbitMQ would send.

@@ -9,6 +9,7 @@ var ownRoutes = []route{
 	{"GET", "brokerd/sign-on", anybody, listSignOns, "the providers at which the page can sign on", false},
 	{"POST", "brokerd/sign-on", anybody, beginSignOn, `{"provider": "", "page": "https://HOST/"}: returns the address to send the browser to`, false},
 	{"PUT", "brokerd/sign-on", anybody, finishSignOn, `{"query": "code=...&state=..."}: logs in with the provider's answer`, false},
+	{"POST", "brokerd/logins/explain", administrator, explainLogin, `each step of a login, and its rights: {"name": "", "secret": "", "vhost": "", "queue": "", "exchange": "", "routing_key": ""}`, false},
 
 	{"GET", "brokerd/attention", management, listAttention, "queues that are down, and those that grow, are stuck or lose messages, worst first, and why", false},
 	{"GET", "brokerd/queues/:vhost/:name", inVHost, summarizeQueue, "how a queue does, what is in force there, and what the user may do with it", false},

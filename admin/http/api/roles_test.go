@@ -69,7 +69,7 @@ var whoMay = map[string]string{
 		DELETE topic-permissions/:vhost/:user/:exchange, GET operator-policies/:vhost/:name, PUT operator-policies/:vhost/:name,
 		DELETE operator-policies/:vhost/:name, PUT vhost-limits/:vhost/:name, DELETE vhost-limits/:vhost/:name, PUT user-limits/:user/:name,
 		DELETE user-limits/:user/:name, POST brokerd/queues/:vhost/:name/move, POST brokerd/queues/:vhost/:name/convert,
-		POST brokerd/exchanges/:vhost/:name/convert,
+		POST brokerd/exchanges/:vhost/:name/convert, POST brokerd/logins/explain,
 		POST brokerd/operator-policies/:vhost/:name/preview, POST brokerd/trace, POST brokerd/nodes/:node/drain, POST brokerd/nodes/:node/resume`,
 }
 

@@ -61,14 +61,15 @@ type externalSession struct {
 	Name, Password string // from the form
 	signOn                // or else from single sign-on
 	oauth.Tokens
+	Origin  string    // the link of the chain that has accepted the secret; no other sees it again
 	Expires time.Time // of the identity, if it does
 }
 
 func (s *externalSession) credentials() auth.Credentials {
 	if s.Client != "" {
-		return auth.Credentials{Password: s.Access, Bearer: true}
+		return auth.Credentials{Password: s.Access, Bearer: true, Origin: s.Origin}
 	}
-	return auth.Credentials{Name: s.Name, Password: s.Password}
+	return auth.Credentials{Name: s.Name, Password: s.Password, Origin: s.Origin}
 }
 
 func (c *call) resumeExternal(s externalSession) error {
@@ -103,7 +104,7 @@ func (c *call) resume() error {
 		return errNoLogin
 	}
 	user, err := c.api.Broker.Login(c.ctx(), auth.Credentials{Name: u.Name, Verified: true, Origin: auth.Internal, Loopback: onLoopback(c.r)})
-	if err != nil || user.Backend != auth.Internal {
+	if err != nil {
 		return errNoLogin
 	}
 	c.user, c.admin = user, c.api.Admin.As(user, c.r.RemoteAddr)
@@ -163,7 +164,7 @@ func (c *call) openSession(s externalSession, until time.Time) (any, error) {
 	}
 	switch u := c.user.Stored(); {
 	case c.user.External():
-		s.Expires = c.user.Expires
+		s.Origin, s.Expires = c.user.Origin(), c.user.Expires
 		if err := c.seal(c.cookieName(), s, until); err != nil {
 			return nil, err
 		}

@@ -2,6 +2,7 @@ package api
 
 import (
 	"errors"
+	"fmt"
 	nethttp "net/http"
 	"net/url"
 	"strings"
@@ -94,7 +95,16 @@ func finishSignOn(c *call) (any, error) {
 	if err != nil {
 		return nil, c.refuseLogin("", err)
 	}
-	return c.openSession(externalSession{signOn: a.signOn, Tokens: tokens}, time.Now().Add(sessionLife))
+	s := externalSession{signOn: a.signOn, Tokens: tokens}
+	session, err := c.openSession(s, time.Now().Add(sessionLife))
+	if err == errNotManagement {
+		// Only this node has seen the token, so an operator could not have it explained.
+		given := s.credentials()
+		given.Trace = new(auth.Trace)
+		_, _ = c.api.Broker.Backends().Login(c.ctx(), given) // the steps include a failure
+		c.api.log.Warn("single sign-on gives no management tag", "user", c.user.Name, "steps", fmt.Sprintf("%.8000s", fmt.Sprint(given.Trace.Steps)))
+	}
+	return session, err
 }
 
 // renewSession replaces a token that no longer works. The page asks for this, one request at a

@@ -78,7 +78,7 @@ func trace(c *call) (any, error) {
 		case line, open = <-lines:
 		case <-beat.C:
 			now := c.user.Stored()
-			open = user == nil || now != nil && slices.Contains(now.Tags, "administrator") && bytes.Equal(now.PasswordHash, user.PasswordHash)
+			open = user == nil || now != nil && slices.Contains(c.user.CurrentTags(), "administrator") && bytes.Equal(now.PasswordHash, user.PasswordHash)
 			line = []byte("\n")
 		}
 	}

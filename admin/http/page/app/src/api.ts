@@ -19,8 +19,25 @@ export function onLogout(f: () => void) {
   loggedOut = f
 }
 
-/** ask sends a request. A Blob goes unchanged, which keeps integers that JavaScript would round. */
-export function ask(method: string, path: string, body?: unknown, signal?: AbortSignal, headers?: Record<string, string>): Promise<Response> {
+let renewal: Promise<Response> | undefined
+
+/** renew replaces the session's token. A refresh token may work only once, so requests and tabs take turns. */
+function renew(): Promise<Response> {
+  const put = () => send('PUT', 'brokerd/session')
+  const inTurn = async () => (navigator.locks ? navigator.locks.request('session', put) : put()) // plain HTTP has no locks
+  return (renewal ??= inTurn().finally(() => { renewal = undefined }))
+}
+
+/** ask sends a request, and again after a renewal if the session's token has ended. */
+export async function ask(...request: Parameters<typeof send>): Promise<Response> {
+  const answer = await send(...request)
+  if (answer.status !== 401 || await answer.clone().text()) return answer
+  const renewed = await renew()
+  return renewed.ok ? send(...request) : renewed.status === 503 ? renewed.clone() : answer
+}
+
+/** send sends a request. A Blob goes unchanged, which keeps integers that JavaScript would round. */
+function send(method: string, path: string, body?: unknown, signal?: AbortSignal, headers?: Record<string, string>): Promise<Response> {
   return fetch('api/' + path, {
     method,
     signal,

@@ -1,16 +1,18 @@
 import { type ComponentChildren, render } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { call, onLogout, Refusal } from './api'
+import { finishSignOn, Login, logOut } from './login'
 import { to, useRoute } from './route'
 import { type Session, SessionContext, useSession } from './session'
 import './style.css'
-import { explain, Field, Name, Notice, Told, useFields } from './ui'
+import { explain, Name, Told } from './ui'
 import { ChannelsView, ConnectionsView, ConnectionView } from './views/clients'
 import { ClusterView } from './views/cluster'
 import { DefinitionsView } from './views/definitions'
 import { DoctorView } from './views/doctor'
 import { ExchangesView, ExchangeView } from './views/exchanges'
 import { FederationView, ShovelsView } from './views/links'
+import { LoginsView } from './views/logins'
 import { MigrationView } from './views/migration'
 import { NodeView } from './views/node'
 import { OverviewView } from './views/overview'
@@ -30,7 +32,7 @@ function App() {
   useEffect(() => {
     onLogout(() => set(null))
     const load = () =>
-      call<Session>('GET', 'brokerd/session').then(set, e => {
+      finishSignOn().then(() => call<Session>('GET', 'brokerd/session')).then(set, e => {
         if (!(e instanceof Refusal && e.status === 401)) setError(explain(e))
         set(null)
       })
@@ -41,37 +43,8 @@ function App() {
   if (session === null) return <Login start={set} reason={error} />
   return (
     <SessionContext.Provider value={session}>
-      <Page logOut={() => call('DELETE', 'brokerd/session').finally(() => set(null))} />
+      <Page logOut={() => logOut().then(leaving => leaving || set(null))} />
     </SessionContext.Provider>
-  )
-}
-
-function Login({ start, reason }: { start: (s: Session) => void; reason: string }) {
-  const { values: v, bind } = useFields({ user: '', password: '' })
-  const [error, setError] = useState(reason)
-  const [busy, setBusy] = useState(false)
-  const send = async (e: Event) => {
-    e.preventDefault()
-    setBusy(true)
-    try {
-      start(await call<Session>('POST', 'brokerd/session', v))
-    } catch (e) {
-      const refused = e as Refusal
-      setError(refused.message === 'Login failed' ? 'Login failed: wrong username or password, or the user can only log in via localhost.'
-        : refused.message === 'Not management user' ? 'Not a management user: this page needs the tag management.' : explain(refused))
-      setBusy(false)
-    }
-  }
-  return (
-    <main class="login">
-      <form class="card" onSubmit={send}>
-        <h1><img src="icon.svg" alt="" width="32" height="32" /> brokerd</h1>
-        <Field label="Username" autocomplete="username" autofocus required {...bind('user')} />
-        <Field label="Password" type="password" autocomplete="current-password" required {...bind('password')} />
-        {error && <Notice kind="bad">{error}</Notice>}
-        <button class="primary" disabled={busy}>Log in</button>
-      </form>
-    </main>
   )
 }
 
@@ -126,6 +99,7 @@ function Page({ logOut }: { logOut: () => void }) {
         {item('policies', 'Policies')}
         {session.policymaker && item('parameters', 'Parameters')}
         {session.administrator && item('users', 'Users')}
+        {session.administrator && item('logins', 'Logins')}
         {session.administrator && item('vhosts', 'Virtual hosts')}
         {session.administrator && item('definitions', 'Definitions')}
         {session.monitor && <hr />}
@@ -170,6 +144,7 @@ function View({ path: [view, first, second], vhost }: { path: string[]; vhost: s
     switch (view) {
       case 'trace': return <TraceView vhost={vhost} />
       case 'users': return first !== undefined ? <UserView name={first} /> : <UsersView />
+      case 'logins': return <LoginsView vhost={vhost} />
       case 'definitions': return <DefinitionsView vhost={vhost} />
       case 'vhosts': return <VHostsView />
     }
