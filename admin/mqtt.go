@@ -117,7 +117,7 @@ func (a *api) ListRetained(ctx context.Context, r *adminv1.ListRetainedRequest) 
 	}
 	out, size := &adminv1.ListRetainedResponse{StoredMessages: uint64(s.Retained), StoredBytes: uint64(s.RetainedBytes), LimitBytes: uint64(s.Limit)}, 0
 	return out, a.eachRetained(ctx, r.GetVhost(), r.GetFilter(), p.after, func(m mqttstore.Retained, r *block.Record) bool {
-		if access.CheckMQTTSubscribe(string(r.Exchange), m.Topic) != nil {
+		if access.CheckMQTTSubscribe(string(r.Exchange), m.Topic, "") != nil {
 			return true
 		}
 		if size += len(m.Topic); len(out.Messages) == p.size || size > retainedPage {

@@ -1,6 +1,10 @@
 package cluster
 
 import (
+	"bytes"
+	"slices"
+	"strings"
+
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/cluster/auth"
 )
@@ -21,9 +25,14 @@ func (a *Access) CheckMQTTPublish(exchange string, topic []byte) error {
 }
 
 // CheckMQTTSubscribe returns 403 unless the user may bind to the exchange with the key of a filter.
-func (a *Access) CheckMQTTSubscribe(exchange, filter string) error {
+func (a *Access) CheckMQTTSubscribe(exchange, filter, clientID string) error {
 	if err := a.check(auth.Read, resource{kindExchange, exchange, a.vhost}); err != nil || !a.user.RestrictsTopics() {
 		return err
 	}
-	return a.checkTopic(auth.Read, exchange, convert.AppendRoutingKey(nil, filter))
+	key := convert.AppendRoutingKey(nil, filter)
+	// With the id "#", a permission for "own.{client_id}" would cover the topics of all clients.
+	if slices.ContainsFunc(strings.Split(clientID, "."), func(word string) bool { return word == "*" || word == "#" }) && bytes.Contains(key, []byte(clientID)) {
+		return errAccessRefused("the client id '" + clientID + "' would act as a wildcard in topic permissions")
+	}
+	return a.checkTopic(auth.Read, exchange, key)
 }

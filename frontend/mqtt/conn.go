@@ -229,19 +229,7 @@ func (c *conn) Goodbye(cause error) {
 	default:
 		return // version 3 has no packet for this
 	}
-	c.Out.Flush(true)
-	c.discardInput()
-}
-
-// discardInput reads until the client pauses, for a second at most. Closing a socket with unread
-// input resets it, which can destroy the last packet before the client has read it.
-func (c *conn) discardInput() {
-	for start := time.Now(); time.Since(start) < time.Second; {
-		c.In.Consume(len(c.In.Unread()))
-		if c.SetReadDeadline(time.Now().Add(50 * time.Millisecond)); c.In.Fill(1) != nil {
-			return
-		}
-	}
+	c.Linger()
 }
 
 // Blocked and SendHeartbeat implement frontend.Client. MQTT has no packet for either.

@@ -33,7 +33,7 @@ func (c *conn) login(m *wiremqtt.Connect) error {
 	if user != "" || len(m.Password) > 0 {
 		mechanism = "PLAIN"
 	} else if certified && o.CertificateLogin {
-		mechanism = "EXTERNAL"
+		mechanism, c.AllowExternal = "EXTERNAL", true
 	}
 	switch allowed := slices.Contains(c.Mechanisms(), mechanism); {
 	case mechanism == "ANONYMOUS" && (o.DenyAnonymous || !allowed):

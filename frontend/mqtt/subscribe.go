@@ -64,7 +64,7 @@ func (c *conn) permitted(list []*subscription) (passed subscriptions) {
 			continue
 		}
 		if s.err == nil {
-			s.err = c.Access.(*cluster.Access).CheckMQTTSubscribe(o.Exchange, s.filter)
+			s.err = c.Access.(*cluster.Access).CheckMQTTSubscribe(o.Exchange, s.filter, c.clientID)
 		}
 		if _, s.existed = c.subscriptions.find(s.text); s.err == nil && !s.existed {
 			if count, size = count+1, size+len(s.text); count > o.MaxSubscriptions || size > maxSize {

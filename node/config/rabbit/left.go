@@ -28,6 +28,7 @@ var harmless = []struct {
 	{sections(`(web_)?(amqp|mqtt|stomp)\.(num_\w*acceptors|tcp_listen_options|tcp\.backlog|login_timeout|max_connections|(cowboy_)?(ws_)?opts|use_file_handle_cache)`),
 		"sockets, timeouts and limits follow the settings of AMQP"},
 	{sections(`amqp1_0`), "AMQP 1.0 follows the settings of AMQP 0-9-1, as in RabbitMQ 4"},
+	{sections(`mqtt\.(retained_message_store\w*|durable_queue_type|mailbox_soft_limit)`), "sessions and retained messages are stored in another way"},
 	{sections(`stream`), "streams need no tuning of their own"},
 	{sections(`log`, `log_levels`, `lager`, `syslog`), "there is one log, on the console"},
 	{sections(`auth_(backend_)?(ldap|http|oauth2|cache)`), "this backend is not used"},
