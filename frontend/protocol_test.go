@@ -6,6 +6,7 @@ import (
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/amqp091"
 	"github.com/brokerd/brokerd/frontend/amqp10"
+	"github.com/brokerd/brokerd/frontend/mqtt"
 	"github.com/brokerd/brokerd/frontend/stomp"
 	"github.com/brokerd/brokerd/test/kit/protocolsuite"
 )
@@ -21,7 +22,7 @@ func init() {
 // drivers lists every protocol that reaches queues. A new one adds itself here.
 func drivers() []protocolsuite.Driver {
 	return []protocolsuite.Driver{protocolsuite.AMQP091(frontend.AMQP), protocolsuite.Local(),
-		protocolsuite.STOMP(stomp.New(stomp.Options{})),
+		protocolsuite.STOMP(stomp.New(stomp.Options{})), protocolsuite.MQTT(mqtt.New(mqtt.Options{})),
 		protocolsuite.AMQP10(amqp10.New(amqp10.Options{}, nil))}
 }
 

@@ -2,6 +2,7 @@ package amqp10_test
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -13,11 +14,14 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wire10"
+	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
 	"github.com/brokerd/brokerd/amqp/wirestream/client"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/test10"
+	"github.com/brokerd/brokerd/test/kit/testmqtt"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -29,11 +33,13 @@ const bare = "\x00\x53\x73\xd0\x00\x00\x00\x0d\x00\x00\x00\x01\x80\x00\x00\x00\x
 
 const footer = "\x00\x53\x78\xc1\x01\x00"
 
-// TestMatrix has all three protocols write to a stream, directly and by way of dead letters, and
-// read all of it after a restart.
+// TestMatrix has four protocols write to a stream, directly and by way of dead letters, and those
+// that can read a stream read all of it after a restart.
 func TestMatrix(t *testing.T) {
 	t.Parallel()
-	s := start(t, func(c *config.Config) { c.Stream.Listen = []string{"127.0.0.1:0"} })
+	s := start(t, func(c *config.Config) {
+		c.Stream.Listen, c.MQTT.Listen = []string{"127.0.0.1:0"}, []string{"127.0.0.1:0"}
+	})
 	s.declare("log", "stream")
 	streams := func(o client.Options) *client.Conn {
 		return must(client.Dial(s.ctx, s.ProtocolAddrs("stream", false)[0], o))
@@ -46,6 +52,7 @@ func TestMatrix(t *testing.T) {
 	c, ch, sc := s.raw(), s.channel(), streams(client.Options{})
 	s.ok(errors.Join(sc.DeclarePublisher(0, "", "log"), sc.Publish(0, 1, []byte(bare))))
 	written(true)
+	device := must(testmqtt.Dial(s.ProtocolAddrs("mqtt", false)[0], mq.Connect{Version: mq.V5, User: []byte("guest"), Password: []byte("guest")}))
 	for _, name := range []string{"log", "classic", "quorum"} {
 		if name != "log" {
 			s.declare(name, name, append(deadLettersTo("log"), wire.Field{Name: "x-message-ttl", Value: wire.Int64(0)})...)
@@ -55,8 +62,12 @@ func TestMatrix(t *testing.T) {
 		written(true)
 		s.ok(ch.Publish("", name, false, false, old.Publishing{MessageId: "7", Headers: old.Table{"k": "v"}, Body: []byte("body")}))
 		written(false)
+		s.ok(s.admin().BindQueue(cluster.BindingSpec{Source: "amq.topic", Destination: name, RoutingKey: name}))
+		s.ok(device.Send((&mq.Publish{Message: mq.Message{Topic: []byte(name), Payload: []byte("body"), Properties: mq.Properties(nil).
+			AddData(mq.CorrelationData, []byte("7")).Add(mq.Property{ID: mq.UserProperty, Name: []byte("k"), Data: []byte("v")})}}).Append(nil, mq.V5)))
+		written(false)
 	}
-	s.ok(c.Close())
+	s.ok(errors.Join(c.Close(), device.Close()))
 	sc.Close()
 	s.stop()
 
@@ -75,14 +86,14 @@ func TestMatrix(t *testing.T) {
 		var d old.Delivery
 		var entry []byte
 		testwait.Returned(t, "a message", func() { d, entry = <-deliveries, <-entries })
-		s.equal("over 0-9-1", []any{d.MessageId, d.Headers["k"], string(d.Body), d.Headers["x-death"] != nil}, []any{"7", "v", "body", i > 2})
+		s.equal("over 0-9-1", []any{d.MessageId + d.CorrelationId, d.Headers["k"], string(d.Body), d.Headers["x-death"] != nil}, []any{"7", "v", "body", i > 3})
 		_, transfer, err := c.Receive()
 		s.ok(err)
 		for _, b := range [][]byte{entry, transfer} {
 			var m amqp.Message
 			s.ok(m.UnmarshalBinary(b))
-			s.equal(fmt.Sprint("message ", i), fmt.Sprintln(m.Properties.MessageID, m.ApplicationProperties, string(m.GetData()),
-				m.Annotations["x-first-death-reason"] == "expired", bytes.HasSuffix(b, []byte(bare))), fmt.Sprintln("7 map[k:v] body", i > 2, asBare))
+			s.equal(fmt.Sprint("message ", i), fmt.Sprintln(cmp.Or[any](m.Properties.MessageID, m.Properties.CorrelationID), m.ApplicationProperties, string(m.GetData()),
+				m.Annotations["x-first-death-reason"] == "expired", bytes.HasSuffix(b, []byte(bare))), fmt.Sprintln("7 map[k:v] body", i > 3, asBare))
 		}
 	}
 }

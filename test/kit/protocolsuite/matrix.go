@@ -2,6 +2,7 @@ package protocolsuite
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -20,7 +21,7 @@ func Matrix(t *testing.T, drivers ...Driver) {
 		defer shared.stop()
 		for _, from := range drivers {
 			for _, to := range drivers {
-				queue := from.Title + " to " + to.Title
+				queue := strings.ReplaceAll(from.Title+" to "+to.Title, ".", "-") // also a topic of one level
 				t.Run(queue+" "+phase, func(t *testing.T) { run(shared.serve(t, frontend.Options{}, drivers...), from, to, queue) })
 			}
 		}
@@ -38,18 +39,36 @@ func Matrix(t *testing.T, drivers ...Driver) {
 		}
 		return c
 	}
+	deadLetters := func(n *Node, to Driver, queue string) string {
+		return n.declareFor(to, cluster.QueueSpec{Name: "dead " + queue, Durable: true})
+	}
 	each("before the restart", func(n *Node, from, to Driver, queue string) {
-		n.declare(cluster.QueueSpec{Name: "dead " + queue, Durable: true})
-		n.declare(cluster.QueueSpec{Name: queue, Durable: true, Arguments: wire.Table{
-			{Name: "x-dead-letter-exchange", Value: wire.String("")},
-			{Name: "x-dead-letter-routing-key", Value: wire.String("dead " + queue)},
-		}})
+		dead := deadLetters(n, to, queue)
+		queue = n.declareFor(to, cluster.QueueSpec{Name: queue, Durable: true, Arguments: deadLettersTo(dead)})
+		entry := queue
+		if to.Topics && !from.Topics { // the routing key must be the topic, not the queue's name
+			entry = n.declareFor(from, cluster.QueueSpec{Name: "into " + topicOf(queue),
+				Arguments: deadLettersTo(queue).Set("x-message-ttl", wire.Int64(0))})
+		}
 		p := n.dial(from, "guest")
 		for _, body := range bodies {
-			n.must(p.Publish(queue, body, 1))
+			n.must(p.Publish(entry, body, 1))
 		}
-		n.must(receive(n, from, to, queue).Settle(false))
-		testwait.Until(n.t, "dead-lettered", func() bool { return n.ready("dead "+queue) == len(bodies) })
+		c := receive(n, from, to, queue)
+		if to.Topics { // another protocol rejects them in its place
+			c.Close()
+			testwait.Until(n.t, "requeued", func() bool { return n.ready(queue) == len(bodies) })
+			c = receive(n, from, Local(), queue)
+		}
+		n.must(c.Settle(false))
+		testwait.Until(n.t, "dead-lettered", func() bool { return n.ready(dead) == len(bodies) })
 	})
-	each("after the restart", func(n *Node, from, to Driver, queue string) { receive(n, from, to, "dead "+queue) })
+	each("after the restart", func(n *Node, from, to Driver, queue string) { receive(n, from, to, deadLetters(n, to, queue)) })
+}
+
+func deadLettersTo(queue string) wire.Table {
+	return wire.Table{
+		{Name: "x-dead-letter-exchange", Value: wire.String("amq.topic")},
+		{Name: "x-dead-letter-routing-key", Value: wire.String(topicOf(queue))},
+	}
 }

@@ -29,6 +29,9 @@ type Driver struct {
 	// Streams means that the protocol reaches only streams, and has no acknowledgements. It has no
 	// error texts either, so the suite looks for them in the server's log.
 	Streams bool
+	// Topics means that the protocol publishes to amq.topic, and consumes only from queues with
+	// sharedPrefix. It cannot reject, and is not told that another consumer has had a message.
+	Topics bool
 	// Dial logs in to the vhost "/". The user's password is its name.
 	Dial func(n *Node, user string) (Client, error)
 }
@@ -167,6 +170,19 @@ func (n *Node) declare(s cluster.QueueSpec) int {
 	info, err := n.admin.DeclareQueue(s)
 	n.must(err)
 	return info.Messages
+}
+
+// declareFor declares a queue that any protocol can publish to and d can consume from, and returns
+// its name. The second binding stands for an offline member, which keeps a shared queue alive.
+func (n *Node) declareFor(d Driver, s cluster.QueueSpec) string {
+	if d.Topics {
+		s.Name = sharedPrefix + s.Name
+	}
+	n.declare(s)
+	for _, key := range []string{topicOf(s.Name), s.Name} {
+		n.must(n.admin.BindQueue(cluster.BindingSpec{Source: "amq.topic", Destination: s.Name, RoutingKey: key}))
+	}
+	return s.Name
 }
 
 func (n *Node) ready(queue string) int {

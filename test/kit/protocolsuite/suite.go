@@ -42,16 +42,16 @@ func Run(t *testing.T, d Driver) {
 		{"client that does not read", frontend.Options{OutboxBytes: 64 << 10}, notReading},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			n := shared.serve(t, c.options, d)
+			n, queue := shared.serve(t, c.options, d), c.name
 			if d.Streams {
 				for _, name := range []string{c.name, "nowhere"} { // every message needs a stream
 					_, err := n.admin.CreateStream(name, nil)
 					n.must(err)
 				}
 			} else {
-				n.declare(cluster.QueueSpec{Name: c.name})
+				queue = n.declareFor(d, cluster.QueueSpec{Name: c.name})
 			}
-			c.run(n, d, c.name)
+			c.run(n, d, queue)
 		})
 	}
 }
@@ -112,7 +112,7 @@ func drain(n *Node, d Driver, queue string) {
 	_, err = c.Receive()
 	n.refused(err, "maintenance")
 	n.Server.Refuse(false)
-	if !n.expect(n.consumer(d, queue, 0), small, 2).Redelivered && !d.Streams {
+	if !n.expect(n.consumer(d, queue, 0), small, 2).Redelivered && !d.Streams && !d.Topics {
 		n.t.Error("a requeued message is not marked as redelivered")
 	}
 }
@@ -146,7 +146,7 @@ func shutdown(n *Node, d Driver, queue string) {
 
 // user checks a user's permissions and connection limit, and that its connections end with it.
 func user(n *Node, d Driver, queue string) {
-	n.addUser("reader", "^nothing$")
+	n.addUser("reader", "^mqtt-shared-") // a shared subscription binds its queue
 	c := n.dial(d, "reader")
 	n.must(c.Consume(queue, 0))
 	n.refused(n.dial(d, "reader").Publish(queue, small, 1), "refused for user 'reader'")
