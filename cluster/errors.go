@@ -70,6 +70,8 @@ func clientError(err error, r resource) error {
 	switch {
 	case errors.Is(err, queue.ErrGone):
 		return errNotFound(r)
+	case errors.Is(err, meta.ErrTooNew):
+		return errPrecondition("%s is not available yet: %v", r, err)
 	case errors.Is(err, queue.ErrInUse):
 		return errPrecondition("%s in use", r)
 	case errors.Is(err, queue.ErrNotEmpty):

@@ -26,8 +26,8 @@ var limitColumns = output.Columns[limit]{
 	{Name: "name", Get: func(l limit) any { return l.name }},
 	{Name: "limit", Get: func(l limit) any { return l.limit }},
 	{Name: "value", Get: func(l limit) any { return l.value }},
-	{Name: "used", Get: func(l limit) any { return l.used }},
-	{Name: "reached", Get: func(l limit) any { return l.reached }},
+	{Name: "used", Get: func(l limit) any { return l.used }, Extra: true},
+	{Name: "reached", Get: func(l limit) any { return l.reached }, Extra: true},
 }
 
 const (

@@ -13,7 +13,7 @@ wait_for "$port" $((port + 1)) $((port + 2))
 api() { curl -sf -u guest:guest -H content-type:application/json -X "$1" ${3:+-d "$3"} "http://127.0.0.1:$((port + 10000))/api/$2"; }
 
 # The other tenant's producer and consumer use different nodes.
-quiet() { perf "$port" --uri "$(uri $((port + 1)))" -r 1000 -c 100 --warmup 1s -z "${seconds}s" | percentile p99; }
+quiet() { perf "$port" --uri "$(uri $((port + 1)))" -r 1000 -c 100 --warmup 2s -z "${seconds}s" | percentile p99; }
 
 for run in $(seq "$runs"); do
 	quiet >>"$work/alone"
@@ -23,7 +23,7 @@ for run in $(seq "$runs"); do
 	api PUT "vhost-limits/$vhost/max-publish-rate" "{\"value\": $quota}"
 	api PUT "queues/$vhost/flood" '{"durable": true}'
 	for i in 0 1 2; do busy+=(--uri "$(uri $((port + i)))$vhost"); done
-	"${busy[@]}" -x 0 -y 1 --warmup 1s -z "${seconds}s" >"$work/received" 2>>"$work/perf.err" &
+	"${busy[@]}" -x 0 -y 1 --warmup 2s -z "${seconds}s" >"$work/received" 2>>"$work/perf.err" &
 	pids+=($!)
 	"${busy[@]}" -x 6 -y 0 -z 0 >/dev/null 2>&1 &
 	pids+=($!)
