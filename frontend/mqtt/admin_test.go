@@ -58,3 +58,14 @@ func TestOperatorSeesAndDeletesWhatIsKept(t *testing.T) {
 	s.fails(c.end(), mq.AdministrativeAction, "deleted")
 	s.request("guest", "DELETE"+sessions+"/a%2Fb", "", "^404")
 }
+
+func TestBindingCannotSmuggleAFilter(t *testing.T) {
+	t.Parallel()
+	s := start(t, func(c *config.Config) { c.HTTP.Listen = "127.0.0.1:0" })
+	s.request("guest", "PUT /api/topic-permissions/%2F/guest", `{"exchange":"amq.topic","write":"","read":"^public"}`, "^201")
+	s.dial("c", resuming).disconnect()
+	s.request("guest", "POST /api/bindings/%2F/e/amq.topic/q/mqtt-subscription-cqos1",
+		`{"routing_key":"public","arguments":{"x-mqtt-filter":"$share/g/private/#"}}`, "^201")
+	_, err := s.try("c", resuming)
+	s.fails(err, mq.NotAuthorized, "private")
+}

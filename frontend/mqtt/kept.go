@@ -134,6 +134,10 @@ func (k *kept) resume(old *cluster.MQTTSession) error {
 	}
 	for _, s := range all {
 		if s.group != "" || k.bindings[s.text][0].Destination != k.name {
+			// Any client may have written the filter into the arguments of a binding.
+			if err := c.vhost().CheckMQTTSubscribe(c.protocol.opts.Exchange, s.filter, c.clientID); err != nil {
+				return err
+			}
 			if err := k.add(s); err != nil {
 				return err
 			}

@@ -6,9 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -140,6 +144,42 @@ func TestQoS2ContinuesOnAnotherNode(t *testing.T) {
 	}
 	for _, s := range all[1:] {
 		s.dial("late").subscribe(2, "+").take("state", "on", 2)
+	}
+}
+
+func TestQoS2ReachesEveryQueueType(t *testing.T) {
+	t.Parallel()
+	s, kinds := start(t), []string{"classic", "quorum", "stream"}
+	for _, kind := range kinds {
+		must(s.admin().DeclareQueue(cluster.QueueSpec{Name: kind, Durable: true, Arguments: wire.Table{{Name: "x-queue-type", Value: wire.String(kind)}}}))
+		s.ok(s.admin().BindQueue(cluster.BindingSpec{Source: "amq.topic", Destination: kind, RoutingKey: "t"}))
+	}
+	for _, id := range []uint16{1, 1, 2} {
+		p := s.dial("p", resuming)
+		p.send(id, message("t", strings.Repeat("x", 300_000), 2))
+		p.await(mq.TypePubrec, id)
+	}
+	testwait.Until(t, "an empty store", func() bool { return s.Broker().MQTTStats().Waiting == 0 })
+	for _, kind := range kinds {
+		s.equal(kind, must(s.admin().DeclareQueue(cluster.QueueSpec{Name: kind, Passive: true})).Messages, 2)
+	}
+}
+
+// A store's next leader repeats the messages whose deletion was not committed.
+func TestCleanSessionIgnoresRepeatedStamps(t *testing.T) {
+	t.Parallel()
+	s := start(t)
+	c, v := s.dial("c").subscribe(0, "t"), s.admin().Routes()
+	var b block.Block
+	for _, n := range []uint64{1, 2, 1, 2, 5} {
+		r := block.Record{RoutingKey: []byte("t"), Properties: []byte{0, 0}, Body: fmt.Append(nil, n)}
+		pubsub.Stamp(&r, 7, n)
+		b.Append(&r)
+	}
+	to, _ := v.RouteMessage(nil, v.Exchange("amq.topic"), &exchange.Message{Key: []byte("t")})
+	to[0].Handle.Publish(&queue.Publication{Block: b})
+	for _, payload := range []string{"1", "2", "5"} {
+		c.take("t", payload, 0)
 	}
 }
 
