@@ -36,11 +36,11 @@ const columns: Column<MQTTSession>[] = [
   { title: 'Messages', field: 'messages', number: true, show: s => count(s.messages) },
   { title: 'Subscriptions', field: 'subscription_count', more: ['subscriptions'], show: s => (
     <div>
-      {s.subscriptions?.slice(0, filtersShown).map(f => <div key={f.filter}><Name>{f.filter}</Name> <span class="quiet">QoS {f.qos}</span></div>)}
+      {s.subscriptions?.slice(0, filtersShown).map(f => <div key={f.filter}><Name>{f.filter}</Name> <span class="quiet">QoS&nbsp;{f.qos}</span></div>)}
       {s.subscription_count > filtersShown && `and ${count(s.subscription_count - filtersShown)} more`}
     </div>
   ) },
-  { title: 'Expiry', field: 'expiry_seconds', show: s => (s.expiry_seconds ? duration(1000 * s.expiry_seconds) : 'never') },
+  { title: 'Expiry', field: 'expiry_seconds', number: true, show: s => (s.expiry_seconds ? duration(1000 * s.expiry_seconds) : 'never') },
 ]
 
 export function MQTTView({ vhost }: { vhost: string }) {
