@@ -56,7 +56,7 @@ func (c *consumer) takeGrouped(d delivery) bool {
 		settled = Rejected
 	case n == 10:
 		settled = Dropped
-	case n == 11 && c.rng.IntN(2) == 0:
+	case n == 11:
 		work = groupLifetime
 	}
 	pause(c.w.ctx, work)
