@@ -69,16 +69,25 @@ func (n *Node) listen(ctx context.Context) (err error) {
 		}
 		services[l.Section] = p.Names().Service
 		if len(*l.Listen) > 0 {
-			err = n.server.Listen(ctx, p, nil, *l.Listen...)
+			err = n.excuse(l.Section+".listen", n.server.Listen(ctx, p, nil, *l.Listen...))
 		}
 		if err == nil && len(*l.TLSListen) > 0 {
-			err = n.server.Listen(ctx, p, certs.Config(), *l.TLSListen...)
+			err = n.excuse(l.Section+".tls.listen", n.server.Listen(ctx, p, certs.Config(), *l.TLSListen...))
 		}
 		if err != nil {
 			return err
 		}
 	}
 	n.services = services
+	return nil
+}
+
+// excuse logs and drops the error of a listener that the node can do without.
+func (n *Node) excuse(key string, err error) error {
+	if err == nil || !slices.Contains(n.cfg.Dispensable, key) {
+		return err
+	}
+	n.log.Error(key+" stays closed", "cause", err)
 	return nil
 }
 

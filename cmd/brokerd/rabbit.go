@@ -38,11 +38,7 @@ func loadConfig(flags *pflag.FlagSet) (*config.Config, []rabbit.Note, error) {
 		cfg, err := config.Load(flags)
 		return cfg, notes, err
 	}
-	t, err := rabbit.Read(host)
-	if err != nil {
-		return nil, nil, err
-	}
-	cfg, err := t.Presets.Load(flags)
+	cfg, notes, err := rabbit.Load(host, flags)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -51,9 +47,9 @@ func loadConfig(flags *pflag.FlagSet) (*config.Config, []rabbit.Note, error) {
 			return nil, nil, fmt.Errorf("%s %w\nuse a new volume, or set BROKERD_DATA_DIR=/var/lib/rabbitmq/brokerd to start without it; "+
 				"docs/from-rabbitmq.md shows how to move definitions and messages", dir, errRabbitData)
 		}
-		t.Notes = append(t.Notes, rabbit.Note{Name: dir, Text: errRabbitData.Error()})
+		notes = append(notes, rabbit.Note{Name: dir, Text: errRabbitData.Error()})
 	}
-	return cfg, t.Notes, nil
+	return cfg, notes, nil
 }
 
 // announce logs a line whatever the log level is.

@@ -56,7 +56,11 @@ func run(flags *pflag.FlagSet) error {
 	node.Release, _ = release()
 	p.log.Info("starting", "version", versionText(), "node", cfg.Node.Name, "pid", os.Getpid())
 	for _, n := range notes {
-		announce(p.log, slog.LevelWarn, n.String())
+		level := slog.LevelWarn
+		if n.Severe {
+			level = slog.LevelError
+		}
+		announce(p.log, level, n.String())
 	}
 	p.limitMemory()
 	defer runtime.KeepAlive(ballast())

@@ -32,6 +32,8 @@ type Config struct {
 	WebAMQP, WebMQTT, WebSTOMP Web
 	// WebOrigins are the pages that WebSocket listeners trust.
 	WebOrigins []string
+	// Dispensable has the keys of the client listeners that stay closed if they cannot be opened.
+	Dispensable []string
 	// WebCert and WebKey are paths of PEM files that replace AMQP.TLS for WebSockets, or both empty.
 	WebCert, WebKey string
 

@@ -11,6 +11,10 @@ import (
 // hasPlugin reports whether the plugin of a section is enabled, by name or as one that another
 // needs. If not, it takes the section's settings.
 func (t *translator) hasPlugin(section string) bool {
+	if t.isClosed(section) {
+		t.takeBelow(section)
+		return false
+	}
 	plugin := "rabbitmq_" + section
 	enabled := slices.ContainsFunc(t.enabled, func(name string) bool {
 		name = strings.TrimSuffix(strings.TrimSuffix(name, "_management"), "_examples")

@@ -20,6 +20,7 @@ type Translation struct {
 type Note struct {
 	Name, Text string
 	Source     config.Source
+	Severe     bool // clients cannot connect
 }
 
 // String returns one line.
@@ -59,6 +60,7 @@ type translator struct {
 	problems config.Errors
 
 	enabled   []string // plugins
+	closed    []part   // see Load
 	filesOnly bool     // see Convert
 	secure    bool     // a plugin has a TLS listener
 }
@@ -75,13 +77,16 @@ func newTranslator(h Host) *translator {
 }
 
 // Read translates all that RabbitMQ's official image would read on h. The error is a config.Errors.
-func Read(h Host) (*Translation, error) {
+func Read(h Host) (*Translation, error) { return readWithout(h, nil) }
+
+func readWithout(h Host, closed []part) (*Translation, error) {
 	t := newTranslator(h)
 	t.readEnvFile()
 	t.readFiles()
 	t.readVariables()
 	names, from := t.enabledPlugins()
 	t.enabled = names
+	t.leaveOut(closed)
 	t.translate()
 	t.plugins(names, from)
 	t.node()

@@ -1,0 +1,122 @@
+package rabbit
+
+import (
+	"crypto/tls"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/brokerd/brokerd/node/config"
+)
+
+// part is a plugin that a node can start without, or only the TLS listeners of one.
+type part struct {
+	section string
+	secure  bool
+}
+
+// dispensable lists the parts, each after those that it needs. Releases without these protocols
+// accept any settings for them, and an upgrade must not take AMQP away from such a node.
+var dispensable = []part{
+	{"mqtt", false}, {"stomp", false}, {"web_amqp", false}, {"web_mqtt", false}, {"web_stomp", false},
+	{"mqtt", true}, {"stomp", true}, {"web_amqp", true}, {"web_mqtt", true}, {"web_stomp", true},
+}
+
+// covers reports whether listeners depend on p. WebSockets use the settings of their protocol.
+func (p part) covers(l part) bool {
+	return p == l || !p.secure && (l.section == p.section || l.section == "web_"+p.section)
+}
+
+func (p part) key() string {
+	if p.secure {
+		return p.section + ".tls.listen"
+	}
+	return p.section + ".listen"
+}
+
+// Load returns the configuration of a node on h: that of Read, overridden by brokerd's own sources.
+// Dispensable listeners whose settings cannot be honoured stay closed, with a severe note.
+func Load(h Host, flags *pflag.FlagSet) (*config.Config, []Note, error) {
+	cfg, notes, err := loadWithout(h, flags, nil)
+	if err == nil {
+		return cfg, notes, nil
+	}
+	// A problem may lie in shared settings, such as ssl_options, so only a trial finds its part.
+	var closed []part
+	var why []Note
+	for i, p := range dispensable {
+		_, _, cause := loadWithout(h, flags, slices.Concat(closed, dispensable[i+1:]))
+		if cause == nil {
+			continue
+		}
+		text := "stays closed: "
+		if !p.secure {
+			text = "stays closed, with all listeners that need rabbitmq_" + p.section + ": "
+		}
+		closed = append(closed, p)
+		why = append(why, Note{Name: p.key(), Text: text + strings.ReplaceAll(cause.Error(), "\n", "; "), Severe: true})
+	}
+	cfg, notes, still := loadWithout(h, flags, closed)
+	// brokerd's own settings must not open a listener whose protections were left out.
+	if still != nil || slices.ContainsFunc(closed, func(p part) bool { return slices.ContainsFunc(opened(cfg), p.covers) }) {
+		return nil, nil, err
+	}
+	return cfg, append(notes, why...), nil
+}
+
+func loadWithout(h Host, flags *pflag.FlagSet, closed []part) (*config.Config, []Note, error) {
+	t, err := readWithout(h, closed)
+	if err != nil {
+		return nil, nil, err
+	}
+	cfg, err := t.Presets.Load(flags)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, p := range opened(cfg) {
+		source := cfg.Source(p.key())
+		if !slices.Contains(dispensable, p) || source != t.Presets[p.key()].Source {
+			continue
+		}
+		if cfg.Dispensable = append(cfg.Dispensable, p.key()); !p.secure {
+			continue
+		}
+		cert, key := cfg.AMQP.TLS.Cert, cfg.AMQP.TLS.Key
+		if strings.HasPrefix(p.section, "web_") && cfg.WebCert != "" {
+			cert, key = cfg.WebCert, cfg.WebKey
+		}
+		if _, err := tls.LoadX509KeyPair(cert, key); err != nil {
+			return nil, nil, config.Errors{{Source: source, Key: p.key(), Text: fmt.Sprintf("cannot use the certificate %s: %v", cert, err)}}
+		}
+	}
+	return cfg, t.Notes, nil
+}
+
+// opened returns the listeners that have an address.
+func opened(cfg *config.Config) (list []part) {
+	for _, p := range cfg.Protocols() {
+		if len(*p.Listen) > 0 {
+			list = append(list, part{p.Section, false})
+		}
+		if len(*p.TLSListen) > 0 {
+			list = append(list, part{p.Section, true})
+		}
+	}
+	return list
+}
+
+// leaveOut makes the translation skip parts.
+func (t *translator) leaveOut(closed []part) {
+	t.closed = closed
+	for _, p := range closed {
+		secure := sections(p.section + `\.(listeners\.)?ssl`)
+		maps.DeleteFunc(t.entries, func(key string, _ *entry) bool { return key == p.section || secure.MatchString(key) })
+	}
+}
+
+func (t *translator) isClosed(section string) bool {
+	return slices.ContainsFunc(t.closed, func(p part) bool { return p.covers(part{section, false}) })
+}
