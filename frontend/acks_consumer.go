@@ -2,18 +2,20 @@ package frontend
 
 import "github.com/brokerd/brokerd/amqp/queue"
 
-// SettleThrough is SettleRange for all deliveries up to a tag that went to one consumer.
-func (d *Deliveries) SettleThrough(consumer string, tag uint64, o queue.Outcome, tx *Publisher) {
+// SettleThrough is SettleRange for the deliveries from lo to hi that went to one consumer. It
+// returns lo for the next call, so that no call searches the same deliveries of others again.
+func (d *Deliveries) SettleThrough(consumer string, lo, hi uint64, o queue.Outcome, tx *Publisher) uint64 {
 	runs := make([]ackRun, 0, 8)
 	d.mu.Lock()
-	d.unacked.oldest(func(e *delivery, first uint64) bool {
-		if first <= tag && e.consumer != nil && e.consumer.Tag == consumer {
-			runs = append(runs, ackRun{lo: first, hi: min(tag, e.last())})
+	hi = min(hi, d.nextTag-1)
+	for u, i := &d.unacked, d.unacked.from(lo); lo <= hi && i < len(u.list) && u.list[i].first <= hi; i++ {
+		if e := &u.list[i]; e.left > 0 && e.consumer != nil && e.consumer.Tag == consumer {
+			runs = append(runs, ackRun{lo: max(lo, e.first), hi: min(hi, e.last())})
 		}
-		return e.last() < tag
-	})
+	}
 	d.mu.Unlock()
 	for _, r := range runs {
 		d.SettleRange(r.lo, r.hi, o, tx)
 	}
+	return max(lo, hi+1)
 }

@@ -81,26 +81,56 @@ func (l *bodyAdmission) leave(a *admittedBody) {
 
 // admit blocks until a body of the given size may be read.
 func (p *Publisher) admit(size int64) {
-	l := &p.c.srv.bodies
-	a, left := l.enter(p.c, size)
-	if a == nil {
-		p.suspend()
-		defer p.c.Resume()
+	if p.c.arriving == nil { // otherwise the body is in memory already
+		p.admitted = p.c.admitBody(size, p.suspend)
 	}
-	for deadline := time.Now().Add(arrivalPatience); a == nil; a, left = l.enter(p.c, size) {
+}
+
+// AdmitFrame blocks until a protocol that buffers whole frames may read one of about size bytes.
+// Further calls have no effect until ReleaseFrame. During an alarm it admits nothing and stops the
+// reader, but an admitted frame is read to its end, since only that frees its memory.
+func (c *Conn) AdmitFrame(size int64) {
+	if c.arriving != nil {
+		return
+	}
+	c.client.Flush()
+	c.arriving = c.admitBody(size, c.Suspend)
+	if c.arriving.begun.Store(true); c.Alarmed() {
+		c.ReleaseFrame()
+		c.StopForAlarm()
+	}
+}
+
+// ReleaseFrame ends the admission, if any, when the frame is handled or the connection ends.
+func (c *Conn) ReleaseFrame() {
+	if c.arriving != nil {
+		c.srv.bodies.leave(c.arriving)
+		c.arriving = nil
+	}
+}
+
+// admitBody waits for admission. suspend must call Suspend.
+func (c *Conn) admitBody(size int64, suspend func()) *admittedBody {
+	l := &c.srv.bodies
+	a, left := l.enter(c, size)
+	if a == nil {
+		suspend()
+		defer c.Resume()
+	}
+	for deadline := time.Now().Add(arrivalPatience); a == nil; a, left = l.enter(c, size) {
 		again := time.NewTimer(arrivalPause / 4) // another client may have paused by then
 		select {
 		case <-left:
 		case <-again.C:
-		case <-p.c.interrupt:
+		case <-c.interrupt:
 		}
 		again.Stop()
-		if p.c.Interrupted() || time.Now().After(deadline) {
+		if c.Interrupted() || time.Now().After(deadline) {
 			l.mu.Lock()
-			a = l.add(p.c, size)
+			a = l.add(c, size)
 			l.mu.Unlock()
 			break
 		}
 	}
-	p.admitted = a
+	return a
 }

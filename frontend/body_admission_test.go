@@ -76,3 +76,25 @@ func TestManyLargeBodies(t *testing.T) {
 		return len(s.bodies.open) == 0
 	})
 }
+
+type flushless struct{ Client }
+
+func (flushless) Flush() {}
+
+func TestAdmitFrame(t *testing.T) {
+	s := &Server{bodies: bodyAdmission{limit: 100}}
+	first, second := &Conn{srv: s, client: flushless{}}, &Conn{srv: s, client: flushless{}}
+	first.lastRead.Store(math.MaxInt64)
+	first.AdmitFrame(60)
+	var wg sync.WaitGroup
+	wg.Go(func() { second.AdmitFrame(60) })
+	testwait.Until(t, "the second frame waits", func() bool { return second.paused.Load() > 0 })
+	s.alarm.Store(new(alarm))
+	if first.AdmitFrame(60); first.blockDue.Load() {
+		t.Error("an alarm stops a frame that has its memory already")
+	}
+	first.ReleaseFrame()
+	if wg.Wait(); !second.blockDue.Load() || len(s.bodies.open) > 0 {
+		t.Error("a frame is admitted during an alarm")
+	}
+}

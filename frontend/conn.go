@@ -61,6 +61,7 @@ type Conn struct {
 	born     time.Time
 	counted  bool              // against Options.MaxConnections
 	idles    bool              // see ExpectIdle
+	arriving *admittedBody     // see AdmitFrame
 	sample   transport.Sampler // of Parse and Flush
 	reported uint64            // the part of In.Total that the stats include
 	due      time.Duration     // since born: when the pause of takeTurn ends

@@ -67,6 +67,9 @@ func (p *Parser) Next(b []byte) (n int, complete bool, err error) {
 	return n + end + 1, true, err
 }
 
+// Announced returns the size of the incomplete frame by its content-length, or 0 without one.
+func (p *Parser) Announced() int { return p.end }
+
 // Forget drops the references to the input, so that an idle parser keeps no buffer alive.
 func (p *Parser) Forget() {
 	clear(p.Headers[:cap(p.Headers)])

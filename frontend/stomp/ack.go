@@ -14,9 +14,9 @@ const separator = "@@"
 
 // ack is a translated ACK or NACK frame.
 type ack struct {
-	tag      uint64
-	outcome  queue.Outcome
-	consumer string // whose earlier deliveries are included; empty for none
+	tag     uint64
+	outcome queue.Outcome
+	through *subscription // whose earlier deliveries are included; nil for none
 }
 
 // acknowledge handles ACK and NACK. Settling a message again has no effect.
@@ -43,7 +43,7 @@ func (c *conn) acknowledge() error {
 		}
 	}
 	if s := c.subscriptions[string(consumer)]; s != nil && s.cumulative {
-		a.consumer = s.consumer.Tag
+		a.through = s
 	}
 	tx, err := c.transaction()
 	if tx != nil {
@@ -63,8 +63,8 @@ func cutLast(id []byte) (before, after []byte) {
 }
 
 func (a ack) settle(d *frontend.Deliveries, tx *frontend.Publisher) {
-	if a.consumer != "" {
-		d.SettleThrough(a.consumer, a.tag, a.outcome, tx)
+	if s := a.through; s != nil {
+		s.unsettled = d.SettleThrough(s.consumer.Tag, s.unsettled, a.tag, a.outcome, tx)
 	} else {
 		d.SettleRange(a.tag, a.tag, a.outcome, tx)
 	}

@@ -2,12 +2,14 @@ package stomp
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"math/bits"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wirestomp"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/frontend/transport"
 )
 
 // conn is one connection. The reader owns all fields unless noted.
@@ -48,9 +50,13 @@ func (c *conn) Parse() (need int, _ error) {
 			if cap(c.properties) > keptProperties {
 				c.properties = nil
 			}
-			return c.need(), nil
+			if need = c.need(); need > transport.LargeInput {
+				c.AdmitFrame(int64(cmp.Or(c.frame.Announced(), c.frame.MaxFrame)))
+			}
+			return need, nil
 		}
-		if err = c.handle(); err == nil {
+		err = c.handle()
+		if c.ReleaseFrame(); err == nil {
 			continue
 		}
 		receipt := c.frame.Get("receipt")
@@ -146,6 +152,8 @@ func (c *conn) Blocked(string) {}
 // Release implements frontend.Client.
 func (c *conn) Release() {
 	c.stopPulse()
+	c.ReleaseFrame()
+	c.opts.held.Add(-int64(c.held))
 	if c.ch != nil {
 		c.ch.Stop()
 		c.ch.Close()

@@ -3,6 +3,7 @@ package stomp
 import (
 	"cmp"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/wirestomp"
 	"github.com/brokerd/brokerd/frontend"
@@ -27,6 +28,8 @@ type Options struct {
 	NackDrops bool
 	// FrameMax is the largest frame that a client may send, in bytes. Default: 4 MiB.
 	FrameMax uint32
+	// MaxHeld bounds the open transactions of all connections, in bytes. Default: 512 MiB.
+	MaxHeld int64
 	// Binary makes all WebSocket messages binary, not only those that are not valid UTF-8.
 	Binary bool
 }
@@ -34,12 +37,14 @@ type Options struct {
 // New returns the protocol.
 func New(o Options) frontend.Protocol {
 	o.VHost, o.FrameMax = cmp.Or(o.VHost, "/"), cmp.Or(o.FrameMax, 4<<20)
-	return &protocol{o, []byte(cmp.Or(o.TopicExchange, "amq.topic"))}
+	o.MaxHeld = cmp.Or(o.MaxHeld, 512<<20)
+	return &protocol{Options: o, topics: []byte(cmp.Or(o.TopicExchange, "amq.topic"))}
 }
 
 type protocol struct {
 	Options
-	topics []byte // the exchange
+	topics []byte       // the exchange
+	held   atomic.Int64 // the sum of conn.held
 }
 
 func (*protocol) Names() *frontend.Names { return namesOf(wirestomp.V12, false) }

@@ -23,6 +23,7 @@ type subscription struct {
 	receipt    []byte // due when the consumer starts; may be nil
 	topic      bool   // the destination is a /topic
 	cumulative bool   // the ack mode is client
+	unsettled  uint64 // in that mode, all its deliveries with lower tags are settled
 }
 
 // durable reports whether a SUBSCRIBE or UNSUBSCRIBE frame is about a durable subscription.

@@ -9,7 +9,9 @@ import (
 const (
 	// maxHeld bounds the open transactions of a connection together, in bytes.
 	maxHeld = 128 << 20
-	// heldOverhead is what each of their frames counts beside its content.
+	// minHeld is what a connection may hold even if others have used up Options.MaxHeld.
+	minHeld = 256 << 10
+	// heldOverhead is what each held frame counts beside its content.
 	heldOverhead = 128
 )
 
@@ -54,8 +56,13 @@ func (c *conn) begin() error {
 // hold accounts for one more frame of tx.
 func (c *conn) hold(tx *transaction, size int) error {
 	tx.size += size + heldOverhead
+	all := c.opts.held.Add(int64(size + heldOverhead))
 	if c.held += size + heldOverhead; c.held > maxHeld {
 		return fatal("Bad transaction", "The open transactions hold more than %d bytes", maxHeld)
+	}
+	// Left to the memory alarm, the node would stop reading the COMMIT frames that end it.
+	if all > c.opts.MaxHeld && c.held > minHeld {
+		return fatal("Bad transaction", "The open transactions of all clients of this node hold more than %d bytes", c.opts.MaxHeld)
 	}
 	return nil
 }
@@ -82,6 +89,7 @@ func (c *conn) endTransaction() error {
 		return c.missingTransaction()
 	}
 	delete(c.transactions, string(c.frame.Get("transaction")))
+	defer c.opts.held.Add(-int64(tx.size))
 	if c.held -= tx.size; string(c.frame.Command) == "ABORT" {
 		return nil
 	}
