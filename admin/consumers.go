@@ -54,8 +54,8 @@ func (a *api) ListConsumers(ctx context.Context, r *adminv1.ListConsumersRequest
 
 func (a *api) consumerOf(c *frontend.ConsumerStatus) *adminv1.Consumer {
 	return &adminv1.Consumer{
-		TimeoutMs: uint64(c.Timeout.Milliseconds()),
-		Tag:       text(c.Tag), Queue: text(c.Queue), Vhost: text(c.VHost), Connection: text(c.Title), Channel: uint32(c.Channel),
+		TimeoutMs: uint64(c.Timeout.Milliseconds()), AckLeaseMs: uint64(c.Lease.Milliseconds()), ExpiredLeases: uint64(c.Expired),
+		Tag: text(c.Tag), Queue: text(c.Queue), Vhost: text(c.VHost), Connection: text(c.Title), Channel: uint32(c.Channel),
 		Node: a.nodeName(a.Broker.NodeID()), User: text(c.User), AckRequired: !c.NoAck, Exclusive: c.Exclusive, Prefetch: uint32(c.Prefetch),
 		Priority: c.Priority, MessagesUnacknowledged: c.Unacked, MessagesDelivered: c.Delivered, Arguments: fieldsOf(c.Arguments),
 		Activity: activities[c.Activity], ClientName: text(c.ClientName),

@@ -60,6 +60,8 @@ var checks = []struct {
 	{"unlimited_prefetch", false, (*diagnosis).prefetch},
 	{"hashed_queues", true, (*diagnosis).hashedQueues},
 	{"blocked_groups", false, (*diagnosis).blockedGroups},
+	{"consumer_timeouts", false, (*diagnosis).consumerTimeouts},
+	{"expired_leases", false, (*diagnosis).expiredLeases},
 	{"looping_messages", false, (*diagnosis).loops},
 	{"missing_dead_letter_exchange", true, (*diagnosis).deadLetters},
 	{"connection_churn", false, (*diagnosis).churn},

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -18,9 +19,17 @@ func (b *Broker) apply(old, new *meta.State, changes []meta.Change) {
 			b.opts.CloseConnections(func(id uint64, _, _ string) bool { return v.ids[id] }, v.reason)
 		}
 	}
+	if f := b.opts.PoliciesChanged; f != nil && (old == nil || slices.ContainsFunc(changes, changesPolicy)) {
+		f()
+	}
 	if f := b.onChange.Load(); f != nil {
 		(*f)(new, changes)
 	}
+}
+
+func changesPolicy(c meta.Change) bool {
+	_, ok := c.Entity().(*meta.Policy)
+	return ok
 }
 
 // takeEffect updates everything that this node derives from the metadata. It returns the

@@ -16,6 +16,7 @@ const (
 	argNamePrefix = "x-name-prefix"
 
 	argConsumerTimeout = "x-consumer-timeout" // of basic.consume, too
+	argAckLease        = "x-ack-lease"        // likewise
 )
 
 // Values of x-queue-type.
@@ -102,13 +103,14 @@ func inertArguments(args wire.Table) (keys []string) {
 type ConsumeArguments struct {
 	Priority int32 // clamped to 32 bits
 	Timeout  int64 // for acknowledgements, in ms; 0 for no limit, queue.None if not set
+	Lease    int32 // in ms; 0 for none, queue.None if not set
 	// Reading is set for a stream.
 	Reading *queue.Reading
 }
 
 // CheckConsumeArguments validates and parses the arguments of basic.consume. Errors are 406.
 func CheckConsumeArguments(queueName, vhost string, args wire.Table) (c ConsumeArguments, err error) {
-	c.Timeout = queue.None
+	c.Timeout, c.Lease = queue.None, queue.None
 	r := resource{kindQueue, cleanName(queueName), vhost}
 	if err := checkArguments(r, args, policy.ConsumeArguments...); err != nil {
 		return c, err
@@ -118,6 +120,9 @@ func CheckConsumeArguments(queueName, vhost string, args wire.Table) (c ConsumeA
 	}
 	if v, ok := args.Get(argConsumerTimeout); ok {
 		c.Timeout = v.ByValue().Int
+	}
+	if v, ok := args.Get(argAckLease); ok {
+		c.Lease = int32(v.ByValue().Int)
 	}
 	for _, key := range streamOnlyArguments {
 		if _, ok := args.Get(key); ok {

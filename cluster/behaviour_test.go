@@ -36,6 +36,7 @@ func TestDocumentedArguments(t *testing.T) {
 		"x-group-max-in-flight":     {"unacknowledged messages of a group; 1 if unset", wire.Int32(0)},
 		"x-dispatch":                {"`round-robin`, [`least-busy`](least-busy.md)", wire.Int32(1)},
 		"x-consumer-timeout":        {"milliseconds, 0 for no limit", wire.Int32(-1)},
+		"x-ack-lease":               {"a [lease](leases.md) for each delivery", wire.Int32(0)},
 		"x-queue-leader-locator":    {"`client-local`, or `balanced` (and its aliases) for the node with the fewest queues", wire.String("far")},
 		argGroupSize:                {"quorum queues: number of replicas, 1 or more; capped at 7", wire.Int32(0)},
 		argTargetSize:               {"as above; the larger of the two applies", wire.Int32(0)},

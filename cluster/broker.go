@@ -62,6 +62,9 @@ type Options struct {
 	// Refuse tells the server to refuse new connections while the node is drained, or to accept
 	// them again. It must not block. May be nil.
 	Refuse func(refuse bool)
+	// PoliciesChanged is called after a change of policies has taken effect. It must not block. May be
+	// nil.
+	PoliciesChanged func()
 	// Draining is called when a drain begins, before connections are closed. It may block. May be nil.
 	Draining func(context.Context)
 	// Network connects this node with others; nil for a node that stays alone. The Broker registers

@@ -64,7 +64,14 @@ func (a *Access) DeclareExchange(s ExchangeSpec) error {
 	return checkExchangeEquivalence(result.Exchange, &s)
 }
 
+// LeaseExchange is where clients publish to extend a lease. Their channels handle those messages, so
+// the exchange is in no metadata, listing or export.
+const LeaseExchange = "amq.lease"
+
 func (a *Access) passiveExchange(r resource) error {
+	if r.name == LeaseExchange {
+		return nil
+	}
 	if err := checkNotDefault(r.name); err != nil {
 		return err
 	}

@@ -107,21 +107,21 @@ var overflows = map[policy.Overflow]queue.Overflow{
 	policy.BlockPublish:     queue.BlockPublish,
 }
 
-// ConsumerTimeout returns the acknowledgement timeout, in milliseconds, that a queue's argument or
-// policies currently set; 0 means no limit. ok is false if they set none. It never waits for the
+// AckLimits returns the consumer timeout (negative if not set, 0 for no limit) and the lease (0 for
+// none) that a queue's arguments or policies currently set, in milliseconds. It never waits for the
 // cluster.
-func (a *Access) ConsumerTimeout(queueID uint64) (ms int64, ok bool) {
+func (a *Access) AckLimits(queueID uint64) (timeout int64, lease int32) {
 	b := a.broker
 	if e := b.engines.get(queueID); e != nil {
-		ms = e.settings.Load().ConsumerTimeout
-		return ms, ms >= 0
+		set := e.settings.Load()
+		return set.ConsumerTimeout, set.AckLease
 	}
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	q := b.State().QueueByID(queueID)
 	if q == nil {
-		return 0, false
+		return policy.None, 0
 	}
 	set, _ := b.policies.settingsOf(q)
-	return set.ConsumerTimeout, set.ConsumerTimeout >= 0
+	return set.ConsumerTimeout, set.AckLease
 }

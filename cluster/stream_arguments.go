@@ -41,6 +41,10 @@ func CheckStreamArguments(name, vhost, tag string, args wire.Table) (ConsumeArgu
 // setReading applies one argument to r. If that is invalid, it returns what was expected.
 func setReading(r *queue.Reading, f wire.Field, tag string) (want string) {
 	switch v := f.Value; f.Name {
+	case argAckLease:
+		if v.ByValue().Int != 0 {
+			return "0, because streams have no leases"
+		}
 	case argStreamOffset:
 		var ok bool
 		if r.From, ok = positionOf(v); !ok {

@@ -77,12 +77,12 @@ func (d *Deliveries) applyRun(a ackRun) (int, error) {
 	case a.multiple && hi == 0: // everything
 		lo, hi = 1, d.nextTag-1
 	case a.multiple:
-		if !d.unacked.outstanding(hi) {
+		if _, ok := d.unknownTag(hi, hi); ok {
 			return 0, unknown(hi)
 		}
 		lo = 1
 	default:
-		tag, ok := d.unacked.gap(lo, hi)
+		tag, ok := d.unknownTag(lo, hi)
 		if ok && tag == lo {
 			return 0, unknown(tag)
 		}
@@ -96,8 +96,14 @@ func (d *Deliveries) applyRun(a ackRun) (int, error) {
 // settleRange settles the outstanding tags in [lo, hi], or with held keeps them for the commit. It
 // returns how much of the channel's prefetch limit that frees. mu is held.
 func (d *Deliveries) settleRange(lo, hi uint64, o queue.Outcome, held bool) (n int) {
+	if d.leases != nil {
+		n = d.leases.settleLate(lo, hi, held)
+	}
 	d.unacked.settle(lo, hi, func(e *delivery, lo, hi uint64) {
 		d.tally.settled(e.consumer, hi-lo+1)
+		if d.leases != nil {
+			d.leases.end(e.consumer, lo, hi)
+		}
 		h := heldAck{e.handle, e.consumer, o, lo, hi, e.offset + lo - e.first}
 		if held {
 			d.held = append(d.held, h)
@@ -123,6 +129,9 @@ func (d *Deliveries) release(n int) []*Consumer {
 	if len(d.held) == 0 {
 		d.unacked.compact()
 	}
+	if d.leases != nil {
+		return append(d.limiter.release(n), d.leases.freed()...)
+	}
 	return d.limiter.release(n)
 }
 
@@ -138,11 +147,7 @@ func (d *Deliveries) add(h heldAck) {
 		by = &h.consumer.Consumer
 	}
 	d.tally.outcome(h.outcome, h.hi-h.lo+1)
-	if list := d.c.srv.tracers.Load(); list != nil {
-		for _, t := range *list {
-			t.settled(h.handle.ID(), r, h.outcome)
-		}
-	}
+	d.traceSettled(h.handle, r, h.outcome)
 	for i := len(d.settled) - 1; i >= max(0, len(d.settled)-joinable); i-- {
 		s := d.settled[i]
 		if s.Outcome != h.outcome || s.Handle != h.handle || s.Consumer != by {
@@ -156,6 +161,14 @@ func (d *Deliveries) add(h heldAck) {
 		return
 	}
 	d.settled = append(d.settled, &queue.Settlement{Handle: h.handle, Consumer: by, Outcome: h.outcome, Ranges: []queue.Range{r}})
+}
+
+func (d *Deliveries) traceSettled(h queue.Handle, r queue.Range, o queue.Outcome) {
+	if list := d.c.srv.tracers.Load(); list != nil {
+		for _, t := range *list {
+			t.settled(h.ID(), r, o)
+		}
+	}
 }
 
 func (h *heldAck) offsets() queue.Range {
@@ -255,6 +268,7 @@ func (d *Deliveries) rollback() {
 	for _, h := range d.held {
 		d.unacked.unsettle(h.lo, h.hi)
 		d.tally.tracked(h.consumer, h.hi-h.lo+1)
+		d.resumeLeases(h)
 	}
 	d.held = d.held[:0]
 }

@@ -8,10 +8,16 @@ func (d *Deliveries) SettleThrough(consumer string, lo, hi uint64, o queue.Outco
 	runs := make([]ackRun, 0, 8)
 	d.mu.Lock()
 	hi = min(hi, d.nextTag-1)
-	for u, i := &d.unacked, d.unacked.from(lo); lo <= hi && i < len(u.list) && u.list[i].first <= hi; i++ {
-		if e := &u.list[i]; e.left > 0 && e.consumer != nil && e.consumer.Tag == consumer {
-			runs = append(runs, ackRun{lo: max(lo, e.first), hi: min(hi, e.last())})
+	collect := func(u *unacked) {
+		for i := u.from(lo); lo <= hi && i < len(u.list) && u.list[i].first <= hi; i++ {
+			if e := &u.list[i]; e.left > 0 && e.consumer != nil && e.consumer.Tag == consumer {
+				runs = append(runs, ackRun{lo: max(lo, e.first), hi: min(hi, e.last())})
+			}
 		}
+	}
+	collect(&d.unacked)
+	if d.leases != nil {
+		collect(&d.leases.late)
 	}
 	d.mu.Unlock()
 	for _, r := range runs {

@@ -1,6 +1,8 @@
 package frontend
 
 import (
+	"maps"
+	"math"
 	"slices"
 	"sort"
 	"time"
@@ -11,7 +13,8 @@ import (
 
 // The acknowledgement timeout (docs/behaviour.md 11.18) is the first that is set of: the consumer's
 // argument, the smaller of the queue's argument and its current policies, and
-// Options.ConsumerTimeout. 0 means no limit.
+// Options.ConsumerTimeout. 0 means no limit. A lease (lease.go) has the same sources but the last,
+// and replaces the timeout.
 
 // ackWatch estimates the age of a channel's unacknowledged deliveries. Deliveries carry no
 // timestamp. Instead each check records the next delivery tag in a mark, and all lower tags are at
@@ -35,17 +38,20 @@ const (
 	// at any time.
 	minAckCheck = 20 * time.Millisecond
 	maxAckCheck = time.Minute
-	// maxAckMarks bounds the marks. At the bound every second mark of the older half is dropped,
-	// which makes those deliveries look younger.
+	// maxAckMarks bounds the marks. Dropping one makes its deliveries look younger.
 	maxAckMarks = 256
 )
 
-// ackCheckInterval returns the check interval for a timeout, which may be 0.
-func ackCheckInterval(timeout time.Duration) time.Duration {
-	if timeout == 0 {
+// ackLimit is the time that a client has to settle a delivery. At most one field is not 0.
+type ackLimit struct{ timeout, lease time.Duration }
+
+// interval returns how often to check. A delivery waits up to one interval for its mark and one for
+// the check, so a lease ends up to a tenth late.
+func (l ackLimit) interval() time.Duration {
+	if l == (ackLimit{}) {
 		return maxAckCheck
 	}
-	return min(max(timeout/ackChecks, minAckCheck), maxAckCheck)
+	return min(max(l.timeout/ackChecks, l.lease/(2*ackChecks), minAckCheck), maxAckCheck)
 }
 
 // mark notes that tags below next were sent by now.
@@ -54,13 +60,16 @@ func (w *ackWatch) mark(next uint64, now time.Time) {
 		return
 	}
 	if len(w.marks) == maxAckMarks {
-		kept := w.marks[:0]
-		for i, m := range w.marks {
-			if i >= maxAckMarks/2 || i%2 == 1 {
-				kept = append(kept, m)
+		// Drop the mark whose neighbours are closest for their age. The error then stays a small
+		// part of each age, even if a short limit on the channel causes many marks.
+		drop, least := 1, math.Inf(1)
+		for i := 1; i < len(w.marks)-1; i++ {
+			before, after := w.marks[i-1].at, w.marks[i+1].at
+			if loss := float64(after.Sub(before)) / float64(now.Sub(before)); loss < least {
+				drop, least = i, loss
 			}
 		}
-		w.marks = kept
+		w.marks = slices.Delete(w.marks, drop, drop+1)
 	}
 	w.marks = append(w.marks, ackMark{next, now})
 }
@@ -90,19 +99,59 @@ type ackTimeoutKey struct {
 	consumer *Consumer
 }
 
-// timeoutOf returns the current timeout, 0 for no limit. mu should not be held.
-func (d *Deliveries) timeoutOf(p ackTimeoutKey) time.Duration {
-	ms := int64(queue.None)
-	if p.consumer != nil {
-		ms = p.consumer.timeout
-	}
-	if ms < 0 {
-		var ok bool
-		if ms, ok = d.c.Access.ConsumerTimeout(p.handle.ID()); !ok {
-			return max(0, d.c.opts.ConsumerTimeout)
+// limitOf returns the current limit. mu should not be held.
+func (d *Deliveries) limitOf(p ackTimeoutKey) ackLimit {
+	timeout, lease := d.c.Access.AckLimits(p.handle.ID())
+	if c := p.consumer; c != nil {
+		if c.timeout >= 0 {
+			timeout = c.timeout
+		}
+		if c.lease >= 0 {
+			lease = c.lease
 		}
 	}
-	return time.Duration(min(ms, maxExpiration)) * time.Millisecond
+	switch {
+	case lease > 0:
+		return ackLimit{lease: time.Duration(lease) * time.Millisecond}
+	case timeout < 0:
+		return ackLimit{timeout: max(0, d.c.opts.ConsumerTimeout)}
+	}
+	return ackLimit{timeout: time.Duration(min(timeout, maxExpiration)) * time.Millisecond}
+}
+
+// ReviewAckLimits applies changed policies to all channels, whose next checks may be a minute away.
+// It does not wait. Calls in quick succession share one review.
+func (s *Server) ReviewAckLimits() {
+	if s.reviews.Add(1) > 1 {
+		return
+	}
+	go func() {
+		for n := s.reviews.Load(); n > 0; n = s.reviews.Add(-n) {
+			for _, c := range s.openConns() {
+				for _, ch := range c.channelsOf() {
+					ch.Deliveries.reviewLimits()
+				}
+			}
+		}
+	}()
+}
+
+func (d *Deliveries) reviewLimits() {
+	d.mu.Lock()
+	consumers := slices.Collect(maps.Values(d.consumers))
+	d.mu.Unlock()
+	every := make([]time.Duration, len(consumers))
+	for i, c := range consumers {
+		every[i] = d.limitOf(ackTimeoutKey{c.handle, c}).interval()
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for i, c := range consumers {
+		c.every = every[i]
+	}
+	if d.watch.timer != nil {
+		d.watchEvery(minAckCheck)
+	}
 }
 
 // track records an unacknowledged delivery and ensures a check at the given interval. mu is held,
@@ -110,6 +159,11 @@ func (d *Deliveries) timeoutOf(p ackTimeoutKey) time.Duration {
 func (d *Deliveries) track(e delivery, every time.Duration) {
 	d.unacked.add(e)
 	d.tally.tracked(e.consumer, uint64(e.n))
+	d.watchEvery(every)
+}
+
+// watchEvery ensures a check within the given interval. mu is held.
+func (d *Deliveries) watchEvery(every time.Duration) {
 	w := &d.watch
 	if w.timer != nil && w.every <= every {
 		return
@@ -139,47 +193,62 @@ func (d *Deliveries) waitingFor() (tags map[ackTimeoutKey]uint64, oldest uint64)
 	return tags, oldest
 }
 
-// checkAcks closes the channel if its client takes too long to acknowledge.
+// checkAcks ends leases, or closes the channel, if its client takes too long to acknowledge.
 func (d *Deliveries) checkAcks() {
 	d.mu.Lock()
 	tags, _ := d.waitingFor()
 	d.mu.Unlock()
-	timeouts := make(map[ackTimeoutKey]time.Duration, len(tags))
+	limits := make(map[ackTimeoutKey]ackLimit, len(tags))
 	for p := range tags {
-		timeouts[p] = d.timeoutOf(p)
+		limits[p] = d.limitOf(p)
 	}
+	d.requeue(d.enforce(limits, time.Now()))
+}
+
+// enforce applies the limits as of now, and plans the next check.
+func (d *Deliveries) enforce(limits map[ackTimeoutKey]ackLimit, now time.Time) expiry {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.watch.timer == nil {
-		return // the channel was closed meanwhile
+		return nil // the channel was closed meanwhile
 	}
 	tags, oldest := d.waitingFor()
 	if oldest == 0 {
 		d.watch = ackWatch{}
-		return
+		return nil
 	}
 	d.watch.forget(oldest)
-	now, every := time.Now(), maxAckCheck
+	every, due := maxAckCheck, false
 	for p, tag := range tags {
-		timeout, known := timeouts[p]
+		limit, known := limits[p]
 		if !known {
 			every = minAckCheck // delivered while mu was released
 			continue
 		}
-		if timeout > 0 && d.watch.age(tag, now) >= timeout {
+		age := d.watch.age(tag, now)
+		due = due || limit.lease > 0 && age >= limit.lease
+		if timeout := limit.timeout; timeout > 0 && age >= timeout {
+			d.c.stats.consumerTimeouts.Add(1)
+			if p.consumer == nil || p.consumer.lease != 0 {
+				d.c.srv.timeouts.add(TimedOut{p.handle.ID(), 1, now, timeout})
+			}
 			d.stopWatch()
 			d.ch.owner.Fail(wire.Errorf(wire.PreconditionFailed, "delivery acknowledgement on channel %d timed out. Timeout value used: %d ms. "+
 				"This timeout value can be configured, see consumers doc guide to learn more", d.ch.id, timeout.Milliseconds()))
-			return
+			return nil
 		}
-		every = min(every, ackCheckInterval(timeout))
+		every = min(every, limit.interval())
 		if p.consumer != nil {
-			p.consumer.every = ackCheckInterval(timeout)
+			p.consumer.every = limit.interval()
 		}
 	}
-	d.watch.mark(d.nextTag, now)
+	d.watch.mark(d.nextTag, time.Now()) // now may be earlier than the last delivery
 	d.watch.every = every
 	d.watch.timer.Reset(every)
+	if !due {
+		return nil
+	}
+	return d.expire(limits, now)
 }
 
 // stopWatch ends the watch. mu is held.

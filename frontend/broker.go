@@ -53,10 +53,9 @@ type Access interface {
 	Routes() *routing.VHost
 	// Quotas returns the current quotas of the user and the vhost. It never waits.
 	Quotas() quota.Tenant
-	// ConsumerTimeout returns for how many milliseconds deliveries of a queue may stay
-	// unacknowledged, 0 for ever; ok is false if neither the queue nor a policy says so. It never
-	// waits.
-	ConsumerTimeout(queueID uint64) (ms int64, ok bool)
+	// AckLimits returns a queue's consumer timeout (negative if not set, 0 for no limit) and lease (0
+	// for none), in milliseconds. It never waits.
+	AckLimits(queueID uint64) (timeout int64, lease int32)
 	// QueueError turns an error of a queue's Handle into the *wire.Error for the client.
 	QueueError(err error, name string) error
 	// Exists reports whether a queue is not deleted. It never waits.

@@ -22,6 +22,7 @@ type Consumer struct {
 	queue     string // the queue's name
 	del       *Deliveries
 	quorum    bool          // the queue was a quorum queue when the consumer started
+	lease     int32         // x-ack-lease in milliseconds, 0 for none, or queue.None for that of the queue
 	timeout   int64         // x-consumer-timeout in milliseconds, or queue.None
 	every     time.Duration // interval of timeout checks; guarded by del.mu
 	announced bool          // Sender.Started was called or is not wanted; guarded by del.mu
@@ -53,8 +54,15 @@ func (c *Consumer) Reserve(_ *queue.Consumer, n int) int {
 		defer c.del.mu.Unlock()
 		return c.del.limiter.pass(c, n)
 	}
-	granted, again := c.del.limiter.reserve(c, n)
+	allowed := n
+	if l := c.del.leases; l != nil {
+		allowed = l.allow(c, n)
+	}
+	granted, again := c.del.limiter.reserve(c, allowed)
 	c.del.mu.Unlock()
+	if allowed < n && c.Gate != nil {
+		c.Gate.Unreserve(n - allowed)
+	}
 	if again {
 		c.Wake()
 	}
@@ -151,14 +159,15 @@ type Deliveries struct {
 	nextTag   uint64
 	unacked   unacked
 	watch     ackWatch
+	leases    *leases // nil until a lease is extended or expires
 	limiter   limiter
 	consumers map[string]*Consumer
 	reply     *replyConsumer // nil if none; changed only by the channel's goroutine
-	holding   bool           // see HoldCancels
 	cancels   []*Consumer
 	tally     deliverTally
 	copies    []tracedCopy // firehose copies that wait for publishTraced
 	copied    atomic.Bool  // copies is not empty
+	holding   bool         // see HoldCancels
 
 	// Only the goroutine that uses the channel changes the rest.
 	prefetch int // limit of future consumers; changed under mu
@@ -196,6 +205,7 @@ type Subscription struct {
 	Arguments wire.Table // as in basic.consume
 	Silent    bool       // Sender.Started is not called
 	Patient   bool       // the client cannot be told of a cancellation, so wait for an unreachable queue
+	Unleased  bool       // the queue's lease does not apply, because the protocol must not repeat a delivery
 
 	// Reading, if set, requires a stream. Arguments are then only shown, not interpreted.
 	Reading *queue.Reading
@@ -226,7 +236,10 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 	}
 	tag := m.tag()
 	c := &Consumer{handle: h, queue: name, del: d, quorum: d.c.Access.IsQuorum(h.ID()), timeout: args.Timeout, arguments: m.Arguments.Encode()}
-	c.every = ackCheckInterval(d.timeoutOf(ackTimeoutKey{h, c}))
+	if !m.Unleased && !m.NoAck && args.Reading == nil {
+		c.lease = args.Lease
+	}
+	c.every = d.limitOf(ackTimeoutKey{h, c}).interval()
 	c.Consumer = queue.Consumer{Tag: tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: args.Priority, Prefetch: d.prefetch, Receiver: c,
 		Shared: &d.shared, Patient: m.Patient, Stream: args.Reading}
 	if c.Gate = m.Gate; c.Gate != nil {
@@ -382,7 +395,7 @@ func (d *Deliveries) Get(name string, noAck bool, send func(m Delivery, remainin
 	if list := d.c.srv.tracers.Load(); list != nil {
 		d.follow(*list, h, name, noAck, []queue.Piece{p})
 	}
-	every := ackCheckInterval(d.timeoutOf(ackTimeoutKey{handle: h}))
+	every := d.limitOf(ackTimeoutKey{handle: h}).interval()
 	defer d.c.Out.Flush(true) // after d.mu is released
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -33,7 +33,7 @@
 //  4. A queue passes a consumer pieces: runs of consecutive records of a block. The protocol
 //     encodes them into the connection's output buffer, the outbox, which is written in batches.
 //  5. Deliveries tracks each piece as one entry. The acknowledgements of a chunk are merged into
-//     ranges and pushed to each queue together.
+//     ranges and pushed to each queue together. A timer requeues deliveries whose leases end.
 //
 // Waking a goroutine costs more than moving a few messages. So if a small chunk goes to one idle
 // queue, the reader does that queue's work on its own goroutine ("inline"), and also writes as many

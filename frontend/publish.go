@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
@@ -61,6 +62,7 @@ type Publisher struct {
 	active     bool // counted in Stats.Publishers
 
 	asking     bool             // within acceptAfterAsking
+	extends    bool             // see AcceptExtensions
 	mayEnvelop bool             // Conn.EnableEnvelopes has succeeded
 	outgoing   *outgoingReplies // nil until the first reply to another node
 
@@ -97,6 +99,7 @@ type routeMemo struct {
 	through   [1]*routing.Queue // backs to
 	unheard   bool              // no target is a real queue; there are at most exchange histories
 	undecided bool              // mandatory, and all targets are reply consumers on other nodes
+	extension bool              // the message extends a lease, and has no targets
 	slots     []int             // positions in pending, for to
 	epoch     uint64            // slots is valid while this equals Publisher.epoch
 	exchange  string
@@ -136,9 +139,11 @@ func (p *Publisher) Route(exchange, key []byte, mandatory bool) error {
 // RouteEncoded is Route for arguments that are encoded as in basic.publish. That encoding is the
 // key of the cached route, so a repeated route costs one comparison and no parsing.
 func (p *Publisher) RouteEncoded(args []byte) error {
-	p.c.published()
 	r := &p.route
 	if r.args != nil && bytes.Equal(args, r.args) {
+		if !r.extension {
+			p.c.published()
+		}
 		return nil
 	}
 	r.vhost, r.targets, r.topicIn = nil, r.targets[:0], 0
@@ -151,6 +156,9 @@ func (p *Publisher) RouteEncoded(args []byte) error {
 	r.parsed = parsed
 	if r.exchange != string(parsed.Exchange) {
 		r.exchange, r.checkedIn, r.foundIn = string(parsed.Exchange), 0, nil
+	}
+	if r.extension = p.extends && r.exchange == cluster.LeaseExchange; !r.extension {
+		p.c.published()
 	}
 	if parsed.Immediate {
 		r.args = nil
@@ -189,6 +197,9 @@ func (p *Publisher) Finish() error {
 
 func (p *Publisher) accept() error {
 	r := &p.route
+	if r.extension {
+		return p.acceptExtension()
+	}
 	if p.vhost == nil {
 		if p.vhost = p.c.Access.Routes(); p.vhost == nil {
 			return wire.Errorf(wire.ConnectionForced, "vhost '%s' is deleted", p.c.VHost)

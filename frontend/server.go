@@ -40,6 +40,9 @@ type Server struct {
 	held      atomic.Int64 // sum of holder.weight
 	roomGates roomGates
 
+	timeouts timeoutLog
+	reviews  atomic.Int32 // calls of ReviewAckLimits that are not served yet
+
 	nextID  atomic.Uint64
 	expired atomic.Uint64 // see ExpiredLogins
 	open    atomic.Int64  // connections that count against MaxConnections

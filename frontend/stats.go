@@ -35,6 +35,9 @@ type Stats struct {
 	Rejected      uint64        // or requeued, by clients or because their channels were closed
 
 	QueuesDeclared uint64 // declarations answered, whether the queue was there or not
+
+	LeasesExpired, LeasesExtended uint64
+	ConsumerTimeouts              uint64 // channels that the consumer timeout has closed
 }
 
 // stats are one protocol's counters. Padding keeps those of different goroutines on different cache
@@ -44,6 +47,8 @@ type stats struct {
 	channelsOpened, channelsClosed       atomic.Uint64
 	loginsRefused, handshakesFailed      atomic.Uint64
 	loginsAccepted, queuesDeclared       atomic.Uint64
+	leasesExpired, leasesExtended        atomic.Uint64
+	consumerTimeouts                     atomic.Uint64
 	publishers                           atomic.Int64
 	_                                    [64]byte
 	bytesRead, reads                     atomic.Uint64
@@ -114,6 +119,9 @@ func (c *stats) addTo(st *Stats) {
 	st.Confirmed += c.confirmed.Load()
 	st.Refused += c.refused.Load()
 	st.Rejected += c.rejected.Load()
+	st.LeasesExpired += c.leasesExpired.Load()
+	st.LeasesExtended += c.leasesExtended.Load()
+	st.ConsumerTimeouts += c.consumerTimeouts.Load()
 	st.QueuesDeclared += c.queuesDeclared.Load()
 	quorum, stream := c.quorum.load(), c.stream.load()
 	st.Quorum, st.Stream = st.Quorum.plus(quorum), st.Stream.plus(stream)

@@ -84,6 +84,8 @@ type ConsumerStatus struct {
 	Unacked     uint64
 	Delivered   uint64
 	Timeout     time.Duration // for acknowledgements, 0 for no limit
+	Lease       time.Duration // 0 for none
+	Expired     int           // deliveries whose leases have ended and that it has not settled
 	Activity    queue.Activity
 	Arguments   wire.Table
 }
@@ -284,13 +286,14 @@ func (s *Server) ConsumerStatuses(match func(Connection) bool) []ConsumerStatus 
 			for _, k := range consumers {
 				st := ConsumerStatus{Connection: c.id, Title: title, User: c.UserName(), VHost: c.VHost, Channel: o.id,
 					Tag: k.Tag, Queue: k.queue, NoAck: k.NoAck, Exclusive: k.Exclusive, Prefetch: k.Prefetch, Metered: k.Metered, Priority: k.Priority,
-					Unacked: k.unacked, Delivered: k.delivered, Activity: k.Activity(), ClientName: d.Name}
+					Unacked: k.unacked, Delivered: k.delivered, Activity: k.Activity(), ClientName: d.Name, Expired: o.Deliveries.leases.lateOf(k)}
 				st.Arguments, _ = wire.ParseTable(k.arguments) // they were parsed before
 				list = append(list, st)
 			}
 			o.Deliveries.mu.Unlock()
 			for i, k := range consumers {
-				list[first+i].Timeout = o.Deliveries.timeoutOf(ackTimeoutKey{k.handle, k})
+				limit := o.Deliveries.limitOf(ackTimeoutKey{k.handle, k})
+				list[first+i].Timeout, list[first+i].Lease = limit.timeout, limit.lease
 			}
 		}
 	}

@@ -20,6 +20,11 @@ type delivery struct {
 
 func (d *delivery) last() uint64 { return d.first + uint64(d.n) - 1 }
 
+// offsets returns the queue offsets of the tags [lo, hi].
+func (d *delivery) offsets(lo, hi uint64) queue.Range {
+	return queue.Range{First: d.offset + lo - d.first, Last: d.offset + hi - d.first}
+}
+
 func (d *delivery) isSettled(tag uint64) bool {
 	if d.left == d.n {
 		return false

@@ -185,6 +185,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 		LogExchange:      logExchange,
 		CloseConnections: n.closeConnections,
 		Refuse:           n.refuse,
+		PoliciesChanged:  n.policiesChanged,
 		Draining:         n.yieldLinks,
 		CommitTimeout:    cfg.Cluster.CommitTimeout,
 		Alarmed:          n.alarmed,
@@ -247,6 +248,13 @@ func (s served) Open(user *auth.Identity, vhost string, connection uint64) (fron
 func (n *Node) closeConnections(match func(id uint64, vhost, user string) bool, reason string) {
 	if s := n.serving.Load(); s != nil {
 		s.CloseConnections(reason, func(c frontend.Connection) bool { return match(c.ID, c.VHost, c.User) })
+	}
+}
+
+// policiesChanged implements cluster.Options.PoliciesChanged.
+func (n *Node) policiesChanged() {
+	if s := n.serving.Load(); s != nil {
+		s.ReviewAckLimits()
 	}
 }
 

@@ -72,6 +72,11 @@ func families(s *Snapshot) []family {
 			float64(s.Server.Reads)},
 		{"brokerd_writes_total", "rabbitmq_connection_outgoing_packets_total", nil, counter, "Writes of frames to clients.",
 			float64(s.Server.Writes)},
+		{"brokerd_leases_expired_total", "", nil, counter, "Deliveries that were requeued because their leases ended.",
+			float64(s.Server.LeasesExpired)},
+		{"brokerd_leases_extended_total", "", nil, counter, "Extensions of leases.", float64(s.Server.LeasesExtended)},
+		{"brokerd_consumer_timeouts_total", "", nil, counter, "Channels that the consumer timeout has closed.",
+			float64(s.Server.ConsumerTimeouts)},
 
 		{"brokerd_queues", "rabbitmq_queues", nil, gauge, "Queues that this node leads.", float64(s.Queues.Queues)},
 		{"brokerd_queues_declared_total", "rabbitmq_queues_declared_total", nil, counter, "Declarations of queues, new or not.",

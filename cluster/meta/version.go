@@ -61,6 +61,9 @@ const versionOfTwoPriorities = 11
 
 // versionOf returns the least version that can apply c.
 func versionOf(c Command) uint32 {
+	if usesLeases(c) {
+		return versionOfLeases
+	}
 	if usesMessageGroups(c) {
 		return versionOfMessageGroups
 	}

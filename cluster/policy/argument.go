@@ -23,7 +23,7 @@ var (
 	// ExchangeArguments are the rules for the deduplication arguments of exchange.declare.
 	ExchangeArguments = argumentRules(func(k key) bool { return k.targets&exchange != 0 && k.name == "" })
 	// ConsumeArguments are the rules for basic.consume.
-	ConsumeArguments = []ArgumentRule{{Name: "x-priority"}, {Name: "x-consumer-timeout", domain: amount}}
+	ConsumeArguments = []ArgumentRule{{Name: "x-priority"}, {Name: "x-consumer-timeout", domain: amount}, {Name: "x-ack-lease", domain: consumerLease}}
 )
 
 func argumentRules(match func(key) bool) (rules []ArgumentRule) {

@@ -29,6 +29,7 @@ type domain struct {
 
 const (
 	maxExpiry = 315_360_000_000 // ms, ten years
+	maxLease  = 1<<31 - 1       // ms, over 24 days
 	maxName   = 255             // bytes of an exchange name or routing key
 	noBound   = -1              // as an upper bound: none
 )
@@ -39,6 +40,8 @@ var (
 	deliveryLimit = integer(None, noBound, "where -1 is no limit", "")
 	milliseconds  = integer(0, maxExpiry, "milliseconds", "value_too_large")
 	lifetime      = integer(1, maxExpiry, "milliseconds", "value_too_large")
+	queueLease    = explained(integer(1, maxLease, "milliseconds", ""))
+	consumerLease = explained(integer(0, maxLease, "milliseconds, where 0 is no lease", ""))
 	priorities    = integer(0, maxPriority, "", "max_value_exceeded")
 	cacheSize     = integer(1, dedup.MaxSize, "", "max_value_exceeded")
 	segmentSize   = integer(0, 3_000_000_000, "bytes", "max_value_exceeded")

@@ -95,6 +95,7 @@ var known = []key{
 	{"", "x-queue-type", queues, 0, argumentFirst, anyQueueType},
 	{"delivery-limit", "x-delivery-limit", classic | quorum, forOperators, limit, deliveryLimit},
 	{"consumer-timeout", "x-consumer-timeout", classic | quorum, 0, minimum, amount},
+	{"ack-lease", "x-ack-lease", classic | quorum, 0, minimum, queueLease},
 	{"consumer-disconnected-timeout", "x-consumer-disconnected-timeout", quorum, inert, minimum, amount},
 	{"delayed-retry-type", "x-delayed-retry-type", classic | quorum, 0, policyFirst, retryType},
 	{"delayed-retry-min", "x-delayed-retry-min", classic | quorum, 0, minimum, positive},

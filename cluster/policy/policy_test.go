@@ -80,6 +80,7 @@ func TestValues(t *testing.T) {
 		{"overflow", []string{`"drop-head"`, `"reject-publish"`, `"reject-publish-dlx"`}, append(texts, `"drop-tail"`, `""`)},
 		{"delivery-limit", []string{`-1`, `0`, `20`}, append(numbers, `-2`)},
 		{"consumer-timeout", []string{`0`, `1800000`}, append(numbers, `-1`)},
+		{"ack-lease", []string{`1`, `2147483647`}, append(numbers, `0`, `2147483648`)},
 		{"consumer-disconnected-timeout", []string{`0`, `60000`}, append(numbers, `-1`)},
 		{"delayed-retry-type", []string{`"disabled"`, `"all"`, `"failed"`, `"returned"`}, append(texts, `"some"`)},
 		{"group-by", []string{`"routing-key"`, `"correlation-id"`, `"group-id"`, `"header:a"`}, append(texts, `"header:"`, `"body"`)},

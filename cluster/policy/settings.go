@@ -61,6 +61,7 @@ type Settings struct {
 
 	DeliveryLimit   int64 // failed deliveries; quorum queues have [DefaultDeliveryLimit]
 	ReturnsAreFree  bool  // the limit is the default, which does not count explicit requeues
+	AckLease        int32 // 0 for none
 	ConsumerTimeout int64
 
 	// DelayedRetryType is disabled, all, failed or returned, empty for not set.
@@ -119,7 +120,7 @@ type Origins map[string]Origin
 // (where negative means unlimited), consumer-timeout and delayed-retry-min and -max. The argument
 // wins for dead-letter-*. The policy wins for delayed-retry-type, max-age and a stream's
 // max-length-bytes. For overflow the order is operator policy, argument, policy. The argument wins
-// for group-by and dispatch, and the smallest value for group-max-in-flight.
+// for group-by and dispatch, and the smallest value for group-max-in-flight and ack-lease.
 func QueueSettings(args wire.Table, e Effective) (Settings, Origins) {
 	r := resolver{args: args, effective: &e, on: e.on, origins: make(Origins)}
 	if r.on == 0 {
@@ -132,6 +133,7 @@ func QueueSettings(args wire.Table, e Effective) (Settings, Origins) {
 		MaxLengthBytes:  r.number("max-length-bytes"),
 		DeliveryLimit:   r.number("delivery-limit"),
 		ConsumerTimeout: r.number("consumer-timeout"),
+		AckLease:        int32(max(r.number("ack-lease"), 0)),
 		DelayedRetryMin: r.number("delayed-retry-min"),
 		DelayedRetryMax: r.number("delayed-retry-max"),
 

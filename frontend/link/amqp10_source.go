@@ -40,7 +40,11 @@ type source10 struct {
 func (c *conn10) Source(ctx context.Context, sub Subscription) (Source, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerLimit10)
 	defer cancel()
-	r, err := c.session.NewReceiver(ctx, c.address, &amqp.ReceiverOptions{Credit: -1, MaxMessageSize: maxMessage10,
+	var properties map[string]any
+	if platform, _ := c.Properties()["platform"].(string); hasLeases(platform) {
+		properties = map[string]any{leaseArgument: int32(0)}
+	}
+	r, err := c.session.NewReceiver(ctx, c.address, &amqp.ReceiverOptions{Credit: -1, MaxMessageSize: maxMessage10, Properties: properties,
 		SourceDurability: amqp.DurabilityUnsettledState, RequestedSenderSettleMode: amqp.SenderSettleModeUnsettled.Ptr()})
 	if err != nil {
 		return nil, explain10(err)

@@ -156,7 +156,8 @@ func (c *localConn) Source(_ context.Context, s Subscription) (Source, error) {
 	s.Tag = cmp.Or(s.Tag, "link")
 	e.subscription = s
 	e.cancelled, e.cancel = context.WithCancel(context.Background())
-	err = e.local.Consume(s.Queue, s.Prefetch, frontend.Subscription{Tag: s.Tag, NoAck: s.NoAck, Exclusive: s.Exclusive, Arguments: s.Arguments})
+	err = e.local.Consume(s.Queue, s.Prefetch, frontend.Subscription{Tag: s.Tag, NoAck: s.NoAck, Exclusive: s.Exclusive, Arguments: s.Arguments,
+		Unleased: true})
 	if err != nil {
 		e.Close()
 		return nil, err

@@ -86,7 +86,7 @@ var queueArguments = argumentTypes{
 }
 
 var consumerArguments = argumentTypes{
-	"x-priority": integer, "x-consumer-timeout": integer, "x-stream-offset": offset, "x-stream-filter": list,
+	"x-priority": integer, "x-consumer-timeout": integer, "x-ack-lease": integer, "x-stream-offset": offset, "x-stream-filter": list,
 	"x-stream-match-unfiltered": boolean, "x-stream-automatic-offset-tracking": boolean,
 }
 

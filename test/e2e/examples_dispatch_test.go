@@ -4,13 +4,14 @@ package e2e
 
 import "testing"
 
-// TestDispatchExamples runs the examples of message groups and least-busy, which are in Python only.
+// TestDispatchExamples runs the examples of groups, leases and least-busy, which are in Python only.
 func TestDispatchExamples(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
 	for name, want := range map[string]string{
 		"message_groups": "ada: created paid sent\nbob: created paid sent\n",
 		"least_busy":     "first: film\nsecond: icon\nsecond: logo\nsecond: photo\n",
+		"leases":         "first takes the film and hangs\nsecond takes it over\nsecond is done\nfirst acknowledges late, and its channel is still open\n",
 	} {
 		command, env, err := exampleLanguages["python"].find(t, "../../examples/python/"+name+".py")
 		if err != nil {

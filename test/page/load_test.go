@@ -44,7 +44,7 @@ func declare(t *testing.T, north, south, west string) {
 	queues := map[string]map[string]amqp.Table{
 		north: {"orders.mail": deadTo("mail.failed"), "mail.failed": nil, "audit.log": {"x-max-length": 50}, "archive": nil,
 			"imports": deadTo("imports.failed"), "exports": nil, strange[0]: nil, strange[1]: nil, strange[2]: nil},
-		south: {"orders.invoices": nil, "reports": nil, "webhooks": nil, "webhooks.failed": nil, "imports.failed": nil,
+		south: {"orders.invoices": nil, "reports": {"x-ack-lease": 90_000}, "webhooks": nil, "webhooks.failed": nil, "imports.failed": nil,
 			"prices": {"x-message-ttl": 2000}},
 		west: {"payments": {"x-queue-type": "quorum"}},
 	}

@@ -471,6 +471,7 @@ test('each queue has the diagnosis that its load calls for', async t => {
     await reads(page.locator('.notice').first(), 'Last 30 s: steady · ' + want)
     await card(page, 'Consumers').getByRole('link', { name: name === 'reports' ? strange[0] : 'shop', exact: true }).waitFor()
   }
+  await card(page, 'Consumers').getByText('90 s', { exact: true }).waitFor() // the lease
   await page.screenshot({ path: `${SHOTS}/queue-idle.png`, fullPage: true })
 })
 

@@ -77,6 +77,10 @@ func showConsumer(k *adminv1.Consumer, only *columns) *object {
 	}
 	o.add("consumer_tag", k.GetTag())
 	o.add("consumer_timeout", k.GetTimeoutMs())
+	if k.GetAckLeaseMs() > 0 || k.GetExpiredLeases() > 0 {
+		o.add("ack_lease", k.GetAckLeaseMs())
+		o.add("expired_leases", k.GetExpiredLeases())
+	}
 	o.add("exclusive", k.GetExclusive())
 	o.add("prefetch_count", k.GetPrefetch())
 	o.add("queue", obj("name", k.GetQueue(), "vhost", k.GetVhost()))

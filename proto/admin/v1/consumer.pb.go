@@ -109,6 +109,10 @@ type Consumer struct {
 	MessagesDelivered uint64 `protobuf:"varint,13,opt,name=messages_delivered,json=messagesDelivered,proto3" json:"messages_delivered,omitempty"`
 	// Milliseconds that it may take to acknowledge; 0 for no limit, and from nodes of older releases.
 	TimeoutMs uint64 `protobuf:"varint,17,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	// Milliseconds after which an unacknowledged delivery goes back to the queue; 0 for no lease.
+	AckLeaseMs uint64 `protobuf:"varint,18,opt,name=ack_lease_ms,json=ackLeaseMs,proto3" json:"ack_lease_ms,omitempty"`
+	// Deliveries whose leases have expired and that it has not settled. They count against prefetch.
+	ExpiredLeases uint64 `protobuf:"varint,19,opt,name=expired_leases,json=expiredLeases,proto3" json:"expired_leases,omitempty"`
 	// Arguments.
 	Arguments map[string]*Value `protobuf:"bytes,14,rep,name=arguments,proto3" json:"arguments,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Whether the queue gives it messages.
@@ -243,6 +247,20 @@ func (x *Consumer) GetMessagesDelivered() uint64 {
 func (x *Consumer) GetTimeoutMs() uint64 {
 	if x != nil {
 		return x.TimeoutMs
+	}
+	return 0
+}
+
+func (x *Consumer) GetAckLeaseMs() uint64 {
+	if x != nil {
+		return x.AckLeaseMs
+	}
+	return 0
+}
+
+func (x *Consumer) GetExpiredLeases() uint64 {
+	if x != nil {
+		return x.ExpiredLeases
 	}
 	return 0
 }
@@ -454,7 +472,7 @@ var File_proto_admin_v1_consumer_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_consumer_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/admin/v1/consumer.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/value.proto\"\xab\x05\n" +
+	"\x1dproto/admin/v1/consumer.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/value.proto\"\xf4\x05\n" +
 	"\bConsumer\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\tR\x03tag\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x14\n" +
@@ -473,7 +491,10 @@ const file_proto_admin_v1_consumer_proto_rawDesc = "" +
 	"\x17messages_unacknowledged\x18\f \x01(\x04R\x16messagesUnacknowledged\x12-\n" +
 	"\x12messages_delivered\x18\r \x01(\x04R\x11messagesDelivered\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x11 \x01(\x04R\ttimeoutMs\x12G\n" +
+	"timeout_ms\x18\x11 \x01(\x04R\ttimeoutMs\x12 \n" +
+	"\fack_lease_ms\x18\x12 \x01(\x04R\n" +
+	"ackLeaseMs\x12%\n" +
+	"\x0eexpired_leases\x18\x13 \x01(\x04R\rexpiredLeases\x12G\n" +
 	"\targuments\x18\x0e \x03(\v2).brokerd.admin.v1.Consumer.ArgumentsEntryR\targuments\x12>\n" +
 	"\bactivity\x18\x0f \x01(\x0e2\".brokerd.admin.v1.ConsumerActivityR\bactivity\x12\x1f\n" +
 	"\vclient_name\x18\x10 \x01(\tR\n" +

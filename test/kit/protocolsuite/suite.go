@@ -39,6 +39,7 @@ func Run(t *testing.T, d Driver) {
 		{name: "fairness", run: fairness},
 		{"limits", frontend.Options{MaxConnections: 2, MaxMessageSize: 100}, limits},
 		{"acknowledgement timeout", frontend.Options{ConsumerTimeout: time.Millisecond}, ackTimeout},
+		{name: "lease", run: lease},
 		{"client that does not read", frontend.Options{OutboxBytes: 64 << 10}, notReading},
 	} {
 		t.Run(c.name, func(t *testing.T) {

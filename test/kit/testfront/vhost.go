@@ -59,7 +59,7 @@ func (r *VHost) Quotas() quota.Tenant                 { return quota.Tenant{} }
 func (r *VHost) HidesKeys() bool                      { return !r.OldNode }
 func (r *VHost) OpenChannel() error                   { return nil }
 func (r *VHost) CloseChannel()                        {}
-func (r *VHost) ConsumerTimeout(uint64) (int64, bool) { return 0, false }
+func (r *VHost) AckLimits(uint64) (int64, int32)      { return queue.None, 0 }
 
 func (r *VHost) CheckUserID(id []byte) error {
 	if string(id) != "guest" {

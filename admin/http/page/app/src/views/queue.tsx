@@ -20,6 +20,8 @@ import { Positions, type StreamDetails, StreamTiles, Trim } from './streams'
 export interface Consumer {
   consumer_tag: string
   prefetch_count: number
+  ack_lease?: number
+  expired_leases?: number
   ack_required: boolean
   activity_status: string
   /** of the connection */
@@ -190,6 +192,7 @@ function Consumers({ of }: { of: Consumer[] }) {
         ['Ack required', c => (c.ack_required ? 'yes' : 'no')],
         ['Activity status', c => c.activity_status.replace('_', ' ')],
         ['Prefetch count', c => c.prefetch_count || 'unlimited', true],
+        ['Lease', c => (c.ack_lease ? `${c.ack_lease / 1000} s` : 'none') + (c.expired_leases ? `, ${count(c.expired_leases)} expired` : ''), true],
       ]} />}
       {of.length > 100 && <p>and {count(of.length - 100)} more</p>}
     </Card>

@@ -75,7 +75,7 @@ export function QueuesView({ vhost }: { vhost: string }) {
 }
 
 /** common arguments, with values to begin with */
-const hints: [string, unknown][] = [['x-max-length', 10000], ['x-message-ttl', 60000], ['x-dead-letter-exchange', ''], ['x-overflow', 'reject-publish'], ['x-expires', 3600000], ['x-group-by', 'routing-key']]
+const hints: [string, unknown][] = [['x-max-length', 10000], ['x-message-ttl', 60000], ['x-dead-letter-exchange', ''], ['x-overflow', 'reject-publish'], ['x-expires', 3600000], ['x-group-by', 'routing-key'], ['x-ack-lease', 60000]]
 const quorumHints: [string, unknown][] = [['x-delivery-limit', 20], ['x-quorum-initial-group-size', 3], ...hints]
 const streamHints: [string, unknown][] = [['x-max-age', '7D'], ['x-max-length-bytes', 20e9], ['x-initial-cluster-size', 3]]
 
