@@ -112,10 +112,11 @@ func (c *Chain) Login(ctx context.Context, given Credentials) (id *Identity, err
 		return nil, Refused("the user name is longer than %d bytes", maxName) // it may be a misplaced token
 	}
 	if !token && !given.Verified && given.Address.IsValid() && given.Trace == nil && o.MaxDelay > 0 {
-		if err := c.throttle.wait(ctx, &o, given); err != nil {
-			return nil, err
+		done, crowded := c.throttle.admit(ctx, &o, given)
+		if crowded != nil {
+			return nil, crowded
 		}
-		defer func() { c.throttle.note(&o, given, err) }()
+		defer func() { done(err) }()
 	}
 	var causes []string
 	for _, l := range o.route(given, token) {
