@@ -4,10 +4,12 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+
+	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
 // Client reads the files of o, which are all optional, once and returns a configuration for
-// dialling. CA verifies the server.
+// dialling. CA verifies the server, or else the system's authorities, or else built-in ones.
 func Client(o Options) (*tls.Config, error) {
 	c, err := (&Source{opts: o}).read()
 	if err != nil {
@@ -18,6 +20,9 @@ func Client(o Options) (*tls.Config, error) {
 		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(c.ca) {
 			return nil, fmt.Errorf("%s.ca %q holds no certificate in PEM form", o.Field, o.CA)
 		}
+	} else {
+		system, _ := x509.SystemCertPool() // after an error it is nil, and dialling reports that
+		config.RootCAs = orBuiltIn(system)
 	}
 	if o.Cert+o.Key != "" {
 		pair, err := tls.X509KeyPair(c.cert, c.key)
@@ -27,4 +32,19 @@ func Client(o Options) (*tls.Config, error) {
 		config.Certificates = []tls.Certificate{pair}
 	}
 	return config, nil
+}
+
+// orBuiltIn replaces an empty pool, as in an image without a base, by Mozilla's authorities.
+// Importing package fallback would instead parse them at each start of the program.
+func orBuiltIn(system *x509.CertPool) *x509.CertPool {
+	pool := x509.NewCertPool()
+	if !pool.Equal(system) {
+		return system
+	}
+	for root := range bundle.Roots() {
+		if c, err := x509.ParseCertificate(root.Certificate); err == nil {
+			pool.AddCertWithConstraint(c, root.Constraint)
+		}
+	}
+	return pool
 }
