@@ -41,11 +41,12 @@ func (t *translator) backends() {
 	if len(entries) == 0 {
 		return
 	}
+	orderMatters := slices.ContainsFunc(entries, func(e *entry) bool { return !strings.HasSuffix(e.value, "internal") })
 	pairs := map[int]*backendPair{}
 	for _, e := range entries {
 		number, role, _ := strings.Cut(strings.TrimPrefix(e.key, "auth_backends."), ".")
 		n, err := strconv.Atoi(number)
-		if err != nil {
+		if err != nil && orderMatters {
 			t.fail(e, "backends are numbered, as in auth_backends.1")
 		}
 		pairs[n] = cmp.Or(pairs[n], new(backendPair))

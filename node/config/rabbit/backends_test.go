@@ -14,6 +14,11 @@ func TestBackends(t *testing.T) {
 		given given
 		want  string // below auth
 	}{
+		{conf("auth_backends.default = rabbit_auth_backend_internal"), "backends=internal"},
+		{conf("auth_backends.1 = internal;auth_backends.2.authn = internal;auth_ldap.ssl_options.crl_check = true;auth_oauth2.x = y;auth_http.x = y;" +
+			"auth_cache.x = y;management.oauth_enabled = false;management.disable_basic_auth = false"), "backends=internal,internal"},
+		{advanced(`[{rabbit, [{auth_backends, [rabbit_auth_backend_internal]}]}, {rabbitmq_auth_backend_oauth2, [{key_config, [{a, b}]}]},
+			{rabbitmq_auth_backend_ldap, [{other_bind, anon}, {tag_queries, []}]}].`), "backends=internal"},
 		{conf("auth_backends.10 = internal;auth_backends.2.authn = ldap;auth_backends.2.authz = internal"), "backends=ldap+internal,internal shared_names=true"},
 		{conf("auth_backends.1 = cache;auth_cache.cached_backend = http;auth_cache.cache_ttl = 5000;auth_cache.cache_refusals = true;auth_http.request_timeout = 900"),
 			"backends=http cache.ttl=5s cache.refusal_ttl=5s http.method=get timeout=900ms"},
