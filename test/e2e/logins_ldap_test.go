@@ -150,6 +150,8 @@ func TestLDAPDirectory(t *testing.T) {
 		`[in_group_nested, "cn=outer,G", member, single_level]`:                                no,
 		`[not, [in_group, "cn=outer,G"]]`:                                                      yes,
 		`[not, [in_group, "cn=missing,G"]]`:                                                    no,
+		`[not, [in_group_nested, "cn=missing,G"]]`:                                             no,
+		`[not, [in_group_nested, "cn=outer,G", member, single_level]]`:                         yes,
 		`[or, [[exists, "cn=missing,G"], [exists, "cn=${name},G"]]]`:                           yes,
 		`[and, [[constant, true], [constant, false]]]`:                                         no,
 		`[for, [[permission, write, [constant, false]], [resource, queue, [constant, true]]]]`: yes,

@@ -200,7 +200,10 @@ func (c *compiler) lookup(name string, items []any) query {
 		defer func() { e.trace.Addf("%s '%s': %v", name, dn, cmp.Or[any](err, ok)) }()
 		if name == "in_group_nested" {
 			groups, err := e.conn.groups(e.vars, c.groupBase, scope, filter, true)
-			return slices.Contains(groups, normal(dn)), err
+			if ok = slices.Contains(groups, normal(dn)); !ok && err == nil {
+				_, err = e.conn.values(dn, noAttributes)
+			}
+			return ok, err
 		}
 		found, err := e.conn.search(dn, goldap.ScopeBaseObject, e.vars.fill(filter, goldap.EscapeFilter), noAttributes)
 		return len(found) > 0, err
