@@ -108,7 +108,7 @@ const (
 	// binaryUserHeader replaces userHeader for a name that is not printable ASCII, which gRPC
 	// refuses in other headers. Older nodes ignore it and do not learn the name.
 	binaryUserHeader = "brokerd-user-bin"
-	// ownerHeader limits the call to the user's own connections. Its value is the user's backend.
+	// ownerHeader limits the call to the user's own connections. Its value is the user's namespace.
 	ownerHeader = "brokerd-owner"
 )
 

@@ -30,7 +30,7 @@ func (a *api) wanted(ctx context.Context, need tag, vhost, user string) (context
 	var own map[uint64]bool
 	if c := a.callerOf(ctx); c.ownOnly || !c.has(need) {
 		own = a.Broker.ConnectionsOf(&c.user)
-		ctx = metadata.AppendToOutgoingContext(ctx, ownerHeader, c.user.Backend)
+		ctx = metadata.AppendToOutgoingContext(ctx, ownerHeader, c.user.Namespace())
 	}
 	return ctx, func(c frontend.Connection) bool {
 		return (vhost == "" || c.VHost == vhost) && (user == "" || c.User == user) && (own == nil || own[c.ID])

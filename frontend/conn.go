@@ -33,6 +33,7 @@ type Conn struct {
 	mechanism  string         // of SASL
 	clientID   string         // see LoginFor
 	loginName  string         // as the client gave it
+	external   bool           // another backend than the internal one gives the rights
 	asks       bool           // user.Asks
 	properties []byte         // the client's, encoded; nil if too long to keep
 

@@ -91,6 +91,9 @@ func (c *Conn) Open(vhost string) error {
 	if c.counted = c.srv.admit(); !c.counted {
 		return wire.Errorf(wire.NotAllowed, "connection refused: node connection limit (%d) is reached", c.opts.MaxConnections)
 	}
+	if c.asks {
+		defer c.srv.stepAside()()
+	}
 	access, err := c.srv.broker.Open(c.user, vhost, c.id)
 	if err != nil {
 		return err

@@ -45,7 +45,8 @@ type Options struct {
 	// connection that would use one is closed at once.
 	SpareDescriptors int
 	// MaxHandshakes bounds the connections that are not open yet. Another one waits for a tenth of
-	// HandshakeTimeout, and is then closed. Default: 4096.
+	// HandshakeTimeout, and is then closed. Twice as many more may wait for the check of their login.
+	// Default: 4096.
 	MaxHandshakes int
 	// MaxMessageSize bounds the body of a message in bytes, at most 512 MiB. Default: 128 MiB.
 	MaxMessageSize int64

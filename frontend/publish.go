@@ -107,6 +107,9 @@ type routeMemo struct {
 	foundIn   *routing.VHost
 	checkedIn uint64 // chunk in which the write permission on exchange was checked
 	topicIn   uint64 // chunk in which the topic permission on the routing key was checked
+
+	anyTopic   bool   // see Publisher.anyTopic
+	anyTopicIn uint64 // chunk in which anyTopic was set
 }
 
 const (
@@ -155,7 +158,7 @@ func (p *Publisher) RouteEncoded(args []byte) error {
 	}
 	r.parsed = parsed
 	if r.exchange != string(parsed.Exchange) {
-		r.exchange, r.checkedIn, r.foundIn = string(parsed.Exchange), 0, nil
+		r.exchange, r.checkedIn, r.anyTopicIn, r.foundIn = string(parsed.Exchange), 0, 0, nil
 	}
 	if r.extension = p.extends && r.exchange == cluster.LeaseExchange; !r.extension {
 		p.c.published()
@@ -348,7 +351,7 @@ func (r *routeMemo) mayBeTopic() bool { return r.found == nil || r.found.Def.Typ
 func (p *Publisher) checkTopics() error {
 	r := &p.route
 	if r.topicIn != p.chunk {
-		if r.mayBeTopic() {
+		if r.mayBeTopic() && !(p.c.external && p.anyTopic()) {
 			if err := p.c.Access.CheckTopicWrite(r.exchange, r.parsed.RoutingKey); err != nil {
 				return err
 			}

@@ -16,7 +16,7 @@ var ErrExpired = wire.Errorf(wire.ConnectionForced, "the credentials have expire
 // setUser records the identity of the first login.
 func (c *Conn) setUser(user *auth.Identity) {
 	if c.user = user; user.External() {
-		c.user, c.asks = user.Renewable(), user.Asks()
+		c.user, c.asks, c.external = user.Renewable(), user.Asks(), user.Backend != auth.Internal
 	}
 }
 
@@ -164,7 +164,7 @@ func (p *Publisher) mustAsk() bool {
 	if r.foundIn != p.vhost {
 		r.found, r.foundIn = p.vhost.Exchange(r.exchange), p.vhost
 	}
-	if !r.mayBeTopic() {
+	if !r.mayBeTopic() || p.anyTopic() {
 		return false
 	}
 	unknown := func(key []byte) bool { return !p.c.Access.KnowsWrite(auth.KindTopic, r.exchange, key) }
@@ -173,4 +173,15 @@ func (p *Publisher) mustAsk() bool {
 	}
 	r.topicIn = p.chunk
 	return slices.ContainsFunc(p.props.keys, unknown)
+}
+
+// anyTopic reports whether an external user may use every routing key on the route's exchange. The
+// answer lasts for a chunk, like that about the exchange.
+func (p *Publisher) anyTopic() bool {
+	r := &p.route
+	if r.anyTopicIn != p.chunk {
+		r.anyTopic = p.c.user.AllowsAllTopics(auth.Write, auth.Resource{Kind: "exchange", Name: r.exchange, VHost: p.c.VHost})
+		r.anyTopicIn = p.chunk
+	}
+	return r.anyTopic
 }

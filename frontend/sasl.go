@@ -69,6 +69,8 @@ func (c *Conn) login(mechanism string, given auth.Credentials) error {
 		given.Origin = c.user.Origin()
 		c.Suspend()
 		defer c.Resume()
+	} else {
+		defer c.srv.stepAside()()
 	}
 	user, err := c.srv.broker.Login(context.Background(), given)
 	if err == nil && c.user == nil {

@@ -50,7 +50,8 @@ type Server struct {
 
 	mu         sync.Mutex
 	conns      map[*Conn]struct{}
-	handshakes int       // connections that are in their handshake
+	handshakes int       // connections that are in their handshake, without those aside
+	aside      int       // see stepAside
 	shaken     sync.Cond // signals a decrease of handshakes
 	// connections that are releasing their resources; closed when done
 	ending   map[*Conn]chan struct{}
@@ -343,6 +344,25 @@ func (s *Server) handshakeDone() {
 	defer s.mu.Unlock()
 	s.handshakes--
 	s.shaken.Broadcast()
+}
+
+// stepAside frees the place of a handshake that may wait for a provider or the throttle, so that
+// other users can log in meanwhile. back takes the place again, even beyond the limit.
+func (s *Server) stepAside() (back func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.aside >= 2*s.opts.MaxHandshakes {
+		return func() {}
+	}
+	s.aside++
+	s.handshakes--
+	s.shaken.Broadcast()
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.aside--
+		s.handshakes++
+	}
 }
 
 // closing records that c starts to release its resources.

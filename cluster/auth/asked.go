@@ -17,13 +17,26 @@ type askedGrants struct {
 	client  Credentials
 
 	mu      sync.Mutex
-	granted map[Question]int64 // when to ask again, by steady
+	granted map[subject]dueByKey // no entry is empty
+	count   int                  // of the rights in granted
+	// last and lastKeys cache an entry of granted, so that a message hashes only its routing key.
+	last     subject
+	lastKeys dueByKey
 	// now is the time of the last check of a resource. One precedes the checks of routing keys,
 	// which therefore need not read the clock.
-	now        int64
-	refreshing bool
-	failed     time.Time // when the provider last gave no answer
+	now    int64
+	stale  []Question // to be asked again; refresh runs while there are some
+	failed time.Time  // when the provider last gave no answer
 }
+
+// subject is a Question without its key.
+type subject struct {
+	Resource
+	op Operation
+}
+
+// dueByKey says for each Question.Key when to ask again, by steady.
+type dueByKey map[string]int64
 
 // AllowsVHost implements Grants.
 func (g *askedGrants) AllowsVHost(vhost string) bool {
@@ -44,6 +57,9 @@ func (g *askedGrants) AllowsTopic(op Operation, exchange Resource, key []byte) b
 	return g.known(op, exchange, key) || g.resolve(Question{exchange, op, string(key)})
 }
 
+// AllowsAllTopics implements TopicWildcard.
+func (g *askedGrants) AllowsAllTopics(Operation, Resource) bool { return g.account.AllTopics }
+
 // known reports whether the provider has granted a right. It does not block.
 func (g *askedGrants) known(op Operation, r Resource, key []byte) bool {
 	if r.Kind == KindTopic && g.account.AllTopics {
@@ -54,18 +70,37 @@ func (g *askedGrants) known(op Operation, r Resource, key []byte) bool {
 	if r.Kind != KindTopic {
 		g.now = steady()
 	}
-	due, ok := g.granted[Question{r, op, string(key)}]
-	if ok && g.now >= due && !g.refreshing && g.client.Trace == nil {
-		g.refreshing = true
+	if len(g.lastKeys) == 0 || g.last.op != op || g.last.Resource != r {
+		g.last = subject{r, op}
+		g.lastKeys = g.granted[g.last]
+	}
+	due, ok := g.lastKeys[string(key)]
+	if ok && g.now >= due && len(g.stale) < maxGranted && g.client.Trace == nil {
 		q := Question{r, op, string(key)}
-		g.remote.tasks.Spawn(func() {
-			g.keep(q, g.remote.ask(g.account, g.client, q))
-			g.mu.Lock()
-			defer g.mu.Unlock()
-			g.refreshing = false
-		})
+		g.lastKeys[q.Key] = never
+		if g.stale = append(g.stale, q); len(g.stale) == 1 {
+			g.remote.tasks.Spawn(g.refresh)
+		}
 	}
 	return ok
+}
+
+// refresh asks the stale questions, one at a time. After a failure it leaves the rest to their next
+// use, so that it does not outlast its connection by many timeouts.
+func (g *askedGrants) refresh() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	var a *answer
+	for ; len(g.stale) > 0; g.stale = g.stale[1:] {
+		q := g.stale[0]
+		g.mu.Unlock()
+		if a == nil || !errors.Is(a.err, ErrLoginDelayed) {
+			a = g.remote.ask(g.account, g.client, q)
+		}
+		g.keep(q, a)
+		g.mu.Lock()
+	}
+	g.stale = nil
 }
 
 // resolve waits for the provider. Just after a failure it refuses at once, so that a request with
@@ -85,13 +120,34 @@ func (g *askedGrants) resolve(q Question) bool {
 func (g *askedGrants) keep(q Question, a *answer) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	switch _, had := g.granted[q]; {
+	s := subject{q.Resource, q.Op}
+	switch _, had := g.granted[s][q.Key]; {
 	case errors.Is(a.err, ErrLoginRefused):
-		delete(g.granted, q)
-	case a.err == nil || had:
-		putBounded(&g.granted, maxGranted, q, a.due())
+		if had {
+			g.forget(s, q.Key)
+		}
+	case had:
+		g.granted[s][q.Key] = a.due()
+	case a.err == nil:
+		if g.count == maxGranted {
+			other := anyKey(g.granted)
+			g.forget(other, anyKey(g.granted[other]))
+		}
+		if g.granted[s] == nil {
+			g.granted[s] = dueByKey{}
+		}
+		g.granted[s][q.Key] = a.due()
+		g.count++
 	default:
 		g.failed = time.Now()
+	}
+}
+
+// forget removes a right that is in granted. mu is held.
+func (g *askedGrants) forget(s subject, key string) {
+	g.count--
+	if delete(g.granted[s], key); len(g.granted[s]) == 0 {
+		delete(g.granted, s)
 	}
 }
 

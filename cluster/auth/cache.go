@@ -33,12 +33,16 @@ func putBounded[K comparable, V any](m *map[K]V, limit int, key K, value V) {
 		*m = make(map[K]V)
 	}
 	if _, known := (*m)[key]; !known && len(*m) >= limit {
-		for other := range *m {
-			delete(*m, other)
-			break
-		}
+		delete(*m, anyKey(*m))
 	}
 	(*m)[key] = value
+}
+
+func anyKey[K comparable, V any](m map[K]V) (key K) {
+	for key = range m {
+		break
+	}
+	return key
 }
 
 // CacheOptions say how long the answers of a provider are used.

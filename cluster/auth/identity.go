@@ -43,12 +43,20 @@ type Grants interface {
 	AllowsTopic(op Operation, exchange Resource, key []byte) bool
 }
 
+// TopicWildcard is implemented by Grants that can spare a publisher the check of each routing key.
+type TopicWildcard interface {
+	// AllowsAllTopics returns true only if AllowsTopic would for every key. It does not block.
+	AllowsAllTopics(op Operation, exchange Resource) bool
+}
+
 // Identity is an authenticated client. It is immutable once the login has returned.
 type Identity struct {
-	// Name is unique only within Backend. It confers no rights.
+	// Name is unique only within Namespace. It confers no rights.
 	Name string
 	// Backend is the name of the backend that gives the rights. The Chain sets it.
 	Backend string
+	// Realm tells apart the providers of a backend that has several. It is printable ASCII.
+	Realm string
 	// Via is the name of the backend that checked the secret, if that is another. The Chain sets it.
 	Via string
 	// Expires is when the rights end, leeway included. The zero time means never.
@@ -63,13 +71,21 @@ type Identity struct {
 	elevated bool     // see Elevate
 }
 
-// Key returns a string that is equal for two identities only if backend and name are. For a stored
-// user it is the user's name, which cannot contain the separator.
+// Namespace names the set of users among which Name is unique.
+func (id *Identity) Namespace() string {
+	if id.Realm == "" {
+		return id.Backend
+	}
+	return id.Backend + "/" + id.Realm
+}
+
+// Key returns a string that is equal for two identities only if namespace and name are. For a
+// stored user it is the user's name, which cannot contain the separator.
 func (id *Identity) Key() string {
 	if id.Backend == Internal {
 		return id.Name
 	}
-	return id.Backend + keySeparator + id.Name
+	return id.Namespace() + keySeparator + id.Name
 }
 
 const keySeparator = "\x00"
@@ -145,4 +161,10 @@ func (id *Identity) RestrictsTopics() bool {
 		return id.users.topicPermissions.Load() != 0
 	}
 	return id.Grants != nil
+}
+
+// AllowsAllTopics is that of TopicWildcard for the current grants, or false if they lack it.
+func (id *Identity) AllowsAllTopics(op Operation, exchange Resource) bool {
+	g, ok := id.Latest().Grants.(TopicWildcard)
+	return ok && g.AllowsAllTopics(op, exchange)
 }

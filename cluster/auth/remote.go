@@ -111,7 +111,7 @@ func (r *Remote) Login(_ context.Context, c Credentials) (*Identity, error) {
 	c.Password = ""
 	id := &Identity{Name: a.account.Name, Tags: a.account.Tags}
 	if a.account.Ask != nil {
-		id.Grants = &askedGrants{remote: r, account: a.account, client: c}
+		id.Grants = &askedGrants{remote: r, account: a.account, client: c, granted: map[subject]dueByKey{}}
 	} else {
 		id.Grants = newRuleGrants(r, a, c)
 	}

@@ -164,6 +164,9 @@ func TestRules(t *testing.T) {
 		if id.Grants.AllowsTopic(Write, Resource{"exchange", "orders", vhost}, []byte(key)) != want {
 			t.Errorf("%s: want %v", what, want)
 		}
+		if all := id.AllowsAllTopics(Write, Resource{"exchange", "orders", vhost}); all != (vhost == "free") {
+			t.Errorf("all topics in %s: %v", vhost, all)
+		}
 	}
 }
 

@@ -165,5 +165,14 @@ func (g *ruleGrants) AllowsTopic(op Operation, exchange Resource, key []byte) bo
 	})
 }
 
+// AllowsAllTopics implements TopicWildcard.
+func (g *ruleGrants) AllowsAllTopics(op Operation, exchange Resource) bool {
+	v := g.in(exchange.VHost)
+	return !v.topics || slices.ContainsFunc(v.rules, func(c compiledRule) bool {
+		keys := c.topics[exchange.Name]
+		return (keys == nil || keys[op].everything) && c.names[op].match(exchange.Name)
+	})
+}
+
 // Describe implements Describer.
 func (g *ruleGrants) Describe() []string { return describeRules(g.account.Load().Rules) }

@@ -26,6 +26,7 @@ type Backend struct {
 // server is a resource server with its defaults applied, and its keys.
 type server struct {
 	ResourceServer
+	realm    string // see auth.Identity; empty for the first provider
 	provider *provider
 	files    *keyFiles
 	fetched  *document[keySet] // nil if all keys are in files
@@ -43,6 +44,9 @@ func New(o Options, timeout time.Duration, log *slog.Logger) (*Backend, error) {
 			return nil, err
 		}
 		s := &server{ResourceServer: r.withDefaults()}
+		if name := r.providerName(); name != all[0].providerName() {
+			s.realm = digest(name)[:8]
+		}
 		if s.files, err = openKeyFiles(r.KeyFiles, log); err != nil {
 			return nil, fmt.Errorf("key_files: %w", err)
 		}
@@ -96,7 +100,7 @@ func (b *Backend) Login(ctx context.Context, c auth.Credentials) (*auth.Identity
 		return nil, err
 	}
 	c.Trace.Addf("issuer %q accepted", t.text("iss"))
-	id := &auth.Identity{}
+	id := &auth.Identity{Realm: s.realm}
 	if id.Name, err = t.name(s.NameClaims, c.Trace); err != nil {
 		return nil, err
 	}

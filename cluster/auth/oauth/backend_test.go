@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -130,6 +131,14 @@ func TestResourceServers(t *testing.T) {
 	expect(t, b, second.Token(claims{"iss": "one"}), auth.ErrLoginRefused, "unknown key")
 	expect(t, b, second.Token(claims{"iss": "one", "aud": "dev"}), auth.ErrLoginRefused, `the issuer is "one"`)
 	expect(t, b, second.Token(claims{"iss": "two", "aud": "dev rabbitmq"}), auth.ErrLoginRefused, "fit 2 resource servers")
+	key := func(token string) string {
+		id, err := login(b, token)
+		must(t, err)
+		return id.Key()
+	}
+	if two := key(second.Token(claims{"iss": "two"})); two == key(first.Token(claims{"iss": "one"})) || two != key(second.Token(claims{"iss": "two", "aud": "dev"})) {
+		t.Error("namesakes must be one user exactly if they have one provider")
+	}
 	expect(t, open(t, ResourceServer{AnyAudience: true}), first.Token(claims{"aud": nil}), nil, "")
 	const tenant = "0a0a0a0a-1111-2222-3333-444444444444"
 	entra := server{ResourceServer: ResourceServer{Issuer: "https://login.microsoftonline.com/" + tenant + "/v2.0"}.withDefaults()}
@@ -229,4 +238,35 @@ func TestValidate(t *testing.T) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
+}
+
+func TestAllTopics(t *testing.T) {
+	t.Parallel()
+	b := open(t, ResourceServer{})
+	for _, scope := range []string{"write:*/x/*", "write:*/x", "write:*/x/", "write:*/x/a*", "write:*/x/%2A", "write:*/y/*", "write:v/x/*", "read:*/x/*"} {
+		id, err := login(b, first.Token(claims{"scope": "rabbitmq." + scope}))
+		must(t, err)
+		if all := id.AllowsAllTopics(auth.Write, auth.Resource{Name: "x", VHost: "/"}); all != (scope == "write:*/x/*") {
+			t.Errorf("%s allows all topics: %v", scope, all)
+		}
+	}
+}
+
+func TestFewLoginsWaitForAFailingProvider(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d := &document[keySet]{provider: open(t, ResourceServer{}).servers[0].provider,
+			load: func(context.Context) (keySet, error) { return nil, silent("nowhere") }}
+		failed := make(chan error, 100)
+		for range cap(failed) {
+			go func() {
+				_, err := d.newer(t.Context(), time.Time{})
+				failed <- err
+			}()
+			synctest.Wait()
+		}
+		if waiting := cap(failed) - len(failed); waiting != 16 {
+			t.Errorf("%d logins wait", waiting)
+		}
+	})
 }

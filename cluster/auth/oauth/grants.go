@@ -3,6 +3,7 @@ package oauth
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -34,7 +35,7 @@ func parseRule(scope string, t *token) (r rule, err error) {
 	return rule{op, parsed[0], parsed[1], parsed[2]}, nil
 }
 
-// grants implements auth.Grants and auth.Describer for one token.
+// grants implements auth.Grants, auth.TopicWildcard and auth.Describer for one token.
 type grants struct {
 	rules []rule
 	// last has one entry, since a connection uses one vhost. Entries are immutable, so goroutines
@@ -82,6 +83,15 @@ func (g *grants) Allows(op auth.Operation, r auth.Resource) bool {
 func (g *grants) AllowsTopic(op auth.Operation, exchange auth.Resource, key []byte) bool {
 	for _, p := range g.in(exchange.VHost, op) {
 		if match(p.key, key) && match(p.name, exchange.Name) {
+			return true
+		}
+	}
+	return false
+}
+
+func (g *grants) AllowsAllTopics(op auth.Operation, exchange auth.Resource) bool {
+	for _, p := range g.in(exchange.VHost, op) {
+		if slices.Equal(p.key, pattern{"", ""}) && match(p.name, exchange.Name) {
 			return true
 		}
 	}

@@ -134,6 +134,11 @@ func (r *ResourceServer) checkURL(name, address string) error {
 	return nil
 }
 
+// providerName is equal for resource servers whose users come from the same provider.
+func (r *ResourceServer) providerName() string {
+	return cmp.Or(strings.TrimSuffix(r.Issuer, "/"), fmt.Sprint(r.DiscoveryURL, r.TokenIssuers, r.JWKSURL, r.KeyFiles))
+}
+
 func (r *ResourceServer) fetchesKeys() bool { return r.JWKSURL != "" || r.discoveryURL() != "" }
 
 func (r *ResourceServer) discoveryURL() string {

@@ -20,6 +20,9 @@ const (
 	maxAnswer = 1 << 20
 	// fetchGap is the least time between two fetches of a document, whatever clients send.
 	fetchGap = time.Second
+	// maxStuck bounds the callers that wait for a document whose last fetch failed. More would fill
+	// the listeners' limits, and keep internal users out.
+	maxStuck = 16
 )
 
 // provider is the HTTP client for one provider. It owns the goroutines that fetch its documents.
@@ -108,6 +111,7 @@ type document[T any] struct {
 	loaded  time.Time     // of value; zero before the first success
 	tried   time.Time     // the end of the last fetch
 	err     error         // of the last fetch
+	waiting int           // callers of newer
 	pending chan struct{} // closed when the fetch in flight ends; nil without one
 }
 
@@ -134,6 +138,11 @@ func (d *document[T]) newer(ctx context.Context, than time.Time) (T, error) {
 	if d.loaded.After(than) {
 		return d.value, nil
 	}
+	if d.err != nil && d.waiting >= maxStuck {
+		return d.value, d.err
+	}
+	d.waiting++
+	defer func() { d.waiting-- }()
 	if d.start(); !d.await(ctx) {
 		return d.value, cmp.Or(d.err, silent(d.address))
 	}

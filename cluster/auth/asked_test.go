@@ -1,0 +1,64 @@
+package auth
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+)
+
+// The check of the exchange precedes that of the key, and must not keep it from being renewed.
+func TestRarelyUsedTopicIsRevoked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := new(server)
+		id, _ := s.remote(t).Login(t.Context(), ann)
+		for range 2 {
+			if !id.Allows(Write, orders) || !id.Grants.AllowsTopic(Write, orders, []byte("k")) {
+				t.Fatal("refused")
+			}
+			s.refuses.Store(true)
+			pass(2 * ttl)
+		}
+		if id.Grants.AllowsTopic(Write, orders, []byte("k")) {
+			t.Error("the revoked topic is still allowed")
+		}
+		pass(timeout)
+	})
+}
+
+func TestKnownRightsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		id, _ := new(server).remote(t).Login(t.Context(), ann)
+		right := func(i int) Question {
+			return Question{Resource{KindTopic, fmt.Sprint(i / 2), "/"}, Write, fmt.Sprint(i)}
+		}
+		const all = maxGranted + 100
+		for i := range all {
+			id.Grants.(*askedGrants).keep(right(i), new(answer))
+		}
+		known := 0
+		for i := range all {
+			if q := right(i); id.Knows(q.Op, q.Resource, []byte(q.Key)) {
+				known++
+			}
+		}
+		if known != maxGranted {
+			t.Errorf("%d rights are known, want %d", known, maxGranted)
+		}
+	})
+}
+
+func BenchmarkKnownTopics(b *testing.B) {
+	id, _ := new(server).remote(b).Login(b.Context(), ann)
+	topic := Resource{KindTopic, "orders", "/"}
+	var keys [100][]byte
+	for i := range keys {
+		keys[i] = fmt.Append(nil, "orders.eu.", i)
+		id.Grants.(*askedGrants).keep(Question{topic, Write, string(keys[i])}, new(answer))
+	}
+	id = id.Renewable()
+	for i := 0; b.Loop(); i++ {
+		if !id.Knows(Write, topic, keys[i%len(keys)]) {
+			b.Fatal("not known")
+		}
+	}
+}
