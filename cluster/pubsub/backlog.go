@@ -2,6 +2,8 @@ package pubsub
 
 import (
 	"bytes"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -12,16 +14,21 @@ import (
 const (
 	// softBacklog is the size from which a subscriber holds up publishers.
 	softBacklog = 256 << 10
-	// maxBacklog is the size from which a subscriber accepts no message.
+	// maxBacklog is the size from which a subscriber accepts only reliable messages whose
+	// publishers wait. Their budgets bound those.
 	maxBacklog = 16 << 20
-	// maxBacklogs bounds the memory of all backlogs. Beyond it, softBacklog replaces maxBacklog for
+	// maxBacklogs is the memory of all backlogs from which softBacklog replaces maxBacklog for
 	// messages whose publishers are not held up.
 	maxBacklogs = 256 << 20
+	// backlogCeiling is the memory of all backlogs from which the largest are discarded.
+	backlogCeiling = 2 * maxBacklogs
 	// runCost is the memory of a run without its records.
 	runCost = 64
 
-	// A subscriber that accepts less than minProgress within patience holds up no publisher.
+	// A subscriber that accepts less than minProgress within patience holds up no publisher. Nor
+	// does one that would need more than maxReviews times patience for its backlog.
 	minProgress = 64 << 10
+	maxReviews  = 10
 	patience    = 2 * time.Second
 )
 
@@ -56,11 +63,12 @@ type backlog struct {
 	blocked   bool // the receiver has no room
 	woken     bool // Wake was called since the current turn began
 	stalled   bool // see patience
+	lags      bool // in dispatcher.laggards
 	ended     bool
 	loose     bool // runs that are not reliable may have a hold
 
-	watched  bool // a call of review is due
-	progress int  // bytes delivered since watch
+	watched bool // a call of review is due
+	due     int  // bytes to deliver before then
 
 	matched  uint64 // the latest dispatcher.match that found the subscriber
 	reliable bool   // by a reliable filter
@@ -83,7 +91,8 @@ func (d *dispatcher) offer(s *Subscriber, r run, count int) {
 	if s.bytes < softBacklog || s.stalled || s.blocked && !r.reliable {
 		r.hold = nil
 	}
-	if s.bytes >= maxBacklog || s.bytes >= softBacklog && d.stats.Bytes >= maxBacklogs && r.hold == nil {
+	full, crowded := s.bytes >= maxBacklog, s.bytes >= softBacklog && d.stats.Bytes >= maxBacklogs
+	if full && !r.reliable || (full || crowded) && r.hold == nil {
 		if r.reliable {
 			d.end(s, ErrTooSlow)
 		} else {
@@ -132,8 +141,12 @@ func (d *dispatcher) consume(s *Subscriber, n int) {
 		*r = run{}
 		s.runs = s.runs[1:]
 	}
-	if s.progress += before - s.bytes; len(s.runs) == 0 {
+	if s.due -= before - s.bytes; len(s.runs) == 0 {
 		s.runs, s.stalled = nil, false
+		if s.lags {
+			s.lags = false
+			delete(d.laggards, s)
+		}
 	}
 }
 
@@ -159,7 +172,7 @@ func (d *dispatcher) release(s *Subscriber) {
 // watch reviews the progress of s until its backlog is empty.
 func (d *dispatcher) watch(s *Subscriber) {
 	if !s.watched && s.bytes > 0 {
-		s.watched, s.progress = true, 0
+		s.watched, s.due = true, max(minProgress, s.bytes/maxReviews)
 		time.AfterFunc(patience, func() { d.review(s) })
 	}
 }
@@ -167,10 +180,24 @@ func (d *dispatcher) watch(s *Subscriber) {
 func (d *dispatcher) review(s *Subscriber) {
 	d.mu.Lock()
 	defer d.unlock()
-	if s.watched, s.stalled = false, s.blocked && s.progress < minProgress; s.stalled {
+	if s.watched, s.stalled = false, s.blocked && s.due > 0; s.stalled {
 		d.release(s)
 	}
 	d.watch(s)
+}
+
+// shed keeps the backlogs below the ceiling, by ending the laggards with the largest. It
+// frees an eighth more, so that it seldom runs.
+func (d *dispatcher) shed() {
+	if d.stats.Bytes <= d.ceiling {
+		return
+	}
+	for _, s := range slices.SortedFunc(maps.Keys(d.laggards), func(a, b *Subscriber) int { return b.bytes - a.bytes }) {
+		if d.stats.Bytes <= d.ceiling-d.ceiling/8 {
+			return
+		}
+		d.end(s, ErrTooSlow)
+	}
 }
 
 // end discards the backlog of s for good, and tells the receiver unless reason is nil.

@@ -28,9 +28,11 @@ func (h *Hub) Stats() Stats {
 // The busier they are, the more gathers in each backlog, and the fewer writes a message costs.
 type dispatcher struct {
 	maxWorkers int
+	ceiling    int // backlogCeiling, except in tests
 
 	mu       sync.Mutex
-	ready    []*Subscriber // have a backlog, and room in their receiver
+	ready    []*Subscriber            // have a backlog, and room in their receiver
+	laggards map[*Subscriber]struct{} // were full since their backlog was last empty
 	workers  int
 	deferred []func() // for unlock
 	stats    Stats
@@ -76,6 +78,7 @@ func (d *dispatcher) publish(sp *space, p *queue.Publication) {
 		clear(found)
 		from += n
 	}
+	d.shed()
 	h.runs--
 	held := h.runs > 0
 	if held {
@@ -179,6 +182,9 @@ func (d *dispatcher) serve() {
 	}
 	s.receiver.Flush()
 	d.mu.Lock()
+	if full && !s.lags {
+		s.lags, d.laggards[s] = true, struct{}{}
+	}
 	d.consume(s, taken)
 	if s.scheduled, s.blocked = false, full && !s.woken; full && s.loose {
 		d.release(s)

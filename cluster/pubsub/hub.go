@@ -6,6 +6,7 @@ import (
 	"net"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -45,6 +46,7 @@ type Hub struct {
 	life       context.Context // cancelled under mu
 	stop       context.CancelFunc
 	running    sync.WaitGroup // feeds
+	closing    atomic.Bool    // Close waits for drained
 
 	mu      sync.Mutex
 	started bool
@@ -63,6 +65,7 @@ func New(o Options) *Hub {
 	h := &Hub{opts: o, spaces: map[Exchange]*space{}, claims: map[clientID][]*Claim{},
 		feeds: map[string]*feed{}, outlets: map[string]*outlet{}}
 	h.dispatcher.maxWorkers = runtime.GOMAXPROCS(0)
+	h.dispatcher.ceiling, h.dispatcher.laggards = backlogCeiling, map[*Subscriber]struct{}{}
 	h.life, h.stop = context.WithCancel(context.Background())
 	return h
 }
@@ -94,12 +97,15 @@ func (h *Hub) Start(ctx context.Context, nodes []string) {
 }
 
 // Close ends the connections to other nodes. The subscribers must be closed. It first lets the
-// other nodes learn that, so that their publishers do not wait for this one.
+// other nodes learn that, so that their publishers do not wait for this one, and accept the
+// messages that are under way to them.
 func (h *Hub) Close(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, peerWait)
 	defer cancel()
 	h.mu.Lock()
 	h.awaitChange(h.change, ctx.Done())
+	h.closing.Store(true)
+	h.await(ctx.Done(), h.drained)
 	h.stop()
 	var unsent []*queue.Publication
 	for _, o := range h.outlets {
@@ -108,6 +114,17 @@ func (h *Hub) Close(ctx context.Context) {
 	h.mu.Unlock()
 	confirm(unsent...)
 	h.running.Wait()
+}
+
+// drained reports whether the other nodes have accepted all blocks. mu is held.
+func (h *Hub) drained() bool {
+	blocks := 0
+	for _, o := range h.outlets {
+		o.mu.Lock()
+		blocks += len(o.blocks)
+		o.mu.Unlock()
+	}
+	return blocks == 0
 }
 
 // await waits until ok, or returns false when cancel is closed. mu is held, except while it waits.

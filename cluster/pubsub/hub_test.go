@@ -300,3 +300,15 @@ func BenchmarkSubscribe(b *testing.B) {
 		})
 	}
 }
+
+func TestStoppingNodeSendsWhatItHolds(t *testing.T) {
+	withRig(t, func(r *rig) {
+		c := r.b.subscribe(true, "t")
+		r.isolate("b")
+		pass(3 * heartbeat) // the link is given up
+		r.a.publish("t", 1, "last")
+		r.isolate("")
+		r.a.Close(r.Context())
+		c.expect("last")
+	})
+}

@@ -77,6 +77,11 @@ func (h *Hub) Serve(node string, c net.Conn) {
 		done = o.take(nil, r.Accepted...)
 		o.mu.Unlock()
 		confirm(done...)
+		if h.closing.Load() {
+			h.mu.Lock()
+			h.notify()
+			h.mu.Unlock()
+		}
 	}
 }
 
