@@ -56,6 +56,10 @@ func (a *Access) checkTopic(op auth.Operation, name string, key []byte) error {
 	if a.user.Asks() && unrestricted() || a.user.Grants.AllowsTopic(op, auth.Resource{Kind: kindExchange, Name: name, VHost: a.vhost}, key) || unrestricted() {
 		return nil
 	}
+	return a.errTopic(op, name, key)
+}
+
+func (a *Access) errTopic(op auth.Operation, name string, key []byte) error {
 	return errAccessRefused(fmt.Sprintf("%s access to topic '%s' in %s refused for user '%s'", op, key,
 		resource{kindExchange, name, a.vhost}, a.user.Name))
 }

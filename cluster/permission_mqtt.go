@@ -21,7 +21,7 @@ func (a *Access) CheckMQTTPublish(exchange string, topic []byte) error {
 	if err := a.CheckPublish(exchange); err != nil || !a.user.RestrictsTopics() {
 		return err
 	}
-	return a.checkTopic(auth.Write, exchange, convert.AppendRoutingKey(nil, topic))
+	return a.checkMQTTTopic(auth.Write, exchange, convert.AppendRoutingKey(nil, topic))
 }
 
 // CheckMQTTSubscribe returns 403 unless the user may bind to the exchange with the key of a filter.
@@ -34,5 +34,27 @@ func (a *Access) CheckMQTTSubscribe(exchange, filter, clientID string) error {
 	if slices.ContainsFunc(strings.Split(clientID, "."), func(word string) bool { return word == "*" || word == "#" }) && bytes.Contains(key, []byte(clientID)) {
 		return errAccessRefused("the client id '" + clientID + "' would act as a wildcard in topic permissions")
 	}
-	return a.checkTopic(auth.Read, exchange, key)
+	return a.checkMQTTTopic(auth.Read, exchange, key)
+}
+
+// checkMQTTTopic is checkTopic whether or not the exchange exists, because subscriptions and
+// retained messages do not depend on that.
+func (a *Access) checkMQTTTopic(op auth.Operation, exchange string, key []byte) error {
+	if a.user.Grants.AllowsTopic(op, auth.Resource{Kind: kindExchange, Name: exchange, VHost: a.vhost}, key) {
+		return nil
+	}
+	return a.errTopic(op, exchange, key)
+}
+
+// CheckMQTTSession returns 403 if a client would discard, resume or create a persistent session
+// without permission. It goes by this node's metadata; those operations check again.
+func (a *Access) CheckMQTTSession(clientID string, cleanStart, persistent bool) error {
+	r := resource{kindQueue, sessionQueue(clientID, 1), a.vhost}
+	if !persistent && a.broker.State().Queue(a.vhost, r.name) == nil {
+		return nil
+	}
+	if err := a.check(auth.Configure, r); err != nil || cleanStart && !persistent {
+		return err
+	}
+	return a.check(auth.Read, r)
 }

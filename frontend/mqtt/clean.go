@@ -115,7 +115,8 @@ func (s *cleanSession) Deliver(records, tail []byte) (rest []byte) {
 			}
 		}
 		if wanted {
-			if !c.deliver(&m, d, s.subscriber) {
+			// Subscription identifiers can make a packet far larger than its record.
+			if !c.Out.AdmitUpTo(4*cleanOutput, s.subscriber) || !c.deliver(&m, d, s.subscriber) {
 				break
 			}
 			if s.sent++; d.qos == 0 {

@@ -70,10 +70,15 @@ func (c *conn) next(limit int) (p wiremqtt.Packet, need int, err error) {
 func (c *conn) Parse() (int, error) {
 	for {
 		p, need, err := c.next(c.protocol.opts.MaxPacketSize)
+		if need > transport.LargeInput && p.Type == wiremqtt.TypePublish {
+			_, size, _ := wiremqtt.Split(c.In.Unread())
+			c.AdmitFrame(int64(size))
+		}
 		if need > 0 || err != nil {
 			return need, err
 		}
-		if err := c.handle(p); err != nil {
+		err = c.handle(p)
+		if c.ReleaseFrame(); err != nil {
 			if errors.Is(err, frontend.ErrEnding) && c.Interrupted() {
 				err = c.Cause()
 			}
@@ -198,6 +203,7 @@ func (c *conn) warn(what string, cause error) {
 
 // Release implements frontend.Client.
 func (c *conn) Release() {
+	c.ReleaseFrame()
 	if c.session != nil {
 		c.session.close()
 	}

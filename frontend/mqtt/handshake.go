@@ -37,6 +37,10 @@ func (c *conn) Handshake() error {
 		return err
 	}
 	keepAlive, granted := c.negotiate(&m)
+	// A client that is refused must not end the connection that has its id (MQTT 5, 3.1.4).
+	if err := c.vhost().CheckMQTTSession(c.clientID, c.cleanStart, c.expiry > 0); err != nil {
+		return err
+	}
 	will := newWill(&m.Will)
 	unclaim, err := c.claim(func(cleanStart bool) {
 		will.succeed(cleanStart)
@@ -52,7 +56,7 @@ func (c *conn) Handshake() error {
 	}
 	c.session, c.will = s, will
 	for _, sub := range c.subscriptions {
-		c.filterBytes += len(sub.text)
+		c.filterBytes += sub.weight()
 	}
 	c.answer(nil, func(b []byte, _ wiremqtt.Properties) []byte {
 		return wiremqtt.Connack{SessionPresent: present, Properties: granted}.Append(b, c.version)

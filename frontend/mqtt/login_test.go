@@ -96,3 +96,31 @@ func TestTopicPermissions(t *testing.T) {
 		s.dial("b").subscribe(0, "b/#").ping() // nothing was retained
 	}
 }
+
+// A subscription outlasts its exchange, and may precede it.
+func TestTopicPermissionsWithoutTheExchange(t *testing.T) {
+	t.Parallel()
+	s := start(t, func(c *config.Config) { c.MQTT.Exchange = "devices" })
+	must(s.Broker().SetTopicPermission(t.Context(), meta.TopicPermission{User: "guest", VHost: "/", Exchange: "devices", Write: "^own$", Read: "^own$"}))
+	c := s.dial("").subscribe(0, "own")
+	s.fails(c.Subscribe(0, "#"), mq.NotAuthorized, "read access to topic")
+	c.send(1, withRetain(message("other", "x", 1)))
+	s.fails(c.end(), mq.NotAuthorized, "write access to topic")
+}
+
+func TestRefusedClientTakesNothingOver(t *testing.T) {
+	t.Parallel()
+	s := start(t)
+	must(s.Broker().PutUser(t.Context(), "other", cluster.Secret{Password: "other"}, nil))
+	kept, clean := s.dial("kept", resuming), s.dial("clean")
+	for _, try := range []struct {
+		id, configure string
+		option        option
+	}{{"kept", "", resuming}, {"kept", "", version(mq.V5)}, {"kept", ".*", resuming}, {"clean", "", resuming}} {
+		must(s.Broker().SetPermission(t.Context(), meta.Permission{User: "other", VHost: "/", Configure: try.configure}))
+		_, err := s.try(try.id, credentials("other", "other"), try.option)
+		s.fails(err, mq.NotAuthorized, "mqtt-subscription-")
+		kept.ping()
+		clean.ping()
+	}
+}

@@ -3,6 +3,7 @@ package mqtt
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
@@ -10,8 +11,16 @@ import (
 )
 
 // filterAllowance times Options.MaxSubscriptions, plus one filter of the greatest length, bounds
-// the bytes of a session's filters.
+// the weight of a session's filters.
 const filterAllowance = 256
+
+// levelWeight is the least that a filter weighs for each level, since that takes a trie node on
+// every node of the cluster.
+const levelWeight = 16
+
+func (s *subscription) weight() int {
+	return max(len(s.text), levelWeight*(1+strings.Count(s.text, "/")))
+}
 
 // changeSubscriptions handles a SUBSCRIBE or UNSUBSCRIBE.
 func (c *conn) changeSubscriptions(p wiremqtt.Packet) error {
@@ -67,8 +76,9 @@ func (c *conn) permitted(list []*subscription) (passed subscriptions) {
 			s.err = c.Access.(*cluster.Access).CheckMQTTSubscribe(o.Exchange, s.filter, c.clientID)
 		}
 		if _, s.existed = c.subscriptions.find(s.text); s.err == nil && !s.existed {
-			if count, size = count+1, size+len(s.text); count > o.MaxSubscriptions || size > maxSize {
-				s.err = wiremqtt.Errorf(wiremqtt.QuotaExceeded, "a session may have %d subscriptions with %d bytes of filters", o.MaxSubscriptions, maxSize)
+			if count, size = count+1, size+s.weight(); count > o.MaxSubscriptions || size > maxSize {
+				s.err = wiremqtt.Errorf(wiremqtt.QuotaExceeded, "a session may have %d subscriptions with %d bytes of filters, at least %d for each level",
+					o.MaxSubscriptions, maxSize, levelWeight)
 			}
 		}
 		if s.err == nil {
@@ -119,7 +129,7 @@ func (c *conn) setSubscribing(on bool) {
 // enter adds a subscription that the session has accepted. The outbox is locked.
 func (c *conn) enter(s *subscription) {
 	if c.subscriptions.put(s); !s.existed {
-		c.filterBytes += len(s.text)
+		c.filterBytes += s.weight()
 	}
 	if s.group != "" || s.options.Has(wiremqtt.RetainedNever) || s.existed && s.options.Has(wiremqtt.RetainedIfNew) {
 		return
@@ -149,7 +159,7 @@ func (c *conn) unsubscribe(id uint16, list []*subscription) error {
 	for _, s := range gone {
 		at, _ := c.subscriptions.find(s.text)
 		c.subscriptions = slices.Delete(c.subscriptions, at, at+1)
-		c.filterBytes -= len(s.text)
+		c.filterBytes -= s.weight()
 		c.cancelRetained(s.text)
 	}
 	c.Out.UnlockForFlush()
