@@ -46,6 +46,8 @@ func (a *api) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreami
 		}
 		first.Warnings = append(first.Warnings, text(w.Error()))
 	}
+	queues := a.backupQueues(s, r.GetVhost())
+	first.Warnings = append(first.Warnings, a.awaitRelays(stream.Context(), queues)...)
 	if err := stream.Send(first); err != nil {
 		return err
 	}
@@ -54,7 +56,7 @@ func (a *api) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreami
 			return err
 		}
 	}
-	for part := range slices.Chunk(a.backupQueues(s, r.GetVhost()), backupQueues) {
+	for part := range slices.Chunk(queues, backupQueues) {
 		out := &adminv1.ListBackupResponse{}
 		for _, q := range part {
 			out.Queues = append(out.Queues, &adminv1.BackupQueue{Id: q.ID, Vhost: q.VHost, Name: q.Name})

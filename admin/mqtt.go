@@ -172,12 +172,12 @@ func (d *diagnosis) mqttStores() {
 		if q, age := d.api.Broker.State().QueueByID(s.WaitingFor), time.Since(time.UnixMilli(s.WaitingSince)); q != nil && age > relayStuck {
 			found(fmt.Sprintf("MQTT messages with QoS 2 wait for queue '%s'", text(q.Name)),
 				fmt.Sprintf("%d are stored, the oldest for %s", s.Waiting, age.Round(time.Second)),
-				"bring the queue's nodes back or delete the queue, before its publishers are stopped")
+				"make room in the queue, bring its nodes back or delete it, before its publishers are stopped")
 		}
 		if s.Dropped > 0 {
-			found("queues have refused MQTT messages that were accepted with QoS 2",
+			found("queues have not stored MQTT messages that were accepted with QoS 2",
 				fmt.Sprintf("%d since this node leads the store; its log names the first queue", s.Dropped),
-				"raise the length limit of the queue, or let it dead-letter what it refuses")
+				"check that queue's disk, or the length limits of the queues behind that deduplicating exchange")
 		}
 	}
 }

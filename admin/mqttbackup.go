@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -15,8 +16,34 @@ import (
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
+
+// relayWait is how long a backup waits for an MQTT store to pass its messages on.
+const relayWait = 2 * time.Second
+
+// awaitRelays waits until the QoS 2 messages that the MQTT stores among queues have accepted so far
+// are in their queues, where a backup finds them. It returns warnings about the rest.
+func (a *api) awaitRelays(ctx context.Context, queues []*meta.Queue) (warnings []string) {
+	for _, q := range queues {
+		if !q.IsMQTTStore() {
+			continue
+		}
+		s, err := a.Broker.MQTTStore().Stats(q.VHost)
+		accepted := s.Accepted
+		for began := time.Now(); err == nil && s.Relayed < accepted && time.Since(began) < relayWait && tasks.Sleep(ctx, tasks.FirstPause); {
+			s, err = a.Broker.MQTTStore().Stats(q.VHost)
+		}
+		if err == nil && s.Relayed < accepted {
+			err = fmt.Errorf("%d wait for queues that are full or cannot be reached", s.Waiting)
+		}
+		if err != nil {
+			warnings = append(warnings, fmt.Sprintf("the backup may lack MQTT messages with QoS 2 of vhost '%s': %v", text(q.VHost), err))
+		}
+	}
+	return warnings
+}
 
 // saveRetained is SaveQueue for an MQTT store, which appears as a queue of its retained messages.
 // The state of QoS 2 is left out: the clients will have moved on by the time of a restore.

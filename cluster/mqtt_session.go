@@ -15,13 +15,14 @@ import (
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 )
 
 // A persistent MQTT session is a queue whose bindings are its subscriptions, with RabbitMQ's names
 // and arguments. RabbitMQ gives a session a second queue for QoS 0; here only imported sessions
 // have that one.
 const (
-	SessionPrefix = "mqtt-subscription-"
+	SessionPrefix = policy.MQTTSessionPrefix
 	sharedPrefix  = "mqtt-shared-"
 
 	argExpires             = "x-expires"

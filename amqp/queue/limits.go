@@ -128,7 +128,7 @@ func (q *Queue) admit(p *Publication, barred bool) {
 			}
 			continue
 		}
-		refused, barred = refused+n, q.inOrder(p)
+		refused, barred = refused+n, q.inOrder(p) || p.Origin.resends() && !forwards
 		if p.Batch != nil && !passedOn {
 			p.Batch.Refuse(p.seq(i))
 		}
@@ -148,7 +148,7 @@ func (q *Queue) admit(p *Publication, barred bool) {
 	}
 	if forward {
 		q.forwardRefused(p, letters)
-	} else if q.set.Overflow == RejectPublishDLX && !q.inOrder(p) {
+	} else if q.set.Overflow == RejectPublishDLX && !barred {
 		q.countDropped(deadletter.MaxLen, len(letters))
 	}
 	if p.Flow != nil && refused > 0 {

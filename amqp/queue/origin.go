@@ -38,6 +38,14 @@ type Origin struct {
 	Keeps bool
 }
 
+// OnlyRun is the Run of a sending queue that resends refused records with the same numbers. A full
+// queue treats the first record that it refuses, and all later ones, as never received. The runs of
+// other sending queues are odd.
+const OnlyRun = 2
+
+// resends reports whether o, which may be nil, is of OnlyRun.
+func (o *Origin) resends() bool { return o != nil && !o.Publisher && o.Run == OnlyRun }
+
 // origin is the state of one sender.
 type origin struct {
 	run      uint64
@@ -119,7 +127,11 @@ func (og *origins) refuse(p *Publication, i int) {
 	}
 	// p may have lost records to filtering
 	o, n := og.of(p.Origin), p.Origin.First+p.seq(i)-p.Batch.First
-	o.refuse(n)
+	if p.Origin.resends() {
+		o.taken = min(o.taken, n-1)
+	} else {
+		o.refuse(n)
+	}
 }
 
 // refuse adds n to the refused numbers. Only after takeConverted can there be higher ones.

@@ -307,10 +307,13 @@ func (st *sequences) refuse(p *Publication, i int, b []byte, passedOn bool) {
 	if p.numbers == nil {
 		return
 	}
-	g, n := p.numbers.senderSequence.in(st.q.backlog.subqueueOf(b, 0)), p.numbers.each[i]
-	if passedOn {
+	s, n := p.numbers.senderSequence, p.numbers.each[i]
+	switch g := s.in(st.q.backlog.subqueueOf(b, 0)); {
+	case passedOn:
 		g.taken = max(g.taken, n)
-	} else {
+	case p.Origin.resends():
+		s.received = min(s.received, n-1)
+	default:
 		g.refused = appendRange(g.refused, Range{n, n})
 	}
 }

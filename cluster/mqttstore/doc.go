@@ -16,8 +16,8 @@
 //
 // That entry also fixes each message's target queues and gives it a number. The engine sends
 // committed messages to their targets in the order of these numbers, and deletes them when all have
-// answered. The next leader sends what remains with the same numbers, and a queue accepts each
-// number once (queue.Origin).
+// accepted them. What a full queue refuses, and what remains for the next leader, is sent again
+// with the same numbers. A queue accepts each number once (queue.OnlyRun).
 //
 // # Concurrency
 //

@@ -135,7 +135,9 @@ func (e *Engine) Stats() Stats {
 
 func (e *Engine) describe() Stats {
 	s := e.stats
+	s.Accepted, s.Relayed = e.relay.last, e.relay.last
 	for id, l := range e.relay.lines {
+		s.Relayed = min(s.Relayed, l.parcels[0].first-1)
 		if at := block.ArrivedOf(l.parcels[0].records[0]); s.WaitingSince == 0 || at < s.WaitingSince {
 			s.WaitingSince, s.WaitingFor = at, id
 		}

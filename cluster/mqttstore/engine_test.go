@@ -225,3 +225,20 @@ func TestUnreachableQueueStopsOnlyItsPublishers(t *testing.T) {
 	}
 	want(t, "refusals", []Refusal{write(maxLine, 1), write(1, 1), write(1, 2)}, []Refusal{"", ErrBusy, ""})
 }
+
+func TestManyStuckQueuesLeaveRoomForOthers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		e, w, large := lead(t, new(recorder), nil), Write{Session: 1, Owner: 1}, record(strings.Repeat("x", 1<<20))
+		e.do(op{Kind: opClaim, Write: w})
+		write := func(target uint64) Refusal {
+			defer synctest.Wait()
+			w.Number, w.Messages = w.Number+1, []Message{{large, []uint64{target}}}
+			return e.do(op{Kind: opWrite, Write: w}).Refusal
+		}
+		for i := range uint64(200) {
+			_ = write(1 + i%20) // the later ones are refused
+		}
+		want(t, "stuck and other", []Refusal{write(1), write(21)}, []Refusal{ErrBusy, ""})
+	})
+}

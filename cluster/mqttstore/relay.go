@@ -1,7 +1,7 @@
 package mqttstore
 
 import (
-	"slices"
+	"math"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// maxLine and maxWaiting bound the bytes that wait for one target and for all. An unreachable
-	// queue thus stops its own publishers long before the others.
+	// maxLine and maxWaiting bound the bytes that wait for one target and for all. Stuck targets
+	// get no more once half of maxWaiting is used, so that they stop only their own publishers.
 	maxLine    = 16 << 20
 	maxWaiting = 128 << 20
 	// roundLen is about how many bytes are in flight to one target.
@@ -71,13 +71,14 @@ func (p parcel) all(yield func(int, *block.Record) bool) {
 // line is what waits for one target, oldest first.
 type line struct {
 	parcels []parcel
-	bytes   int // of their batches
+	bytes   int  // of their batches
+	stuck   bool // the target is full or unreachable
 }
 
 func (r *relay) full(messages []Message) bool {
 	for _, m := range messages {
 		for _, id := range m.Targets {
-			if l := r.lines[id]; r.bytes > maxWaiting || l != nil && l.bytes > maxLine {
+			if l := r.lines[id]; r.bytes > maxWaiting || l != nil && (l.bytes > maxLine || l.stuck && r.bytes > maxWaiting/2) {
 				return true
 			}
 		}
@@ -123,8 +124,8 @@ func (e *Engine) lineTo(target uint64) *line {
 		l = new(line)
 		e.relay.lines[target] = l
 		e.opts.Spawn(func() {
-			for round := e.advance(target, 0); len(round) > 0 && e.deliver(target, round); {
-				round = e.advance(target, len(round))
+			for round := e.advance(target, 0); len(round) > 0; {
+				round = e.advance(target, e.deliver(target, round))
 			}
 		})
 	}
@@ -147,7 +148,8 @@ func (e *Engine) advance(target uint64, done int) []parcel {
 			e.stats.Waiting -= p.count
 		}
 	}
-	if l.parcels = slices.Delete(l.parcels, 0, done); len(l.parcels) == 0 {
+	clear(l.parcels[:done])
+	if l.parcels, l.stuck = l.parcels[done:], false; len(l.parcels) == 0 {
 		delete(e.relay.lines, target)
 	}
 	n := 0
@@ -157,53 +159,86 @@ func (e *Engine) advance(target uint64, done int) []parcel {
 	return l.parcels[:n]
 }
 
-// deliver sends parcels until their target has answered for all, or is deleted. It returns false if
-// the engine stops first.
-func (e *Engine) deliver(target uint64, round []parcel) bool {
+// deliver sends parcels until their target has at least the first, or is deleted. It returns how
+// many are done, which means nothing if the engine has stopped.
+func (e *Engine) deliver(target uint64, round []parcel) (done int) {
 	select {
 	case <-round[len(round)-1].committed:
 	case <-e.ctx.Done():
-		return false
+		return 0
 	}
 	if target == tapped {
-		return e.sendTapped(round)
+		e.sendTapped(round)
+		return len(round)
 	}
+	reached := round[0].first
 	for pause, tries := tasks.FirstPause, 0; !e.opts.Deleted(target); pause = min(2*pause, time.Second) {
 		if to := e.opts.Target(target); to != nil {
-			refused, unstored, lost := e.send(to, round)
-			if unstored {
+			o := e.send(to, round)
+			if o.unstored {
 				tries++
 			}
-			if !lost && (!unstored || tries >= unstoredTries) {
-				e.dropped(to, refused)
+			// A sequencer ignores the numbers, so its other queues would get every repetition.
+			if !o.lost && (o.unstored && tries >= unstoredTries || !o.unstored && to.Def.Sequences()) {
+				e.dropped(to, o.refused)
 				break
 			}
+			for done < len(round) && round[done].first+uint64(len(round[done].records)) <= o.open {
+				done++
+			}
+			if done > 0 {
+				return done
+			}
+			if !o.unstored { // one parcel is enough to find out when there is room
+				round = round[:1]
+			}
+			if o.open > reached {
+				reached, pause = o.open, tasks.FirstPause
+			}
 		}
+		e.mu.Lock()
+		e.relay.lines[target].stuck = true
+		e.mu.Unlock()
 		if !tasks.Sleep(e.ctx, pause) {
-			return false
+			return 0
 		}
 	}
-	return true
+	return len(round)
+}
+
+// outcome sums up the answers of a target.
+type outcome struct {
+	open           uint64 // it has stored all lower numbers
+	refused        int
+	unstored, lost bool
 }
 
 // send publishes parcels once and waits for the answers.
-func (e *Engine) send(to *routing.Queue, round []parcel) (refused int, unstored, lost bool) {
+func (e *Engine) send(to *routing.Queue, round []parcel) outcome {
 	list := e.publications(to, round)
 	answers := make(chan *queue.Batch, len(list))
 	for _, p := range list {
-		p.Batch = &queue.Batch{First: 1, Last: uint64(p.Block.Count), Complete: func(b *queue.Batch) { answers <- b }}
+		first := p.Origin.First
+		p.Batch = &queue.Batch{First: first, Last: first + uint64(p.Block.Count) - 1, Complete: func(b *queue.Batch) { answers <- b }}
 		p.Batch.Add()
 		to.Handle.Publish(p)
 	}
+	o := outcome{open: math.MaxUint64}
 	for range list {
 		select {
 		case b := <-answers:
-			refused, unstored, lost = refused+len(b.Refused()), unstored || b.Unstored(), lost || b.Lost()
+			o.refused, o.unstored, o.lost = o.refused+len(b.Refused()), o.unstored || b.Unstored(), o.lost || b.Lost()
+			if b.Unstored() || b.Lost() {
+				o.open = min(o.open, b.First)
+			}
+			for _, n := range b.Refused() {
+				o.open = min(o.open, n)
+			}
 		case <-e.ctx.Done():
-			return 0, false, true
+			return outcome{lost: true}
 		}
 	}
-	return refused, unstored, lost
+	return o
 }
 
 // publications numbers the blocks of parcels. Each names the gap before it, so that the target
@@ -218,7 +253,7 @@ func (e *Engine) publications(to *routing.Queue, round []parcel) (list []*queue.
 		first := p.first
 		for _, part := range out.Parts {
 			list = append(list, &queue.Publication{Block: part.Block, DeadLetters: true,
-				Origin: &queue.Origin{Queue: e.opts.ID, Run: 1, First: first, Open: round[0].first, Missing: first - next}})
+				Origin: &queue.Origin{Queue: e.opts.ID, Run: queue.OnlyRun, First: first, Open: round[0].first, Missing: first - next}})
 			first += uint64(part.Block.Count)
 			next = first
 		}
@@ -230,7 +265,7 @@ func (e *Engine) dropped(by *routing.Queue, n int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if n > 0 && e.stats.Dropped == 0 {
-		e.opts.Logger.Warn("a queue refuses MQTT messages that were accepted with QoS 2", "queue", by.Def.Name)
+		e.opts.Logger.Warn("a queue has not stored MQTT messages that were accepted with QoS 2", "queue", by.Def.Name)
 	}
 	e.stats.Dropped += uint64(n)
 }

@@ -101,7 +101,9 @@ type Stats struct {
 	Waiting       int    // accepted QoS 2 messages that some target has not answered for
 	WaitingSince  int64  // arrival of the oldest, Unix milliseconds
 	WaitingFor    uint64 // ID of its target
+	// Accepted is the number of the latest QoS 2 message. None up to Relayed waits.
+	Accepted, Relayed uint64
 	// Refused counts the messages not retained because of Limit, and Dropped the QoS 2 messages
-	// that a target refused. Both restart with each leader.
+	// that a target could not store, or a sequencer refused. Both restart with each leader.
 	Refused, Dropped uint64
 }

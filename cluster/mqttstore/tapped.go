@@ -11,8 +11,8 @@ import (
 const tapped = 0
 
 // sendTapped passes parcels to the nodes whose clean sessions subscribe to them now. Those refuse
-// nothing, and recognize repetitions by their stamps. It returns false if the engine stops first.
-func (e *Engine) sendTapped(round []parcel) bool {
+// nothing, and recognize repetitions by their stamps.
+func (e *Engine) sendTapped(round []parcel) {
 	v := e.opts.Routes()
 	var out republish.Outgoing
 	for _, p := range round {
@@ -39,8 +39,6 @@ func (e *Engine) sendTapped(round []parcel) bool {
 	batch.Done()
 	select {
 	case <-done:
-		return true
 	case <-e.ctx.Done():
-		return false
 	}
 }

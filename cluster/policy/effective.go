@@ -20,7 +20,8 @@ type Effective struct {
 	// name sorts first wins. RabbitMQ leaves the choice undefined, so a tie deserves a warning.
 	Ties []Tie
 
-	on target // 0 means classic
+	on      target // 0 means classic
+	session bool   // of MQTT, which has no default delivery limit
 }
 
 // Value is the value of a key.

@@ -103,7 +103,11 @@ func compile(p *meta.Policy) (c *compiled, problems []error) {
 
 // ForQueue applies the policies to a queue. An unknown queueType counts as "classic".
 func (s *Set) ForQueue(name, queueType string) Effective {
-	return s.effective(targetOf(queueType), name, queueType)
+	e := s.effective(targetOf(queueType), name, queueType)
+	if strings.HasPrefix(name, MQTTSessionPrefix) {
+		e.spareSession()
+	}
+	return e
 }
 
 // ForExchange applies the policies to an exchange. All exchange types have the same keys.

@@ -157,7 +157,7 @@ func QueueSettings(args wire.Table, e Effective) (Settings, Origins) {
 	if t := r.text("max-age"); t != nil {
 		s.MaxAge = *t
 	}
-	if _, set := r.origins["delivery-limit"]; !set && r.on == quorum {
+	if _, set := r.origins["delivery-limit"]; !set && r.on == quorum && !e.session {
 		s.DeliveryLimit, s.ReturnsAreFree = DefaultDeliveryLimit, true
 	}
 	if n := r.argument("x-max-priority", maxPriority); n != None {

@@ -62,3 +62,21 @@ func TestMQTTInBackupAndGoneWithVHost(t *testing.T) {
 		}
 	}
 }
+
+func TestBackupWarnsOfWaitingQoS2(t *testing.T) {
+	t.Parallel()
+	nodes, _ := startNodes(t, "node")
+	n, b := nodes[0], nodes[0].node.Broker()
+	_, err := b.PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: "full", Pattern: ".*", Definition: []byte(`{"max-length":0,"overflow":"reject-publish"}`)})
+	testmust.Succeed(t, err)
+	n.addMeters(t, "/")
+	id := cluster.FindMQTTSession(b.State(), "/", "meter-7").Queue().ID
+	_, err = b.MQTTStore().Claim("/", id, 1)
+	testmust.Succeed(t, err)
+	m := mqttstore.Message{Record: block.AppendRecord(nil, &block.Record{Properties: []byte{0, 0}}), Targets: []uint64{id}}
+	testmust.Succeed(t, b.MQTTStore().Write("/", mqttstore.Write{Session: id, Owner: 1, Number: 1, Messages: []mqttstore.Message{m}}))
+	r := runWith("", n.here([]string{"backup", "create", filepath.Join(testdir.New(t), "backup")})...)
+	if r.code != 0 || !strings.Contains(r.errs, "QoS 2 of vhost '/': 1 wait") {
+		t.Errorf("got exit code %d and %q, want a warning", r.code, r.errs)
+	}
+}

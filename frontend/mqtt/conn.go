@@ -68,6 +68,18 @@ func (c *conn) next(limit int) (p wiremqtt.Packet, need int, err error) {
 
 // Parse implements frontend.Client.
 func (c *conn) Parse() (int, error) {
+	need, err := c.handleAll()
+	if earlier := c.publisher.passHeld(); earlier != nil {
+		err = earlier
+	}
+	if errors.Is(err, frontend.ErrEnding) && c.Interrupted() {
+		err = c.Cause()
+	}
+	return need, err
+}
+
+// handleAll handles the complete packets of the input.
+func (c *conn) handleAll() (int, error) {
 	for {
 		p, need, err := c.next(c.protocol.opts.MaxPacketSize)
 		if need > transport.LargeInput && p.Type == wiremqtt.TypePublish {
@@ -79,9 +91,6 @@ func (c *conn) Parse() (int, error) {
 		}
 		err = c.handle(p)
 		if c.ReleaseFrame(); err != nil {
-			if errors.Is(err, frontend.ErrEnding) && c.Interrupted() {
-				err = c.Cause()
-			}
 			c.In.Park() // thousands may leave at once
 			return 0, err
 		}

@@ -123,7 +123,7 @@ func (c *conn) aliasOf(topic []byte) (alias uint16, known bool) {
 func (c *conn) ack(t wiremqtt.Type, id uint16, reason wiremqtt.Reason) {
 	refused := reason.Failed() && (t == wiremqtt.TypePuback || t == wiremqtt.TypePubrec)
 	if refused && c.version < wiremqtt.V5 {
-		c.End(wiremqtt.Errorf(reason, "a queue has not accepted the message with packet identifier %d", id))
+		c.End(wiremqtt.Errorf(reason, "a queue has not accepted the message with packet identifier %d, or it cannot be retained", id))
 		return
 	}
 	if refused || t == wiremqtt.TypePuback || t == wiremqtt.TypePubcomp && !reason.Failed() {

@@ -41,6 +41,11 @@ func (c *conn) Handshake() error {
 	if err := c.vhost().CheckMQTTSession(c.clientID, c.cleanStart, c.expiry > 0); err != nil {
 		return err
 	}
+	if old, _ := c.vhost().MQTTSession(c.clientID, false); !c.cleanStart {
+		if err := c.mayResume(old); err != nil { // openSession checks the latest state
+			return err
+		}
+	}
 	will := newWill(&m.Will)
 	unclaim, err := c.claim(func(cleanStart bool) {
 		will.succeed(cleanStart)

@@ -64,6 +64,9 @@ func openSession(c *conn) (_ session, present bool, _ error) {
 		return nil, false, wiremqtt.Errorf(wiremqtt.ClientIDNotValid,
 			"the client id of a persistent session has at most %d bytes and no line break", cluster.MaxSessionClientID)
 	}
+	if err := c.mayResume(old); err != nil {
+		return nil, false, err
+	}
 	k := &kept{connectExpiry: c.expiry, bindings: map[string][]cluster.BindingSpec{}, byOffset: map[uint64]*flight{}}
 	if k.feed, err = newFeed(c); err != nil {
 		return nil, false, err
@@ -74,6 +77,21 @@ func openSession(c *conn) (_ session, present bool, _ error) {
 		return nil, false, err
 	}
 	return k, present, nil
+}
+
+// mayResume checks the subscriptions of a session, which may be nil, as if they were new. Another
+// user may have made them, or written a filter into the arguments of a binding.
+func (c *conn) mayResume(old *cluster.MQTTSession) error {
+	if old == nil {
+		return nil
+	}
+	for s := range old.Subscriptions {
+		_, filter, _ := wiremqtt.SplitFilter(s.Filter)
+		if err := c.vhost().CheckMQTTSubscribe(c.protocol.opts.Exchange, filter, c.clientID); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // expiry returns that of the queue, for which 0 would mean never.
@@ -134,10 +152,6 @@ func (k *kept) resume(old *cluster.MQTTSession) error {
 	}
 	for _, s := range all {
 		if s.group != "" || k.bindings[s.text][0].Destination != k.name {
-			// Any client may have written the filter into the arguments of a binding.
-			if err := c.vhost().CheckMQTTSubscribe(c.protocol.opts.Exchange, s.filter, c.clientID); err != nil {
-				return err
-			}
 			if err := k.add(s); err != nil {
 				return err
 			}
@@ -214,28 +228,33 @@ func (k *kept) unsubscribe(list []*subscription) error {
 }
 
 // A retained message enters the session's queue with this in place of its exchange, followed by the
-// QoS and the identifier of the subscription. Clients cannot declare such an exchange.
+// QoS and the identifier of the subscription, and the time when it was published. The record's own
+// time is that of the subscription, from which the queue's TTL counts. Clients cannot declare such
+// an exchange.
 const (
 	retainedPrefix = "amq.retained."
-	retainedFormat = retainedPrefix + "%d.%d"
+	retainedFormat = retainedPrefix + "%d.%d.%d"
 )
 
 // maxNewer bounds kept.newer.
 const maxNewer = 1024
 
 func (k *kept) keepRetained(s *subscription, records []block.Record) error {
-	mark := fmt.Appendf(nil, retainedFormat, s.options.QoS(), s.id)
 	for len(records) > 0 {
 		var b block.Block
 		for ; len(records) > 0; records = records[1:] {
 			r := records[0]
-			if r.Exchange = mark; !b.Fits(&r) {
+			r.Exchange = fmt.Appendf(nil, retainedFormat, s.options.QoS(), s.id, r.Arrived)
+			if r.Arrived = clock.Now(); !b.Fits(&r) {
 				break
 			}
 			var m convert.MQTTMessage
 			if convert.ToMQTT(nil, &r, &m); m.Origin != k.conn.origin || !s.options.Has(wiremqtt.NoLocal) {
 				b.Append(&r)
 			}
+		}
+		if b.Count == 0 {
+			break
 		}
 		done := make(chan struct{})
 		batch := &queue.Batch{First: 1, Last: uint64(b.Count), Complete: func(*queue.Batch) { close(done) }}
@@ -258,10 +277,14 @@ func (k *kept) match(r *block.Record, m *convert.MQTTMessage) (d delivery, wante
 	switch {
 	case bytes.HasPrefix(r.Exchange, []byte(retainedPrefix)):
 		var s subscription
-		_, err := fmt.Sscanf(string(r.Exchange), retainedFormat, &s.options, &s.id)
+		var published int64
+		_, err := fmt.Sscanf(string(r.Exchange), retainedFormat, &s.options, &s.id, &published)
 		d.retain = true
 		d.add(&s, m)
-		return d, err == nil && k.newer[string(m.Topic)] <= m.Arrived
+		return d, err == nil && k.newer[string(m.Topic)] <= published
+	case len(r.Exchange) == 0 && string(r.RoutingKey) == k.name: // addressed to the session itself
+		d.add(&subscription{options: 1}, m)
+		return d, true
 	case !m.Retain:
 	case m.Arrived > k.newerUntil:
 		k.newer = nil

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"runtime"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -55,6 +56,38 @@ func TestSessionCost(t *testing.T) {
 		}
 	})
 	measureQoS2(all[1], all[2])
+}
+
+var topics = flag.Int("topics", 0, "number of retained messages of 1 kB for TestRetainedCost")
+
+// TestRetainedCost reports how a large store bears updates, its snapshots and a change of leader.
+func TestRetainedCost(t *testing.T) {
+	if *topics == 0 {
+		t.Skip("a measurement; give -topics") // it takes the whole machine
+	}
+	const window = 500
+	all, payload := startCluster(t), strings.Repeat("x", 1000)
+	testwait.Until(t, "three voters", func() bool { return len(all[0].Broker().Meta().Voters()) == 3 })
+	p, before := all[0].dial("p"), liveBytes()
+	for round := range 12 { // with 48,000 topics, enough for a snapshot
+		began, longest := time.Now(), time.Duration(0)
+		for first := 0; first < *topics; first += window {
+			sent := time.Now()
+			for i := range window {
+				p.send(uint16(i+1), retained(fmt.Sprint("t/", first+i), payload, 1))
+			}
+			for i := range window {
+				p.s.equal("refused", p.await(mq.TypePuback, uint16(i+1)).Failed(), false)
+			}
+			longest = max(longest, time.Since(sent))
+		}
+		t.Logf("round %d: %v, at most %v for %d messages", round, time.Since(began), longest, window)
+	}
+	t.Logf("%d MiB counted, %d MiB of heap on three nodes", all[0].Broker().MQTTStats().RetainedBytes>>20, (liveBytes()-before)>>20)
+	began := time.Now()
+	all[0].stop()
+	all[1].dial("c").subscribe(0, "t/0").take("t/0", payload, 0)
+	t.Logf("stop of the leader and first read: %v", time.Since(began))
 }
 
 // measureQoS2 sends messages from one persistent session to another, 500 at a time.

@@ -110,15 +110,16 @@ func (k *kept) load(own *source) error {
 
 func (k *kept) receive(id uint16, r *block.Record, retain bool) error {
 	c, answer := k.conn, wiremqtt.Ack{Type: wiremqtt.TypePubrec, ID: id}
-	if !k.unreleased[id] { // only the reader changes the map
+	switch {
+	case k.unreleased[id]: // only the reader changes the map
+	case retain && k.retain(r) != nil:
+		answer.Reason = wiremqtt.QuotaExceeded
+	default:
 		if err := k.route(r); err != nil {
 			return err
 		}
 		if len(k.routed.Targets) == 0 {
 			answer.Reason = wiremqtt.NoMatchingSubscribers
-		}
-		if retain && k.retain(r) != nil {
-			answer.Reason, k.routed = wiremqtt.QuotaExceeded, mqttstore.Message{}
 		}
 	}
 	c.Out.Lock()
@@ -158,9 +159,7 @@ func (k *kept) route(r *block.Record) error {
 func (k *kept) retain(r *block.Record) error {
 	k.conn.pause()
 	defer k.conn.Resume()
-	done := make(chan error, 1)
-	k.conn.retain(r, func(err error) { done <- err })
-	return <-done
+	return <-k.conn.retain(r)
 }
 
 func (k *kept) release(id uint16) error {

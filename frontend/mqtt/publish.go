@@ -2,7 +2,6 @@ package mqtt
 
 import (
 	"bytes"
-	"errors"
 	"math"
 	"slices"
 
@@ -23,11 +22,13 @@ type publisher struct {
 	channel         *frontend.Channel
 
 	// The reader owns these.
-	seq     uint64            // of the last message in confirm mode
-	aliases map[uint16][]byte // topics, as the client has defined them
-	record  block.Record      // the last message, without its body
-	encoded []byte            // backs record
-	last    wiremqtt.Message  // what record was converted from, in memory of its own
+	seq       uint64            // of the last message in confirm mode
+	aliases   map[uint16][]byte // topics, as the client has defined them
+	record    block.Record      // the last message, without its body
+	encoded   []byte            // backs record
+	last      wiremqtt.Message  // what record was converted from, in memory of its own
+	held      []held
+	heldBytes int
 
 	// The outbox's lock guards the rest.
 	answers   []answer        // in the order of their messages, which is the order to send them in
@@ -38,11 +39,10 @@ type publisher struct {
 
 // answer is a PUBACK or PUBREC that is not sent yet.
 type answer struct {
-	seq       uint64 // it waits for this confirm
-	id        uint16
-	qos       uint8
-	reason    wiremqtt.Reason
-	retaining bool // it also waits for the store of retained messages
+	seq    uint64 // it waits for this confirm
+	id     uint16
+	qos    uint8
+	reason wiremqtt.Reason
 }
 
 // publish handles a PUBLISH.
@@ -73,7 +73,7 @@ func (c *conn) publish(packet wiremqtt.Packet) error {
 	if m.QoS == 2 {
 		return c.session.receive(m.ID, &p.record, m.Retain)
 	}
-	return p.publish(answer{id: m.ID, qos: m.QoS, retaining: m.Retain}, &p.record)
+	return p.publish(answer{id: m.ID, qos: m.QoS}, &p.record, m.Retain)
 }
 
 func (c *conn) openPublisher() (err error) {
@@ -173,9 +173,16 @@ func (p *publisher) forgetBody() {
 	}
 }
 
-// publish retains and routes a message, and sends a once that is safe, unless its QoS is 0. The
-// store comes first: a subscription that is too late for the message then finds it there.
-func (p *publisher) publish(a answer, r *block.Record) (err error) {
+// publish retains and routes a message, and sends a once that is safe, unless its QoS is 0. If r
+// is nil, it only sends a in its turn.
+func (p *publisher) publish(a answer, r *block.Record, retain bool) (err error) {
+	if retain || len(p.held) > 0 {
+		return p.hold(a, r, retain)
+	}
+	if r == nil {
+		_, err = p.owe(a)
+		return err
+	}
 	number := -1
 	if a.qos > 0 {
 		p.SelectConfirm()
@@ -183,9 +190,6 @@ func (p *publisher) publish(a answer, r *block.Record) (err error) {
 		if number, err = p.owe(a); err != nil {
 			return err
 		}
-	}
-	if a.retaining {
-		p.conn.retain(r, p.whenRetained(number))
 	}
 	if err = p.route(r); err == nil && a.qos > 0 && p.conn.version == wiremqtt.V5 && !p.Routed() {
 		p.conn.Out.Lock()
@@ -214,26 +218,6 @@ func (p *publisher) route(r *block.Record) error {
 	return p.Finish()
 }
 
-// whenRetained returns the function that completes an answer, or for QoS 0 none, number -1.
-func (p *publisher) whenRetained(number int) func(error) {
-	return func(err error) {
-		c := p.conn
-		if err != nil && !errors.Is(err, frontend.ErrEnding) {
-			c.warn("message is not retained", err)
-		}
-		if number < 0 {
-			return
-		}
-		c.Out.Lock()
-		defer c.Out.UnlockAndWrite()
-		a := &p.answers[number-p.answered]
-		if a.retaining = false; err != nil {
-			a.reason = reasonOf(err).For(wiremqtt.TypePuback)
-		}
-		p.sendAnswers()
-	}
-}
-
 // drop answers a forbidden message. Version 3 can only pretend to accept it.
 func (p *publisher) drop(m *wiremqtt.Publish, cause error) (err error) {
 	p.conn.warn("message is dropped", cause)
@@ -242,7 +226,7 @@ func (p *publisher) drop(m *wiremqtt.Publish, cause error) (err error) {
 		a.reason = wiremqtt.NotAuthorized
 	}
 	if m.QoS > 0 {
-		_, err = p.owe(a)
+		err = p.publish(a, nil, false)
 	}
 	return err
 }
@@ -261,10 +245,10 @@ func (p *publisher) receive(id uint16, r *block.Record, retain bool) (err error)
 	waits := repeated && slices.ContainsFunc(p.answers, func(a answer) bool { return a.id == id })
 	p.conn.Out.UnlockForFlush()
 	if !repeated {
-		return p.publish(answer{id: id, qos: 2, retaining: retain}, r)
+		return p.publish(answer{id: id, qos: 2}, r, retain)
 	}
-	if !waits {
-		_, err = p.owe(answer{id: id, qos: 2})
+	if !waits && !slices.ContainsFunc(p.held, func(h held) bool { return h.id == id }) {
+		err = p.publish(answer{id: id, qos: 2}, nil, false)
 	}
 	return err
 }
@@ -297,7 +281,7 @@ func (p *publisher) owe(a answer) (int, error) {
 // sendAnswers sends the answers that wait for nothing. The outbox is locked.
 func (p *publisher) sendAnswers() {
 	n := 0
-	for ; n < len(p.answers) && p.answers[n].seq <= p.confirmed && !p.answers[n].retaining; n++ {
+	for ; n < len(p.answers) && p.answers[n].seq <= p.confirmed; n++ {
 		a := &p.answers[n]
 		if a.reason.Failed() {
 			delete(p.received, a.id)

@@ -1,32 +1,103 @@
 package mqtt
 
 import (
-	"errors"
+	"bytes"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
+	"github.com/brokerd/brokerd/frontend"
 )
 
 func (c *conn) vhost() *cluster.Access { return c.Access.(*cluster.Access) }
 
 // retain stores a copy of r as the retained message of its topic, or removes that if the body is
-// empty. It may block. Any goroutine may call done, with the outbox unlocked. A delayed will calls
-// retain after the connection has ended.
-func (c *conn) retain(r *block.Record, done func(error)) {
+// empty. It may block. The channel yields the result. A delayed will calls retain after the
+// connection has ended.
+func (c *conn) retain(r *block.Record) <-chan error {
+	done := make(chan error, 1)
 	var record []byte
 	if len(r.Body) > 0 {
 		record = block.AppendRecord(make([]byte, 0, r.Len()), r)
 	}
 	c.vhost().MQTTStore().Retain(c.VHost, string(convert.MQTTTopic(nil, r.RoutingKey, r.Envelope)), record, func(err error) {
-		// A client of version 3 would repeat the message for ever, and subscribers get each copy.
-		if errors.Is(err, mqttstore.ErrFull) && c.version < wiremqtt.V5 {
-			err = nil
+		if err = storeError(err); err != nil {
+			c.warn("message is not retained", err)
 		}
-		done(storeError(err))
+		done <- err
 	})
+	return done
+}
+
+const (
+	// storePatience is how long a message that cannot be refused waits for the store.
+	storePatience = time.Second
+	// maxHeld bounds publisher.held, in bytes.
+	maxHeld = 1 << 20
+)
+
+// held is a retained message, or one behind it. It is routed only once it is stored, so that a
+// subscription that is too late for it finds it there. The messages of one read share the wait.
+type held struct {
+	answer
+	record *block.Record // nil if there is only an answer
+	stored <-chan error  // nil unless it is retained
+}
+
+// hold is publish for a message that must wait.
+func (p *publisher) hold(a answer, r *block.Record, retain bool) error {
+	h := held{answer: a}
+	if r != nil {
+		h.record = &block.Record{Exchange: r.Exchange, RoutingKey: bytes.Clone(r.RoutingKey), Envelope: bytes.Clone(r.Envelope),
+			Properties: bytes.Clone(r.Properties), Body: bytes.Clone(r.Body)}
+		p.heldBytes += r.Len()
+	}
+	if retain {
+		h.stored = p.conn.retain(r)
+	}
+	if p.held, p.heldBytes = append(p.held, h), p.heldBytes+packetCost; p.heldBytes < maxHeld {
+		return nil
+	}
+	return p.passHeld()
+}
+
+// passHeld waits for the store, and routes or refuses the held messages. p may be nil.
+func (p *publisher) passHeld() error {
+	if p == nil || len(p.held) == 0 {
+		return nil
+	}
+	list, until := p.held, time.Now().Add(storePatience)
+	p.held, p.heldBytes = nil, 0
+	p.conn.pause()
+	defer p.conn.Resume()
+	defer p.Reroute()
+	for _, h := range list {
+		switch {
+		case h.stored == nil:
+		case h.qos == 0:
+			select {
+			case <-h.stored:
+			case <-time.After(time.Until(until)):
+			}
+		default:
+			select {
+			case err := <-h.stored:
+				if err != nil {
+					h.reason, h.record = reasonOf(err).For(wiremqtt.TypePuback), nil
+				}
+			case <-p.conn.Ending():
+				return frontend.ErrEnding
+			}
+		}
+		p.Reroute()
+		if err := p.publish(h.answer, h.record, false); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // retained returns the next page of the retained messages that a filter matches, which may be empty,

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -41,7 +42,9 @@ func TestRetainedLimit(t *testing.T) {
 	s.equal("first refused", p.publish(retained("a", large, 1)).Failed(), false)
 	s.equal("QoS 1", p.publish(retained("b", large, 1)), mq.QuotaExceeded)
 	s.equal("QoS 2", p.publish(retained("b", large, 2)), mq.QuotaExceeded)
-	s.dial("old", version(mq.V311)).publish(retained("b", large, 1))
+	old := s.dial("old", version(mq.V311))
+	old.send(1, retained("b", large, 1))
+	_ = old.end()
 	s.equal("refused", s.Broker().MQTTStats().Refused, 3)
 }
 
@@ -59,4 +62,27 @@ func TestReadingRetainedCostsNoRaftEntry(t *testing.T) {
 		s.dial(fmt.Sprint(i)).subscribe(1, "a/#").take("a/b", "x", 1)
 	}
 	s.equal("indexes", indexes(), before)
+}
+
+// A subscriber that is too late for a message must find it in the store.
+func TestRetainedIsStoredBeforeItIsRouted(t *testing.T) {
+	t.Parallel()
+	s := start(t)
+	c, p := s.dial("c").subscribe(0, "+"), s.dial("p")
+	list := []mq.Message{retained("a", "1", 0), message("b", "2", 1), message("b", "3", 1), retained("c", "4", 2), message("b", "5", 0)}
+	var burst []byte
+	for i, m := range list {
+		burst = (&mq.Publish{Message: m, ID: uint16(i)}).Append(burst, mq.V5)
+	}
+	began := time.Now()
+	s.ok(p.Send(burst))
+	for _, m := range list {
+		c.take(string(m.Topic), string(m.Payload), 0)
+		if s.Broker().MQTTStats().Retained == 0 && time.Since(began) < time.Second { // a slow store is overtaken
+			t.Fatal("the message is not in the store")
+		}
+	}
+	p.await(mq.TypePuback, 1)
+	p.await(mq.TypePuback, 2)
+	p.await(mq.TypePubrec, 3)
 }

@@ -29,6 +29,9 @@ func (c *conn) changeSubscriptions(p wiremqtt.Packet) error {
 		return err
 	}
 	list, err := c.filtersOf(&m)
+	if err == nil {
+		err = c.publisher.passHeld()
+	}
 	if err != nil {
 		return err
 	}

@@ -70,13 +70,19 @@ func (c *conn) publishWill() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), willTimeout)
 	defer cancel()
-	r, stored := block.Record{Arrived: clock.Now(), Exchange: c.protocol.exchange}, make(chan error, 1)
+	r := block.Record{Arrived: clock.Now(), Exchange: c.protocol.exchange}
+	var stored <-chan error
 	if convert.FromMQTT(nil, &c.will.Message, c.origin, &r); c.will.Retain {
-		c.retain(&r, func(err error) { stored <- err })
+		stored = c.retain(&r)
+		select { // see held
+		case <-stored:
+			stored = nil
+		case <-time.After(storePatience):
+		}
 	}
 	err := c.PublishWill(ctx, frontend.Message{Exchange: c.protocol.opts.Exchange, RoutingKey: string(r.RoutingKey),
 		Properties: r.Properties, Envelope: r.Envelope, Body: r.Body})
-	if err != nil || !c.will.Retain {
+	if err != nil || stored == nil {
 		return err
 	}
 	select {

@@ -20,6 +20,7 @@ const (
 	mqttShared  = "shared" // the audience of the shared subscription
 	connectTime = 3 * time.Second
 	stayTime    = 1500 * time.Millisecond // the longest that a device keeps a connection
+	mqttPause   = 5 * time.Millisecond    // between bursts; short, so that faults meet open exchanges
 	mqttBurst   = 8                       // also the highest packet id, so that ids are soon reused
 )
 
@@ -128,7 +129,7 @@ func (d *device) publish(working context.Context, c *testmqtt.Client) error {
 		for err == nil && len(d.open) > 0 {
 			err = d.readAnswer(c)
 		}
-		if err != nil || !pause(working, 3*publishPause) {
+		if err != nil || !pause(working, mqttPause) {
 			return err
 		}
 		for id := range uint16(mqttBurst) {
