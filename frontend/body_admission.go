@@ -79,10 +79,19 @@ func (l *bodyAdmission) leave(a *admittedBody) {
 	}
 }
 
-// admit blocks until a body of the given size may be read.
-func (p *Publisher) admit(size int64) {
-	if p.c.arriving == nil { // otherwise the body is in memory already
-		p.admitted = p.c.admitBody(size, p.suspend)
+// admit blocks until a body of the given size may be read. The error is ErrEnding.
+func (p *Publisher) admit(size int64, properties []byte) error {
+	for {
+		// The body of an admitted frame is in memory already.
+		if err := p.awaitPiles(properties); err != nil || size < largeArrival || p.c.arriving != nil {
+			return err
+		}
+		a := p.c.admitBody(size, p.suspend)
+		if p.pileAhead(properties).low == nil { // the bodies before it may have made one
+			p.admitted = a
+			return nil
+		}
+		p.c.srv.bodies.leave(a)
 	}
 }
 

@@ -31,13 +31,17 @@ type holder struct {
 	work   sync.WaitGroup
 	once   *oneMessage // nil except in Server.Publish
 
+	detached chan struct{}        // closed when the connection's end no longer waits for the messages
+	detach   func()               // closes detached
+	behind   atomic.Pointer[Hold] // set during Publisher.awaitPiles
+
 	// order is held while parcels leave the line, and guards these. It is the first lock taken.
 	order   sync.Mutex
 	line    []*parcel
 	client  quota.Client
 	serving bool // serve runs
 
-	// mu guards the rest. No other lock is taken under it.
+	// mu guards the rest. Only piles.mu is taken under it.
 	mu       sync.Mutex
 	wait     quota.Wait       // of line[0]
 	lanes    map[uint64]*lane // by queue ID
@@ -45,8 +49,9 @@ type holder struct {
 	owners   map[*Publisher]heldBy
 	progress chan struct{} // closed at the next change; nil while no goroutine waits
 
-	telling sync.Mutex // guards blocks, and orders the calls of Client.Blocked
+	telling sync.Mutex // guards blocks and mute, and orders the calls of Client.Blocked
 	blocks  [2]string  // reasons, at byQuota and byQueue
+	mute    bool       // the client is gone
 }
 
 // heldBy is a publisher's part of holder.weight.
@@ -63,6 +68,7 @@ type parcel struct {
 	blocks []heldBlock
 	worker bool // it is a transaction with settlements
 	weight int  // without that of blocks
+	piled  int  // its part of the pile at the quotas; 0 if it has not waited
 }
 
 // heldBlock is a publication on its way to a queue. One without messages only waits until the queue
@@ -79,6 +85,8 @@ func (c *Conn) holding() *holder {
 	if c.holder.Load() == nil {
 		h := &holder{c: c, forced: make(chan struct{}), lanes: make(map[uint64]*lane), owners: make(map[*Publisher]heldBy)}
 		h.force = sync.OnceFunc(func() { close(h.forced) })
+		h.detached = make(chan struct{})
+		h.detach = sync.OnceFunc(func() { close(h.detached) })
 		c.holder.CompareAndSwap(nil, h)
 	}
 	return c.holder.Load()
@@ -173,7 +181,15 @@ func (k *parcel) submit(batch *queue.Batch) {
 	h.account(p, weight)
 	h.order.Lock()
 	defer h.order.Unlock()
-	if h.line = append(h.line, k); len(h.line) == 1 && h.advance().Over != nil && !h.serving {
+	var w quota.Wait
+	if h.line = append(h.line, k); len(h.line) == 1 {
+		if w = h.advance(); w.Over == nil {
+			return
+		}
+	}
+	k.piled = weight
+	h.c.srv.piles.add(h.c.VHost, h.c.atQuotas(), weight, Hold{Reason: w.Reason, Blocked: w.Blocked})
+	if !h.serving {
 		h.serving = true
 		h.work.Go(h.serve)
 	}
@@ -196,7 +212,11 @@ func (h *holder) advance() (w quota.Wait) {
 		h.tell(byQuota, w.Reason)
 	}
 	if w.Over != nil {
+		h.c.srv.piles.add(h.c.VHost, h.c.atQuotas(), 0, Hold{Reason: w.Reason, Blocked: w.Blocked})
 		return w
+	}
+	if k.piled > 0 {
+		h.pileUp(h.c.atQuotas(), -k.piled)
 	}
 	h.tell(byQuota, "")
 	h.line[0], h.line = nil, h.line[1:]

@@ -53,6 +53,7 @@ func (h *holder) enterLane(b heldBlock) bool {
 		h.work.Go(func() { h.serveLane(l) })
 	}
 	l.blocks = append(l.blocks, b)
+	h.pileUp(obstacle{queue: b.to.Def.ID}, b.weight)
 	return true
 }
 
@@ -92,6 +93,7 @@ func (h *holder) serveLane(l *lane) {
 			}
 			n -= max(b.Block.Count, 1)
 			h.send(b)
+			h.pileUp(obstacle{queue: l.to.Def.ID}, -b.weight)
 			h.account(b.from, -b.weight)
 		}
 		h.mu.Lock()

@@ -3,7 +3,6 @@ package frontend
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/frontend/transport"
@@ -29,6 +27,7 @@ const (
 type holdState struct {
 	wait     quota.Wait
 	full     *routing.Queue // one of the full queues, or nil
+	lane     uint64         // the ID of full, or else of any queue with a lane, or 0
 	asking   bool
 	progress <-chan struct{}
 }
@@ -40,12 +39,12 @@ func (h *holder) state() holdState {
 		h.progress = make(chan struct{})
 	}
 	s := holdState{wait: h.wait, asking: h.asking > 0, progress: h.progress}
-	if len(h.lanes) > h.asking {
-		for _, l := range h.lanes {
-			if l.full {
-				s.full = l.to
-				break
-			}
+	for id, l := range h.lanes {
+		if s.lane = id; l.full {
+			s.full = l.to
+		}
+		if l.full || len(h.lanes) == h.asking {
+			break
 		}
 	}
 	return s
@@ -56,9 +55,9 @@ func (h *holder) state() holdState {
 func (h *holder) readAhead(s holdState) int64 {
 	most, all := int64(h.c.opts.InflightBytes), h.c.srv.held.Load()
 	switch {
-	case all < nodeAhead*most && h.c.anyDeliveries(func(d *Deliveries) bool { return len(d.consumers) > 0 || d.tally.unacked > 0 }):
+	case all < nodeAhead*most && h.c.consumes():
 		return max(most, slowedAhead)
-	case all < nodeAhead*most/2 && (s.wait.Blocked || s.full != nil):
+	case !h.c.srv.crowded() && (s.wait.Blocked || s.full != nil):
 		return blockedAhead
 	}
 	return slowedAhead
@@ -132,7 +131,7 @@ func (h *holder) tell(by int, reason string) {
 	was := cmp.Or(h.blocks[:]...)
 	h.blocks[by] = strings.ToValidUTF8(reason[:min(len(reason), math.MaxUint8)], "")
 	// During an alarm the client stays blocked; see alarmOver.
-	if now := cmp.Or(h.blocks[:]...); now != was && !h.c.blocked.Load() && !h.c.Interrupted() {
+	if now := cmp.Or(h.blocks[:]...); now != was && !h.mute && !h.c.blocked.Load() && !h.c.Interrupted() {
 		h.c.Log.Debug("publishing connection blocked or released", "reason", now)
 		h.c.client.Blocked(now)
 	}
@@ -162,7 +161,13 @@ type Hold struct {
 
 func (c *Conn) heldBy() (held Hold) {
 	h := c.holder.Load()
-	if h == nil || h.weight.Load() == 0 {
+	if h == nil {
+		return held
+	}
+	if behind := h.behind.Load(); behind != nil {
+		return *behind
+	}
+	if h.weight.Load() == 0 {
 		return held
 	}
 	s := h.state()
@@ -198,23 +203,6 @@ func (s *Server) Held() (list []HeldConnection, bytes int64) {
 		}
 	}
 	return list, bytes
-}
-
-// hurry sends the held messages to their queues, past all limits, if cause leaves no time to wait.
-// An ordinary close becomes such a cause after Options.CloseTimeout.
-func (h *holder) hurry(cause error) {
-	_, local := h.c.client.(localClient)
-	if e, ok := errors.AsType[*wire.Error](cause); local || cause == errAborted || ok && e.Code == wire.ConnectionForced {
-		h.force()
-	}
-}
-
-// drain waits until the messages of a connection that has ended are with their queues.
-func (h *holder) drain() {
-	h.hurry(h.c.Cause()) // the holder may be younger than the cause
-	defer time.AfterFunc(h.c.opts.CloseTimeout, h.force).Stop()
-	h.work.Wait()
-	h.force() // nothing would wait for a message that Client.Goodbye publishes
 }
 
 // admitCommit waits until the transaction has passed the quotas and none of its queues is full. It

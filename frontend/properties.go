@@ -25,14 +25,16 @@ type propsMemo struct {
 }
 
 // Properties sets the body size and the properties, in 0-9-1 encoding, which it copies. It may
-// block until there is memory for a large body. A body above Options.MaxMessageSize is refused with
+// block until there is memory for the body. A body above Options.MaxMessageSize is refused with
 // 406. After an error the message is abandoned.
 func (p *Publisher) Properties(bodySize uint64, properties []byte) error {
 	if limit := p.c.opts.MaxMessageSize; bodySize > uint64(limit) {
 		return wire.Errorf(wire.PreconditionFailed, "message size %d is larger than configured max size %d", bodySize, limit)
 	}
-	if bodySize >= largeArrival {
-		p.admit(int64(bodySize))
+	if p.vhost == nil || p.crowded || bodySize >= largeArrival {
+		if err := p.admit(int64(bodySize), properties); err != nil {
+			return err
+		}
 	}
 	p.bodySize = bodySize
 	p.bodyGot = nil

@@ -37,7 +37,8 @@ type Server struct {
 
 	pausing atomic.Int32 // readers that pause in takeTurn
 
-	held      atomic.Int64 // sum of holder.weight
+	held      atomic.Int64 // sum of holder.weight and closedWeight
+	piles     piles
 	roomGates roomGates
 
 	timeouts timeoutLog

@@ -335,3 +335,39 @@ func TestUserRateReachesAllNodes(t *testing.T) {
 		t.Error("the quota has outlived its user")
 	}
 }
+
+func TestDoctorNamesStuckAcknowledgements(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, func(cfg *config.Config) { cfg.AMQP.InflightBytes = 64 << 10 })
+	url := "amqp://guest:guest@" + n.Addrs()[0]
+	ch := newChannel(t, dial(t, url, amqp.Config{}))
+	ch.declare("in", nil)
+	ch.declare("out", blocking("classic", 1))
+	ch.send("", "in", nil, "job")
+	ch.send("", "out", nil, "fills it")
+	take(t, orPanic(ch.Consume("in", "", false, false, false, false, nil)), 1)
+	confirmed := ch.offer("", "out", strings.Repeat("x", 100_000), 1)
+	testwait.Until(t, "the finding", func() bool {
+		_, body := get(t, n, "/api/brokerd/doctor", "guest", "guest")
+		return strings.Contains(body, "wait behind its blocked messages")
+	})
+	orPanic(newChannel(t, dial(t, url, amqp.Config{})).QueuePurge("out", false))
+	confirmed()
+}
+
+func TestShovelWaitsForFullQueue(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, nil)
+	conn := dial(t, "amqp://guest:guest@"+n.Addrs()[0], amqp.Config{})
+	ch := newChannel(t, conn)
+	ch.declare("in", nil)
+	ch.declare("out", blocking("quorum", 5))
+	ch.offer("", "in", "a", 30)()
+	orPanic(n.broker.PutParameter(t.Context(), meta.Parameter{VHost: "/", Component: "shovel", Name: "s",
+		Value: []byte(`{"src-uri": "amqp://", "src-queue": "in", "dest-uri": "amqp://", "dest-queue": "out"}`)}))
+	testwait.Until(t, "the shovel is blocked", func() bool {
+		_, body := get(t, n, "/api/shovels", "guest", "guest")
+		return strings.Contains(body, `:"blocked"`) && ready(conn, "out") == 5
+	})
+	ch.workOff("out", 30, nil)
+}

@@ -1,0 +1,214 @@
+package frontend
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/amqp/wire"
+)
+
+// A bound for each connection does not bound a node: clients can be many, and can close and connect
+// again. So the node also sums up what waits at each obstacle. While it is crowded, a message for a
+// high pile stays in its socket, and other messages pass.
+
+const (
+	// highPile is the weight that may wait at one obstacle however crowded the node is.
+	highPile = 1 << 20
+	// closedWeight stands for the memory of a closed connection that its messages keep alive.
+	closedWeight = 32 << 10
+)
+
+// obstacle is what messages wait for in a vhost: the quotas that apply to a user, or else a queue.
+type obstacle struct {
+	user  string // auth.Identity.Key
+	queue uint64
+}
+
+// pile describes the messages of all connections at one obstacle.
+type pile struct {
+	weight int64
+	hold   Hold          // the latest wait for a quota
+	low    chan struct{} // closed when weight falls to highPile; nil unless it is above
+}
+
+// piles holds the piles that are not empty. No other lock is taken under mu.
+type piles struct {
+	mu      sync.Mutex
+	byVHost map[string]map[obstacle]pile
+}
+
+// add changes the weight of a pile, and its hold unless that is zero.
+func (ps *piles) add(vhost string, at obstacle, weight int, hold Hold) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	if ps.byVHost == nil {
+		ps.byVHost = make(map[string]map[obstacle]pile)
+	}
+	in := ps.byVHost[vhost]
+	if in == nil {
+		in = make(map[obstacle]pile)
+		ps.byVHost[vhost] = in
+	}
+	p := in[at]
+	if hold != (Hold{}) {
+		p.hold = hold
+	}
+	if p.weight += int64(weight); p.weight > highPile && p.low == nil {
+		p.low = make(chan struct{})
+	} else if p.weight <= highPile && p.low != nil {
+		close(p.low)
+		p.low = nil
+	}
+	if p.weight != 0 {
+		in[at] = p
+	} else if delete(in, at); len(in) == 0 {
+		delete(ps.byVHost, vhost)
+	}
+}
+
+// get returns a pile, and whether the vhost has any.
+func (ps *piles) get(vhost string, at obstacle) (_ pile, some bool) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	in := ps.byVHost[vhost]
+	return in[at], in != nil
+}
+
+func (c *Conn) atQuotas() obstacle { return obstacle{user: c.user.Key()} }
+
+func (h *holder) pileUp(at obstacle, weight int) { h.c.srv.piles.add(h.c.VHost, at, weight, Hold{}) }
+
+// crowded reports whether the node has used up the budget of connections that do not consume.
+func (s *Server) crowded() bool { return s.held.Load() >= nodeAhead*int64(s.opts.InflightBytes)/2 }
+
+func (c *Conn) consumes() bool {
+	return c.anyDeliveries(func(d *Deliveries) bool { return len(d.consumers) > 0 || d.tally.unacked > 0 })
+}
+
+// pileAhead returns a high pile that the next message must not join, or one whose low is nil. It
+// sets p.crowded. The reader of a consumer must go on, because its acknowledgements make room.
+func (p *Publisher) pileAhead(properties []byte) pile {
+	c := p.c
+	if p.crowded = false; !c.srv.crowded() || p.mode == ModeTx || c.names == &localNames {
+		return pile{}
+	}
+	own, some := c.srv.piles.get(c.VHost, c.atQuotas())
+	if p.crowded = some && !c.consumes(); !p.crowded {
+		return pile{}
+	}
+	if own.low != nil {
+		return own
+	}
+	var view wire.PropertyView
+	vhost := c.Access.Routes()
+	if vhost == nil || wire.ScanProperties(properties, &view) != nil {
+		return pile{}
+	}
+	x := vhost.Exchange(p.route.exchange)
+	if x == nil {
+		return pile{}
+	}
+	targets, _ := vhost.RouteMessage(nil, x, &exchange.Message{Key: p.route.parsed.RoutingKey, Headers: view.Headers,
+		CorrelationID: view.CorrelationID, MessageID: view.MessageID, Timestamp: view.Timestamp, Envelope: p.envelope})
+	for _, q := range targets {
+		if !q.BlocksPublishers() {
+			continue
+		}
+		if at, _ := c.srv.piles.get(c.VHost, obstacle{queue: q.Def.ID}); at.low != nil && c.Access.CheckPublish(p.route.exchange) == nil {
+			at.hold = Hold{Reason: fullReason(q), Queue: q.Def.Name, Blocked: true}
+			return at
+		}
+	}
+	return pile{}
+}
+
+// awaitPiles stops the reader while pileAhead finds a pile. It returns ErrEnding if the connection
+// ends first.
+func (p *Publisher) awaitPiles(properties []byte) error {
+	at := p.pileAhead(properties)
+	if at.low == nil {
+		return nil
+	}
+	h := p.c.holding()
+	p.Push(false)
+	p.suspend()
+	defer p.c.Resume()
+	defer h.tell(byQueue, "")
+	defer h.behind.Store(nil)
+	for ; at.low != nil; at = p.pileAhead(properties) {
+		hold := at.hold
+		h.behind.Store(&hold)
+		select {
+		case <-at.low:
+		case <-p.c.interrupt:
+			return ErrEnding
+		case <-time.After(recheck):
+			if hold.Blocked {
+				h.tell(byQueue, hold.Reason)
+			}
+		}
+	}
+	return nil
+}
+
+// hurry ends the wait of drain if cause leaves no time for it. The messages of a Local pass all
+// limits then, so that those of its successor do not overtake them.
+func (h *holder) hurry(cause error) {
+	if _, local := h.c.client.(localClient); local {
+		h.force()
+	} else if e, ok := errors.AsType[*wire.Error](cause); cause == errAborted || ok && e.Code == wire.ConnectionForced {
+		h.detach()
+	}
+}
+
+// drain waits, for Options.CloseTimeout at most, until the messages of a connection that has ended
+// are with their queues. The rest go on waiting without it.
+func (h *holder) drain() {
+	h.hurry(h.c.Cause()) // the holder may be younger than the cause
+	defer time.AfterFunc(h.c.opts.CloseTimeout, h.detach).Stop()
+	h.c.Outlast(h.linger)
+	<-h.detached
+	h.telling.Lock()
+	h.mute = true
+	h.telling.Unlock()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for p, o := range h.owners {
+		h.owners[p] = heldBy{weight: o.weight}
+	}
+}
+
+// linger lasts while a connection that has ended has messages. They pass all limits if the node
+// stops or is drained, or if messages that awaitPiles did not stop have used up its whole budget.
+func (h *holder) linger(stopping <-chan struct{}) {
+	srv := h.c.srv
+	srv.held.Add(closedWeight)
+	defer srv.held.Add(-closedWeight)
+	detached := h.detached
+	for s := h.state(); h.weight.Load() > 0 && !h.isForced() && !srv.Refusing(); s = h.state() {
+		at := h.c.atQuotas()
+		if s.lane != 0 {
+			at = obstacle{queue: s.lane}
+		}
+		h.pileUp(at, closedWeight)
+		select {
+		case <-s.progress:
+		case <-time.After(recheck):
+		case <-stopping:
+			h.force()
+		case <-detached:
+			detached = nil
+			// Enough must stay behind for awaitPiles to go on stopping other clients.
+			own := h.weight.Load() + closedWeight
+			if p, _ := srv.piles.get(h.c.VHost, at); p.weight-own > highPile && srv.held.Load()-own > nodeAhead*int64(srv.opts.InflightBytes) {
+				h.force()
+			}
+		}
+		h.pileUp(at, -closedWeight)
+	}
+	h.force()
+	h.work.Wait()
+	h.detach()
+}
