@@ -22,10 +22,24 @@ func (b *Broker) Quotas() *quota.Ledger { return &b.quotas.Ledger }
 
 // Quotas returns the quotas that apply to the connection now. It does not block.
 func (a *Access) Quotas() quota.Tenant {
+	if b := a.broker; a.external() {
+		limit := b.opts.ExternalLimits.quota
+		if max(limit(quota.Messages), limit(quota.Bytes)) >= 0 && b.quotas.Lend(quota.Owner{User: true, Name: a.user.Key()}, limit) {
+			b.ensureQuotaTicks()
+		}
+	}
 	if l := &a.broker.quotas; l.Active() {
 		return l.Tenant(a.vhost, a.user.Key())
 	}
 	return quota.Tenant{}
+}
+
+// quota returns the limit of a kind, negative for none.
+func (l Limits) quota(k quota.Kind) int64 {
+	if n, ok := l[Limit(k.String())]; ok {
+		return n
+	}
+	return -1
 }
 
 // followQuotas takes the quotas from s, if p is where limits are stored. Broker.mu is held.
@@ -35,12 +49,7 @@ func (b *Broker) followQuotas(s *meta.State, p *meta.Parameter) {
 		return
 	}
 	limits := storedLimits(s.Parameter(p.VHost, p.Component, p.Name))
-	b.quotas.Set(quota.Owner{User: p.Component == UserLimitsComponent, Name: of}, func(k quota.Kind) int64 {
-		if n, ok := limits[Limit(k.String())]; ok {
-			return n
-		}
-		return -1
-	})
+	b.quotas.Set(quota.Owner{User: p.Component == UserLimitsComponent, Name: of}, limits.quota)
 	b.ensureQuotaTicks()
 }
 

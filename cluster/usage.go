@@ -67,10 +67,15 @@ func look(accounts map[string]*account, name string) account {
 // userOf returns a copy of the account of a's user.
 func (u *usage) userOf(a *Access) account {
 	user := look(u.users, a.user.Key())
-	if backend := a.user.Backend; backend != auth.Internal && backend != linkBackend {
+	if a.external() {
 		user.limits = a.broker.opts.ExternalLimits
 	}
 	return user
+}
+
+// external reports whether Options.ExternalLimits apply to a's user.
+func (a *Access) external() bool {
+	return a.user.Backend != auth.Internal && a.user.Backend != linkBackend
 }
 
 // follow applies one change of the metadata.

@@ -376,6 +376,10 @@ auth:
 #    max_connections: -1
 ## The same for channels.
 #    max_channels: -1
+## The same for messages published a second (docs/quotas.md).
+#    max_publish_rate: -1
+## The same for the bytes of their bodies.
+#    max_publish_bytes_rate: -1
   ldap:
 ## Servers of the directory, each as ldaps://HOST[:PORT] or ldap://HOST[:PORT]. The next one is asked when one fails.
 #    servers: []

@@ -59,6 +59,13 @@ func (v *heldVHost) connect() (*amqp.Connection, *amqp.Channel) {
 	return conn, ch
 }
 
+// hangUp closes a connection once the server has handled its frames, which the short CloseTimeout
+// would not wait for.
+func hangUp(conn *amqp.Connection, ch *amqp.Channel) {
+	check(ch.Qos(0, 0, false))
+	_ = conn.Close() // the server may drop the socket first
+}
+
 func (v *heldVHost) length(queue string) int {
 	q, err := v.watch.QueueDeclarePassive(queue, true, false, false, false, nil)
 	check(err)
@@ -75,7 +82,7 @@ func TestClosingEscapesNoLimit(t *testing.T) {
 		for range 5 {
 			conn, ch := v.connect()
 			check(ch.Publish("", "q", false, false, amqp.Publishing{}))
-			_ = conn.Close() // the server may drop the socket first
+			hangUp(conn, ch)
 		}
 		if n := v.length("q"); n != 1 {
 			t.Errorf("%d messages have passed the limit", n-1)
@@ -120,7 +127,7 @@ func TestClosedConsumersLeaveBoundedBytes(t *testing.T) {
 			_, err := ch.Consume("empty", "", true, false, false, false, nil)
 			check(err)
 			check(ch.Publish("", "q", false, false, amqp.Publishing{Body: make([]byte, 30_000)}))
-			_ = conn.Close() // the server may drop the socket first
+			hangUp(conn, ch)
 		}
 		testwait.Until(t, "the bound", func() bool { return v.held.Load() < 5<<20 })
 		v.release()

@@ -77,7 +77,8 @@ func configureChain(chain *auth.Chain, internal auth.Backend, cfg *config.Config
 }
 
 func externalLimits(a *config.Auth) cluster.Limits {
-	return cluster.Limits{cluster.MaxConnections: a.MaxConnections, cluster.MaxChannels: a.MaxChannels}
+	return cluster.Limits{cluster.MaxConnections: a.MaxConnections, cluster.MaxChannels: a.MaxChannels,
+		cluster.MaxPublishRate: a.MaxPublishRate, cluster.MaxPublishBytesRate: a.MaxPublishBytesRate}
 }
 
 func providerTLS(t *config.ProviderTLS) (*tls.Config, error) {

@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/frontend"
@@ -363,11 +364,29 @@ func TestShovelWaitsForFullQueue(t *testing.T) {
 	ch.declare("in", nil)
 	ch.declare("out", blocking("quorum", 5))
 	ch.offer("", "in", "a", 30)()
-	orPanic(n.broker.PutParameter(t.Context(), meta.Parameter{VHost: "/", Component: "shovel", Name: "s",
+	orPanic(n.broker.PutParameter(cluster.WithAuthor(t.Context(), meta.Author{Name: "guest"}), meta.Parameter{VHost: "/", Component: "shovel", Name: "s",
 		Value: []byte(`{"src-uri": "amqp://", "src-queue": "in", "dest-uri": "amqp://", "dest-queue": "out"}`)}))
 	testwait.Until(t, "the shovel is blocked", func() bool {
 		_, body := get(t, n, "/api/shovels", "guest", "guest")
 		return strings.Contains(body, `:"blocked"`) && ready(conn, "out") == 5
 	})
 	ch.workOff("out", 30, nil)
+}
+
+func TestExternalUsersHaveRates(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, func(cfg *config.Config) { cfg.Auth.MaxPublishRate = 0 })
+	publish := func(user *auth.Identity) error {
+		access := orPanic(n.broker.Open(user, "/", 1<<40))
+		defer access.Close()
+		_, _, err := n.server.Publish(t.Context(), access, user, "/", frontend.Message{Properties: []byte{0, 0}})
+		return err
+	}
+	err := publish(&auth.Identity{Name: "guest", Backend: "ldap", Grants: guestOf(n).Grants})
+	if err == nil || !strings.Contains(err.Error(), "max-publish-rate (0) of user 'guest (ldap)'") {
+		t.Errorf("the external user: %v, want a refusal that names the quota", err)
+	}
+	if err := publish(guestOf(n)); err != nil {
+		t.Errorf("its internal namesake: %v", err)
+	}
 }

@@ -93,6 +93,14 @@ const keySeparator = "\x00"
 // IsStoredKey reports whether key is the Key of a stored user.
 func IsStoredKey(key string) bool { return !strings.Contains(key, keySeparator) }
 
+// KeyTitle returns a Key in readable form: "ann" for a stored user, or "ann (ldap)".
+func KeyTitle(key string) string {
+	if backend, name, external := strings.Cut(key, keySeparator); external {
+		return name + " (" + backend + ")"
+	}
+	return key
+}
+
 // Origin names the link of the chain that accepted the login, such as "ldap" or "ldap+internal".
 func (id *Identity) Origin() string {
 	if id.Via == "" {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/auth"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -42,6 +43,14 @@ func (o Owner) Type() string {
 	return "vhost"
 }
 
+// shown returns o with the name that operators and clients see.
+func (o Owner) shown() Owner {
+	if o.User {
+		o.Name = auth.KeyTitle(o.Name)
+	}
+	return o
+}
+
 // ID identifies a quota.
 type ID struct {
 	Owner
@@ -53,6 +62,8 @@ const (
 	Interval = 100 * time.Millisecond
 	// reportLife is how long a report counts. It spans the usual failover of a quorum queue.
 	reportLife = 2 * time.Second
+	// lentLife is how long the quotas of Ledger.Lend outlast their use. Their buckets are full by then.
+	lentLife = 10 * time.Second
 )
 
 // quota is one limit. A new limit makes a new quota, which takes over the bucket or space.
@@ -85,7 +96,8 @@ type Ledger struct {
 
 	mu      sync.Mutex
 	quotas  map[ID]*quota
-	reports map[string]report // by node
+	reports map[string]report   // by node
+	lent    map[Owner]time.Time // when the quotas of Lend were last in use
 }
 
 // Active reports whether there is any quota.
@@ -95,8 +107,38 @@ func (l *Ledger) Active() bool { return l.active.Load() }
 func (l *Ledger) Set(o Owner, limit func(Kind) int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.set(o, limit)
+}
+
+// Lend is Set for an owner that has no quotas now, and reports whether that was so. The ledger
+// forgets these quotas when they are idle, so the caller lends them before each call of Tenant.
+func (l *Ledger) Lend(o Owner, limit func(Kind) int64) bool {
+	if l.account(o) != nil {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.set(o, limit)
+	l.lent[o] = time.Now()
+	return true
+}
+
+// forgetIdle removes the lent quotas that are not in use. mu is held.
+func (l *Ledger) forgetIdle() {
+	now := time.Now()
+	for o, used := range l.lent {
+		if a := l.account(o); a != nil && slices.ContainsFunc(a[:], func(q *quota) bool { return q != nil && q.own != demand{} }) {
+			l.lent[o] = now
+		} else if now.Sub(used) > lentLife {
+			l.set(o, func(Kind) int64 { return -1 })
+			delete(l.lent, o)
+		}
+	}
+}
+
+func (l *Ledger) set(o Owner, limit func(Kind) int64) {
 	if l.quotas == nil {
-		l.quotas = make(map[ID]*quota)
+		l.quotas, l.lent = make(map[ID]*quota), make(map[Owner]time.Time)
 	}
 	var a account
 	for k := range kinds {
@@ -111,7 +153,7 @@ func (l *Ledger) Set(o Owner, limit func(Kind) int64) {
 		if delete(l.quotas, id); n < 0 {
 			continue
 		}
-		q := &quota{ID: id, limit: n, own: old.own, measured: old.measured, seen: old.seen, reason: fmt.Sprintf("%s (%d) of %s '%s' is reached", k, n, o.Type(), o.Name)}
+		q := &quota{ID: id, limit: n, own: old.own, measured: old.measured, seen: old.seen, reason: fmt.Sprintf("%s (%d) of %s '%s' is reached", k, n, o.Type(), o.shown().Name)}
 		switch {
 		case k == Stored:
 			q.space = cmp.Or(old.space, new(space))
@@ -193,6 +235,7 @@ func (l *Ledger) Tick(nodes int, stored map[string]int64) *peerv1.Quotas {
 			m.Uses = append(m.Uses, &peerv1.QuotaUse{User: id.User, Name: []byte(id.Name), Kind: uint32(id.Kind), Used: q.own.used, Weight: q.own.weight})
 		}
 	}
+	l.forgetIdle()
 	return m
 }
 
@@ -204,7 +247,7 @@ type Status struct {
 }
 
 func (q *quota) status() Status {
-	return Status{q.ID, q.limit, int64(q.seen.used + 0.5), q.seen.weight > 0 || q.space != nil && q.seen.used >= float64(q.limit)}
+	return Status{ID{q.shown(), q.Kind}, q.limit, int64(q.seen.used + 0.5), q.seen.weight > 0 || q.space != nil && q.seen.used >= float64(q.limit)}
 }
 
 // All returns the state of every quota, ordered by owner.

@@ -169,3 +169,17 @@ func TestStoredBytes(t *testing.T) {
 		settles("with the reserve of a lowered limit", 121_000)
 	})
 }
+
+func TestLentQuotaOutlastsItsDebt(t *testing.T) {
+	simulate(t, func(c *cluster) {
+		l := &c.nodes[1]
+		l.Lend(shop, func(k Kind) int64 { return [kinds]int64{1, -1, -1}[k] })
+		new(Client).Admit(l.Tenant(shop.Name, ""), &Load{Cost: [kinds]uint64{30}}, nil)
+		if tasks.Sleep(c.t.Context(), 29*time.Second); !l.Active() {
+			c.t.Error("the debt is forgotten")
+		}
+		if tasks.Sleep(c.t.Context(), 2*lentLife); l.Active() || len(l.lent) > 0 {
+			c.t.Error("an idle quota stays")
+		}
+	})
+}

@@ -17,10 +17,11 @@ type Auth struct {
 	Timeout  time.Duration // of one question to a backend
 	Cache    auth.CacheOptions
 
-	SharedNames, CloseExpired   bool
-	FreeFailures                int // see auth.Options
-	MaxDelay                    time.Duration
-	MaxConnections, MaxChannels int64 // of each external user; -1 for no limit
+	SharedNames, CloseExpired           bool
+	FreeFailures                        int // see auth.Options
+	MaxDelay                            time.Duration
+	MaxConnections, MaxChannels         int64 // of each external user; -1 for no limit
+	MaxPublishRate, MaxPublishBytesRate int64 // likewise
 
 	LDAP LDAP
 	HTTP AuthService
@@ -67,6 +68,12 @@ var chainKeys = []Key{
 	{Name: "auth.limits.max_channels", Default: "-1",
 		kind: number(func(c *Config) *int64 { return &c.Auth.MaxChannels }, -1, 1<<31),
 		Help: "The same for channels."},
+	{Name: "auth.limits.max_publish_rate", Default: "-1",
+		kind: number(func(c *Config) *int64 { return &c.Auth.MaxPublishRate }, -1, 1<<31),
+		Help: "The same for messages published a second (docs/quotas.md)."},
+	{Name: "auth.limits.max_publish_bytes_rate", Default: "-1",
+		kind: number(func(c *Config) *int64 { return &c.Auth.MaxPublishBytesRate }, -1, 1<<40),
+		Help: "The same for the bytes of their bodies."},
 }
 
 func checkBackends(_ value, items []string) error {

@@ -72,7 +72,7 @@ func TestDefaults(t *testing.T) {
 		Log:      Log{Level: slog.LevelInfo, Format: LogText, Exchange: "none"},
 		Shutdown: Shutdown{Timeout: 10 * time.Second},
 		Auth: Auth{Backends: []string{"internal"}, Timeout: 5 * time.Second, Cache: auth.CacheOptions{TTL: 15 * time.Second, RefusalTTL: time.Second, Size: 50000},
-			CloseExpired: true, FreeFailures: 10, MaxDelay: 3 * time.Second, MaxConnections: -1, MaxChannels: -1,
+			CloseExpired: true, FreeFailures: 10, MaxDelay: 3 * time.Second, MaxConnections: -1, MaxChannels: -1, MaxPublishRate: -1, MaxPublishBytesRate: -1,
 			LDAP: LDAP{TLS: ProviderTLS{MinVersion: "1.2"}, PoolSize: 16, IdleTimeout: time.Minute, ReadAs: "auto", GroupFilter: "(member={user_dn})", Nested: true},
 			HTTP: AuthService{Method: "post", TLS: ProviderTLS{MinVersion: "1.2"}}},
 		DefaultUser: "guest", DefaultPass: "guest", DefaultVHost: "/", LoopbackUsers: []string{"guest"},

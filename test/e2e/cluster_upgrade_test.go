@@ -142,6 +142,10 @@ func refusesNewFormats(t *testing.T, m *member) {
 	if err == nil || !strings.Contains(err.Error(), "upgrade") {
 		t.Errorf("declaring a stream: %v, want a refusal that asks for the upgrade", err)
 	}
+	_, err = m.channel().QueueDeclare("early", true, false, false, false, amqp.Table{"x-overflow": "block-publish"})
+	if err == nil || !strings.Contains(err.Error(), "(406)") || !strings.Contains(err.Error(), "upgrade") {
+		t.Errorf("declaring a queue with block-publish: %v, want a 406 that asks for the upgrade", err)
+	}
 	conn, err := amqp10.Dial(t.Context(), "amqp://guest:guest@"+m.addr, nil)
 	if err == nil { // the refusal follows the open frame
 		defer conn.Close()
