@@ -442,7 +442,12 @@ func (w *world) check() {
 		w.t.Fatalf("status: %v", err)
 	}
 	var stalled, marking bool
-	w.q.call(func() { stalled, marking = w.q.stalled, w.q.mark.pending })
+	w.q.call(func() {
+		if w.q.mark.refused { // its timer may have run in this round, and only dispatch asks again
+			w.q.dispatch()
+		}
+		stalled, marking = w.q.stalled, w.q.mark.pending
+	})
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, b := range w.completed {
