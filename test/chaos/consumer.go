@@ -17,6 +17,7 @@ type consumer struct {
 	s     *session
 	rng   *rand.Rand
 	queue string
+	slow  bool // see startGroups
 
 	ch       *amqp.Channel
 	commits  bool // each settlement is a transaction
@@ -51,7 +52,9 @@ func (c *consumer) work(ch *amqp.Channel) {
 		default:
 		}
 	}()
-	c.prefetch = 1 + c.rng.IntN(maxPrefetch)
+	if c.prefetch = 1 + c.rng.IntN(maxPrefetch); c.slow {
+		c.prefetch = 1
+	}
 	// The node of the queue does not know of a limit for the channel: what is too much is returned
 	// by that of the client.
 	err := ch.Qos(c.prefetch, 0, c.rng.IntN(3) == 0)

@@ -29,7 +29,8 @@ func groupedQueues(node int, quorumOnly bool) map[string]Traits {
 	return queues
 }
 
-// startGroups gives each node a publisher, and a consumer of each queue with groups.
+// startGroups gives each node a publisher, and a consumer of each queue with groups. One consumer of
+// each queue is slow at every message, so that a change of leader nearly always finds a held group.
 func (w *workers) startGroups() {
 	next := func(rng *rand.Rand) Op {
 		return Op{Name: w.place(rng).queue(groupedPrefix), Group: fmt.Sprint("g", rng.IntN(groupsInQueue))}
@@ -41,7 +42,8 @@ func (w *workers) startGroups() {
 		for _, p := range places(w.quorumOnly) {
 			stream++
 			queue := p.queue(groupedPrefix)
-			w.done.Go((&consumer{w: w, s: w.session("consumer-"+queue, n), rng: w.rng(stream), queue: queue}).run)
+			w.done.Go((&consumer{w: w, s: w.session("consumer-"+queue, n), rng: w.rng(stream), queue: queue,
+				slow: n.index == p.after(1).node()}).run)
 		}
 	}
 }
@@ -50,14 +52,14 @@ func (w *workers) startGroups() {
 func (c *consumer) takeGrouped(d delivery) bool {
 	settled, work := Acked, time.Duration(c.rng.Int64N(int64(groupWork)))
 	switch n := c.rng.IntN(100); {
+	case c.slow, n == 11:
+		work = groupLifetime
 	case n < 8:
 		settled = Requeued
 	case n < 10:
 		settled = Rejected
 	case n == 10:
 		settled = Dropped
-	case n == 11:
-		work = groupLifetime
 	}
 	pause(c.w.ctx, work)
 	d.worked = c.s.history.Now()
