@@ -138,9 +138,15 @@ func (lw *logWriter) writeAcked(b *memBlock, lazy bool) {
 	if b.dead {
 		return
 	}
+	// Bits are only added, so their number shows a change, unless words follow them or a write has
+	// failed. Groups flush after each acknowledgement, and must not rewrite every segment for it.
+	counted := b.failures == nil && b.deaths == nil && b.deadLetteringN == 0 && lw.failures.Load() == 0
 	for _, s := range b.segs {
+		if counted && s.n-s.live() == s.goneN {
+			continue
+		}
 		gone := b.ackedIn(s)
-		if gone.countRange(0, s.n-1) == 0 && !b.failed(s) {
+		if s.goneN = gone.countRange(0, s.n-1); s.goneN == 0 && !b.failed(s) {
 			continue
 		}
 		o := lw.newAckedOp(s, gone)

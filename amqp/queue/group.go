@@ -48,6 +48,7 @@ type group struct {
 	// waits counts the delayed messages, and the settlements that are not durable yet.
 	waits       int32
 	unsubmitted bool // the group is in groupAcks.groups
+	committing  bool // a settlement is not durable yet
 }
 
 // groupHold is a message that blocks its group.
@@ -180,7 +181,7 @@ func (gs *groups) release(offset uint64, gone bool) *group {
 		g.holder = nil
 	}
 	if gone && h.stored && gs.MaxInFlight == 1 {
-		g.waits, g.unsubmitted = g.waits+1, true
+		g.waits, g.unsubmitted, g.committing = g.waits+1, true, true
 		gs.acks.groups = append(gs.acks.groups, g)
 	}
 	return g
@@ -345,7 +346,7 @@ func (gs *groups) submitAcks() {
 	gs.whenDurable(func() {
 		a.commits--
 		for _, g := range list {
-			g.waits--
+			g.waits, g.committing = g.waits-1, false
 			gs.schedule(g)
 		}
 	})

@@ -11,6 +11,7 @@ type cursor struct {
 	offset uint64    // of the next message to read
 	blk    *memBlock // caches the block of offset, or nil
 	free   laneHeap  // the lanes that any consumer may take from
+	soon   laneHeap  // the lanes of committing groups
 }
 
 // candidate is a message that can be delivered now. Its block is in memory.
@@ -39,7 +40,7 @@ func (gs *groups) dispatch(f *feeder) {
 		if c == nil {
 			return
 		}
-		if !gs.find(c, &m) {
+		if !gs.find(c, &m) || gs.keepsRoom(c, &m) {
 			if ring.addFirst(c); gs.listed > gs.holds.n {
 				gs.streak = 0
 			}
@@ -62,6 +63,22 @@ func (gs *groups) dispatch(f *feeder) {
 		stalled = stalled || q.stalled
 	}
 	q.stalled = stalled
+}
+
+// Dispatch keeps room for one message for every keptShare consumers, up to maxKept.
+const (
+	keptShare = 8
+	maxKept   = 4
+)
+
+// keepsRoom reports whether m must leave the consumers' last room to older messages whose groups
+// wait only for the log. Otherwise a younger message would always take the room that an
+// acknowledgement frees, and the group that is furthest behind would wait for another job to end.
+// c has just left the ready ring.
+func (gs *groups) keepsRoom(c *Consumer, m *candidate) bool {
+	cs, offset := &gs.q.consumers, m.blk.base+uint64(m.index)
+	older := gs.cursors[offset>>subqueueShift].soon.below(0, offset, min(len(cs.list)/keptShare, maxKept))
+	return older > 0 && cs.active == nil && c.credit() <= older-cs.ready.credit(older)
 }
 
 // available estimates how many messages could be delivered now. A long backlog may have only a few

@@ -15,7 +15,7 @@ type lane struct {
 	skipped  offsetList
 	returned rangeHeap // single offsets that became ready again
 	head     uint64    // the lowest entry, as of the last groups.schedule
-	heap     *laneHeap // nil while the group is blocked
+	heap     *laneHeap // nil while the group is blocked, unless it is committing
 	heapAt   int32
 	subqueue uint8
 }
@@ -99,6 +99,15 @@ func (h *laneHeap) Pop() any {
 	return n
 }
 
+// below counts up to limit lanes with a head below offset, in the subtree at position i.
+func (h *laneHeap) below(i int, offset uint64, limit int) int {
+	if limit == 0 || i >= len(h.lanes) || h.lanes[i].head >= offset {
+		return 0
+	}
+	n := 1 + h.below(2*i+1, offset, limit-1)
+	return n + h.below(2*i+2, offset, limit-n)
+}
+
 // list adds a ready message to its lane. It reports whether the lane is new. The caller must
 // schedule g unless the message lies behind others of the lane.
 func (gs *groups) list(g *group, offset uint64) (created bool) {
@@ -150,6 +159,8 @@ func (gs *groups) schedule(g *group) {
 		}
 		if n.head, at = n.lowest(), &n.next; gs.admits(g, g.holder) {
 			heap.Push(gs.heapFor(audience{g.holder, n.subqueue}), n)
+		} else if g.committing {
+			heap.Push(&gs.cursors[n.subqueue].soon, n)
 		}
 		gs.acks.urgent = gs.acks.urgent || g.unsubmitted
 	}

@@ -24,7 +24,7 @@ func TestGroupModel(t *testing.T) {
 				w.consume(t)
 				t.Repeat(map[string]func(*rapid.T){"": w.check, "publish": w.publish, "consume": w.consume,
 					"settle": w.settle, "settle more": w.settle, "settle again": w.settle, "cancel": w.cancel, "get": w.get,
-					"wait": w.wait, "operate": w.operate, "crash": w.crash, "move": w.move})
+					"wait": w.wait, "operate": w.operate, "crash": w.crash, "restart": w.restart, "move": w.move})
 			})
 		})
 	}
@@ -371,6 +371,19 @@ func (w *groupWorld) crash(t *rapid.T) {
 		acked.gone = false
 	}
 	w.resume(t, o, w.raft != nil)
+}
+
+// restart stops a classic queue gracefully.
+func (w *groupWorld) restart(t *rapid.T) {
+	if w.raft != nil || !w.opts.Durable {
+		return
+	}
+	w.q.Stop()
+	w.classic.claim(1 << 30)
+	w.classic.finish()
+	o := w.opts
+	o.Log, o.Recovered = w.classic, w.classic.recovered(true)
+	w.resume(t, o, false)
 }
 
 func (w *groupWorld) move(t *rapid.T) {

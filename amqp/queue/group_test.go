@@ -3,6 +3,7 @@ package queue
 import (
 	"flag"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strconv"
 	"testing"
@@ -248,5 +249,74 @@ func TestGroupTable(t *testing.T) {
 	}
 	if len(got.slots) != keptSlots {
 		t.Errorf("%d slots for %d entries", len(got.slots), got.n)
+	}
+}
+
+func TestCommittingGroupKeepsItsTurn(t *testing.T) {
+	t.Parallel()
+	q, log := durableWith(t, byRoutingKey(1))
+	publishKeyed(q, 0, 4, 2)
+	publishKeyed(q, 4, 20, 20)
+	s := newSink()
+	var workers []*Consumer
+	for i := range keptShare {
+		workers = append(workers, &Consumer{Receiver: s, Prefetch: 1})
+		if err := q.Consume(workers[i]); err != nil {
+			t.Fatal(err)
+		}
+		log.flush(q)
+	}
+	ack(q, workers[0], 0, 0)
+	settled(q)
+	equal(t, "one worker waits for the log", s.taken()[keptShare:], nil)
+	ack(q, workers[1], 1, 1)
+	settled(q)
+	equal(t, "a second one does not", s.taken()[keptShare:], []uint64{10})
+	log.flush(q)
+	equal(t, "after the commit", s.taken()[keptShare:], []uint64{10, 2})
+}
+
+func TestGroupAckWritesOneBitmapAtOnce(t *testing.T) {
+	t.Parallel()
+	q, log := durableWith(t, byRoutingKey(1))
+	c := consume(t, q, newSink())
+	for i := range uint64(20) { // a segment each
+		publishKeyed(q, i, i+1, 1)
+		log.flush(q)
+	}
+	for i := range uint64(10) {
+		ack(q, c, i, i)
+		settled(q)
+		log.claim(100)
+		if ops := log.claimed; len(ops) != 2 || ops[0].Kind != block.OpGone || ops[1].Lazy {
+			t.Fatalf("ack %d: %d ops, want a bitmap and a barrier", i, len(ops))
+		}
+		log.flush(q)
+	}
+}
+
+// The test measures the heap, so it is not parallel.
+func TestGroupIndexIsAsLargeAsAccounted(t *testing.T) {
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.GC() // empties the pools
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	n := *groupBacklog
+	for _, keys := range []uint64{1, n / 40, n} {
+		q, log := durableWith(t, byRoutingKey(1))
+		publishKeyed(q, 0, n, keys)
+		log.flush(q)
+		before, s := heap()-status(t, q).Resident, newSink()
+		consume(t, q, s)
+		log.flush(q)
+		q.call(func() { s.got, s.offsets, s.again = nil, nil, nil })
+		accounted := status(t, q).Resident
+		used := heap() - before
+		if t.Logf("%d keys: %d bytes used, %d accounted", keys, used, accounted); used > accounted*3/2 {
+			t.Error("the queue uses far more than it accounts for")
+		}
 	}
 }

@@ -106,8 +106,8 @@ func (gs *groups) check() {
 		q.assert(g.lanes != nil || g.inFlight > 0 || g.waits > 0, "an idle group is forgotten")
 		for n := g.lanes; n != nil; n = n.next {
 			q.assert(n.len() > 0 && n.head == n.lowest(), "a lane knows its lowest entry")
-			q.assert((n.heap != nil) == gs.admits(g, g.holder), "a lane is in a heap unless its group is blocked")
-			q.assert(n.heap == nil || n.heap.holder == g.holder, "only its holder takes from a group")
+			q.assert((n.heap != nil) == (gs.admits(g, g.holder) || g.committing), "a lane is in a heap unless a message blocks it")
+			q.assert(!gs.admits(g, g.holder) || n.heap.holder == g.holder, "only its holder takes from a group")
 			listed, bytes = listed+n.len(), bytes+laneCost+n.bytes()
 		}
 	}

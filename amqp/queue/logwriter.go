@@ -83,6 +83,7 @@ func (b *memBlock) replace(s *segment, others []*segment) {
 	b.covered -= s.n
 	for _, o := range others {
 		b.covered += o.n
+		o.goneN = 0 // the bitmap of s may have overwritten that of o
 	}
 }
 

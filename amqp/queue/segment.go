@@ -31,8 +31,9 @@ type segment struct {
 	q      *Queue
 	blk    *memBlock
 	first  uint32 // index of the first record in blk
-	pos    int    // its byte position
 	n      uint32
+	pos    int    // byte position of the first record
+	goneN  uint32 // bits in the last bitmap that writeAcked submitted
 	stored bool
 	marked bool // an OpGone for it was submitted
 	log    *ackedBitmap

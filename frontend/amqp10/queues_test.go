@@ -32,7 +32,7 @@ func TestCluster(t *testing.T) {
 	}{
 		{"sizes", every, sizes}, {"drain", every, drains}, {"deletion", every, deletion},
 		{"outcomes", queues, outcomes}, {"credit", queues, credit}, {"full", queues, full}, {"browse", queues, browse},
-		{"transaction", queues, transactions}, {"order", queues, consumerOrder},
+		{"transaction", queues, transactions}, {"order", queues, consumerOrder}, {"groups", queues, groups},
 		{"offsets", every[2:], offsets}, {"replies", every[:1], replies},
 	} {
 		for _, kind := range c.kinds {
@@ -73,6 +73,25 @@ func sizes(leader, s site, kind string) {
 	bodies := []string{"", "ab", "cd", strings.Repeat("abc", 7000), strings.Repeat("0123456", 50_000)}
 	s.send(s.sender(address), bodies...)
 	s.accept(r, bodies...)
+}
+
+// groups uses a group-id that fits app-id and one that does not.
+func groups(leader, s site, kind string) {
+	address := leader.declare(s.Name(), kind, wire.Field{Name: "x-group-by", Value: wire.String("group-id")})
+	out, r := s.sender(address), s.receiver(address, &amqp.ReceiverOptions{Credit: 10})
+	for i, id := range []string{"a", "a", strings.Repeat("b", 300), strings.Repeat("b", 300)} {
+		s.ok(out.Send(s.ctx, &amqp.Message{Header: &amqp.MessageHeader{Durable: true},
+			Properties: &amqp.MessageProperties{GroupID: &id}, Data: [][]byte{fmt.Append(nil, id[:1], i)}}, nil))
+	}
+	s.send(out, "none")
+	a, b := s.next(r, "a0"), s.next(r, "b2")
+	s.accept(r, "none")
+	c := s.raw()
+	s.equal("a drain while all groups are held", s.drain(c, must(c.Attach(from(address))), 0, 5), "")
+	s.ok(r.ReleaseMessage(s.ctx, b))
+	s.accept(r, "b2", "b3")
+	s.ok(r.AcceptMessage(s.ctx, a))
+	s.accept(r, "a1")
 }
 
 func drains(leader, s site, kind string) {
