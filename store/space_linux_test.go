@@ -25,6 +25,16 @@ func smallDisk(t *testing.T, size int64) string {
 	return dir
 }
 
+// openIdle opens a store that does no more work in the background.
+func openIdle(t *testing.T, opt Options) *Store {
+	t.Helper()
+	opt.tick = time.Hour
+	s, idle := openAt(t, opt), make(chan struct{})
+	s.janitor.add(func() error { close(idle); return nil })
+	<-idle
+	return s
+}
+
 // TestDiskFull fills a small file system until puts are refused, frees space by deleting, and fills
 // it again. Writing to a full file system through a memory map would kill the process.
 func TestDiskFull(t *testing.T) {
@@ -87,19 +97,15 @@ func TestDiskFull(t *testing.T) {
 		testwait.Until(t, "deleting blocks has not freed the disk", func() bool { return s.FreeBytes() > 80<<20 })
 	}
 
-	// Another program takes the rest: not even deletions can be written.
+	// Another program takes the rest: not even deletions can be written. The store must be idle,
+	// because nothing can protect a flush or compaction that has already begun.
+	closeStore(t, s)
+	s = openIdle(t, opt)
 	hog, err := os.Create(filepath.Join(disk, "hog"))
 	must(t, err)
+	must(t, unix.Fallocate(int(hog.Fd()), 0, 0, s.FreeBytes()-opt.MinFree/4+1<<20))
 	del := &block.Op{Kind: block.OpDelete, Queue: 1, Remove: []block.Desc{stored[0].Desc}}
-	size := int64(0)
 	testwait.Until(t, "deletions are not refused on a disk that is full to the brim", func() bool {
-		if size == 0 && s.db.Levels()[0].NumTables > 0 {
-			return false // nothing can protect a compaction that has already begun
-		}
-		if more := s.FreeBytes() - opt.MinFree/4 + 1<<20; more > 0 { // again, because the janitor is still freeing some
-			must(t, unix.Fallocate(int(hog.Fd()), 0, size, more))
-			size += more
-		}
 		return errors.Is(do(t, s, del), ErrNoSpace)
 	})
 	must(t, errors.Join(hog.Close(), os.Remove(hog.Name())))
@@ -152,15 +158,11 @@ func TestNoCompactionOnFullDisk(t *testing.T) {
 	s := openAt(t, opt)
 	must(t, do(t, s, put(1, 0, 1, 1, 100)))
 	closeStore(t, s) // writes a table
-	s = openAt(t, opt)
+	s = openIdle(t, opt)
 	defer closeStore(t, s)
-	idle := make(chan struct{})
-	s.janitor.add(func() error { close(idle); return nil })
-	<-idle
 	if !s.hasRoomToCompact() {
 		t.Error("no room to compact on an empty disk")
 	}
-	// The tick of an hour keeps the store idle while the disk is completely full.
 	hog, err := os.Create(filepath.Join(disk, "hog"))
 	must(t, err)
 	must(t, unix.Fallocate(int(hog.Fd()), 0, 0, s.FreeBytes()))
