@@ -14,7 +14,7 @@ import (
 func rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "brokerd",
-		Short: "A message broker for AMQP 0-9-1 and 1.0",
+		Short: "A message broker for AMQP, MQTT and STOMP",
 		Long: "brokerd runs a node of the broker in the foreground and logs to standard error.\n" +
 			"Every setting can come from a YAML file (--config), from the environment (BROKERD_LOG_LEVEL for log.level)\n" +
 			"or from a flag; flags win over the environment, and the environment over the file.\n" +

@@ -9,7 +9,7 @@ section: net
 priority: optional
 maintainer: The brokerd authors <brokerd@localhost>
 description: |
-  Message broker for AMQP 0-9-1 and 1.0, compatible with RabbitMQ
+  Message broker for AMQP, MQTT and STOMP, compatible with RabbitMQ
   A clustered broker in one static binary. Every RabbitMQ client works with it.
 license: Apache-2.0
 depends: [passwd]
