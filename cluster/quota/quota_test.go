@@ -93,11 +93,11 @@ type rates map[*publisher]float64
 // expect lets the shares settle, and then measures for some seconds.
 func (c *cluster) expect(what string, seconds int, want rates) {
 	c.t.Helper()
-	time.Sleep(4 * time.Second)
+	time.Sleep(4 * time.Second) // on the fake clock
 	for p := range want {
 		p.sent.Store(0)
 	}
-	time.Sleep(time.Duration(seconds) * time.Second)
+	time.Sleep(time.Duration(seconds) * time.Second) // on the fake clock
 	for p, rate := range want {
 		c.near(what, float64(p.sent.Load())/float64(seconds), rate)
 	}
@@ -153,7 +153,7 @@ func TestLoadsAboveTheRate(t *testing.T) {
 func TestStoredBytes(t *testing.T) {
 	simulate(t, func(c *cluster) {
 		settles := func(what string, want float64) {
-			time.Sleep(10 * time.Second)
+			time.Sleep(10 * time.Second) // on the fake clock
 			c.near(what, float64(c.stored.Load()), want)
 		}
 		c.set(shop, Stored, 100_000)

@@ -26,5 +26,5 @@
 // # Costs
 //
 // Memory does not depend on the length of a stream. Files are open only during a call. Reads and
-// writes use the page cache.
+// writes use the page cache; a writer without readers releases it with [Store.EvictBehind].
 package segment

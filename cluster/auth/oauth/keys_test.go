@@ -73,7 +73,7 @@ func TestWithdrawnKey(t *testing.T) {
 		old := p.Token(nil)
 		expect(t, b, old, nil, "")
 		p.Rotate()
-		time.Sleep(refresh)
+		time.Sleep(refresh) // on the fake clock
 		expect(t, b, old, auth.ErrLoginRefused, "unknown key")
 	})
 }
@@ -84,7 +84,7 @@ func TestUnknownKeysAreFetchedAtABoundedRate(t *testing.T) {
 		for i := range 300 {
 			token := testtoken.Build(claims{"alg": "RS256", "kid": fmt.Sprint(i), "jku": p.URL + "/keys"}, nil, func(b []byte) []byte { return b })
 			logins.Go(func() { expect(t, b, token, auth.ErrLoginRefused, "unknown key") })
-			time.Sleep(fetchGap / 100)
+			time.Sleep(fetchGap / 100) // on the fake clock
 		}
 		logins.Wait()
 		if n := p.requests.Load(); n > 2*4 {
@@ -109,7 +109,7 @@ func TestOutage(t *testing.T) {
 		within(fetchGap, known, nil, "")
 		p.hung.Store(true)
 		p.Rotate()
-		time.Sleep(refresh)
+		time.Sleep(refresh) // on the fake clock
 		within(time.Second, known, nil, "")
 		within(timeout, p.Token(nil), auth.ErrLoginDelayed, "has not answered in time")
 		within(0, known, nil, "")
