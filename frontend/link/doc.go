@@ -11,8 +11,8 @@
 //
 // With [OnConfirm] a message leaves its source only after the destination has it. A failure can
 // repeat up to one prefetch window; those messages have Redelivered set. A graceful stop repeats
-// none. A node gives up its jobs before the others take it for dead. Only a node that was suspended
-// can still send the window that it held when it wakes.
+// none. A node gives up its jobs before the others take it for dead, and resumes none before its
+// metadata are current. What it had already passed to a sink can still arrive when it returns.
 //
 // The errors and statuses of this package contain no passwords.
 package link

@@ -21,9 +21,10 @@ const (
 // loop reconciles until there are no jobs and no assignments.
 func (s *Supervisor) loop() {
 	tasks.Sleep(s.life, time.Until(s.notBefore))
-	poll := time.Tick(min(pollEvery, s.nodeTimeout/8))
+	longest := s.fence.nodeTimeout / 8
+	poll := time.Tick(min(pollEvery, longest))
+	s.fence.contact = time.Now()
 	var last round
-	connected := time.Now()
 	for {
 		woken := false
 		select {
@@ -33,14 +34,12 @@ func (s *Supervisor) loop() {
 			woken = true
 		case <-poll:
 		}
-		begin := time.Now()
-		if s.hasMajority() {
-			connected = begin
-		}
-		fenced := begin.Sub(connected) > s.nodeTimeout/4
-		if !woken && !last.unsettled && fenced == last.fenced {
+		fenced := s.fence.check(s.life)
+		if !woken && !last.unsettled && fenced == last.fenced && !s.fence.expired() {
+			s.fence.renew()
 			continue
 		}
+		begin := time.Now()
 		// The state is read first, so that the plan has the jobs of all its assignments.
 		last = round{state: s.Broker.State(), run: s.Broker.Cluster().Run(), fenced: fenced}
 		last.plan = s.plan()
@@ -48,19 +47,8 @@ func (s *Supervisor) loop() {
 			return
 		}
 		// A burst of changes, such as an import, gets a fifth of a processor at most.
-		tasks.Sleep(s.life, min(4*time.Since(begin), s.nodeTimeout/8))
+		tasks.Sleep(s.life, min(4*time.Since(begin), longest))
 	}
-}
-
-func (s *Supervisor) hasMajority() bool {
-	c := s.Broker.Cluster()
-	voters, reached := c.Meta().Voters(), 0
-	for _, id := range voters {
-		if id == c.NodeID() || c.Reachable(id) && !c.Silent(id) {
-			reached++
-		}
-	}
-	return 2*reached > len(voters)
 }
 
 // holds reports whether a names a run that has not ended.
@@ -226,6 +214,7 @@ func (s *Supervisor) adjustWorkers(r *round) {
 			w.stop(ErrRestarted)
 		}
 	}
+	s.fence.renew()
 	for key, why := range r.mine {
 		switch {
 		case s.workers[key] != nil || r.fenced:

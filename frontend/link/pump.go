@@ -213,7 +213,7 @@ func (s *pumping) run(ctx, work context.Context, abort context.CancelCauseFunc, 
 		case <-work.Done():
 			return context.Cause(work)
 		}
-		if stopping && errors.Is(context.Cause(ctx), ErrFenced) {
+		if s.Reporter.fence.expired() || errors.Is(context.Cause(ctx), ErrFenced) {
 			return ErrFenced
 		}
 	}

@@ -9,8 +9,9 @@ import (
 
 // Reporter keeps the Status of a job. It is safe for concurrent use, and its zero value is ready.
 type Reporter struct {
-	log  *jobLog       // nil: nothing is logged
-	halt chan struct{} // closed to make the job's pumps stop at once
+	log   *jobLog       // nil: nothing is logged
+	halt  chan struct{} // closed to make the job's pumps stop at once
+	fence *fence        // nil outside a Supervisor
 
 	mu     sync.Mutex
 	status Status

@@ -20,13 +20,13 @@ import (
 // never takes a job from a live node: that node stops the job first and then gives it back.
 type Supervisor struct {
 	Dialer
-	log         jobLog
-	nodeTimeout time.Duration
-	life        context.Context // ends with Close
-	end         context.CancelFunc
-	wake        chan struct{}
-	running     sync.WaitGroup
-	notBefore   time.Time // of the first round; Start sets it
+	log       jobLog
+	fence     fence
+	life      context.Context // ends with Close
+	end       context.CancelFunc
+	wake      chan struct{}
+	running   sync.WaitGroup
+	notBefore time.Time // of the first round; Start sets it
 
 	planning sync.Mutex // held during Kind.Plan; taken before mu
 
@@ -48,8 +48,8 @@ type plannedKind struct {
 // takes a silent node for dead.
 func NewSupervisor(d Dialer, nodeTimeout time.Duration, log *slog.Logger) *Supervisor {
 	d.down = new(sync.Map)
-	s := &Supervisor{Dialer: d, log: jobLog{to: log}, nodeTimeout: nodeTimeout, wake: make(chan struct{}, 1),
-		workers: make(map[Key]*worker)}
+	s := &Supervisor{Dialer: d, log: jobLog{to: log}, wake: make(chan struct{}, 1), workers: make(map[Key]*worker),
+		fence: fence{cluster: d.Broker.Cluster(), nodeTimeout: nodeTimeout}}
 	s.life, s.end = context.WithCancel(context.Background())
 	d.Broker.OnChange(s.follow)
 	return s

@@ -30,7 +30,7 @@ type worker struct {
 func (s *Supervisor) startWorker(j *Job, a *meta.Assignment) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	w := &worker{job: j, assignment: *a, cancel: cancel, done: make(chan struct{}), reporter: Reporter{
-		log: &s.log, halt: make(chan struct{}),
+		log: &s.log, fence: &s.fence, halt: make(chan struct{}),
 		status: Status{Key: j.Key, Details: j.Details, Node: a.Owner.Node, Here: true, State: Starting, Since: time.Now(), Backlog: -1},
 	}}
 	s.workers[j.Key] = w

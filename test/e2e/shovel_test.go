@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -118,8 +119,8 @@ func TestShovelWithRabbitMQ(t *testing.T) {
 	testwait.Until(t, "the kept messages", func() bool { return got.count() >= 2005 })
 }
 
-// TestShovelMoves drains, cuts off and kills the node of a shovel that has messages in flight. Both
-// ends are at another broker, which therefore sees every node that runs it.
+// TestShovelMoves drains, cuts off, suspends and kills the node of a shovel that has messages in
+// flight. Both ends are at another broker, which therefore sees every node that runs it.
 func TestShovelMoves(t *testing.T) {
 	t.Parallel()
 	const each, prefetch = 300, 20
@@ -137,24 +138,24 @@ func TestShovelMoves(t *testing.T) {
 	g.nodes[0].storeParameter("shovel", "s", shovelValue(far.url(), "from", "amqp://"+line.Address(),
 		fmt.Sprintf(`"dest-queue": "to", "src-prefetch-count": %d`, prefetch)))
 	var owner *member
-	moved := func() {
+	moved := func(consumers int) {
 		t.Helper()
 		asked, former := g.nodes[(slices.Index(g.nodes, owner)+1)%3], owner
 		testwait.Until(t, "one shovel, on another node", func() bool {
 			node := asked.awaitLinkState(adminv1.LinkState_LINK_STATE_RUNNING, "").GetNode()
 			owner = g.nodes[slices.IndexFunc(g.nodes, func(m *member) bool { return m.name == node })]
-			return owner != former && declare(t, ch, "from").Consumers == 1
+			return owner != former && declare(t, ch, "from").Consumers == consumers
 		})
 	}
 	brokerctl, err := brokerctl()
 	testmust.Succeed(t, err)
-	moved()
+	moved(1)
 
 	former := owner
 	publish()
 	control(t, brokerctl, former, "nodes", "drain", "--yes")
 	publish()
-	moved()
+	moved(1)
 	if marked := got.awaitShovelled(t, publisher.sent); marked > 0 {
 		t.Errorf("a drain has repeated %d messages", marked)
 	}
@@ -162,19 +163,42 @@ func TestShovelMoves(t *testing.T) {
 
 	former = owner
 	g.wires.isolate(former)
-	moved()
+	moved(1)
 	publish()
 	got.awaitShovelled(t, publisher.sent)
+	// The slow links leave the node time to act on its old metadata.
+	since := former.logSize()
+	for _, m := range g.nodes {
+		if m != former {
+			g.wires.mend(m, former)
+			g.wires.slow(m, former, 100*time.Millisecond)
+		}
+	}
+	testwait.Until(t, "the node knows that it was given up", func() bool {
+		publish()
+		got.awaitShovelled(t, publisher.sent)
+		return strings.Contains(former.log(since), "took this node for dead")
+	})
 	g.wires.reunite(former)
+	g.awaitLinks()
+
+	former = owner
+	former.pause()
+	moved(2) // its consumer stays, and takes a window
+	others := got.count() + each - prefetch
+	publish()
+	testwait.Until(t, "the other messages", func() bool { return got.count() >= others })
+	former.resume()
+	before := got.awaitShovelled(t, publisher.sent)
 	g.awaitLinks()
 
 	line.Stall()
 	publish()
 	owner.kill()
 	line.Drop()
-	moved()
-	if marked := got.awaitShovelled(t, publisher.sent); marked == 0 || marked > 2*prefetch {
-		t.Errorf("%d messages are marked, want some, and at most a window for each of two failures", marked)
+	moved(1)
+	if marked := got.awaitShovelled(t, publisher.sent) - before; marked == 0 || marked > prefetch {
+		t.Errorf("%d messages are marked, want some, and at most a window", marked)
 	}
 }
 
