@@ -112,9 +112,9 @@ func (c *Chain) Login(ctx context.Context, given Credentials) (id *Identity, err
 		return nil, Refused("the user name is longer than %d bytes", maxName) // it may be a misplaced token
 	}
 	if !token && !given.Verified && given.Address.IsValid() && given.Trace == nil && o.MaxDelay > 0 {
-		done, crowded := c.throttle.admit(ctx, &o, given)
-		if crowded != nil {
-			return nil, crowded
+		done, ended := c.throttle.admit(ctx, &o, given)
+		if ended != nil {
+			return nil, ended
 		}
 		defer func() { done(err) }()
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,34 +17,16 @@ const (
 )
 
 // throttle slows down password guessing. A login from an address with many recent failures waits
-// before its password is checked. Parallel logins would all wait at once, so each different
-// password also needs a place in a line, which a wrong one keeps for the length of that wait.
+// before its password is checked, unless the same credentials have worked from there.
 //
-// A line serves one name at one address, so it holds up neither that user elsewhere nor other users
-// behind a shared address. Credentials that have worked from an address never wait.
+// Parallel logins wait at once. Any cap on their number would let a guesser keep out the users who
+// share its address, because their first login looks like one more guess.
 type throttle struct {
 	slowed atomic.Uint64
 
 	mu       sync.Mutex
 	forgiven map[netip.Prefix]time.Time // when the last failure of an address is forgiven
 	proven   map[digest]struct{}
-	lines    map[lineKey]*line // those with attempts
-}
-
-type lineKey struct {
-	source netip.Prefix
-	name   string // in lower case, since directories ignore case
-}
-
-type line struct {
-	places   chan struct{} // a semaphore of Options.FreeFailures
-	attempts map[digest]*attempt
-}
-
-// attempt is a password that has a place or waits for one. Equal logins share it.
-type attempt struct {
-	decided chan struct{}
-	err     error // set before decided is closed, if no place became free
 }
 
 var errThrottled = Delayed("too many passwords have come from this address")
@@ -65,8 +46,8 @@ func (o *Options) delay(forgiven time.Time) time.Duration {
 	return min((failures+1-time.Duration(o.FreeFailures))*delayStep, o.MaxDelay)
 }
 
-// admit waits until the password may be checked, for twice Options.MaxDelay at most. Unless it
-// fails, the caller must pass the result of the login to done.
+// admit waits until the password may be checked, for Options.MaxDelay at most. It fails only if ctx
+// ends. Otherwise the caller must pass the result of the login to done.
 func (t *throttle) admit(ctx context.Context, o *Options, c Credentials) (done func(error), err error) {
 	source, proof := sourceOf(c.Address), proofOf(c)
 	t.mu.Lock()
@@ -81,60 +62,12 @@ func (t *throttle) admit(ctx context.Context, o *Options, c Credentials) (done f
 			return nil, errThrottled
 		}
 	}
-	var leave func()
-	if !proven {
-		leave, err = t.enter(o, lineKey{source, strings.ToLower(c.Name)}, proof)
-	}
-	return func(result error) {
-		if hold := t.note(o, source, proof, result); leave != nil && hold > 0 {
-			time.AfterFunc(hold, leave)
-		} else if leave != nil {
-			leave()
-		}
-	}, err
+	return func(result error) { t.note(o, source, proof, result) }, nil
 }
 
-// enter waits for a place in a line. leave is nil if the place is that of an equal login.
-func (t *throttle) enter(o *Options, key lineKey, proof digest) (leave func(), _ error) {
-	t.mu.Lock()
-	if t.lines == nil {
-		t.lines = make(map[lineKey]*line)
-	}
-	l := t.lines[key]
-	if l == nil {
-		l = &line{make(chan struct{}, max(o.FreeFailures, 1)), make(map[digest]*attempt)}
-		t.lines[key] = l
-	}
-	if a := l.attempts[proof]; a != nil {
-		t.mu.Unlock()
-		<-a.decided
-		return nil, a.err
-	}
-	a := &attempt{decided: make(chan struct{})}
-	l.attempts[proof] = a
-	t.mu.Unlock()
-
-	defer close(a.decided)
-	forget := func() {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		if delete(l.attempts, proof); len(l.attempts) == 0 {
-			delete(t.lines, key)
-		}
-	}
-	select {
-	case l.places <- struct{}{}:
-		return func() { forget(); <-l.places }, nil
-	case <-time.After(o.MaxDelay):
-		forget()
-		a.err = errThrottled
-		return nil, a.err
-	}
-}
-
-// note records the result of a login, and returns how long it keeps its place. A success forgives
-// nothing, or else one valid account would be enough to guess at full speed.
-func (t *throttle) note(o *Options, source netip.Prefix, proof digest, err error) (hold time.Duration) {
+// note records the result of a login. A success forgives nothing, or else one valid account would
+// be enough to guess at full speed.
+func (t *throttle) note(o *Options, source netip.Prefix, proof digest, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if err == nil {
@@ -144,9 +77,7 @@ func (t *throttle) note(o *Options, source netip.Prefix, proof digest, err error
 		most := (time.Duration(o.FreeFailures) + o.MaxDelay/delayStep) * forgiveEvery
 		debt := min(max(time.Until(t.forgiven[source]), 0)+forgiveEvery, most)
 		putBounded(&t.forgiven, maxAddresses, source, time.Now().Add(debt))
-		hold = o.delay(t.forgiven[source])
 	}
-	return hold
 }
 
 // Throttled returns the addresses whose logins are being slowed down, sorted.

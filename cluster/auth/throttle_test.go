@@ -5,54 +5,41 @@ import (
 	"fmt"
 	"net/netip"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
-func TestParallelWrongPasswords(t *testing.T) {
+func TestGuesserLocksNobodyOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var chain Chain
 		chain.Configure(Options{Links: []Link{{Backend: new(server).remote(t)}}, FreeFailures: 10, MaxDelay: 3 * time.Second})
-		login := func(address, name, password string) error {
-			_, err := chain.Login(t.Context(), Credentials{Name: name, Password: password, Address: netip.MustParseAddr(address)})
-			return err
-		}
-		const shared = "192.0.2.1"
-		for round := range 3 {
-			var wg sync.WaitGroup
-			var checked atomic.Int32
-			for i := range 300 {
-				wg.Go(func() {
-					if errors.Is(login(shared, "ann", fmt.Sprint(round, i)), ErrLoginRefused) {
-						checked.Add(1)
-					}
-				})
-				wg.Go(func() {
-					if err := login(shared, fmt.Sprint("fleet", round), "outdated"); !errors.Is(err, ErrLoginRefused) {
-						t.Errorf("one wrong password from many clients: %v", err)
-					}
-				})
+		login := func(address, password string, want error) time.Duration {
+			begin := time.Now()
+			if _, err := chain.Login(t.Context(), Credentials{Name: "ann", Password: password, Address: netip.MustParseAddr(address)}); !errors.Is(err, want) {
+				t.Errorf("password %q from %s: %v, want %v", password, address, err, want)
 			}
-			synctest.Wait()
-			for _, c := range [][2]string{{fmt.Sprint("192.0.2.1", round), "ann"}, {shared, fmt.Sprint("fleet", round)}} {
-				wg.Go(func() {
-					if err := login(c[0], c[1], "right"); err != nil {
-						t.Errorf("%s is locked out: %v", c, err)
+			return time.Since(begin)
+		}
+		const shared, longest = "192.0.2.1", 3 * time.Second
+		for i := range 60 {
+			login(shared, fmt.Sprint(i), ErrLoginRefused)
+		}
+		var guessers sync.WaitGroup
+		defer guessers.Wait()
+		for i := range 300 {
+			guessers.Go(func() {
+				for round := range 6 {
+					if took := login(shared, fmt.Sprint(round, i), ErrLoginRefused); took < longest {
+						t.Errorf("a guess took only %v", took)
 					}
-				})
-			}
-			if wg.Wait(); checked.Load() == 0 || checked.Load() > 50 {
-				t.Errorf("round %d: %d of 300 passwords were checked", round, checked.Load())
-			}
+				}
+			})
 		}
-		pass(time.Minute)
-		if err := login(shared, "ann", "right"); err != nil {
-			t.Errorf("afterwards: %v", err)
-		}
-		if n := len(chain.throttle.lines); n > 0 {
-			t.Errorf("%d lines are left", n)
+		pass(2 * longest)
+		elsewhere, first, second := login("192.0.2.2", "right", nil), login(shared, "right", nil), login(shared, "right", nil)
+		if elsewhere >= longest/2 || first < longest/2 || first > longest+elsewhere || second > 0 {
+			t.Errorf("the user waited %v at another address, and %v and %v at the guesser's", elsewhere, first, second)
 		}
 	})
 }
