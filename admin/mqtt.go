@@ -174,10 +174,10 @@ func (d *diagnosis) mqttStores() {
 				fmt.Sprintf("%d are stored, the oldest for %s", s.Waiting, age.Round(time.Second)),
 				"make room in the queue, bring its nodes back or delete it, before its publishers are stopped")
 		}
-		if s.Dropped > 0 {
-			found("queues have not stored MQTT messages that were accepted with QoS 2",
-				fmt.Sprintf("%d since this node leads the store; its log names the first queue", s.Dropped),
-				"check that queue's disk, or the length limits of the queues behind that deduplicating exchange")
+		if s.Resent > 0 {
+			found("queues could not store MQTT messages with QoS 2, and may deliver them twice",
+				fmt.Sprintf("%d since this node leads the store; its log names the first queue", s.Resent),
+				"check that queue's disk")
 		}
 	}
 }

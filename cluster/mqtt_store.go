@@ -38,7 +38,7 @@ func (b *Broker) MQTTStats() (sum MQTTStats) {
 		if e.mqtt != nil {
 			s := e.mqtt.Stats()
 			sum.Retained, sum.RetainedBytes, sum.Waiting = sum.Retained+s.Retained, sum.RetainedBytes+s.RetainedBytes, sum.Waiting+s.Waiting
-			sum.Refused, sum.Dropped = sum.Refused+s.Refused, sum.Dropped+s.Dropped
+			sum.Refused, sum.Resent = sum.Refused+s.Refused, sum.Resent+s.Resent
 		} else if MQTTSessionOf(state, e.def.VHost, e.def.Name) != nil {
 			sum.Sessions++
 		}

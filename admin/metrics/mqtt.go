@@ -9,6 +9,6 @@ func mqttFamilies(s *Snapshot) []family {
 		{"brokerd_mqtt_retained_bytes", "", nil, gauge, "Size of these, as counted against mqtt.max_retained_bytes.", float64(m.RetainedBytes)},
 		{"brokerd_mqtt_retained_refused_total", "", nil, counter, "Messages not retained because of that limit.", float64(m.Refused)},
 		{"brokerd_mqtt_qos2_waiting_messages", "", nil, gauge, "Accepted QoS 2 messages that have not reached all their queues.", float64(m.Waiting)},
-		{"brokerd_mqtt_qos2_dropped_total", "", nil, counter, "Accepted QoS 2 messages that a queue could not write to its disk, or that a deduplicating exchange refused.", float64(m.Dropped)},
+		{"brokerd_mqtt_qos2_resent_total", "", nil, counter, "Accepted QoS 2 messages that a queue got again because it could not write them to its disk.", float64(m.Resent)},
 	}
 }

@@ -171,7 +171,7 @@ func (e *Engine) write(w *Write) Refusal {
 	s.number, s.state = w.Number, w.State
 	op := e.save(w.Session, s)
 	if len(w.Messages) > 0 {
-		e.accept(op, w.Messages)
+		op = e.accept(w.Messages, op)
 	}
 	e.opts.Log.Submit(op)
 	return ""

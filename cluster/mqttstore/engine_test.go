@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -240,5 +242,46 @@ func TestManyStuckQueuesLeaveRoomForOthers(t *testing.T) {
 			_ = write(1 + i%20) // the later ones are refused
 		}
 		want(t, "stuck and other", []Refusal{write(1), write(21)}, []Refusal{ErrBusy, ""})
+	})
+}
+
+// fullDisk is a log that refuses messages while full is set.
+type fullDisk struct {
+	block.Log
+	full            atomic.Bool
+	refused, stored atomic.Uint32
+}
+
+func (d *fullDisk) Submit(op *block.Op) {
+	switch {
+	case op.Owner == nil || !op.Owner.Claim(op):
+	case op.Kind == block.OpPut && d.full.Load():
+		d.refused.Add(op.Desc.Count)
+		op.Owner.Done(op, syscall.ENOSPC)
+	default:
+		d.stored.Add(op.Desc.Count)
+		op.Owner.Done(op, nil)
+	}
+}
+
+func TestRelayKeepsWhatAQueueCannotWrite(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		disk, l := new(fullDisk), new(recorder)
+		disk.full.Store(true)
+		targets := map[uint64]*queue.Queue{1: queue.New(queue.Options{ID: 1, Durable: true, Log: disk})}
+		defer targets[1].Stop()
+		e, persistent := lead(t, l, targets), record("x")
+		block.SetPersistent(persistent)
+		w := Write{Session: 1, Owner: 1, Number: 1, Messages: []Message{{persistent, []uint64{1}}}}
+		e.do(op{Kind: opClaim, Write: w})
+		e.do(op{Kind: opWrite, Write: w})
+		time.Sleep(time.Hour) // in the bubble's time
+		want(t, "waiting, resent and in memory", []any{e.Stats().Waiting, e.Stats().Resent, disk.refused.Load()}, []any{1, 9, 10})
+		e.Stop()
+		disk.full.Store(false)
+		e = lead(t, l, targets)
+		time.Sleep(time.Minute) // likewise
+		want(t, "waiting and stored", []any{e.Stats().Waiting, disk.stored.Load()}, []any{0, 1})
 	})
 }

@@ -19,9 +19,10 @@ const (
 	maxWaiting = 128 << 20
 	// roundLen is about how many bytes are in flight to one target.
 	roundLen = 256 << 10
-	// unstoredTries is how often messages are sent to a queue that cannot write them to its disk.
-	// It has them in memory, and would answer every repetition alike.
-	unstoredTries = 30
+	// A queue that could not write messages to its disk answers every repetition alike, unless it
+	// restarts. After so many tries they get new numbers. The count doubles each time, because each
+	// time leaves a copy in the queue's memory.
+	firstTries, mostTries = 30, 600
 )
 
 // relay holds accepted messages until their targets have them. Engine.mu guards it.
@@ -86,16 +87,18 @@ func (r *relay) full(messages []Message) bool {
 	return false
 }
 
-// accept numbers messages, each of which has a target, and stores them together with op.
-func (e *Engine) accept(op *block.Op, messages []Message) {
+// accept numbers messages, each of which has a target, and returns the op that stores them.
+func (e *Engine) accept(messages []Message, with ...*block.Op) *block.Op {
 	value := appendNumbers(append(make([]byte, 0, 16+SizeOf(messages)), tagBatch), e.relay.last+1)
 	for _, m := range messages {
 		value = appendNumbers(appendNumbers(appendBytes(value, m.Record), uint64(len(m.Targets))), m.Targets...)
 	}
 	e.relay.last += uint64(len(messages))
 	var p place
-	op.With = []*block.Op{e.values.put(&p, value), e.values.put(&e.relay.counter, appendNumbers([]byte{tagCounter}, e.relay.last))}
+	op := e.values.put(&p, value)
+	op.With = append(with, e.values.put(&e.relay.counter, appendNumbers([]byte{tagCounter}, e.relay.last)))
 	op.Owner = e.enqueue(p, value[1:])
+	return op
 }
 
 // enqueue adds a stored batch to the lines of its targets.
@@ -124,8 +127,8 @@ func (e *Engine) lineTo(target uint64) *line {
 		l = new(line)
 		e.relay.lines[target] = l
 		e.opts.Spawn(func() {
-			for round := e.advance(target, 0); len(round) > 0; {
-				round = e.advance(target, e.deliver(target, round))
+			for round, patience := e.advance(target, 0), firstTries; len(round) > 0; {
+				round = e.advance(target, e.deliver(target, round, &patience))
 			}
 		})
 	}
@@ -160,8 +163,8 @@ func (e *Engine) advance(target uint64, done int) []parcel {
 }
 
 // deliver sends parcels until their target has at least the first, or is deleted. It returns how
-// many are done, which means nothing if the engine has stopped.
-func (e *Engine) deliver(target uint64, round []parcel) (done int) {
+// many are done, which means nothing if the engine has stopped. For patience, see firstTries.
+func (e *Engine) deliver(target uint64, round []parcel, patience *int) (done int) {
 	select {
 	case <-round[len(round)-1].committed:
 	case <-e.ctx.Done():
@@ -175,13 +178,12 @@ func (e *Engine) deliver(target uint64, round []parcel) (done int) {
 	for pause, tries := tasks.FirstPause, 0; !e.opts.Deleted(target); pause = min(2*pause, time.Second) {
 		if to := e.opts.Target(target); to != nil {
 			o := e.send(to, round)
-			if o.unstored {
-				tries++
-			}
-			// A sequencer ignores the numbers, so its other queues would get every repetition.
-			if !o.lost && (o.unstored && tries >= unstoredTries || !o.unstored && to.Def.Sequences()) {
-				e.dropped(to, o.refused)
-				break
+			if o.unstored && !o.lost {
+				if tries++; tries >= *patience {
+					*patience = min(2**patience, mostTries)
+					e.resend(to, round)
+					break
+				}
 			}
 			for done < len(round) && round[done].first+uint64(len(round[done].records)) <= o.open {
 				done++
@@ -209,7 +211,6 @@ func (e *Engine) deliver(target uint64, round []parcel) (done int) {
 // outcome sums up the answers of a target.
 type outcome struct {
 	open           uint64 // it has stored all lower numbers
-	refused        int
 	unstored, lost bool
 }
 
@@ -227,7 +228,7 @@ func (e *Engine) send(to *routing.Queue, round []parcel) outcome {
 	for range list {
 		select {
 		case b := <-answers:
-			o.refused, o.unstored, o.lost = o.refused+len(b.Refused()), o.unstored || b.Unstored(), o.lost || b.Lost()
+			o.unstored, o.lost = o.unstored || b.Unstored(), o.lost || b.Lost()
 			if b.Unstored() || b.Lost() {
 				o.open = min(o.open, b.First)
 			}
@@ -261,11 +262,23 @@ func (e *Engine) publications(to *routing.Queue, round []parcel) (list []*queue.
 	return list
 }
 
-func (e *Engine) dropped(by *routing.Queue, n int) {
+// resend accepts the parcels again under new numbers, for a queue that has them only in memory. The
+// queue may then deliver them twice, but does not lose them with its node.
+func (e *Engine) resend(to *routing.Queue, round []parcel) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if n > 0 && e.stats.Dropped == 0 {
-		e.opts.Logger.Warn("a queue has not stored MQTT messages that were accepted with QoS 2", "queue", by.Def.Name)
+	if e.ctx.Err() != nil {
+		return
 	}
-	e.stats.Dropped += uint64(n)
+	if e.stats.Resent == 0 {
+		e.opts.Logger.Warn("a queue has not stored MQTT messages with QoS 2, and gets them again", "queue", to.Def.Name)
+	}
+	var messages []Message
+	for _, p := range round {
+		for _, record := range p.records {
+			messages = append(messages, Message{record, []uint64{to.Def.ID}})
+		}
+	}
+	e.stats.Resent += uint64(len(messages))
+	e.opts.Log.Submit(e.accept(messages))
 }

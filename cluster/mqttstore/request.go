@@ -103,7 +103,7 @@ type Stats struct {
 	WaitingFor    uint64 // ID of its target
 	// Accepted is the number of the latest QoS 2 message. None up to Relayed waits.
 	Accepted, Relayed uint64
-	// Refused counts the messages not retained because of Limit, and Dropped the QoS 2 messages
-	// that a target could not store, or a sequencer refused. Both restart with each leader.
-	Refused, Dropped uint64
+	// Refused counts the messages not retained because of Limit, and Resent the QoS 2 messages
+	// that a target got again because it could not store them. Both restart with each leader.
+	Refused, Resent uint64
 }

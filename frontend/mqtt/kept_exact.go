@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
+	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
@@ -54,6 +55,8 @@ type exact struct {
 	// The reader owns these.
 	router *publisher // nil before the first message; set with the outbox locked
 	routed mqttstore.Message
+	// sequenced holds the routed message instead if its exchange deduplicates.
+	sequenced republish.Outgoing
 
 	// The outbox's lock guards the rest.
 	unreleased map[uint16]bool // the client's packet ids
@@ -120,6 +123,10 @@ func (k *kept) receive(id uint16, r *block.Record, retain bool) error {
 		}
 		if len(k.routed.Targets) == 0 {
 			answer.Reason = wiremqtt.NoMatchingSubscribers
+		} else if k.sequenced.Parts != nil {
+			if k.routed.Targets = nil; !k.passSequenced() {
+				answer.Reason = wiremqtt.ImplementationError
+			}
 		}
 	}
 	c.Out.Lock()
@@ -142,7 +149,12 @@ func (k *kept) route(r *block.Record) error {
 		k.router = router
 		k.conn.Out.UnlockForFlush()
 		k.router.Divert(func(r block.Record, to []*routing.Queue) {
-			k.routed.Record = block.AppendRecord(make([]byte, 0, r.Len()), &r)
+			if len(to) == 1 && to[0].Def.Sequences() {
+				r.Body = slices.Clone(r.Body) // a block shares a large one
+				k.sequenced.Add(to[0], &r, 0, false)
+			} else {
+				k.routed.Record = block.AppendRecord(make([]byte, 0, r.Len()), &r)
+			}
 			for _, q := range to {
 				k.routed.Targets = append(k.routed.Targets, q.Def.ID)
 			}
@@ -152,6 +164,25 @@ func (k *kept) route(r *block.Record) error {
 	}
 	k.router.Reroute()
 	return k.router.route(r)
+}
+
+// passSequenced publishes the message for a deduplicating exchange, and reports whether all queues
+// have taken it. The store cannot pass it on: repeating it for a queue that is full would repeat it
+// for all others.
+func (k *kept) passSequenced() bool {
+	part, taken := k.sequenced.Parts[0], make(chan bool, 1)
+	k.sequenced = republish.Outgoing{}
+	batch := &queue.Batch{First: 1, Last: 1, Complete: func(b *queue.Batch) { taken <- len(b.Refused()) == 0 }}
+	batch.Add()
+	k.conn.pause()
+	defer k.conn.Resume()
+	part.To.Handle.Publish(&queue.Publication{Block: part.Block, Batch: batch})
+	select {
+	case ok := <-taken:
+		return ok
+	case <-k.conn.Ending():
+		return false
+	}
 }
 
 // retain waits for conn.retain. That must precede the commit of the packet id, after which a

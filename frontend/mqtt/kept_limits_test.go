@@ -2,6 +2,7 @@ package mqtt_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -118,4 +119,28 @@ func TestResumingNeedsTheTopicPermissions(t *testing.T) {
 	s.fails(err, mq.NotAuthorized, "private")
 	s.equal("expiry", s.session("c").Expiry(), time.Hour)
 	c.ping()
+}
+
+func TestQoS2BehindADeduplicatingExchange(t *testing.T) {
+	t.Parallel()
+	s := start(t, func(c *config.Config) { c.MQTT.Exchange = "once" })
+	s.ok(s.admin().DeclareExchange(cluster.ExchangeSpec{Name: "once", Type: "topic", Durable: true,
+		Arguments: wire.Table{}.Set("x-message-deduplication", wire.Bool(true)).Set("x-cache-size", wire.Int32(10))}))
+	s.policy("full", `{"max-length":3,"overflow":"reject-publish"}`)
+	s.dial("full", resuming).subscribe(1, "t").disconnect()
+	p := s.dial("p", resuming)
+	var accepted []string
+	for i := range 6 {
+		payload := strings.Repeat(fmt.Sprint(i), 1+min(i, 1)*block.LargeBody)
+		if reason := p.publish(message("t", payload, 2)); reason == mq.Success {
+			accepted = append(accepted, payload)
+		} else {
+			s.equal("reason", reason, mq.ImplementationError)
+		}
+	}
+	s.equal("accepted", len(accepted), 3)
+	c := s.dial("full", resuming)
+	for _, payload := range accepted {
+		c.take("t", payload, 1)
+	}
 }
