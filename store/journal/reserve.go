@@ -38,6 +38,7 @@ const quietTime = 2 * time.Second
 // Shrink removes the files that no log needs, except for one. It does nothing to a busy journal,
 // which is about to reuse them.
 func (j *Journal) Shrink() {
+	var trimmed removal
 	_ = j.call(func(w *writer) { // Trouble reports a failure
 		if w.commit(j.take()); w.failed != nil || time.Since(w.began) < quietTime {
 			return
@@ -52,5 +53,7 @@ func (j *Journal) Shrink() {
 			w.began = time.Time{}
 		}
 		w.trim(1)
+		trimmed = w.trimmed
 	})
+	trimmed.wait()
 }

@@ -42,3 +42,33 @@ func TestReserve(t *testing.T) {
 		}
 	})
 }
+
+// slowRemover takes a second of the bubble's time to remove a file.
+type slowRemover struct{ journal.Disk }
+
+func (d slowRemover) Remove(name string) error {
+	time.Sleep(time.Second)
+	return d.Disk.Remove(name)
+}
+
+func TestCommitsDoNotWaitForRemovals(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d := slowRemover{disktest.New()}
+		j := open(t, d)
+		defer j.Close()
+		l, began := j.Log(1), time.Now()
+		fill(t, l, 1, 1000)
+		l.Keep(1000)
+		must(t, l.DeleteRange(1, 999))
+		fill(t, l, 1001, 100) // begins a file, which frees about twenty
+		if waited := time.Since(began); waited > 0 {
+			t.Errorf("the commits took %v", waited)
+		}
+		time.Sleep(3 * time.Second) // until the journal is quiet, in the bubble's time
+		j.Shrink()
+		if left, _ := d.List(); len(left) > 6 {
+			t.Errorf("Shrink has left %v", left)
+		}
+	})
+}

@@ -20,6 +20,8 @@ type writer struct {
 	free  []*file
 	made  chan made // delivers the file that is being created; nil if there is none
 	began time.Time // when the last file was started
+	// trimmed belongs to the last call of trim that removed files, or is nil.
+	trimmed removal
 	// createAt is when prepare may try again to create the reserve.
 	createAt time.Time
 	// idle fires when no file was started for idleTime.
@@ -89,6 +91,7 @@ func (w *writer) tendSoon() {
 }
 
 func (w *writer) close() (err error) {
+	w.trimmed.wait()
 	if w.witnessFile != nil {
 		err = w.witnessFile.Close()
 	}
@@ -342,11 +345,29 @@ func (w *writer) rest() {
 	}
 }
 
-// trim removes free files until n are left.
+// trim removes free files until n are left. It does so in the background, one file at a time,
+// because each removal can take tens of milliseconds, which no commit should wait for.
 func (w *writer) trim(n int) {
-	for len(w.free) > n {
-		w.remove(w.free[0])
-		w.free = w.free[1:]
+	if len(w.free) <= n {
+		return
+	}
+	surplus, earlier, done := w.free[:len(w.free)-n], w.trimmed, make(chan struct{})
+	w.free, w.trimmed = w.free[len(surplus):], done
+	go func() {
+		defer close(done)
+		earlier.wait()
+		for _, f := range surplus {
+			w.remove(f)
+		}
+	}()
+}
+
+// removal is closed when the files of a call of trim, and of all earlier ones, are gone.
+type removal <-chan struct{}
+
+func (r removal) wait() {
+	if r != nil {
+		<-r
 	}
 }
 
