@@ -52,8 +52,11 @@ func (a *Access) checkTopic(op auth.Operation, name string, key []byte) error {
 		x := a.broker.State().Exchange(a.vhost, name)
 		return x == nil || x.Type != exchange.Topic
 	}
-	// The lookup costs more than a pattern, and less than a question to a provider.
-	if a.user.Asks() && unrestricted() || a.user.Grants.AllowsTopic(op, auth.Resource{Kind: kindExchange, Name: name, VHost: a.vhost}, key) || unrestricted() {
+	// The lookup costs more than a pattern or a known right, and less than a question to a provider.
+	if a.user.Asks() && (a.user.Knows(op, auth.Resource{Kind: auth.KindTopic, Name: name, VHost: a.vhost}, key) || unrestricted()) {
+		return nil
+	}
+	if a.user.Grants.AllowsTopic(op, auth.Resource{Kind: kindExchange, Name: name, VHost: a.vhost}, key) || unrestricted() {
 		return nil
 	}
 	return a.errTopic(op, name, key)
