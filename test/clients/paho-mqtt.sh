@@ -32,8 +32,12 @@ END
 "$BROKERD" --config "$dir/brokerd.yaml" --data-dir "$dir/node" >"$dir/node.log" 2>&1 &
 node=$!
 trap 'kill "$node" 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
-curl -sf --noproxy '*' --retry 60 --retry-delay 1 --retry-all-errors -o /dev/null -u guest:guest -X PUT -H 'Content-Type: application/json' \
-	-d '{"exchange": "amq.topic", "write": ".*", "read": "^(?!test[.]nosubscribe$)"}' http://127.0.0.1:15672/api/topic-permissions/%2F/guest
+api() { curl -sf --noproxy '*' --retry 60 --retry-delay 1 --retry-all-errors -o /dev/null -u guest:guest "${@:2}" "http://127.0.0.1:15672/api/$1"; }
+api aliveness-test/%2F
+if [[ $name == *test_subscribe_failure ]]; then
+	api topic-permissions/%2F/guest -X PUT -H 'Content-Type: application/json' \
+		-d '{"exchange": "amq.topic", "write": ".*", "read": "^(?!test[.]nosubscribe$)"}'
+fi
 
 passes() { timeout 120 python3 "$1" "Test.${name#*:}" >"$dir/case.log" 2>&1; }
 if passes "$suite/${name%:*}"; then

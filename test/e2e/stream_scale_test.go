@@ -61,9 +61,9 @@ func TestStreamScale(t *testing.T) {
 			failovers = append(failovers, failover)
 		}
 		for _, m := range g.nodes {
-			g.evictSegments()
 			conn := m.dial()
 			for range 200 {
+				g.evictSegments() // or else the small stream's index would soon be cached again
 				offset, began := rand.IntN(next), time.Now()
 				_, err := readStored(t, conn, offset, offset+1)
 				testmust.Succeed(t, err)
