@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -12,6 +13,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/certs"
 )
 
 // Bounds of one request to RabbitMQ's management API.
@@ -31,7 +34,7 @@ type management struct {
 func (s *spec) management() *management {
 	return &management{base: s.From, login: s.Login, client: &http.Client{
 		Timeout:   requestTimeout,
-		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: s.authorities()}},
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: cmp.Or(s.authorities(), certs.Authorities())}},
 		// The login must go only to the address that the operator named.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}

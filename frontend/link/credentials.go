@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/internal/certs"
 )
 
 // maxSecret bounds what is read of a file that a URI names, in bytes.
@@ -122,7 +123,8 @@ func (d *Dialer) login(u URI, o DialOptions) (user, password string, err error) 
 
 // tlsConfig reads the files anew, so that each connection uses the current certificates.
 func (d *Dialer) tlsConfig(u URI, o DialOptions) (*tls.Config, error) {
-	c := &tls.Config{RootCAs: o.Authorities, InsecureSkipVerify: strings.EqualFold(u.query.Get("verify"), "verify_none")}
+	c := &tls.Config{RootCAs: cmp.Or(o.Authorities, certs.Authorities()),
+		InsecureSkipVerify: strings.EqualFold(u.query.Get("verify"), "verify_none")}
 	if c.ServerName = u.query.Get("server_name_indication"); c.ServerName == "" || c.ServerName == "disable" {
 		c.ServerName, _, _ = net.SplitHostPort(u.Address)
 	}

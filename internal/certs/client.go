@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"sync"
 
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
@@ -21,8 +22,7 @@ func Client(o Options) (*tls.Config, error) {
 			return nil, fmt.Errorf("%s.ca %q holds no certificate in PEM form", o.Field, o.CA)
 		}
 	} else {
-		system, _ := x509.SystemCertPool() // after an error it is nil, and dialling reports that
-		config.RootCAs = orBuiltIn(system)
+		config.RootCAs = Authorities()
 	}
 	if o.Cert+o.Key != "" {
 		pair, err := tls.X509KeyPair(c.cert, c.key)
@@ -33,6 +33,13 @@ func Client(o Options) (*tls.Config, error) {
 	}
 	return config, nil
 }
+
+// Authorities returns the system's certificate authorities, or else built-in ones. Callers share
+// the pool and must not change it.
+var Authorities = sync.OnceValue(func() *x509.CertPool {
+	system, _ := x509.SystemCertPool() // after an error it is nil, and dialling reports that
+	return orBuiltIn(system)
+})
 
 // orBuiltIn replaces an empty pool, as in an image without a base, by Mozilla's authorities.
 // Importing package fallback would instead parse them at each start of the program.
