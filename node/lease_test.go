@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -91,6 +93,22 @@ func TestLeases(t *testing.T) {
 		if _, err := ch.Consume("log", "", false, false, false, false, amqp.Table{"x-ack-lease": value}); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("lease %v: error %v, want %q", value, err, want)
 		}
+	}
+}
+
+func TestLeaseExtensionPassesAQuota(t *testing.T) {
+	t.Parallel()
+	c := newThree(t)
+	ch := c.channel(t, 0)
+	ch.declare("q", amqp.Table{"x-ack-lease": 600_000})
+	ch.send("", "q", nil, "job")
+	d := takeJob(t, ch.worker("q", nil), "job")
+	ch.must(c.nodes[0].broker.SetVHostLimits(t.Context(), "/", cluster.Limits{cluster.MaxPublishRate: 0}))
+	testwait.Until(t, "the quota blocks", func() bool { return errors.Is(c.publishAsOperator(t, "none"), frontend.ErrBlocked) })
+	returns := ch.NotifyReturn(make(chan amqp.Return, 1))
+	confirm := orPanic(ch.PublishWithDeferredConfirm("amq.lease", fmt.Sprint(d.DeliveryTag), true, false, amqp.Publishing{}))
+	if testwait.Closed(t, "the confirm", confirm.Done()); !confirm.Acked() || len(returns) > 0 {
+		t.Error("the extension is refused")
 	}
 }
 

@@ -39,6 +39,7 @@ func TestOperatorSeesAndDeletesWhatIsKept(t *testing.T) {
 	}
 	c.publish(retained("public/1", "on", 1))
 	s.request("guest", "GET /metrics", "", `(?s)\nbrokerd_mqtt_retained_messages 101\n.*\nbrokerd_mqtt_sessions 1\n`)
+	s.request("guest", "GET /api/connections", "", `"protocol":"MQTT 5-0"`)
 	s.request("guest", "GET /api/brokerd/doctor", "", "near their limit")
 	next := s.request("guest", "GET"+messages, "", `"next":"(.+?)"`)[1]
 	s.request("guest", "GET"+messages+"?from="+next, "", `\[{"topic":"public/1".*"next":null`)

@@ -16,6 +16,9 @@ import (
 	amqp10 "github.com/Azure/go-amqp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/test/kit/testmqtt"
+	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testproc"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -93,19 +96,21 @@ func (u *upgrade) restore(brokerctl string) {
 // confirmed message is lost, and all nodes know the same topology at every step. Then one node goes
 // back.
 func (u *upgrade) roll(brokerctl string) {
-	t, g := u.t, u.g
+	t, g, mqtt := u.t, u.g, testnet.FreeAddress(u.t)
 	r := startRolling(t, g, u.old.arguments()...)
 	for _, m := range g.nodes {
 		r.awaitProgress("the upgrade of " + m.name)
 		control(t, brokerctl, m, "nodes", "drain", "--yes")
 		m.stop()
-		m.proc.Program = executable
+		if m.proc.Program = executable; m == g.nodes[0] {
+			m.set("mqtt.listen", mqtt)
+		}
 		m.start()
 		control(t, brokerctl, m, "nodes", "resume")
 		g.awaitLinks()
 		u.check("the upgrade of " + m.name)
 		if m == g.nodes[0] {
-			refusesNewFormats(t, m)
+			refusesNewFormats(t, m, mqtt)
 		}
 	}
 	control(t, brokerctl, g.nodes[0], "cluster", "rebalance")
@@ -136,7 +141,7 @@ func (u *upgrade) roll(brokerctl string) {
 }
 
 // refusesNewFormats checks that an upgraded node accepts nothing that its older peers would misread.
-func refusesNewFormats(t *testing.T, m *member) {
+func refusesNewFormats(t *testing.T, m *member, mqtt string) {
 	t.Helper()
 	_, err := m.channel().QueueDeclare("early", true, false, false, false, amqp.Table{"x-queue-type": "stream"})
 	if err == nil || !strings.Contains(err.Error(), "upgrade") {
@@ -145,6 +150,17 @@ func refusesNewFormats(t *testing.T, m *member) {
 	_, err = m.channel().QueueDeclare("early", true, false, false, false, amqp.Table{"x-overflow": "block-publish"})
 	if err == nil || !strings.Contains(err.Error(), "(406)") || !strings.Contains(err.Error(), "upgrade") {
 		t.Errorf("declaring a queue with block-publish: %v, want a 406 that asks for the upgrade", err)
+	}
+	for _, command := range []string{"policies set p ^early --set group-by=routing-key", "policies set p ^early --set ack-lease:=1000",
+		"limits set vhost / max-publish-rate=1"} {
+		if out, err := m.ctl(strings.Fields(command)...); err == nil || !strings.Contains(out, "upgrade") {
+			t.Errorf("%s: %s, want a refusal that asks for the upgrade", command, out)
+		}
+	}
+	guest := []byte("guest")
+	_, err = testmqtt.Dial(mqtt, wiremqtt.Connect{Version: wiremqtt.V5, CleanStart: true, ClientID: guest, User: guest, Password: guest})
+	if err == nil || !strings.Contains(err.Error(), "upgrade") {
+		t.Errorf("connecting by MQTT: %v, want a refusal that asks for the upgrade", err)
 	}
 	conn, err := amqp10.Dial(t.Context(), "amqp://guest:guest@"+m.addr, nil)
 	if err == nil { // the refusal follows the open frame
