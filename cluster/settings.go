@@ -23,6 +23,7 @@ func (p *policies) engineSettings(s *policy.Settings) queue.Settings {
 		RequeueToBack:  p.requeueToBack,
 		Retry:          retry(s),
 		LeastBusy:      s.LeastBusy,
+		Session:        s.Session,
 		Groups:         grouping(s),
 	}
 }

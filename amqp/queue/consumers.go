@@ -34,7 +34,8 @@ func (q *Queue) Consume(c *Consumer) (err error) {
 			err = ErrUnavailable
 			return
 		}
-		if len(q.consumers.list) > 0 && (c.Exclusive || q.consumers.list[0].Exclusive) || c.Exclusive && q.opts.SingleActive {
+		if len(q.consumers.list) > 0 && (c.Exclusive || q.consumers.list[0].Exclusive) ||
+			c.Exclusive && (q.opts.SingleActive || q.set.Session && !c.Returning && q.backlog.unackedN > 0) {
 			err = ErrExclusiveUse
 			return
 		}

@@ -23,7 +23,10 @@ type Settings struct {
 	RequeueToBack bool
 	// LeastBusy gives the next message to the consumer with the fewest unsettled ones.
 	LeastBusy bool
-	Retry     Retry
+	// Session refuses a new exclusive consumer until the deliveries of earlier ones are settled, so
+	// that none of them can come back after later messages.
+	Session bool
+	Retry   Retry
 	// Groups is nil for a queue without message groups. It overrides RequeueToBack.
 	Groups *Grouping
 }

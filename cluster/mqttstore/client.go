@@ -53,9 +53,10 @@ func NewClient(s Stores) *Client {
 }
 
 // Retain makes an encoded record, which it keeps, the retained message of a topic. An empty record
-// deletes the message. Retain blocks only while too much is unsent. done must not block.
-func (c *Client) Retain(vhost, topic string, record []byte, done func(error)) {
-	c.submit(vhost, op{Kind: opRetain, Topic: topic, Record: record}, func(_ result, err error) { done(err) })
+// deletes the message. Retain blocks only while too much is unsent. done must not block. It gets
+// ErrClaimed if the topic has a message from a later connection of the same client.
+func (c *Client) Retain(vhost, topic string, record []byte, by Author, done func(error)) {
+	c.submit(vhost, op{Kind: opRetain, Topic: topic, Record: record, By: by}, func(_ result, err error) { done(err) })
 }
 
 // Page returns retained messages that match a valid filter, starting at the topic from. The empty
@@ -69,7 +70,7 @@ func (c *Client) Page(vhost, filter, from string) (Page, error) {
 func (c *Client) RetainAll(vhost string, list []Retained) (err error) {
 	done := make(chan error, len(list))
 	for _, m := range list {
-		c.Retain(vhost, m.Topic, m.Record, func(err error) { done <- err })
+		c.Retain(vhost, m.Topic, m.Record, Author{}, func(err error) { done <- err })
 	}
 	for range list {
 		err = cmp.Or(err, <-done)

@@ -114,7 +114,7 @@ func (e *Engine) Serve(request any) any {
 		case opMatch:
 			r.Page = e.match(o.Topic, o.From, &budget)
 		case opRetain:
-			r.Refusal = e.retain(o.Topic, o.Record)
+			r.Refusal = e.retain(o.Topic, o.Record, o.By)
 		case opClaim:
 			r.State = e.claim(o.Write.Session, o.Write.Owner)
 		case opWrite:

@@ -174,6 +174,20 @@ func TestLimitExpiryAndSweep(t *testing.T) {
 	})
 }
 
+func TestEarlierConnectionReplacesNoRetainedMessage(t *testing.T) {
+	t.Parallel()
+	l, now := new(recorder), time.Now()
+	retain := func(client uint64, connected time.Duration, record []byte) Refusal {
+		return lead(t, l, nil).do(op{Kind: opRetain, Topic: "t", Record: record, By: Author{client, uint64(now.Add(connected).UnixNano())}}).Refusal
+	}
+	x := record("x")
+	want(t, "the same connection", retain(1, 0, x)+retain(1, 0, x), "")
+	want(t, "an earlier one", retain(1, -time.Second, x), ErrClaimed)
+	want(t, "its deletion", retain(1, -time.Second, nil), ErrClaimed)
+	want(t, "another client", retain(2, -time.Hour, x), "")
+	want(t, "after a wrong clock", retain(2, time.Hour, x)+retain(2, 0, x), "")
+}
+
 func TestClaimFencesEarlierOwner(t *testing.T) {
 	t.Parallel()
 	l := new(recorder)

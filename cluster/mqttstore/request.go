@@ -10,7 +10,7 @@ type kind uint8
 const (
 	opStats  kind = iota // -> Stats
 	opMatch              // Topic (a filter), From -> Page
-	opRetain             // Topic, Record; an empty record deletes
+	opRetain             // Topic, Record, By; an empty record deletes
 	opClaim              // Write.Session, Write.Owner -> State
 	opWrite              // Write
 )
@@ -19,6 +19,7 @@ type op struct {
 	Kind        kind
 	Topic, From string
 	Record      []byte
+	By          Author
 	Write       Write
 }
 
@@ -78,6 +79,12 @@ func SizeOf(list []Message) (n int) {
 		n += len(m.Record) + 8*len(m.Targets)
 	}
 	return n
+}
+
+// Author identifies the connection that retains a message. It is zero for an operator.
+type Author struct {
+	Client     uint64 // stands for the client id
+	Connection uint64 // see pubsub.Claim.Stamp
 }
 
 // Retained is a retained message. Record is encoded, and must not be modified.

@@ -22,6 +22,17 @@ const (
 type retained struct {
 	place
 	Retained
+	by Author
+}
+
+// maxAhead is how far in the future a connection's stamp still counts. Beyond that a clock was
+// wrong, and the client must not have to wait until that time has come.
+const maxAhead = time.Minute
+
+// supersedes reports whether a is a later connection of b's client. A node that was cut off passes
+// on its requests and wills after their clients have gone on elsewhere.
+func (a Author) supersedes(b Author) bool {
+	return a.Client == b.Client && a.Connection > b.Connection && time.Until(time.Unix(0, int64(a.Connection))) < maxAhead
 }
 
 func (r *retained) cost() int64 { return int64(r.size + entryOverhead) }
@@ -37,7 +48,7 @@ func keyOf(topic string) []byte { return []byte(strings.ReplaceAll(topic, "/", "
 
 // index adds a stored message, or replaces that of its topic.
 func (e *Engine) index(p place, f fields) {
-	r := &retained{p, Retained{string(f.bytes()), f.bytes()}}
+	r := &retained{p, Retained{string(f.bytes()), f.bytes()}, Author{f.number(), f.number()}}
 	if old, replaced := e.retained.Insert(keyOf(r.Topic), r); replaced {
 		e.stats.RetainedBytes -= old.cost()
 	} else {
@@ -46,12 +57,15 @@ func (e *Engine) index(p place, f fields) {
 	e.stats.RetainedBytes += r.cost()
 }
 
-func (e *Engine) retain(topic string, record []byte) Refusal {
+func (e *Engine) retain(topic string, record []byte, by Author) Refusal {
+	if old, ok := e.retained.Get(keyOf(topic)); ok && old.by.supersedes(by) {
+		return ErrClaimed
+	}
 	if len(record) == 0 {
 		e.forget(topic)
 		return ""
 	}
-	value := appendBytes(appendBytes([]byte{tagRetained}, []byte(topic)), record)
+	value := appendNumbers(appendBytes(appendBytes([]byte{tagRetained}, []byte(topic)), record), by.Client, by.Connection)
 	growth := int64(len(value) + entryOverhead)
 	if e.stats.RetainedBytes+growth > e.stats.Limit && time.Since(e.swept) > time.Second {
 		e.sweep()

@@ -16,7 +16,7 @@ const (
 
 // Tags, with the fields that follow them.
 const (
-	tagRetained = iota + 1 // topic, record
+	tagRetained = iota + 1 // topic, record, client, connection
 	tagSession             // queue ID, owner, number of the last write, state
 	tagBatch               // first number, and for each message: record, number of targets, targets
 	tagCounter             // the last number given to a message

@@ -76,6 +76,7 @@ type Settings struct {
 	MaxPriority          uint8 // 0 for no priorities
 	SingleActiveConsumer bool
 	LeastBusy            bool    // dispatch
+	Session              bool    // the queue is that of an MQTT session
 	GroupMaxInFlight     int32   // 0 for not set
 	GroupBy              *string // nil for no message groups
 	Deduplication        Deduplication
@@ -147,6 +148,7 @@ func QueueSettings(args wire.Table, e Effective) (Settings, Origins) {
 		GroupBy:          r.text("group-by"),
 		GroupMaxInFlight: int32(max(r.number("group-max-in-flight"), 0)),
 		LeastBusy:        r.word("dispatch", dispatchNames) > 0,
+		Session:          e.session,
 
 		SingleActiveConsumer: r.flag("x-single-active-consumer"),
 		Deduplication:        r.deduplication(),

@@ -54,6 +54,9 @@ func (h *Hub) Claim(vhost, client string, cleanStart bool, evict func(cleanStart
 	return c, nil
 }
 
+// Stamp orders the claims on one client id. It is about the time of the claim in Unix nanoseconds.
+func (c *Claim) Stamp() uint64 { return c.stamp }
+
 func (c *Claim) encode() *peerv1.FeedClaim {
 	return &peerv1.FeedClaim{Vhost: []byte(c.id.vhost), Client: []byte(c.id.name), Stamp: c.stamp, CleanStart: c.cleanStart}
 }

@@ -31,7 +31,7 @@ func (s site) request(user, line, body, want string) []string {
 
 func TestOperatorSeesAndDeletesWhatIsKept(t *testing.T) {
 	t.Parallel()
-	s := start(t, func(c *config.Config) { c.HTTP.Listen, c.MQTT.MaxRetainedBytes = "127.0.0.1:0", 36<<10 })
+	s := start(t, func(c *config.Config) { c.HTTP.Listen, c.MQTT.MaxRetainedBytes = "127.0.0.1:0", 38<<10 })
 	const sessions, messages = " /api/brokerd/mqtt/sessions/%2F", " /api/brokerd/mqtt/retained/%2F"
 	c := s.dial("a/b", resuming).subscribe(2, "down/#")
 	for i := range 100 {

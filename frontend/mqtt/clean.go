@@ -23,7 +23,7 @@ const (
 
 // claim returns once the former holder of the client id has released it. evict is called on a
 // goroutine of its own.
-func (c *conn) claim(evict func(cleanStart bool)) (release func(), err error) {
+func (c *conn) claim(evict func(cleanStart bool)) (*pubsub.Claim, error) {
 	claim, err := c.Hub().Claim(c.VHost, c.clientID, c.cleanStart, evict, c.Ending())
 	switch {
 	case errors.Is(err, pubsub.ErrTakenOver): // a CONNACK has no code for that
@@ -31,7 +31,7 @@ func (c *conn) claim(evict func(cleanStart bool)) (release func(), err error) {
 	case err != nil:
 		return nil, c.Cause()
 	}
-	return claim.Release, nil
+	return claim, nil
 }
 
 // cleanSession implements session and pubsub.Receiver. It exists only in its node's memory.

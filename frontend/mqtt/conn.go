@@ -8,6 +8,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/transport"
 )
@@ -28,7 +29,7 @@ type conn struct {
 	bridge     bool // see wiremqtt.Connect
 	terse      bool // the client wants no reason strings in acknowledgements
 	session    session
-	unclaim    func() // releases the client id
+	claimed    *pubsub.Claim // on the client id
 
 	// The reader owns these.
 	expiry       uint32     // seconds for which the session outlasts the connection
@@ -222,8 +223,8 @@ func (c *conn) Release() {
 	}
 	if c.will != nil {
 		c.bequeath()
-	} else if c.unclaim != nil {
-		c.unclaim()
+	} else if c.claimed != nil {
+		c.claimed.Release()
 	}
 }
 

@@ -47,14 +47,14 @@ func (c *conn) Handshake() error {
 		}
 	}
 	will := newWill(&m.Will)
-	unclaim, err := c.claim(func(cleanStart bool) {
+	claimed, err := c.claim(func(cleanStart bool) {
 		will.succeed(cleanStart)
 		c.End(errTakenOver)
 	})
 	if err != nil {
 		return err
 	}
-	c.unclaim = unclaim
+	c.claimed = claimed
 	s, present, err := openSession(c)
 	if err != nil {
 		return err

@@ -115,7 +115,7 @@ func (k *kept) open(old *cluster.MQTTSession) (present bool, _ error) {
 		} else if !hasCode(err, wire.AccessRefused) {
 			return false, err
 		} else if time.Since(began) > attachTime || !k.sleep(retryPause) {
-			return false, wiremqtt.Errorf(wiremqtt.ServerBusy, "queue '%s' has another consumer", k.name)
+			return false, wiremqtt.Errorf(wiremqtt.ServerBusy, "another consumer holds queue '%s' or messages of it", k.name)
 		}
 	}
 	if err := k.load(own); err != nil {

@@ -113,10 +113,16 @@ func (k *kept) load(own *source) error {
 
 func (k *kept) receive(id uint16, r *block.Record, retain bool) error {
 	c, answer := k.conn, wiremqtt.Ack{Type: wiremqtt.TypePubrec, ID: id}
+	var unretained error
+	if retain && !k.unreleased[id] { // only the reader changes the map
+		unretained = k.retain(r)
+	}
 	switch {
-	case k.unreleased[id]: // only the reader changes the map
-	case retain && k.retain(r) != nil:
+	case k.unreleased[id]:
+	case overLimit(unretained):
 		answer.Reason = wiremqtt.QuotaExceeded
+	case unretained != nil:
+		return unretained
 	default:
 		if err := k.route(r); err != nil {
 			return err

@@ -144,3 +144,23 @@ func TestQoS2BehindADeduplicatingExchange(t *testing.T) {
 		c.take("t", payload, 1)
 	}
 }
+
+// A node can hang after it has cancelled a session's consumer, and before it requeues the messages.
+func TestSessionWaitsForMessagesThatAreHeld(t *testing.T) {
+	t.Parallel()
+	s := start(t)
+	s.dial("c", resuming).subscribe(1, "t").disconnect()
+	for _, payload := range []string{"first", "second"} {
+		s.dial("p").publish(message("t", payload, 1))
+	}
+	q := must(s.admin().QueueForRead(cluster.SessionPrefix + "cqos1"))
+	held, _, _, err := q.Get(false)
+	s.ok(err)
+	// The delay only gives a wrong delivery the time to happen.
+	time.AfterFunc(300*time.Millisecond, func() {
+		q.Settle(&queue.Settlement{Handle: q, Outcome: queue.Requeue, Ranges: []queue.Range{{First: held.First, Last: held.First}}})
+	})
+	c := s.dial("c", resuming)
+	c.take("t", "first", 1)
+	c.take("t", "second", 1)
+}

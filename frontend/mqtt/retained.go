@@ -23,7 +23,8 @@ func (c *conn) retain(r *block.Record) <-chan error {
 	if len(r.Body) > 0 {
 		record = block.AppendRecord(make([]byte, 0, r.Len()), r)
 	}
-	c.vhost().MQTTStore().Retain(c.VHost, string(convert.MQTTTopic(nil, r.RoutingKey, r.Envelope)), record, func(err error) {
+	by := mqttstore.Author{Client: c.origin, Connection: c.claimed.Stamp()}
+	c.vhost().MQTTStore().Retain(c.VHost, string(convert.MQTTTopic(nil, r.RoutingKey, r.Envelope)), record, by, func(err error) {
 		if err = storeError(err); err != nil {
 			c.warn("message is not retained", err)
 		}
@@ -85,8 +86,10 @@ func (p *publisher) passHeld() error {
 		default:
 			select {
 			case err := <-h.stored:
-				if err != nil {
+				if overLimit(err) {
 					h.reason, h.record = reasonOf(err).For(wiremqtt.TypePuback), nil
+				} else if err != nil {
+					return err
 				}
 			case <-p.conn.Ending():
 				return frontend.ErrEnding
@@ -112,6 +115,12 @@ func (c *conn) retained(filter string) ([]block.Record, error) {
 		}
 	}
 	return list, storeError(err)
+}
+
+// overLimit reports whether an error of retain refuses just that message. Any other must end the
+// connection: the message may be stored, and the client repeats it ahead of later ones.
+func overLimit(err error) bool {
+	return err != nil && (reasonOf(err) == wiremqtt.QuotaExceeded || reasonOf(err) == wiremqtt.PacketTooLarge)
 }
 
 // storeError gives an error of the store its reason code.

@@ -9,6 +9,7 @@ import (
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func retained(topic, payload string, qos uint8) mq.Message {
@@ -85,4 +86,19 @@ func TestRetainedIsStoredBeforeItIsRouted(t *testing.T) {
 	p.await(mq.TypePuback, 1)
 	p.await(mq.TypePuback, 2)
 	p.await(mq.TypePubrec, 3)
+}
+
+func TestRetainingWithoutAStoreEndsTheConnection(t *testing.T) {
+	t.Parallel()
+	all := startCluster(t)
+	testwait.Until(t, "three voters", func() bool { return len(all[0].Broker().Meta().Voters()) == 3 })
+	clients := []client{all[0].dial("clean"), all[0].dial("kept", resuming)}
+	all[1].stop()
+	all[2].stop()
+	for _, c := range clients {
+		c.send(1, retained("t", "x", 2))
+	}
+	for _, c := range clients {
+		all[0].fails(c.end(), mq.ServerBusy, "does not answer")
+	}
 }

@@ -47,7 +47,7 @@ func (w *will) succeed(cleanStart bool) {
 func (c *conn) bequeath() {
 	delay := min(c.will.Properties.Number(wiremqtt.WillDelay, 0), c.expiry)
 	c.Outlast(func(stopping <-chan struct{}) {
-		defer c.unclaim()
+		defer c.claimed.Release()
 		if delay > 0 {
 			select {
 			case <-time.After(time.Duration(delay) * time.Second):
@@ -75,8 +75,10 @@ func (c *conn) publishWill() error {
 	if convert.FromMQTT(nil, &c.will.Message, c.origin, &r); c.will.Retain {
 		stored = c.retain(&r)
 		select { // see held
-		case <-stored:
-			stored = nil
+		case err := <-stored:
+			if stored = nil; err != nil && reasonOf(err) == wiremqtt.SessionTakenOver {
+				return nil // the client is back, and has said so on this topic
+			}
 		case <-time.After(storePatience):
 		}
 	}
