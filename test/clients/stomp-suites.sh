@@ -50,7 +50,7 @@ rabbitmq() {
 		{parsing,errors,connect_disconnect,ack,amqp_headers,queue_properties,reliability,transactions}.py \
 		{x_queue_name,destinations,redelivered,topic_permissions,unsubscribe}.py
 }
-stompngo() { STOMP_RMQ=y "$work/stompngo.test" -test.v -test.timeout 15m | sed -E 's/^--- (\w+): (\S+).*/\1 \2/'; }
+stompngo() { STOMP_RMQ=y "$work/stompngo.test" -test.v -test.timeout 15m 2>&1 | sed -E 's/^--- (\w+): (\S+).*/\1 \2/'; }
 stompjs() {
 	echo 'module.exports = class { specDone(r) { console.log(r.status.toUpperCase(), r.fullName, ...r.failedExpectations.map(e => e.message)) } }' >"$work/reporter.cjs"
 	NODE_PATH=$work/node_modules timeout 15m "$work/node_modules/.bin/jasmine" --random=false --reporter="$work/reporter.cjs"
