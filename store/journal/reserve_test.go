@@ -43,11 +43,11 @@ func TestReserve(t *testing.T) {
 	})
 }
 
-// slowRemover takes a second of the bubble's time to remove a file.
+// slowRemover takes a second to remove a file.
 type slowRemover struct{ journal.Disk }
 
 func (d slowRemover) Remove(name string) error {
-	time.Sleep(time.Second)
+	time.Sleep(time.Second) // in the bubble's time
 	return d.Disk.Remove(name)
 }
 
