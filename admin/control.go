@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/brokerd/brokerd/admin/socket"
+	"github.com/brokerd/brokerd/internal/machine"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -52,6 +52,7 @@ func (s *Server) Leave(ctx context.Context) error {
 type Standby struct {
 	Nodes   []*adminv1.Node // as of the stop
 	Reason  string          // why it does not run, unless a command stopped it
+	Machine machine.Machine
 	Control func(context.Context, adminv1.NodeAction) error
 	Join    func(ctx context.Context, address string) (members []string, err error)
 
@@ -61,7 +62,7 @@ type Standby struct {
 
 // Listen serves on the socket in the data directory until Release.
 func (s *Standby) Listen(dataDir string) (err error) {
-	if s.listener, err = socket.Listen(dataDir); err != nil {
+	if s.listener, err = listenLocal(s.Machine, dataDir); err != nil {
 		return err
 	}
 	s.server = grpc.NewServer(grpc.UnknownServiceHandler(s.handle))

@@ -20,7 +20,7 @@ import (
 func (s *Server) openMigrations() {
 	o, host := s.opts, migrationHost{&inProcess{server: s, caller: &caller{local: true}}}
 	if o.Links == nil {
-		s.api.migrations = migrate.New(&link.Dialer{Broker: o.Broker, Server: o.AMQP}, host, o.Plugins, o.Logger)
+		s.api.migrations = migrate.New(&link.Dialer{Broker: o.Broker, Server: o.AMQP, Machine: o.Machine}, host, o.Plugins, o.Logger)
 		return
 	}
 	s.api.migrations = migrate.New(&o.Links.Dialer, host, o.Plugins, o.Logger)

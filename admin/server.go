@@ -16,6 +16,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/link"
+	"github.com/brokerd/brokerd/internal/machine"
 	netsocket "github.com/brokerd/brokerd/internal/socket"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"golang.org/x/net/netutil"
@@ -44,6 +45,8 @@ type Options struct {
 	Control func(context.Context, adminv1.NodeAction) error
 	// Plugins names the plugins of RabbitMQ whose features are built in.
 	Plugins []string
+	// Machine opens the sockets.
+	Machine machine.Machine
 	// Logs feeds WatchLogs. It may be nil.
 	Logs   *Logs
 	Logger *slog.Logger // slog.Default() if nil
@@ -165,11 +168,18 @@ func New(o Options) (*Server, error) {
 
 // ListenLocal serves on the Unix socket in the data directory, without logins.
 func (s *Server) ListenLocal(dataDir string) error {
-	l, err := socket.Listen(dataDir)
+	l, err := listenLocal(s.opts.Machine, dataDir)
 	if err != nil {
 		return err
 	}
 	return s.serve(l, nil)
+}
+
+func listenLocal(m machine.Machine, dataDir string) (net.Listener, error) {
+	if m.Simulator != nil {
+		return m.Simulator.Listen("unix", socket.Path(dataDir))
+	}
+	return socket.Listen(dataDir)
 }
 
 // ErrInsecure is returned by Listen for an address beyond loopback without TLS.
@@ -182,7 +192,7 @@ func (s *Server) Listen(ctx context.Context, address string, secure *tls.Config,
 		return fmt.Errorf("%w: admin.listen is %s, beyond loopback, and there is no TLS: set admin.tls.cert and admin.tls.key, listen "+
 			"on a loopback address, or set admin.insecure: true if the network is private", ErrInsecure, address)
 	}
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
+	l, err := s.opts.Machine.Listen(ctx, net.ListenConfig{}, address)
 	if err != nil {
 		return fmt.Errorf("admin.listen: %w", err)
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
@@ -105,6 +106,8 @@ type Options struct {
 	RosterFile string
 	// Needed returns the reason why a node that is down cannot be removed now, or "". May be nil.
 	Needed func(ctx context.Context, node string) string
+	// Machine may delay the writes of the metadata and of replicated queues.
+	Machine machine.Machine
 	// ScrubInterval and RecoveryWait are as in groups.Options.
 	ScrubInterval, RecoveryWait time.Duration
 	// Opened receives the Broker before it joins the cluster, for callers that need the cluster's
@@ -196,6 +199,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	o.Meta.NodeID = o.NodeID
 	o.Meta.OnApply = b.apply
 	o.Meta.ScrubInterval = o.ScrubInterval
+	o.Meta.Machine = o.Machine
 	mark := filepath.Join(o.Meta.Dir, "has-replicas")
 	o.Meta.Logger = cmp.Or(o.Meta.Logger, o.Logger)
 	b.cluster = membership.New(membership.Options{
@@ -218,7 +222,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, ForwardDeadLetters: b.forwardDeadLetters,
 		CloseConnections: o.CloseConnections, Refuse: o.Refuse, Left: o.Removed, CommitTimeout: o.CommitTimeout, Logger: o.Logger,
 		Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: mark, PublishTimeout: o.PublishTimeout, ReplaceAfter: o.ReplaceAfter,
-		ScrubInterval: o.ScrubInterval, RecoveryWait: o.RecoveryWait, CallTimeout: o.CallTimeout, Draining: o.Draining,
+		ScrubInterval: o.ScrubInterval, RecoveryWait: o.RecoveryWait, CallTimeout: o.CallTimeout, Draining: o.Draining, Machine: o.Machine,
 	})
 	b.engines = engines{b.leaders}
 	b.finder = finder{cluster: b.cluster, engines: b.engines, tasks: b.tasks, timeout: o.CommitTimeout, effect: &b.mu}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/internal/machine"
 )
 
 // Options configures a Server. The zero value of a field stands for its default.
@@ -41,6 +42,8 @@ type Options struct {
 	ConsumerTimeout time.Duration
 	// MaxConnections bounds the open connections, 0 for no limit.
 	MaxConnections int
+	// Machine opens the sockets.
+	Machine machine.Machine
 	// SpareDescriptors is the number of file descriptors reserved for the rest of the process. A
 	// connection that would use one is closed at once.
 	SpareDescriptors int

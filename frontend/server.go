@@ -78,7 +78,7 @@ func New(o Options, broker Broker, log *slog.Logger) (*Server, error) {
 	}
 	s := &Server{opts: opts, broker: broker, log: log, conns: make(map[*Conn]struct{}), stopped: make(chan struct{}),
 		ending: make(map[*Conn]chan struct{}), replies: newReplies(opts), bodies: bodyAdmission{limit: opts.ArrivingBytes},
-		listeners: transport.Listeners{TCP: opts.TCP, SpareDescriptors: opts.SpareDescriptors, Log: log}}
+		listeners: transport.Listeners{TCP: opts.TCP, Machine: opts.Machine, SpareDescriptors: opts.SpareDescriptors, Log: log}}
 	s.shaken.L = &s.mu
 	s.statsOf(&localNames)
 	return s, nil

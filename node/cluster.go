@@ -29,6 +29,7 @@ func (n *Node) openNetwork() (*network.Network, error) {
 		Advertise: c.Advertise,
 		Secret:    []byte(c.Secret),
 		BookFile:  bookFile(n.dir.Path()),
+		Machine:   n.cfg.Machine,
 		Logger:    n.log,
 		TLS:       clusterTLS(n.cfg),
 	}

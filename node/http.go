@@ -56,6 +56,7 @@ func (n *Node) openHTTP(ctx context.Context) error {
 		Metrics:       exporter.Handler(),
 		PerObject:     exporter.PerObject(n.cfg.Metrics.Listen != "" || n.cfg.Metrics.PerObject),
 		API:           nethttp.HandlerFunc(n.serveAPI),
+		Machine:       n.cfg.Machine,
 		Insecure:      n.cfg.HTTP.Insecure,
 		TLS:           secure,
 		NotReady:      n.notReady,

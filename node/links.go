@@ -11,7 +11,7 @@ import (
 // openLinks registers the kinds of links. It precedes the import of definitions, which they check.
 // No link runs before Supervisor.Start.
 func (n *Node) openLinks() {
-	d := link.Dialer{Broker: n.broker, DefaultVHost: n.cfg.DefaultVHost, SecretsDir: n.cfg.Links.SecretsDir, Predeclared: n.cfg.Links.Predeclared}
+	d := link.Dialer{Broker: n.broker, Machine: n.cfg.Machine, DefaultVHost: n.cfg.DefaultVHost, SecretsDir: n.cfg.Links.SecretsDir, Predeclared: n.cfg.Links.Predeclared}
 	n.jobs = link.NewSupervisor(d, n.cfg.Cluster.NodeTimeout, n.log)
 	shovel.Register(n.jobs)
 	federation.Register(n.jobs)

@@ -136,6 +136,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 		Sync:       store.SyncMode(cfg.Store.Sync),
 		Interval:   cfg.Store.Interval,
 		MinFree:    hardFloor(cfg.Store.MinFree),
+		Machine:    cfg.Machine,
 		Logger:     log,
 	})
 	if err != nil {
@@ -165,7 +166,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 		TwoPriorities:  cfg.Queue.QuorumPriorities == config.TwoPriorities,
 		PublishTimeout: cfg.Quorum.PublishTimeout, ReplaceAfter: cfg.Quorum.ReplaceAfter,
 		ScrubInterval: cfg.Store.ScrubInterval, RecoveryWait: cfg.Quorum.RecoveryWait,
-		Opened: n.clustered.Store,
+		Opened: n.clustered.Store, Machine: cfg.Machine,
 		Meta: meta.Options{
 			Dir:             metadataDir(n.dir.Path()),
 			DefaultVHost:    cfg.DefaultVHost,
@@ -309,6 +310,7 @@ func serverOptions(cfg *config.Config) frontend.Options {
 		KeepExpired:      !cfg.Auth.CloseExpired,
 		ConsumerTimeout:  cmp.Or(a.ConsumerTimeout, -1),
 		MaxConnections:   a.MaxConnections,
+		Machine:          cfg.Machine,
 		SpareDescriptors: socket.Spare(),
 		MaxMessageSize:   a.MaxMessageSize,
 		ArrivingBytes:    largeMessages(cfg),

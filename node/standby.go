@@ -86,7 +86,7 @@ func (s *standby) await(ctx context.Context, last *Order, failure error) (_ *Ord
 	closed := make(chan struct{})
 	defer close(closed)
 	in := inbox{make(chan *Order), closed}
-	api := &admin.Standby{Nodes: s.members, Control: in.control, Join: in.join}
+	api := &admin.Standby{Nodes: s.members, Machine: s.cfg.Machine, Control: in.control, Join: in.join}
 	dir, err := datadir.Open(s.cfg.DataDir)
 	if err == nil {
 		defer dir.Close()

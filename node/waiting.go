@@ -24,6 +24,7 @@ func (n *Node) answerPings() (stop func()) {
 	standby := &admin.Standby{
 		Nodes:   []*adminv1.Node{{Id: n.dir.NodeID(), Name: n.cfg.Node.Name, Asked: true}},
 		Reason:  "the node is not running yet: " + waiting.Error(),
+		Machine: n.cfg.Machine,
 		Control: func(context.Context, adminv1.NodeAction) error { return waiting },
 		Join:    func(context.Context, string) ([]string, error) { return nil, waiting },
 	}

@@ -168,6 +168,7 @@ func (c *committer) commit() {
 		needSync = needSync || syncs(op)
 	}
 	early := c.completeEarly(bytes)
+	c.s.opt.Machine.AwaitDisk()
 	_ = c.flush() // the ops have its error
 	if needSync && c.s.opt.Sync == SyncAlways {
 		if err := c.syncGroup(); err != nil {

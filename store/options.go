@@ -13,6 +13,7 @@ import (
 	badgeroptions "github.com/dgraph-io/badger/v4/options"
 
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/internal/machine"
 )
 
 // SyncMode says when a commit is made durable.
@@ -63,6 +64,8 @@ type Options struct {
 	// Slack is the number of garbage bytes in the value log that is left alone while the store is
 	// busy: default 192 MiB.
 	Slack int64
+	// Machine may delay writes.
+	Machine machine.Machine
 	// Logger is slog.Default() by default.
 	Logger *slog.Logger
 	// OnCorrupt, if set, is called with the queue ID and first offset of each damaged block, which

@@ -18,6 +18,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/http/page"
 	"github.com/brokerd/brokerd/cluster/auth/oauth"
+	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
@@ -40,6 +41,8 @@ type Options struct {
 	Scope Scope
 	// Listen is the address, host:port.
 	Listen string
+	// Machine opens the sockets.
+	Machine machine.Machine
 	// Metrics and PerObject serve /metrics and the paths below it.
 	Metrics, PerObject nethttp.Handler
 	// NotReady says why the node does not serve clients, "" if it does.
@@ -70,8 +73,7 @@ type Server struct {
 func Listen(ctx context.Context, o Options) (*Server, error) {
 	o.Logger = cmp.Or(o.Logger, slog.Default())
 	key := cmp.Or(o.Key, "http.listen")
-	var lc net.ListenConfig
-	l, err := lc.Listen(ctx, "tcp", o.Listen)
+	l, err := o.Machine.Listen(ctx, net.ListenConfig{}, o.Listen)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return nil, fmt.Errorf("%s: another process listens on %s (perhaps another node): set %s to another "+
 			"address, or to \"\" for no HTTP: %w", key, o.Listen, key, err)

@@ -16,6 +16,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
@@ -70,6 +71,7 @@ type Options struct {
 	ReplicaDir, ReplicaMark string
 	// PublishTimeout is as in handle.Options. The others are as in groups.Options.
 	PublishTimeout, ReplaceAfter, ScrubInterval, RecoveryWait time.Duration
+	Machine                                                   machine.Machine
 	Logger                                                    *slog.Logger
 }
 

@@ -13,7 +13,7 @@ func (l *Leaders) newReplicas() *groups.Groups {
 		Cluster: l.cluster, Tasks: l.tasks, Links: l.links, Dir: l.opts.ReplicaDir, Mark: l.opts.ReplicaMark,
 		Store: l.opts.Store, Stored: l.opts.Store.Recovered,
 		Start: l.startReplicated, End: l.endReplicated, AwaitClients: l.awaitConverted, CallTimeout: l.handles.opts.CallTimeout, ReplaceAfter: l.opts.ReplaceAfter,
-		ScrubInterval: l.opts.ScrubInterval, RecoveryWait: l.opts.RecoveryWait,
+		ScrubInterval: l.opts.ScrubInterval, RecoveryWait: l.opts.RecoveryWait, Machine: l.opts.Machine,
 		Logger: l.log,
 	})
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/raftpulse"
 )
 
@@ -161,10 +162,12 @@ func (n *commitNotifier) start(r *raft.Raft) {
 type notifyingLog struct {
 	*logStore
 	commits *commitNotifier
+	machine machine.Machine
 }
 
 // StoreLogs implements raft.LogStore.
 func (l notifyingLog) StoreLogs(entries []*raft.Log) error {
+	l.machine.AwaitDisk()
 	if err := l.logStore.StoreLogs(entries); err != nil || len(entries) == 0 {
 		return err
 	}

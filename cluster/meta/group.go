@@ -156,7 +156,7 @@ func (g *Group) startRaft() error {
 			return fmt.Errorf("bootstrap of the metadata group: %w", err)
 		}
 	}
-	r, err := raft.NewRaft(config, g.fsm, notifyingLog{g.db, g.commits}, g.fence.Stable(), g.snapshots, g.commits)
+	r, err := raft.NewRaft(config, g.fsm, notifyingLog{g.db, g.commits, g.opts.Machine}, g.fence.Stable(), g.snapshots, g.commits)
 	if err != nil {
 		return fmt.Errorf("start of the metadata group: %w", errors.Join(err, g.fsm.restoreErr))
 	}

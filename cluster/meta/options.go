@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/internal/machine"
 )
 
 // Options configure a Group.
@@ -49,6 +51,8 @@ type Options struct {
 	Joining bool
 	// Peers returns the ids of the other nodes, which a member asks after SetAside. It may be nil.
 	Peers func() []string
+	// Machine may delay writes.
+	Machine machine.Machine
 	// ScrubInterval is the pause between two verifications of the files; 0 turns them off.
 	ScrubInterval time.Duration
 

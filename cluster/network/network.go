@@ -87,7 +87,7 @@ func Listen(o Options) (*Network, error) {
 	if n.book, err = openAddressBook(o.Node, o.BookFile, o.Logger); err != nil {
 		return nil, err
 	}
-	if n.listener, err = net.Listen("tcp", o.Listen); err != nil {
+	if n.listener, err = o.Machine.Listen(context.Background(), net.ListenConfig{}, o.Listen); err != nil {
 		return nil, fmt.Errorf("cluster.listen %s: %w", o.Listen, err)
 	}
 	if n.advertised, err = n.checkListener(o); err != nil {

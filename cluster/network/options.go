@@ -8,6 +8,8 @@ import (
 	"os"
 	"strconv"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/machine"
 )
 
 const (
@@ -39,6 +41,9 @@ type Options struct {
 	// connections without TLS.
 	FormerSecret []byte
 	TLSOptional  bool
+
+	// Machine opens the sockets.
+	Machine machine.Machine
 
 	// BookFile is the path of the address book, or "" to keep it in memory only. It must not be
 	// shared with another Network.

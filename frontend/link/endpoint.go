@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/machine"
 )
 
 // Message is a message on its way from a Source to a Sink. Its byte slices may be shared: replace
@@ -149,6 +150,7 @@ func backlog(ctx context.Context, c Conn, queue string) (int, error) {
 type Dialer struct {
 	Broker       *cluster.Broker
 	Server       *frontend.Server
+	Machine      machine.Machine
 	DefaultVHost string // of a local URI without a path
 	SecretsDir   string // holds the files that URIs may name; empty for none
 	Predeclared  bool   // the default of a shovel's src-predeclared and dest-predeclared

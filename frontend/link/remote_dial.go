@@ -78,7 +78,7 @@ func (d *Dialer) connect(ctx context.Context, address string) (net.Conn, error) 
 	if err, ok := down.Load(address); ok {
 		return nil, err.(error)
 	}
-	socket, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	socket, err := d.Machine.Dial(ctx, net.Dialer{}, address)
 	if err != nil && ctx.Err() == nil {
 		down.Store(address, err)
 		time.AfterFunc(downFor, func() { down.Delete(address) })

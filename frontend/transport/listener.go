@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
@@ -17,6 +18,8 @@ import (
 // All methods are safe for concurrent use.
 type Listeners struct {
 	TCP TCPOptions
+	// Machine opens the sockets.
+	Machine machine.Machine
 	// SpareDescriptors is the number of file descriptors that clients may not use up.
 	SpareDescriptors int
 	Log              *slog.Logger
@@ -91,7 +94,7 @@ func lacksIPv6(address string, err error) bool {
 
 func (s *Listeners) socket(ctx context.Context, address string) (net.Listener, error) {
 	lc := net.ListenConfig{KeepAlive: -1, Control: s.TCP.control} // keepalive is set by tune
-	l, err := lc.Listen(ctx, "tcp", address)
+	l, err := s.Machine.Listen(ctx, lc, address)
 	if err != nil {
 		return nil, err
 	}

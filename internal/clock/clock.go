@@ -28,6 +28,12 @@ func Steady(now time.Time) int64 { return int64(now.Sub(start)) }
 // Turn shifts the system clock by d, as this package sees it. It is for tests.
 func Turn(d time.Duration) { turned.Add(int64(d)) }
 
+// Reset forgets every Turn, and whatever fake time has shown. It is for tests.
+func Reset() {
+	turned.Store(0)
+	system.lead.Store(0)
+}
+
 var (
 	start  = time.Now()
 	turned atomic.Int64

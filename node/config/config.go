@@ -4,6 +4,8 @@ import (
 	"log/slog"
 	"net/netip"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/machine"
 )
 
 // Config is a complete, validated configuration. Treat it as read-only once it is handed to others.
@@ -46,6 +48,9 @@ type Config struct {
 	DefaultPermissions Permissions
 	// LoopbackUsers may only log in from a loopback address.
 	LoopbackUsers []string
+
+	// Machine is no setting: only tests replace the operating system.
+	Machine machine.Machine
 
 	memoryLimit string            // Memory.Limit as it was written
 	sources     map[string]Source // by key; where the value comes from

@@ -189,6 +189,7 @@ func (w *writer) flush() {
 	}
 	if f := w.files[len(w.files)-1]; w.failed == nil {
 		w.j.writing.Store(clock.Steady(time.Now()))
+		w.j.opt.Machine.AwaitDisk()
 		_, err := f.f.WriteAt(w.buf, w.pos)
 		if err == nil {
 			err = f.f.Sync()

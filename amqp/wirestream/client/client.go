@@ -65,6 +65,11 @@ func Dial(ctx context.Context, address string, o Options) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	return Open(ctx, nc, o)
+}
+
+// Open is Dial on an open socket, which it closes after an error. It ignores Options.TLS.
+func Open(ctx context.Context, nc net.Conn, o Options) (*Conn, error) {
 	defer context.AfterFunc(ctx, func() { _ = nc.Close() })()
 	o.Timeout = cmp.Or(o.Timeout, 30*time.Second)
 	ended, end := context.WithCancelCause(context.Background())

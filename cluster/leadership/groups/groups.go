@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store/journal"
 )
@@ -25,6 +26,8 @@ type Options struct {
 	Links *peer.Links
 	// Dir holds the journal and snapshots. It is created when this node first joins a group.
 	Dir string
+	// Machine may delay writes.
+	Machine machine.Machine
 	// Mark is the path of a file that records that Dir has held a journal. It lies outside Dir, and
 	// is kept and deleted with the metadata.
 	Mark string

@@ -43,7 +43,7 @@ func (g *Groups) openJournal() error {
 	if g.disk, err = journal.Dir(filepath.Join(g.opts.Dir, "snapshots"), 0); err != nil {
 		return fmt.Errorf("groups: %w", err)
 	}
-	o := journal.Options{Disk: disk, LastRun: lastRun, Logger: g.opts.Logger}
+	o := journal.Options{Disk: disk, LastRun: lastRun, Machine: g.opts.Machine, Logger: g.opts.Logger}
 	if testing.Testing() {
 		// New files are filled with zeros, and a test process starts hundreds of nodes.
 		o.FileSize = 4 << 20

@@ -1,0 +1,51 @@
+// Package machine is the environment of a node: its sockets and the speed of its disk. A broker
+// uses the zero [Machine], which is the operating system. A test can replace it, to run a whole
+// cluster in one process.
+//
+// A node asks its Machine when it opens a socket and once for each batch that it writes to a disk,
+// never for a message.
+package machine
+
+import (
+	"context"
+	"net"
+)
+
+// Simulator stands in for the operating system. Its methods are called concurrently.
+type Simulator interface {
+	// Listen opens a listener on the network "tcp" or "unix".
+	Listen(network, address string) (net.Listener, error)
+	// Dial opens a TCP connection.
+	Dial(ctx context.Context, address string) (net.Conn, error)
+	// AwaitDisk blocks for as long as the disk takes for one write.
+	AwaitDisk()
+}
+
+// Machine is what a node runs on. The zero value is the operating system.
+type Machine struct {
+	Simulator Simulator // nil for none
+}
+
+// Listen opens a TCP listener. A Simulator ignores the socket options.
+func (m Machine) Listen(ctx context.Context, options net.ListenConfig, address string) (net.Listener, error) {
+	if m.Simulator != nil {
+		return m.Simulator.Listen("tcp", address)
+	}
+	return options.Listen(ctx, "tcp", address)
+}
+
+// Dial opens a TCP connection. A Simulator ignores the socket options.
+func (m Machine) Dial(ctx context.Context, options net.Dialer, address string) (net.Conn, error) {
+	if m.Simulator != nil {
+		return m.Simulator.Dial(ctx, address)
+	}
+	return options.DialContext(ctx, "tcp", address)
+}
+
+// AwaitDisk precedes a write, so that a Simulator can delay it. The caller must hold no mutex that
+// others may want: fake time stands still while a goroutine waits for a mutex.
+func (m Machine) AwaitDisk() {
+	if m.Simulator != nil {
+		m.Simulator.AwaitDisk()
+	}
+}
