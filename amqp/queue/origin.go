@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"encoding/binary"
 	"errors"
 	"slices"
 
@@ -57,6 +56,7 @@ type origin struct {
 	refused []Range
 	// passages are the publications in flight, ascending.
 	passages []*passage
+	receipts *receipts // nil before the first write
 }
 
 // passage is a range of incoming dead letters that a full queue may have forwarded to its own
@@ -115,7 +115,7 @@ func (og *origins) takeOnce(p *Publication) bool {
 	}
 	// nodes do not resend after a restart
 	if og.q.opts.Durable && p.Block.Persistent > 0 && !from.Publisher {
-		p.Source = append(slices.Clip(p.Source), og.note(from.sender(), o))
+		p.Source = append(slices.Clip(p.Source), og.note(from.sender(), o, next-1))
 	}
 	return true
 }
@@ -182,9 +182,10 @@ func (og *origins) forget() {
 			oldest = id
 		}
 	}
+	stored := og.known[oldest].stored(oldest)
 	delete(og.known, oldest)
 	if q.opts.Durable {
-		q.opts.Log.Submit(&block.Op{Kind: block.OpState, Queue: q.opts.LogID, Lazy: true, Remove: []block.Desc{originDesc(oldest)}})
+		q.opts.Log.Submit(&block.Op{Kind: block.OpState, Queue: q.opts.LogID, Lazy: true, Remove: stored})
 	}
 }
 
@@ -241,21 +242,16 @@ func (og *origins) unstored() {
 	}
 }
 
-// originOp owns the write of an origin, which is part of the write of its dead letters.
-type originOp struct {
-	q     *Queue
-	o     *origin
-	run   uint64
-	taken uint64
-}
-
 func originDesc(sender uint64) block.Desc {
 	return block.Desc{Base: originState | sender, Size: originLen}
 }
 
-// encode returns the stored form of o. That has no room for refusals, so the stored number stays
-// below the first one. After a restart, messages resent from there on are accepted.
-func (o *origin) encode() []byte {
+// encode returns the stored form of o, all of whose messages must be stored.
+func (o *origin) encode() []byte { return encodeOrigin(o.run, o.storable(), o.unstored) }
+
+// storable returns the number to store. There is no room for refusals, so it stays below the first
+// one. After a restart, messages resent from there on are accepted.
+func (o *origin) storable() uint64 {
 	taken := o.taken
 	if len(o.refused) > 0 {
 		taken = min(taken, o.refused[0].First-1)
@@ -263,11 +259,7 @@ func (o *origin) encode() []byte {
 	if len(o.passages) > 0 {
 		taken = min(taken, o.passages[0].First-1)
 	}
-	value := make([]byte, 0, originLen+1)
-	for _, n := range []uint64{o.run, taken, o.unstored} {
-		value = binary.LittleEndian.AppendUint64(value, n)
-	}
-	return value[:originLen]
+	return taken
 }
 
 // add sets the state of a sender.
@@ -276,13 +268,6 @@ func (og *origins) add(sender uint64, o *origin) {
 		og.known = make(map[uint64]*origin)
 	}
 	og.known[sender] = o
-}
-
-// note returns the op that stores o.
-func (og *origins) note(sender uint64, o *origin) *block.Op {
-	q := og.q
-	return &block.Op{Kind: block.OpState, Queue: q.opts.LogID, Desc: originDesc(sender), Records: o.encode(),
-		Owner: &originOp{q, o, o.run, o.taken}}
 }
 
 // noteAfter postpones the write of the sender's number until all of p is stored, here or elsewhere.
@@ -314,8 +299,8 @@ func (og *origins) noteAfter(p *Publication) {
 				return
 			}
 			if !parts.Unstored() && n.o.run == n.run {
-				op := og.note(from.sender(), n.o)
-				op.Owner = nil
+				op := og.note(from.sender(), n.o, 0)
+				op.Owner = loneNote{op.Owner.(*originOp)}
 				q.opts.Log.Submit(op)
 			}
 			og.answerAgain(waiter{batch: whole}, n.o, way.Range)
@@ -327,38 +312,12 @@ func (og *origins) noteAfter(p *Publication) {
 	p.Batch.Add()
 }
 
-// Claim implements block.OpOwner.
-func (n *originOp) Claim(*block.Op) bool { return true }
-
-// Done implements block.OpOwner. It is called only if the write failed.
-func (n *originOp) Done(*block.Op, error) {
-	n.q.post(&item{fn: func() {
-		if n.o.run == n.run {
-			n.o.unstored = max(n.o.unstored, n.taken)
-		}
-	}})
-}
-
-func (n *originOp) undo() {}
-
 // numbered reports whether an origin is stored with the segment.
 func (s *segment) numbered() bool {
 	return slices.ContainsFunc(s.with, func(op *block.Op) bool { _, ok := op.Owner.(*originOp); return ok })
 }
 
-// isOrigin reports whether s is a stored origin.
+// isOrigin reports whether s is a stored origin or one of its receipts.
 func isOrigin(s block.State) bool {
 	return s.Desc.Base&originState != 0 && s.Desc.Base < deliveredNote && len(s.Value) == originLen
-}
-
-// recover loads the stored origins.
-func (og *origins) recover(states []block.State) {
-	for _, s := range states {
-		if !isOrigin(s) {
-			continue
-		}
-		value := append(slices.Clip(s.Value), 0)
-		number := func(i int) uint64 { return binary.LittleEndian.Uint64(value[8*i:]) }
-		og.add(s.Desc.Base&^originState, &origin{run: number(0), taken: number(1), unstored: number(2)})
-	}
 }

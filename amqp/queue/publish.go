@@ -233,6 +233,9 @@ func (bl *backlog) split(p *Publication, inOrder bool) []part {
 	for last > 0 && parts[last].pub.Block.Persistent == 0 {
 		last--
 	}
+	for _, earlier := range parts[:last] {
+		earlier.pub.Source = earlierPart(p.Source)
+	}
 	parts[last].pub.Source = p.Source
 	if p.Batch != nil {
 		p.Batch.Done() // the parts were counted on their own

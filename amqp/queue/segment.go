@@ -109,6 +109,7 @@ func (s *segment) Claim(op *block.Op) bool {
 			op.With = append(op.With, w)
 		}
 	}
+	op.With = claimNumbers(op.With)
 	if s.keys != nil {
 		op.With = append(op.With, s.q.deduplicator.journal.Op(s.keys.record, s.keys.entries))
 	}
@@ -128,6 +129,7 @@ type companion interface {
 // Done implements block.OpOwner. Publishers are answered from here, without waiting for the runner.
 func (s *segment) Done(op *block.Op, err error) {
 	s.buffer.Done()
+	settleNumbers(op.With, err)
 	if err != nil {
 		for _, w := range op.With {
 			if o, ok := w.Owner.(companion); ok {
