@@ -23,10 +23,8 @@ type committer struct {
 	keyLog, valueLog *activeLog
 	replayed         bool // Open has replayed the value log
 
-	// dirtyKeys and dirtyValues record unsynced writes to the two logs. valuesFirst is set if one
-	// of those writes replaces data that its transaction deletes. Its key must not become durable
-	// before its value, or a power cut would leave neither copy.
-	dirtyKeys, dirtyValues, valuesFirst bool
+	// dirtyKeys and dirtyValues record unsynced writes to the two logs.
+	dirtyKeys, dirtyValues bool
 	// needKeys says that the next sync must include the memtable's log, see replay.go.
 	needKeys   bool
 	keysSynced time.Time
@@ -246,28 +244,20 @@ func (c *committer) syncGroup() error {
 	return c.syncValues()
 }
 
-// syncNow makes all writes durable, whatever the sync mode. An error is final.
-//
-// The value log goes first if a key or deletion depends on it. In modes other than SyncAlways that
-// must be assumed: an op that completed without a sync may be the reason for a later deletion.
+// syncNow makes all writes durable, whatever the sync mode. An error is final. The two logs may
+// reach the disk in any order, see torn.go.
 func (c *committer) syncNow() error {
 	if !c.dirtyKeys && !c.dirtyValues || c.failed != nil {
 		return c.failed
 	}
 	sync := c.sync.syncKeys
 	if c.dirtyValues {
-		if c.valuesFirst || c.s.opt.Sync != SyncAlways {
-			if err := c.syncValues(); err != nil {
-				return err
-			}
-		} else {
-			sync = c.sync.syncBoth
-		}
+		sync = c.sync.syncBoth
 	}
 	if err := c.syncWithRetry(sync); err != nil {
 		return err
 	}
-	c.dirtyKeys, c.dirtyValues, c.valuesFirst = false, false, false
+	c.dirtyKeys, c.dirtyValues = false, false
 	c.needKeys, c.keysSynced, c.toReplay = false, time.Now(), 0
 	c.markSynced()
 	return nil
@@ -275,7 +265,14 @@ func (c *committer) syncNow() error {
 
 // markSynced notes that all transactions so far are durable.
 func (c *committer) markSynced() {
-	if err := c.s.mark.write(c.s.version.Load(), int(c.keyLog.id+1)); err != nil {
+	c.s.mark.keys, c.s.mark.nextMemtable = c.s.version.Load(), c.keyLog.id+1
+	c.markValuesSynced()
+}
+
+// markValuesSynced notes that the values of all transactions so far are durable.
+func (c *committer) markValuesSynced() {
+	c.s.mark.values = c.s.version.Load()
+	if err := c.s.mark.write(); err != nil {
 		c.s.note(err) // an older mark is still true
 	}
 }
@@ -289,6 +286,7 @@ func (c *committer) syncValues() error {
 		return err
 	}
 	c.dirtyValues = false
+	c.markValuesSynced()
 	return nil
 }
 
@@ -330,7 +328,6 @@ func (c *committer) fail(err error) error {
 // write puts the entries of op, and of the ops that go with it, into the current transaction. An
 // error means that nothing of op is written.
 func (c *committer) write(op *block.Op) error {
-	c.valuesFirst = c.valuesFirst || op.Kind == block.OpReplace || op.Kind == opMove || len(op.With) > 0
 	c.userMeta = 0
 	if !c.needKeys && c.replayable(op) {
 		c.userMeta = userMetaReplay

@@ -36,19 +36,17 @@
 // until the node is restarted.
 //
 // Merging small blocks, dead-lettering and moving messages write a new copy and delete the old one.
-// A power cut must not lose both, so changes reach the disk in this order:
+// A power cut must not lose both, although the kernel may write back any dirty page at any time:
 //
-//  1. Values.
-//  2. Their keys, and the deletions of the old copies.
-//  3. Tables. Badger syncs a table without regard to the value log, so the committer decides when a
-//     memtable is replaced, and completes 1 and 2 first (memtable.go). After a crash, Open syncs
-//     the value log before Badger flushes the remaining memtables.
-//  4. The removal of value-log files without live data, again after 1 and 2.
+//   - The value log and the memtable's log reach the disk in any order. Open keeps the transactions
+//     before the first one that is incomplete in either (torn.go).
+//   - Badger syncs a table without regard to the value log. So the committer decides when a
+//     memtable is replaced, and syncs both logs first (memtable.go). After a crash, Open syncs the
+//     value log before Badger flushes the remaining memtables.
+//   - A value-log file without live data is freed only after both logs are synced.
 //
-// The sync mode decides when 1 and 2 happen. [SyncAlways] performs them before it completes any
-// operation but those that the caller allows to wait, such as acknowledgements. It has two
-// shortcuts. A commit that only adds blocks skips 2, since Open can rebuild their keys (replay.go).
-// Other commits that delete no old copy sync 1 and 2 in parallel. [SyncInterval] performs both
-// periodically. [SyncOS] performs them only before 3 and 4, so a power cut can lose both copies of
-// a message rewritten since a memtable was last flushed.
+// The sync mode decides when else the logs are synced. [SyncAlways] syncs them before it completes
+// any operation but those that the caller allows to wait, such as acknowledgements. A commit that
+// only adds blocks syncs the value log alone, since Open can rebuild their keys (replay.go).
+// [SyncInterval] syncs both periodically, and [SyncOS] at no other time.
 package store

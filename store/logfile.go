@@ -25,9 +25,10 @@ const logHeaderLen = 20
 
 // Flags in the meta byte of a log entry.
 const (
-	metaDelete = 1 << 0 // a tombstone
-	metaTxn    = 1 << 6 // part of a transaction
-	metaTxnEnd = 1 << 7 // marks the end of a transaction
+	metaDelete  = 1 << 0 // a tombstone
+	metaPointer = 1 << 1 // the value is a pointer into the value log
+	metaTxn     = 1 << 6 // part of a transaction
+	metaTxnEnd  = 1 << 7 // marks the end of a transaction
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -41,6 +42,9 @@ type logEntry struct {
 	value    []byte
 	raw      []byte // the whole encoded entry
 }
+
+// offsetIn returns where e begins in the file b, from which it was read.
+func (e logEntry) offsetIn(b []byte) int { return cap(b) - cap(e.raw) }
 
 // entryHeader has the lengths of an entry's header, key and value.
 type entryHeader struct{ own, key, value int64 }

@@ -4,8 +4,6 @@ import (
 	"errors"
 
 	"github.com/dgraph-io/badger/v4"
-
-	"github.com/brokerd/brokerd/internal/durable"
 )
 
 // memtable estimates how full Badger's memtable is, which Badger does not expose. If a transaction
@@ -63,7 +61,7 @@ func (c *committer) rotate() error {
 	}
 	// With the mark, a start can tell torn padding from damage.
 	c.markSynced()
-	if err := durable.SyncData(c.s.mark.file); err != nil {
+	if err := c.s.mark.sync(); err != nil {
 		c.s.note(err)
 	}
 	if err := c.syncWithRetry(c.sync.room); err != nil {

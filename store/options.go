@@ -26,8 +26,7 @@ const (
 	// nothing older. A killed process loses nothing.
 	SyncInterval SyncMode = "interval"
 	// SyncOS leaves write-back to the operating system. A power cut normally loses the last half
-	// minute; the package comment describes the risk to older messages. A killed process loses
-	// nothing.
+	// minute, and nothing older. A killed process loses nothing.
 	SyncOS SyncMode = "os"
 )
 

@@ -1,15 +1,17 @@
 package store
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -20,15 +22,33 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// platter knows how much of the log files is durable, and so what a power cut leaves of a store.
+// platter knows how much of the log files is durable, and so what a power cut may leave of a store.
 // Log files only grow.
 type platter struct {
 	mu     sync.Mutex
-	ends   map[string]int64 // by name
-	copies []string         // what power cuts have left
+	ends   map[string]int64  // by name
+	mark   []byte            // the sync mark, as it was last synced
+	copies []string          // what power cuts have left
+	seen   map[string]uint32 // the digest of each copy
 	before func(name string)
 	after  func(name string)
 }
+
+// writeBack plays the kernel, which may write back any dirty page of any file at any time. It
+// reports whether an unsynced sector of a file with the extension ext has reached the disk.
+type writeBack func(ext string) bool
+
+func nothing(string) bool { return false }
+
+func only(ext string) writeBack { return func(e string) bool { return e == ext } }
+
+// mostSectors writes back seven sectors of eight.
+func mostSectors(seed uint64) writeBack {
+	r := rand.New(rand.NewPCG(seed, 0))
+	return func(string) bool { return r.IntN(8) > 0 }
+}
+
+const sectorLen = 512
 
 // sync is Options.datasync.
 func (p *platter) sync(f *os.File) error {
@@ -43,7 +63,9 @@ func (p *platter) sync(f *os.File) error {
 		end, _ := scanLog(b, func(logEntry) {})
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.ends[name] = int64(end)
+		if p.ends[name] = int64(end); name == syncedName {
+			p.mark = slices.Clone(b)
+		}
 		return nil
 	})
 	if fi, gone := f.Stat(); err != nil && gone == nil && fi.Size() == 0 { // Badger has just deleted it: a table has everything
@@ -55,17 +77,20 @@ func (p *platter) sync(f *os.File) error {
 	return errors.Join(err, durable.SyncData(f))
 }
 
-// cut copies the store in dir to another directory as it is after a power cut: of the log files
-// only what was synced, of the tables and the MANIFEST everything, since Badger syncs them. It
-// begins again if Badger changes those meanwhile.
-func (p *platter) cut(t *testing.T, dir string) (to string) {
+// cut is cutAfter for a kernel that has written back nothing by itself.
+func (p *platter) cut(t *testing.T, dir string) string { return p.cutAfter(t, dir, nothing) }
+
+// cutAfter copies the store in dir to another directory as it is after a power cut: of the log
+// files and the sync mark what was synced or written back, of the tables and the MANIFEST
+// everything, since Badger syncs them. It begins again if Badger changes those meanwhile.
+func (p *platter) cutAfter(t *testing.T, dir string, written writeBack) (to string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	deadline := time.Now().Add(20 * time.Second)
 	for {
 		to = t.TempDir()
 		before := tree(dir)
-		err := p.copy(dir, to)
+		err := p.copy(dir, to, written)
 		if err == nil && tree(dir) == before {
 			return to
 		}
@@ -87,7 +112,7 @@ func tree(dir string) (text string) {
 	return text
 }
 
-func (p *platter) copy(dir, to string) error {
+func (p *platter) copy(dir, to string, written writeBack) error {
 	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -104,10 +129,18 @@ func (p *platter) copy(dir, to string) error {
 		if err != nil {
 			return err
 		}
-		end, log := p.ends[e.Name()], strings.HasSuffix(path, ".mem") || strings.HasSuffix(path, ".vlog")
 		err = withFile(path, func(b []byte) error {
-			if log {
-				b = b[:min(int64(len(b)), max(end, logHeaderLen))]
+			switch ext := filepath.Ext(path); {
+			case ext == ".mem" || ext == ".vlog":
+				b = slices.Clone(b)
+				for at := max(p.ends[e.Name()], logHeaderLen); at < int64(len(b)); at = roundUp(at+1, sectorLen) {
+					if !written(ext) {
+						clear(b[at:min(roundUp(at+1, sectorLen), int64(len(b)))])
+					}
+				}
+				b = bytes.TrimRight(b, "\x00")
+			case e.Name() == syncedName && p.mark != nil && !written(ext):
+				b = p.mark
 			}
 			return os.WriteFile(name, b, 0o640)
 		})
@@ -136,6 +169,17 @@ var replacements = []struct {
 			op.With = append(op.With, &block.Op{Kind: block.OpGone, Queue: queue, Desc: o.Desc, Gone: []uint64{1}})
 		}
 		must(t, do(t, s, op))
+	}},
+	{"move within the value log", func(t *testing.T, s *Store, queue uint64, old []*block.Op) {
+		var live []moved
+		for _, o := range old {
+			key := appendBlockKey(nil, 0, queue, o.Desc)
+			version, err := s.versionOf(key)
+			must(t, err)
+			live = append(live, moved{key: key, version: version})
+		}
+		_, err := s.moveEntries(live)
+		must(t, err)
 	}},
 	{"dead letters for two queues", func(t *testing.T, s *Store, queue uint64, old []*block.Op) {
 		must(t, do(t, s, put(queue+1, 0, 2, 2, 500)))
@@ -198,44 +242,56 @@ func TestPowerCut(t *testing.T) {
 	}
 }
 
-// watch has the power cut before and after each sync of the store in dir.
+// watch has the power cut before each sync of a log of the store in dir. The state after a sync is
+// one of those before the next.
 func (p *platter) watch(t *testing.T, dir string) {
-	keys := make(chan struct{}) // closed when keys are durable
-	var once sync.Once
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.copies = nil
-	cut := func() {
-		flushed(dir)
-		to := p.cut(t, dir)
-		p.mu.Lock()
-		p.copies = append(p.copies, to)
-		p.mu.Unlock()
-	}
 	p.before = func(name string) {
-		if strings.HasSuffix(name, ".vlog") { // a disk may write the values last, if it has the choice
-			select {
-			case <-keys:
-			case <-time.After(100 * time.Millisecond):
-			}
-		}
-		cut()
-	}
-	p.after = func(name string) {
-		cut()
-		if strings.HasSuffix(name, ".mem") {
-			once.Do(func() { close(keys) })
+		if name != syncedName {
+			p.cutAllWays(t, dir)
 		}
 	}
 }
 
-// rest ends watch, with one more power cut.
+// rest ends watch, with more power cuts. The last copy has only what was synced.
 func (p *platter) rest(t *testing.T, dir string) {
 	p.mu.Lock()
-	p.before, p.after = nil, nil
+	p.before = nil
 	p.mu.Unlock()
+	p.cutAllWays(t, dir)
+}
+
+// cutAllWays adds to copies the power cuts after different kinds of write-back, unless an earlier
+// one has left the same.
+func (p *platter) cutAllWays(t *testing.T, dir string) {
 	flushed(dir)
-	p.copies = append(p.copies, p.cut(t, dir))
+	p.mu.Lock()
+	seed := uint64(len(p.copies))
+	p.mu.Unlock()
+	for _, written := range []writeBack{only(".mem"), only(".vlog"), mostSectors(seed), nothing} {
+		to := p.cutAfter(t, dir, written)
+		sum := digest(t, to)
+		p.mu.Lock()
+		if p.seen == nil {
+			p.seen = map[string]uint32{}
+		}
+		p.seen[to] = sum
+		p.copies = append(slices.DeleteFunc(p.copies, func(other string) bool { return p.seen[other] == sum }), to)
+		p.mu.Unlock()
+	}
+}
+
+// digest returns a checksum of the logs of the store in dir.
+func digest(t *testing.T, dir string) (sum uint32) {
+	for _, name := range slices.Concat(files(t, dir, "*.mem"), files(t, dir, "values/*.vlog")) {
+		must(t, withFile(name, func(b []byte) error {
+			sum = crc32.Update(sum, crc32.IEEETable, b)
+			return nil
+		}))
+	}
+	return sum
 }
 
 // flushed waits a moment for Badger to make tables of full memtables. There may be none, or no
@@ -277,7 +333,7 @@ func fillMemtable(t *testing.T, s *Store) {
 func (p *platter) check(t *testing.T, when string) {
 	t.Helper()
 	for i, dir := range p.copies {
-		s := openAt(t, Options{Dir: dir, Logger: slog.New(slog.DiscardHandler)}) // what was written last may be missing
+		s := openAfterCut(t, dir)
 		records := map[uint64]int{}
 		for queue, r := range s.Recovered() {
 			for _, d := range r.Blocks {
@@ -292,7 +348,66 @@ func (p *platter) check(t *testing.T, when string) {
 					records[q], records[q+1])
 			}
 		}
+		if st := s.Stats(); s.stats.damaged.Load() > 0 || st.Corrupt > 0 {
+			t.Errorf("%s, power cut %d of %d is reported as damage: %v", when, i+1, len(p.copies), st.LastError)
+		}
 		closeStore(t, s)
+	}
+}
+
+// openAfterCut opens what a power cut has left, which need not survive another.
+func openAfterCut(t *testing.T, dir string) *Store {
+	return openAt(t, Options{Dir: dir, MemTable: 512 << 10, Logger: slog.New(slog.DiscardHandler),
+		datasync: func(*os.File) error { return nil }})
+}
+
+// TestPowerCutKeepsOrder writes blocks, each with a state that counts them, and syncs none. A power
+// cut may take the last ones, but the count must be right: a queue refuses the repetition of a
+// message that such a state knows.
+func TestPowerCutKeepsOrder(t *testing.T) {
+	t.Parallel()
+	p := &platter{ends: map[string]int64{}}
+	s := openAt(t, Options{Dir: t.TempDir(), Sync: SyncOS, tick: time.Hour, datasync: p.sync})
+	defer closeStore(t, s)
+	for base := range uint64(16) {
+		op, count := put(1, base, 1, 1, []int{16, 600}[base%2]), bytes.Repeat([]byte{byte(base + 1)}, 300)
+		op.With = []*block.Op{{Kind: block.OpState, Queue: 1, Desc: block.Desc{Size: 300}, Records: count}}
+		if must(t, do(t, s, op)); base == 0 {
+			must(t, s.forceSync())
+		}
+	}
+	for seed := range uint64(8) {
+		most, whole := mostSectors(seed), []string{".mem", ".vlog"}[seed%2]
+		after := openAfterCut(t, p.cutAfter(t, s.opt.Dir, func(ext string) bool { return ext == whole || most(ext) }))
+		r := after.Recovered()[1]
+		for _, d := range r.Blocks {
+			_, err := after.Load(1, d)
+			must(t, err)
+		}
+		if len(r.States) != 1 || int(r.States[0].Value[0]) != len(r.Blocks) {
+			t.Errorf("seed %d: %d blocks, and the states %v", seed, len(r.Blocks), r.States)
+		}
+		closeStore(t, after)
+	}
+}
+
+// TestDamageIsNoTornWrite damages a synced value. That must cost only its block, and be reported,
+// both if it was the last before a kill and if a power cut has left the sync mark behind.
+func TestDamageIsNoTornWrite(t *testing.T) {
+	t.Parallel()
+	s, p := openOnPlatter(t, t.TempDir())
+	must(t, do(t, s, put(1, 0, 1, 1, 16)))
+	victim := put(1, 1, 1, 1, 1024)
+	must(t, do(t, s, victim))
+	killed := copyDir(t, s.opt.Dir)
+	must(t, do(t, s, put(1, 2, 1, 1, 16)))
+	for dir, want := range map[string]int{killed: 2, p.cut(t, s.opt.Dir): 3} {
+		must(t, overwrite(files(t, dir, "values/*.vlog")[0], 512, zeros[:512]))
+		after := openAfterCut(t, dir)
+		if _, err := after.Load(1, victim.Desc); len(after.Recovered()[1].Blocks) != want || !errors.Is(err, block.ErrCorrupt) {
+			t.Errorf("blocks %v, want %d; loading the damaged one: %v", after.Recovered()[1].Blocks, want, err)
+		}
+		closeStore(t, after)
 	}
 }
 

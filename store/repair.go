@@ -30,16 +30,15 @@ import (
 
 // damage collects the findings of the checks in Open.
 type damage struct {
+	clean   bool   // the last run ended with Close
 	found   bool   // any damage was found
 	index   bool   // keys are lost, so the value log must be searched for blocks
 	after   uint64 // with index: no key up to this version is lost
 	synced  uint64 // the last version that is known to have been synced
+	values  uint64 // the same for values alone, if that is later
 	marked  bool   // the mark of the last sync is intact
 	rotated bool   // Badger has started a new memtable since that sync
 }
-
-// tornWrites is logged for holes that an ordinary power cut leaves.
-const tornWrites = "store: writes after the last known sync are incomplete"
 
 // ErrBeyondRepair says that Badger cannot open the files even after their repair.
 var ErrBeyondRepair = errors.New("the files of messages are damaged beyond repair")
@@ -51,7 +50,7 @@ const damageRemedy = "move the directory away, and restore the messages from a b
 var openManaged = badger.OpenManaged
 
 // openBadger repairs what is damaged and opens the database.
-func (s *Store) openBadger(clean bool, d *damage) (db *badger.DB, err error) {
+func (s *Store) openBadger(d *damage) (db *badger.DB, err error) {
 	if err := s.readSyncMark(d); err != nil {
 		return nil, err
 	}
@@ -63,7 +62,7 @@ func (s *Store) openBadger(clean bool, d *damage) (db *badger.DB, err error) {
 			return nil, err
 		}
 	}
-	if !clean {
+	if !d.clean {
 		// Badger makes tables of the memtables that it finds, and syncs them.
 		if err := s.syncValueFiles(); err != nil {
 			return nil, err
@@ -122,11 +121,17 @@ func (s *Store) repairLogs(d *damage) error {
 			return err
 		}
 	}
+	if err := readAnchors(d, mems); err != nil {
+		return err
+	}
 	for _, name := range mems {
 		if err := s.checkLength(d, name); err != nil {
 			return err
 		}
 		if err := s.repairMemtable(d, name, mems); err != nil {
+			return err
+		}
+		if err := s.cutAtMissingValue(d, name, vlogs); err != nil {
 			return err
 		}
 	}
@@ -179,7 +184,7 @@ func (s *Store) guardValues(d *damage, name string) error {
 			return nil
 		}
 		// A block in such a hole whose key is durable is still reported, when it is read.
-		if next, _, _ := parseLogEntry(b[holes[0].to:]); d.synced > 0 && next.version > d.synced {
+		if next, _, _ := parseLogEntry(b[holes[0].to:]); d.marked && !d.clean && next.version > d.synced {
 			s.opt.Logger.Warn(tornWrites, "file", name, "ranges", holes)
 		} else {
 			s.damaged(d, "value log is damaged, the entries there are lost", name, "ranges", holes)

@@ -24,8 +24,9 @@ func (s *Store) checkLength(d *damage, name string) error {
 	})
 }
 
-// repairMemtable writes the log of a memtable anew, without the bounds of its transactions, if
-// there are entries behind a hole. mems are all such logs.
+// repairMemtable deals with entries behind a hole in the log of a memtable. mems are all such logs.
+// A hole after the last known sync is a torn write, and ends the log (torn.go). After damage the
+// log is written anew, without the bounds of its transactions.
 //
 // A removal may rely on a put in the hole, as when a message moves to another queue. So removals
 // are left out of broken transactions, and of the later ones that may not have been synced.
@@ -34,6 +35,7 @@ func (s *Store) repairMemtable(d *damage, name string, mems []string) error {
 	older := slices.ContainsFunc(mems, func(other string) bool { return newer(other, name) })
 	unknown := !d.marked || d.synced == 0 && older
 	var out []byte
+	cut := 0
 	err := withFile(name, func(b []byte) error {
 		_, holes := scanLog(b, func(logEntry) {})
 		if len(holes) == 0 {
@@ -47,11 +49,16 @@ func (s *Store) repairMemtable(d *damage, name string, mems []string) error {
 			}
 			intact = min(before, broken[0]-1)
 		}
-		if intact < d.synced || unknown {
-			s.lostKeys(d, "memtable log is damaged; blocks are restored from the value log", name, "ranges", holes)
-		} else {
-			s.opt.Logger.Warn(tornWrites, "file", name, "ranges", holes)
+		if intact >= d.synced && !unknown {
+			cut = logHeaderLen
+			scanLog(b[:holes[0].from], func(e logEntry) {
+				if e.meta&metaTxn == 0 {
+					cut = e.offsetIn(b) + len(e.raw)
+				}
+			})
+			return nil
 		}
+		s.lostKeys(d, "memtable log is damaged; blocks are restored from the value log", name, "ranges", holes)
 		out = append(make([]byte, 0, len(b)), b[:logHeaderLen]...)
 		scanLog(b, func(e logEntry) {
 			removal := e.meta&metaDelete != 0 || e.key[0] == prefixGone
@@ -62,6 +69,9 @@ func (s *Store) repairMemtable(d *damage, name string, mems []string) error {
 		})
 		return s.beginSalvage(d, intact)
 	})
+	if err == nil && cut > 0 {
+		return s.cutLog(name, cut)
+	}
 	if err != nil || out == nil {
 		return err
 	}

@@ -18,16 +18,29 @@ import (
 // alone, and the start after a power cut replays the entries whose keys are missing from the tree.
 //
 // Every transaction also writes the anchor key. Its version is that of the last transaction in the
-// tree, even after a compaction has dropped everything else of it. Its value is the number of the
-// value-log file in which later entries begin.
+// tree, even after a compaction has dropped everything else of it.
 
 // userMetaReplay marks the entries that are replayed. Others are valid only with their transaction.
 const userMetaReplay = 1
 
 var anchorKey = []byte{prefixAnchor}
 
-// anchorLen is the length of the anchor's value.
-const anchorLen = 8
+// anchor is the value of the anchor key: these fields, big endian. Earlier releases wrote only the
+// first.
+type anchor struct {
+	file uint64 // number of the value-log file in which later entries begin
+	// keys and values are the last versions that were synced to the two logs, see torn.go.
+	keys, values uint64
+}
+
+const anchorLen = 24
+
+func parseAnchor(b []byte) anchor {
+	var v [anchorLen]byte
+	copy(v[:], b)
+	be := binary.BigEndian
+	return anchor{be.Uint64(v[:]), be.Uint64(v[8:]), be.Uint64(v[16:])}
+}
 
 // replayable reports whether one entry of the value log holds everything that op writes. A replay
 // copies the values, so they must also fit into the space that puts leave free.
@@ -53,10 +66,12 @@ func (c *committer) setAnchor() error {
 	c.size += entryOverhead + int64(len(anchorKey)) + anchorLen
 	v := c.alloc(anchorLen)
 	binary.BigEndian.PutUint64(v, c.valueLog.id)
+	binary.BigEndian.PutUint64(v[8:], c.s.mark.keys)
+	binary.BigEndian.PutUint64(v[16:], c.s.mark.values)
 	return c.txn.Set(anchorKey, v)
 }
 
-// readAnchor returns the version and value of the anchor, or badger.ErrKeyNotFound.
+// readAnchor returns the version and file number of the anchor, or badger.ErrKeyNotFound.
 func (s *Store) readAnchor() (version, file uint64, err error) {
 	txn := s.db.NewTransactionAt(math.MaxUint64, false)
 	defer txn.Discard()
@@ -65,10 +80,7 @@ func (s *Store) readAnchor() (version, file uint64, err error) {
 		return 0, 0, err
 	}
 	v, err := item.ValueCopy(nil)
-	if len(v) == anchorLen {
-		file = binary.BigEndian.Uint64(v)
-	}
-	return item.Version(), file, err
+	return item.Version(), parseAnchor(v).file, err
 }
 
 // replay writes the marked entries that follow the anchor again. The caller syncs them.
@@ -101,7 +113,6 @@ func (c *committer) restore(first uint64, pick func(logEntry) bool) (n int, err 
 		return 0, err
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return fileID(name) < first || fileID(name) >= c.valueLog.id })
-	c.valuesFirst = true
 	for _, name := range names {
 		if err := withFile(name, func(b []byte) (err error) {
 			scanLog(b, func(e logEntry) {

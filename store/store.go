@@ -126,9 +126,9 @@ func (s *Store) open() error {
 		return err
 	}
 	clean, err := takeCleanMark(s.opt.Dir)
-	var damage damage
+	damage := damage{clean: clean}
 	if err == nil {
-		s.db, err = s.openBadger(clean, &damage)
+		s.db, err = s.openBadger(&damage)
 	}
 	if err != nil {
 		return errors.Join(err, s.lock.Close())
