@@ -78,11 +78,17 @@ type Message struct {
 // ParseMessage validates b and stores its sections in m, which is unspecified after an error. It
 // leaves two faults to the caller, because a stream stores such messages and its clients read them:
 // a missing body, and sections out of order.
-func ParseMessage(b []byte, m *Message) error {
+func ParseMessage(b []byte, m *Message) error { return parseMessage(b, m, false) }
+
+// SplitMessage is ParseMessage for those who only pass the body on. It finds the end of each body
+// section by its size, and does not look inside.
+func SplitMessage(b []byte, m *Message) error { return parseMessage(b, m, true) }
+
+func parseMessage(b []byte, m *Message, opaque bool) error {
 	*m = Message{}
 	var seen [len(sections)]bool
 	for pos, previous := 0, uint64(0); ; {
-		section, v, rest, err := parseSection(b[pos:])
+		section, v, rest, err := parseSection(b[pos:], opaque)
 		if err != nil {
 			return err
 		}
@@ -131,11 +137,16 @@ func (m *Message) field(section uint64) *Value {
 	return nil
 }
 
-func parseSection(b []byte) (section uint64, v Value, rest []byte, err error) {
-	if v, rest, err = Parse(b); err != nil {
+func parseSection(b []byte, opaque bool) (section uint64, v Value, rest []byte, err error) {
+	code, content, err := checkConstructor(b, 0)
+	if err != nil {
 		return 0, v, nil, err
 	}
-	descriptor, v := v.Described()
+	data, rest, ok := cutData(code, content)
+	if !ok {
+		return 0, v, nil, errTruncated
+	}
+	descriptor, v := Value{descriptors: b[:len(b)-len(content)-1], data: data, code: code}.Described()
 	switch descriptor.Kind() {
 	case Ulong:
 		section = descriptor.Uint()
@@ -144,6 +155,11 @@ func parseSection(b []byte) (section uint64, v Value, rest []byte, err error) {
 			if sections[i].name == string(descriptor.data) {
 				section = SectionHeader + uint64(i)
 			}
+		}
+	}
+	if code >= codeList && (!opaque || section < SectionData || section > SectionValue) {
+		if _, err := checkData(code, content, 0); err != nil {
+			return 0, v, nil, err
 		}
 	}
 	if section < SectionHeader || section > SectionFooter {

@@ -3,95 +3,125 @@ package link
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
+	"errors"
 	"fmt"
-
-	"github.com/Azure/go-amqp"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
+	"github.com/brokerd/brokerd/amqp/wire10"
 )
 
-// maxUnsettled10 bounds the messages of a sink that await their outcomes.
-const maxUnsettled10 = 1024
+// transferOverhead bounds the bytes of a transfer frame that are not its payload.
+const transferOverhead = 64
 
 // sink10 is a Sink over AMQP 1.0. It sends all messages to one address.
 type sink10 struct {
-	*conn10
-	sender *amqp.Sender
-	sent   chan sent10 // in publish order
-}
-
-// sent10 has the receipt of a message, or why it could not be sent.
-type sent10 struct {
-	receipt amqp.SendReceipt
-	refusal error
+	session10
+	ledger
+	sent    uint64 // messages, guarded like the session; the last has the delivery id sent-1
+	partial bool   // the last is not complete
+	head    []byte // reused by Publish
 }
 
 func (c *conn10) Sink(ctx context.Context) (Sink, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerLimit10)
-	defer cancel()
-	sender, err := c.session.NewSender(ctx, c.address, &amqp.SenderOptions{
-		TargetDurability: amqp.DurabilityUnsettledState, SettlementMode: amqp.SenderSettleModeUnsettled.Ptr()})
+	s := new(sink10)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	err := s.attach(ctx, c, s, wire10.Attach{Source: new(wire10.Terminus), Target: &wire10.Terminus{Address: c.address, Durable: durable10}})
 	if err != nil {
-		return nil, explain10(err)
+		return nil, err
 	}
-	return &sink10{conn10: c, sender: sender, sent: make(chan sent10, maxUnsettled10)}, nil
+	return s, nil
 }
 
-// Publish reports a message that cannot be sent as refused. An error would return it to the source
-// again and again, until a delivery limit drops it.
 func (s *sink10) Publish(ctx context.Context, messages []Message) error {
-	for _, m := range messages {
-		encoded := convert.AppendAMQP10(nil, &block.Record{Exchange: []byte(m.Exchange), RoutingKey: []byte(m.RoutingKey),
-			Properties: m.Properties, Envelope: m.Envelope, Body: m.Body})
-		var decoded amqp.Message
-		var result sent10
-		err := decoded.UnmarshalBinary(encoded)
-		if err == nil {
-			result.receipt, err = s.sender.SendWithReceipt(ctx, withBody(&decoded), nil)
+	for i := range messages {
+		m := &messages[i]
+		var rest convert.Rest
+		s.head, rest = convert.AppendDelivery(s.head[:0], &block.Record{Exchange: []byte(m.Exchange), RoutingKey: []byte(m.RoutingKey),
+			Properties: m.Properties, Envelope: m.Envelope, Body: m.Body}, nil)
+		size := len(s.head) + len(rest.Body) + len(rest.Foot)
+		if most := s.attached.MaxMessageSize; most > 0 && uint64(size) > most {
+			return s.refuse(ctx, len(messages)-i, fmt.Errorf("a message of %d bytes exceeds the destination's limit of %d", size, most))
 		}
-		switch err.(type) {
-		case nil:
-		case *amqp.LinkError, *amqp.SessionError, *amqp.ConnError:
-			return explain10(err)
-		default:
-			result.refusal = fmt.Errorf("the message cannot be sent: %w", explain10(err))
-		}
-		select {
-		case s.sent <- result:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		s.add(messages[i : i+1])
+		if err := s.transfer(ctx, [3][]byte{s.head, rest.Body, rest.Foot}, size); err != nil {
+			return err
 		}
 	}
-	return context.Cause(ctx)
+	return nil
 }
 
-func (s *sink10) Confirms(ctx context.Context) ([]Confirm, error) {
-	var oldest sent10
-	select {
-	case oldest = <-s.sent:
-	case <-s.Done():
-		return nil, cmp.Or(explain10(s.Err()), errClosed)
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
-	}
-	if oldest.refusal != nil {
-		return []Confirm{{1, oldest.refusal}}, nil
-	}
-	state, err := oldest.receipt.Wait(ctx)
-	outcome := ErrNacked
-	switch state := state.(type) {
-	case *amqp.StateAccepted:
-		outcome = nil
-	case *amqp.StateReleased:
-		outcome = ErrUnroutable
-	case *amqp.StateRejected:
-		if state.Error != nil {
-			outcome = fmt.Errorf("the destination refuses the message: %w", explain10(state.Error))
+// transfer sends the parts of one message, in as many frames as they need.
+func (s *sink10) transfer(ctx context.Context, parts [3][]byte, size int) error {
+	c, ss := s.conn, &s.session10
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var tag [8]byte
+	t := wire10.Transfer{DeliveryID: wire10.Some(uint32(s.sent)), Tag: binary.BigEndian.AppendUint64(tag[:0], s.sent)}
+	for size > 0 {
+		err := cmp.Or(
+			c.room.wait(ctx, &c.mu, func() bool { return len(c.out) <= maxUnsent || ss.err != nil }),
+			ss.changed.wait(ctx, &c.mu, func() bool { return (s.partial || s.credit() > 0) && int32(s.windowEnd-s.nextOut) > 0 || ss.err != nil }))
+		if err != nil || ss.err != nil {
+			ss.close(err)
+			return ss.err
 		}
+		if !s.partial {
+			s.sent++
+			s.count++
+		}
+		n := min(size, int(c.frameOut)-transferOverhead)
+		size -= n
+		t.More, s.partial = size > 0, size > 0
+		c.out = t.Append(c.out, s.id, n)
+		for i := range parts {
+			k := min(n, len(parts[i]))
+			c.out, parts[i], n = append(c.out, parts[i][:k]...), parts[i][k:], n-k
+		}
+		s.nextOut++
+		signal(c.queued)
 	}
-	return []Confirm{{1, outcome}}, explain10(err)
+	return nil
 }
+
+func (s *sink10) flowed(f *wire10.Flow) {
+	if f.Credit.Set {
+		s.limit = f.DeliveryCount.N + min(f.Credit.N, window10)
+	}
+	if f.Drain {
+		s.count += s.credit()
+		s.sendFlow(f.Handle, true)
+	}
+}
+
+func (s *sink10) frame(f *wire10.Frame) error {
+	var d wire10.Disposition
+	if f.Code != wire10.CodeDisposition {
+		return errors.New("the broker sent an unexpected frame to a sender")
+	}
+	if err := d.Decode(f.Fields); err != nil || !d.Receiver || !d.Settled && d.State.Code <= wire10.CodeReceived {
+		return err
+	}
+	outcome := ErrNacked
+	switch {
+	case d.State.Code == wire10.CodeAccepted:
+		outcome = nil
+	case d.State.Code == wire10.CodeReleased:
+		outcome = ErrUnroutable
+	case d.State.Error != nil:
+		outcome = fmt.Errorf("the destination refuses the message: %w", explain10(d.State.Error, nil))
+	}
+	// Ids wrap, so each stands for the nearest sequence number.
+	number := func(id uint32) uint64 { return uint64(max(0, int64(s.sent)+int64(int32(id+1-uint32(s.sent))))) }
+	if s.answer(number(d.First), min(number(d.Last), s.sent), outcome); !d.Settled {
+		s.conn.send(s.id, &wire10.Disposition{First: d.First, Last: d.Last, Settled: true, State: wire10.State{Code: d.State.Code}})
+	}
+	return nil
+}
+
+func (s *sink10) ended(why error) { s.end(why) }
 
 // Blocked has no reason to report: a broker of AMQP 1.0 only withholds credit.
 func (s *sink10) Blocked() string { return "" }

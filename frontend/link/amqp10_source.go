@@ -4,140 +4,230 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
-	"sync"
-
-	"github.com/Azure/go-amqp"
+	"slices"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
+	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wire10"
 )
 
 const (
 	// defaultCredit10 stands in for a prefetch count of 0.
 	defaultCredit10 = 1000
-	// maxMessage10 is the size of the largest message that RabbitMQ can be set to take.
-	maxMessage10 = 512 << 20
+	// drainLimit10 bounds the wait for the answer to a drain, which not every broker gives.
+	drainLimit10 = 3 * time.Second
 )
 
 // source10 is a Source over AMQP 1.0. Each accepted message frees one credit.
 type source10 struct {
-	*conn10
-	receiver *amqp.Receiver
-	noAck    bool
+	session10
+	inbox
+	noAck bool
 	// marksFirst means that the broker sets first-acquirer. Others leave it false in all messages.
 	marksFirst bool
-	drained    context.Context // ends after the last delivery
-	drain      context.CancelFunc
 
-	mu        sync.Mutex
-	tag       uint64
-	unsettled map[uint64]*amqp.Message
-	cancelled bool
+	// The delivery that is arriving. Its id is not set between deliveries.
+	delivery wire10.Optional
+	settled  bool
+	encoded  []byte
+
+	lastTag             uint64
+	unsettled           map[uint64]uint32 // delivery ids by tag
+	draining, cancelled bool
 }
 
 func (c *conn10) Source(ctx context.Context, sub Subscription) (Source, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerLimit10)
-	defer cancel()
-	var properties map[string]any
-	if platform, _ := c.Properties()["platform"].(string); hasLeases(platform) {
-		properties = map[string]any{leaseArgument: int32(0)}
+	from := &wire10.Terminus{Address: c.address, Durable: durable10, DefaultOutcome: wire10.State{Code: wire10.CodeReleased},
+		Outcomes: wire10.Symbols("amqp:accepted:list", "amqp:released:list")}
+	if sub.Queue != "" {
+		from.Address = convert.QueueAddress(sub.Queue)
 	}
-	r, err := c.session.NewReceiver(ctx, c.address, &amqp.ReceiverOptions{Credit: -1, MaxMessageSize: maxMessage10, Properties: properties,
-		SourceDurability: amqp.DurabilityUnsettledState, RequestedSenderSettleMode: amqp.SenderSettleModeUnsettled.Ptr()})
+	var properties wire.Table
+	if v, ok := sub.Arguments.Get("x-priority"); ok {
+		properties = properties.Set("rabbitmq:priority", wire.Int32(int32(v.Int)))
+	}
+	if v, ok := sub.Arguments.Get("x-stream-offset"); ok {
+		from.Filter = offsetFilter(v)
+	}
+	if platform, _ := c.properties.Get("platform"); hasLeases(platform.Str) {
+		properties = withoutLease(properties)
+	}
+	product, _ := c.properties.Get("product")
+	s := &source10{noAck: sub.NoAck, marksFirst: product.Str == "RabbitMQ" || product.Str == "brokerd", unsettled: make(map[uint64]uint32)}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	err := s.attach(ctx, c, s, wire10.Attach{Name: sub.Tag, Receiver: true, Source: from, Target: new(wire10.Terminus), Properties: symbolMap(properties)})
 	if err != nil {
-		return nil, explain10(err)
+		return nil, err
 	}
-	product, _ := c.Properties()["product"].(string)
-	s := &source10{conn10: c, receiver: r, noAck: sub.NoAck, marksFirst: product == "RabbitMQ" || product == "brokerd",
-		unsettled: make(map[uint64]*amqp.Message)}
-	s.drained, s.drain = context.WithCancel(context.Background())
-	return s, r.IssueCredit(uint32(cmp.Or(sub.Prefetch, defaultCredit10)))
+	s.grant(int(cmp.Or(sub.Prefetch, defaultCredit10)))
+	return s, nil
 }
 
-func (s *source10) Receive(ctx context.Context) (batch []Message, _ error) {
-	wait, stop := context.WithCancel(ctx)
-	defer stop()
-	defer context.AfterFunc(s.drained, stop)()
-	delivery, err := s.receiver.Receive(wait, nil)
-	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
-		delivery, err = s.receiver.Prefetched(), io.EOF
+// offsetFilter returns the filter set that starts a stream at a number, or at a word such as "first".
+func offsetFilter(offset wire.Value) wire10.Value {
+	const name = "rabbitmq:stream-offset-spec"
+	b, start := wire10.Begin(nil)
+	b = wire10.AppendSymbol(append(wire10.AppendSymbol(b, name), 0), name) // 0 begins a descriptor
+	if offset.IsInteger() {
+		b = wire10.AppendUlong(b, uint64(offset.Int))
+	} else {
+		b = wire10.AppendString(b, offset.Str)
 	}
-	if delivery == nil {
-		return nil, explain10(err)
-	}
-	for size := 0; delivery != nil; delivery = s.receiver.Prefetched() {
-		m, err := s.take(delivery)
-		if err != nil {
-			return nil, err
-		}
-		if batch, size = append(batch, m), size+m.size(); size >= batchBytes {
-			break
-		}
-	}
-	return batch, nil
+	return wire10.Encoded(wire10.EndMap(b, start))
 }
 
-// take converts a delivery and gives it a tag.
-func (s *source10) take(delivery *amqp.Message) (Message, error) {
+func (s *source10) grant(n int) {
+	if !s.draining {
+		s.limit += uint32(n)
+		s.sendFlow(wire10.Some(0), false)
+	}
+}
+
+func (s *source10) flowed(f *wire10.Flow) {
+	if s.draining && f.Credit == wire10.Some(0) && int32(f.DeliveryCount.N-s.limit) >= 0 {
+		s.count = s.limit
+	}
+}
+
+func (s *source10) frame(f *wire10.Frame) error {
+	if f.Code != wire10.CodeTransfer {
+		return nil
+	}
+	t, err := f.Transfer()
+	switch s.nextIn++; {
+	case err != nil:
+		return err
+	case len(s.encoded)+len(f.Payload) > maxBody:
+		return fmt.Errorf("the broker sent a message of more than %d bytes", maxBody)
+	case s.delivery.Set:
+		s.encoded, s.settled = append(s.encoded, f.Payload...), s.settled || t.Settled
+	case !t.DeliveryID.Set:
+		return errors.New("the broker sent a delivery without an id")
+	default:
+		s.delivery, s.encoded, s.settled = t.DeliveryID, slices.Clip(f.Payload), t.Settled
+	}
+	switch {
+	case t.Aborted:
+		s.count++
+		s.grant(1)
+	case t.More:
+		return nil
+	default:
+		s.count++
+		s.lastTag++
+		m := s.message(s.encoded)
+		if m.Tag = s.lastTag; !s.settled {
+			s.unsettled[m.Tag] = s.delivery.N
+		}
+		s.put(&s.conn.line, &m)
+	}
+	s.delivery, s.encoded = wire10.Optional{}, nil
+	return nil
+}
+
+// unreadable are the properties of a message whose sections cannot be told apart. All its bytes
+// become the body: refusing it would stop the link for good.
+var unreadable = (&wire.Properties{DeliveryMode: 2, Type: "amqp-1.0"}).Append(nil)
+
+// message returns an encoded message as a listener of AMQP 1.0 would store it.
+func (s *source10) message(encoded []byte) Message {
 	var parsed wire10.Message
-	encoded, err := withBody(delivery).MarshalBinary()
-	if err = cmp.Or(err, wire10.ParseMessage(encoded, &parsed)); err != nil {
-		return Message{}, err
+	err := wire10.SplitMessage(encoded, &parsed)
+	if err == nil && parsed.Body == nil {
+		encoded = wire10.AppendNull(wire10.AppendDescriptor(encoded, wire10.SectionValue))
+		err = wire10.SplitMessage(encoded, &parsed)
 	}
-	delivery.Data, delivery.Value, delivery.Sequence = nil, nil, nil // it is kept only to be settled
+	if err != nil || parsed.Unordered {
+		return Message{Properties: unreadable, Body: encoded}
+	}
 	var r block.Record
 	convert.Wrap(nil, encoded, &parsed, &r)
 	name := func(annotation string) string {
 		b := parsed.Annotations.Lookup(annotation).Bytes()
-		return string(b[:min(len(b), 255)])
+		return string(b[:min(len(b), block.MaxNameLen)])
 	}
-	h := delivery.Header
-	m := Message{Exchange: name("x-exchange"), RoutingKey: name("x-routing-key"), Properties: r.Properties, Envelope: r.Envelope,
-		Body: r.Body, Redelivered: h != nil && (h.DeliveryCount > 0 || s.marksFirst && !h.FirstAcquirer)}
-	s.mu.Lock()
-	s.tag++
-	m.Tag, s.unsettled[s.tag] = s.tag, delivery
-	s.mu.Unlock()
-	if s.noAck {
-		err = s.Ack(m.Tag)
-	}
-	return m, err
+	header := parsed.Header.Items()
+	_, _, _ = header.Next(), header.Next(), header.Next()
+	first, failures := header.Next().Bool(), header.Next().Uint()
+	return Message{Exchange: name("x-exchange"), RoutingKey: name("x-routing-key"), Properties: r.Properties, Envelope: r.Envelope,
+		Body: r.Body, Redelivered: failures > 0 || s.marksFirst && parsed.Header.Kind() == wire10.List && !first}
 }
 
-// withBody restores a body of null, which the library decodes as none.
-func withBody(m *amqp.Message) *amqp.Message {
-	if m.Data == nil && m.Value == nil && m.Sequence == nil {
-		m.Value = amqp.Null{}
+func (s *source10) ended(error) { s.take(&s.conn.line) }
+
+func (s *source10) Receive(ctx context.Context) ([]Message, error) {
+	c := s.conn
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	err := s.changed.wait(ctx, &c.mu, func() bool { return len(s.arrived) > 0 || s.cancelled || s.err != nil })
+	if len(s.arrived) == 0 {
+		return nil, cmp.Or(err, s.err, io.EOF)
 	}
-	return m
+	batch := s.take(&c.line)
+	if !s.noAck {
+		return batch, nil
+	}
+	tags := make([]uint64, len(batch))
+	for i := range batch {
+		tags[i] = batch[i].Tag
+	}
+	s.accept(tags)
+	return batch, nil
 }
 
 func (s *source10) Ack(tags ...uint64) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.conn.mu.Lock()
+	defer s.conn.mu.Unlock()
+	s.accept(tags)
+	return s.err
+}
+
+// accept settles deliveries, consecutive ones in one frame.
+func (s *source10) accept(tags []uint64) {
+	if s.conn.unsentAcks += len(tags); s.conn.unsentAcks > maxUnsentAcks {
+		s.close(errNotReading)
+	}
+	if s.err != nil {
+		return
+	}
+	var run *wire10.Disposition
 	for _, tag := range tags {
-		if err := s.receiver.AcceptMessage(context.Background(), s.unsettled[tag]); err != nil {
-			return explain10(err)
+		id, ok := s.unsettled[tag]
+		switch delete(s.unsettled, tag); {
+		case !ok:
+		case run != nil && id == run.Last+1:
+			run.Last = id
+		default:
+			if run != nil {
+				s.conn.send(s.id, run)
+			}
+			run = &wire10.Disposition{Receiver: true, First: id, Last: id, Settled: true, State: wire10.State{Code: wire10.CodeAccepted}}
 		}
-		delete(s.unsettled, tag)
 	}
-	if s.cancelled {
-		return nil
+	if run != nil {
+		s.conn.send(s.id, run)
 	}
-	return s.receiver.IssueCredit(uint32(len(tags)))
+	s.grant(len(tags))
 }
 
 func (s *source10) Cancel(ctx context.Context) error {
-	defer s.drain()
-	s.mu.Lock()
-	s.cancelled = true
-	s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, closeLimit10)
+	ctx, cancel := context.WithTimeout(ctx, drainLimit10)
 	defer cancel()
-	_ = s.receiver.DrainCredit(ctx, nil) // without an answer, late deliveries go back at the close
-	return nil
+	s.conn.mu.Lock()
+	defer s.conn.mu.Unlock()
+	if s.draining = true; s.err == nil && s.credit() > 0 {
+		s.sendFlow(wire10.Some(0), true)
+	}
+	// Without an answer, late deliveries go back at the close.
+	_ = s.changed.wait(ctx, &s.conn.mu, func() bool { return s.credit() == 0 || s.err != nil })
+	s.cancelled = true
+	s.changed.wake()
+	return s.err
 }
 
 func (s *source10) Backlog(context.Context) (int, error) { return 0, errors.ErrUnsupported }

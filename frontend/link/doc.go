@@ -2,7 +2,8 @@
 // brokers, either of which may be this one, and runs such work once in a cluster.
 //
 //   - A [Dialer] opens a [Conn] to a [URI]. A URI without a host is this cluster, reached without a
-//     socket; any other is a broker that speaks AMQP 0-9-1. Properties pass as raw bytes.
+//     socket; any other is a broker that speaks AMQP 0-9-1 or 1.0. Messages pass as bytes, and their
+//     bodies are never decoded.
 //   - A [Pump] moves batches from a [Source] to a [Sink], and acknowledges what the sink confirms.
 //   - The [Supervisor] derives each [Job] from the metadata, records which node has it, runs it
 //     there until it succeeds, and reports its [Status].

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/amqp/wire10"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
@@ -47,7 +48,7 @@ func (m *Message) size() int {
 }
 
 // Conn is a connection to one vhost, of this cluster or of another broker. It is safe for
-// concurrent use. A refusal by the broker is a *wire.Error.
+// concurrent use. A refusal by the broker is a *wire.Error or a *wire10.Error.
 type Conn interface {
 	// Call sends a method that declares, deletes, binds or unbinds a queue or an exchange, and
 	// returns the answer. NoWait must not be set. A refusal that is not Hard leaves the Conn usable.
@@ -117,11 +118,18 @@ var (
 	// ErrNacked is the outcome of a message that a queue did not accept.
 	ErrNacked = errors.New("the destination refuses the message: a queue is full or unavailable")
 
+	// ErrNoSession means that a connection of AMQP 1.0 has all the sources and sinks that it may have.
+	ErrNoSession = errors.New("the broker allows no further session on the connection")
+
 	errClosed = errors.New("closed by this end")
 )
 
-// HasCode reports whether err is a broker's refusal with the given reply code.
+// HasCode reports whether err is a broker's refusal with the given reply code, or with the condition
+// of AMQP 1.0 that means the same.
 func HasCode(err error, code wire.ReplyCode) bool {
+	if e, ok := errors.AsType[*wire10.Error](err); ok {
+		return codes10[e.Condition] == code
+	}
 	e, ok := errors.AsType[*wire.Error](err)
 	return ok && e.Code == code
 }
@@ -168,8 +176,9 @@ type DialOptions struct {
 	// Dedicated promises that the connection gets only one Source or Sink, and lets it end with
 	// that. A local Source can read the connection's exclusive queues only if this is set.
 	Dedicated bool
-	// Address10, if set, makes a remote connection speak AMQP 1.0. Its one Source or Sink attaches
-	// to that address, and it takes no Call.
+	// AMQP10 makes a remote connection speak AMQP 1.0. It then takes no Call. Its sinks attach to
+	// Address10. So do its sources, unless their Subscription names a queue.
+	AMQP10    bool
 	Address10 string
 	// Authorities, if not nil, replace those of the system for a URI without cacertfile.
 	Authorities *x509.CertPool

@@ -4,26 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"os"
-	"sync"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-)
-
-// Bounds of a remote connection.
-const (
-	callTimeout  = time.Minute
-	closeTimeout = 2 * time.Second
-	// The reader pauses, for all channels, while the sources hold more than maxUnread bytes.
-	maxUnread = 32 << 20
-	// maxUnsentAcks ends the sources of a broker that delivers but does not read.
-	maxUnsentAcks = 1 << 20
-	// Publish waits while more than maxUnsent bytes are queued for the socket.
-	maxUnsent        = 1 << 20
-	minRead, maxRead = 4 << 10, 512 << 10
 )
 
 var (
@@ -33,52 +16,20 @@ var (
 	errReturned   = errors.New("the destination has returned one of several messages that look alike")
 )
 
-// remoteConn is a client of AMQP 0-9-1. One goroutine reads and one writes, so no caller blocks in
-// the socket, and a cancelled call leaves no partial frame.
+// remoteConn is a client of AMQP 0-9-1.
 type remoteConn struct {
+	line
 	// These do not change after the handshake.
-	uri        URI
-	socket     net.Conn
-	stream     net.Conn // socket, or TLS over it
-	properties wire.Table
 	frameMax   uint32
 	channelMax uint16
-	heartbeat  time.Duration
-	life       context.Context // ends, under mu, with the connection
-	kill       context.CancelCauseFunc
-	running    sync.WaitGroup
-	queued     chan struct{} // tells the writer that out has grown
-
-	// The reader owns these. Messages point into the buffer behind in, so it is never reused.
-	in       []byte // unparsed
-	lastRead int
 
 	calling chan struct{} // a lock, held during Call
 	control *channel      // of Call; nil before the first
 
-	mu         sync.Mutex // guards the rest, and all channels
-	room       condition  // out or unread has shrunk
-	out        []byte
-	unread     int
-	paused     time.Time // when the reader last had to wait for the sources
-	unsentAcks int       // messages whose acknowledgements are in out
-	blocked    string
-	closing    bool
-	channels   map[uint16]*channel
-	lastID     uint16
-}
-
-func (c *remoteConn) URI() URI                     { return c.uri }
-func (c *remoteConn) ServerProperties() wire.Table { return c.properties }
-func (c *remoteConn) Done() <-chan struct{}        { return c.life.Done() }
-func (c *remoteConn) Err() error                   { return context.Cause(c.life) }
-
-// LocalAddress returns this end's address of a connection to another broker, and otherwise "".
-func LocalAddress(c Conn) string {
-	if remote, ok := c.(*remoteConn); ok {
-		return remote.socket.LocalAddr().String()
-	}
-	return ""
+	// mu guards the rest, and all channels.
+	blocked  string
+	channels map[uint16]*channel
+	lastID   uint16
 }
 
 func (c *remoteConn) Close() {
@@ -113,59 +64,6 @@ func (c *remoteConn) send(channel uint16, m wire.Method) {
 		c.out = wire.AppendMethod(c.out, channel, m)
 		signal(c.queued)
 	}
-}
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
-func (c *remoteConn) write() error {
-	beat := time.Tick(c.heartbeat / 2) // nil without heartbeats
-	var b []byte
-	for {
-		select {
-		case <-c.life.Done():
-			return c.Err()
-		case <-beat:
-			b = wire.AppendHeartbeat(nil) // this also frees the buffer of a past burst
-		case <-c.queued:
-			c.mu.Lock()
-			b, c.out, c.unsentAcks = c.out, b[:0], 0
-			c.room.wake()
-			c.mu.Unlock()
-		}
-		if _, err := c.stream.Write(b); err != nil {
-			return err
-		}
-		if cap(b) > 4*maxUnsent {
-			b = nil
-		}
-	}
-}
-
-// fill reads once. The buffers grow and shrink with the traffic.
-func (c *remoteConn) fill() error {
-	if cap(c.in)-len(c.in) < minRead/2 {
-		c.in = append(make([]byte, 0, 2*len(c.in)+min(max(8*c.lastRead, minRead), maxRead)), c.in...)
-		c.lastRead = 0
-	}
-	if c.heartbeat > 0 {
-		_ = c.socket.SetReadDeadline(time.Now().Add(2 * c.heartbeat)) // Read reports a closed socket
-	}
-	n, err := c.stream.Read(c.in[len(c.in):cap(c.in)])
-	c.in, c.lastRead = c.in[:len(c.in)+n], max(c.lastRead, n)
-	switch {
-	case n > 0:
-		return nil
-	case errors.Is(err, io.EOF):
-		return errors.New("the broker closed the socket")
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		return fmt.Errorf("the broker sent no heartbeat for %v", 2*c.heartbeat)
-	}
-	return err
 }
 
 func (c *remoteConn) read() error {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 )
@@ -33,10 +32,8 @@ type channel struct {
 
 	sink *remoteSink // nil unless it publishes
 
+	inbox
 	subscription Subscription
-	inbox        []Message
-	unread       int // bytes in inbox
-	lastBatch    int
 	lastTag      uint64
 	cancelled    bool
 	acks         acks
@@ -50,7 +47,7 @@ func (ch *channel) call(ctx context.Context, m wire.Method) (wire.Method, error)
 	}
 	ch.answer = nil
 	ch.conn.send(ch.id, m)
-	err := ch.awaitAnswer(ctx)
+	err := ch.conn.awaitAnswer(ctx, &ch.changed, func() bool { return ch.answer != nil || ch.err != nil })
 	if ch.answer != nil {
 		// exchange.unbind is the one method whose answer does not have the next number.
 		if ch.answer.Key() == m.Key()+1 || m.Key() == wire.KeyExchangeUnbind {
@@ -60,19 +57,6 @@ func (ch *channel) call(ctx context.Context, m wire.Method) (wire.Method, error)
 	}
 	ch.close(err)
 	return nil, ch.err
-}
-
-// awaitAnswer gives up only if the reader has not paused for callTimeout. The answer may wait behind
-// deliveries, and failing for that would requeue them again and again, up to their delivery limit.
-func (ch *channel) awaitAnswer(ctx context.Context) error {
-	for c := ch.conn; ; {
-		limited, cancel := context.WithTimeoutCause(ctx, callTimeout, errNoAnswer)
-		err := ch.changed.wait(limited, &c.mu, func() bool { return ch.answer != nil || ch.err != nil })
-		cancel()
-		if err == nil || ctx.Err() != nil || c.unread <= maxUnread && time.Since(c.paused) >= callTimeout {
-			return err
-		}
-	}
 }
 
 // close ends the channel from this side. It does not wait.
@@ -89,7 +73,7 @@ func (ch *channel) end(why error) {
 		return
 	}
 	ch.err = why
-	ch.take()
+	ch.take(&ch.conn.line)
 	switch _, refused := errors.AsType[*wire.Error](why); {
 	case ch.sink == nil:
 	case refused && !ch.conn.closing:
@@ -97,17 +81,6 @@ func (ch *channel) end(why error) {
 	default:
 		ch.sink.end(why)
 	}
-}
-
-// take empties the inbox.
-func (ch *channel) take() (batch []Message) {
-	if ch.conn.unread > maxUnread {
-		ch.conn.paused = time.Now()
-	}
-	ch.conn.unread -= ch.unread
-	ch.conn.room.wake()
-	batch, ch.inbox, ch.unread, ch.lastBatch = ch.inbox, nil, 0, len(ch.inbox)
-	return batch
 }
 
 // handle takes a frame. An error ends the connection.
@@ -138,12 +111,7 @@ func (ch *channel) handle(f wire.Frame) (err error) {
 	case ch.sink != nil:
 		ch.sink.returned(m)
 	default:
-		if ch.inbox == nil {
-			ch.inbox = make([]Message, 0, ch.lastBatch)
-		}
-		ch.inbox = append(ch.inbox, *m)
-		ch.unread += m.size()
-		ch.conn.unread += m.size()
+		ch.put(&ch.conn.line, m)
 		ch.changed.wake()
 	}
 	ch.expected, m.Properties, m.Body = 0, nil, nil
@@ -217,9 +185,9 @@ func (c *remoteConn) Source(ctx context.Context, s Subscription) (Source, error)
 func (ch *channel) Receive(ctx context.Context) ([]Message, error) {
 	ch.conn.mu.Lock()
 	defer ch.conn.mu.Unlock()
-	err := ch.changed.wait(ctx, &ch.conn.mu, func() bool { return len(ch.inbox) > 0 || ch.cancelled || ch.err != nil })
-	if len(ch.inbox) > 0 {
-		return ch.take(), nil
+	err := ch.changed.wait(ctx, &ch.conn.mu, func() bool { return len(ch.arrived) > 0 || ch.cancelled || ch.err != nil })
+	if len(ch.arrived) > 0 {
+		return ch.take(&ch.conn.line), nil
 	}
 	return nil, cmp.Or(err, ch.err, io.EOF)
 }

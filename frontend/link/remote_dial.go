@@ -43,17 +43,21 @@ func (d *Dialer) dialRemote(ctx context.Context, u URI, o DialOptions) (Conn, er
 	if err != nil {
 		return nil, err
 	}
-	c := &remoteConn{uri: u, socket: socket, stream: socket, frameMax: maxFrame, channels: make(map[uint16]*channel),
-		calling: make(chan struct{}, 1), queued: make(chan struct{}, 1)}
+	stream := socket
 	if secure != nil {
-		c.stream = tls.Client(socket, secure)
+		stream = tls.Client(socket, secure)
 	}
-	if o.Address10 != "" {
-		opened, err := open10(ctx, socket, c.stream, u, o, user, password)
-		if err != nil {
-			socket.Close()
-		}
-		return opened, err
+	var c interface {
+		Conn
+		handshake(o DialOptions, user, password string) error
+		serve()
+	}
+	if o.AMQP10 {
+		c = &conn10{line: line{uri: u, socket: socket, stream: stream}, address: o.Address10,
+			sessions: make(map[uint16]*session10), begun: make(map[uint16]*session10)}
+	} else {
+		c = &remoteConn{line: line{uri: u, socket: socket, stream: stream}, frameMax: maxFrame,
+			channels: make(map[uint16]*channel), calling: make(chan struct{}, 1)}
 	}
 	stop := context.AfterFunc(ctx, func() { socket.Close() })
 	if err = c.handshake(o, user, password); !stop() {
@@ -63,11 +67,11 @@ func (d *Dialer) dialRemote(ctx context.Context, u URI, o DialOptions) (Conn, er
 		socket.Close()
 		return nil, err
 	}
-	c.life, c.kill = context.WithCancelCause(context.Background())
-	c.running.Go(func() { c.fail(c.read()) })
-	c.running.Go(func() { c.fail(c.write()) })
+	c.serve()
 	return c, nil
 }
+
+func (c *remoteConn) serve() { c.start(c.read, wire.AppendHeartbeat(nil), c.heartbeat/2, c.fail) }
 
 // downFor is how long a failed connect answers for all links to the same address. It spares the
 // network and the name server when many links have lost one broker.

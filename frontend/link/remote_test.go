@@ -12,12 +12,12 @@ func TestCallWaitsWhileTheReaderPauses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const pause = 10*callTimeout - time.Second
-		c := &remoteConn{unread: maxUnread + 1}
-		source, begin := &channel{conn: c, unread: c.unread}, time.Now()
+		c := &remoteConn{line: line{unread: maxUnread + 1}}
+		source, begin := &channel{conn: c, inbox: inbox{unread: c.unread}}, time.Now()
 		time.AfterFunc(pause, func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			source.take()
+			source.take(&c.line)
 		})
 		c.mu.Lock()
 		defer c.mu.Unlock()

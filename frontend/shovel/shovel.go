@@ -80,7 +80,7 @@ func newShovel(links *link.Supervisor, p *meta.Parameter) (*shovel, error) {
 
 func (s *shovel) dialOptions(e *end) link.DialOptions {
 	p := s.parameter
-	return link.DialOptions{Name: "Shovel " + p.Name, Author: p.Author, VHost: p.VHost, Dedicated: true, Address10: e.Address}
+	return link.DialOptions{Name: "Shovel " + p.Name, Author: p.Author, VHost: p.VHost, Dedicated: true, AMQP10: e.Address != "", Address10: e.Address}
 }
 
 // localQueue returns the queue of an end if it is in this cluster, or nil.
