@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"io"
+	"os"
 )
 
 // bbolt trusts its pages: a damaged one makes it loop, or panic on a goroutine of its own. If the
@@ -45,9 +46,8 @@ func openBoltFile(file io.ReaderAt, size int64) (*boltFile, error) {
 		if err != nil {
 			return nil, err
 		}
-		m, sum := page[boltHeader:], fnv.New64a()
-		sum.Write(m[:56])
-		if native.Uint16(page[8:]) != boltMeta || sum.Sum64() != native.Uint64(m[56:]) {
+		m := page[boltHeader:]
+		if native.Uint16(page[8:]) != boltMeta || !intactMeta(m) {
 			return nil, fmt.Errorf("meta page %d has a wrong checksum", id)
 		}
 		if txid := native.Uint64(m[48:]); txid >= f.txid {
@@ -58,6 +58,23 @@ func openBoltFile(file io.ReaderAt, size int64) (*boltFile, error) {
 		return nil, fmt.Errorf("%d bytes of %d are left", size, want)
 	}
 	return f, nil
+}
+
+func intactMeta(m []byte) bool {
+	sum := fnv.New64a()
+	sum.Write(m[:56])
+	return sum.Sum64() == native.Uint64(m[56:])
+}
+
+// lastCommit returns the id of the commit on which bbolt builds the next one, 0 if there is none.
+func lastCommit(file io.ReaderAt) (txid uint64) {
+	m, pageSize := make([]byte, boltMetaLen), int64(os.Getpagesize())
+	for id := range int64(2) {
+		if _, err := file.ReadAt(m, id*pageSize+boltHeader); err == nil && intactMeta(m) {
+			pageSize, txid = int64(native.Uint32(m[8:])), max(txid, native.Uint64(m[48:]))
+		}
+	}
+	return txid
 }
 
 func (f *boltFile) read(id, length uint64) ([]byte, error) {

@@ -53,9 +53,10 @@ type indexRun struct{ first, last uint64 }
 
 // logContent summarizes a verified log file.
 type logContent struct {
-	runs   []indexRun
-	stable map[string][]byte // without the digest
-	sum    uint64
+	runs    []indexRun
+	entries map[uint64]uint64 // the entrySum of each index
+	stable  map[string][]byte // without innerDigestKey
+	sum     uint64
 }
 
 func (c logContent) empty() bool { return len(c.runs) == 0 && c.stable[fetchedKey] == nil }
@@ -69,20 +70,29 @@ func checkFile(path string) (c logContent, err error) {
 		return c, readError(path, err)
 	}
 	defer file.Close()
+	d := readDigest(path)
 	info, err := file.Stat()
 	if err != nil || info.Size() == 0 {
 		return c, err
 	}
 	f, err := openBoltFile(file, info.Size())
 	if err == nil {
-		err = c.read(f)
+		err = c.read(f, d)
 	}
 	return c, readError(path, err)
 }
 
-// read reads all records, and compares them with the digest.
-func (c *logContent) read(f *boltFile) error {
-	c.stable = map[string][]byte{}
+// The buckets of raft-boltdb. The release after 0.2.0 keeps a digest of the stored bytes inside the
+// file, and sets the sequence number of logBucket once it does.
+var (
+	logBucket      = []byte("logs") // entries by index
+	stableBucket   = []byte("conf") // term, vote, fence, checksum of the snapshot
+	innerDigestKey = []byte("Digest")
+)
+
+// read reads all records, and compares them with the digest of the last commit, if there is one.
+func (c *logContent) read(f *boltFile, d digest) error {
+	c.stable, c.entries = map[string][]byte{}, map[uint64]uint64{}
 	buckets := map[string][]byte{}
 	err := f.each(f.root, true, func(name, bucket []byte) error {
 		buckets[string(name)] = bucket
@@ -91,10 +101,10 @@ func (c *logContent) read(f *boltFile) error {
 	if err != nil || f.txid < 2 { // nothing was committed yet
 		return err
 	}
-	var digest []byte
+	var inner []byte
 	err = f.each(buckets[string(stableBucket)], false, func(key, value []byte) error {
-		if bytes.Equal(key, digestKey) {
-			digest = value
+		if bytes.Equal(key, innerDigestKey) {
+			inner = value
 		} else {
 			c.stable[string(key)], c.sum = value, c.sum+recordSum(key, value)
 		}
@@ -103,20 +113,27 @@ func (c *logContent) read(f *boltFile) error {
 	if err != nil {
 		return err
 	}
-	logs := buckets[string(logBucket)]
+	logs, stored := buckets[string(logBucket)], c.sum
 	err = f.each(logs, false, func(key, value []byte) error {
 		if len(key) != 8 {
 			return errBadPage
 		}
 		index := binary.BigEndian.Uint64(key)
-		c.runs, c.sum = appendRun(c.runs, index), c.sum+recordSum(key, value)
-		return decodeEntry(index, value, new(raft.Log))
+		sum, err := checkEntry(index, value)
+		c.runs, c.entries[index] = appendRun(c.runs, index), sum
+		c.sum, stored = c.sum+sum, stored+recordSum(key, value)
+		return err
 	})
-	if err != nil || digest == nil && native.Uint64(logs[8:]) == 0 {
+	if err != nil {
 		return err
 	}
-	digest, err = unseal(digest)
-	if err != nil || len(digest) != 16 || binary.BigEndian.Uint64(digest) >= f.txid && binary.BigEndian.Uint64(digest[8:]) != c.sum {
+	intact := d.txid != f.txid || d.sum == c.sum
+	if inner != nil || native.Uint64(logs[8:]) != 0 {
+		if d, ok := decodeDigest(inner); !ok || d.txid >= f.txid {
+			intact = ok && d.sum == stored
+		}
+	}
+	if !intact {
 		return errors.New("its records do not match their digest")
 	}
 	return nil

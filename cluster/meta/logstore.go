@@ -5,7 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
+	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -13,37 +14,32 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// The log has the format of raft-boltdb, which earlier releases use, with two additions that they
-// ignore. Each entry is followed by its checksum. And each transaction writes a digest: its own id,
-// and the sum of the checksums of all other records, which shows one that is changed or missing.
-// A digest with an earlier id says that an earlier release has written since. The sequence number
-// of logBucket is 1 once there is a digest.
-var (
-	logBucket    = []byte("logs") // entries by index
-	stableBucket = []byte("conf") // term, vote, fence, checksum of the snapshot, digest
-	digestKey    = []byte("Digest")
-)
-
-// logStore is Raft's log and stable store. Every change is synced. It is safe for concurrent use.
+// logStore is Raft's log and stable store. raft-boltdb stores both, and logStore adds checksums
+// (logsum.go). Every change is synced. It is safe for concurrent use.
 type logStore struct {
 	path    string
-	db      atomic.Pointer[bbolt.DB]
+	db      atomic.Pointer[raftboltdb.BoltStore]
 	damage  atomic.Pointer[error] // found while the store is open, and not yet repaired
 	suspect chan struct{}         // capacity 1: a read has met damage
 
 	// mu is held while the file is written or verified. The fields below describe the file's
 	// expected contents, so that it can be rewritten.
-	mu     sync.Mutex
-	txid   uint64
-	sum    uint64
+	mu      sync.Mutex
+	file    *os.File // for reading the id of the last commit, which the library does not tell
+	digests *digestFile
+	digest
 	last   uint64
 	stable map[string][]byte
+	// entries holds the entrySum of each index. It is written under both locks, so that a read
+	// need not wait for the disk.
+	entriesMu sync.RWMutex
+	entries   map[uint64]uint64
 }
 
 func logPath(dir string) string { return filepath.Join(dir, "raft.db") }
@@ -54,33 +50,58 @@ const lockTimeout = time.Second
 // openLog opens or creates a log. c is what checkFile has found in it.
 func openLog(path string, c logContent) (*logStore, error) {
 	// The list of free pages is found again at each start, which makes commits smaller.
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: lockTimeout, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType})
+	db, err := raftboltdb.New(raftboltdb.Options{Path: path,
+		BoltOptions: &bbolt.Options{Timeout: lockTimeout, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}})
 	if errors.Is(err, bolterrors.ErrTimeout) {
 		return nil, fmt.Errorf("%w: %s", ErrDirInUse, path)
 	} else if err != nil {
 		return nil, fmt.Errorf("metadata log %s: %w", path, err)
 	}
-	s := &logStore{path: path, suspect: make(chan struct{}, 1), sum: c.sum, stable: c.stable}
-	if s.stable == nil {
-		s.stable = map[string][]byte{}
-	}
+	s := &logStore{path: path, suspect: make(chan struct{}, 1), digests: new(digestFile), digest: digest{sum: c.sum},
+		stable: map[string][]byte{}, entries: map[uint64]uint64{}}
+	maps.Copy(s.stable, c.stable)
+	maps.Copy(s.entries, c.entries)
 	if n := len(c.runs); n > 0 {
 		s.last = c.runs[n-1].last
 	}
 	s.db.Store(db)
-	// A power cut loses even a synced file unless its directory is synced.
-	if err := errors.Join(s.update(func(w *logWrite) error { return w.logs.SetSequence(1) }), syncDirs(filepath.Dir(path))); err != nil {
-		return nil, errors.Join(fmt.Errorf("metadata log %s: %w", path, err), db.Close())
+	if s.file, err = os.Open(path); err == nil {
+		s.digests.file, err = os.OpenFile(digestPath(path), os.O_CREATE|os.O_WRONLY, 0o600)
 	}
+	if err == nil { // a power cut loses even a synced file unless its directory is synced
+		err = errors.Join(s.digests.file.Truncate(int64(len(s.encode()))), syncDirs(filepath.Dir(path)))
+	}
+	if err != nil {
+		_ = s.Close() // some of it is not open
+		return nil, fmt.Errorf("metadata log %s: %w", path, err)
+	}
+	s.txid = lastCommit(s.file)
+	s.digests.write(s.digest)
 	return s, nil
 }
 
-// createLog returns an empty log beside path, which the caller renames to path once it is complete.
+// createLog returns an empty log beside path, which the caller installs once it is complete.
 func createLog(path string) (*logStore, error) {
 	if err := os.RemoveAll(path + ".new"); err != nil {
 		return nil, err
 	}
 	return openLog(path+".new", logContent{})
+}
+
+// install moves a log of createLog to path. The caller syncs the directory.
+func (s *logStore) install(path string) error {
+	err := os.Remove(digestPath(path)) // first, so that it is never taken for that of the new log
+	if err == nil {
+		err = syncDirs(filepath.Dir(path))
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := os.Rename(s.path, path); err != nil {
+		return err
+	}
+	_ = os.Rename(digestPath(s.path), digestPath(path)) // the log is usable without
+	return nil
 }
 
 // ensureLog creates the log at path if it is missing or has no bytes. bbolt would do that in place,
@@ -96,54 +117,33 @@ func ensureLog(path string) error {
 	if err := log.Close(); err != nil {
 		return err
 	}
-	return os.Rename(log.path, path) // openLog syncs the directory
+	return log.install(path) // openLog syncs the directory
 }
 
-func (s *logStore) Close() error { return s.db.Load().Close() }
-
-// recordSum is the share of a record in the digest. It uses another polynomial than seal: the CRC
-// of bytes that end with their own CRC does not depend on them.
-func recordSum(key, value []byte) uint64 {
-	return 1<<32 | uint64(crc32.Update(crc32.ChecksumIEEE(key), crc32.IEEETable, value))
-}
-
-func bigEndian(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
-
-// logWrite is a transaction that maintains the digest.
-type logWrite struct {
-	logs, stable *bbolt.Bucket
-	sum          uint64
-}
-
-func (w *logWrite) put(b *bbolt.Bucket, key, value []byte) error {
-	if old := b.Get(key); old != nil {
-		w.sum -= recordSum(key, old)
-	}
-	w.sum += recordSum(key, value)
-	return b.Put(key, value)
-}
-
-func (s *logStore) update(change func(*logWrite) error) error {
+func (s *logStore) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w := logWrite{sum: s.sum}
-	return s.db.Load().Update(func(tx *bbolt.Tx) (err error) {
-		txid := uint64(tx.ID())
-		if txid <= s.txid {
-			return s.found(errors.New("the last commit is lost"))
-		}
-		if w.logs, err = tx.CreateBucketIfNotExists(logBucket); err != nil {
-			return err
-		}
-		if w.stable, err = tx.CreateBucketIfNotExists(stableBucket); err != nil {
-			return err
-		}
-		if err := change(&w); err != nil {
-			return err
-		}
-		tx.OnCommit(func() { s.txid, s.sum = txid, w.sum })
-		return w.stable.Put(digestKey, seal(append(bigEndian(txid), bigEndian(w.sum)...)))
-	})
+	return errors.Join(s.db.Load().Close(), s.file.Close(), s.digests.close())
+}
+
+// update runs commit, which is one call of the library. If that succeeds, note brings the expected
+// contents up to date.
+func (s *logStore) update(commit func(*raftboltdb.BoltStore) error, note func()) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before := lastCommit(s.file)
+	if before < s.txid {
+		return s.found(errors.New("the last commit is lost"))
+	}
+	if err := commit(s.db.Load()); err != nil {
+		return err
+	}
+	s.entriesMu.Lock()
+	note()
+	s.entriesMu.Unlock()
+	s.txid = before + 1
+	s.digests.write(s.digest)
+	return nil
 }
 
 // found returns the error for damage that Raft has met, and asks for a repair.
@@ -153,18 +153,18 @@ func (s *logStore) found(cause error) error {
 }
 
 // view reads the entries. Damaged pages make bbolt panic or fault.
-func (s *logStore) view(read func(*bbolt.Bucket) error) error {
+func (s *logStore) view(read func(*raftboltdb.BoltStore) error) error {
 	for {
 		db := s.db.Load()
-		err := db.View(func(tx *bbolt.Tx) (err error) {
+		err := func() (err error) {
 			defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 			defer func() {
 				if p := recover(); p != nil {
 					err = s.found(fmt.Errorf("%v", p))
 				}
 			}()
-			return read(tx.Bucket(logBucket))
-		})
+			return read(db)
+		}()
 		if err == nil || db == s.db.Load() { // else rewrite has replaced it
 			return err
 		}
@@ -176,58 +176,41 @@ func (s *logStore) FirstIndex() (first uint64, err error) {
 	if damage := s.damage.Load(); damage != nil {
 		return 0, *damage
 	}
-	err = s.view(func(b *bbolt.Bucket) error {
-		if key, _ := b.Cursor().First(); key != nil {
-			first = binary.BigEndian.Uint64(key)
-		}
-		return nil
+	err = s.view(func(db *raftboltdb.BoltStore) (err error) {
+		first, err = db.FirstIndex()
+		return err
 	})
 	return first, err
 }
 
 // LastIndex implements raft.LogStore.
 func (s *logStore) LastIndex() (last uint64, err error) {
-	err = s.view(func(b *bbolt.Bucket) error {
-		if key, _ := b.Cursor().Last(); key != nil {
-			last = binary.BigEndian.Uint64(key)
-		}
-		return nil
+	err = s.view(func(db *raftboltdb.BoltStore) (err error) {
+		last, err = db.LastIndex()
+		return err
 	})
 	return last, err
 }
 
-var msgpack = func() *codec.MsgpackHandle {
-	h := new(codec.MsgpackHandle)
-	h.TimeNotBuiltin = true
-	return h
-}()
-
-// decodeEntry decodes and verifies the entry of an index. Those of earlier releases have a checksum
-// of their commands only.
-func decodeEntry(index uint64, value []byte, l *raft.Log) error {
-	*l = raft.Log{}
-	d := codec.NewDecoderBytes(bytes.Clone(value), msgpack)
-	err := d.Decode(l)
-	if err == nil && d.NumBytesRead() != len(value) {
-		_, err = unseal(value)
-	} else if err == nil && l.Type == raft.LogCommand {
-		_, err = unseal(l.Data)
-	}
-	if err != nil || l.Index != index {
-		return fmt.Errorf("entry %d is not as it was written", index)
-	}
-	return nil
-}
-
 // GetLog implements raft.LogStore.
 func (s *logStore) GetLog(index uint64, l *raft.Log) error {
-	return s.view(func(b *bbolt.Bucket) error {
-		value := b.Get(bigEndian(index))
-		if value == nil {
-			return raft.ErrLogNotFound
+	return s.view(func(db *raftboltdb.BoltStore) error {
+		*l = raft.Log{}
+		err := db.GetLog(index, l)
+		if errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, bolterrors.ErrDatabaseNotOpen) {
+			return err
 		}
-		if err := decodeEntry(index, value, l); err != nil {
-			return s.found(err)
+		want := l.Extensions
+		if len(want) == 0 { // an earlier release has written it, and checkFile has verified it
+			s.entriesMu.RLock()
+			sum, ok := s.entries[index]
+			s.entriesMu.RUnlock()
+			if want = bigEndian(sum); !ok {
+				return raft.ErrLogNotFound // just deleted
+			}
+		}
+		if l.Extensions = nil; err != nil || l.Index != index || !bytes.Equal(want, bigEndian(entrySum(l))) {
+			return s.found(errChanged(index))
 		}
 		return nil
 	})
@@ -238,52 +221,48 @@ func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 
 // StoreLogs implements raft.LogStore.
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
-	return s.update(func(w *logWrite) error {
-		last := s.last
-		for _, l := range logs {
-			var value []byte
-			if err := codec.NewEncoderBytes(&value, msgpack).Encode(l); err != nil {
-				return err
-			}
-			if err := w.put(w.logs, bigEndian(l.Index), seal(value)); err != nil {
-				return err
-			}
-			last = max(last, l.Index)
+	sealed := make([]*raft.Log, len(logs))
+	for i, l := range logs {
+		own := *l // Raft shares l with its senders
+		own.Extensions, sealed[i] = bigEndian(entrySum(l)), &own
+	}
+	return s.update(func(db *raftboltdb.BoltStore) error { return db.StoreLogs(sealed) }, func() {
+		for _, l := range sealed {
+			sum := binary.BigEndian.Uint64(l.Extensions)
+			s.sum += sum - s.entries[l.Index]
+			s.entries[l.Index], s.last = sum, max(s.last, l.Index)
 		}
-		w.logs.Tx().OnCommit(func() { s.last = last })
-		return nil
 	})
 }
 
 // DeleteRange implements raft.LogStore.
 func (s *logStore) DeleteRange(from, to uint64) error {
-	return s.update(func(w *logWrite) error {
-		var keys [][]byte // a cursor may skip records while it deletes
-		c := w.logs.Cursor()
-		for key, value := c.Seek(bigEndian(from)); key != nil && bytes.Compare(key, bigEndian(to)) <= 0; key, value = c.Next() {
-			keys, w.sum = append(keys, key), w.sum-recordSum(key, value)
-		}
-		for _, key := range keys {
-			if err := w.logs.Delete(key); err != nil {
-				return err
+	return s.update(func(db *raftboltdb.BoltStore) error { return db.DeleteRange(from, to) }, func() {
+		for index, sum := range s.entries {
+			if from <= index && index <= to {
+				s.sum -= sum
+				delete(s.entries, index)
 			}
 		}
 		if to >= s.last {
-			w.logs.Tx().OnCommit(func() { s.last = min(s.last, max(from, 1)-1) })
+			s.last = min(s.last, max(from, 1)-1)
 		}
-		return nil
 	})
 }
 
 // Set implements raft.StableStore.
 func (s *logStore) Set(key, value []byte) error {
-	return s.update(func(w *logWrite) error {
-		w.stable.Tx().OnCommit(func() { s.stable[string(key)] = bytes.Clone(value) })
-		return w.put(w.stable, key, value)
+	return s.update(func(db *raftboltdb.BoltStore) error { return db.Set(key, value) }, func() {
+		if old, ok := s.stable[string(key)]; ok {
+			s.sum -= recordSum(key, old)
+		}
+		s.sum += recordSum(key, value)
+		s.stable[string(key)] = bytes.Clone(value)
 	})
 }
 
-// Get implements raft.StableStore. A key that was never set has an empty value.
+// Get implements raft.StableStore. It returns the verified copy in memory. A key that was never
+// set has an empty value.
 func (s *logStore) Get(key []byte) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -337,13 +316,17 @@ func (s *logStore) rewrite(snapshot uint64) error {
 		err = errors.Join(err, next.Set([]byte(key), value))
 	}
 	if err == nil {
-		err = os.Rename(next.path, s.path)
+		err = next.install(s.path)
 	}
 	if err != nil {
 		return errors.Join(err, next.Close())
 	}
-	s.txid, s.sum = next.txid, next.sum
-	old := s.db.Swap(next.db.Load())
+	s.entriesMu.Lock()
+	s.digest, s.entries = next.digest, next.entries
+	s.entriesMu.Unlock()
+	s.file, next.file = next.file, s.file
+	s.digests, next.digests = next.digests, s.digests
+	next.db.Store(s.db.Swap(next.db.Load()))
 	s.damage.Store(nil)
-	return errors.Join(syncDirs(filepath.Dir(s.path)), old.Close())
+	return errors.Join(syncDirs(filepath.Dir(s.path)), next.Close()) // next now has the old files
 }

@@ -39,7 +39,7 @@ func SetAside(dir string) error {
 	if err := errors.Join(raftfence.Raise(log, raftfence.Lost), log.SetUint64([]byte(fetchedKey), 1), log.Close()); err != nil {
 		return err
 	}
-	return errors.Join(os.Rename(log.path, logPath(dir)), syncDirs(dir))
+	return errors.Join(log.install(logPath(dir)), syncDirs(dir))
 }
 
 // Fenced returns why a member that lost its data is still restricted, or nil once it has caught up.

@@ -55,6 +55,7 @@ func TestNoSilentDamage(t *testing.T) {
 	want, err := checkFile(path)
 	content, err2 := os.ReadFile(path)
 	noError(t, err, err2)
+	d := readDigest(path)
 	for at := range content[:len(bytes.TrimRight(content, "\x00"))] {
 		for bit := 0; bit < 8 && at%os.Getpagesize() < 300; bit++ {
 			if testing.Short() && bit != at%8 {
@@ -63,7 +64,7 @@ func TestNoSilentDamage(t *testing.T) {
 			content[at] ^= 1 << bit
 			var got logContent
 			f, err := openBoltFile(bytes.NewReader(content), int64(len(content)))
-			if err == nil && got.read(f) == nil && !reflect.DeepEqual(got, want) {
+			if err == nil && got.read(f, d) == nil && !reflect.DeepEqual(got, want) {
 				t.Fatalf("bit %d of byte %d passes as %v, want %v", bit, at, got, want)
 			}
 			content[at] ^= 1 << bit
