@@ -13,7 +13,7 @@ class Durable(LinkOption):
 
 
 def main():
-    connection = BlockingConnection(os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672/"), allowed_mechs="PLAIN")
+    connection = BlockingConnection(os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672/"))
 
     # The address /queue/NAME declares the queue, while /queues/NAME needs one that exists.
     sender = connection.create_sender("/queue/example-tasks", options=Durable())

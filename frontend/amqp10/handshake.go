@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -97,7 +98,12 @@ func (c *conn) sendSASL(code byte, field []byte) {
 }
 
 func (c *conn) login(init *wire10.SASLInit) error {
-	c.sendSASL(wire10.CodeSASLMechanisms, wire10.AppendValue(nil, wire10.Symbols(c.Mechanisms()...)))
+	// Cyrus SASL finds PLAIN inside the name AMQPLAIN and looks no further, so that name goes last.
+	offered := c.Mechanisms()
+	if i := slices.Index(offered, "AMQPLAIN"); i >= 0 {
+		offered = append(slices.Delete(offered, i, i+1), "AMQPLAIN")
+	}
+	c.sendSASL(wire10.CodeSASLMechanisms, wire10.AppendValue(nil, wire10.Symbols(offered...)))
 	v, err := c.expect(wire10.CodeSASLInit)
 	if err != nil {
 		return err

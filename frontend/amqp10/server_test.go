@@ -106,3 +106,16 @@ func FuzzSession(f *testing.F) {
 		}
 	})
 }
+
+// TestMechanismOrder: Cyrus SASL, which Qpid Proton uses, misses a PLAIN that follows AMQPLAIN.
+func TestMechanismOrder(t *testing.T) {
+	t.Parallel()
+	_, address := listen(t)
+	c := &test10.Client{Conn: must(net.Dial("tcp", address)), Out: []byte(wire10.HeaderSASL)}
+	defer c.Close()
+	fields := must(c.Await(wire10.CodeSASLMechanisms)).Fields.Items()
+	offered := fields.Next().Items()
+	if first := string(offered.Next().Bytes()); first != "PLAIN" {
+		t.Errorf("the first mechanism is %s, want PLAIN", first)
+	}
+}

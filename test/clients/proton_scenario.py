@@ -15,7 +15,7 @@ prefix = sys.argv[1]
 
 
 def connect(address):
-    return BlockingConnection("amqp://guest:guest@" + address, timeout=30, allowed_mechs="PLAIN")
+    return BlockingConnection("amqp://guest:guest@" + address, timeout=30)
 
 
 def queue(name):
