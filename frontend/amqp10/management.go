@@ -121,7 +121,10 @@ func appendObject(b []byte, pairs ...any) []byte {
 		case []string:
 			b = wire10.AppendStrings(b, v)
 		case bool:
-			b = wire10.AppendBool(b, v)
+			// Of the two encodings, RabbitMQ uses this one. A JavaScript client knows no other here.
+			if b = append(b, 0x56, 0); v {
+				b[len(b)-1] = 1
+			}
 		case uint32:
 			b = wire10.AppendUint(b, v)
 		case int:
