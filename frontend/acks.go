@@ -1,6 +1,8 @@
 package frontend
 
 import (
+	"slices"
+
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 )
@@ -61,10 +63,21 @@ func (d *Deliveries) Apply() error {
 		}
 	}
 	d.acks = d.acks[:0]
-	wake := d.release(freed)
+	d.unlockAndFree(freed)
+	return failure
+}
+
+// unlockAndFree unlocks mu and makes room for n more deliveries. Under a prefetch limit of the
+// channel, the queues first learn of requeues, or they would fill the room with later messages.
+func (d *Deliveries) unlockAndFree(n int) {
+	if d.limiter.limit > 0 && slices.ContainsFunc(d.settled, func(s *queue.Settlement) bool { return s.Outcome.Requeues() }) {
+		d.mu.Unlock()
+		d.push(false)
+		d.mu.Lock()
+	}
+	wake := d.release(n)
 	d.mu.Unlock()
 	wakeAll(wake)
-	return failure
 }
 
 // applyRun settles one run and returns the result of settleRange. mu is held.
@@ -221,10 +234,8 @@ func (d *Deliveries) push(inline bool) {
 func (d *Deliveries) Recover(how queue.Outcome) {
 	d.flush(false)
 	d.mu.Lock()
-	wake := d.release(d.settleRange(1, d.nextTag-1, how, false))
-	d.mu.Unlock()
+	d.unlockAndFree(d.settleRange(1, d.nextTag-1, how, false))
 	d.push(false)
-	wakeAll(wake)
 }
 
 // SelectTx makes acknowledgements wait for Publisher.Commit.
@@ -240,7 +251,6 @@ func (d *Deliveries) commit(b *queue.Batch) {
 		d.add(h)
 	}
 	d.held = d.held[:0]
-	wake := d.release(freed)
 	d.mu.Unlock()
 	type line struct { // settlements with the same key complete in order
 		handle queue.Handle
@@ -258,7 +268,8 @@ func (d *Deliveries) commit(b *queue.Batch) {
 		}
 	}
 	d.push(false)
-	wakeAll(wake)
+	d.mu.Lock()
+	d.unlockAndFree(freed)
 }
 
 // rollback makes the deliveries of the transaction's acknowledgements unacknowledged again.

@@ -260,3 +260,27 @@ func TestAcksModel(t *testing.T) {
 type discardCleanup struct{ *rapid.T }
 
 func (discardCleanup) Cleanup(func()) {}
+
+// orderQueue notes the calls that it gets.
+type orderQueue struct {
+	ledgerQueue
+	calls []string
+}
+
+func (q *orderQueue) Settle(*queue.Settlement) { q.calls = append(q.calls, "settle") }
+func (q *orderQueue) Wake(*queue.Consumer)     { q.calls = append(q.calls, "wake") }
+
+// TestRequeueBeforeRoom: a queue that saw the channel's room first would fill it with a later message.
+func TestRequeueBeforeRoom(t *testing.T) {
+	t.Parallel()
+	ch, q := newRig(t, &testfront.Sink{}).open(1), &orderQueue{}
+	d := ch.Deliveries
+	d.limiter.set(1)
+	c := &Consumer{handle: q, del: d, announced: true}
+	c.Consumer = queue.Consumer{Tag: "c", Receiver: c}
+	c.Deliver(nil, []queue.Piece{q.piece(c.Reserve(nil, 2))})
+	check(d.Settle(1, false, queue.Release, 0))
+	if ch.Flush(false); fmt.Sprint(q.calls) != "[settle wake]" {
+		t.Errorf("the queue got %v, want settle and then wake", q.calls)
+	}
+}

@@ -225,6 +225,9 @@ const (
 	Abandon                // Requeue because the channel closed; Requeue to older releases
 )
 
+// Requeues reports whether the message stays in its queue.
+func (o Outcome) Requeues() bool { return o != Ack && o != Drop }
+
 // Range is the offsets [First, Last].
 type Range struct{ First, Last uint64 }
 

@@ -41,7 +41,7 @@ func (q *Queue) pauseForClients() {
 // returns reports whether s is a requeue that arrives before Begin. It is not parked, because a
 // node whose connection failed again may claim the same messages once more.
 func (q *Queue) returns(s *Settlement) bool {
-	return q.state == stateIncoming && s.Outcome != Ack && s.Outcome != Drop
+	return q.state == stateIncoming && s.Outcome.Requeues()
 }
 
 // Claim makes messages unacknowledged again that clients received by Get from an earlier engine or

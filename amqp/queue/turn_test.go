@@ -122,3 +122,36 @@ func TestGetEndsWithItsCaller(t *testing.T) {
 		t.Errorf("the next one got %v, %t, %v; want the first message", ids(p), ok, err)
 	}
 }
+
+// hesitant is a sink that calls during at the start of its second Reserve.
+type hesitant struct {
+	*sink
+	calls  int
+	during func(*Consumer)
+}
+
+func (h *hesitant) Reserve(c *Consumer, n int) int {
+	if h.calls++; h.calls == 2 {
+		h.during(c)
+	}
+	return h.sink.Reserve(c, n)
+}
+
+// TestRoomAfterRequeue: a client returns a message and then makes room for one, both while the queue
+// is offering it the next.
+func TestRoomAfterRequeue(t *testing.T) {
+	q := New(Options{ID: 1, Name: "q", Log: newScriptLog(), Settings: NoSettings})
+	defer q.Drop()
+	h := &hesitant{sink: &sink{room: 1}}
+	h.during = func(c *Consumer) {
+		q.Settle(&Settlement{Consumer: c, Outcome: Release, Ranges: []Range{{h.offsets[0], h.offsets[0]}}})
+		h.room = 1
+		q.Wake(c)
+	}
+	consume(t, q, h)
+	for id := range uint64(2) {
+		publish(q, id, id+1, 16, false)
+		settled(q)
+	}
+	equal(t, "deliveries", h.taken(), []uint64{0, 0})
+}

@@ -122,7 +122,6 @@ func outcomes(leader, s site, kind string) {
 	address := leader.declare(s.Name(), kind, deadLettersTo("dead "+s.Name())...)
 	r := s.receiver(address, &amqp.ReceiverOptions{SettlementMode: amqp.ReceiverSettleModeSecond.Ptr()})
 	s.send(s.sender(address), "a", "b")
-	s.holds(s.Name(), 1, 1) // a queue that is still offering b could use the credit of the release
 	again := func(first bool, count uint32, note any) *amqp.Message {
 		s.Helper()
 		m := s.next(r, "a")

@@ -31,6 +31,7 @@ type session struct {
 	touched      []*inbound  // links with transfers since the last flush
 	credited     []*outbound // links whose credit or window has changed since then
 	settling     settlement  // not yet passed to ch
+	requeued     bool        // the client has returned a message since its last flow
 	transactions map[string]*transaction
 }
 
@@ -75,6 +76,11 @@ func (s *session) flow(frame *wire10.Frame) (err error) {
 		if l, err = s.link(f.Handle.N); err != nil {
 			return err
 		}
+	}
+	if s.requeued { // the queues must know that before they see the credit
+		s.requeued = false
+		s.settle()
+		s.ch.Deliveries.Push()
 	}
 	s.conn.Out.Lock()
 	defer s.conn.Out.UnlockAndWrite()

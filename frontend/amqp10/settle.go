@@ -49,7 +49,7 @@ func (s *session) disposition(f *wire10.Frame) error {
 		// Otherwise the transaction was rolled back.
 		next.outcome, d.State = queue.Release, wire10.State{Code: wire10.CodeReleased}
 	}
-	if !s.settling.join(next) {
+	if s.requeued = s.requeued || next.outcome.Requeues(); !s.settling.join(next) {
 		s.settle()
 		s.settling = next
 	}
