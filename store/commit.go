@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/internal/planted"
 )
 
 // committer writes submitted ops, one group at a time. Its goroutine owns all fields.
@@ -165,7 +166,11 @@ func (c *committer) commit() {
 		}
 		needSync = needSync || syncs(op)
 	}
-	early := c.completeEarly(bytes)
+	early := planted.On(planted.ConfirmEarly)
+	if early {
+		c.complete(bytes)
+		time.Sleep(150 * time.Millisecond) // the page cache would survive a killed process
+	}
 	c.s.opt.Machine.AwaitDisk()
 	_ = c.flush() // the ops have its error
 	if needSync && c.s.opt.Sync == SyncAlways {

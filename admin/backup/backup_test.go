@@ -21,6 +21,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 // fakeNode has queues, each with the messages of offsets 1 to 3. The second cannot be read while it

@@ -27,6 +27,7 @@ import (
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/store"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 // world is a node with n queues, half of them in each of two virtual hosts.

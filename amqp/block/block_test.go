@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 func drawRecord(t *rapid.T) Record {

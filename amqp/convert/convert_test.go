@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wire10"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 const urn = "urn:uuid:01020000-0000-0000-0000-0000000000ff"

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 func TestMain(m *testing.M) {

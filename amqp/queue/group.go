@@ -1,6 +1,10 @@
 package queue
 
-import "time"
+import (
+	"time"
+
+	"github.com/brokerd/brokerd/internal/planted"
+)
 
 // groups is the index that a queue with Settings.Groups delivers from. The runner owns it.
 //
@@ -204,7 +208,7 @@ func (gs *groups) settled(s *Settlement) {
 
 // note adds c to changed. gs may be nil.
 func (gs *groups) note(c change) {
-	if gs == nil || forgetHolders && c.claimed {
+	if gs == nil || planted.On(planted.ForgetHolders) && c.claimed {
 		return
 	}
 	if n := len(gs.changed); n > 0 {

@@ -26,7 +26,6 @@ func TestMain(m *testing.M) {
 		_ = flag.Set("rapid.checks", "60") // rapid runs a fifth of them with -short
 	}
 	retryDelay, handoverTime, returnPause = time.Millisecond, 0, 0 // the models have no time
-	onFault = func(msg string, err error) { panic(fmt.Sprintf("%s: %v", msg, err)) }
 	goleak.VerifyTestMain(m)
 }
 

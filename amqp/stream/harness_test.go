@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wire10"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 // memoryLog is a block.StreamLog for one stream. It commits on goroutines of its own, unless held.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 // newLog returns a started Log whose task has not run yet. The rig's queue is bound to it.

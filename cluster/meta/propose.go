@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/brokerd/brokerd/internal/planted"
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
@@ -69,8 +70,10 @@ func (g *Group) Propose(ctx context.Context, c Command) (Result, error) {
 // ProposeAs is like Propose, but sets Change.Actor on every member. An empty actor stands for the
 // broker itself.
 func (g *Group) ProposeAs(ctx context.Context, actor string, c Command) (Result, error) {
-	if r, done, err := g.proposeEarly(ctx, c); done {
-		return r, err
+	if planted.On(planted.ApplyEarly) {
+		if r, done, err := g.proposeEarly(ctx, c); done {
+			return r, err
+		}
 	}
 	version := versionOf(c)
 	if version > g.opts.Version {

@@ -20,6 +20,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 // recorder is a log that commits at once, and can be recovered after any of its ops.

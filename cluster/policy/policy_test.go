@@ -12,6 +12,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 // The clock of patterns that backtrack goes on for a second after the last one.

@@ -3,6 +3,8 @@ package pubsub
 import (
 	"strconv"
 	"testing"
+
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 func TestBurstOfManyPublishersEndsNoSubscriber(t *testing.T) {

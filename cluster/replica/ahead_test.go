@@ -15,7 +15,6 @@ import (
 // it.
 func TestSendAhead(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := newWorld(t, 1, 1<<20, nil)
 	w.do(put(0, 1, 16))
 	n, r := w.leader(nil)

@@ -36,7 +36,6 @@ func (l hangingTransport) Close() error {
 // TestCloseDoesNotWaitForAnswers ends a leader that waits for a member which hangs.
 func TestCloseDoesNotWaitForAnswers(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := newWorld(t, 12, 1<<20, nil)
 	for _, n := range w.nodes {
 		w.stop(n)

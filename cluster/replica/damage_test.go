@@ -12,7 +12,6 @@ import (
 // TestDamageIsNotSpread has the leader's disk lose a block: another member leads, which has it.
 func TestDamageIsNotSpread(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := newWorld(t, 6, 10<<10, nil)
 	op := put(0, 3, 1000)
 	w.do(op)
@@ -47,7 +46,6 @@ func TestDamageIsNotSpread(t *testing.T) {
 // one leads, and gives it.
 func TestDamageKeepsNobodyOut(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := newWorld(t, 8, 10<<10, nil)
 	op := put(0, 3, 1000)
 	w.do(op)

@@ -11,7 +11,6 @@ import (
 // store.
 func TestDeleteLeavesNothing(t *testing.T) {
 	t.Parallel() // it waits
-	finds(t, "")
 	w := newWorld(t, 3, 20<<10, nil)
 	n := w.nodes[0]
 	left := func() (logs, snapshots, blocks int) {

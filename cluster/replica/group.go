@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/internal/raftpulse"
 	"github.com/brokerd/brokerd/store/journal"
@@ -404,7 +405,10 @@ func (g *Group) begin() bool {
 	var e encoder
 	e.begin(header{term: r.term, time: g.opts.Now()})
 	future := g.raft.Apply(e.buf, 0)
-	early := g.serveEarly(r)
+	early := planted.On(planted.ServeEarly)
+	if early {
+		g.announce(r)
+	}
 	if future.Error() != nil || future.Response() != true {
 		g.swapLeaderLog(r, nil)
 		return false

@@ -8,9 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -18,45 +16,22 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/store"
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/journal/disktest"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// planted reports whether the package was built with a bug, which the test must find then.
-func planted(tag string) bool {
-	info, _ := debug.ReadBuildInfo()
-	for _, s := range info.Settings {
-		if s.Key == "-tags" && slices.Contains(strings.Split(s.Value, ","), tag) {
-			return true
-		}
-	}
-	return false
-}
-
-// bugs are the build tags of all of them.
-var bugs = []string{"fault_commit_early", "fault_forget_vote", "fault_serve_early", "fault_trust_tail",
-	"fault_unsynced_segments", "fault_forget_empty", "fault_drop_acknowledged"}
-
-// finds begins a test that finds the bug with this tag; others would disturb it. None is for tests
-// that may or may not find one.
-func finds(t *testing.T, tag string) {
-	for _, other := range bugs {
-		if other != tag && planted(other) {
-			t.Skip("is not about this bug")
-		}
-	}
-}
-
-// found checks that something is wrong if, and only if, the bug with this tag was planted.
-func found(t *testing.T, tag string, wrong bool, what string, args ...any) {
+// found checks that something is wrong if, and only if, the fault is planted. .ci/run runs each
+// test that calls it once more with that fault.
+func found(t *testing.T, fault planted.Fault, wrong bool, what string, args ...any) {
 	t.Helper()
-	switch bug := planted(tag); {
+	switch bug := planted.On(fault); {
 	case wrong && !bug:
 		t.Errorf(what, args...)
 	case !wrong && bug:
-		t.Errorf("%s was planted and not found", tag)
+		t.Errorf("%s was planted and not found", fault)
 	}
 }
 
@@ -120,7 +95,6 @@ func has(r *LeaderLog, op *block.Op) bool {
 // TestConfirmNeedsMajority stores something with a leader that is cut off.
 func TestConfirmNeedsMajority(t *testing.T) {
 	t.Parallel()
-	finds(t, "fault_commit_early")
 	w := newWorld(t, 1, 1<<20, nil)
 	w.do(put(0, 1, 16))
 	w.do(&block.Op{Kind: block.OpBarrier}) // with the bug the put may be in flight, and hold the next one back
@@ -136,14 +110,14 @@ func TestConfirmNeedsMajority(t *testing.T) {
 	case <-time.After(patience):
 		t.Fatal("the operation is not answered, though another node leads")
 	}
-	found(t, "fault_commit_early", err == nil && !has(next, op), "what a leader without a majority has confirmed is lost")
+	found(t, planted.CommitEarly, err == nil && !has(next, op), "what a leader without a majority has confirmed is lost")
 	if err != nil && !errors.Is(err, ErrSteppedDown) {
 		t.Errorf("the operation fails with %v", err)
 	}
-	if err := <-submit(r, put(2, 1, 16)); !errors.Is(err, ErrSteppedDown) && !planted("fault_commit_early") {
+	if err := <-submit(r, put(2, 1, 16)); !errors.Is(err, ErrSteppedDown) && !planted.On(planted.CommitEarly) {
 		t.Errorf("after the epoch: %v", err)
 	}
-	if !has(next, put(0, 1, 16)) && !planted("fault_commit_early") {
+	if !has(next, put(0, 1, 16)) && !planted.On(planted.CommitEarly) {
 		t.Error("the next leader does not have what was confirmed before")
 	}
 }
@@ -152,7 +126,6 @@ func TestConfirmNeedsMajority(t *testing.T) {
 // it is told to, as it does after an election that it has not won, and the group goes on.
 func TestStandAgain(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := newWorld(t, 2, 1<<20, nil)
 	leader, _ := w.leader(nil)
 	n := w.nodes[(slices.Index(w.nodes[:], leader)+1)%len(w.nodes)]
@@ -171,7 +144,6 @@ func TestStandAgain(t *testing.T) {
 // request of two, and never answer it.
 func TestTransferAfterClose(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := newWorld(t, 2, 1<<20, nil)
 	leader, _ := w.leader(nil)
 	g := leader.group
@@ -186,7 +158,6 @@ func TestTransferAfterClose(t *testing.T) {
 // TestVote has a member vote, lose its power, and be asked for another vote in the same term.
 func TestVote(t *testing.T) {
 	t.Parallel()
-	finds(t, "fault_forget_vote")
 	w := newWorld(t, 2, 1<<20, nil)
 	w.leader(nil)
 	voter := w.nodes[0]
@@ -204,14 +175,13 @@ func TestVote(t *testing.T) {
 	}
 	w.powerCut(voter)
 	w.start(voter)
-	found(t, "fault_forget_vote", vote("n2"), "a member has voted for two candidates in one term")
+	found(t, planted.ForgetVote, vote("n2"), "a member has voted for two candidates in one term")
 }
 
 // TestNoVoteForShorterLog asks a member for its vote that has one entry behind its snapshot when it
 // starts. The candidate has not got that entry.
 func TestNoVoteForShorterLog(t *testing.T) {
 	t.Parallel() // it waits
-	finds(t, "")
 	w := newWorld(t, 6, 1<<20, nil)
 	voter := w.nodes[0]
 	base := uint64(0)
@@ -251,7 +221,6 @@ func TestNoVoteForShorterLog(t *testing.T) {
 // confirmed.
 func TestNewLeaderHasAll(t *testing.T) {
 	t.Parallel()
-	finds(t, "fault_serve_early")
 	type start struct { // of an engine
 		term uint64
 		with *block.Recovered
@@ -292,7 +261,7 @@ func TestNewLeaderHasAll(t *testing.T) {
 		next++
 		return false
 	})
-	if !planted("fault_serve_early") { // else it does not wait for that
+	if !planted.On(planted.ServeEarly) { // else it does not wait for that
 		release()
 	}
 	for late := time.After(patience); ; {
@@ -303,7 +272,7 @@ func TestNewLeaderHasAll(t *testing.T) {
 			t.Fatal("the new leader does not begin")
 		}
 		if next.term > term {
-			found(t, "fault_serve_early", !slices.Contains(next.with.Blocks, op.Desc), "a new leader does not have what was confirmed")
+			found(t, planted.ServeEarly, !slices.Contains(next.with.Blocks, op.Desc), "a new leader does not have what was confirmed")
 			break
 		}
 	}
@@ -337,7 +306,6 @@ func (w *world) same() {
 // TestFarBehind starts a member again when the log that it lacks is gone, and has it lead.
 func TestFarBehind(t *testing.T) {
 	t.Parallel() // it waits
-	finds(t, "")
 	const keep = 100 << 10
 	w := newWorld(t, 4, keep, nil)
 	w.leader(nil)
@@ -437,7 +405,6 @@ func body(records []byte) []byte {
 // times.
 func TestOnStore(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	dir := t.TempDir()
 	var want []*block.Op
 	for round := range uint64(3) {
@@ -488,7 +455,6 @@ func TestOnStore(t *testing.T) {
 // keep everything for the log of that.
 func TestQuietGroup(t *testing.T) {
 	t.Parallel() // it waits
-	finds(t, "")
 	const keep = 20 << 10
 	disk := disktest.New()
 	j, err := journal.Open(journal.Options{Disk: disk.Dir("journal"), FileSize: 32 << 10, Logger: slog.New(slog.DiscardHandler)})
@@ -524,8 +490,7 @@ func TestQuietGroup(t *testing.T) {
 // TestIdleWithoutMajority has a node start alone whose log was cut a moment ago. What is left of it
 // does not keep the journal, in which another group goes on.
 func TestIdleWithoutMajority(t *testing.T) {
-	t.Parallel() // it waits
-	finds(t, "")
+	t.Parallel()         // it waits
 	const keep = 1 << 20 // as much as a file of the journal has
 	w := newWorld(t, 9, keep, nil)
 	n := w.nodes[0]
@@ -572,7 +537,6 @@ func TestIdleWithoutMajority(t *testing.T) {
 // log. That does not keep the journal either, and is whole when the others are back.
 func TestUnappliedWithoutMajority(t *testing.T) {
 	t.Parallel() // it waits
-	finds(t, "")
 	const keep = 1 << 20
 	w := newWorld(t, 9, keep, nil)
 	n := w.nodes[0]

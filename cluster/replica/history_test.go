@@ -235,7 +235,6 @@ func (h *history) progress(t testing.TB) {
 // the lead from each other.
 func TestHistory(t *testing.T) {
 	t.Parallel()
-	finds(t, "") // it does find them, but not each time
 	seeds := uint64(2)
 	if testing.Short() {
 		seeds = 1

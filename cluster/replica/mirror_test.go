@@ -14,7 +14,6 @@ import (
 // same in both then.
 func TestMirror(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	from, to := newWorld(t, 21, 1<<20, nil), newWorld(t, 22, 1<<20, nil)
 	const skipped = 9
 	state := func(name uint64, value string) *block.Op {

@@ -43,7 +43,6 @@ func TestPauses(t *testing.T) {
 // delivery after a quiet second would wait for a commit.
 func TestQuietIsNoPause(t *testing.T) {
 	t.Parallel() // it waits
-	finds(t, "")
 	p := &newWorld(t, 4, 1<<20, nil).nodes[0].group.pauses
 	for range 2 {
 		before := p.awake.Load()

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/planted"
 )
 
 const (
@@ -217,7 +218,10 @@ func (p *proposer) send() {
 		}
 		return
 	}
-	if p.confirmEarly(ops) {
+	if planted.On(planted.CommitEarly) {
+		for _, op := range ops {
+			finish(op, nil)
+		}
 		ops = nil
 	}
 	p.sent <- proposal{at: time.Now(), future: p.r.g.raft.Apply(p.entry.buf, 0), ops: ops}

@@ -40,7 +40,6 @@ func (p slowPipeline) AppendEntries(m *raft.AppendEntriesRequest, answer *raft.A
 // again the member gets all it needs, though nobody writes anything any more.
 func TestLaggingFollowerCatchesUpWhenIdle(t *testing.T) {
 	t.Parallel() // it waits
-	finds(t, "")
 	w := newWorld(t, 11, 1<<20, nil)
 	for _, n := range w.nodes {
 		w.stop(n)

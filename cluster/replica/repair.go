@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/store/journal"
 )
@@ -20,7 +21,7 @@ var ErrHalted = errors.New("this member has stopped at a log entry that it does 
 func Distrust(j *journal.Journal, stale bool, groups ...uint64) error {
 	var cause raftfence.Cause
 	switch {
-	case j.Loss() == journal.Lost && !trustTail:
+	case j.Loss() == journal.Lost && !planted.On(planted.TrustTail):
 		cause = raftfence.Lost
 	case stale:
 		cause = raftfence.Stale

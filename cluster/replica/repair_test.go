@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -26,7 +27,6 @@ func (w *world) holds(n *node, op *block.Op) {
 // A block is on two disks, and one of them loses it. That member and the one that never had it must
 // wait for the third.
 func TestDamagedTail(t *testing.T) {
-	finds(t, "fault_trust_tail")
 	t.Parallel()
 	const file = "journal/00000001.journal"
 	for how, damage := range map[string]func(n *node, at int){
@@ -50,10 +50,10 @@ func TestDamagedTail(t *testing.T) {
 			w.start(behind)
 			if bad.group.Fault() == nil {
 				_, r := w.leader(nil)
-				found(t, "fault_trust_tail", !has(r, op), "a confirmed block is lost")
+				found(t, planted.TrustTail, !has(r, op), "a confirmed block is lost")
 				return
 			}
-			found(t, "fault_trust_tail", false, "")
+			found(t, planted.TrustTail, false, "")
 			for _, n := range []*node{bad, behind} {
 				if _, ok := w.elect(n, 200*time.Millisecond); ok {
 					t.Fatalf("%s leads without the block", n.id)
@@ -75,7 +75,6 @@ func TestDamagedTail(t *testing.T) {
 
 // stored returns a world in which all members have the block of op in their store, and a snapshot.
 func stored(t *testing.T, op *block.Op) *world {
-	finds(t, "")
 	t.Parallel()
 	w := newWorld(t, 22, 10<<10, nil)
 	w.do(op)
@@ -145,7 +144,6 @@ func TestDamagedSnapshotIsReplaced(t *testing.T) {
 }
 
 func TestUnknownOpStopsMember(t *testing.T) {
-	finds(t, "")
 	t.Parallel()
 	w := newWorld(t, 23, 1<<20, nil)
 	var n *node
@@ -173,7 +171,6 @@ func TestUnknownOpStopsMember(t *testing.T) {
 // A member that has nothing may have been removed and added again, and have forgotten its vote.
 func TestBlankMemberHasNoVote(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	n := newWorld(t, 24, 1<<20, nil).nodes[0]
 	_, line := raft.NewInmemTransport("new")
 	g, err := Open(Options{ID: 2, Node: "new", Transport: line, Journal: n.journal, Snapshots: n.disk.Dir("snapshots"), Store: n.store})
@@ -186,7 +183,6 @@ func TestBlankMemberHasNoVote(t *testing.T) {
 
 // The snapshot is later than the damage, and has its records in the log before it.
 func TestTakeOverKeepsWhatIsIntact(t *testing.T) {
-	finds(t, "")
 	t.Parallel()
 	w := newWorld(t, 25, 1<<20, nil)
 	kept, lost := put(0, 3, 1000), put(10, 3, 2000)

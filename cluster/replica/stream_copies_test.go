@@ -27,7 +27,6 @@ func (w *streamWorld) faultless(id string) bool {
 
 func TestRemovalWaitsForGaps(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := withGap(t)
 	late := w.nodes[2]
 	leader, _ := w.leader(late)
@@ -49,7 +48,6 @@ func TestRemovalWaitsForGaps(t *testing.T) {
 // The member with the latest log has a gap, which only a member that is due for removal can fill.
 func TestTakeOverWithGap(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := withGap(t)
 	source, late := w.nodes[1], w.nodes[2]
 	w.stop(source)
@@ -76,7 +74,6 @@ func TestTakeOverWithGap(t *testing.T) {
 
 func TestReadNamesWhatNoMemberHas(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := withGap(t)
 	late := w.nodes[2]
 	w.spoil(w.nodes[0], 0)
@@ -93,7 +90,6 @@ func TestReadNamesWhatNoMemberHas(t *testing.T) {
 // Each member loses a snapshot file in another way, and none can fetch blocks.
 func TestSegmentsOutliveSnapshotFile(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := newStreamWorld(t, 1, longLog)
 	w.limit.Store(0)
 	w.grow(16)

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/store/segment"
 )
 
@@ -232,7 +233,7 @@ func (s *streamStore) secure(snapshot *state) error {
 }
 
 func (s *streamStore) sync() error {
-	if skipSegmentSync {
+	if planted.On(planted.UnsyncedSegments) {
 		return nil
 	}
 	err := s.segments.Sync()

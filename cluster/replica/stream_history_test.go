@@ -93,7 +93,6 @@ func (h *streamHistory) check() {
 // TestStreamHistory appends and trims while nodes lose their power, their links and their disks.
 func TestStreamHistory(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	for seed := range *streamRounds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

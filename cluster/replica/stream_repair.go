@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/store/segment"
 )
@@ -63,7 +64,7 @@ func (s *streamStore) reclaimAll() (err error) {
 // be deleted, and this member may be part of the only majority that stored their blocks.
 func (s *streamStore) applyCommitted(next *state) {
 	var l raft.Log
-	for index := s.g.Applied() + 1; !dropAcknowledged && s.m.log.GetLog(index, &l) == nil; index++ {
+	for index := s.g.Applied() + 1; !planted.On(planted.DropAcknowledged) && s.m.log.GetLog(index, &l) == nil; index++ {
 		if l.Type == raft.LogNoop || l.Type == raft.LogBarrier {
 			continue
 		}

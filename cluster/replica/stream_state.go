@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/store/segment"
 )
 
@@ -208,7 +209,7 @@ func (e *encoder) streams(s *state) {
 		e.numbers(t.term, t.index)
 	}
 	for _, st := range slices.SortedFunc(s.streams, func(a, b *streamState) int { return cmp.Compare(a.id.Serial, b.id.Serial) }) {
-		if forgetEmpty && st.Bytes() == 0 {
+		if planted.On(planted.ForgetEmpty) && st.Bytes() == 0 {
 			continue
 		}
 		e.numbers(st.id.Queue, st.id.Serial)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -17,7 +18,6 @@ const longLog = 1 << 30
 // TestStreamSeeks seeks in a stream whose second half is only in the journal.
 func TestStreamSeeks(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := newStreamWorld(t, 1, longLog)
 	w.grow(20)
 	w.cutLogs()
@@ -50,7 +50,6 @@ func TestStreamSeeks(t *testing.T) {
 
 func TestStreamRefusesWrongOffset(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := newStreamWorld(t, 1, longLog)
 	w.grow(2)
 	if _, r := w.leader(nil); try(r, appendOp(10, 1, 8, 7)) {
@@ -63,7 +62,6 @@ func TestStreamRefusesWrongOffset(t *testing.T) {
 
 func TestSegmentsSurvivePowerCut(t *testing.T) {
 	t.Parallel()
-	finds(t, "fault_unsynced_segments")
 	w := newStreamWorld(t, 1, longLog)
 	w.limit.Store(0)
 	w.grow(60)
@@ -72,12 +70,11 @@ func TestSegmentsSurvivePowerCut(t *testing.T) {
 	w.blackout()
 	leader, _ := w.leader(nil)
 	err := w.holds(leader.group, 0)
-	found(t, "fault_unsynced_segments", err != nil, "after the power cut: %v", err)
+	found(t, planted.UnsyncedSegments, err != nil, "after the power cut: %v", err)
 }
 
 func TestNextOffsetOutlivesMessages(t *testing.T) {
 	t.Parallel()
-	finds(t, "fault_forget_empty")
 	w := newStreamWorld(t, 1, longLog)
 	w.next = 5000
 	w.do(block.TrimOp(queueID, block.StreamPlace{Offset: w.next}))
@@ -87,14 +84,13 @@ func TestNextOffsetOutlivesMessages(t *testing.T) {
 	w.blackout()
 	_, r := w.leader(nil)
 	got := r.StreamBounds(queueID)
-	found(t, "fault_forget_empty", got.First != 5100 || got.Next != 5100 || got.LastTime != 6090, "bounds %+v", got)
+	found(t, planted.ForgetEmpty, got.First != 5100 || got.Next != 5100 || got.LastTime != 6090, "bounds %+v", got)
 }
 
 // TestSnapshotKeepsAcknowledgedBlocks sends a snapshot to a member that has stored blocks, but has
 // not applied them since its restart.
 func TestSnapshotKeepsAcknowledgedBlocks(t *testing.T) {
 	t.Parallel()
-	finds(t, "fault_drop_acknowledged")
 	w := newStreamWorld(t, 1, longLog)
 	w.limit.Store(0)
 	w.grow(10)
@@ -106,12 +102,11 @@ func TestSnapshotKeepsAcknowledgedBlocks(t *testing.T) {
 	w.start(n)
 	w.level(n)
 	missing := n.group.Standing().Missing
-	found(t, "fault_drop_acknowledged", missing != 3*frameLen, "the member lacks %d bytes, want 3 blocks", missing)
+	found(t, planted.DropAcknowledged, missing != 3*frameLen, "the member lacks %d bytes, want 3 blocks", missing)
 }
 
 func TestStreamCopyResumes(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := newStreamWorld(t, 1, longLog)
 	w.grow(24)
 	n, other := w.followers()
@@ -142,7 +137,6 @@ func TestStreamCopyResumes(t *testing.T) {
 
 func TestDamagedSegmentsAreRepaired(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := newStreamWorld(t, 1, longLog)
 	w.grow(40)
 	w.cutLogs()
@@ -176,7 +170,6 @@ func TestDamagedSegmentsAreRepaired(t *testing.T) {
 
 func TestDamageOnAllMembers(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := newStreamWorld(t, 1, longLog)
 	w.grow(16)
 	w.cutLogs()
@@ -197,7 +190,6 @@ func TestDamageOnAllMembers(t *testing.T) {
 // TestStreamTailIsDamaged damages a block in the journal before it reaches a segment.
 func TestStreamTailIsDamaged(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := newStreamWorld(t, 1, longLog)
 	n, _ := w.followers()
 	n.segments.full.Store(true)
@@ -215,7 +207,6 @@ func TestStreamTailIsDamaged(t *testing.T) {
 
 func TestTrimAndDropFreeSegments(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := newStreamWorld(t, 1, longLog)
 	n := w.nodes[0]
 	files := func(want int) {
@@ -248,7 +239,6 @@ func TestTrimAndDropFreeSegments(t *testing.T) {
 
 func TestIdleStreamLeavesJournal(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := newStreamWorld(t, 1, longLog)
 	w.grow(5 << 20 / frameLen)
 	n := w.nodes[0]
@@ -262,7 +252,6 @@ func TestIdleStreamLeavesJournal(t *testing.T) {
 
 func TestMirrorStream(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	from, to := newStreamWorld(t, 1, longLog), newStreamWorld(t, 2, longLog)
 	from.do(&block.Op{Kind: block.OpState, Queue: queueID, Desc: block.Desc{Base: 3, Size: 1}, Records: []byte("x")})
 	source := from.nodes[0]

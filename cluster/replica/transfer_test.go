@@ -59,7 +59,6 @@ func (w *world) outrun(late *node) {
 // Either its rest follows, or its leader ends.
 func TestPartOfBlock(t *testing.T) {
 	t.Parallel() // it waits
-	finds(t, "")
 	w := newWorld(t, 5, 50<<10, nil)
 	late := w.nodes[0]
 	w.do(put(0, 1, 16))
@@ -114,7 +113,6 @@ func TestPartOfBlock(t *testing.T) {
 // since. What all have is cut everywhere.
 func TestWrongTail(t *testing.T) {
 	t.Parallel()
-	finds(t, "")
 	w := newWorld(t, 7, 1, nil)
 	var old, next *node
 	var common uint64
@@ -190,7 +188,6 @@ func (t slowTransport) Close() error { return errors.Join(t.from.Close(), t.Inme
 
 // TestCloseWhileReceiving closes a member while the leader sends it more than it can wait for.
 func TestCloseWhileReceiving(t *testing.T) {
-	finds(t, "")
 	disk := disktest.New()
 	j, err := journal.Open(journal.Options{Disk: disk.Dir("journal"), FileSize: 1 << 20, Logger: slog.New(slog.DiscardHandler)})
 	must(t, err)

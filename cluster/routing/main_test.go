@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 // raceEnabled says that the race detector is on.

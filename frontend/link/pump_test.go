@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 // bench is both ends of a pump. The test answers the published messages through its ledger.

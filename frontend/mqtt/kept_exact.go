@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/planted"
 )
 
 // QoS 2 in a persistent session. Each packet to the client follows a commit, so that a connection
@@ -90,7 +91,7 @@ func (k *kept) load(own *source) error {
 	c := k.conn
 	k.write = mqttstore.Write{Session: k.handle.ID(), Owner: rand.Uint64() | 1}
 	b, err := c.vhost().MQTTStore().Claim(c.VHost, k.write.Session, k.write.Owner)
-	if forgetIDs {
+	if planted.On(planted.ForgetIDs) {
 		b = nil
 	}
 	next := func() uint64 {

@@ -5,8 +5,11 @@ import (
 	"fmt"
 	"log/slog"
 	"sync/atomic"
-	"testing"
 )
+
+// Checking enables assertions that are too costly for a release. It is set during initialization
+// only: by test/kit/testchecks, and by the build tag "invariants" of brokerd.
+var Checking bool
 
 var (
 	broken atomic.Uint64
@@ -16,10 +19,10 @@ var (
 // LogTo sends reports to l instead of slog's default logger.
 func LogTo(l *slog.Logger) { logger.Store(l) }
 
-// Broken reports a bug: what is its consequence and err its evidence. It panics in tests. In a
-// broker it logs the report with a running count and returns.
+// Broken reports a bug: what is its consequence and err its evidence. It panics if Checking is
+// set. Otherwise it logs the report with a running count and returns.
 func Broken(what string, err error) {
-	if testing.Testing() {
+	if Checking {
 		panic(fmt.Sprintf("%s: %v", what, err))
 	}
 	l := logger.Load()

@@ -6,6 +6,7 @@ import (
 )
 
 func TestBroken(t *testing.T) {
+	Checking = true
 	defer func() {
 		if got, want := recover(), "a message is lost: damaged"; got != want {
 			t.Errorf("panic with %v, want %q", got, want)

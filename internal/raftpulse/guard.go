@@ -4,6 +4,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/internal/planted"
 )
 
 // Guard returns the heartbeat handler that a transport must use in place of Raft's own, fastPath.
@@ -20,7 +22,7 @@ import (
 // before it grants a vote. Raft does not miss these heartbeats: it records contact with the leader
 // when it has stored the entries or the snapshot that kept it busy.
 func Guard(fastPath func(raft.RPC), member *atomic.Pointer[raft.Raft], inbox chan<- raft.RPC, stop <-chan struct{}) func(raft.RPC) {
-	if unguarded {
+	if planted.On(planted.TermBack) {
 		return fastPath
 	}
 	return func(rpc raft.RPC) {

@@ -13,10 +13,14 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/raftpulse"
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/journal/disktest"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
+
+var termBack = planted.On(planted.TermBack)
 
 var servers = []raft.Server{{ID: "old", Address: "old"}, {ID: "new", Address: "new"}, {ID: "voter", Address: "voter"}}
 
@@ -102,8 +106,8 @@ func TestGuardKeepsTerm(t *testing.T) {
 			t.Fatal("no vote in term 3")
 		}
 		entry := &raft.AppendEntriesRequest{RPCHeader: sentBy("old"), Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 2, Term: 2}}}
-		if got := acknowledged(s.request(entry, nil)); got != raftpulse.Planted {
-			t.Errorf("an entry of term 2 is acknowledged after a vote in term 3: %t; the fault is planted: %t", got, raftpulse.Planted)
+		if got := acknowledged(s.request(entry, nil)); got != termBack {
+			t.Errorf("an entry of term 2 is acknowledged after a vote in term 3: %t; the fault is planted: %t", got, termBack)
 		}
 	})
 }
@@ -146,8 +150,8 @@ func TestGuardInGroups(t *testing.T) {
 					t.Error("a busy member acknowledges a deposed leader")
 				}
 				later := s.heartbeat(3)
-				if raced := len(later) > 0; raced != raftpulse.Planted {
-					t.Errorf("the term changed beside Raft's main goroutine: %t; the fault is planted: %t", raced, raftpulse.Planted)
+				if raced := len(later) > 0; raced != termBack {
+					t.Errorf("the term changed beside Raft's main goroutine: %t; the fault is planted: %t", raced, termBack)
 				}
 				check(t, sender.Close())
 				if !acknowledged(later) {

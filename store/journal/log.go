@@ -9,6 +9,8 @@ import (
 	"unsafe"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/internal/planted"
 )
 
 // Log is the raft.LogStore and raft.StableStore of one Raft group.
@@ -321,7 +323,10 @@ func (l *Log) Set(key, value []byte) error {
 			l.voteTerm = nil
 		}
 		l.mu.Unlock()
-		if l.forgetVote(list) {
+		if planted.On(planted.ForgetVote) {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			l.setStates(list)
 			return nil
 		}
 	}

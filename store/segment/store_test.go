@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 )
 

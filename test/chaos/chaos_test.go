@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/planted"
 )
 
 var (
@@ -27,7 +29,7 @@ var (
 	streamed = flag.Bool("streams", false, "TestChaos uses streams: alone, or with -quorum beside quorum queues")
 	devices  = flag.Bool("mqtt", false, "TestChaos uses MQTT clients: alone, or with -quorum beside quorum queues")
 	grouped  = flag.Bool("groups", false, "TestChaos uses queues with message groups instead of the others")
-	planted  = flag.Duration("planted", 15*time.Second, "length of the rounds that must find a planted bug")
+	planting = flag.Duration("planted", 15*time.Second, "length of the rounds that must find a planted bug")
 	program  = flag.String("brokerd", "", "the program for TestChaos; default: it is built")
 	race     = flag.Bool("race-brokerd", false, "build brokerd with the race detector")
 	keep     = flag.String("keep", "", "directory for what is left of each round; default: a temporary one, kept on failure")
@@ -173,32 +175,28 @@ func checkRound(t *testing.T, o Options) bool {
 // TestFindsPlanted requires that bugs are found that are in the broker on purpose.
 func TestFindsPlanted(t *testing.T) {
 	const plantedRounds = 8
+	program, err := Build(t.Context(), t.TempDir(), "planted", false)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, bug := range []struct {
-		tag    string
+		fault  planted.Fault
 		uses   string // "quorum", "streams", "mqtt" or "groups", as the flags; "" for all queues
 		faults []FaultKind
 		rules  []string // one of them must be broken
 	}{
-		{"fault_confirm_early", "", []FaultKind{Kill, KillAll}, []string{"lost"}},
-		{"fault_apply_early", "", AllFaults(), []string{"names"}},
-		{"fault_commit_early", "quorum", []FaultKind{Isolate, Strand}, []string{"lost"}},
-		{"fault_commit_early", "streams", []FaultKind{Isolate, Strand}, []string{"lost", "changed"}},
-		{"fault_forget_holders", "groups", []FaultKind{Move}, []string{"shared"}},
-		{"fault_resume_at_end", "streams", []FaultKind{Isolate}, []string{"gap"}},
-		{"fault_forget_ids", "mqtt", []FaultKind{Kill}, []string{"duplicate", "lost"}},
+		{planted.ConfirmEarly, "", []FaultKind{Kill, KillAll}, []string{"lost"}},
+		{planted.ApplyEarly, "", AllFaults(), []string{"names"}},
+		{planted.CommitEarly, "quorum", []FaultKind{Isolate, Strand}, []string{"lost"}},
+		{planted.CommitEarly, "streams", []FaultKind{Isolate, Strand}, []string{"lost", "changed"}},
+		{planted.ForgetHolders, "groups", []FaultKind{Move}, []string{"shared"}},
+		{planted.ResumeAtEnd, "streams", []FaultKind{Isolate}, []string{"gap"}},
+		{planted.ForgetIDs, "mqtt", []FaultKind{Kill}, []string{"duplicate", "lost"}},
 	} {
-		t.Run(strings.TrimSpace(bug.tag+" "+bug.uses), func(t *testing.T) {
-			dir := directory(t)
-			if err := os.MkdirAll(dir, 0o750); err != nil {
-				t.Fatal(err)
-			}
-			program, err := Build(t.Context(), dir, bug.tag, false)
-			if err != nil {
-				t.Fatal(err)
-			}
-			first := firstSeed()
+		t.Run(strings.TrimSpace(string(bug.fault)+" "+bug.uses), func(t *testing.T) {
+			dir, first := directory(t), firstSeed()
 			for s := first; s < first+plantedRounds; s++ { // the faults of a round may spare the node with the bug
-				report, err := runRound(t, Options{Program: program, Dir: filepath.Join(dir, fmt.Sprint("round-", s)), Seed: s, Length: *planted,
+				report, err := runRound(t, Options{Program: program, Dir: filepath.Join(dir, fmt.Sprint("round-", s)), Seed: s, Length: *planting, Planted: bug.fault,
 					Faults: bug.faults, QuorumOnly: bug.uses == "quorum", Streams: bug.uses == "streams", MQTT: bug.uses == "mqtt", Groups: bug.uses == "groups"}, true)
 				if err != nil {
 					t.Fatal(err)
@@ -208,7 +206,7 @@ func TestFindsPlanted(t *testing.T) {
 					return
 				}
 			}
-			t.Errorf("the planted bug %s was not found with %d seeds from %d on; histories, reports and logs are in %s", bug.tag, plantedRounds, first, dir)
+			t.Errorf("the planted bug %s was not found with %d seeds from %d on; histories, reports and logs are in %s", bug.fault, plantedRounds, first, dir)
 		})
 	}
 }

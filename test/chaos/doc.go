@@ -83,14 +83,5 @@
 //
 // # Planted bugs
 //
-// These build tags add bugs that the checker must detect (TestFindsPlanted):
-//   - fault_confirm_early (store) confirms a message before writing it.
-//   - fault_apply_early (cluster/meta) answers a declaration before committing it.
-//   - fault_commit_early (cluster/replica) completes an operation before a majority has it.
-//   - fault_forget_holders (amqp/queue) frees a message group that is held while its queue moves.
-//   - fault_resume_at_end (cluster/leadership/handle) lets a reader skip ahead after a failover.
-//   - fault_forget_ids (frontend/mqtt) resumes a session without its packet ids.
-//
-// Other planted bugs, such as a forgotten vote, matter only in moments that a round seldom hits.
-// The tests of cluster/replica find those.
+// TestFindsPlanted requires that the checker detects the faults of package internal/planted.
 package chaos

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/test/kit/testproc"
 )
 
@@ -43,7 +44,8 @@ func newNode(index int, o Options, h *History, amqp, listen string) *node {
 		LogFile: n.logFile(),
 		Env: []string{"BROKERD_CLUSTER_SECRET=a secret for tests only", "BROKERD_CLUSTER_COMMIT_TIMEOUT=3s",
 			"BROKERD_CLUSTER_NODE_TIMEOUT=3s", "BROKERD_MEMORY_LIMIT=512MiB", "BROKERD_STORE_MIN_FREE=64MiB", "BROKERD_STORE_SCRUB_INTERVAL=5s",
-			"BROKERD_QUEUE_RESIDENT_BYTES=256KiB"}, // so that the kept queues are on disk, for the most part
+			"BROKERD_QUEUE_RESIDENT_BYTES=256KiB", // so that the kept queues are on disk, for the most part
+			planted.Variable + "=" + string(o.Planted)},
 		Lost: func(err error) {
 			now := h.Now()
 			h.Add(Op{Client: "nemesis", Node: index, Kind: Exit, Start: now, End: now, Outcome: Fail, Error: fmt.Sprintf("ended by itself: %v", err)})
@@ -93,7 +95,7 @@ func (n *node) stop() error {
 }
 
 // troubles are what no log of a node may have.
-var troubles = []string{"panic:", "fatal error:", "DATA RACE"}
+var troubles = []string{"panic:", "fatal error:", "DATA RACE", "internal error"}
 
 // readLog returns lines of the log that tell of a bug, and counts those of level error.
 func (n *node) readLog() (bad []string, errorLines int, err error) {
@@ -137,14 +139,11 @@ func (n *node) noteReroute(line string) {
 	}
 }
 
-// Build compiles brokerd into dir, with build tags, and returns the file.
+// Build compiles brokerd into dir, with its invariant checks and more build tags, and returns the
+// file.
 func Build(ctx context.Context, dir string, tags string, race bool) (string, error) {
-	file := filepath.Join(dir, "brokerd")
-	var flags []string
-	if tags != "" {
-		file += "-" + tags
-		flags = append(flags, "-tags", tags)
-	}
+	tags = strings.Trim(testproc.Checked+","+tags, ",")
+	file, flags := filepath.Join(dir, "brokerd-"+tags), []string{"-tags", tags}
 	if race {
 		flags = append(flags, "-race")
 	}

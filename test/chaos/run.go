@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testproc"
 )
@@ -25,6 +26,7 @@ type Options struct {
 	Seed    uint64        // of the plan and of what the clients choose
 	Length  time.Duration // of the part with faults, at least 5 s
 	Faults  []FaultKind   // nil for all
+	Planted planted.Fault // for a program with the tag "planted"
 	// QuorumOnly has clients use quorum queues alone for messages.
 	QuorumOnly bool
 	Links      bool // also run shovels and a federation link

@@ -50,7 +50,7 @@ func TestPage(t *testing.T) {
 	west := &testproc.Process{Program: filepath.Join(dir, "brokerd"), LogFile: filepath.Join(dir, "log"), Args: []string{
 		"--node-name", "west", "--data-dir", filepath.Join(dir, "data"), "--amqp-listen", westAddr, "--admin-listen", "",
 		"--cluster-listen", testnet.FreeAddress(t), "--join", seed}}
-	must(t, testproc.Build(ctx, "brokerd", west.Program))
+	must(t, testproc.Build(ctx, "brokerd", west.Program, "-tags", testproc.Checked))
 	must(t, west.Start())
 	defer west.Kill()
 	must(t, west.Listening(westAddr))

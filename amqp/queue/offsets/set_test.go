@@ -8,6 +8,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 // TestSet compares the set with a map.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/replica"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 // testVoter stands for election by the rules of Raft: a candidate does not hear Elect. Nobody votes

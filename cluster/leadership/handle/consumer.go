@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
+	"github.com/brokerd/brokerd/internal/planted"
 )
 
 // consumer is a client's consumer. It outlives its attachments to individual leaders.
@@ -64,7 +65,7 @@ func (a *attachment) makeCurrent() {
 	c := a.of
 	if r := c.client.Stream; r != nil {
 		a.Stream = r.At(c.next)
-		if resumeAtEnd && a.Returning {
+		if planted.On(planted.ResumeAtEnd) && a.Returning {
 			a.Stream.From = queue.Position{}
 		}
 	}

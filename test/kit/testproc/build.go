@@ -28,6 +28,9 @@ func Build(ctx context.Context, command, file string, flags ...string) error {
 	return nil
 }
 
+// Checked is the build tag that makes brokerd assert its invariants and panic on an internal error.
+const Checked = "invariants"
+
 // BuildShared is Build into a directory of its own that all users may enter, for tests that run the
 // program as another one. The caller removes the directory with remove.
 func BuildShared(ctx context.Context, command string, flags ...string) (file string, remove func(), err error) {

@@ -4,7 +4,11 @@
 // and [Patience] only limits how long a failing test takes.
 package testwait
 
-import "time"
+import (
+	"time"
+
+	_ "github.com/brokerd/brokerd/test/kit/testchecks" // nearly every test waits
+)
 
 // Patience is how long a test waits for what must happen soon.
 const Patience = 30 * time.Second

@@ -1,5 +1,3 @@
-//go:build fault_apply_early
-
 package meta
 
 import (
@@ -10,8 +8,8 @@ import (
 // committing marks the context of a proposal that was answered early.
 type committing struct{}
 
-// proposeEarly is a planted bug that test/chaos must find: changes of exchanges and bindings are
-// answered from the local state, and committed afterwards, if at all.
+// proposeEarly is the fault planted.ApplyEarly: changes of exchanges and bindings are answered from
+// the local state, and committed afterwards, if at all.
 func (g *Group) proposeEarly(ctx context.Context, c Command) (r Result, done bool, err error) {
 	if ctx.Value(committing{}) != nil {
 		return r, false, nil

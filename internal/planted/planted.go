@@ -1,0 +1,32 @@
+// Package planted names the faults that can be put into a broker on purpose, to show that the tests
+// find them. A release has none. A build with the tag "planted" has the one that the environment
+// variable [Variable] names, if any.
+package planted
+
+// Variable is the environment variable that chooses the fault.
+const Variable = "PLANTED_FAULT"
+
+// Fault is a bug that some test must find.
+type Fault string
+
+// Faults that test/chaos finds.
+const (
+	ConfirmEarly  Fault = "confirm_early"  // the store confirms a message before writing it
+	ApplyEarly    Fault = "apply_early"    // a declaration is answered before it is committed
+	CommitEarly   Fault = "commit_early"   // an operation completes before a majority has it
+	ForgetHolders Fault = "forget_holders" // a message group that is held is freed when its queue moves
+	ResumeAtEnd   Fault = "resume_at_end"  // a stream's reader skips to the end after a failover
+	ForgetIDs     Fault = "forget_ids"     // an MQTT session resumes without its packet ids
+)
+
+// Faults that matter only in moments that random faults seldom hit. The tests of cluster/replica
+// and internal/raftpulse find them.
+const (
+	ForgetVote       Fault = "forget_vote"       // a vote is kept only in memory
+	ServeEarly       Fault = "serve_early"       // a new leader serves before it has applied its log
+	TrustTail        Fault = "trust_tail"        // a member that has lost the end of its journal votes and leads
+	UnsyncedSegments Fault = "unsynced_segments" // the log is cut although the segments are not durable
+	ForgetEmpty      Fault = "forget_empty"      // a snapshot omits an empty stream, whose offsets are given again
+	DropAcknowledged Fault = "drop_acknowledged" // a snapshot drops blocks that the member has acknowledged
+	TermBack         Fault = "term_back"         // heartbeats race with Raft's main goroutine and lower the term
+)
