@@ -117,6 +117,8 @@ type Options struct {
 	// and with an error if it was removed while unreachable. The caller must then close the Broker.
 	// Removed may be called more than once and must not block. May be nil.
 	Removed func(error)
+	// Withdrawn is as in membership.Options.
+	Withdrawn func(*membership.Unfitness)
 	// Alarmed receives the sorted names of the cluster's resource alarms whenever they may have
 	// changed. It must not block. May be nil.
 	Alarmed func(names []string)
@@ -206,7 +208,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		NodeID: o.NodeID, Meta: o.Meta, Tasks: b.tasks, Network: o.Network, Formation: o.Formation, Node: o.Node,
 		RosterFile: o.RosterFile, ReplicaMark: mark, Needed: o.Needed,
 		LastRun: o.LastRun, NoteRun: o.NoteRun, CommitTimeout: o.CommitTimeout, NodeTimeout: o.NodeTimeout,
-		Removed: o.Removed, Alarmed: o.Alarmed, NamesActors: func() bool { return b.events.Listening() }, Logger: o.Logger,
+		Withdrawn: o.Withdrawn, Removed: o.Removed, Alarmed: o.Alarmed, NamesActors: func() bool { return b.events.Listening() }, Logger: o.Logger,
 		Linked: func(node string, up bool) {
 			b.usage.linked(node, up)
 			if up {

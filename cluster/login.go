@@ -29,6 +29,9 @@ func (b *Broker) AuthenticateExternal(user string, loopback bool) (*auth.Identit
 
 // Login is Authenticate for any credentials.
 func (b *Broker) Login(ctx context.Context, c auth.Credentials) (*auth.Identity, error) {
+	if err := b.awaitRights(ctx); err != nil {
+		return nil, fmt.Errorf("%w: %w", auth.ErrLoginDelayed, err)
+	}
 	id, err := b.backends.Login(ctx, c)
 	if err == nil && !c.Loopback && b.OnlyLoopback(id) {
 		id, err = nil, fmt.Errorf("%w: user '%s' can only connect via localhost", auth.ErrLoginRefused, id.Name)
@@ -39,6 +42,16 @@ func (b *Broker) Login(ctx context.Context, c auth.Credentials) (*auth.Identity,
 		b.events.Authenticated(c.ShownName(), err)
 	}
 	return id, err
+}
+
+// awaitRights waits, for at most CommitTimeout, until the users that this node knows are current.
+func (b *Broker) awaitRights(ctx context.Context) error {
+	if b.cluster.Current() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, b.opts.CommitTimeout)
+	defer cancel()
+	return b.cluster.AwaitRights(ctx.Done())
 }
 
 // OnlyLoopback reports whether id may log in only from this machine. As in RabbitMQ, that goes by

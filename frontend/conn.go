@@ -182,6 +182,9 @@ func (c *Conn) finish(cause error) {
 // read handles frames until the connection ends and returns why.
 func (c *Conn) read() error {
 	for {
+		if err := c.awaitRights(); err != nil {
+			return err
+		}
 		// Parse first: the client may have sent frames right behind its handshake.
 		begin := c.sample.Begin()
 		need, err := c.client.Parse()

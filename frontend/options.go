@@ -20,6 +20,8 @@ type Options struct {
 	// FindReplies asks a node which of the named reply consumers exist, and waits for the answer.
 	// It is nil without a cluster.
 	FindReplies func(node, vhost string, names [][]byte) []bool
+	// Currency holds clients back while the metadata may be outdated. It may be nil.
+	Currency Currency
 	// AnonymousUser and AnonymousPass are the credentials that SASL ANONYMOUS stands for. Without a
 	// user the mechanism is not offered.
 	AnonymousUser, AnonymousPass string

@@ -205,6 +205,9 @@ func (p *Publisher) accept() error {
 		return p.acceptExtension()
 	}
 	if p.vhost == nil {
+		if err := p.awaitRoutes(); err != nil {
+			return err
+		}
 		if p.vhost = p.c.Access.Routes(); p.vhost == nil {
 			return wire.Errorf(wire.ConnectionForced, "vhost '%s' is deleted", p.c.VHost)
 		}

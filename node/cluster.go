@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/node/config"
 )
 
@@ -89,6 +90,12 @@ func (n *Node) alarmed(names []string) {
 	// Clients see RabbitMQ's text, "low on memory & disk".
 	names = slices.SortedFunc(slices.Values(names), func(a, b string) int { return strings.Compare(b, a) })
 	s.Blocked("low on " + strings.Join(names, " & "))
+}
+
+// withdrawn implements cluster.Options.Withdrawn. The clients are better served by another node, and
+// may have lost their rights.
+func (n *Node) withdrawn(*membership.Unfitness) {
+	n.closeConnections(func(uint64, string, string) bool { return true }, frontend.Unfit)
 }
 
 // deliverReply implements cluster.Options.DeliverReply.

@@ -103,6 +103,9 @@ func (n *Node) notReady() string {
 	case phaseStopping:
 		return "the node is stopping"
 	}
+	if u := n.broker.Cluster().Unfit(); u != nil {
+		return "the node is unfit: " + u.Error()
+	}
 	if reason := n.broker.Cluster().Leaderless(); reason != "" {
 		return "the metadata group has no leader: " + reason
 	}

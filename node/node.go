@@ -191,6 +191,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 		CommitTimeout:    cfg.Cluster.CommitTimeout,
 		Alarmed:          n.alarmed,
 		Removed:          n.removed,
+		Withdrawn:        n.withdrawn,
 		DeliverReply:     n.deliverReply,
 		HasReply:         n.hasReply,
 		Logger:           log,
@@ -211,6 +212,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 	o := serverOptions(cfg)
 	o.NodeID = n.dir.NodeID()
 	if links != nil {
+		o.Currency = n.broker.Cluster()
 		o.SendReply, o.FindReplies = n.broker.SendReply, n.broker.FindReplies
 	}
 	if n.server, err = frontend.New(o, served{n.broker}, log); err != nil {

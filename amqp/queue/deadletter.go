@@ -22,6 +22,8 @@ type deadLetters struct {
 	routes    any      // the routes under which the first of unrouted matched no queue
 	rerouting backoff
 	stale     bool          // see Options.WhenCurrent
+	outdated  bool          // see Options.Outdated
+	updated   func()        // its argument, which is allocated once
 	draining  bool          // nothing more is sent, see drain
 	drained   chan struct{} // closed when nothing is in flight; nil without a waiter
 
@@ -139,7 +141,18 @@ func (dl *deadLetters) discard(reason deadletter.Reason, runs []run) {
 
 // mayRoute reports whether more records may be passed to the dead-letter exchange now.
 func (dl *deadLetters) mayRoute() bool {
-	return dl.routing < maxRouting && (!dl.stale || !dl.q.set.DeadLetters)
+	return dl.routing < maxRouting && (!dl.q.set.DeadLetters || !dl.stale && !dl.routesOutdated())
+}
+
+// routesOutdated asks Options.Outdated, unless it has yet to call back.
+func (dl *deadLetters) routesOutdated() bool {
+	if q := dl.q; !dl.outdated && q.opts.Outdated != nil {
+		if dl.updated == nil {
+			dl.updated = func() { q.post(&item{fn: func() { dl.outdated = false }}) }
+		}
+		dl.outdated = q.opts.Outdated(dl.updated)
+	}
+	return dl.outdated
 }
 
 // forget deletes the records of runs and returns true if there is no dead-letter exchange.

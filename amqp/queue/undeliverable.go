@@ -238,5 +238,5 @@ func (dl *deadLetters) stuck() bool {
 			return true
 		}
 	}
-	return len(dl.unrouted) > 0 || dl.stale && dl.count > 0
+	return len(dl.unrouted) > 0 || (dl.stale || dl.outdated) && dl.count > 0
 }

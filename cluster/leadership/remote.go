@@ -12,7 +12,7 @@ import (
 // indexes that nodes report, since the index of Cluster.State does not advance on a rejected
 // command.
 func (l *Leaders) Led(id uint64) queue.Handle {
-	if e := l.queues.get(id); e != nil && !(e.def.Sequences() && l.cluster.Behind()) {
+	if e := l.queues.get(id); e != nil && !(e.def.Sequences() && (l.cluster.Behind() || !l.cluster.Current())) {
 		return e.engine.Running()
 	}
 	return nil

@@ -48,6 +48,9 @@ type Options struct {
 	// Removed is called with ErrRemoved, possibly more than once, if the cluster removed this node
 	// during a partition. It must not block, and may be nil.
 	Removed func(error)
+	// Withdrawn is called when this node leaves its work to the others; see SetUnfit. It must not
+	// block, and may be nil.
+	Withdrawn func(*Unfitness)
 	// Alarmed is called with the sorted alarms of all nodes whenever they may have changed. It must
 	// not block, and may be nil.
 	Alarmed func(names []string)
@@ -102,6 +105,12 @@ type Cluster struct {
 	// current is the state that this node acts on; see SetState.
 	current atomic.Pointer[meta.State]
 
+	currency  *currency
+	judging   sync.Mutex // guards causes; held while unfit and withdrawn are changed
+	causes    map[Cause]error
+	unfit     atomic.Pointer[Unfitness]
+	withdrawn atomic.Bool
+
 	mu   sync.Mutex // guards self
 	self meta.Node  // this node's description for the others
 }
@@ -110,11 +119,14 @@ type Cluster struct {
 // and its services answer UNAVAILABLE.
 func New(o Options) *Cluster {
 	c := &Cluster{opts: o, log: o.Logger, tasks: o.Tasks, network: o.Network, opened: make(chan struct{}), self: o.Node}
-	c.nodes = newNodes(c)
+	c.nodes, c.currency, c.causes = newNodes(c), newCurrency(c), map[Cause]error{}
 	if o.Meta.ElectionTimeout == 0 {
 		c.opts.Meta.ElectionTimeout = c.ElectionTimeout()
 	}
-	c.opts.Meta.OnApplied = c.nodes.announce
+	c.opts.Meta.OnApplied = func(index, term uint64) {
+		c.currency.noteApplied(index)
+		c.nodes.announce(index, term)
+	}
 	if c.network != nil {
 		peerv1.RegisterMembershipServiceServer(c.network.Server(), &membershipService{cluster: c})
 	}
@@ -141,6 +153,7 @@ func (c *Cluster) Open(ctx context.Context, links Links) error {
 func (c *Cluster) Watch() {
 	c.Follow(c.State())
 	if c.network != nil {
+		c.currency.start()
 		c.tasks.Spawn((&watcher{c}).watch)
 		c.tasks.Spawn(c.nodes.followDetector)
 	}

@@ -24,6 +24,10 @@ type nodes struct {
 	// moved is closed and replaced to wake waiters after a change.
 	moved chan struct{}
 	own   []string // alarms of this node
+	// inquiry is the number of this node's latest inquiry. answering counts the nodes that answered
+	// at the last reviewContact.
+	inquiry   uint64
+	answering int
 
 	// announcing serializes Applied notices, so that the last one sent is the newest. It guards
 	// attaching, which counts the unfinished BeginAttach calls by metadata index.
@@ -43,6 +47,10 @@ type other struct {
 	advance time.Time // when applied changed last
 	// stuck means that waitApplied timed out on the node, and that it has applied nothing since.
 	stuck bool
+	// answer is the latest inquiry that it has answered. absent means that one was given up on it,
+	// and that it has reported nothing since.
+	answer uint64
+	absent bool
 	// unsettled is the index of the node's oldest unfinished BeginAttach, or 0.
 	unsettled uint64
 	alarms    []string
@@ -129,9 +137,10 @@ func (c *Cluster) Linked(node string, up bool) {
 		o.up, o.since = up, time.Now()
 		o.advance, o.stuck = o.since, false
 		if !up {
-			o.alarms, o.applied, o.unsettled, o.reaches = nil, 0, 0, nil
+			o.alarms, o.applied, o.unsettled, o.reaches, o.answer = nil, 0, 0, nil, 0
 			o.since = o.since.Add(o.grace())
 		}
+		n.reviewContact()
 		return true
 	})
 	name := c.NodeName(node)
@@ -171,12 +180,22 @@ func (c *Cluster) Noticed(node string, notice *peerv1.Notice) {
 	switch {
 	case notice.GetApplied() != nil:
 		a := notice.GetApplied()
-		if a.GetGreets() && c.links != nil {
+		if a.GetAsk() != 0 {
+			n.answer(node, a.GetAsk())
+		} else if a.GetGreets() && c.links != nil {
 			n.sendStatus(node, false)
 		}
 		n.change(func() bool {
 			o := n.others[node]
-			if o == nil || o.applied >= a.GetIndex() && o.unsettled == a.GetUnsettled() {
+			if o == nil {
+				return false
+			}
+			c.currency.noteReported(a.GetIndex())
+			// Any report of an earlier release must do as its answer.
+			answers := o.answer != n.inquiry && (a.GetAnswer() == n.inquiry || a.GetAnswer() == 0)
+			if o.absent = false; answers {
+				o.answer = n.inquiry
+			} else if o.applied >= a.GetIndex() && o.unsettled == a.GetUnsettled() {
 				return false
 			}
 			if a.GetIndex() > o.applied {

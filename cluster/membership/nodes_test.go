@@ -26,7 +26,7 @@ func agreeWithStuckNode(t *testing.T, commit, longest time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := &Cluster{network: new(network.Network), opened: make(chan struct{}), opts: Options{CommitTimeout: commit}}
 		n := newNodes(cluster)
-		cluster.nodes = n
+		cluster.nodes, cluster.currency = n, &currency{cluster: cluster}
 		n.others["well"], n.others["full"] = &other{up: true}, &other{up: true}
 		applied := func(node string, index uint64) {
 			cluster.Noticed(node, &peerv1.Notice{Applied: &peerv1.Applied{Index: index}})

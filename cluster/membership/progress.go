@@ -18,7 +18,8 @@ func (n *nodes) announce(index, term uint64) {
 	n.announcing.Lock()
 	defer n.announcing.Unlock()
 	for _, name := range up {
-		n.cluster.links.Notify(name, &peerv1.Notice{Applied: &peerv1.Applied{Index: index, Term: term, Unsettled: n.unsettled()}})
+		n.cluster.links.Notify(name, &peerv1.Notice{Applied: &peerv1.Applied{Index: index, Term: term, Unsettled: n.unsettled(),
+			Answer: noAnswer}})
 	}
 }
 
@@ -27,13 +28,18 @@ func (n *nodes) announce(index, term uint64) {
 func (n *nodes) sendStatus(node string, greets bool) {
 	n.sendAlarms(node)
 	n.sendReach()
+	n.sendApplied(node, &peerv1.Applied{Greets: greets})
+}
+
+// sendApplied completes a with this node's progress, and sends it to a node.
+func (n *nodes) sendApplied(node string, a *peerv1.Applied) {
 	if !n.cluster.isOpen() {
 		return
 	}
 	n.announcing.Lock()
 	defer n.announcing.Unlock()
-	n.cluster.links.Notify(node, &peerv1.Notice{Applied: &peerv1.Applied{Index: n.cluster.meta.State().Index(), Unsettled: n.unsettled(),
-		Greets: greets}})
+	a.Index, a.Unsettled, a.Answer = n.cluster.meta.State().Index(), n.unsettled(), max(a.Answer, noAnswer)
+	n.cluster.links.Notify(node, &peerv1.Notice{Applied: a})
 }
 
 // unsettled returns the index of the oldest unfinished BeginAttach, or 0. The caller holds
@@ -122,14 +128,15 @@ func (c *Cluster) Behind() bool {
 	return false
 }
 
-// waitApplied waits until every reachable node has applied index, but no longer than applyTimeout
-// or half of CommitTimeout. A slower node is about to become unreachable, or cannot write to its
-// disk. It is then skipped until it makes progress, so that it does not delay every change.
+// waitApplied waits until every reachable node has applied index, but no longer than waitLimit. A
+// slower node is about to become unreachable, or cannot write to its disk. It is then skipped until
+// it makes progress, so that it does not delay every change. It holds its clients back by then; see
+// currency.
 func (n *nodes) waitApplied(ctx context.Context, index uint64) {
 	if n.cluster.network == nil {
 		return
 	}
-	limit := min(applyTimeout, n.cluster.opts.CommitTimeout/2)
+	limit := n.cluster.waitLimit()
 	var timeout <-chan time.Time
 	for {
 		n.mu.Lock()
@@ -157,6 +164,9 @@ func (n *nodes) waitApplied(ctx context.Context, index uint64) {
 }
 
 const applyTimeout = 2 * time.Second
+
+// waitLimit returns how long a change waits for a node that does not apply it.
+func (c *Cluster) waitLimit() time.Duration { return min(applyTimeout, c.opts.CommitTimeout/2) }
 
 // mayServe reports whether a node may have clients. Between runs it has none, and it serves again
 // only after it has applied the start of its next run and everything before.

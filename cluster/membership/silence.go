@@ -91,6 +91,7 @@ func (n *nodes) followDetector() {
 					verdicts[node] = silent
 				}
 			}
+			n.reviewContact()
 			return len(verdicts) > 0
 		})
 		if len(verdicts) > 0 {

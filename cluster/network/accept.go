@@ -101,7 +101,7 @@ func (n *Network) serveHandshake(raw net.Conn, from string) {
 		return
 	}
 	level := slog.LevelWarn
-	if errors.Is(err, io.EOF) || errors.Is(err, ErrNotReady) || errors.Is(err, ErrSelf) {
+	if errors.Is(err, io.EOF) || errors.Is(err, ErrNotReady) || errors.Is(err, ErrSelf) || n.withdrawn.Load() {
 		level = slog.LevelDebug // a port scan, a starting node, or a node probing itself
 	}
 	if n.limiter.allow("from " + from + level.String()) {
@@ -133,7 +133,7 @@ func (n *Network) identify(ctx context.Context, raw net.Conn) (*conn, kind, erro
 	if err := raw.SetDeadline(time.Time{}); err != nil {
 		return nil, 0, err
 	}
-	e, err := n.established(c, raw, p, id)
+	e, err := n.established(c, raw, p, id, k)
 	return e, k, err
 }
 
@@ -142,7 +142,7 @@ func (n *Network) admit(k kind) code {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch {
-	case len(n.conns) >= maxConns:
+	case len(n.conns) >= maxConns, n.barred(k):
 		return codeBusy
 	case k == kindProbe, k == kindGRPC, k == kindRaft && n.members[0] != nil, k == kindGroup, k == kindBeats, k == kindRelay,
 		k == kindStream && n.onStream != nil, k == kindFeed && n.onFeed != nil:

@@ -35,6 +35,8 @@ type conn struct {
 	route *route
 	kind  kind
 
+	works bool // see kind.works; it never changes
+
 	read    atomic.Uint64 // total bytes read; grpcLink.watch uses it to detect a dead peer
 	once    sync.Once
 	onClose func() // called once, by Close; may be nil
@@ -222,13 +224,16 @@ func (n *Network) newHandshake(c net.Conn) (*handshake, error) {
 }
 
 // established registers a connection. It fails after Close.
-func (n *Network) established(c, raw net.Conn, p *handshake, peer Identity) (*conn, error) {
+func (n *Network) established(c, raw net.Conn, p *handshake, peer Identity, k kind) (*conn, error) {
 	_, secure := c.(*tls.Conn)
-	e := &conn{Conn: c, raw: raw, network: n, peer: peer, cluster: p.id.Cluster, secure: secure}
+	e := &conn{Conn: c, raw: raw, network: n, peer: peer, cluster: p.id.Cluster, secure: secure, works: k.works()}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
 		return nil, ErrClosed
+	}
+	if n.barred(k) { // under mu, so that Withdraw misses none
+		return nil, ErrWithdrawn
 	}
 	n.conns[e] = struct{}{}
 	return e, nil

@@ -138,12 +138,15 @@ func (n *Network) handshake(ctx context.Context, raw net.Conn, address string, k
 	if err := raw.SetDeadline(time.Time{}); err != nil {
 		return nil, id, err
 	}
-	e, err := n.established(c, raw, p, id)
+	e, err := n.established(c, raw, p, id, k)
 	return e, id, err
 }
 
 // dialNode connects to a node by its current route, and logs persistent failures.
 func (n *Network) dialNode(ctx context.Context, node string, k kind) (*conn, error) {
+	if n.barred(k) {
+		return nil, ErrWithdrawn
+	}
 	for {
 		r := n.detector.route(node)
 		c, err := n.dialRoute(ctx, node, k, r)

@@ -11,6 +11,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -31,6 +32,7 @@ type Network struct {
 	book         *addressBook
 	limiter      *limiter
 	detector     detector
+	withdrawn    atomic.Bool // see Withdraw
 	log          *slog.Logger
 
 	server     *grpc.Server

@@ -115,7 +115,10 @@ type Node struct {
 	// Queues that it leads.
 	Queues uint64 `protobuf:"varint,12,opt,name=queues,proto3" json:"queues,omitempty"`
 	// Address of its HTTP listener, empty if it has none.
-	HttpAddress   string `protobuf:"bytes,13,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
+	HttpAddress string `protobuf:"bytes,13,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
+	// Why it serves no clients although its process runs, such as a disk that hangs. Empty if it is
+	// fit, or does not say.
+	Unfit         string `protobuf:"bytes,20,opt,name=unfit,proto3" json:"unfit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -237,6 +240,13 @@ func (x *Node) GetQueues() uint64 {
 func (x *Node) GetHttpAddress() string {
 	if x != nil {
 		return x.HttpAddress
+	}
+	return ""
+}
+
+func (x *Node) GetUnfit() string {
+	if x != nil {
+		return x.Unfit
 	}
 	return ""
 }
@@ -1244,7 +1254,7 @@ var File_proto_admin_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1cproto/admin/v1/cluster.proto\x12\x10brokerd.admin.v1\x1a\x1bproto/admin/v1/member.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf0\x02\n" +
+	"\x1cproto/admin/v1/cluster.proto\x12\x10brokerd.admin.v1\x1a\x1bproto/admin/v1/member.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x86\x03\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x121\n" +
@@ -1259,7 +1269,8 @@ const file_proto_admin_v1_cluster_proto_rawDesc = "" +
 	" \x01(\tR\arelease\x12\x12\n" +
 	"\x04runs\x18\v \x01(\x04R\x04runs\x12\x16\n" +
 	"\x06queues\x18\f \x01(\x04R\x06queues\x12!\n" +
-	"\fhttp_address\x18\r \x01(\tR\vhttpAddress\"\x19\n" +
+	"\fhttp_address\x18\r \x01(\tR\vhttpAddress\x12\x14\n" +
+	"\x05unfit\x18\x14 \x01(\tR\x05unfit\"\x19\n" +
 	"\x17GetClusterStatusRequest\"\xc9\x03\n" +
 	"\x18GetClusterStatusResponse\x12!\n" +
 	"\fcluster_name\x18\x01 \x01(\tR\vclusterName\x12\x1d\n" +

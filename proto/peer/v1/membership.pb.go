@@ -314,6 +314,95 @@ func (x *Peer) GetAddress() string {
 	return ""
 }
 
+type FitnessRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FitnessRequest) Reset() {
+	*x = FitnessRequest{}
+	mi := &file_proto_peer_v1_membership_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FitnessRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FitnessRequest) ProtoMessage() {}
+
+func (x *FitnessRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_membership_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FitnessRequest.ProtoReflect.Descriptor instead.
+func (*FitnessRequest) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_membership_proto_rawDescGZIP(), []int{5}
+}
+
+type FitnessResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Cause is a membership.Cause, and reason is for operators. Both are empty if the node is fit.
+	Cause         string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
+	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FitnessResponse) Reset() {
+	*x = FitnessResponse{}
+	mi := &file_proto_peer_v1_membership_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FitnessResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FitnessResponse) ProtoMessage() {}
+
+func (x *FitnessResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_membership_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FitnessResponse.ProtoReflect.Descriptor instead.
+func (*FitnessResponse) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_membership_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *FitnessResponse) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *FitnessResponse) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type StandingRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -322,7 +411,7 @@ type StandingRequest struct {
 
 func (x *StandingRequest) Reset() {
 	*x = StandingRequest{}
-	mi := &file_proto_peer_v1_membership_proto_msgTypes[5]
+	mi := &file_proto_peer_v1_membership_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -334,7 +423,7 @@ func (x *StandingRequest) String() string {
 func (*StandingRequest) ProtoMessage() {}
 
 func (x *StandingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_membership_proto_msgTypes[5]
+	mi := &file_proto_peer_v1_membership_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -347,7 +436,7 @@ func (x *StandingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandingRequest.ProtoReflect.Descriptor instead.
 func (*StandingRequest) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_membership_proto_rawDescGZIP(), []int{5}
+	return file_proto_peer_v1_membership_proto_rawDescGZIP(), []int{7}
 }
 
 type StandingResponse struct {
@@ -364,7 +453,7 @@ type StandingResponse struct {
 
 func (x *StandingResponse) Reset() {
 	*x = StandingResponse{}
-	mi := &file_proto_peer_v1_membership_proto_msgTypes[6]
+	mi := &file_proto_peer_v1_membership_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -376,7 +465,7 @@ func (x *StandingResponse) String() string {
 func (*StandingResponse) ProtoMessage() {}
 
 func (x *StandingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_membership_proto_msgTypes[6]
+	mi := &file_proto_peer_v1_membership_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -389,7 +478,7 @@ func (x *StandingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandingResponse.ProtoReflect.Descriptor instead.
 func (*StandingResponse) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_membership_proto_rawDescGZIP(), []int{6}
+	return file_proto_peer_v1_membership_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StandingResponse) GetMember() bool {
@@ -436,17 +525,22 @@ const file_proto_peer_v1_membership_proto_rawDesc = "" +
 	"\x04Peer\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
-	"\aaddress\x18\x03 \x01(\tR\aaddress\"\x11\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\"\x10\n" +
+	"\x0eFitnessRequest\"?\n" +
+	"\x0fFitnessResponse\x12\x14\n" +
+	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x11\n" +
 	"\x0fStandingRequest\"_\n" +
 	"\x10StandingResponse\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\bR\x06member\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index2\xf7\x01\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index2\xc5\x02\n" +
 	"\x11MembershipService\x12L\n" +
 	"\aForward\x12\x1f.brokerd.peer.v1.ForwardRequest\x1a .brokerd.peer.v1.ForwardResponse\x12C\n" +
 	"\x04Join\x12\x1c.brokerd.peer.v1.JoinRequest\x1a\x1d.brokerd.peer.v1.JoinResponse\x12O\n" +
-	"\bStanding\x12 .brokerd.peer.v1.StandingRequest\x1a!.brokerd.peer.v1.StandingResponseB1Z/github.com/brokerd/brokerd/proto/peer/v1;peerv1b\x06proto3"
+	"\bStanding\x12 .brokerd.peer.v1.StandingRequest\x1a!.brokerd.peer.v1.StandingResponse\x12L\n" +
+	"\aFitness\x12\x1f.brokerd.peer.v1.FitnessRequest\x1a .brokerd.peer.v1.FitnessResponseB1Z/github.com/brokerd/brokerd/proto/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_proto_peer_v1_membership_proto_rawDescOnce sync.Once
@@ -460,26 +554,30 @@ func file_proto_peer_v1_membership_proto_rawDescGZIP() []byte {
 	return file_proto_peer_v1_membership_proto_rawDescData
 }
 
-var file_proto_peer_v1_membership_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_proto_peer_v1_membership_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_proto_peer_v1_membership_proto_goTypes = []any{
 	(*ForwardRequest)(nil),   // 0: brokerd.peer.v1.ForwardRequest
 	(*ForwardResponse)(nil),  // 1: brokerd.peer.v1.ForwardResponse
 	(*JoinRequest)(nil),      // 2: brokerd.peer.v1.JoinRequest
 	(*JoinResponse)(nil),     // 3: brokerd.peer.v1.JoinResponse
 	(*Peer)(nil),             // 4: brokerd.peer.v1.Peer
-	(*StandingRequest)(nil),  // 5: brokerd.peer.v1.StandingRequest
-	(*StandingResponse)(nil), // 6: brokerd.peer.v1.StandingResponse
+	(*FitnessRequest)(nil),   // 5: brokerd.peer.v1.FitnessRequest
+	(*FitnessResponse)(nil),  // 6: brokerd.peer.v1.FitnessResponse
+	(*StandingRequest)(nil),  // 7: brokerd.peer.v1.StandingRequest
+	(*StandingResponse)(nil), // 8: brokerd.peer.v1.StandingResponse
 }
 var file_proto_peer_v1_membership_proto_depIdxs = []int32{
 	4, // 0: brokerd.peer.v1.JoinResponse.members:type_name -> brokerd.peer.v1.Peer
 	0, // 1: brokerd.peer.v1.MembershipService.Forward:input_type -> brokerd.peer.v1.ForwardRequest
 	2, // 2: brokerd.peer.v1.MembershipService.Join:input_type -> brokerd.peer.v1.JoinRequest
-	5, // 3: brokerd.peer.v1.MembershipService.Standing:input_type -> brokerd.peer.v1.StandingRequest
-	1, // 4: brokerd.peer.v1.MembershipService.Forward:output_type -> brokerd.peer.v1.ForwardResponse
-	3, // 5: brokerd.peer.v1.MembershipService.Join:output_type -> brokerd.peer.v1.JoinResponse
-	6, // 6: brokerd.peer.v1.MembershipService.Standing:output_type -> brokerd.peer.v1.StandingResponse
-	4, // [4:7] is the sub-list for method output_type
-	1, // [1:4] is the sub-list for method input_type
+	7, // 3: brokerd.peer.v1.MembershipService.Standing:input_type -> brokerd.peer.v1.StandingRequest
+	5, // 4: brokerd.peer.v1.MembershipService.Fitness:input_type -> brokerd.peer.v1.FitnessRequest
+	1, // 5: brokerd.peer.v1.MembershipService.Forward:output_type -> brokerd.peer.v1.ForwardResponse
+	3, // 6: brokerd.peer.v1.MembershipService.Join:output_type -> brokerd.peer.v1.JoinResponse
+	8, // 7: brokerd.peer.v1.MembershipService.Standing:output_type -> brokerd.peer.v1.StandingResponse
+	6, // 8: brokerd.peer.v1.MembershipService.Fitness:output_type -> brokerd.peer.v1.FitnessResponse
+	5, // [5:9] is the sub-list for method output_type
+	1, // [1:5] is the sub-list for method input_type
 	1, // [1:1] is the sub-list for extension type_name
 	1, // [1:1] is the sub-list for extension extendee
 	0, // [0:1] is the sub-list for field type_name
@@ -496,7 +594,7 @@ func file_proto_peer_v1_membership_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_peer_v1_membership_proto_rawDesc), len(file_proto_peer_v1_membership_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -22,6 +22,7 @@ const (
 	MembershipService_Forward_FullMethodName  = "/brokerd.peer.v1.MembershipService/Forward"
 	MembershipService_Join_FullMethodName     = "/brokerd.peer.v1.MembershipService/Join"
 	MembershipService_Standing_FullMethodName = "/brokerd.peer.v1.MembershipService/Standing"
+	MembershipService_Fitness_FullMethodName  = "/brokerd.peer.v1.MembershipService/Fitness"
 )
 
 // MembershipServiceClient is the client API for MembershipService service.
@@ -36,6 +37,8 @@ type MembershipServiceClient interface {
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
 	// Standing reports whether the called node considers the caller a member.
 	Standing(ctx context.Context, in *StandingRequest, opts ...grpc.CallOption) (*StandingResponse, error)
+	// Fitness reports why the called node has closed its links. Earlier releases lack it.
+	Fitness(ctx context.Context, in *FitnessRequest, opts ...grpc.CallOption) (*FitnessResponse, error)
 }
 
 type membershipServiceClient struct {
@@ -76,6 +79,16 @@ func (c *membershipServiceClient) Standing(ctx context.Context, in *StandingRequ
 	return out, nil
 }
 
+func (c *membershipServiceClient) Fitness(ctx context.Context, in *FitnessRequest, opts ...grpc.CallOption) (*FitnessResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FitnessResponse)
+	err := c.cc.Invoke(ctx, MembershipService_Fitness_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MembershipServiceServer is the server API for MembershipService service.
 // All implementations must embed UnimplementedMembershipServiceServer
 // for forward compatibility.
@@ -88,6 +101,8 @@ type MembershipServiceServer interface {
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
 	// Standing reports whether the called node considers the caller a member.
 	Standing(context.Context, *StandingRequest) (*StandingResponse, error)
+	// Fitness reports why the called node has closed its links. Earlier releases lack it.
+	Fitness(context.Context, *FitnessRequest) (*FitnessResponse, error)
 	mustEmbedUnimplementedMembershipServiceServer()
 }
 
@@ -106,6 +121,9 @@ func (UnimplementedMembershipServiceServer) Join(context.Context, *JoinRequest) 
 }
 func (UnimplementedMembershipServiceServer) Standing(context.Context, *StandingRequest) (*StandingResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Standing not implemented")
+}
+func (UnimplementedMembershipServiceServer) Fitness(context.Context, *FitnessRequest) (*FitnessResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Fitness not implemented")
 }
 func (UnimplementedMembershipServiceServer) mustEmbedUnimplementedMembershipServiceServer() {}
 func (UnimplementedMembershipServiceServer) testEmbeddedByValue()                           {}
@@ -182,6 +200,24 @@ func _MembershipService_Standing_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _MembershipService_Fitness_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FitnessRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MembershipServiceServer).Fitness(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MembershipService_Fitness_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MembershipServiceServer).Fitness(ctx, req.(*FitnessRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // MembershipService_ServiceDesc is the grpc.ServiceDesc for MembershipService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -200,6 +236,10 @@ var MembershipService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Standing",
 			Handler:    _MembershipService_Standing_Handler,
+		},
+		{
+			MethodName: "Fitness",
+			Handler:    _MembershipService_Fitness_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -3160,7 +3160,12 @@ type Applied struct {
 	Unsettled uint64 `protobuf:"varint,3,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
 	// Greets is set when the sender's link has just come up. It requests the receiver's progress,
 	// which would not be sent if the receiver's own link stayed up.
-	Greets        bool `protobuf:"varint,4,opt,name=greets,proto3" json:"greets,omitempty"`
+	Greets bool `protobuf:"varint,4,opt,name=greets,proto3" json:"greets,omitempty"`
+	// Ask is the number of an inquiry, 2 or more. The receiver replies with its progress and that
+	// number as answer, but only if it waits for the sender before it answers further changes.
+	Ask uint64 `protobuf:"varint,10,opt,name=ask,proto3" json:"ask,omitempty"`
+	// Answer is 1 in a notice that is no such reply, and 0 from releases without inquiries.
+	Answer        uint64 `protobuf:"varint,11,opt,name=answer,proto3" json:"answer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3221,6 +3226,20 @@ func (x *Applied) GetGreets() bool {
 		return x.Greets
 	}
 	return false
+}
+
+func (x *Applied) GetAsk() uint64 {
+	if x != nil {
+		return x.Ask
+	}
+	return 0
+}
+
+func (x *Applied) GetAnswer() uint64 {
+	if x != nil {
+		return x.Answer
+	}
+	return 0
 }
 
 // Alarms is the full list of alarms raised on the sender.
@@ -3577,12 +3596,15 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x05Tally\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12 \n" +
 	"\vconnections\x18\x02 \x01(\rR\vconnections\x12\x1a\n" +
-	"\bchannels\x18\x03 \x01(\rR\bchannels\"i\n" +
+	"\bchannels\x18\x03 \x01(\rR\bchannels\"\x93\x01\n" +
 	"\aApplied\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1c\n" +
 	"\tunsettled\x18\x03 \x01(\x04R\tunsettled\x12\x16\n" +
-	"\x06greets\x18\x04 \x01(\bR\x06greets\"\x1e\n" +
+	"\x06greets\x18\x04 \x01(\bR\x06greets\x12\x10\n" +
+	"\x03ask\x18\n" +
+	" \x01(\x04R\x03ask\x12\x16\n" +
+	"\x06answer\x18\v \x01(\x04R\x06answer\"\x1e\n" +
 	"\x06Alarms\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\"\x84\x01\n" +
 	"\vDirectReply\x12\x14\n" +

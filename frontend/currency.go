@@ -1,0 +1,55 @@
+package frontend
+
+import "github.com/brokerd/brokerd/amqp/wire"
+
+// Currency says whether the node may act on its metadata; see membership.Cluster. Its methods are safe
+// for concurrent use.
+type Currency interface {
+	// Current reports that there is no need to wait. It takes no lock.
+	Current() bool
+	// AwaitRights and AwaitRoutes wait until the permissions, or the routes, have every change that
+	// was answered before the call. After an error the node serves no clients, or cancel is closed.
+	AwaitRights(cancel <-chan struct{}) error
+	AwaitRoutes(cancel <-chan struct{}) error
+}
+
+// awaitRights keeps the reader from handling what it has read by outdated permissions.
+func (c *Conn) awaitRights() error {
+	g := c.opts.Currency
+	if g == nil || g.Current() {
+		return nil
+	}
+	c.Suspend()
+	defer c.Resume()
+	return c.staleError(g.AwaitRights(c.interrupt))
+}
+
+// awaitRoutes keeps the publisher from routing by outdated bindings. It is called once a chunk.
+func (p *Publisher) awaitRoutes() error {
+	c := p.c
+	g := c.opts.Currency
+	if g == nil || g.Current() {
+		return nil
+	}
+	var cancel <-chan struct{} = c.interrupt
+	if h := c.holder.Load(); h != nil && h.once != nil {
+		cancel = h.once.ctx.Done()
+	}
+	p.suspend()
+	defer c.Resume()
+	return c.staleError(g.AwaitRoutes(cancel))
+}
+
+// staleError returns what ends a connection whose wait has failed, nil if err is nil.
+func (c *Conn) staleError(err error) error {
+	if err == nil {
+		return nil
+	}
+	if cause := c.Cause(); cause != nil {
+		return cause
+	}
+	return wire.Errorf(wire.ConnectionForced, "%s", Unfit)
+}
+
+// Unfit is what the clients of an unfit node are told. The cause is for operators only.
+const Unfit = "this node cannot serve clients now, connect to another one"
